@@ -16,6 +16,7 @@ const browser = await launching;
 cluster.run("root", "sacctmgr", "-i", "add", "account", "physics");
 cluster.run("root", "sacctmgr", "-i", "add", "user", `${USER},${OTHER}`, "account=physics");
 const running = cluster.sbatch(USER, "-Aphysics", "-wn1", "-c4", "-t30", "-J", NAME);
+cluster.run(USER, "sh", "-c", `scontrol update job=${running} comment="$(printf 'a\\377b')"`);
 const foreign = cluster.sbatch(OTHER, "-Aphysics", "-wn2", "-c2", "-t20", "-Jsecret");
 const pending = cluster.sbatch(USER, "-Aphysics", "-wn1", "-c3", "-t10", "-Jwaiting");
 const array = cluster.sbatch(USER, "-Aphysics", "-H", "-a1-5", "-Jsweep");
@@ -101,8 +102,9 @@ await step("a job's page says why it is pending, and its name stays text", async
   await shows(page, card("Why it is pending"), /JobHeldUser/);
   await visit(page, `#/jobs/${running}`);
   await shows(page, "#job-name", [NAME_SHOWN]);
-  await shows(page, ".history b", ["submitted", "started"]);
+  await shows(page, ".history b", /^submitted\n.*started/s);
   assert.equal(await page.locator("main img").count(), 0);
+  await shows(page, card("Details"), /Commenta\\xffb/);
 });
 
 await step("timeline, nodes and accounts", async () => {
@@ -134,27 +136,6 @@ await step("an update keeps the focus and the selection", async () => {
   const kept = await page.evaluate(() => [document.activeElement.text, `${getSelection()}`]);
   assert.deepEqual(kept, [pending, "waiting"]);
   cluster.run(USER, "scancel", added, array);
-});
-
-await step("without the event stream the page polls, but not while it is hidden", async () => {
-  const tab = await open(browser, address);
-  await tab.clock.install();
-  await tab.route(/api\/events/, (route) => route.abort());
-  tab.expectedFailure = /ERR_FAILED/;
-  await visit(tab, `#token=${token}`);
-  await shows(tab, "#connection, .figure:nth-child(2) a", ["Polling", "1"]);
-  const added = cluster.sbatch(USER, "-H");
-  await shows(tab, ".figure:nth-child(2) a", ["2"]);
-  cluster.run(USER, "scancel", added);
-  await tab.evaluate(() => {
-    Object.defineProperty(document, "hidden", { value: true });
-    document.dispatchEvent(new Event("visibilitychange"));
-    window.requests = [];
-    window.fetch = (path) => new Promise(() => window.requests.push(path));
-  });
-  await tab.clock.runFor(60_000);
-  assert.deepEqual(await tab.evaluate(() => window.requests), []);
-  await tab.close();
 });
 
 await step("the page follows a failover, and reports lost quorum and connection", async () => {

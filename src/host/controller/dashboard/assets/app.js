@@ -95,6 +95,10 @@ async function loadStatus(isCurrent) {
     const controllers = await get("controllers");
     if (!isCurrent()) return;
     const wasDown = !status.isReachable || status.controllers?.has_quorum === false;
+    // No event reports a controller's failure.
+    if (status.controllers && roles(status.controllers) !== roles(controllers)) {
+      pagePoller.changed();
+    }
     update({ controllers, isReachable: true });
     if (!controllers.has_quorum) return;
     if (wasDown) reloadPage();
@@ -108,6 +112,11 @@ async function loadStatus(isCurrent) {
     // A proxy answers 502 or 504 for a controller that is down.
     else update({ isReachable: ![0, 502, 504].includes(error.status) });
   }
+}
+
+/** @param {import("./types.js").Controllers} controllers */
+function roles({ rows }) {
+  return rows.map((row) => row.role).join();
 }
 
 function isUpdating() {

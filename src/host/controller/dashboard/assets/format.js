@@ -68,13 +68,18 @@ export function timestamp(time) {
   return `${day(time)}${year}, ${clock(time)}:${twoDigits(date.getSeconds())}`;
 }
 
+/** The controller represents a byte that is not valid UTF-8 as this code point plus its value. */
+const RAW_BYTES = 0x10ff00;
+
 /**
- * Replaces control characters and bidirectional overrides, which are invisible, with escapes.
+ * Replaces control characters, bidirectional overrides and invalid bytes with escapes.
  * @param {string} text
  */
 export function visible(text) {
-  return text.replace(/[\p{Cc}\u202a-\u202e\u2066-\u2069]/gu, (character) => {
-    const code = character.charCodeAt(0).toString(16).padStart(4, "0");
-    return { "\n": "\\n", "\r": "\\r", "\t": "\\t" }[character] ?? `\\u${code}`;
+  return text.replace(/[\p{Cc}\u202a-\u202e\u2066-\u2069\u{10ff80}-\u{10ffff}]/gu, (character) => {
+    const code = character.codePointAt(0) ?? 0;
+    if (code > RAW_BYTES) return `\\x${(code - RAW_BYTES).toString(16)}`;
+    const escape = `\\u${code.toString(16).padStart(4, "0")}`;
+    return { "\n": "\\n", "\r": "\\r", "\t": "\\t" }[character] ?? escape;
   });
 }

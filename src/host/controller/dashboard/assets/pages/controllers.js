@@ -24,7 +24,11 @@ export async function controllersPage() {
       `needs ${state.quorum} of ${voters.length} voters`,
     ),
     figure("Voters up", `${up} of ${voters.length}`, spare < 0 ? `${-spare} too few` : margin),
-    figure("Leader", state.leader ?? "None", "schedules jobs and commits changes"),
+    figure(
+      "Leader",
+      state.leader ?? "None",
+      state.leader ? "schedules jobs and commits changes" : "none is confirmed by a quorum",
+    ),
     figure("Commit index", optional(state.commit), `cluster version ${state.cluster_version}`),
   ];
   const advice = note("Run ", h("code", {}, "flurm status"), " for the cause and the remedy.");

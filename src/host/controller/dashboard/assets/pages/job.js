@@ -11,8 +11,8 @@ import { table } from "../widgets/table.js";
 
 /** @typedef {import("../types.js").JobDetail} JobDetail */
 
-/** The leading details of a history entry, which the page shows elsewhere. */
-const REPEATED = /^(?:(?:JobId|State)=\S+ ?)+/;
+/** The details of a history entry, which the page shows elsewhere. */
+const REPEATED = /^(?:(?:JobId|State|User|Account)=\S+ ?)+| JobName=.*/gs;
 
 /**
  * @param {import("../route.js").Route} route

@@ -24,7 +24,8 @@ fn one_trace_follows_a_job_across_daemons_and_a_failover() {
     let shape = Shape::replicated().nodes(1).accounting(Accounting::Embedded);
     let shape = shape.line("Prolog=FOLDER/site").line("Epilog=FOLDER/site");
     let cluster = Cluster::prepared(&shape.line("PrologSlurmctld=FOLDER/site"), |folder| {
-        let script = format!("#!/bin/sh\nenv >> {}/work/site.env\n", folder.display());
+        let output = folder.join("work").join("site.env");
+        let script = format!("#!/bin/sh\nenv >> {}\n", output.display());
         fs::write(folder.join("site"), script).unwrap();
         fs::set_permissions(folder.join("site"), fs::Permissions::from_mode(0o755)).unwrap();
         let header = ("OTEL_EXPORTER_OTLP_HEADERS", "authorization=Bearer%20secret");

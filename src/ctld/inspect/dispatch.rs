@@ -10,30 +10,30 @@ use super::{history, job_detail, nodes, overview, page, scan, usage};
 
 impl Session<'_> {
     /// Answers any query but [`Query::Controllers`], which needs a running controller.
-    pub async fn answer(&self, query: &Query) -> Result<Reply, QueryError> {
+    pub fn answer(&self, query: &Query) -> Result<Reply, QueryError> {
         use Query::{CountNodes, Node as OneNode, NodeMap, Nodes};
         if matches!(query, OneNode { .. } | Nodes(_) | CountNodes(_) | NodeMap(_)) {
-            self.turn().await.read(|viewer| viewer.check_nodes())?;
+            self.read(|viewer| viewer.check_nodes())?;
         }
         Ok(match query {
-            Query::Summary => Reply::Summary(overview::summary(self).await?),
-            Query::Job { id } => Reply::Job(Box::new(job_detail::detail(self, id).await?)),
-            Query::Explain { id } => Reply::Explain(job_detail::explain(self, id).await?),
-            Query::Jobs(list) => Reply::Jobs(page::list::<Job>(self, list, |_, _| true, "").await?),
-            Query::CountJobs(count) => Reply::CountJobs(scan::count::<Job>(self, count).await?),
-            OneNode { name } => Reply::Node(Box::new(nodes::detail(self, name).await?)),
-            Nodes(list) => Reply::Nodes(page::list::<Node>(self, list, |_, _| true, "").await?),
-            CountNodes(count) => Reply::CountNodes(scan::count::<Node>(self, count).await?),
-            NodeMap(selection) => Reply::NodeMap(nodes::map(self, selection).await?),
+            Query::Summary => Reply::Summary(overview::summary(self)?),
+            Query::Job { id } => Reply::Job(Box::new(job_detail::detail(self, id)?)),
+            Query::Explain { id } => Reply::Explain(job_detail::explain(self, id)?),
+            Query::Jobs(list) => Reply::Jobs(page::list::<Job>(self, list, |_, _| true, "")?),
+            Query::CountJobs(count) => Reply::CountJobs(scan::count::<Job>(self, count)?),
+            OneNode { name } => Reply::Node(Box::new(nodes::detail(self, name)?)),
+            Nodes(list) => Reply::Nodes(page::list::<Node>(self, list, |_, _| true, "")?),
+            CountNodes(count) => Reply::CountNodes(scan::count::<Node>(self, count)?),
+            NodeMap(selection) => Reply::NodeMap(nodes::map(self, selection)?),
             Query::Partitions { all } => {
-                Reply::Partitions { rows: overview::partitions(self, *all).await? }
+                Reply::Partitions { rows: overview::partitions(self, *all)? }
             }
-            Query::Plan(list) => Reply::Plan(overview::plan(self, list).await?),
-            Query::Timeline(list) => Reply::Timeline(overview::timeline(self, list).await?),
-            Query::Usage => Reply::Usage(usage::usage(self).await),
-            Query::History { id } => Reply::History(
-                self.turn().await.read(|viewer| history::of(viewer, self.caller, id))?,
-            ),
+            Query::Plan(list) => Reply::Plan(overview::plan(self, list)?),
+            Query::Timeline(list) => Reply::Timeline(overview::timeline(self, list)?),
+            Query::Usage => Reply::Usage(usage::usage(self)),
+            Query::History { id } => {
+                Reply::History(self.read(|viewer| history::of(viewer, self.caller, id))?)
+            }
             Query::Controllers => {
                 let text = "only a running controller knows the Raft state";
                 return Err(QueryError::new(ErrorKind::Unavailable, text));

@@ -72,8 +72,8 @@ pub(super) fn not_found(id: &str) -> QueryError {
     QueryError::new(ErrorKind::NotFound, text)
 }
 
-pub(super) async fn detail(session: &Session<'_>, id: &str) -> Result<JobDetail, QueryError> {
-    let (mut detail, whole, is_pending) = session.turn().await.read(|viewer| {
+pub(super) fn detail(session: &Session<'_>, id: &str) -> Result<JobDetail, QueryError> {
+    let (mut detail, whole, is_pending) = session.read(|viewer| {
         let named = Named::visible(viewer, id)?;
         let whole = named.is_whole.then(|| jobs::leading_id(named.job));
         Ok::<_, QueryError>((of_record(viewer, &named), whole, named.job.base == JobBase::Pending))
@@ -81,27 +81,26 @@ pub(super) async fn detail(session: &Session<'_>, id: &str) -> Result<JobDetail,
     if is_pending {
         let is_shown = |one: &JobExplanation| one.pending && one.job_id == detail.job.job_id;
         detail.explanation =
-            explain(session, &detail.job.query_id).await?.jobs.into_iter().find(is_shown);
+            explain(session, &detail.job.query_id)?.jobs.into_iter().find(is_shown);
     }
     if let Some(id) = whole {
         let selection = Selection { filter: format!("id={id}"), all: true, ..Selection::default() };
         let by_state = CountQuery { selection: selection.clone(), by: Some("state".to_owned()) };
-        detail.member_states = scan::count::<Job>(session, &by_state).await?.groups;
+        detail.member_states = scan::count::<Job>(session, &by_state)?.groups;
         let members = ListQuery { selection, ..ListQuery::default() };
-        detail.members = Some(page::list::<Job>(session, &members, |_, _| true, "").await?);
+        detail.members = Some(page::list::<Job>(session, &members, |_, _| true, "")?);
     }
     Ok(detail)
 }
 
 /// Explains why the jobs that `id` names are pending. Only the copy of the queue is made under the
 /// lock.
-pub(super) async fn explain(session: &Session<'_>, id: &str) -> Result<Explanation, QueryError> {
-    let _one_copy_at_a_time = session.state.acquire(Resource::Scheduler).await;
-    let turn = session.turn().await;
-    let work = turn.read(|viewer| viewer.view.explain_prepare_id(id, viewer.visibility));
+pub(super) fn explain(session: &Session<'_>, id: &str) -> Result<Explanation, QueryError> {
+    let _one_copy_at_a_time = session.state.acquire(Resource::Scheduler);
+    let work = session.read(|viewer| viewer.view.explain_prepare_id(id, viewer.visibility));
     let work = work.map_err(|text| QueryError::new(ErrorKind::NotFound, text))?;
-    let done = session.state.compute(work).await?;
-    Ok(session.turn().await.read(|viewer| viewer.view.explain_finish(done, viewer.visibility)))
+    let done = work.compute();
+    Ok(session.read(|viewer| viewer.view.explain_finish(done, viewer.visibility)))
 }
 
 fn of_record(viewer: &Viewer<'_>, named: &Named<'_>) -> JobDetail {

@@ -37,5 +37,5 @@ pub use reply::{
 };
 pub use rows::{JobRow, NodeRow, PartitionRow, ReservationRow, StepRow};
 pub use session::{
-    Caller, Context, Pending, Resource, Session, SharedState, answer, answer_with_events, estimate,
+    Caller, Context, Resource, Session, SharedState, answer, answer_with_events, estimate,
 };

@@ -174,15 +174,15 @@ pub(super) fn gpus_allocated(viewer: &Viewer<'_>, node: &Node) -> u64 {
     gpus.map(|(_, used)| used.count).fold(0, u64::saturating_add)
 }
 
-pub(super) async fn detail(session: &Session<'_>, name: &str) -> Result<NodeDetail, QueryError> {
-    let (mut detail, ids) = session.turn().await.read(|viewer| {
+pub(super) fn detail(session: &Session<'_>, name: &str) -> Result<NodeDetail, QueryError> {
+    let (mut detail, ids) = session.read(|viewer| {
         let missing = || format!("node {} not found", shortened(name));
         let node = viewer.cluster.node(name);
         let node = node.ok_or_else(|| QueryError::new(ErrorKind::NotFound, missing()))?;
         let ids: Vec<_> = jobs(viewer, node).map(|job| job.id).take(PAGE_MAX).collect();
         Ok::<_, QueryError>((of_record(viewer, node), ids))
     })?;
-    detail.jobs.rows = page::rows(session, &Filter::<Job>::any(false), &ids).await;
+    detail.jobs.rows = page::rows(session, &Filter::<Job>::any(false), &ids);
     Ok(detail)
 }
 
@@ -218,9 +218,9 @@ fn of_record(viewer: &Viewer<'_>, node: &Node) -> NodeDetail {
     NodeDetail { node: row, attributes, jobs }
 }
 
-pub(super) async fn map(session: &Session<'_>, nodes: &Selection) -> Result<NodeMap, QueryError> {
+pub(super) fn map(session: &Session<'_>, nodes: &Selection) -> Result<NodeMap, QueryError> {
     let filter = Filter::<Node>::parse(nodes, session.now)?;
-    session.turn().await.read(|viewer| filter.check(viewer))?;
+    session.read(|viewer| filter.check(viewer))?;
     let mut map = NodeMap::default();
     scan::walk(session, &filter, 4, &mut |viewer, node| {
         let value = state(viewer, node);
@@ -233,7 +233,6 @@ pub(super) async fn map(session: &Session<'_>, nodes: &Selection) -> Result<Node
         map.names.push(node.conf.name.to_string());
         map.cpus.push(node.conf.cpus);
         map.cpus_allocated.push(cpus_allocated(viewer, node));
-    })
-    .await;
+    });
     Ok(map)
 }

@@ -15,14 +15,14 @@ use super::table::Table;
 use super::{jobs, nodes, page};
 use crate::access::visibility::SHOW_ALL;
 
-pub(super) async fn summary(session: &Session<'_>) -> Result<Summary, QueryError> {
+pub(super) fn summary(session: &Session<'_>) -> Result<Summary, QueryError> {
     let mut states = Tally::new(Some(Job::field("state")?));
-    walk(session, &Filter::<Job>::any(false), 1, &mut |viewer, job| states.add(viewer, job)).await;
-    let (cluster, jobs_are_private, sees_nodes) = session.turn().await.read(|viewer| {
+    walk(session, &Filter::<Job>::any(false), 1, &mut |viewer, job| states.add(viewer, job));
+    let (cluster, jobs_are_private, sees_nodes) = session.read(|viewer| {
         let name = viewer.cluster.settings().cluster_name.clone();
         (name, viewer.visibility.restricts_jobs(), viewer.check_nodes().is_ok())
     });
-    let nodes = if sees_nodes { Some(node_totals(session).await?) } else { None };
+    let nodes = if sees_nodes { Some(node_totals(session)?) } else { None };
     let caller = session.caller;
     let user = caller.user.as_ref().map(|(name, _)| name.clone());
     Ok(Summary {
@@ -35,7 +35,7 @@ pub(super) async fn summary(session: &Session<'_>) -> Result<Summary, QueryError
     })
 }
 
-async fn node_totals(session: &Session<'_>) -> Result<NodeTotals, QueryError> {
+fn node_totals(session: &Session<'_>) -> Result<NodeTotals, QueryError> {
     let (mut states, mut sum) = (Tally::new(Some(Node::field("state")?)), NodeTotals::default());
     let add = |sum: &mut u64, amount: u64| *sum = sum.saturating_add(amount);
     walk(session, &Filter::<Node>::any(false), 6, &mut |viewer, node| {
@@ -46,16 +46,15 @@ async fn node_totals(session: &Session<'_>) -> Result<NodeTotals, QueryError> {
         add(&mut sum.memory_allocated_mb, viewer.view.shown_use(node).memory_mb);
         add(&mut sum.gpus, nodes::gpus(viewer, node));
         add(&mut sum.gpus_allocated, nodes::gpus_allocated(viewer, node));
-    })
-    .await;
+    });
     Ok(NodeTotals { states: states.finish()?, ..sum })
 }
 
-pub(super) async fn partitions(
+pub(super) fn partitions(
     session: &Session<'_>,
     all: bool,
 ) -> Result<Vec<PartitionRow>, QueryError> {
-    let names: Vec<_> = session.turn().await.read(|viewer| {
+    let names: Vec<_> = session.read(|viewer| {
         viewer.check_partitions()?;
         let flags = if all { SHOW_ALL } else { 0 };
         let listed = viewer.cluster.partitions();
@@ -69,15 +68,11 @@ pub(super) async fn partitions(
             *running += u64::from(jobs::is_running(job));
             *pending += if job.base == JobBase::Pending { job.count() } else { 0 };
         }
-    })
-    .await;
+    });
     let mut rows = Vec::new();
     for name in names {
         let (running_jobs, pending_jobs) = loads.get(name.as_str()).copied().unwrap_or_default();
-        let row = session
-            .turn()
-            .await
-            .read(|viewer| Some(partition(viewer, viewer.cluster.partition(&name)?)));
+        let row = session.read(|viewer| Some(partition(viewer, viewer.cluster.partition(&name)?)));
         rows.extend(row.map(|row| PartitionRow { running_jobs, pending_jobs, ..row }));
     }
     Ok(rows)
@@ -108,19 +103,16 @@ fn partition(viewer: &Viewer<'_>, partition: &Partition) -> PartitionRow {
     }
 }
 
-pub(super) async fn plan(session: &Session<'_>, query: &ListQuery) -> Result<Plan, QueryError> {
+pub(super) fn plan(session: &Session<'_>, query: &ListQuery) -> Result<Plan, QueryError> {
     let is_planned = |viewer: &Viewer<'_>, job: &Job| viewer.view.expected(job).is_some();
-    let jobs = page::list::<Job>(session, query, is_planned, "start").await?;
+    let jobs = page::list::<Job>(session, query, is_planned, "start")?;
     Ok(Plan { made: session.estimates.made.map(Time::secs), jobs })
 }
 
-pub(super) async fn timeline(
-    session: &Session<'_>,
-    query: &ListQuery,
-) -> Result<Timeline, QueryError> {
-    let running = page::list::<Job>(session, query, |_, job| jobs::is_running(job), "end").await?;
-    let planned = plan(session, query).await?.jobs;
-    let reservations = session.turn().await.read(reservations);
+pub(super) fn timeline(session: &Session<'_>, query: &ListQuery) -> Result<Timeline, QueryError> {
+    let running = page::list::<Job>(session, query, |_, job| jobs::is_running(job), "end")?;
+    let planned = plan(session, query)?.jobs;
+    let reservations = session.read(reservations);
     Ok(Timeline { now: session.now.secs(), running, planned, reservations })
 }
 

@@ -14,7 +14,7 @@ use super::table::{Field, Table, Value, prefix};
 
 /// Returns the page of `query` among the records in `scope`. `usual_sort` applies if the query
 /// names no order; if it is empty too, the order is the table's.
-pub(super) async fn list<T: Table>(
+pub(super) fn list<T: Table>(
     session: &Session<'_>,
     query: &ListQuery,
     scope: fn(&Viewer<'_>, &T) -> bool,
@@ -24,28 +24,25 @@ pub(super) async fn list<T: Table>(
     let sort = if query.sort.is_empty() { usual_sort } else { &query.sort };
     let name = sort.strip_prefix(['-', '+']).unwrap_or(sort);
     let by = (!sort.is_empty()).then(|| T::field(name)).transpose()?;
-    session
-        .turn()
-        .await
-        .read(|viewer| filter.check(viewer).and(by.map_or(Ok(()), |by| by.check(viewer))))?;
+    session.read(|viewer| filter.check(viewer).and(by.map_or(Ok(()), |by| by.check(viewer))))?;
     let (offset, limit) = (query.offset, query.limit.unwrap_or(PAGE_DEFAULT).min(PAGE_MAX));
     let mut first = First::new(by, sort.starts_with('-'), offset, limit);
     let weight = by.map_or(0, |by| by.weight + 1);
-    walk(session, &filter, weight, &mut |viewer, record| first.add(viewer, record)).await;
+    walk(session, &filter, weight, &mut |viewer, record| first.add(viewer, record));
     let (total, count) = (first.total, first.count);
-    let rows = rows(session, &filter, &first.into_page()).await;
+    let rows = rows(session, &filter, &first.into_page());
     Ok(Page { total, count, offset, limit, rows })
 }
 
 /// Builds the rows of the records that are still selected.
-pub(super) async fn rows<T: Table>(
+pub(super) fn rows<T: Table>(
     session: &Session<'_>,
     filter: &Filter<T>,
     keys: &[T::Key],
 ) -> Vec<T::Row> {
     let (mut rows, mut done) = (Vec::with_capacity(keys.len()), 0);
     while done < keys.len() {
-        session.turn().await.read(|viewer| {
+        session.read(|viewer| {
             let mut work = 0;
             while let Some(key) = keys.get(done).filter(|_| work < SLICE_WORK) {
                 done += 1;

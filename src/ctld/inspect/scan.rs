@@ -16,15 +16,15 @@ const GROUPS_MAX: usize = 20_000;
 
 /// Calls `visit` for each selected record, in the table's order. `weight` is the work of a visit, in
 /// multiples of [`Table::field_work`].
-pub(super) async fn walk<T: Table>(
+pub(super) fn walk<T: Table>(
     session: &Session<'_>,
     filter: &Filter<T>,
     weight: usize,
-    visit: &mut (dyn FnMut(&Viewer<'_>, &T) + Send),
+    visit: &mut dyn FnMut(&Viewer<'_>, &T),
 ) {
     let (weight, mut next) = (weight + filter.weight(), Some(0));
     while let Some(first) = next {
-        next = session.turn().await.read(|viewer| {
+        next = session.read(|viewer| {
             let mut work = 0;
             for (position, record) in T::records(viewer.cluster, first) {
                 if work >= SLICE_WORK {
@@ -41,19 +41,16 @@ pub(super) async fn walk<T: Table>(
     }
 }
 
-pub(super) async fn count<T: Table>(
+pub(super) fn count<T: Table>(
     session: &Session<'_>,
     query: &CountQuery,
 ) -> Result<Counts, QueryError> {
     let filter = Filter::<T>::parse(&query.selection, session.now)?;
     let by = query.by.as_deref().filter(|name| !name.is_empty()).map(T::field).transpose()?;
-    session
-        .turn()
-        .await
-        .read(|viewer| filter.check(viewer).and(by.map_or(Ok(()), |by| by.check(viewer))))?;
+    session.read(|viewer| filter.check(viewer).and(by.map_or(Ok(()), |by| by.check(viewer))))?;
     let mut tally = Tally::new(by);
     let weight = by.map_or(0, |by| by.weight + 1);
-    walk(session, &filter, weight, &mut |viewer, record| tally.add(viewer, record)).await;
+    walk(session, &filter, weight, &mut |viewer, record| tally.add(viewer, record));
     tally.finish()
 }
 

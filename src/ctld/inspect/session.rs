@@ -1,8 +1,5 @@
 //! The inputs of a query, and its access to a state that may change between reads.
 
-use std::pin::{Pin, pin};
-use std::task::{Poll, Waker};
-
 use flurm_base::{Time, hostlist};
 use flurm_model::{Cluster, LimitUsage, NodeName};
 
@@ -11,7 +8,6 @@ use super::reply::Reply;
 use crate::access::identity::Identity;
 use crate::access::visibility::Visibility;
 use crate::events::EventLog;
-use crate::explain::ExplainWork;
 use crate::view::context::ViewContext;
 use crate::view::estimates::{Expected, StartEstimates};
 
@@ -54,9 +50,6 @@ pub struct Context<'a> {
     pub caller: &'a Caller,
 }
 
-/// A future of a [`SharedState`].
-pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
 /// What queries take turns to use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource {
@@ -67,18 +60,13 @@ pub enum Resource {
 }
 
 /// A state that others change between reads.
-pub trait SharedState: Sync {
+pub trait SharedState {
     /// Calls `reader` once, with the current state and its recent events.
     fn read(&self, reader: &mut dyn FnMut(&Cluster, Option<&EventLog>));
 
-    /// Waits for a turn, which lasts until the result is dropped.
-    fn acquire(&self, _resource: Resource) -> Pending<'_, Box<dyn Send + '_>> {
-        Box::pin(async { Box::new(()) as Box<dyn Send> })
-    }
-
-    /// Runs [`ExplainWork::compute`].
-    fn compute(&self, work: ExplainWork) -> Pending<'_, Result<ExplainWork, QueryError>> {
-        Box::pin(async { Ok(work.compute()) })
+    /// Blocks for a turn, which lasts until the result is dropped.
+    fn acquire(&self, _resource: Resource) -> Box<dyn Send + '_> {
+        Box::new(())
     }
 }
 
@@ -102,24 +90,12 @@ pub struct Session<'a> {
     pub caller: &'a Caller,
 }
 
-impl<'a> Session<'a> {
-    /// Waits until the state may be read.
-    pub(super) async fn turn(&self) -> Turn<'a> {
-        Turn { session: *self, _held: self.state.acquire(Resource::State).await }
-    }
-}
-
-/// The right to read the state once.
-pub(super) struct Turn<'a> {
-    session: Session<'a>,
-    _held: Box<dyn Send + 'a>,
-}
-
-impl Turn<'_> {
+impl Session<'_> {
     /// Calls `reader` with the caller's view of the current state.
-    pub(super) fn read<T>(self, reader: impl FnOnce(&Viewer<'_>) -> T) -> T {
+    pub(super) fn read<T>(&self, reader: impl FnOnce(&Viewer<'_>) -> T) -> T {
         let (mut reader, mut result) = (Some(reader), None);
-        let Session { state, now, estimates, caller } = self.session;
+        let Session { state, now, estimates, caller } = *self;
+        let _turn = state.acquire(Resource::State);
         state.read(&mut |cluster, events| {
             let Caller { identity, user, group_names, private_data } = caller;
             let viewer = Viewer {
@@ -184,15 +160,7 @@ pub fn answer_with_events(
     events: Option<&EventLog>,
 ) -> Result<Reply, QueryError> {
     let Context { cluster, now, estimates, caller } = *context;
-    complete(Session { state: &(cluster, events), now, estimates, caller }.answer(query))
-}
-
-/// Runs a query whose state never makes it wait.
-pub(super) fn complete<T>(query: impl Future<Output = T>) -> T {
-    match pin!(query).poll(&mut std::task::Context::from_waker(Waker::noop())) {
-        Poll::Ready(reply) => reply,
-        Poll::Pending => unreachable!("a query waits only for its state"),
-    }
+    Session { state: &(cluster, events), now, estimates, caller }.answer(query)
 }
 
 /// Runs one scheduling pass without `SchedulerParameters`' backfill limits, for a state that has no

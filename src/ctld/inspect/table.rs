@@ -7,11 +7,11 @@ use super::session::Viewer;
 use super::unit::Unit;
 
 /// A kind of record that can be listed.
-pub(super) trait Table: Sized + Sync + 'static {
+pub(super) trait Table: Sized + 'static {
     /// Finds a record again after the state has changed.
-    type Key: Clone + Send + Sync;
+    type Key: Clone;
     /// A record in a reply.
-    type Row: Send;
+    type Row;
     /// `job` or `node`.
     const NOUN: &'static str;
     /// All fields.

@@ -14,7 +14,7 @@ use super::scan::{entry, walk};
 use super::session::{Session, Viewer};
 use super::table::Table;
 
-pub(super) async fn usage(session: &Session<'_>) -> Usage {
+pub(super) fn usage(session: &Session<'_>) -> Usage {
     let mut loads = BTreeMap::<String, AccountLoad>::new();
     let unfinished = Filter::<Job>::any(false).within(|_, job| !job.base.is_terminal());
     walk(session, &unfinished, 2, &mut |_, job| {
@@ -28,15 +28,14 @@ pub(super) async fn usage(session: &Session<'_>) -> Usage {
             load.running_cpus += cpus;
             load.running_gpus = load.running_gpus.saturating_add(jobs::gpus(job));
         }
-    })
-    .await;
+    });
     let mut accounts: Vec<_> =
         loads.into_iter().map(|(account, load)| AccountLoad { account, ..load }).collect();
     let accounts_total = accounts.len();
     accounts.sort_by_key(|load| Reverse((load.running_cpus, load.pending_cpus)));
     accounts.truncate(PAGE_MAX);
     let caller = session.caller.user.as_ref().map_or("", |(name, _)| name);
-    let (shares, shares_total) = session.turn().await.read(|viewer| shares(viewer, caller));
+    let (shares, shares_total) = session.read(|viewer| shares(viewer, caller));
     Usage { accounts, accounts_total, shares, shares_total }
 }
 

@@ -6,7 +6,6 @@ use flurm_base::work;
 
 use super::*;
 use crate::StartEstimates;
-use crate::inspect::session::complete;
 
 const JOBS: u32 = 100_000;
 
@@ -22,7 +21,7 @@ impl SharedState for Metered<'_> {
 
 fn ask(state: &dyn SharedState, query: &Query) -> Result<Reply, QueryError> {
     let (estimates, caller) = (&StartEstimates::default(), &Caller::root());
-    complete(Session { state, now: NOW, estimates, caller }.answer(query))
+    Session { state, now: NOW, estimates, caller }.answer(query)
 }
 
 fn site_with(jobs: u32) -> Site {

@@ -1,13 +1,16 @@
 //! Limits the load that queries put on a controller.
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
 
 use flurm_base::Span;
 use flurm_ctld::inspect::{ErrorKind, QueryError, Resource};
 use flurm_rt::{AsyncRuntime, Clock, Env, Mutex};
 
-/// Most queries in progress on one controller, including those that it has forwarded.
+use super::blocking::Timer;
+
+/// Most queries in progress on one controller, including those that it has forwarded. On the leader
+/// each has a blocking thread.
 const QUERIES_MAX: usize = 128;
 /// Most of those for one user.
 const USER_QUERIES_MAX: usize = 32;
@@ -35,14 +38,19 @@ impl<E: Env> Gate<E> {
     /// Waits for a turn. Each is followed by a rest of the same length, so all queries together use
     /// a resource at most half of the time. The rest also lets a waiting writer take the replica's
     /// lock, which a reader that returns at once would win again.
-    pub(super) async fn acquire<'a>(&'a self, resource: Resource, env: &'a E) -> Turn<'a, E> {
+    pub(super) async fn acquire<'a>(
+        &'a self,
+        resource: Resource,
+        env: &'a E,
+        timer: &Timer,
+    ) -> Turn<'a, E> {
         let rests_until = match resource {
             Resource::State => self.state.lock().await,
             Resource::Scheduler => self.scheduler.lock().await,
         };
         let rest = Span(rests_until.0.saturating_sub(env.clock().monotonic().0));
         if rest >= REST_MIN {
-            E::Rt::sleep(rest.duration()).await;
+            timer.sleep(rest).await;
         }
         Turn { rests_until, env, begun: env.clock().monotonic() }
     }
@@ -62,17 +70,17 @@ impl<E: Env> Drop for Turn<'_, E> {
 }
 
 /// The number of queries in progress, by uid.
-#[derive(Default)]
-pub(super) struct Admission(std::sync::Mutex<BTreeMap<u32, usize>>);
+#[derive(Clone, Default)]
+pub(super) struct Admission(Arc<std::sync::Mutex<BTreeMap<u32, usize>>>);
 
 /// Counts one query as in progress until it is dropped.
-pub(super) struct Admitted<'a> {
-    admission: &'a Admission,
+pub(super) struct Admitted {
+    admission: Admission,
     uid: u32,
 }
 
 impl Admission {
-    pub(super) fn admit(&self, uid: u32) -> Result<Admitted<'_>, QueryError> {
+    pub(super) fn admit(&self, uid: u32) -> Result<Arc<Admitted>, QueryError> {
         let mut users = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let own = users.get(&uid).copied().unwrap_or(0);
         let busy = |text: String| Err(QueryError::new(ErrorKind::Busy, text + "; try again later"));
@@ -83,11 +91,11 @@ impl Admission {
             return busy(format!("the controller already has {QUERIES_MAX} queries in progress"));
         }
         users.insert(uid, own + 1);
-        Ok(Admitted { admission: self, uid })
+        Ok(Arc::new(Admitted { admission: self.clone(), uid }))
     }
 }
 
-impl Drop for Admitted<'_> {
+impl Drop for Admitted {
     fn drop(&mut self) {
         let mut users = self.admission.0.lock().unwrap_or_else(PoisonError::into_inner);
         match users.get_mut(&self.uid) {

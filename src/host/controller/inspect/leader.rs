@@ -1,37 +1,37 @@
-//! Answers a query from the leader's replica.
+//! Answers a query from the leader's replica, on a blocking thread.
 
-use flurm_base::panics::{Panic, contain};
+use std::sync::Arc;
+
+use flurm_base::panics::Panic;
 use flurm_ctld::events::EventLog;
-use flurm_ctld::explain::ExplainWork;
 use flurm_ctld::inspect::{
-    Caller, ErrorKind, Pending, Query, QueryError, Reply, Resource, Session, SharedState,
+    Caller, ErrorKind, Query, QueryError, Reply, Resource, Session, SharedState,
 };
 use flurm_model::Cluster;
-use flurm_rt::{AsyncRuntime, Clock, Env};
+use flurm_rt::{Clock, Env};
 use futures_util::future::join_all;
 
+use super::blocking::{self, Timer, block_on};
+use super::gate::Admitted;
 use super::lookup_failed;
 use crate::controller::peers::Forwarded;
 use crate::controller::state::Controller;
-use crate::task::contain_future;
 
-impl<E: Env> SharedState for Controller<E> {
+/// The replica, as the thread of one query uses it.
+struct Live<'a, E: Env> {
+    controller: Controller<E>,
+    timer: &'a Timer,
+}
+
+impl<E: Env> SharedState for Live<'_, E> {
     fn read(&self, reader: &mut dyn FnMut(&Cluster, Option<&EventLog>)) {
-        let replica = self.replica();
+        let replica = self.controller.replica();
         reader(replica.cluster(), Some(replica.observers().events()));
     }
 
-    fn acquire(&self, resource: Resource) -> Pending<'_, Box<dyn Send + '_>> {
-        Box::pin(async move {
-            Box::new(self.queries().acquire(resource, self.env()).await) as Box<dyn Send + '_>
-        })
-    }
-
-    fn compute(&self, work: ExplainWork) -> Pending<'_, Result<ExplainWork, QueryError>> {
-        Box::pin(async {
-            let done = E::Rt::spawn_blocking(|| contain(|| work.compute())).await;
-            done.unwrap_or_else(|error| Err(Panic(error.to_string()))).map_err(internal_error)
-        })
+    fn acquire(&self, resource: Resource) -> Box<dyn Send + '_> {
+        let (gate, env) = (self.controller.queries(), self.controller.env());
+        Box::new(block_on(gate.acquire(resource, env, self.timer)))
     }
 }
 
@@ -40,6 +40,7 @@ pub(super) async fn answer<E: Env>(
     controller: &Controller<E>,
     sender: &Forwarded,
     query: &Query,
+    admitted: &Arc<Admitted>,
 ) -> Result<Reply, QueryError> {
     let caller = Caller {
         identity: sender.identity(),
@@ -48,9 +49,14 @@ pub(super) async fn answer<E: Env>(
         private_data: controller.setup().conf().private_data,
     };
     let (now, estimates) = (controller.env().clock().wall(), controller.estimates());
-    let session = Session { state: controller, now, estimates: &estimates, caller: &caller };
-    let reply = contain_future(Box::pin(session.answer(query))).await;
-    reply.unwrap_or_else(|panic| Err(internal_error(panic)))
+    let (controller, query, admitted) = (controller.clone(), query.clone(), Arc::clone(admitted));
+    let work = move |timer: &Timer| {
+        // The query counts until it ends, even if its client has left.
+        let _admitted = admitted;
+        let state = &Live { controller, timer };
+        Session { state, now, estimates: &estimates, caller: &caller }.answer(&query)
+    };
+    blocking::run::<E, _>(work).await.unwrap_or_else(|panic| Err(internal_error(panic)))
 }
 
 /// Resolves the sender's groups if `AllowGroups` needs them. A gid without a name matches nothing.

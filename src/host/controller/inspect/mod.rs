@@ -2,10 +2,12 @@
 //!
 //! Any controller takes a query and forwards it to the leader, which alone has the backfill plan.
 
+mod blocking;
 mod controllers;
 mod gate;
 mod leader;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_base::Span;
@@ -15,6 +17,7 @@ use flurm_rt::{AsyncRuntime, Clock, Env};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use gate::Admitted;
 pub(crate) use gate::Gate;
 
 use crate::admin::{self, Request};
@@ -39,7 +42,7 @@ pub(crate) async fn answer<E: Env>(
         return Ok(Reply::Controllers(controllers::survey(controller).await));
     }
     let identity = caller.identity;
-    let _admitted = controller.queries().admission.admit(identity.uid)?;
+    let admitted = controller.queries().admission.admit(identity.uid)?;
     let user = user_of(controller, caller).await?;
     let request = Forwarded { gid: identity.gid, user, ..request(identity.uid, query) };
     let (clock, raft) = (controller.env().clock(), controller.raft());
@@ -49,7 +52,7 @@ pub(crate) async fn answer<E: Env>(
             Some(leader) if leader.id != raft.status().id => {
                 forwarded_reply(raft.forward(leader.id, request.encode(), REPLY_WAIT).await)
             }
-            Some(_) => as_leader(controller, &request, query).await,
+            Some(_) => as_leader(controller, &request, query, &admitted).await,
             None => None,
         };
         match reply {
@@ -75,7 +78,7 @@ pub(crate) async fn serve_peer<E: Env>(
         return encode(&Ok(controllers::own(controller)));
     }
     let reply = match controller.queries().admission.admit(request.uid) {
-        Ok(_admitted) => as_leader(controller, request, query).await,
+        Ok(admitted) => as_leader(controller, request, query, &admitted).await,
         Err(busy) => Some(Err(busy)),
     };
     reply.as_ref().map_or(ForwardedAnswer::NotLeader, encode)
@@ -86,10 +89,11 @@ async fn as_leader<E: Env>(
     controller: &Controller<E>,
     request: &Forwarded,
     query: &Query,
+    admitted: &Arc<Admitted>,
 ) -> Option<Result<Reply, QueryError>> {
     E::Rt::timeout(LEADER_WAIT.duration(), controller.raft().read_barrier()).await.ok()?.ok()?;
     controller.leading()?;
-    Some(leader::answer(controller, request, query).await)
+    Some(leader::answer(controller, request, query, admitted).await)
 }
 
 /// Resolves the caller's name and gids: from the credential, or else from the name service.

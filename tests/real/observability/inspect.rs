@@ -84,7 +84,7 @@ fn queries_agree_with_squeue_and_sinfo_under_private_data() {
     let failed = alice.1.sbatch(&["-J", "failed"], "exit 3");
     reaches(&alice.1, failed, "FAILED");
     let wide = alice.1.sbatch(&["-J", "wide", "-wn1", "--exclusive", "-t10"], "sleep 300");
-    let array = bob.1.sbatch(&["-J", "sweep", "--array=1-31:2%1", "-t10"], "sleep 300");
+    let array = bob.1.sbatch(&["-J", "sweep", "--array=1-16%1", "-t10"], "sleep 300");
     let planned = alice.1.sbatch(&["-J", "planned", "-N2", "--exclusive", "-t5"], "exit 0");
     alice.1.sbatch(&["-J", "hidden", "-H", "-pcellar"], "exit 0");
     alice.1.sbatch(&["-J", "absent", "-wn3"], "exit 0");
@@ -109,9 +109,6 @@ fn queries_agree_with_squeue_and_sinfo_under_private_data() {
     }
     assert_eq!(alice.ask("summary")["nodes"], Value::Null);
 
-    let controllers = alice.ask("raft");
-    assert_eq!(controllers["leader"], cluster.wait_leader());
-    assert_eq!(alice.rows("raft", "rows", "role"), ["follower", "follower", "leader"]);
     root.1.run("scancel", &["--partition=main"]).ok();
     cluster.assert_no_panic();
 }

@@ -10,6 +10,8 @@ use super::record::{EventType, JobRecord, Record, Subject};
 
 /// Maximum number of jobs, users or types in a filter.
 const ITEMS_MAX: usize = 1_024;
+/// Maximum length of each, and of a node's name.
+const ITEM_BYTES_MAX: usize = 256;
 /// Maximum number of nodes in a filter.
 const NODES_MAX: usize = 65_536;
 
@@ -58,7 +60,9 @@ impl Filter {
 
 fn items<'a>(list: &'a str, subject: &str) -> Result<Vec<&'a str>, String> {
     let items: Vec<&str> = list.split(',').take(ITEMS_MAX + 1).collect();
-    if items.len() > ITEMS_MAX || items.iter().any(|item| !(1..=256).contains(&item.len())) {
+    if items.len() > ITEMS_MAX
+        || items.iter().any(|item| !(1..=ITEM_BYTES_MAX).contains(&item.len()))
+    {
         return Err(format!("invalid {subject} list: expected 1 to {ITEMS_MAX} items with commas"));
     }
     Ok(items)
@@ -86,7 +90,10 @@ fn parse_nodes(expression: &str) -> Result<BTreeSet<String>, String> {
     if !(1..=NODES_MAX).contains(&list.len()) {
         return Err(format!("invalid node list: expected 1 to {NODES_MAX} nodes"));
     }
-    Ok(list.iter().collect())
+    let too_long = || format!("invalid node list: a name exceeds {ITEM_BYTES_MAX} bytes");
+    let checked =
+        |name: String| (name.len() <= ITEM_BYTES_MAX).then_some(name).ok_or_else(too_long);
+    list.iter().map(checked).collect()
 }
 
 fn parse_types(list: &str) -> Result<Vec<EventType>, String> {

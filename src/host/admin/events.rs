@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use flurm_ctld::events::{Cursor, Event, EventsError, Filter, Since};
 use flurm_rt::Env;
+use flurm_wire::Errno;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
@@ -124,6 +125,8 @@ struct Round {
     /// Some controller runs, but has not judged the cursor.
     is_undecided: bool,
     is_busy: bool,
+    /// The number of controllers that rejected the credential.
+    rejections: usize,
 }
 
 impl Round {
@@ -139,6 +142,8 @@ impl Round {
     fn failed(&mut self, name: &str, error: &CallError) {
         self.causes.push(format!("{name}: {error}"));
         self.is_undecided |= matches!(error, CallError::NoReply(_));
+        let rejected = Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR.to_string();
+        self.rejections += usize::from(*error == CallError::Refused(rejected));
     }
 
     fn verdict(self, doubts: &mut u32) -> EventsError {
@@ -146,6 +151,10 @@ impl Round {
         *doubts += u32::from(self.bad_cursor.is_some());
         match self.bad_cursor {
             Some(error) if !self.is_undecided || *doubts > DOUBTS_MAX => error,
+            // A minority may be misconfigured; a majority means an expired token or an old key.
+            _ if self.rejections * 2 > self.causes.len() => EventsError::Unauthorized(format!(
+                "{text}; renew SLURM_JWT if it is set, or else check this host's key and clock"
+            )),
             _ if self.is_busy => EventsError::Busy(text),
             _ => EventsError::Unavailable(text),
         }

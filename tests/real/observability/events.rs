@@ -201,6 +201,12 @@ fn readers_see_only_their_own_and_are_told_of_gaps() {
     refuses(&format!("{id}-1-1-0"), 4, 409, "another epoch");
     refuses(&format!("{id}-{epoch}-99999999-0"), 4, 409, "beyond the end");
     assert_eq!(get(&cluster, "c1", "", &[]).head.status, 401);
+    let with_token = |expires_s| {
+        let client = alice.clone().with("SLURM_JWT", &token::signed(KEY, ALICE, 1, expires_s));
+        events(&cluster, &client, &["--json", "--type", "job"])
+    };
+    assert_eq!(parse(&with_token(u64::from(u32::MAX)).ok()), seen);
+    assert!(with_token(2).refused().contains("renew SLURM_JWT"));
 
     // Streams that nobody reads reach their user's limit, and affect neither others nor a shutdown.
     let path = "/events?since=now";
@@ -245,6 +251,12 @@ fn streams_end_without_a_quorum_and_obey_a_reconfigure() {
     let conf = fs::read_to_string(cluster.slurm_conf()).unwrap();
     fs::write(cluster.slurm_conf(), conf + "PrivateData=jobs\n").unwrap();
     root.run("scontrol", &["reconfigure"]).ok();
+    for name in cluster.controller_names() {
+        eventually("a controller to reload its files", || {
+            let body = get(&cluster, &name, "type=job", &[("Authorization", &token)]).ok();
+            if body.contains("data:") { Err(body) } else { Ok(()) }
+        });
+    }
     bob.sbatch(&["-H"], "true");
     let own = alice.sbatch(&["-o", "/dev/null"], UNTIL_FINISHED);
     reaches(&alice, own, "RUNNING");
@@ -274,20 +286,25 @@ fn a_reader_that_stalls_is_disconnected_and_can_resume() {
     if !full_matrix() {
         return skip("waits for the write timeout");
     }
-    let shape = Shape::small().line("MaxArraySize=20001").line("MaxJobCount=50000");
+    let shape = Shape::small().line("MaxArraySize=10001").line("MaxJobCount=50000");
     let Some(cluster) = start(shape, "") else { return };
     let (alice, token) = (alice(&cluster), bearer(ALICE, 600));
     let stalled: Vec<_> = (0..16).map(|_| subscribe(&cluster, "c1", "since=now", &token)).collect();
     let array =
-        alice.sbatch(&["--array=0-20000", "--begin=now+1day", "-J", &"x".repeat(900)], "true");
-    alice.run("scontrol", &["hold", &format!("{array}_[0-19999]")]).ok();
+        alice.sbatch(&["--array=0-10000", "--begin=now+1day", "-J", &"x".repeat(900)], "true");
+    // In parts, so that a debug build answers each within MessageTimeout.
+    for first in (0..10_000).step_by(1_000) {
+        let tasks = format!("{array}_[{first}-{}]", first + 999);
+        alice.run("scontrol", &["hold", &tasks]).ok();
+        alice.run("scancel", &[&tasks]).ok();
+    }
     alice.run("scancel", &[&array.to_string()]).ok();
     eventually("a reader to be disconnected", || {
         let status = get(&cluster, "c1", "since=now", &[("Authorization", &token)]).head.status;
         if status == 200 { Ok(()) } else { Err(status) }
     });
     let finished = listed(&cluster, &alice, &["--type", "job.finished"]);
-    assert_eq!(field(&finished, "state"), vec!["CANCELLED"; 20_001]);
+    assert_eq!(field(&finished, "state"), vec!["CANCELLED"; 10_001]);
     drop(stalled);
     cluster.assert_healthy();
 }

@@ -90,7 +90,7 @@ impl Files {
             false => Arc::default(),
         };
         let metrics_keys = match role {
-            Role::Controller => read_metrics_keys(env, &conf).await?,
+            Role::Controller => read_metrics_keys(env, &conf, &flurm).await?,
             Role::Node => None,
         };
         Ok(Self { conf, flurm, endpoints, members, cgroup, dbd, topologies, burst, metrics_keys })
@@ -102,10 +102,14 @@ impl Files {
     }
 }
 
-async fn read_metrics_keys<E: Env>(env: &E, conf: &Conf) -> Result<Option<JwtKeys>, String> {
+async fn read_metrics_keys<E: Env>(
+    env: &E,
+    conf: &Conf,
+    flurm: &FlurmConf,
+) -> Result<Option<JwtKeys>, String> {
     const KEY: &str = "SlurmctldHttpAuthParameters";
     let (access, parameters) = (MetricsAccess::of(conf), Parameters(conf.text(KEY).to_owned()));
-    if parameters.text().is_empty() || !access.is_enabled() || !access.needs_token() {
+    if parameters.text().is_empty() || !access.is_enabled(flurm) || !access.needs_token() {
         return Ok(None);
     }
     let files = JwtFiles::of(&parameters, Some(Path::new(&conf.paths.state_save_location)));

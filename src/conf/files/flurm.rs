@@ -65,6 +65,9 @@ pub struct FlurmConf {
     /// `LogFormat=json`: the daemons log JSON lines.
     #[serde(default)]
     pub log_json: bool,
+    /// `Metrics`: like `MetricsType`, which Slurm's commands before 25.11 reject.
+    #[serde(default)]
+    pub metrics: bool,
     /// `FenceProgram`: makes sure that an unresponsive node runs nothing.
     pub fence_program: Option<String>,
     /// `FenceTimeout`: how long `FenceProgram` may run.
@@ -153,13 +156,8 @@ fn resolve(
         let text = "is not below MessageTimeout: clients time out before they get a reply";
         report.warning(place("HoldTime"), "HoldTime", text);
     }
-    let port = number("RaftPort").and_then(|port| u16::try_from(port).ok());
-    let port = port.or(conf.slurmctld_ports.first.checked_add(RAFT_PORT_OFFSET));
-    if port.is_none() {
-        let text = "must be set, because SlurmctldPort + 13 exceeds 65535";
-        report.error(&whole_file, Some("RaftPort"), text);
-    }
-    let peers = peers(source, conf, port.unwrap_or(0), &mut report);
+    let port = raft_port(number("RaftPort"), conf, &whole_file, &mut report);
+    let peers = peers(source, conf, port, &mut report);
     warn_of_pair(&peers, &whole_file, &mut report);
     let given = |key| Some(text(key).to_owned()).filter(|text| !text.is_empty());
     let flurm = FlurmConf {
@@ -176,7 +174,8 @@ fn resolve(
         hold_time: span("HoldTime"),
         snapshot_every: number("SnapshotEvery").unwrap_or(1),
         explain_in_queue: number("ExplainInQueue") == Some(1),
-        log_json: written("LogFormat").is_some_and(|written| written.value.number == Some(1)),
+        metrics: number("Metrics") == Some(1),
+        log_json: number("LogFormat") == Some(1),
         dashboard: has_dashboard(source, conf, &mut report),
         fence_program: given("FenceProgram"),
         fence_timeout: span("FenceTimeout"),
@@ -224,6 +223,19 @@ fn is_embedded(source: &Source, conf: &Conf, report: &mut Report) -> bool {
         return false;
     }
     embedded
+}
+
+/// The configured `RaftPort`, or its default.
+fn raft_port(configured: Option<u64>, conf: &Conf, place: &Place, report: &mut Report) -> u16 {
+    let port = configured.and_then(|port| u16::try_from(port).ok());
+    port.or(conf.slurmctld_ports.first.checked_add(RAFT_PORT_OFFSET)).unwrap_or_else(|| {
+        report.error(
+            place,
+            Some("RaftPort"),
+            "must be set, because SlurmctldPort + 13 exceeds 65535",
+        );
+        0
+    })
 }
 
 fn has_dashboard(source: &Source, conf: &Conf, report: &mut Report) -> bool {

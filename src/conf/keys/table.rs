@@ -712,6 +712,7 @@ pub const FLURM: &[Key] = &[
     key("MaxDependencyWork", U32).default("100000").honoured(),
     key("MaxJobDataMB", U32).default("4096").honoured(),
     key("MaxUserJobDataMB", U32).default("2048").honoured(),
+    key("Metrics", Flag).default("no").honoured(),
     key("RaftPort", U16).honoured(),
     key("RequeueOnTimeout", Flag).default("no").honoured(),
     key("RunDir", Text).default(crate::files::flurm::RUN_DIR).honoured(),

@@ -168,7 +168,7 @@ fn flurm(old: &FlurmConf, new: &FlurmConf) -> Vec<Field> {
         "MaxUserJobDataMB" => user_job_data_max_mb,
         "AccountingStorage=embedded" => embedded_accounting,
         "AccountingDir" => accounting_dir_pattern, "Dashboard" => dashboard,
-        "LogFormat=json" => log_json,
+        "LogFormat=json" => log_json, "Metrics" => metrics,
     )
 }
 

@@ -1,6 +1,6 @@
 //! Who may read the metrics (slurm.conf(5): `MetricsAuthUsers`, `MetricsParameters`).
 
-use flurm_conf::{Conf, Parameters};
+use flurm_conf::{Conf, FlurmConf, Parameters};
 
 /// The access rule of everything under `/metrics`. Metrics are not filtered by user: a caller gets
 /// all of them or none.
@@ -15,10 +15,11 @@ impl<'a> MetricsAccess<'a> {
         Self { conf }
     }
 
-    /// Whether `MetricsType` enables the metrics.
-    pub fn is_enabled(self) -> bool {
+    /// Whether `MetricsType`, or `Metrics` in flurm.conf, enables the metrics.
+    pub fn is_enabled(self, flurm: &FlurmConf) -> bool {
         let name = self.conf.text("MetricsType");
-        ["metrics/openmetrics", "openmetrics"].iter().any(|known| name.eq_ignore_ascii_case(known))
+        let known = ["metrics/openmetrics", "openmetrics"];
+        flurm.metrics || known.iter().any(|known| name.eq_ignore_ascii_case(known))
     }
 
     /// Whether only root, SlurmUser and the users that [`Self::lists`] may read them.

@@ -39,7 +39,9 @@ impl JobCountersCell {
 /// Starts or drops the counters after a change of role or configuration.
 pub(crate) fn poll<E: Env>(controller: &Controller<E>) {
     let conf = controller.setup().conf();
-    if !MetricsAccess::of(&conf).is_enabled() || controller.leading().is_none() {
+    if !MetricsAccess::of(&conf).is_enabled(&controller.setup().flurm())
+        || controller.leading().is_none()
+    {
         let unwanted = controller.replica().observers().job_counters.lock().take();
         // Freeing them takes time in proportion to the jobs, so it follows the release of the lock.
         return drop(unwanted);

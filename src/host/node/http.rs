@@ -30,7 +30,7 @@ pub(crate) async fn route<E: Env>(daemon: &NodeDaemon<E>, request: Request) -> R
 async fn scrape<E: Env>(daemon: &NodeDaemon<E>) -> Response {
     let conf = daemon.setup().conf();
     let access = MetricsAccess::of(&conf);
-    if !access.is_enabled() {
+    if !access.is_enabled(&daemon.setup().flurm()) {
         let text = "metrics are disabled; set MetricsType=metrics/openmetrics in slurm.conf\n";
         return Response::text(StatusCode::NOT_FOUND, text);
     }

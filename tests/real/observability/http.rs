@@ -31,6 +31,12 @@ fn bad_requests_are_refused_and_unfinished_ones_block_nobody() {
     assert_eq!(status(address, &["POST /livez HTTP/1.1\r\n\r\n"]), "HTTP/1.1 405");
     assert_eq!(status(address, &["GET \u{1} nonsense\r\n\r\n"]), "HTTP/1.1 400");
 
+    assert_eq!(http::get_at(address, "/metrics/jobs", &[]).unwrap().head.status, 404);
+    // The clients of 22.05 would reject MetricsType.
+    std::fs::write(cluster.folder.join("flurm.conf"), cluster.flurm_conf() + "Metrics=yes\n")
+        .unwrap();
+    cluster.client().run("scontrol", &["reconfigure"]).ok();
+
     let unfinished = |_| {
         let mut stream = TcpStream::connect(address).unwrap();
         stream.write_all(b"GET /livez HTTP/1.1\r\nHost: ").unwrap();
@@ -38,6 +44,7 @@ fn bad_requests_are_refused_and_unfinished_ones_block_nobody() {
     };
     let _held: Vec<TcpStream> = (0..200).map(unfinished).collect();
     alice(&cluster).sbatch(&["--hold"], "true");
-    assert_eq!(http::get_at(address, "/livez", &[]).unwrap().head.status / 100, 2);
+    let metrics = http::get_at(address, "/metrics/jobs", &[]).unwrap().ok();
+    assert!(metrics.lines().any(|line| line == "slurm_jobs_pending 1"), "{metrics}");
     cluster.assert_healthy();
 }

@@ -61,7 +61,7 @@ pub(super) async fn authorize<E: Env>(
 ) -> Result<(), Response> {
     let (setup, files) = (controller.setup(), controller.setup().files());
     let access = MetricsAccess::of(&files.conf);
-    if !access.is_enabled() {
+    if !access.is_enabled(&files.flurm) {
         return Err(disabled());
     }
     if !access.needs_token() {
@@ -87,7 +87,7 @@ async fn scrape<E: Env>(
     endpoint: Endpoint,
 ) -> Result<Response, Response> {
     let conf = controller.setup().conf();
-    if !MetricsAccess::of(&conf).is_enabled() {
+    if !MetricsAccess::of(&conf).is_enabled(&controller.setup().flurm()) {
         return Err(disabled());
     }
     let standby = Standby::of(request).ok_or_else(|| {

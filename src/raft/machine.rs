@@ -29,6 +29,9 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Replaces the whole state with a snapshot. A decoding error stops this member.
     fn restore(&mut self, bytes: &[u8]) -> Result<(), String>;
 
+    /// Tells the index of the last entry in the snapshot that was just restored.
+    fn restored_at(&mut self, _index: u64) {}
+
     /// Returns the bytes of [`StateMachine::snapshot`] in pieces. Runs under the read lock, but the
     /// pieces are drawn after it is released, so later commands must not affect them.
     ///

@@ -339,5 +339,8 @@ fn private_data_or_a_list_of_users_requires_a_token() {
     let listed = conf("MetricsType=metrics/openmetrics\nMetricsAuthUsers=ada,bob,");
     let access = MetricsAccess::of(&listed);
     assert_eq!(["ada", "bob", "ad", ""].map(|name| access.lists(name)), [true, true, false, false]);
-    assert!(access.is_enabled() && !MetricsAccess::of(&conf("")).is_enabled());
+    let (plain, flurm) = (conf(""), flurm_conf::FlurmConf::without_file(&listed).unwrap());
+    assert!(access.is_enabled(&flurm) && !MetricsAccess::of(&plain).is_enabled(&flurm));
+    let flurm = flurm_conf::FlurmConf { metrics: true, ..flurm };
+    assert!(MetricsAccess::of(&plain).is_enabled(&flurm));
 }

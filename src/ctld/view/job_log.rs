@@ -19,9 +19,9 @@ pub fn audit(event: &Event) -> Option<String> {
 pub fn job_log_line(event: &Event, cluster: &Cluster) -> Option<String> {
     let line = audit(event)?;
     match JobLogFields::of(event, cluster) {
-        JobLogFields { state: Some(state), exit_code: Some(code), signal: Some(signal), .. } => {
-            Some(format!("{line} State={state} ExitCode={code}:{signal}"))
-        }
+        JobLogFields {
+            state: Some(state), exit_code: Some(code), signal: Some(signal), ..
+        } => Some(format!("{line} State={state} ExitCode={code}:{signal}")),
         _ => Some(line),
     }
 }

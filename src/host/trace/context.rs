@@ -18,7 +18,8 @@ pub struct Sampler {
 impl Sampler {
     /// Returns `None` unless `ratio` is from 0 to 1.
     pub fn with_ratio(ratio: f64) -> Option<Self> {
-        (0.0..=1.0).contains(&ratio).then(|| Self { bound: (ratio * (1u64 << 63) as f64) as u64 })
+        let bound = (ratio * (1u64 << 63) as f64) as u64;
+        (0.0..=1.0).contains(&ratio).then_some(Self { bound })
     }
 
     /// The trace of an attempt, whether it is sampled or not.

@@ -280,7 +280,7 @@ fn check_roles(cluster: &Cluster, running: &[String], pending: u64) {
                         && quiet.body.is_empty()
                 };
             if !is_right {
-                return Err((address, plain, quiet));
+                return Err(format!("{:?}", (address, plain, quiet)));
             }
         }
         Ok(())

@@ -14,17 +14,17 @@ use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_store::{StoreError, Tx};
 use flurm_wire::{DbdMessage, Errno};
 
-use super::trace::StoreSpans;
 use super::http::DbdMetrics;
+use super::trace::StoreSpans;
 use super::updates::{self, Undelivered};
 use super::{Options, Process, config, startup};
 use crate::auth::Auth;
 use crate::auth::current::AuthCell;
 use crate::auth::settings::AuthSettings;
 use crate::dbd::{Backend, ServerConf, Store};
-use crate::trace::Sampler;
 use crate::http::{Request, Response};
 use crate::metrics::RpcMetrics;
+use crate::trace::Sampler;
 use crate::{LogControl, LogLevels, Notify, Own, conf_files};
 
 /// Keys that a reload does not apply.

@@ -33,7 +33,7 @@ pub(crate) struct Recorder {
     pub(crate) sync_observer: OnceLock<SyncObserver>,
 }
 
-/// What a [`Recorder`] remembers between two changes of the status.
+/// The state of a [`Recorder`] between two changes of the status.
 #[derive(Default)]
 pub(crate) struct LastSeen {
     term: Option<u64>,

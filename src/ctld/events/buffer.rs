@@ -31,7 +31,7 @@ pub struct EventLog {
     range: Option<(Position, Position)>,
 }
 
-/// Who reads, for `PrivateData`.
+/// The reader's identity, for `PrivateData`.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
     /// The verified identity.

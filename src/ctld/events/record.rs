@@ -14,7 +14,7 @@ const ALLOCATION_BYTES: usize = 16;
 
 macro_rules! event_types {
     ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
-        /// What an event reports.
+        /// The type of an event.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum EventType {
             $($(#[$doc])* $variant,)*
@@ -109,7 +109,7 @@ pub(super) struct JobRecord {
     pub(super) detail: Detail,
 }
 
-/// What only some types of job event have.
+/// The fields of only some types of job event.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Detail {
     None,
@@ -117,7 +117,7 @@ pub(super) enum Detail {
     Step(u32),
 }
 
-/// What identifies a job and decides who may see it, even after it is purged. Consecutive events
+/// A job's identity and access attributes, kept after it is purged. Consecutive events
 /// share it if they can, as those of an array's tasks do.
 #[derive(Debug)]
 pub(super) struct Labels {

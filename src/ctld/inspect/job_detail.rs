@@ -14,7 +14,7 @@ use super::{jobs, names, page, scan};
 use crate::explain::{Explanation, JobExplanation};
 use crate::job::target::{Found, Target};
 
-/// What a job ID expression names.
+/// The jobs that a job ID expression selects.
 pub(super) struct Named<'a> {
     pub(super) job: &'a Job,
     /// The task, if it is one of the pending tasks of `job`.

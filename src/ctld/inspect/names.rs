@@ -40,6 +40,11 @@ pub(super) fn job_state(state: u32) -> (&'static str, &'static str) {
     flag.or(JOB_BASES.get(state as usize & 0xff)).copied().unwrap_or(("?", "?"))
 }
 
+/// Returns the name of a job state number.
+pub fn job_state_name(state: u32) -> &'static str {
+    job_state(state).0
+}
+
 /// The names and codes of all job states.
 pub(super) fn job_states() -> impl Iterator<Item = (&'static str, &'static str)> {
     JOB_BASES.into_iter().chain(JOB_FLAGS.into_iter().map(|(_, names)| names))

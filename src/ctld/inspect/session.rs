@@ -50,7 +50,7 @@ pub struct Context<'a> {
     pub caller: &'a Caller,
 }
 
-/// What queries take turns to use.
+/// A resource that one query uses at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource {
     /// The state, for one short read.

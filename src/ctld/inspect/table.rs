@@ -1,4 +1,4 @@
-//! What filters, sorting and counts need to know about jobs and nodes.
+//! The fields of jobs and nodes, for filters, sorting and counts.
 
 use flurm_model::Cluster;
 

@@ -1,4 +1,4 @@
-//! Who may read the metrics (slurm.conf(5): `MetricsAuthUsers`, `MetricsParameters`).
+//! Access control of the metrics (slurm.conf(5): `MetricsAuthUsers`, `MetricsParameters`).
 
 use flurm_conf::{Conf, FlurmConf, Parameters};
 

@@ -71,7 +71,7 @@ impl Endpoint {
     }
 }
 
-/// What the metrics are derived from.
+/// The inputs of a scrape.
 pub struct Sources<'a> {
     /// The replicated state.
     pub cluster: &'a Cluster,

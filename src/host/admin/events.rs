@@ -21,7 +21,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Rounds in which a refused cursor is offered again, because some controller could not judge it.
 const DOUBTS_MAX: u32 = 3;
 
-/// What a [`Poll`] asks for.
+/// The kind of a [`Poll`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mode {
     /// No events, only the cursor at which they would begin.

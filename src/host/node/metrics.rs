@@ -9,7 +9,7 @@ use crate::metrics::probe::{Checks, Readiness};
 use crate::metrics::{COARSE_BUCKETS, Durations, Page, RpcMetrics, process};
 use crate::node::NodeDaemon;
 
-/// What a node daemon records.
+/// The metrics of a node daemon.
 pub(crate) struct NodeMetrics {
     pub(super) rpc: RpcMetrics,
     pub(super) ledger_sync: Durations,

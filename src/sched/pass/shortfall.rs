@@ -13,7 +13,7 @@ use crate::{JobView, NodeView, PartitionView, Policy, Snapshot};
 pub struct Shortfall {
     /// The partition.
     pub partition: PartitionName,
-    /// What was counted as available.
+    /// The resources that were counted as available.
     pub supply: Supply,
     /// The scarce resources; never empty.
     pub shortages: Vec<Shortage>,

@@ -2,7 +2,7 @@
 
 use flurm_model::NodeName;
 
-/// What is scarce.
+/// A kind of resource that a job can lack.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resource {
     /// CPUs.
@@ -49,7 +49,7 @@ pub enum Extent {
     Total(Option<u32>),
 }
 
-/// What counts as available.
+/// The resources that count as available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Supply {
     /// Unallocated resources of the available nodes.
@@ -63,7 +63,7 @@ pub enum Supply {
 /// A resource of which a job needs more than it can get.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shortage {
-    /// What is scarce.
+    /// The scarce resource.
     pub resource: Resource,
     /// The amount needed.
     pub needed: u64,

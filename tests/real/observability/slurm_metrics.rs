@@ -128,6 +128,15 @@ fn compare_with_slurmctld(shape: &Shape, tracks_gpus: bool) -> Series {
         assert_eq!(status(&ours), status(&theirs), "{path}");
     }
     ours.assert_healthy();
+    // A slurmstepd would outlive the cluster while it tries to report its job's end.
+    let root = theirs.client().release(Release::V26_05);
+    for user in [ALICE, BOB] {
+        root.run("scancel", &["-u", user]).ok();
+    }
+    eventually("Slurm's jobs have ended", || {
+        let left = root.run("squeue", &["-h", "-t", "R,S,CG"]).ok();
+        if left.is_empty() { Ok(()) } else { Err(left) }
+    });
     all
 }
 

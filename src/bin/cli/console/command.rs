@@ -50,7 +50,7 @@ pub(super) enum Command {
     Quit,
 }
 
-/// What `watch` can repeat.
+/// A command that `watch` can repeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum View {
     Query(Query),

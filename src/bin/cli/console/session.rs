@@ -22,7 +22,7 @@ const COMPLETION_WAIT: Duration = Duration::from_secs(2);
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 const NEEDS_LOG: &str = "this command needs a data directory: flurm console --data-dir DIR";
 
-/// What the console reads.
+/// The console's data source.
 pub(super) enum Source {
     Live(Box<Live>),
     Offline(Box<Offline>),

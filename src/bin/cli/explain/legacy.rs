@@ -17,21 +17,6 @@ use flurm_wire::{Errno, JobRef, Message, NO_VAL, Text};
 const SHOW_ALL: u16 = 1;
 /// `JOB_STATE_BASE` in slurm.h: masks out the state flags.
 const STATE_BASE: u32 = 0xff;
-/// `enum job_states` in slurm.h.
-const STATES: [&str; 12] = [
-    "PENDING",
-    "RUNNING",
-    "SUSPENDED",
-    "COMPLETED",
-    "CANCELLED",
-    "FAILED",
-    "TIMEOUT",
-    "NODE_FAIL",
-    "PREEMPTED",
-    "BOOT_FAIL",
-    "DEADLINE",
-    "OUT_OF_MEMORY",
-];
 /// Maximum records that are explained, each with a request of its own.
 const RECORDS_MAX: usize = 8;
 /// The largest `MaxArraySize` (slurm.conf(5)).
@@ -135,7 +120,7 @@ fn convert(info: &JobInfo, id: String) -> JobExplanation {
         Finding { reason, kind, text, ..Finding::default() }
     };
     let findings: Vec<Finding> = lines(OBSTACLE).map(finding).collect();
-    let state = (info.job_state & STATE_BASE) as usize;
+    let state = info.job_state & STATE_BASE;
     let start = Some(info.start_time.0).filter(|start| state == 0 && *start > 0);
     let nodes = Some(text(&info.sched_nodes)).filter(|nodes| start.is_some() && !nodes.is_empty());
     JobExplanation {
@@ -143,7 +128,7 @@ fn convert(info: &JobInfo, id: String) -> JobExplanation {
         job_id: info.step_id.job_id,
         name: text(&info.name).to_owned(),
         partition: text(&info.partition).to_owned(),
-        state: STATES.get(state).copied().unwrap_or("UNKNOWN").to_owned(),
+        state: flurm_ctld::inspect::job_state_name(state).to_owned(),
         pending: state == 0 || !findings.is_empty(),
         findings,
         suggestions: lines(WAY_OUT).map(str::to_owned).collect(),

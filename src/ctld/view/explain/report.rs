@@ -32,7 +32,7 @@ pub struct JobExplanation {
     pub state: String,
     /// Whether it waits to start.
     pub pending: bool,
-    /// What keeps it from starting; empty if it is about to start.
+    /// The reasons why it cannot start; empty if it is about to start.
     pub findings: Vec<Finding>,
     /// Options of sbatch, any of which would start it now.
     pub suggestions: Vec<String>,
@@ -60,7 +60,7 @@ pub struct Finding {
     pub limit_name: Option<String>,
     /// The value of the limit, or the configured count of a license.
     pub limit: Option<u64>,
-    /// What other jobs use of `limit`.
+    /// Other jobs' usage of `limit`.
     pub used: Option<u64>,
     /// The partition, reservation, QOS or association, such as `partition main`.
     #[serde(rename = "where")]

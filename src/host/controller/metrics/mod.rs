@@ -15,7 +15,7 @@ use crate::controller::state::Controller;
 use crate::metrics::probe::{Checks, Readiness};
 use crate::metrics::{Durations, Page, RpcMetrics, process};
 
-/// What a controller records outside the state machine.
+/// A controller's metrics outside the state machine.
 #[derive(Default)]
 pub(crate) struct ControllerMetrics {
     pub(crate) rpc: RpcMetrics,

@@ -84,23 +84,6 @@ impl JobSpans {
     }
 }
 
-fn state_name(base: JobBase) -> &'static str {
-    match base {
-        JobBase::Pending => "PENDING",
-        JobBase::Running => "RUNNING",
-        JobBase::Suspended => "SUSPENDED",
-        JobBase::Completed => "COMPLETED",
-        JobBase::Cancelled => "CANCELLED",
-        JobBase::Failed => "FAILED",
-        JobBase::Timeout => "TIMEOUT",
-        JobBase::NodeFail => "NODE_FAIL",
-        JobBase::Preempted => "PREEMPTED",
-        JobBase::BootFail => "BOOT_FAIL",
-        JobBase::Deadline => "DEADLINE",
-        JobBase::OutOfMemory => "OUT_OF_MEMORY",
-    }
-}
-
 fn queue_span(trace: Trace, job: &Job, now: Time) -> Span<'_> {
     let mut span = Span::new(trace, job.id, Phase::Queue, job.submit, job.start.unwrap_or(now));
     span.attributes.partition = Some(job.partition.as_str());
@@ -113,7 +96,7 @@ fn report_end(sampler: Sampler, cluster: &Cluster, job: &Job, next: Option<Attem
     let trace = trace_of(job.attempt);
     let state = match next.is_some() && !job.base.is_terminal() {
         true => "REQUEUED",
-        false => state_name(job.base),
+        false => flurm_ctld::inspect::job_state_name(job.base as u32),
     };
     let has_failed =
         job.base.is_terminal() && !matches!(job.base, JobBase::Completed | JobBase::Cancelled);

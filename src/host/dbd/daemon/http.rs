@@ -16,7 +16,7 @@ use crate::metrics::{Durations, RpcMetrics, process};
 
 const INDEX: &str = "flurmdbd endpoints:\n  /livez\n  /healthz\n  /readyz\n  /metrics/flurm\n";
 
-/// What flurmdbd records.
+/// The metrics of flurmdbd.
 #[derive(Default)]
 pub(super) struct DbdMetrics {
     pub(super) rpc: RpcMetrics,

@@ -13,9 +13,9 @@ pub struct LimitViolation {
     pub tres: Option<String>,
     /// The value of the limit: a count, MB or minutes.
     pub limit: u64,
-    /// What other jobs count against it; `None` for a limit per job.
+    /// Other jobs' usage; `None` for a limit per job.
     pub used: Option<u64>,
-    /// What the job would add; `u64::MAX` if that depends on a time limit and it has none.
+    /// The job's request; `u64::MAX` if that depends on a time limit and it has none.
     pub requested: u64,
     /// The QOS or association that sets the limit.
     pub owner: LimitOwner,

@@ -9,7 +9,7 @@ use crate::NodeView;
 use crate::select::place::place;
 use crate::select::shortage::{Extent, Resource, Shortage};
 
-/// What the job needs of one resource on one node, and what it can get there.
+/// The needed and available amounts of one resource on one node.
 struct Offer<'n> {
     node: &'n NodeView,
     needed: u64,

@@ -1,4 +1,4 @@
-//! Who may read the probes and `/metrics/flurm`.
+//! Access control of the probes and `/metrics/flurm`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

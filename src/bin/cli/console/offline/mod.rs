@@ -29,7 +29,7 @@ pub(super) struct Offline {
     state: State,
     /// The plan for `state`, computed on first use.
     estimates: OnceCell<StartEstimates>,
-    /// What the user should know about the files.
+    /// Warnings about the files, for the user.
     pub(super) warnings: Vec<String>,
 }
 

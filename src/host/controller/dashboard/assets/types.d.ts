@@ -3,7 +3,7 @@
 
 import type { Content } from "./dom.js";
 
-/** What a page module returns. */
+/** The result of a page module. */
 export interface Screen {
   title: string;
   content: Content;

@@ -3,7 +3,9 @@
 //!     flurm-bench-observability [ROUNDS [SUBMISSIONS]]
 //!
 //! The variants take turns in every round, each with a new cluster of three controllers. Two of them
-//! have everything off: their difference shows the noise.
+//! have everything off: their difference shows the noise. munged does the same work in every turn, so
+//! the overhead is computed from the controllers' CPU time relative to munged's, which cancels
+//! changes in the speed of a shared machine.
 #![expect(unsafe_code, reason = "reads the CPU clock of another process")]
 
 use std::io::{Read, Write};
@@ -14,7 +16,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use flurm_tests::collector::Collector;
-use flurm_tests::{Client, Cluster, Shape, environment};
+use flurm_tests::{Client, Cluster, Shape, environment, process};
 
 /// Names, and the sampling ratio of those with metrics and tracing.
 const VARIANTS: [(&str, Option<f64>); 4] = [
@@ -41,6 +43,8 @@ const EXPORT_DELAY: Duration = Duration::from_secs(1);
 struct Turn {
     /// CPU time of all controllers per submission, in microseconds.
     cpu_us: f64,
+    /// The same, divided by the CPU time of munged.
+    relative: f64,
     /// The share of submissions whose span arrived.
     traced: f64,
 }
@@ -88,6 +92,10 @@ fn measure(ratio: Option<f64>, each: usize) -> Turn {
         let pid = |name: &String| cluster.daemon(name).expect("a controller runs").pid;
         cluster.controller_names().iter().map(pid).map(process_cpu_us).sum()
     };
+    let is_munged =
+        |pid: &u32| process::arguments(*pid).first().is_some_and(|it| it.ends_with("munged"));
+    let munged =
+        process::of_cluster(&cluster.folder).into_iter().find(is_munged).expect("munged runs");
     std::thread::scope(|scope| {
         let (_running, stopped) = mpsc::channel::<()>();
         if ratio.is_some() {
@@ -101,10 +109,12 @@ fn measure(ratio: Option<f64>, each: usize) -> Turn {
         submit(1);
         collector.take();
         let (before, submissions) = (cpu_us(), (CLIENTS * each) as f64);
+        let munged_before = process_cpu_us(munged);
         submit(each);
-        let cpu_us = (cpu_us() - before) / submissions;
+        let total_us = cpu_us() - before;
+        let relative = total_us / (process_cpu_us(munged) - munged_before);
         let spans = collector.take().iter().filter(|span| span.name == "submit").count();
-        Turn { cpu_us, traced: spans as f64 / submissions }
+        Turn { cpu_us: total_us / submissions, relative, traced: spans as f64 / submissions }
     })
 }
 
@@ -116,7 +126,7 @@ fn process_cpu_us(pid: u32) -> f64 {
         libc::clock_getcpuclockid(pid.cast_signed(), &raw mut clock) == 0
             && libc::clock_gettime(clock, &raw mut time) == 0
     };
-    assert!(is_read, "controller {pid} has exited");
+    assert!(is_read, "process {pid} has exited");
     time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3
 }
 
@@ -166,7 +176,7 @@ fn main() {
         for variant in (0..VARIANTS.len()).map(|turn| (round + turn) % VARIANTS.len()) {
             turns[variant] = measure(VARIANTS[variant].1, submissions.div_ceil(CLIENTS));
         }
-        eprintln!("round {}: {:.0?} µs", round + 1, turns.map(|turn| turn.cpu_us));
+        eprintln!("round {}: {:.2?} times munged", round + 1, turns.map(|turn| turn.relative));
         turns
     };
     let rounds: Vec<_> = (0..rounds).map(run_round).collect();
@@ -176,7 +186,8 @@ fn main() {
         let [_, cpu_us, _] = quartiles(rounds.iter().map(|turns| turns[variant].cpu_us));
         let [_, traced, _] = quartiles(rounds.iter().map(|turns| turns[variant].traced * 100.0));
         let [low, median, high] = quartiles(rounds.iter().map(|turns| {
-            (turns[variant].cpu_us / f64::midpoint(turns[0].cpu_us, turns[1].cpu_us) - 1.0) * 100.0
+            (turns[variant].relative / f64::midpoint(turns[0].relative, turns[1].relative) - 1.0)
+                * 100.0
         }));
         println!("| {name} | {cpu_us:.0} | {median:+.1} | {low:+.1} to {high:+.1} | {traced:.1} |");
     }

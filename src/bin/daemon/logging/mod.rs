@@ -277,7 +277,7 @@ impl<S: Subscriber> Layer<S> for LogWriter {
         let records = repeats.admit(record, Instant::now());
         drop(repeats);
         for record in records {
-            let text = record.line(sinks.program, SystemClock.wall()).into_bytes();
+            let text = (record.line(sinks.program, SystemClock.wall()) + "\n").into_bytes();
             drop(Line { sinks, severity: severity(*record.metadata.level()), text });
         }
     }

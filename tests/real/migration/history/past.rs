@@ -224,7 +224,8 @@ impl Past {
             lines.push(format!("sacctmgr -nP show instance {since}"));
         }
         lines.extend([
-            format!("sacct -aPD -o ALL -S {}", self.months[0]),
+            // With the default end, the requeued job could become eligible between the two listings.
+            format!("sacct -aPD -o ALL -S {} -E now+1days", self.months[0]),
             "sacct -aPD -o ALL -j 1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,13003,13006".into(),
             format!("sacct -anPX -o jobid -s suspended -S {} -E now", self.months[0]),
             "sacct --batch-script -j 3,13003".into(),

@@ -50,7 +50,7 @@ impl Cursor {
         let cause = if self.cluster != own.cluster {
             "is from another cluster"
         } else if self.epoch != own.epoch {
-            "is from another epoch: the cluster has been recovered, restored or created anew"
+            "is from another epoch: the cluster has been recovered, restored or reinitialized"
         } else {
             return Ok(());
         };

@@ -1,6 +1,6 @@
 //! Reads the event stream by long polling, from whichever controller can serve it.
 //!
-//! Each poll is a request of its own, so it is authenticated anew and its reply is bounded.
+//! Each poll is a separate request, with its own authentication and a bounded reply.
 
 use std::time::Duration;
 

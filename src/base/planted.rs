@@ -6,6 +6,7 @@
 /// Name and effect of each plantable bug. `plant` rejects unlisted names, and a test scans the
 /// sources for them.
 pub const KNOWN: &[(&str, &str)] = &[
+    ("ctld_admits_in_arrival_order", "all users wait for a slot in one queue, behind a flood"),
     ("ctld_events_skip_a_snapshot", "a cursor from before a restored snapshot does not expire"),
     ("dbd_applies_entries_again", "a store applies a redelivered outbox entry a second time"),
     (

@@ -41,6 +41,7 @@ pub use slurm::conf::{
 pub use slurm::frequency::task_frequency_s;
 pub use slurm::node::{NodeConf, NodeState};
 pub use slurm::partition::{PartitionConf, PartitionState, Sharing};
+pub use slurm::rate_limit::RateLimit;
 pub use slurm::resolve::parse;
 pub use syntax::encoding::decode;
 pub use syntax::parameters::Parameters;

@@ -7,6 +7,7 @@ pub(crate) mod node_lines;
 mod options;
 pub(crate) mod partition;
 pub(crate) mod partition_lines;
+pub(crate) mod rate_limit;
 pub(crate) mod resolve;
 #[cfg(test)]
 mod tests;

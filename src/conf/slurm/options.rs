@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::diagnostic::Severity;
+use crate::slurm::rate_limit::{self, RateLimit};
 use crate::syntax::fields;
 use crate::{Parameters, Setting};
 
@@ -43,6 +44,17 @@ pub(super) fn problems(
             let text = format!("`{name}` is not enforced: expected a whole number");
             found.push((Severity::Warning, key, text));
         }
+    }
+    let controller = options("SlurmctldParameters");
+    match RateLimit::parse(&controller) {
+        Ok(Some(_)) => {}
+        Ok(None) => {
+            for name in rate_limit::OPTIONS.iter().filter(|name| controller.has(name)) {
+                let text = format!("`{name}` is not enforced without `rl_enable`");
+                found.push((Severity::Warning, "SlurmctldParameters", text));
+            }
+        }
+        Err(text) => found.push((Severity::Error, "SlurmctldParameters", text)),
     }
     let mut error = |key, text| found.push((Severity::Error, key, text));
     let info = options("AuthInfo");

@@ -120,7 +120,7 @@ pub async fn run_as<E: Env>(
     let now = controller.env().clock().wall();
     controller.replica().diagnostics().lock().begin(now);
     metrics::observe_log(&controller);
-    session::serve_forwarded(&controller);
+    rpc::forward::serve_forwarded(&controller);
     let listeners = session::listen(&controller, &own_identity).await?;
     let own_ip = |listener: &<E::Net as Net>::Listener| match listener.local_addr() {
         Ok(Addr::Ip(addr)) => Some(addr.ip()),

@@ -6,7 +6,7 @@ use flurm_wire::messages::ReturnCode;
 use flurm_wire::{Errno, Message, Release};
 
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
-use crate::controller::rpc::session;
+use crate::controller::rpc::forward;
 use crate::controller::state::Controller;
 use crate::notify::Notify;
 
@@ -37,7 +37,7 @@ async fn ask_leader<E: Env>(controller: &Controller<E>) -> Result<(), String> {
         body: message.to_bytes(release),
     };
     let wait = controller.hold_max();
-    let (msg_type, body) = match session::ask_leader(controller, &request, wait).await {
+    let (msg_type, body) = match forward::ask_leader(controller, &request, wait).await {
         Some(ForwardedAnswer::Reply { msg_type, body }) => (msg_type, body),
         Some(ForwardedAnswer::NotLeader) | None => return Err("no leader is available".into()),
     };

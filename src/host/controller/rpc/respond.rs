@@ -1,0 +1,93 @@
+//! Routes an authenticated request to the controller that answers it.
+
+use flurm_base::RequestKey;
+use flurm_ctld::Refused;
+use flurm_rt::{Env, Net, Peer};
+use flurm_wire::{Errno, Frame, Message};
+
+use crate::auth::Verified;
+use crate::controller::peers::Forwarded;
+use crate::controller::rpc::forward::through_leader;
+use crate::controller::rpc::reply::{Response, code};
+use crate::controller::rpc::{dispatch, lookup};
+use crate::controller::state::Controller;
+use crate::log_target::CONTROLLER_RPC;
+use crate::net::rpc::TRY_AGAIN;
+
+/// Refuses a request because munged or the name service failed on this machine. The sender is sent
+/// on to the next controller, if there is one.
+pub(super) fn unavailable<E: Env>(controller: &Controller<E>, text: String) -> Refused {
+    match controller.setup().conf().controllers.len() {
+        1 => Refused::because(TRY_AGAIN.0, text),
+        _ => Refused::plain(Errno::ESLURM_IN_STANDBY_MODE.0),
+    }
+}
+
+/// Returns the reply; `None` if the client disconnected.
+pub(super) async fn respond<E: Env>(
+    controller: &Controller<E>,
+    stream: &<E::Net as Net>::Stream,
+    frame: &Frame<'_>,
+    verified: Verified,
+    peer: &Peer,
+) -> Option<Response> {
+    let release = frame.header.release;
+    let plain = |message: Message| Some(Response::of(&message, release));
+    let message = match frame.message() {
+        Ok(message) => message,
+        Err(error) => {
+            tracing::info!(target: CONTROLLER_RPC, msg_type = frame.header.msg_type, "refused a message: {error}");
+            return plain(code(unreadable_body(&error)));
+        }
+    };
+    if verified.replayed && !is_retry(controller, &verified) {
+        flurm_base::sometimes!("a repeated credential was refused");
+        tracing::warn!(target: CONTROLLER_RPC, uid = verified.identity.uid, "refused a replayed credential");
+        return plain(code(Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR));
+    }
+    tracing::debug!(target: CONTROLLER_RPC, uid = verified.identity.uid, from = ?peer.addr, "{}", message.name());
+    if let Some(reply) = dispatch::locally(controller, &message, release, verified.identity).await {
+        return plain(reply);
+    }
+    let user = match lookup::user_of(controller, &message, &verified).await {
+        Ok(user) => user,
+        Err(text) => {
+            flurm_base::sometimes!(
+                "a request was turned away because its user was not found in time"
+            );
+            tracing::warn!(target: CONTROLLER_RPC, "refused {}: {text}", message.name());
+            return plain(unavailable(controller, text).message());
+        }
+    };
+    let forwarded = Forwarded {
+        uid: verified.identity.uid,
+        gid: verified.identity.gid,
+        key: Some(verified.key.unwrap_or_else(|| fresh_key(controller)).0),
+        user,
+        peer: super::submit_host::sender(controller, &peer.addr),
+        release: release.version(),
+        msg_type: frame.header.msg_type,
+        body: frame.body.to_vec(),
+    };
+    let (msg_type, body) = through_leader(controller, stream, &forwarded).await?;
+    Some(Response::encoded(msg_type, body))
+}
+
+fn unreadable_body(error: &flurm_wire::DecodeError) -> Errno {
+    match error.fault {
+        flurm_wire::Fault::UnknownMessage { .. } => Errno::SLURM_UNEXPECTED_MSG_ERROR,
+        _ => Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET,
+    }
+}
+
+/// Returns whether a replayed credential is the retry of an accepted submission, the only replay
+/// that is allowed.
+fn is_retry<E: Env>(controller: &Controller<E>, verified: &Verified) -> bool {
+    flurm_ctld::is_accepted(verified.key, controller.replica().cluster())
+}
+
+fn fresh_key<E: Env>(controller: &Controller<E>) -> RequestKey {
+    let mut key = [0; 16];
+    controller.env().random(&mut key);
+    RequestKey(key)
+}

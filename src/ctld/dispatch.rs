@@ -322,7 +322,7 @@ fn records(
     show_flags: u16,
     visibility: Visibility<'_>,
 ) -> Decision {
-    let array = view.cluster.array(id);
+    let array = view.cluster.array_index(id);
     let ids = match (array, view.cluster.job(id)) {
         (Some(array), _) => array.records.iter().copied().collect(),
         (None, Some(job)) if !job.is_led() => view.cluster.components(job),

@@ -56,7 +56,7 @@ pub use config::settings::{
 };
 pub use config::tuning::{Tune, Tuning};
 pub use job::array::task_set::TaskSet;
-pub use job::array::{ArrayRequest, ArrayUse, JobArray};
+pub use job::array::{ArrayIndex, ArrayRequest, ArrayUse, JobArray};
 pub use job::dependency::{
     Dependencies, Dependency, DependencyKind, DependencyState, DependencyTasks,
 };

@@ -44,7 +44,7 @@ impl<'a> Named<'a> {
     }
 
     fn task(cluster: &'a Cluster, array: JobId, task: u32) -> Option<Self> {
-        if let Some(own) = cluster.array(array)?.tasks.get(&task) {
+        if let Some(own) = cluster.array_index(array)?.tasks.get(&task) {
             return Some(Self { job: cluster.job(*own)?, task: None, is_whole: false });
         }
         let job = cluster.job(array)?;

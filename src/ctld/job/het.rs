@@ -119,7 +119,7 @@ pub(crate) fn components(
     view: &ViewContext<'_>,
 ) -> Result<Message, Refused> {
     // `srun --jobid=ARRAY_TASK` of 26.05 sends the task ID in place of the step ID.
-    let array = view.cluster.array(flurm_base::JobId(step.job_id));
+    let array = view.cluster.array_index(flurm_base::JobId(step.job_id));
     let task = array.and_then(|array| array.tasks.get(&step.step_id));
     let step = task.map_or(step, |task| StepId::job(task.0));
     let job = visible_job(visibility, view.cluster, step.job_id)?;

@@ -115,7 +115,9 @@ pub(crate) fn kill_jobs(
             commands.push(Box::new(Found::Tasks(array, Some(tasks)).command(now, by, act()).0));
         }
     }
-    records.extend(arrays.iter().filter_map(|id| cluster.array(*id)).flat_map(|all| &all.records));
+    records.extend(
+        arrays.iter().filter_map(|id| cluster.array_index(*id)).flat_map(|all| &all.records),
+    );
     let listed = |job: &&Job| kill.jobs.is_empty() || records.contains(&job.id);
     let mine = cluster.jobs().filter(listed).filter(|job| filter.matches(job));
     // Signalling a hetjob leader reaches components that may have other accounts.

@@ -87,7 +87,7 @@ impl<'a> KillFilter<'a> {
 
     /// Returns those of `tasks` whose record passes every filter.
     pub(super) fn tasks(&self, cluster: &Cluster, array: JobId, tasks: &TaskSet) -> TaskSet {
-        let records = cluster.array(array).into_iter().flat_map(|array| &array.records);
+        let records = cluster.array_index(array).into_iter().flat_map(|array| &array.records);
         let records = records.filter_map(|id| cluster.job(*id)).filter(|job| self.matches(job));
         let mut found = BTreeSet::new();
         for array in records.filter_map(|job| job.array.as_deref()) {

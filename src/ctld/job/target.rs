@@ -92,13 +92,13 @@ impl Target {
             let job = cluster.component(self.job, offset).ok_or_else(invalid)?;
             return Ok((if offset == 0 { Found::First(job.id) } else { Found::Job(job.id) }, job));
         }
-        let Some(array) = cluster.array(self.job) else {
+        let Some(array) = cluster.array_index(self.job) else {
             let job = cluster.job(self.job).filter(|_| self.tasks.is_none());
             let job = job.ok_or_else(invalid)?;
             let whole = job.het.is_some() && !job.is_led();
             return Ok((if whole { Found::Het(job.id) } else { Found::Job(job.id) }, job));
         };
-        let first = array.records.first().and_then(|id| cluster.job(*id)).ok_or_else(invalid)?;
+        let first = array.records.get_min().and_then(|id| cluster.job(*id)).ok_or_else(invalid)?;
         Ok((Found::Tasks(self.job, self.tasks.clone()), first))
     }
 }
@@ -116,7 +116,9 @@ impl Found {
             Self::Job(_) | Self::First(_) => 1,
             Self::Het(id) => cluster.job(*id).map_or(0, |job| cluster.components(job).len()),
             Self::Tasks(_, Some(tasks)) => tasks.count() as usize,
-            Self::Tasks(id, None) => cluster.array(*id).map_or(0, |array| array.records.len()),
+            Self::Tasks(id, None) => {
+                cluster.array_index(*id).map_or(0, |array| array.records.len())
+            }
         };
         count as u64
     }
@@ -127,7 +129,7 @@ impl Found {
             Self::Job(id) | Self::First(id) => (Some(vec![*id]), None),
             Self::Het(id) => (cluster.job(*id).map(|job| cluster.components(job)), None),
             Self::Tasks(id, tasks) => {
-                let array = cluster.array(*id);
+                let array = cluster.array_index(*id);
                 (array.map(|array| array.records.iter().copied().collect()), tasks.as_ref())
             }
         };

@@ -48,12 +48,12 @@ fn record_of(found: Found, cluster: &Cluster) -> Result<JobId, Refused> {
         Found::Job(job) | Found::Het(job) | Found::First(job) => return Ok(job),
         Found::Tasks(array, tasks) => (array, tasks),
     };
-    let known = cluster.array(array).ok_or_else(invalid)?;
+    let known = cluster.array_index(array).ok_or_else(invalid)?;
     let own =
         tasks.as_ref().and_then(|tasks| tasks.first()).and_then(|task| known.tasks.get(&task));
     let waits = |id: &&JobId| {
         cluster.job(**id).is_some_and(|job| job.base == JobBase::Pending && job.tasks_waiting() > 0)
     };
-    let of_rest = known.records.iter().find(waits).or_else(|| known.records.first());
+    let of_rest = known.records.iter().find(waits).or_else(|| known.records.get_min());
     own.or(of_rest).copied().ok_or_else(invalid)
 }

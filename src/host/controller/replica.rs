@@ -124,6 +124,11 @@ impl Replica {
         &self.cluster
     }
 
+    /// An immutable version of the state, made in constant time.
+    pub fn frozen(&self) -> Arc<Cluster> {
+        Arc::new(self.cluster.clone())
+    }
+
     /// Increases whenever the scheduler should run again.
     pub fn plan_version(&self) -> u64 {
         self.plan_version

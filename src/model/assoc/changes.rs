@@ -268,7 +268,7 @@ impl Cluster {
         let earlier = self.settings.accounting.associations.clone();
         changes.apply_to(&mut self.settings.accounting);
         self.settings.replace_remote_licenses(&earlier.remote);
-        self.index.directory = Directory::of(&self.settings.accounting);
+        self.index.directory = Directory::of(&self.settings.accounting).into();
         self.follow_associations(at, &earlier);
     }
 

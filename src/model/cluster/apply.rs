@@ -3,7 +3,7 @@
 //! `apply` is total: an invalid command gets a refusal and changes nothing but timestamps. Late or
 //! duplicate node reports get [`Reply::Stale`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use flurm_base::{AttemptId, JobId, Time};
 
@@ -18,7 +18,7 @@ pub(crate) type Outcome = Result<Reply, Refusal>;
 /// Events emitted by the current command.
 pub(crate) type Events = Vec<Event>;
 /// The table of nodes.
-pub(crate) type Nodes = BTreeMap<NodeName, Node>;
+pub(crate) type Nodes = crate::cluster::table::Table<NodeName, Node>;
 
 impl Cluster {
     /// Applies a committed command. Never fails: an invalid command gets a refusal and changes

@@ -16,10 +16,10 @@ impl Cluster {
         for job in self.jobs.values() {
             self.check_job(job).map_err(|what| format!("job {}: {what}", job.id))?;
         }
-        for (id, steps) in &self.steps {
+        for (id, steps) in self.steps.iter() {
             self.check_steps(*id, steps).map_err(|what| format!("job {id}: {what}"))?;
         }
-        for (name, node) in &self.nodes {
+        for (name, node) in self.nodes.iter() {
             ensure(node.conf.name == *name, || {
                 format!("node {name} is stored under the wrong key")
             })?;

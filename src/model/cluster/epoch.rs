@@ -83,7 +83,7 @@ impl Cluster {
             job_id_next: self.job_id_next,
             attempt_last: self.attempt_last,
             tracker: self.tracker.outboxes_only(),
-            epoch: Epoch { number: self.epoch.number, ..Epoch::default() },
+            epoch: Epoch { number: self.epoch.number, ..Epoch::default() }.into(),
             ..Self::default()
         }
     }

@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use flurm_base::{AttemptId, JobId, RequestKey, Span, Time};
+use flurm_base::{AttemptId, JobId, RequestKey, Shared, Span, Time};
+use imbl::{OrdMap, OrdSet};
 
 use crate::cluster::data;
 use crate::job::dependency::dependents::Dependents;
 use crate::resources::cores::CoreUse;
 use crate::{
-    ArrayUse, Cluster, GresPart, GresUses, Job, JobBase, JobSteps, Launch, Limit, Node,
+    ArrayIndex, Cluster, GresPart, GresUses, Job, JobBase, JobSteps, Launch, Limit, Node,
     NodeAllocation, NodeAllocationState, NodeName, NodeUse, Partition, PartitionName, Settings,
 };
 
@@ -24,68 +25,70 @@ pub(crate) struct UserCounts {
 /// Secondary indexes that avoid scanning all jobs or nodes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Index {
-    pub(crate) pending: BTreeSet<(Reverse<u32>, Time, JobId)>,
+    pub(crate) pending: OrdSet<(Reverse<u32>, Time, JobId)>,
     /// Every job record by its current attempt.
-    pub(crate) attempts: BTreeSet<(AttemptId, JobId)>,
-    pub(crate) begins: BTreeSet<(Time, JobId)>,
-    pub(crate) deadlines: BTreeSet<(Time, JobId)>,
-    pub(crate) warnings: BTreeSet<(Time, JobId)>,
-    pub(crate) launching: BTreeSet<JobId>,
-    pub(crate) ending: BTreeSet<JobId>,
-    pub(crate) signalling: BTreeSet<JobId>,
-    pub(crate) suspending: BTreeSet<JobId>,
+    pub(crate) attempts: OrdSet<(AttemptId, JobId)>,
+    /// Every job record by its owner's UID.
+    pub(crate) owners: OrdSet<(u32, JobId)>,
+    pub(crate) begins: OrdSet<(Time, JobId)>,
+    pub(crate) deadlines: OrdSet<(Time, JobId)>,
+    pub(crate) warnings: OrdSet<(Time, JobId)>,
+    pub(crate) launching: OrdSet<JobId>,
+    pub(crate) ending: OrdSet<JobId>,
+    pub(crate) signalling: OrdSet<JobId>,
+    pub(crate) suspending: OrdSet<JobId>,
     /// Jobs with mail to send.
-    pub(crate) mailing: BTreeSet<JobId>,
+    pub(crate) mailing: OrdSet<JobId>,
     /// Each job's next time limit threshold that triggers mail (`--mail-type=TIME_LIMIT*`).
-    pub(crate) marks: BTreeSet<(Time, JobId)>,
+    pub(crate) marks: OrdSet<(Time, JobId)>,
     /// Licenses in use.
-    pub(crate) licenses: BTreeMap<String, u32>,
-    pub(crate) holding: BTreeSet<JobId>,
-    pub(crate) finished: BTreeSet<(Time, JobId)>,
-    pub(crate) users: BTreeMap<u32, UserCounts>,
-    pub(crate) node_jobs: BTreeMap<NodeName, BTreeSet<JobId>>,
-    pub(crate) node_use: BTreeMap<NodeName, NodeUse>,
+    pub(crate) licenses: Shared<BTreeMap<String, u32>>,
+    pub(crate) holding: OrdSet<JobId>,
+    pub(crate) finished: OrdSet<(Time, JobId)>,
+    pub(crate) users: OrdMap<u32, UserCounts>,
+    pub(crate) node_jobs: OrdMap<NodeName, BTreeSet<JobId>>,
+    pub(crate) node_use: OrdMap<NodeName, NodeUse>,
     /// Per node and tenant: the number of jobs that are not suspended, and how many of those are
     /// exclusive to the tenant.
-    pub(crate) tenants: BTreeMap<NodeName, BTreeMap<u64, (u32, u32)>>,
+    pub(crate) tenants: OrdMap<NodeName, BTreeMap<u64, (u32, u32)>>,
     /// Allocated cores, excluding those of manually suspended jobs.
-    pub(crate) core_use: BTreeMap<NodeName, CoreUse>,
+    pub(crate) core_use: OrdMap<NodeName, CoreUse>,
     /// The subset of `core_use` that cannot be oversubscribed.
-    pub(crate) cores_alone: BTreeMap<NodeName, CoreUse>,
+    pub(crate) cores_alone: OrdMap<NodeName, CoreUse>,
     /// Allocated GRES, for nodes that have any allocated.
-    pub(crate) gres_use: BTreeMap<NodeName, GresUses>,
+    pub(crate) gres_use: OrdMap<NodeName, GresUses>,
     /// Total GRES, for nodes that have any.
-    pub(crate) gres_parts: BTreeMap<NodeName, Arc<[GresPart]>>,
+    pub(crate) gres_parts: OrdMap<NodeName, Arc<[GresPart]>>,
     /// Jobs with outstanding orders for their steps or client.
-    pub(crate) step_orders: BTreeSet<JobId>,
+    pub(crate) step_orders: OrdSet<JobId>,
     /// Nodes with orphaned attempts.
-    pub(crate) orphaned: BTreeSet<NodeName>,
+    pub(crate) orphaned: OrdSet<NodeName>,
     /// Nodes with `ResumeAfter`, and when it expires.
-    pub(crate) resuming: BTreeMap<NodeName, Time>,
+    pub(crate) resuming: OrdMap<NodeName, Time>,
     /// Nodes that are off, have a power transition requested or in progress, or await a power
     /// program.
-    pub(crate) powered: BTreeSet<NodeName>,
+    pub(crate) powered: OrdSet<NodeName>,
     /// Earliest end of a step's time limit, by job.
-    pub(crate) step_limits: BTreeSet<(Time, JobId)>,
-    pub(crate) requests_by_age: BTreeSet<(Time, RequestKey)>,
-    pub(crate) node_order: Vec<NodeName>,
-    pub(crate) partition_order: Vec<PartitionName>,
-    pub(crate) members: BTreeMap<PartitionName, BTreeSet<NodeName>>,
+    pub(crate) step_limits: OrdSet<(Time, JobId)>,
+    pub(crate) requests_by_age: OrdSet<(Time, RequestKey)>,
+    pub(crate) node_order: Shared<Vec<NodeName>>,
+    pub(crate) partition_order: Shared<Vec<PartitionName>>,
+    pub(crate) members: Shared<BTreeMap<PartitionName, BTreeSet<NodeName>>>,
     /// `members` as sorted node indexes.
-    pub(crate) places: BTreeMap<PartitionName, Vec<u32>>,
-    pub(crate) arrays: BTreeMap<JobId, ArrayUse>,
+    pub(crate) places: Shared<BTreeMap<PartitionName, Vec<u32>>>,
+    pub(crate) arrays: OrdMap<JobId, ArrayIndex>,
     pub(crate) dependents: Dependents,
-    pub(crate) directory: crate::assoc::association::Directory,
+    pub(crate) directory: Shared<crate::assoc::association::Directory>,
     /// Jobs whose burst buffer is not yet torn down.
-    pub(crate) bursting: BTreeSet<JobId>,
+    pub(crate) bursting: OrdSet<JobId>,
     /// Jobs that await `PrologSlurmctld` or `EpilogSlurmctld`.
-    pub(crate) programs: BTreeSet<JobId>,
+    pub(crate) programs: OrdSet<JobId>,
     /// Jobs that await node prologs.
-    pub(crate) unready: BTreeSet<JobId>,
+    pub(crate) unready: OrdSet<JobId>,
     /// Number of unfinished jobs by requested reservation.
-    pub(crate) reserved_jobs: BTreeMap<String, u32>,
+    pub(crate) reserved_jobs: Shared<BTreeMap<String, u32>>,
     /// Node states as trigger event bits; maintained only while triggers exist.
-    pub(crate) node_marks: BTreeMap<NodeName, u32>,
+    pub(crate) node_marks: OrdMap<NodeName, u32>,
     /// Number of jobs, counting every task of an array meta record.
     pub(crate) jobs_with_tasks: u64,
     /// Size of the job data outside of specs.
@@ -97,13 +100,14 @@ impl Index {
     pub(crate) fn of(cluster: &Cluster) -> Self {
         let mut index = Self::default();
         index.order_tables(cluster);
-        index.directory = crate::assoc::association::Directory::of(&cluster.settings.accounting);
+        index.directory =
+            crate::assoc::association::Directory::of(&cluster.settings.accounting).into();
         cluster.nodes.values().for_each(|node| index.update_node(node));
         for job in cluster.jobs.values() {
             let over = over_time_limit_of(&cluster.partitions, &cluster.settings, job);
             index.insert(job, over);
         }
-        for (id, steps) in &cluster.steps {
+        for (id, steps) in cluster.steps.iter() {
             index.update_steps(*id, cluster.owner_of(*id), steps, true);
         }
         for (key, accepted) in &cluster.requests {
@@ -124,22 +128,26 @@ impl Index {
     fn order_tables(&mut self, cluster: &Cluster) {
         let mut nodes: Vec<_> = cluster.nodes.values().map(|n| (n.index, &n.conf.name)).collect();
         nodes.sort();
-        self.node_order = nodes.into_iter().map(|(_, name)| name.clone()).collect();
+        self.node_order =
+            Shared::from(nodes.into_iter().map(|(_, name)| name.clone()).collect::<Vec<_>>());
         let mut partitions: Vec<_> =
             cluster.partitions.values().map(|p| (p.index, &p.conf.name)).collect();
         partitions.sort();
-        self.partition_order = partitions.into_iter().map(|(_, name)| name.clone()).collect();
+        self.partition_order =
+            Shared::from(partitions.into_iter().map(|(_, name)| name.clone()).collect::<Vec<_>>());
         let members = |partition: &Partition| {
             (partition.conf.name.clone(), partition.conf.nodes.iter().cloned().collect())
         };
-        self.members = cluster.partitions.values().map(members).collect();
+        self.members =
+            Shared::from(cluster.partitions.values().map(members).collect::<BTreeMap<_, _>>());
         let places = |partition: &Partition| {
             let nodes = partition.conf.nodes.iter().filter_map(|name| cluster.nodes.get(name));
             let mut places: Vec<u32> = nodes.map(|node| node.index).collect();
             places.sort_unstable();
             (partition.conf.name.clone(), places)
         };
-        self.places = cluster.partitions.values().map(places).collect();
+        self.places =
+            Shared::from(cluster.partitions.values().map(places).collect::<BTreeMap<_, _>>());
     }
 
     /// Refreshes the entries of a node after it changed.
@@ -211,6 +219,7 @@ impl Index {
         crate::job::array::count(&mut self.arrays, job, add);
         self.dependents.count(job, add);
         put(&mut self.attempts, (job.attempt, id), add);
+        put(&mut self.owners, (job.spec.uid, id), add);
         let records = u64::from(job.tasks_waiting().max(1));
         self.jobs_with_tasks = match add {
             true => self.jobs_with_tasks + records,
@@ -326,7 +335,8 @@ impl Index {
             };
             self.count_gres(share, add);
             let jobs = self.node_jobs.entry(share.node.clone()).or_default();
-            put(jobs, job.id, add);
+            let changed = if add { jobs.insert(job.id) } else { jobs.remove(&job.id) };
+            assert!(changed, "an index and the state disagree");
             if jobs.is_empty() {
                 self.node_jobs.remove(&share.node);
                 self.node_use.remove(&share.node);
@@ -337,7 +347,7 @@ impl Index {
 
 /// Adds or subtracts the cores of a node allocation. Returns the node's allocated core count.
 fn count_cores(
-    nodes: &mut BTreeMap<NodeName, CoreUse>,
+    nodes: &mut OrdMap<NodeName, CoreUse>,
     share: &crate::NodeAllocation,
     add: bool,
 ) -> u32 {
@@ -374,8 +384,8 @@ pub(crate) fn over_time_limit_of(
     own.unwrap_or(settings.over_time_limit)
 }
 
-fn put<T: Ord>(set: &mut BTreeSet<T>, value: T, add: bool) {
-    let changed = if add { set.insert(value) } else { set.remove(&value) };
+fn put<T: Ord + Clone>(set: &mut OrdSet<T>, value: T, add: bool) {
+    let changed = if add { set.insert(value).is_none() } else { set.remove(&value).is_some() };
     assert!(changed, "an index and the state disagree");
 }
 

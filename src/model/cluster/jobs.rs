@@ -1,14 +1,13 @@
 //! The job table.
 //!
-//! Records are copy-on-write, so that a snapshot can be encoded while commands are applied. Specs
-//! are deduplicated by the [`Pool`].
+//! The map is persistent and its records are copy-on-write. Specs are deduplicated by the [`Pool`].
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Index;
 use std::sync::Arc;
 
-use flurm_base::JobId;
+use flurm_base::{JobId, Shared};
+use imbl::OrdMap;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -18,7 +17,7 @@ use crate::{Job, JobSpec};
 /// Jobs by ID. Serialized as a map.
 #[derive(Clone, Default)]
 pub(crate) struct Jobs {
-    records: BTreeMap<JobId, Arc<Job>>,
+    records: OrdMap<JobId, Arc<Job>>,
     pool: Pool,
 }
 
@@ -48,7 +47,7 @@ impl Jobs {
         self.pool.release(before);
     }
 
-    pub(crate) fn values(&self) -> impl DoubleEndedIterator<Item = &Job> + Clone {
+    pub(crate) fn values(&self) -> impl DoubleEndedIterator<Item = &Job> {
         self.records.values().map(|job| &**job)
     }
 
@@ -57,13 +56,14 @@ impl Jobs {
     }
 
     /// The caller must not change a spec.
-    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut Job> {
-        self.records.values_mut().map(Arc::make_mut)
+    pub(crate) fn update_all(&mut self, mut update: impl FnMut(&mut Job)) {
+        for id in Vec::from_iter(self.records.keys().copied()) {
+            update(self.get_mut(&id).expect("the job was just listed"));
+        }
     }
 
-    /// All records as they are now, ordered by ID.
-    pub(crate) fn frozen(&self) -> Vec<Arc<Job>> {
-        self.records.values().cloned().collect()
+    pub(crate) fn records(&self) -> &OrdMap<JobId, Arc<Job>> {
+        &self.records
     }
 
     pub(crate) fn pool(&self) -> &Pool {
@@ -71,7 +71,7 @@ impl Jobs {
     }
 
     pub(crate) fn last(&self) -> Option<JobId> {
-        self.records.last_key_value().map(|(id, _)| *id)
+        self.records.get_max().map(|(id, _)| *id)
     }
 
     /// Inserts a job and returns the previous one with the same ID.
@@ -137,7 +137,7 @@ impl<'de> Deserialize<'de> for Jobs {
 
 /// Jobs that the last command touched, for observers. Not part of the replicated state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Touched(pub(crate) Vec<JobId>);
+pub(crate) struct Touched(pub(crate) Shared<Vec<JobId>>);
 
 impl PartialEq for Touched {
     fn eq(&self, _: &Self) -> bool {

@@ -10,16 +10,20 @@ pub(crate) mod jobs;
 pub(crate) mod orders;
 pub(crate) mod pool;
 pub(crate) mod snapshot;
+pub(crate) mod table;
 #[cfg(test)]
 mod tests;
 pub(crate) mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use flurm_base::{AttemptId, JobId, RequestKey, Time};
+use flurm_base::{AttemptId, JobId, RequestKey, Shared, Time};
+use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::index::Index;
+use crate::cluster::table::Table;
 use crate::codec::{self, CodecError, KIND_COMMAND};
 use crate::{
     Command, EndCause, Job, JobBase, JobSteps, Launch, Node, NodeAllocationState, NodeBase,
@@ -48,35 +52,38 @@ pub(crate) struct Accepted {
 }
 
 /// The whole replicated state. Changed by `apply` only.
+///
+/// A clone takes constant time and shares all structure, so readers work on a version of their own
+/// while commands are applied. Every field that can be large must be persistent or [`Shared`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Cluster {
-    pub(crate) settings: Settings,
+    pub(crate) settings: Shared<Settings>,
     pub(crate) cluster_id: u16,
     pub(crate) jobs: crate::cluster::jobs::Jobs,
-    pub(crate) nodes: BTreeMap<NodeName, Node>,
-    pub(crate) partitions: BTreeMap<PartitionName, Partition>,
-    pub(crate) requests: BTreeMap<RequestKey, Accepted>,
+    pub(crate) nodes: Table<NodeName, Node>,
+    pub(crate) partitions: Shared<BTreeMap<PartitionName, Partition>>,
+    pub(crate) requests: OrdMap<RequestKey, Accepted>,
     pub(crate) job_id_next: u32,
     pub(crate) attempt_last: u64,
     pub(crate) priority_next: u32,
     pub(crate) updated: Updated,
     pub(crate) starts_refused: u64,
     #[serde(deserialize_with = "crate::codec::since::<4, _, _>")]
-    pub(crate) steps: BTreeMap<JobId, JobSteps>,
+    pub(crate) steps: Table<JobId, JobSteps>,
     #[serde(deserialize_with = "crate::codec::since::<9, _, _>")]
-    pub(crate) reservations: BTreeMap<String, crate::Reservation>,
+    pub(crate) reservations: Shared<BTreeMap<String, crate::Reservation>>,
     /// Association usage by account, user and partition.
     #[serde(deserialize_with = "crate::codec::since::<11, _, _>")]
-    pub(crate) usage: BTreeMap<crate::assoc::association::Key, crate::Usage>,
+    pub(crate) usage: OrdMap<crate::assoc::association::Key, crate::Usage>,
     /// Crontabs by UID.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub(crate) crontabs: BTreeMap<u32, crate::Crontab>,
+    pub(crate) crontabs: Table<u32, crate::Crontab>,
     /// Event triggers (strigger(1)).
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub(crate) triggers: crate::services::trigger::Triggers,
+    pub(crate) triggers: Shared<crate::services::trigger::Triggers>,
     /// QOS usage by name.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub(crate) qos_usage: BTreeMap<String, crate::Usage>,
+    pub(crate) qos_usage: Shared<BTreeMap<String, crate::Usage>>,
     /// Runtime overrides set with scontrol.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub(crate) tuning: crate::Tuning,
@@ -88,13 +95,13 @@ pub struct Cluster {
     #[serde(deserialize_with = "crate::codec::since::<17, _, _>")]
     pub(crate) version: u8,
     #[serde(deserialize_with = "crate::codec::since::<17, _, _>")]
-    pub(crate) epoch: epoch::Epoch,
+    pub(crate) epoch: Shared<epoch::Epoch>,
     #[serde(deserialize_with = "crate::codec::since::<18, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<18, _>")]
-    pub(crate) config_history: Vec<crate::ConfigRecord>,
+    pub(crate) config_history: Shared<Vec<crate::ConfigRecord>>,
     #[serde(deserialize_with = "crate::codec::since::<18, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<18, _>")]
-    pub(crate) site_factor_script: Option<std::sync::Arc<str>>,
+    pub(crate) site_factor_script: Option<Arc<str>>,
     #[serde(skip)]
     pub(crate) index: Index,
     #[serde(skip)]
@@ -137,6 +144,42 @@ impl Cluster {
         self.jobs.values_from(first)
     }
 
+    /// All job records, ordered by ID. A record is never modified while a reference to it is held,
+    /// so [`Arc::ptr_eq`] tells that it is unchanged.
+    pub fn job_records(&self) -> impl Iterator<Item = &Arc<Job>> {
+        self.jobs.records().values()
+    }
+
+    /// Like [`Self::job_records`], from ID `first` on.
+    pub fn job_records_from(&self, first: JobId) -> impl Iterator<Item = &Arc<Job>> {
+        self.jobs.records().range(first..).map(|(_, job)| job)
+    }
+
+    /// One of [`Self::job_records`].
+    pub fn job_record(&self, id: JobId) -> Option<&Arc<Job>> {
+        self.jobs.records().get(&id)
+    }
+
+    /// The jobs of one user, ordered by ID.
+    pub fn jobs_of_user(&self, uid: u32) -> impl Iterator<Item = &Job> {
+        let ids = self.index.owners.range((uid, JobId(0))..=(uid, JobId(u32::MAX)));
+        ids.map(|(_, id)| &self.jobs[id])
+    }
+
+    /// The jobs that were added, changed or purged since an earlier version, ordered by ID. Takes
+    /// time in proportion to the changes, unless a snapshot was restored in between.
+    pub fn jobs_changed_since<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = JobId> {
+        table::changed_keys(older.jobs.records(), self.jobs.records()).copied()
+    }
+
+    /// Like [`Self::jobs_changed_since`], for node records. Allocations are not part of those.
+    pub fn nodes_changed_since<'a>(
+        &'a self,
+        older: &'a Self,
+    ) -> impl Iterator<Item = &'a NodeName> {
+        self.nodes.changed_since(&older.nodes)
+    }
+
     /// Jobs that the last command added, changed or purged, unordered and possibly repeated. All
     /// other jobs are unchanged.
     pub fn touched(&self) -> &[JobId] {
@@ -165,8 +208,13 @@ impl Cluster {
     }
 
     /// The records of a job array: its split-off tasks and its meta record.
-    pub fn array(&self, array: JobId) -> Option<&crate::ArrayUse> {
+    pub fn array_index(&self, array: JobId) -> Option<&crate::ArrayIndex> {
         self.index.arrays.get(&array)
+    }
+
+    /// [`Self::array_index`] in standard collections, which the first call after a change builds.
+    pub fn array(&self, array: JobId) -> Option<&crate::ArrayUse> {
+        self.array_index(array).map(crate::ArrayIndex::as_use)
     }
 
     /// The first job ID to try for the next submission.
@@ -237,7 +285,7 @@ impl Cluster {
     }
 
     /// Like [`Self::gres_of`], as a shared handle; `None` if the node has no GRES.
-    pub fn gres_shared(&self, name: &str) -> Option<std::sync::Arc<[crate::GresPart]>> {
+    pub fn gres_shared(&self, name: &str) -> Option<Arc<[crate::GresPart]>> {
         self.index.gres_parts.get(name).cloned()
     }
 
@@ -261,7 +309,7 @@ impl Cluster {
     pub(crate) fn room_with(
         &self,
         name: &str,
-        parts: std::sync::Arc<[crate::GresPart]>,
+        parts: Arc<[crate::GresPart]>,
         taken: Option<&flurm_base::BitSet>,
     ) -> crate::NodeRoom {
         let uses = self.index.gres_use.get(name).cloned().unwrap_or_default();
@@ -275,7 +323,7 @@ impl Cluster {
     pub(crate) fn vacant_room(
         &self,
         conf: &crate::NodeConf,
-        parts: std::sync::Arc<[crate::GresPart]>,
+        parts: Arc<[crate::GresPart]>,
         uses: crate::GresUses,
     ) -> crate::NodeRoom {
         let map = crate::CoreMap::of(conf);
@@ -371,7 +419,7 @@ impl Cluster {
 
     /// The earliest time at which a job passes its limit or deadline.
     pub fn time_limit_next(&self) -> Option<Time> {
-        self.index.deadlines.first().map(|(at, _)| *at)
+        self.index.deadlines.get_min().map(|(at, _)| *at)
     }
 
     /// Attempts past their time limit or deadline, for [`Command::TimeLimitReached`].
@@ -382,7 +430,7 @@ impl Cluster {
 
     /// The earliest time at which a running attempt is to be warned of its end (`--signal`).
     pub fn warning_next(&self) -> Option<Time> {
-        self.index.warnings.first().map(|(at, _)| *at)
+        self.index.warnings.get_min().map(|(at, _)| *at)
     }
 
     /// Attempts whose `--signal` warning is due, for [`Command::Warn`].
@@ -402,7 +450,7 @@ impl Cluster {
     /// delayed `after` dependency or a reservation boundary.
     pub fn begin_next(&self, now: Time) -> Option<Time> {
         let later = (now, JobId(u32::MAX));
-        let next = |times: &std::collections::BTreeSet<(Time, JobId)>| {
+        let next = |times: &OrdSet<(Time, JobId)>| {
             times.range(later..).map(|(at, _)| *at).find(|at| *at > now)
         };
         let begin = next(&self.index.begins);
@@ -506,7 +554,7 @@ impl Cluster {
             self.job_id_next = last.map_or(self.settings.job_id_first.max(1), |last| last + 1);
         }
         if flurm_base::planted::is("model_snapshot_forgets_holds") {
-            self.jobs.values_mut().for_each(|job| job.hold = crate::Hold::None);
+            self.jobs.update_all(|job| job.hold = crate::Hold::None);
         }
         if flurm_base::planted::is("model_snapshot_forgets_request_keys") {
             self.requests.clear();

@@ -9,8 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
 use flurm_base::{Shared, codec, kangaroo_twelve};
+use imbl::OrdMap;
 
 use crate::cluster::data::{LIST_ITEM_BYTES, Totals};
+use crate::cluster::table::Table;
 use crate::{Batch, JobSpec, Mail, Requests, Streams};
 
 /// A spec with nothing set, whose parts stand in for parts that are stored elsewhere.
@@ -161,8 +163,8 @@ struct Entry {
 /// The parts of all stored specs. Derived from the jobs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pool {
-    entries: BTreeMap<Key, Box<Entry>>,
-    addresses: BTreeMap<(u32, Digest), usize>,
+    entries: Table<Key, Entry>,
+    addresses: OrdMap<(u32, Digest), usize>,
     /// The last address stored, by kind. Successive values are often equal, and comparing them is
     /// much faster than hashing.
     recent: [usize; 6],
@@ -214,7 +216,7 @@ impl Pool {
         let (key, bytes) = (part.key(uid), part.bytes());
         self.totals.count(uid, bytes, true);
         self.addresses.insert((uid, digest), key.1);
-        self.entries.insert(key, Box::new(Entry { part, digest, bytes, references: 0 }));
+        self.entries.insert(key, Entry { part, digest, bytes, references: 0 });
         self.refer(key)
     }
 
@@ -265,7 +267,7 @@ impl Pool {
         for spec in specs {
             *references.entry((spec.uid, Arc::as_ptr(spec).addr())).or_default() += 1;
         }
-        for ((uid, _), entry) in &self.entries {
+        for ((uid, _), entry) in self.entries.iter() {
             totals.count(*uid, entry.bytes, true);
             for child in entry.part.children() {
                 *references.entry(child.key(*uid)).or_default() += 1;

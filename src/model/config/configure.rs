@@ -30,7 +30,7 @@ impl Cluster {
         }
         self.record_config(at, config);
         let before = (self.settings.clone(), self.nodes.clone(), self.partitions.clone());
-        self.settings = config.settings.clone();
+        self.settings = config.settings.clone().into();
         self.settings.keep_stored_associations(&before.0);
         if config.by_order {
             self.undo_changes();
@@ -60,10 +60,10 @@ impl Cluster {
     /// `ReconfigFlags` does not keep (scontrol(1), slurm.conf(5)).
     fn undo_changes(&mut self) {
         self.tuning = crate::Tuning::default();
-        for node in self.nodes.values_mut() {
+        self.nodes.update_all(|node| {
             node.conf.features.clone_from(&node.configured.features);
             node.features_active = None;
-        }
+        });
         let keep = self.settings.keep_partitions;
         if keep == KeepPartitions::All {
             return;
@@ -122,13 +122,12 @@ impl Cluster {
     /// Returns the static nodes missing from `named`, and renumbers dynamic nodes to follow the
     /// configured ones.
     fn unconfigured(&mut self, named: &BTreeSet<&NodeName>) -> Vec<NodeName> {
-        let unconfigured = self.nodes.values_mut().filter(|node| !named.contains(&node.conf.name));
-        let (dynamic, gone): (Vec<&mut Node>, Vec<&mut Node>) =
-            unconfigured.partition(|node| node.flags.has(NodeFlags::DYNAMIC_NORM));
+        let unconfigured = self.nodes.keys().filter(|name| !named.contains(name)).cloned();
+        let (dynamic, gone): (Vec<NodeName>, Vec<NodeName>) =
+            unconfigured.partition(|name| self.nodes[name].flags.has(NodeFlags::DYNAMIC_NORM));
         let first = u32::try_from(named.len()).unwrap_or(u32::MAX);
-        let gone = gone.into_iter().map(|node| node.conf.name.clone()).collect();
-        for (index, node) in (first..).zip(dynamic) {
-            node.index = index;
+        for (index, name) in (first..).zip(dynamic) {
+            self.nodes.get_mut(&name).expect("the node was just listed").index = index;
         }
         gone
     }
@@ -144,7 +143,7 @@ impl Cluster {
             let partition = Partition { conf: now, configured, index, by_hand: false };
             kept.insert(conf.name.clone(), partition);
         }
-        let by_hand = std::mem::take(&mut self.partitions);
+        let by_hand = std::mem::take(&mut *self.partitions);
         let mut next = u32::try_from(kept.len()).unwrap_or(u32::MAX);
         for (name, mut partition) in by_hand {
             if partition.by_hand {
@@ -155,7 +154,7 @@ impl Cluster {
                 events.push(Event::PartitionRemoved(name));
             }
         }
-        self.partitions = kept;
+        *self.partitions = kept;
     }
 
     /// Attempts on nodes that are no longer configured end as on a failed node.

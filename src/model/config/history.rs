@@ -32,7 +32,7 @@ impl Cluster {
         let nodes = self.nodes().filter(|node| !node.removed && is_listed(node.flags));
         let partitions = self.partitions().filter(|partition| !partition.by_hand);
         Config {
-            settings: self.settings.clone(),
+            settings: self.settings().clone(),
             nodes: nodes.map(|node| node.configured.clone()).collect(),
             partitions: partitions.map(|partition| partition.configured.clone()).collect(),
             by_order: false,

@@ -404,18 +404,18 @@ impl Cluster {
         self.requests.insert(key, accepted);
         while self.requests.len() > REQUESTS_MAX {
             let (_, oldest) =
-                self.index.requests_by_age.pop_first().expect("every request is indexed");
+                self.index.requests_by_age.remove_min().expect("every request is indexed");
             self.requests.remove(&oldest);
         }
         assert_eq!(self.requests.len(), self.index.requests_by_age.len(), "stale request index");
     }
 
     pub(crate) fn purge_requests(&mut self, at: Time) {
-        while let Some((stored, key)) = self.index.requests_by_age.first().copied() {
+        while let Some((stored, key)) = self.index.requests_by_age.get_min().copied() {
             if stored + REQUEST_AGE_MAX > at {
                 break;
             }
-            self.index.requests_by_age.pop_first();
+            self.index.requests_by_age.remove_min();
             self.requests.remove(&key);
         }
     }

@@ -14,10 +14,10 @@ mod tests;
 pub(crate) mod tracker;
 pub(crate) mod usage;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use flurm_base::codec;
+use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use crate::Record;
@@ -101,9 +101,9 @@ pub struct Outbox {
     epoch: u64,
     last: u64,
     trimmed: u64,
-    entries: BTreeMap<u64, Arc<Record>>,
+    entries: OrdMap<u64, Arc<Record>>,
     /// The entries that a full outbox discards, by [`Record::discard_rank`].
-    expendable: BTreeSet<(u8, u64)>,
+    expendable: OrdSet<(u8, u64)>,
     bytes: u64,
     discarded: u64,
 }
@@ -146,7 +146,7 @@ impl Outbox {
         while self.entries.len() >= backlog_max as usize || self.bytes + bytes > OUTBOX_BYTES_MAX {
             self.discarded += 1;
             let victim =
-                self.expendable.first().filter(|(other, _)| rank.is_none_or(|own| *other <= own));
+                self.expendable.get_min().filter(|(other, _)| rank.is_none_or(|own| *other <= own));
             let Some(&(_, number)) = victim else { return false };
             self.remove(number);
         }
@@ -164,7 +164,7 @@ impl Outbox {
 
     pub(crate) fn trim(&mut self, through: u64) {
         self.trimmed = self.trimmed.max(through.min(self.last));
-        while let Some(number) = self.entries.keys().next().filter(|at| **at <= self.trimmed) {
+        while let Some((number, _)) = self.entries.get_min().filter(|(at, _)| *at <= self.trimmed) {
             self.remove(*number);
         }
     }
@@ -172,7 +172,7 @@ impl Outbox {
     /// Begins `epoch` with the entries that are left, apart from writes for the old store.
     pub(crate) fn restart(&mut self, epoch: u64) {
         let old = std::mem::replace(self, Self { epoch, ..Self::default() });
-        for record in old.entries.into_values() {
+        for (_, record) in old.entries {
             if !matches!(*record, Record::Write(_) | Record::Import(..)) {
                 self.push(record, u32::MAX);
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use flurm_base::{AttemptId, JobId, Time, codec};
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::cluster_records::TrackedReservation;
@@ -21,10 +22,10 @@ pub(crate) struct Tracker {
     pub(super) completions: Outbox,
     /// The storage that `accounting` is numbered for.
     storage: Storage,
-    pub(super) jobs: BTreeMap<JobId, TrackedJob>,
+    pub(super) jobs: OrdMap<JobId, TrackedJob>,
     /// Nodes that are out of service.
-    pub(super) nodes: BTreeMap<NodeName, u64>,
-    pub(super) reservations: BTreeMap<String, TrackedReservation>,
+    pub(super) nodes: OrdMap<NodeName, u64>,
+    pub(super) reservations: flurm_base::Shared<BTreeMap<String, TrackedReservation>>,
     pub(super) reservation_last: u32,
     pub(super) registered: Option<u64>,
     pub(super) resources: Option<u64>,
@@ -45,7 +46,7 @@ impl Tracker {
 
     /// Keeps the record of a pending job whose attempt gets another ID.
     pub(crate) fn rename_attempt(&mut self, job: JobId, attempt: AttemptId) {
-        self.jobs.entry(job).and_modify(|tracked| tracked.attempt = attempt);
+        _ = self.jobs.entry(job).and_modify(|tracked| tracked.attempt = attempt);
     }
 }
 
@@ -104,7 +105,7 @@ impl Cluster {
             return;
         }
         let at = self.updated.jobs.max(self.updated.nodes);
-        let mut touched = self.touched.0.clone();
+        let mut touched = self.touched().to_vec();
         touched.sort_unstable();
         touched.dedup();
         touched.into_iter().for_each(|id| self.record_job(at, id));
@@ -181,7 +182,9 @@ impl Cluster {
         (tracker.registered, tracker.resources, tracker.import) = (None, None, None);
         tracker.nodes.clear();
         tracker.reservations.clear();
-        tracker.jobs.values_mut().for_each(TrackedJob::forget_recorded);
+        for id in Vec::from_iter(tracker.jobs.keys().copied()) {
+            tracker.jobs[&id].forget_recorded();
+        }
     }
 
     pub(crate) fn act_on_outbox(&mut self, at: Time, act: &OutboxAct) -> Outcome {

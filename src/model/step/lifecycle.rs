@@ -53,7 +53,7 @@ impl Cluster {
 
     /// The earliest time at which a step passes its limit.
     pub fn step_limit_next(&self) -> Option<Time> {
-        self.index.step_limits.first().map(|(at, _)| *at)
+        self.index.step_limits.get_min().map(|(at, _)| *at)
     }
 
     /// Orders for a job's undelivered allocation notices and step signals.

@@ -142,7 +142,7 @@ impl ViewContext<'_> {
     fn throttle_finding(&self, job: &Job) -> Finding {
         let array = job.array.as_ref();
         let most = array.and_then(|array| array.running_max).unwrap_or(0);
-        let tasks = array.and_then(|array| self.cluster.array(array.job));
+        let tasks = array.and_then(|array| self.cluster.array_index(array.job));
         let running = tasks.map_or(0, |tasks| tasks.running);
         let text = format!("the array has ArrayTaskThrottle={most}; running tasks: {running}");
         let finding = Finding::new(Reason::ArrayTaskLimit.text(), "limit", text);

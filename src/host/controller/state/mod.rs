@@ -11,7 +11,7 @@ use std::time::Duration;
 use flurm_base::Span;
 use flurm_base::knob::Knob;
 use flurm_ctld::{NodeLiveness, StartEstimates, ViewContext};
-use flurm_model::{Command, Reply};
+use flurm_model::{Cluster, Command, Reply};
 use flurm_raft::{OrderedLog, ProposeError, Status};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
@@ -346,7 +346,14 @@ impl<E: Env> Controller<E> {
         &self.inner.health
     }
 
-    /// The replicated state. Must not be held across an await.
+    /// An immutable version of the replicated state. Holding it does not delay `apply`, which then
+    /// copies the parts that it changes.
+    pub fn cluster(&self) -> Arc<Cluster> {
+        self.replica().frozen()
+    }
+
+    /// The replica's lock, for lookups that take logarithmic time. It blocks `apply`, and must not be
+    /// held across an await. Longer reads use [`Self::cluster`].
     pub fn replica(&self) -> RwLockReadGuard<'_, Replica> {
         // A poisoned lock means that applying panicked, which stops this replica anyway.
         self.inner.replica.read().unwrap_or_else(PoisonError::into_inner)

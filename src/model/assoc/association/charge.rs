@@ -79,7 +79,7 @@ impl Cluster {
         // A reset matters as long as a job that started before it is running.
         let first = self.holding().filter_map(|job| job.start).min();
         let matters = |usage: &Usage| first.is_some_and(|first| first < usage.reset());
-        self.usage.retain(|_, usage| {
+        crate::cluster::table::retain(&mut self.usage, |_, usage| {
             matters(usage) || !usage.since(since).decayed(at, half_life).is_gone()
         });
         let mut all = std::mem::take(&mut self.qos_usage);

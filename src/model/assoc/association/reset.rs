@@ -39,7 +39,7 @@ impl Cluster {
                 self.associations_up(own).skip(1).map(|up| key_of(&self.associations()[up]));
             let is_top = !self.associations_up(own).skip(1).any(|up| tops.contains(&up));
             for key in above.filter(|_| is_top).collect::<Vec<_>>() {
-                self.usage.entry(key).and_modify(|sum| *sum = sum.minus(&gone, half_life));
+                _ = self.usage.entry(key).and_modify(|sum| *sum = sum.minus(&gone, half_life));
             }
         }
         for (name, raw_s) in qos {
@@ -69,7 +69,7 @@ impl Cluster {
                 names.take(DEPTH_MAX).map(account_key)
             };
             for key in up(left) {
-                self.usage.entry(key).and_modify(|sum| *sum = sum.minus(&moved, half_life));
+                _ = self.usage.entry(key).and_modify(|sum| *sum = sum.minus(&moved, half_life));
             }
             for key in up(parent) {
                 let sum = self.usage.entry(key).or_default();
@@ -87,7 +87,7 @@ impl Cluster {
         }
         // A mistake in associations.conf must not erase the fair-share history.
         if self.settings.accounting.source == AssociationSource::Storage {
-            self.usage.retain(|key, _| indexes.contains_key(key));
+            crate::cluster::table::retain(&mut self.usage, |key, _| indexes.contains_key(key));
             self.qos_usage.retain(|name, _| now.qos.iter().any(|qos| qos.name == *name));
         }
     }

@@ -136,7 +136,7 @@ impl Cluster {
             TaskAct::Kill { .. } | TaskAct::Suspend { .. } => return None,
         };
         let (mut selected, mut copies) = (Vec::new(), 0u64);
-        for job in self.array(array)?.records.iter().map(|id| &self.jobs[id]) {
+        for job in self.array_index(array)?.records.iter().map(|id| &self.jobs[id]) {
             let membership = job.array.as_ref()?;
             let divided = match (tasks, membership.task) {
                 (Some(tasks), Some(task)) if !tasks.contains(task) => continue,

@@ -7,9 +7,8 @@ mod growth;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-
 use flurm_base::{JobId, codec};
+use imbl::OrdMap;
 
 pub use growth::DataGrowth;
 
@@ -22,7 +21,7 @@ pub(crate) const LIST_ITEM_BYTES: u64 = 32;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
     all: u64,
-    users: BTreeMap<u32, u64>,
+    users: OrdMap<u32, u64>,
 }
 
 impl Totals {

@@ -99,8 +99,8 @@ impl SnapshotDecoder {
                 self.parts.push(Part::Batch(Arc::new(batch)));
             }
             Record::Job(job, spec) => self.add_job(*job, &spec)?,
-            Record::Steps(id, steps) => _ = self.cluster().steps.insert(id, steps),
-            Record::Crontab(uid, crontab) => _ = self.cluster().crontabs.insert(uid, crontab),
+            Record::Steps(id, steps) => self.cluster().steps.insert(id, steps),
+            Record::Crontab(uid, crontab) => self.cluster().crontabs.insert(uid, crontab),
             Record::End => self.has_ended = true,
         }
         Ok(())

@@ -1,13 +1,15 @@
 //! Encodes a frozen copy of the state in chunks.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, btree_map};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use flurm_base::{JobId, codec};
+use imbl::OrdMap;
 
 use super::{LENGTH_BYTES, PartNumber, Record, Script, Spec};
 use crate::cluster::pool::{BLANK, Key, Part, without_parts};
+use crate::cluster::table::Table;
 use crate::codec::KIND_SNAPSHOT;
 use crate::{Batch, Cluster, Crontab, Job, JobSteps};
 
@@ -20,10 +22,10 @@ pub struct SnapshotEncoder {
     version: u8,
     head: Option<Box<Cluster>>,
     /// Held to the end, so that the addresses in `parts` and `specs` stay valid.
-    jobs: Vec<Arc<Job>>,
-    jobs_done: usize,
-    steps: btree_map::IntoIter<JobId, JobSteps>,
-    crontabs: btree_map::IntoIter<u32, Crontab>,
+    _jobs: OrdMap<JobId, Arc<Job>>,
+    jobs_left: <OrdMap<JobId, Arc<Job>> as IntoIterator>::IntoIter,
+    steps: <Table<JobId, JobSteps> as IntoIterator>::IntoIter,
+    crontabs: <Table<u32, Crontab> as IntoIterator>::IntoIter,
     has_ended: bool,
     parts: BTreeMap<Key, PartNumber>,
     specs: BTreeMap<Key, JobId>,
@@ -55,7 +57,7 @@ impl PartialEq for ByScript {
 impl Eq for ByScript {}
 
 impl SnapshotEncoder {
-    /// Freezes the state. Job records are shared, not copied, and nothing is encoded yet.
+    /// Freezes the state. Takes constant time: nothing is copied or encoded yet.
     pub fn new(cluster: &Cluster) -> Self {
         // No `..`: a new field must not be left out silently.
         let head = Cluster {
@@ -70,10 +72,10 @@ impl SnapshotEncoder {
             priority_next: cluster.priority_next,
             updated: cluster.updated,
             starts_refused: cluster.starts_refused,
-            steps: BTreeMap::new(),
+            steps: Table::default(),
             reservations: cluster.reservations.clone(),
             usage: cluster.usage.clone(),
-            crontabs: BTreeMap::new(),
+            crontabs: Table::default(),
             triggers: cluster.triggers.clone(),
             qos_usage: cluster.qos_usage.clone(),
             tuning: Clone::clone(&cluster.tuning),
@@ -89,8 +91,8 @@ impl SnapshotEncoder {
         Self {
             version: cluster.version(),
             head: Some(Box::new(head)),
-            jobs: cluster.jobs.frozen(),
-            jobs_done: 0,
+            _jobs: cluster.jobs.records().clone(),
+            jobs_left: cluster.jobs.records().clone().into_iter(),
             steps: cluster.steps.clone().into_iter(),
             crontabs: cluster.crontabs.clone().into_iter(),
             has_ended: false,
@@ -105,13 +107,12 @@ impl SnapshotEncoder {
         let record = if let Some(head) = self.head.take() {
             chunk.extend([KIND_SNAPSHOT, self.version]);
             Record::Head(head)
-        } else if let Some(job) = self.jobs.get(self.jobs_done).cloned() {
-            self.jobs_done += 1;
+        } else if let Some((_, job)) = self.jobs_left.next() {
             self.job_record(&job, chunk)
         } else if let Some((id, steps)) = self.steps.next() {
-            Record::Steps(id, steps)
+            Record::Steps(id, Arc::unwrap_or_clone(steps))
         } else if let Some((uid, crontab)) = self.crontabs.next() {
-            Record::Crontab(uid, crontab)
+            Record::Crontab(uid, Arc::unwrap_or_clone(crontab))
         } else {
             self.has_ended = true;
             Record::End

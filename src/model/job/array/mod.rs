@@ -12,8 +12,10 @@ mod tests;
 mod transitions;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
 
 use flurm_base::JobId;
+use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use crate::{Job, JobBase, TaskSet};
@@ -66,6 +68,34 @@ impl Job {
 }
 
 /// Index of the job records of one array.
+#[derive(Clone, Debug, Default)]
+pub struct ArrayIndex {
+    /// All records.
+    pub records: OrdSet<JobId>,
+    /// Single-task records by task ID.
+    pub tasks: OrdMap<u32, JobId>,
+    /// Number of running and suspended tasks.
+    pub running: u32,
+    copy: OnceLock<Arc<ArrayUse>>,
+}
+
+impl ArrayIndex {
+    pub(crate) fn as_use(&self) -> &ArrayUse {
+        self.copy.get_or_init(|| {
+            let records = self.records.iter().copied().collect();
+            let tasks = self.tasks.iter().map(|(task, id)| (*task, *id)).collect();
+            Arc::new(ArrayUse { records, tasks, running: self.running })
+        })
+    }
+}
+
+impl PartialEq for ArrayIndex {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.records, &self.tasks, self.running) == (&other.records, &other.tasks, other.running)
+    }
+}
+
+/// A copy of an [`ArrayIndex`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArrayUse {
     /// All records.
@@ -77,9 +107,10 @@ pub struct ArrayUse {
 }
 
 /// Adds a job to the array index, or removes it.
-pub(crate) fn count(arrays: &mut BTreeMap<JobId, ArrayUse>, job: &Job, add: bool) {
+pub(crate) fn count(arrays: &mut OrdMap<JobId, ArrayIndex>, job: &Job, add: bool) {
     let Some(membership) = &job.array else { return };
     let array = arrays.entry(membership.job).or_default();
+    array.copy.take();
     let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
     if add {
         array.records.insert(job.id);

@@ -4,9 +4,8 @@
 //! of them could stall every replica for minutes. Dependents beyond the bound are recorded instead,
 //! and the leader has them evaluated by further commands.
 
-use std::collections::BTreeSet;
-
 use flurm_base::{JobId, Time};
+use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::Events;
@@ -18,14 +17,14 @@ const JOBS_PER_CONDITION: usize = 16;
 /// Jobs whose dependencies are due to be evaluated.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Deferred {
-    pub(super) jobs: BTreeSet<JobId>,
+    pub(super) jobs: OrdSet<JobId>,
     /// The job ID at which evaluation continues. It wraps around, so that no job starves.
     next: u32,
 }
 
 impl Deferred {
     fn pop(&mut self) -> Option<JobId> {
-        let id = *self.jobs.range(JobId(self.next)..).next().or(self.jobs.first())?;
+        let id = *self.jobs.range(JobId(self.next)..).next().or(self.jobs.get_min())?;
         self.jobs.remove(&id);
         self.next = id.0.wrapping_add(1);
         Some(id)

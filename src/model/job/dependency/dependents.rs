@@ -1,9 +1,10 @@
 //! Evaluation of dependencies: at submission, on update, and whenever a job they name starts or
 //! ends.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use flurm_base::{JobId, Time, work};
+use imbl::{OrdMap, OrdSet};
 
 use crate::cluster::apply::Events;
 use crate::job::dependency::{Progress, evaluate};
@@ -18,9 +19,9 @@ const DEPTH_MAX: u32 = 10;
 /// Reverse index from dependency targets to the pending jobs that wait for them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Dependents {
-    by_job: BTreeMap<JobId, BTreeSet<JobId>>,
-    by_name: BTreeMap<(u32, String), BTreeSet<JobId>>,
-    pub(crate) due: BTreeSet<(Time, JobId)>,
+    by_job: OrdMap<JobId, OrdSet<JobId>>,
+    by_name: OrdMap<(u32, String), OrdSet<JobId>>,
+    pub(crate) due: OrdSet<(Time, JobId)>,
 }
 
 impl Dependents {
@@ -63,7 +64,7 @@ impl Dependents {
     }
 }
 
-fn put<K: Ord>(map: &mut BTreeMap<K, BTreeSet<JobId>>, key: K, job: JobId, add: bool) {
+fn put<K: Ord + Clone>(map: &mut OrdMap<K, OrdSet<JobId>>, key: K, job: JobId, add: bool) {
     if add {
         map.entry(key).or_default().insert(job);
         return;

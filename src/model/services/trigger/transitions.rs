@@ -127,7 +127,7 @@ impl Cluster {
         };
         if watched != self.triggers.is_watching() {
             // Controller changes that occur while no trigger exists must not fire later triggers.
-            let all = &mut self.triggers;
+            let all = &mut *self.triggers;
             (all.leader, all.silent, all.primary_failed) = (None, None, false);
             self.index.node_marks = self.all_node_marks();
         }
@@ -149,7 +149,7 @@ impl Cluster {
             }
             _ => {}
         }
-        let all = &mut self.triggers;
+        let all = &mut *self.triggers;
         if all.standing.values().any(|standing| standing.trigger == *trigger) {
             return Err(Refusal::from(Errno::TriggerDup));
         }
@@ -189,7 +189,7 @@ impl Cluster {
     }
 
     fn note_leader(&mut self, at: Time, leader: u32) -> Reply {
-        let all = &mut self.triggers;
+        let all = &mut *self.triggers;
         let event = match (all.leader.replace(leader), leader) {
             (None, _) => return Reply::Done,
             (Some(last), now) if last == now => return Reply::Stale,
@@ -204,7 +204,7 @@ impl Cluster {
     fn note_silent(&mut self, at: Time, silent: &BTreeSet<u64>) -> Reply {
         let present = self.settings.controllers.iter().filter(|one| !one.left);
         let present: Vec<u64> = present.map(|one| one.id).collect();
-        let all = &mut self.triggers;
+        let all = &mut *self.triggers;
         let Some(before) = all.silent.replace(silent.clone()) else { return Reply::Done };
         let mut event = 0;
         for id in before.symmetric_difference(silent).filter(|id| present.contains(id)) {
@@ -230,7 +230,7 @@ impl Cluster {
     }
 
     /// The non-zero event bits of all nodes; empty unless events are being recorded.
-    pub(crate) fn all_node_marks(&self) -> BTreeMap<NodeName, u32> {
+    pub(crate) fn all_node_marks(&self) -> imbl::OrdMap<NodeName, u32> {
         let nodes = self.nodes.iter().filter(|_| self.triggers.is_watching());
         let marks =
             nodes.map(|(name, node)| (name.clone(), node_marks(node, self.is_vacant(name))));
@@ -285,7 +285,7 @@ impl Cluster {
                 None => {}
             }
         }
-        let all = &mut self.triggers;
+        let all = &mut *self.triggers;
         if gathered {
             (all.news, all.other, all.since) = (BTreeMap::new(), 0, None);
         }
@@ -346,7 +346,7 @@ impl Cluster {
     }
 
     fn fire(&mut self, at: Time, id: u32, told: TriggerArgument, over: bool) {
-        let all = &mut self.triggers;
+        let all = &mut *self.triggers;
         let standing = all.standing.get_mut(&id).expect("the trigger to fire exists");
         let trigger = standing.trigger.clone();
         (standing.fires, standing.fired) = (None, Some(at));
@@ -372,7 +372,7 @@ impl Cluster {
             gid: OWN_GROUP,
             program,
         };
-        let all = &mut self.triggers;
+        let all = &mut *self.triggers;
         all.run_last = all.run_last.wrapping_add(1);
         all.runs.insert(all.run_last, TriggerRun { id: 0, trigger, told });
     }

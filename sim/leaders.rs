@@ -75,6 +75,10 @@ impl<E: Env> OrderedLog<E> for WatchedLog<E> {
         })
     }
 
+    fn has_recent_quorum(&self) -> bool {
+        self.log.has_recent_quorum()
+    }
+
     fn leader(&self) -> Option<Leader> {
         let leader = self.log.leader();
         self.note_belief(leader);

@@ -264,6 +264,13 @@ impl OrderedLog<SimEnv> for LightMember {
         Box::pin(self.read_now())
     }
 
+    /// Links stand in for heartbeats, so a deposed leader that is linked again reports a quorum.
+    fn has_recent_quorum(&self) -> bool {
+        let Status { id: own, voters, ready, .. } = self.status();
+        let linked = voters.iter().filter(|id| **id == own || self.reaches(**id)).count();
+        ready && voters.len() < 2 * linked
+    }
+
     fn leader(&self) -> Option<Leader> {
         self.read_status(|status| status.leader)
     }

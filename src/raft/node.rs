@@ -213,6 +213,22 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         Rt::<E>::timeout(wait, reading).await.unwrap_or(Err(ReadError::NoQuorum))
     }
 
+    /// Whether this member leads, is connected to a quorum, and was acknowledged by one within the
+    /// minimum election timeout. Unlike [`Node::read_barrier`], this proves nothing.
+    pub fn has_recent_quorum(&self) -> bool {
+        let (config, metrics) = (&self.inner.config, self.inner.raft.metrics());
+        let (voters, acknowledged) = {
+            let metrics = metrics.borrow_watched();
+            let voters: Vec<u64> = metrics.membership_config.voter_ids().collect();
+            (voters, metrics.last_quorum_acked.as_ref().map(|at| flurm_rt::Instant::elapsed(&**at)))
+        };
+        let is_recent = acknowledged.is_some_and(|ago| ago < config.election_min.duration());
+        let connected = voters.iter().filter(|id| **id == config.id || self.reaches(**id)).count();
+        self.leading().is_some()
+            && (is_recent || voters == [config.id])
+            && voters.len() < 2 * connected
+    }
+
     /// Returns the leader known to this member.
     pub fn leader(&self) -> Option<Leader> {
         self.inner.status.borrow_watched().leader

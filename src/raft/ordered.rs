@@ -36,6 +36,12 @@ pub trait OrderedLog<E: Env>: Send + Sync + 'static {
     /// Waits until a read from the state machine is linearizable, and returns the read index.
     fn read_barrier(&self) -> Pending<'_, Result<u64, ReadError>>;
 
+    /// Whether this member leads and a quorum has answered it lately, so that a proposal is likely
+    /// to commit. A hint that nothing but efficiency may rely on; `false` by default.
+    fn has_recent_quorum(&self) -> bool {
+        false
+    }
+
     /// Returns the leader known to this member.
     fn leader(&self) -> Option<Leader>;
 
@@ -137,6 +143,10 @@ impl<E: Env, S: StateMachine> OrderedLog<E> for Node<E, S> {
 
     fn read_barrier(&self) -> Pending<'_, Result<u64, ReadError>> {
         Box::pin(Node::read_barrier(self))
+    }
+
+    fn has_recent_quorum(&self) -> bool {
+        Node::has_recent_quorum(self)
     }
 
     fn leader(&self) -> Option<Leader> {

@@ -24,6 +24,7 @@ pub const KNOWN: &[&str] = &[
     "a damaged snapshot was noticed",
     "a dependency was evaluated by a later command",
     "a disk had no room",
+    "a follower answered a read",
     "a forwarded request got no answer",
     "a job ended on a lost node without a fence",
     "a job got its nodes and waits for its turn",

@@ -56,7 +56,7 @@ fn dispatchers_and_rules_list_the_same_requests() {
     assert_eq!(messages("node/dispatch.rs"), listed(Endpoint::Node));
     assert_eq!(matched("stepd/api.rs", "request_type::"), listed(Endpoint::StepdApi));
     assert_eq!(matched("stepd/socket.rs", "byte == ["), listed(Endpoint::StepdControl));
-    let local = messages("controller/rpc/dispatch.rs");
+    let local = messages("controller/rpc/local.rs");
     assert!(local.contains("requestping") && local.is_subset(&listed(Endpoint::Controller)));
 }
 

@@ -46,6 +46,7 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("host_never_repeats_an_order", "an unacknowledged order is not resent"),
     ("host_numbers_devices_anew", "a job's environment lists the first devices, not its own"),
     ("host_planner_stops_when_idle", "the scheduler never runs again after an idle pass"),
+    ("host_followers_read_early", "a follower answers a read before it has applied the read index"),
     ("host_reads_without_a_leader", "any controller serves reads from stale state"),
     ("host_refuses_what_it_may_have_taken", "a submission that may have committed is rejected"),
     ("host_reports_once", "an undelivered report is not retried"),

@@ -16,7 +16,7 @@ use flurm_wire::{Errno, Message, Release, names};
 
 use super::{policy, storage};
 use crate::controller::peers::Forwarded;
-use crate::controller::rpc::forward::through_leader;
+use crate::controller::rpc::route::through_leader;
 use crate::controller::state::Controller;
 use crate::net::frame_io::{read_frame, write_frame};
 

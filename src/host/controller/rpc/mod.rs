@@ -1,14 +1,21 @@
 //! The request path: decode, look up, decide, commit, reply.
 
 pub(crate) mod allocations;
-pub(crate) mod dispatch;
+mod class;
+pub(crate) mod decide;
+mod dispatch;
+mod execute;
 pub(crate) mod forward;
 pub(crate) mod job_submit;
 mod job_submit_lua;
+mod leadership;
+mod local;
 pub(crate) mod lookup;
 pub(crate) mod node_addresses;
+pub(crate) mod read;
 pub(crate) mod reply;
 mod respond;
+pub(crate) mod route;
 pub(crate) mod session;
 mod submit_host;
 pub(crate) mod token_request;

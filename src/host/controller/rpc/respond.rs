@@ -1,4 +1,4 @@
-//! Routes an authenticated request to the controller that answers it.
+//! Decodes an authenticated request, identifies its sender and has it answered.
 
 use flurm_base::RequestKey;
 use flurm_ctld::Refused;
@@ -7,9 +7,9 @@ use flurm_wire::{Errno, Frame, Message};
 
 use crate::auth::Verified;
 use crate::controller::peers::Forwarded;
-use crate::controller::rpc::forward::through_leader;
 use crate::controller::rpc::reply::{Response, code};
-use crate::controller::rpc::{dispatch, lookup};
+use crate::controller::rpc::route::{Call, route};
+use crate::controller::rpc::{local, lookup};
 use crate::controller::state::Controller;
 use crate::log_target::CONTROLLER_RPC;
 use crate::net::rpc::TRY_AGAIN;
@@ -46,7 +46,7 @@ pub(super) async fn respond<E: Env>(
         return plain(code(Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR));
     }
     tracing::debug!(target: CONTROLLER_RPC, uid = verified.identity.uid, from = ?peer.addr, "{}", message.name());
-    if let Some(reply) = dispatch::locally(controller, &message, release, verified.identity).await {
+    if let Some(reply) = local::answer(controller, &message, release, verified.identity).await {
         return plain(reply);
     }
     let user = match lookup::user_of(controller, &message, &verified).await {
@@ -59,7 +59,7 @@ pub(super) async fn respond<E: Env>(
             return plain(unavailable(controller, text).message());
         }
     };
-    let forwarded = Forwarded {
+    let sender = Forwarded {
         uid: verified.identity.uid,
         gid: verified.identity.gid,
         key: Some(verified.key.unwrap_or_else(|| fresh_key(controller)).0),
@@ -67,10 +67,9 @@ pub(super) async fn respond<E: Env>(
         peer: super::submit_host::sender(controller, &peer.addr),
         release: release.version(),
         msg_type: frame.header.msg_type,
-        body: frame.body.to_vec(),
+        body: Vec::new(),
     };
-    let (msg_type, body) = through_leader(controller, stream, &forwarded).await?;
-    Some(Response::encoded(msg_type, body))
+    route(controller, stream, Call { sender, release, message: &message, body: frame.body }).await
 }
 
 fn unreadable_body(error: &flurm_wire::DecodeError) -> Errno {

@@ -23,6 +23,7 @@ use crate::controller::inspect::Gate;
 use crate::controller::metrics::ControllerMetrics;
 use crate::controller::replica::Replica;
 use crate::controller::restart::StartFiles;
+use crate::controller::rpc::read::Reads;
 use crate::controller::state::clients::{AllocationReplies, Waiters};
 use crate::controller::state::script::Script;
 use crate::drain::Drain;
@@ -79,6 +80,7 @@ struct Inner<E: Env> {
     handover_lock: futures_util::lock::Mutex<()>,
     digests: Digests,
     queries: Gate<E>,
+    reads: Reads<E>,
     metrics: ControllerMetrics,
 }
 
@@ -186,6 +188,7 @@ impl<E: Env> Controller<E> {
                 handover_lock: futures_util::lock::Mutex::new(()),
                 digests: Digests::default(),
                 queries: Gate::default(),
+                reads: Reads::default(),
                 metrics: ControllerMetrics::default(),
             }),
         }
@@ -235,6 +238,11 @@ impl<E: Env> Controller<E> {
     /// The limits on the queries of the console and the dashboard.
     pub(crate) fn queries(&self) -> &Gate<E> {
         &self.inner.queries
+    }
+
+    /// The state of the read path.
+    pub(crate) fn reads(&self) -> &Reads<E> {
+        &self.inner.reads
     }
 
     /// The name of a Raft member, for messages.

@@ -1,0 +1,189 @@
+//! Carries out the leader's decision on a request: commits commands and builds the reply.
+
+use flurm_base::Time;
+use flurm_ctld::{Action, Refused, ReplyKind};
+use flurm_model::{Command, Reply};
+use flurm_rt::{Clock, Env};
+use flurm_wire::records::BurstBufferStatus;
+use flurm_wire::{Errno, Message};
+
+use crate::controller::leader::burst_buffer;
+use crate::controller::rpc::decide::{self, internal_error};
+use crate::controller::rpc::leadership::Leadership;
+use crate::controller::rpc::reply::code;
+use crate::controller::rpc::{allocations, node_addresses};
+use crate::controller::state::{Controller, ProposeFailure};
+use crate::controller::{accounting, reconfigure, trace};
+use crate::task::contain_future;
+
+/// Executes an action and returns the reply for a client with protocol version `release`.
+pub(super) async fn execute<E: Env>(
+    controller: &Controller<E>,
+    leadership: Leadership,
+    action: Action,
+    release: u16,
+    began: Option<Time>,
+) -> Result<Message, ProposeFailure> {
+    match &action {
+        Action::Propose(..) => {}
+        Action::ProposeMany(commands, _) if !commands.is_empty() => leadership.check(controller)?,
+        _ => leadership.confirm(controller).await?,
+    }
+    Ok(match action {
+        Action::Reply(reply) => reply,
+        Action::Replay(kind, earlier) => reply_for(controller, &kind, &earlier).await?,
+        Action::Propose(command, kind) => {
+            commit(controller, leadership, &command, &kind, began).await?
+        }
+        Action::ProposeMany(commands, gather) => {
+            let mut replies = Vec::with_capacity(commands.len());
+            for command in commands {
+                replies.push(propose(controller, leadership, &command).await?);
+            }
+            flurm_ctld::committed_many(&gather, &replies)
+        }
+        Action::Reconfigure => reconfigure_cluster(controller).await,
+        Action::AccountingUpdate(all) => accounting::updates::apply(controller, &all).await,
+        Action::Statistics { reset } => statistics(controller, reset).await,
+        Action::SignSbcast(body) => allocations::sign_sbcast(controller, *body, release).await,
+        Action::SignAddresses(nodes) => node_addresses::answer(controller, nodes, release).await,
+        Action::BurstBufferStatus(arguments) => {
+            let status_resp = Some(burst_buffer::status(controller, &arguments).await);
+            Message::ResponseBurstBufferStatus(BurstBufferStatus { status_resp })
+        }
+        Action::NotifyClient(client, notice) => {
+            allocations::notify_client(controller, client, &notice)
+        }
+        Action::NotifyBatchHost(node, notice) => {
+            allocations::notify_batch_host(controller, node, &notice)
+        }
+    })
+}
+
+/// Commits a command, unless `burst_buffer.lua` refuses it, and returns the reply.
+async fn commit<E: Env>(
+    controller: &Controller<E>,
+    leadership: Leadership,
+    command: &Command,
+    kind: &ReplyKind,
+    began: Option<Time>,
+) -> Result<Message, ProposeFailure> {
+    if let Some(refusal) = burst_buffer::validate(controller, command).await {
+        leadership.confirm(controller).await?;
+        return Ok(refusal);
+    }
+    leadership.check(controller)?;
+    if let Some(early) = planted_answer(controller, command) {
+        return Ok(flurm_ctld::committed(kind, &early));
+    }
+    let reply = propose(controller, leadership, command).await?;
+    trace::submitted(controller, began, &reply);
+    let reply = allocations::retry_busy_step(controller, command, reply).await?;
+    record_registration(controller, kind, &reply);
+    allocations::on_answer(controller, command, &reply);
+    reply_for(controller, kind, &reply).await
+}
+
+/// Proposes a command. One that needs a later cluster version is refused without a commit.
+async fn propose<E: Env>(
+    controller: &Controller<E>,
+    leadership: Leadership,
+    command: &Command,
+) -> Result<Reply, ProposeFailure> {
+    let reply = controller.propose(command).await?;
+    let is_refused = matches!(reply, Reply::Refused(_));
+    if is_refused && command.encode_for(controller.replica().cluster()).is_err() {
+        leadership.confirm(controller).await?;
+    }
+    Ok(reply)
+}
+
+/// Builds the reply for a committed command.
+async fn reply_for<E: Env>(
+    controller: &Controller<E>,
+    kind: &ReplyKind,
+    reply: &Reply,
+) -> Result<Message, ProposeFailure> {
+    let built = contain_future(build_reply(controller, kind, reply)).await;
+    let mut message = built.unwrap_or_else(|panic| {
+        let note = String::from("the request was committed, but its reply could not be built");
+        Ok(flurm_ctld::say(internal_error(panic), Some(note)))
+    })?;
+    trace::export_to_client(controller, &mut message);
+    Ok(message)
+}
+
+async fn build_reply<E: Env>(
+    controller: &Controller<E>,
+    kind: &ReplyKind,
+    reply: &Reply,
+) -> Result<Message, ProposeFailure> {
+    match (kind, reply) {
+        (ReplyKind::Allocated { immediate }, Reply::Submitted { job, .. }) => {
+            allocations::allocated(controller, *job, *immediate).await
+        }
+        (ReplyKind::HetAllocated { immediate }, Reply::Submitted { job, .. }) => {
+            allocations::het_allocated(controller, *job, *immediate).await
+        }
+        (ReplyKind::StepCreated { release }, Reply::StepCreated { job, step }) => {
+            Ok(allocations::step_created(controller, *job, *step, *release).await)
+        }
+        _ => Ok(flurm_ctld::committed(kind, reply)),
+    }
+}
+
+/// Planted bugs: returns a result before the command has committed.
+fn planted_answer<E: Env>(controller: &Controller<E>, command: &Command) -> Option<Reply> {
+    let early = match command {
+        Command::Submit { .. } if flurm_base::planted::is("host_accepts_before_commit") => {
+            let job = flurm_base::JobId(controller.replica().cluster().job_id_next());
+            let attempt = flurm_base::AttemptId(0);
+            Reply::Submitted { job, attempt, repeated: false }
+        }
+        Command::Kill { .. } if flurm_base::planted::is("host_cancels_before_commit") => {
+            Reply::Done
+        }
+        _ => return None,
+    };
+    let (controller, command) = (controller.clone(), command.clone());
+    crate::task::detach::<E>(async move {
+        // Ignoring the outcome is the bug.
+        let _lost = controller.propose(&command).await;
+    });
+    Some(early)
+}
+
+/// Returns the sdiag statistics, optionally resetting them first.
+async fn statistics<E: Env>(controller: &Controller<E>, reset: bool) -> Message {
+    let (now, cluster) = (controller.env().clock().wall(), controller.cluster());
+    let counters = controller.replica().diagnostics().clone();
+    let is_long = decide::is_many(cluster.holding_count());
+    let work = move || {
+        let mut counts = counters.lock();
+        if reset {
+            counts.reset(now);
+        }
+        Message::ResponseStatsInfo(Box::new(counts.answer(&cluster, now)))
+    };
+    decide::run::<E, _>(is_long, work).await.unwrap_or_else(internal_error)
+}
+
+/// After a committed node registration, records the node as responding and logs its orphans.
+fn record_registration<E: Env>(controller: &Controller<E>, kind: &ReplyKind, reply: &Reply) {
+    if let (ReplyKind::Registered { node, .. }, Reply::Registered { orphans }) = (kind, reply) {
+        crate::controller::orders::record_response(controller, node);
+        for (job, attempt) in orphans {
+            tracing::warn!(job = job.0, "terminating orphaned attempt {attempt} on {node}");
+        }
+    }
+}
+
+async fn reconfigure_cluster<E: Env>(controller: &Controller<E>) -> Message {
+    match reconfigure::reconfigure(controller).await {
+        Ok(()) => code(Errno::SLURM_SUCCESS),
+        Err(text) => {
+            tracing::error!("could not reconfigure: {text}");
+            Refused::because(Errno::SLURM_ERROR.0, text).message()
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Requests that every controller answers without a leader's state, such as pings.
+
+use std::pin::Pin;
+
+use flurm_ctld::Identity;
+use flurm_rt::Env;
+use flurm_wire::messages::ControlStatus;
+use flurm_wire::{Errno, Message, Release};
+
+use crate::controller::rpc::decide::log_refusal;
+use crate::controller::rpc::reply::code;
+use crate::controller::rpc::token_request;
+use crate::controller::state::Controller;
+use crate::controller::{handover, quorum, shutdown};
+
+/// Handles requests that need no leader, such as pings and configuration queries; `None` for
+/// others.
+pub(super) async fn answer<E: Env>(
+    controller: &Controller<E>,
+    message: &Message,
+    release: Release,
+    caller: Identity,
+) -> Option<Message> {
+    let setup = controller.setup();
+    // Nothing here runs until it is awaited, after authorization.
+    let handler: Pin<Box<dyn Future<Output = Message> + Send + '_>> = match message {
+        Message::RequestAuthToken(query) => Box::pin(token_request::answer(setup, caller, query)),
+        Message::RequestPing => Box::pin(ping(controller)),
+        Message::RequestConfig(query) => Box::pin(setup.config_files(query.flags)),
+        Message::RequestBuildInfo(_) => Box::pin(async move { build_info(controller, release) }),
+        Message::RequestControlStatus => Box::pin(async move { control_status(controller) }),
+        Message::RequestShutdown(order) => Box::pin(shutdown::handle(controller, caller, *order)),
+        Message::RequestTakeover => Box::pin(take_over(controller)),
+        _ => return None,
+    };
+    let authorized = flurm_ctld::authorize_local(
+        caller,
+        message,
+        controller.replica().cluster().settings(),
+        setup.slurm_uid(),
+        &setup.conf().slurmctld_parameters,
+    );
+    Some(match authorized {
+        Ok(()) => handler.await,
+        Err(refused) => {
+            let reply = refused.message();
+            log_refusal(caller, message, &reply);
+            reply
+        }
+    })
+}
+
+/// A controller that cannot get a request served is DOWN for `scontrol ping`.
+async fn ping<E: Env>(controller: &Controller<E>) -> Message {
+    match quorum::confirm(controller).await {
+        Some(_) => code(Errno::SLURM_SUCCESS),
+        None => code(Errno::ESLURM_IN_STANDBY_MODE),
+    }
+}
+
+async fn take_over<E: Env>(controller: &Controller<E>) -> Message {
+    match handover::take_over(controller).await {
+        Ok(()) => code(Errno::SLURM_SUCCESS),
+        Err(text) => {
+            tracing::error!("{text}");
+            code(Errno::ESLURM_IN_STANDBY_MODE)
+        }
+    }
+}
+
+/// Builds the `scontrol show config` reply. The next job ID may be stale on a follower.
+fn build_info<E: Env>(controller: &Controller<E>, release: Release) -> Message {
+    let (job_id_next, tuning) = {
+        let replica = controller.replica();
+        (replica.cluster().job_id_next(), *replica.cluster().tuning())
+    };
+    controller.setup().build_info(job_id_next, tuning, release)
+}
+
+/// Reports the leader's index in the `SlurmctldHost` list.
+fn control_status<E: Env>(controller: &Controller<E>) -> Message {
+    let leader = controller.raft().leader();
+    let position = leader.and_then(|leader| controller.setup().position_of(leader.id));
+    let position = position.unwrap_or(controller.position());
+    Message::ResponseControlStatus(ControlStatus {
+        backup_inx: u16::try_from(position).unwrap_or(u16::MAX),
+        control_time: controller.setup().started().into(),
+    })
+}

@@ -1,0 +1,127 @@
+//! Finds the controller that answers a request.
+//!
+//! Any replica accepts any request. A follower answers reads and forwards the rest to the leader.
+//! Without a leader the request is held, and only shortly before the client would time out is it
+//! redirected to another controller.
+
+use std::time::Duration;
+
+use flurm_base::Span;
+use flurm_base::knob::Knob;
+use flurm_rt::{AsyncRuntime, Clock, Env, Net, Select2};
+use flurm_wire::{Errno, Message, Release, names};
+
+use crate::controller::peers::{Forwarded, ForwardedAnswer};
+use crate::controller::rpc::read::{self, Unserved};
+use crate::controller::rpc::reply::{Response, code};
+use crate::controller::rpc::{class, dispatch, forward};
+use crate::controller::state::Controller;
+
+/// Interval between checks whether a client that waits for a leader has disconnected.
+static WAIT_PAUSE: Knob<Duration> = Knob::new(
+    "host.session.wait_pause",
+    Duration::from_millis(50),
+    Duration::from_millis(1),
+    Duration::from_millis(500),
+);
+
+/// An authenticated, decoded request.
+pub(super) struct Call<'a> {
+    /// Its body stays empty until the request is forwarded.
+    pub(super) sender: Forwarded,
+    pub(super) release: Release,
+    pub(super) message: &'a Message,
+    /// The encoding of `message`.
+    pub(super) body: &'a [u8],
+}
+
+/// Like [`route`], for an encoded request. Returns the reply's message type and body.
+pub(crate) async fn through_leader<E: Env>(
+    controller: &Controller<E>,
+    stream: &<E::Net as Net>::Stream,
+    request: &Forwarded,
+) -> Option<(u16, Vec<u8>)> {
+    let release = Release::from_version(request.release)?;
+    let response = match dispatch::decode(request, release) {
+        Ok(message) => {
+            let (sender, body) = (request.clone(), &request.body);
+            route(controller, stream, Call { sender, release, message: &message, body }).await?
+        }
+        Err(refusal) => Response::of(&refusal, release),
+    };
+    Some(response.into_parts())
+}
+
+/// Retries a request until it is answered or `HoldTime` expires; `None` if the client disconnects.
+pub(super) async fn route<E: Env>(
+    controller: &Controller<E>,
+    stream: &<E::Net as Net>::Stream,
+    mut call: Call<'_>,
+) -> Option<Response> {
+    let clock = controller.env().clock();
+    let deadline = clock.monotonic() + controller.hold_max();
+    // slurmd closes the connection as soon as it has sent this report.
+    let is_one_way = call.sender.msg_type == names::MESSAGE_EPILOG_COMPLETE;
+    let mut retried = false;
+    loop {
+        if !is_one_way && <E::Net as Net>::hung_up(stream) {
+            flurm_base::sometimes!("a client hung up before its request was taken");
+            return None;
+        }
+        if clock.monotonic() >= deadline {
+            flurm_base::sometimes!("a client was sent to another controller");
+            return Some(Response::of(&code(Errno::ESLURM_IN_STANDBY_MODE), call.release));
+        }
+        if let Some(response) = attempt(controller, &mut call, deadline).await {
+            flurm_base::sometimes!(retried, "a request was answered after a change of leaders");
+            return Some(response);
+        }
+        retried = true;
+        wait_for_leader(controller).await;
+    }
+}
+
+/// Returns `None` if there is no leader or no reply.
+async fn attempt<E: Env>(
+    controller: &Controller<E>,
+    call: &mut Call<'_>,
+    deadline: Span,
+) -> Option<Response> {
+    let Call { sender, release, message, body } = call;
+    if controller.leading().is_some() || read::planted_stale_read(sender.msg_type) {
+        return dispatch::serve(controller, sender, message, *release).await;
+    }
+    if class::is_read(message) {
+        match Box::pin(read::as_follower(controller, sender, message, *release, deadline)).await {
+            Ok(response) => return Some(response),
+            Err(Unserved::NoLeader) => return None,
+            Err(Unserved::Forward) => {}
+        }
+    }
+    if sender.body.is_empty() {
+        sender.body = body.to_vec();
+    }
+    let left = deadline - controller.env().clock().monotonic();
+    match forward::to_leader(controller, sender, left).await? {
+        ForwardedAnswer::Reply { msg_type, body } => Some(Response::encoded(msg_type, body)),
+        ForwardedAnswer::NotLeader => None,
+    }
+}
+
+/// Waits for a leader change, but only briefly, because the client may disconnect.
+async fn wait_for_leader<E: Env>(controller: &Controller<E>) {
+    let mut watch = controller.raft().watch();
+    let seen = watch.current().leader;
+    let leader_change = async {
+        while watch.current().leader == seen {
+            if !watch.changed().await {
+                // Raft has stopped; only the timer ends the wait.
+                std::future::pending::<()>().await;
+            }
+        }
+    };
+    let pause = E::Rt::sleep(WAIT_PAUSE.get());
+    match E::Rt::select2(Box::pin(leader_change), Box::pin(pause)).await {
+        Select2::First(()) | Select2::Second(()) => {}
+    }
+}

@@ -9,8 +9,8 @@ use flurm_base::{AttemptId, JobId, Time};
 
 use crate::cluster::index::over_time_limit_of;
 use crate::{
-    Allocation, Applied, Cluster, Command, Errno, Event, Job, JobBase, JobFlags, Node, NodeName,
-    Refusal, Reply,
+    Allocation, Applied, Cluster, Command, Errno, Event, Job, JobBase, JobFlags, Node,
+    NodeAllocation, NodeAllocationState, NodeName, Refusal, Reply,
 };
 
 /// The result of a command handler; `apply` turns an error into [`Reply::Refused`].
@@ -346,6 +346,27 @@ impl Cluster {
         self.jobs.reshare(&id, &spec);
         self.updated.jobs = self.updated.jobs.max(at);
         result
+    }
+
+    /// Marks a job's open allocation on `node` as freed, and returns whether it had one.
+    ///
+    /// Unlike [`Self::change_job`] it leaves the index entries of the job's other nodes alone, so
+    /// the epilogs of a job do not each cost time for all of its nodes.
+    pub(crate) fn release_share(&mut self, at: Time, id: JobId, node: &NodeName) -> bool {
+        let job = self.jobs.get_mut(&id).expect("the job to change exists");
+        let over = over_time_limit_of(&self.partitions, &self.settings, job);
+        let is_own = |share: &NodeAllocation| share.node == *node && share.is_open();
+        self.index.update_record(job, over, false);
+        if let Some(share) = job.allocation.iter().flat_map(|all| all.all()).find(|it| is_own(it)) {
+            self.index.count_share(job, share, false);
+        }
+        let share = job.allocation.iter_mut().flat_map(|all| all.all_mut()).find(|it| is_own(it));
+        let freed = share.map(|share| share.state = NodeAllocationState::Freed).is_some();
+        update_completing(job);
+        self.touched.0.push(id);
+        self.index.update_record(job, over, true);
+        self.updated.jobs = self.updated.jobs.max(at);
+        freed
     }
 
     /// Adds a job. Its ID must be unused.

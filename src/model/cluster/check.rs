@@ -28,6 +28,9 @@ impl Cluster {
         for name in self.index.node_use.keys() {
             ensure(self.nodes.contains_key(name), || format!("jobs on unknown node {name}"))?;
         }
+        for order in self.outstanding() {
+            ensure(self.is_outstanding(&order), || format!("{order:?} would never be sent"))?;
+        }
         let specs = self.jobs.values().map(|job| &job.spec);
         ensure(self.jobs.pool().matches(specs), || String::from("the pool differs from the jobs"))?;
         ensure(self.index == Index::of(self), || String::from("an index differs from the state"))

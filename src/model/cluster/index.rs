@@ -20,6 +20,8 @@ use crate::{
 pub(crate) struct UserCounts {
     pub(crate) pending: u32,
     pub(crate) running: u32,
+    /// Pending and running jobs, counting every task of an array meta record.
+    pub(crate) tasks: u64,
 }
 
 /// Secondary indexes that avoid scanning all jobs or nodes.
@@ -99,10 +101,6 @@ impl Index {
     /// Builds all indexes from the state.
     pub(crate) fn of(cluster: &Cluster) -> Self {
         let mut index = Self::default();
-        index.order_tables(cluster);
-        index.directory =
-            crate::assoc::association::Directory::of(&cluster.settings.accounting).into();
-        cluster.nodes.values().for_each(|node| index.update_node(node));
         for job in cluster.jobs.values() {
             let over = over_time_limit_of(&cluster.partitions, &cluster.settings, job);
             index.insert(job, over);
@@ -113,15 +111,32 @@ impl Index {
         for (key, accepted) in &cluster.requests {
             index.requests_by_age.insert((accepted.at, *key));
         }
-        if cluster.triggers.is_watching() {
-            let marks = cluster.nodes.iter().map(|(name, node)| {
-                let vacant = !index.node_jobs.contains_key(name);
-                (name.clone(), crate::services::trigger::node_marks(node, vacant))
-            });
-            let marks = marks.filter(|(_, marks)| *marks != 0).collect();
-            index.node_marks = marks;
-        }
+        index.rebuild_tables(cluster);
         index
+    }
+
+    /// Rebuilds the indexes of nodes, partitions and associations. Those of jobs must be current.
+    fn rebuild_tables(&mut self, cluster: &Cluster) {
+        self.order_tables(cluster);
+        self.directory =
+            crate::assoc::association::Directory::of(&cluster.settings.accounting).into();
+        (self.orphaned, self.powered, self.resuming, self.gres_parts) = Default::default();
+        cluster.nodes.values().for_each(|node| self.update_node(node));
+        let watched = cluster.nodes.iter().filter(|_| cluster.triggers.is_watching());
+        let marks = watched.map(|(name, node)| {
+            let vacant = !self.node_jobs.contains_key(name);
+            (name.clone(), crate::services::trigger::node_marks(node, vacant))
+        });
+        self.node_marks = marks.filter(|(_, marks)| *marks != 0).collect();
+    }
+
+    /// Follows a change of the settings, nodes or partitions without visiting every job.
+    pub(crate) fn reconfigure(&mut self, cluster: &Cluster) {
+        self.rebuild_tables(cluster);
+        // `OverTimeLimit` moves the ends of running jobs, and adds or removes some.
+        let ids = self.deadlines.iter().map(|(_, id)| id).chain(&self.holding);
+        let deadlines = ids.filter_map(|id| Some((cluster.ends_by(&cluster.jobs[id])?, *id)));
+        self.deadlines = deadlines.collect();
     }
 
     /// Rebuilds node order, partition order and partition membership.
@@ -193,14 +208,20 @@ impl Index {
 
     /// Indexes a job.
     pub(crate) fn insert(&mut self, job: &Job, over_time: Limit) {
-        self.update_sets(job, over_time, true);
-        self.count(job, true);
+        self.update_record(job, over_time, true);
+        self.count_shares(job, true);
     }
 
     /// Removes a job; `job` and `over_time` must be unchanged since it was inserted.
     pub(crate) fn remove(&mut self, job: &Job, over_time: Limit) {
-        self.update_sets(job, over_time, false);
-        self.count(job, false);
+        self.update_record(job, over_time, false);
+        self.count_shares(job, false);
+    }
+
+    /// Adds or removes a job's entries, except those of its nodes.
+    pub(crate) fn update_record(&mut self, job: &Job, over_time: Limit, add: bool) {
+        self.update_sets(job, over_time, add);
+        self.count(job, add);
     }
 
     /// Adds or removes the entries for a job's steps.
@@ -291,6 +312,10 @@ impl Index {
             JobBase::Running | JobBase::Suspended => step(&mut user.running, 1, add),
             _ => {}
         }
+        if !job.base.is_terminal() {
+            let tasks = u64::from(job.tasks_waiting().max(1));
+            user.tasks = if add { user.tasks + tasks } else { user.tasks - tasks };
+        }
         if *user == UserCounts::default() {
             self.users.remove(&job.spec.uid);
         }
@@ -302,45 +327,52 @@ impl Index {
                 self.licenses.remove(name);
             }
         }
-        for share in allocation.all().filter(|share| share.is_open()) {
-            let used = self.node_use.entry(share.node.clone()).or_default();
-            // A manually suspended job keeps its memory but not its CPUs. A job suspended by the
-            // scheduler keeps a claim on its cores, which count once even if another job uses them.
-            if !job.gives_cpus_away() || share.state != NodeAllocationState::Held {
-                let claims = job.stands_aside() && !share.is_shared();
-                step(&mut used.cpus, if claims { 0 } else { share.cpus }, add);
-                step(&mut used.shared, if share.is_shared() { share.cpus } else { 0 }, add);
-                used.cores = count_cores(&mut self.core_use, share, add);
-                if !share.is_shared() {
-                    used.alone = count_cores(&mut self.cores_alone, share, add);
-                }
-                step(&mut used.jobs, 1, add);
-                step(&mut used.whole_node_jobs, u32::from(share.whole_node), add);
-                step(&mut used.ending, u32::from(share.state != NodeAllocationState::Held), add);
-                let users = self.tenants.entry(share.node.clone()).or_default();
-                let (jobs, closed) = users.entry(job.spec.tenant()).or_default();
-                step(jobs, 1, add);
-                step(closed, u32::from(share.user_only), add);
-                if *jobs == 0 {
-                    users.remove(&job.spec.tenant());
-                }
-                if users.is_empty() {
-                    self.tenants.remove(&share.node);
-                }
+    }
+
+    fn count_shares(&mut self, job: &Job, add: bool) {
+        let shares = job.allocation.iter().flat_map(|all| all.all());
+        shares.filter(|share| share.is_open()).for_each(|share| self.count_share(job, share, add));
+    }
+
+    /// Adds or removes the entries for a job's open allocation on one node.
+    pub(crate) fn count_share(&mut self, job: &Job, share: &NodeAllocation, add: bool) {
+        let used = self.node_use.entry(share.node.clone()).or_default();
+        // A manually suspended job keeps its memory but not its CPUs. A job suspended by the
+        // scheduler keeps a claim on its cores, which count once even if another job uses them.
+        if !job.gives_cpus_away() || share.state != NodeAllocationState::Held {
+            let claims = job.stands_aside() && !share.is_shared();
+            step(&mut used.cpus, if claims { 0 } else { share.cpus }, add);
+            step(&mut used.shared, if share.is_shared() { share.cpus } else { 0 }, add);
+            used.cores = count_cores(&mut self.core_use, share, add);
+            if !share.is_shared() {
+                used.alone = count_cores(&mut self.cores_alone, share, add);
             }
-            used.memory_mb = if add {
-                used.memory_mb.saturating_add(share.memory_mb)
-            } else {
-                used.memory_mb.saturating_sub(share.memory_mb)
-            };
-            self.count_gres(share, add);
-            let jobs = self.node_jobs.entry(share.node.clone()).or_default();
-            let changed = if add { jobs.insert(job.id) } else { jobs.remove(&job.id) };
-            assert!(changed, "an index and the state disagree");
-            if jobs.is_empty() {
-                self.node_jobs.remove(&share.node);
-                self.node_use.remove(&share.node);
+            step(&mut used.jobs, 1, add);
+            step(&mut used.whole_node_jobs, u32::from(share.whole_node), add);
+            step(&mut used.ending, u32::from(share.state != NodeAllocationState::Held), add);
+            let users = self.tenants.entry(share.node.clone()).or_default();
+            let (jobs, closed) = users.entry(job.spec.tenant()).or_default();
+            step(jobs, 1, add);
+            step(closed, u32::from(share.user_only), add);
+            if *jobs == 0 {
+                users.remove(&job.spec.tenant());
             }
+            if users.is_empty() {
+                self.tenants.remove(&share.node);
+            }
+        }
+        used.memory_mb = if add {
+            used.memory_mb.saturating_add(share.memory_mb)
+        } else {
+            used.memory_mb.saturating_sub(share.memory_mb)
+        };
+        self.count_gres(share, add);
+        let jobs = self.node_jobs.entry(share.node.clone()).or_default();
+        let changed = if add { jobs.insert(job.id) } else { jobs.remove(&job.id) };
+        assert!(changed, "an index and the state disagree");
+        if jobs.is_empty() {
+            self.node_jobs.remove(&share.node);
+            self.node_use.remove(&share.node);
         }
     }
 }

@@ -26,8 +26,8 @@ use crate::cluster::index::Index;
 use crate::cluster::table::Table;
 use crate::codec::{self, CodecError, KIND_COMMAND};
 use crate::{
-    Command, EndCause, Job, JobBase, JobSteps, Launch, Node, NodeAllocationState, NodeBase,
-    NodeFlags, NodeName, NodeUse, Order, Partition, PartitionName, Settings, Tenants,
+    Command, EndCause, Job, JobSteps, Launch, Node, NodeAllocationState, NodeBase, NodeFlags,
+    NodeName, NodeUse, Order, Partition, PartitionName, Settings, Tenants,
 };
 
 /// When each table last changed, for answering clients with "no change".
@@ -569,11 +569,36 @@ impl Cluster {
         self.index = Index::of(self);
     }
 
+    /// Updates the indexes after a change of the settings, nodes or partitions.
+    pub(crate) fn reindex_tables(&mut self) {
+        let mut index = std::mem::take(&mut self.index);
+        index.reconfigure(self);
+        self.index = index;
+    }
+
     /// Number of running and suspended jobs.
     pub fn running_count(&self) -> usize {
-        let runs =
-            |id: &&JobId| matches!(self.jobs[id].base, JobBase::Running | JobBase::Suspended);
-        self.index.holding.iter().filter(runs).count()
+        self.index.users.values().map(|counts| counts.running as usize).sum()
+    }
+
+    /// Number of jobs in [`Self::holding`].
+    pub fn holding_count(&self) -> usize {
+        self.index.holding.len()
+    }
+
+    /// An estimate of the records that are read to find the due power transitions, node resumes,
+    /// reservation changes, burst buffer stages and triggers.
+    pub fn timer_sources(&self) -> usize {
+        let index = &self.index;
+        let reads_nodes = self.settings.power.saves
+            || self.triggers.is_watching()
+            || !self.reservations.is_empty();
+        let nodes = if reads_nodes { self.nodes.len() } else { 0 };
+        nodes
+            + self.reservations.len()
+            + index.powered.len()
+            + index.resuming.len()
+            + index.bursting.len()
     }
 }
 

@@ -4,7 +4,10 @@
 
 use flurm_base::{AttemptId, JobId, Time};
 
-use crate::{AllocationNotice, EndCause, JobProgram, NodeName, PowerProgram};
+use crate::{
+    AllocationNotice, Cluster, EndCause, Job, JobBase, JobFlags, JobProgram, NodeAllocationState,
+    NodeName, PowerProgram,
+};
 
 /// A side effect that the leader retries until it is confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -143,4 +146,71 @@ pub enum Order {
         /// sequence number.
         sequence: u32,
     },
+}
+
+impl Cluster {
+    /// Number of jobs and nodes that [`Self::outstanding`] reads.
+    pub fn order_sources(&self) -> usize {
+        let index = &self.index;
+        let jobs = [
+            &index.launching,
+            &index.ending,
+            &index.signalling,
+            &index.step_orders,
+            &index.suspending,
+            &index.mailing,
+            &index.bursting,
+            &index.programs,
+            &index.unready,
+        ];
+        jobs.iter().map(|ids| ids.len()).sum::<usize>() + index.orphaned.len() + index.powered.len()
+    }
+
+    /// The jobs whose batch launch is not confirmed, by ID.
+    pub fn launching(&self) -> impl Iterator<Item = &Job> {
+        self.index.launching.iter().map(|id| &self.jobs[id])
+    }
+
+    /// Whether an order that [`Self::outstanding`] returned for an earlier state still applies.
+    pub fn is_outstanding(&self, order: &Order) -> bool {
+        let current = |id: &JobId, attempt: &AttemptId| {
+            self.jobs.get(id).filter(|job| job.attempt == *attempt)
+        };
+        match order {
+            Order::Launch { job, .. } => self.launch_order(*job).as_ref() == Some(order),
+            Order::Terminate { job, .. } => self.terminate_orders(*job).contains(order),
+            Order::Signal { job, .. } => self.signal_orders(*job).contains(order),
+            Order::Tell { job, .. } | Order::SignalStep { job, .. } => {
+                self.step_orders(*job).contains(order)
+            }
+            Order::Mail { job, .. } => self.mail_order(*job).as_ref() == Some(order),
+            Order::Burst { .. } => self.burst_orders().any(|other| other == *order),
+            Order::Trigger { .. } => self.trigger_orders().any(|other| other == *order),
+            Order::Prepare { job, attempt, node } => current(job, attempt).is_some_and(|job| {
+                !job.flags.has(JobFlags::CONFIGURING) && job.unready.contains(node)
+            }),
+            Order::Program { job, attempt, program } => {
+                current(job, attempt).is_some_and(|job| job.programs.since(*program).is_some())
+            }
+            Order::EndOrphan { job, attempt, node } => self.nodes.get(node).is_some_and(|node| {
+                node.is_responding() && node.orphans.contains(&(*job, *attempt))
+            }),
+            Order::Power { program, since, nodes } => nodes.iter().all(|name| {
+                self.nodes
+                    .get(name)
+                    .is_some_and(|node| node.power.untold == Some((*program, *since)))
+            }),
+            Order::Suspend { job, attempt, node, resume, sequence } => current(job, attempt)
+                .is_some_and(|job| awaits_suspension(job, node, *resume, *sequence)),
+        }
+    }
+}
+
+/// Whether a node that the job holds has yet to confirm this suspension or resumption.
+fn awaits_suspension(job: &Job, node: &NodeName, resume: bool, sequence: u32) -> bool {
+    let share = job.allocation.as_ref().and_then(|all| all.share(node));
+    let last = job.suspension.as_ref().filter(|last| last.sequence == sequence);
+    resume == (job.base == JobBase::Running)
+        && share.is_some_and(|share| share.state == NodeAllocationState::Held)
+        && last.is_some_and(|last| last.untold.contains(node))
 }

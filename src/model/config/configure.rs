@@ -40,7 +40,7 @@ impl Cluster {
         self.place_nodes();
         self.configure_partitions(&config.partitions, events);
         self.join_partitions();
-        self.reindex();
+        self.reindex_tables();
         if self.settings.accounting.is_current() {
             self.follow_associations(at, &before.0.accounting.associations);
         }
@@ -240,7 +240,7 @@ impl Cluster {
                 self.partitions.insert(conf.name.clone(), partition);
             }
         }
-        self.reindex();
+        self.reindex_tables();
         self.updated.partitions = self.updated.partitions.max(at);
         events.push(Event::PartitionChanged(conf.name.clone()));
         Ok(Reply::Done)
@@ -264,7 +264,7 @@ impl Cluster {
             return Err(Refusal::from(Errno::PartitionInUse));
         }
         self.partitions.remove(name);
-        self.reindex();
+        self.reindex_tables();
         self.updated.partitions = self.updated.partitions.max(at);
         events.push(Event::PartitionRemoved(name.clone()));
         Ok(Reply::Done)

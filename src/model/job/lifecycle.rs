@@ -427,12 +427,7 @@ impl Cluster {
 
     /// Frees a job's allocation on one node.
     pub(crate) fn free_share(&mut self, at: Time, id: JobId, node: &NodeName, events: &mut Events) {
-        let freed = self.change_job(at, id, |job, _| {
-            let shares = job.allocation.iter_mut().flat_map(|all| all.all_mut());
-            let mut open = shares.filter(|share| share.node == *node && share.is_open());
-            open.next().map(|share| share.state = NodeAllocationState::Freed).is_some()
-        });
-        if !freed {
+        if !self.release_share(at, id, node) {
             return;
         }
         events.push(Event::JobChanged(id));

@@ -197,9 +197,8 @@ impl Cluster {
                 if job.hold != Hold::None {
                     return Err(Refusal::from(Errno::JobHeld));
                 }
-                let present = crate::PriorityCalculator::new(self, at).priority(job);
-                let lowers = priority <= present && priority > 0;
-                if by.privileged || lowers {
+                let present = || crate::PriorityCalculator::new(self, at).priority(job);
+                if by.privileged || priority > 0 && priority <= present() {
                     return Ok(());
                 }
                 Err(Refusal::from(Errno::AccessDenied))

@@ -46,7 +46,7 @@ impl Cluster {
         self.updated.partitions = self.updated.partitions.max(at);
         self.place_nodes();
         self.join_partitions();
-        self.reindex();
+        self.reindex_tables();
         Ok(Reply::Done)
     }
 
@@ -75,7 +75,7 @@ impl Cluster {
         }
         self.updated.nodes = self.updated.nodes.max(at);
         self.updated.partitions = self.updated.partitions.max(at);
-        self.reindex();
+        self.reindex_tables();
         events.push(Event::NodeRemoved(name.clone()));
         self.hold_unrunnable(at, events);
         Ok(Reply::Done)
@@ -87,12 +87,13 @@ impl Cluster {
         let dynamic: Vec<&Node> = dynamic.filter(|node| !node.removed).collect();
         let sets = &self.settings.node_sets;
         for partition in self.partitions.values_mut() {
-            for node in &dynamic {
-                let name = &node.conf.name;
-                let joins = belongs(node, &partition.conf, sets);
-                if joins && !partition.conf.nodes.contains(name) {
-                    Arc::make_mut(&mut partition.conf).nodes.push(name.clone());
-                }
+            let members: BTreeSet<&NodeName> = partition.conf.nodes.iter().collect();
+            let joins = dynamic.iter().filter(|node| {
+                !members.contains(&node.conf.name) && belongs(node, &partition.conf, sets)
+            });
+            let names: Vec<NodeName> = joins.map(|node| node.conf.name.clone()).collect();
+            if !names.is_empty() {
+                Arc::make_mut(&mut partition.conf).nodes.extend(names);
             }
         }
     }

@@ -1,5 +1,7 @@
 //! Charging the usage of jobs to associations and QOS.
 
+use std::cell::LazyCell;
+
 use flurm_base::{JobId, Span, Time};
 use flurm_conf::associations::{Qos, qos_flags};
 
@@ -77,15 +79,16 @@ impl Cluster {
         let half_life = self.half_life();
         let since = self.use_counts_since(at);
         // A reset matters as long as a job that started before it is running.
-        let first = self.holding().filter_map(|job| job.start).min();
+        let (holding, jobs) = (&self.index.holding, &self.jobs);
+        let first = LazyCell::new(|| holding.iter().filter_map(|id| jobs[id].start).min());
         let matters = |usage: &Usage| first.is_some_and(|first| first < usage.reset());
         crate::cluster::table::retain(&mut self.usage, |_, usage| {
-            matters(usage) || !usage.since(since).decayed(at, half_life).is_gone()
+            !usage.since(since).decayed(at, half_life).is_gone() || matters(usage)
         });
         let mut all = std::mem::take(&mut self.qos_usage);
         all.retain(|name, usage| {
             let since = self.qos_counts_since(name, at);
-            matters(usage) || !usage.since(since).decayed(at, self.half_life_of(name)).is_gone()
+            !usage.since(since).decayed(at, self.half_life_of(name)).is_gone() || matters(usage)
         });
         self.qos_usage = all;
     }

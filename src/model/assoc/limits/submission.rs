@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use flurm_base::{JobId, Time};
+use flurm_base::{JobId, Time, work};
 
 use super::{CheckedLimits, LimitUsage};
-use crate::{
-    Amounts, Cluster, Errno, Job, JobBase, JobSpec, Limit, PartitionName, Refusal, enforce,
-};
+use crate::{Amounts, Cluster, Errno, Job, JobSpec, Limit, PartitionName, Refusal, enforce};
 
 /// Jobs about to count against the submit limits of an association or QOS.
 #[derive(Clone, Copy)]
@@ -73,18 +71,16 @@ impl Cluster {
             let (qos, name) = (&self.qos_all()[at], &self.qos_all()[at].name);
             let of_qos = |job: &Job| self.applicable_qos(&job.spec, &job.partition).contains(&at);
             let limits = &qos.limits;
-            let user = |job: &Job| of_qos(job) && job.spec.uid == spec.uid;
             let account = |job: &Job| of_qos(job) && job.spec.account == spec.account;
-            self.check_submit_limit(limits.grp_submit, "grp", new, name, &mut checked, of_qos)?;
-            self.check_submit_limit(
-                limits.max_submit_per_account,
-                "account",
-                new,
-                name,
-                &mut checked,
-                account,
-            )?;
-            self.check_submit_limit(limits.max_submit, "own", new, name, &mut checked, user)?;
+            let first = |limit: Option<u32>, kind, checked: &mut CheckedLimits| {
+                limit.filter(|_| checked.first(kind, ""))
+            };
+            let most = first(limits.grp_submit, "grp", &mut checked);
+            self.check_submit_limit(most, new, name, None, of_qos)?;
+            let most = first(limits.max_submit_per_account, "account", &mut checked);
+            self.check_submit_limit(most, new, name, None, account)?;
+            let most = first(limits.max_submit, "own", &mut checked);
+            self.check_submit_limit(most, new, name, Some(spec.uid), of_qos)?;
         }
         let found = self.association_for(spec.uid, spec.account.as_deref(), partition);
         let Some(own) = found else { return Ok(()) };
@@ -96,26 +92,12 @@ impl Cluster {
                 found.is_some_and(|found| self.associations_up(found).any(|up| up == at))
             };
             if !grp_checked {
-                let mut fresh = CheckedLimits::default();
-                self.check_submit_limit(
-                    one.limits.grp_submit,
-                    "grp",
-                    new,
-                    &one.account,
-                    &mut fresh,
-                    below,
-                )?;
+                self.check_submit_limit(one.limits.grp_submit, new, &one.account, None, below)?;
             }
             if !checked.has("account", "") {
                 let mine = |job: &Job| self.association_of(job) == Some(own);
-                self.check_submit_limit(
-                    one.limits.max_submit,
-                    "own",
-                    new,
-                    &one.account,
-                    &mut checked,
-                    mine,
-                )?;
+                let most = one.limits.max_submit.filter(|_| checked.first("own", ""));
+                self.check_submit_limit(most, new, &one.account, Some(spec.uid), mine)?;
             }
         }
         Ok(())
@@ -139,22 +121,32 @@ impl Cluster {
         }
     }
 
+    /// Checks one limit on the jobs that `counts` selects among those of `owner`, or of everybody.
     fn check_submit_limit(
         &self,
         limit: Option<u32>,
-        kind: &'static str,
         new: Incoming<'_>,
         name: &str,
-        checked: &mut CheckedLimits,
+        owner: Option<u32>,
         counts: impl Fn(&Job) -> bool,
     ) -> Result<(), Refusal> {
-        let Some(most) = limit.filter(|_| checked.first(kind, "")) else { return Ok(()) };
-        let live = |job: &&Job| match job.base {
-            JobBase::Pending | JobBase::Running | JobBase::Suspended => counts(job),
-            _ => false,
+        let Some(most) = limit else { return Ok(()) };
+        let candidates = match owner {
+            Some(uid) => self.index.users.get(&uid).map_or(0, |user| user.tasks),
+            None => self.index.jobs_with_tasks,
+        };
+        if candidates + u64::from(new.count()) <= u64::from(most) {
+            return Ok(());
+        }
+        let live = |job: &&Job| {
+            work::tick();
+            !job.base.is_terminal() && counts(job)
         };
         let staying = |job: &Job| job.tasks_waiting().max(1).saturating_sub(new.taken_from(job.id));
-        let jobs: u32 = self.jobs.values().filter(live).map(staying).sum();
+        let jobs: u32 = match owner {
+            Some(uid) => self.jobs_of_user(uid).filter(live).map(staying).sum(),
+            None => self.jobs.values().filter(live).map(staying).sum(),
+        };
         if jobs.saturating_add(new.count()) > most {
             let text = format!("{name} is limited to {most} pending and running jobs");
             return Err(Refusal::new(Errno::AccountingPolicy, text));

@@ -23,17 +23,17 @@ impl Cluster {
         events: &mut Events,
     ) -> Outcome {
         let known = self.index.arrays.get(&array);
-        let records = known.ok_or_else(|| Refusal::from(Errno::InvalidJobId))?.records.clone();
+        let known = known.ok_or_else(|| Refusal::from(Errno::InvalidJobId))?;
         let mut outcomes = Vec::new();
         let Some(tasks) = tasks else {
-            for id in records {
+            for id in Vec::from_iter(known.records.iter().copied()) {
                 let names = task_ids_of(&self.jobs[&id]);
                 let outcome = self.act_on(at, by, id, act, events);
                 outcomes.push(TaskOutcome { tasks: names, refusal: outcome.err() });
             }
             return Ok(Reply::Tasks { array, outcomes });
         };
-        let undivided = records.iter().copied().find(|id| self.is_meta_record(*id));
+        let undivided = known.undivided.iter().copied().find(|id| self.is_meta_record(*id));
         let mut left = tasks.clone();
         if let Some(id) = undivided {
             let done = self.act_on_meta_record(at, by, id, tasks, act, events);

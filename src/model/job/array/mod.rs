@@ -18,7 +18,7 @@ use flurm_base::JobId;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use crate::{Job, JobBase, TaskSet};
+use crate::{Job, JobBase, JobFlags, TaskSet};
 
 /// `--array` as submitted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,7 +76,38 @@ pub struct ArrayIndex {
     pub tasks: OrdMap<u32, JobId>,
     /// Number of running and suspended tasks.
     pub running: u32,
+    /// The records that represent undivided tasks: the meta record, until its last task.
+    pub(crate) undivided: BTreeSet<JobId>,
+    pub(crate) tally: Tally,
     copy: OnceLock<Arc<ArrayUse>>,
+}
+
+/// The records of an array by state, so that the end of one task need not read the others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Tally {
+    pub(crate) pending: u32,
+    /// With a start time.
+    pub(crate) started: u32,
+    /// Not yet ended and cleaned up.
+    pub(crate) unfinished: u32,
+    /// Finished in a state other than COMPLETED.
+    pub(crate) failed: u32,
+    pub(crate) special_exit: u32,
+}
+
+impl Tally {
+    fn count(&mut self, job: &Job, add: bool) {
+        let counters = [
+            (&mut self.pending, job.base == JobBase::Pending),
+            (&mut self.started, job.start.is_some()),
+            (&mut self.unfinished, !job.is_finished()),
+            (&mut self.failed, job.is_finished() && job.base != JobBase::Completed),
+            (&mut self.special_exit, job.flags.has(JobFlags::SPECIAL_EXIT)),
+        ];
+        for (counter, _) in counters.into_iter().filter(|(_, applies)| *applies) {
+            *counter = if add { *counter + 1 } else { *counter - 1 };
+        }
+    }
 }
 
 impl ArrayIndex {
@@ -92,6 +123,7 @@ impl ArrayIndex {
 impl PartialEq for ArrayIndex {
     fn eq(&self, other: &Self) -> bool {
         (&self.records, &self.tasks, self.running) == (&other.records, &other.tasks, other.running)
+            && (&self.undivided, self.tally) == (&other.undivided, other.tally)
     }
 }
 
@@ -112,13 +144,16 @@ pub(crate) fn count(arrays: &mut OrdMap<JobId, ArrayIndex>, job: &Job, add: bool
     let array = arrays.entry(membership.job).or_default();
     array.copy.take();
     let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
+    array.tally.count(job, add);
     if add {
         array.records.insert(job.id);
+        array.undivided.extend((!membership.undivided.is_empty()).then_some(job.id));
         array.tasks.extend(membership.task.map(|task| (task, job.id)));
         array.running += u32::from(runs);
         return;
     }
     array.records.remove(&job.id);
+    array.undivided.remove(&job.id);
     if let Some(task) = membership.task {
         array.tasks.remove(&task);
     }

@@ -107,7 +107,8 @@ impl TaskSet {
 
     /// The intersection with `other`.
     pub fn common(&self, other: &Self) -> Self {
-        self.iter().filter(|task| other.contains(*task)).collect()
+        let (few, many) = if self.count() <= other.count() { (self, other) } else { (other, self) };
+        few.iter().filter(|task| many.contains(*task)).collect()
     }
 
     /// Removes a task and returns whether it was present.

@@ -7,6 +7,7 @@ use flurm_base::{JobId, Time, work};
 use imbl::{OrdMap, OrdSet};
 
 use crate::cluster::apply::Events;
+use crate::job::array::Tally;
 use crate::job::dependency::{Progress, evaluate};
 use crate::{
     Cluster, Dependencies, Dependency, DependencyKind, DependencyState, DependencyTasks, Errno,
@@ -224,6 +225,9 @@ impl Cluster {
         let jobs: Vec<&Job> = match one.tasks {
             DependencyTasks::None => self.jobs.get(&one.job).into_iter().collect(),
             DependencyTasks::All => {
+                if let Some(progress) = tallied(array?.tally, one.kind) {
+                    return Some(progress);
+                }
                 array?.records.iter().filter_map(|id| self.jobs.get(id)).collect()
             }
             DependencyTasks::One(task) => {
@@ -231,7 +235,7 @@ impl Cluster {
                 let has = |job: &&Job| {
                     job.array.as_ref().is_some_and(|array| array.undivided.contains(task))
                 };
-                let records = array?.records.iter().filter_map(|id| self.jobs.get(id));
+                let records = array?.undivided.iter().filter_map(|id| self.jobs.get(id));
                 own.or_else(|| records.into_iter().find(has)).into_iter().collect()
             }
         };
@@ -275,11 +279,15 @@ impl Cluster {
         };
         let Some(one) = depends.list.iter().find(corresponds).cloned() else { return };
         let Some(other) = self.index.arrays.get(&one.job) else { return };
-        let over = |task: &u32| {
-            let own = other.tasks.get(task).and_then(|id| self.jobs.get(id));
-            own.is_some_and(Job::is_finished)
+        let Some((first, last)) = array.undivided.first().zip(array.undivided.last()) else {
+            return;
         };
-        let due: Vec<u32> = array.undivided.iter().filter(over).collect();
+        // Tasks start in order, so few in this range have their own record.
+        let divided = other.tasks.range(first..=last).inspect(|_| work::tick());
+        let over = divided.filter(|(task, id)| {
+            array.undivided.contains(**task) && self.jobs.get(id).is_some_and(Job::is_finished)
+        });
+        let due: Vec<u32> = over.map(|(task, _)| *task).collect();
         let all = array.undivided.count() as usize;
         for (nth, task) in due.into_iter().enumerate() {
             if nth + 1 == all {
@@ -312,6 +320,22 @@ impl Cluster {
             }
         }
     }
+}
+
+/// The progress of a whole array; `None` if a condition of this kind must read its records.
+fn tallied(tally: Tally, kind: DependencyKind) -> Option<Progress> {
+    let reads_records = match kind {
+        DependencyKind::After { .. } => tally.pending == 0,
+        DependencyKind::AfterBurstBuffer => true,
+        _ => false,
+    };
+    (!reads_records).then_some(Progress {
+        pending: tally.pending > 0,
+        start: None,
+        ended: tally.unfinished == 0,
+        succeeded: tally.failed == 0,
+        special: tally.special_exit > 0,
+    })
 }
 
 /// The jobs whose dependencies were evaluated since any job last changed, within one command.

@@ -1,6 +1,6 @@
 //! Queueing job mail and confirming its delivery.
 
-use flurm_base::{AttemptId, JobId, Span, Time};
+use flurm_base::{AttemptId, JobId, Span, Time, work};
 
 use super::{MAIL_QUEUE_MAX, MailEvent, mail_types};
 use crate::cluster::apply::Events;
@@ -35,12 +35,11 @@ impl Cluster {
         if types & kind == 0 || job.letters.len() >= MAIL_QUEUE_MAX {
             return;
         }
-        let of_array = match (alone, self.statuses_of_array(job, kind)) {
-            (true, _) => None,
-            (false, Some(statuses)) => Some(statuses),
+        let of_array = if alone { None } else { self.statuses_of_array(job, kind) };
+        if !alone && of_array.is_none() {
             // Another task reports for the array.
-            (false, None) => return,
-        };
+            return;
+        }
         let took = match (kind, job.start, job.end) {
             (mail_types::BEGIN, Some(start), _) => start.since(job.submit),
             (_, Some(start), end) => end.unwrap_or(at).since(job.counts_from(start)),
@@ -54,15 +53,17 @@ impl Cluster {
     /// The range of the tasks' wait statuses, if this event is the array's first start or last end.
     fn statuses_of_array(&self, job: &Job, kind: u16) -> Option<(u32, u32)> {
         let array = self.index.arrays.get(&job.array.as_ref()?.job)?;
-        let records = array.records.iter().filter_map(|id| self.jobs.get(id));
-        let others = records.clone().filter(|other| other.id != job.id);
-        let whole = match kind {
-            mail_types::BEGIN => others.into_iter().all(|other| other.start.is_none()),
-            _ => others.into_iter().all(|other| other.base.is_terminal()),
+        let is_whole = match kind {
+            mail_types::BEGIN => array.tally.started == u32::from(job.start.is_some()),
+            _ => array.tally.pending + array.running == u32::from(!job.base.is_terminal()),
         };
-        let statuses = records.map(|record| record.exit_status);
-        let (low, high) = (statuses.clone().min()?, statuses.max()?);
-        whole.then_some((low, high))
+        if !is_whole {
+            return None;
+        }
+        let statuses = array.records.iter().map(|id| self.jobs[id].exit_status);
+        work::count(array.records.len());
+        let widen = |(low, high): (u32, u32), status: u32| (low.min(status), high.max(status));
+        Some(statuses.fold((u32::MAX, 0), widen))
     }
 
     /// Queues the `END`, `FAIL` or `REQUEUE` mail that matches the job's state.

@@ -1,7 +1,8 @@
 //! Detects unresponsive nodes from the outcome of pings, which the host sends.
 //!
 //! Silence counts from the first ping that was sent and went unanswered. Time in which the leader
-//! did not or could not ask does not count, and neither does the time before its election.
+//! did not or could not ask does not count, and neither does the time before its election or a stall
+//! of the leader itself.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +12,8 @@ use flurm_model::{Cluster, Command, DownCause, Node, NodeBase, NodeName};
 /// Unanswered pings in a row that a verdict needs. A single one may have timed out because the
 /// leader itself was stalled.
 const PINGS_MIN: u32 = 2;
+/// A longer gap between two calls of [`NodeLiveness::tick`] means that the leader was stalled.
+const TICK_GAP_MAX: Span = Span::secs(3);
 
 /// The unanswered pings since a node's last response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,6 +30,10 @@ struct Unanswered {
 pub struct NodeLiveness {
     term: u64,
     began: Span,
+    /// The last call of [`Self::tick`].
+    ticked: Option<Span>,
+    /// The end of the leader's last stall.
+    resumed: Span,
     heard: BTreeMap<NodeName, Span>,
     unanswered: BTreeMap<NodeName, Unanswered>,
 }
@@ -36,12 +43,21 @@ impl NodeLiveness {
     pub fn new(term: u64, now: Span) -> Self {
         let others = flurm_base::planted::is("ctld_counts_the_time_of_others");
         let began = if others { Span(0) } else { now };
-        Self { term, began, heard: BTreeMap::new(), unanswered: BTreeMap::new() }
+        Self { term, began, ..Self::default() }
     }
 
     /// The term that this record belongs to.
     pub fn term(&self) -> u64 {
         self.term
+    }
+
+    /// Records that the leader's tasks are running. The host calls this every second, and before
+    /// [`Self::unanswered`].
+    pub fn tick(&mut self, now: Span) {
+        if self.ticked.is_some_and(|ticked| ticked + TICK_GAP_MAX < now) {
+            self.resumed = now;
+        }
+        self.ticked = self.ticked.max(Some(now));
     }
 
     /// Records a response from `node`.
@@ -55,9 +71,13 @@ impl NodeLiveness {
         if self.heard.get(node).is_some_and(|heard| sent < *heard) {
             return;
         }
+        if sent < self.resumed {
+            return self.not_sent(node);
+        }
         let record = self.unanswered.entry(node.clone()).or_default();
         record.pings = record.pings.saturating_add(1);
-        record.silence = record.silence + (now - record.until.unwrap_or(sent));
+        let since = record.until.filter(|until| self.resumed <= *until).unwrap_or(sent);
+        record.silence = record.silence + (now - since);
         record.until = Some(now);
     }
 
@@ -140,6 +160,20 @@ mod tests {
         });
         assert_eq!(silence, Some((2, Span(20))));
         assert_eq!(silence_after(NodeLiveness::not_sent), None);
+    }
+
+    #[test]
+    fn a_stall_of_the_leader_does_not_count() {
+        let silence = silence_after(|liveness, node| {
+            for (sent, failed) in [(0, 1), (2, 400), (401, 402)] {
+                liveness.tick(Span::secs(failed));
+                liveness.unanswered(Span::secs(sent), Span::secs(failed), node);
+            }
+            // A stall between two pings.
+            liveness.tick(Span::secs(900));
+            liveness.unanswered(Span::secs(900), Span::secs(901), node);
+        });
+        assert_eq!(silence, Some((3, Span::secs(3))));
     }
 
     #[test]

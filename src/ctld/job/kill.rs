@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Command, Errno, Job, Reply, TaskAct};
+use flurm_model::{Cluster, Command, Errno, Job, JobBase, Reply, TaskAct};
 use flurm_wire::messages::{JobStepKill, KillJobs, KillJobsResponse, KilledJob, SelectedStep};
 use flurm_wire::{Errno as WireErrno, Message, StepId};
 
@@ -118,15 +118,23 @@ pub(crate) fn kill_jobs(
     records.extend(
         arrays.iter().filter_map(|id| cluster.array_index(*id)).flat_map(|all| &all.records),
     );
-    let listed = |job: &&Job| kill.jobs.is_empty() || records.contains(&job.id);
-    let mine = cluster.jobs().filter(listed).filter(|job| filter.matches(job));
+    let candidates: Box<dyn Iterator<Item = &Job>> = match (kill.jobs.is_empty(), filter.user()) {
+        (false, _) => Box::new(records.iter().filter_map(|id| cluster.job(*id))),
+        (true, Some(uid)) => Box::new(cluster.jobs_of_user(uid)),
+        (true, None) => Box::new(cluster.jobs()),
+    };
+    let mine = candidates.filter(|job| filter.matches(job));
     // Signalling a hetjob leader reaches components that may have other accounts.
     let whole = |job: &Job| modifiable_target(caller, cluster, &Target::number(job.id.0)).is_ok();
     let allowed =
         |job: &&Job| caller.may_change(job, settings) && (job.het.is_none() || whole(job));
-    let mine: Vec<&Job> = mine.filter(allowed).collect();
-    let chosen: BTreeSet<JobId> = mine.iter().map(|job| job.id).collect();
-    for job in mine {
+    let (pending, others): (Vec<&Job>, Vec<&Job>) =
+        mine.filter(allowed).partition(|job| job.base == JobBase::Pending);
+    // Pending jobs go first, or they would start on the nodes that the others free.
+    let mine = || pending.iter().chain(&others);
+    let chosen: BTreeSet<JobId> =
+        mine().filter(|job| job.het.is_some()).map(|job| job.id).collect();
+    for job in mine() {
         let found = match &job.het {
             // Signalling the hetjob leader covers all components.
             Some(het) if job.is_led() && chosen.contains(&het.leader) => continue,

@@ -54,11 +54,16 @@ impl<'a> KillFilter<'a> {
         Ok(Self { kill, nodes: nodes(&kill.nodelist, "--nodelist")?.into_iter().collect() })
     }
 
+    /// The UID of `--user`.
+    pub(super) fn user(&self) -> Option<u32> {
+        // scancel leaves the ID at 0 without `--user`.
+        let any_user = self.kill.user_name.is_none() && matches!(self.kill.user_id, 0 | NO_VAL);
+        (!any_user).then_some(self.kill.user_id)
+    }
+
     /// Whether a job is unfinished and passes every filter.
     pub(super) fn matches(&self, job: &Job) -> bool {
         let (kill, spec) = (self.kill, &job.spec);
-        // scancel leaves the ID at 0 without `--user`.
-        let any_user = kill.user_name.is_none() && matches!(kill.user_id, 0 | NO_VAL);
         let in_partition = |name: &str| match job.base {
             JobBase::Pending => job.partitions.iter().any(|one| one.as_str() == name),
             _ => job.partition.as_str() == name,
@@ -74,7 +79,7 @@ impl<'a> KillFilter<'a> {
         };
         let mut shares = job.allocation.iter().flat_map(|all| &all.shares);
         !job.base.is_terminal()
-            && (any_user || kill.user_id == spec.uid)
+            && self.user().is_none_or(|uid| uid == spec.uid)
             && (matches!(kill.state, ANY_STATE | NO_VAL) || kill.state == job.base.number())
             && passes(&kill.job_name, |name| name == spec.name)
             && passes(&kill.account, |name| spec.account.as_deref() == Some(name))

@@ -2,13 +2,25 @@
 //!
 //! The cryptographic ones are instantiated here because this crate is optimized in every profile.
 
+use std::borrow::Cow;
+
 use k12::{CustomRefKt128, ExtendableOutput, Update, XofReader};
 use sha3::{Digest, Sha3_256};
 
 /// Returns 32 bytes of KangarooTwelve (KT128, RFC 9861) with a customization string.
 pub fn kangaroo_twelve(message: &[u8], customization: &[u8]) -> [u8; 32] {
+    kangaroo_twelve_of(&mut std::iter::once(Cow::Borrowed(message)), customization)
+}
+
+/// Returns [`kangaroo_twelve`] of the concatenated parts.
+pub fn kangaroo_twelve_of(
+    parts: &mut dyn Iterator<Item = Cow<'_, [u8]>>,
+    customization: &[u8],
+) -> [u8; 32] {
     let mut hasher = CustomRefKt128::new_customized(customization);
-    hasher.update(message);
+    for part in parts {
+        hasher.update(&part);
+    }
     let mut digest = [0; 32];
     hasher.finalize_xof().read(&mut digest);
     digest

@@ -28,7 +28,7 @@ mod zone;
 
 pub use bitset::BitSet;
 pub use bounds::{Bounds, CgroupLimits};
-pub use digest::{fnv1a, kangaroo_twelve, sha3_256};
+pub use digest::{fnv1a, kangaroo_twelve, kangaroo_twelve_of, sha3_256};
 pub use hostlist::Hostlist;
 pub use ids::{AttemptId, JobId, ParseRequestKeyError, RequestKey};
 pub use rng::Rng;

@@ -1,15 +1,13 @@
 //! Routes each request to its handler, and builds the replies for committed commands.
 
-use std::collections::BTreeSet;
-
-use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Command, Errno, Job, Node, Reply, RequeueFlags, TaskAct};
-use flurm_wire::messages::{BatchScript, JobQuery, JobStateResponse, Requeue, SubmitResponse};
+use flurm_base::Time;
+use flurm_model::{Cluster, Command, Reply, RequeueFlags, TaskAct};
+use flurm_wire::messages::{BatchScript, JobStateResponse, Requeue, SubmitResponse};
 use flurm_wire::records::{
-    FrontEndInfoMsg, JobDesc, JobInfo, JobInfoMsg, NodeInfo, NodeInfoMsg, NodeRegistrationAnswer,
+    FrontEndInfoMsg, JobDesc, JobInfo, JobInfoMsg, NodeInfoMsg, NodeRegistrationAnswer,
     PartitionInfoMsg,
 };
-use flurm_wire::{BATCH_STEP, Errno as WireErrno, Message, NO_VAL, StepId, UnixTime};
+use flurm_wire::{BATCH_STEP, Errno as WireErrno, Message, StepId, UnixTime};
 
 use crate::access::identity::Identity;
 use crate::access::job::{modifiable_target, owned_job};
@@ -22,11 +20,13 @@ use crate::job::submit::batch_job;
 use crate::job::target::{self, Target};
 use crate::job::update;
 use crate::launch::prepare;
+use crate::listing::select;
 use crate::node::reports::{batch_complete, epilog_complete, register, tres_records};
 use crate::node::update as node_update;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request, code};
 use crate::view::context::ViewContext;
+use crate::view::explain::SHOW_FINDINGS;
 
 // Job state bits in a requeue request. For `Incomplete`, scontrol sends `JOB_RUNNING`.
 const JOB_REQUEUE_HOLD: u32 = 1 << 11;
@@ -36,8 +36,6 @@ const JOB_LAUNCH_FAILED: u32 = 1 << 8;
 
 /// EAGAIN.
 const AGAIN: u32 = 11;
-/// Request flag that adds per-node details (slurm.h).
-const SHOW_DETAIL: u16 = 2;
 
 /// Authorizes a request and runs its handler. A controller calls [`crate::decide`], which adds
 /// admission.
@@ -93,32 +91,31 @@ pub(crate) fn route(
         Message::RequestUpdateNode(change) => node_update::answer(caller, change, cluster, now),
         Message::RequestJobInfo(msg) => {
             unless_unchanged(msg.last_update, cluster.updated().jobs)?;
-            let wanted: BTreeSet<u32> = msg.job_ids.iter().flatten().copied().collect();
-            Ok(jobs(&view(), msg.show_flags, |job| {
-                let named = wanted.is_empty() || is_among(job, &wanted);
-                named && visibility.lists_job(job, msg.show_flags)
-            }))
+            jobs(&view(), request.message, visibility)
         }
-        Message::RequestJobUserInfo(msg) => Ok(jobs(&view(), msg.show_flags, |job| {
-            job.spec.uid == msg.user_id && visibility.job(job)
-        })),
-        Message::RequestJobInfoSingle(msg) => single(&view(), msg, visibility),
-        Message::RequestJobState(msg) => Ok(job_states(cluster, &msg.job_ids, visibility)),
+        Message::RequestJobInfoSingle(msg) if msg.show_flags & SHOW_FINDINGS != 0 => {
+            let (view, job) = (view(), select::queried(msg, cluster, visibility)?);
+            Ok(listed(&view, vec![view.explained(job, visibility)]))
+        }
+        Message::RequestJobUserInfo(_) | Message::RequestJobInfoSingle(_) => {
+            jobs(&view(), request.message, visibility)
+        }
+        Message::RequestJobState(msg) => {
+            let jobs = select::job_states(request.message, &msg.job_ids, cluster, visibility);
+            let states = JobStateResponse { jobs: jobs.collect() };
+            Ok(Decision::Reply(Message::ResponseJobState(states)))
+        }
         Message::RequestBatchScript(msg) => script(caller, msg.job.0.job_id, cluster),
         Message::RequestNodeInfo(msg) => {
             visibility.nodes()?;
             unless_unchanged(msg.last_update, cluster.updated().nodes)?;
-            Ok(nodes(&view(), cluster.nodes(), msg.show_flags))
+            nodes(&view(), request.message, visibility)
         }
-        Message::RequestNodeInfoSingle(msg) => {
-            visibility.nodes()?;
-            let named = msg.node_name.as_deref().and_then(|name| cluster.node(name));
-            Ok(nodes(&view(), named.into_iter(), msg.show_flags))
-        }
+        Message::RequestNodeInfoSingle(_) => nodes(&view(), request.message, visibility),
         Message::RequestPartitionInfo(msg) => {
             visibility.partitions()?;
             unless_unchanged(msg.last_update, cluster.updated().partitions)?;
-            Ok(partitions(&view(), visibility, msg.show_flags))
+            partitions(&view(), visibility, msg.show_flags)
         }
         Message::MessageNodeRegistrationStatus(registration) => {
             register(registration, &request.peer, cluster, now)
@@ -137,13 +134,6 @@ pub(crate) fn route(
             Ok(about_steps.unwrap_or_else(|| empty_listing(other)))
         }
     }
-}
-
-/// Whether `ids` has the job's own ID, its array job ID or its hetjob ID.
-fn is_among(job: &Job, ids: &BTreeSet<u32>) -> bool {
-    let of_array = job.array.as_ref().is_some_and(|array| ids.contains(&array.job.0));
-    let of_het = job.het.as_ref().is_some_and(|het| ids.contains(&het.leader.0));
-    ids.contains(&job.id.0) || of_array || of_het
 }
 
 /// Continues [`route`] with the less common requests; `None` if none matches.
@@ -228,7 +218,8 @@ fn empty_listing(message: &Message) -> Decision {
 }
 
 /// Fails with `SLURM_NO_CHANGE_IN_DATA` if the client's copy is current. Wire times are whole
-/// seconds, so only a change in an earlier second counts as seen.
+/// seconds, so only a change in an earlier second counts as seen. Controllers use
+/// [`crate::listing::Freshness`] for the listings that it covers.
 fn unless_unchanged(seen: UnixTime, updated: Time) -> Result<(), Refused> {
     if seen.0 != 0 && updated.secs() < seen.0 {
         return Err(Refused::plain(WireErrno::SLURM_NO_CHANGE_IN_DATA.0));
@@ -277,89 +268,19 @@ fn requeue_job(
     Ok(Decision::Propose(Box::new(command), kind))
 }
 
-fn jobs(view: &ViewContext<'_>, show_flags: u16, wanted: impl Fn(&Job) -> bool) -> Decision {
-    let jobs = view.cluster.jobs().filter(|job| wanted(job));
-    let jobs = jobs.map(|job| shown(view, job, show_flags));
-    listed(view, jobs.collect())
-}
-
-/// Answers a query for one job ID.
-fn single(
+fn jobs(
     view: &ViewContext<'_>,
-    msg: &JobQuery,
+    message: &Message,
     visibility: Visibility<'_>,
 ) -> Result<Decision, Refused> {
-    let id = msg.job.0.job_id;
-    let (_, job) = Target::number(id).find(view.cluster)?;
-    if !visibility.job(job) {
-        return Err(Errno::InvalidJobId.into());
-    }
-    match msg.show_flags & crate::view::explain::SHOW_FINDINGS {
-        // A SLUID names one task, although its job ID may be that of the whole array.
-        0 if job.array.is_some() && msg.job.0.sluid != 0 => {
-            let task = view.cluster.job(JobId(id)).ok_or(Errno::InvalidJobId)?;
-            Ok(listed(view, vec![shown(view, task, msg.show_flags)]))
-        }
-        0 => Ok(records(view, JobId(id), msg.show_flags, visibility)),
-        _ => Ok(listed(view, vec![view.explained(job, visibility)])),
-    }
-}
-
-/// Builds a job record, with details if requested.
-fn shown(view: &ViewContext<'_>, job: &Job, show_flags: u16) -> JobInfo {
-    let mut info = view.job(job);
-    info.show_flags = show_flags;
-    if show_flags & SHOW_DETAIL != 0 {
-        view.put_details(job, &mut info);
-    }
-    info
-}
-
-/// Lists a job, or all records of an array or hetjob.
-fn records(
-    view: &ViewContext<'_>,
-    id: JobId,
-    show_flags: u16,
-    visibility: Visibility<'_>,
-) -> Decision {
-    let array = view.cluster.array_index(id);
-    let ids = match (array, view.cluster.job(id)) {
-        (Some(array), _) => array.records.iter().copied().collect(),
-        (None, Some(job)) if !job.is_led() => view.cluster.components(job),
-        (None, _) => vec![id],
-    };
-    let jobs = ids.iter().filter_map(|id| view.cluster.job(*id)).filter(|job| visibility.job(job));
-    let jobs = jobs.map(|job| shown(view, job, show_flags));
-    listed(view, jobs.collect())
+    let (jobs, show_flags) = select::jobs(message, view.cluster, visibility)?;
+    Ok(listed(view, jobs.map(|job| view.listed_job(job, show_flags)).collect()))
 }
 
 fn listed(view: &ViewContext<'_>, jobs: Vec<JobInfo>) -> Decision {
     let last_update = UnixTime(view.now.secs());
     let last_backfill = view.last_backfill();
     Decision::Reply(Message::ResponseJobInfo(JobInfoMsg { last_update, last_backfill, jobs }))
-}
-
-fn job_states(
-    cluster: &Cluster,
-    wanted: &[flurm_wire::messages::SelectedJob],
-    visibility: Visibility<'_>,
-) -> Decision {
-    let wanted: BTreeSet<_> = wanted.iter().map(|one| (one.job_id, one.array_task_id)).collect();
-    let tasks_of = |id: JobId| wanted.range((id.0, 0)..=(id.0, u32::MAX)).map(|(_, task)| *task);
-    let of_array = |array: &flurm_model::JobArray| {
-        let has = |task: u32| wanted.contains(&(array.job.0, task));
-        let waits = |task| array.undivided.contains(task);
-        has(NO_VAL) || array.task.map_or_else(|| tasks_of(array.job).any(waits), has)
-    };
-    let named = |job: &Job| {
-        let own = tasks_of(job.id).next().is_some();
-        let of_het = job.het.as_ref().is_some_and(|het| tasks_of(het.leader).next().is_some());
-        wanted.is_empty() || own || of_het || job.array.as_deref().is_some_and(of_array)
-    };
-    let listed = |job: &&Job| named(job) && visibility.job(job);
-    let state = |job| crate::view::array::state(cluster, job);
-    let jobs = cluster.jobs().filter(listed).map(state).collect();
-    Decision::Reply(Message::ResponseJobState(JobStateResponse { jobs }))
 }
 
 fn script(caller: Identity, id: u32, cluster: &Cluster) -> Result<Decision, Refused> {
@@ -372,30 +293,22 @@ fn script(caller: Identity, id: u32, cluster: &Cluster) -> Result<Decision, Refu
     Ok(Decision::Reply(Message::ResponseBatchScript(BatchScript { script })))
 }
 
-/// Lists nodes. GRES usage is included only with `SHOW_DETAIL` (`pack_node`).
-fn nodes<'a>(
+fn nodes(
     view: &ViewContext<'_>,
-    listed: impl Iterator<Item = &'a Node>,
-    show_flags: u16,
-) -> Decision {
-    let record = |node: &Node| match show_flags & SHOW_DETAIL {
-        0 => NodeInfo { gres_drain: None, gres_used: None, ..view.node(node) },
-        _ => view.node(node),
-    };
-    let nodes = listed.map(record).collect();
-    let last_update = UnixTime(view.now.secs());
-    Decision::Reply(Message::ResponseNodeInfo(NodeInfoMsg {
-        last_update,
-        hidden_nodes: None,
-        nodes,
-    }))
+    message: &Message,
+    visibility: Visibility<'_>,
+) -> Result<Decision, Refused> {
+    let nodes = select::nodes(message, view, visibility)?.collect();
+    let listed = NodeInfoMsg { last_update: UnixTime(view.now.secs()), hidden_nodes: None, nodes };
+    Ok(Decision::Reply(Message::ResponseNodeInfo(listed)))
 }
 
-/// Partitions; hidden ones only on demand (`-a`) or for operators.
-fn partitions(view: &ViewContext<'_>, visibility: Visibility<'_>, show_flags: u16) -> Decision {
-    let listed = view.cluster.partitions();
-    let listed = listed.filter(|partition| visibility.lists_partition(partition, show_flags));
-    let partitions = listed.map(|partition| view.partition(partition)).collect();
-    let last_update = UnixTime(view.now.secs());
-    Decision::Reply(Message::ResponsePartitionInfo(PartitionInfoMsg { last_update, partitions }))
+fn partitions(
+    view: &ViewContext<'_>,
+    visibility: Visibility<'_>,
+    show_flags: u16,
+) -> Result<Decision, Refused> {
+    let partitions = select::partitions(view, visibility, show_flags)?.collect();
+    let listed = PartitionInfoMsg { last_update: UnixTime(view.now.secs()), partitions };
+    Ok(Decision::Reply(Message::ResponsePartitionInfo(listed)))
 }

@@ -16,6 +16,7 @@ pub mod events;
 pub mod inspect;
 mod job;
 mod launch;
+pub mod listing;
 mod lookups;
 pub mod metrics;
 mod node;

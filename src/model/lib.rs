@@ -54,6 +54,7 @@ pub use config::settings::{
     BurstRules, Config, ControllerConf, EnforcePartLimits, KeepPartitions, ReturnToService, Select,
     SelectUnit, Settings,
 };
+pub use config::snapshot::ConfigSnapshot;
 pub use config::tuning::{Tune, Tuning};
 pub use job::array::task_set::TaskSet;
 pub use job::array::{ArrayIndex, ArrayRequest, ArrayUse, JobArray};

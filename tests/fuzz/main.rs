@@ -15,10 +15,10 @@ use extremes::{Mode, Totals};
 
 static TARGET: OnceLock<targets::Act> = OnceLock::new();
 
-/// Sequences of requests to the controller. The first byte selects whether admission applies.
+/// Sequences of requests to the controller. The first byte selects the mode.
 fn requests(bytes: &[u8]) {
     let Some((first, rest)) = bytes.split_first() else { return };
-    let mode = if first % 2 == 0 { Mode::Admitted } else { Mode::Unchecked };
+    let mode = [Mode::Admitted, Mode::Unchecked, Mode::Listed][usize::from(first % 3)];
     extremes::run(mode, rest, &mut Totals::default());
 }
 

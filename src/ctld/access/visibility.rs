@@ -52,6 +52,16 @@ impl<'a> Visibility<'a> {
         self.private_data & JOBS != 0
     }
 
+    /// Returns the caller's uid if only their own jobs are visible.
+    pub(crate) fn only_owner(self) -> Option<u32> {
+        let (settings, uid) = (self.cluster.settings(), self.caller.uid);
+        let mut accounts = settings.accounting.rights.coordinators.keys();
+        let is_alone = self.restricts_jobs()
+            && !settings.mcs.shown
+            && !accounts.any(|account| settings.accounting.coordinates(uid, account));
+        is_alone.then_some(uid)
+    }
+
     /// Whether the job is visible. With `PrivateData=jobs` that takes its owner, or else an account
     /// coordinator or, with `MCSParameters=privatedata`, a user of its label
     /// (`_hide_job_user_rec`).

@@ -15,6 +15,7 @@ use crate::access::job::{job_to_report, job_to_run_in, modifiable_job, visible_j
 use crate::access::visibility::Visibility;
 use crate::job::allocate;
 use crate::job::submit::{limit, memory, number, text};
+use crate::listing::select::{Records, job_of_steps};
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
 use crate::view::context::{ViewContext, clipped, given, seconds, unix};
@@ -268,34 +269,40 @@ fn listing(
     view: &ViewContext<'_>,
     visibility: Visibility<'_>,
 ) -> Result<Decision, Refused> {
-    let mut jobs = view.cluster.jobs().peekable();
-    let any = jobs.peek().is_some();
-    // scontrol requests all jobs with ID 0.
-    let all = matches!(wanted.job_id, 0 | NO_VAL);
-    let asked = |job: &&Job| all || wanted.job_id == job.id.0;
-    let mut steps = Vec::new();
-    let mut is_known = all || !any;
-    for job in jobs.filter(asked).filter(|job| visibility.job(job)) {
-        is_known = true;
-        let running = view.cluster.steps_of(job.id).into_iter();
-        let running = running.flat_map(|steps| steps.running.values());
-        let asked = |step: &&Step| wanted.step_id == NO_VAL || wanted.means(step.number);
-        steps.extend(running.filter(asked).map(|step| view.step(job, step)));
-        let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
-        let batch = runs && job.is_batch();
-        if wanted.step_id == NO_VAL || wanted.step_id == EXTERN_STEP {
-            steps.extend(view.extern_step(job));
-        }
-        if batch && (wanted.step_id == NO_VAL || wanted.step_id == BATCH_STEP) {
-            steps.extend(view.batch_step(job));
-        }
-    }
-    if !is_known {
-        return Err(Errno::InvalidJobId.into());
-    }
+    let steps = listed(wanted, view, visibility)?.collect();
     let last_update = UnixTime(view.now.secs());
     let listed = StepInfoMsg { last_update, steps, ..Default::default() };
     Ok(Decision::Reply(Message::ResponseJobStepInfo(listed)))
+}
+
+/// Returns the records of the requested steps. Only jobs that hold resources have any.
+pub(crate) fn listed<'a>(
+    wanted: StepId,
+    view: &'a ViewContext<'_>,
+    visibility: Visibility<'a>,
+) -> Result<Records<'a, StepInfo>, Refused> {
+    let cluster = view.cluster;
+    let jobs: Records<'a, &Job> = match job_of_steps(wanted.job_id) {
+        None => Box::new(cluster.holding().filter(move |job| visibility.job(job))),
+        Some(id) => {
+            let job = cluster.job(id).filter(|job| visibility.job(job));
+            if job.is_none() && cluster.jobs_count() > 0 {
+                return Err(Errno::InvalidJobId.into());
+            }
+            Box::new(job.into_iter())
+        }
+    };
+    let wants = move |id| wanted.step_id == NO_VAL || wanted.step_id == id;
+    Ok(Box::new(jobs.flat_map(move |job| {
+        let running = cluster.steps_of(job.id).into_iter();
+        let running = running.flat_map(|steps| steps.running.values());
+        let asked = move |step: &&Step| wanted.step_id == NO_VAL || wanted.means(step.number);
+        let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
+        let outer = wants(EXTERN_STEP).then(|| view.extern_step(job)).flatten();
+        let batch = (runs && job.is_batch() && wants(BATCH_STEP)).then(|| view.batch_step(job));
+        let numbered = running.filter(asked).map(move |step| view.step(job, step));
+        numbered.chain(outer).chain(batch.flatten())
+    })))
 }
 
 /// Slurm's state value for a running step.

@@ -218,9 +218,9 @@ fn held<'s>(share: &'s NodeAllocation, part: &GresPart) -> Option<&'s GresHeld> 
 
 /// Fills in the job's GRES totals.
 pub(crate) fn put_total(cluster: &Cluster, job: &Job, info: &mut JobInfo) {
-    let mut whole = JobInfo::default();
-    put_details(cluster, job, &mut whole);
-    info.gres_total = whole.gres_total;
+    let details = std::mem::take(&mut info.gres_detail_str);
+    put_details(cluster, job, info);
+    info.gres_detail_str = details;
 }
 
 /// Fills in the job's GRES totals and per-node details (`scontrol -d show job`).

@@ -7,6 +7,7 @@ use flurm_base::Time;
 use flurm_conf::{Conf, Topologies, TopologyKind};
 use flurm_model::{Cluster, Config, Errno};
 use flurm_wire::messages::{TOPOLOGY_FLAT, TopologyResponse};
+use flurm_wire::records::NodeInfo;
 use flurm_wire::{Message, Release};
 
 use crate::node::topology::{describe, topology};
@@ -62,13 +63,16 @@ pub fn to_stored(message: &Message, all: &Topologies) -> Result<Option<Message>,
 
 /// Puts the default topology's own name into a listing of nodes.
 pub fn to_shown(reply: &mut Message, all: &Topologies) {
+    if let Message::ResponseNodeInfo(listing) = reply {
+        listing.nodes.iter_mut().for_each(|node| show_in(node, all));
+    }
+}
+
+/// Like [`to_shown`], for one record.
+pub(crate) fn show_in(node: &mut NodeInfo, all: &Topologies) {
     let name = all.cluster_default().name.as_str();
-    if let Message::ResponseNodeInfo(listing) = reply
-        && name != STORED
-    {
-        for places in listing.nodes.iter_mut().filter_map(|node| node.topology_str.as_mut()) {
-            *places = renamed(places, STORED, name).into();
-        }
+    if let Some(places) = node.topology_str.as_mut().filter(|_| name != STORED) {
+        *places = renamed(places, STORED, name).into();
     }
 }
 

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{Time, hostlist};
 use flurm_model::{
-    Cluster, Memory, NodeFlags, NodeName, PartitionName, PriorityCalculator, reservation_flags,
+    Cluster, Memory, NodeFlags, NodeName, PartitionConf, PartitionName, PriorityCalculator,
+    reservation_flags,
 };
 use flurm_wire::{Bits, INFINITE, NO_VAL, Release, UnixTime};
 
@@ -18,7 +19,6 @@ pub struct ViewContext<'a> {
     pub cluster: &'a Cluster,
     /// The current time.
     pub now: Time,
-    positions: OnceCell<BTreeMap<&'a str, u32>>,
     /// The scheduler's start estimates, if available.
     pub(crate) estimates: Option<&'a StartEstimates>,
     /// The release of the peer that receives the reply.
@@ -29,6 +29,8 @@ pub struct ViewContext<'a> {
     reserved: OnceCell<BTreeMap<&'a str, u32>>,
     calculator: OnceCell<PriorityCalculator<'a>>,
     largest: RefCell<BTreeMap<&'a str, u32>>,
+    /// The unusable nodes of each partition.
+    unusable: RefCell<BTreeMap<&'a str, Option<String>>>,
 }
 
 impl<'a> ViewContext<'a> {
@@ -37,13 +39,13 @@ impl<'a> ViewContext<'a> {
         Self {
             cluster,
             now,
-            positions: OnceCell::new(),
             estimates: None,
             release: Release::NEWEST,
             planned: OnceCell::new(),
             reserved: OnceCell::new(),
             calculator: OnceCell::new(),
             largest: RefCell::default(),
+            unusable: RefCell::default(),
         }
     }
 
@@ -99,22 +101,39 @@ impl<'a> ViewContext<'a> {
         Some(largest)
     }
 
-    fn positions(&self) -> &BTreeMap<&'a str, u32> {
-        let names = || self.cluster.nodes().map(|node| node.conf.name.as_str());
-        self.positions.get_or_init(|| names().zip(0u32..).collect())
+    /// The unusable nodes of a partition as a host list; `None` if it has none.
+    pub(crate) fn unusable_in(&self, partition: &'a PartitionConf) -> Option<String> {
+        let mut known = self.unusable.borrow_mut();
+        let list = known.entry(partition.name.as_str());
+        list.or_insert_with(|| self.unusable_among(partition.nodes.iter())).clone()
+    }
+
+    /// The unusable nodes among `names` as a host list; `None` if there are none.
+    pub(crate) fn unusable_among<'n>(
+        &self,
+        names: impl Iterator<Item = &'n NodeName>,
+    ) -> Option<String> {
+        let is_unusable =
+            |name: &&NodeName| self.cluster.node(name).is_some_and(|n| !n.is_usable());
+        let nodes: Vec<&NodeName> = names.filter(is_unusable).collect();
+        (!nodes.is_empty()).then(|| self.host_list(nodes))
+    }
+
+    fn position(&self, name: &str) -> Option<u32> {
+        u32::try_from(self.cluster.node_position(name)?).ok()
     }
 
     /// Nodes as a bitmap over the listing of nodes; names that are not listed are left out.
     pub fn bits<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Option<Bits> {
-        let size = u32::try_from(self.positions().len()).unwrap_or(u32::MAX);
-        let at = names.into_iter().filter_map(|name| self.positions().get(name).copied());
+        let size = u32::try_from(self.cluster.nodes_listed()).unwrap_or(u32::MAX);
+        let at = names.into_iter().filter_map(|name| self.position(name));
         Some(Bits::from_indices(size, at))
     }
 
     /// Nodes as a host list, in the listing's order.
     pub fn host_list<'n>(&self, names: impl IntoIterator<Item = &'n NodeName>) -> String {
         let mut names: Vec<&str> = names.into_iter().map(NodeName::as_str).collect();
-        names.sort_by_key(|name| (self.positions().get(name).copied().unwrap_or(u32::MAX), *name));
+        names.sort_by_cached_key(|name| (self.position(name).unwrap_or(u32::MAX), *name));
         hostlist::compress(names)
     }
 }

@@ -21,6 +21,21 @@ const UNLIMITED_RUN: Span = Span::secs(365 * 24 * 3600);
 /// "Any" on the wire where Slurm prints `*`.
 const ANY: u16 = u16::MAX;
 
+/// Request flag that adds per-node details (slurm.h).
+pub(crate) const SHOW_DETAIL: u16 = 2;
+
+/// The inputs of a job's record besides the job itself, its priority and the cluster's
+/// [`ConfigSnapshot`](flurm_model::ConfigSnapshot).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stability {
+    /// None.
+    Stable,
+    /// The time, which is before the job's begin time.
+    BeforeBegin,
+    /// Estimates, node states, steps or another job. The record cannot be reused.
+    Volatile,
+}
+
 fn shown(text: &str) -> Text {
     Text::from(&*clipped(text))
 }
@@ -80,6 +95,33 @@ impl ViewContext<'_> {
         info
     }
 
+    /// Builds the record of a job as a listing with `show_flags` has it.
+    pub(crate) fn listed_job(&self, job: &Job, show_flags: u16) -> JobInfo {
+        let mut info = self.job(job);
+        info.show_flags = show_flags;
+        if show_flags & SHOW_DETAIL != 0 {
+            self.put_details(job, &mut info);
+        }
+        info
+    }
+
+    /// Classifies the inputs of [`Self::listed_job`]. Listings cache records by it, so it must cover
+    /// every input that a record gains.
+    pub(crate) fn stability(&self, job: &Job, show_flags: u16) -> Stability {
+        let has_steps = || self.cluster.steps_of(job.id).is_some_and(|all| !all.running.is_empty());
+        let is_volatile = self.expected(job).is_some()
+            || self.detailed_reason(job).is_some()
+            || job.reason == Reason::RequiredNodeNotAvailable
+            || job.is_led()
+            || self.cluster.fences_awaited(job).next().is_some()
+            || show_flags & SHOW_DETAIL != 0 && job.allocation.is_some() && has_steps();
+        match is_volatile {
+            true => Stability::Volatile,
+            false if job.spec.begin.is_some_and(|begin| begin > self.now) => Stability::BeforeBegin,
+            false => Stability::Stable,
+        }
+    }
+
     /// Returns the spec that holds the job's script: the leader's for a hetjob component.
     fn script_spec<'j>(&'j self, job: &'j Job) -> &'j JobSpec {
         let leader = job.het.as_ref().and_then(|het| self.cluster.job(het.leader));
@@ -102,7 +144,7 @@ impl ViewContext<'_> {
             batch_flag: u16::from(batch.is_some()),
             cronspec: spec.cron.as_ref().map(|cron| cron.text.as_str().into()),
             comment: spec.comment.as_deref().map(shown),
-            cluster: Some(self.cluster.settings().cluster_name.clone().into()),
+            cluster: Some(self.cluster.settings().cluster_name.as_str().into()),
             derived_ec: job.derived_exit_status,
             exit_code: job.exit_status,
             failed_node: job.failed_node.as_ref().map(|node| node.to_string()).map(Text::from),
@@ -161,14 +203,15 @@ impl ViewContext<'_> {
             return None;
         }
         let partition = self.cluster.partition(&job.partition)?;
-        let named: BTreeSet<&NodeName> = job.spec.nodes_required.iter().collect();
-        let nodes = partition.conf.nodes.iter().filter(|name| {
+        let is_member = |name: &&NodeName| {
             let node = self.cluster.node(name);
-            let needed = named.is_empty() || named.contains(name);
-            needed && node.is_some_and(|node| !node.is_usable())
-        });
-        let nodes: Vec<&NodeName> = nodes.collect();
-        let list = (!nodes.is_empty()).then(|| self.host_list(nodes))?;
+            node.is_some_and(|node| self.cluster.has_member(&job.partition, node))
+        };
+        let named: BTreeSet<&NodeName> = job.spec.nodes_required.iter().collect();
+        let list = match named.is_empty() {
+            true => self.unusable_in(&partition.conf)?,
+            false => self.unusable_among(named.into_iter().filter(is_member))?,
+        };
         Some(format!("ReqNodeNotAvail, UnavailableNodes:{list}"))
     }
 
@@ -228,11 +271,12 @@ impl ViewContext<'_> {
     fn put_placement(&self, job: &Job, info: &mut JobInfo) {
         let spec = &job.spec;
         info.partition = Some(match job.base {
+            JobBase::Pending if job.partitions.len() == 1 => job.partitions[0].as_str().into(),
             JobBase::Pending => {
                 let names: Vec<&str> = job.partitions.iter().map(|name| name.as_str()).collect();
                 names.join(",").into()
             }
-            _ => job.partition.to_string().into(),
+            _ => job.partition.as_str().into(),
         });
         if let Some(allocation) = &job.allocation {
             info.batch_host = Some(allocation.batch_host().to_string().into());
@@ -265,14 +309,16 @@ impl ViewContext<'_> {
         if let Some(expected) = self.expected(job) {
             return u32::try_from(expected.nodes.len()).unwrap_or(u32::MAX);
         }
-        let waits = job.partitions.first().filter(|_| job.base == JobBase::Pending);
-        let Some(cpus) = waits.and_then(|partition| self.largest_node(partition)) else {
-            return size.nodes_min;
+        let on_nodes_of = |cpus: u32| {
+            let fit = (cpus / size.cpus_per_task_or_default()).max(1);
+            let given = size.tasks_per_node.map(|given| u32::from(given).max(1));
+            let by_tasks = size.tasks_or_default().div_ceil(given.map_or(fit, |n| n.min(fit)));
+            size.nodes_min.max(by_tasks).max(size.cpus_min.div_ceil(cpus))
         };
-        let fit = (cpus / size.cpus_per_task_or_default()).max(1);
-        let per_node = size.tasks_per_node.map_or(fit, |given| fit.min(u32::from(given).max(1)));
-        let by_tasks = size.tasks_or_default().div_ceil(per_node);
-        size.nodes_min.max(by_tasks).max(size.cpus_min.div_ceil(cpus))
+        // Most jobs need no more nodes however small these are, which saves finding the largest.
+        let waits = job.base == JobBase::Pending && on_nodes_of(1) > size.nodes_min;
+        let largest = job.partitions.first().filter(|_| waits).and_then(|it| self.largest_node(it));
+        largest.map_or(size.nodes_min, on_nodes_of)
     }
 
     fn put_size(&self, job: &Job, info: &mut JobInfo) {
@@ -389,7 +435,7 @@ fn put_files(job: &Job, spec: &JobSpec, reader: Release, info: &mut JobInfo) {
     let streams = &spec.streams;
     let absolute = |path: &str| {
         let (path, dir) = (clipped(path), clipped(&spec.work_dir));
-        if path.starts_with('/') { path.into_owned() } else { format!("{dir}/{path}") }
+        if path.starts_with('/') { path.into_owned() } else { [&dir, "/", &path].concat() }
     };
     let numbers = crate::view::array::numbers(job);
     let default = if numbers.is_some() { "slurm-%A_%a.out" } else { "slurm-%j.out" };
@@ -400,23 +446,28 @@ fn put_files(job: &Job, spec: &JobSpec, reader: Release, info: &mut JobInfo) {
         if !path.contains('%') {
             return absolute(path);
         }
-        let id = job.id.0.to_string();
-        let user = spec.user_name.clone().unwrap_or_else(|| spec.uid.to_string());
         let (array, task) = numbers.unwrap_or((job.id.0, NO_VAL));
-        let (array, task) = (array.to_string(), task.to_string());
-        let named = [("%j", &id), ("%A", &array), ("%a", &task)];
-        let short = named.into_iter().chain([("%x", &spec.name), ("%u", &user)]);
-        short.fold(absolute(path), |path, (pattern, text)| {
+        b"jAaxu".iter().fold(absolute(path), |path, letter| {
+            if !path.as_bytes().windows(2).any(|pair| pair == [b'%', *letter]) {
+                return path;
+            }
+            let (pattern, text) = match letter {
+                b'j' => ("%j", job.id.0.to_string()),
+                b'A' => ("%A", array.to_string()),
+                b'a' => ("%a", task.to_string()),
+                b'x' => ("%x", spec.name.clone()),
+                _ => ("%u", spec.user_name.clone().unwrap_or_else(|| spec.uid.to_string())),
+            };
             // A pattern stays unexpanded if its repetitions would multiply the size.
             let added = path.matches(pattern).count().saturating_mul(text.len());
-            if added <= SHOWN_BYTES_MAX { path.replace(pattern, text) } else { path }
+            if added <= SHOWN_BYTES_MAX { path.replace(pattern, &text) } else { path }
         })
     };
-    let shown = expand(out);
+    let shown = Text::from(expand(out));
     // Clients of 26.05 show what the user gave.
     let usual = (reader < Release::V26_05).then(|| shown.clone());
-    info.std_err = streams.std_err.as_deref().map(expand).or(usual).map(Text::from);
-    info.std_out = Some(shown.into());
+    info.std_err = streams.std_err.as_deref().map(expand).map(Text::from).or(usual);
+    info.std_out = Some(shown);
     info.std_in = Some(expand(input).into());
 }
 

@@ -8,6 +8,7 @@ use flurm_wire::{List, Message, StepId};
 
 use crate::access::visibility::Visibility;
 use crate::job::submit::NICE_OFFSET;
+use crate::listing::select::{Records, Scope};
 use crate::view::context::ViewContext;
 
 impl ViewContext<'_> {
@@ -18,21 +19,29 @@ impl ViewContext<'_> {
         msg: &PriorityFactorsRequest,
         visibility: Visibility<'_>,
     ) -> Message {
-        let mut jobs = Vec::new();
-        if let Some(rules) = self.calculator().rules() {
-            let shown = self.cluster.jobs().filter(|job| self.has_priority(job, rules));
-            let set = |list: &List<u32>| list.as_deref().map(|all| all.iter().copied().collect());
-            let [ids, users]: [Option<BTreeSet<u32>>; 2] = [&msg.job_ids, &msg.user_ids].map(set);
-            let named = |job: &&Job| {
-                ids.as_ref().is_none_or(|ids| ids.contains(&job.id.0))
-                    && users.as_ref().is_none_or(|users| users.contains(&job.spec.uid))
-            };
-            for job in shown.filter(named).filter(|job| visibility.job(job)) {
-                let partitions = job.partitions.iter().filter(|name| is_named(msg, name));
-                jobs.extend(partitions.map(|name| self.priority_of(job, name, rules)));
-            }
-        }
-        Message::ResponsePriorityFactors(PriorityFactorsResponse { jobs: List::from(jobs) })
+        let jobs = Some(self.priority_records(msg, visibility).collect());
+        Message::ResponsePriorityFactors(PriorityFactorsResponse { jobs })
+    }
+
+    /// Returns the records of [`Self::priorities`].
+    pub(crate) fn priority_records<'r>(
+        &'r self,
+        msg: &'r PriorityFactorsRequest,
+        visibility: Visibility<'r>,
+    ) -> Records<'r, JobPriority> {
+        let Some(rules) = self.calculator().rules() else { return Box::new(std::iter::empty()) };
+        let set = |list: &List<u32>| list.as_deref().map(|all| all.iter().copied().collect());
+        let [ids, users]: [Option<BTreeSet<u32>>; 2] = [&msg.job_ids, &msg.user_ids].map(set);
+        let jobs = Scope::of_factors(msg, visibility).jobs(self.cluster).filter(move |job| {
+            self.has_priority(job, rules)
+                && ids.as_ref().is_none_or(|ids| ids.contains(&job.id.0))
+                && users.as_ref().is_none_or(|users| users.contains(&job.spec.uid))
+                && visibility.job(job)
+        });
+        Box::new(jobs.flat_map(move |job| {
+            let partitions = job.partitions.iter().filter(|name| is_named(msg, name));
+            partitions.map(move |name| self.priority_of(job, name, rules))
+        }))
     }
 
     fn has_priority(&self, job: &Job, rules: &Multifactor) -> bool {

@@ -211,6 +211,16 @@ impl<E: Env> Auth<E> {
     ) -> Result<AuthBlock, MungeError> {
         // Older releases support only K12.
         let hash = if release >= Release::V24_05 { self.settings.hash } else { HashKind::K12 };
+        self.sign_payload(kind, || hash_block(hash, body, msg_type), reader).await
+    }
+
+    /// Like [`Self::sign_as`], with the result of `payload` in place of the body's hash.
+    pub(crate) async fn sign_payload(
+        &self,
+        kind: Kind,
+        payload: impl FnOnce() -> Vec<u8>,
+        reader: u32,
+    ) -> Result<AuthBlock, MungeError> {
         let own = self.settings.own;
         match kind {
             Kind::None => {
@@ -220,12 +230,12 @@ impl<E: Env> Auth<E> {
             // Servers send neither part.
             Kind::Jwt => Ok(AuthBlock::Jwt { token: None, username: None }),
             Kind::Munge => {
-                let payload = hash_block(hash, body, msg_type);
+                let payload = payload();
                 let credential = self.munge.make(&payload, reader, self.settings.ttl_s).await?;
                 Ok(AuthBlock::Munge { credential: Some(credential) })
             }
             Kind::Slurm => {
-                let payload = hash_block(hash, body, msg_type);
+                let payload = payload();
                 let token = self.token(Context::Auth, own, reader, &payload, None);
                 Ok(AuthBlock::Slurm { token: Some(token) })
             }

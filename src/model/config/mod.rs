@@ -7,4 +7,5 @@ pub(crate) mod job_defaults;
 pub(crate) mod origin;
 pub(crate) mod partition;
 pub(crate) mod settings;
+pub(crate) mod snapshot;
 pub(crate) mod tuning;

@@ -115,7 +115,18 @@ pub fn split(bytes: &[u8]) -> Result<Frame<'_>, FrameError> {
 }
 
 /// Builds a frame with its length prefix. Sets `NO_AUTH` exactly when `auth` is `None`.
-pub fn build(mut header: Header, auth: Option<&AuthBlock>, body: &[u8]) -> Vec<u8> {
+pub fn build(header: Header, auth: Option<&AuthBlock>, body: &[u8]) -> Vec<u8> {
+    build_start(header, auth, body, body.len())
+}
+
+/// Like [`build`] for a body of `body_length` bytes that begins with `start`. The caller sends the
+/// rest of the body after the result.
+pub fn build_start(
+    mut header: Header,
+    auth: Option<&AuthBlock>,
+    start: &[u8],
+    body_length: usize,
+) -> Vec<u8> {
     let mut block = Writer::new(header.release);
     if let Some(auth) = auth {
         auth.encode(&mut block);
@@ -124,17 +135,21 @@ pub fn build(mut header: Header, auth: Option<&AuthBlock>, body: &[u8]) -> Vec<u
     if auth.is_none() {
         header.flags |= crate::framing::header::flags::NO_AUTH;
     }
-    build_raw(&header, block.bytes(), body)
+    assemble(&header, block.bytes(), start, body_length)
 }
 
 /// Builds a frame with an already encoded authentication block.
 pub fn build_raw(header: &Header, auth_bytes: &[u8], body: &[u8]) -> Vec<u8> {
+    assemble(header, auth_bytes, body, body.len())
+}
+
+fn assemble(header: &Header, auth_bytes: &[u8], start: &[u8], body_length: usize) -> Vec<u8> {
     let mut w = Writer::new(header.release);
     w.u32(0);
-    header.encode(body.len(), &mut w);
+    header.encode(body_length, &mut w);
     w.raw(auth_bytes);
-    w.raw(body);
-    let length = u32::try_from(w.bytes().len() - LENGTH_BYTES);
+    let length = u32::try_from(w.bytes().len() - LENGTH_BYTES + body_length);
+    w.raw(start);
     w.patch_u32(0, length.expect("a frame stays below REPLY_BYTES_MAX"));
     w.into_bytes()
 }

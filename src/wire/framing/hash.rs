@@ -1,6 +1,8 @@
 //! The hash that ties a credential to one body: the payload of munge and auth/slurm credentials.
 
-use flurm_base::{kangaroo_twelve, sha3_256};
+use std::borrow::Cow;
+
+use flurm_base::{kangaroo_twelve, kangaroo_twelve_of, sha3_256};
 
 /// Bytes of either digest.
 const DIGEST_BYTES: usize = 32;
@@ -46,6 +48,17 @@ pub fn hash_block(kind: HashKind, body: &[u8], msg_type: u16) -> Vec<u8> {
     block
 }
 
+/// The [`HashKind::K12`] payload for a body that is produced in parts.
+pub fn k12_block(parts: impl Iterator<Item = Vec<u8>>, msg_type: u16) -> Vec<u8> {
+    let digest = kangaroo_twelve_of(&mut parts.map(Cow::Owned), &msg_type.to_be_bytes());
+    [&[KIND_K12][..], &digest].concat()
+}
+
+/// The payload that covers only the message type.
+pub fn type_block(msg_type: u16) -> Vec<u8> {
+    [&[KIND_NONE][..], &msg_type.to_be_bytes()].concat()
+}
+
 /// Checks a verified credential's payload against its message. The caller decides what coverage is
 /// sufficient.
 pub fn check_hash(payload: &[u8], body: &[u8], msg_type: u16) -> Result<Coverage, HashMismatch> {
@@ -83,6 +96,14 @@ mod tests {
             assert_eq!(check_hash(&block, b"body", 4004), Err(HashMismatch));
             assert_eq!(check_hash(&block[..32], b"body", 4003), Err(HashMismatch));
         }
+    }
+
+    #[test]
+    fn payloads_of_streamed_bodies_are_accepted() {
+        let body: Vec<u8> = (0..=u8::MAX).cycle().take(30_000).collect();
+        let block = k12_block(body.chunks(7_001).map(<[u8]>::to_vec), 2004);
+        assert_eq!(block, hash_block(HashKind::K12, &body, 2004));
+        assert_eq!(check_hash(&type_block(2004), &body, 2004), Ok(Coverage::TypeOnly));
     }
 
     #[test]

@@ -8,6 +8,7 @@ pub(crate) mod defaults;
 pub(crate) mod dependencies;
 pub(crate) mod environment;
 pub(crate) mod het;
+mod listings;
 pub(crate) mod mail;
 pub(crate) mod options;
 mod requeue_delay;

@@ -436,10 +436,17 @@ fn purge_after(one: &Reservation) -> u32 {
 impl ViewContext<'_> {
     /// The reservations that `shown` selects.
     pub(crate) fn reservations(&self, shown: impl Fn(&Reservation) -> bool) -> Message {
-        let visible = self.cluster.reservations().filter(|one| shown(one));
-        let reservations = visible.map(|one| self.reservation(one)).collect();
+        let reservations = self.reservation_records(shown).collect();
         let last_update = UnixTime(self.now.secs());
         Message::ResponseReservationInfo(ReservationInfoMsg { last_update, reservations })
+    }
+
+    /// Returns the records of [`Self::reservations`].
+    pub(crate) fn reservation_records(
+        &self,
+        shown: impl Fn(&Reservation) -> bool,
+    ) -> impl Iterator<Item = ReservationInfo> {
+        self.cluster.reservations().filter(move |one| shown(one)).map(|one| self.reservation(one))
     }
 
     fn reservation(&self, one: &Reservation) -> ReservationInfo {

@@ -113,13 +113,29 @@ impl<'t> Leader<'t> {
         metered(self.totals, || black_box(reply.to_bytes(release)));
     }
 
-    fn decide(&mut self, message: &Message) -> Action {
-        let uid = self.caller;
-        let request = Request {
+    pub(super) fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
+    pub(super) fn now(&self) -> Time {
+        self.now
+    }
+
+    /// Returns `message` as a request of the current caller.
+    pub(super) fn envelope<'a>(&'a self, message: &'a Message) -> Request<'a> {
+        Self::sent_by((self.caller, self.release), message, &self.estimates)
+    }
+
+    fn sent_by<'a>(
+        (uid, release): (u32, Release),
+        message: &'a Message,
+        estimates: &'a StartEstimates,
+    ) -> Request<'a> {
+        Request {
             identity: Identity { uid, gid: uid },
             message,
             key: None,
-            release: self.release.version(),
+            release: release.version(),
             user: Some((if uid == ROOT { "root" } else { "alice" }.into(), vec![uid])),
             group_names: Vec::new(),
             named_groups: Vec::new(),
@@ -127,8 +143,12 @@ impl<'t> Leader<'t> {
             private_data: 0,
             gather_s: 0,
             has_scheduler_log: false,
-            outlook: &self.estimates,
-        };
+            outlook: estimates,
+        }
+    }
+
+    fn decide(&mut self, message: &Message) -> Action {
+        let request = Self::sent_by((self.caller, self.release), message, &self.estimates);
         let (cluster, now) = (&self.cluster, self.now);
         // The budgets do not hold for a handler that runs without the limits.
         if self.mode == Mode::Unchecked
@@ -168,7 +188,7 @@ impl<'t> Leader<'t> {
     }
 
     /// Applies a command as a replica does: from its encoding in the log.
-    fn commit(&mut self, command: &Command) -> Reply {
+    pub(super) fn commit(&mut self, command: &Command) -> Reply {
         let reply = metered(self.totals, || {
             let applied =
                 self.cluster.apply(&Command::decode(&command.encode()).expect("a command"));

@@ -6,6 +6,7 @@
 
 mod draw;
 mod leader;
+mod listings;
 mod requests;
 mod sites;
 
@@ -25,6 +26,8 @@ pub(crate) enum Mode {
     Admitted,
     /// Without limits or a feasibility check, as an earlier release may have stored them.
     Unchecked,
+    /// Through admission, with changes of the configuration, and cached listings after each.
+    Listed,
 }
 
 /// Counts of successful requests, and the highest cost of one operation.
@@ -44,6 +47,7 @@ pub(crate) struct Totals {
 pub(crate) fn run(mode: Mode, bytes: &[u8], totals: &mut Totals) {
     let draw = &mut Draw::new(bytes);
     let mut leader = Leader::new(sites::config(draw.byte()), mode, totals);
+    let mut lister = listings::Lister::default();
     for _ in 0..ACTIONS_MAX {
         if draw.is_spent() {
             break;
@@ -53,6 +57,9 @@ pub(crate) fn run(mode: Mode, bytes: &[u8], totals: &mut Totals) {
         act(&mut leader, draw);
         if draw.one_in(2) {
             leader.run_duties();
+        }
+        if mode == Mode::Listed {
+            lister.check(&mut leader, draw);
         }
     }
     leader.restart();

@@ -1,14 +1,20 @@
 //! Signs a reply and writes it to the client.
 
+use std::io;
+use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
-use flurm_rt::{Env, Net};
+use flurm_ctld::listing::Listing;
+use flurm_rt::{AsyncRuntime, Env, Net};
+use flurm_wire::hash::{HashKind, hash_block, k12_block, type_block};
 use flurm_wire::messages::ReturnCode;
 use flurm_wire::{AuthBlock, Errno, Header, Message, Release, frame};
 
 use crate::auth::munge::UID_ANY;
 use crate::auth::settings::Kind;
+use crate::controller::rpc::read::listing::Turn;
 use crate::controller::state::Controller;
 use crate::log_target::CONTROLLER_RPC;
 use crate::net::frame_io::write_frame;
@@ -21,24 +27,52 @@ static REPLY_MAX: Knob<Duration> = Knob::new(
     Duration::from_secs(60),
 );
 
+/// Timeout for writing one chunk of a listing.
+const CHUNK_MAX: Duration = Duration::from_secs(10);
+/// Timeout for writing a whole listing.
+const LISTING_MAX: Duration = Duration::from_secs(120);
+/// Largest listing whose credential always covers the body.
+const HASHED_BYTES_MAX: usize = 1 << 20;
+
 /// A reply, encoded for the client's release.
 pub(crate) struct Response {
     msg_type: u16,
-    body: Vec<u8>,
+    body: Body,
+}
+
+enum Body {
+    Whole(Vec<u8>),
+    /// Sent in chunks; the turn ends after the last.
+    Streamed {
+        listing: Arc<Listing>,
+        _turn: Option<Turn>,
+    },
 }
 
 impl Response {
     pub(crate) fn encoded(msg_type: u16, body: Vec<u8>) -> Self {
-        Self { msg_type, body }
+        Self { msg_type, body: Body::Whole(body) }
     }
 
     pub(crate) fn of(message: &Message, release: Release) -> Self {
         Self::encoded(message.msg_type(), message.to_bytes(release))
     }
 
+    pub(super) fn listing(listing: Listing, turn: Option<Turn>) -> Self {
+        let msg_type = listing.msg_type();
+        let body = match listing.is_short() {
+            true => Body::Whole(listing.to_bytes()),
+            false => Body::Streamed { listing: Arc::new(listing), _turn: turn },
+        };
+        Self { msg_type, body }
+    }
+
     /// Returns the message type and the body in one buffer, for a peer that forwarded the request.
     pub(crate) fn into_parts(self) -> (u16, Vec<u8>) {
-        (self.msg_type, self.body)
+        match self.body {
+            Body::Whole(body) => (self.msg_type, body),
+            Body::Streamed { listing, .. } => (self.msg_type, listing.to_bytes()),
+        }
     }
 }
 
@@ -60,21 +94,11 @@ pub(super) async fn send<E: Env>(
     response: Response,
     recipient: Recipient,
 ) {
-    let (msg_type, body) = (response.msg_type, &response.body[..]);
     // Clients of 22.05 require signed replies; later ones accept them unsigned, as slurmctld sends
     // them.
-    let signed = release < Release::V23_02;
-    let mut auth: Option<AuthBlock> = None;
-    if signed {
-        let signer = controller.setup().auth();
-        let block = match recipient {
-            Recipient::Unknown => signer.sign(release, msg_type, body, UID_ANY).await,
-            Recipient::User(kind, uid) => signer.sign_as(kind, release, msg_type, body, uid).await,
-            Recipient::Storage(kind, uid) => {
-                controller.setup().storage_auth().sign_as(kind, release, msg_type, body, uid).await
-            }
-        };
-        match block {
+    let mut auth = None;
+    if release < Release::V23_02 {
+        match sign(controller, &response, recipient).await {
             Ok(block) => auth = Some(block),
             Err(error) => {
                 tracing::error!(target: CONTROLLER_RPC, "could not sign a reply: {error}");
@@ -82,10 +106,82 @@ pub(super) async fn send<E: Env>(
             }
         }
     }
-    let bytes = frame::build(Header::new(release, msg_type), auth.as_ref(), body);
-    if let Err(error) = write_frame::<E, _>(stream, &bytes, REPLY_MAX.get()).await {
+    let header = Header::new(release, response.msg_type);
+    let written = match &response.body {
+        Body::Whole(body) => {
+            let bytes = frame::build(header, auth.as_ref(), body);
+            write_frame::<E, _>(stream, &bytes, REPLY_MAX.get()).await
+        }
+        Body::Streamed { listing, .. } => {
+            let write = Box::pin(write_listing::<E>(stream, header, auth, listing));
+            E::Rt::timeout(LISTING_MAX, write).await.unwrap_or(Err(io::ErrorKind::TimedOut.into()))
+        }
+    };
+    if let Err(error) = written {
         tracing::debug!(target: CONTROLLER_RPC, "could not send a reply: {error}");
     }
+}
+
+/// Signs a reply for a client of 22.05, which supports only KangarooTwelve.
+async fn sign<E: Env>(
+    controller: &Controller<E>,
+    response: &Response,
+    recipient: Recipient,
+) -> Result<AuthBlock, String> {
+    let setup = controller.setup();
+    let (auth, kind, reader) = match recipient {
+        Recipient::Unknown => (setup.auth(), setup.auth().settings().primary, UID_ANY),
+        Recipient::User(kind, uid) => (setup.auth(), kind, uid),
+        Recipient::Storage(kind, uid) => (setup.storage_auth(), kind, uid),
+    };
+    let payload = match &response.body {
+        _ if matches!(kind, Kind::None | Kind::Jwt) => Vec::new(),
+        Body::Whole(body) => hash_block(HashKind::K12, body, response.msg_type),
+        // Hashing takes longer than all other work for a cached listing, and delays its first byte.
+        Body::Streamed { listing, .. }
+            if listing.length() > HASHED_BYTES_MAX
+                && !setup.conf().communication_parameters.has("block_zero_hash") =>
+        {
+            type_block(response.msg_type)
+        }
+        Body::Streamed { listing, .. } => {
+            let listing = Arc::clone(listing);
+            let hash = move || k12_block(listing.chunks(), listing.msg_type());
+            E::Rt::spawn_blocking(hash).await.map_err(|error| error.to_string())?
+        }
+    };
+    auth.sign_payload(kind, || payload, reader).await.map_err(|error| error.to_string())
+}
+
+async fn write_listing<E: Env>(
+    stream: &mut <E::Net as Net>::Stream,
+    header: Header,
+    auth: Option<AuthBlock>,
+    listing: &Listing,
+) -> io::Result<()> {
+    let mut chunks = listing.chunks();
+    let first = chunks.next().unwrap_or_default();
+    let start = frame::build_start(header, auth.as_ref(), &first, listing.length());
+    drop(first);
+    for chunk in std::iter::once(start).chain(chunks) {
+        write_frame::<E, _>(stream, &chunk, CHUNK_MAX).await?;
+        // The socket of a fast reader never blocks.
+        yield_now().await;
+    }
+    Ok(())
+}
+
+/// Lets the other tasks of this worker run.
+async fn yield_now() {
+    let mut has_yielded = false;
+    std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 pub(super) fn code(errno: Errno) -> Message {

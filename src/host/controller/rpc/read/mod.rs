@@ -7,6 +7,7 @@
 mod counts;
 mod estimates;
 mod index;
+pub(super) mod listing;
 
 use flurm_base::Span;
 use flurm_base::knob::Knob;
@@ -40,6 +41,7 @@ pub(crate) struct Reads<E: Env> {
     rounds: Rounds<E>,
     published: estimates::Published,
     counts: Counts,
+    listings: listing::Listings<E>,
 }
 
 impl<E: Env> Default for Reads<E> {
@@ -49,6 +51,7 @@ impl<E: Env> Default for Reads<E> {
             rounds: Rounds::default(),
             published: estimates::Published::default(),
             counts: Counts::default(),
+            listings: listing::Listings::default(),
         }
     }
 }
@@ -168,6 +171,9 @@ async fn answer<E: Env>(
 }
 
 async fn build<E: Env>(controller: &Controller<E>, inputs: Inputs, message: &Message) -> Response {
+    if flurm_ctld::listing::is_listing(message) {
+        return Box::pin(listing::answer(controller, inputs, message)).await;
+    }
     let release = inputs.release;
     let work = move |message: &Message, cluster: &Cluster| encode(&inputs, message, cluster);
     let built = decide::with_state(controller, message, work).await;

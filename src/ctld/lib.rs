@@ -22,6 +22,7 @@ pub mod metrics;
 mod node;
 mod node_liveness;
 mod options;
+pub mod overload;
 mod plugins;
 mod policy;
 mod refused;

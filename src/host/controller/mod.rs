@@ -3,6 +3,7 @@
 
 pub(crate) mod accounting;
 pub(crate) mod admin;
+pub(crate) mod bulk;
 mod dashboard;
 pub(crate) mod digest;
 pub(crate) mod events;
@@ -27,6 +28,7 @@ pub mod recovery;
 pub(crate) mod replica;
 pub(crate) mod restart;
 pub(crate) mod rpc;
+pub(crate) mod scan;
 pub(crate) mod shutdown;
 pub(crate) mod sighup;
 pub(crate) mod slurmd;

@@ -46,8 +46,8 @@ pub(crate) async fn reconfigure<E: Env>(controller: &Controller<E>) -> Result<()
     let before = controller.setup().auth_cell().frozen();
     configure(controller, ReloadCause::Order).await?;
     let nodes: Vec<NodeName> = {
-        let replica = controller.replica();
-        let nodes = replica.cluster().nodes().filter(|node| node.base != NodeBase::Future);
+        let cluster = controller.cluster();
+        let nodes = cluster.nodes().filter(|node| node.base != NodeBase::Future);
         let mut nodes: Vec<_> = nodes.collect();
         nodes.sort_by_key(|node| !node.is_responding());
         nodes.into_iter().map(|node| node.conf.name.clone()).collect()

@@ -263,6 +263,11 @@ impl Cluster {
         places.is_some_and(|places| places.binary_search(&node.index).is_ok())
     }
 
+    /// Number of nodes.
+    pub fn nodes_count(&self) -> usize {
+        self.nodes.len()
+    }
+
     /// Looks up a node by name.
     pub fn node(&self, name: &str) -> Option<&Node> {
         self.nodes.get(name)

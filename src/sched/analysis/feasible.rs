@@ -99,14 +99,21 @@ pub fn feasible(
     let mut refusal = Refusal::from(Errno::RequestedNodeConfigUnavailable);
     for name in partitions {
         let Some(partition) = snapshot.partition(name) else { continue };
-        let demands = snapshot.demands(spec, &relaxed(partition), None);
-        let Some(last) = demands.last() else {
-            return Err(Refusal::from(Errno::InvalidFeature));
-        };
         let closed = Arc::new(partition.closed_when_idle.clone());
         let fits = |demand: &Demand| {
             let demand = demand.fenced(&closed);
             place(&demand, &snapshot.nodes, &partition.nodes).is_some()
+        };
+        // Relaxing the limits copies the names of all nodes, which most submissions can do without.
+        let conf = &partition.conf;
+        let is_within = conf.nodes_min <= spec.size.nodes_min.max(1)
+            && conf.nodes_max.allows(Limit::Max(spec.size.nodes_min));
+        if is_within && snapshot.demands(spec, conf, None).iter().any(fits) {
+            return Ok(());
+        }
+        let demands = snapshot.demands(spec, &relaxed(partition), None);
+        let Some(last) = demands.last() else {
+            return Err(Refusal::from(Errno::InvalidFeature));
         };
         if demands.iter().any(fits) {
             return Ok(());

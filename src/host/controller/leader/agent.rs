@@ -2,208 +2,166 @@
 //!
 //! Orders derive from the replicated state. Each is retried until the node confirms it and the
 //! confirmation is committed. At most one task works on an order at a time.
-//!
-//! Orders to nodes that do not respond have their own limit, so they cannot hold up the others.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_ctld::{SuspendOrder, UnsignedLaunch, UnsignedPrepare};
-use flurm_model::{Command, NodeName, Order};
-use flurm_rt::{Clock, Env, Net};
+use flurm_model::{Cluster, Command, NodeName, Order};
+use flurm_rt::{AsyncRuntime, Clock, Env, Net, Select2};
 use flurm_wire::messages::SignalTasks;
 use flurm_wire::records::{Credential, CredentialBody};
 use flurm_wire::{BATCH_STEP, Errno, Message, Release, StepId};
 
+use crate::controller::leader::deliveries::Deliveries;
 use crate::controller::leader::{burst_buffer, job_programs, mail, power, trigger};
 use crate::controller::orders::{OrderError, call_node, commit, current};
 use crate::controller::rpc::allocations;
+use crate::controller::scan::{Pace, scan};
 use crate::controller::slurmd::orders::{Sent, Try};
 use crate::controller::state::Controller;
 use crate::controller::trace;
 use crate::log_target::AGENT;
 use crate::net::rpc::{TRY_AGAIN, return_code};
+use crate::notify::Notify;
 use crate::task::{contain_future, detach};
 
-/// Maximum number of orders in flight to silent nodes, and of other orders that are not yet slow.
-static ORDERS_MAX: Knob<usize> = Knob::new("host.launcher.orders_max", 256, 1, 1024);
-/// Time after which an order in flight counts as slow.
-const SLOW_AFTER: Span = Span::secs(1);
-/// Maximum number of orders in flight, slow ones included, as a multiple of [`ORDERS_MAX`].
-const SLOW_PER_SLOT: usize = 8;
-/// Initial retry delay; doubles up to [`RETRY_MAX`].
-static RETRY_MIN: Knob<Span> =
-    Knob::new("host.launcher.retry_min", Span::millis(100), Span::millis(1), Span::secs(2));
-/// Maximum retry delay.
-static RETRY_MAX: Knob<Span> =
-    Knob::new("host.launcher.retry_max", Span::secs(5), Span::millis(200), Span::secs(20));
+/// Interval between scans while the state does not change.
+const SCAN_INTERVAL: Span = Span::secs(1);
 
-/// Delivery state of an order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Delivery {
-    /// In flight since this monotonic time, and whether to a node that was silent then.
-    Sent(Span, bool),
-    /// Backing off: the monotonic time of the next try, and the number of failures so far.
-    Backoff(Span, u32),
+/// Executes orders in the background until `term` ends. No job may start in `term` before this
+/// returns, or its launch would count as inherited.
+pub(crate) async fn begin<E: Env>(controller: &Controller<E>, term: u64) {
+    let now = controller.env().clock().wall();
+    let inherited = move |cluster: &Cluster| Sent::inherited(cluster, now);
+    let to_slurmd = loop {
+        match scan(controller, Cluster::order_sources, inherited).await {
+            Some(sent) => break sent,
+            None => E::Rt::sleep(SCAN_INTERVAL.duration()).await,
+        }
+    };
+    let (deliveries, ended, bell) = Default::default();
+    let agent = Agent { controller: controller.clone(), term, to_slurmd, deliveries, ended, bell };
+    detach::<E>(agent.run());
 }
 
-/// Delivery state of all orders during one term.
-pub(crate) struct Orders {
+/// The state of one term's orders. Clones share it.
+#[derive(Clone)]
+struct Agent<E: Env> {
+    controller: Controller<E>,
     term: u64,
-    deliveries: Arc<Mutex<BTreeMap<Order, Delivery>>>,
     to_slurmd: Sent,
+    /// Locked only by the agent's own task and by the scan that it waits for.
+    deliveries: Arc<Mutex<Deliveries>>,
+    /// The tries that have ended, and whether each completed its order.
+    ended: Arc<Mutex<Vec<(Order, bool)>>>,
+    /// Notified when a try ends.
+    bell: Notify,
 }
 
-impl Orders {
-    pub(crate) fn new<E: Env>(controller: &Controller<E>, term: u64) -> Self {
-        let to_slurmd = controller.with_tables(|view| Sent::inherited(view.cluster, view.now));
-        Self { term, deliveries: Arc::default(), to_slurmd }
-    }
-
-    /// Starts the outstanding orders that are neither in flight nor backing off.
-    pub(crate) fn execute<E: Env>(&mut self, controller: &Controller<E>) {
-        let now = controller.env().clock().monotonic();
-        let outstanding: Vec<Order> = controller.replica().cluster().outstanding().collect();
-        let mut deliveries = lock(&self.deliveries);
-        let open: BTreeSet<&Order> = outstanding.iter().collect();
-        deliveries.retain(|order, at| matches!(at, Delivery::Sent(..)) || open.contains(order));
-        self.to_slurmd.prune(&open, controller.replica().cluster());
-        let mut in_flight = InFlight::count(deliveries.values(), now);
-        let pool = controller.env().net().connections_max();
-        for order in outstanding {
-            let failures = match deliveries.get(&order) {
-                Some(Delivery::Sent(..)) => continue,
-                Some(Delivery::Backoff(at, _)) if *at > now => continue,
-                Some(Delivery::Backoff(_, failures)) => *failures,
-                None => 0,
-            };
-            if !in_flight.has_room(false, pool) && !in_flight.has_room(true, pool) {
-                break;
+impl<E: Env> Agent<E> {
+    async fn run(self) {
+        let (controller, clock) = (&self.controller, self.controller.env().clock());
+        let mut watch = controller.raft().watch();
+        let (mut pace, mut scan_due) = (Pace::default(), Span(0));
+        while controller.leading() == Some(self.term) {
+            self.collect_ended();
+            if self.scan_wait(scan_due, pace) == Span(0) {
+                let _ = watch.current();
+                let agent = self.clone();
+                let refill = move |cluster: &Cluster| agent.refill(cluster);
+                if pace.scan(controller, Cluster::order_sources, refill).await.is_none() {
+                    E::Rt::sleep(SCAN_INTERVAL.duration()).await;
+                }
+                scan_due = clock.monotonic() + SCAN_INTERVAL;
             }
-            let is_silent = targets_silent_node(controller, &order);
-            if !in_flight.has_room(is_silent, pool) {
+            self.start_ready();
+            let wait = self.scan_wait(scan_due, pace).max(Span::millis(1));
+            let woken = Box::pin(E::Rt::timeout(wait.duration(), Box::pin(self.bell.heard())));
+            if scan_due == Span(0) {
+                // Further changes cannot make the scan any earlier.
+                let _ = woken.await;
                 continue;
             }
-            in_flight.add(now, is_silent, now);
-            deliveries.insert(order.clone(), Delivery::Sent(now, is_silent));
-            let task =
-                execute(controller.clone(), self.term, self.to_slurmd.clone(), order, failures);
-            let deliveries = self.deliveries.clone();
+            match E::Rt::select2(Box::pin(watch.changed()), woken).await {
+                Select2::First(false) => return,
+                Select2::First(true) => scan_due = Span(0),
+                Select2::Second(_) => {}
+            }
+        }
+    }
+
+    /// Returns the time until the next scan, which is wanted at `due` or for a retry.
+    fn scan_wait(&self, due: Span, pace: Pace) -> Span {
+        let now = self.controller.env().clock().monotonic();
+        let due = lock(&self.deliveries).retry_at().map_or(due, |retry| retry.min(due));
+        (due - now).max(pace.wait(now))
+    }
+
+    fn collect_ended(&self) {
+        let now = self.controller.env().clock().monotonic();
+        let ended = std::mem::take(&mut *lock(&self.ended));
+        let mut deliveries = lock(&self.deliveries);
+        ended.into_iter().for_each(|(order, is_done)| deliveries.finish(order, is_done, now));
+    }
+
+    fn refill(&self, cluster: &Cluster) {
+        let outstanding: Vec<Order> = cluster.outstanding().collect();
+        self.to_slurmd.prune(&outstanding, cluster);
+        let now = self.controller.env().clock().monotonic();
+        let is_silent = |node: &NodeName| lock(self.controller.health()).is_silent(node);
+        lock(&self.deliveries).refill(outstanding, now, &is_silent);
+    }
+
+    /// Starts a task for each ready order that there is room for.
+    fn start_ready(&self) {
+        let env = self.controller.env();
+        let (now, pool) = (env.clock().monotonic(), env.net().connections_max());
+        let applies = |order: &Order| self.controller.replica().cluster().is_outstanding(order);
+        let started = lock(&self.deliveries).start(now, pool, &applies);
+        for (order, failures) in started {
+            let agent = self.clone();
             detach::<E>(async move {
-                let (order, outcome) = task.await;
-                let mut deliveries = lock(&deliveries);
-                match outcome {
-                    Some(at) => deliveries.insert(order, at),
-                    None => deliveries.remove(&order),
-                };
+                let Self { controller, term, to_slurmd, .. } = &agent;
+                let is_done = execute(controller, *term, to_slurmd, &order, failures).await;
+                if is_done || !flurm_base::planted::is("host_never_repeats_an_order") {
+                    lock(&agent.ended).push((order, is_done));
+                    agent.bell.ring();
+                }
             });
         }
     }
-
-    /// Returns the time until the next retry.
-    pub(crate) fn next_retry(&self, now: Span) -> Option<Span> {
-        let deliveries = lock(&self.deliveries);
-        let retries = deliveries.values().filter_map(|at| match at {
-            Delivery::Backoff(at, _) => Some(*at - now),
-            Delivery::Sent(..) => None,
-        });
-        retries.min()
-    }
-}
-
-/// Numbers of orders in flight.
-#[derive(Default)]
-struct InFlight {
-    to_silent: usize,
-    recent: usize,
-    slow: usize,
-}
-
-impl InFlight {
-    fn count<'a>(deliveries: impl Iterator<Item = &'a Delivery>, now: Span) -> Self {
-        let mut counts = Self::default();
-        for delivery in deliveries {
-            if let Delivery::Sent(since, is_silent) = delivery {
-                counts.add(*since, *is_silent, now);
-            }
-        }
-        counts
-    }
-
-    fn add(&mut self, since: Span, is_silent: bool, now: Span) {
-        match is_silent {
-            true => self.to_silent += 1,
-            false if now < since + SLOW_AFTER => self.recent += 1,
-            false => self.slow += 1,
-        }
-    }
-
-    /// `pool` is [`Net::connections_max`].
-    fn has_room(&self, is_silent: bool, pool: usize) -> bool {
-        let max = ORDERS_MAX.get().min(pool.div_ceil(2));
-        let with_slow = (max * SLOW_PER_SLOT).min(pool.saturating_mul(2));
-        match is_silent {
-            true => self.to_silent < max,
-            false => self.recent < max && self.recent + self.slow < with_slow,
-        }
-    }
-}
-
-/// Whether an order goes to a node that did not answer its last ping.
-fn targets_silent_node<E: Env>(controller: &Controller<E>, order: &Order) -> bool {
-    let nodes = match order {
-        Order::Launch { node, .. }
-        | Order::Prepare { node, .. }
-        | Order::Terminate { node, .. }
-        | Order::EndOrphan { node, .. }
-        | Order::Suspend { node, .. } => std::slice::from_ref(node),
-        Order::Signal { nodes, .. } | Order::SignalStep { nodes, .. } => nodes,
-        _ => return false,
-    };
-    let liveness = lock(controller.health());
-    nodes.iter().any(|node| liveness.is_silent(node))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Tries an order once and returns its new state: `None` if it is complete or obsolete.
+/// Tries an order once and returns whether it is complete or obsolete.
 async fn execute<E: Env>(
-    controller: Controller<E>,
+    controller: &Controller<E>,
     term: u64,
-    to_slurmd: Sent,
-    order: Order,
+    to_slurmd: &Sent,
+    order: &Order,
     failures: u32,
-) -> (Order, Option<Delivery>) {
+) -> bool {
     tracing::debug!(target: AGENT, term, failures, "{order:?}");
-    let began = trace::begin(&controller);
+    let began = trace::begin(controller);
     let work = async {
-        match Try::of(&controller, term, &to_slurmd, &order) {
+        match Try::of(controller, term, to_slurmd, order) {
             Some(on_slurmd) => Box::pin(on_slurmd.run(failures == 0)).await,
-            None => dispatch(&controller, term, &order, failures).await,
+            None => dispatch(controller, term, order, failures).await,
         }
     };
-    let failed = match contain_future(work).await {
+    match contain_future(work).await {
         Ok(Ok(())) => {
-            trace::executed(&controller, began, &order);
-            return (order, None);
+            trace::executed(controller, began, order);
+            return true;
         }
-        Ok(Err(error)) => error.to_string(),
-        Err(panic) => {
-            tracing::error!(target: AGENT, "could not execute {order:?}: {panic}");
-            panic.to_string()
-        }
-    };
-    tracing::debug!(target: AGENT, failures, "{order:?}: {failed}");
-    if flurm_base::planted::is("host_never_repeats_an_order") {
-        return (order, Some(Delivery::Sent(Span(0), false)));
+        Ok(Err(error)) => tracing::debug!(target: AGENT, failures, "{order:?}: {error}"),
+        Err(panic) => tracing::error!(target: AGENT, "could not execute {order:?}: {panic}"),
     }
-    let pause = Span(RETRY_MIN.get().0.saturating_mul(1 << failures.min(10))).min(RETRY_MAX.get());
-    let at = controller.env().clock().monotonic() + pause;
-    (order, Some(Delivery::Backoff(at, failures.saturating_add(1))))
+    false
 }
 
 /// Calls the handler for an order.
@@ -439,18 +397,4 @@ async fn end_orphan<E: Env>(
     let term = controller.replica().cluster().order_term(term);
     let kill = flurm_ctld::terminate_orphan(job.0, attempt.0, node, term, now);
     end(controller, job, attempt, node, &Message::RequestTerminateJob(Box::new(kill))).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn orders_to_hung_nodes_leave_room_for_others() {
-        let sent = |is_silent| vec![Delivery::Sent(Span(0), is_silent); ORDERS_MAX.get()];
-        let to_silent = InFlight::count(sent(true).iter(), Span(0));
-        assert!(to_silent.has_room(false, usize::MAX) && !to_silent.has_room(true, usize::MAX));
-        assert!(!InFlight::count(sent(false).iter(), Span(0)).has_room(false, usize::MAX));
-        assert!(InFlight::count(sent(false).iter(), SLOW_AFTER).has_room(false, usize::MAX));
-    }
 }

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use flurm_base::Span;
-use flurm_model::{Command, NodeBase, NodeName, PowerUse};
+use flurm_model::{Cluster, Command, NodeBase, NodeName, PowerUse};
 use flurm_rt::{Clock, Env};
 use flurm_wire::Message;
 
 use crate::controller::fan_out::fan_out;
 use crate::controller::orders::call_node;
+use crate::controller::scan::scan;
 use crate::controller::state::Controller;
 use crate::task::detach;
 
@@ -46,12 +47,12 @@ impl EnergyPoller {
 }
 
 async fn poll_all<E: Env>(controller: &Controller<E>, term: u64) {
-    let nodes: Vec<NodeName> = {
-        let replica = controller.replica();
-        let nodes = replica.cluster().nodes();
-        let there = nodes.filter(|node| node.base != NodeBase::Future && node.is_responding());
-        there.filter(|node| !node.is_away()).map(|node| node.conf.name.clone()).collect()
+    let select = |cluster: &Cluster| {
+        let there =
+            cluster.nodes().filter(|node| node.base != NodeBase::Future && node.is_responding());
+        there.filter(|node| !node.is_away()).map(|node| node.conf.name.clone()).collect::<Vec<_>>()
     };
+    let nodes = scan(controller, Cluster::nodes_count, select).await.unwrap_or_default();
     let poll = |node| poll_node(controller.clone(), node);
     let all: Vec<_> =
         fan_out::<E, _, _>(FANOUT_MAX, nodes, poll).await.into_iter().flatten().collect();

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use flurm_base::{Span, Time};
-use flurm_model::{Command, FenceKind, NodeName};
+use flurm_model::{Cluster, Command, FenceKind, NodeName};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
+use crate::controller::bulk::propose_all;
 use crate::controller::orders::{OrderError, clock_now, commit};
+use crate::controller::scan::scan;
 use crate::controller::state::Controller;
 use crate::log_target::NODE_PING;
 use crate::site_program::{self, SiteProgram};
@@ -45,7 +47,7 @@ pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
             if let Err(error) = release_lost_nodes(&controller, term).await {
                 tracing::debug!(target: NODE_PING, "could not commit the loss of a node: {error}");
             }
-            start_programs(&controller, term, &runs);
+            start_programs(&controller, term, &runs).await;
             E::Rt::sleep(POLL_INTERVAL.duration()).await;
         }
     });
@@ -57,27 +59,24 @@ async fn release_lost_nodes<E: Env>(
 ) -> Result<(), OrderError> {
     let (now, at) = (clock_now(controller), controller.env().clock().wall());
     let timeout = controller.setup().slurmd_timeout();
-    let due = {
-        let liveness = controller.health().lock().unwrap_or_else(PoisonError::into_inner);
-        if liveness.term() != term {
-            return Ok(());
-        }
-        let silence = |node: &NodeName| liveness.silence(node, now).unwrap_or_default();
-        flurm_ctld::losses_due(controller.replica().cluster(), silence, timeout, at)
+    let shared = controller.clone();
+    let find = move |cluster: &Cluster| {
+        let silence = |node: &NodeName| {
+            let liveness = shared.health().lock().unwrap_or_else(PoisonError::into_inner);
+            liveness.silence(node, now).filter(|_| liveness.term() == term).unwrap_or_default()
+        };
+        flurm_ctld::losses_due(cluster, silence, timeout, at)
     };
-    for command in due {
-        if controller.leading() != Some(term) {
-            return Err(OrderError::NotLeader);
-        }
-        commit(controller, &command).await?;
-    }
+    let due = scan(controller, Cluster::order_sources, find).await.unwrap_or_default();
+    propose_all(controller, term, due).await?;
     Ok(())
 }
 
 /// Starts `FenceProgram` for the unfenced outages that are due, longest waiting first.
-fn start_programs<E: Env>(controller: &Controller<E>, term: u64, runs: &Runs) {
+async fn start_programs<E: Env>(controller: &Controller<E>, term: u64, runs: &Runs) {
     let Some(program) = controller.setup().flurm().fence_program.clone() else { return };
-    let outages = flurm_ctld::fences_needed(controller.replica().cluster());
+    let outages = scan(controller, Cluster::order_sources, flurm_ctld::fences_needed).await;
+    let Some(outages) = outages else { return };
     let now = clock_now(controller);
     let mut table = lock(runs);
     table.retain(|outage, run| run.running || outages.contains(outage));

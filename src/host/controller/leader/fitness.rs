@@ -5,10 +5,12 @@
 
 use std::time::Duration;
 
+use flurm_model::Cluster;
 use flurm_rt::{AsyncRuntime, Env};
 use flurm_wire::Message;
 use futures_util::future::join_all;
 
+use crate::controller::scan::scan;
 use crate::controller::state::Controller;
 use crate::controller::survey::{self, Answer, Question};
 use crate::lookup::is_literal;
@@ -29,7 +31,7 @@ pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
             if controller.leading() != Some(term) {
                 return;
             }
-            let hosts = sample(&controller);
+            let hosts = scan(&controller, Cluster::nodes_count, sample).await.unwrap_or_default();
             let Err(reason) = check(&controller, &hosts).await else {
                 is_logged = false;
                 continue;
@@ -43,9 +45,8 @@ pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
 }
 
 /// Returns the host names of a few responding nodes.
-fn sample<E: Env>(controller: &Controller<E>) -> Vec<String> {
-    let replica = controller.replica();
-    let nodes = replica.cluster().nodes().filter(|node| node.is_responding() && !node.is_away());
+fn sample(cluster: &Cluster) -> Vec<String> {
+    let nodes = cluster.nodes().filter(|node| node.is_responding() && !node.is_away());
     let hosts = nodes.take(SAMPLE_MAX).map(|node| &node.conf.address);
     hosts.filter(|host| !is_literal(host)).cloned().collect()
 }

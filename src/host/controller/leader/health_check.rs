@@ -6,15 +6,18 @@
 use std::time::Duration;
 
 use flurm_ctld::{nodes_to_check, takes_turns};
+use flurm_model::{Cluster, NodeName};
 use flurm_rt::{AsyncRuntime, Env};
 use flurm_wire::Message;
 
+use crate::controller::fan_out::fan_out;
 use crate::controller::orders::call_node;
+use crate::controller::scan::scan;
 use crate::controller::state::Controller;
 use crate::log_target::HEALTH_CHECK;
 use crate::task::detach;
 
-/// Number of RPCs started per batch.
+/// Width of the sliding window.
 const FANOUT_MAX: usize = 64;
 /// Interval between configuration checks while health checks are disabled.
 const IDLE_PAUSE: Duration = Duration::from_secs(30);
@@ -38,29 +41,27 @@ async fn round<E: Env>(controller: &Controller<E>, term: u64) {
     };
     let interval = interval.duration();
     let states = conf.number("HealthCheckNodeState").unwrap_or(0);
-    let nodes = nodes_to_check(controller.replica().cluster(), states);
-    let (at_once, pause) = match (takes_turns(states), u32::try_from(nodes.len())) {
-        (true, Ok(count)) if count > 0 => (1, interval / count),
-        _ => (FANOUT_MAX, Duration::ZERO),
+    let select = move |cluster: &Cluster| nodes_to_check(cluster, states);
+    let nodes = scan(controller, Cluster::nodes_count, select).await.unwrap_or_default();
+    let turns = u32::try_from(nodes.len()).ok().filter(|count| takes_turns(states) && *count > 0);
+    let Some(turns) = turns else {
+        let controller = controller.clone();
+        detach::<E>(async move {
+            fan_out::<E, _, _>(FANOUT_MAX, nodes, |node| request(controller.clone(), node)).await;
+        });
+        return E::Rt::sleep(interval.max(Duration::from_millis(1))).await;
     };
-    let mut waited = Duration::ZERO;
-    for group in nodes.chunks(at_once) {
-        for node in group {
-            let (controller, node) = (controller.clone(), node.clone());
-            detach::<E>(async move {
-                if let Err(text) = call_node(&controller, &node, &Message::RequestHealthCheck).await
-                {
-                    tracing::debug!(target: HEALTH_CHECK, "health check request to {node} failed: {text}");
-                }
-            });
-        }
-        if pause > Duration::ZERO {
-            E::Rt::sleep(pause).await;
-            waited += pause;
-        }
+    for node in nodes {
+        detach::<E>(request(controller.clone(), node));
+        E::Rt::sleep(interval / turns).await;
         if controller.leading() != Some(term) {
             return;
         }
     }
-    E::Rt::sleep(interval.saturating_sub(waited).max(Duration::from_millis(1))).await;
+}
+
+async fn request<E: Env>(controller: Controller<E>, node: NodeName) {
+    if let Err(text) = call_node(&controller, &node, &Message::RequestHealthCheck).await {
+        tracing::debug!(target: HEALTH_CHECK, "health check request to {node} failed: {text}");
+    }
 }

@@ -5,6 +5,7 @@
 
 pub(crate) mod agent;
 pub(crate) mod burst_buffer;
+mod deliveries;
 pub(crate) mod energy;
 pub(crate) mod fencing;
 pub(crate) mod fitness;
@@ -17,22 +18,22 @@ pub(crate) mod power;
 pub(crate) mod scheduler;
 pub(crate) mod site_factor;
 pub(crate) mod srun_ping;
+mod timers;
 pub(crate) mod trigger;
 pub(crate) mod uids;
 
 use std::time::Duration;
 
+use flurm_base::Span;
 use flurm_base::knob::Knob;
-use flurm_base::{Span, Time};
 use flurm_ctld::StartEstimates;
-use flurm_model::{Actor, BurstAct, Command, NodeChanges, NodeStateChange, TriggerAct};
 use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
 
 use crate::controller::leader::energy::EnergyPoller;
-use crate::controller::leader::peer_liveness::PeerLiveness;
 use crate::controller::leader::scheduler::Scheduler;
+use crate::controller::leader::timers::Timers;
 use crate::controller::members::{MembershipReconciler, ReloadCause};
-use crate::controller::state::{Controller, ProposeFailure};
+use crate::controller::state::Controller;
 use crate::controller::{accounting, admin, digest, handover, job_counters, reconfigure, restart};
 use crate::site_program::{self, SiteProgram};
 use crate::task::detach;
@@ -49,9 +50,6 @@ static RETRY_DELAY: Knob<Duration> = Knob::new(
 );
 /// How long `SlurmctldPrimaryOnProg` and `SlurmctldPrimaryOffProg` may run.
 const PRIMARY_PROGRAM_MAX: Duration = Duration::from_secs(60);
-
-/// Interval between checks of usage limits, which take time in proportion to the jobs.
-const REVIEW_INTERVAL: Span = Span::secs(10);
 
 /// Runs the leader's loop whenever this replica is elected. Returns when Raft stops.
 pub(crate) async fn run<E: Env>(controller: Controller<E>) {
@@ -112,6 +110,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
     if !configure_first(controller, term).await {
         return;
     }
+    agent::begin(controller, term).await;
     restart::begin(controller, term);
     uids::begin(controller, term);
     fitness::begin(controller, term);
@@ -122,22 +121,16 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
     site_factor::begin(controller, term);
     digest::begin(controller, term);
     handover::hand_back(controller, term);
-    let mut orders = agent::Orders::new(controller, term);
     let mut scheduler = Scheduler::default();
     let mut membership = MembershipReconciler::default();
-    let mut peers = PeerLiveness::default();
     let mut energy = EnergyPoller::default();
     let mut accounting = accounting::LeaderTasks::default();
-    let mut review_due = Span(0);
-    let began = controller.env().clock().wall();
+    let mut timers = Timers::new(term, controller.env().clock().wall());
     let mut watch = controller.raft().watch();
     while controller.leading() == Some(term) {
         let _ = watch.current();
         let duties = async {
-            enforce(controller, began).await?;
-            evaluate_triggers(controller, &mut peers).await?;
-            power::poll(controller).await?;
-            review_limits(controller, &mut review_due).await?;
+            timers.poll(controller).await?;
             // A pending job may have started in the history that a recovery has lost.
             let is_waiting = controller.replica().cluster().awaited_nodes().len() > 0;
             if is_waiting && !flurm_base::planted::is("host_starts_jobs_before_nodes_register") {
@@ -148,13 +141,14 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
         if duties.await.is_err() {
             E::Rt::sleep(RETRY_DELAY.get()).await;
         }
-        orders.execute(controller);
         controller.update_log_levels();
         job_counters::poll(controller);
         membership.poll(controller, term);
         energy.poll(controller, term);
         accounting.poll(controller, term);
-        let pause = E::Rt::sleep(next_round(controller, &orders, &scheduler).duration());
+        let wait = timers.wait(controller).into_iter().chain(scheduler.cooldown_left(controller));
+        let wait = wait.min().unwrap_or(ROUND_MAX.get());
+        let pause = E::Rt::sleep(wait.clamp(Span::millis(1), ROUND_MAX.get()).duration());
         match E::Rt::select2(Box::pin(watch.changed()), Box::pin(pause)).await {
             Select2::First(false) => return,
             Select2::First(true) | Select2::Second(()) => {}
@@ -180,137 +174,4 @@ async fn configure_first<E: Env>(controller: &Controller<E>, term: u64) -> bool 
         }
     }
     true
-}
-
-/// Proposes the timed transitions that are due: time limits and their warnings, node resumes,
-/// reservation changes, burst buffer stage-in, deferred dependencies and job purging.
-async fn enforce<E: Env>(controller: &Controller<E>, began: Time) -> Result<(), ProposeFailure> {
-    let now = controller.env().clock().wall();
-    let mut due: Vec<_> = controller.replica().cluster().time_limits_reached(now).collect();
-    if flurm_base::planted::is("host_forgets_time_limits_of_others") {
-        let replica = controller.replica();
-        let own = |id| replica.cluster().job(id).is_some_and(|job| job.start >= Some(began));
-        due.retain(|(id, _)| own(*id));
-    }
-    for (job, attempt) in due {
-        controller.propose(&Command::TimeLimitReached { at: now, job, attempt }).await?;
-    }
-    let due: Vec<_> = controller.replica().cluster().warnings_due(now).collect();
-    for (job, attempt) in due {
-        controller.propose(&Command::Warn { at: now, job, attempt }).await?;
-    }
-    let due: Vec<_> = controller.replica().cluster().marks_passed(now).collect();
-    for (job, attempt) in due {
-        controller.propose(&Command::MarkPassed { at: now, job, attempt }).await?;
-    }
-    let due = controller.replica().cluster().step_limits_reached(now);
-    for (job, attempt, step) in due {
-        let reached = Command::StepTimeLimitReached { at: now, job, attempt, step };
-        controller.propose(&reached).await?;
-    }
-    let due = controller.replica().cluster().nodes_to_resume(now);
-    for node in due {
-        let by = Actor { uid: 0, privileged: true };
-        let state = Some(NodeStateChange::ResumeDue);
-        let changes = Box::new(NodeChanges { state, ..NodeChanges::default() });
-        controller.propose(&Command::UpdateNode { at: now, node, by, changes }).await?;
-    }
-    let over = controller.replica().cluster().reservations_over(now);
-    for name in over {
-        controller.propose(&Command::ReservationOver { at: now, name }).await?;
-    }
-    let due = controller.replica().cluster().reservations_to_judge(now);
-    for name in due {
-        controller.propose(&Command::JudgeReservation { at: now, name }).await?;
-    }
-    let due = controller.replica().cluster().bursts_to_begin(now);
-    for job in due {
-        let act = Box::new(BurstAct::Begin);
-        controller.propose(&Command::OfBurst { at: now, job, act }).await?;
-    }
-    if controller.replica().cluster().has_deferred_dependencies() {
-        controller.propose(&Command::EvaluateDependencies { at: now }).await?;
-    }
-    let purge = controller.replica().cluster().purge_next();
-    if purge.is_some_and(|at| at <= now) {
-        controller.propose(&Command::Purge { at: now }).await?;
-    }
-    Ok(())
-}
-
-/// Ends the jobs that have used up a limit of their association or QOS, if the time `due` has come.
-async fn review_limits<E: Env>(
-    controller: &Controller<E>,
-    due: &mut Span,
-) -> Result<(), ProposeFailure> {
-    let clock = controller.env().clock();
-    if clock.monotonic() < *due {
-        return Ok(());
-    }
-    *due = clock.monotonic() + REVIEW_INTERVAL;
-    let at = clock.wall();
-    let act = controller.replica().cluster().review_limits(at);
-    if let Some(act) = act {
-        controller.propose(&Command::OfAssociations { at, act: Box::new(act) }).await?;
-    }
-    Ok(())
-}
-
-/// Updates event triggers with leader changes, unreachable controllers and expired timers.
-async fn evaluate_triggers<E: Env>(
-    controller: &Controller<E>,
-    peers: &mut PeerLiveness,
-) -> Result<(), ProposeFailure> {
-    if !controller.replica().cluster().is_watched_by_triggers() {
-        return Ok(());
-    }
-    let now = controller.env().clock().wall();
-    let leader = u32::try_from(controller.position()).unwrap_or(u32::MAX);
-    let silent = peers.unreachable(controller);
-    let (new_leader, peers_changed, due) = {
-        let replica = controller.replica();
-        let cluster = replica.cluster();
-        let peers_changed = cluster.triggers_miss_silence(&silent);
-        (cluster.triggers_miss_leader(leader), peers_changed, cluster.trigger_next())
-    };
-    let acts = [
-        new_leader.then_some(TriggerAct::Leads(leader)),
-        peers_changed.then_some(TriggerAct::Silent(silent)),
-        due.filter(|due| *due <= now).map(|_| TriggerAct::Judge),
-    ];
-    for act in acts.into_iter().flatten() {
-        controller.propose(&Command::OfTriggers { at: now, act: Box::new(act) }).await?;
-    }
-    Ok(())
-}
-
-/// Returns how long the loop may sleep if the state does not change.
-fn next_round<E: Env>(
-    controller: &Controller<E>,
-    orders: &agent::Orders,
-    scheduler: &Scheduler,
-) -> Span {
-    let rested = scheduler.cooldown_left(controller);
-    let clock = controller.env().clock();
-    let now = clock.wall();
-    let replica = controller.replica();
-    let cluster = replica.cluster();
-    let ends = [
-        cluster.time_limit_next(),
-        cluster.warning_next(),
-        cluster.mark_next(),
-        cluster.purge_next(),
-        cluster.step_limit_next(),
-        cluster.trigger_next(),
-        cluster.node_resume_next(),
-    ];
-    let until = ends.into_iter().chain([cluster.begin_next(now)]).flatten().map(|at| at.since(now));
-    let retry = orders.next_retry(clock.monotonic());
-    until
-        .chain(retry)
-        .chain(rested)
-        .chain([ROUND_MAX.get()])
-        .min()
-        .unwrap_or(ROUND_MAX.get())
-        .max(Span::millis(1))
 }

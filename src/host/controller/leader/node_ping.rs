@@ -4,19 +4,20 @@
 //! nodes that have stopped answering and nodes that are out of service are pinged independently, so
 //! that none wait for the others.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use flurm_base::knob::Knob;
 use flurm_base::{Span, planted};
 use flurm_ctld::NodeLiveness;
-use flurm_model::{Command, Node, NodeBase, NodeName};
+use flurm_model::{Cluster, Command, Node, NodeBase, NodeName};
 use flurm_rt::{AsyncRuntime, Clock, Env, Net};
 use flurm_wire::Message;
 use flurm_wire::messages::PingSlurmd;
 
 use crate::controller::fan_out::fan_out;
 use crate::controller::orders::{OrderError, call_node, clock_now};
+use crate::controller::scan::scan;
 use crate::controller::slurmd::probe_if_dropped;
 use crate::controller::state::Controller;
 use crate::log_target::NODE_PING;
@@ -38,6 +39,8 @@ static ROUND_MAX: Knob<Span> =
 const SUSPECT_PINGS: u64 = 4;
 /// Longest sleep before `SlurmdTimeout` is read again.
 const SLEEP_MAX: Span = Span::secs(5);
+/// Interval between the ticks that reveal a stall of this controller.
+const TICK: Span = Span::secs(1);
 
 /// A group of nodes with its own window and pace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,17 +68,29 @@ impl Lane {
 struct Pinger<E: Env> {
     controller: Controller<E>,
     term: u64,
-    /// For each node that is addressed by name, whether the name resolved for its last ping.
-    resolved: Arc<Mutex<BTreeMap<NodeName, bool>>>,
+    resolutions: Arc<Mutex<Resolutions>>,
+}
+
+/// The nodes that are addressed by name, by whether the name resolved for their last ping.
+#[derive(Default)]
+struct Resolutions {
+    resolved: BTreeSet<NodeName>,
+    unresolved: BTreeSet<NodeName>,
 }
 
 /// Monitors the nodes in the background until `term` ends.
 pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
     *lock(controller.health()) = NodeLiveness::new(term, clock_now(controller));
-    let pinger = Pinger { controller: controller.clone(), term, resolved: Arc::default() };
+    let pinger = Pinger { controller: controller.clone(), term, resolutions: Arc::default() };
     for lane in [Lane::Responsive, Lane::Suspect, Lane::Absent] {
         detach::<E>(pinger.clone().monitor(lane));
     }
+    detach::<E>(async move {
+        while pinger.leads() {
+            lock(pinger.controller.health()).tick(clock_now(&pinger.controller));
+            E::Rt::sleep(TICK.duration()).await;
+        }
+    });
 }
 
 impl<E: Env> Pinger<E> {
@@ -100,14 +115,10 @@ impl<E: Env> Pinger<E> {
             if !in_batches {
                 // The lanes divide one pool of file descriptors.
                 let share = self.controller.env().net().connections_max().div_ceil(4);
-                fan_out::<E, _, _>(
-                    FANOUT_MAX.get().min(share),
-                    self.nodes(|own| own == lane),
-                    ping,
-                )
-                .await;
+                let nodes = self.nodes(Some(lane)).await;
+                fan_out::<E, _, _>(FANOUT_MAX.get().min(share), nodes, ping).await;
             } else if lane == Lane::Responsive {
-                for batch in self.nodes(|_| true).chunks(FANOUT_MAX.get()) {
+                for batch in self.nodes(None).await.chunks(FANOUT_MAX.get()) {
                     fan_out::<E, _, _>(batch.len(), batch.to_vec(), ping).await;
                 }
             }
@@ -120,16 +131,21 @@ impl<E: Env> Pinger<E> {
         }
     }
 
-    /// Returns the nodes of the selected lanes, and whether each responds and has registered in
-    /// this epoch.
-    fn nodes(&self, select: impl Fn(Lane) -> bool) -> Vec<(NodeName, bool)> {
-        let liveness = lock(self.controller.health());
-        let replica = self.controller.replica();
-        let nodes = replica.cluster().nodes();
-        let nodes = nodes.filter(|node| node.base != NodeBase::Future && !node.is_away());
-        let nodes = nodes.filter(|node| select(Lane::of(node, &liveness)));
-        let is_known = |node: &Node| !replica.cluster().awaits_registration(&node.conf.name);
-        nodes.map(|node| (node.conf.name.clone(), node.is_responding() && is_known(node))).collect()
+    /// Returns the nodes of one lane or of all, and whether each responds and has registered in this
+    /// epoch.
+    async fn nodes(&self, lane: Option<Lane>) -> Vec<(NodeName, bool)> {
+        let controller = self.controller.clone();
+        let select = move |cluster: &Cluster| {
+            let lane_of = |node: &Node| Lane::of(node, &lock(controller.health()));
+            let nodes =
+                cluster.nodes().filter(|node| node.base != NodeBase::Future && !node.is_away());
+            let nodes = nodes.filter(|node| lane.is_none_or(|lane| lane == lane_of(node)));
+            let is_known = |node: &Node| !cluster.awaits_registration(&node.conf.name);
+            let entry =
+                |node: &Node| (node.conf.name.clone(), node.is_responding() && is_known(node));
+            nodes.map(entry).collect::<Vec<_>>()
+        };
+        scan(&self.controller, Cluster::nodes_count, select).await.unwrap_or_default()
     }
 
     /// Sleeps until the lane's next round. A reconfiguration may change its time meanwhile.
@@ -177,18 +193,23 @@ impl<E: Env> Pinger<E> {
         }
     }
 
-    fn note_resolution(&self, name: &NodeName, resolved: bool) {
+    fn note_resolution(&self, name: &NodeName, is_resolved: bool) {
         let replica = self.controller.replica();
         if replica.cluster().node(name).is_some_and(|node| !is_literal(&node.conf.address)) {
-            lock(&self.resolved).insert(name.clone(), resolved);
+            let mut resolutions = lock(&self.resolutions);
+            let Resolutions { resolved, unresolved } = &mut *resolutions;
+            let (to, from) =
+                if is_resolved { (resolved, unresolved) } else { (unresolved, resolved) };
+            from.remove(name);
+            to.insert(name.clone());
         }
     }
 
     /// Whether most node names resolve here. A name that does not exist is then the node's fault,
     /// and not that of this controller's resolver.
     fn resolver_works(&self) -> bool {
-        let resolved = lock(&self.resolved);
-        resolved.len() < 2 * resolved.values().filter(|resolved| **resolved).count()
+        let resolutions = lock(&self.resolutions);
+        resolutions.unresolved.len() < resolutions.resolved.len()
     }
 
     /// Returns the command that records a ping reply. An unchanged node costs no commit.
@@ -216,6 +237,7 @@ impl<E: Env> Pinger<E> {
         let controller = &self.controller;
         let (now, at) = (clock_now(controller), controller.env().clock().wall());
         let timeout = controller.setup().slurmd_timeout();
+        let replica = controller.replica();
         let mut liveness = lock(controller.health());
         if liveness.term() != self.term {
             return None;
@@ -225,9 +247,9 @@ impl<E: Env> Pinger<E> {
             liveness.not_sent(name);
             return None;
         }
+        liveness.tick(now);
         liveness.unanswered(began, now, name);
-        let verdict =
-            liveness.verdict(controller.replica().cluster().node(name)?, now, timeout, at);
+        let verdict = liveness.verdict(replica.cluster().node(name)?, now, timeout, at);
         flurm_base::sometimes!(verdict.is_some(), "a node was judged for its silence");
         verdict
     }
@@ -238,8 +260,8 @@ impl<E: Env> Pinger<E> {
         let (now, at) = (clock_now(controller), controller.env().clock().wall());
         let timeout = controller.setup().slurmd_timeout();
         let verdicts = {
-            let liveness = lock(controller.health());
-            liveness.judge(controller.replica().cluster(), now, timeout, at)
+            let replica = controller.replica();
+            lock(controller.health()).judge(replica.cluster(), now, timeout, at)
         };
         for command in verdicts {
             if !self.leads() || controller.propose(&command).await.is_err() {

@@ -14,20 +14,16 @@ use flurm_wire::{Errno, Message};
 
 use crate::controller::leader::fencing;
 use crate::controller::orders::{OrderError, call_node, commit};
-use crate::controller::state::{Controller, ProposeFailure};
+use crate::controller::state::Controller;
 use crate::log_target::POWER;
 use crate::net::rpc::return_code;
 use crate::site_program::{self, SiteProgram};
 
-/// Commits the power transitions that are due.
-pub(crate) async fn poll<E: Env>(controller: &Controller<E>) -> Result<(), ProposeFailure> {
-    let at = controller.env().clock().wall();
-    let due = controller.replica().cluster().power_due(at);
-    for (step, nodes) in due {
+/// Logs a power transition that is about to be proposed; ignores other commands.
+pub(crate) fn log(command: &Command) {
+    if let Command::Power { step, nodes, .. } = command {
         tracing::info!(target: POWER, "{step:?}: {}", hostlist::compress(nodes.iter().map(NodeName::as_str)));
-        controller.propose(&Command::Power { at, step, nodes }).await?;
     }
-    Ok(())
 }
 
 /// Runs a power saving program for `nodes`, or sends them a reboot request.
@@ -115,7 +111,8 @@ async fn resume_file<E: Env>(
     since: Time,
     nodes: &[NodeName],
 ) -> Option<PathBuf> {
-    let jobs = controller.with_tables(|view| view.resumed_for(nodes));
+    let jobs = flurm_ctld::ViewContext::new(&controller.cluster(), controller.env().clock().wall())
+        .resumed_for(nodes);
     let job = |job: flurm_ctld::ResumedFor| {
         serde_json::json!({
             "extra": job.extra,

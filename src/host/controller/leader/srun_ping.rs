@@ -9,14 +9,16 @@ use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId, Span, Time};
-use flurm_model::{AllocClient, Command, Job, JobBase};
+use flurm_model::{AllocClient, Cluster, Command, Job, JobBase};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::messages::SrunTimeout;
 use flurm_wire::{Message, Release, StepId, UnixTime};
 
 use crate::auth::munge::UID_ANY;
+use crate::controller::bulk::propose_all;
 use crate::controller::fan_out::fan_out;
 use crate::controller::rpc::allocations::send;
+use crate::controller::scan::scan;
 use crate::controller::state::Controller;
 use crate::net::rpc::RpcError;
 use crate::task::detach;
@@ -48,18 +50,16 @@ async fn monitor<E: Env>(controller: &Controller<E>, term: u64) {
     let mut last_seen = LastSeen::new();
     let mut warned = BTreeSet::new();
     while controller.leading() == Some(term) {
-        warn(controller, &mut warned);
+        warn(controller, &mut warned).await;
         let Some(limit) = controller.setup().conf().times.inactive_limit else {
             last_seen.clear();
             E::Rt::sleep(IDLE_PAUSE.get()).await;
             continue;
         };
-        let clients = clients(controller);
+        let clients = scan(controller, Cluster::holding_count, clients).await.unwrap_or_default();
         let now = controller.env().clock().monotonic();
-        last_seen.retain(|key, _| clients.iter().any(|(known, _)| known == key));
-        for (key, _) in &clients {
-            last_seen.entry(*key).or_insert(now);
-        }
+        let carried = clients.iter().map(|(key, _)| (*key, *last_seen.get(key).unwrap_or(&now)));
+        last_seen = LastSeen::from_iter(carried);
         let third = Duration::from_micros(limit.0 / 3).clamp(TIMEOUT_RANGE.0, TIMEOUT_RANGE.1);
         let ping = |(key, client)| {
             let is_silent = is_silent(controller.clone(), client, third);
@@ -67,17 +67,16 @@ async fn monitor<E: Env>(controller: &Controller<E>, term: u64) {
         };
         let seen = fan_out::<E, _, _>(FANOUT_MAX.get(), clients, ping).await;
         last_seen.extend(seen.into_iter().flatten().map(|key| (key, now)));
-        end_inactive(controller, &last_seen, now, limit).await;
+        end_inactive(controller, term, &last_seen, now, limit).await;
         E::Rt::sleep(third.min(IDLE_PAUSE.get())).await;
     }
 }
 
 /// Sends `SRUN_TIMEOUT` once to the clients of each job that nears its time limit (`srun_timeout`).
-fn warn<E: Env>(controller: &Controller<E>, warned: &mut BTreeSet<(JobId, AttemptId)>) {
+async fn warn<E: Env>(controller: &Controller<E>, warned: &mut BTreeSet<(JobId, AttemptId)>) {
     let now = controller.env().clock().wall();
-    let (due, open) = {
-        let replica = controller.replica();
-        let cluster = replica.cluster();
+    let before = std::mem::take(warned);
+    let find = move |cluster: &Cluster| {
         let ends = |job: &&Job| job.time_limit_end().is_some_and(|end| end <= now + NOTICE);
         let due: Vec<(&Job, Time)> = cluster
             .holding()
@@ -85,7 +84,7 @@ fn warn<E: Env>(controller: &Controller<E>, warned: &mut BTreeSet<(JobId, Attemp
             .filter_map(|job| Some((job, job.time_limit_end()?)))
             .collect();
         let open: BTreeSet<_> = due.iter().map(|(job, _)| (job.id, job.attempt)).collect();
-        let fresh = due.iter().filter(|(job, _)| !warned.contains(&(job.id, job.attempt)));
+        let fresh = due.iter().filter(|(job, _)| !before.contains(&(job.id, job.attempt)));
         let sent = fresh.flat_map(|(job, end)| {
             let steps = cluster.steps_of(job.id).into_iter();
             let client = steps.clone().filter_map(|steps| steps.client.clone());
@@ -98,6 +97,7 @@ fn warn<E: Env>(controller: &Controller<E>, warned: &mut BTreeSet<(JobId, Attemp
         });
         (sent.collect::<Vec<_>>(), open)
     };
+    let (due, open) = scan(controller, Cluster::holding_count, find).await.unwrap_or_default();
     *warned = open;
     for (job, end, (host, port, release)) in due.into_iter().filter(|(_, _, to)| to.1 != 0) {
         let controller = controller.clone();
@@ -112,9 +112,7 @@ fn warn<E: Env>(controller: &Controller<E>, warned: &mut BTreeSet<(JobId, Attemp
 }
 
 /// Returns the clients of running allocations, except in `RootOnly` partitions.
-fn clients<E: Env>(controller: &Controller<E>) -> Vec<((JobId, AttemptId), AllocClient)> {
-    let replica = controller.replica();
-    let cluster = replica.cluster();
+fn clients(cluster: &Cluster) -> Vec<((JobId, AttemptId), AllocClient)> {
     let jobs = cluster.holding().filter(|job| {
         let partition = cluster.partition(&job.partition);
         let watched = partition.is_none_or(|partition| !partition.conf.root_only);
@@ -138,19 +136,18 @@ async fn is_silent<E: Env>(controller: Controller<E>, client: AllocClient, wait:
 
 async fn end_inactive<E: Env>(
     controller: &Controller<E>,
+    term: u64,
     last_seen: &LastSeen,
     now: Span,
     limit: Span,
 ) {
     let at = controller.env().clock().wall();
-    for ((job, attempt), last) in last_seen {
-        if now < *last + limit {
-            continue;
-        }
+    let mut silent = Vec::new();
+    for ((job, attempt), _) in last_seen.iter().filter(|(_, last)| **last + limit <= now) {
         tracing::info!(job = job.0, "InactiveLimit reached; ending the allocation");
-        let silent = Command::ClientSilent { at, job: *job, attempt: *attempt };
-        if controller.propose(&silent).await.is_err() {
-            return;
-        }
+        silent.push(Command::ClientSilent { at, job: *job, attempt: *attempt });
+    }
+    if let Err(error) = propose_all(controller, term, silent).await {
+        tracing::debug!("could not end the inactive allocations: {error}");
     }
 }

@@ -76,8 +76,8 @@ pub(crate) async fn resolve<E: Env>(controller: &Controller<E>, accounting: &mut
         let count = names.len() - found.len();
         tracing::warn!("could not look up {count} users; keeping their uids and retrying");
     }
-    let replica = controller.replica();
-    let before = &replica.cluster().settings().accounting.uids;
+    let cluster = controller.cluster();
+    let before = &cluster.settings().accounting.uids;
     for name in names {
         let uid = found.get(&name).copied().unwrap_or_else(|| before.get(&name).copied());
         if found.get(&name) == Some(&None) {
@@ -92,21 +92,21 @@ pub(crate) async fn resolve<E: Env>(controller: &Controller<E>, accounting: &mut
 pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
     let controller = controller.clone();
     detach::<E>(async move {
-        let (mut seen, mut changes_seen, mut pending) = {
+        let (mut seen, mut changes_seen) = {
             let replica = controller.replica();
-            let accounting = &replica.cluster().settings().accounting;
-            (replica.configured(), replica.associations_changed(), missing(accounting))
+            (replica.configured(), replica.associations_changed())
         };
+        let mut pending = missing(&controller.cluster().settings().accounting);
         let (mut pause, mut due) = (RETRY.0, Span(0));
         while controller.leading() == Some(term) {
             let configured = controller.replica().configured();
             if std::mem::replace(&mut seen, configured) != configured {
-                pending = names(&controller.replica().cluster().settings().accounting);
+                pending = names(&controller.cluster().settings().accounting);
                 (pause, due) = (RETRY.0, Span(0));
             }
             let changes = controller.replica().associations_changed();
             if std::mem::replace(&mut changes_seen, changes) != changes {
-                pending.extend(missing(&controller.replica().cluster().settings().accounting));
+                pending.extend(missing(&controller.cluster().settings().accounting));
                 (pause, due) = (RETRY.0, Span(0));
             }
             if !pending.is_empty() && due <= controller.env().clock().monotonic() {

@@ -11,7 +11,7 @@ use crate::controller::leader::burst_buffer;
 use crate::controller::rpc::decide::{self, internal_error};
 use crate::controller::rpc::leadership::Leadership;
 use crate::controller::rpc::reply::code;
-use crate::controller::rpc::{allocations, node_addresses};
+use crate::controller::rpc::{allocations, many, node_addresses};
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::controller::{accounting, reconfigure, trace};
 use crate::task::contain_future;
@@ -36,11 +36,7 @@ pub(super) async fn execute<E: Env>(
             commit(controller, leadership, &command, &kind, began).await?
         }
         Action::ProposeMany(commands, gather) => {
-            let mut replies = Vec::with_capacity(commands.len());
-            for command in commands {
-                replies.push(propose(controller, leadership, &command).await?);
-            }
-            flurm_ctld::committed_many(&gather, &replies)
+            many::answer(controller, leadership.term(), commands, &gather).await?
         }
         Action::Reconfigure => reconfigure_cluster(controller).await,
         Action::AccountingUpdate(all) => accounting::updates::apply(controller, &all).await,

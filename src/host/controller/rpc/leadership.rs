@@ -49,6 +49,10 @@ impl Leadership {
         Ok(Self { term, is_confirmed: false })
     }
 
+    pub(super) fn term(self) -> u64 {
+        self.term
+    }
+
     /// Fails if the term has ended. A decision must not be proposed in a later term of this replica,
     /// where the commit would prove nothing about the state that it was based on.
     pub(super) fn check<E: Env>(self, controller: &Controller<E>) -> Result<(), ProposeFailure> {

@@ -11,6 +11,7 @@ mod job_submit_lua;
 mod leadership;
 mod local;
 pub(crate) mod lookup;
+pub(crate) mod many;
 pub(crate) mod node_addresses;
 pub(crate) mod read;
 pub(crate) mod reply;

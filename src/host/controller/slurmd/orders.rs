@@ -5,6 +5,7 @@
 //! therefore remembers which orders may have arrived. A new leader assumes that of every
 //! outstanding batch launch.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -38,19 +39,23 @@ impl Sent {
             let node = job.allocation.as_ref()?.batch_host().clone();
             Some((Order::Launch { job: job.id, attempt: job.attempt, node }, now))
         };
-        let unconfirmed = cluster.jobs().filter(|job| matches!(job.launch, Launch::Needed { .. }));
+        let unconfirmed = cluster.launching();
         let begun = unconfirmed.filter(|job| !job.flags.has(flurm_model::JobFlags::CONFIGURING));
         Self(Arc::new(Mutex::new(begun.filter_map(launch).collect())))
     }
 
     /// Forgets completed orders. The launch of a suspended job is incomplete but not outstanding.
-    pub(crate) fn prune(&self, outstanding: &BTreeSet<&Order>, cluster: &Cluster) {
-        self.lock().retain(|order, _| match order {
-            Order::Launch { job, attempt, .. } => cluster.job(*job).is_some_and(|job| {
+    pub(crate) fn prune(&self, outstanding: &[Order], cluster: &Cluster) {
+        let open = LazyCell::new(|| BTreeSet::from_iter(outstanding));
+        let is_complete = |order: &&Order| match order {
+            Order::Launch { job, attempt, .. } => !cluster.job(*job).is_some_and(|job| {
                 job.attempt == *attempt && matches!(job.launch, Launch::Needed { .. })
             }),
-            _ => outstanding.contains(order),
-        });
+            _ => !open.contains(*order),
+        };
+        // The tries in flight need the lock, so it is not held while the state is read.
+        let sent: Vec<Order> = self.lock().keys().cloned().collect();
+        sent.iter().filter(is_complete).for_each(|order| _ = self.lock().remove(order));
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Order, Time>> {

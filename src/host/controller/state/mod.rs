@@ -23,6 +23,7 @@ use crate::controller::inspect::Gate;
 use crate::controller::metrics::ControllerMetrics;
 use crate::controller::replica::Replica;
 use crate::controller::restart::StartFiles;
+use crate::controller::rpc::many::Cancellations;
 use crate::controller::rpc::read::Reads;
 use crate::controller::state::clients::{AllocationReplies, Waiters};
 use crate::controller::state::script::Script;
@@ -56,6 +57,7 @@ struct Inner<E: Env> {
     start_files: StartFiles,
     health: Mutex<NodeLiveness>,
     waiters: Waiters,
+    cancellations: Cancellations,
     answers: AllocationReplies,
     lua: PathBuf,
     script: Script<E>,
@@ -170,6 +172,7 @@ impl<E: Env> Controller<E> {
                 start_files,
                 health: Mutex::default(),
                 waiters: Waiters::default(),
+                cancellations: Cancellations::default(),
                 answers: AllocationReplies::default(),
                 lua,
                 script: Script::default(),
@@ -292,6 +295,11 @@ impl<E: Env> Controller<E> {
         &self.inner.waiters
     }
 
+    /// The cancellations that continue in the background.
+    pub(crate) fn cancellations(&self) -> &Cancellations {
+        &self.inner.cancellations
+    }
+
     /// Start estimates of pending jobs; empty on a follower.
     pub(crate) fn estimates(&self) -> Arc<StartEstimates> {
         self.inner.estimates.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -349,7 +357,7 @@ impl<E: Env> Controller<E> {
         }
     }
 
-    /// The leader's record of node liveness.
+    /// The leader's record of node liveness. It is locked after the replica, never before.
     pub(crate) fn health(&self) -> &Mutex<NodeLiveness> {
         &self.inner.health
     }

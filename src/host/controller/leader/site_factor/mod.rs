@@ -11,11 +11,12 @@ use std::sync::Arc;
 
 use flurm_base::{JobId, Span};
 use flurm_ctld::FactorQueue;
-use flurm_model::{CLUSTER_VERSION_POLICY, Command, Reply, SiteFactorAct};
+use flurm_model::{CLUSTER_VERSION_POLICY, Cluster, Command, Reply, SiteFactorAct};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
 use self::file::ScriptFile;
 use self::process::{Process, Results};
+use crate::controller::scan::scan;
 use crate::controller::state::Controller;
 use crate::task::detach;
 
@@ -32,6 +33,8 @@ const CAUSES_MAX: usize = 32;
 pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
     let mut task = Task::new(controller, term);
     detach::<E>(async move {
+        let inherited = scan(&task.controller, Cluster::pending_count, FactorQueue::inherit).await;
+        task.queue = inherited.unwrap_or_default();
         let mut watch = task.controller.raft().watch();
         while task.controller.leading() == Some(term) {
             let _ = watch.current();
@@ -91,7 +94,7 @@ impl<E: Env> Task<E> {
             serial: (settings.controllers.len() > 1).then_some(settings.files.serial),
             has_warned_of_version: false,
             file: ScriptFile::default(),
-            queue: FactorQueue::inherit(replica.cluster()),
+            queue: FactorQueue::default(),
             script: None,
             process: None,
             causes: BTreeSet::new(),
@@ -143,7 +146,9 @@ impl<E: Env> Task<E> {
     /// Resets the script's factors and then removes it. Returns whether all of that is committed.
     async fn remove(&mut self) -> bool {
         self.stop().await;
-        let resets = self.queue.resets(self.controller.replica().cluster());
+        let Some(resets) = self.with_queue(|queue, cluster| queue.resets(cluster)).await else {
+            return false;
+        };
         for act in resets.into_iter().map(SiteFactorAct::Set).chain([SiteFactorAct::Script(None)]) {
             if !self.commit(act).await {
                 return false;
@@ -170,7 +175,7 @@ impl<E: Env> Task<E> {
             self.queue.begin_round();
             self.round_at = now + period;
         }
-        let idle = self.scan();
+        let idle = self.scan().await;
         // The process is started ahead of the first job, which then need not wait for it.
         if self.process.is_none() && self.load_at <= now {
             let name = format!("site_factor_{}", self.term);
@@ -192,21 +197,31 @@ impl<E: Env> Task<E> {
     }
 
     /// Looks for new and changed jobs. Returns when to look again.
-    fn scan(&mut self) -> Next {
-        let clock = self.controller.env().clock();
-        let replica = self.controller.replica();
-        let began = clock.monotonic();
-        if self.scanned == Some(replica.queue_version()) {
+    async fn scan(&mut self) -> Next {
+        let began = self.controller.env().clock().monotonic();
+        let version = self.controller.replica().queue_version();
+        if self.scanned == Some(version) {
             return Next::OnChange;
         }
         if began < self.scan_at {
             return Next::After((self.scan_at - began).min(PAUSE));
         }
-        self.queue.scan(replica.cluster());
-        self.scanned = Some(replica.queue_version());
-        let ended = clock.monotonic();
+        self.scanned = self.with_queue(FactorQueue::scan).await.map(|()| version);
+        let ended = self.controller.env().clock().monotonic();
         self.scan_at = ended + Span((ended - began).0.saturating_mul(SCAN_COOLDOWN_FACTOR));
         Next::OnChange
+    }
+
+    /// Calls `read`, which visits every pending job, with the queue and the state.
+    async fn with_queue<T: Send + 'static>(
+        &mut self,
+        read: fn(&mut FactorQueue, &Cluster) -> T,
+    ) -> Option<T> {
+        let mut queue = std::mem::take(&mut self.queue);
+        let work = move |cluster: &Cluster| (read(&mut queue, cluster), queue);
+        let (found, queue) = scan(&self.controller, Cluster::jobs_count, work).await?;
+        self.queue = queue;
+        Some(found)
     }
 
     /// Commits the factors of a batch that have changed, and reports its failures.

@@ -1,0 +1,115 @@
+//! Answers a request that commits several commands.
+//!
+//! Cancelling a long queue outlasts `MessageTimeout`, and a reply must not precede its commits. The
+//! cancellation therefore continues in the background while `scancel --ctld` is told to back off.
+//! It repeats its request until one finds so few jobs left that it is answered in time.
+
+use std::borrow::BorrowMut;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use flurm_ctld::Gather;
+use flurm_model::{Command, TaskAct};
+use flurm_rt::{AsyncRuntime, Env};
+use flurm_wire::Message;
+use flurm_wire::messages::kill_flags;
+
+use crate::controller::bulk::{WINDOW, propose_all};
+use crate::controller::state::{Controller, ProposeFailure};
+
+/// How long a request waits for its cancellation: less than a follower waits for the leader.
+const REPLY_WAIT: Duration = Duration::from_millis(1_500);
+const SIGKILL: u16 = 9;
+
+/// The UIDs of the users who have a cancellation in the background. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct Cancellations(Arc<Mutex<BTreeSet<u32>>>);
+
+/// A user's entry in [`Cancellations`], until it is dropped.
+struct Turn(Cancellations, u32);
+
+impl Cancellations {
+    fn begin(&self, uid: u32) -> Option<Turn> {
+        let is_first = self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(uid);
+        is_first.then(|| Turn(self.clone(), uid))
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.0.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.1);
+    }
+}
+
+/// Commits the commands in `term` and builds the reply.
+///
+/// # Errors
+/// [`ProposeFailure::Busy`] also while a cancellation continues in the background.
+pub(super) async fn answer<E: Env, C: BorrowMut<Command> + Send + 'static>(
+    controller: &Controller<E>,
+    term: u64,
+    commands: Vec<C>,
+    gather: &Gather,
+) -> Result<Message, ProposeFailure> {
+    let first = commands.first().filter(|_| commands.len() > WINDOW.get());
+    let replies = match first.and_then(|first| canceller(first.borrow(), gather)) {
+        None => propose_all(controller, term, commands).await?,
+        Some(uid) => {
+            let turn = controller.cancellations().begin(uid).ok_or(ProposeFailure::Busy)?;
+            let controller = controller.clone();
+            let task = E::Rt::spawn(async move {
+                let _turn = turn;
+                propose_all(&controller, term, commands).await
+            });
+            let done = E::Rt::timeout(REPLY_WAIT, Box::pin(task)).await;
+            done.map_err(|_| ProposeFailure::Busy)?.map_err(|_| ProposeFailure::Unknown)??
+        }
+    };
+    Ok(flurm_ctld::committed_many(gather, &replies))
+}
+
+/// The UID of the sender of a `REQUEST_KILL_JOBS` that cancels jobs. A request that only signals
+/// them must not be repeated.
+fn canceller(command: &Command, gather: &Gather) -> Option<u32> {
+    let (Command::Kill { by, signal, flags, .. }
+    | Command::OfHet { by, act: TaskAct::Kill { signal, flags }, .. }
+    | Command::OfTasks { by, act: TaskAct::Kill { signal, flags }, .. }) = command
+    else {
+        return None;
+    };
+    let ends = *signal == SIGKILL && flags & (kill_flags::BATCH | kill_flags::STEPS_ONLY) == 0;
+    let is_filter = matches!(gather, Gather::Killed(_) | Gather::PartlyKilled { .. });
+    (ends && is_filter).then_some(by.uid)
+}
+
+#[cfg(test)]
+mod tests {
+    use flurm_base::{JobId, Time};
+    use flurm_model::Actor;
+
+    use super::*;
+
+    #[test]
+    fn only_a_cancellation_is_repeated() {
+        let by = Actor { uid: 7, privileged: false };
+        let of = |signal, flags, gather: &Gather| {
+            canceller(&Command::Kill { at: Time(0), job: JobId(1), by, signal, flags }, gather)
+        };
+        let killed = Gather::Killed(Vec::new());
+        assert_eq!(of(SIGKILL, kill_flags::VERBOSE, &killed), Some(7));
+        assert_eq!(of(10, 0, &killed), None);
+        assert_eq!(of(SIGKILL, kill_flags::BATCH, &killed), None);
+        assert_eq!(of(SIGKILL, 0, &Gather::FirstRefusal), None);
+    }
+
+    #[test]
+    fn a_user_has_one_cancellation_at_a_time() {
+        let all = Cancellations::default();
+        let turn = all.begin(1);
+        assert!(turn.is_some() && all.begin(1).is_none() && all.begin(1).is_none());
+        assert!(all.begin(2).is_some());
+        drop(turn);
+        assert!(all.begin(1).is_some());
+    }
+}

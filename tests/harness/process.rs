@@ -129,8 +129,8 @@ pub fn of_cluster(folder: &Path) -> Vec<u32> {
             let bytes = fs::read(entry.path().join(file)).unwrap_or_default();
             mentions_directory(&String::from_utf8_lossy(&bytes), needle)
         });
-        let of_job = has("environ", "SLURM_JOB_ID=") && has("environ", "SLURMD_NODENAME=");
-        if named && (DAEMONS.contains(&program) || of_job) {
+        let of_job = || has("environ", "SLURM_JOB_ID=") && has("environ", "SLURMD_NODENAME=");
+        if named && (DAEMONS.contains(&program) || of_job()) {
             found.push(pid);
         }
     }

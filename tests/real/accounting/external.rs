@@ -108,7 +108,7 @@ fn enforces_updates(cluster: &Cluster) {
 fn delivers_its_backlog_once(cluster: &Cluster) {
     let alice = alice(cluster);
     let spanning = submit(&alice, "-J outage", UNTIL_FINISHED);
-    prints(&alice, "sacct -nPX -o state --name=outage", "RUNNING");
+    prints(&alice, "sacct -nPX -o state -S now-1hour --name=outage", "RUNNING");
     cluster.kill(DBD);
     let before = submit(&alice, "-J outage", "srun true");
     ended(&alice, before);
@@ -123,7 +123,7 @@ fn delivers_its_backlog_once(cluster: &Cluster) {
         "{spanning} {spanning}.batch {before} {before}.batch {before}.0 {after} {after}.batch"
     );
     let records: Vec<String> = ids.split(' ').map(|id| format!("{id}|COMPLETED")).collect();
-    prints(&alice, "sacct -nPD -o jobid,state --name=outage", &records.join("\n"));
+    prints(&alice, "sacct -nPD -o jobid,state -S now-1hour --name=outage", &records.join("\n"));
     cluster.start_daemon(&leader);
 }
 
@@ -174,7 +174,7 @@ fn records_are_those_of_slurmctld_and_slurmdbd() {
         administration(&root, &alice);
         submit(&alice, "-J array -w n1 --array=1-2", "exit $SLURM_ARRAY_TASK_ID");
         // Records arrive in order, so all others have arrived with these.
-        prints(&alice, "sacct -nP -o state --name=array", &["FAILED"; 4].join("\n"));
+        prints(&alice, "sacct -nP -o state -S now-1hour --name=array", &["FAILED"; 4].join("\n"));
     });
     let [own, slurm] = on_both(&clusters, listings);
     assert!(slurm.len() > 1000, "too few values: {slurm:?}");
@@ -221,7 +221,7 @@ fn controlled_jobs(cluster: &Cluster, root: &Client, alice: &Client) {
     run(alice, &format!("scancel {cancelled}"));
     run(root, &format!("scontrol requeuehold {requeued}"));
     run(root, &format!("scontrol suspend {suspended}"));
-    prints(alice, "sacct -nPX -o state --name=suspended", "SUSPENDED");
+    prints(alice, "sacct -nPX -o state -S now-1hour --name=suspended", "SUSPENDED");
     run(root, &format!("scontrol resume {suspended}"));
     reaches(alice, requeued, "PENDING");
     // slurmd refuses a credential from the second in which it revoked the previous one.
@@ -249,7 +249,11 @@ fn administration(root: &Client, alice: &Client) {
     let created = Instant::now();
     eventually("a second has passed", || (created.elapsed().as_secs() > 0).then_some(()).ok_or(()));
     ended(alice, submit(alice, "-J reserved --reservation=course", "true"));
-    prints(alice, "sacct -nPX -o state,reservation --name=reserved", "COMPLETED|course");
+    prints(
+        alice,
+        "sacct -nPX -o state,reservation -S now-1hour --name=reserved",
+        "COMPLETED|course",
+    );
     run(root, "scontrol delete reservation=course");
     let held = submit(alice, "-J held -H", "true");
     run(alice, &format!("scancel {held}"));

@@ -1,20 +1,13 @@
 //! sreport agrees with sacct.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use flurm_tests::conf::against_slurm;
+use flurm_tests::wait::avoid_turn_of;
 use flurm_tests::{Accounting, Client, Cluster, Release, Shape, releases};
 
 use super::external::{prints, run};
 use crate::{ALICE, alice};
-
-/// Waits out the last minute of a half hour, so that a job submitted next lies within one local hour.
-fn avoid_the_turn_of_an_hour() {
-    let left = 1_800 - UNIX_EPOCH.elapsed().unwrap().as_secs() % 1_800;
-    if left <= 60 {
-        std::thread::sleep(Duration::from_secs(left));
-    }
-}
 
 #[test]
 fn reports_sum_the_jobs_by_account_user_wckey_and_qos() {
@@ -24,13 +17,14 @@ fn reports_sum_the_jobs_by_account_user_wckey_and_qos() {
     run(&root, "sacctmgr -i add account science");
     run(&root, "sacctmgr -i add account physics parent=science");
     run(&root, &format!("sacctmgr -i add user {ALICE} account=physics wckey=red"));
-    avoid_the_turn_of_an_hour();
+    // The job must lie within one local hour.
+    avoid_turn_of(Duration::from_mins(30), Duration::from_mins(1));
     flurm_tests::eventually("the controller knows the user", || {
         let ran = client.try_sbatch(&["-N2", "--wckey=red"], "sleep 1");
         if ran.status == 0 { Ok(()) } else { Err(ran) }
     });
-    prints(&client, "sacct -nPX -o State,WCKey", "COMPLETED|red");
-    let used = run(&client, "sacct -nPX -o CPUTimeRAW").trim().to_owned();
+    prints(&client, "sacct -nPX -S now-1hour -o State,WCKey", "COMPLETED|red");
+    let used = run(&client, "sacct -nPX -S now-1hour -o CPUTimeRAW").trim().to_owned();
     assert_ne!(used, "0");
     run(&root, "sacctmgr -i roll now-2hours now+2hours");
     // sreport ends no later than now, and 22.05 rounds that to the nearest hour. It covers the

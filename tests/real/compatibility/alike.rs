@@ -16,7 +16,7 @@ use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use flurm_tests::wait::PATIENCE;
+use flurm_tests::wait::{PATIENCE, avoid_midnight};
 use flurm_tests::{
     Client, Cluster, Daemons, Ran, Release, Shape, client, conf, eventually, full_matrix, skip,
 };
@@ -308,6 +308,7 @@ fn batch_scripts_end_as_with_slurm() {
 
 #[test]
 fn the_cluster_is_shown_as_with_slurm() {
+    avoid_midnight();
     compare("config");
 }
 

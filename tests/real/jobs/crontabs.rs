@@ -23,12 +23,13 @@ fn a_crontab_is_taken_shown_changed_and_taken_away() {
         let client = alice(&cluster).release(release);
         let list = || client.run("scrontab", &["-l"]);
         assert_eq!(list().out.trim(), "no crontab for backup");
-        // A month far from today, so that the job stays pending.
+        // A month far from today, so that the jobs stay pending.
         let month = client.run("date", &["-d", "+6 months", "+%-m"]).ok();
-        let entry = format!("* * 1 {} * true", month.trim());
+        let month = month.trim();
+        let entry = format!("* * 1 {month} * true");
         let text = format!(
             "# twice\n#SCRON -J often --comment=hello\n{entry}\n\n\
-             30 4 1,15 * 1-5 /bin/rarely now\n"
+             30 4 1,15 {month} 1-5 /bin/rarely now\n"
         );
         client.run_with_input("scrontab", &["-"], &text).ok();
         assert_eq!(list().ok(), text);
@@ -37,7 +38,7 @@ fn a_crontab_is_taken_shown_changed_and_taken_away() {
         assert_eq!((often.get("JobState"), often.get("Reason")), ("PENDING", "BeginTime"));
         let rarely = job(&client, "/bin/rarely");
         let shown = client.run("scontrol", &["show", "job", rarely.get("JobId")]).ok();
-        assert!(shown.contains("CrontabSpec=\"30 4 1,15 * 1-5\""), "{shown}");
+        assert!(shown.contains(&format!("CrontabSpec=\"30 4 1,15 {month} 1-5\"")), "{shown}");
         let id = format!("JobId={}", often.get("JobId"));
         let output = client.run("scontrol", &["update", &id, "TimeLimit=3"]).refused();
         assert!(output.contains("Cannot modify scrontab jobs"), "{output}");

@@ -130,7 +130,10 @@ fn a_site_with_slurmdbd_and_pending_jobs_moves_by_the_guide() {
         let held = fill_queue(&alice, running);
         site.follow(GUIDE, "Check");
         let (before, usage) = (listings(&root), raw_usage(&root));
-        let past = run(&root, "sacct -anP --name=past -o jobid,state,elapsed,alloctres,submit");
+        let past = run(
+            &root,
+            "sacct -anP -S now-1days --name=past -o jobid,state,elapsed,alloctres,submit",
+        );
 
         let [stop, import, reconfigure] = &blocks(GUIDE, "Import")[..] else { panic!() };
         site.run(stop, "n1");
@@ -162,7 +165,7 @@ fn a_site_with_slurmdbd_and_pending_jobs_moves_by_the_guide() {
         prints(&root, "squeue -h | wc -l", "0");
         assert_each_job_ran_once(&site, running, doomed);
         assert_eq!(first_text(&site.cluster.work().join(format!("slurm-{held}.out"))), "a\nb\n");
-        let line = "sacct -anP --name=past -o jobid,state,elapsed,alloctres,submit";
+        let line = "sacct -anP -S now-1days --name=past -o jobid,state,elapsed,alloctres,submit";
         assert_eq!(run(&root, line), past);
         site.cluster.assert_no_panic();
     }

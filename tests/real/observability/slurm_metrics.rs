@@ -95,6 +95,7 @@ fn is_comparable(path: &str, series: &str, tracks_gpus: bool) -> bool {
 }
 
 fn compare_with_slurmctld(shape: &Shape, tracks_gpus: bool) -> Series {
+    flurm_tests::wait::avoid_midnight();
     let start = |shape: &Shape| {
         let cluster = Cluster::prepared(shape, gres_on_all_nodes);
         if tracks_gpus {

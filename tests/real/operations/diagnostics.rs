@@ -16,6 +16,7 @@ fn counted(client: &Client, label: &str) -> Result<u64, String> {
 fn sdiag_counts_jobs_and_requests() {
     each_release(&Shape::small(), |cluster, client| {
         let root = cluster.client().release(client.of_release());
+        flurm_tests::wait::avoid_midnight();
         root.run("sdiag", &["--reset"]).ok();
         for label in ["Jobs submitted", "Jobs started", "Jobs completed", "Jobs failed"] {
             assert_eq!(counted(client, label), Ok(0), "{label}");

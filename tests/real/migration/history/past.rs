@@ -110,8 +110,27 @@ fn date(root: &Client, expression: &str, format: &str) -> String {
     root.run("date", &["-d", expression, format]).ok().trim().to_owned()
 }
 
+/// Stops slurmdbd's own rollups, which run at every full hour and at every start, and discards their
+/// usage. The copy's rollups continue after the last period with usage, which [`age`] must decide.
+fn stop_scheduled_rollups(site: &Site) {
+    // slurmdbd rolls up from the times in this table, and sets them back for a late record.
+    let future = "unix_timestamp() + 86400 * 100";
+    let columns = ["hourly", "daily", "monthly"].map(|it| format!("new.{it}_rollup = {future}"));
+    let triggers = ["insert", "update"].map(|change| {
+        format!(
+            "create trigger on_{change} before {change} on try_last_ran_table for each row set {};",
+            columns.join(", ")
+        )
+    });
+    let restart = "delete from try_last_ran_table; insert into try_last_ran_table () values ();";
+    site.sql(&(triggers.concat() + restart));
+    let tables = site.sql("show tables like 'try%usage%'");
+    site.sql(&tables.lines().map(|table| format!("delete from {table};")).collect::<String>());
+}
+
 /// Repeats the history in the past, has slurmdbd roll it up, and purges its first jobs.
 pub(super) fn age(site: &Site) -> Past {
+    stop_scheduled_rollups(site);
     let root = site.cluster.client();
     let this_month = date(&root, "now", "+%Y-%m-01");
     let months = [2, 1].map(|count| date(&root, &format!("{this_month} -{count} month"), "+%F"));

@@ -27,6 +27,16 @@ paired=(
 compared=("${paired[@]}")
 [ -z "${deep[*]}${FLURM_SEEDS_PAIRED:-}" ] || paired=("${sound[@]}")
 [ -z "${deep[*]}${FLURM_SEEDS_ENGINES:-}${FLURM_SEEDS_JUDGED:-}" ] || compared=("${sound[@]}")
+# Planted bugs that need many seeds run only with --deep. The oracle of each catches another one here.
+slow_to_catch=(
+    a_bad_node_swallows_jobs a_clock_that_jumps_kills_jobs a_deposed_leader_gives_orders
+    a_late_epilog_frees_the_next_attempt a_lost_node_is_not_fenced
+    a_retry_after_a_snapshot_is_a_second_job a_stale_report_ends_the_next_attempt
+    an_unfenced_job_is_requeued
+)
+# Only --deep searches for the marks that a scenario lists as `seldom`.
+required_marks=common
+[ -z "${deep[*]}" ] || slow_to_catch=() required_marks=all
 
 # Runs flurm-sim, and counts each scenario as one test.
 simulated() { # command...
@@ -54,10 +64,10 @@ sim_light() {
     simulated "$simulator" run "${sound[@]}" --world light --seeds "$seeds_light" \
         --first "$first_seed" --jobs 2 --keep-going --reached "$reached"
 }
-# Every mark must be reached. For those that the runs above missed, the scenarios that seldom reach them run on.
+# Checks the marks that the runs above reached, and searches for the required ones that they missed.
 sim_marks() {
-    "$simulator" run "${sound[@]}" --seeds 0 --first "$first_seed" --jobs 2 --reached "$reached" --marks all \
-        | sed 's/^sought /CI: &/'
+    "$simulator" run "${sound[@]}" --seeds 0 --first "$first_seed" --jobs 2 --reached "$reached" \
+        --marks "$required_marks" | sed 's/^sought /CI: &/'
 }
 sim_determinism() {
     "$simulator" check-tripwires \
@@ -66,6 +76,7 @@ sim_determinism() {
 # The first seed catches most bugs, so two scenarios run at once rather than two seeds.
 sim_planted() {
     find scenarios/negative -name '*.toml' | sort \
+        | grep -vxFf <(printf 'scenarios/negative/%s.toml\n' "${slow_to_catch[@]}") \
         | simulated xargs -n 1 -P 2 "$simulator" run --jobs 1 --keep-going
 }
 sim_engines() {
@@ -76,6 +87,7 @@ sim_engines() {
 # Reached marks accumulate over the stages; `marks` alone continues from the last run.
 reached="$log/reached"
 wanted simulation && wanted marks && rm -f "$reached"
+wanted runner && stage runner ci/special test
 wanted simulation && stage simulation sim_fast
 wanted rare && stage rare sim_rare
 wanted light && stage light sim_light

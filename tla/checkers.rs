@@ -84,15 +84,33 @@ impl Work<'_> {
 /// # Errors
 /// Nothing could be run at all.
 pub fn check_all(tools: &Tools, deep: bool, only: Option<&str>) -> Result<usize, String> {
+    check_some(tools, deep, only, false)
+}
+
+/// Like [`check_all`], without the checks of the checks that take longest: the configurations that
+/// must violate a property, and the histories of planted bugs that are slow to find.
+///
+/// # Errors
+/// Nothing could be run at all.
+pub fn check_brief(tools: &Tools, only: Option<&str>) -> Result<usize, String> {
+    check_some(tools, false, only, true)
+}
+
+fn check_some(tools: &Tools, deep: bool, only: Option<&str>, brief: bool) -> Result<usize, String> {
     let manifest = Manifest::read(&tools.specs)?;
+    let mut histories = manifest.histories.clone();
+    if brief {
+        histories.planted.retain(|name, _| !manifest.histories.from_seed.contains_key(name));
+    }
     let named = |name: &str| only.is_none_or(|only| name.starts_with(only));
     let mut all: Vec<Work<'_>> = Vec::new();
     if named(HISTORIES) {
-        all.push(Work::Histories(&manifest.histories));
+        all.push(Work::Histories(&histories));
     }
     let chosen = |check: &&Check| (deep || !check.deep) && named(&check.name());
     // Longest first, to balance the workers.
     let mut checks: Vec<&Check> = manifest.check.iter().filter(chosen).collect();
+    checks.retain(|check| !brief || check.violates.is_none());
     checks.sort_by_key(|check| std::cmp::Reverse(check.states));
     all.extend(checks.into_iter().map(Work::Check));
     if all.is_empty() {
@@ -123,7 +141,8 @@ pub fn check_all(tools: &Tools, deep: bool, only: Option<&str>) -> Result<usize,
         return Err("a check panicked".into());
     }
     if only.is_none() {
-        failed += never_taken(&done);
+        // Some actions may be taken only in the configurations that `brief` leaves out.
+        failed += if brief { 0 } else { never_taken(&done) };
         failed += guards_without_a_walk(&manifest);
         let unbroken = promises::unbroken(&tools.specs, &manifest)?;
         unbroken.iter().for_each(|text| println!("FAILED  {text}"));

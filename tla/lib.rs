@@ -29,7 +29,7 @@ mod verdicts;
 mod walk;
 mod worlds;
 
-pub use checkers::{Tools, check_all};
+pub use checkers::{Tools, check_all, check_brief};
 pub use dump::Graph;
 pub use history::{JobEvent, JobHistory};
 pub use job_view::{AttemptNumbers, JobView, view_of_job};

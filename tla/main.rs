@@ -3,15 +3,16 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use flurm_tla::{Tools, check_all};
+use flurm_tla::{Tools, check_all, check_brief};
 
 const USAGE: &str = "\
-usage: flurm-tla check --tools DIR [--sim FILE] [--specs DIR] [--deep]
+usage: flurm-tla check --tools DIR [--sim FILE] [--specs DIR] [--deep | --brief]
         [--only SPEC[/CONFIG]]
   --tools   holds tla2tools.jar and bin/tla (ci/tla puts them there)
   --sim     flurm-sim, in a build that can plant bugs: its histories are validated
   --specs   the specifications (tla)
   --deep    also the configurations with larger constants
+  --brief   without the configurations that must violate a property
   --only    only checks whose names have this prefix";
 
 fn main() -> ExitCode {
@@ -30,7 +31,7 @@ fn run(mut args: impl Iterator<Item = String>) -> Result<usize, String> {
         return Err(String::from(USAGE));
     }
     let (mut tools, mut sim, mut only) = (None, None, None);
-    let (mut specs, mut deep) = (PathBuf::from("tla"), false);
+    let (mut specs, mut deep, mut brief) = (PathBuf::from("tla"), false, false);
     while let Some(arg) = args.next() {
         let mut value = || args.next().ok_or_else(|| format!("{arg} needs a value"));
         match arg.as_str() {
@@ -39,6 +40,7 @@ fn run(mut args: impl Iterator<Item = String>) -> Result<usize, String> {
             "--specs" => specs = PathBuf::from(value()?),
             "--only" => only = Some(value()?),
             "--deep" => deep = true,
+            "--brief" => brief = true,
             other => return Err(format!("unknown argument `{other}`\n{USAGE}")),
         }
     }
@@ -52,5 +54,9 @@ fn run(mut args: impl Iterator<Item = String>) -> Result<usize, String> {
         work: dir.join("work"),
         sim,
     };
-    check_all(&tools, deep, only.as_deref())
+    match (deep, brief) {
+        (true, true) => Err(String::from("--deep and --brief exclude each other")),
+        (false, true) => check_brief(&tools, only.as_deref()),
+        (_, false) => check_all(&tools, deep, only.as_deref()),
+    }
 }

@@ -105,7 +105,8 @@ pub struct Files {
     #[arg(long, value_name = "DIR")]
     pub corpus: Option<PathBuf>,
     /// Require the marks in this file, or `all`. A missing mark is searched for in the scenarios
-    /// that list it as `seldom`; `--seeds 0` runs only that search.
+    /// that list it as `seldom`; `--seeds 0` runs only that search. `common` requires the marks
+    /// that no scenario lists as `seldom`.
     #[arg(long, value_name = "FILE")]
     pub marks: Option<PathBuf>,
     /// Accumulate reached marks in this file across runs.

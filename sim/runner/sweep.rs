@@ -114,7 +114,8 @@ impl<'a> Sweep<'a> {
 
     fn run(mut self) -> Result<Exit, String> {
         let scenarios = self.args.scenarios()?;
-        let must_reach = self.args.files.marks.as_deref().map(marks_of).transpose()?;
+        let marks = self.args.files.marks.as_deref();
+        let must_reach = marks.map(|path| marks_of(path, &scenarios)).transpose()?;
         let mut worst = Exit::Fine;
         for (nth, (path, scenario)) in scenarios.iter().enumerate() {
             let left = u32::try_from(scenarios.len() - nth).unwrap_or(u32::MAX);
@@ -483,12 +484,16 @@ fn print_sweep(path: &Path, args: &Args, tally: &Tally) {
     }
 }
 
-/// Reads the marks listed in a file, or returns every known mark for `all`.
-fn marks_of(path: &Path) -> Result<Vec<String>, String> {
-    if path.as_os_str() == "all" {
-        return Ok(marks::KNOWN.iter().map(|mark| (*mark).to_owned()).collect());
+/// Reads the marks listed in a file. `all` stands for every known mark, and `common` for those that
+/// no scenario lists as `seldom`.
+fn marks_of(path: &Path, scenarios: &[(PathBuf, Scenario)]) -> Result<Vec<String>, String> {
+    let known = marks::KNOWN.iter().map(|mark| (*mark).to_owned());
+    let is_seldom = |mark: &String| scenarios.iter().any(|(_, it)| it.expect.seldom.contains(mark));
+    match path.to_str() {
+        Some("all") => Ok(known.collect()),
+        Some("common") => Ok(known.filter(|mark| !is_seldom(mark)).collect()),
+        _ => lines_of(path),
     }
-    lines_of(path)
 }
 
 /// Reads a file's lines, skipping blank lines and `#` comments.

@@ -109,6 +109,16 @@ fn unreached_mark_is_reported() {
 }
 
 #[test]
+fn common_marks_leave_out_the_seldom_ones() {
+    let (seldom, other) = ("a damaged log was noticed", "a change of controllers was refused");
+    let text = format!("{SHORT}\nseldom = [{seldom:?}]\n");
+    let scenario = TestDir::new("common").file("short.toml", &text);
+    let (code, text) = sim(&["run", &scenario, "--seeds", "0", "--marks", "common"]);
+    assert_eq!(code, Some(14), "{text}");
+    assert!(text.contains(other) && !text.contains(seldom), "{text}");
+}
+
+#[test]
 fn replay_filters_breaks_and_writes_a_timeline() {
     let test_dir = TestDir::new("story");
     let scenario = test_dir.file("short.toml", SHORT);

@@ -1,6 +1,7 @@
 //! Seeded runs of the [`extremes`] target; `ci/fuzz requests` runs it guided by coverage.
 //!
-//! `PROPTEST_RNG_SEED` selects other cases and `PROPTEST_CASES` their number.
+//! `PROPTEST_RNG_SEED` selects other cases and `PROPTEST_CASES` their number. `EVERY=1`, as in
+//! `ci/test --deep`, raises the default.
 
 mod extremes;
 
@@ -8,7 +9,8 @@ use flurm_base::Rng;
 
 use crate::extremes::{Mode, Totals};
 
-const CASES: u64 = 64;
+const CASES: u64 = 16;
+const CASES_DEEP: u64 = 256;
 /// Input bytes per case; enough for about 20 requests.
 const CASE_BYTES: usize = 800;
 
@@ -20,7 +22,8 @@ fn variable(name: &str, default: u64) -> u64 {
 fn run_cases(mode: Mode) {
     let seed = variable("PROPTEST_RNG_SEED", 1);
     let mut totals = Totals::default();
-    for case in 0..variable("PROPTEST_CASES", CASES) {
+    let cases = if variable("EVERY", 0) == 0 { CASES } else { CASES_DEEP };
+    for case in 0..variable("PROPTEST_CASES", cases) {
         let mut bytes = [0; CASE_BYTES];
         Rng::from_seed(seed).child_at("case", case).fill(&mut bytes);
         let run = std::panic::AssertUnwindSafe(|| extremes::run(mode, &bytes, &mut totals));
@@ -40,4 +43,9 @@ fn admitted_requests_cause_no_panic_and_bounded_work() {
 #[test]
 fn state_stored_without_limits_causes_no_panic_and_bounded_work() {
     run_cases(Mode::Unchecked);
+}
+
+#[test]
+fn cached_listings_equal_uncached_ones() {
+    run_cases(Mode::Listed);
 }

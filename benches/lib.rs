@@ -39,6 +39,18 @@ fn processor_ns() -> f64 {
     time.tv_sec as f64 * 1e9 + time.tv_nsec as f64
 }
 
+/// Returns the CPU seconds of another process; `None` if it has exited. Unlike /proc, its CPU clock
+/// counts nanoseconds.
+pub fn process_cpu_s(pid: u32) -> Option<f64> {
+    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+    // SAFETY: the calls write only to `clock` and `time`, which are valid.
+    let is_read = unsafe {
+        libc::clock_getcpuclockid(pid.cast_signed(), &raw mut clock) == 0
+            && libc::clock_gettime(clock, &raw mut time) == 0
+    };
+    is_read.then(|| time.tv_sec as f64 + time.tv_nsec as f64 / 1e9)
+}
+
 /// Nanoseconds of processor time and allocations of one call.
 #[derive(Clone, Copy, Debug)]
 pub struct Cost {

@@ -6,7 +6,6 @@
 //! have everything off: their difference shows the noise. munged does the same work in every turn, so
 //! the overhead is computed from the controllers' CPU time relative to munged's, which cancels
 //! changes in the speed of a shared machine.
-#![expect(unsafe_code, reason = "reads the CPU clock of another process")]
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -118,16 +117,8 @@ fn measure(ratio: Option<f64>, each: usize) -> Turn {
     })
 }
 
-/// Unlike /proc, the CPU clock counts nanoseconds and includes threads that have ended.
 fn process_cpu_us(pid: u32) -> f64 {
-    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
-    // SAFETY: the calls write only to `clock` and `time`, which are valid.
-    let is_read = unsafe {
-        libc::clock_getcpuclockid(pid.cast_signed(), &raw mut clock) == 0
-            && libc::clock_gettime(clock, &raw mut time) == 0
-    };
-    assert!(is_read, "process {pid} has exited");
-    time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3
+    flurm_benches::process_cpu_s(pid).expect("the daemon runs") * 1e6
 }
 
 fn scrape(cluster: &Cluster) {

@@ -1,9 +1,10 @@
 //! The bounded buffer of recent events.
 
-use std::collections::VecDeque;
+use std::cmp::Ordering;
 
 use flurm_base::{JobId, Time, planted};
 use flurm_model::{Cluster, Command, Event as Change};
+use imbl::Vector;
 
 use super::cursor::{Cursor, EventsError, Position, Since};
 use super::derive::Deriver;
@@ -22,7 +23,7 @@ pub const BYTES_MAX: usize = 128 << 20;
 #[derive(Debug)]
 pub struct EventLog {
     deriver: Deriver,
-    records: VecDeque<Record>,
+    records: Vector<Record>,
     bytes: usize,
     events_max: usize,
     bytes_max: usize,
@@ -72,6 +73,11 @@ impl EventLog {
     pub fn with_limits(events_max: usize, bytes_max: usize) -> Self {
         let (deriver, records) = Default::default();
         Self { deriver, records, bytes: 0, events_max, bytes_max, range: Some(Default::default()) }
+    }
+
+    /// A copy for reading, made in constant time.
+    pub fn frozen(&self) -> Self {
+        Self { deriver: Deriver::default(), records: self.records.clone(), ..*self }
     }
 
     /// Drops all events, because a snapshot has replaced the state.
@@ -145,13 +151,15 @@ impl EventLog {
             Since::Now => end.position,
             Since::Cursor(cursor) => check(cursor, start, end)?,
         };
-        let first = self.records.partition_point(|record| record.position <= from);
+        let order = |record: &Record| record.position.cmp(&from).then(Ordering::Less);
+        let (Ok(first) | Err(first)) = self.records.binary_search_by(order);
         let last = first.saturating_add(limit).min(self.records.len());
         let is_last = last == self.records.len();
-        let reached = self.records.range(first..last).next_back().map_or(from, |it| it.position);
+        let records = (first..last).map(|at| &self.records[at]);
+        let reached = records.clone().next_back().map_or(from, |it| it.position);
         let Reader { identity, user, private_data } = reader;
         let visibility = Visibility::new(cluster, identity, user, &[], private_data);
-        let visible = self.records.range(first..last).filter(|it| is_visible(it, visibility));
+        let visible = records.filter(|it| is_visible(it, visibility));
         let cursor = if is_last { end } else { end.at(reached) };
         Ok(Batch { records: visible.cloned().collect(), cursor, is_last })
     }

@@ -93,8 +93,8 @@ pub(super) fn detail(session: &Session<'_>, id: &str) -> Result<JobDetail, Query
     Ok(detail)
 }
 
-/// Explains why the jobs that `id` names are pending. Only the copy of the queue is made under the
-/// lock.
+/// Explains why the jobs that `id` names are pending. The scheduling passes take no turn at the
+/// state.
 pub(super) fn explain(session: &Session<'_>, id: &str) -> Result<Explanation, QueryError> {
     let _one_copy_at_a_time = session.state.acquire(Resource::Scheduler);
     let work = session.read(|viewer| viewer.view.explain_prepare_id(id, viewer.visibility));

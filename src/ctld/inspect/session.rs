@@ -1,4 +1,4 @@
-//! The inputs of a query, and its access to a state that may change between reads.
+//! The inputs of a query, and its access to the state in turns.
 
 use flurm_base::{Time, hostlist};
 use flurm_model::{Cluster, LimitUsage, NodeName};
@@ -59,7 +59,7 @@ pub enum Resource {
     Scheduler,
 }
 
-/// A state that others change between reads.
+/// A state that queries read in turns.
 pub trait SharedState {
     /// Calls `reader` once, with the current state and its recent events.
     fn read(&self, reader: &mut dyn FnMut(&Cluster, Option<&EventLog>));
@@ -76,8 +76,8 @@ impl SharedState for (&Cluster, Option<&EventLog>) {
     }
 }
 
-/// Like [`Context`], on a live state. A long list is read in slices, so its rows may be from
-/// slightly different moments. Each job still appears at most once.
+/// Like [`Context`], with turns. A long list is read in slices, so that queries share the CPU.
+/// Each job appears at most once, even if the state changes between slices.
 #[derive(Clone, Copy)]
 pub struct Session<'a> {
     /// The state.

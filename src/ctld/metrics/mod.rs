@@ -1,8 +1,8 @@
 //! Slurm's metrics (`MetricsType=metrics/openmetrics`): who may read them, and their values.
 //!
 //! A scrape has two phases. [`Scrape::take`] copies numbers while the caller holds the replica's
-//! lock, and reads no job: those figures come from the [`JobCounters`]. [`Scrape::render`] builds
-//! the text afterwards.
+//! lock, and reads no job or node: job figures come from the [`JobCounters`]. [`Scrape::render`]
+//! then samples the nodes of that version of the state, and builds the text.
 
 mod access;
 mod counters;
@@ -23,7 +23,6 @@ use flurm_wire::records::Stats;
 pub use self::access::MetricsAccess;
 pub use self::counters::JobCounters;
 use self::exposition::Exposition;
-use self::nodes::NodeSample;
 use self::partitions::PartitionSample;
 use self::tally::{Figure, Tally};
 use crate::{Diagnostics, StartEstimates, ViewContext};
@@ -79,8 +78,6 @@ pub struct Sources<'a> {
     pub counters: &'a JobCounters,
     /// The sdiag counters.
     pub diagnostics: &'a mut Diagnostics,
-    /// The backfill plan.
-    pub estimates: &'a StartEstimates,
     /// The current time.
     pub now: Time,
 }
@@ -90,8 +87,8 @@ pub struct Scrape(Values);
 
 enum Values {
     Jobs(Box<Tally>),
-    Nodes(Vec<NodeSample>),
-    Partitions(Vec<PartitionSample>, Vec<NodeSample>),
+    Nodes(Box<Cluster>, Time),
+    Partitions(Vec<PartitionSample>, Box<Cluster>, Time),
     UsersAndAccounts(Vec<groups::Row>, Vec<groups::Row>),
     Scheduler(Box<Stats>),
 }
@@ -99,13 +96,13 @@ enum Values {
 impl Scrape {
     /// Copies the values of `endpoint`.
     pub fn take(endpoint: Endpoint, sources: Sources<'_>) -> Self {
-        let Sources { cluster, counters, diagnostics, estimates, now } = sources;
-        let nodes = || nodes::sample(&ViewContext::new(cluster, now).with_estimates(estimates));
+        let Sources { cluster, counters, diagnostics, now } = sources;
+        let version = || Box::new(cluster.clone());
         Self(match endpoint {
             Endpoint::Jobs => Values::Jobs(Box::new(counters.total())),
-            Endpoint::Nodes => Values::Nodes(nodes()),
+            Endpoint::Nodes => Values::Nodes(version(), now),
             Endpoint::Partitions => {
-                Values::Partitions(partitions::sample(cluster, counters), nodes())
+                Values::Partitions(partitions::sample(cluster, counters), version(), now)
             }
             Endpoint::UsersAndAccounts => {
                 Values::UsersAndAccounts(counters.users().rows(), counters.accounts().rows())
@@ -119,13 +116,17 @@ impl Scrape {
         })
     }
 
-    /// Formats the values in Prometheus's text format.
-    pub fn render(&self) -> String {
+    /// Formats the values in Prometheus's text format. `estimates` tells the planned nodes.
+    pub fn render(&self, estimates: &StartEstimates) -> String {
+        let nodes =
+            |cluster, now| nodes::sample(&ViewContext::new(cluster, now).with_estimates(estimates));
         let mut out = Exposition::default();
         match &self.0 {
             Values::Jobs(total) => jobs::write_cluster(&mut out, total),
-            Values::Nodes(nodes) => nodes::write(&mut out, nodes),
-            Values::Partitions(partitions, nodes) => partitions::write(&mut out, partitions, nodes),
+            Values::Nodes(cluster, now) => nodes::write(&mut out, &nodes(cluster, *now)),
+            Values::Partitions(partitions, cluster, now) => {
+                partitions::write(&mut out, partitions, &nodes(cluster, *now));
+            }
             Values::UsersAndAccounts(users, accounts) => {
                 jobs::write_groups(&mut out, "slurm_user", "username", users);
                 jobs::write_groups(&mut out, "slurm_account", "account", accounts);

@@ -106,10 +106,9 @@ impl Kit {
             cluster: &self.cluster,
             counters: &self.counters,
             diagnostics: &mut Diagnostics::default(),
-            estimates: &StartEstimates::default(),
             now: self.now,
         };
-        Scrape::take(endpoint, sources).render()
+        Scrape::take(endpoint, sources).render(&StartEstimates::default())
     }
 
     fn series(&mut self, endpoint: Endpoint) -> BTreeMap<String, u64> {

@@ -45,8 +45,8 @@ pub(crate) async fn handle<E: Env>(
 
 async fn stop_nodes<E: Env>(controller: &Controller<E>) {
     let nodes: Vec<NodeName> = {
-        let replica = controller.replica();
-        let nodes = replica.cluster().nodes().filter(|node| node.base != NodeBase::Future);
+        let cluster = controller.cluster();
+        let nodes = cluster.nodes().filter(|node| node.base != NodeBase::Future);
         let mut nodes: Vec<_> = nodes.collect();
         nodes.sort_by_key(|node| !node.is_responding());
         nodes.into_iter().map(|node| node.conf.name.clone()).collect()

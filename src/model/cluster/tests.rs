@@ -588,6 +588,31 @@ proptest! {
     }
 
     #[test]
+    fn earlier_versions_stay_unchanged_and_tell_the_changes(steps in steps()) {
+        let mut kit = Kit::new(NODES);
+        let mut versions = Vec::new();
+        for (at, step) in steps.iter().enumerate() {
+            if at % 40 == 0 {
+                // More jobs than one leaf of the tree holds.
+                (0..20).for_each(|_| _ = kit.try_submit(spec()));
+                versions.push((kit.cluster.clone(), kit.cluster.snapshot()));
+            }
+            let command = step.command(&kit);
+            kit.cluster.apply(&command);
+        }
+        let newest = &kit.cluster;
+        for (older, bytes) in &versions {
+            prop_assert_eq!(&older.snapshot(), bytes);
+            prop_assert_eq!(older.check(), Ok(()));
+            let ids: BTreeSet<JobId> = older.jobs().chain(newest.jobs()).map(|job| job.id).collect();
+            let changed = ids.into_iter().filter(|id| older.job(*id) != newest.job(*id));
+            prop_assert!(newest.jobs_changed_since(older).eq(changed));
+            let owned = older.jobs().filter(|job| job.spec.uid == ALICE.uid);
+            prop_assert!(older.jobs_of_user(ALICE.uid).eq(owned));
+        }
+    }
+
+    #[test]
     fn confirming_all_orders_frees_all_resources(steps in steps()) {
         let mut kit = Kit::new(NODES);
         for step in steps {

@@ -69,7 +69,11 @@ async fn freeze<E: Env>(controller: &Controller<E>) -> Result<Frozen, String> {
 async fn write<E: Env>(stream: &mut <E::Net as Net>::Stream, frozen: Frozen) -> Result<(), String> {
     let mut encoder = Encoder::default();
     put::<E>(stream, &mut encoder, Record::Header(frozen.header)).await?;
-    for chunk in frozen.state {
+    let mut state = frozen.state;
+    loop {
+        let encoded = E::Rt::spawn_blocking(move || state.next().map(|chunk| (chunk, state))).await;
+        let Some((chunk, rest)) = encoded.map_err(|error| error.to_string())? else { break };
+        state = rest;
         put::<E>(stream, &mut encoder, Record::State(chunk)).await?;
     }
     if let Some(snapshot) = frozen.tables {

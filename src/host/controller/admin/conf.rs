@@ -34,14 +34,10 @@ pub(super) async fn diff<E: Env>(controller: &Controller<E>) -> Json {
 }
 
 pub(super) async fn history<E: Env>(controller: &Controller<E>) -> Json {
-    let records = {
-        let replica = controller.replica();
-        let cluster = replica.cluster();
-        let allowed = cluster.require_version(CLUSTER_VERSION_POLICY, "the configuration history");
-        allowed.map_err(|refusal| refusal.text)?;
-        cluster.config_history().to_vec()
-    };
-    json(compute::<E, _>(move || conf_diff::history(&records)).await?)
+    let cluster = controller.cluster();
+    let allowed = cluster.require_version(CLUSTER_VERSION_POLICY, "the configuration history");
+    allowed.map_err(|refusal| refusal.text)?;
+    json(compute::<E, _>(move || conf_diff::history(cluster.config_history())).await?)
 }
 
 /// Applies an earlier configuration. If that terminates jobs, `confirmed` must be the serial number
@@ -57,7 +53,7 @@ pub(super) async fn rollback<E: Env>(
     if confirmed.is_some_and(|serial| serial != replaces) {
         return Err("the configuration has changed meanwhile; run the command again".to_owned());
     }
-    let (number, config) = conf_diff::rollback_config(controller.replica().cluster(), number)?;
+    let (number, config) = conf_diff::rollback_config(&controller.cluster(), number)?;
     let warnings = check_files(controller, &config).await;
     let warnings = warnings.map_err(|text| format!("cannot roll back to {number}: {text}"))?;
     let preview = preview(controller, config.clone()).await?;
@@ -111,8 +107,7 @@ fn keys(files: &Files) -> (&Conf, &FlurmConf) {
 }
 
 async fn preview<E: Env>(controller: &Controller<E>, config: Config) -> Result<Preview, String> {
-    // The copy shares the job records.
-    let cluster = controller.replica().cluster().clone();
+    let cluster = controller.cluster();
     let at = controller.env().clock().wall();
     compute::<E, _>(move || Preview::of(&cluster, config, at)).await?
 }

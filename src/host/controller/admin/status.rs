@@ -68,8 +68,7 @@ pub(super) fn daemons<E: Env>(controller: &Controller<E>, uid: u32) -> Result<Da
     if !may_see_nodes(controller, uid) {
         return Err("permission denied: PrivateData hides the nodes".to_owned());
     }
-    let (conf, replica) = (controller.setup().conf(), controller.replica());
-    let cluster = replica.cluster();
+    let (conf, cluster) = (controller.setup().conf(), controller.cluster());
     let nodes = cluster.nodes().filter(|node| node.base != NodeBase::Future);
     let is_present = |node: &&Node| node.facts.is_some() && node.is_responding() && !node.is_away();
     let (present, absent): (Vec<&Node>, Vec<&Node>) = nodes.partition(is_present);

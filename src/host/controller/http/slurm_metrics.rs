@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use flurm_conf::Conf;
 use flurm_ctld::metrics::{Endpoint, MetricsAccess, Scrape, Sources};
-use flurm_rt::{Clock, Env};
+use flurm_rt::{AsyncRuntime, Clock, Env};
 use http::StatusCode;
 
 use super::{refusal, required_caller, token_required};
@@ -105,11 +105,14 @@ async fn scrape<E: Env>(
     let (estimates, now) = (controller.estimates(), controller.env().clock().wall());
     let scrape = job_counters::read(controller, |replica, counters| {
         let (cluster, diagnostics) = (replica.cluster(), &mut *replica.diagnostics().lock());
-        let sources = Sources { cluster, counters, diagnostics, estimates: &estimates, now };
+        let sources = Sources { cluster, counters, diagnostics, now };
         Scrape::take(endpoint, sources)
     });
     let text = match (scrape.await, standby) {
-        (Some(scrape), _) => scrape.render(),
+        (Some(scrape), _) => {
+            let text = E::Rt::spawn_blocking(move || scrape.render(&estimates)).await;
+            text.map_err(|error| unavailable(&error.to_string()))?
+        }
         (None, Standby::Empty) => String::new(),
         (None, Standby::Redirect) => return Err(unavailable("this controller no longer leads")),
     };

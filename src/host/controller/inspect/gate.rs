@@ -36,8 +36,7 @@ impl<E: Env> Default for Gate<E> {
 
 impl<E: Env> Gate<E> {
     /// Waits for a turn. Each is followed by a rest of the same length, so all queries together use
-    /// a resource at most half of the time. The rest also lets a waiting writer take the replica's
-    /// lock, which a reader that returns at once would win again.
+    /// a resource at most half of the time.
     pub(super) async fn acquire<'a>(
         &'a self,
         resource: Resource,

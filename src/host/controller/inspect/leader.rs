@@ -1,4 +1,4 @@
-//! Answers a query from the leader's replica, on a blocking thread.
+//! Answers a query from one version of the leader's state, on a blocking thread.
 
 use std::sync::Arc;
 
@@ -17,16 +17,17 @@ use super::lookup_failed;
 use crate::controller::peers::Forwarded;
 use crate::controller::state::Controller;
 
-/// The replica, as the thread of one query uses it.
-struct Live<'a, E: Env> {
+/// The version of the state that one query reads.
+struct Version<'a, E: Env> {
     controller: Controller<E>,
+    cluster: Arc<Cluster>,
+    events: EventLog,
     timer: &'a Timer,
 }
 
-impl<E: Env> SharedState for Live<'_, E> {
+impl<E: Env> SharedState for Version<'_, E> {
     fn read(&self, reader: &mut dyn FnMut(&Cluster, Option<&EventLog>)) {
-        let replica = self.controller.replica();
-        reader(replica.cluster(), Some(replica.observers().events()));
+        reader(&self.cluster, Some(&self.events));
     }
 
     fn acquire(&self, resource: Resource) -> Box<dyn Send + '_> {
@@ -53,7 +54,11 @@ pub(super) async fn answer<E: Env>(
     let work = move |timer: &Timer| {
         // The query counts until it ends, even if its client has left.
         let _admitted = admitted;
-        let state = &Live { controller, timer };
+        let (cluster, events) = {
+            let replica = controller.replica();
+            (replica.frozen(), replica.observers().events().frozen())
+        };
+        let state = &Version { controller, cluster, events, timer };
         Session { state, now, estimates: &estimates, caller: &caller }.answer(&query)
     };
     blocking::run::<E, _>(work).await.unwrap_or_else(|panic| Err(internal_error(panic)))

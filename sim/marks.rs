@@ -92,6 +92,7 @@ pub const KNOWN: &[&str] = &[
     "a report had to wait, and was made to last",
     "a request came before the cluster was configured",
     "a request for a step was repeated and answered with the same",
+    "a request waited for a slot",
     "a request was answered after a change of leaders",
     "a request was turned away because its user was not found in time",
     "a requeue was refused for lack of a fence",

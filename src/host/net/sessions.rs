@@ -19,7 +19,7 @@ const HTTP_MAX: usize = 1_024;
 /// Time that a connection has for its request while the port is crowded with idle ones.
 const CROWDED_WAIT: Duration = Duration::from_millis(500);
 
-/// The connections of one listener.
+/// The connections of the listeners that share a pool of descriptors.
 pub(crate) struct Connections {
     sessions_max: usize,
     open_max: usize,
@@ -36,11 +36,16 @@ pub(crate) struct Connection {
 }
 
 impl Connections {
-    /// `descriptors` is the listener's share of the open files.
+    /// `descriptors` is the pool's share of the open files.
     pub(crate) fn new(sessions_max: usize, descriptors: usize) -> Arc<Self> {
         let (open, sessions, http) = Default::default();
         let open_max = descriptors.min(CONNECTIONS_MAX);
         Arc::new(Self { sessions_max, open_max, open, sessions, http })
+    }
+
+    /// The most connections that may be open.
+    pub(crate) fn capacity(&self) -> usize {
+        self.open_max
     }
 
     /// Returns the numbers of connections and of sessions among them.

@@ -47,6 +47,7 @@ pub(super) async fn page<E: Env>(controller: &Controller<E>, checks: &Checks) ->
     let help = "Time to write and sync one group of Raft log records";
     page.histogram("flurm_raft_fsync_duration_seconds", help, &metrics.log_sync);
     metrics.rpc.add_to(&mut page);
+    controller.admission().add_to(&mut page);
     controller.reads().add_to(&mut page);
     metrics.scheduler.add_to(&mut page);
     controller.replica().observers().job_metrics.add_to(&mut page);

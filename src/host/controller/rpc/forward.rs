@@ -10,7 +10,7 @@ use flurm_wire::{Errno, Release};
 
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::rpc::reply::code;
-use crate::controller::rpc::{dispatch, read};
+use crate::controller::rpc::{admission, dispatch, read};
 use crate::controller::state::Controller;
 use crate::controller::{accounting, admin, survey};
 use crate::log_target::CONTROLLER_RPC;
@@ -75,7 +75,7 @@ pub(crate) fn serve_forwarded<E: Env>(controller: &Controller<E>) {
                 (Some(controller), Ok(request)) if request.release == read::RELEASE => {
                     read::serve_peer(&controller, &request.body).await
                 }
-                (Some(controller), Ok(request)) => dispatch::as_leader(&controller, &request).await,
+                (Some(controller), Ok(request)) => serve_client(&controller, &request).await,
                 (None, _) => ForwardedAnswer::NotLeader,
                 (Some(_), Err(error)) => {
                     tracing::error!(target: CONTROLLER_RPC, "could not decode a forwarded request: {error}");
@@ -85,4 +85,12 @@ pub(crate) fn serve_forwarded<E: Env>(controller: &Controller<E>) {
             answer.encode()
         })
     }));
+}
+
+/// Answers a client's request once it has a slot here too.
+async fn serve_client<E: Env>(controller: &Controller<E>, request: &Forwarded) -> ForwardedAnswer {
+    match admission::admit_forwarded(controller, request).await {
+        Some(_slot) => dispatch::as_leader(controller, request).await,
+        None => ForwardedAnswer::NotLeader,
+    }
 }

@@ -1,5 +1,6 @@
 //! The request path: decode, look up, decide, commit, reply.
 
+pub(crate) mod admission;
 pub(crate) mod allocations;
 mod class;
 pub(crate) mod decide;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use flurm_base::Span;
 use flurm_base::knob::Knob;
-use flurm_ctld::Refused;
 use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Listener, Net, Peer};
 use flurm_wire::header::flags;
 use flurm_wire::{Errno, Frame, Header, Message, Release, frame, names};
@@ -11,6 +11,7 @@ use flurm_wire::{Errno, Frame, Header, Message, Release, frame, names};
 use crate::auth::Verified;
 use crate::controller::identity::RaftIdentity;
 use crate::controller::peers::Forwarded;
+use crate::controller::rpc::admission;
 use crate::controller::rpc::reply::{Recipient, Response, code, send};
 use crate::controller::rpc::respond::{respond, unavailable};
 use crate::controller::state::Controller;
@@ -20,11 +21,9 @@ use crate::http;
 use crate::log_target::CONTROLLER_RPC;
 use crate::net::frame_io::FrameError;
 use crate::net::rpc::TRY_AGAIN;
-use crate::net::sessions::{Connection, Connections};
+use crate::net::sessions::Connection;
 use crate::task::detach;
 
-/// Number of requests in progress at which further connections wait in the listen backlog.
-static SESSIONS_MAX: Knob<usize> = Knob::new("host.session.sessions_max", 1_024, 4, 1_024);
 /// Timeout for reading a request.
 static REQUEST_MAX: Knob<Duration> = Knob::new(
     "host.session.request_max",
@@ -59,11 +58,7 @@ pub(crate) async fn accept<E: Env>(
     controller: Controller<E>,
     mut listener: <E::Net as Net>::Listener,
 ) {
-    // The listeners divide one pool of file descriptors.
-    let (conf, flurm) = (controller.setup().conf(), controller.setup().flurm());
-    let listeners = conf.slurmctld_ports.iter().count() * flurm.listen_addrs.len().max(1);
-    let pool = controller.env().net().connections_max();
-    let connections = Connections::new(SESSIONS_MAX.get(), pool.div_ceil(listeners.max(1)));
+    let connections = controller.admission().connections();
     let _accepting = controller.sessions().enter();
     let serve = |(stream, peer): (<E::Net as Net>::Stream, Peer)| {
         let counted = (connections.add(), controller.sessions().enter());
@@ -125,9 +120,8 @@ async fn session<E: Env>(
         }
     };
     let release = frame.header.release;
-    let (clock, metrics) = (controller.env().clock(), &controller.metrics().rpc);
-    let began = clock.monotonic();
-    let reply = match verify(controller, &frame).await {
+    let arrived = controller.env().clock().monotonic();
+    match verify(controller, &frame, peer).await {
         Ok(verified)
             if frame.header.msg_type == names::REQUEST_PERSIST_INIT && !verified.replayed =>
         {
@@ -136,29 +130,63 @@ async fn session<E: Env>(
             return persistent(controller, &mut stream, &frame, &verified).await;
         }
         Ok(verified) if frame.header.msg_type == crate::admin::MSG_TYPE => {
-            let request = crate::admin::parse(&controller.setup().auth(), &frame, &verified);
-            if let Ok(crate::admin::Request::Events(poll)) = request {
-                // A waiting reader must neither keep RPCs out nor delay a shutdown.
-                drop(active);
-                connection.end_session();
-                return Box::pin(events::serve(controller, &mut stream, poll, &verified)).await;
-            }
-            return Box::pin(admin::serve(controller, &mut stream, request, &verified)).await;
+            let counted = (connection, active);
+            return Box::pin(tool(controller, counted, &mut stream, &frame, &verified)).await;
         }
-        Ok(verified) => {
-            let signer =
-                if is_from_storage(&frame.header) { Recipient::Storage } else { Recipient::User };
-            let recipient = signer(verified.kind, verified.identity.uid);
-            let reply = respond(controller, &stream, &frame, verified, peer).await;
-            metrics.observe(frame.header.msg_type, clock.monotonic() - began);
-            reply.map(|response| (response, recipient))
+        Ok(verified) => rpc(controller, &mut stream, &frame, verified, (peer, arrived)).await,
+        Err(refusal) => {
+            let response = Response::of(&refusal, release);
+            send(controller, &mut stream, release, response, Recipient::Unknown).await;
         }
-        Err(refused) => Some((Response::of(&refused.message(), release), Recipient::Unknown)),
-    };
-    if let Some((response, recipient)) = reply {
-        send(controller, &mut stream, release, response, recipient).await;
     }
     controller.answered();
+}
+
+/// Serves a Slurm RPC. Its slot is held until the reply is written, which for a listing is most of
+/// the work.
+async fn rpc<E: Env>(
+    controller: &Controller<E>,
+    stream: &mut <E::Net as Net>::Stream,
+    frame: &Frame<'_>,
+    verified: Verified,
+    (peer, arrived): (&Peer, Span),
+) {
+    let release = frame.header.release;
+    let signer = if is_from_storage(&frame.header) { Recipient::Storage } else { Recipient::User };
+    let recipient = signer(verified.kind, verified.identity.uid);
+    let slot = admission::admit(controller, frame, &verified, (peer, arrived)).await;
+    let response = match &slot {
+        Ok(_) => {
+            let response = respond(controller, stream, frame, verified, peer).await;
+            let took = controller.env().clock().monotonic() - arrived;
+            controller.metrics().rpc.observe(frame.header.msg_type, took);
+            response
+        }
+        Err(refusal) => Some(Response::of(refusal, release)),
+    };
+    if let Some(response) = response {
+        send(controller, stream, release, response, recipient).await;
+    }
+}
+
+/// Serves a request of `flurm`.
+async fn tool<E: Env>(
+    controller: &Controller<E>,
+    (mut connection, active): (Connection, Active),
+    stream: &mut <E::Net as Net>::Stream,
+    frame: &Frame<'_>,
+    verified: &Verified,
+) {
+    let request = crate::admin::parse(&controller.setup().auth(), frame, verified);
+    if let Ok(crate::admin::Request::Events(poll)) = request {
+        // A waiting reader has a limit of its own, and must not delay a shutdown.
+        drop(active);
+        connection.end_session();
+        return events::serve(controller, stream, poll, verified).await;
+    }
+    let slot = admission::admit_tool(controller, frame, verified.identity).await;
+    let request = slot.as_ref().map_err(String::clone).and(request);
+    admin::serve(controller, stream, request, verified).await;
 }
 
 /// Serves a persistent connection, which only slurmdbd opens.
@@ -196,10 +224,13 @@ async fn answer_unreadable<E: Env>(
     send(controller, stream, release, response, Recipient::Unknown).await;
 }
 
+/// Authenticates a request. The error is the reply.
 async fn verify<E: Env>(
     controller: &Controller<E>,
     frame: &Frame<'_>,
-) -> Result<Verified, Refused> {
+    peer: &Peer,
+) -> Result<Verified, Message> {
+    let _slot = admission::before_verification(controller, frame, peer).await?;
     let setup = controller.setup();
     let auth = if is_from_storage(&frame.header) { setup.storage_auth() } else { setup.auth() };
     let msg_type = frame.header.msg_type;
@@ -208,8 +239,8 @@ async fn verify<E: Env>(
         controller.metrics().rpc.auth_failed();
         tracing::warn!(target: CONTROLLER_RPC, msg_type, "refused a message: {unverified}");
         match unverified.errno {
-            TRY_AGAIN => unavailable(controller, unverified.text),
-            errno => Refused::plain(errno.0),
+            TRY_AGAIN => unavailable(controller, unverified.text).message(),
+            errno => code(errno),
         }
     })
 }

@@ -13,7 +13,7 @@ use flurm_base::knob::Knob;
 use flurm_ctld::{NodeLiveness, StartEstimates, ViewContext};
 use flurm_model::{Cluster, Command, Reply};
 use flurm_raft::{OrderedLog, ProposeError, Status};
-use flurm_rt::{AsyncRuntime, Clock, Env};
+use flurm_rt::{AsyncRuntime, Clock, Env, Net};
 
 use crate::admin::Executable;
 use crate::controller::Options;
@@ -23,6 +23,7 @@ use crate::controller::inspect::Gate;
 use crate::controller::metrics::ControllerMetrics;
 use crate::controller::replica::Replica;
 use crate::controller::restart::StartFiles;
+use crate::controller::rpc::admission::Admission;
 use crate::controller::rpc::many::Cancellations;
 use crate::controller::rpc::read::Reads;
 use crate::controller::state::clients::{AllocationReplies, Waiters};
@@ -82,6 +83,7 @@ struct Inner<E: Env> {
     handover_lock: futures_util::lock::Mutex<()>,
     digests: Digests,
     queries: Gate<E>,
+    admission: Admission,
     reads: Reads<E>,
     metrics: ControllerMetrics,
 }
@@ -165,6 +167,7 @@ impl<E: Env> Controller<E> {
     ) -> Self {
         Self {
             inner: Arc::new(Inner {
+                admission: Admission::new(setup.env().net().connections_max()),
                 setup,
                 raft,
                 replica,
@@ -236,6 +239,11 @@ impl<E: Env> Controller<E> {
 
     pub(crate) fn metrics(&self) -> &ControllerMetrics {
         &self.inner.metrics
+    }
+
+    /// The limits on the requests of clients and nodes.
+    pub(crate) fn admission(&self) -> &Admission {
+        &self.inner.admission
     }
 
     /// The limits on the queries of the console and the dashboard.

@@ -3,6 +3,8 @@
 use crate::world::Nanos;
 use crate::world::history::{Effect, History, SeenJob};
 
+pub(crate) use others_are_served::{FLOOD_ANSWERED, FLOODING};
+
 /// Observation by which a fault declares that a node is no longer healthy.
 pub const SICK: &str = "sick";
 
@@ -63,6 +65,7 @@ oracles! {
     requeues_back_off::RequeuesBackOff,
     nothing_is_disturbed::NothingIsDisturbed,
     healthy_nodes_are_spared::HealthyNodesAreSpared,
+    others_are_served::OthersAreServed,
     output_is_whole::OutputIsWhole,
     exit_code_is_told::ExitCodeIsTold,
     arrays_are_whole::ArraysAreWhole,

@@ -18,6 +18,7 @@ use flurm_wire::records::{
 use flurm_wire::{
     AuthBlock, DbdMessage, Errno, Header, JobRef, List, Message, Release, StepId, UnixTime, frame,
 };
+use futures_util::stream::{BoxStream, FuturesUnordered};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
 use crate::workload::{
@@ -427,6 +428,14 @@ impl<E: Env> ClientApi for SlurmClient<E> {
 
     fn order<'a>(&'a mut self, order: &'a Order) -> ClientFuture<'a, Response<()>> {
         Box::pin(async move { self.done(&order_message(order)).await })
+    }
+
+    fn flood<'a>(&'a mut self, order: &'a Order, count: u64) -> BoxStream<'a, Response<()>> {
+        let scontrol = |_| {
+            let mut own = self.clone();
+            async move { own.done(&order_message(order)).await }
+        };
+        Box::pin((0..count).map(scontrol).collect::<FuturesUnordered<_>>())
     }
 
     fn is_granted(&mut self, job: u32) -> ClientFuture<'_, Response<bool>> {

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::pin::Pin;
 
 use flurm_wire::DbdMessage;
+use futures_util::stream::BoxStream;
 
 use crate::world::history::{Order, SeenJob, SeenNode};
 use crate::world::script::Plan;
@@ -132,6 +133,12 @@ pub trait ClientApi: Send {
 
     /// Sends an `scontrol` request.
     fn order<'a>(&'a mut self, order: &'a Order) -> ClientFuture<'a, Response<()>>;
+
+    /// Sends an `scontrol` request `count` times at once, and yields the replies as they arrive. A
+    /// system without `scontrol` yields none.
+    fn flood<'a>(&'a mut self, _order: &'a Order, _count: u64) -> BoxStream<'a, Response<()>> {
+        Box::pin(futures_util::stream::empty())
+    }
 
     /// Whether an allocation has its nodes. A system without allocations refuses.
     fn is_granted(&mut self, _job: u32) -> ClientFuture<'_, Response<bool>> {

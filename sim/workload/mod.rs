@@ -7,6 +7,7 @@ mod audit;
 mod broadcast_files;
 mod change_controllers;
 mod client;
+mod flood_requests;
 mod follow_events;
 mod hang_up;
 mod lifecycle;
@@ -151,6 +152,7 @@ kinds! {
     "use_reservations" => use_reservations::UseReservations,
     "use_magnetic" => use_magnetic::UseMagnetic,
     "provoke_panics" => provoke_panics::ProvokePanics,
+    "flood_requests" => flood_requests::FloodRequests,
     "hang_up" => hang_up::HangUp,
     "read_queue" => read_queue::ReadQueue,
     "read_nodes" => read_nodes::ReadNodes,

@@ -19,6 +19,7 @@ pub(crate) mod members;
 mod node_lists;
 mod node_restart;
 pub(crate) mod nodes;
+mod overload;
 pub(crate) mod power;
 mod setup;
 mod systemd;

@@ -14,15 +14,17 @@ const DAEMONS: [&str; 6] = ["c1", "c2", "c3", "n1", "n2", DBD];
 /// Exists only with embedded accounting.
 const EMBEDDED_ONLY: &str = "flurm_accounting_store_up";
 /// Every label has a bounded set of values, and none names a job or a user.
-const LABELS: [&str; 11] = [
+const LABELS: [&str; 13] = [
     "check",
     "daemon",
     "directory",
+    "lane",
     "le",
     "operation",
     "pass",
     "peer",
     "queue",
+    "reason",
     "state",
     "type",
     "version",

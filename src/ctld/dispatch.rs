@@ -308,7 +308,8 @@ fn partitions(
     visibility: Visibility<'_>,
     show_flags: u16,
 ) -> Result<Decision, Refused> {
-    let partitions = select::partitions(view, visibility, show_flags)?.collect();
+    let partitions = select::partitions(view.cluster, visibility, show_flags)?;
+    let partitions = partitions.map(|partition| view.partition(partition)).collect();
     let listed = PartitionInfoMsg { last_update: UnixTime(view.now.secs()), partitions };
     Ok(Decision::Reply(Message::ResponsePartitionInfo(listed)))
 }

@@ -1,11 +1,12 @@
-//! Encoded job records that listings share.
+//! Records that listings share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use flurm_base::knob::Knob;
-use flurm_model::{ConfigSnapshot, Job};
+use flurm_model::{Cluster, ConfigSnapshot, Job, Partition, PartitionName};
 use flurm_wire::Release;
+use flurm_wire::records::PartitionInfo;
 
 use super::body::Builder;
 use super::page::{Encoder, PAGE_IDS, Page, Wanted};
@@ -26,6 +27,8 @@ pub struct Cache {
     config: Option<ConfigSnapshot>,
     /// The least recently used is first.
     variants: Vec<Variant>,
+    /// These depend only on the configuration, but on that of every node.
+    partitions: BTreeMap<(Release, PartitionName), PartitionInfo>,
     encoded: u64,
 }
 
@@ -55,8 +58,31 @@ impl Cache {
     pub fn expire(&mut self) {
         self.variants.retain_mut(|variant| std::mem::take(&mut variant.is_used));
         if self.variants.is_empty() {
-            self.config = None;
+            (self.config, self.partitions) = Default::default();
         }
+    }
+
+    /// Drops all records if the configuration has changed.
+    fn validate(&mut self, cluster: &Cluster) {
+        let config = Some(cluster.config_snapshot());
+        if self.config != config {
+            self.variants.clear();
+            self.partitions.clear();
+        }
+        self.config = config;
+    }
+
+    /// Returns the records of `partitions`.
+    pub(super) fn partitions<'a>(
+        &mut self,
+        view: &ViewContext<'_>,
+        partitions: impl Iterator<Item = &'a Partition>,
+    ) -> impl Iterator<Item = PartitionInfo> {
+        self.validate(view.cluster);
+        partitions.map(move |partition| {
+            let record = self.partitions.entry((view.release, partition.conf.name.clone()));
+            record.or_insert_with(|| view.partition(partition)).clone()
+        })
     }
 
     /// Appends the records of `jobs` to a listing, and encodes those that are not cached.
@@ -67,11 +93,7 @@ impl Cache {
         jobs: impl Iterator<Item = &'a Arc<Job>>,
         builder: &mut Builder,
     ) -> Result<(), Refused> {
-        let config = Some(view.cluster.config_snapshot());
-        if self.config != config {
-            self.variants.clear();
-        }
-        self.config = config;
+        self.validate(view.cluster);
         // Records repeat the request's flags until 24.05.
         let flags = show_flags & if view.release <= Release::V24_05 { !0 } else { SHOW_DETAIL };
         let key = (view.release, flags);

@@ -50,7 +50,9 @@ pub enum Effort {
     /// Many records that are not cached.
     Heavy,
     /// Many job records, which a [`Cache`] can provide.
-    Cached,
+    Jobs,
+    /// The partitions of a large cluster, which a [`Cache`] can provide.
+    Partitions,
 }
 
 /// Whether [`build`] answers the request.
@@ -82,7 +84,7 @@ pub fn effort(request: &Request<'_>, cluster: &Cluster) -> Effort {
         | Message::RequestJobInfoSingle(_)
             if has_many_jobs() =>
         {
-            Effort::Cached
+            Effort::Jobs
         }
         Message::RequestJobState(_) | Message::RequestPriorityFactors(_) if has_many_jobs() => {
             Effort::Heavy
@@ -92,6 +94,7 @@ pub fn effort(request: &Request<'_>, cluster: &Cluster) -> Effort {
             Effort::Heavy
         }
         Message::RequestNodeInfo(_) if cluster.nodes_listed() > most => Effort::Heavy,
+        Message::RequestPartitionInfo(_) if cluster.nodes_listed() > most => Effort::Partitions,
         _ if is_wide => Effort::Light,
         _ => Effort::Inline,
     }
@@ -143,8 +146,12 @@ pub fn build(
         }
         Message::RequestPartitionInfo(query) => {
             let empty = PartitionInfoMsg { last_update, partitions: Vec::new() };
-            let partitions = select::partitions(&view, visibility, query.show_flags)?;
-            begin(Message::ResponsePartitionInfo(empty)).list(partitions)
+            let builder = begin(Message::ResponsePartitionInfo(empty));
+            let partitions = select::partitions(cluster, visibility, query.show_flags)?;
+            match cache {
+                Some(cache) => builder.list(cache.partitions(&view, partitions)),
+                None => builder.list(partitions.map(|partition| view.partition(partition))),
+            }
         }
         Message::RequestReservationInfo(_) => begin(view.reservations(|_| false))
             .list(view.reservation_records(|one| visibility.reservation(one))),

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use flurm_base::JobId;
-use flurm_model::{Cluster, Errno, Job, JobArray};
+use flurm_model::{Cluster, Errno, Job, JobArray, Partition};
 use flurm_wire::messages::{JobQuery, JobState, PriorityFactorsRequest};
 use flurm_wire::messages::{SelectedJob, StepInfoRequest};
-use flurm_wire::records::{NodeInfo, PartitionInfo};
+use flurm_wire::records::NodeInfo;
 use flurm_wire::{Message, NO_VAL};
 
 use crate::access::rpc::unsupported;
@@ -210,14 +210,12 @@ pub(crate) fn nodes<'a>(
     })))
 }
 
-/// Returns the records of partitions; hidden ones only on demand (`-a`) or for operators.
+/// Returns the listed partitions; hidden ones only on demand (`-a`) or for operators.
 pub(crate) fn partitions<'a>(
-    view: &'a ViewContext<'_>,
+    cluster: &'a Cluster,
     visibility: Visibility<'a>,
     show_flags: u16,
-) -> Result<Records<'a, PartitionInfo>, Refused> {
+) -> Result<impl Iterator<Item = &'a Partition>, Refused> {
     visibility.partitions()?;
-    let all = view.cluster.partitions();
-    let listed = all.filter(move |partition| visibility.lists_partition(partition, show_flags));
-    Ok(Box::new(listed.map(|partition| view.partition(partition))))
+    Ok(cluster.partitions().filter(move |one| visibility.lists_partition(one, show_flags)))
 }

@@ -1,7 +1,7 @@
 //! Builds listings ([`flurm_ctld::listing`]), large ones on a blocking thread.
 //!
-//! At most two large listings are built at once, one from the cache and one without, so listings
-//! cannot take more than two CPUs. A version of the state is held only while a listing is built.
+//! Large listings are built one at a time in each of three lanes: job records, partitions, and the
+//! rest. A version of the state is held only while a listing is built.
 
 mod turns;
 
@@ -36,7 +36,9 @@ type Built = Result<Listing, Refused>;
 /// A controller's state for serving listings.
 pub(super) struct Listings<E: Env> {
     turns: Turns,
-    cache: Lock<E, Cache>,
+    jobs: Lock<E, Cache>,
+    /// Apart from the jobs, because squeue requests partitions even for one job.
+    partitions: Lock<E, Cache>,
     /// Held while a large listing is built without the cache.
     uncached: Lock<E, ()>,
     /// Whether the task that expires cached records has started.
@@ -48,7 +50,8 @@ impl<E: Env> Default for Listings<E> {
     fn default() -> Self {
         Self {
             turns: Turns::default(),
-            cache: Mutex::new(Cache::default()),
+            jobs: Mutex::new(Cache::default()),
+            partitions: Mutex::new(Cache::default()),
             uncached: Mutex::new(()),
             expires: AtomicBool::new(false),
             freshness: std::sync::Mutex::default(),
@@ -84,9 +87,10 @@ pub(super) async fn answer<E: Env>(
         let (query, cluster) = (Arc::clone(&query), controller.cluster());
         move |cache: Option<&mut Cache>| build(&query.0, &query.1, &cluster, cache)
     };
-    let built = if effort == Effort::Cached {
+    let built = if matches!(effort, Effort::Jobs | Effort::Partitions) {
         start_expiry(controller);
-        let mut cache = listings.cache.lock().await;
+        let lane = if effort == Effort::Jobs { &listings.jobs } else { &listings.partitions };
+        let mut cache = lane.lock().await;
         let work = work();
         with_cache::<E, _>(&mut cache, move |cache| work(Some(cache))).await
     } else {
@@ -167,9 +171,12 @@ fn start_expiry<E: Env>(controller: &Controller<E>) {
         loop {
             E::Rt::sleep(EXPIRY.get().duration()).await;
             let Some(controller) = controller.upgrade() else { return };
-            let mut cache = controller.reads().listings.cache.lock().await;
-            if let Err(panic) = with_cache::<E, _>(&mut cache, Cache::expire).await {
-                tracing::error!("could not expire cached job records: {panic}");
+            let listings = &controller.reads().listings;
+            for lane in [&listings.jobs, &listings.partitions] {
+                let mut cache = lane.lock().await;
+                if let Err(panic) = with_cache::<E, _>(&mut cache, Cache::expire).await {
+                    tracing::error!("could not expire cached records: {panic}");
+                }
             }
         }
     });

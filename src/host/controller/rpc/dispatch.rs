@@ -32,12 +32,18 @@ pub(super) async fn as_leader<E: Env>(
     let Some(release) = Release::from_version(request.release) else {
         return ForwardedAnswer::NotLeader;
     };
-    let response = match decode(request, release) {
-        Ok(message) => serve(controller, request, &message, release).await,
-        Err(refusal) => Some(Response::of(&refusal, release)),
+    let (response, is_listing) = match decode(request, release) {
+        Ok(message) => {
+            (serve(controller, request, &message, release).await, class::is_listing(&message))
+        }
+        Err(refusal) => (Some(Response::of(&refusal, release)), false),
     };
     let Some(response) = response else { return ForwardedAnswer::NotLeader };
-    let (msg_type, body) = response.into_parts();
+    // A streamed listing is assembled here.
+    let is_long = is_listing && decide::is_large(controller.replica().cluster());
+    let parts = decide::run::<E, _>(is_long, move || response.into_parts()).await;
+    let (msg_type, body) =
+        parts.unwrap_or_else(|panic| Response::of(&internal_error(panic), release).into_parts());
     ForwardedAnswer::Reply { msg_type, body }
 }
 

@@ -1,6 +1,7 @@
 //! `/metrics/flurm`, the probes, and the packaged Prometheus and Grafana files.
 
 mod access;
+mod follower_reads;
 mod outage;
 mod packaged;
 mod prometheus;

@@ -229,6 +229,11 @@ impl File for DiskFile {
         let file = self.0.clone();
         blocking(move || file.sync_data()).await
     }
+
+    async fn write_and_sync(&self, offset: u64, bytes: Vec<u8>) -> io::Result<()> {
+        let file = self.0.clone();
+        blocking(move || file.write_all_at(&bytes, offset).and_then(|()| file.sync_data())).await
+    }
 }
 
 /// Replaces a file atomically. The result survives a power loss only if `durable` is set.

@@ -4,6 +4,7 @@
 //!
 //! Requires a tokio runtime with the I/O and time drivers enabled.
 
+mod allocator;
 mod cgroup;
 mod child;
 mod clock;
@@ -11,6 +12,7 @@ mod container;
 mod daemon;
 mod database;
 mod disk;
+mod executors;
 mod fd_passing;
 mod fork_server;
 mod ident;
@@ -34,6 +36,7 @@ mod terminal;
 mod tree;
 mod wait;
 
+pub use allocator::Allocator;
 pub use cgroup::{CgroupSettings, Constraints};
 pub use clock::SystemClock;
 pub use container::{Containment, SystemContainer};
@@ -53,10 +56,13 @@ pub use process::Processes;
 pub use terminal::SystemTerminal;
 pub use wait::SystemChild;
 
-use std::sync::Arc;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
 
-use flurm_rt::{Database, Env, Location, Stored};
+use flurm_rt::{Database, Env, Executor, Location, Stored};
 use flurm_store::Schema;
+
+use crate::executors::Executors;
 
 /// The real environment. Cloning is cheap.
 #[derive(Clone)]
@@ -68,6 +74,7 @@ struct Machine {
     clock: SystemClock,
     processes: Processes,
     users: Users,
+    executors: OnceLock<Executors>,
 }
 
 impl Tokio {
@@ -87,6 +94,14 @@ impl Tokio {
         Self::on(containment, Disk::default())
     }
 
+    /// Starts a thread for each [`Executor`] but the main one, which is the calling runtime. Until
+    /// then, [`Env::run_on`] runs everything in the calling task.
+    pub fn start_executors(&self) -> std::io::Result<()> {
+        let executors = Executors::start()?;
+        self.0.executors.get_or_init(|| executors);
+        Ok(())
+    }
+
     fn on(containment: Containment, disk: Disk) -> Self {
         Self(Arc::new(Machine {
             net: Network,
@@ -94,6 +109,7 @@ impl Tokio {
             clock: SystemClock,
             processes: Processes::new(containment),
             users: Users,
+            executors: OnceLock::new(),
         }))
     }
 }
@@ -153,6 +169,17 @@ impl Env for Tokio {
     #[expect(clippy::disallowed_methods, reason = "this is the runtime's way to read `TZ`")]
     fn time_zone(&self) -> Option<String> {
         std::env::var("TZ").ok()
+    }
+
+    fn run_on<T: Send + 'static>(
+        &self,
+        executor: Executor,
+        future: Pin<Box<dyn Future<Output = T> + Send>>,
+    ) -> Pin<Box<dyn Future<Output = T> + Send>> {
+        match self.0.executors.get() {
+            Some(executors) => executors.run(executor, future),
+            None => future,
+        }
     }
 
     fn open_database(

@@ -10,8 +10,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use flurm_rt::{Addr, Handed, Listener, Net, Peer, PeerCredential};
-use rustix::net::RecvFlags;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketAddrUnix, SocketFlags, SocketType};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
 use crate::{fd_passing, limits, reload};
@@ -123,6 +123,26 @@ impl Net for Network {
         }
     }
 
+    async fn connect_and_send(&self, addr: &Addr, request: &[u8]) -> io::Result<Stream> {
+        let started = match addr {
+            Addr::Local(path) => start_local_request(path, request)?,
+            Addr::Ip(_) => None,
+        };
+        let (mut stream, sent) = match started {
+            Some((stream, sent)) => (Stream::Local(stream), sent),
+            None => (self.connect(addr).await?, 0),
+        };
+        stream.write_all(&request[sent..]).await?;
+        Ok(stream)
+    }
+
+    fn adopt(stream: Stream) -> io::Result<Stream> {
+        match stream {
+            Stream::Tcp(stream) => TcpStream::from_std(stream.into_std()?).map(Stream::Tcp),
+            Stream::Local(stream) => UnixStream::from_std(stream.into_std()?).map(Stream::Local),
+        }
+    }
+
     async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         let mut addrs: Vec<SocketAddr> = Vec::new();
         for addr in tokio::net::lookup_host((host, port)).await.map_err(name_error)? {
@@ -225,6 +245,24 @@ impl SocketListener {
             }
         }
     }
+}
+
+/// Connects to a Unix socket and sends as much of `request` as fits, without a turn of the event
+/// loop: such a connection is established at once. Returns `None` if the backlog is full.
+fn start_local_request(path: &Path, request: &[u8]) -> io::Result<Option<(UnixStream, usize)>> {
+    let short = ShortPath::of(path)?;
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
+    limits::check_socket(&socket)?;
+    match rustix::net::connect(&socket, &SocketAddrUnix::new(&short.path)?) {
+        Err(rustix::io::Errno::AGAIN) => return Ok(None),
+        connected => connected?,
+    }
+    let sent = match rustix::net::send(&socket, request, SendFlags::NOSIGNAL) {
+        Err(rustix::io::Errno::AGAIN) => 0,
+        sent => sent?,
+    };
+    Ok(Some((UnixStream::from_std(socket.into())?, sent)))
 }
 
 fn tcp_connection(stream: TcpStream, addr: SocketAddr) -> io::Result<(Stream, Peer)> {

@@ -141,4 +141,15 @@ pub trait File: Send + Sync + 'static {
     fn set_len(&self, len: u64) -> impl Future<Output = io::Result<()>> + Send;
     /// Makes the content durable.
     fn sync(&self) -> impl Future<Output = io::Result<()>> + Send;
+    /// [`File::write_at`] followed by [`File::sync`], which a runtime can do in one step.
+    fn write_and_sync(
+        &self,
+        offset: u64,
+        bytes: Vec<u8>,
+    ) -> impl Future<Output = io::Result<()>> + Send {
+        async move {
+            self.write_at(offset, bytes).await?;
+            self.sync().await
+        }
+    }
 }

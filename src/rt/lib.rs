@@ -9,6 +9,7 @@
 
 mod database;
 mod disk;
+mod executor;
 mod namespace;
 mod net;
 mod plugins;
@@ -17,6 +18,7 @@ mod process;
 
 pub use database::{Database, Location, Snapshot, Stored, Work};
 pub use disk::{Access, Entry, File, FolderLock, Fs, OpenMode};
+pub use executor::Executor;
 pub use namespace::{MountNamespace, Namespaces, StreamsOpen};
 pub use net::{Addr, Listener, Net, Peer, PeerCredential};
 pub use openraft_rt::{
@@ -33,6 +35,7 @@ pub use process::{
     Spawn, SpawnError, SpawnStage, Standard, Terminal, Usage, User, Window,
 };
 
+use std::pin::Pin;
 use std::sync::Arc;
 
 use flurm_base::{Span, Time};
@@ -70,6 +73,15 @@ pub trait Env: Clone + Send + Sync + 'static {
     /// The daemon's `TZ` variable; `None` selects the machine's time zone.
     fn time_zone(&self) -> Option<String> {
         None
+    }
+    /// Runs `future`, and the tasks that it spawns, on `executor`. It may start at once, and may
+    /// continue if the result is dropped. By default it runs in the task that awaits the result.
+    fn run_on<T: Send + 'static>(
+        &self,
+        _executor: Executor,
+        future: Pin<Box<dyn Future<Output = T> + Send>>,
+    ) -> Pin<Box<dyn Future<Output = T> + Send>> {
+        future
     }
     /// Opens a database, creating or migrating its tables. Unsupported by default.
     fn open_database(

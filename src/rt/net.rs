@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use crate::Handed;
 
@@ -49,6 +49,24 @@ pub trait Net: Send + Sync + 'static {
     fn listen(&self, addr: &Addr) -> impl Future<Output = io::Result<Self::Listener>> + Send;
     /// Connects to `addr`. May never complete, so the caller must apply a timeout.
     fn connect(&self, addr: &Addr) -> impl Future<Output = io::Result<Self::Stream>> + Send;
+    /// [`Net::connect`] followed by a write of `request`, which a runtime can do in one step.
+    fn connect_and_send(
+        &self,
+        addr: &Addr,
+        request: &[u8],
+    ) -> impl Future<Output = io::Result<Self::Stream>> + Send {
+        async move {
+            let mut stream = self.connect(addr).await?;
+            stream.write_all(request).await?;
+            stream.flush().await?;
+            Ok(stream)
+        }
+    }
+    /// Moves a stream to the calling task's [`crate::Executor`], so that its events no longer
+    /// wake the one that opened it.
+    fn adopt(stream: Self::Stream) -> io::Result<Self::Stream> {
+        Ok(stream)
+    }
     /// Resolves a host name or literal address.
     fn resolve(
         &self,

@@ -13,6 +13,10 @@ use flurm_host::admin::Executable;
 use flurm_host::controller::recovery::{SLURM_JOB_STATE, Stopped};
 use flurm_host::{LogControl, Notify, Role, controller};
 use flurm_raft::Replicated;
+use flurm_rt_tokio::Allocator;
+
+#[global_allocator]
+static ALLOCATOR: Allocator = Allocator;
 
 const PROGRAM: &str = "flurmctld";
 
@@ -69,6 +73,7 @@ impl Args {
 }
 
 fn main() -> ExitCode {
+    Allocator::use_small_pages();
     let process = reload::begin(PROGRAM);
     let args = Args::parse(std::env::args());
     if args.help {
@@ -86,6 +91,9 @@ fn main() -> ExitCode {
             let clears = args.clear_state && !process.is_reloaded();
             let (bell, dial) = (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());
             daemon.serve(move |env, stop| async move {
+                let started = env.start_executors();
+                started.map_err(|error| format!("could not start a thread: {error}"))?;
+                tokio::spawn(Allocator::trim_periodically());
                 let own = startup::own();
                 let lua = std::env::current_exe().unwrap_or_default().with_file_name("flurmlua");
                 if clears {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use flurm_base::Span;
 use flurm_base::knob::Knob;
 use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Net};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, BufReader};
 
 /// Where munged listens unless `AuthInfo=socket=…` says otherwise.
 pub const SOCKET_DEFAULT: &str = "/run/munge/munge.socket.2";
@@ -28,6 +28,8 @@ const DECODE_RESPONSE: u8 = 5;
 const DAEMON_DEFAULT: u8 = 1;
 /// Largest message munged accepts or sends: twice its largest payload.
 const MESSAGE_MAX: usize = 2 * 1_048_576;
+/// Size of the read buffer, which takes an ordinary response in one system call.
+const READ_BYTES: usize = 512;
 /// Timeout for one exchange with munged.
 static EXCHANGE_MAX: Knob<Duration> = Knob::new(
     "host.munge.exchange_max",
@@ -187,14 +189,14 @@ impl<E: Env> Munge<E> {
     ) -> io::Result<Vec<u8>> {
         let length = u32::try_from(body.len()).ok().filter(|len| *len as usize <= MESSAGE_MAX);
         let length = length.ok_or_else(|| invalid("message too large for munged"))?;
-        let mut stream = self.env.net().connect(&Addr::Local(self.socket.clone())).await?;
         let mut frame = Vec::with_capacity(HEADER_LEN + body.len());
         frame.extend_from_slice(&MAGIC.to_be_bytes());
         frame.extend_from_slice(&[VERSION, kind, u8::from(again)]);
         frame.extend_from_slice(&length.to_be_bytes());
         frame.extend_from_slice(body);
-        stream.write_all(&frame).await?;
-        stream.flush().await?;
+        let addr = Addr::Local(self.socket.clone());
+        let stream = self.env.net().connect_and_send(&addr, &frame).await?;
+        let mut stream = BufReader::with_capacity(READ_BYTES, stream);
         let mut header = [0u8; HEADER_LEN];
         stream.read_exact(&mut header).await?;
         let mut fields = Fields(&header);

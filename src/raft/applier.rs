@@ -1,14 +1,18 @@
 //! Adapts the host's [`StateMachine`] to openraft and persists its snapshots.
+//!
+//! The state machine is only touched on [`Executor::Apply`], and snapshots are encoded on
+//! [`Executor::Snapshot`], so neither delays a heartbeat.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, RwLock};
 
-use flurm_rt::{AsyncRuntime, Env, Fs, Mutex};
+use flurm_rt::{AsyncRuntime, Env, Executor, File, Fs, Mutex};
 use futures_util::{Stream, StreamExt};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 
+use crate::compaction::Compaction;
 use crate::config::Config;
 use crate::machine::{SnapshotChunks, StateMachine};
 use crate::statistics::Recorder;
@@ -30,12 +34,30 @@ pub(crate) struct Progress {
     pub(crate) applied: AtomicU64,
     /// Total size of the commands applied since the last snapshot started.
     pub(crate) bytes: AtomicU64,
+    /// Size of the last snapshot that was built or restored.
+    pub(crate) snapshot_bytes: AtomicU64,
+    /// Whether `bytes` has made a snapshot due.
+    pub(crate) is_requested: AtomicBool,
+    /// Number of proposals that wait for their outcome.
+    pub(crate) proposals: AtomicUsize,
     /// Whether a snapshot is being built.
     pub(crate) is_building: AtomicBool,
     /// Whether a snapshot is being restored.
     pub(crate) is_restoring: AtomicBool,
     /// Counters for monitoring.
     pub(crate) recorder: Arc<Recorder>,
+}
+
+impl Progress {
+    /// The current thresholds for snapshots.
+    pub(crate) fn compaction(&self, config: &Config) -> Compaction {
+        Compaction::of(config, self.snapshot_bytes.load(Ordering::Acquire))
+    }
+}
+
+/// The number of entries up to and including `last`.
+fn count(last: Option<LogId>) -> u64 {
+    last.map_or(0, |id| id.index + 1)
 }
 
 /// How far a member's state machine has come.
@@ -59,6 +81,8 @@ pub(crate) struct Applier<E: Env, S> {
     saved: Arc<Saved<E>>,
     machine: Arc<RwLock<S>>,
     applied: Option<LogId>,
+    /// The last entry of the last snapshot that was started or restored.
+    snapshot_at: Option<LogId>,
     progress: Arc<Progress>,
     members: StoredMembership,
 }
@@ -73,14 +97,67 @@ impl<E: Env, S: StateMachine> Applier<E, S> {
     ) -> Self {
         let members = StoredMembership::default();
         let saved = Arc::new(Saved::<E>::new(None));
-        Self { env, config, saved, machine, applied: None, progress, members }
+        Self { env, config, saved, machine, applied: None, snapshot_at: None, progress, members }
     }
 
-    fn set_applied(&mut self, applied: Option<LogId>) {
-        self.applied = applied;
-        let count = applied.map_or(0, |id| id.index + 1);
-        self.progress.applied.store(count, Ordering::Release);
+    /// Whether a snapshot that openraft asks for is worth its cost.
+    fn is_snapshot_due(&self) -> bool {
+        let interval = self.progress.compaction(&self.config).after_entries;
+        // openraft itself keeps the configured interval.
+        interval == self.config.snapshot_every
+            || self.progress.is_requested.load(Ordering::Acquire)
+            || interval <= count(self.applied) - count(self.snapshot_at)
     }
+}
+
+/// Applies consecutive entries and answers their proposers.
+fn apply_batch<R: AsyncRuntime, S: StateMachine>(
+    member: u64,
+    machine: &RwLock<S>,
+    progress: &Progress,
+    batch: Vec<EntryResponder<TC<R>>>,
+) -> io::Result<()> {
+    for (entry, responder) in batch {
+        let id = entry.log_id;
+        let at = StoredLogId::from(id).into();
+        observer::show(member, || Visible::Applied(at, (&entry).into()));
+        let answer = match entry.payload {
+            Payload::Blank | Payload::Membership(_) => Vec::new(),
+            Payload::Normal(command) => {
+                progress.bytes.fetch_add(command.bytes().len() as u64, Ordering::AcqRel);
+                // A poisoned lock is a bug already reported; the state behind it is unknown.
+                let mut machine = machine.write().map_err(|_| panicked())?;
+                let answer = machine.apply(id.index, id.leader_id.term, command.bytes());
+                machine.failure().map_or(Ok(answer), |text| Err(damaged(text)))?
+            }
+        };
+        progress.applied.store(id.index + 1, Ordering::Release);
+        if let Some(responder) = responder {
+            responder.send(Answer(answer));
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the state of `machine` with a snapshot.
+async fn restore<F: File, S: StateMachine>(
+    machine: &RwLock<S>,
+    snapshot: &SnapshotFile<F>,
+) -> io::Result<()> {
+    let failed = |text| damaged(format!("could not restore the snapshot: {text}"));
+    let (mut reader, mut restorer) = (snapshot.reader(), S::restorer());
+    while !reader.is_done() {
+        let chunk = reader.next(CHUNK_BYTES).await?;
+        restorer.push(&chunk).map_err(failed)?;
+    }
+    if machine.is_poisoned() {
+        return Err(panicked());
+    }
+    restorer.finish(machine).map_err(failed)?;
+    if let Some(last) = snapshot.header.meta.last {
+        machine.write().map_err(|_| panicked())?.restored_at(last.index);
+    }
+    Ok(())
 }
 
 /// Makes a finished draft the member's snapshot if it is newer than that, or else removes it.
@@ -123,42 +200,39 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
     where
         Strm: Stream<Item = io::Result<EntryResponder<TC<E::Rt>>>> + Unpin + OptionalSend,
     {
+        let mut batch = Vec::new();
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
             let id = entry.log_id;
-            let expected = self.applied.map_or(0, |applied| applied.index + 1);
-            assert_eq!(id.index, expected, "entries are applied without gaps");
-            let at = StoredLogId::from(id).into();
-            observer::show(self.config.id, || Visible::Applied(at, (&entry).into()));
-            let answer = match entry.payload {
-                Payload::Blank => Vec::new(),
-                Payload::Normal(command) => {
-                    let bytes = command.bytes().len() as u64;
-                    self.progress.bytes.fetch_add(bytes, Ordering::AcqRel);
-                    // A poisoned lock is a bug already reported; the state behind it is unknown.
-                    let mut machine = self.machine.write().map_err(|_| panicked())?;
-                    let answer = machine.apply(id.index, id.leader_id.term, command.bytes());
-                    machine.failure().map_or(Ok(answer), |text| Err(damaged(text)))?
-                }
-                Payload::Membership(members) => {
-                    self.members = StoredMembership::new(Some(id), members);
-                    Vec::new()
-                }
-            };
-            self.set_applied(Some(id));
-            if let Some(responder) = responder {
-                responder.send(Answer(answer));
+            assert_eq!(id.index, count(self.applied), "entries are applied without gaps");
+            self.applied = Some(id);
+            if let Payload::Membership(members) = &entry.payload {
+                self.members = StoredMembership::new(Some(id), members.clone());
             }
+            batch.push((entry, responder));
         }
-        Ok(())
+        let (machine, progress) = (Arc::clone(&self.machine), Arc::clone(&self.progress));
+        let member = self.config.id;
+        let applying = async move { apply_batch::<E::Rt, S>(member, &machine, &progress, batch) };
+        self.env.run_on(Executor::Apply, Box::pin(applying)).await
+    }
+
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder<E>> {
+        if force || self.is_snapshot_due() { Some(self.get_snapshot_builder().await) } else { None }
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder<E> {
         self.progress.is_building.store(true, Ordering::Release);
+        self.progress.is_requested.store(false, Ordering::Release);
         self.progress.bytes.store(0, Ordering::Release);
-        // A panic in `apply` leaves the state unfit for a snapshot.
-        let machine = self.machine.read().ok().filter(|machine| machine.failure().is_none());
-        let chunks = machine.map(|machine| machine.snapshot_chunks());
+        self.snapshot_at = self.applied;
+        let machine = Arc::clone(&self.machine);
+        let freezing = async move {
+            // A panic in `apply` leaves the state unfit for a snapshot.
+            let machine = machine.read().ok().filter(|machine| machine.failure().is_none());
+            machine.map(|machine| machine.snapshot_chunks())
+        };
+        let chunks = self.env.run_on(Executor::Apply, Box::pin(freezing)).await;
         let meta =
             SnapshotMeta { last_log_id: self.applied, last_membership: self.members.clone() };
         Builder {
@@ -179,22 +253,14 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
         let snapshot = data.ok_or_else(|| io::Error::other("the snapshot has no file"))?;
         // A failure stops the member, so only success clears this.
         self.progress.is_restoring.store(true, Ordering::Release);
-        let failed = |text| damaged(format!("could not restore the snapshot: {text}"));
         // Restore first, so that an undecodable snapshot never replaces a valid one.
-        let (mut reader, mut restorer) = (snapshot.reader(), S::restorer());
-        while !reader.is_done() {
-            let chunk = reader.next(CHUNK_BYTES).await?;
-            restorer.push(&chunk).map_err(failed)?;
-        }
-        if self.machine.is_poisoned() {
-            return Err(panicked());
-        }
-        restorer.finish(&self.machine).map_err(failed)?;
-        if let Some(last) = meta.last_log_id {
-            self.machine.write().map_err(|_| panicked())?.restored_at(last.index);
-        }
+        let machine = Arc::clone(&self.machine);
+        let restoring = async move { restore(&machine, &snapshot).await.map(|()| snapshot) };
+        let snapshot = self.env.run_on(Executor::Apply, Box::pin(restoring)).await?;
         keep_newer(&self.env, &self.config, &self.saved, &snapshot).await?;
-        self.set_applied(meta.last_log_id);
+        self.progress.snapshot_bytes.store(snapshot.header.data_len, Ordering::Release);
+        self.progress.applied.store(count(meta.last_log_id), Ordering::Release);
+        (self.applied, self.snapshot_at) = (meta.last_log_id, meta.last_log_id);
         self.members = meta.last_membership.clone();
         self.progress.is_restoring.store(false, Ordering::Release);
         Ok(())
@@ -228,7 +294,6 @@ impl<E: Env> Builder<E> {
         let mut draft = Draft::create(fs, &self.config.folder, number, (&self.meta).into()).await?;
         let (path, max) = (draft.path.clone(), self.config.limits.snapshot_bytes_max);
         let writing = async move {
-            // Waiting for each write lets other tasks run between chunks.
             for chunk in chunks {
                 if (max as u64) < draft.header.data_len + chunk.len() as u64 {
                     return Err(io::Error::other(format!("it has more than {max} bytes")));
@@ -237,7 +302,7 @@ impl<E: Env> Builder<E> {
             }
             draft.finish().await
         };
-        let written = writing.await;
+        let written = self.env.run_on(Executor::Snapshot, Box::pin(writing)).await;
         if written.is_err() {
             snapshot_file::discard(fs, &path).await;
         }
@@ -254,6 +319,7 @@ impl<E: Env> RaftSnapshotBuilder<TC<E::Rt>> for Builder<E> {
             // A failure from here on is fatal: it leaves unknown which snapshot is durable.
             Ok(snapshot) => {
                 keep_newer(&self.env, &self.config, &self.saved, &snapshot).await?;
+                self.progress.snapshot_bytes.store(snapshot.header.data_len, Ordering::Release);
                 self.meta.clone()
             }
             // An error would stop the member. openraft ignores a snapshot without entries instead,

@@ -47,8 +47,8 @@ pub struct Limits {
     pub requests_max: usize,
     /// Maximum number of authenticated inbound connections. As many again may be in the handshake.
     pub connections_max: usize,
-    /// Triggers a snapshot once the commands since the last one reach this size. At most as much
-    /// is kept behind a snapshot. Together, this bounds the in-memory log.
+    /// Triggers a snapshot once the commands since the last one reach this size, and the size of
+    /// that snapshot. At most this much is kept behind a snapshot.
     pub snapshot_after_bytes: u64,
     /// Size above which a log segment is rotated.
     pub segment_bytes: u64,
@@ -93,10 +93,10 @@ pub struct Config {
     pub propose_wait: Span,
     /// How long [`crate::Node::read_barrier`] waits for a majority.
     pub read_wait: Span,
-    /// Entries between two snapshots.
+    /// Entries between two snapshots, for each 4 MB of a large snapshot.
     pub snapshot_every: u64,
     /// Entries retained before the snapshot index, so that a briefly absent member can catch up
-    /// from the log. Fewer if they exceed [`Limits::snapshot_after_bytes`].
+    /// from the log. It scales like `snapshot_every`, up to [`Limits::snapshot_after_bytes`].
     pub keep_behind_snapshot: u64,
     /// Size and concurrency limits.
     pub limits: Limits,
@@ -143,9 +143,11 @@ impl Config {
             max_payload_entries: ENTRIES_PER_MESSAGE.get(),
             // Replicate from the log for as long as a lagging follower's entries are retained.
             replication_lag_threshold: self.snapshot_every.saturating_add(keep).saturating_mul(4),
+            // The applier declines the snapshots that are not due for a large state.
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(self.snapshot_every),
             // openraft counts only entries. The status task purges instead, and counts bytes too.
             max_in_snapshot_log_to_keep: u64::MAX,
+            state_machine_channel_size: Some(APPLY_BACKLOG_MAX),
             enable_elect: !joining,
             enable_pre_vote: Some(true),
             // A member that lost its disk restarts with an empty log; `rejoin_guard` makes that
@@ -232,6 +234,9 @@ static KEEP_BEHIND_SNAPSHOT: Knob<u64> =
 
 /// Timeout for sending and installing a snapshot.
 const SNAPSHOT_WAIT: Span = Span::secs(600);
+/// Committed batches that may wait for the state machine. Beyond that, openraft's core waits too,
+/// and sends no heartbeats.
+const APPLY_BACKLOG_MAX: u64 = 1 << 22;
 /// Maximum number of entries per AppendEntries request.
 static ENTRIES_PER_MESSAGE: Knob<u64> = Knob::new("raft.config.entries_per_message", 1024, 1, 4096);
 /// Maximum length of a cluster name, in bytes.

@@ -11,12 +11,14 @@
 
 mod applier;
 mod codec;
+mod compaction;
 mod config;
 mod error;
 mod machine;
 mod membership;
 mod node;
 mod ordered;
+mod proposer;
 mod reader;
 mod statistics;
 mod status;

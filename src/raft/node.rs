@@ -1,15 +1,16 @@
 //! [`Node`], the host's handle to a Raft member.
 
 use std::future::Future;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
 use flurm_base::Span;
 use flurm_rt::{
-    Addr, AsyncRuntime, Env, Fs, MpscSender, Net, Oneshot, Watch, WatchReceiver, WatchSender,
+    Addr, AsyncRuntime, Env, Executor, Fs, MpscSender, Net, Oneshot, Watch, WatchReceiver,
+    WatchSender,
 };
-use openraft::errors::{ClientWriteError, RaftError};
+use openraft::errors::ClientWriteError;
 
 use crate::applier::{Applier, ApplyProgress, Progress};
 use crate::codec::Blob;
@@ -21,6 +22,7 @@ use crate::membership::join::{self, Join};
 use crate::membership::plan::Steered;
 use crate::membership::rejoin_guard::RejoinGuard;
 use crate::membership::removal::RemovalDetector;
+use crate::proposer::{self, Proposal, Proposals};
 use crate::reader::{self, Reads};
 use crate::statistics::{Statistics, SyncObserver};
 use crate::status::{Leader, Status, StatusWatch, Watched, follow};
@@ -63,7 +65,7 @@ struct Inner<E: Env, S: StateMachine> {
     status: Receiver<E, Status>,
     progress: Arc<Progress>,
     reads: Reads<E>,
-    proposals: AtomicUsize,
+    proposals: Proposals<Rt<E>>,
     stop: Mutex<Sender<E, bool>>,
     server: Mutex<Option<Handle<E>>>,
 }
@@ -95,7 +97,17 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         handshake: H,
     ) -> Result<Self, StartError> {
         config.validate().map_err(StartError::Config)?;
-        let config = Arc::new(config);
+        let starting = Self::start_tasks(env.clone(), Arc::new(config), machine, handshake);
+        env.run_on(Executor::Consensus, Box::pin(starting)).await
+    }
+
+    /// Starts the member's tasks on the calling executor.
+    async fn start_tasks<H: Handshake>(
+        env: E,
+        config: Arc<Config>,
+        machine: Arc<RwLock<S>>,
+        handshake: H,
+    ) -> Result<Self, StartError> {
         let (joining, log, contents) = open_data_dir(&env, &config).await?;
         let addr = Addr::Ip(config.listen_addr());
         let listener = env.net().listen(&addr).await.map_err(StartError::Listen)?;
@@ -103,8 +115,8 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         let (stop, stopping) = <Rt<E> as AsyncRuntime>::Watch::channel(false);
         let guard = Arc::new(RejoinGuard::new(joining));
         let hook = Arc::new(handshake);
-        let links = Links::start(&env, &config, &hook, &stopping);
         let progress = Arc::new(Progress::default());
+        let links = Links::start(&env, &config, &hook, &progress, &stopping);
         let disk = Disk::start(env.clone(), config.id, log, Arc::clone(&progress.recorder));
         let store = Store::new(config.id, contents, disk).map_err(StartError::Storage)?;
         let applier =
@@ -125,6 +137,8 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         };
         let status = follow::<E, S>(watched, config.id, stop.clone(), stopping.clone());
         let reads = reader::start::<E, S>(raft.clone(), config.read_wait, stopping.clone());
+        let capacity = config.limits.proposals_max;
+        let proposals = proposer::start::<E, S>(raft.clone(), capacity, stopping.clone());
         let handler = Arc::new(Mutex::new(None));
         let (own, answering) = (Arc::clone(&guard), Arc::clone(&handler));
         let member = (raft.clone(), store.clone());
@@ -152,7 +166,7 @@ impl<E: Env, S: StateMachine> Node<E, S> {
             status,
             progress,
             reads,
-            proposals: AtomicUsize::new(0),
+            proposals,
             stop: Mutex::new(stop),
             server: Mutex::new(Some(server)),
         };
@@ -166,27 +180,33 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         if max < bytes {
             return Err(ProposeError::TooLarge { bytes, max });
         }
-        let Some(_waiting) = Counted::enter(&self.inner.proposals, limits.proposals_max) else {
+        let pending = &self.inner.progress.proposals;
+        let Some(_waiting) = Counted::enter(pending, limits.proposals_max) else {
             return Err(ProposeError::Busy);
         };
-        let writing = self.inner.raft.client_write(Command(Blob(Bytes::from(command))));
+        let (outcome, answer) = <Rt<E> as AsyncRuntime>::Oneshot::channel();
+        let proposal = Proposal { command: Command(Blob(Bytes::from(command))), outcome };
+        let writing = async {
+            self.inner.proposals.send(proposal).await.ok()?;
+            answer.await.ok()
+        };
         let wait = self.inner.config.propose_wait.duration();
         match Rt::<E>::timeout(wait, Box::pin(writing)).await {
-            Ok(Ok(done)) => Ok(Reply {
+            Ok(Some(Ok(done))) => Ok(Reply {
                 index: done.log_id.index,
                 term: done.log_id.leader_id.term,
                 bytes: done.data.0,
             }),
-            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
+            Ok(Some(Err(ClientWriteError::ForwardToLeader(forward)))) => {
                 let leader = forward.leader_id.filter(|id| *id != self.inner.config.id);
                 Err(ProposeError::NotLeader { leader })
             }
-            Ok(Err(RaftError::APIError(
+            Ok(Some(Err(
                 ClientWriteError::LogEntryDiscarded(_)
                 | ClientWriteError::ChangeMembershipError(_)
                 | ClientWriteError::PreconditionFailed(_),
             ))) => Err(ProposeError::Unknown),
-            Ok(Err(RaftError::Fatal(_))) => Err(ProposeError::Stopped),
+            Ok(None) => Err(ProposeError::Stopped),
             Err(_) => {
                 flurm_base::sometimes!("the fate of a proposal stayed unknown");
                 Err(ProposeError::Unknown)
@@ -264,7 +284,7 @@ impl<E: Env, S: StateMachine> Node<E, S> {
     /// Returns the counters for monitoring.
     pub fn statistics(&self) -> Statistics {
         let mut statistics = self.inner.progress.recorder.counters();
-        statistics.pending_proposals = self.inner.proposals.load(Ordering::Relaxed);
+        statistics.pending_proposals = self.inner.progress.proposals.load(Ordering::Relaxed);
         let metrics = self.inner.raft.metrics();
         let replication = metrics.borrow_watched().replication.clone().unwrap_or_default();
         let others = replication.into_iter().filter(|(id, _)| *id != self.inner.config.id);
@@ -316,7 +336,7 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         };
         let request = Request::Forward(Blob(Bytes::from(request)));
         match link.call(&request, wait.duration()).await {
-            Ok(PeerReply::Forward(answer)) => Ok(answer.0.to_vec()),
+            Ok(PeerReply::Forward(answer)) => Ok(answer.0.into()),
             Ok(PeerReply::Refused(text)) => Err(ForwardError::Refused(text.0)),
             Ok(_) | Err(CallError::Lost) => Err(ForwardError::Unknown),
             Err(CallError::Unreachable) => Err(ForwardError::Unreachable),

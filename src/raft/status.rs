@@ -169,6 +169,19 @@ fn update<E: Env>(status: &mut Status, metrics: &Metrics<E>) -> bool {
     changed
 }
 
+/// Stores `status`, and returns whether to wake the watchers. Progress of the log alone does not
+/// wake them while entries are being applied, because the end of that will.
+fn publish(published: &mut Status, status: &Status) -> bool {
+    if status.applied < status.committed {
+        (published.last_log, published.committed) = (status.last_log, status.committed);
+    }
+    let differs = published != status;
+    if differs {
+        published.clone_from(status);
+    }
+    differs
+}
+
 fn role_of(state: ServerState) -> Role {
     match state {
         ServerState::Learner => Role::Learner,
@@ -215,13 +228,15 @@ pub(crate) struct Watched<E: Env, S: StateMachine> {
 }
 
 impl<E: Env, S: StateMachine> Watched<E, S> {
-    /// Triggers a snapshot once `snapshot_after_bytes` of commands have been applied.
-    async fn bound_memory(&self) {
-        let Progress { bytes, is_building, .. } = &*self.progress;
-        let is_due = self.config.limits.snapshot_after_bytes <= bytes.load(Ordering::Acquire);
+    /// Triggers a snapshot once enough bytes of commands have been applied.
+    async fn bound_log(&self) {
+        let Progress { bytes, is_building, is_requested, .. } = &*self.progress;
+        let threshold = self.progress.compaction(&self.config).after_bytes;
+        let is_due = threshold <= bytes.load(Ordering::Acquire);
         // openraft drops a trigger during a build.
         if is_due && !is_building.load(Ordering::Acquire) {
             bytes.store(0, Ordering::Release);
+            is_requested.store(true, Ordering::Release);
             // Fails only if the node has stopped, which the next iteration detects.
             drop(self.raft.trigger().snapshot().await);
         }
@@ -229,8 +244,9 @@ impl<E: Env, S: StateMachine> Watched<E, S> {
 
     /// Purges what a durable snapshot covers, except for the entries kept for lagging members.
     async fn purge_behind(&self, snapshot: u64) {
-        let Config { keep_behind_snapshot: count, limits, .. } = &*self.config;
-        if let Some(upto) = self.store.purge_point(snapshot, *count, limits.snapshot_after_bytes) {
+        let count = self.progress.compaction(&self.config).keep_entries;
+        let bytes = self.config.limits.snapshot_after_bytes;
+        if let Some(upto) = self.store.purge_point(snapshot, count, bytes) {
             drop(self.raft.trigger().purge_log(upto).await);
         }
     }
@@ -256,7 +272,7 @@ pub(crate) fn follow<E: Env, S: StateMachine>(
             status.dismissed = status.stopped.is_some() && watched.guard.is_dismissed();
             if changed {
                 watched.progress.recorder.status_changed(&mut last_seen, &status);
-                sender.send_if_different(status.clone());
+                sender.send_if_modified(|published| publish(published, &status));
             }
             let members = metrics.borrow_watched().membership_config.clone();
             if *members.log_id() != members_at {
@@ -275,7 +291,10 @@ pub(crate) fn follow<E: Env, S: StateMachine>(
                 snapshot = Some(newer);
                 watched.purge_behind(newer).await;
             }
-            watched.bound_memory().await;
+            if let Some(applied) = status.applied {
+                watched.store.evict(applied);
+            }
+            watched.bound_log().await;
             if metrics.changed().await.is_err() {
                 return;
             }

@@ -71,7 +71,7 @@ impl<R: AsyncRuntime> RaftTypeConfig for TC<R> {
     type Entry = Entry;
     type AsyncRuntime = R;
     type Responder<T>
-        = openraft::impls::OneshotResponder<Self, T>
+        = crate::proposer::Promise<R, T>
     where
         T: OptionalSend + 'static;
     type Batch<T>

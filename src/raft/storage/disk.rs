@@ -4,6 +4,7 @@
 //! covers many commands under load, and a command on an idle system waits for only one.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,9 +63,12 @@ impl<E: Env> Done<E> {
 
 enum Request<E: Env> {
     Write(Vec<Record>, Done<E>),
-    /// Removes segments that hold only entries up to this one. If `true`, the log restarts after
-    /// it.
-    Purge(StoredLogId, bool, Done<E>),
+    /// Reads a prefix of these entries, in about this many bytes.
+    Read(Range<u64>, u64, Promise<E, io::Result<Vec<StoredEntry>>>),
+    /// Removes the segments that hold only entries up to this one, in turn with later requests.
+    Purge(StoredLogId),
+    /// Removes all entries. The log continues after this one.
+    Reset(StoredLogId, Done<E>),
     Close(Done<E>),
 }
 
@@ -97,9 +101,10 @@ impl<E: Env> Disk<E> {
             Err(refused) => {
                 let result = Err(gone());
                 match refused.0 {
-                    Request::Write(_, done) | Request::Purge(_, _, done) | Request::Close(done) => {
-                        done.complete(&result)
+                    Request::Write(_, done) | Request::Reset(_, done) | Request::Close(done) => {
+                        done.complete(&result);
                     }
+                    Request::Read(..) | Request::Purge(_) => {}
                 }
                 result
             }
@@ -118,11 +123,26 @@ impl<E: Env> Disk<E> {
         answer.await.unwrap_or_else(|_| Err(gone()))
     }
 
-    /// Removes entries up to `upto`. With `restart`, removes all entries and continues after
-    /// `upto`.
-    pub(crate) async fn purge(&self, upto: StoredLogId, restart: bool) -> io::Result<()> {
+    /// See [`Log::read`]. Earlier writes are complete by then.
+    pub(crate) async fn read(
+        &self,
+        entries: Range<u64>,
+        bytes_max: u64,
+    ) -> io::Result<Vec<StoredEntry>> {
         let (promise, answer) = <E::Rt as AsyncRuntime>::Oneshot::channel();
-        self.request(Request::Purge(upto, restart, Done::Caller(promise))).await?;
+        self.request(Request::Read(entries, bytes_max, promise)).await?;
+        answer.await.unwrap_or_else(|_| Err(gone()))
+    }
+
+    /// Starts to remove the entries up to `upto`. A failure makes the next write fail.
+    pub(crate) async fn purge(&self, upto: StoredLogId) -> io::Result<()> {
+        self.request(Request::Purge(upto)).await
+    }
+
+    /// Removes all entries, and continues after `upto`.
+    pub(crate) async fn reset(&self, upto: StoredLogId) -> io::Result<()> {
+        let (promise, answer) = <E::Rt as AsyncRuntime>::Oneshot::channel();
+        self.request(Request::Reset(upto, Done::Caller(promise))).await?;
         answer.await.unwrap_or_else(|_| Err(gone()))
     }
 
@@ -176,8 +196,18 @@ impl<E: Env> Owner<E> {
 }
 
 async fn run<E: Env>(owner: Owner<E>, mut log: Log<E::Fs>, mut receiver: Receiver<E, Request<E>>) {
-    let mut next = None;
+    let (mut next, mut purging) = (None, None);
     loop {
+        // One segment at a time, so that a long purge does not hold up commits.
+        if let Some(upto) = purging {
+            let removed = log.purge_oldest(owner.env.fs(), upto).await;
+            purging = purging.filter(|_| matches!(removed, Ok(true)));
+            report("remove old log files", &removed.map(drop));
+            next = next.or_else(|| receiver.try_recv().ok());
+            if next.is_none() {
+                continue;
+            }
+        }
         let request = match next.take() {
             Some(request) => request,
             None => match receive::<E>(&mut log, &mut receiver).await {
@@ -192,12 +222,20 @@ async fn run<E: Env>(owner: Owner<E>, mut log: Log<E::Fs>, mut receiver: Receive
                 next = gather::<E>(&mut group, &mut receiver);
                 write_group(&owner, &mut log, group).await;
             }
-            Request::Purge(upto, restart, done) => {
-                let result = purge(&owner, &mut log, upto, restart).await;
+            Request::Read(entries, bytes_max, promise) => {
+                // The caller may have been cancelled.
+                drop(promise.send(log.read(owner.env.fs(), entries, bytes_max).await));
+            }
+            Request::Purge(upto) => purging = Some(upto),
+            Request::Reset(upto, done) => {
+                let result = reset(&owner, &mut log, upto).await;
                 report("remove old log files", &result);
                 done.complete(&result);
             }
             Request::Close(done) => {
+                if let Some(upto) = purging {
+                    report("remove old log files", &log.purge(owner.env.fs(), upto).await);
+                }
                 if log.unmarked() {
                     report("write the sync watermark", &log.set_mark().await);
                 }
@@ -265,16 +303,13 @@ async fn write_group<E: Env>(owner: &Owner<E>, log: &mut Log<E::Fs>, mut group: 
     }
 }
 
-async fn purge<E: Env>(
+async fn reset<E: Env>(
     owner: &Owner<E>,
     log: &mut Log<E::Fs>,
     upto: StoredLogId,
-    restart: bool,
 ) -> io::Result<()> {
-    if restart {
-        owner.write(log, &[Record::Reset(upto)]).await?;
-        log.start_segment(owner.env.fs()).await?;
-    }
+    owner.write(log, &[Record::Reset(upto)]).await?;
+    log.start_segment(owner.env.fs()).await?;
     log.purge(owner.env.fs(), upto).await
 }
 

@@ -1,6 +1,7 @@
 //! The log and snapshots on disk.
 
 pub(crate) mod archive;
+pub(crate) mod cache;
 pub(crate) mod disk;
 pub(crate) mod halt;
 pub(crate) mod log;

@@ -178,7 +178,11 @@ pub(crate) struct Group<'a> {
 /// Looks for a group at `offset` of the segment file `bytes`.
 pub(crate) fn find_group(bytes: &[u8], salt: u64, offset: u64) -> Result<Group<'_>, Bad> {
     let start = usize::try_from(offset).map_err(|_| Bad::Broken("the offset is out of range"))?;
-    let rest = bytes.get(start..).unwrap_or(&[]);
+    group_at(bytes.get(start..).unwrap_or(&[]), salt, offset)
+}
+
+/// Like [`find_group`], given the bytes of the file from `offset` on.
+pub(crate) fn group_at(rest: &[u8], salt: u64, offset: u64) -> Result<Group<'_>, Bad> {
     if rest.len() < GROUP_FIXED {
         return Err(Bad::Broken("a group is truncated"));
     }

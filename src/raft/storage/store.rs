@@ -1,13 +1,12 @@
-//! openraft's log storage: reads come from memory, writes go to the disk task.
+//! openraft's log storage: reads come from the [`Cache`] if possible, and all else goes to the
+//! disk task.
 //!
 //! All records pass through one queue, so votes and entries become durable in the order openraft
-//! issued them, and a vote is durable before it is acknowledged. Every unpurged entry stays in
-//! memory; snapshots bound their number and size.
+//! issued them, and a vote is durable before it is acknowledged.
 
-use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use flurm_base::knob::Knob;
@@ -15,56 +14,35 @@ use flurm_rt::Env;
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 
+use crate::storage::cache::Cache;
 use crate::storage::disk::{Disk, Done};
 use crate::storage::log::Contents;
 use crate::storage::observer::{self, Visible};
 use crate::storage::segment::Record;
 use crate::storage::stored::{StoredLogId, StoredVote};
-use crate::types::{Entry, LogId, Payload, TC, Vote};
+use crate::types::{Entry, LogId, TC, Vote};
 
 /// Payload size at which an AppendEntries batch is closed.
-static MESSAGE_BYTES: Knob<usize> = Knob::new("raft.store.message_bytes", 1 << 20, 1, 4 << 20);
+static MESSAGE_BYTES: Knob<u64> = Knob::new("raft.store.message_bytes", 1 << 20, 1, 4 << 20);
 
 struct Memory {
-    /// The entry before the first one held.
-    purged: Option<LogId>,
-    entries: VecDeque<Entry>,
+    log: Cache,
     vote: Option<Vote>,
     committed: Option<LogId>,
 }
 
-impl Memory {
-    fn first(&self) -> u64 {
-        self.purged.map_or(0, |id| id.index + 1)
-    }
-
-    fn last(&self) -> Option<LogId> {
-        self.entries.back().map(|entry| entry.log_id).or(self.purged)
-    }
-
-    fn holds(&self, id: LogId) -> bool {
-        let at = usize::try_from(id.index.wrapping_sub(self.first())).unwrap_or(usize::MAX);
-        self.purged == Some(id) || self.entries.get(at).is_some_and(|entry| entry.log_id == id)
-    }
-
-    fn range(&self, range: impl RangeBounds<u64>) -> std::ops::Range<usize> {
-        let first = self.first();
-        let start = match range.start_bound() {
-            Bound::Included(index) => *index,
-            Bound::Excluded(index) => index.saturating_add(1),
-            Bound::Unbounded => 0,
-        };
-        let end = match range.end_bound() {
-            Bound::Included(index) => index.saturating_add(1),
-            Bound::Excluded(index) => *index,
-            Bound::Unbounded => u64::MAX,
-        };
-        let held = self.entries.len();
-        let at = |index: u64| {
-            usize::try_from(index.saturating_sub(first)).unwrap_or(usize::MAX).min(held)
-        };
-        at(start)..at(end).max(at(start))
-    }
+fn half_open(range: &impl RangeBounds<u64>) -> Range<u64> {
+    let start = match range.start_bound() {
+        Bound::Included(index) => *index,
+        Bound::Excluded(index) => index.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(index) => index.saturating_add(1),
+        Bound::Excluded(index) => *index,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end
 }
 
 /// Cloneable handle to a member's log.
@@ -88,14 +66,13 @@ impl<E: Env> Store<E> {
         let entries =
             contents.entries.into_iter().map(Entry::try_from).collect::<Result<_, String>>()?;
         let mut memory = Memory {
-            purged: contents.previous.map(Into::into),
-            entries,
+            log: Cache::new(contents.previous.map(Into::into), entries),
             vote: contents.vote.map(Into::into),
             committed: contents.committed.map(Into::into),
         };
         // A snapshot's last entry may be recorded as committed before the log is reset to it.
         // Ignore a commit record whose entry is not in this log.
-        if !memory.committed.is_some_and(|id| memory.holds(id)) {
+        if !memory.committed.is_some_and(|id| memory.log.holds(id)) {
             memory.committed = None;
         }
         Ok(Self { member, memory: Arc::new(Mutex::new(memory)), disk })
@@ -115,33 +92,56 @@ impl<E: Env> Store<E> {
         self.disk.close().await;
     }
 
-    /// The last entry to purge so that at most `count` entries and `bytes` of commands remain up to
-    /// the index `snapshot`; `None` if no more remain already.
+    /// See [`Cache::purge_point`].
     pub(crate) fn purge_point(&self, snapshot: u64, count: u64, bytes: u64) -> Option<u64> {
-        let memory = self.memory();
-        let mut held = 0;
-        let is_excess = |entry: &&Entry| {
-            if let Payload::Normal(command) = &entry.payload {
-                held += command.bytes().len() as u64;
+        self.memory().log.purge_point(snapshot, count, bytes)
+    }
+
+    /// See [`Cache::evict`].
+    pub(crate) fn evict(&self, applied: u64) {
+        self.memory().log.evict(applied);
+    }
+
+    /// Reads a prefix of the unpurged entries in `range`, in about [`MESSAGE_BYTES`].
+    async fn read(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
+        let wanted = {
+            let log = &self.memory().log;
+            let evicted = log.evicted();
+            let wanted = range.start.max(evicted.start)..range.end.min(evicted.end);
+            if wanted.is_empty() {
+                return Ok(log.get(range, MESSAGE_BYTES.get()));
             }
-            bytes < held || count <= snapshot - entry.log_id.index
+            wanted
         };
-        let mut covered = memory.entries.range(memory.range(0..=snapshot)).rev();
-        covered.find(is_excess).map(|entry| entry.log_id.index)
+        let stored = self.disk.read(wanted.clone(), MESSAGE_BYTES.get()).await?;
+        let entries: Result<Vec<Entry>, String> = stored.into_iter().map(Entry::try_from).collect();
+        let entries = entries.map_err(io::Error::other)?;
+        let log = &self.memory().log;
+        // Purged or truncated during the read.
+        if log.evicted().start > wanted.start || log.evicted().end < wanted.end {
+            return Ok(Vec::new());
+        }
+        let is_expected =
+            |(entry, index): (&Entry, u64)| entry.log_id.index == index && log.holds(entry.log_id);
+        if entries.is_empty() || !entries.iter().zip(wanted.clone()).all(is_expected) {
+            let text = format!("the log files do not hold entry {} as written", wanted.start);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
+        Ok(entries)
     }
 
     /// Appends entries to the in-memory log.
     fn remember(&self, entries: &[Entry]) -> io::Result<()> {
         let mut memory = self.memory();
         for entry in entries {
-            let expected = memory.last().map_or(0, |id| id.index + 1);
+            let expected = memory.log.last().map_or(0, |id| id.index + 1);
             if entry.log_id.index != expected {
                 return Err(io::Error::other(format!(
                     "cannot append entry {}: expected index {expected}",
                     entry.log_id.index
                 )));
             }
-            memory.entries.push_back(entry.clone());
+            memory.log.push(entry.clone());
             let at = StoredLogId::from(entry.log_id).into();
             observer::show(self.member, || Visible::Appended(at, entry.into()));
         }
@@ -154,24 +154,18 @@ impl<E: Env> RaftLogReader<TC<E::Rt>> for Store<E> {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let memory = self.memory();
-        Ok(memory.entries.range(memory.range(range)).cloned().collect())
+        let (mut range, mut entries) = (half_open(&range), Vec::new());
+        while !range.is_empty() {
+            let mut more = self.read(range.clone()).await?;
+            let Some(last) = more.last() else { break };
+            range.start = last.log_id.index + 1;
+            entries.append(&mut more);
+        }
+        Ok(entries)
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let memory = self.memory();
-        let mut bytes = 0;
-        let mut entries = Vec::new();
-        for entry in memory.entries.range(memory.range(start..end)) {
-            if MESSAGE_BYTES.get() <= bytes {
-                break;
-            }
-            if let Payload::Normal(command) = &entry.payload {
-                bytes += command.bytes().len();
-            }
-            entries.push(entry.clone());
-        }
-        Ok(entries)
+        self.read(start..end).await
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -184,7 +178,7 @@ impl<E: Env> RaftLogStorage<TC<E::Rt>> for Store<E> {
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TC<E::Rt>>> {
         let memory = self.memory();
-        Ok(LogState { last_purged_log_id: memory.purged, last_log_id: memory.last() })
+        Ok(LogState { last_purged_log_id: memory.log.purged(), last_log_id: memory.log.last() })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -229,33 +223,28 @@ impl<E: Env> RaftLogStorage<TC<E::Rt>> for Store<E> {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        {
-            let mut memory = self.memory();
-            let keep = last.map_or(0, |id| id.index + 1);
-            let kept = memory.range(0..keep).end;
-            flurm_base::sometimes!(
-                kept < memory.entries.len(),
-                "entries of a deposed leader were cut"
-            );
-            memory.entries.truncate(kept);
-        }
+        let has_cut = self.memory().log.truncate(last.map_or(0, |id| id.index + 1));
+        flurm_base::sometimes!(has_cut, "entries of a deposed leader were cut");
         observer::show(self.member, || Visible::Cut(last.map(|id| id.index)));
         self.disk.write_through(vec![Record::Truncate(last.map(Into::into))]).await
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let restart = {
-            let mut memory = self.memory();
-            if memory.purged.is_some_and(|purged| upto.index <= purged.index) {
+            let log = &mut self.memory().log;
+            if log.purged().is_some_and(|purged| upto.index <= purged.index) {
                 return Ok(());
             }
-            let restart = memory.last().is_none_or(|last| last.index < upto.index);
-            let gone = memory.range(0..=upto.index).end;
-            memory.entries.drain(..gone);
-            memory.purged = Some(upto);
+            let restart = log.last().is_none_or(|last| last.index < upto.index);
+            log.purge(upto);
             restart
         };
         observer::show(self.member, || Visible::Purged(StoredLogId::from(upto).into()));
-        self.disk.purge(upto.into(), restart).await
+        // openraft's core waits for this call, so an ordinary purge goes on in the background.
+        if restart {
+            self.disk.reset(upto.into()).await
+        } else {
+            self.disk.purge(upto.into()).await
+        }
     }
 }

@@ -11,8 +11,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use flurm_base::knob::Knob;
 use flurm_rt::{
-    Addr, AsyncRuntime, Env, Instant, Mpsc, MpscReceiver, MpscSender, Net, Oneshot, OneshotSender,
-    Select2, Select3, TryRecvError, Watch, WatchReceiver,
+    Addr, AsyncRuntime, Env, Executor, Instant, Mpsc, MpscReceiver, MpscSender, Net, Oneshot,
+    OneshotSender, Select2, Select3, TryRecvError, Watch, WatchReceiver,
 };
 use tokio::io::{AsyncRead, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 
@@ -91,6 +91,15 @@ pub(crate) async fn stopped<E: Env>(stop: &mut StopWatch<E>) {
         if stop.changed().await.is_err() {
             return;
         }
+    }
+}
+
+/// The executor that serves the connections of a lane. Bulk frames can take long to encrypt and
+/// copy, and their senders and handlers run on the main executor anyway.
+pub(crate) fn executor_of(lane: Lane) -> Executor {
+    match lane {
+        Lane::Control | Lane::Log => Executor::Consensus,
+        Lane::Bulk => Executor::Main,
     }
 }
 
@@ -183,8 +192,10 @@ impl<E: Env> Link<E> {
             last_received: InstantOf::<E>::now(),
         }));
         let waiting_max = target.waiting_max;
-        let driver = Driver { env, target, hook, shared: Arc::clone(&shared), queue: receiver };
-        drop(Rt::<E>::spawn(driver.run(stop)));
+        let executor = executor_of(target.lane);
+        let driver =
+            Driver { env: env.clone(), target, hook, shared: Arc::clone(&shared), queue: receiver };
+        drop(Rt::<E>::spawn(env.run_on(executor, Box::pin(driver.run(stop)))));
         Self { shared, queue: sender, waiting_max }
     }
 

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use flurm_rt::Env;
 
+use crate::applier::Progress;
 use crate::config::{Config, Member};
 use crate::transport::handshake::{Handshake, Lane};
 use crate::transport::link::{Link, StopWatch, Target};
@@ -26,6 +28,7 @@ struct Held<E: Env> {
 struct Shared<E: Env> {
     own_id: u64,
     start: Start<E>,
+    progress: Arc<Progress>,
     held: Mutex<BTreeMap<u64, Held<E>>>,
 }
 
@@ -46,6 +49,7 @@ impl<E: Env> Links<E> {
         env: &E,
         config: &Arc<Config>,
         hook: &Arc<H>,
+        progress: &Arc<Progress>,
         stop: &StopWatch<E>,
     ) -> Self {
         let (env, config) = (env.clone(), Arc::clone(config));
@@ -64,7 +68,9 @@ impl<E: Env> Links<E> {
             };
             Link::start(env.clone(), target, Arc::clone(&hook), stop.clone())
         });
-        let links = Self { shared: Arc::new(Shared { own_id, start, held: Mutex::default() }) };
+        let shared =
+            Shared { own_id, start, progress: Arc::clone(progress), held: Mutex::default() };
+        let links = Self { shared: Arc::new(shared) };
         for member in members {
             links.reach(member.id, member.addr);
         }
@@ -78,6 +84,11 @@ impl<E: Env> Links<E> {
     /// This member.
     pub(crate) fn own_id(&self) -> u64 {
         self.shared.own_id
+    }
+
+    /// Whether several proposals are pending, so that more entries are likely to follow.
+    pub(crate) fn is_busy(&self) -> bool {
+        1 < self.shared.progress.proposals.load(Ordering::Relaxed)
     }
 
     /// The link to a peer, `None` when it is not a peer.

@@ -5,14 +5,18 @@ use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_rt::{AsyncRuntime, Env, Select2};
+use futures_util::{Stream, StreamExt};
+use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
-use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{
+    Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential,
+};
 use openraft::raft::TransferLeaderResponse;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use openraft::{ErrorSubject, ErrorVerb, OptionalSend, StorageError};
 
@@ -52,6 +56,13 @@ static APPEND_WAIT: Knob<Duration> = Knob::new(
     Duration::from_secs(1),
     Duration::from_secs(15),
 );
+/// How long a request that only announces a commit waits for entries to travel with, under load.
+static COMMIT_LINGER: Knob<Duration> = Knob::new(
+    "raft.network.commit_linger",
+    Duration::from_millis(1),
+    Duration::from_millis(1),
+    Duration::from_millis(10),
+);
 /// Pause before an unreachable peer is tried again.
 static UNREACHABLE_PAUSE: Knob<Duration> = Knob::new(
     "raft.network.unreachable_pause",
@@ -84,6 +95,7 @@ pub(crate) struct Client<E: Env> {
 }
 
 type Rpc<E> = RPCError<TC<<E as Env>::Rt>>;
+type Appended<'s, E> = BoxStream<'s, Result<StreamAppendResult<TC<<E as Env>::Rt>>, Rpc<E>>>;
 
 impl<E: Env> Client<E> {
     async fn call(
@@ -173,6 +185,25 @@ impl<E: Env> Client<E> {
     }
 }
 
+/// Replaces a request without entries by its successor, if that follows within [`COMMIT_LINGER`].
+/// The successor continues from the same entry and carries a commit index that is at least as new.
+fn merge_commits<E: Env>(
+    links: Links<E>,
+    requests: impl Stream<Item = AppendEntriesRequest<TC<E::Rt>>> + Send + Unpin + 'static,
+) -> BoxStream<'static, AppendEntriesRequest<TC<E::Rt>>> {
+    let state = (links, requests.fuse());
+    Box::pin(futures_util::stream::unfold(state, |(links, mut requests)| async move {
+        let mut request = requests.next().await?;
+        if request.entries.is_empty()
+            && links.is_busy()
+            && let Ok(Some(next)) = E::Rt::timeout(COMMIT_LINGER.get(), requests.next()).await
+        {
+            request = next;
+        }
+        Some((request, (links, requests)))
+    }))
+}
+
 /// A failure to read this member's own snapshot, which stops the member.
 fn unreadable<E: Env>(error: std::io::Error) -> StreamingError<TC<E::Rt>> {
     StorageError::from_io_error(ErrorSubject::Snapshot(None), ErrorVerb::Read, error).into()
@@ -202,6 +233,21 @@ impl<E: Env> RaftNetworkV2<TC<E::Rt>> for Client<E> {
             | Reply::Refused(_)
             | Reply::Dismissed => self.unexpected_reply(),
         }
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<Appended<'s, E>, Rpc<E>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TC<E::Rt>>> + OptionalSend + Unpin + 'static,
+    {
+        let requests = match self.lane {
+            Lane::Log => merge_commits(self.links.clone(), input),
+            Lane::Control | Lane::Bulk => Box::pin(input),
+        };
+        stream_append_sequential(self, requests, option)
     }
 
     async fn vote(

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_rt::{
-    AsyncRuntime, Env, Instant, Listener, Mpsc, MpscReceiver, MpscSender, Net, Select2,
+    AsyncRuntime, Env, Executor, Instant, Listener, Mpsc, MpscReceiver, MpscSender, Net, Select2,
     TryRecvError, WatchReceiver,
 };
 use openraft::raft::TransferLeaderRequest;
@@ -184,7 +184,7 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
             Select2::Second(Ok(accepted)) => accepted,
             Select2::Second(Err(_)) => Err("handshake timed out".to_owned()),
         };
-        let Accepted { peer, lane, ciphers: Ciphers { encryptor, decryptor } } = match accepted {
+        let accepted = match accepted {
             Ok(accepted) => accepted,
             Err(reason) => {
                 // Before the ticket, which stands for its descriptor.
@@ -193,6 +193,22 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
             }
         };
         drop(ticket);
+        let (env, executor) = (self.env.clone(), link::executor_of(accepted.lane));
+        env.run_on(executor, Box::pin(self.serve_peer(stream, accepted, stop))).await;
+    }
+
+    /// Serves an authenticated connection.
+    async fn serve_peer(
+        self: Arc<Self>,
+        stream: Stream<E>,
+        accepted: Accepted,
+        stop: StopWatch<E>,
+    ) {
+        let Accepted { peer, lane, ciphers: Ciphers { encryptor, decryptor } } = accepted;
+        let stream = match <E::Net as Net>::adopt(stream) {
+            Ok(stream) => stream,
+            Err(error) => return self.warn(&format!("could not serve a connection: {error}")),
+        };
         let max = self.config.limits.connections_max;
         let Some(_counted) = Counted::enter(&self.counts.all, max) else {
             return self.warn("too many connections");
@@ -470,7 +486,8 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         let Some(handler) = handler else {
             return Err("this member takes no forwarded requests yet".to_owned());
         };
-        let answer = handler(peer, bytes.0.to_vec()).await;
+        let handling = async move { handler(peer, bytes.0.into()).await };
+        let answer = self.env.run_on(Executor::Main, Box::pin(handling)).await;
         if self.config.limits.forward_bytes_max < answer.len() {
             return Err("the answer is too large".to_owned());
         }

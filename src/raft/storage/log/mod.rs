@@ -4,15 +4,18 @@
 //! This module knows nothing of Raft's rules. After a failed write or sync the disk contents are
 //! unknown, so all further operations fail.
 
+mod index;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use flurm_rt::{File, Fs, OpenMode};
 
+use self::index::{Index, Place};
 use crate::codec;
 use crate::storage::segment::{self, Header, Record, SECTOR};
 use crate::storage::stored::{StoredEntry, StoredLogId, StoredVote};
@@ -141,6 +144,7 @@ struct Segment {
     sequence: u64,
     /// Index of the first entry this segment or a later one can hold.
     base: u64,
+    salt: u64,
 }
 
 /// An open log.
@@ -149,6 +153,7 @@ pub(crate) struct Log<F: Fs> {
     random: Random,
     mark: Watermark<F>,
     segments: Vec<Segment>,
+    index: Index,
     file: F::File,
     end: Position,
     salt: u64,
@@ -177,6 +182,7 @@ pub(crate) fn is_log_file(name: &str) -> bool {
 struct Replay {
     contents: Contents,
     segments: Vec<Segment>,
+    index: Index,
     end: Position,
     salt: u64,
     last_group: Option<(u64, Vec<u8>)>,
@@ -188,6 +194,7 @@ impl Replay {
         Self {
             contents: Contents::default(),
             segments: Vec::new(),
+            index: Index::default(),
             end: Position { sequence: 0, offset: 0, chain: 0 },
             salt: 0,
             last_group: None,
@@ -260,7 +267,11 @@ impl Replay {
                 return self.damaged(sequence, 0, "the segment does not continue the one before");
             }
         }
-        self.segments.push(Segment { sequence, base: next_index(header.previous) });
+        self.segments.push(Segment {
+            sequence,
+            base: next_index(header.previous),
+            salt: header.salt,
+        });
         self.end = Position { sequence, offset: SECTOR as u64, chain: crc };
         self.salt = header.salt;
         self.last_group = Some((0, bytes[..SECTOR].to_vec()));
@@ -286,7 +297,9 @@ impl Replay {
                 Err(segment::Bad::Broken(text)) => return self.damaged(sequence, offset, text),
                 Err(segment::Bad::Foreign(text)) => return Err(LogError::Foreign(text)),
             };
+            let place = Place { sequence, bytes: offset..group.end };
             for record in records {
+                self.index.note(&record, &place);
                 if let Err(text) = self.contents.apply(record) {
                     return self.damaged(sequence, offset, &text);
                 }
@@ -395,7 +408,8 @@ impl<F: Fs> Log<F> {
             config,
             random,
             mark,
-            segments: vec![Segment { sequence: 1, base: 0 }],
+            segments: vec![Segment { sequence: 1, base: 0, salt }],
+            index: Index::default(),
             file,
             end,
             salt,
@@ -435,6 +449,7 @@ impl<F: Fs> Log<F> {
             random,
             mark,
             segments: replay.segments,
+            index: replay.index,
             file,
             end: replay.end,
             salt: replay.salt,
@@ -456,20 +471,49 @@ impl<F: Fs> Log<F> {
         let encoded: Vec<Vec<u8>> = records.iter().map(codec::encode).collect();
         let (bytes, crc) =
             segment::encode_group(self.salt, self.end.offset, self.end.chain, &encoded);
-        let len = bytes.len() as u64;
-        self.file.write_at(self.end.offset, bytes).await?;
-        if !flurm_base::planted::is("raft_never_syncs") {
-            let synced = self.file.sync().await;
-            if !flurm_base::planted::is("raft_ignores_failed_syncs") {
-                synced?;
-            }
+        let Position { sequence, offset, .. } = self.end;
+        let place = Place { sequence, bytes: offset..offset + bytes.len() as u64 };
+        if flurm_base::planted::is("raft_never_syncs") {
+            self.file.write_at(offset, bytes).await?;
+        } else if flurm_base::planted::is("raft_ignores_failed_syncs") {
+            self.file.write_at(offset, bytes).await?;
+            drop(self.file.sync().await);
+        } else {
+            self.file.write_and_sync(offset, bytes).await?;
         }
-        self.end = Position { offset: self.end.offset + len, chain: crc, ..self.end };
+        self.end = Position { sequence, offset: place.bytes.end, chain: crc };
         for record in records {
             self.note(record);
+            self.index.note(record, &place);
         }
         self.failed = false;
         Ok(())
+    }
+
+    /// Reads a prefix of `entries`, which must have been written, in about `bytes_max` bytes.
+    /// Returns none if the first has been purged.
+    pub(crate) async fn read(
+        &mut self,
+        fs: &F,
+        entries: Range<u64>,
+        bytes_max: u64,
+    ) -> io::Result<Vec<StoredEntry>> {
+        let Some(span) = self.index.find(entries, bytes_max) else { return Ok(Vec::new()) };
+        let Place { sequence, bytes: Range { start, end } } = span.place;
+        let segment = self.segments.iter().find(|segment| segment.sequence == sequence);
+        let salt = segment.expect("the index names only existing segments").salt;
+        let file = fs.open(&self.config.folder.join(name(sequence)), OpenMode::Read).await?;
+        let len = usize::try_from(end - start).expect("groups are bounded");
+        span.decode(&file.read_at(start, len).await?, salt).map_err(|bad| {
+            let error = match bad {
+                segment::Bad::Broken(text) => LogError::Damaged(format!(
+                    "file {}, from offset {start}: {text}",
+                    name(sequence)
+                )),
+                segment::Bad::Foreign(text) => LogError::Foreign(text),
+            };
+            io::Error::new(io::ErrorKind::InvalidData, error)
+        })
     }
 
     fn note(&mut self, record: &Record) {
@@ -505,7 +549,11 @@ impl<F: Fs> Log<F> {
             committed: self.committed,
         };
         let (file, end) = create_segment(fs, &self.config.folder, &header).await?;
-        self.segments.push(Segment { sequence: end.sequence, base: next_index(header.previous) });
+        self.segments.push(Segment {
+            sequence: end.sequence,
+            base: next_index(header.previous),
+            salt,
+        });
         self.file = file;
         self.end = end;
         self.salt = salt;
@@ -524,16 +572,23 @@ impl<F: Fs> Log<F> {
     /// Removes segments with no entry after `upto`, oldest first. Each removal is synced before the
     /// next, so a crash leaves no gap.
     pub(crate) async fn purge(&mut self, fs: &F, upto: StoredLogId) -> io::Result<()> {
-        self.guard()?;
-        self.failed = true;
-        while 2 <= self.segments.len() && self.segments[1].base <= upto.index + 1 {
-            let path = self.config.folder.join(name(self.segments[0].sequence));
-            fs.remove(&path).await?;
-            fs.sync_dir(&self.config.folder).await?;
-            self.segments.remove(0);
-        }
-        self.failed = false;
+        while self.purge_oldest(fs, upto).await? {}
         Ok(())
+    }
+
+    /// One step of [`Log::purge`]. Returns whether it removed a segment.
+    pub(crate) async fn purge_oldest(&mut self, fs: &F, upto: StoredLogId) -> io::Result<bool> {
+        self.guard()?;
+        if self.segments.get(1).is_none_or(|next| upto.index + 1 < next.base) {
+            return Ok(false);
+        }
+        self.failed = true;
+        let sequence = self.segments.remove(0).sequence;
+        self.index.remove_segment(sequence);
+        fs.remove(&self.config.folder.join(name(sequence))).await?;
+        fs.sync_dir(&self.config.folder).await?;
+        self.failed = false;
+        Ok(true)
     }
 
     /// Whether the watermark lags behind the synced end of the log.

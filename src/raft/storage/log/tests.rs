@@ -211,6 +211,45 @@ fn every_crash_leaves_what_was_acknowledged() {
     assert!(250 < cuts + half, "torn tails {cuts}, unacknowledged survivors {half}");
 }
 
+/// Reads all entries of `model` that have not been purged.
+fn assert_reads_back(fs: &MemoryFs, log: &mut Log<MemoryFs>, model: &Model, bytes_max: u64) {
+    let kept = |entry: &&StoredEntry| model.purged < Some(entry.id.index);
+    let expected: Vec<StoredEntry> = model.contents.entries.iter().filter(kept).cloned().collect();
+    let mut rest = expected.as_slice();
+    while let Some(first) = rest.first() {
+        let read = now(log.read(fs, first.id.index..model.next(), bytes_max)).unwrap();
+        assert!(!read.is_empty() && rest.starts_with(&read), "from entry {}", first.id.index);
+        rest = &rest[read.len()..];
+    }
+}
+
+#[test]
+fn entries_are_read_back_across_truncations_purges_and_restarts() {
+    for seed in 0..300 {
+        let (fs, mut rng) = (MemoryFs::default(), StdRng::seed_from_u64(seed));
+        let mut model = Model::default();
+        for life in 0..3 {
+            let (mut log, _) = open(&fs, seed * 10 + life).unwrap();
+            assert_reads_back(&fs, &mut log, &model, rng.random_range(1..10_000));
+            drive(&fs, &mut log, &mut model, &mut rng);
+            assert_reads_back(&fs, &mut log, &model, rng.random_range(1..10_000));
+        }
+    }
+}
+
+#[test]
+fn damage_is_noticed_when_an_entry_is_read_back() {
+    let fs = MemoryFs::default();
+    let (mut log, _) = open(&fs, 1).unwrap();
+    now(log.write(&fs, &[entry(1, 0, 300)])).unwrap();
+    let path = Path::new("/raft/log-0000000000000001");
+    let mut bytes = now(flurm_rt::Fs::read(&fs, path, 1 << 20)).unwrap();
+    bytes[512 + 100] ^= 1;
+    fs.put(path, bytes);
+    let error = now(log.read(&fs, 0..1, 1 << 20)).unwrap_err().to_string();
+    assert!(error.contains("the log is damaged: file log-0000000000000001"), "{error}");
+}
+
 fn written(groups: u64, mark: bool) -> (MemoryFs, Contents) {
     let fs = MemoryFs::default();
     let (mut log, _) = open(&fs, 1).unwrap();

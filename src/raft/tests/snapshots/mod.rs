@@ -69,6 +69,47 @@ fn the_log_behind_a_snapshot_is_bounded_by_bytes() {
     });
 }
 
+#[test]
+fn a_large_state_lengthens_the_interval() {
+    run(async {
+        let cluster = Cluster::started("interval", 1, short_log).await;
+        let node = cluster.replicas[0].node();
+        // Nine megabytes double the interval.
+        for at in 0..3 {
+            cluster.propose(&vec![at; 3 * MB]).await;
+        }
+        let mut snapshots = BTreeSet::new();
+        while snapshots.len() < 2 {
+            assert!(cluster.propose(b"small").await < 100, "{snapshots:?}");
+            snapshots.extend(node.status().snapshot);
+        }
+        let distance = snapshots.last().unwrap() - snapshots.first().unwrap();
+        assert!((20..=31).contains(&distance), "{snapshots:?}");
+    });
+}
+
+#[test]
+fn a_follower_catches_up_from_entries_that_have_left_memory() {
+    run(async {
+        let mut cluster = Cluster::started("evicted", 3, |config| {
+            config.limits.segment_bytes = MB as u64;
+        })
+        .await;
+        let last = cluster.propose(b"first").await;
+        cluster.settled(last).await;
+        let behind = (cluster.leader().await + 1) % 3;
+        cluster.stop(behind).await;
+        for at in 0..24 {
+            cluster.propose(&vec![at; MB / 4]).await;
+        }
+        cluster.start(behind).await.unwrap();
+        let last = cluster.propose(b"last").await;
+        cluster.settled(last).await;
+        cluster.assert_all_equal();
+        assert_eq!(cluster.replicas[behind].node().status().snapshot, None);
+    });
+}
+
 /// Starts three members, and lets one fall behind a snapshot of several chunks. Returns the leader
 /// and that member, which is stopped.
 async fn one_behind(name: &str) -> (Cluster, usize, usize) {

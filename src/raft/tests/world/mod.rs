@@ -18,8 +18,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use flurm_base::{Span, Time};
 use flurm_rt::{
-    Access, AsyncRuntime, Child, Clock, Container, Entry, Env, ExitStatus, File, Fs, Ident, Net,
-    OpenMode, Proc, Spawn, SpawnError, SpawnStage, Usage, User,
+    Access, AsyncRuntime, Child, Clock, Container, Entry, Env, Executor, ExitStatus, File, Fs,
+    Ident, Net, OpenMode, Proc, Spawn, SpawnError, SpawnStage, Usage, User,
 };
 use rand::Rng;
 
@@ -28,11 +28,14 @@ pub(crate) struct TestEnv<R, N> {
     runtime: PhantomData<fn() -> R>,
     net: Arc<N>,
     pub(crate) fs: Arc<TestFs>,
+    /// The runtime for [`Executor::Apply`]; `None` applies inline.
+    pub(crate) apply: Option<tokio::runtime::Handle>,
 }
 
 impl<R, N> Clone for TestEnv<R, N> {
     fn clone(&self) -> Self {
-        Self { runtime: PhantomData, net: Arc::clone(&self.net), fs: Arc::clone(&self.fs) }
+        let (net, fs) = (Arc::clone(&self.net), Arc::clone(&self.fs));
+        Self { runtime: PhantomData, net, fs, apply: self.apply.clone() }
     }
 }
 
@@ -61,7 +64,7 @@ impl Syncs {
 
 impl<R, N> TestEnv<R, N> {
     pub(crate) fn new(net: Arc<N>) -> Self {
-        Self { runtime: PhantomData, net, fs: Arc::default() }
+        Self { runtime: PhantomData, net, fs: Arc::default(), apply: None }
     }
 
     pub(crate) fn syncs(&self) -> u64 {
@@ -103,6 +106,18 @@ impl<R: AsyncRuntime, N: Net> Env for TestEnv<R, N> {
 
     fn hostname(&self) -> String {
         "test".to_owned()
+    }
+
+    fn run_on<T: Send + 'static>(
+        &self,
+        executor: Executor,
+        future: flurm_raft::Pending<'static, T>,
+    ) -> flurm_raft::Pending<'static, T> {
+        let Some(handle) = self.apply.as_ref().filter(|_| executor == Executor::Apply) else {
+            return future;
+        };
+        let task = handle.spawn(future);
+        Box::pin(async { task.await.expect("the task does not panic") })
     }
 }
 

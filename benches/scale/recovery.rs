@@ -79,7 +79,7 @@ fn rejoin(run: &Run<'_>, controller: usize) -> Result<Duration, String> {
     run.site.start(controller);
     await_applied(run, controller, committed)?;
     let time = began.elapsed();
-    // A member that has lost its data votes again only some time after it has caught up.
+    // The next phase may kill another controller.
     run.wait_for_series("flurm_raft_voters", CONTROLLERS.len() as u64)?;
     Ok(time)
 }

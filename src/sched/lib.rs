@@ -1,10 +1,12 @@
 //! The scheduler: decides which pending jobs start, on which nodes, and why the others do not.
 //!
 //! Maps a [`Snapshot`] to a [`Plan`]. Pure: no clock, randomness or state between calls. A plan
-//! takes effect as a command, which the replicated state validates again.
+//! takes effect as a command, which the replicated state validates again. The leader keeps a
+//! [`Backlog`], so that its passes read only the pending jobs that can matter.
 
 mod analysis;
 mod backfill;
+mod backlog;
 mod pass;
 mod preempt;
 mod select;
@@ -18,6 +20,9 @@ pub use analysis::feasible::{could_run, feasible};
 pub use analysis::forecast::{Forecast, ForecastTarget, forecast};
 pub use analysis::metrics::{CompletedJob, QueueMetrics, measure};
 pub use analysis::replay::{RecordedJob, ReplayOutcome, replay};
+pub use backlog::Backlog;
+pub use backlog::full::{FullPass, SampleSizes};
+pub use pass::head::{HeadHints, HeadPass};
 pub use pass::isolate::{Culprit, plan_isolating, plan_isolating_under, snapshot_culprits};
 pub use pass::license::Licenses;
 pub use pass::plan::{

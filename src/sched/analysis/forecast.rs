@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{
     Cluster, Job, JobBase, JobSpec, Limit, NodeAllocation, NodeName, PartitionName, Placement,
-    Start,
+    PriorityCalculator, Start,
 };
 
 use crate::plan;
+use crate::snapshot::build::job_view;
 use crate::{ExpectedRelease, JobView, NodeView, Snapshot};
 
 /// Assumed run time of an unlimited job, as Slurm displays it.
@@ -56,9 +57,18 @@ pub enum ForecastTarget<'a> {
 /// Estimates when and where a job starts. Returns `None` if that is unpredictable because of
 /// unavailable nodes, a hold or a dependency.
 pub fn forecast(cluster: &Cluster, now: Time, asked: ForecastTarget<'_>) -> Option<Forecast> {
-    let mut snapshot = Snapshot::of(cluster, now);
+    // A queue that is too long to simulate is not copied.
+    let is_short = cluster.pending_count() <= LOOKS_MAX / TIMES_MIN;
+    let mut snapshot =
+        if is_short { Snapshot::of(cluster, now) } else { Snapshot::without_pending(cluster, now) };
     let job = match asked {
-        ForecastTarget::Waiting(job) => job,
+        ForecastTarget::Waiting(job) if is_short => job,
+        ForecastTarget::Waiting(job) => {
+            let own = cluster.job(job).filter(|job| job.is_startable() && !job.is_quarantined())?;
+            let calculator = PriorityCalculator::new(cluster, now);
+            snapshot.pending.push(job_view(cluster, &calculator, own, now));
+            job
+        }
         ForecastTarget::New(spec, partitions) => {
             snapshot.pending.push(view_of(cluster, spec, partitions, now));
             NOT_YET

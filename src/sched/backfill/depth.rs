@@ -25,11 +25,22 @@ pub(crate) struct Depth<'a> {
     limits: BackfillLimits,
     tried: BTreeMap<Group<'a>, u32>,
     starts: u32,
+    counted: usize,
 }
 
 impl<'a> Depth<'a> {
     pub(crate) fn new(limits: BackfillLimits) -> Self {
-        Self { limits, tried: BTreeMap::new(), starts: 0 }
+        Self { limits, tried: BTreeMap::new(), starts: 0, counted: 0 }
+    }
+
+    /// Number of jobs that started ahead of another.
+    pub(crate) fn starts(&self) -> u32 {
+        self.starts
+    }
+
+    /// How often a job was counted against a limit.
+    pub(crate) fn counted(&self) -> usize {
+        self.counted
     }
 
     /// How many more jobs or array tasks like this one backfill may try.
@@ -66,6 +77,7 @@ impl<'a> Depth<'a> {
         for (group, _) in groups(self.limits, job, partition) {
             let tried = self.tried.entry(group).or_default();
             *tried = tried.saturating_add(tasks);
+            self.counted += 1;
         }
     }
 }

@@ -50,6 +50,7 @@ pub(crate) struct Backfill<'a> {
     started: Vec<(Placed, Span, User)>,
     bookings: BTreeMap<JobId, Vec<Booking>>,
     planned: u32,
+    bookings_made: usize,
     learnt: BTreeMap<&'a str, BTreeMap<Demand, DemandCache>>,
     floors: BTreeMap<&'a str, StartBounds>,
 }
@@ -63,6 +64,7 @@ impl<'a> Backfill<'a> {
             started: Vec::new(),
             bookings: BTreeMap::new(),
             planned: 0,
+            bookings_made: 0,
             learnt: BTreeMap::new(),
             floors: BTreeMap::new(),
         }
@@ -121,6 +123,11 @@ impl<'a> Backfill<'a> {
         if self.bookings.contains_key(&job) {
             self.give_back(job);
         }
+    }
+
+    /// Number of bookings so far, including cancelled ones.
+    pub(crate) fn bookings_made(&self) -> usize {
+        self.bookings_made
     }
 
     /// Whether the node has a future booking.
@@ -202,6 +209,7 @@ impl<'a> Backfill<'a> {
         let booking = self.timeline().book(from, request.length, placed, NOBODY);
         self.bookings.entry(request.job).or_default().push(booking);
         self.planned += 1;
+        self.bookings_made += 1;
     }
 
     fn earliest(

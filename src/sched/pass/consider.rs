@@ -140,6 +140,10 @@ impl<'a> Pass<'a> {
         bounds: &NodeBounds,
         (nth, licenses): (u32, &[(String, u32)]),
     ) {
+        let demand = demands.last().expect("the caller checked that there is a demand");
+        if let Some(hints) = self.hints {
+            return self.wait_in_head(hints, (job, partition), demand, bounds, (nth, licenses));
+        }
         match self.request_preemption(job, partition, demands, bounds, nth) {
             PreemptOutcome::Preempt(preempt) => {
                 self.preempt = Some(preempt);
@@ -158,7 +162,6 @@ impl<'a> Pass<'a> {
             }
             PreemptOutcome::Nobody => {}
         }
-        let demand = demands.last().expect("the caller checked that there is a demand");
         match self.backfill.is_some() {
             true => {
                 let tasks = job.tasks_startable - nth;

@@ -15,7 +15,7 @@ use crate::snapshot::build::{job_view, schedulable};
 use crate::{JobView, Policy, Snapshot};
 
 /// Maximum number of jobs that one call of [`plan_isolating`] blames; each costs further passes.
-const CULPRITS_MAX: usize = 16;
+pub(crate) const CULPRITS_MAX: usize = 16;
 
 /// The accounting limits and the policy of a pass.
 type Rules<'r, 'l> = (&'r Option<LimitUsage<'l>>, &'r Policy);

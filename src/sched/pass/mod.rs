@@ -1,6 +1,7 @@
 //! One scheduling pass over the pending jobs.
 
 mod consider;
+pub(crate) mod head;
 pub(crate) mod het;
 pub(crate) mod isolate;
 pub(crate) mod license;
@@ -10,6 +11,7 @@ pub(crate) mod plan;
 pub(crate) mod policy;
 pub(crate) mod queue;
 pub(crate) mod quota;
+pub(crate) mod sampled;
 pub(crate) mod shortfall;
 mod state;
 #[cfg(test)]

@@ -182,6 +182,7 @@ impl<'a> Pass<'a> {
         demand: &Demand,
         bounds: &NodeBounds,
     ) {
+        self.infeasible.insert((job.id, partition.conf.name.clone()), Arc::clone(&job.spec));
         let allowed = within(&self.nodes, bounds, &partition.nodes);
         let required = demand.required.iter().any(|name| {
             let node = self.nodes.iter().find(|node| node.name == *name);

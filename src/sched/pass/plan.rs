@@ -16,7 +16,7 @@ use flurm_model::{Command, LimitUsage, NodeName, Reason, Start};
 use crate::pass::queue::queue;
 use crate::pass::state::Pass;
 use crate::preempt::victims::Preempt;
-use crate::{Policy, Snapshot};
+use crate::{JobView, PartitionView, Policy, Snapshot};
 
 /// A job's pending reason, with details.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,25 +104,39 @@ pub(crate) fn plan_tracked(
     current: &Cell<Option<JobId>>,
 ) -> Plan {
     let mut pass = Pass::new(snapshot, ledger, policy);
-    for (job, partition) in queue(snapshot) {
-        flurm_base::work::tick();
+    pass.walk(|pass, job, partition| {
         current.set(Some(job.id));
-        if pass.starts.len() >= STARTS_MAX {
-            pass.is_cut = true;
-            break;
-        }
-        if job.het.is_some() && !flurm_base::planted::is("model_starts_components_apart") {
-            pass.consider_hetjob(job);
-        } else {
-            pass.consider(job, partition);
-        }
-        if pass.preempt.is_some() || pass.starts_on_suspended {
-            // Later jobs must not take the victims' resources, and free capacity is unknown after a
-            // start over suspended jobs. The next pass has accurate state for both.
-            pass.is_cut = true;
-            break;
-        }
-    }
+        pass.visit(job, partition);
+    });
     current.set(None);
     pass.finish()
+}
+
+impl<'a> Pass<'a> {
+    /// Calls `each` for the entries of the queue, until the pass has to end.
+    pub(super) fn walk(&mut self, mut each: impl FnMut(&mut Self, &'a JobView, &'a PartitionView)) {
+        for (job, partition) in queue(self.snapshot) {
+            flurm_base::work::tick();
+            if self.starts.len() >= STARTS_MAX {
+                self.is_cut = true;
+                break;
+            }
+            each(self, job, partition);
+            if self.preempt.is_some() || self.starts_on_suspended {
+                // Later jobs must not take the victims' resources, and free capacity is unknown
+                // after a start over suspended jobs. The next pass has accurate state for both.
+                self.is_cut = true;
+                break;
+            }
+        }
+    }
+
+    /// Decides one entry of the queue.
+    pub(super) fn visit(&mut self, job: &'a JobView, partition: &'a PartitionView) {
+        if job.het.is_some() && !flurm_base::planted::is("model_starts_components_apart") {
+            self.consider_hetjob(job);
+        } else {
+            self.consider(job, partition);
+        }
+    }
 }

@@ -61,6 +61,11 @@ impl<'a> Quotas<'a> {
         self.spent.contains(partition.conf.name.as_str())
     }
 
+    /// Number of partitions in which a job is pending on the limit.
+    pub(crate) fn spent_count(&self) -> usize {
+        self.spent.len()
+    }
+
     /// Counts a job that starts.
     pub(crate) fn start(&mut self, partition: &PartitionView, placed: &Placed) {
         let Some(taken) = self.taken.get_mut(partition.conf.name.as_str()) else { return };

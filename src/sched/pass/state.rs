@@ -9,6 +9,7 @@ use flurm_model::{Amounts, Hold, LimitUsage, Reason, Start, Tenants};
 use crate::backfill::depth::Depth;
 use crate::backfill::plan::Backfill;
 use crate::backfill::timeline::Placed;
+use crate::pass::head::{HeadHints, Infeasible};
 use crate::pass::placement::Candidates;
 use crate::pass::plan::{Explanation, Plan};
 use crate::pass::quota::Quotas;
@@ -72,6 +73,11 @@ pub(crate) struct Pass<'a> {
     pub(super) awaited: BTreeSet<JobId>,
     /// A job starts on the cores of suspended jobs.
     pub(super) starts_on_suspended: bool,
+    pub(super) infeasible: Infeasible,
+    /// Set in a head pass.
+    pub(super) hints: Option<&'a HeadHints>,
+    /// Partitions in which a head pass starts no more jobs.
+    pub(super) halted: BTreeSet<&'a str>,
 }
 
 impl<'a> Pass<'a> {
@@ -106,6 +112,9 @@ impl<'a> Pass<'a> {
             preempt: None,
             awaited: BTreeSet::new(),
             starts_on_suspended: false,
+            infeasible: Infeasible::new(),
+            hints: None,
+            halted: BTreeSet::new(),
             planned_from: snapshot.now,
             together: BTreeSet::new(),
             apart: BTreeSet::new(),

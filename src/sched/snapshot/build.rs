@@ -61,6 +61,25 @@ impl Snapshot {
         if calculator.rules().is_some() {
             pending.sort_by_key(|job| (Reverse(job.priority), job.submit, job.id));
         }
+        let room = crate::PreemptCandidates::of(cluster, now);
+        Self { pending, room, ..Self::resources(cluster, now, nodes, &running) }
+    }
+
+    /// Like [`Self::of`], with an empty queue.
+    pub(crate) fn without_pending(cluster: &Cluster, now: Time) -> Self {
+        let nodes: Vec<&Node> = cluster.nodes().collect();
+        let running: Vec<&Job> = cluster.holding().collect();
+        let room = crate::PreemptCandidates::of(cluster, now);
+        Self { room, ..Self::resources(cluster, now, &nodes, &running) }
+    }
+
+    /// Copies `nodes`, what `running` will release on them, licenses and reservations.
+    pub(crate) fn resources(
+        cluster: &Cluster,
+        now: Time,
+        nodes: &[&Node],
+        running: &[&Job],
+    ) -> Self {
         let mut hardware = Self::hardware(cluster, now, nodes);
         for partition in &mut hardware.partitions {
             partition.closed = cluster.socket_fences(&partition.conf.name);
@@ -72,12 +91,11 @@ impl Snapshot {
             let taken = nodes.iter().map(|node| (node.conf.name.clone(), of(node)));
             partition.taken = taken.filter(|(_, cpus)| *cpus > 0).collect();
         }
-        let plans_ahead = hardware.planned_max > 0;
-        let leaves = if plans_ahead { leaves(cluster, now, nodes, &running) } else { Vec::new() };
+        let plans_ahead = hardware.planned_max > 0 && !running.is_empty();
+        let leaves = if plans_ahead { leaves(cluster, now, nodes, running) } else { Vec::new() };
         let reservations = cluster.reservations().cloned().collect();
-        let room = crate::PreemptCandidates::of(cluster, now);
         let parts = cluster.reserved_parts();
-        Self { pending, leaves, reservations, parts, room, ..hardware }
+        Self { leaves, reservations, parts, ..hardware }
     }
 
     /// Takes a snapshot for feasibility checks: all nodes usable and idle, no pending jobs.

@@ -1,4 +1,4 @@
-//! The leader's loop: schedules jobs, enforces limits, purges old records and executes orders.
+//! The leader's loop: starts the scheduler and the agent, enforces limits and purges old records.
 //!
 //! All work derives from the replicated state, so a new leader needs no handover. Messages still in
 //! flight from a deposed leader are fenced by their term.
@@ -30,7 +30,6 @@ use flurm_ctld::StartEstimates;
 use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
 
 use crate::controller::leader::energy::EnergyPoller;
-use crate::controller::leader::scheduler::Scheduler;
 use crate::controller::leader::timers::Timers;
 use crate::controller::members::{MembershipReconciler, ReloadCause};
 use crate::controller::state::Controller;
@@ -121,7 +120,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
     site_factor::begin(controller, term);
     digest::begin(controller, term);
     handover::hand_back(controller, term);
-    let mut scheduler = Scheduler::default();
+    scheduler::begin(controller, term);
     let mut membership = MembershipReconciler::default();
     let mut energy = EnergyPoller::default();
     let mut accounting = accounting::LeaderTasks::default();
@@ -129,16 +128,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
     let mut watch = controller.raft().watch();
     while controller.leading() == Some(term) {
         let _ = watch.current();
-        let duties = async {
-            timers.poll(controller).await?;
-            // A pending job may have started in the history that a recovery has lost.
-            let is_waiting = controller.replica().cluster().awaited_nodes().len() > 0;
-            if is_waiting && !flurm_base::planted::is("host_starts_jobs_before_nodes_register") {
-                return Ok(());
-            }
-            scheduler.poll(controller).await
-        };
-        if duties.await.is_err() {
+        if timers.poll(controller).await.is_err() {
             E::Rt::sleep(RETRY_DELAY.get()).await;
         }
         controller.update_log_levels();
@@ -146,8 +136,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
         membership.poll(controller, term);
         energy.poll(controller, term);
         accounting.poll(controller, term);
-        let wait = timers.wait(controller).into_iter().chain(scheduler.cooldown_left(controller));
-        let wait = wait.min().unwrap_or(ROUND_MAX.get());
+        let wait = timers.wait(controller).unwrap_or(ROUND_MAX.get());
         let pause = E::Rt::sleep(wait.clamp(Span::millis(1), ROUND_MAX.get()).duration());
         match E::Rt::select2(Box::pin(watch.changed()), Box::pin(pause)).await {
             Select2::First(false) => return,

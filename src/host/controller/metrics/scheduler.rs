@@ -10,8 +10,8 @@ use crate::metrics::{Durations, Page};
 pub(crate) struct SchedulerMetrics {
     /// Passes over the whole queue. They include backfill.
     full: Durations,
-    /// Passes over the head of the queue, between two slow full ones.
-    pub(crate) head: Durations,
+    /// Passes over the head of the queue.
+    head: Durations,
     backfilled: Counter,
     /// Panics, whether or not a job explains them.
     pub(crate) failures: Counter,
@@ -24,6 +24,12 @@ impl SchedulerMetrics {
             self.full.observe(pass.took);
             self.backfilled.inc_by(pass.backfilled as u64);
         }
+    }
+
+    /// Records a head pass.
+    pub(crate) fn head_pass(&self, pass: &SchedulerPass) {
+        self.head.observe(pass.took);
+        self.backfilled.inc_by(pass.backfilled as u64);
     }
 
     pub(super) fn add_to(&self, page: &mut Page) {

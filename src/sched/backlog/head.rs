@@ -1,0 +1,135 @@
+//! A head pass: starts jobs from the head of the queue, between full passes.
+//!
+//! It reads the first classes of each lane and the nodes with free CPUs, and plans no new bookings.
+//! Its cost follows the number of jobs that it starts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use flurm_base::{JobId, Time};
+use flurm_model::{Cluster, Job, LimitUsage, Node, NodeName, PriorityCalculator};
+
+use super::class::Position;
+use super::sample::{GROWTH, Sample};
+use super::{Backlog, Class};
+use crate::pass::head::{HeadHints, HeadPass, Horizon, plan_head};
+use crate::{Policy, STARTS_MAX, Snapshot};
+
+/// No more classes of a lane are read once this many did not block it.
+const CLASSES_MAX: usize = 2 * STARTS_MAX;
+
+/// The eligible classes of one lane.
+struct Lane<'b> {
+    /// Each with the place of its first job in the queue. The first `read` are in the sample, and
+    /// the one that follows precedes all others.
+    classes: Vec<(Position, &'b Class)>,
+    read: usize,
+}
+
+impl<'b> Lane<'b> {
+    /// Adds the next `count` classes to the sample, which `lanes` lanes share.
+    fn read(&mut self, count: usize, lanes: usize, sample: &mut Sample<'b>) {
+        let unread = &mut self.classes[self.read..];
+        if count < unread.len() {
+            unread.select_nth_unstable_by_key(count, |(position, _)| *position);
+        }
+        let count = count.min(unread.len());
+        sample.add(unread[..count].iter().map(|(_, class)| *class), count * lanes);
+        self.read += count;
+    }
+
+    /// The first job of the classes that are not in the sample.
+    fn first_unread(&self) -> Option<JobId> {
+        self.classes.get(self.read).map(|(position, _)| position.job)
+    }
+}
+
+impl Backlog {
+    /// Starts jobs in queue order, reading `size` at first. A job that does not fit ends the pass
+    /// for the nodes of its partition, unless `hints` tell where it will run or that it cannot.
+    pub fn plan_head(
+        &self,
+        now: Time,
+        policy: &Policy,
+        hints: &HeadHints,
+        size: usize,
+    ) -> HeadPass {
+        let cluster = &*self.cluster;
+        let Some(mut snapshot) = head_snapshot(cluster, now, hints) else {
+            return HeadPass::default();
+        };
+        let usage = LimitUsage::apart(cluster, now);
+        let mut sample = Sample::new(self, now, size);
+        let mut lanes = self.lanes(now, &sample.calculator);
+        let count = lanes.len();
+        for lane in &mut lanes {
+            lane.read((size / count).max(1), count, &mut sample);
+        }
+        loop {
+            let first_unread = |(at, lane): (usize, &Lane<'_>)| Some((lane.first_unread()?, at));
+            let unread: BTreeMap<JobId, usize> =
+                lanes.iter().enumerate().filter_map(first_unread).collect();
+            snapshot.pending = sample.views(unread.keys().copied());
+            let horizon = Horizon {
+                is_last: &|job| sample.is_last(job),
+                is_unread: &|job| unread.contains_key(&job),
+            };
+            let (pass, open, reached) =
+                plan_head(&snapshot, usage.clone(), policy, hints, &horizon);
+            let short = reached.iter().map(|job| unread[job]);
+            let short: Vec<usize> = short.filter(|at| lanes[*at].read < CLASSES_MAX).collect();
+            if open.is_empty() && short.is_empty() {
+                return pass;
+            }
+            sample.deepen(&open);
+            for at in short {
+                let more = lanes[at].read * (GROWTH - 1);
+                lanes[at].read(more, count, &mut sample);
+            }
+        }
+    }
+
+    fn lanes(&self, now: Time, calculator: &PriorityCalculator<'_>) -> Vec<Lane<'_>> {
+        let mut lanes: Vec<Lane<'_>> = Vec::new();
+        let mut current: &[u8] = &[];
+        for (key, class) in &self.classes {
+            if class.eligible_from > now || class.is_overdue(now) {
+                continue;
+            }
+            let mut position = class.front;
+            if calculator.rules().is_some() {
+                let job = self.cluster.job(position.job).expect("indexed jobs exist");
+                position.rank = -i64::from(calculator.priority(job));
+            }
+            match lanes.last_mut().filter(|_| key.lane() == current) {
+                Some(lane) => lane.classes.push((position, class)),
+                None => lanes.push(Lane { classes: vec![(position, class)], read: 0 }),
+            }
+            current = key.lane();
+        }
+        lanes
+    }
+}
+
+/// Copies the nodes on which a job could start or has a booking in `hints`; `None` if all are full.
+fn head_snapshot(cluster: &Cluster, now: Time, hints: &HeadHints) -> Option<Snapshot> {
+    let shares = cluster.partitions().any(|partition| partition.conf.rows_max() > 1);
+    let with = |booked: &BTreeSet<NodeName>| -> Vec<&Node> {
+        if shares { cluster.nodes().collect() } else { cluster.nodes_with_room(booked) }
+    };
+    let mut nodes = with(&BTreeSet::new());
+    if nodes.is_empty() {
+        return None;
+    }
+    let booked = hints.booked_nodes(cluster);
+    if !booked.is_empty() {
+        nodes = with(&booked);
+    }
+    // Only bookings depend on when the running jobs end.
+    let there = nodes.iter().filter(|_| !booked.is_empty());
+    let mut running: Vec<&Job> = there.flat_map(|node| cluster.jobs_on(&node.conf.name)).collect();
+    running.sort_unstable_by_key(|job| job.id);
+    running.dedup_by_key(|job| job.id);
+    let mut snapshot = Snapshot::resources(cluster, now, &nodes, &running);
+    snapshot.room.ranks = cluster.ranks();
+    Some(snapshot)
+}

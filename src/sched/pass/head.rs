@@ -1,0 +1,152 @@
+//! The rules of a head pass, which sees only some jobs and some nodes.
+//!
+//! Whatever it cannot judge halts a partition: no later job starts on that partition's nodes. So it
+//! never delays a job that a full pass would have booked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use flurm_base::JobId;
+use flurm_model::{Cluster, Job, JobSpec, LimitUsage, NodeBounds, NodeName, PartitionName, Start};
+
+use crate::pass::state::Pass;
+use crate::select::demand::Demand;
+use crate::{JobView, PartitionView, Plan, Policy, Snapshot};
+
+/// Requests that do not fit in a partition even if all its usable nodes are idle.
+pub(crate) type Infeasible = BTreeMap<(JobId, PartitionName), Arc<JobSpec>>;
+
+/// What the last full pass found out about the jobs that did not fit. An entry applies only while
+/// the job has the same request.
+#[derive(Debug, Default)]
+pub struct HeadHints {
+    /// The first jobs with a booking, and its nodes.
+    booked: BTreeMap<JobId, (Arc<JobSpec>, Vec<NodeName>)>,
+    infeasible: Infeasible,
+}
+
+impl HeadHints {
+    pub(crate) fn new(
+        snapshot: &Snapshot,
+        plan: &Plan,
+        first: &[JobId],
+        mut infeasible: Infeasible,
+    ) -> Self {
+        infeasible.retain(|(job, _), _| !plan.planned.contains_key(job));
+        // A job that does not fit may preempt others instead of waiting for its booking.
+        let first: BTreeSet<&JobId> =
+            first.iter().filter(|_| snapshot.room.ranks.is_off()).collect();
+        let booking = |job: &JobView| {
+            let planned = plan.planned.get(&job.id).filter(|_| first.contains(&job.id))?;
+            Some((job.id, (Arc::clone(&job.spec), planned.nodes.clone())))
+        };
+        Self { booked: snapshot.pending.iter().filter_map(booking).collect(), infeasible }
+    }
+
+    /// The nodes that are booked for jobs which are still pending.
+    pub(crate) fn booked_nodes(&self, cluster: &Cluster) -> BTreeSet<NodeName> {
+        let waits = |job: JobId| cluster.job(job).is_some_and(Job::is_startable);
+        let bookings = self.booked.iter().filter(|(job, _)| waits(**job));
+        bookings.flat_map(|(_, (_, nodes))| nodes.iter().cloned()).collect()
+    }
+
+    fn is_booked(&self, job: &JobView) -> bool {
+        self.booked.get(&job.id).is_some_and(|(spec, _)| Arc::ptr_eq(spec, &job.spec))
+    }
+
+    fn is_infeasible(&self, job: &JobView, partition: &PartitionView) -> bool {
+        let spec = self.infeasible.get(&(job.id, partition.conf.name.clone()));
+        spec.is_some_and(|spec| Arc::ptr_eq(spec, &job.spec))
+    }
+}
+
+/// Result of [`crate::Backlog::plan_head`].
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct HeadPass {
+    /// Jobs to start, in order.
+    pub starts: Vec<Start>,
+    /// How many of them start ahead of a job that waits for resources.
+    pub backfilled: usize,
+}
+
+/// Where the jobs of a snapshot end.
+pub(crate) struct Horizon<'h> {
+    /// Whether a job stands for further ones with the same request.
+    pub(crate) is_last: &'h dyn Fn(JobId) -> bool,
+    /// Whether a job only marks the place from which the jobs of its partitions are unknown.
+    pub(crate) is_unread: &'h dyn Fn(JobId) -> bool,
+}
+
+/// Runs a head pass. Also returns the last jobs that had an effect, which make the result invalid,
+/// and the unread jobs that halted a partition.
+pub(crate) fn plan_head(
+    snapshot: &Snapshot,
+    ledger: Option<LimitUsage<'_>>,
+    policy: &Policy,
+    hints: &HeadHints,
+    horizon: &Horizon<'_>,
+) -> (HeadPass, Vec<JobId>, BTreeSet<JobId>) {
+    let mut pass = Pass::new(snapshot, ledger, policy);
+    pass.hints = Some(hints);
+    let (mut open, mut reached, mut is_over) = (Vec::new(), BTreeSet::new(), false);
+    pass.walk(|pass, job, partition| {
+        // The other components of a hetjob may be anywhere in the queue.
+        is_over |= job.het.is_some();
+        if is_over || pass.is_halted(partition) {
+            return;
+        }
+        if (horizon.is_unread)(job.id) {
+            reached.insert(job.id);
+            pass.halt(partition);
+        } else if job.spec.contiguous {
+            // Nodes that are adjacent in the snapshot need not be contiguous.
+            pass.halt(partition);
+        } else if pass.has_effect(job, partition)
+            && (horizon.is_last)(job.id)
+            && !pass.is_halted(partition)
+        {
+            open.push(job.id);
+        }
+    });
+    let backfilled = pass.depth.starts() as usize;
+    (HeadPass { starts: pass.starts, backfilled }, open, reached)
+}
+
+impl<'a> Pass<'a> {
+    /// Handles a job that does not fit in a head pass. `nth` of its array tasks have started.
+    pub(super) fn wait_in_head(
+        &mut self,
+        hints: &HeadHints,
+        (job, partition): (&'a JobView, &'a PartitionView),
+        demand: &Demand,
+        bounds: &NodeBounds,
+        (nth, licenses): (u32, &[(String, u32)]),
+    ) {
+        if hints.is_infeasible(job, partition) {
+            return;
+        }
+        if !self.snapshot.room.ranks.is_off() {
+            // Victims may be releasing nodes for it.
+            self.licenses.take(licenses);
+        } else if self.backfill.is_some() && hints.is_booked(job) {
+            let tasks = job.tasks_startable - nth;
+            let booked = self.depth.book(job, partition, tasks);
+            self.plan_backfill(job, partition, demand, bounds, (booked, tasks));
+            if self.backfill.as_ref().is_some_and(|backfill| backfill.start_of(job.id).is_some()) {
+                return;
+            }
+        }
+        self.halt(partition);
+    }
+
+    fn halt(&mut self, partition: &'a PartitionView) {
+        self.halted.insert(partition.conf.name.as_str());
+        self.reserved.extend(&partition.nodes);
+        self.candidates.clear();
+    }
+
+    fn is_halted(&self, partition: &PartitionView) -> bool {
+        self.halted.contains(partition.conf.name.as_str())
+    }
+}

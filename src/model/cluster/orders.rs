@@ -214,3 +214,25 @@ fn awaits_suspension(job: &Job, node: &NodeName, resume: bool, sequence: u32) ->
         && share.is_some_and(|share| share.state == NodeAllocationState::Held)
         && last.is_some_and(|last| last.untold.contains(node))
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::test_support::{ALICE, Kit};
+
+    #[test]
+    fn an_order_applies_until_it_is_confirmed_or_superseded() {
+        let mut kit = Kit::new(2);
+        let job = kit.submits();
+        kit.starts(job, &["n1", "n2"]);
+        let mut orders: Vec<_> = kit.cluster.outstanding().collect();
+        kit.cancels(job, ALICE);
+        orders.extend(kit.cluster.outstanding());
+        let applies =
+            |kit: &Kit| Vec::from_iter(orders.iter().map(|it| kit.cluster.is_outstanding(it)));
+        assert_eq!(applies(&kit), [false, true, true]);
+        kit.epilog(job, "n2");
+        assert_eq!((applies(&kit), kit.cluster.order_sources()), (vec![false, true, false], 1));
+        kit.epilog(job, "n1");
+        assert_eq!((applies(&kit), kit.cluster.order_sources()), (vec![false; 3], 0));
+    }
+}

@@ -210,3 +210,36 @@ fn the_record_with_the_array_id_is_purged_last() {
         assert!(left == 0 || known(&kit) == [array]);
     }
 }
+
+/// An array of `count` tasks with mail, of which all but the last have their own record.
+fn divided(kit: &mut Kit, count: u32) -> JobId {
+    let mut spec = array(&format!("1-{count}"), None);
+    spec.mail.types = crate::mail_types::END;
+    let id = kit.try_submit(spec).expect("the array is accepted");
+    let changes = Box::new(JobChanges { nice: Some(1), ..JobChanges::default() });
+    kit.act_on_tasks(id, Some(&format!("1-{}", count - 1)), TaskAct::Update(changes));
+    id
+}
+
+#[test]
+fn the_end_of_a_task_costs_the_same_in_any_array() {
+    let work = |count: u32| {
+        let mut kit = Kit::new(1);
+        let id = divided(&mut kit, count);
+        let mut dependent = spec();
+        dependent.requests.dependency = Some(format!("afterany:{id}"));
+        let any = kit.try_submit(dependent).expect("the dependent is accepted");
+        let kill = |tasks| {
+            let act = TaskAct::Kill { signal: 9, flags: 0 };
+            Command::OfTasks { at: kit.now, by: ALICE, array: id, tasks, act }
+        };
+        let (first, all) = (kill(Some(tasks("1"))), kill(None));
+        let (_, work) = flurm_base::work::limit(u64::MAX, || kit.cluster.apply(&first));
+        assert_eq!(kit.job(any).reason, Reason::Dependency);
+        assert!(kit.orders().is_empty(), "no mail before the last task ends");
+        kit.apply(&all);
+        assert_eq!((kit.job(any).reason, kit.orders().len()), (Reason::None, 1));
+        work
+    };
+    assert_eq!(work(10), work(1_000));
+}

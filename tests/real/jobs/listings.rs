@@ -12,13 +12,16 @@ use crate::{ALICE, BOB, alice, each_release};
 
 /// More records than are listed without the cache.
 const TASKS: usize = 140;
-/// Makes a listing of [`TASKS`] records larger than 1 MiB.
-const COMMENT_BYTES: usize = 8_000;
+const COMMENT_BYTES: usize = 1_000;
+/// Two such paths make a listing of [`TASKS`] records larger than 1 MiB.
+const PATH_BYTES: usize = 4_000;
 
 /// Submits a held array with a record for each task.
 fn divided_array(client: &Client, tasks: usize) -> u32 {
     let comment = format!("--comment={}", "c".repeat(COMMENT_BYTES));
-    let id = client.sbatch(&["-H", "-J", "old", &format!("--array=1-{tasks}"), &comment], "true");
+    let (array, path) = (format!("--array=1-{tasks}"), "/p".repeat(PATH_BYTES / 2));
+    let id =
+        client.sbatch(&["-H", "-J", "old", "-o", &path, "-e", &path, &array, &comment], "true");
     client.run("scontrol", &["update", &format!("JobId={id}_[2-{tasks}]"), "Nice=1"]).ok();
     id
 }

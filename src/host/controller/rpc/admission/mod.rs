@@ -146,10 +146,10 @@ pub(super) async fn admit<'a, E: Env>(
     let time_left = |timeout| Some(arrived + class.wait_max(timeout)? - clock.monotonic());
     // Whoever replays a credential must not spend its owner's tokens.
     if level < Level::SlurmUser && !verified.replayed {
-        let (admission, conf) = (controller.admission(), controller.setup().conf());
-        let timeout = conf.times.message_timeout;
+        let (admission, files) = (controller.admission(), controller.setup().files());
+        let timeout = files.conf.times.message_timeout;
         let request = Some((msg_type, &peer.addr));
-        if let Err(refill_in) = admission.buckets.take(conf, (uid, clock.monotonic()), request) {
+        if let Err(refill_in) = admission.buckets.take(files, (uid, clock.monotonic()), request) {
             admission.count(Throttle::RateLimit);
             let deadline = arrived + class.wait_max(timeout).unwrap_or(timeout);
             if is_backoff_supported(release)
@@ -239,7 +239,7 @@ async fn wait_for_token<E: Env>(
     };
     while clock.monotonic() + refill_in <= deadline {
         E::Rt::sleep(refill_in.duration()).await;
-        match admission.buckets.take(controller.setup().conf(), (uid, clock.monotonic()), None) {
+        match admission.buckets.take(controller.setup().files(), (uid, clock.monotonic()), None) {
             Ok(()) => return true,
             Err(next) => refill_in = next,
         }

@@ -9,25 +9,26 @@ use flurm_rt::Addr;
 use flurm_wire::names;
 
 use crate::log_target::CONTROLLER_RPC;
+use crate::setup::Files;
 
-/// The token buckets, and the configuration that they belong to. As in slurmctld, a reconfigure
-/// fills every bucket.
+/// The token buckets, and the reading of the files that they belong to. As in slurmctld, a
+/// reconfigure fills every bucket, even if no file has changed.
 #[derive(Default)]
-pub(super) struct Buckets(Mutex<Option<(Arc<Conf>, Option<RateLimiter>)>>);
+pub(super) struct Buckets(Mutex<Option<(Arc<Files>, Option<RateLimiter>)>>);
 
 impl Buckets {
     /// Takes a token, or returns the time until the next refill. A refusal is logged only if
     /// `request` gives its type and source.
     pub(super) fn take(
         &self,
-        conf: Arc<Conf>,
+        files: Arc<Files>,
         (uid, now): (u32, Span),
         request: Option<(u16, &Addr)>,
     ) -> Result<(), Span> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if state.as_ref().is_none_or(|(known, _)| !Arc::ptr_eq(known, &conf)) {
-            let limiter = limiter(&conf);
-            *state = Some((conf, limiter));
+        if state.as_ref().is_none_or(|(known, _)| !Arc::ptr_eq(known, &files)) {
+            let limiter = limiter(&files.conf);
+            *state = Some((files, limiter));
         }
         let Some((_, Some(limiter))) = &mut *state else { return Ok(()) };
         match limiter.take(uid, now) {

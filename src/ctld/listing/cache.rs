@@ -21,7 +21,7 @@ static BYTES_MAX: Knob<usize> =
 const VARIANTS_MAX: usize = 8;
 
 /// Encoded job records. A record is reused while its job, the cluster's [`ConfigSnapshot`] and the job's
-/// [`Stability`](crate::view::job::Stability) are unchanged. It does not depend on the viewer.
+/// `Stability` are unchanged. It does not depend on the viewer.
 #[derive(Debug, Default)]
 pub struct Cache {
     config: Option<ConfigSnapshot>,

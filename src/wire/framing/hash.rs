@@ -54,11 +54,6 @@ pub fn k12_block(parts: impl Iterator<Item = Vec<u8>>, msg_type: u16) -> Vec<u8>
     [&[KIND_K12][..], &digest].concat()
 }
 
-/// The payload that covers only the message type.
-pub fn type_block(msg_type: u16) -> Vec<u8> {
-    [&[KIND_NONE][..], &msg_type.to_be_bytes()].concat()
-}
-
 /// Checks a verified credential's payload against its message. The caller decides what coverage is
 /// sufficient.
 pub fn check_hash(payload: &[u8], body: &[u8], msg_type: u16) -> Result<Coverage, HashMismatch> {
@@ -103,7 +98,6 @@ mod tests {
         let body: Vec<u8> = (0..=u8::MAX).cycle().take(30_000).collect();
         let block = k12_block(body.chunks(7_001).map(<[u8]>::to_vec), 2004);
         assert_eq!(block, hash_block(HashKind::K12, &body, 2004));
-        assert_eq!(check_hash(&type_block(2004), &body, 2004), Ok(Coverage::TypeOnly));
     }
 
     #[test]

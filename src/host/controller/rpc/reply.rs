@@ -8,7 +8,7 @@ use std::time::Duration;
 use flurm_base::knob::Knob;
 use flurm_ctld::listing::Listing;
 use flurm_rt::{AsyncRuntime, Env, Net};
-use flurm_wire::hash::{HashKind, hash_block, k12_block, type_block};
+use flurm_wire::hash::{HashKind, hash_block, k12_block};
 use flurm_wire::messages::ReturnCode;
 use flurm_wire::{AuthBlock, Errno, Header, Message, Release, frame};
 
@@ -31,8 +31,6 @@ static REPLY_MAX: Knob<Duration> = Knob::new(
 const CHUNK_MAX: Duration = Duration::from_secs(10);
 /// Timeout for writing a whole listing.
 const LISTING_MAX: Duration = Duration::from_secs(120);
-/// Largest listing whose credential always covers the body.
-const HASHED_BYTES_MAX: usize = 1 << 20;
 
 /// A reply, encoded for the client's release.
 pub(crate) struct Response {
@@ -137,13 +135,6 @@ async fn sign<E: Env>(
     let payload = match &response.body {
         _ if matches!(kind, Kind::None | Kind::Jwt) => Vec::new(),
         Body::Whole(body) => hash_block(HashKind::K12, body, response.msg_type),
-        // Hashing takes longer than all other work for a cached listing, and delays its first byte.
-        Body::Streamed { listing, .. }
-            if listing.length() > HASHED_BYTES_MAX
-                && !setup.conf().communication_parameters.has("block_zero_hash") =>
-        {
-            type_block(response.msg_type)
-        }
         Body::Streamed { listing, .. } => {
             let listing = Arc::clone(listing);
             let hash = move || k12_block(listing.chunks(), listing.msg_type());

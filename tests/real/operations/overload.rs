@@ -11,9 +11,12 @@ use crate::{ALICE, BOB, alice, each_release};
 
 /// Starts `count` concurrent submissions of a held job.
 fn start_submissions(client: &Client, count: usize) -> Child {
-    let script = format!("seq {count} | xargs -P {count} -I @ sbatch -v -H --wrap true 2>&1");
-    let quiet = format!("{script} | grep -E 'Submitted|rate limited|retrying|error'");
-    client.command("sh", &["-c", &quiet]).stdout(Stdio::piped()).spawn().unwrap()
+    // The side roots have no grep or xargs. Unfiltered output could fill the pipe.
+    let script = format!(
+        "for _ in $(seq {count}); do sbatch -v -H --wrap true 2>&1 & done | while read -r line; do \
+         case $line in *Submitted*|*limited*|*retrying*|*error*) echo \"$line\";; esac; done"
+    );
+    client.command("sh", &["-c", &script]).stdout(Stdio::piped()).spawn().unwrap()
 }
 
 /// Waits until all submissions are accepted, and returns what the clients printed.
@@ -130,7 +133,7 @@ fn a_burst_of_one_user_is_served_in_full() {
     }
     each_release(&Shape::small().line("MessageTimeout=60"), |_, alice| {
         finish_submissions(start_submissions(alice, 200), 200);
-        let steps = "seq 200 | xargs -P 200 -I @ srun -Q --overlap -n1 echo ran";
+        let steps = "for _ in $(seq 200); do srun -Q --overlap -n1 echo ran & done; wait";
         let printed = alice.run("salloc", &["-Q", "-n1", "sh", "-c", steps]).ok();
         assert_eq!(printed.matches("ran").count(), 200);
     });

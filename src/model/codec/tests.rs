@@ -475,7 +475,7 @@ fn a_restored_snapshot_is_consistent() {
 
 /// Formats before 12 do not record whether memory was requested explicitly.
 fn without_memory_set(mut cluster: Cluster) -> Cluster {
-    cluster.jobs.values_mut().for_each(|job| {
+    cluster.jobs.update_all(|job| {
         let mut spec = (*job.spec).clone();
         spec.requests.bitflags &= !crate::MEMORY_SET;
         job.spec = spec.into();
@@ -485,10 +485,14 @@ fn without_memory_set(mut cluster: Cluster) -> Cluster {
 
 /// Formats before 12 record CPU counts but not cores.
 fn without_cores(mut cluster: Cluster) -> Cluster {
-    let allocations = cluster.jobs.values_mut().filter_map(|job| job.allocation.as_mut());
-    allocations.flat_map(|all| &mut all.shares).for_each(|share| share.cores.clear());
-    let steps = cluster.steps.values_mut().flat_map(|steps| steps.running.values_mut());
-    steps.flat_map(|step| &mut step.parts).for_each(|part| part.cores.clear());
+    cluster.jobs.update_all(|job| {
+        let shares = job.allocation.iter_mut().flat_map(|all| &mut all.shares);
+        shares.for_each(|share| share.cores.clear());
+    });
+    cluster.steps.update_all(|steps| {
+        let parts = steps.running.values_mut().flat_map(|step| &mut step.parts);
+        parts.for_each(|part| part.cores.clear());
+    });
     cluster.reindex();
     cluster
 }

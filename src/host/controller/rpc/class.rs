@@ -65,6 +65,8 @@ pub(super) fn is_cheap(message: &Message) -> bool {
         Message::RequestSubmitBatchJob(desc) | Message::RequestResourceAllocation(desc) => {
             is_plain(desc)
         }
+        // scancel sends one for each job.
+        Message::RequestKillJob(kill) => kill.sjob_id.as_deref().is_none_or(|id| !id.contains('_')),
         Message::MessageNodeRegistrationStatus(report) => report.dynamic_conf.is_none(),
         Message::RequestCompleteBatchScript(_)
         | Message::MessageEpilogComplete(_)

@@ -1,6 +1,6 @@
 //! Scheduling latency after a job ends in a full cluster.
 //!
-//! Starts from the replicated state, so the cost of the snapshot is included.
+//! Starts from the replicated state, and runs the leader's passes, with the upkeep of their index.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -11,9 +11,12 @@ use flurm_model::{
     NodeAllocation, NodeAllocationState, NodeConf, NodeFacts, NodeName, PartitionConf,
     PartitionName, Reply, Settings, Size,
 };
-use flurm_sched::{Snapshot, first_in_line, plan};
+use flurm_sched::{Backlog, Policy, SampleSizes};
 
 use crate::{CPUS, FIRST, Lcg, NOW, PLANNED_MAX, ROUNDS};
+
+/// Number of jobs that the leader's full pass reads at first.
+const SAMPLE: usize = 1_500;
 
 fn config(nodes: usize) -> Config {
     let node = |at: usize| NodeConf {
@@ -159,18 +162,18 @@ pub(crate) fn table() {
         let running: Vec<JobId> =
             cluster.jobs().filter(|job| job.base == JobBase::Running).map(|job| job.id).collect();
         let (mut quick, mut whole, mut started) = (Vec::new(), Vec::new(), 0);
+        let (policy, sizes) = (Policy::default(), SampleSizes { full: SAMPLE, head: FIRST });
+        let mut backlog = Backlog::of(Arc::new(cluster.clone()));
         for round in 0..ROUNDS {
             let begin = Instant::now();
-            let snapshot = Snapshot::of(&cluster, NOW);
-            let first = first_in_line(&snapshot, FIRST);
-            let ahead = plan(&snapshot).planned;
-            let places = first.iter().filter_map(|job| ahead.get(job));
-            let places = places.flat_map(|planned| planned.nodes.iter().cloned()).collect();
+            backlog = backlog.advance(Arc::new(cluster.clone()));
+            let hints = backlog.plan(NOW, &policy, sizes).0.expect("the pass succeeds").hints;
             whole.push(ms(begin));
             let now = NOW + Span::secs(1 + round as u64);
             end(&mut cluster, now, running[round * 7]);
             let begin = Instant::now();
-            let planned = plan(&Snapshot::among(&cluster, now, &first, &places));
+            backlog = backlog.advance(Arc::new(cluster.clone()));
+            let planned = backlog.plan_head(now, &policy, &hints, FIRST);
             quick.push(ms(begin));
             started += planned.starts.len();
             let schedule =

@@ -131,17 +131,8 @@ pub(crate) fn kill_jobs(
     let (pending, others): (Vec<&Job>, Vec<&Job>) =
         mine.filter(allowed).partition(|job| job.base == JobBase::Pending);
     // Pending jobs go first, or they would start on the nodes that the others free.
-    let mine = || pending.iter().chain(&others);
-    let chosen: BTreeSet<JobId> =
-        mine().filter(|job| job.het.is_some()).map(|job| job.id).collect();
-    for job in mine() {
-        let found = match &job.het {
-            // Signalling the hetjob leader covers all components.
-            Some(het) if job.is_led() && chosen.contains(&het.leader) => continue,
-            Some(_) if !job.is_led() => Found::Het(job.id),
-            _ => Found::Job(job.id),
-        };
-        ids.push(job.id);
+    for (id, found) in targets(&[pending, others].concat()) {
+        ids.push(id);
         commands.push(Box::new(found.command(now, by, act()).0));
     }
     let gather = match refused.is_empty() {
@@ -149,6 +140,17 @@ pub(crate) fn kill_jobs(
         false => Gather::PartlyKilled { jobs: ids, refused },
     };
     Ok(Decision::ProposeMany(commands, gather))
+}
+
+/// The target for each job, except for hetjob components that signalling their leader covers.
+fn targets(jobs: &[&Job]) -> impl Iterator<Item = (JobId, Found)> {
+    let chosen: BTreeSet<JobId> =
+        jobs.iter().filter(|job| job.het.is_some()).map(|job| job.id).collect();
+    jobs.iter().filter_map(move |job| match &job.het {
+        Some(het) if job.is_led() && chosen.contains(&het.leader) => None,
+        Some(_) if !job.is_led() => Some((job.id, Found::Het(job.id))),
+        _ => Some((job.id, Found::Job(job.id))),
+    })
 }
 
 /// Builds the reply for several committed commands. `replies` are in command order.

@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{Time, hostlist};
 use flurm_model::{
-    Cluster, Memory, NodeFlags, NodeName, PartitionConf, PartitionName, PriorityCalculator,
-    reservation_flags,
+    Cluster, Memory, NodeFlags, NodeName, PartitionConf, PriorityCalculator, reservation_flags,
 };
 use flurm_wire::{Bits, INFINITE, NO_VAL, Release, UnixTime};
 
@@ -28,7 +27,6 @@ pub struct ViewContext<'a> {
     /// The state flags of the nodes in active reservations.
     reserved: OnceCell<BTreeMap<&'a str, u32>>,
     calculator: OnceCell<PriorityCalculator<'a>>,
-    largest: RefCell<BTreeMap<&'a str, u32>>,
     /// The unusable nodes of each partition.
     unusable: RefCell<BTreeMap<&'a str, Option<String>>>,
 }
@@ -44,7 +42,6 @@ impl<'a> ViewContext<'a> {
             planned: OnceCell::new(),
             reserved: OnceCell::new(),
             calculator: OnceCell::new(),
-            largest: RefCell::default(),
             unusable: RefCell::default(),
         }
     }
@@ -89,16 +86,6 @@ impl<'a> ViewContext<'a> {
     /// Returns the priority calculator.
     pub(crate) fn calculator(&self) -> &PriorityCalculator<'a> {
         self.calculator.get_or_init(|| PriorityCalculator::new(self.cluster, self.now))
-    }
-
-    /// CPUs of a partition's largest node, at least one; `None` if there is no such partition.
-    pub(crate) fn largest_node(&self, partition: &PartitionName) -> Option<u32> {
-        let conf = &self.cluster.partition(partition.as_str())?.conf;
-        let largest = *self.largest.borrow_mut().entry(conf.name.as_str()).or_insert_with(|| {
-            let nodes = conf.nodes.iter().filter_map(|name| self.cluster.node(name.as_str()));
-            nodes.map(|node| node.conf.cpus).max().unwrap_or(1).max(1)
-        });
-        Some(largest)
     }
 
     /// The unusable nodes of a partition as a host list; `None` if it has none.

@@ -317,8 +317,9 @@ impl ViewContext<'_> {
         };
         // Most jobs need no more nodes however small these are, which saves finding the largest.
         let waits = job.base == JobBase::Pending && on_nodes_of(1) > size.nodes_min;
-        let largest = job.partitions.first().filter(|_| waits).and_then(|it| self.largest_node(it));
-        largest.map_or(size.nodes_min, on_nodes_of)
+        let partition = job.partitions.first().filter(|_| waits);
+        let largest = partition.and_then(|name| self.cluster.largest_node_cpus(name.as_str()));
+        largest.map_or(size.nodes_min, |cpus| on_nodes_of(cpus.max(1)))
     }
 
     fn put_size(&self, job: &Job, info: &mut JobInfo) {

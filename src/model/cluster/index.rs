@@ -74,6 +74,10 @@ pub(crate) struct Index {
     pub(crate) step_limits: OrdSet<(Time, JobId)>,
     pub(crate) requests_by_age: OrdSet<(Time, RequestKey)>,
     pub(crate) node_order: Shared<Vec<NodeName>>,
+    /// For each entry of `node_order`, its position in the order of names.
+    pub(crate) node_ranks: Shared<Vec<usize>>,
+    /// CPUs of each partition's largest node.
+    pub(crate) cpus_max: Shared<BTreeMap<PartitionName, u32>>,
     pub(crate) partition_order: Shared<Vec<PartitionName>>,
     pub(crate) members: Shared<BTreeMap<PartitionName, BTreeSet<NodeName>>>,
     /// `members` as sorted node indexes.
@@ -141,10 +145,16 @@ impl Index {
 
     /// Rebuilds node order, partition order and partition membership.
     fn order_tables(&mut self, cluster: &Cluster) {
-        let mut nodes: Vec<_> = cluster.nodes.values().map(|n| (n.index, &n.conf.name)).collect();
+        let ranked = cluster.nodes.values().enumerate();
+        let mut nodes: Vec<_> = ranked.map(|(rank, n)| (n.index, rank, &n.conf.name)).collect();
         nodes.sort();
-        self.node_order =
-            Shared::from(nodes.into_iter().map(|(_, name)| name.clone()).collect::<Vec<_>>());
+        self.node_order = Vec::from_iter(nodes.iter().map(|(.., name)| (*name).clone())).into();
+        self.node_ranks = Vec::from_iter(nodes.iter().map(|(_, rank, _)| *rank)).into();
+        let cpus_max = |partition: &Partition| {
+            let nodes = partition.conf.nodes.iter().filter_map(|name| cluster.nodes.get(name));
+            (partition.conf.name.clone(), nodes.map(|node| node.conf.cpus).max().unwrap_or(0))
+        };
+        self.cpus_max = BTreeMap::from_iter(cluster.partitions.values().map(cpus_max)).into();
         let mut partitions: Vec<_> =
             cluster.partitions.values().map(|p| (p.index, &p.conf.name)).collect();
         partitions.sort();

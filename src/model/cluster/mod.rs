@@ -30,6 +30,9 @@ use crate::{
     NodeName, NodeUse, Order, Partition, PartitionName, Settings, Tenants,
 };
 
+/// Number of nodes that [`Cluster::nodes`] looks up by name.
+const NODE_LOOKUPS_MAX: usize = 32;
+
 /// When each table last changed, for answering clients with "no change".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Updated {
@@ -229,8 +232,20 @@ impl Cluster {
 
     /// All nodes, in the configuration's order.
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
-        let node = |name| self.nodes.get(name).expect("indexed nodes exist");
-        self.index.node_order.iter().map(node)
+        // Beyond the first few, one walk over the table is much faster than a lookup for each name.
+        let (names, ranks) = (&self.index.node_order, &self.index.node_ranks);
+        let is_indexed = self.nodes.len() == names.len();
+        let first = if is_indexed { NODE_LOOKUPS_MAX.min(names.len()) } else { names.len() };
+        let mut by_name = None;
+        let ranked = move |rank: &usize| {
+            by_name.get_or_insert_with(|| Vec::from_iter(self.nodes.values()))[*rank]
+        };
+        self.nodes_from(0).take(first).chain(ranks[first..].iter().map(ranked))
+    }
+
+    /// CPUs of a partition's largest node, or 0 if it has none; `None` if it does not exist.
+    pub fn largest_node_cpus(&self, partition: &str) -> Option<u32> {
+        self.index.cpus_max.get(partition).copied()
     }
 
     /// Like [`Self::nodes`], without the first `skipped`. Lets a reader resume a walk.

@@ -551,6 +551,15 @@ fn check_events(before: &Cluster, after: &Cluster, events: &[Event]) {
     }
 }
 
+#[test]
+fn many_nodes_come_in_the_order_of_the_configuration() {
+    let cluster = Kit::new(120).cluster;
+    let names = cluster.nodes().map(|node| node.conf.name.to_string());
+    assert!(names.eq((1..=120).map(|at| format!("n{at}"))));
+    let partition = cluster.partition_default().unwrap().conf.name.as_str();
+    assert_eq!(cluster.largest_node_cpus(partition), Some(NODE_CPUS));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig {
         failure_persistence: None, ..ProptestConfig::default()

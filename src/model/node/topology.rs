@@ -45,6 +45,14 @@ impl Topology {
     /// Each node's switch at every level, from its leaf to its root. Where a level is skipped, the
     /// switch below stands for it. A node on several leaves uses the first.
     pub fn ways_up(&self) -> BTreeMap<&NodeName, Vec<u16>> {
+        self.ways_up_where(|_| true)
+    }
+
+    /// Like [`Self::ways_up`], for the nodes that `is_wanted` selects.
+    pub fn ways_up_where(
+        &self,
+        is_wanted: impl Fn(&NodeName) -> bool,
+    ) -> BTreeMap<&NodeName, Vec<u16>> {
         let mut paths = BTreeMap::new();
         for (at, leaf) in self.switches.iter().enumerate().filter(|(_, one)| !one.nodes.is_empty())
         {
@@ -59,7 +67,7 @@ impl Topology {
                 path.push(above);
                 next = switch.and_then(|switch| switch.parent);
             }
-            for node in &leaf.nodes {
+            for node in leaf.nodes.iter().filter(|node| is_wanted(node)) {
                 paths.entry(node).or_insert_with(|| path.clone());
             }
         }

@@ -11,8 +11,8 @@ use crate::select::place::place;
 use crate::select::shortage::{Supply, summary};
 use crate::{PartitionView, Snapshot};
 
-/// Nodes sampled per partition in addition to the job's minimum node count.
-const FEW: usize = 16;
+/// Nodes per partition, beyond the job's minimum node count, in the first and second sample.
+const SPARE_NODES: [usize; 2] = [0, 16];
 
 /// Checks that a job could ever run in one of `partitions`, and in one of its reservations.
 pub fn could_run(
@@ -62,11 +62,12 @@ fn could_run_anywhere(
     partitions: &[PartitionName],
 ) -> Result<(), Refusal> {
     // Nodes adjacent in the sample need not be contiguous.
-    if !spec.contiguous {
-        let nodes = few_nodes(cluster, spec, partitions);
-        if feasible(&Snapshot::idle_of(cluster, now, &nodes), spec, partitions).is_ok() {
-            return Ok(());
-        }
+    let fits = |spare: usize| {
+        let nodes = few_nodes(cluster, spec, partitions, spare);
+        feasible(&Snapshot::idle_of(cluster, now, &nodes), spec, partitions).is_ok()
+    };
+    if !spec.contiguous && SPARE_NODES.into_iter().any(fits) {
+        return Ok(());
     }
     feasible(&Snapshot::idle(cluster, now), spec, partitions)
 }
@@ -76,8 +77,10 @@ fn few_nodes<'c>(
     cluster: &'c Cluster,
     spec: &JobSpec,
     partitions: &[PartitionName],
+    spare: usize,
 ) -> Vec<&'c Node> {
-    let count = FEW + usize::try_from(spec.size.nodes_min).unwrap_or(usize::MAX - FEW);
+    let count =
+        usize::try_from(spec.size.nodes_min.max(1)).unwrap_or(usize::MAX).saturating_add(spare);
     let members = partitions.iter().filter_map(|name| cluster.partition(name));
     let some = members.flat_map(|partition| {
         let nodes = &partition.conf.nodes;

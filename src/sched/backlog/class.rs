@@ -96,7 +96,7 @@ impl Position {
     pub(super) const FIRST: Self = Self { rank: i64::MIN, submit: Time(i64::MIN), job: JobId(0) };
 }
 
-/// What orders the members of a class. Their computed priorities differ only in the age factor, so
+/// The sort key of a class's members. Their computed priorities differ only in the age factor, so
 /// the order does not change with time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {

@@ -16,7 +16,7 @@ use crate::{JobView, PartitionView, Plan, Policy, Snapshot};
 /// Requests that do not fit in a partition even if all its usable nodes are idle.
 pub(crate) type Infeasible = BTreeMap<(JobId, PartitionName), Arc<JobSpec>>;
 
-/// What the last full pass found out about the jobs that did not fit. An entry applies only while
+/// The last full pass's results for the jobs that did not fit. An entry applies only while
 /// the job has the same request.
 #[derive(Debug, Default)]
 pub struct HeadHints {
@@ -70,7 +70,7 @@ pub struct HeadPass {
     pub backfilled: usize,
 }
 
-/// Where the jobs of a snapshot end.
+/// The boundary of the jobs in a snapshot.
 pub(crate) struct Horizon<'h> {
     /// Whether a job stands for further ones with the same request.
     pub(crate) is_last: &'h dyn Fn(JobId) -> bool,

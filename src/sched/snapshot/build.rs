@@ -115,7 +115,9 @@ impl Snapshot {
 
     fn hardware(cluster: &Cluster, now: Time, nodes: &[&Node]) -> Self {
         let topology = &cluster.settings().topology;
-        let ways = topology.ways_up();
+        let is_sample = nodes.len() <= SAMPLE_NODES_MAX;
+        let ways = topology
+            .ways_up_where(|name| !is_sample || nodes.iter().any(|node| node.conf.name == *name));
         let way = |node: &Node| ways.get(&node.conf.name).map(|way| Arc::from(&way[..]));
         let view = |node: &&Node| NodeView {
             way_up: way(node).unwrap_or_default(),
@@ -162,6 +164,9 @@ impl Snapshot {
         }
     }
 }
+
+/// Number of nodes up to which searching them is cheaper than mapping the whole topology.
+const SAMPLE_NODES_MAX: usize = 32;
 
 /// Added to the weight of nodes that have to boot first: they come after all others.
 const ASLEEP: u32 = 1 << 31;

@@ -11,7 +11,7 @@ use flurm_model::{
     NodeAllocation, NodeAllocationState, NodeConf, NodeFacts, NodeName, PartitionConf,
     PartitionName, Reply, Settings, Size,
 };
-use flurm_sched::{Backlog, Policy, SampleSizes};
+use flurm_sched::{Backlog, Policy, SampleSizes, Snapshot, plan};
 
 use crate::{CPUS, FIRST, Lcg, NOW, PLANNED_MAX, ROUNDS};
 

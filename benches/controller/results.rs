@@ -4,7 +4,7 @@ use flurm_tests::Release;
 
 use crate::options::{Options, System, Variant};
 
-/// What a measurement was taken of.
+/// The subject of a measurement.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Cell {
     pub(crate) variant: Variant,

@@ -1,4 +1,4 @@
-//! What the emulated nodes run, when it ends, and the invariants of the controllers' orders.
+//! The jobs of the emulated nodes, their ends, and the invariants of the controllers' orders.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -42,7 +42,7 @@ fn name(node: usize) -> String {
     format!("n{}", node + 1)
 }
 
-/// What a node sends after its reply to an order.
+/// A report that follows a node's reply to an order.
 enum Report {
     Registration(usize),
     Completion(Attempt),

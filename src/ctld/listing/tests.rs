@@ -1,4 +1,4 @@
-//! What the cache encodes again, and what it frees. `tests/extremes` compares the bytes at random.
+//! Tests of the cache's invalidation and eviction. `tests/extremes` compares the bytes at random.
 
 use flurm_base::{JobId, Span};
 use flurm_model::{Actor, Command, Config, JobSpec, Multifactor, PartitionConf, Settings};

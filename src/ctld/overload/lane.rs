@@ -95,7 +95,7 @@ pub enum Flow {
     Message(u16),
 }
 
-/// Where a request waits, and whether it may be refused.
+/// A request's queue, and whether it may be refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Class {
     /// Its lane.

@@ -24,7 +24,7 @@ static INLINE_RECORDS_MAX: Knob<usize> = Knob::new("host.decide.inline_max", 1_0
 /// Number of queries that run on blocking threads at once. Each may copy much of the state.
 static QUERIES_MAX: Knob<usize> = Knob::new("host.decide.queries_max", 4, 1, 8);
 
-/// What the leader contributes to a decision, besides the replicated state.
+/// The leader's inputs to a decision, besides the replicated state.
 #[derive(Clone)]
 pub(super) struct LeaderView {
     pub(super) now: Time,
@@ -214,7 +214,9 @@ pub(super) fn admit(
     sender: &Forwarded,
     message: &Message,
     cluster: &Cluster,
-) -> Result<(), Message> {
-    flurm_ctld::exceeded_limit(message, sender.key(), cluster).map_or(Ok(()), Err)?;
-    flurm_ctld::authorize(sender.identity(), message, cluster).map_err(|refused| refused.message())
+) -> Result<(), Box<Message>> {
+    let refusal = flurm_ctld::exceeded_limit(message, sender.key(), cluster).or_else(|| {
+        Some(flurm_ctld::authorize(sender.identity(), message, cluster).err()?.message())
+    });
+    refusal.map_or(Ok(()), |refusal| Err(Box::new(refusal)))
 }

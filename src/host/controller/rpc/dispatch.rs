@@ -51,11 +51,11 @@ pub(super) async fn as_leader<E: Env>(
 ///
 /// # Errors
 /// The refusal.
-pub(super) fn decode(request: &Forwarded, release: Release) -> Result<Message, Message> {
+pub(super) fn decode(request: &Forwarded, release: Release) -> Result<Message, Box<Message>> {
     let decoded = contain(|| Message::decode(request.msg_type, release, &request.body));
-    decoded.map_err(internal_error)?.map_err(|error| {
+    decoded.map_err(|panic| Box::new(internal_error(panic)))?.map_err(|error| {
         tracing::warn!("could not decode a forwarded message: {error}");
-        code(Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET)
+        Box::new(code(Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET))
     })
 }
 
@@ -159,7 +159,7 @@ async fn prepare<'a, E: Env>(
     message: &'a Message,
 ) -> Result<(Resolved, Filtered<'a>), Message> {
     // `decide` checks the limits again, on what the plugins have made of the request.
-    decide::admit(request, message, controller.replica().cluster())?;
+    decide::admit(request, message, controller.replica().cluster()).map_err(|refusal| *refusal)?;
     let resolved = lookup::resolve(controller, request, message).await;
     let resolved = resolved.map_err(|failure| Refused::from(failure).message())?;
     let renamed = topology_names::to_stored(message, &controller.setup().files().topologies);

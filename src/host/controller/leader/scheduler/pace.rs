@@ -55,7 +55,7 @@ impl Moment {
     }
 }
 
-/// What a full pass achieved.
+/// The effects of a full pass.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Progress {
     pub(super) starts: bool,

@@ -56,7 +56,7 @@ pub(super) struct FullOutcome {
     pub(super) decisions: Result<Decisions, Panic>,
 }
 
-/// What a full pass decided.
+/// The decisions of a full pass.
 pub(super) struct Decisions {
     pub(super) starts: Batches,
     pub(super) reasons: Vec<(JobId, Reason)>,

@@ -166,8 +166,10 @@ async fn answer<E: Env>(
         let resolved = resolved.map_err(|failure| Refused::from(failure).message())?;
         Ok(build(controller, Inputs::new(sender, release, resolved, view), message).await)
     };
-    let built = contain_future(work).await;
-    built.unwrap_or_else(|panic| Ok(Response::of(&internal_error(panic), release)))
+    match contain_future(work).await {
+        Ok(built) => built,
+        Err(panic) => Ok(Response::of(&internal_error(panic), release)),
+    }
 }
 
 async fn build<E: Env>(controller: &Controller<E>, inputs: Inputs, message: &Message) -> Response {

@@ -144,7 +144,7 @@ impl Index {
     }
 
     /// Rebuilds node order, partition order and partition membership.
-    fn order_tables(&mut self, cluster: &Cluster) {
+    pub(crate) fn order_tables(&mut self, cluster: &Cluster) {
         let ranked = cluster.nodes.values().enumerate();
         let mut nodes: Vec<_> = ranked.map(|(rank, n)| (n.index, rank, &n.conf.name)).collect();
         nodes.sort();

@@ -199,7 +199,9 @@ impl Cluster {
         let removed = self.nodes.get(name).is_some_and(|node| node.removed);
         if removed && self.is_vacant(name) {
             self.nodes.remove(name);
-            self.index.node_order.retain(|known| known != name);
+            let mut index = std::mem::take(&mut self.index);
+            index.order_tables(self);
+            self.index = index;
             self.index.gres_parts.remove(name);
             self.index.orphaned.remove(name);
             self.index.resuming.remove(name);

@@ -30,6 +30,7 @@ compared=("${paired[@]}")
 # Planted bugs that need many seeds run only with --deep. The oracle of each catches another one here.
 slow_to_catch=(
     a_bad_node_swallows_jobs a_clock_that_jumps_kills_jobs a_deposed_leader_gives_orders
+    a_follower_reads_before_it_has_caught_up
     a_late_epilog_frees_the_next_attempt a_lost_node_is_not_fenced
     a_retry_after_a_snapshot_is_a_second_job a_stale_report_ends_the_next_attempt
     an_unfenced_job_is_requeued

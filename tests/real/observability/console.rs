@@ -36,7 +36,8 @@ impl Terminal {
         let state = cluster.work().join("state");
         let client =
             client.clone().with("XDG_STATE_HOME", state.to_str().unwrap()).with("TERM", "xterm");
-        let line = format!("stty cols 200; exec {} console", program(cluster));
+        // Job control keeps Ctrl-C from `timeout`, which would send SIGINT again at any later time.
+        let line = format!("stty cols 200; set -m; {} console; exit $?", program(cluster));
         let mut child = terminal(&client, &line).spawn().expect("script runs");
         let screen = Arc::<Mutex<Vec<u8>>>::default();
         let (mut output, shared) = (child.stdout.take().unwrap(), Arc::clone(&screen));

@@ -63,16 +63,12 @@ impl Session {
     pub(super) fn execute(&mut self, line: &str) -> Result<(), Stop> {
         let Some(command) = command::parse(line)? else { return Ok(()) };
         let Self { runtime, source, output } = self;
-        runtime.block_on(async {
-            let interrupt = output.is_interactive.then(|| signal(SignalKind::interrupt()).ok());
-            let Some(mut interrupt) = interrupt.flatten() else {
-                return source.execute(command, line, *output).await;
-            };
-            tokio::select! {
-                result = source.execute(command, line, *output) => result,
-                _ = interrupt.recv() => Err(Stop::Interrupted),
-            }
-        })
+        let command = source.execute(command, line, *output);
+        if output.is_interactive {
+            runtime.block_on(until_interrupted(command))
+        } else {
+            runtime.block_on(command)
+        }
     }
 
     /// Answers a query for completion, or gives up quickly.
@@ -90,6 +86,18 @@ impl Session {
             Some(log) => format!("flurm@{}{}> ", log.index, if log.committed { "" } else { "?" }),
             None => String::from("flurm@backup> "),
         }
+    }
+}
+
+/// Runs `command` until it ends or SIGINT arrives.
+async fn until_interrupted(command: impl Future<Output = Result<(), Stop>>) -> Result<(), Stop> {
+    // The runtime is idle between commands, so a repeated Ctrl-C may still be queued. Yielding lets
+    // the signal driver discard it.
+    tokio::task::yield_now().await;
+    let Ok(mut interrupt) = signal(SignalKind::interrupt()) else { return command.await };
+    tokio::select! {
+        result = command => result,
+        _ = interrupt.recv() => Err(Stop::Interrupted),
     }
 }
 
@@ -206,4 +214,30 @@ pub(super) fn print(text: &str) -> Result<(), Stop> {
             _ => Stop::Failed(format!("could not write the output: {error}")),
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::process::{Signal, getpid, kill_process};
+
+    use super::*;
+
+    #[test]
+    fn a_signal_between_commands_does_not_interrupt_the_next() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let press = || kill_process(getpid(), Signal::INT).unwrap();
+        let endless = async {
+            press();
+            std::future::pending().await
+        };
+        assert!(matches!(runtime.block_on(until_interrupted(endless)), Err(Stop::Interrupted)));
+        press();
+        // Another thread may run the handler.
+        std::thread::sleep(Duration::from_millis(100));
+        let slow = async {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            Ok(())
+        };
+        assert!(runtime.block_on(until_interrupted(slow)).is_ok());
+    }
 }

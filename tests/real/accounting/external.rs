@@ -124,7 +124,13 @@ fn delivers_its_backlog_once(cluster: &Cluster) {
     );
     let records: Vec<String> = ids.split(' ').map(|id| format!("{id}|COMPLETED")).collect();
     prints(&alice, "sacct -nPD -o jobid,state -S now-1hour --name=outage", &records.join("\n"));
+    // slurmdbd sends updates to the source address of the leader's connection. On loopback that is
+    // the first controller's address, so it must be able to forward them.
     cluster.start_daemon(&leader);
+    eventually("every controller answers", || {
+        let ping = alice.run("scontrol", &["ping"]);
+        if ping.out.matches("is UP").count() == 3 { Ok(()) } else { Err(ping) }
+    });
 }
 
 /// Prefixes of fields whose values differ from run to run. Only their presence is compared.

@@ -18,13 +18,15 @@ use crate::controller::state::Controller;
 use crate::controller::survey::{self, Answer, Question};
 use crate::task::detach;
 
-/// Interval between checkpoints while the log grows.
+/// Shortest interval between checkpoints while the log grows.
 static INTERVAL: Knob<Duration> = Knob::new(
     "host.digest.interval",
     Duration::from_secs(60),
     Duration::from_secs(2),
     Duration::from_secs(60),
 );
+/// A digest takes time in proportion to the jobs, so the interval grows once for each this many.
+const JOBS_PER_INTERVAL: usize = 200_000;
 /// First and longest pause before a voter is asked again; it is given up after about 25 s.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(25), Duration::from_secs(15));
 /// Number of its own digests that a replica keeps for its peers.
@@ -139,13 +141,19 @@ async fn checkpoint<E: Env>(controller: &Controller<E>) -> Option<u64> {
     controller.raft().propose(bytes).await.ok().map(|reply| reply.index)
 }
 
+fn interval(jobs: usize) -> Duration {
+    let factor = u32::try_from(jobs.div_ceil(JOBS_PER_INTERVAL)).unwrap_or(u32::MAX);
+    INTERVAL.get().saturating_mul(factor.max(1))
+}
+
 /// Commits checkpoints in the background until `term` ends.
 pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
     let controller = controller.clone();
     detach::<E>(async move {
         let mut last = None;
         loop {
-            E::Rt::sleep(INTERVAL.get()).await;
+            let jobs = controller.replica().cluster().jobs_count();
+            E::Rt::sleep(interval(jobs)).await;
             let status = controller.raft().status();
             if status.leading() != Some(term) {
                 return;
@@ -176,6 +184,12 @@ pub(crate) async fn verify<E: Env>(controller: &Controller<E>) -> Option<Verific
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_queue_is_hashed_less_often() {
+        let minutes = [0, 200_000, 200_001, 1_000_000].map(|jobs| interval(jobs).as_secs() / 60);
+        assert_eq!(minutes, [1, 1, 2, 5]);
+    }
 
     #[test]
     fn only_a_majority_outvotes_a_replica() {

@@ -4,6 +4,7 @@
 //! commands, and replies. A panic while deciding or replying fails only that request.
 
 use std::borrow::Cow;
+use std::pin::pin;
 
 use flurm_base::panics::contain;
 use flurm_ctld::{Action, Refused, topology_names};
@@ -122,7 +123,7 @@ async fn answer<E: Env>(
     if !matches!(message, Message::AccountingUpdateMsg(_)) {
         accounting::await_first_associations(controller).await;
     }
-    let prepared = contain_future(prepare(controller, request, message)).await;
+    let prepared = contain_future(pin!(prepare(controller, request, message))).await;
     let (resolved, Filtered { message, user_message, privileged }) =
         match prepared.map_err(internal_error) {
             Ok(Ok(prepared)) => prepared,

@@ -63,7 +63,8 @@ pub(crate) async fn accept<E: Env>(
     let serve = |(stream, peer): (<E::Net as Net>::Stream, Peer)| {
         let counted = (connections.add(), controller.sessions().enter());
         let controller = controller.clone();
-        detach::<E>(async move { session(&controller, counted, stream, &peer).await });
+        // The session's future is large, and spawning would copy it several times.
+        detach::<E>(async move { Box::pin(session(&controller, counted, stream, &peer)).await });
     };
     loop {
         if connections.is_full() {

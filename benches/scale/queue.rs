@@ -8,9 +8,8 @@ use crate::report::{Sample, Unit};
 use crate::run::Run;
 use crate::site::{CONTROLLERS, USER};
 
-/// Longest wait for idle controllers before a sample, and before a phase.
-const SAMPLE_PATIENCE: Duration = Duration::from_secs(2);
-const PHASE_PATIENCE: Duration = Duration::from_secs(10);
+/// Longest wait for idle controllers. It outlasts a snapshot or a digest of the largest queue.
+const PATIENCE: Duration = Duration::from_secs(30);
 const COMPLETED: &str = r#"flurm_jobs_ended_total{state="COMPLETED"}"#;
 const CANCELLED: &str = r#"flurm_jobs_ended_total{state="CANCELLED"}"#;
 
@@ -59,7 +58,7 @@ pub(crate) fn fill(run: &mut Run<'_>) -> Result<(), String> {
 }
 
 fn sample(run: &mut Run<'_>, submission_cpu_s: f64) -> Result<Sample, String> {
-    run.await_idle(SAMPLE_PATIENCE)?;
+    run.await_idle(PATIENCE)?;
     let resident_mb = run.site.memory_mb("VmRSS");
     let query = run.finish(run.workload.query())?;
     let before = run.site.cpu_seconds();
@@ -84,7 +83,7 @@ pub(crate) fn prepare(run: &mut Run<'_>) -> Result<(), String> {
     run.finish(run.workload.submit(run.outcome.jobs.saturating_sub(run.queued())))?;
     run.audit()?;
     run.settle()?;
-    run.await_idle(PHASE_PATIENCE)
+    run.await_idle(PATIENCE)
 }
 
 /// Runs `work`, and checks that the leader has completed as many jobs as the nodes reported.

@@ -44,7 +44,7 @@ impl<'b> Lane<'b> {
 }
 
 impl Backlog {
-    /// Starts jobs in queue order, reading `size` at first. A job that does not fit ends the pass
+    /// Starts jobs in queue order, reading twice `size` at first. A job that does not fit ends the pass
     /// for the nodes of its partition, unless `hints` tell where it will run or that it cannot.
     pub fn plan_head(
         &self,
@@ -62,7 +62,8 @@ impl Backlog {
         let mut lanes = self.lanes(now, &sample.calculator);
         let count = lanes.len();
         for lane in &mut lanes {
-            lane.read((size / count).max(1), count, &mut sample);
+            // A pass that reads only the `size` booked jobs would reach the next one, and repeat.
+            lane.read((2 * size / count).max(1), count, &mut sample);
         }
         loop {
             let first_unread = |(at, lane): (usize, &Lane<'_>)| Some((lane.first_unread()?, at));

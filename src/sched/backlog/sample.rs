@@ -43,10 +43,11 @@ impl<'b> Sample<'b> {
     }
 
     /// Adds `classes`, which are part of `among` that share the sample. A queue that is no longer
-    /// than the sample is read whole.
+    /// than the sample could be is read whole, so that the pass need not be repeated.
     pub(super) fn add(&mut self, classes: impl Iterator<Item = &'b Class>, among: usize) {
         let share = (self.size / among.max(1)).max(QUOTA_MIN);
-        let quota = if self.backlog.members.len() <= self.size { self.size } else { share };
+        let most = self.size.max(among * QUOTA_MIN);
+        let quota = if self.backlog.members.len() <= most { most } else { share };
         self.picks.extend(classes.map(|class| Pick { class, quota }));
     }
 

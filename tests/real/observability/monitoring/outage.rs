@@ -105,7 +105,9 @@ fn prometheus_follows_jobs_a_failover_and_the_loss_of_the_quorum() {
     check_exposition(&cluster);
     check_queries(&prometheus);
     // The latency panel needs a request of a type that Prometheus has scraped before.
-    cluster.client().run("sinfo", &[]).ok();
+    cluster.client().run("sdiag", &[]).ok();
+    prometheus.wait_for("flurm_rpc_duration_seconds_count{type=\"REQUEST_STATS_INFO\"}");
+    cluster.client().run("sdiag", &[]).ok();
     for query in packaged::dashboard_queries(CLUSTER) {
         prometheus.wait_for(&query);
     }

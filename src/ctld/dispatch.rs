@@ -32,7 +32,6 @@ use crate::view::explain::SHOW_FINDINGS;
 const JOB_REQUEUE_HOLD: u32 = 1 << 11;
 const JOB_SPECIAL_EXIT: u32 = 1 << 12;
 const JOB_INCOMPLETE: u32 = 1;
-const JOB_LAUNCH_FAILED: u32 = 1 << 8;
 
 /// EAGAIN.
 const AGAIN: u32 = 11;
@@ -250,7 +249,7 @@ fn requeue_job(
     now: Time,
 ) -> Result<Decision, Refused> {
     let named = requeue.job_id_str.as_deref().filter(|text| !text.is_empty());
-    if requeue.flags & JOB_LAUNCH_FAILED != 0 && named.is_none() {
+    if crate::slurmd::is_launch_failure(requeue) {
         return crate::slurmd::launch_failed(caller, requeue.job.0, cluster, now);
     }
     let target = match named {

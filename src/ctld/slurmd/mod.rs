@@ -14,8 +14,8 @@ use flurm_wire::{Errno, Release};
 use crate::refused::Refused;
 
 pub use orders::{LaunchGate, adapt_reply, adapt_request, is_one_way, may_be_starting};
-pub use reports::with_attempts;
-pub(crate) use reports::{drain_instead, launch_failed};
+pub use reports::{CONFIRMATION_MAX, awaits_confirmation, with_attempts};
+pub(crate) use reports::{drain_instead, is_launch_failure, launch_failed};
 
 /// Returns the release of a node's slurmd; `None` for flurmd and for a node that never registered.
 pub fn release_of(node: &Node) -> Option<Release> {

@@ -5,6 +5,7 @@ use flurm_model::{
     Actor, Cluster, Command, Job, JobBase, Launch, Node, NodeAllocationState, NodeChanges,
     NodeFlags, NodeStateChange, RequeueFlags, TaskAct, prolog_flags,
 };
+use flurm_wire::messages::Requeue;
 use flurm_wire::records::NodeRegistration;
 use flurm_wire::{BATCH_STEP, Errno, Message, Release, StepId};
 
@@ -20,7 +21,9 @@ const NO_ALLOCATE_FIRST: u32 = 0xffff_0000;
 /// The least time that slurmd gets to start an accepted batch script.
 const START_TIMEOUT_MIN: Span = Span::secs(60);
 /// The time within which a launch that slurmd has acknowledged is normally confirmed.
-const CONFIRMATION_MAX: Span = Span::secs(1);
+pub const CONFIRMATION_MAX: Span = Span::secs(1);
+/// The flag of a requeue request that slurmd sends for a failed launch.
+const JOB_LAUNCH_FAILED: u32 = 1 << 8;
 /// `EAGAIN`.
 const TRY_AGAIN: u32 = 11;
 
@@ -166,6 +169,21 @@ fn drain(cluster: &Cluster, node: &Node, reason: String, now: Time) -> Box<Comma
         by: Actor { uid: cluster.settings().slurm_uid, privileged: true },
         changes: Box::new(NodeChanges { state, reason: Some(reason), ..NodeChanges::default() }),
     })
+}
+
+/// Whether `requeue` is slurmd's report of a failed launch.
+pub(crate) fn is_launch_failure(requeue: &Requeue) -> bool {
+    requeue.flags & JOB_LAUNCH_FAILED != 0
+        && requeue.job_id_str.as_deref().is_none_or(str::is_empty)
+}
+
+/// Whether `message` must wait before it is decided. slurmd reports a launch that failed after its
+/// acknowledgement in the same way as one that it abandoned because the sender had gone. Only the
+/// first is confirmed within [`CONFIRMATION_MAX`].
+pub fn awaits_confirmation(message: &Message, cluster: &Cluster, now: Time) -> bool {
+    let Message::RequestJobRequeue(requeue) = message else { return false };
+    let is_recent = |job: &Job| matches!(job.launch, Launch::Needed { since } if now <= since + CONFIRMATION_MAX);
+    is_launch_failure(requeue) && cluster.job(JobId(requeue.job.0.job_id)).is_some_and(is_recent)
 }
 
 /// Handles the requeue request with which slurmd reports a failed launch. It succeeds if the

@@ -22,7 +22,7 @@ use crate::controller::rpc::lookup::{self, Resolved};
 use crate::controller::rpc::reply::{Response, code};
 use crate::controller::rpc::{allocations, class, read, submit_host};
 use crate::controller::state::{Controller, ProposeFailure};
-use crate::controller::{accounting, trace};
+use crate::controller::{accounting, slurmd, trace};
 use crate::task::contain_future;
 
 /// Decodes and answers a request that a controller has forwarded, if this replica leads.
@@ -123,6 +123,7 @@ async fn answer<E: Env>(
     if !matches!(message, Message::AccountingUpdateMsg(_)) {
         accounting::await_first_associations(controller).await;
     }
+    slurmd::await_confirmation(controller, message).await;
     let prepared = contain_future(pin!(prepare(controller, request, message))).await;
     let (resolved, Filtered { message, user_message, privileged }) =
         match prepared.map_err(internal_error) {

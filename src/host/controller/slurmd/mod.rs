@@ -3,9 +3,11 @@
 pub(crate) mod orders;
 
 use flurm_base::Span;
-use flurm_ctld::slurmd::{adapt_reply, adapt_request, is_one_way, release_on};
+use flurm_ctld::slurmd::{
+    CONFIRMATION_MAX, adapt_reply, adapt_request, awaits_confirmation, is_one_way, release_on,
+};
 use flurm_model::NodeName;
-use flurm_rt::{Clock, Env};
+use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::messages::ReturnCode;
 use flurm_wire::{Errno, Message, Release};
 
@@ -19,6 +21,23 @@ const CONFIG_REQUEST_SLURMD: u32 = 1;
 const PROBES: [Release; 4] = [Release::NEWEST, Release::V24_11, Release::V23_02, Release::V22_05];
 /// A request that fails within this time was dropped by the peer, and did not time out.
 const DROPPED_WITHIN: Span = Span::secs(2);
+/// Interval between checks whether a launch has been confirmed.
+const CONFIRMATION_POLL: Span = Span::millis(20);
+
+/// Delays the report of a failed launch for as long as [`awaits_confirmation`] holds.
+pub(crate) async fn await_confirmation<E: Env>(controller: &Controller<E>, message: &Message) {
+    if !matches!(message, Message::RequestJobRequeue(_)) {
+        return;
+    }
+    let clock = controller.env().clock();
+    // The launch may bear the time of an earlier leader whose clock was ahead.
+    let deadline = clock.monotonic() + CONFIRMATION_MAX + CONFIRMATION_MAX;
+    while awaits_confirmation(message, controller.replica().cluster(), clock.wall())
+        && clock.monotonic() < deadline
+    {
+        E::Rt::sleep(CONFIRMATION_POLL.duration()).await;
+    }
+}
 
 /// Sends a request that was built for flurmd to a slurmd of `release`.
 pub(crate) async fn call<E: Env>(

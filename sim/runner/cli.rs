@@ -33,7 +33,7 @@ struct Subcommand {
 const SWEEP_OPTIONS: &str =
     "seeds first for shard jobs engine world keep-going state json junit corpus marks reached";
 
-const SUBCOMMANDS: [Subcommand; 12] = [
+const SUBCOMMANDS: [Subcommand; 13] = [
     Subcommand {
         name: "run",
         command: Command::Run,
@@ -45,6 +45,12 @@ const SUBCOMMANDS: [Subcommand; 12] = [
         command: Command::CompareEngines,
         about: "Run each seed on our engine, madsim and turmoil, and compare verdicts",
         options: SWEEP_OPTIONS,
+    },
+    Subcommand {
+        name: super::catch::NAME,
+        command: Command::Run,
+        about: "Plant each bug, or those that --only names, and count how many the scenarios catch",
+        options: "seeds first jobs engine world only",
     },
     Subcommand {
         name: "replay",
@@ -80,7 +86,7 @@ const SUBCOMMANDS: [Subcommand; 12] = [
         name: "check-determinism",
         command: Command::CheckDeterminism,
         about: "Run each seed in this process and in a new one, and compare all events",
-        options: "seeds first jobs engine world",
+        options: "seeds first shard jobs engine world json junit",
     },
     Subcommand {
         name: "bench",
@@ -150,6 +156,7 @@ fn definition() -> clap::Command {
         .after_help(EXIT_STATUS)
         .disable_help_subcommand(true)
         .subcommands(SUBCOMMANDS.iter().map(Subcommand::definition))
+        .subcommand(super::merge::definition())
 }
 
 /// Returns the help of the subcommand that `args` names, or else the general help.
@@ -168,7 +175,7 @@ pub(super) fn parse(arguments: &[String]) -> Result<Args, clap::Error> {
     let matches = definition().try_get_matches_from(line)?;
     let Some((name, matches)) = matches.subcommand() else { return parse(&["help".to_owned()]) };
     let subcommand = SUBCOMMANDS.iter().find(|subcommand| subcommand.name == name);
-    let command = subcommand.expect("clap accepts only declared subcommands").command;
+    let command = subcommand.ok_or_else(|| clap::Error::new(ErrorKind::InvalidSubcommand))?.command;
     let mut args = Args { command, ..Args::from_arg_matches(matches)? };
     let invalid = |text: String| definition().error(ErrorKind::ValueValidation, text);
     if command == Command::FromLog {

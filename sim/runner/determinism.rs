@@ -5,9 +5,12 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
+use std::time::Instant;
 
 use super::args::{Args, Shard};
+use super::report::{self, Verdict};
 use super::seeds::{Limits, Ranges, Seeds};
+use super::tally::{Failed, Failures, Tally};
 use super::{Exit, only_scenario, run_fresh};
 use crate::run::{Keep, Outcome};
 use crate::scenario::Scenario;
@@ -47,34 +50,50 @@ pub(super) fn digest(args: &Args) -> Result<Exit, String> {
 /// Runs `check-determinism`.
 pub(super) fn check(args: &Args) -> Result<Exit, String> {
     let mut worst = Exit::Fine;
-    for (path, scenario) in &args.scenarios()? {
+    let (scenarios, mut verdicts) = (args.scenarios()?, Vec::new());
+    for (path, scenario) in &scenarios {
         if scenario.expect.planted.is_some() && !flurm_base::planted::possible() {
             continue;
         }
-        let (seeds, differing) = pairs(args, path, scenario)?;
+        let (mut tally, differing) = pairs(args, path, scenario)?;
+        let (seeds, exit) = (tally.done, Exit::Nondeterminism as u8);
+        let failed = |&seed: &u64| Failed { seed, text: "two runs differ".into(), exit };
+        let kept = differing.iter().map(failed).collect();
+        let failures = Failures { count: differing.len() as u64, kept };
+        tally.failures.insert("nondeterminism".into(), failures);
+        let mut verdict = Verdict::new(path, &args.how(), args.seed(scenario), &tally);
         if let Some(seed) = differing.first() {
             explain(args, path, scenario, *seed)?;
             worst = Exit::Nondeterminism;
+            verdict = verdict.ends("failed", worst);
         }
+        verdicts.push(verdict);
         let differing = differing.len();
         println!("{}: {seeds} seeds, {differing} differ between two processes", path.display());
     }
+    report::publish(args, &scenarios, verdicts, worst, Vec::new())?;
     Ok(worst)
 }
 
-/// Runs each seed on a worker thread and in a fresh process. Returns the number of seeds and those
+/// Runs each seed on a worker thread and in a fresh process. Returns the totals and the seeds
 /// that differ.
-fn pairs(args: &Args, path: &Path, scenario: &Scenario) -> Result<(u64, Vec<u64>), String> {
+fn pairs(args: &Args, path: &Path, scenario: &Scenario) -> Result<(Tally, Vec<u64>), String> {
     let first = args.seed(scenario);
     let count = if scenario.seed.is_some() { 1 } else { args.seeds.unwrap_or(SEEDS_DEFAULT) };
-    let limits = Limits { first, seeds: Some(count), deadline: None, shard: Shard::WHOLE };
+    let is_whole = scenario.seed.is_some() || scenario.expect.planted.is_some();
+    let shard = if is_whole { Shard::WHOLE } else { args.shard };
+    let limits = Limits { first, seeds: Some(count), deadline: None, shard };
+    let begun = Instant::now();
     let seeds = Seeds::new(limits, Ranges::default());
-    let found = Mutex::new((Vec::new(), None));
+    let found = Mutex::new((Vec::new(), None, Tally::default()));
     let work = || {
         while let Some((_, seed)) = seeds.next() {
-            let here = run_fresh(args.engine, scenario, seed, Keep::default()).digest;
+            let Outcome { digest: here, simulated, .. } =
+                run_fresh(args.engine, scenario, seed, Keep::default());
             let there = fresh(args, path, seed, false);
             let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
+            found.2.done += 1;
+            found.2.simulated += u128::from(simulated);
             match there {
                 Ok(there) if there.trim() == here => {}
                 Ok(there) => {
@@ -97,11 +116,13 @@ fn pairs(args: &Args, path: &Path, scenario: &Scenario) -> Result<(u64, Vec<u64>
             scope.spawn(work);
         }
     });
-    let (mut differing, error) = found.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let (mut differing, error, mut tally) =
+        found.into_inner().unwrap_or_else(PoisonError::into_inner);
+    tally.took_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
     differing.sort_unstable();
     match error {
         Some(error) => Err(error),
-        None => Ok((count, differing)),
+        None => Ok((tally, differing)),
     }
 }
 

@@ -3,14 +3,17 @@
 mod args;
 mod bench;
 mod candidates;
+mod catch;
 mod cli;
 mod compare;
 mod corpus;
+mod counts;
 mod determinism;
 mod file;
 mod from_log;
 mod histories;
 mod log_capture;
+mod merge;
 mod minimize;
 mod progress;
 mod replay;
@@ -116,6 +119,9 @@ pub(crate) fn run_fresh_until(
 /// Runs the command line and returns the exit status.
 pub fn main(arguments: &[String]) -> Exit {
     crate::engine::remember_panics();
+    if arguments.first().is_some_and(|name| name == merge::NAME) {
+        return merge::main(arguments).unwrap_or_else(|text| refuse(&text));
+    }
     let args = match cli::parse(arguments) {
         Ok(args) => args,
         Err(error) => {
@@ -128,6 +134,7 @@ pub fn main(arguments: &[String]) -> Exit {
             print!("{}", cli::help(&args));
             Ok(Exit::Fine)
         }
+        Command::Run if arguments.first().is_some_and(|it| it == catch::NAME) => catch::run(&args),
         Command::Run | Command::CompareEngines => Ok(sweep::run(&args)),
         Command::Bench => Ok(bench::bench(&args)),
         Command::Replay => replay::replay(&args),
@@ -139,10 +146,12 @@ pub fn main(arguments: &[String]) -> Exit {
         Command::CheckDeterminism => determinism::check(&args),
         Command::CheckTripwires => Ok(tripwires::check()),
     };
-    done.unwrap_or_else(|text| {
-        eprintln!("flurm-sim: {text}");
-        Exit::Usage
-    })
+    done.unwrap_or_else(|text| refuse(&text))
+}
+
+fn refuse(text: &str) -> Exit {
+    eprintln!("flurm-sim: {text}");
+    Exit::Usage
 }
 
 /// Loads the scenario of a command that takes exactly one.

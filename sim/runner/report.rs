@@ -1,19 +1,46 @@
 //! Machine-readable sweep reports: JSON and JUnit XML.
 
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::Exit;
+use super::args::{Args, Command};
+use super::counts::{self, Count};
 use super::tally::{Failed, Tally};
+use super::{Exit, file};
+use crate::scenario::Scenario;
+
+/// Version of the JSON report.
+pub(super) const FORMAT: u32 = 1;
+
+/// Returns the command that replays a seed from a fresh clone. `how` is [`Args::how`].
+pub(super) fn replay_command(path: &Path, seed: u64, how: &str) -> String {
+    let at = path.display().to_string();
+    let is_plain = at.chars().all(|c| c.is_alphanumeric() || "/._-+".contains(c));
+    let at = if is_plain { at } else { format!("'{}'", at.replace('\'', "'\\''")) };
+    format!("ci/replay {at} {seed} --engine {how}")
+}
 
 /// Result of one scenario.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Verdict {
     pub(super) scenario: String,
+    /// The name of the scenario's directory.
+    pub(super) tier: String,
+    /// full or light.
+    pub(super) world: String,
+    /// The engine; `all` for `compare-engines`, and `own x2` for determinism pairs.
+    pub(super) engine: String,
+    /// The seeds are `first + shard - 1`, and every `shards`th after it.
+    pub(super) shard: u64,
+    pub(super) shards: u64,
+    /// Whether the scenario ignores `--shard`: it has one seed, or a planted bug.
+    pub(super) in_every_shard: bool,
+    /// Number of failed seeds; `failures` lists only the first of each kind.
+    pub(super) failed: u64,
     /// passed, failed, unreached, caught, missed or skipped.
-    pub(super) outcome: &'static str,
+    pub(super) outcome: String,
     pub(super) exit: u8,
     pub(super) first: u64,
     /// Wall time in seconds.
@@ -31,7 +58,7 @@ pub(super) struct Verdict {
 }
 
 /// One failure.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Finding {
     pub(super) kind: String,
     #[serde(flatten)]
@@ -46,13 +73,21 @@ impl Verdict {
         let finding = |(kind, failed): (&String, &Failed)| Finding {
             kind: kind.clone(),
             failed: failed.clone(),
-            replay: format!("flurm-sim replay {at} --seed {} --engine {engine}", failed.seed),
+            replay: replay_command(path, failed.seed, engine),
         };
         let kinds = tally.failures.iter();
         let all = kinds.flat_map(|(kind, failures)| failures.kept.iter().map(move |f| (kind, f)));
+        let tier = path.parent().and_then(Path::file_name);
         Self {
             scenario: at.to_string(),
-            outcome: "passed",
+            tier: tier.map_or_else(|| ".".into(), |name| name.to_string_lossy().into_owned()),
+            world: String::new(),
+            engine: String::new(),
+            shard: 1,
+            shards: 1,
+            in_every_shard: false,
+            failed: tally.failed(),
+            outcome: "passed".into(),
             exit: Exit::Fine as u8,
             first,
             took_s: tally.took_ms as f64 / 1000.0,
@@ -69,21 +104,81 @@ impl Verdict {
     }
 
     pub(super) fn ends(mut self, outcome: &'static str, exit: Exit) -> Self {
-        self.outcome = outcome;
+        self.outcome = outcome.into();
         self.exit = exit as u8;
         self
     }
 }
 
 /// Result of the whole sweep.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Report {
+    pub(super) format: u32,
     pub(super) engine: String,
     pub(super) shard: String,
     pub(super) exit: u8,
     /// Required marks that no scenario reached.
     pub(super) never_reached: Vec<String>,
+    pub(super) counts: Vec<Count>,
     pub(super) scenarios: Vec<Verdict>,
+}
+
+impl Report {
+    pub(super) fn new(
+        engine: String,
+        shard: String,
+        exit: u8,
+        never_reached: Vec<String>,
+        scenarios: Vec<Verdict>,
+    ) -> Self {
+        let counts = counts::rows(&scenarios);
+        Self { format: FORMAT, engine, shard, exit, never_reached, counts, scenarios }
+    }
+
+    pub(super) fn write(
+        &self,
+        to_json: Option<&Path>,
+        to_junit: Option<&Path>,
+    ) -> Result<(), String> {
+        if let Some(path) = to_json {
+            file::write(path, &json(self))?;
+        }
+        if let Some(path) = to_junit {
+            file::write(path, &junit(self))?;
+        }
+        Ok(())
+    }
+}
+
+/// Ends a sweep: prints the counts if several scenarios ran, and writes the requested reports.
+pub(super) fn publish(
+    args: &Args,
+    scenarios: &[(PathBuf, Scenario)],
+    mut verdicts: Vec<Verdict>,
+    exit: Exit,
+    never_reached: Vec<String>,
+) -> Result<(), String> {
+    for (path, scenario) in scenarios {
+        let at = path.display().to_string();
+        for verdict in verdicts.iter_mut().filter(|verdict| verdict.scenario == at) {
+            verdict.world = scenario.cluster.consensus.name().into();
+            verdict.engine = match args.command {
+                Command::CompareEngines => "all".into(),
+                Command::CheckDeterminism => format!("{} x2", args.engine.name()),
+                _ => args.engine.name().into(),
+            };
+            verdict.in_every_shard = scenario.seed.is_some() || scenario.expect.planted.is_some();
+            if !verdict.in_every_shard {
+                (verdict.shard, verdict.shards) = (args.shard.index + 1, args.shard.count);
+            }
+        }
+    }
+    if verdicts.len() > 1 {
+        print!("{}", counts::table(&verdicts));
+    }
+    let shard = format!("{}/{}", args.shard.index + 1, args.shard.count);
+    let report = Report::new(args.how(), shard, exit as u8, never_reached, verdicts);
+    report.write(args.files.json.as_deref(), args.files.junit.as_deref())
 }
 
 /// The report as JSON.
@@ -115,7 +210,7 @@ fn test_case(out: &mut String, verdict: &Verdict) -> std::fmt::Result {
     let (class, name) = (escaped(&class.replace('/', ".")), escaped(&name));
     let took = verdict.took_s;
     writeln!(out, "    <testcase classname=\"{class}\" name=\"{name}\" time=\"{took:.3}\">")?;
-    match verdict.outcome {
+    match verdict.outcome.as_str() {
         "skipped" => writeln!(out, "      <skipped message=\"this build cannot plant bugs\"/>")?,
         "passed" | "caught" => {}
         outcome => {
@@ -173,13 +268,8 @@ mod tests {
         tally.failures.insert("no_double_launch".into(), failures);
         let bad = Verdict::new(Path::new("scenarios/fast/a.toml"), "own", 0, &tally);
         let good = Verdict::new(Path::new("b.toml"), "own", 0, &Tally::default());
-        Report {
-            engine: "own".into(),
-            shard: "1/1".into(),
-            exit: 10,
-            never_reached: Vec::new(),
-            scenarios: vec![bad.ends("failed", Exit::Oracle), good],
-        }
+        let scenarios = vec![bad.ends("failed", Exit::Oracle), good];
+        Report::new("own".into(), "1/1".into(), 10, Vec::new(), scenarios)
     }
 
     #[test]
@@ -190,7 +280,7 @@ mod tests {
         );
         assert!(text.contains("classname=\"scenarios.fast\" name=\"a\""), "{text}");
         assert!(text.contains("message=\"a &lt;job&gt; ?ran &amp; ran\""), "{text}");
-        assert!(text.contains("replay scenarios/fast/a.toml --seed 7 --engine own"), "{text}");
+        assert!(text.contains("ci/replay scenarios/fast/a.toml 7 --engine own"), "{text}");
     }
 
     #[test]
@@ -199,5 +289,7 @@ mod tests {
         assert_eq!(value["scenarios"][0]["failures"][0]["seed"], 7);
         assert_eq!(value["scenarios"][1]["outcome"], "passed");
         assert_eq!(value["exit"], 10);
+        assert_eq!(value["counts"][0]["tier"], "fast");
+        assert_eq!(value["counts"][0]["failed"], 1);
     }
 }

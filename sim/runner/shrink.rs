@@ -186,6 +186,6 @@ pub(super) fn shrink(args: &Args) -> Result<Exit, String> {
         Some(again) => println!("{} fails: {again}", out.display()),
         None => return Err(format!("{} does not fail any more", out.display())),
     }
-    println!("  flurm-sim replay {} --engine {}", out.display(), args.engine.name());
+    println!("  ci/replay {} --engine {}", out.display(), args.engine.name());
     Ok(Exit::Fine)
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::args::{Args, Command, Shard};
 use super::progress::{Goal, Progress as Bar};
-use super::report::{self, Report, Verdict};
+use super::report::{self, Verdict};
 use super::seeds::{Limits, Ranges, Seeds};
 use super::state::{Progress, State};
 use super::tally::Tally;
@@ -148,7 +148,7 @@ impl<'a> Sweep<'a> {
         if worst == Exit::Fine && !never.is_empty() {
             worst = Exit::Unreached;
         }
-        self.report(worst, never)?;
+        report::publish(self.args, &scenarios, self.verdicts, worst, never)?;
         Ok(worst)
     }
 
@@ -195,20 +195,6 @@ impl<'a> Sweep<'a> {
 
     fn engine(&self) -> String {
         self.args.how()
-    }
-
-    fn report(self, exit: Exit, never_reached: Vec<String>) -> Result<(), String> {
-        let shard = format!("{}/{}", self.args.shard.index + 1, self.args.shard.count);
-        let (engine, exit) = (self.engine(), exit as u8);
-        let report = Report { engine, shard, exit, never_reached, scenarios: self.verdicts };
-        let files = &self.args.files;
-        if let Some(path) = &files.json {
-            file::write(path, &report::json(&report))?;
-        }
-        if let Some(path) = &files.junit {
-            file::write(path, &report::junit(&report))?;
-        }
-        Ok(())
     }
 
     /// Returns the bounds for one scenario. A scenario that sets `seed` runs only that seed.
@@ -468,8 +454,7 @@ fn print_sweep(path: &Path, args: &Args, tally: &Tally) {
     for failures in tally.failures.values() {
         for failed in failures.kept.iter().take(FAILURES_SHOWN) {
             println!("  seed {}: {}", failed.seed, failed.text);
-            let at = path.display();
-            println!("    flurm-sim replay {at} --seed {} --engine {engine}", failed.seed);
+            println!("    {}", report::replay_command(path, failed.seed, &engine));
         }
         if failures.count > FAILURES_SHOWN as u64 {
             println!("  and {} more of this kind", failures.count - FAILURES_SHOWN as u64);

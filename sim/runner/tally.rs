@@ -51,8 +51,8 @@ pub(super) struct Failures {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Tally {
     pub(super) done: u64,
-    /// Virtual time, nanoseconds.
-    pub(super) simulated: u64,
+    /// Virtual time in nanoseconds; a million seeds of six hours exceed 64 bits.
+    pub(super) simulated: u128,
     pub(super) events: u64,
     pub(super) accepted: u64,
     pub(super) started: u64,
@@ -72,7 +72,7 @@ impl Tally {
     pub(super) fn add(&mut self, outcome: Outcome) {
         let seed = outcome.seed;
         self.done += 1;
-        self.simulated += outcome.simulated;
+        self.simulated += u128::from(outcome.simulated);
         self.events += outcome.events;
         self.accepted += outcome.accepted;
         self.started += outcome.started;

@@ -13,6 +13,7 @@ pub mod light;
 pub mod marks;
 pub mod oracle;
 mod replicas;
+mod restores;
 pub mod run;
 pub mod runner;
 pub mod scenario;

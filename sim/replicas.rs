@@ -1,5 +1,6 @@
-//! The replica oracle, which is always on: all replicas have the same state at each checkpoint, and
-//! no controller stops as diverged, fenced or too old unless a workload has given it cause.
+//! The replica oracle, which is always on: all replicas have the same state at each checkpoint and
+//! after a restore, and no controller stops as diverged, fenced or too old unless a workload has
+//! given it cause.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,6 +10,7 @@ use flurm_model::{ClusterAct, Command};
 use flurm_raft::StateMachine;
 
 use crate::oracle::Violation;
+use crate::restores::{self, Restores};
 use crate::world::history::{Content, Effect, History};
 use crate::world::{self, MachineId};
 
@@ -79,7 +81,17 @@ struct State {
     to_corrupt: Option<u64>,
     /// The member whose state has been corrupted.
     corrupt: Option<u64>,
+    restores: Restores,
     violation: Option<Violation>,
+}
+
+impl State {
+    /// Keeps the first violation.
+    fn record(&mut self, verdict: Result<(), String>) {
+        if let (Err(text), None) = (verdict, &self.violation) {
+            self.violation = Some(Violation { oracle: NAME, at: world::with(|w| w.now()), text });
+        }
+    }
 }
 
 thread_local! {
@@ -107,17 +119,32 @@ pub(crate) fn note(position: Position, command: &Command) {
     });
 }
 
-/// Compares a member's state with the others' if it has just applied a checkpoint.
+/// Checks a snapshot that was just taken of `replica`.
+pub(crate) fn check_snapshot(replica: &Replica, snapshot: &[u8]) {
+    if STATE.with_borrow(|state| state.violation.is_none()) {
+        let verdict = restores::check_snapshot(replica.cluster(), snapshot);
+        STATE.with_borrow_mut(|state| state.record(verdict));
+    }
+}
+
+/// Notes that a member's state comes from a snapshot.
+pub(crate) fn note_restore(member: u64) {
+    STATE.with_borrow_mut(|state| state.restores.note_restore(member));
+}
+
+/// Compares a member's state with the others' after it has applied an entry.
 pub(crate) fn compare(member: u64, position: Position, replica: &Replica) {
     STATE.with_borrow_mut(|state| {
-        let is_intact = state.corrupt != Some(member);
-        let Some(known) = state.checkpoints.get_mut(&position).filter(|_| is_intact) else {
+        if state.corrupt == Some(member) || state.violation.is_some() {
             return;
-        };
+        }
+        let verdict = state.restores.compare(member, position, replica.cluster());
+        state.record(verdict);
+        let Some(known) = state.checkpoints.get_mut(&position) else { return };
         let own = Content::of(&replica.snapshot());
-        if *known.get_or_insert(own) != own && state.violation.is_none() {
+        if *known.get_or_insert(own) != own {
             let text = format!("the state of member {member} differs at entry {}", position.1);
-            state.violation = Some(Violation { oracle: NAME, at: world::with(|w| w.now()), text });
+            state.record(Err(text));
         }
     });
 }

@@ -23,8 +23,9 @@ use flurm_tla::{
 use crate::leaders::WatchedLog;
 use crate::oracle::Violation;
 use crate::replicas::{self, Stop};
-use crate::world;
+use crate::world::crash_point::Point;
 use crate::world::history::Content;
+use crate::world::{self, MachineId};
 
 /// Failure kind of a refused step.
 pub const NAME: &str = "step_is_allowed";
@@ -153,6 +154,7 @@ fn on_state_reset(member: u64) {
 
 /// Records that a member took or restored a snapshot.
 fn noted_state(member: u64, bytes: &[u8], restored: bool) {
+    reach(Point::Snapshot, member);
     with_kept(|kept| {
         let state = kept.state(bytes);
         kept.log.push(match restored {
@@ -160,6 +162,12 @@ fn noted_state(member: u64, bytes: &[u8], restored: bool) {
             false => LogEvent::Kept { member, state },
         });
     });
+}
+
+/// Reports that a member is at a crash point. Members are the first machines, in order.
+fn reach(point: Point, member: u64) {
+    let machine = MachineId(u32::try_from(member - 1).expect("members are few"));
+    world::with(|w| w.reach(point, machine));
 }
 
 fn with_kept<T>(note: impl FnOnce(&mut Kept) -> T) -> Option<T> {
@@ -272,7 +280,9 @@ impl StateMachine for Tapped {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        let bytes = self.replica.read().unwrap_or_else(PoisonError::into_inner).snapshot();
+        let replica = self.replica.read().unwrap_or_else(PoisonError::into_inner);
+        let bytes = replica.snapshot();
+        replicas::check_snapshot(&replica, &bytes);
         noted_state(self.member, &bytes, false);
         bytes
     }
@@ -280,6 +290,7 @@ impl StateMachine for Tapped {
     fn restore(&mut self, bytes: &[u8]) -> Result<(), String> {
         noted_state(self.member, bytes, true);
         on_state_reset(self.member);
+        replicas::note_restore(self.member);
         self.replica.write().unwrap_or_else(PoisonError::into_inner).restore(bytes)
     }
 
@@ -312,6 +323,7 @@ impl Watch {
         if !newest {
             return;
         }
+        reach(Point::Commit, member);
         // An undecodable command has already stopped the replica.
         let Ok(command) = Command::decode(bytes) else { return };
         replicas::note(position, &command);

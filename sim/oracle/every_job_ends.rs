@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Oracle, last_listing, state};
+use super::{Oracle, last_listing, last_sightings, state};
 use crate::workload::is_het_follower;
 use crate::world::Nanos;
 use crate::world::history::{Effect, Gone, History, SeenJob};
@@ -50,7 +50,8 @@ pub(super) fn waiting_for(history: &History) -> Vec<String> {
 pub(super) fn is_waiting(history: &History) -> bool {
     let healed = history.healed_at();
     let listing = healed.and_then(|healed| last_listing(history, healed));
-    let open = |job: &SeenJob| !state::is_over(job.state) && !history.left_broken.contains(&job.nodes);
+    let open =
+        |job: &SeenJob| !state::is_over(job.state) && !history.left_broken.contains(&job.nodes);
     listing.is_none_or(|jobs| jobs.iter().any(open))
 }
 
@@ -86,8 +87,7 @@ impl Oracle for EveryJobEnds {
         if let Some(text) = waiting_for(history).into_iter().next() {
             return Err((end, text));
         }
-        let Some(healed) = history.healed_at() else { return Ok(()) };
-        let listing = last_listing(history, healed).unwrap_or_default();
+        let jobs = last_sightings(history).into_values().map(|(_, job)| job);
         let ran_well: BTreeSet<u32> = history
             .effects()
             .iter()
@@ -96,9 +96,10 @@ impl Oracle for EveryJobEnds {
                 _ => None,
             })
             .collect();
-        for job in listing.iter().filter(|job| !is_het_follower(&job.name)) {
+        for job in jobs.filter(|job| !is_het_follower(&job.name)) {
             if state::base(job.state) == state::COMPLETED && !ran_well.contains(&job.job) {
-                let text = format!("job {} is COMPLETED but none of its processes exited 0", job.job);
+                let text =
+                    format!("job {} is COMPLETED but none of its processes exited 0", job.job);
                 return Err((end, text));
             }
         }
@@ -118,7 +119,8 @@ mod tests {
 
     #[test]
     fn a_job_that_ended_and_ran_is_fine() {
-        let history = started().ends(&on(1, 1, "a"), 0).then(Effect::Healed).listed(0, &[seen(1, 3)]);
+        let history =
+            started().ends(&on(1, 1, "a"), 0).then(Effect::Healed).listed(0, &[seen(1, 3)]);
         assert_eq!(history.verdict::<EveryJobEnds>(), "fine");
         assert!(waiting_for(history.history()).is_empty());
     }
@@ -138,7 +140,8 @@ mod tests {
 
     #[test]
     fn detects_completion_without_a_successful_process() {
-        let history = started().ends(&on(1, 1, "a"), 9).then(Effect::Healed).listed(0, &[seen(1, 3)]);
+        let history =
+            started().ends(&on(1, 1, "a"), 9).then(Effect::Healed).listed(0, &[seen(1, 3)]);
         let text = "job 1 is COMPLETED but none of its processes exited 0";
         assert_eq!(history.verdict::<EveryJobEnds>(), text);
     }

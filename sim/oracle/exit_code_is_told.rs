@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Oracle, last_listing, state};
+use super::{Oracle, last_sightings, state};
 use crate::world::Nanos;
 use crate::world::history::{Effect, Gone, History};
 
@@ -17,7 +17,6 @@ impl Oracle for ExitCodeIsTold {
     const NAME: &'static str = "exit_code_is_told";
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
-        let Some(healed) = history.healed_at() else { return Ok(()) };
         let mut last: BTreeMap<u32, (Nanos, u32)> = BTreeMap::new();
         for (at, effect) in history.effects() {
             if let Effect::Gone(process, Gone::Ended(status)) = effect
@@ -27,13 +26,14 @@ impl Oracle for ExitCodeIsTold {
                 last.insert(job, (*at, *status));
             }
         }
-        for job in last_listing(history, healed).unwrap_or_default() {
+        for (_, job) in last_sightings(history).into_values() {
             let failed = state::base(job.state) == state::FAILED && job.exit != KILLED;
             let Some((at, status)) = last.get(&job.job).filter(|_| failed) else { continue };
             let by_itself = status & 0x7f == 0 && *status != 0;
             if by_itself && *status != job.exit {
                 let (id, reported, code) = (job.job, job.exit >> 8, status >> 8);
-                let text = format!("job {id} is shown with exit code {reported} and ended with {code}");
+                let text =
+                    format!("job {id} is shown with exit code {reported} and ended with {code}");
                 return Err((*at, text));
             }
         }

@@ -1,8 +1,8 @@
 //! Durability: checks that an acknowledged submission becomes exactly one job.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use super::{Oracle, last_listing};
+use super::{Oracle, Purgeable, last_listing};
 use crate::workload::RECOVERED;
 use crate::world::Nanos;
 use crate::world::history::{Answer, Effect, History};
@@ -40,8 +40,9 @@ impl Oracle for JobExistsOnce {
         let mut known = Known::default();
         let mut acknowledged = BTreeMap::new();
         let mut refused: BTreeMap<&str, u32> = BTreeMap::new();
-        let mut ran: BTreeSet<u32> = BTreeSet::new();
+        let mut purgeable = Purgeable::new(history);
         for (at, effect) in history.effects() {
+            purgeable.learn(effect);
             let learned = match effect {
                 Effect::Submitted { key, answer: Answer::Accepted(id) } => {
                     acknowledged.insert(*id, (*at, key));
@@ -54,17 +55,15 @@ impl Oracle for JobExistsOnce {
                 Effect::Listed { jobs, .. } => jobs.iter().try_for_each(|job| {
                     if let Some(error) = refused.get(job.name.as_str()) {
                         let (key, id) = (&job.name, job.job);
-                        return Err(format!("submission {key} was refused ({error}) and is job {id}"));
+                        return Err(format!(
+                            "submission {key} was refused ({error}) and is job {id}"
+                        ));
                     }
                     known.learn(&job.name, job.job)
                 }),
                 Effect::Observed { what, value, .. } if what == RECOVERED => {
                     acknowledged.retain(|id, _| u64::from(*id) < *value);
                     known.id_of.retain(|_, id| u64::from(*id) < *value);
-                    Ok(())
-                }
-                Effect::Gone(process, _) => {
-                    ran.extend(process.job);
                     Ok(())
                 }
                 Effect::Started(process) => match (&process.key, process.job) {
@@ -78,8 +77,7 @@ impl Oracle for JobExistsOnce {
         let Some(healed) = history.healed_at() else { return Ok(()) };
         let Some(last) = last_listing(history, healed) else { return Ok(()) };
         for (id, (at, key)) in acknowledged {
-            // A finished job may have been purged (MinJobAge).
-            if at < healed && !ran.contains(&id) && !last.iter().any(|job| job.job == id) {
+            if at < healed && !purgeable.contains(id) && !last.iter().any(|job| job.job == id) {
                 let text = format!("submission {key} was acknowledged as job {id}, which is gone");
                 return Err((at, text));
             }
@@ -106,7 +104,9 @@ mod tests {
     fn a_retry_that_gets_another_id_is_not() {
         let mut twin = seen(2, 0);
         twin.name = "k1".into();
-        let history = HistoryBuilder::new().submitted("k1", Answer::Accepted(1)).listed(0, &[seen(1, 0), twin]);
+        let history = HistoryBuilder::new()
+            .submitted("k1", Answer::Accepted(1))
+            .listed(0, &[seen(1, 0), twin]);
         assert_eq!(history.verdict::<JobExistsOnce>(), "submission k1 is job 1 and job 2");
     }
 
@@ -120,7 +120,8 @@ mod tests {
 
     #[test]
     fn a_refused_submission_that_became_a_job_is_caught() {
-        let history = HistoryBuilder::new().submitted("k1", Answer::Refused(2015)).listed(0, &[seen(1, 0)]);
+        let history =
+            HistoryBuilder::new().submitted("k1", Answer::Refused(2015)).listed(0, &[seen(1, 0)]);
         let text = "submission k1 was refused (2015) and is job 1";
         assert_eq!(history.verdict::<JobExistsOnce>(), text);
     }

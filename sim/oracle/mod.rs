@@ -3,7 +3,13 @@
 use crate::world::Nanos;
 use crate::world::history::{Effect, History, SeenJob};
 
+mod limit;
+mod purging;
+
+pub(crate) use limit::Limit;
 pub(crate) use others_are_served::{FLOOD_ANSWERED, FLOODING};
+pub(crate) use purging::{MAY_END_UNSTARTED, is_finished};
+use purging::{Purgeable, last_sightings};
 
 /// Observation by which a fault declares that a node is no longer healthy.
 pub const SICK: &str = "sick";
@@ -73,6 +79,7 @@ oracles! {
     drains_are_kept::DrainsAreKept,
     features_are_met::FeaturesAreMet,
     licenses_suffice::LicensesSuffice,
+    limits_hold::LimitsHold,
     components_start_together::ComponentsStartTogether,
     cores_are_exclusive::CoresAreExclusive,
     devices_are_exclusive::DevicesAreExclusive,

@@ -1,8 +1,8 @@
 //! Checks that job listings are monotonic.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use super::{Oracle, state};
+use super::{Oracle, Purgeable, state};
 use crate::world::Nanos;
 use crate::world::history::{Answer, Effect, History, SeenJob};
 
@@ -20,9 +20,10 @@ impl Oracle for ReadsNeverGoBack {
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut acknowledged: Vec<(Nanos, u32)> = Vec::new();
-        let mut ran: BTreeSet<u32> = BTreeSet::new();
+        let mut purgeable = Purgeable::new(history);
         let mut last: BTreeMap<u32, BTreeMap<u32, &SeenJob>> = BTreeMap::new();
         for (at, effect) in history.effects() {
+            purgeable.learn(effect);
             match effect {
                 Effect::Submitted { answer: Answer::Accepted(job), .. } => {
                     acknowledged.push((*at, *job));
@@ -30,7 +31,7 @@ impl Oracle for ReadsNeverGoBack {
                 Effect::Listed { client, asked, jobs } => {
                     let now: BTreeMap<u32, &SeenJob> =
                         jobs.iter().map(|job| (job.job, job)).collect();
-                    let forgotten = |job: &u32| now.contains_key(job) || ran.contains(job);
+                    let forgotten = |job: &u32| now.contains_key(job) || purgeable.contains(*job);
                     let missing =
                         acknowledged.iter().find(|(at, job)| at < asked && !forgotten(job));
                     if let Some((_, job)) = missing {
@@ -38,10 +39,8 @@ impl Oracle for ReadsNeverGoBack {
                         return Err((*at, text));
                     }
                     let before = last.insert(*client, now.clone()).unwrap_or_default();
-                    compare(*client, &before, &now, &ran).map_err(|text| (*at, text))?;
+                    compare(*client, &before, &now, &purgeable).map_err(|text| (*at, text))?;
                 }
-                // A finished job may be purged (MinJobAge).
-                Effect::Gone(process, _) => ran.extend(process.job),
                 _ => {}
             }
         }
@@ -53,10 +52,10 @@ fn compare(
     client: u32,
     before: &BTreeMap<u32, &SeenJob>,
     now: &BTreeMap<u32, &SeenJob>,
-    ran: &BTreeSet<u32>,
+    purgeable: &Purgeable<'_>,
 ) -> Result<(), String> {
     for (id, old) in before {
-        if ran.contains(id) && !now.contains_key(id) {
+        if purgeable.contains(*id) && !now.contains_key(id) {
             continue;
         }
         let Some(new) = now.get(id) else {
@@ -96,8 +95,12 @@ mod tests {
     fn a_job_that_vanishes_or_was_never_shown_is_caught() {
         let history = HistoryBuilder::new().listed(1, &[seen(1, 0)]).listed(1, &[]);
         assert_eq!(history.verdict::<ReadsNeverGoBack>(), "client 1 saw job 1 and later does not");
-        let history = HistoryBuilder::new().submitted("k1", Answer::Accepted(1)).then(Effect::Healed);
+        let history =
+            HistoryBuilder::new().submitted("k1", Answer::Accepted(1)).then(Effect::Healed);
         let history = history.listed(2, &[]);
-        assert_eq!(history.verdict::<ReadsNeverGoBack>(), "job 1 was acknowledged and is not listed");
+        assert_eq!(
+            history.verdict::<ReadsNeverGoBack>(),
+            "job 1 was acknowledged and is not listed"
+        );
     }
 }

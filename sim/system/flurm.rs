@@ -164,7 +164,7 @@ fn flurm_conf(scenario: &Scenario, cluster: &Cluster, rng: &mut Rng) -> String {
     text
 }
 
-/// Installs `/proc/cpuinfo` and `/proc/meminfo`.
+/// Installs `/proc/cpuinfo`, `/proc/meminfo` and the boot ID.
 fn install_machine_facts(machine: MachineId) {
     world::with(|w| {
         let (cpus, memory) = (w.machine(machine).cpus, w.machine(machine).memory_mib);
@@ -175,6 +175,7 @@ fn install_machine_facts(machine: MachineId) {
         }
         let kib = memory * 1024;
         let meminfo = format!("MemTotal: {kib} kB\nMemFree: {kib} kB\nMemAvailable: {kib} kB\n");
+        world::process::install_boot_id(w, machine);
         let disk = &mut w.machine_mut(machine).disk;
         for (path, text) in [("/proc/cpuinfo", cpuinfo), ("/proc/meminfo", meminfo)] {
             disk.install(PathBuf::from(path).as_path(), text.as_bytes())
@@ -186,6 +187,8 @@ fn install_machine_facts(machine: MachineId) {
 /// Starts all daemons.
 pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
     let conf = slurm_conf(scenario, cluster);
+    let purges = scenario.cluster.conf.iter().any(|line| line.starts_with("MinJobAge="));
+    world::with(|w| w.history.purges = purges);
     let flurm_conf = flurm_conf(scenario, cluster, rng);
     for machine in &cluster.controllers {
         let path = PathBuf::from(FLURM_CONF);
@@ -268,6 +271,11 @@ fn install_files(scenario: &Scenario, cluster: &Cluster, machine: MachineId, con
         world::with(|w| w.machine_mut(machine).disk.install(&path, others_conf.as_bytes()))
             .expect("a new disk has room for a configuration");
     }
+    for (name, text) in &scenario.cluster.files {
+        let path = PathBuf::from(CONF).with_file_name(name);
+        world::with(|w| w.machine_mut(machine).disk.install(&path, text.as_bytes()))
+            .expect("a new disk has room for a configuration");
+    }
     if !scenario.cluster.gres_conf.is_empty() {
         let text = scenario.cluster.gres_conf.join("\n") + "\n";
         let path = PathBuf::from(CONF).with_file_name("gres.conf");
@@ -294,6 +302,15 @@ fn program(start: &Start) -> Option<TaskFuture> {
     }
     if start.spawn.program.ends_with(super::SITE_PROGRAM) {
         return super::site_program::program(start);
+    }
+    if start.spawn.program.ends_with(super::LUA) {
+        return super::lua::program(start);
+    }
+    if start.spawn.program.ends_with(super::NODE_REBOOT) {
+        return Some(super::hooks::reboot(start));
+    }
+    if start.spawn.program.ends_with(super::TRIGGER_PROGRAM) {
+        return super::hooks::trigger(start);
     }
     let argument = |name: &str| {
         let at = start.spawn.argv.iter().position(|word| word == name)?;

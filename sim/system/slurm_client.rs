@@ -301,8 +301,13 @@ fn order_message(order: &Order) -> Message {
 }
 
 impl<E: Env> SlurmClient<E> {
-    async fn make(&mut self, wanted: &JobRequest) -> Option<Prepared> {
-        let desc = Box::new(job_desc(wanted, self.uid));
+    async fn make(
+        &mut self,
+        wanted: &JobRequest,
+        edit: &(dyn Fn(&mut JobDesc) + Sync),
+    ) -> Option<Prepared> {
+        let mut desc = Box::new(job_desc(wanted, self.uid));
+        edit(&mut desc);
         let message = if !wanted.components.is_empty() {
             let components = components(wanted, *desc);
             Message::RequestSubmitBatchHetJob(JobDescList { components })
@@ -377,7 +382,19 @@ fn submitted(reply: Option<Message>) -> Response<u32> {
 
 impl<E: Env> ClientApi for SlurmClient<E> {
     fn prepare<'a>(&'a mut self, wanted: &'a JobRequest) -> ClientFuture<'a, Option<Prepared>> {
-        Box::pin(self.make(wanted))
+        Box::pin(self.make(wanted, &|_| ()))
+    }
+
+    fn prepare_with<'a>(
+        &'a mut self,
+        wanted: &'a JobRequest,
+        edit: &'a (dyn Fn(&mut JobDesc) + Sync),
+    ) -> ClientFuture<'a, Option<Prepared>> {
+        Box::pin(self.make(wanted, edit))
+    }
+
+    fn request<'a>(&'a mut self, message: &'a Message) -> ClientFuture<'a, Option<Message>> {
+        Box::pin(self.ask(message))
     }
 
     fn submit<'a>(&'a mut self, prepared: &'a Prepared) -> ClientFuture<'a, Response<u32>> {

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
 
-use flurm_wire::DbdMessage;
+use flurm_wire::records::JobDesc;
+use flurm_wire::{DbdMessage, Message};
 use futures_util::stream::BoxStream;
 
 use crate::world::history::{Order, SeenJob, SeenNode};
@@ -106,6 +107,22 @@ pub struct Prepared(pub Vec<u8>);
 pub trait ClientApi: Send {
     /// Encodes a submission. Returns `None` if the local munged does not respond.
     fn prepare<'a>(&'a mut self, wanted: &'a JobRequest) -> ClientFuture<'a, Option<Prepared>>;
+
+    /// Like [`Self::prepare`], after `edit` has changed the job description. A system without job
+    /// descriptions ignores it.
+    fn prepare_with<'a>(
+        &'a mut self,
+        wanted: &'a JobRequest,
+        _edit: &'a (dyn Fn(&mut JobDesc) + Sync),
+    ) -> ClientFuture<'a, Option<Prepared>> {
+        self.prepare(wanted)
+    }
+
+    /// Sends any message to a controller once, and returns the reply if one arrives. After no reply
+    /// or a transient refusal, the next request goes to another controller.
+    fn request<'a>(&'a mut self, _message: &'a Message) -> ClientFuture<'a, Option<Message>> {
+        Box::pin(async { None })
+    }
 
     /// Sends a prepared submission once.
     fn submit<'a>(&'a mut self, prepared: &'a Prepared) -> ClientFuture<'a, Response<u32>>;

@@ -14,11 +14,13 @@ mod lifecycle;
 mod manage_accounts;
 mod operate;
 mod partitions;
+mod policy;
 mod provoke_panics;
 mod read_nodes;
 mod read_queue;
 mod resume_nodes;
 mod run_steps;
+mod services;
 mod submission;
 mod submit_for_devices;
 mod submit_licensed;
@@ -149,6 +151,10 @@ kinds! {
     "submit_urgent" => submit_urgent::SubmitUrgent,
     "submit_twice" => submit_twice::SubmitTwice,
     "submit_placed" => submit_placed::SubmitPlaced,
+    "submit_limited" => policy::SubmitLimited,
+    "submit_varied" => policy::SubmitVaried,
+    "submit_across_switches" => policy::SubmitAcrossSwitches,
+    "compete_for_shares" => policy::CompeteForShares,
     "use_reservations" => use_reservations::UseReservations,
     "use_magnetic" => use_magnetic::UseMagnetic,
     "provoke_panics" => provoke_panics::ProvokePanics,
@@ -170,6 +176,14 @@ kinds! {
     "corrupt_replica" => lifecycle::CorruptReplica,
     "recover_cluster" => lifecycle::RecoverCluster,
     "import_queue" => lifecycle::ImportQueue,
+    "use_burst_buffers" => services::Scripted<services::UseBurstBuffers>,
+    "use_crontab" => services::Scripted<services::UseCrontab>,
+    "use_triggers" => services::Scripted<services::UseTriggers>,
+    "submit_filtered" => services::Scripted<services::SubmitFiltered>,
+    "reboot_nodes" => services::Scripted<services::RebootNodes>,
+    "add_dynamic_node" => services::Scripted<services::AddDynamicNode>,
+    "forward_messages" => services::Scripted<services::ForwardMessages>,
+    "query_everything" => services::Scripted<services::QueryEverything>,
     "partitions_come_and_go" => partitions::PartitionsComeAndGo,
 }
 

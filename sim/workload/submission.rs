@@ -1,5 +1,8 @@
 //! Client requests with retries, recorded in the history.
 
+use flurm_wire::Message;
+use flurm_wire::records::JobDesc;
+
 use super::{ClientContext, JobRequest, Prepared, Response};
 use crate::world;
 use crate::world::history::{Answer, Effect, Order};
@@ -14,6 +17,15 @@ const AGAIN: std::ops::RangeInclusive<u64> = world::SECOND / 10..=3 * world::SEC
 impl ClientContext {
     /// Encodes a submission, retrying until munged is available.
     pub(super) async fn prepare(&mut self, wanted: &JobRequest) -> Prepared {
+        self.prepare_with(wanted, &|_| ()).await
+    }
+
+    /// Like [`Self::prepare`], after `edit` has changed the job description.
+    pub(super) async fn prepare_with(
+        &mut self,
+        wanted: &JobRequest,
+        edit: &(dyn Fn(&mut JobDesc) + Sync),
+    ) -> Prepared {
         let asked = Effect::Wanted {
             key: wanted.key.clone(),
             cpus: wanted.plan.cpus,
@@ -23,8 +35,13 @@ impl ClientContext {
             held: wanted.held,
         };
         self.tell(asked);
+        let may_end_unstarted = wanted.interactive || wanted.dependency.is_some();
+        if may_end_unstarted && world::with(|w| w.history.purges) {
+            let what = crate::oracle::MAY_END_UNSTARTED.to_owned();
+            self.tell(Effect::Observed { who: wanted.key.clone(), what, value: 1 });
+        }
         loop {
-            if let Some(prepared) = self.api.prepare(wanted).await {
+            if let Some(prepared) = self.api.prepare_with(wanted, edit).await {
                 return prepared;
             }
             flurm_base::sometimes!("a client could not make its credential");
@@ -67,11 +84,35 @@ impl ClientContext {
 
     /// Encodes and sends a submission with retries. Returns the job ID if it is accepted.
     pub(super) async fn submit(&mut self, wanted: &JobRequest) -> Option<u32> {
-        let prepared = self.prepare(wanted).await;
+        self.submit_with(wanted, &|_| ()).await
+    }
+
+    /// Like [`Self::submit`], after `edit` has changed the job description.
+    pub(super) async fn submit_with(
+        &mut self,
+        wanted: &JobRequest,
+        edit: &(dyn Fn(&mut JobDesc) + Sync),
+    ) -> Option<u32> {
+        let prepared = self.prepare_with(wanted, edit).await;
         match self.submit_until_answered(&wanted.key, &prepared, 0).await {
             Answer::Accepted(job) => Some(job),
             Answer::Done | Answer::Refused(_) | Answer::None => None,
         }
+    }
+
+    /// Sends any message with retries, so it may take effect more than once. Returns the first
+    /// reply that is not a transient refusal.
+    pub(super) async fn request(&mut self, message: &Message) -> Option<Message> {
+        for _ in 0..REQUEST_TRIES {
+            match self.api.request(message).await {
+                Some(Message::ResponseSlurmRc(rc)) if self.api.may_retry(rc.return_code) => {}
+                Some(Message::ResponseSlurmRcMsg(rc)) if self.api.may_retry(rc.return_code) => {}
+                None => {}
+                reply => return reply,
+            }
+            self.api.nap(world::SECOND).await;
+        }
+        None
     }
 
     /// Cancels a job.

@@ -359,6 +359,8 @@ pub struct History {
     pub clocks_wrong: Nanos,
     /// Seconds from midnight to the beginning of the run.
     pub(crate) starts_at_s: i64,
+    /// Whether the scenario sets `MinJobAge`, so that finished jobs leave the queue.
+    pub(crate) purges: bool,
 }
 
 impl History {

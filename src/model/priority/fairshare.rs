@@ -29,7 +29,10 @@ pub struct FairShare {
 /// The fair-share values at `now`, indexed like [`Cluster::associations`].
 pub fn standings(cluster: &Cluster, rules: &Multifactor, now: Time) -> Vec<FairShare> {
     let list = cluster.associations();
-    let usage = cluster.usage_at(now);
+    let mut usage = cluster.usage_at(now);
+    if flurm_base::planted::is("model_fair_share_ignores_usage") {
+        usage.fill(Usage::default());
+    }
     let mut tree = Tree::new(cluster, list, &usage);
     if list.is_empty() {
         return Vec::new();

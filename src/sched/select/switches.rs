@@ -41,7 +41,8 @@ pub(crate) fn place(
             let gathered = gather(demand, nodes, group).unwrap_or(placed);
             let count = groups_of(nodes, &gathered);
             let most = demand.switches_max.into_iter().chain(demand.blocks_max).min();
-            if most.is_none_or(|most| count <= most as usize) {
+            let is_ignored = flurm_base::planted::is("sched_ignores_switch_counts");
+            if is_ignored || most.is_none_or(|most| count <= most as usize) {
                 return Some(gathered);
             }
         }

@@ -297,7 +297,10 @@ impl<'a> LimitUsage<'a> {
         let to_come = Usage::of_run(self.now, end, &rates, flurm_base::Span(0));
         let (amounts, places) = (&rates.amounts, self.counts_nodes);
         if let Some(own) = scope.association {
-            let up: Vec<usize> = self.cluster.associations_up(own).collect();
+            let mut up: Vec<usize> = self.cluster.associations_up(own).collect();
+            if flurm_base::planted::is("model_limits_skip_parents") {
+                up.truncate(1);
+            }
             for at in up {
                 self.associations[at].add(amounts, &to_come, places);
             }

@@ -74,6 +74,9 @@ impl SnapshotDecoder {
         };
         cluster.apply_planted_bugs();
         cluster.reindex();
+        if flurm_base::planted::is("model_snapshot_forgets_request_ages") {
+            cluster.index.requests_by_age.clear();
+        }
         Ok(cluster)
     }
 

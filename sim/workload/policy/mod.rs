@@ -1,0 +1,46 @@
+//! Workloads for scheduling policy: limits, fair share, topology and job options.
+//!
+//! Their clients are root and submit on behalf of ordinary users, as `sbatch --uid` does.
+
+mod accounts;
+mod compete_for_shares;
+mod job_options;
+mod submit_across_switches;
+mod submit_limited;
+mod submit_varied;
+
+use flurm_wire::records::JobDesc;
+
+pub(super) use compete_for_shares::CompeteForShares;
+pub(super) use submit_across_switches::SubmitAcrossSwitches;
+pub(super) use submit_limited::SubmitLimited;
+pub(super) use submit_varied::SubmitVaried;
+
+use super::{ClientContext, JobRequest};
+use crate::scenario::SpanRange;
+use crate::world::history::Effect;
+use crate::world::script::Plan;
+
+/// Names and UIDs of the ordinary users.
+const USERS: [(&str, u32); 4] = [("ada", 1001), ("bob", 1002), ("cleo", 1003), ("dan", 1004)];
+
+fn run_time() -> SpanRange {
+    SpanRange::micros(100_000, 4_000_000)
+}
+
+fn set_owner(desc: &mut JobDesc, uid: u32) {
+    (desc.user_id, desc.group_id) = (uid, uid);
+}
+
+impl ClientContext {
+    /// Returns the request for a job that succeeds after `run`.
+    fn plain_job(&mut self, key: String, cpus: u32, run: SpanRange) -> JobRequest {
+        let run = run.draw(&mut self.rng);
+        let plan = Plan { run, cpus, key: Some(key.clone()), ..Plan::default() };
+        JobRequest { key, plan, ..JobRequest::default() }
+    }
+
+    fn declare(&self, key: &str, what: &str, value: u64) {
+        self.tell(Effect::Observed { who: key.into(), what: what.into(), value });
+    }
+}

@@ -1,0 +1,106 @@
+//! Submits multi-node jobs to a tree or block topology, and checks their placement.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use flurm_base::Hostlist;
+use flurm_wire::records::JobDesc;
+use serde::Deserialize;
+
+use super::run_time;
+use crate::scenario::{CountRange, SpanRange};
+use crate::workload::{ClientContext, Workload, pause};
+use crate::world::TaskFuture;
+use crate::world::history::{Effect, History};
+
+/// Observation: the most leaf switches or blocks that a job may span.
+const LEAVES_MAX: &str = "leaf switches";
+/// The wait of `--switches`, which outlasts any run. `max_switch_wait` must allow it.
+const WAIT_S: u32 = 86_400;
+
+/// Each job must span no more leaves than its node count requires.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::workload) struct SubmitAcrossSwitches {
+    /// Number of jobs.
+    jobs: CountRange,
+    /// Nodes per job.
+    nodes: CountRange,
+    /// CPUs per node.
+    cpus: CountRange,
+    /// Number of consecutive nodes in each leaf switch or block.
+    leaf_nodes: u64,
+    /// The topology has blocks, which need no `--switches`.
+    #[serde(default)]
+    blocks: bool,
+    /// Pause between submissions.
+    #[serde(default = "pause")]
+    pause: SpanRange,
+    /// Job run time.
+    #[serde(default = "run_time")]
+    run: SpanRange,
+}
+
+impl SubmitAcrossSwitches {
+    async fn submit(&self, ctx: &mut ClientContext, nth: u64) {
+        let (nodes, cpus) = (self.nodes.draw(&mut ctx.rng), self.cpus.draw(&mut ctx.rng));
+        let leaves = nodes.div_ceil(self.leaf_nodes);
+        let key = format!("c{}-spread{nth}", ctx.client);
+        let mut wanted = ctx.plain_job(key, cpus as u32, self.run);
+        wanted.nodes = nodes as u32;
+        ctx.declare(&wanted.key, LEAVES_MAX, leaves);
+        let edit = |desc: &mut JobDesc| {
+            (desc.num_tasks, desc.min_cpus) = (nodes as u32, (nodes * cpus) as u32);
+            (desc.cpus_per_task, desc.pn_min_cpus) = (cpus as u16, cpus as u16);
+            if !self.blocks {
+                (desc.req_switch, desc.wait4switch) = (leaves as u32, WAIT_S);
+            }
+        };
+        let _checked_by_oracles = ctx.submit_with(&wanted, &edit).await;
+    }
+
+    /// The number of leaves that a node list spans.
+    fn leaves(&self, nodes: &str) -> u64 {
+        let Ok(hosts) = Hostlist::parse(nodes) else { return 0 };
+        let number = |host: String| host.strip_prefix('n')?.parse::<u64>().ok();
+        let numbers = hosts.iter().filter_map(|host| number(host.to_string()));
+        numbers.map(|number| (number - 1) / self.leaf_nodes).collect::<BTreeSet<_>>().len() as u64
+    }
+}
+
+impl Workload for SubmitAcrossSwitches {
+    fn clients(&self) -> u8 {
+        1
+    }
+
+    fn start(&self, mut ctx: ClientContext) -> TaskFuture {
+        let what = self.clone();
+        Box::pin(async move {
+            for nth in 0..ctx.share(what.jobs) {
+                ctx.pause(what.pause).await;
+                what.submit(&mut ctx, nth).await;
+            }
+        })
+    }
+
+    fn check(&self, history: &History) -> Result<(), String> {
+        let mut allowed = BTreeMap::new();
+        for (_, effect) in history.effects() {
+            match effect {
+                Effect::Observed { who, what, value } if what == LEAVES_MAX => {
+                    allowed.insert(who, *value);
+                }
+                Effect::Listed { jobs, .. } => {
+                    for job in jobs {
+                        let Some(most) = allowed.get(&job.name) else { continue };
+                        if self.leaves(&job.nodes) > *most {
+                            let (id, nodes) = (job.job, &job.nodes);
+                            return Err(format!("job {id} spans more than {most} leaves: {nodes}"));
+                        }
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}

@@ -92,6 +92,16 @@ fn a_reboot_as_soon_as_possible_keeps_new_jobs_off_and_can_be_cancelled() {
 }
 
 #[test]
+fn resuming_a_node_withdraws_an_undelivered_reboot() {
+    let mut kit = Kit::new(1);
+    reboots(&mut kit, "n1", false, None);
+    apply_due(&mut kit);
+    assert_eq!(kit.cluster.power_orders().len(), 1);
+    assert_eq!(kit.operator("n1", NodeStateChange::Resume), Reply::Done);
+    assert!(kit.cluster.power_orders().is_empty());
+}
+
+#[test]
 fn a_node_that_does_not_return_is_down() {
     let mut kit = Kit::new(1);
     reboots(&mut kit, "n1", true, Some(crate::next_states::DOWN));

@@ -376,6 +376,11 @@ impl Cluster {
             BTreeMap::new();
         for name in &self.index.powered {
             let Some((program, since)) = self.nodes[name].power.untold else { continue };
+            // A node that an operator has resumed accepts jobs, which a late reboot would kill.
+            let boots = NodeFlags::REBOOT_ISSUED | NodeFlags::POWERING_UP;
+            if program == PowerProgram::Reboot && self.nodes[name].flags.0 & boots == 0 {
+                continue;
+            }
             // Each node runs its own RebootProgram.
             let alone = (program == PowerProgram::Reboot).then_some(name);
             due.entry((program, since, alone)).or_default().push(name.clone());

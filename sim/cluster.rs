@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use crate::world::crash_point::Point;
 use crate::world::env::ProcessRef;
 use crate::world::history::Effect;
 use crate::world::net::{self, LinkFault};
@@ -148,6 +149,7 @@ impl Cluster {
     /// Makes the next exit of a machine's daemon a reload.
     pub(crate) fn prepare_reload(&self, machine: MachineId) {
         self.state.borrow_mut().reloading.insert(machine);
+        world::with(|w| w.reach(Point::Reload, machine));
     }
 
     /// Adds a service and starts it.
@@ -333,7 +335,10 @@ impl Cluster {
         for (machine, name) in names {
             self.start(machine, &name);
         }
-        world::with(|w| w.net.tap.clear());
+        world::with(|w| {
+            w.net.tap.clear();
+            w.armed.clear();
+        });
     }
 
     /// Returns the running controller that claims leadership in the latest term, or `None` while

@@ -227,7 +227,9 @@ pub fn run_seed_until(
     stop: Option<Break>,
 ) -> Outcome {
     let rng = seed_rng(seed);
+    let scenario = &*scenario.for_seed(seed);
     let mut world = World::new(seed, keep.lines);
+    world.trace.say(0, "world".to_owned(), scenario.story.trim().replace('\n', " "));
     if keep.hashes {
         world.trace.keep_hashes();
     }
@@ -353,6 +355,7 @@ fn plan_for(scenario: &Scenario, cluster: &Cluster, rng: &Rng) -> Vec<Planned> {
 /// Returns the length of the fault phase and the fault plan for `seed`.
 pub fn plan_of(scenario: &Scenario, seed: u64) -> (Nanos, Vec<Planned>) {
     let rng = seed_rng(seed);
+    let scenario = &*scenario.for_seed(seed);
     let mut ids = (0..).map(MachineId);
     let mut take = |count: usize| ids.by_ref().take(count).collect::<Vec<_>>();
     let controllers = take(usize::from(scenario.cluster.controllers));
@@ -395,7 +398,8 @@ async fn drive(scenario: Scenario, built: Built, rng: Rng) -> Vec<String> {
                 return missing;
             }
         }
-        world::wait(SECOND).await;
+        // A short run would spend much of its time idle in a pause of a second.
+        world::wait((trouble / 8).clamp(SECOND / 10, SECOND)).await;
     }
 }
 

@@ -84,6 +84,8 @@ pub enum Act {
         /// Random value that selects the victim.
         draw: u64,
     },
+    /// Another act follows when a machine reaches a crash point.
+    AtPoint(super::AtPoint),
 }
 
 fn take_down(
@@ -163,6 +165,7 @@ impl Act {
                 cluster.begin(lasts, end);
             }
             Self::Sick(sickness) => sickness.happen(cluster, lasts),
+            Self::AtPoint(fault) => fault.arm(cluster, lasts),
             Self::Wipe(machine) => {
                 take_down(cluster, *machine, CONTROLLER, true, lasts);
                 world::with(|w| {
@@ -212,6 +215,7 @@ impl Act {
                 format!("trouble of {}: {}", name(*machine), trouble.words())
             }
             Self::Sick(sickness) => sickness.words(name),
+            Self::AtPoint(fault) => fault.words(),
             Self::Wipe(machine) => format!("loss of the disk of {}", name(*machine)),
             Self::Rot { machine, .. } => format!("a bit on the disk of {} rots", name(*machine)),
             Self::KillProcess { machine, only, .. } => {

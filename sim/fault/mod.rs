@@ -8,6 +8,7 @@ mod act;
 mod anything;
 mod clocks;
 mod core;
+mod crash_point;
 mod disks;
 mod dump;
 mod environment;
@@ -24,6 +25,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 pub use self::core::leave_broken;
 pub use act::Act;
+pub use crash_point::AtPoint;
 pub use dump::{from_tables, to_tables};
 pub use environment::Sickness;
 pub use plan::{Planned, Planner, plan, schedule};
@@ -50,6 +52,7 @@ kinds! {
     "anything" => anything::Anything,
     "kill_controller" => services::KillController,
     "power_loss_controller" => services::PowerLossController,
+    "crash_point" => crash_point::CrashPoint,
     "crash_loop" => services::CrashLoop,
     "kill_node_daemon" => services::KillNodeDaemon,
     "power_loss_node" => services::PowerLossNode,

@@ -11,7 +11,8 @@ use crate::scenario::{CountRange, SpanRange};
 use crate::world::trace::{Kind, clock_text};
 use crate::world::{self, Event, MachineId, Nanos, SECOND};
 
-/// No fault starts before this time, so that the cluster can form.
+/// No fault starts before this time, so that the cluster can form. A fault phase of less than three
+/// times this length begins after its first third.
 const CALM: Nanos = 2 * SECOND;
 
 /// A planned fault.
@@ -68,7 +69,8 @@ pub fn schedule(plan: Vec<Planned>) {
     }
 }
 
-fn happen(planned: &Planned, cluster: &Rc<Cluster>) {
+/// Records a fault in the trace, and injects it.
+pub(super) fn happen(planned: &Planned, cluster: &Rc<Cluster>) {
     world::with(|w| {
         let text = planned.act.words(|id| w.machine(id).name.clone());
         let now = w.now();
@@ -93,17 +95,17 @@ impl<'a> Planner<'a> {
 
     /// The earliest time for a fault.
     pub const fn beginning(&self) -> Nanos {
-        CALM
+        if self.until < 3 * CALM { self.until / 3 } else { CALM }
     }
 
     /// Draws a time within the fault phase.
     pub fn moment(&mut self) -> Nanos {
-        self.rng.range(CALM..=self.until.max(CALM + 1))
+        self.rng.range(self.beginning()..=self.until)
     }
 
     /// Adds an act, unless it would start after the fault phase and so escape healing.
     pub fn push(&mut self, at: Nanos, lasts: Nanos, act: Act) {
-        if at <= self.until.max(CALM + 1) {
+        if at <= self.until {
             self.planned.push(Planned { at, act, lasts });
         }
     }

@@ -16,7 +16,11 @@ const FIRST_KEYS: [&str; 4] = ["description", "story", "seed", "trouble_for"];
 /// Returns the scenario with the explicit fault plan of `seed`.
 pub fn explicit(text: &str, seed: u64) -> Result<Table, String> {
     let scenario = Scenario::parse(text)?;
-    let mut table: Table = toml::from_str(text).map_err(|error| error.to_string())?;
+    let mut table: Table = match scenario.cluster.swarm.draw(seed) {
+        Some((_, merged)) => merged,
+        None => toml::from_str(text).map_err(|error| error.to_string())?,
+    };
+    let scenario = scenario.for_seed(seed);
     let (trouble, plan) = plan_of(&scenario, seed);
     let plan = fault::to_tables(&plan, &scenario.machine_names())?;
     let seed = i64::try_from(seed).map_err(|_| format!("seed {seed} is too large for a file"))?;

@@ -4,13 +4,17 @@ mod explicit;
 pub mod kinds;
 mod range;
 pub(crate) mod regression;
+mod swarm;
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde::Deserialize;
 
 pub use explicit::{explicit, write};
 pub use range::{CountRange, SpanRange};
+pub use swarm::Swarm;
 
 use crate::fault::{FaultSpec, Planned};
 use crate::workload::WorkloadSpec;
@@ -143,6 +147,11 @@ pub struct ClusterSpec {
     pub accounting: Accounting,
     /// Whether embedded stores drop their journal, as if a long history had displaced its entries.
     pub no_journal: bool,
+    /// Further files in the directory of slurm.conf, by name.
+    pub files: BTreeMap<String, String>,
+    /// The `[[feature]]` tables, from which each seed draws.
+    #[serde(skip)]
+    pub swarm: Swarm,
 }
 
 impl Default for ClusterSpec {
@@ -162,6 +171,8 @@ impl Default for ClusterSpec {
             gres_conf: Vec::new(),
             accounting: Accounting::None,
             no_journal: false,
+            files: BTreeMap::new(),
+            swarm: Swarm::default(),
         }
     }
 }
@@ -262,9 +273,40 @@ impl Scenario {
     /// Reads a scenario from text.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (text, _) = regression::extract(text)?;
+        let table: toml::Table = toml::from_str(&text).map_err(|error| error.to_string())?;
+        if table.contains_key(swarm::KEY) {
+            let swarm = Swarm::new(table, |merged| Self::from_table(merged).map(drop))?;
+            let mut scenario = Self::from_table(swarm.base().cloned().unwrap_or_default())?;
+            scenario.cluster.swarm = swarm;
+            return Ok(scenario);
+        }
+        // Parsed from the text, so that errors have line numbers.
         let scenario: Self = toml::from_str(&text).map_err(|error| error.to_string())?;
         scenario.check()?;
         Ok(scenario)
+    }
+
+    fn from_table(table: toml::Table) -> Result<Self, String> {
+        let scenario: Self = kinds::read(table)?;
+        scenario.check()?;
+        Ok(scenario)
+    }
+
+    /// Returns the scenario with the features of `seed`. The consensus and the planted bug, which
+    /// the runner overrides, stay as they are.
+    ///
+    /// # Panics
+    /// If features that are valid one by one are invalid together.
+    pub fn for_seed(&self, seed: u64) -> Cow<'_, Self> {
+        let Some((names, table)) = self.cluster.swarm.draw(seed) else {
+            return Cow::Borrowed(self);
+        };
+        let drawn = Self::from_table(table).map_err(|error| format!("{names:?}: {error}"));
+        let mut drawn = drawn.expect("the features of a swarm can be combined");
+        drawn.story = format!("{} Features: {}.", self.story.trim_end(), names.join(", "));
+        drawn.cluster.consensus = self.cluster.consensus;
+        drawn.expect.planted.clone_from(&self.expect.planted);
+        Cow::Owned(drawn)
     }
 
     /// Reads a scenario file.

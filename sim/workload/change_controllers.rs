@@ -6,8 +6,9 @@ use super::{ClientContext, Response, Workload, one_client};
 use crate::cluster::current;
 use crate::scenario::{CountRange, SpanRange};
 use crate::system;
+use crate::world::crash_point::Point;
 use crate::world::history::{Answer, Order};
-use crate::world::{MILLI, Nanos, TaskFuture};
+use crate::world::{self, MILLI, Nanos, TaskFuture};
 
 /// Delay before retrying an unanswered order.
 const AGAIN_AFTER: Nanos = 300 * MILLI;
@@ -65,6 +66,9 @@ impl ChangeControllers {
         let Response::Answer(_) = ctx.api.list().await else { return };
         let Some((before, next)) = other(ctx) else { return };
         system::configure_controllers(&next);
+        if let Some(leader) = current().and_then(|cluster| cluster.leader()) {
+            world::with(|w| w.reach(Point::Membership, leader));
+        }
         loop {
             match ctx.order(Order::Controllers(next.clone())).await {
                 Answer::None => ctx.api.nap(AGAIN_AFTER).await,

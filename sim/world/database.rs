@@ -7,6 +7,7 @@ use std::sync::Arc;
 use flurm_rt::{Database, Location, Snapshot, Stored, Work};
 use flurm_store::{Memory, StoreError, Tx};
 
+use super::crash_point::Point;
 use super::fs::sync_time;
 use super::trace::Kind;
 use super::{MachineId, trouble, wait, with};
@@ -63,6 +64,7 @@ impl Database for SimDatabase {
                 let (now, lane) = (w.now(), w.machine(machine).name.clone());
                 let words = || (lane, format!("commit {}", self.path.display()));
                 w.trace.note(now, Kind::Disk, [u64::from(machine.0), 0], words);
+                w.reach(Point::StoreCommit, machine);
                 Ok(())
             })
             .map_err(|error: std::io::Error| StoreError::Unavailable(error.to_string()))?;

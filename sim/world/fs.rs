@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use flurm_rt::{Access, Entry, File, FolderLock, Fs, OpenMode};
 
+use super::crash_point::Point;
 use super::disk::{self, Disk, Inode};
 use super::env::ProcessRef;
 use super::trace::{Kind, digest_bytes};
@@ -146,6 +147,9 @@ impl Fs for SimFs {
 
     /// Simulated files always appear root-owned and private.
     async fn access(&self, path: &Path) -> io::Result<Access> {
+        if path.ends_with(crate::system::TRIGGER_PROGRAM) {
+            return Ok(Access { uid: 0, unix_mode: 0o755 });
+        }
         self.open(path, OpenMode::Read).await?;
         Ok(Access { uid: 0, unix_mode: 0o600 })
     }
@@ -160,6 +164,15 @@ impl Fs for SimFs {
 }
 
 impl SimFile {
+    /// Reports a crash point if the file's path contains `name`.
+    fn reach(&self, point: Point, name: &str) {
+        super::with(|w| {
+            if !w.armed.is_empty() && self.path.to_str().is_some_and(|path| path.contains(name)) {
+                w.reach(point, self.machine);
+            }
+        });
+    }
+
     fn with<R>(
         &self,
         what: &str,
@@ -189,6 +202,8 @@ impl File for SimFile {
         let end = offset.saturating_add(bytes.len() as u64);
         let grows = self.len().await? < end;
         super::with(|w| trouble::writing(w, self.machine, grows))?;
+        self.reach(Point::LogWrite, "/log-");
+        self.reach(Point::LedgerWrite, "/ledger");
         self.with("write", facts, |disk| disk.write_at(self.inode, offset, &bytes))
     }
 
@@ -209,6 +224,7 @@ impl File for SimFile {
             self.with("fail to sync", 0, |disk| disk.fail_sync(self.inode))?;
             return Err(trouble::sync_error());
         }
+        self.reach(Point::LedgerSync, "/ledger");
         self.with("sync", 0, |disk| disk.sync(self.inode))
     }
 }

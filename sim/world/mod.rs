@@ -5,6 +5,7 @@
 //! in virtual time, and the engine calls [`fire_next`].
 
 pub mod clock;
+pub(crate) mod crash_point;
 mod database;
 pub mod disk;
 pub mod env;
@@ -16,6 +17,7 @@ pub mod ident;
 mod link;
 pub mod munged;
 pub mod net;
+pub(crate) mod pipes;
 pub mod proc;
 pub mod process;
 pub mod scene;
@@ -180,6 +182,8 @@ pub struct World {
     pub work_knobs: work::Knobs,
     /// Tables that every commit empties.
     pub(crate) emptied_tables: Vec<&'static flurm_store::Table>,
+    /// Faults that wait for a crash point.
+    pub(crate) armed: Vec<crash_point::Armed>,
     seed: u64,
     /// Calls of [`with`] since a task was last polled.
     accesses: u32,
@@ -224,6 +228,7 @@ impl World {
             disk_knobs: disk::Knobs::default(),
             work_knobs: work::Knobs::default(),
             emptied_tables: Vec::new(),
+            armed: Vec::new(),
             seed,
             accesses: 0,
             link_hook: None,

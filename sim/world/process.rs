@@ -6,6 +6,7 @@ use std::task::Waker;
 
 use flurm_rt::{ExitStatus, Spawn};
 
+use super::crash_point::Point;
 use super::history::{Effect, Gone, JobProcess};
 use super::script::{Plan, Progress, Reaction, Step, is_task};
 use super::trace::Kind;
@@ -77,6 +78,7 @@ pub struct ProcessTable {
     containers: BTreeSet<(MachineId, String)>,
     next_key: u32,
     next_pid: BTreeMap<MachineId, u32>,
+    pub(super) pipes: super::pipes::Pipes,
 }
 
 impl ProcessTable {
@@ -306,6 +308,7 @@ pub fn start_script(
     let job = run_script(w, process, plan);
     let at = w.now;
     w.history.push(at, Effect::Started(job));
+    w.reach(Point::JobStart, machine);
     (key, pid)
 }
 
@@ -350,6 +353,9 @@ fn record_exit(w: &mut World, key: ProcKey, gone: Gone) {
     if let Some(job) = process.job {
         let at = w.now;
         w.history.push(at, Effect::Gone(job, gone));
+        if gone != Gone::PowerLost {
+            w.reach(Point::JobExit, process.machine);
+        }
     }
     if !process.awaited {
         w.processes.remove(key);
@@ -455,6 +461,15 @@ pub fn power_off(machine: MachineId) {
     });
 }
 
+/// Writes the kernel's boot ID, which is also possible on a full disk.
+pub(crate) fn install_boot_id(w: &mut super::World, machine: MachineId) {
+    let item = w.machine_mut(machine);
+    let (path, id) = ("/proc/sys/kernel/random/boot_id", format!("{:08x}\n", item.boots));
+    let capacity = std::mem::replace(&mut item.disk.capacity, u64::MAX);
+    item.disk.install(path.as_ref(), id.as_bytes()).expect("the capacity is unlimited");
+    item.disk.capacity = capacity;
+}
+
 /// Boots a machine. The caller starts its services.
 pub fn power_on(machine: MachineId) {
     super::with(|w| {
@@ -464,6 +479,7 @@ pub fn power_on(machine: MachineId) {
         item.up = true;
         item.boots += 1;
         item.clock.boot_now(now);
+        install_boot_id(w, machine);
         w.processes.next_pid.remove(&machine);
         let words = || (w.machines[machine.0 as usize].name.clone(), "boots".to_owned());
         w.trace.note(w.now, Kind::Fault, [u64::from(machine.0), 3], words);

@@ -1,0 +1,136 @@
+//! Faults that are injected when a machine reaches a [`Point`] of a protocol.
+
+use std::rc::Rc;
+
+use serde::{Deserialize, Serialize};
+
+use super::act::Act;
+use super::plan::{Planned, Planner, happen};
+use super::{Fault, When, Who, once_to_thrice, seconds};
+use crate::cluster::Cluster;
+use crate::scenario::{CountRange, SpanRange};
+use crate::world::crash_point::{Armed, Point};
+use crate::world::net::{Link, LinkFault};
+use crate::world::{self, MachineId, Nanos};
+
+/// The fault that strikes the machine at a crash point.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Damage {
+    /// Its daemon is killed.
+    Kill,
+    /// It loses power.
+    PowerLoss,
+    /// A node loses power and its spool; any other machine only power.
+    SpoolLoss,
+    /// One of its step daemons is killed.
+    KillStepDaemon,
+    /// All its links are cut.
+    Isolate,
+    /// Its links to the other controllers are cut; clients still reach it.
+    IsolateFromControllers,
+    /// Its connections are reset.
+    Reset,
+    /// The leader is killed, wherever the point is.
+    KillLeader,
+    /// All controllers lose power, wherever the point is.
+    Blackout,
+}
+
+impl Damage {
+    fn act(self, cluster: &Cluster, machine: MachineId) -> Act {
+        let (first, is_node) = (cluster.controllers[0], cluster.nodes.contains(&machine));
+        let controller =
+            |machine, who, power| Act::Controller { machine, who, when: When::AnyTime, power };
+        let cut = |from: &[MachineId]| Act::Links(LinkFault::between(&[machine], from, Link::CUT));
+        let power = self != Self::Kill;
+        match self {
+            Self::SpoolLoss if is_node => Act::Wipe(machine),
+            Self::Kill | Self::PowerLoss | Self::SpoolLoss => match machine {
+                _ if is_node => Act::Node { machine, power },
+                _ if cluster.controllers.contains(&machine) => controller(machine, Who::Any, power),
+                // Clients run on the machine of flurmdbd, so it keeps its power.
+                _ => Act::Service { machine, service: "flurmdbd".to_owned() },
+            },
+            Self::KillStepDaemon => {
+                Act::KillProcess { machine, only: Some("flurmstepd".to_owned()), draw: 0 }
+            }
+            Self::Isolate => cut(&cluster.machines()),
+            Self::IsolateFromControllers => cut(&cluster.controllers),
+            Self::Reset => Act::Reset(machine),
+            Self::KillLeader => controller(first, Who::Leader, false),
+            Self::Blackout => controller(first, Who::All, true),
+        }
+    }
+}
+
+/// A planned fault that waits for a crash point.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AtPoint {
+    point: Point,
+    /// Occurrences of the point to let pass.
+    skip: u64,
+    /// Nanoseconds from the point to the fault.
+    delay: Nanos,
+    damage: Damage,
+}
+
+impl AtPoint {
+    /// Waits for the point, unless the cluster is healed first.
+    pub(super) fn arm(self, cluster: &Rc<Cluster>, lasts: Nanos) {
+        let Self { point, skip, delay, damage } = self;
+        let cluster = Rc::clone(cluster);
+        let action = Box::new(move |machine| {
+            let (at, healed) = world::with(|w| (w.now(), w.history.healed_at()));
+            if healed.is_none() {
+                point.mark();
+                happen(&Planned { at, act: damage.act(&cluster, machine), lasts }, &cluster);
+            }
+        });
+        world::with(|w| w.armed.push(Armed { point, skip, delay, action }));
+    }
+
+    pub(super) fn words(self) -> String {
+        format!("{:?} is armed for {:?} number {}", self.damage, self.point, self.skip + 1)
+    }
+}
+
+/// Draws a point and a kind of damage for each occurrence.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct CrashPoint {
+    /// Points to choose from.
+    at: Vec<Point>,
+    /// Kinds of damage to choose from.
+    damage: Vec<Damage>,
+    /// Occurrences of the point to let pass, counted from the start of the run.
+    skip: CountRange,
+    /// Time from the point to the fault. Half of the faults strike at once.
+    #[serde(default = "moments")]
+    delay: SpanRange,
+    /// Number of occurrences.
+    #[serde(default = "once_to_thrice")]
+    times: CountRange,
+    /// Duration of the damage.
+    #[serde(default = "seconds")]
+    lasts: SpanRange,
+}
+
+fn moments() -> SpanRange {
+    SpanRange::micros(0, 8_000)
+}
+
+impl Fault for CrashPoint {
+    fn plan(&self, planner: &mut Planner<'_>) {
+        for _ in 0..self.times.draw(planner.rng()) {
+            let rng = planner.rng();
+            let (Some(&point), Some(&damage)) = (rng.pick(&self.at), rng.pick(&self.damage)) else {
+                return;
+            };
+            let delay = if rng.chance(0.5) { 0 } else { self.delay.draw(rng) };
+            let (skip, lasts) = (self.skip.draw(rng), self.lasts.draw(rng));
+            planner.push(0, lasts, Act::AtPoint(AtPoint { point, skip, delay, damage }));
+        }
+    }
+}

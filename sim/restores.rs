@@ -48,8 +48,8 @@ impl Restores {
         if !self.restored.contains(&member) && !self.restored.contains(first) {
             return Ok(());
         }
-        expect_equal(known, own).map_err(|difference| {
-            format!("after a restore, members {first} and {member} differ at entry {index}: {difference}")
+        expect_equal(known, own).map_err(|text| {
+            format!("after a restore, members {first} and {member} differ at entry {index}: {text}")
         })
     }
 }

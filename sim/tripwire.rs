@@ -36,6 +36,7 @@ impl Armed {
     /// Arms the tripwires of this thread.
     #[expect(clippy::new_without_default, reason = "arming is an act, not a default")]
     pub fn new() -> Self {
+        FIXED_DATE.set(false);
         Self(ARMED.replace(true))
     }
 }
@@ -48,6 +49,18 @@ impl Drop for Armed {
 
 thread_local! {
     static FIXED_ENTROPY: Cell<bool> = const { Cell::new(false) };
+    static FIXED_DATE: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Makes the real-time clock a constant for the rest of this run. hyper's server reads it whenever
+/// it is polled, even if it sends no `Date` header.
+pub(crate) fn fix_date() {
+    FIXED_DATE.set(true);
+}
+
+/// Whether `CLOCK_REALTIME` must return a constant.
+pub fn date_is_fixed() -> bool {
+    armed() && FIXED_DATE.try_with(Cell::get).unwrap_or(false)
 }
 
 /// Seeds this thread's `RandomState` with fixed bytes, so that hash maps in dependencies iterate in

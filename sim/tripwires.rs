@@ -37,7 +37,13 @@ tripwires! {
         }
     }
     "entropy": fn getentropy(buffer: *mut c_void, len: usize) -> c_int {}
-    "the real clock": fn clock_gettime(clock: libc::clockid_t, out: *mut libc::timespec) -> c_int {}
+    "the real clock": fn clock_gettime(clock: libc::clockid_t, out: *mut libc::timespec) -> c_int {
+        if clock == libc::CLOCK_REALTIME && tripwire::date_is_fixed() {
+            // SAFETY: the caller promises a writable `timespec` at `out`.
+            unsafe { std::ptr::write_bytes(out, 0, 1) };
+            return 0;
+        }
+    }
     "the real clock": fn gettimeofday(out: *mut libc::timeval, zone: *mut c_void) -> c_int {}
     "the real clock": fn time(out: *mut libc::time_t) -> libc::time_t {}
     "a thread": fn pthread_create(

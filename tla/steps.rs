@@ -108,7 +108,9 @@ impl Steps {
             if let Command::WithUsage { report, .. } = command { report } else { command };
         let changed = self.changed(cluster, look);
         let mut steps = Vec::new();
-        for id in &changed {
+        // The specification has no cron jobs, which are pending again once they have ended.
+        let is_cron = |id: JobId| cluster.job(id).is_some_and(|job| job.spec.cron.is_some());
+        for id in changed.iter().filter(|id| !is_cron(**id)) {
             self.steps_of(*id, command, cluster, &mut steps);
         }
         for id in changed {
@@ -353,6 +355,15 @@ impl Subject<'_> {
             Command::Quarantine { job, attempt, .. } => {
                 about.kind = "update";
                 about.named = *job == self.id && self.is_current(*attempt);
+                about.marks.insert("hold");
+            }
+            Command::OfBurst { job, act, .. }
+                if matches!(**act, flurm_model::BurstAct::Done { error: Some(_), .. }) =>
+            {
+                // A failed stage holds the job, and requeues it if it has nodes but no script yet.
+                let waits = self.before.is_some_and(|known| known.view.is_pending());
+                about.kind = if waits { "update" } else { "requeue" };
+                about.named = *job == self.id;
                 about.marks.insert("hold");
             }
             Command::Purge { .. } => about.kind = "purge",

@@ -4,10 +4,13 @@ mod executable;
 mod fence;
 mod flurm;
 mod flurmdbd;
+mod hooks;
 pub mod log;
+mod lua;
 mod power;
 mod sacct;
 mod sbcast;
+mod session;
 mod site_program;
 mod slurm_client;
 mod srun;
@@ -18,7 +21,10 @@ use flurm_base::Rng;
 
 pub(crate) use self::fence::NODE_FENCE;
 pub(crate) use self::flurm::{CLUSTER, CONF, KEY, SLURM};
+pub(crate) use self::hooks::{NODE_REBOOT, TRIGGER_PROGRAM};
+pub(crate) use self::lua::{LUA, POOL_SIZE, REJECTED_SUFFIX, REJECTION, SCRIPT_COMMENT};
 pub(crate) use self::power::NODE_POWER;
+pub(crate) use self::session::{NODE_PORT, Session, start_dynamic_node};
 pub(crate) use self::site_program::SITE_PROGRAM;
 use self::slurm_client::SlurmClient;
 use crate::cluster::{self, Cluster, MUNGED};
@@ -136,7 +142,8 @@ fn clients_with<C: ClientApi + 'static>(
     }
     let rng = rng.child("observer");
     let place = ClientIdentity { client: OBSERVER, nth: 0, of: 1, uid: 0 };
-    start_workload_client::<C>(cluster, &WorkloadSpec::observer(), place, &rng, make);
+    let observer = WorkloadSpec::observer_for(scenario.trouble_for);
+    start_workload_client::<C>(cluster, &observer, place, &rng, make);
     working
 }
 

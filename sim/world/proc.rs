@@ -13,6 +13,7 @@ use flurm_rt::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::env::ProcessRef;
+use super::pipes::{self, Direction};
 use super::process::{self, ProcKey, Start};
 use super::script::{self, Plan};
 use super::{MICRO, MachineId, World, file_writer, trouble, wait};
@@ -150,8 +151,9 @@ impl SimProc {
 
 /// Programs that are components, not scripts.
 fn is_component(program: &Path) -> bool {
-    use crate::system::{NODE_FENCE, NODE_POWER, SITE_PROGRAM};
-    let components = ["flurmstepd", NODE_FENCE, NODE_POWER, SITE_PROGRAM];
+    use crate::system::{LUA, NODE_FENCE, NODE_POWER, NODE_REBOOT, SITE_PROGRAM, TRIGGER_PROGRAM};
+    let components =
+        ["flurmstepd", LUA, NODE_FENCE, NODE_POWER, NODE_REBOOT, SITE_PROGRAM, TRIGGER_PROGRAM];
     program.file_name().is_some_and(|name| components.iter().any(|known| name == *known))
 }
 
@@ -220,6 +222,11 @@ impl AsyncRead for SimPipe {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        let written = pipes::take(self.key, Direction::Output, buf.remaining(), cx);
+        if !written.is_empty() {
+            buf.put_slice(&written);
+            return Poll::Ready(Ok(()));
+        }
         if self.left > 0 {
             let count = self.left.min(buf.remaining() as u64);
             buf.put_slice(&vec![b'.'; count as usize]);
@@ -245,6 +252,7 @@ impl AsyncWrite for SimPipe {
         if super::with(|w| file_writer::blocks(w, self.key, cx.waker())) {
             return Poll::Pending;
         }
+        pipes::write(self.key, Direction::Input, bytes);
         Poll::Ready(Ok(bytes.len()))
     }
 

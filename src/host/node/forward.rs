@@ -108,6 +108,7 @@ async fn branch<E: Env>(request: Arc<Request<E>>, names: Vec<String>) -> Vec<Ret
         Ok(answers) => answers,
         Err(RpcError::NotSent(text) | RpcError::NobodyListens(text) | RpcError::Local(text)) => {
             tracing::info!("could not forward a request to {first}: {text}");
+            let rest = if flurm_base::planted::is("host_drops_subtrees") { &[] } else { rest };
             let others: Vec<Task<E>> = rest
                 .iter()
                 .map(|name| {

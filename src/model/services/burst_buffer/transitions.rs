@@ -78,6 +78,8 @@ impl Cluster {
             BurstAct::Begin if self.may_stage(job, at) => {
                 let again = job.burst.as_ref().is_some_and(|burst| burst.failed);
                 let stage = if again { BurstStage::Teardown } else { BurstStage::In };
+                let skips = flurm_base::planted::is("model_skips_stage_in");
+                let stage = if skips { BurstStage::Staged } else { stage };
                 self.enter_stage(at, id, stage, events);
             }
             BurstAct::Begin => return Ok(Reply::Stale),

@@ -112,6 +112,7 @@ impl Cluster {
     pub(crate) fn begin_again(&self, at: Time, job: &Job) -> Option<Time> {
         let cron = job.spec.cron.as_ref().filter(|_| job.is_cron());
         let due = job.spec.begin.is_none_or(|begin| begin <= at);
+        let due = due && !flurm_base::planted::is("model_repeats_cron_times");
         let next = cron.filter(|_| due).and_then(|cron| cron.next(at, &self.settings.zone));
         next.or(job.spec.begin)
     }

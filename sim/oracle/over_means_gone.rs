@@ -15,35 +15,45 @@ impl Oracle for OverMeansGone {
     const NAME: &'static str = "over_means_gone";
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
-        let mut live: BTreeMap<u32, Vec<&JobProcess>> = BTreeMap::new();
+        let mut live: BTreeMap<u32, Vec<(Nanos, &JobProcess)>> = BTreeMap::new();
         let mut answered: BTreeSet<MachineId> = BTreeSet::new();
+        let mut requeued: BTreeSet<u32> = BTreeSet::new();
         for (at, effect) in history.effects() {
             match effect {
                 Effect::Started(process) => {
                     if let Some(job) = process.job {
-                        live.entry(job).or_default().push(process);
+                        live.entry(job).or_default().push((*at, process));
                     }
                 }
                 Effect::Gone(process, _) => {
                     if let Some(here) = process.job.and_then(|job| live.get_mut(&job)) {
-                        here.retain(|other| *other != process);
+                        here.retain(|(_, other)| *other != process);
                     }
                 }
                 Effect::Ordering(Order::Down(node)) => {
                     let named = history.machines.iter().filter(|(_, (name, ..))| name == node);
                     answered.extend(named.map(|(id, _)| *id));
                 }
-                Effect::Listed { jobs, .. } => {
+                Effect::Ordering(Order::Requeue(job)) => {
+                    requeued.insert(*job);
+                }
+                Effect::Listed { asked, jobs, .. } => {
                     for job in jobs.iter().filter(|job| state::is_over(job.state)) {
                         let here = live.get(&job.job).into_iter().flatten();
-                        let disclosed = |on| job.unconfirmed.iter().any(|n| n == history.machine_name(on));
-                        let mut left = here.into_iter().filter(|p| !answered.contains(&p.machine));
+                        // A listing may be as old as its request, and so predate a requeue.
+                        let is_later = |since: &Nanos| asked < since && requeued.contains(&job.job);
+                        let here = here.filter(|(since, _)| !is_later(since)).map(|(_, it)| *it);
+                        let disclosed =
+                            |on| job.unconfirmed.iter().any(|n| n == history.machine_name(on));
+                        let mut left = here.filter(|p| !answered.contains(&p.machine));
                         let left = left.find(|p| !disclosed(p.machine));
                         let Some(left) = left else { continue };
                         let (id, state) = (job.job, state::name(job.state));
                         let machine = history.machine_name(left.machine);
                         let pid = left.pid;
-                        let text = format!("job {id} is {state} and process {pid} still runs on {machine}");
+                        let text = format!(
+                            "job {id} is {state} and process {pid} still runs on {machine}"
+                        );
                         return Err((*at, text));
                     }
                 }
@@ -61,17 +71,31 @@ mod tests {
 
     #[test]
     fn a_completing_job_may_still_have_processes_and_an_ended_one_not() {
-        let history = HistoryBuilder::new().starts(&on(1, 7, "a")).listed(1, &[seen(7, 4 | 0x8000)]);
+        let history =
+            HistoryBuilder::new().starts(&on(1, 7, "a")).listed(1, &[seen(7, 4 | 0x8000)]);
         assert_eq!(history.verdict::<OverMeansGone>(), "fine");
         let text = "job 7 is CANCELLED and process 107 still runs on n1";
         assert_eq!(history.listed(1, &[seen(7, 4)]).verdict::<OverMeansGone>(), text);
     }
 
     #[test]
+    fn a_listing_says_nothing_about_an_attempt_that_started_after_its_request() {
+        let listed = |asked| Effect::Listed { client: 1, asked, jobs: vec![seen(7, 3)] };
+        let verdict = |ordered, asked| {
+            let history = HistoryBuilder::new().then(Effect::Ordering(Order::Requeue(ordered)));
+            history.starts(&on(1, 7, "b")).then(listed(asked)).verdict::<OverMeansGone>()
+        };
+        assert_eq!(verdict(7, 0), "fine");
+        assert_ne!(verdict(7, Nanos::MAX), "fine");
+        assert_ne!(verdict(8, 0), "fine");
+    }
+
+    #[test]
     fn what_a_script_leaves_behind_counts() {
         let mut child = on(1, 7, "a");
         (child.left_behind, child.pid) = (true, 900);
-        let history = HistoryBuilder::new().starts(&on(1, 7, "a")).starts(&child).ends(&on(1, 7, "a"), 0);
+        let history =
+            HistoryBuilder::new().starts(&on(1, 7, "a")).starts(&child).ends(&on(1, 7, "a"), 0);
         let text = "job 7 is COMPLETED and process 900 still runs on n1";
         assert_eq!(history.listed(1, &[seen(7, 3)]).verdict::<OverMeansGone>(), text);
     }
@@ -79,8 +103,12 @@ mod tests {
     #[test]
     fn only_the_nodes_listed_as_unconfirmed_are_exempt() {
         let verdict = |node: &str| {
-            let job = crate::world::history::SeenJob { unconfirmed: vec![node.into()], ..seen(7, 4) };
-            HistoryBuilder::new().starts(&on(1, 7, "a")).listed(1, &[job]).verdict::<OverMeansGone>()
+            let job =
+                crate::world::history::SeenJob { unconfirmed: vec![node.into()], ..seen(7, 4) };
+            HistoryBuilder::new()
+                .starts(&on(1, 7, "a"))
+                .listed(1, &[job])
+                .verdict::<OverMeansGone>()
         };
         assert_eq!(verdict("n1"), "fine");
         assert_eq!(verdict("n2"), "job 7 is CANCELLED and process 107 still runs on n1");
@@ -88,7 +116,9 @@ mod tests {
 
     #[test]
     fn an_operator_answers_for_a_node_that_is_set_down() {
-        let history = HistoryBuilder::new().starts(&on(1, 7, "a")).then(Effect::Ordering(Order::Down("n1".into())));
+        let history = HistoryBuilder::new()
+            .starts(&on(1, 7, "a"))
+            .then(Effect::Ordering(Order::Down("n1".into())));
         assert_eq!(history.listed(1, &[seen(7, 4)]).verdict::<OverMeansGone>(), "fine");
     }
 }

@@ -7,8 +7,8 @@ use crate::workload::UNFINISHED;
 use crate::world::Nanos;
 use crate::world::history::{Effect, History, JobProcess, Order};
 
-/// A job's script never runs twice concurrently, and no attempt starts twice unless its node loses
-/// its disk. Source: FLURM's launch guarantee.
+/// A job's script never runs twice concurrently, and no attempt starts twice. Source: FLURM's
+/// launch guarantee.
 pub(super) struct NoDoubleLaunch;
 
 fn place(history: &History, process: &JobProcess) -> String {
@@ -20,7 +20,7 @@ impl Oracle for NoDoubleLaunch {
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut live: BTreeMap<u32, Vec<&JobProcess>> = BTreeMap::new();
-        let mut started = BTreeMap::new();
+        let mut started = BTreeSet::new();
         let mut over: BTreeSet<u32> = BTreeSet::new();
         // An explicit requeue may restart a finished job.
         let mut requeued: BTreeSet<u32> = BTreeSet::new();
@@ -43,7 +43,7 @@ impl Oracle for NoDoubleLaunch {
                             return Err((*at, text));
                         }
                         if let Some(attempt) = &process.attempt
-                            && started.insert((job, attempt), process.machine).is_some()
+                            && !started.insert((job, attempt))
                         {
                             let text = format!("attempt {attempt} of job {job} is started twice");
                             return Err((*at, text));
@@ -56,8 +56,6 @@ impl Oracle for NoDoubleLaunch {
                         running.retain(|other| *other != process);
                     }
                 }
-                // The disk may have held the only record of an unconfirmed launch.
-                Effect::DiskLost(machine) => started.retain(|_, place| place != machine),
                 Effect::Listed { jobs, .. } => {
                     let ended = jobs.iter().filter(|job| state::is_over(job.state));
                     let ended = ended.map(|job| job.job).filter(|job| !requeued.contains(job));
@@ -100,7 +98,8 @@ mod tests {
     #[test]
     fn one_attempt_twice_is_caught_even_one_after_the_other() {
         let first = on(1, 7, "a");
-        let history = HistoryBuilder::new().starts(&first).ends(&first, 0).starts(&first);
+        let history = HistoryBuilder::new().starts(&first).ends(&first, 0);
+        let history = history.then(Effect::DiskLost(first.machine)).starts(&first);
         assert_eq!(history.verdict::<NoDoubleLaunch>(), "attempt a of job 7 is started twice");
     }
 
@@ -109,7 +108,8 @@ mod tests {
         let mut child = on(1, 7, "a");
         child.left_behind = true;
         child.pid = 900;
-        let history = HistoryBuilder::new().starts(&on(1, 7, "a")).starts(&child).ends(&on(1, 7, "a"), 0);
+        let history =
+            HistoryBuilder::new().starts(&on(1, 7, "a")).starts(&child).ends(&on(1, 7, "a"), 0);
         assert_eq!(history.verdict::<NoDoubleLaunch>(), "fine");
         let history = history.starts(&on(2, 7, "b"));
         let text = "job 7 starts on n2 (process 107) and runs on n1 (process 900)";
@@ -120,6 +120,9 @@ mod tests {
     fn a_job_that_was_seen_over_does_not_start_again() {
         let history = HistoryBuilder::new().starts(&on(1, 7, "a")).ends(&on(1, 7, "a"), 0);
         let history = history.listed(1, &[seen(7, 3)]).starts(&on(2, 7, "b"));
-        assert_eq!(history.verdict::<NoDoubleLaunch>(), "job 7 starts after it was seen to be over");
+        assert_eq!(
+            history.verdict::<NoDoubleLaunch>(),
+            "job 7 starts after it was seen to be over"
+        );
     }
 }

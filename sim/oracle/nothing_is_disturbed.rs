@@ -8,9 +8,6 @@ use crate::world::history::{Effect, Gone, History, Order};
 
 /// Without node faults, a script is killed only by a cancellation, a requeue or its time limit, and
 /// no job is requeued automatically or ends as `NODE_FAIL`. Source: failover must not affect jobs.
-///
-/// One exception: a node daemon killed between recording a launch and spawning the step daemon
-/// cannot prove that nothing ran. That job is requeued, but its script still starts only once.
 pub(super) struct NothingIsDisturbed;
 
 const NODE_FAIL: u32 = 7;
@@ -22,8 +19,6 @@ impl Oracle for NothingIsDisturbed {
         let mut touched: BTreeSet<u32> = BTreeSet::new();
         let mut limited: BTreeSet<&str> = BTreeSet::new();
         let mut scripts: BTreeMap<(u32, u32), bool> = BTreeMap::new();
-        let mut starts: BTreeMap<Option<u32>, u32> = BTreeMap::new();
-        let mut launch_may_be_cut = false;
         for (at, effect) in history.effects() {
             match effect {
                 Effect::Cancelling { job } => {
@@ -35,10 +30,7 @@ impl Oracle for NothingIsDisturbed {
                 Effect::Wanted { key, time_limit_min: Some(_), .. } => {
                     limited.insert(key);
                 }
-                Effect::NodeDaemonKilled => launch_may_be_cut = true,
                 Effect::Started(process) => {
-                    let is_script = !process.left_behind && process.task.is_none();
-                    *starts.entry(process.job).or_default() += u32::from(is_script);
                     scripts.insert((process.machine.0, process.pid), !process.left_behind);
                 }
                 Effect::Gone(process, Gone::Ended(status)) => {
@@ -48,14 +40,15 @@ impl Oracle for NothingIsDisturbed {
                         || process.key.as_deref().is_some_and(|key| limited.contains(key));
                     if status & 0x7f != 0 && !allowed {
                         let machine = history.machine_name(process.machine);
-                        return Err((*at, format!("job {job} was killed on {machine} without cause")));
+                        return Err((
+                            *at,
+                            format!("job {job} was killed on {machine} without cause"),
+                        ));
                     }
                 }
                 Effect::Listed { jobs, .. } => {
                     for job in jobs.iter().filter(|job| !touched.contains(&job.job)) {
-                        let once = starts.get(&Some(job.job)).is_none_or(|starts| *starts <= 1);
-                        let excused = launch_may_be_cut && once;
-                        if job.restarts > 0 && !excused || state::base(job.state) == NODE_FAIL {
+                        if job.restarts > 0 || state::base(job.state) == NODE_FAIL {
                             let (id, state) = (job.job, state::name(job.state));
                             let text = format!(
                                 "job {id} is {state} after {} restarts, without a node fault",
@@ -84,17 +77,16 @@ mod tests {
         assert_eq!(history.verdict::<NothingIsDisturbed>(), "fine");
         let history = HistoryBuilder::new().starts(&on(1, 7, "a")).ends(&on(1, 7, "a"), 15);
         assert_eq!(history.verdict::<NothingIsDisturbed>(), "job 7 was killed on n1 without cause");
-        let history = HistoryBuilder::new().starts(&on(1, 7, "a")).then(Effect::Cancelling { job: 7 });
+        let history =
+            HistoryBuilder::new().starts(&on(1, 7, "a")).then(Effect::Cancelling { job: 7 });
         assert_eq!(history.ends(&on(1, 7, "a"), 15).verdict::<NothingIsDisturbed>(), "fine");
     }
 
     #[test]
-    fn a_killed_node_daemon_excuses_a_requeue_but_no_second_run() {
+    fn a_killed_node_daemon_excuses_no_requeue() {
         let again = [SeenJob { restarts: 1, ..seen(7, 1) }];
-        let once = || HistoryBuilder::new().then(Effect::NodeDaemonKilled).starts(&on(1, 7, "a"));
-        assert_eq!(once().listed(1, &again).verdict::<NothingIsDisturbed>(), "fine");
-        let twice = once().starts(&on(2, 7, "b")).listed(1, &again);
-        assert_ne!(twice.verdict::<NothingIsDisturbed>(), "fine");
+        let history = HistoryBuilder::new().then(Effect::NodeDaemonKilled).starts(&on(1, 7, "a"));
+        assert_ne!(history.listed(1, &again).verdict::<NothingIsDisturbed>(), "fine");
     }
 
     #[test]

@@ -178,6 +178,13 @@ fn parts(layout: &StepLayout) -> Option<Vec<Part>> {
     names.iter().map(String::as_str).enumerate().map(part).collect()
 }
 
+/// Returns how often each node of a step has booted.
+fn boots(created: &StepCreated) -> Option<Vec<u32>> {
+    let hosts = Hostlist::parse(created.step_layout.as_ref()?.node_list.as_deref()?).ok()?;
+    let of = |host: &str| world::with(|w| w.machine_named(host).map(|id| w.machine(id).boots));
+    hosts.iter().map(|host| of(&host.to_string())).collect()
+}
+
 fn launch(
     wanted: &StepRequest,
     listeners: (u16, u16),
@@ -271,10 +278,16 @@ impl<E: Env> SlurmClient<E> {
         let step = StepId::step(wanted.job, created.step_id.step_id);
         let step = step.with_sluid(created.step_id.sluid);
         if wanted.launches {
+            let boots_before = boots(&created);
             let cancelling = self.cancel_after(wanted);
             let launching = self.launch_all(wanted, &listeners, &created);
             futures_util::future::join(launching, cancelling).await;
             if !listeners.wait(wanted.tasks, wanted.patience).await {
+                // As if the reply had been lost with the power. Faults rarely achieve that, because
+                // the reply leaves before the tasks start.
+                if boots(&created) != boots_before {
+                    self.launch_all(wanted, &listeners, &created).await;
+                }
                 self.kill_step(step).await;
                 listeners.wait(wanted.tasks, 10 * SECOND).await;
             }

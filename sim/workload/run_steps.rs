@@ -1,6 +1,6 @@
 //! Takes allocations and runs steps in them, as `salloc` and `srun` do.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
@@ -241,18 +241,17 @@ impl Workload for RunSteps {
         })
     }
 
-    /// No task starts twice within one boot, and no client sees an impossible result.
+    /// No task starts twice, and no client sees an impossible result.
     fn check(&self, history: &History) -> Result<(), String> {
-        let mut started = BTreeMap::new();
+        let mut started = BTreeSet::new();
         for (_, effect) in history.effects() {
             match effect {
                 Effect::Started(process) => {
                     let Some((job, (step, task))) = process.job.zip(process.task) else { continue };
-                    if started.insert((job, step, task), process.machine).is_some() {
+                    if !started.insert((job, step, task)) {
                         return Err(format!("task {task} of step {job}.{step} is started twice"));
                     }
                 }
-                Effect::PowerLost(machine) => started.retain(|_, place| place != machine),
                 Effect::Observed { who, what, .. } if what.starts_with(WRONG) => {
                     return Err(format!("{who}: {what}"));
                 }

@@ -4,6 +4,7 @@ pub mod access;
 pub mod attach;
 pub mod batch;
 pub mod binding;
+pub mod boot;
 pub mod connection;
 mod cpu_layout;
 pub mod devices;

@@ -12,6 +12,9 @@ pub const TERM_ENTRY: &str = "FLURM_TERM=";
 /// Prefix of the SPANK environment entry that carries the node daemon's start time, in seconds.
 pub const RUN_ENTRY: &str = "FLURM_RUN=";
 
+/// Prefix of a [`SpoolEntry`].
+const SPOOL_ENTRY: &str = "FLURM_SPOOL=";
+
 /// Prefix of the SPANK environment entry that carries the client's protocol version.
 pub const CLIENT_ENTRY: &str = "FLURM_CLIENT=";
 
@@ -52,6 +55,29 @@ pub fn term_of(spank_job_env: &[String]) -> u64 {
 pub fn run_of(spank_job_env: &[String]) -> Option<Time> {
     let entry = spank_job_env.iter().find_map(|entry| entry.strip_prefix(RUN_ENTRY))?;
     entry.parse().ok().map(Time::from_secs)
+}
+
+/// Identifies a node's spool, in the `dynamic_feature` of its registration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SpoolEntry {
+    /// Drawn when the spool is created.
+    pub id: u32,
+    /// Start time of the first daemon that used the spool. Absent once the sender is registered.
+    pub first_run: Option<Time>,
+}
+
+impl SpoolEntry {
+    /// Parses the field; `None` if it holds something else.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (id, first_run) = text.strip_prefix(SPOOL_ENTRY)?.split_once(',')?;
+        Some(Self { id: id.parse().ok()?, first_run: first_run.parse().ok().map(Time::from_secs) })
+    }
+
+    /// Returns the text of the field.
+    pub fn text(self) -> String {
+        let first_run = self.first_run.map(|run| run.secs().to_string());
+        format!("{SPOOL_ENTRY}{},{}", self.id, first_run.unwrap_or_default())
+    }
 }
 
 /// Returns the attempt ID in a step credential, or 0 if it has none.

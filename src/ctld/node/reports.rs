@@ -2,11 +2,13 @@
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{BatchEnd, Cluster, Command, Errno, Launch, NodeFacts, NodeFlags, NodeName};
+use flurm_wire::launch_fields::SpoolEntry;
 use flurm_wire::messages::{CompleteBatchScript, EpilogComplete};
 use flurm_wire::records::{NodeRegistration, TresRecord};
 use flurm_wire::{EXTERN_STEP, Errno as WireErrno, StepId, UnixTime};
 
 use crate::accounting::usage::with_usage;
+use crate::node::lost_spool;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind};
 
@@ -35,6 +37,14 @@ pub(crate) fn register(
         let goes = node.flags.has(NodeFlags::POWERING_DOWN);
         facts.boot = if goes { facts.boot.min(here) } else { facts.boot.max(here) };
     }
+    if let Some(spool) = registration.dynamic_feature.as_deref().and_then(SpoolEntry::parse) {
+        lost_spool::tag(&mut facts, spool.id);
+        if let Some(down) =
+            lost_spool::before_registration(cluster, node, &facts, spool.first_run, now)
+        {
+            return Ok(Decision::Propose(Box::new(down), ReplyKind::Again));
+        }
+    }
     let node = node.conf.name.clone();
     let running = registration.step_id.iter().filter(|step| !lacks_script(step, &node, cluster));
     let running = running.map(|step| (JobId(step.job_id), AttemptId(step.sluid)));
@@ -57,7 +67,7 @@ fn lacks_script(step: &StepId, node: &NodeName, cluster: &Cluster) -> bool {
     step.step_id == EXTERN_STEP && host == Some(node)
 }
 
-fn facts(registration: &NodeRegistration) -> NodeFacts {
+pub(super) fn facts(registration: &NodeRegistration) -> NodeFacts {
     let time = |time: UnixTime| (time.0 != 0).then(|| Time::from_secs(time.0));
     let boot = registration.timestamp.0 - i64::from(registration.up_time);
     NodeFacts {

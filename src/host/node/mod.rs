@@ -5,6 +5,7 @@
 //! next run recovers them.
 
 mod admin;
+mod boot;
 pub(crate) mod callerid;
 pub(crate) mod dispatch;
 pub(crate) mod forward;

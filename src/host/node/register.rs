@@ -9,6 +9,7 @@ use flurm_base::{AttemptId, JobId};
 use flurm_node::launch::is_unallocated;
 use flurm_node::machine;
 use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as _, Proc};
+use flurm_wire::launch_fields::SpoolEntry;
 use flurm_wire::messages::SlurmdStatus;
 use flurm_wire::records::NodeRegistration;
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, Message, StepId, UnixTime};
@@ -273,6 +274,9 @@ async fn registration<E: Env>(daemon: &NodeDaemon<E>) -> NodeRegistration {
         let steps = parts.iter().filter_map(|part| part.step);
         step_id.extend(steps.map(|step| StepId::numbered(job.0, step).with_sluid(attempt.0)));
     }
+    let record = &daemon.boot().record;
+    let first_run = record.first_run().filter(|_| !daemon.registrar().is_registered());
+    let spool = SpoolEntry { id: record.spool_id(), first_run };
     NodeRegistration {
         timestamp: UnixTime(now.secs()),
         slurmd_start_time: UnixTime(daemon.started().secs()),
@@ -295,6 +299,7 @@ async fn registration<E: Env>(daemon: &NodeDaemon<E>) -> NodeRegistration {
         flags: FLAG_WANTS_ANSWER,
         dynamic_type: daemon.dynamic().map_or(0, |_| DYNAMIC_NORM),
         dynamic_conf: daemon.dynamic().map(str::to_owned),
+        dynamic_feature: slurmctld(daemon).is_none().then(|| spool.text()),
         version: Some(env!("CARGO_PKG_VERSION").to_owned()),
         gres_info: daemon.gres().registration(),
         ..NodeRegistration::default()

@@ -25,6 +25,7 @@ use crate::auth::settings::{Kind, Own, Role};
 use crate::conf_files::read_topology;
 use crate::drain::Drain;
 use crate::log_control::{LogControl, LogLevels};
+use crate::node::boot::{self, Boot};
 use crate::node::job::bcast_state::Broadcasts;
 use crate::node::metrics::NodeMetrics;
 use crate::node::resources::{binding, cgroup, gres};
@@ -123,6 +124,7 @@ struct Inner<E: Env> {
     /// Key files given at startup.
     keys: KeyFiles,
     started: Time,
+    boot: Boot,
     ledger: Mutex<Ledger>,
     /// Held while the ledger is written, so that an older state never follows a newer one.
     saving: SaveLock<E>,
@@ -263,7 +265,9 @@ impl<E: Env> NodeDaemon<E> {
         create_durably(&env, &root).await?;
         let spool = Spool::new(&root, &node_run_dir(&setup, &node, &root).await);
         let (mut ledger, slots) = read_ledger(&env, &spool).await?;
+        let is_first = ledger == Ledger::default();
         let started = ledger.next_start_stamp(env.clock().wall());
+        let boot = boot::load(&env, &spool, &ledger, (started, is_first)).await?;
         Ok(Self {
             inner: Arc::new(Inner {
                 setup,
@@ -272,6 +276,7 @@ impl<E: Env> NodeDaemon<E> {
                 stepd: options.stepd,
                 keys: options.own.keys,
                 started,
+                boot,
                 ledger: Mutex::new(ledger),
                 saving: AsyncMutex::new(Saved { upto: 0, bytes: None, slots }),
                 saves_asked: AtomicU64::new(0),
@@ -405,6 +410,11 @@ impl<E: Env> NodeDaemon<E> {
     /// Start stamp of this run, greater than that of any earlier run.
     pub(crate) fn started(&self) -> Time {
         self.inner.started
+    }
+
+    /// The current boot.
+    pub(crate) fn boot(&self) -> &Boot {
+        &self.inner.boot
     }
 
     /// The node definition for dynamic registration.

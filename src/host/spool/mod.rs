@@ -72,6 +72,11 @@ impl Spool {
         self.root.join("ledger")
     }
 
+    /// The boot record.
+    pub(crate) fn boot(&self) -> PathBuf {
+        self.root.join("boot")
+    }
+
     /// State of the energy meter.
     pub(crate) fn energy(&self) -> PathBuf {
         self.root.join(METER)
@@ -115,6 +120,11 @@ impl AttemptDir {
     /// The launch record, written before anything starts.
     pub(crate) fn launch(&self) -> PathBuf {
         self.path.join("launch")
+    }
+
+    /// Created exclusively by the step daemon that runs the batch script, before it does.
+    pub(crate) fn started(&self) -> PathBuf {
+        self.path.join("started")
     }
 
     /// Job attributes for `Prolog` and `Epilog`.

@@ -88,6 +88,9 @@ async fn run_and_record<E: Env>(
     script: &Script,
 ) -> Result<BatchEnd, String> {
     let env = setup.env();
+    // A restarted node daemon may have spawned a second step daemon.
+    let claimed = env.fs().open(&dir.started(), flurm_rt::OpenMode::CreateNew).await.map(drop);
+    claimed.map_err(|error| format!("could not claim the batch script: {error}"))?;
     let scope = container_name(&setup.cluster_realm(), &order.node_name, order.job, order.attempt);
     let name = batch_container(&scope);
     let container = env.proc().container(&name).await;

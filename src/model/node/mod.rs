@@ -234,7 +234,7 @@ pub struct NodeFacts {
     pub free_memory_mb: Option<u64>,
     /// Load times 100.
     pub cpu_load: Option<u32>,
-    /// When the machine booted, by its own clock.
+    /// When the machine booted, by its own clock. The microseconds identify its spool.
     pub boot: Option<Time>,
     /// When its daemon started, by its own clock.
     pub daemon_start: Option<Time>,

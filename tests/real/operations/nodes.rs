@@ -44,6 +44,40 @@ fn a_job_that_ends_while_its_node_daemon_is_dead_is_reported_once_it_is_back() {
 }
 
 #[test]
+fn a_job_whose_node_daemon_is_killed_during_the_launch_runs_once() {
+    if against_slurm() {
+        return skip("slurmd has no fork server");
+    }
+    let cluster = Cluster::start(&Shape::small());
+    let client = alice(&cluster);
+    ended(&client, client.sbatch(&["-w", "n1"], "true"));
+    cluster.wait_idle();
+    // A stopped fork server holds the launch between the ledger and the step daemon.
+    let parent = format!("PPid:\t{}\n", cluster.daemon("n1").unwrap().pid);
+    let is_server = |pid: &u32| {
+        fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|it| it.contains(&parent))
+            && process::arguments(*pid).iter().any(|it| it == "--nursery")
+    };
+    let names = fs::read_dir("/proc").unwrap().flatten().map(|entry| entry.file_name());
+    let server = names.filter_map(|name| name.to_str()?.parse().ok()).find(is_server);
+    let server = Daemon::found(server.expect("n1 has a fork server")).unwrap();
+    assert!(server.signal("STOP"));
+    let id = client.sbatch(&["-w", "n1", "--no-requeue"], "echo ran >> runs");
+    let log = || fs::read_to_string(cluster.log("n1")).unwrap();
+    eventually("the launch is recorded", || {
+        (log().matches("launching attempt").count() == 2).then_some(()).ok_or("not yet")
+    });
+    cluster.kill("n1");
+    server.kill();
+    cluster.start_daemon("n1");
+    let record = ended(&client, id);
+    assert_eq!((record.get("JobState"), record.get("Restarts")), ("COMPLETED", "0"));
+    assert_eq!(fs::read_to_string(cluster.work().join("runs")).unwrap(), "ran\n");
+    assert!(log().contains("resuming the launch"), "{}", cluster.tail("n1"));
+    cluster.wait_idle();
+}
+
+#[test]
 fn a_job_is_cancelled_after_its_node_daemon_was_killed_and_came_back() {
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);

@@ -23,7 +23,7 @@ use tokio::io::AsyncReadExt;
 use crate::auth::keyring::KeyFiles;
 use crate::log_target::ATTEMPT;
 use crate::node::job::trace::OpenSpan;
-use crate::node::job::{namespace, prolog, unallocated, unkillable};
+use crate::node::job::{namespace, prolog, resume, unallocated, unkillable};
 use crate::node::resources::energy;
 use crate::node::spank;
 use crate::node::state::NodeDaemon;
@@ -247,8 +247,7 @@ pub(crate) async fn recover<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), String
         }
         for part in parts {
             match part.step {
-                None if phase == Phase::Launched
-                    && prolog::resume_batch(daemon, job, attempt).await => {}
+                None if phase == Phase::Launched => resume::script(daemon, job, attempt).await,
                 None => detach::<E>(watch(daemon.clone(), job, attempt, false)),
                 Some(step) => {
                     detach::<E>(crate::node::job::steps::watch(
@@ -286,7 +285,12 @@ async fn remove_stale_sockets<E: Env>(daemon: &NodeDaemon<E>, entries: &[flurm_r
 
 /// Monitors a batch step daemon and reports for it if it dies first. `is_new` means that it was
 /// just spawned, possibly before this daemon registered.
-async fn watch<E: Env>(daemon: NodeDaemon<E>, job: JobId, attempt: AttemptId, is_new: bool) {
+pub(super) async fn watch<E: Env>(
+    daemon: NodeDaemon<E>,
+    job: JobId,
+    attempt: AttemptId,
+    is_new: bool,
+) {
     let dir = daemon.spool().attempt(job, attempt);
     let span = OpenSpan::of_stepd(&daemon, &dir, (job, attempt), is_new).await;
     wait_for_stepd_exit(&daemon, &dir, (job, attempt), is_new).await;

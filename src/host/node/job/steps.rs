@@ -21,7 +21,7 @@ use flurm_wire::messages::{JobAllocInfo, JobNotify, Reattached, SignalTasks, kil
 use flurm_wire::records::{Credential, LaunchTasks, Reattach};
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, Message, Release, StepId};
 
-use crate::net::rpc::TRY_AGAIN;
+use crate::net::rpc::{TRY_AGAIN, return_code};
 use crate::node::job::attempts::Part;
 use crate::node::job::trace::{self, OpenSpan};
 use crate::node::job::{attempts, bcast, prolog, srun_io, unallocated};
@@ -134,19 +134,31 @@ async fn confirm_after_boot<E: Env>(
     if CONFIRM_AFTER_BOOT < up_for || daemon.ledger().phase(job, attempt).is_some() {
         return Ok(());
     }
+    if is_allocated(daemon, job, attempt).await.ok_or(TRY_AGAIN)? {
+        return Ok(());
+    }
+    flurm_base::sometimes!("a node that had booted was told that a step's job is over");
+    Err(Errno::ESLURMD_CREDENTIAL_REVOKED)
+}
+
+/// Asks the controllers whether the attempt is running on this node; `None` without an answer.
+pub(super) async fn is_allocated<E: Env>(
+    daemon: &NodeDaemon<E>,
+    job: JobId,
+    attempt: AttemptId,
+) -> Option<bool> {
     let ask = JobAllocInfo { job: JobRef(StepId::job(job.0)), req_cluster: None };
     let controllers = daemon.setup().controllers();
-    let reply = controllers.ask(&Message::RequestJobAllocationInfo(ask), &mut 0).await;
-    let Message::ResponseJobAllocationInfo(granted) = reply.map_err(|_| TRY_AGAIN)? else {
-        flurm_base::sometimes!("a node that had booted was told that a step's job is over");
-        return Err(Errno::ESLURMD_CREDENTIAL_REVOKED);
+    let reply = controllers.ask(&Message::RequestJobAllocationInfo(ask), &mut 0).await.ok()?;
+    let Message::ResponseJobAllocationInfo(granted) = reply else {
+        let over =
+            [Errno::ESLURM_ALREADY_DONE, Errno::ESLURM_INVALID_JOB_ID, Errno::ESLURM_JOB_PENDING];
+        return over.contains(&return_code(&reply).ok()?).then_some(false);
     };
     let hosts = Hostlist::parse(granted.node_list.as_deref().unwrap_or_default());
     let is_here = hosts.is_ok_and(|hosts| hosts.contains(&daemon.conf().name));
     // slurmctld before 25.11 names no attempt.
-    (is_here && [0, attempt.0].contains(&granted.step_id.sluid))
-        .then_some(())
-        .ok_or(Errno::ESLURMD_CREDENTIAL_REVOKED)
+    Some(is_here && [0, attempt.0].contains(&granted.step_id.sluid))
 }
 
 /// Records the step's attempt in the ledger and starts the step daemon.
@@ -159,6 +171,13 @@ async fn accept<E: Env>(
 ) -> Errno {
     let (order, _) = orders;
     let (job, attempt) = (order.job, order.attempt);
+    // Its claims were not synced, so this step may have run.
+    if daemon.boot().record.is_interrupted(job, attempt)
+        && !flurm_base::planted::is("host_forgets_steps_with_the_power")
+    {
+        tracing::info!(job = job.0, "refused a step: the node has rebooted during the job");
+        return Errno::ESLURMD_CREDENTIAL_REVOKED;
+    }
     if let Err(errno) = confirm_after_boot(daemon, job, attempt).await {
         return errno;
     }

@@ -4,8 +4,8 @@
 # ci/special builds it.
 simulator="$target/special/release/flurm-sim"
 
-# All scenarios that must pass.
-sound=(scenarios/fast scenarios/slow scenarios/rare scenarios/upgrade)
+# All scenarios that must pass, apart from the micro tier.
+sound=(scenarios/fast scenarios/slow scenarios/rare scenarios/upgrade scenarios/swarm)
 
 # A fixed range, so that the same tree gives the same verdict. ci/nightly sets a fresh start.
 first_seed="${FLURM_SEED:-1}"
@@ -13,6 +13,9 @@ first_seed="${FLURM_SEED:-1}"
 seeds_fast="${FLURM_SEEDS_FAST:-4}"
 seeds_rare="${FLURM_SEEDS_RARE:-2}"
 seeds_light="${FLURM_SEEDS_LIGHT:-3}"
+# Seeds per micro scenario in light and in full worlds: over 30,000 in all.
+seeds_micro="${FLURM_SEEDS_MICRO:-1950}"
+seeds_micro_full="${FLURM_SEEDS_MICRO_FULL:-50}"
 # Seeds per scenario that run twice to check determinism, and that run on all three engines.
 seeds_paired="${FLURM_SEEDS_PAIRED:-1}"
 seeds_engines="${FLURM_SEEDS_ENGINES:-${FLURM_SEEDS_JUDGED:-1}}"
@@ -22,11 +25,11 @@ paired=(
     scenarios/fast/{first_job,history_survives_failures,log_survives_crashes,members_change}.toml
     scenarios/fast/{power_fails_everywhere,steps_in_allocations,the_network_misbehaves}.toml
     scenarios/rare/{anything_befalls_jobs,anything_befalls_the_planner,clocks_disagree}.toml
-    scenarios/upgrade/upgrade_under_faults.toml
+    scenarios/upgrade/upgrade_under_faults.toml scenarios/micro/{commit_to_reply,record_to_fork}.toml
 )
 compared=("${paired[@]}")
-[ -z "${deep[*]}${FLURM_SEEDS_PAIRED:-}" ] || paired=("${sound[@]}")
-[ -z "${deep[*]}${FLURM_SEEDS_ENGINES:-}${FLURM_SEEDS_JUDGED:-}" ] || compared=("${sound[@]}")
+[ -z "${deep[*]}${FLURM_SEEDS_PAIRED:-}" ] || paired=("${sound[@]}" scenarios/micro)
+[ -z "${deep[*]}${FLURM_SEEDS_ENGINES:-}${FLURM_SEEDS_JUDGED:-}" ] || compared=("${sound[@]}" scenarios/micro)
 # Planted bugs that need many seeds run only with --deep. The oracle of each catches another one here.
 slow_to_catch=(
     a_bad_node_swallows_jobs a_clock_that_jumps_kills_jobs a_deposed_leader_gives_orders
@@ -48,6 +51,7 @@ simulated() { # command...
     printf '%s\n' "$shown" | awk '
         /^scenarios\/.*: [0-9]+ seeds, / { print "CI: " $0; if (/, 0 failed,/) p++; else f++ }
         /^scenarios\/.* caught / { print "CI: " $0; if (/ not caught /) f++; else p++ }
+        /^(tier|micro) +(world|light|full) / { print "CI: " $0 }
         /never reached:/ { f++ }
         END { printf "test result: %s. %d passed; %d failed; 0 ignored\n", f ? "FAILED" : "ok", p, f }'
     return "$status"
@@ -65,10 +69,15 @@ sim_light() {
     simulated "$simulator" run "${sound[@]}" --world light --seeds "$seeds_light" \
         --first "$first_seed" --jobs 2 --keep-going --reached "$reached"
 }
+sim_micro() {
+    local options=(--first "$first_seed" --jobs 2 --keep-going --reached "$reached")
+    simulated "$simulator" run scenarios/micro --world light --seeds "$seeds_micro" "${options[@]}" \
+        && simulated "$simulator" run scenarios/micro --seeds "$seeds_micro_full" "${options[@]}"
+}
 # Checks the marks that the runs above reached, and searches for the required ones that they missed.
 sim_marks() {
-    "$simulator" run "${sound[@]}" --seeds 0 --first "$first_seed" --jobs 2 --reached "$reached" \
-        --marks "$required_marks" | sed 's/^sought /CI: &/'
+    "$simulator" run "${sound[@]}" scenarios/micro --seeds 0 --first "$first_seed" --jobs 2 \
+        --reached "$reached" --marks "$required_marks" | sed 's/^sought /CI: &/'
 }
 sim_determinism() {
     "$simulator" check-tripwires \
@@ -92,7 +101,9 @@ wanted runner && stage runner ci/special test
 wanted simulation && stage simulation sim_fast
 wanted rare && stage rare sim_rare
 wanted light && stage light sim_light
+wanted micro && stage micro sim_micro
 wanted marks && stage marks sim_marks
 wanted determinism && stage determinism sim_determinism
 wanted planted && stage planted sim_planted
 wanted engines && stage engines sim_engines
+wanted soak && stage soak ci/soak-test

@@ -507,7 +507,8 @@ impl Ensemble {
         times.sort_unstable();
         let needed = self.majority() - 1;
         let wait = match needed.checked_sub(1) {
-            None => Some(0),
+            // Time must pass, or a sole member would repeat this until it has synced.
+            None => Some(world::MILLI / 10),
             Some(last) => times.get(last).copied(),
         };
         later(wait.unwrap_or(READ_AGAIN), move |all| all.confirm(read));

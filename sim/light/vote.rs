@@ -128,6 +128,8 @@ impl Ensemble {
         life.campaigning = true;
         let number = life.number;
         let after = self.rng.range(life.settings.election_min..=life.settings.election_max);
+        // A sole voter has no leader to wait for.
+        let after = if self.voters.len() == 1 { MILLI } else { after };
         later(after, move |all| all.stand(id, number));
     }
 

@@ -30,7 +30,11 @@ pub(super) fn waiting_for(history: &History) -> Vec<String> {
         missing.push(format!("submission {key} has no answer after {} tries", tries + 1));
     }
     let Some(healed) = history.healed_at() else { return missing };
-    let Some(listing) = last_listing(history, healed) else {
+    // An earlier listing would not show the last job.
+    let is_answer = |effect: &Effect| matches!(effect, Effect::Submitted { .. });
+    let submitted = history.effects().iter().rfind(|(_, effect)| is_answer(effect));
+    let since = submitted.map_or(healed, |(at, _)| healed.max(*at));
+    let Some(listing) = last_listing(history, since) else {
         missing.push("no queue listing succeeded after healing".into());
         return missing;
     };
@@ -136,6 +140,13 @@ mod tests {
         ];
         assert_eq!(waiting_for(history.history()), expected);
         assert_eq!(history.verdict::<EveryJobEnds>(), expected[0]);
+    }
+
+    #[test]
+    fn a_listing_from_before_the_last_submission_does_not_settle_the_run() {
+        let history = HistoryBuilder::new().then(Effect::Healed).listed(0, &[]);
+        let history = history.submitted("k1", Answer::Accepted(1));
+        assert_eq!(waiting_for(history.history()), ["no queue listing succeeded after healing"]);
     }
 
     #[test]

@@ -202,6 +202,14 @@ impl WorkloadSpec {
         Self(Arc::new(read_queue::ReadQueue::observer()))
     }
 
+    /// The observer that suits a fault phase of this length.
+    pub(crate) fn observer_for(trouble: SpanRange) -> Self {
+        match trouble.high() <= 3 * world::SECOND {
+            true => Self(Arc::new(read_queue::ReadQueue::frequent_observer())),
+            false => Self::observer(),
+        }
+    }
+
     /// The implicit workload that reads every accounting store once.
     pub(crate) fn auditor() -> Self {
         Self(Arc::new(audit::Auditor))

@@ -27,6 +27,11 @@ impl ReadQueue {
     pub(super) fn observer() -> Self {
         Self { clients: 1, pause: SpanRange::secs(2, 4) }
     }
+
+    /// A single reader for a short run, which cannot end until a listing shows that it may.
+    pub(super) fn frequent_observer() -> Self {
+        Self { clients: 1, pause: SpanRange::micros(600_000, 1_400_000) }
+    }
 }
 
 impl Workload for ReadQueue {

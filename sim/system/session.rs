@@ -87,12 +87,15 @@ impl Session {
         }
     }
 
-    /// Like [`Self::request`] for a change, which may be refused only if it had to be repeated.
+    /// Like [`Self::request`] for a change, which may be refused only if it was repeated: by this
+    /// client, or by a controller after a leader change, which needs a fault.
     pub(crate) async fn change(&mut self, message: &Message) -> Result<(), String> {
         let before = self.unanswered;
+        let was_healed = world::with(|w| w.history.healed_at().is_some());
         let reply = self.request(message).await;
+        let is_first = was_healed && self.unanswered == before;
         match error_of(&reply) {
-            Some(1..) if self.unanswered == before => Err(format!("{message:?} got {reply:?}")),
+            Some(1..) if is_first => Err(format!("{message:?} got {reply:?}")),
             _ => Ok(()),
         }
     }

@@ -18,6 +18,7 @@ const RESUME: u32 = 1 << 8;
 /// `REBOOT_REQUESTED` and `REBOOT_ISSUED`.
 const REBOOTING: u32 = 1 << 16 | 1 << 20;
 const DOWN: u32 = 1;
+const SLURMD_TIMEOUT: Nanos = 30 * world::SECOND;
 
 /// Reboots random nodes, one at a time, and waits until each is in service again.
 #[derive(Clone, Debug, Deserialize)]
@@ -50,7 +51,9 @@ impl Script for RebootNodes {
             let times = count(&name) - before;
             let is_strict =
                 is_strict && client.session.unanswered == 0 && !is_resumed(&name, asked);
-            require(times == 1 || !is_strict, || format!("{name} rebooted {times} times"))?;
+            // A boot that was under way when the request arrived satisfies it.
+            let is_right = times == 1 || (times == 0 && was_booting(&name, asked));
+            require(is_right || !is_strict, || format!("{name} rebooted {times} times"))?;
         }
         Ok(())
     }
@@ -98,6 +101,16 @@ fn is_resumed(name: &str, asked: Nanos) -> bool {
         }
     });
     open > 0 || is_late
+}
+
+/// Whether the node lost power so shortly before `asked` that it could still be listed as up.
+fn was_booting(name: &str, asked: Nanos) -> bool {
+    world::with(|w| {
+        w.history.effects().iter().any(|(at, effect)| {
+            let is_loss = matches!(effect, Effect::PowerLost(it) if w.machine(*it).name == name);
+            is_loss && at + SLURMD_TIMEOUT >= asked
+        })
+    })
 }
 
 fn count(name: &str) -> usize {

@@ -267,7 +267,9 @@ impl Scenario {
 
     /// Whether it needs Raft's files or membership changes, which light worlds lack.
     pub(crate) fn needs_full_world(&self) -> bool {
-        self.changes_members() || self.workload.iter().any(|one| one.workload().needs_full_world())
+        self.changes_members()
+            || self.workload.iter().any(|one| one.workload().needs_full_world())
+            || self.cluster.swarm.needs_full_world()
     }
 
     /// Reads a scenario from text.
@@ -275,7 +277,7 @@ impl Scenario {
         let (text, _) = regression::extract(text)?;
         let table: toml::Table = toml::from_str(&text).map_err(|error| error.to_string())?;
         if table.contains_key(swarm::KEY) {
-            let swarm = Swarm::new(table, |merged| Self::from_table(merged).map(drop))?;
+            let swarm = Swarm::new(table)?;
             let mut scenario = Self::from_table(swarm.base().cloned().unwrap_or_default())?;
             scenario.cluster.swarm = swarm;
             return Ok(scenario);

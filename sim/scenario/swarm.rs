@@ -7,6 +7,8 @@ use flurm_base::Rng;
 use serde::Deserialize;
 use toml::{Table, Value};
 
+use super::Scenario;
+
 /// The key of the feature tables.
 pub(super) const KEY: &str = "feature";
 
@@ -19,6 +21,7 @@ struct Parts {
     /// The file without its features.
     base: Table,
     features: Vec<Feature>,
+    needs_full_world: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -122,23 +125,26 @@ impl Parts {
 }
 
 impl Swarm {
-    /// Splits a file that has features. `check` validates each one, merged with those it needs.
-    pub(super) fn new(
-        mut base: Table,
-        check: impl Fn(Table) -> Result<(), String>,
-    ) -> Result<Self, String> {
+    /// Splits a file that has features, and validates each one, merged with those that it needs.
+    pub(super) fn new(mut base: Table) -> Result<Self, String> {
         let tables = base.remove(KEY).unwrap_or(Value::Array(Vec::new()));
         let features: Vec<Feature> =
             tables.try_into().map_err(|error| format!("[[{KEY}]]: {error}"))?;
-        let parts = Parts { base, features };
+        let mut parts = Parts { base, features, needs_full_world: false };
         for (index, feature) in parts.features.iter().enumerate() {
             let named = |text: String| format!("{KEY} `{}`: {}", feature.name, text.trim_end());
             feature.validate(&parts.features[..index]).map_err(named)?;
             let mut list = Vec::new();
             parts.with_needs(feature, &mut list);
-            check(parts.merged(&list)).map_err(named)?;
+            let scenario = Scenario::from_table(parts.merged(&list)).map_err(named)?;
+            parts.needs_full_world |= scenario.needs_full_world();
         }
         Ok(Self(Some(Arc::new(parts))))
+    }
+
+    /// Whether light worlds cannot run one of the features.
+    pub(super) fn needs_full_world(&self) -> bool {
+        self.0.as_ref().is_some_and(|parts| parts.needs_full_world)
     }
 
     /// The file without its features.

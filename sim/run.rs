@@ -228,16 +228,7 @@ pub fn run_seed_until(
 ) -> Outcome {
     let rng = seed_rng(seed);
     let scenario = &*scenario.for_seed(seed);
-    let mut world = World::new(seed, keep.lines);
-    world.trace.say(0, "world".to_owned(), scenario.story.trim().replace('\n', " "));
-    if keep.hashes {
-        world.trace.keep_hashes();
-    }
-    crate::engine::own::count_tasks(keep.tasks);
-    world.scene = keep.scene.then(Scene::default);
-    if let Some(stop) = stop {
-        world.trace.break_at(stop);
-    }
+    let mut world = empty_world(scenario, seed, keep, stop);
     let built = build(&mut world, scenario, &rng);
     plant(scenario);
     flurm_base::panics::reset(true);
@@ -290,6 +281,21 @@ pub fn run_seed_until(
         histories: kept.map(|kept| histories(&world.history, kept)).unwrap_or_default(),
         scene: world.scene,
     }
+}
+
+/// Creates a world without machines that records what `keep` selects.
+fn empty_world(scenario: &Scenario, seed: u64, keep: Keep, stop: Option<Break>) -> World {
+    let mut world = World::new(seed, keep.lines);
+    world.trace.say(0, "world".to_owned(), scenario.story.trim().replace('\n', " "));
+    if keep.hashes {
+        world.trace.keep_hashes();
+    }
+    crate::engine::own::count_tasks(keep.tasks);
+    world.scene = keep.scene.then(Scene::default);
+    if let Some(stop) = stop {
+        world.trace.break_at(stop);
+    }
+    world
 }
 
 /// Raft's assertions do not hold once epochs mix, so a missed fence is reported as the cause.

@@ -1,6 +1,5 @@
 //! Client requests with retries, recorded in the history.
 
-use flurm_wire::Message;
 use flurm_wire::records::JobDesc;
 
 use super::{ClientContext, JobRequest, Prepared, Response};
@@ -98,21 +97,6 @@ impl ClientContext {
             Answer::Accepted(job) => Some(job),
             Answer::Done | Answer::Refused(_) | Answer::None => None,
         }
-    }
-
-    /// Sends any message with retries, so it may take effect more than once. Returns the first
-    /// reply that is not a transient refusal.
-    pub(super) async fn request(&mut self, message: &Message) -> Option<Message> {
-        for _ in 0..REQUEST_TRIES {
-            match self.api.request(message).await {
-                Some(Message::ResponseSlurmRc(rc)) if self.api.may_retry(rc.return_code) => {}
-                Some(Message::ResponseSlurmRcMsg(rc)) if self.api.may_retry(rc.return_code) => {}
-                None => {}
-                reply => return reply,
-            }
-            self.api.nap(world::SECOND).await;
-        }
-        None
     }
 
     /// Cancels a job.

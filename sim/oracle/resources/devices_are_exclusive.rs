@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::Oracle;
+use crate::oracle::Oracle;
 use crate::workload::DEVICES;
 use crate::world::Nanos;
 use crate::world::history::{Effect, History};
 
 /// A job's environment lists as many devices as it requested, and concurrent jobs on a node share
 /// none. Source: `--gres` in sbatch(1).
-pub(super) struct DevicesAreExclusive;
+pub(in crate::oracle) struct DevicesAreExclusive;
 
 impl Oracle for DevicesAreExclusive {
     const NAME: &'static str = "devices_are_exclusive";
@@ -25,7 +25,8 @@ impl Oracle for DevicesAreExclusive {
                 Effect::Started(process) if !process.left_behind => {
                     let key = process.key.as_deref().unwrap_or("");
                     let visible = process.devices.as_deref().unwrap_or("");
-                    let visible: Vec<&str> = visible.split(',').filter(|one| !one.is_empty()).collect();
+                    let visible: Vec<&str> =
+                        visible.split(',').filter(|one| !one.is_empty()).collect();
                     let wanted = asked.get(key).copied().unwrap_or(0);
                     if visible.len() as u64 != wanted {
                         let text = format!("{key} has {} devices of {wanted}", visible.len());
@@ -53,8 +54,8 @@ impl Oracle for DevicesAreExclusive {
 
 #[cfg(test)]
 mod tests {
-    use super::super::test_support::{HistoryBuilder, on};
     use super::*;
+    use crate::oracle::test_support::{HistoryBuilder, on};
     use crate::world::history::JobProcess;
 
     fn with(job: u32, node: u32, devices: &str) -> JobProcess {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Oracle;
+use crate::oracle::Oracle;
 use crate::workload::{LICENSES, LICENSES_IN_ALL};
 use crate::world::Nanos;
 use crate::world::history::{Effect, History};
@@ -10,7 +10,7 @@ use crate::world::history::{Effect, History};
 /// Concurrent jobs hold no more licenses than are configured. Source: `--licenses` in sbatch(1).
 /// Only for scenarios whose nodes stay in service, because jobs on a lost node release their
 /// licenses.
-pub(super) struct LicensesSuffice;
+pub(in crate::oracle) struct LicensesSuffice;
 
 impl Oracle for LicensesSuffice {
     const NAME: &'static str = "licenses_suffice";
@@ -46,8 +46,8 @@ impl Oracle for LicensesSuffice {
 
 #[cfg(test)]
 mod tests {
-    use super::super::test_support::{HistoryBuilder, on};
     use super::*;
+    use crate::oracle::test_support::{HistoryBuilder, on};
 
     fn observed(who: &str, what: &str, value: u64) -> Effect {
         Effect::Observed { who: who.to_owned(), what: what.to_owned(), value }
@@ -55,7 +55,10 @@ mod tests {
 
     fn two() -> HistoryBuilder {
         let history = HistoryBuilder::new().then(observed("", LICENSES_IN_ALL, 3));
-        history.then(observed("k7", LICENSES, 2)).then(observed("k8", LICENSES, 2)).starts(&on(1, 7, "a"))
+        history
+            .then(observed("k7", LICENSES, 2))
+            .then(observed("k8", LICENSES, 2))
+            .starts(&on(1, 7, "a"))
     }
 
     #[test]

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::Oracle;
+use crate::oracle::Oracle;
 use crate::world::history::{Effect, History, JobProcess};
 use crate::world::{MachineId, Nanos};
 
 /// The CPUs and memory requested by the jobs running on a node never exceed its capacity. Source:
 /// the semantics of an allocation.
-pub(super) struct WithinCapacity;
+pub(in crate::oracle) struct WithinCapacity;
 
 impl Oracle for WithinCapacity {
     const NAME: &'static str = "within_capacity";
@@ -49,12 +49,15 @@ fn check(history: &History, machine: MachineId, here: &[&JobProcess]) -> Result<
 
 #[cfg(test)]
 mod tests {
-    use super::super::test_support::{HistoryBuilder, on};
     use super::*;
+    use crate::oracle::test_support::{HistoryBuilder, on};
 
     #[test]
     fn a_full_node_is_fine_and_one_more_job_is_not() {
-        let history = HistoryBuilder::new().starts(&on(1, 1, "a")).starts(&on(1, 2, "a")).starts(&on(2, 3, "a"));
+        let history = HistoryBuilder::new()
+            .starts(&on(1, 1, "a"))
+            .starts(&on(1, 2, "a"))
+            .starts(&on(2, 3, "a"));
         assert_eq!(history.verdict::<WithinCapacity>(), "fine");
         let freed = history.ends(&on(1, 1, "a"), 0).starts(&on(1, 4, "a"));
         assert_eq!(freed.verdict::<WithinCapacity>(), "fine");

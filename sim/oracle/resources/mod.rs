@@ -1,0 +1,11 @@
+//! Oracles of resources: no CPU, memory, device or license is given out twice.
+
+mod cores_are_exclusive;
+mod devices_are_exclusive;
+mod licenses_suffice;
+mod within_capacity;
+
+pub(super) use cores_are_exclusive::CoresAreExclusive;
+pub(super) use devices_are_exclusive::DevicesAreExclusive;
+pub(super) use licenses_suffice::LicensesSuffice;
+pub(super) use within_capacity::WithinCapacity;

@@ -533,6 +533,7 @@ impl Ensemble {
         let leads = member.leads() == Some(read.term);
         let applied = member.life.as_ref().map_or(0, |life| life.applied);
         let ready = member.entries.term_at(applied) == Some(read.term);
+        let is_current = member.entries.term_at(read.index) == Some(read.term);
         let Some(life) = member.life(read.number) else {
             return (read.promise)(Err(ReadError::Stopped));
         };
@@ -540,15 +541,16 @@ impl Ensemble {
             let leader = life.leader.map(|leader| leader.id);
             return (read.promise)(Err(ReadError::NotLeader { leader }));
         }
+        if !is_current {
+            // A commit index from before this term's first entry may lack acknowledged entries,
+            // and a follower waits only for the index that it is given.
+            read.index = life.commit;
+        }
         if ready && confirmed >= majority && read.index <= life.applied {
             return (read.promise)(Ok(read.index));
         }
         if read.until <= world::with(|w| w.now()) {
             return (read.promise)(Err(ReadError::NoQuorum));
-        }
-        if !ready {
-            // The commit index is current only once an entry of this term has been applied.
-            read.index = life.commit;
         }
         self.ask_majority(read);
     }

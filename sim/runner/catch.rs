@@ -8,12 +8,14 @@ use flurm_base::planted;
 
 use super::{Args, Exit, run_fresh};
 use crate::run::Keep;
-use crate::scenario::Scenario;
+use crate::scenario::{ConsensusMode, Scenario};
 
 /// Name of the subcommand.
 pub(super) const NAME: &str = "catch";
 /// Default number of seeds per scenario and bug.
-const SEEDS_DEFAULT: u64 = 200;
+const SEEDS_DEFAULT: u64 = 500;
+/// Without `--world`, one seed in this many runs in a full world.
+const FULL_EVERY: u64 = 5;
 
 /// Describes the first seed that fails with `bug` and passes without it.
 fn search(args: &Args, scenarios: &[(PathBuf, Scenario)], bug: &str) -> Option<String> {
@@ -21,11 +23,17 @@ fn search(args: &Args, scenarios: &[(PathBuf, Scenario)], bug: &str) -> Option<S
     (0..args.seeds.unwrap_or(SEEDS_DEFAULT)).find_map(|nth| {
         let seed = first.wrapping_add(nth);
         scenarios.iter().find_map(|(path, sound)| {
+            let mut sound = sound.clone();
+            if args.world.is_none() && !nth.is_multiple_of(FULL_EVERY) {
+                (!sound.needs_full_world()).then_some(())?;
+                sound.cluster.consensus = ConsensusMode::Light;
+            }
             let run = |scenario| run_fresh(args.engine, scenario, seed, Keep::default()).failure;
             let mut broken = sound.clone();
             broken.expect.planted = Some(bug.to_owned());
-            let failure = run(&broken).filter(|_| run(sound).is_none())?;
-            Some(format!("caught by {} in seed {seed} of {}", failure.kind(), path.display()))
+            let failure = run(&broken).filter(|_| run(&sound).is_none())?;
+            let (kind, world) = (failure.kind(), sound.cluster.consensus.name());
+            Some(format!("caught by {kind} in {world} seed {seed} of {}", path.display()))
         })
     })
 }

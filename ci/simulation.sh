@@ -51,7 +51,7 @@ simulated() { # command...
     printf '%s\n' "$shown" | awk '
         /^scenarios\/.*: [0-9]+ seeds, / { print "CI: " $0; if (/, 0 failed,/) p++; else f++ }
         /^scenarios\/.* caught / { print "CI: " $0; if (/ not caught /) f++; else p++ }
-        /^(tier|micro) +(world|light|full) / { print "CI: " $0 }
+        /^micro +(light|full) +own / { print "CI: " $0 }
         /never reached:/ { f++ }
         END { printf "test result: %s. %d passed; %d failed; 0 ignored\n", f ? "FAILED" : "ok", p, f }'
     return "$status"

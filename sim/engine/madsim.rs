@@ -12,13 +12,17 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_util::Stream;
+use futures_util::stream::{self, BoxStream, Stream, StreamExt as _};
 use madsim::net::{Endpoint, NetSim};
 use madsim::runtime::{NodeHandle, Runtime};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::cross_check::{self, ExternalKernel, GroupLauncher, Kernel};
 use crate::world::{self, LocalFuture, MachineId, Nanos, TaskFuture, World};
+
+/// Accepts in progress on a listener. Each takes madsim a millisecond, so one at a time would make
+/// a burst of connections queue for a second.
+const ACCEPTS: usize = 32;
 
 /// The madsim engine.
 #[derive(Debug)]
@@ -85,10 +89,15 @@ impl AsyncWrite for Stream1 {
     }
 }
 
+async fn accept_one(endpoint: Endpoint) -> io::Result<(Stream1, SocketAddr)> {
+    let (sender, receiver, addr) = endpoint.accept1().await?;
+    Ok((Stream1 { sender: Some(sender), receiver, rest: Vec::new() }, addr))
+}
+
 impl Kernel for Madsim {
     type Sleep = madsim::time::Sleep;
     type Stream = Stream1;
-    type Socket = Endpoint;
+    type Socket = BoxStream<'static, io::Result<(Stream1, SocketAddr)>>;
 
     fn spawn(machine: MachineId, task: TaskFuture) {
         let node = NODES.with_borrow(|nodes| nodes[machine.0 as usize].clone());
@@ -105,16 +114,16 @@ impl Kernel for Madsim {
         elapsed.map_or(0, |elapsed| u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX))
     }
 
-    async fn listen(machine: MachineId, port: u16) -> io::Result<(Endpoint, SocketAddr)> {
+    async fn listen(machine: MachineId, port: u16) -> io::Result<(Self::Socket, SocketAddr)> {
         let ip = world::with(|w| w.machine(machine).ip);
         let endpoint = Endpoint::bind(SocketAddr::new(ip, port)).await?;
         let addr = endpoint.local_addr()?;
-        Ok((endpoint, addr))
+        let accepts = stream::repeat(endpoint).map(accept_one);
+        Ok((accepts.buffer_unordered(ACCEPTS).boxed(), addr))
     }
 
-    async fn accept(socket: &mut Endpoint) -> io::Result<(Stream1, SocketAddr)> {
-        let (sender, receiver, addr) = socket.accept1().await?;
-        Ok((Stream1 { sender: Some(sender), receiver, rest: Vec::new() }, addr))
+    async fn accept(socket: &mut Self::Socket) -> io::Result<(Stream1, SocketAddr)> {
+        socket.next().await.expect("the stream of accepts is endless")
     }
 
     async fn connect(machine: MachineId, addr: SocketAddr) -> io::Result<Stream1> {

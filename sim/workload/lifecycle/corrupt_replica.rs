@@ -21,10 +21,18 @@ pub(in crate::workload) struct CorruptReplica {
     verify_percent: u8,
 }
 
+async fn wait_for_listing(admin: &mut Admin) {
+    while !matches!(admin.ctx.api.list().await, Response::Answer(_)) {
+        admin.ctx.api.nap(super::RETRY_PAUSE).await;
+    }
+}
+
 impl CorruptReplica {
     async fn run(self, admin: &mut Admin) -> Result<(), String> {
         admin.ctx.pause(self.after).await;
         admin.healthy().await?;
+        // The corruption alters the configuration, which the first leader must have committed.
+        wait_for_listing(admin).await;
         let (index, victim) = admin.pick_controller();
         Stop::Diverged.expect_on(victim);
         replicas::corrupt(Some(index as u64 + 1));
@@ -37,9 +45,7 @@ impl CorruptReplica {
         }
         wait_for_stop(victim, Stop::Diverged).await?;
         // The other two must serve without it.
-        while !matches!(admin.ctx.api.list().await, Response::Answer(_)) {
-            admin.ctx.api.nap(super::RETRY_PAUSE).await;
-        }
+        wait_for_listing(admin).await;
         admin.empty(victim);
         replicas::corrupt(None);
         admin.verified().await.map(drop)

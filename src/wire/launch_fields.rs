@@ -12,6 +12,13 @@ pub const TERM_ENTRY: &str = "FLURM_TERM=";
 /// Prefix of the SPANK environment entry that carries the node daemon's start time, in seconds.
 pub const RUN_ENTRY: &str = "FLURM_RUN=";
 
+/// Follows [`RUN_ENTRY`] in a second entry, which carries the tag of the node's spool. Every release
+/// reserves that prefix and reads the first entry only.
+const SPOOL_TAG: &str = "spool:";
+
+/// The number of spool tags. Controllers keep the tag in the microseconds of a time.
+const SPOOL_TAGS: u32 = 999_999;
+
 /// Prefix of a [`SpoolEntry`].
 const SPOOL_ENTRY: &str = "FLURM_SPOOL=";
 
@@ -57,6 +64,25 @@ pub fn run_of(spank_job_env: &[String]) -> Option<Time> {
     entry.parse().ok().map(Time::from_secs)
 }
 
+/// Returns the part of a spool's ID that controllers keep: from 1 to 999,999.
+pub const fn spool_tag(spool_id: u32) -> u32 {
+    1 + spool_id % SPOOL_TAGS
+}
+
+/// Returns the entries that address a launch to one run of a node daemon.
+pub fn run_entries(run: Time, spool_tag: Option<u32>) -> impl Iterator<Item = String> {
+    let spool = spool_tag.map(|tag| format!("{RUN_ENTRY}{SPOOL_TAG}{tag}"));
+    std::iter::once(format!("{RUN_ENTRY}{}", run.secs())).chain(spool)
+}
+
+/// Returns whether a launch is addressed to a spool other than `spool_id`. The start time does not
+/// tell: a daemon with an empty spool can start in the same second as its predecessor.
+pub fn names_other_spool(spank_job_env: &[String], spool_id: u32) -> bool {
+    let mut entries = spank_job_env.iter().filter_map(|entry| entry.strip_prefix(RUN_ENTRY));
+    let tag = entries.find_map(|entry| entry.strip_prefix(SPOOL_TAG)?.parse::<u32>().ok());
+    tag.is_some_and(|tag| tag != spool_tag(spool_id))
+}
+
 /// Identifies a node's spool, in the `dynamic_feature` of its registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpoolEntry {
@@ -95,4 +121,19 @@ pub fn gres_plugin_id(name: &str) -> u32 {
     let bytes = name.bytes().enumerate();
     let shifted = bytes.map(|(at, byte)| u32::from(byte).wrapping_shl(8 * (at as u32 % 4)));
     shifted.fold(0, u32::wrapping_add)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_launch_names_the_start_time_and_the_spool() {
+        let run = Time::from_secs(100);
+        let tagged: Vec<_> = run_entries(run, Some(spool_tag(7))).collect();
+        assert_eq!(run_of(&tagged), Some(run));
+        assert!(!names_other_spool(&tagged, 7));
+        assert!(names_other_spool(&tagged, 8));
+        assert!(!names_other_spool(&run_entries(run, None).collect::<Vec<_>>(), 8));
+    }
 }

@@ -37,8 +37,7 @@ impl ViewContext<'_> {
         spank.push(format!("{TERM_ENTRY}{term}"));
         spank.push(format!("{CLIENT_ENTRY}{}", spec.client_release));
         let host = self.cluster.node(allocation.batch_host().as_str());
-        let run = host.and_then(flurm_model::Node::run);
-        spank.extend(run.map(|run| format!("{RUN_ENTRY}{}", run.secs())));
+        spank.extend(crate::node::lost_spool::run_entries(host));
         let requests = &spec.requests;
         let array = job.array.as_ref();
         let het_job = job.het.as_ref().map_or(NO_VAL, |het| het.leader.0);

@@ -4,7 +4,7 @@
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{Cluster, Command, Job, JobBase, JobSpec, NodeName, Settings, prolog_flags};
-use flurm_wire::launch_fields::{CLIENT_ENTRY, RUN_ENTRY, TERM_ENTRY, mixed_aliases};
+use flurm_wire::launch_fields::{CLIENT_ENTRY, TERM_ENTRY, mixed_aliases};
 use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch, StepInfo};
 use flurm_wire::{EXTERN_STEP, Errno, INFINITE, NO_VAL, StepId};
 
@@ -29,8 +29,7 @@ impl ViewContext<'_> {
         let nodes = self.host_list(allocation.shares.iter().map(|share| &share.node));
         let mut spank: Vec<String> = super::user_spank_environment(spec).collect();
         spank.push(format!("{TERM_ENTRY}{term}"));
-        let run = self.cluster.node(node).and_then(flurm_model::Node::run);
-        spank.extend(run.map(|run| format!("{RUN_ENTRY}{}", run.secs())));
+        spank.extend(crate::node::lost_spool::run_entries(self.cluster.node(node)));
         spank.push(format!("{CLIENT_ENTRY}{}", spec.client_release));
         let client = self.cluster.steps_of(job.id).and_then(|steps| steps.client.as_ref());
         let display = spec.requests.display.as_ref();

@@ -8,18 +8,26 @@ use flurm_model::{
     Cluster, Command, DownCause, Job, JobBase, JobFlags, Launch, Node, NodeAllocationState,
     NodeFacts, Order,
 };
+use flurm_wire::launch_fields;
 
 const MICROS_PER_SECOND: i64 = 1_000_000;
 
 /// Stores the spool's ID in the microseconds of the boot time, which nodes report in whole seconds.
 /// Replicas of every cluster version keep it there. Zero means that the ID is unknown.
 pub(super) fn tag(facts: &mut NodeFacts, spool_id: u32) {
-    let tag = 1 + i64::from(spool_id) % (MICROS_PER_SECOND - 1);
+    let tag = i64::from(launch_fields::spool_tag(spool_id));
     facts.boot = facts.boot.map(|boot| Time(Time::from_secs(boot.secs()).0.saturating_add(tag)));
 }
 
 fn tag_of(facts: &NodeFacts) -> Option<i64> {
     facts.boot.map(|boot| boot.0.rem_euclid(MICROS_PER_SECOND)).filter(|tag| *tag != 0)
+}
+
+/// Returns the SPANK entries that address a launch to the daemon that registered last.
+pub(crate) fn run_entries(node: Option<&Node>) -> impl Iterator<Item = String> {
+    let facts = node.and_then(|node| node.facts.as_ref());
+    let tag = facts.and_then(tag_of).and_then(|tag| u32::try_from(tag).ok());
+    node.and_then(Node::run).into_iter().flat_map(move |run| launch_fields::run_entries(run, tag))
 }
 
 /// Returns the command that must precede the registration, if any. `first_run` is the start stamp

@@ -5,7 +5,7 @@ pub(crate) mod dynamic;
 pub(crate) mod fence;
 pub(crate) mod gres;
 pub(crate) mod health_check;
-mod lost_spool;
+pub(crate) mod lost_spool;
 pub(crate) mod power;
 pub(crate) mod reports;
 pub(crate) mod selection;

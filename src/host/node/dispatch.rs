@@ -19,7 +19,7 @@ use flurm_node::trial::{adapt_returned, adapt_signal};
 use flurm_rt::{Addr, AsyncRuntime, Clock, Container, Env, Net, Peer, Proc};
 use flurm_wire::frame::FrameError;
 use flurm_wire::header::Returned;
-use flurm_wire::launch_fields::{run_of, term_of};
+use flurm_wire::launch_fields::{names_other_spool, run_of, term_of};
 use flurm_wire::messages::{NodeEnergy, PingSlurmd, RcMsg, ReturnCode, SignalTasks, kill_flags};
 use flurm_wire::records::{BatchJobLaunch, Energy, KillJob};
 use flurm_wire::{Errno, Frame, Header, Message, Release, WireAddr, frame};
@@ -448,6 +448,9 @@ async fn launch_batch<E: Env>(
 ) -> Errno {
     let is_slurmctld = Box::pin(orders::adapt(daemon, &mut launch.spank_job_env)).await;
     if !is_slurmctld && !daemon.registrar().is_registered() {
+        return TRY_AGAIN;
+    }
+    if names_other_spool(&launch.spank_job_env, daemon.boot().record.spool_id()) {
         return TRY_AGAIN;
     }
     let release = launch.cred.release.unwrap_or(release);

@@ -8,7 +8,7 @@ use flurm_model::prolog_flags;
 use flurm_node::launch::{SpankOrder, extern_step_order, job_facts};
 use flurm_node::ledger::{LaunchVerdict, Phase};
 use flurm_rt::Env;
-use flurm_wire::launch_fields::{run_of, term_of};
+use flurm_wire::launch_fields::{names_other_spool, run_of, term_of};
 use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch};
 use flurm_wire::{EXTERN_STEP, Errno, JobRef, Message, Release, StepId};
 
@@ -29,6 +29,9 @@ pub(crate) async fn launch_prolog<E: Env>(
 ) -> Errno {
     let is_slurmctld = Box::pin(orders::adapt(daemon, &mut launch.spank_job_env)).await;
     if !is_slurmctld && !daemon.registrar().is_registered() {
+        return TRY_AGAIN;
+    }
+    if names_other_spool(&launch.spank_job_env, daemon.boot().record.spool_id()) {
         return TRY_AGAIN;
     }
     let mut body = match daemon.setup().auth().enclosed_credential(&launch.cred, release) {

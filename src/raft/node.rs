@@ -28,12 +28,13 @@ use crate::statistics::{Statistics, SyncObserver};
 use crate::status::{Leader, Status, StatusWatch, Watched, follow};
 use crate::storage::disk::Disk;
 use crate::storage::halt::halt_reason;
+use crate::storage::isolated::IsolationRecorder;
 use crate::storage::log::{Contents, Log, LogConfig, Recovered};
 use crate::storage::offline::sync_ancestors;
 use crate::storage::snapshot_file::{self, SnapshotFile};
 use crate::storage::store::Store;
 use crate::transport::handshake::{Handshake, Lane};
-use crate::transport::link::CallError;
+use crate::transport::link::{CallError, StopWatch};
 use crate::transport::links::Links;
 use crate::transport::message::{Reply as PeerReply, Request};
 use crate::transport::server::{Counted, ForwardFuture, ForwardHandler, Raft, Server};
@@ -118,6 +119,7 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         let progress = Arc::new(Progress::default());
         let links = Links::start(&env, &config, &hook, &progress, &stopping);
         let disk = Disk::start(env.clone(), config.id, log, Arc::clone(&progress.recorder));
+        let inherited = contents.last().map(|id| id.index);
         let store = Store::new(config.id, contents, disk).map_err(StartError::Storage)?;
         let applier =
             Applier::new(env.clone(), Arc::clone(&config), machine, Arc::clone(&progress));
@@ -145,7 +147,7 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         let server = Server::new(env.clone(), Arc::clone(&config), member, hook, own, answering);
         let server = Rt::<E>::spawn(Arc::new(server).run(listener, stopping.clone()));
         let join = Join {
-            env,
+            env: env.clone(),
             config: Arc::clone(&config),
             raft: raft.clone(),
             guard: Arc::clone(&guard),
@@ -153,9 +155,6 @@ impl<E: Env, S: StateMachine> Node<E, S> {
             progress: Arc::clone(&progress),
         };
         drop(Rt::<E>::spawn(join.run(stopping.clone())));
-        let removal =
-            RemovalDetector { raft: raft.clone(), guard: Arc::clone(&guard), links: links.clone() };
-        drop(Rt::<E>::spawn(removal.run(stopping)));
         let inner = Inner {
             config,
             raft,
@@ -170,7 +169,20 @@ impl<E: Env, S: StateMachine> Node<E, S> {
             stop: Mutex::new(stop),
             server: Mutex::new(Some(server)),
         };
-        Ok(Self { inner: Arc::new(inner) })
+        let node = Self { inner: Arc::new(inner) };
+        node.start_monitors(env, inherited, stopping);
+        Ok(node)
+    }
+
+    /// Starts the tasks that detect removal and isolation.
+    fn start_monitors(&self, env: E, inherited: Option<u64>, stopping: StopWatch<E>) {
+        let Inner { config, raft, guard, links, .. } = &*self.inner;
+        let removal =
+            RemovalDetector { raft: raft.clone(), guard: Arc::clone(guard), links: links.clone() };
+        drop(Rt::<E>::spawn(removal.run(stopping.clone())));
+        let (config, raft, status) = (Arc::clone(config), raft.clone(), self.watch());
+        let isolation = IsolationRecorder { env, config, raft, status, inherited };
+        drop(Rt::<E>::spawn(isolation.run(stopping)));
     }
 
     /// Proposes a command and waits until it is committed and applied here.

@@ -4,6 +4,7 @@ pub(crate) mod archive;
 pub(crate) mod cache;
 pub(crate) mod disk;
 pub(crate) mod halt;
+pub(crate) mod isolated;
 pub(crate) mod log;
 #[cfg(test)]
 pub(crate) mod memory_fs;

@@ -18,6 +18,7 @@ use crate::machine::SnapshotChunks;
 use crate::membership::join::JOINING_FILE;
 use crate::storage::archive::Archive;
 use crate::storage::halt::{HALT_FILE, halt};
+use crate::storage::isolated::{ISOLATED_FILE, Marker};
 use crate::storage::log::{self, Log, LogConfig};
 use crate::storage::segment::Record;
 use crate::storage::snapshot::SNAPSHOT_FILE;
@@ -56,7 +57,8 @@ pub(crate) async fn sync_ancestors<F: Fs>(fs: &F, folder: &Path) -> io::Result<(
 async fn raft_files<F: Fs>(fs: &F, folder: &Path) -> io::Result<Vec<String>> {
     let names = fs.list(folder).await?.into_iter().map(|entry| entry.name);
     let is_own = |name: &String| {
-        log::is_log_file(name) || [SNAPSHOT_FILE, JOINING_FILE].contains(&name.as_str())
+        log::is_log_file(name)
+            || [SNAPSHOT_FILE, JOINING_FILE, ISOLATED_FILE].contains(&name.as_str())
     };
     Ok(names.filter(is_own).collect())
 }
@@ -95,6 +97,14 @@ pub async fn read<F: Fs>(fs: &F, folder: &Path) -> Result<Option<Archive>, Strin
         return Ok(None);
     }
     Archive::read(&files).map(Some).map_err(|text| format!("{}: {text}", folder.display()))
+}
+
+/// Returns how many entries at the end of `archive`, which [`read`] returned, this member appended
+/// as a leader without a quorum and did not acknowledge.
+pub async fn unacknowledged<F: Fs>(fs: &F, folder: &Path, archive: &Archive) -> usize {
+    let copy = interrupted_copy(fs, folder).await.ok().flatten();
+    let marker = Marker::read(fs, copy.as_deref().unwrap_or(folder)).await;
+    marker.map_or(0, |marker| marker.covered(archive))
 }
 
 /// A replacement in progress. The member cannot start until [`Replacement::finish`] has succeeded.

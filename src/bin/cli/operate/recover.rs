@@ -45,6 +45,12 @@ pub(in crate::cli) fn recover(
             let count = replayed.uncommitted;
             println!("Its last {count} commands may not have been committed; they are kept.");
         }
+        if replayed.dropped > 0 {
+            let count = replayed.dropped;
+            println!(
+                "{count} later entries are dropped: it led without a quorum and never committed them."
+            );
+        }
         skipped.iter().for_each(|index| println!("Log entry {index} is set aside."));
         replayed.halted.iter().for_each(|reason| println!("Warning: it had halted: {reason}"));
         for other in &others.controllers {

@@ -16,6 +16,9 @@ pub struct Replayed {
     /// Commands that the controller did not know to be committed. They are included, because they
     /// may have been acknowledged.
     pub uncommitted: usize,
+    /// Entries that the controller appended as a leader without a quorum. They are left out,
+    /// because its successor may have given their job IDs to other jobs.
+    pub dropped: usize,
     /// Why the controller had halted, if it had.
     pub halted: Option<String>,
 }
@@ -28,16 +31,19 @@ impl<E: Env> Stopped<E> {
     pub async fn replay(&self, skipped: &[u64]) -> Result<Replayed, String> {
         let (fs, folder) = (self.setup.env().fs(), self.folder());
         let empty = || format!("{} holds no state", folder.display());
-        let archive = offline::read(fs, folder).await?.ok_or_else(empty)?;
+        let mut archive = offline::read(fs, folder).await?.ok_or_else(empty)?;
         if archive.cluster != self.config.cluster {
             return Err(format!("{} belongs to cluster {}", folder.display(), archive.cluster));
         }
         let halted = flurm_raft::halt_reason(fs, folder).await.ok().flatten();
+        let dropped = offline::unacknowledged(fs, folder, &archive).await;
+        flurm_base::sometimes!(dropped > 0, "a recovery dropped the entries of an isolated leader");
+        archive.entries.truncate(archive.entries.len() - dropped);
         let replayed = replay(&archive, skipped)?;
         replayed
             .cluster
             .is_configured()
-            .then_some(Replayed { halted, ..replayed })
+            .then_some(Replayed { dropped, halted, ..replayed })
             .ok_or_else(empty)
     }
 }
@@ -69,6 +75,7 @@ fn replay(archive: &Archive, skipped: &[u64]) -> Result<Replayed, String> {
         cluster: replica.into_cluster(),
         last_index: entries().next_back().map(|entry| entry.index).or(covered).unwrap_or(0),
         uncommitted: commands().filter(|(entry, _)| archive.committed < Some(entry.index)).count(),
+        dropped: 0,
         halted: None,
     })
 }

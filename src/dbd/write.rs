@@ -61,7 +61,7 @@ pub enum Operation {
         host: String,
         /// Its port.
         port: u16,
-        /// Its `CLUSTER_FLAG_*` bits.
+        /// Its `CLUSTER_FLAG_*` bits, and [`crate::catalog::FEDERATING_CONTROLLER`].
         flags: u32,
         /// The ID that it proposes for a new cluster; 0 for none.
         cluster_id: u32,
@@ -151,6 +151,9 @@ impl Write {
                     cluster_id: *cluster_id,
                     ..Default::default()
                 };
+                if let Err(refusal) = catalog.check_registration(&self.caller.cluster, &request) {
+                    return Ok(Err(refusal));
+                }
                 catalog.register(cx, host, &request);
             }
             Operation::Import(file) => {

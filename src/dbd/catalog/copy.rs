@@ -150,6 +150,9 @@ impl Catalog {
                 dimensions: it.dimensions,
                 flags: it.flags & !DERIVED_CLUSTER_FLAGS,
                 plugin_id_select: set(it.plugin_id_select).unwrap_or(0),
+                features: it.fed_feature_list.iter().flatten().cloned().collect(),
+                // The members of a copied federation would run slurmctld, and be refused.
+                ..Cluster::default()
             };
             self.clusters.insert(text(&it.name), cluster);
         }

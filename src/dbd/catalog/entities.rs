@@ -96,6 +96,22 @@ stored! {
         dimensions: u16,
         flags: u32,
         plugin_id_select: u32,
+        /// Whether the registered controller is a flurmctld that can join a federation.
+        can_federate: bool,
+        /// Empty for none.
+        federation: String,
+        /// Its ID in the federation, from 1.
+        fed_id: u32,
+        /// `CLUSTER_FED_STATE_*`.
+        fed_state: u32,
+        features: BTreeSet<String>,
+    }
+}
+
+stored! {
+    /// A federation. Its clusters name it.
+    Federation {
+        flags: u32,
     }
 }
 
@@ -219,6 +235,8 @@ stored! {
         /// Whether associations.conf is in force.
         mirrors_file: bool,
         copy: super::CopyState,
+        /// They are few, and a table for them would change the schema of stores and backups.
+        federations: BTreeMap<String, Federation>,
     }
 }
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use flurm_wire::dbd::{
-    AccountCond, AssocCond, ClusterCond, QosCond, ResourceCond, UserCond, WcKeyCond, assoc_flags,
+    AccountCond, AssocCond, ClusterCond, FederationCond, QosCond, ResourceCond, UserCond,
+    WcKeyCond, assoc_flags,
 };
 use flurm_wire::{List, NO_VAL, NO_VAL16, Release, dbd::RES_FLAG_NOTSET};
 
@@ -194,17 +195,29 @@ impl Catalog {
     pub(super) fn select_clusters(&self, cond: &ClusterCond) -> Vec<(&str, &Cluster)> {
         let (names, versions) =
             (Wanted::of(&cond.cluster_list), Wanted::of(&cond.rpc_version_list));
-        let without_federation = Wanted::of(&cond.federation_list).has("");
+        let federations = Wanted::of(&cond.federation_list);
         let mut clusters = Wanted::default().entries(&self.clusters);
         clusters.retain(|(name, it)| {
             (!it.deleted || cond.with_deleted != 0)
-                && without_federation
+                && federations.has(&it.federation)
                 && names.has(name)
                 && versions.has_number(it.rpc_version.into())
                 && (cond.classification == 0 || cond.classification & it.classification != 0)
                 && (cond.flags == NO_VAL || cond.flags & it.flags != 0)
         });
         clusters
+    }
+
+    /// Returns the names of the selected federations. A list of clusters selects by membership.
+    pub(super) fn select_federations(&self, cond: &FederationCond) -> Vec<String> {
+        let (names, clusters) = (Wanted::of(&cond.federation_list), Wanted::of(&cond.cluster_list));
+        let selected = self.header.federations.keys().filter(|name| {
+            names.has(name)
+                && (clusters.is_all() || self.members(name).any(|it| clusters.has(it.0)))
+        });
+        let mut selected: Vec<String> = selected.cloned().collect();
+        selected.sort_by_cached_key(|name| collated(name));
+        selected
     }
 
     pub(super) fn select_accounts(&self, cond: &AccountCond) -> Vec<(&str, &Account)> {

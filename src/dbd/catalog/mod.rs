@@ -3,6 +3,7 @@
 mod change;
 mod copy;
 mod entities;
+mod federation;
 mod filter;
 mod import;
 mod limits;
@@ -25,6 +26,7 @@ pub use self::copy::{CopyState, Entities, Listed};
 use self::entities::{
     Account, Association, Cluster, Header, Level, Qos, ROOT, Resource, Tres, User,
 };
+pub use self::federation::{FEDERATING_CONTROLLER, changes_federations};
 use self::limits::Effective;
 use self::map::Map;
 pub(crate) use self::stored::TABLES;
@@ -43,7 +45,8 @@ const USER_WCKEYS_MAX: usize = 4_096;
 /// The QOS of a new database.
 const NORMAL: &str = "normal";
 
-/// Clusters, accounts, users, coordinators, associations, QOS, wckeys, resources and TRES.
+/// Clusters, federations, accounts, users, coordinators, associations, QOS, wckeys, resources and
+/// TRES.
 ///
 /// Clones share their entities, so a clone and a small change to it are cheap at any size.
 #[derive(Clone, Debug)]
@@ -246,7 +249,8 @@ impl Catalog {
             cluster.control_port = request.port;
             cluster.rpc_version = cx.caller.version;
             cluster.dimensions = request.dimensions;
-            cluster.flags = request.flags;
+            cluster.flags = request.flags & !FEDERATING_CONTROLLER;
+            cluster.can_federate = request.flags & FEDERATING_CONTROLLER != 0;
             cluster.plugin_id_select = request.plugin_id_select;
         }
     }

@@ -81,6 +81,7 @@ impl Catalog {
             update(kinds::ADD_RES, Updated::Resources, resources.added),
             update(kinds::MODIFY_RES, Updated::Resources, resources.modified),
             update(kinds::REMOVE_RES, Updated::Resources, resources.removed),
+            self.federation_update(before, cluster),
         ];
         updates.into_iter().flatten().collect()
     }

@@ -48,6 +48,16 @@ pub(crate) trait Backend<E: Env>: Clone + Send + Sync + 'static {
     /// authorized it.
     fn write(&self, write: Write) -> impl Future<Output = Outcome> + Send;
 
+    /// Like [`Self::write`], for a controller, which takes no update while it awaits the reply.
+    fn write_for_controller(&self, write: Write) -> impl Future<Output = Outcome> + Send {
+        self.write(write)
+    }
+
+    /// Refuses a query or change that this daemon does not serve.
+    fn admit(&self, _request: &DbdMessage) -> Result<(), Refusal> {
+        Ok(())
+    }
+
     /// Applies outbox entries of a FLURM controller exactly once, and returns the store's cursor.
     fn deliver(
         &self,

@@ -5,6 +5,7 @@ pub(crate) mod archive;
 mod backend;
 pub(crate) mod client;
 pub mod daemon;
+mod introduction;
 mod listing;
 pub mod migration;
 pub(crate) mod server;
@@ -20,3 +21,6 @@ pub(crate) const GREETING: &str = "flurmdbd";
 /// The message type of a `flurm_dbd::journal::Batch`, which Slurm does not use. The comment of the
 /// reply holds the store's cursor as two numbers.
 pub(crate) const SEQUENCED_BATCH: u16 = 0xf1d0;
+/// The message type, which Slurm does not use, by which a flurmctld introduces itself to flurmdbd
+/// before it registers. The body lists the IP addresses that it listens on, separated by commas.
+pub(crate) const INTRODUCTION: u16 = 0xf1d1;

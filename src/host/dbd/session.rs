@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_base::Time;
+use flurm_dbd::catalog::FEDERATING_CONTROLLER;
 use flurm_dbd::write::{self, Messages, Operation, Outcome, Write};
 use flurm_dbd::{Caller, Catalog, Context, Draft, Refusal, history};
 use flurm_rt::{Clock, Env, Net};
@@ -15,7 +16,9 @@ use flurm_wire::persist::{self, Parts, PersistRc};
 use flurm_wire::{DbdMessage, Errno, Registry, Release, names};
 
 use super::server::{Server, refusal_reply};
-use super::{Backend, SEQUENCED_BATCH, ServerConf, archive, daemon, listing};
+use super::{
+    Backend, INTRODUCTION, SEQUENCED_BATCH, ServerConf, archive, daemon, introduction, listing,
+};
 use crate::net::frame_io::{read_frame, write_frame};
 
 /// How long a connection may be idle. Clients reconnect by themselves.
@@ -28,7 +31,8 @@ const RC_AS_CLUSTER_ID: u32 = 1 << 31;
 pub(super) const REPLY_MAX: Duration = Duration::from_secs(30);
 
 /// The errors whose cause is logged.
-const UNEXPLAINED: [Errno; 2] = [Errno::ESLURM_DISABLED, Errno::ESLURM_DB_CONNECTION];
+const UNEXPLAINED: [Errno; 3] =
+    [Errno::ESLURM_DISABLED, Errno::ESLURM_DB_CONNECTION, Errno::ESLURM_NOT_SUPPORTED];
 
 /// An owned [`Context`], for work that runs on the database's thread.
 #[derive(Clone)]
@@ -56,10 +60,12 @@ pub(super) struct Session<E, B> {
     server: Server,
     backend: B,
     caller: Arc<Caller>,
-    /// The peer's address.
+    /// The address at which the peer is registered.
     host: String,
     /// A controller's changes commit at once.
     is_controller: bool,
+    /// Whether the peer has sent an [`INTRODUCTION`].
+    is_flurmctld: bool,
     draft: Draft,
     env: PhantomData<E>,
 }
@@ -84,7 +90,16 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
         is_controller: bool,
     ) -> Self {
         let (caller, draft) = (Arc::new(caller), Draft::default());
-        Self { server, backend, caller, host, is_controller, draft, env: PhantomData }
+        Self {
+            server,
+            backend,
+            caller,
+            host,
+            is_controller,
+            is_flurmctld: false,
+            draft,
+            env: PhantomData,
+        }
     }
 
     /// Answers requests until the connection ends, which rolls back an open transaction.
@@ -129,6 +144,12 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
         parts: Parts<'_>,
         stream: &mut <E::Net as Net>::Stream,
     ) -> Result<Option<DbdMessage>, Refusal> {
+        if parts.msg_type == INTRODUCTION {
+            self.require_daemon()?;
+            self.host = introduction::reachable_host(&self.host, parts.body)?;
+            self.is_flurmctld = true;
+            return Ok(Some(done(INTRODUCTION, None)));
+        }
         if parts.msg_type == SEQUENCED_BATCH {
             self.require_daemon()?;
             let cursor =
@@ -184,6 +205,10 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
     async fn register(&mut self, request: RegisterController) -> Result<DbdMessage, Refusal> {
         self.require_daemon()?;
         let RegisterController { port, flags, cluster_id, .. } = request;
+        let flags = match self.is_flurmctld {
+            true => flags | FEDERATING_CONTROLLER,
+            false => flags & !FEDERATING_CONTROLLER,
+        };
         self.write(Operation::Register { host: self.host.clone(), port, flags, cluster_id })
             .await?;
         self.is_controller = true;
@@ -238,6 +263,7 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
         message: DbdMessage,
         request: Request,
     ) -> Result<DbdMessage, Refusal> {
+        self.backend.admit(&message)?;
         let rolls_up = matches!(message, DbdMessage::DbdRollUsage(_));
         // slurmctld adds its TRES before it registers.
         let commits =
@@ -299,7 +325,11 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
     }
 
     async fn write(&self, operation: Operation) -> Outcome {
-        self.backend.write(self.request().write(self.backend.env(), operation)).await
+        let write = self.request().write(self.backend.env(), operation);
+        match self.is_controller {
+            true => self.backend.write_for_controller(write).await,
+            false => self.backend.write(write).await,
+        }
     }
 
     fn require_daemon(&self) -> Result<(), Refusal> {

@@ -160,7 +160,8 @@ fn a_copy_of_a_slurm_site_agrees_with_its_source_and_replaces_it() {
         ["usage", "events", "jobs"].iter().for_each(|subject| interrupt(&site, subject));
         let printed = site.copy(&[]).ok();
         let omissions = printed.lines().filter_map(|line| line.strip_prefix("Not copied: "));
-        assert_eq!(Vec::from_iter(omissions), ["federation union: FLURM has no federations."]);
+        let federation = "federation union: add it again once its clusters run flurmctld.";
+        assert_eq!(Vec::from_iter(omissions), [federation]);
         assert_eq!(site.sql(CHECKSUMS), checksums);
         refuses_another_source_and_time_zone(&site);
 

@@ -1,11 +1,12 @@
 //! Clusters and TRES.
 
 use flurm_wire::dbd::{self as wire, ClusterCond};
-use flurm_wire::{Errno, NO_VAL, names};
+use flurm_wire::{Errno, names};
 
 use super::modify_associations::Settings;
-use super::{Edit, Outcome, Reply, no_change, no_federations, require, selection, valid_name};
+use super::{Edit, Outcome, Reply, no_change, require, selection, valid_name};
 use crate::Refusal;
+use crate::catalog::federation::{has_membership, sets_membership};
 use crate::catalog::filter::Wanted;
 use crate::catalog::present;
 
@@ -14,20 +15,10 @@ const NAMED_TRES: [&str; 5] = ["bb", "fs", "gres", "ic", "license"];
 /// Maximum number of TRES in the catalog and a request together.
 const TRES_MAX: usize = 10_000;
 
-fn check_no_federation(record: &wire::Cluster) -> Result<(), Refusal> {
-    let is_member = record.fed_name.as_deref().is_some_and(|name| !name.is_empty());
-    let has_features = record.fed_feature_list.as_deref().is_some_and(|list| !list.is_empty());
-    if is_member || has_features || !matches!(record.fed_state, 0 | NO_VAL) {
-        return Err(no_federations());
-    }
-    Ok(())
-}
-
 impl Edit<'_> {
     pub(super) fn add_clusters(&mut self, records: &[wire::Cluster]) -> Outcome {
         require(self.is_administrator)?;
         for record in records {
-            check_no_federation(record)?;
             let name = valid_name("cluster", record.name.as_deref())?.to_ascii_lowercase();
             let mut settings = Settings::new(&record.root_assoc, &self.catalog)?;
             if let Some(Some(id)) = settings.default_qos {
@@ -39,6 +30,9 @@ impl Edit<'_> {
             }
             let root = self.catalog.tree_mut(&name).root();
             self.modify_association(&name, root, &settings)?;
+            if has_membership(record) {
+                settings.info.extend(self.change_membership(&name, record)?);
+            }
             self.record(names::DBD_ADD_CLUSTERS, name.clone(), &settings.info).clusters =
                 present(&name);
         }
@@ -51,23 +45,26 @@ impl Edit<'_> {
     }
 
     /// The limits of a cluster are those of its root association, and its address comes from
-    /// registration, which leaves the classification.
+    /// registration, which leaves the classification and its place in a federation.
     pub(super) fn modify_clusters(
         &mut self,
         cond: &ClusterCond,
         record: &wire::Cluster,
     ) -> Outcome {
         require(self.is_administrator)?;
-        check_no_federation(record)?;
-        if record.classification == 0 {
+        if record.classification == 0 && !sets_membership(record) {
             return Err(no_change());
         }
         let clusters = self.live_clusters(cond);
         for name in &clusters {
-            if let Some(cluster) = self.catalog.clusters.get_mut(name) {
+            let mut info = Vec::new();
+            if record.classification != 0
+                && let Some(cluster) = self.catalog.clusters.get_mut(name)
+            {
                 cluster.classification = record.classification;
+                info.push(format!("classification={}", record.classification));
             }
-            let info = [format!("classification={}", record.classification)];
+            info.extend(self.change_membership(name, record)?);
             self.record(names::DBD_MODIFY_CLUSTERS, selection("name", [name]), &info).clusters =
                 present(name);
         }
@@ -90,6 +87,7 @@ impl Edit<'_> {
             }
             if let Some(cluster) = self.catalog.clusters.get_mut(name) {
                 cluster.deleted = true;
+                cluster.leave_federation();
             }
             self.record(names::DBD_REMOVE_CLUSTERS, selection("name", [name]), &[]).clusters =
                 present(name);

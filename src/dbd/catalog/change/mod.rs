@@ -3,6 +3,7 @@
 mod accounts;
 mod add_associations;
 mod clusters;
+mod federations;
 mod modify_associations;
 mod qos;
 mod removal;
@@ -156,9 +157,9 @@ fn handler(request: &DbdMessage) -> Option<Handler<'_>> {
         M::DbdRemoveUsers(it) => Box::new(|edit| edit.remove_users(it)),
         M::DbdAddWckeys(it) => Box::new(|edit| edit.add_wckeys(items(&it.records).iter())),
         M::DbdRemoveWckeys(it) => Box::new(|edit| edit.remove_wckeys(it)),
-        M::DbdAddFederations(_) | M::DbdModifyFederations(_) | M::DbdRemoveFederations(_) => {
-            Box::new(|_| Err(no_federations()))
-        }
+        M::DbdAddFederations(it) => Box::new(|edit| edit.add_federations(items(&it.records))),
+        M::DbdModifyFederations(it) => Box::new(|edit| edit.modify_federations(&it.cond, &it.rec)),
+        M::DbdRemoveFederations(it) => Box::new(|edit| edit.remove_federations(it)),
         _ => return None,
     })
 }
@@ -169,10 +170,6 @@ fn items<T>(list: &List<T>) -> &[T] {
 
 fn required<T>(cond: &Option<T>) -> Result<&T, Refusal> {
     cond.as_ref().ok_or_else(|| Refusal::new(Errno::SLURM_ERROR, "The request has no condition"))
-}
-
-fn no_federations() -> Refusal {
-    Refusal::new(Errno::ESLURM_NOT_SUPPORTED, "Federations are not supported")
 }
 
 fn no_change() -> Refusal {

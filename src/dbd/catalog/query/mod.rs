@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use flurm_store::Tx;
 use flurm_wire::dbd::{
-    self as wire, AssocCond, ClusterCond, Listing, ResourceCond, TresCond, WcKeyCond, assoc_flags,
+    self as wire, AssocCond, ClusterCond, FederationCond, Listing, ResourceCond, TresCond,
+    WcKeyCond, assoc_flags,
 };
 use flurm_wire::{DbdMessage, Release};
 
@@ -72,7 +73,9 @@ impl Catalog {
             }
             M::DbdGetRes(cond) => Ok(M::DbdGotRes(listing(query.resources(cond)))),
             M::DbdGetTres(cond) => Ok(M::DbdGotTres(listing(query.tres(cond)))),
-            M::DbdGetFederations(_) => Ok(M::DbdGotFederations(listing(Vec::new()))),
+            M::DbdGetFederations(cond) => {
+                query.federations(cond).map(listing).map(M::DbdGotFederations)
+            }
             _ => return None,
         })
     }
@@ -101,23 +104,29 @@ impl Query<'_> {
             let marks_deleted = it.deleted && cx.caller.release() >= Release::V25_05;
             let lacks_plugin = it.plugin_id_select == 0 && it.control_port != 0;
             records.push(wire::Cluster {
-                name: present(name),
                 id: it.id,
                 classification: it.classification,
-                control_host: Some(it.control_host.clone()),
-                control_port: it.control_port.into(),
-                rpc_version: it.rpc_version,
                 dimensions: it.dimensions,
                 flags: it.flags | flag(marks_deleted, CLUSTER_DELETED),
                 plugin_id_select: if lacks_plugin { SELECT_CONS_TRES } else { it.plugin_id_select },
-                fed_name: Some(String::new()),
-                fed_state: 0,
                 nodes: present(&nodes),
                 tres_str: present(&tres),
                 accounting_list: usage.transpose()?,
                 root_assoc: self.associations(&root)?.pop().unwrap_or_default(),
-                ..wire::Cluster::default()
+                ..it.member_record(name)
             });
+        }
+        Ok(records)
+    }
+
+    fn federations(&mut self, cond: &FederationCond) -> Result<Vec<wire::Federation>, Refusal> {
+        let mut records = Vec::new();
+        for name in self.catalog.select_federations(cond) {
+            let flags = self.catalog.header.federations[&name].flags;
+            let members =
+                ClusterCond { federation_list: Some(vec![name.clone()]), ..ClusterCond::default() };
+            let cluster_list = Some(self.clusters(&members)?);
+            records.push(wire::Federation { present: (), name: Some(name), flags, cluster_list });
         }
         Ok(records)
     }

@@ -12,6 +12,8 @@ use crate::{Catalog, Refusal};
 
 const NO_NAME: &str = "allocation";
 const NO_NODES: &str = "None assigned";
+/// The first job ID that names a cluster of a federation.
+const FEDERATED_ID_FIRST: u32 = 1 << 26;
 
 /// Returns the record of a job whose start has not been reported.
 pub(super) fn blank(cluster: &str, job_id: u32, submit: i64) -> Job {
@@ -44,7 +46,23 @@ const fn is_index(db_index: u64) -> bool {
     db_index != 0 && db_index != NO_VAL64
 }
 
+/// Returns whether a report with `db_index` is of a later record than `job`, even if their submit
+/// times are equal. A cluster can lose its copy of a federated job and get another within a second.
+const fn precedes(job: &Job, db_index: u64) -> bool {
+    (job.job_id >= FEDERATED_ID_FIRST || job.state == state::REVOKED)
+        && job.time_end != 0
+        && job.state != state::RESIZING
+        && is_index(db_index)
+        && job.db_index != db_index
+}
+
 impl Batch<'_> {
+    /// Returns the first second from `submit` on that no earlier record of the job has as its key.
+    fn key_time(&self, job_id: u32, db_index: u64, submit: i64) -> i64 {
+        let earlier = self.attempts(job_id).filter(|job| precedes(job, db_index));
+        earlier.fold(submit, |time, job| time + i64::from(job.time_submit == time))
+    }
+
     /// Returns the submit time of the record that a report means: by index, or else by time.
     pub(super) fn find(
         &mut self,
@@ -53,6 +71,7 @@ impl Batch<'_> {
         submit: i64,
     ) -> Result<Option<i64>, StoreError> {
         self.load_jobs([job_id])?;
+        let submit = self.key_time(job_id, db_index, submit);
         let indexed = self.attempts(job_id).rfind(|job| job.db_index == db_index);
         let found =
             indexed.or_else(|| self.attempts(job_id).rfind(|job| job.time_submit == submit));
@@ -73,6 +92,7 @@ impl Batch<'_> {
         if submit == 0 {
             return Err(invalid(&format!("job {job_id} has no submit time")));
         }
+        let submit = self.key_time(job_id, db_index, submit);
         let job = self.job(job_id, submit);
         job.assoc_id = assoc_id;
         if is_index(db_index) {
@@ -106,6 +126,8 @@ impl Batch<'_> {
         let flags = self.request_texts(start)?;
         let wckey = self.wckey(catalog, start, submit);
         let sluid = self.original_sluid(start, submit);
+        let follows_resize =
+            self.key_time(job_id, start.db_index, seconds(start.submit_time)) < submit;
         let job = self.job(job_id, submit);
         job.sluid = sluid;
         if is_resized && job.state == state::RESIZING && job.time_end <= submit {
@@ -114,7 +136,7 @@ impl Batch<'_> {
         }
         set_numbers(job, start);
         set_texts(job, start);
-        if is_resized || seconds(start.submit_time) < submit && job.time_start != 0 {
+        if is_resized || follows_resize && job.time_start != 0 {
             (job.time_eligible, job.time_start) = (submit, submit);
         }
         if let Some(wckey) = wckey {

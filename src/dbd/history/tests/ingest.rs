@@ -188,3 +188,33 @@ fn arbitrary_reports_and_filters_do_not_panic() {
     }
     assert!(!store.jobs(&JobCond { flags: cond::NO_DEFAULT_WINDOW, ..window(0, 0) }).is_empty());
 }
+
+#[test]
+fn copies_of_a_federated_job_within_one_second_get_a_record_each() {
+    let mut store = Store::new();
+    let (job_id, owner) = (2 << 26 | 5, store.owners[0]);
+    let copy = |db_index| JobStart { db_index, ..submitted(job_id, T0, owner) };
+    let (requeued, running) = (started(&copy(2), T0, 1), started(&copy(3), T0 + 9, 2));
+    let reports = [
+        start(&copy(1)),
+        end(&copy(1), T0, state::REVOKED),
+        start(&requeued),
+        end(&requeued, T0, state::REQUEUED),
+        start(&copy(3)),
+        start(&running),
+    ];
+    store.now = T0 + 10;
+    store.record(&reports[..2]);
+    assert_eq!(store.jobs(&by_id(job_id)).len(), 0, "a revoked record is hidden");
+    for resent in [&reports[2..], &reports[1..], &reports[..]] {
+        store.record(resent);
+        let rows = store.all::<Job>().into_iter().map(|it| (it.db_index, it.state, it.time_start));
+        let expected =
+            [(1, state::REVOKED, 0), (2, state::REQUEUED, T0), (3, state::RUNNING, T0 + 9)];
+        assert_eq!(Vec::from_iter(rows), expected);
+    }
+    let states = |jobs: Vec<JobRecord>| Vec::from_iter(jobs.iter().map(|job| job.state));
+    assert_eq!(states(store.jobs(&by_id(job_id))), [state::RUNNING]);
+    let duplicates = JobCond { flags: cond::DUPLICATES, ..by_id(job_id) };
+    assert_eq!(states(store.jobs(&duplicates)), [state::REVOKED, state::REQUEUED, state::RUNNING]);
+}

@@ -7,10 +7,11 @@ use flurm_base::Span;
 use flurm_ctld::accounting::{Ids, Tables, storage_port, tres_to_add};
 use flurm_model::Storage;
 use flurm_rt::{AsyncRuntime, Clock, Env};
-use flurm_wire::dbd::{Fini, RegisterController};
+use flurm_wire::dbd::Fini;
 use flurm_wire::{DbdMessage, Errno, Release};
 
 use super::delivery::Delivery;
+use super::registration::Registration;
 use super::{Outage, cluster_name, policy, storage};
 use crate::controller::state::Controller;
 use crate::dbd::client::{Client, OpenError};
@@ -126,7 +127,7 @@ impl<E: Env> Agent<'_, E> {
         let (controller, clock) = (self.controller, self.controller.env().clock());
         let configured = controller.replica().configured();
         let mut client = self.connect().await?;
-        self.register(&mut client).await?;
+        let mut registration = self.register(&mut client).await?;
         self.delivery.reconnected();
         let (mut served, mut refresh_due) = (None, Span(0));
         while self.is_wanted() && controller.replica().configured() == configured {
@@ -142,6 +143,7 @@ impl<E: Env> Agent<'_, E> {
                 controller.accounting().lock().agent_is_ready = true;
                 controller.accounting().publish(|progress| progress.refreshed = wanted);
             }
+            registration.maintain(controller, &mut client).await?;
             let has_more = self.delivery.send_batch(controller, &mut client, &self.ids).await?;
             self.outage.end(SUBJECT);
             if !has_more {
@@ -155,16 +157,8 @@ impl<E: Env> Agent<'_, E> {
         Ok(())
     }
 
-    async fn register(&mut self, client: &mut Client<E>) -> Result<(), String> {
-        let port = self.controller.setup().conf().slurmctld_ports.first;
-        let registration = RegisterController {
-            dimensions: 1,
-            plugin_id_select: super::SELECT_PLUGIN,
-            port,
-            ..RegisterController::default()
-        };
-        command(client, DbdMessage::DbdRegisterCtld(registration)).await?;
-        commit(client).await?;
+    async fn register(&mut self, client: &mut Client<E>) -> Result<Registration, String> {
+        let registration = Registration::new(self.controller, client).await?;
         // IDs of another database would be wrong here, and this may be one.
         self.ids = Ids::default();
         self.ids.update(&self.read_tables(client, true).await?);
@@ -174,7 +168,7 @@ impl<E: Env> Agent<'_, E> {
             commit(client).await?;
         }
         tracing::info!("registered with the accounting storage, which speaks {}", client.release);
-        Ok(())
+        Ok(registration)
     }
 
     async fn read_tables(

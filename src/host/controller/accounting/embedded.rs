@@ -234,6 +234,14 @@ impl<E: Env> Backend<E> for Embedded<E> {
         Ok(replies)
     }
 
+    fn admit(&self, request: &DbdMessage) -> Result<(), Refusal> {
+        if flurm_dbd::catalog::changes_federations(request) {
+            let text = "embedded accounting serves one cluster; federations need flurmdbd";
+            return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
+        }
+        Ok(())
+    }
+
     async fn deliver(&self, _: &str, _: Batch) -> Result<Cursor, Refusal> {
         Err(Refusal::new(
             Errno::ESLURM_NOT_SUPPORTED,

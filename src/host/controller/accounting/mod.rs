@@ -13,6 +13,7 @@ mod embedded;
 mod peer;
 mod policy;
 mod recovery;
+mod registration;
 mod trimming;
 pub(crate) mod updates;
 
@@ -43,7 +44,7 @@ type Receiver<E, T> = <<<E as Env>::Rt as AsyncRuntime>::Watch as Watch>::Receiv
 
 /// slurm.h, `SELECT_PLUGIN_CONS_TRES`. Clients before 24.05 reach a cluster by name only if they know
 /// its select plugin.
-const SELECT_PLUGIN: u32 = 109;
+pub(crate) const SELECT_PLUGIN: u32 = 109;
 
 /// The progress of the tasks, for those who wait for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -185,6 +185,11 @@ impl<E: Env> Backend<E> for Daemon<E> {
         self.transact(waits, move |catalog, tx| write.apply(&conf.settings, catalog, tx)).await?
     }
 
+    async fn write_for_controller(&self, write: Write) -> Outcome {
+        let conf = self.conf();
+        self.transact(false, move |catalog, tx| write.apply(&conf.settings, catalog, tx)).await?
+    }
+
     async fn deliver(&self, cluster: &str, batch: Batch) -> Result<Cursor, Refusal> {
         let now = || self.env.clock().wall();
         let spans = self.sampler.map(|sampler| StoreSpans::begin(sampler, cluster, &batch, now()));

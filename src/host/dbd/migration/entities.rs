@@ -72,7 +72,7 @@ pub(super) async fn read<E: Env>(
     let federations = FederationCond::default();
     for it in list!(source, DbdGetFederations(federations) => DbdGotFederations).await? {
         let name = it.name.unwrap_or_default();
-        omissions.push(format!("federation {name}: FLURM has no federations"));
+        omissions.push(format!("federation {name}: add it again once its clusters run flurmctld"));
     }
     let mut readable = Vec::new();
     for (cluster, is_deleted) in all.clusters.entries(|it| it.name.clone()) {

@@ -48,6 +48,7 @@ pub use job::admission::is_accepted;
 pub use job::allocate::not_now;
 pub use job::cron::{refused as crontab_refused, times as cron_of};
 pub use job::kill::committed_many;
+pub use job::remote::{allocations_in, node_endpoints};
 pub use job::submit::{Submitter, allocation_job, batch_job, owner_uid};
 pub use job::suspend::SuspendOrder;
 pub use job::update_admission::changes_association;

@@ -12,6 +12,7 @@ use crate::access::identity::Identity;
 use crate::access::job::{job_to_report, visible_job};
 use crate::access::visibility::Visibility;
 use crate::job::admission::{check_access, submitter_of};
+use crate::job::remote::{self, REMOTE_CLIENT};
 use crate::job::submit::{allocation_job, text};
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
@@ -33,7 +34,8 @@ pub(crate) fn allocate(
 ) -> Result<Decision, Refused> {
     let caller = request.identity;
     let settings = cluster.settings();
-    let spec = Box::new(allocation_job(desc, &submitter_of(request, desc, cluster))?);
+    let mut spec = Box::new(allocation_job(desc, &submitter_of(request, desc, cluster))?);
+    remote::note_origin(&mut spec, desc, cluster);
     check_access(request, &spec, cluster)?;
     let by = caller.actor(settings);
     let immediate = spec.immediate;
@@ -122,7 +124,7 @@ impl ViewContext<'_> {
         // Clients before 26.05 compute this themselves.
         let tasks = (spec.client_release >= Release::V26_05.version() && !shares.is_empty())
             .then(|| crate::job::het::compressed(shares.iter().map(|share| share.tasks)));
-        Allocation {
+        let mut allocation = Allocation {
             account: spec.account.clone(),
             environment: tasks.map(|n| format!("SLURM_TASKS_PER_NODE={n}")).into_iter().collect(),
             error_code: if job.base == JobBase::Pending { pending_errno(job.reason).0 } else { 0 },
@@ -149,7 +151,9 @@ impl ViewContext<'_> {
             uid: spec.uid,
             user_name: spec.user_name.clone(),
             ..Allocation::default()
-        }
+        };
+        remote::mark(&mut allocation, spec.requests.bitflags & REMOTE_CLIENT != 0, self.cluster);
+        allocation
     }
 }
 

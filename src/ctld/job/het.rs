@@ -35,7 +35,8 @@ pub(crate) fn submit(
             true => allocation_job(desc, &submitter),
             false => batch_job(desc, &submitter),
         };
-        let spec = spec.map_err(|refused| of_component(offset, refused))?;
+        let mut spec = spec.map_err(|refused| of_component(offset, refused))?;
+        crate::job::remote::note_origin(&mut spec, desc, cluster);
         check_access(request, &spec, cluster).map_err(|refused| of_component(offset, refused))?;
         check(offset, &spec)?;
         if owner_uid(desc, request.identity.uid) != owner_uid(first, request.identity.uid) {

@@ -8,6 +8,7 @@ pub(crate) mod data_budget;
 pub(crate) mod het;
 pub(crate) mod kill;
 mod kill_filter;
+pub(crate) mod remote;
 pub(crate) mod sluid;
 pub(crate) mod step_response;
 pub(crate) mod steps;

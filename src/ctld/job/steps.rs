@@ -14,6 +14,7 @@ use crate::access::identity::Identity;
 use crate::access::job::{job_to_report, job_to_run_in, modifiable_job, visible_job};
 use crate::access::visibility::Visibility;
 use crate::job::allocate;
+use crate::job::remote::for_client_of;
 use crate::job::submit::{limit, memory, number, text};
 use crate::listing::select::{Records, job_of_steps};
 use crate::refused::Refused;
@@ -50,10 +51,12 @@ pub(crate) fn decide(
             allocate::allocate(request, desc, cluster, now)?
         }
         Message::RequestJobAllocationInfo(msg) => {
-            Decision::Reply(allocate::info(visibility, msg.job.0, &view())?)
+            let reply = allocate::info(visibility, msg.job.0, &view())?;
+            Decision::Reply(for_client_of(msg.req_cluster.as_deref(), reply, cluster))
         }
         Message::RequestHetJobAllocInfo(msg) => {
-            Decision::Reply(crate::job::het::components(visibility, msg.job.0, &view())?)
+            let reply = crate::job::het::components(visibility, msg.job.0, &view())?;
+            Decision::Reply(for_client_of(msg.req_cluster.as_deref(), reply, cluster))
         }
         Message::RequestJobReady(msg) => {
             Decision::Reply(allocate::ready(cluster, msg.job.0.job_id)?)

@@ -16,6 +16,7 @@ use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno as WireErrno, INFINITE, NO_VAL, NO_VAL16, NO_VAL64, Text, UnixTime};
 
 use crate::access::identity::{Identity, Level};
+use crate::job::remote::REMOTE_CLIENT;
 use crate::options::refuse_unsupported;
 use crate::refused::Refused;
 
@@ -408,7 +409,8 @@ fn requests(desc: &JobDesc) -> Requests {
         profile: number(desc.profile),
         delay_boot_s: number(desc.delay_boot),
         x11: desc.x11,
-        bitflags: desc.bitflags & !(flurm_model::QOS_GRANTED | NODES_ARE_CANDIDATES),
+        bitflags: desc.bitflags
+            & !(flurm_model::QOS_GRANTED | NODES_ARE_CANDIDATES | REMOTE_CLIENT),
         display: (desc.x11 != 0).then(|| Display {
             cookie: text(&desc.x11_magic_cookie).unwrap_or_default(),
             target: text(&desc.x11_target).unwrap_or_default(),

@@ -39,7 +39,7 @@ pub(crate) const OTHER_FIELDS: &[(&str, &str)] = &[
     ("admin_comment", "set by administrators; ignored from others, as in Slurm"),
     ("fed_siblings_active", "federation only"),
     ("fed_siblings_viable", "federation only"),
-    ("origin_cluster", "federation only"),
+    ("origin_cluster", "the cluster of salloc or srun"),
     ("restart_cnt", "federation only"),
     ("alloc_node", "the client's host and session"),
     ("alloc_sid", "the client's host and session"),
@@ -67,7 +67,8 @@ pub(crate) const ROWS: &[Row] = rows! {
         "containers::jobs_and_steps_run_in_their_bundles";
     "container-id" "container-type" ["container_id" "container_type"] Recorded, "";
     "clusters" "cluster" ["clusters"] Honoured,
-        "the client finds the cluster through the accounting storage; there is no federation",
+        "the client finds the clusters through the accounting storage; in a federation, the \
+         siblings that may run the job",
         "embedded::associations_conf_is_authoritative_until_it_is_removed";
     "reboot" ["reboot"] Honoured,
         "with `RebootProgram`; administrators only; others are refused: Access/permission denied",
@@ -135,7 +136,9 @@ pub(crate) const ROWS: &[Row] = rows! {
         "times::a_begin_time_can_be_changed_while_a_job_waits";
     "chdir" ["work_dir"] Honoured, "",
         "submission::script_arguments_folder_and_stdin_reach_the_job";
-    "cluster-constraint" ["cluster_features"] Recorded, "there is no federation";
+    "cluster-constraint" ["cluster_features"] Honoured,
+        "in a federation, the features that a cluster needs to run the job",
+        "mod::three_clusters_schedule_jobs_together";
     "comment" ["comment"] Recorded, "", "shapes::remarks_are_shown";
     "constraint" ["features"] Honoured,
         "with `&`, `,`, `\\|`, `( )`, `*N`, `[a*1&b*2]`, `[a\\|b]`; refused: Invalid feature \

@@ -70,7 +70,9 @@ fn asked(requests: &Requests) -> JobInfo {
         tres_freq: text(&requests.tres_freq),
         wckey: text(&requests.wckey),
         bitflags: requests.bitflags
-            & !(flurm_model::QOS_GRANTED | flurm_model::NODES_ARE_CANDIDATES),
+            & !(flurm_model::QOS_GRANTED
+                | flurm_model::NODES_ARE_CANDIDATES
+                | crate::job::remote::REMOTE_CLIENT),
         cpu_freq_min: given(requests.cpu_freq[0]),
         cpu_freq_max: given(requests.cpu_freq[1]),
         cpu_freq_gov: given(requests.cpu_freq[2]),

@@ -52,26 +52,20 @@ static CLIENT_TIMEOUT: Knob<Duration> = Knob::new(
 /// Retries before a client counts as unreachable.
 static CLIENT_TRIES_MAX: Knob<u32> = Knob::new("host.allocations.tell_tries_max", 6, 1, 8);
 
-/// Adds the job's group name to allocation replies for clients of 23.02 and later.
-pub(crate) async fn with_groups<E: Env>(
+/// Adds what needs lookups to allocation replies: the job's group name for clients of 23.02 and
+/// later, and addresses for clients of another cluster.
+pub(crate) async fn with_lookups<E: Env>(
     controller: &Controller<E>,
     client: u16,
     mut message: Message,
 ) -> Message {
-    if client < Release::V23_02.version() {
-        return message;
-    }
-    let granted = match &mut message {
-        Message::ResponseResourceAllocation(one) | Message::ResponseJobAllocationInfo(one) => {
-            std::slice::from_mut(&mut **one)
+    for allocation in flurm_ctld::allocations_in(&mut message) {
+        if client >= Release::V23_02.version() {
+            // An unknown group is sent as a gid only.
+            let name = controller.setup().users().group_name(allocation.gid).await;
+            allocation.group_name = name.ok().flatten();
         }
-        Message::ResponseHetJobAllocation(list) => &mut list.components[..],
-        _ => return message,
-    };
-    for allocation in granted {
-        // An unknown group is sent as a gid only.
-        let name = controller.setup().users().group_name(allocation.gid).await;
-        allocation.group_name = name.ok().flatten();
+        super::remote_client::add_addresses(controller, client, allocation).await;
     }
     message
 }
@@ -364,7 +358,7 @@ pub(crate) async fn send_notice<E: Env>(
                 (*message_port, Message::SrunJobComplete(over))
             }
         };
-        let mut message = with_groups(controller, *release, message).await;
+        let mut message = with_lookups(controller, *release, message).await;
         crate::controller::trace::export_to_client(controller, &mut message);
         if let Err(error) = send(controller, host, port, *release, &message).await {
             // Do not retry a refused connection: another user's client could take over the port.

@@ -149,7 +149,7 @@ async fn answer<E: Env>(
     if let Some(second) = second.filter(|_| reply == code(Errno::SLURM_SUCCESS)) {
         controller.propose(&second).await?;
     }
-    let reply = allocations::with_groups(controller, request.release, reply).await;
+    let reply = allocations::with_lookups(controller, request.release, reply).await;
     Ok(flurm_ctld::say(reply, user_message))
 }
 

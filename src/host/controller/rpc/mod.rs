@@ -15,6 +15,7 @@ pub(crate) mod lookup;
 pub(crate) mod many;
 pub(crate) mod node_addresses;
 pub(crate) mod read;
+mod remote_client;
 pub(crate) mod reply;
 mod respond;
 pub(crate) mod route;

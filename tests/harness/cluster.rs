@@ -73,10 +73,7 @@ impl Cluster {
 
     /// Like [`Cluster::start`], but first lets `prepare` add files to the cluster's directory.
     pub fn prepared(shape: &Shape, prepare: impl FnOnce(&Path)) -> Self {
-        static NUMBER: AtomicU32 = AtomicU32::new(0);
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("flurm-{}-{number:04}", std::process::id());
-        let cluster = Self::lay_out(shape, &std::env::temp_dir().join(name));
+        let cluster = Self::lay_out(shape, &temporary_folder());
         prepare(&cluster.folder);
         cluster.start_all();
         cluster.wait_idle();
@@ -85,6 +82,17 @@ impl Cluster {
 
     /// Writes the configuration and starts munged, but no other daemon.
     pub fn lay_out(shape: &Shape, folder: &Path) -> Self {
+        let cluster = Self::write_files(shape, folder);
+        if shape.auth_slurm {
+            cluster.lay_out_auth_slurm();
+        } else {
+            cluster.write_pid_file("munged", &munge::start(&folder.join("munge")));
+        }
+        cluster
+    }
+
+    /// Reserves the ports and writes the configuration, except for the keys.
+    pub(crate) fn write_files(shape: &Shape, folder: &Path) -> Self {
         let controller_port = ports::hold(ports::CONTROLLERS, CONTROLLER_PORTS);
         let node_port = ports::hold(ports::NODES, shape.nodes);
         let accounting = shape.storage();
@@ -117,11 +125,6 @@ impl Cluster {
             cluster.lay_out_storage(port + 1);
         }
         fs::write(folder.join("flurm.conf"), cluster.flurm_conf()).expect("write flurm.conf");
-        if shape.auth_slurm {
-            cluster.lay_out_auth_slurm();
-        } else {
-            cluster.write_pid_file("munged", &munge::start(&folder.join("munge")));
-        }
         cluster
     }
 
@@ -500,6 +503,13 @@ pub fn binary(name: &str) -> PathBuf {
     let folder = std::env::var_os("FLURM_BIN_DIR")
         .map_or_else(|| client::repository().join("target/release"), PathBuf::from);
     folder.join(name)
+}
+
+/// A path for a cluster's directory that no other test uses.
+pub(crate) fn temporary_folder() -> PathBuf {
+    static NUMBER: AtomicU32 = AtomicU32::new(0);
+    let number = NUMBER.fetch_add(1, Ordering::Relaxed);
+    std::env::temp_dir().join(format!("flurm-{}-{number:04}", std::process::id()))
 }
 
 fn numbered(name: &str, prefix: &str) -> bool {

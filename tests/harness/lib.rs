@@ -19,6 +19,7 @@ pub mod process;
 pub mod proxy;
 pub mod record;
 pub mod selection;
+pub mod site;
 pub mod token;
 pub mod wait;
 
@@ -28,4 +29,5 @@ pub use cluster::{Cluster, Daemons};
 pub use conf::Shape;
 pub use record::Record;
 pub use selection::{full_matrix, releases, seed, skip};
+pub use site::Site;
 pub use wait::{eventually, eventually_within};

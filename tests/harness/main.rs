@@ -7,21 +7,28 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use flurm_tests::{Accounting, Cluster, Daemons, Release, Shape, eventually_within};
+use flurm_tests::{
+    Accounting, Cluster, Daemons, Release, Shape, Site, eventually_within, ports, site,
+};
 
 /// Time to wait for idle nodes or for a leader.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The default path of the auth/jwt key, in a cluster's directory.
+const JWT_KEY: &str = "state/jwt_hs256.key";
+
 const USAGE: &str =
     "usage: flurm-cluster start FOLDER [--controllers N] [--nodes N] [--cpus N] [--memory MIB]
                             [--node-words WORDS] [--line LINE]... [--partition LINE]... [--real]
-                            [--accounting KIND] [--dashboard]
+                            [--accounting KIND] [--dashboard] [--clusters N]
        flurm-cluster leader|stop FOLDER
        flurm-cluster kill|restart FOLDER c1|c2|…|n1|n2|…|dbd|dbd2|db
        flurm-cluster switch FOLDER c1|n1|n2|… flurm|22.05|24.11|26.05
 KIND is embedded (slurmdbd with --real), none, flurmdbd on sqlite, postgresql or postgresql-pair, or
 slurmdbd-22.05, slurmdbd-24.11 or slurmdbd-26.05 on MariaDB. The default is embedded, unless a LINE
-sets AccountingStorageType.";
+sets AccountingStorageType.
+With --clusters 2 to 8, the clusters alpha, beta, … share flurmdbd (sqlite by default) or slurmdbd.
+The first is in FOLDER, and each other one in FOLDER/clusters/NAME. `stop FOLDER` stops them all.";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -41,7 +48,7 @@ fn run(arguments: &[String]) -> Result<(), String> {
             start(&absolute(folder)?, options)
         }
         ["stop", folder] => {
-            Cluster::adopt(&absolute(folder)?)?.stop_all();
+            Site::adopt(&absolute(folder)?)?.stop_all();
             Ok(())
         }
         ["leader", folder] => {
@@ -73,7 +80,7 @@ fn start(folder: &Path, options: &[&str]) -> Result<(), String> {
     if !options.iter().any(|option| option.starts_with("AccountingStorageType=")) {
         shape = shape.accounting(Accounting::Embedded);
     }
-    let (mut rest, mut has_dashboard) = (options, false);
+    let (mut rest, mut has_dashboard, mut clusters) = (options, false, 1);
     loop {
         rest = match rest {
             [] => break,
@@ -93,6 +100,10 @@ fn start(folder: &Path, options: &[&str]) -> Result<(), String> {
             }
             ["--controllers", count, tail @ ..] => {
                 shape.controllers = number(count, 1, 5)?;
+                tail
+            }
+            ["--clusters", count, tail @ ..] => {
+                clusters = number(count, 1, site::NAMES.len() as u16)?;
                 tail
             }
             ["--nodes", count, tail @ ..] => {
@@ -122,26 +133,60 @@ fn start(folder: &Path, options: &[&str]) -> Result<(), String> {
             [other, ..] => return Err(format!("unknown option {other}\n{USAGE}")),
         };
     }
-    launch(&shape, folder, has_dashboard)
+    if clusters > 1 {
+        shape = with_shared_storage(shape, clusters, options.contains(&"--accounting"))?;
+    }
+    launch(shape, clusters, folder, has_dashboard)
 }
 
-fn launch(shape: &Shape, folder: &Path, has_dashboard: bool) -> Result<(), String> {
+/// Checks that several clusters of this shape can run, and selects flurmdbd by default.
+fn with_shared_storage(shape: Shape, clusters: u16, is_chosen: bool) -> Result<Shape, String> {
+    if usize::from(clusters * shape.nodes) > ports::NODES.len() {
+        return Err(format!("all clusters together can have {} nodes", ports::NODES.len()));
+    }
+    match shape.storage() {
+        Accounting::Embedded if !is_chosen => Ok(shape.accounting(Accounting::Sqlite)),
+        kind @ (Accounting::Embedded | Accounting::None) => {
+            Err(format!("several clusters need flurmdbd or slurmdbd, not KIND {}", kind.name()))
+        }
+        _ => Ok(shape),
+    }
+}
+
+fn launch(
+    mut shape: Shape,
+    clusters: u16,
+    folder: &Path,
+    has_dashboard: bool,
+) -> Result<(), String> {
     if folder.join("slurm.conf").exists() {
         return Err(format!("{} holds a cluster already", folder.display()));
     }
-    let mut cluster = Cluster::lay_out(shape, folder);
-    if has_dashboard {
-        enable_dashboard(&cluster).map_err(|e| format!("could not enable the dashboard: {e}"))?;
+    let has_key = shape.lines.iter().any(|line| line.starts_with("AuthAltParameters="));
+    if has_dashboard && !has_key && !shape.storage().dbd_names().is_empty() {
+        // slurmdbd.conf has no default for the key.
+        shape = shape.line(format!("AuthAltParameters=jwt_key=FOLDER/{JWT_KEY}"));
     }
-    cluster.start_all();
-    cluster.wait_idle_within(TIMEOUT);
-    cluster.leave_running();
+    let mut site = match clusters {
+        1 => Site::from(Cluster::lay_out(&shape, folder)),
+        _ => Site::lay_out(&vec![shape; usize::from(clusters)], folder),
+    };
+    for cluster in site.clusters.iter().filter(|_| has_dashboard) {
+        enable_dashboard(cluster).map_err(|e| format!("could not enable the dashboard: {e}"))?;
+    }
+    if let [cluster] = site.clusters.as_slice() {
+        cluster.start_all();
+        cluster.wait_idle_within(TIMEOUT);
+    } else {
+        site.start_all();
+    }
+    site.clusters.iter_mut().for_each(Cluster::leave_running);
     Ok(())
 }
 
 /// Writes a random key to the default path of auth/jwt, and sets `Dashboard`.
 fn enable_dashboard(cluster: &Cluster) -> io::Result<()> {
-    let path = cluster.folder.join("state/jwt_hs256.key");
+    let path = cluster.folder.join(JWT_KEY);
     let mut key = File::options().write(true).create_new(true).mode(0o600).open(path)?;
     io::copy(&mut File::open("/dev/urandom")?.take(32), &mut key)?;
     fs::write(cluster.folder.join("flurm.conf"), cluster.flurm_conf() + "Dashboard=yes\n")

@@ -4,21 +4,25 @@
 //! A line is a shell command, run once as an unprivileged user. Read-only queries are polled until
 //! both clusters agree. Prefixes, in this order, and directives:
 //! - `22.05: ` runs the line only against that release; later ones differ as documented.
+//! - `on NAME: ` selects the local cluster of a line; the default is the first.
 //! - `unordered: ` sorts the output, for concurrent tasks.
 //! - `root: ` runs the command as root.
 //! - `state JOB STATE` and `until COMMAND` wait for a job state or a successful command.
 //! - `settle` pauses, so that the next query does not match before the schedulers have run.
 //! - `mask KEY=...` ignores the values of these keys.
 //! - `backfill` enables Slurm's backfill passes for the script.
+//! - `clusters N` gives each side N clusters that share flurmdbd or slurmdbd.
 
 use std::fmt::Write as _;
 use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use flurm_tests::site::NAMES;
 use flurm_tests::wait::{PATIENCE, avoid_midnight};
 use flurm_tests::{
-    Client, Cluster, Daemons, Ran, Release, Shape, client, conf, eventually, full_matrix, skip,
+    Accounting, Client, Cluster, Daemons, Ran, Release, Shape, Site, client, conf, eventually,
+    full_matrix, skip,
 };
 
 use crate::ALICE;
@@ -39,8 +43,15 @@ const VARYING: &[&str] = &[
 ];
 
 /// Prefixes of commands that only read state.
-const QUERIES: &[&str] =
-    &["squeue", "sinfo", "sprio", "scontrol show", "scontrol -o show", "scontrol -d show"];
+const QUERIES: &[&str] = &[
+    "squeue",
+    "sinfo",
+    "sprio",
+    "scontrol show",
+    "scontrol -o show",
+    "scontrol -d show",
+    "sacct ",
+];
 /// Progress messages that a client prints only if the controller is not ready at once.
 const PROGRESS: &[&str] = &[
     "queued and waiting for resources",
@@ -61,6 +72,23 @@ fn shape(script: &str) -> Shape {
         .line("ReturnToService=1")
         .line("EnforcePartLimits=ALL")
         .line("PriorityType=priority/basic")
+}
+
+/// Starts one side of a script.
+fn start(script: &str, shape: &Shape) -> Site {
+    let Some(count) = script.lines().find_map(|line| line.strip_prefix("clusters ")) else {
+        return Cluster::start(shape).into();
+    };
+    let storage = shape.daemons.release().map_or(Accounting::Sqlite, Accounting::Slurmdbd);
+    Site::start(&vec![shape.clone().accounting(storage); count.parse().unwrap()])
+}
+
+/// Splits a line into the index of its local cluster and the rest.
+fn local_cluster(line: &str) -> (usize, &str) {
+    match line.strip_prefix("on ").and_then(|rest| rest.split_once(": ")) {
+        Some((name, rest)) => (NAMES.iter().position(|other| *other == name).unwrap(), rest),
+        None => (0, line),
+    }
 }
 
 /// Normalized output of one command.
@@ -193,10 +221,7 @@ fn compare_with(name: &str, release: Release) {
     let script = fs::read_to_string(path).expect("read the script");
     let shapes =
         [Shape { daemons: Daemons::Flurm, ..shape(&script) }, shape(&script).real_of(release)];
-    let clusters = on_both(&shapes, Cluster::start);
-    let until = |command: &str| {
-        on_both(&clusters, |cluster| wait_until(&cluster.client().release(release), command));
-    };
+    let sites = on_both(&shapes, |shape| start(&script, shape));
     let (mut differences, mut varying) = (String::new(), VARYING.to_vec());
     for line in script.lines().filter(|line| !line.starts_with('#')) {
         let line = match line.strip_prefix("22.05: ") {
@@ -204,12 +229,17 @@ fn compare_with(name: &str, release: Release) {
             Some(rest) => rest,
             None => line,
         };
+        let (at, line) = local_cluster(line);
+        let clusters = sites.each_ref().map(|site| &site.clusters[at]);
+        let until = |command: &str| {
+            on_both(&clusters, |cluster| wait_until(&cluster.client().release(release), command));
+        };
         match line.split(' ').collect::<Vec<_>>().as_slice() {
-            ["backfill"] => {}
+            ["backfill"] | ["clusters", _] => {}
             ["mask", keys @ ..] => varying.extend(keys),
             ["settle"] => thread::sleep(SETTLED),
             ["state", job, state] => {
-                until(&format!("squeue -h -t all -o %T -j {job} | grep -x {state}"))
+                until(&format!("squeue --local -h -t all -o %T -j {job} | grep -x {state}"))
             }
             ["until", command @ ..] => until(&command.join(" ")),
             _ => {
@@ -304,6 +334,22 @@ fn batch_scripts_end_as_with_slurm() {
         return skip("nightly only: `sbatch --wait` polls slowly");
     }
     compare("batch");
+}
+
+#[test]
+fn multi_cluster_commands_answer_as_with_slurm() {
+    if !full_matrix() {
+        return skip("nightly only: starts six clusters");
+    }
+    compare("clusters");
+}
+
+#[test]
+fn multi_cluster_federation_looks_as_with_slurm() {
+    if !full_matrix() {
+        return skip("nightly only: Slurm tests remote dependencies every 30 seconds");
+    }
+    compare("federation");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Upgrades, handovers, backups and recovery. The commands come from the operations guide.
 
 mod explain;
+mod federation;
 mod handover;
 mod recovery;
 mod released;

@@ -54,14 +54,14 @@ start_cluster() {
     for word in "${words[@]}"; do
         key="${word%%=*}"
         case "$key" in
-            slurmdbd.conf | timed | long | stress | same-version) continue ;;
+            slurmdbd.conf | timed | long | slow | stress | same-version) continue ;;
             *.conf) echo "${word#*=}" >> "$cluster/$key" && continue ;;
             [A-Z]*) [ -v "value[$key]" ] || keys+=("$key") ;;
         esac
         value[$key]="${word#*=}"
     done
     user="${value[user]}"
-    for key in controllers nodes cpus memory; do options+=("--$key" "${value[$key]}"); done
+    for key in clusters controllers nodes cpus memory; do options+=("--$key" "${value[$key]}"); done
     for key in "${keys[@]}"; do options+=(--line "$key=${value[$key]}"); done
     options+=(--node-words "${value[node]:-}")
     if [ "$system" = flurm ]; then
@@ -75,12 +75,29 @@ start_cluster() {
     fi
 }
 
+# The federation tests expect an installation per cluster, whose programs use that cluster.
+install_clusters() {
+    local folder own program number=0
+    for folder in "$cluster" "$cluster"/clusters/*; do
+        own="$(sed -n 's/^ClusterName=//p' "$folder/slurm.conf")"
+        mkdir -p "/tmp/federation/$own/bin"
+        for program in /usr/local/bin/s*; do
+            printf '#!/bin/bash\nSLURM_CONF=%s exec %s "$@"\n' "$folder/slurm.conf" "$program" \
+                > "/tmp/federation/$own/bin/${program##*/}"
+        done
+        echo "set fedc$((++number)) $own"
+    done
+    chmod -R 755 /tmp/federation
+    echo 'set fed_slurm_base /tmp/federation'
+}
+
 run_test() {
     local command
     printf 'Slurm%s\n' SourceDir=/tmp/source BuildDir=/tmp/source InstallDir=/usr/local \
         "ConfigDir=$cluster" > /tmp/testsuite.conf
     # A test that runs as root needs a second user.
     [ "$user" != root ] || echo 'set testsuite_user tester' > /tmp/globals.local
+    [ ! -d "$cluster/clusters" ] || install_clusters >> /tmp/globals.local
     local environment=(
         PATH="$PATH" USER="$user" LOGNAME="$user" HOME=/tmp/home SHELL=/bin/bash TERM=dumb
         SLURM_CONF="$cluster/slurm.conf" SLURM_TESTSUITE_CONF=/tmp/testsuite.conf
@@ -108,10 +125,19 @@ run_test() {
         timeout --kill-after=10 "$seconds" setsid --wait "${command[@]}" 3>&-
 }
 
+# shellcheck disable=SC2317 # called by the trap
+keep_other_logs() {
+    local folder
+    for folder in "$cluster"/clusters/*; do
+        [ ! -d "$folder" ] || cp -r "$folder/log" "/tmp/out/log/${folder##*/}"
+    done
+}
+
 mapfile -t words < <(setup_words "$here/$release-setups" "$name")
+[[ " ${words[*]} " != *" slow "* ]] || seconds=$((3 * seconds))
 isolate
 export FLURM_BIN_DIR=/tmp/bin PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin
-trap 'cp -r "$cluster"/{log,*.conf} /tmp/out/; echo "$release $name ${verdict:-error} $SECONDS" >&3' EXIT
+trap 'cp -r "$cluster"/{log,*.conf} /tmp/out/; keep_other_logs; echo "$release $name ${verdict:-error} $SECONDS" >&3' EXIT
 start_cluster 3>&-
 # flurm-cluster writes slurmdbd.conf itself.
 if [[ "${words[*]}" = *slurmdbd.conf=* ]]; then

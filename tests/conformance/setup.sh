@@ -5,18 +5,20 @@
 #
 #   large, accounting               a predefined set of words
 #   controllers= nodes= cpus= memory=   the size of the cluster
+#   clusters=                       the number of clusters, which share the storage; the test federates them
 #   node=                           further parameters of the NodeName line
 #   storage=                        a KIND of `flurm-cluster --accounting`
 #   user=                           root or tester, who runs the test
 #   timed                           races a short timer: runs first, four tests at a time
 #   long                            waits for minutes: starts early, so that it does not end the run
+#   slow                            waits for many minutes: is long, and gets three times the time limit
 #   same-version                    `scontrol -V` prints the controller's version, whose micro number is 0
 #   stress                          saturates the machine: runs last, four tests at a time
 #   FILE.conf=                      a line of that file, beside slurm.conf
 #   Key=                            a line of slurm.conf
 
 # Words that apply to every test.
-basic=(controllers=1 nodes=4 cpus=4 memory=4000 storage=none user=root)
+basic=(clusters=1 controllers=1 nodes=4 cpus=4 memory=4000 storage=none user=root)
 # Slurm accepts only device files, so the GPUs are aliases of null, zero, full and random.
 with_gpus=(
     cpus=8 memory=16000 'GresTypes=gpu,mps,craynetwork' SelectTypeParameters=CR_Core_Memory

@@ -70,6 +70,18 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("model_skips_stage_in", "a burst buffer counts as staged in before any data is copied"),
     ("model_repeats_cron_times", "a cron job that has ended starts again for the same time"),
     ("host_drops_subtrees", "the nodes below an unreachable forwarder are not contacted"),
+    (
+        "model_applies_stale_federation_batches",
+        "a delayed batch of another cluster is applied again",
+    ),
+    (
+        "model_drops_remote_cancellations",
+        "a cancellation does not reach the cluster with the grant",
+    ),
+    ("model_grants_a_job_twice", "an origin grants a job to a second sibling"),
+    ("model_origin_starts_granted_jobs", "an origin starts a job that it has granted to a sibling"),
+    ("model_returns_grants_before_cleanup", "a requeued job is offered while its processes live"),
+    ("model_starts_copies_without_a_grant", "a sibling starts a job that it has only requested"),
     ("model_forgets_licenses", "a start does not check for free licenses"),
     ("model_gives_no_time_to_go", "preemption ignores GraceTime"),
     ("model_runs_all_at_once", "gang-scheduled jobs run outside their time slice"),

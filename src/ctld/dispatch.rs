@@ -194,6 +194,9 @@ fn route_other(
         Message::RequestDeletePartition(delete) => {
             partition_update::delete(caller, delete, cluster, now)?
         }
+        Message::RequestFedInfo => {
+            Decision::Reply(crate::federation::view::info(cluster, request.release))
+        }
         Message::RequestTopoInfo(_) => Decision::Reply(view().switches()),
         Message::RequestLicenseInfo(msg) => {
             let updated = cluster.updated();
@@ -205,10 +208,9 @@ fn route_other(
     Ok(Some(answer))
 }
 
-/// Answers federation and front end queries with empty listings.
+/// Answers front end queries with an empty listing.
 fn empty_listing(message: &Message) -> Decision {
     match message {
-        Message::RequestFedInfo => Decision::Reply(Message::ResponseFedInfo(Box::default())),
         Message::RequestFrontEndInfo(_) => {
             Decision::Reply(Message::ResponseFrontEndInfo(FrontEndInfoMsg::default()))
         }

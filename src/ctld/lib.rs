@@ -13,6 +13,7 @@ pub mod conf_diff;
 mod config;
 mod dispatch;
 pub mod events;
+pub mod federation;
 pub mod inspect;
 mod job;
 mod launch;

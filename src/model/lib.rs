@@ -11,6 +11,7 @@ mod cluster;
 mod codec;
 mod command;
 mod config;
+mod federation;
 mod job;
 mod names;
 mod node;
@@ -56,8 +57,17 @@ pub use config::settings::{
 };
 pub use config::snapshot::ConfigSnapshot;
 pub use config::tuning::{Tune, Tuning};
+pub use federation::exchange::{
+    BATCH_ENTRIES_MAX, BatchEntry, Exchange, JobBatch, Notice, Offer, Offered, Position,
+};
+pub use federation::membership::{Federation, Member, member_bit, member_states, origin_of};
+pub use federation::record::{
+    FederatedJob, Origin, RemoteEnd, RemoteRequeue, Role, Sibling, Stage,
+};
+pub use federation::{CLUSTER_VERSION_FEDERATION, FederationAct, Peer};
 pub use job::array::task_set::TaskSet;
 pub use job::array::{ArrayIndex, ArrayRequest, ArrayUse, JobArray};
+pub use job::dependency::remote::Question;
 pub use job::dependency::{
     Dependencies, Dependency, DependencyKind, DependencyState, DependencyTasks,
 };

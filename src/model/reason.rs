@@ -359,4 +359,6 @@ reasons! {
     QosMaxLicenseRunMinutesPerUser = 216 "MaxLicenseRunMinsPerUser",
     /// `MaxTRESRunMinsPerUser` of a QOS: another resource.
     QosMaxOtherRunMinutesPerUser = 218 "MaxUnknownRunMinsPerUser",
+    /// Its origin in the federation cannot be asked whether it may start.
+    FederationLock = 180 "FedJobLock",
 }

@@ -176,6 +176,18 @@ errnos! {
     PrologRunning = 2061,
     /// `ESLURM_INVALID_WCKEY`.
     InvalidWcKey = 2057,
+    /// ESLURM_INVALID_CLUSTER_FEATURE
+    InvalidClusterFeature = 7102,
+    /// ESLURM_JOB_NOT_FEDERATED
+    JobNotFederated = 7103,
+    /// ESLURM_INVALID_CLUSTER_NAME
+    InvalidClusterName = 7104,
+    /// ESLURM_FED_JOB_LOCK
+    FederationLock = 7105,
+    /// ESLURM_FED_NO_VALID_CLUSTERS
+    NoValidClusters = 7106,
+    /// ESLURM_SUBMISSIONS_DISABLED
+    SubmissionsDisabled = 2105,
 }
 
 /// The reason a request was refused, returned to the client.

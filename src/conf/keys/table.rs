@@ -174,7 +174,7 @@ pub const GLOBAL: &[Key] = &[
     key("DefMemPerCPU", U64).honoured(),
     key("DefMemPerGPU", U64).honoured(),
     key("DefMemPerNode", U64).honoured(),
-    key("DependencyParameters", Text).partly(&["kill_invalid_depend"]),
+    key("DependencyParameters", Text).partly(&["disable_remote_singleton", "kill_invalid_depend"]),
     key("DisableRootJobs", Flag).default("no").honoured(),
     key("EioTimeout", U16).default("60").by_clients(),
     key("EnforcePartLimits", OneOf(words::ENFORCE_PART_LIMITS)).default("NO").honoured(),
@@ -188,7 +188,7 @@ pub const GLOBAL: &[Key] = &[
     key("FastSchedule", U16)
         .default("1")
         .refused("use SlurmdParameters=config_overrides instead of FastSchedule=2"),
-    key("FederationParameters", Text),
+    key("FederationParameters", Text).by_clients(),
     key("FirstJobId", U32).default("1").honoured(),
     key("GetEnvTimeout", U16).defunct(REMOVED),
     key("GpuFreqDef", Text),

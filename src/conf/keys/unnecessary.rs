@@ -32,11 +32,6 @@ const GROUPS: &[Group] = &[
         words: &["NO_CONF_HASH"],
     },
     Group {
-        key: "DependencyParameters",
-        reason: "there are no federations",
-        words: &["disable_remote_singleton"],
-    },
-    Group {
         key: "SchedulerParameters",
         reason: "the scheduler runs on every change and considers the whole queue",
         words: &[

@@ -64,6 +64,9 @@ pub fn decide(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
 }
 
 fn admit(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
+    if let Some(elsewhere) = crate::federation::routing::reroute(request, cluster) {
+        return Action::Reply(elsewhere);
+    }
     let view = ViewContext::new(cluster, now);
     match data_budget::enforce(answer(request, cluster, now), cluster) {
         Decision::Reply(reply) => match admission::accepted_before(request, cluster) {

@@ -28,7 +28,10 @@ pub(crate) fn kill_job(
         Some(text) => Target::parse(text, cluster.settings().array_size_max())?,
         None => Target::of(kill.step_id),
     };
-    let (found, _) = modifiable_target(caller, cluster, &target)?;
+    let (found, job) = modifiable_target(caller, cluster, &target)?;
+    if let Some(removal) = crate::federation::routing::remove_sibling(kill, job.id, now) {
+        return Ok(removal);
+    }
     check_signal(kill.signal)?;
     let act = TaskAct::Kill { signal: kill.signal, flags: kill.flags };
     let (command, kind) = found.command(now, caller.actor(cluster.settings()), act);

@@ -39,6 +39,9 @@ pub(crate) fn answer(
         let command = Command::Kill { at: now, job: job.id, by, signal: SIGKILL, flags };
         return Ok(Decision::Propose(Box::new(command), ReplyKind::Code));
     }
+    if desc.clusters.is_some() && cluster.federated(job.id).is_none() {
+        return Err(Errno::JobNotFederated.into());
+    }
     let mut changes = Box::new(changes(desc, caller.level(settings))?);
     let account = changes.account.as_deref().filter(|_| !caller.owns(job, settings));
     if account.is_some_and(|account| !settings.accounting.coordinates(caller.uid, account)) {
@@ -147,14 +150,9 @@ pub(crate) fn changes(desc: &JobDesc, level: Level) -> Result<JobChanges, Refuse
 }
 
 fn refuse_unsupported(desc: &JobDesc) -> Result<(), Refused> {
-    let asked = |value: &Option<Text>| value.as_ref().is_some_and(|text| !text.is_empty());
-    let unsupported =
-        [(desc.burst_buffer.is_some(), "BurstBuffer"), (asked(&desc.clusters), "Clusters")];
-    for (asked, key) in unsupported {
-        if asked {
-            let text = format!("{key} is not supported by this controller");
-            return Err(Refused::because(Errno::NotSupported.number(), text));
-        }
+    if desc.burst_buffer.is_some() {
+        let text = "BurstBuffer is not supported by this controller";
+        return Err(Refused::because(Errno::NotSupported.number(), text));
     }
     Ok(())
 }

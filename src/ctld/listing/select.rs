@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use flurm_base::JobId;
-use flurm_model::{Cluster, Errno, Job, JobArray, Partition};
+use flurm_model::{Cluster, Errno, Job, JobArray, JobFlags, Partition};
 use flurm_wire::messages::{JobQuery, JobState, PriorityFactorsRequest};
 use flurm_wire::messages::{SelectedJob, StepInfoRequest};
 use flurm_wire::records::NodeInfo;
@@ -16,6 +16,9 @@ use crate::job::target::Target;
 use crate::refused::Refused;
 use crate::view::context::ViewContext;
 use crate::view::job::SHOW_DETAIL;
+
+/// Request flag that adds hidden records, such as revoked jobs (slurm.h).
+const SHOW_ALL: u16 = 1;
 
 pub(crate) type Records<'a, T> = Box<dyn Iterator<Item = T> + 'a>;
 
@@ -115,7 +118,17 @@ pub(crate) fn jobs<'a>(
         (false, true) => Box::new(jobs.filter(move |job| visibility.job(job))),
         (false, false) => jobs,
     };
-    Ok((jobs, flags))
+    if flags & SHOW_ALL != 0 {
+        return Ok((jobs, flags));
+    }
+    let mut jobs = jobs.filter(|job| !job.flags.has(JobFlags::REVOKED)).peekable();
+    if let Message::RequestJobInfoSingle(query) = message
+        && cluster.federated(JobId(query.job.0.job_id)).is_some()
+        && jobs.peek().is_none()
+    {
+        return Err(Errno::InvalidJobId.into());
+    }
+    Ok((Box::new(jobs), flags))
 }
 
 /// Returns the job that a query for one job ID is about, if the caller may see it.

@@ -40,7 +40,7 @@ pub(crate) const OTHER_FIELDS: &[(&str, &str)] = &[
     ("fed_siblings_active", "federation only"),
     ("fed_siblings_viable", "federation only"),
     ("origin_cluster", "the cluster of salloc or srun"),
-    ("restart_cnt", "federation only"),
+    ("restart_cnt", "set by the controller"),
     ("alloc_node", "the client's host and session"),
     ("alloc_sid", "the client's host and session"),
     ("alloc_resp_port", "the client's listening address"),

@@ -94,6 +94,7 @@ impl ViewContext<'_> {
         crate::node::gres::put_total(self.cluster, job, &mut info);
         crate::job::het::put(job, &mut info);
         self.put_fences(job, &mut info);
+        crate::federation::view::put_siblings(self.cluster, job, &mut info);
         info
     }
 

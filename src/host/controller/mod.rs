@@ -8,6 +8,7 @@ mod dashboard;
 pub(crate) mod digest;
 pub(crate) mod events;
 pub(crate) mod fan_out;
+mod federation;
 pub(crate) mod handover;
 pub(crate) mod http;
 pub(crate) mod identity;

@@ -49,6 +49,7 @@ impl Cluster {
                 self.evaluate_dependents(self.updated.jobs, id, &mut settled, &mut events);
             }
         }
+        self.settle_federation(&mut events);
         self.note_nodes(&events);
         self.update_awaited(command, &events);
         let mut seen = BTreeSet::new();
@@ -64,6 +65,7 @@ impl Cluster {
             Command::OfAssociations { at, act } => self.act_on_associations(*at, act, events),
             Command::OfOutbox { .. } | Command::OfCluster { .. } => self.maintain(command, events),
             Command::OfSiteFactor { at, act } => self.act_on_site_factor(*at, act, events),
+            Command::OfFederation { at, act } => self.act_on_federation(*at, act, events),
             Command::WithUsage { .. } => Err(Refusal::from(Errno::NotSupported)),
             Command::Submit { at, key, by, spec } => self.submit(*at, *key, *by, spec, events),
             Command::Update { .. } | Command::Requeue { .. } | Command::Kill { .. } => {
@@ -141,9 +143,10 @@ impl Cluster {
     fn dispatch_control(&mut self, command: &Command, events: &mut Events) -> Outcome {
         match command {
             Command::Update { at, job, by, changes } => {
-                self.update_job(*at, *job, *by, changes, events)
+                self.update_federated(*at, *job, *by, (changes, None), events)
             }
             Command::Requeue { at, job, by: _, flags } => {
+                self.check_controlled_here(*job, true)?;
                 self.requeue_job(*at, *job, *flags, events)
             }
             Command::Kill { at, job, by, signal, flags } => {

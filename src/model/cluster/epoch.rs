@@ -95,8 +95,10 @@ impl Cluster {
         self.epoch.awaited = nodes.map(|node| (node.conf.name.clone(), false)).collect();
         self.job_id_next = new.job_id_next.unwrap_or(self.job_id_next);
         self.settings.controllers.clone_from(&new.controllers);
+        self.begin_federation_epoch(at, events);
         // A node that has run a pending attempt in the lost history would refuse it.
-        for id in self.pending().map(|job| job.id).collect::<Vec<JobId>>() {
+        let pending = self.pending().chain(self.revoked_pending());
+        for id in pending.map(|job| job.id).collect::<Vec<JobId>>() {
             let attempt = self.next_attempt(at);
             self.change_job(at, id, |job, _| job.attempt = attempt);
             self.tracker.rename_attempt(id, attempt);

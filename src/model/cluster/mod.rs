@@ -105,6 +105,9 @@ pub struct Cluster {
     #[serde(deserialize_with = "crate::codec::since::<18, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<18, _>")]
     pub(crate) site_factor_script: Option<Arc<str>>,
+    #[serde(deserialize_with = "crate::codec::since::<19, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<19, _>")]
+    pub(crate) federation: crate::federation::State,
     #[serde(skip)]
     pub(crate) index: Index,
     #[serde(skip)]

@@ -78,6 +78,7 @@ impl Command {
     pub fn version_needed(&self) -> u8 {
         match self {
             Self::OfSiteFactor { .. } => CLUSTER_VERSION_POLICY,
+            Self::OfFederation { .. } => crate::CLUSTER_VERSION_FEDERATION,
             _ => CLUSTER_VERSION_OLDEST,
         }
     }

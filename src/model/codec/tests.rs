@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Golden files, oldest first; the last is the current format.
-const GOLDEN: [&str; 18] = [
+const GOLDEN: [&str; 19] = [
     include_str!("../golden/v1.txt"),
     include_str!("../golden/v2.txt"),
     include_str!("../golden/v3.txt"),
@@ -36,6 +36,7 @@ const GOLDEN: [&str; 18] = [
     include_str!("../golden/v16.txt"),
     include_str!("../golden/v17.txt"),
     include_str!("../golden/v18.txt"),
+    include_str!("../golden/v19.txt"),
 ];
 
 fn golden(version: usize) -> BTreeMap<&'static str, Vec<u8>> {
@@ -54,6 +55,7 @@ fn commands() -> Vec<(&'static str, Command)> {
     all.extend(recovery(at, job, attempt));
     all.extend(storage(at, job, attempt));
     all.extend(whole_cluster(at, job));
+    all.extend(crate::federation::tests::golden_commands(at, job));
     let part = Placement {
         node: node.clone(),
         cpus: 2,

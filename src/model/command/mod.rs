@@ -766,6 +766,13 @@ pub enum Command {
         /// The change.
         act: crate::SiteFactorAct,
     },
+    /// Changes the state of the federation.
+    OfFederation {
+        /// When.
+        at: Time,
+        /// The change.
+        act: Box<crate::FederationAct>,
+    },
 }
 
 /// An action on array tasks or hetjob components.

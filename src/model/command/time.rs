@@ -71,6 +71,7 @@ impl Command {
             | Self::OfAssociations { at, .. }
             | Self::OfOutbox { at, .. }
             | Self::OfCluster { at, .. }
+            | Self::OfFederation { at, .. }
             | Self::OfSiteFactor { at, .. } => Some(*at),
             Self::WithUsage { report, .. } => report.at(),
             Self::SignalDelivered { .. } | Self::StepSignalDelivered { .. } => None,

@@ -77,6 +77,9 @@ impl Cluster {
         base: JobBase,
         events: &mut Events,
     ) -> Reply {
+        if self.cancel_remotely(at, id, events) {
+            return Reply::Done;
+        }
         let cleaned = self.jobs[&id].allocation.is_some();
         flurm_base::sometimes!(cleaned, "a job was cancelled while its nodes cleaned up");
         self.change_job(at, id, |job, _| {

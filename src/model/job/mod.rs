@@ -93,6 +93,8 @@ impl JobFlags {
     pub const COMPLETING: u32 = 1 << 15;
     /// Stopped by a signal.
     pub const STOPPED: u32 = 1 << 16;
+    /// Another cluster of the federation runs it, or this one may not.
+    pub const REVOKED: u32 = 1 << 19;
     /// Burst buffer stage-out is in progress.
     pub const STAGE_OUT: u32 = 1 << 23;
     /// A signal is being delivered.
@@ -391,11 +393,21 @@ impl Job {
         self.base.number() | self.flags.0
     }
 
-    /// Whether it is pending, with no earlier attempt still completing.
+    /// Whether it is pending on this cluster, with no earlier attempt still completing.
     pub fn is_startable(&self) -> bool {
         let cleaned = !self.flags.has(JobFlags::COMPLETING)
             || flurm_base::planted::is("model_starts_before_clean_up");
-        self.base == JobBase::Pending && cleaned
+        self.base == JobBase::Pending && cleaned && !self.flags.has(JobFlags::REVOKED)
+    }
+
+    /// Whether it is pending and has no nodes here. Another cluster may be running it.
+    pub(crate) fn is_pending_without_nodes(&self) -> bool {
+        self.base == JobBase::Pending && !self.flags.has(JobFlags::COMPLETING)
+    }
+
+    /// Whether this is the origin's record of a job that has started on another cluster.
+    pub fn has_started_elsewhere(&self) -> bool {
+        self.flags.has(JobFlags::REVOKED) && self.start.is_some()
     }
 
     /// Whether it is in a terminal state and cleanup is complete.
@@ -443,7 +455,7 @@ impl Job {
 
     /// When the deadline ends the job. A pending job ends as soon as it cannot finish in time.
     pub fn deadline_due(&self) -> Option<Time> {
-        let deadline = self.spec.deadline?;
+        let deadline = self.spec.deadline.filter(|_| !self.flags.has(JobFlags::REVOKED))?;
         match self.base {
             JobBase::Pending => {
                 let shortest = self.spec.time_min.map_or(self.time_limit, Limit::Max);

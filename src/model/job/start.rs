@@ -63,6 +63,9 @@ impl Cluster {
             }
             self.enter_reservation(at, start);
             match self.check_start(at, start) {
+                Ok(()) if !self.claim(at, start.job) => {
+                    refused.push((start.job, StartRefusal::NotPending));
+                }
                 Ok(()) => match self.take_task(at, start, events) {
                     Ok(start) => {
                         self.start(at, &start, events);
@@ -105,7 +108,7 @@ impl Cluster {
         let waits = job.is_startable() && job.attempt == start.attempt && !held;
         let begins = job.spec.begin.is_none_or(|begin| begin <= at);
         let depends = job.dependency_reason(at).or_else(|| self.burst_reason(job)).is_some();
-        if !waits || !begins || depends || self.array_is_full(job) {
+        if !waits || !begins || depends || self.array_is_full(job) || self.is_inactive() {
             return Err(StartRefusal::NotPending);
         }
         let partition = self.partitions.get(&start.partition).ok_or(StartRefusal::Partition)?;

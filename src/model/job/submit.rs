@@ -7,6 +7,7 @@ use flurm_base::{JobId, RequestKey, Span, Time};
 use crate::assoc::limits::Incoming;
 use crate::cluster::Accepted;
 use crate::cluster::apply::{Events, Outcome, PRIORITY_MAX};
+use crate::federation::membership::{LOCAL_ID_MAX, job_ids_of};
 use crate::{
     Actor, Cluster, EnforcePartLimits, Errno, Event, Hold, Job, JobArray, JobBase, JobFlags,
     JobSpec, Launch, Limit, Memory, NodeName, Partition, PartitionConf, PartitionName, Reason,
@@ -27,6 +28,18 @@ impl Cluster {
         spec: &JobSpec,
         events: &mut Events,
     ) -> Outcome {
+        self.submit_to(at, key, by, (spec, None), events)
+    }
+
+    /// Submits a job that may name the clusters of the federation that may run it.
+    pub(crate) fn submit_to(
+        &mut self,
+        at: Time,
+        key: Option<RequestKey>,
+        by: Actor,
+        (spec, clusters): (&JobSpec, Option<&str>),
+        events: &mut Events,
+    ) -> Outcome {
         let repeats = !flurm_base::planted::is("model_forgets_request_keys");
         if let Some(earlier) = key.and_then(|key| self.requests.get(&key)).filter(|_| repeats) {
             flurm_base::sometimes!("a submission was repeated and answered with the same job");
@@ -34,6 +47,7 @@ impl Cluster {
             return Ok(Reply::Submitted { job, attempt, repeated: true });
         }
         self.check_job_count(spec)?;
+        let origin = self.federate(spec, clusters)?;
         let partitions = self.partitions_for(spec)?;
         let spec = self.resolve_spec(at, spec, &partitions)?;
         let depends =
@@ -43,6 +57,7 @@ impl Cluster {
         job.depends = depends.map(Box::new);
         let attempt = job.attempt;
         self.add_job(at, job);
+        origin.into_iter().for_each(|origin| self.add_origin(id, origin));
         events.push(Event::JobSubmitted(id));
         self.evaluate_dependencies(at, id, events);
         if self.jobs[&id].burst.is_some() {
@@ -74,6 +89,11 @@ impl Cluster {
     ) -> Result<(JobSpec, Vec<PartitionName>, Option<crate::Dependencies>), Refusal> {
         if spec.array.is_some() {
             return Err(Refusal::from(Errno::InvalidArray));
+        }
+        if let Some(federation) = self.federation() {
+            federation.check_accepts_jobs()?;
+            let constraint = spec.requests.cluster_features.as_deref();
+            self.check_runs_here(federation.viable(None, constraint)?)?;
         }
         let partitions = self.partitions_for(spec)?;
         let spec = self.resolve_spec(at, spec, &partitions)?;
@@ -381,18 +401,25 @@ impl Cluster {
         }
     }
 
-    /// Allocates the next free job ID, wrapping from `MaxJobId` to `FirstJobId`.
+    /// Allocates the next free job ID, wrapping from `MaxJobId` to `FirstJobId`. In a federation,
+    /// the cluster's ID is above that number.
     pub(crate) fn next_job_id(&mut self) -> Result<JobId, Refusal> {
-        let (first, last) = (self.settings.job_id_first.max(1), self.settings.job_id_max);
+        let (mut first, mut last) = (self.settings.job_id_first.max(1), self.settings.job_id_max);
+        let mut origin = 0;
+        if let Some(federation) = self.federation() {
+            origin = job_ids_of(federation.own).start().0;
+            last = last.min(LOCAL_ID_MAX);
+            first = if first < last { first } else { 1 };
+        }
         let mut candidate = self.job_id_next;
         for _ in 0..=self.jobs.len() + self.index.arrays.len() {
             if candidate < first || candidate > last {
                 candidate = first;
             }
-            let id = JobId(candidate);
+            let id = JobId(origin | candidate);
             if !self.jobs.contains_key(&id) && !self.index.arrays.contains_key(&id) {
                 self.job_id_next = candidate.saturating_add(1);
-                return Ok(JobId(candidate));
+                return Ok(id);
             }
             candidate = candidate.saturating_add(1);
         }

@@ -104,6 +104,7 @@ fn content(job: &Job) -> u64 {
 /// The end of the attempt; `None` while it is pending or running.
 fn end_of(job: &Job, at: Time) -> Option<JobEnd> {
     let state = match job.base {
+        _ if job.has_started_elsewhere() => JobFlags::REVOKED,
         JobBase::Running | JobBase::Suspended => return None,
         JobBase::Pending if job.start.is_none() || job.end.is_none() => return None,
         JobBase::Pending if flurm_base::planted::is("model_omits_requeued_attempts") => {
@@ -168,7 +169,11 @@ impl Cluster {
         if !self.tracker.jobs[&id].ended
             && !flurm_base::planted::is("model_omits_requeued_attempts")
         {
-            let state = if removed { JobBase::Cancelled.number() } else { JobFlags::REQUEUE };
+            let state = match removed {
+                _ if self.jobs[&id].flags.has(JobFlags::REVOKED) => JobFlags::REVOKED,
+                true => JobBase::Cancelled.number(),
+                false => JobFlags::REQUEUE,
+            };
             self.write_job(id, Some(ended(&self.jobs[&id], state, at)));
         }
         self.close_steps(at, id);
@@ -283,6 +288,7 @@ impl Cluster {
 
     fn write_record(&mut self, id: JobId, start: Option<Time>, end: Option<JobEnd>) {
         let is_last = end.is_some();
+        let is_revoked = end.as_ref().is_some_and(|end| end.state == JobFlags::REVOKED);
         if let Some(end) = &end {
             // The storage takes the state of a resumption, so it must precede the end.
             self.record_suspension(id, end.at);
@@ -327,7 +333,7 @@ impl Cluster {
             end,
         }));
         self.tracker.jobs.get_mut(&id).expect("looked up above").ended = is_last;
-        if is_last && self.settings.recording.completions {
+        if is_last && self.settings.recording.completions && !is_revoked {
             let backlog_max = self.settings.recording.backlog_max;
             self.tracker.completions.push(Arc::new(record.clone()), backlog_max);
         }

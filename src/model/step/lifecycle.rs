@@ -109,13 +109,18 @@ impl Cluster {
         events: &mut Events,
     ) -> Outcome {
         let reply = self.submit(at, key, by, spec, events)?;
-        if let Reply::Submitted { job, attempt, repeated: false } = reply {
+        self.attach_client(at, &reply, client);
+        Ok(reply)
+    }
+
+    /// Records the client of an allocation that `reply` has accepted.
+    pub(crate) fn attach_client(&mut self, at: Time, reply: &Reply, client: &AllocClient) {
+        if let Reply::Submitted { job, attempt, repeated: false } = *reply {
             self.change_steps(at, job, |steps| {
                 steps.attempt = attempt;
                 steps.client = Some(client.clone());
             });
         }
-        Ok(reply)
     }
 
     /// On job start: binds the steps to the attempt and notifies a waiting client.

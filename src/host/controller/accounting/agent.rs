@@ -13,6 +13,7 @@ use flurm_wire::{DbdMessage, Errno, Release};
 use super::delivery::Delivery;
 use super::registration::Registration;
 use super::{Outage, cluster_name, policy, storage};
+use crate::controller::federation::storage::Membership;
 use crate::controller::state::Controller;
 use crate::dbd::client::{Client, OpenError};
 
@@ -36,12 +37,14 @@ struct Agent<'a, E: Env> {
     ids: Ids,
     delivery: Delivery,
     outage: Outage,
+    membership: Membership,
 }
 
 /// Runs until `term` ends or the storage is no longer external.
 pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64) {
-    let (ids, delivery, outage) = Default::default();
-    let mut agent = Agent { controller, term, release: Release::NEWEST, ids, delivery, outage };
+    let (ids, delivery, outage, membership) = Default::default();
+    let mut agent =
+        Agent { controller, term, release: Release::NEWEST, ids, delivery, outage, membership };
     while agent.is_wanted() {
         let served = agent.serve().await;
         controller.accounting().lock().agent_is_ready = false;
@@ -54,7 +57,7 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64) {
 }
 
 /// Sends a request whose reply is a return code.
-pub(super) async fn command<E: Env>(
+pub(crate) async fn command<E: Env>(
     client: &mut Client<E>,
     request: DbdMessage,
 ) -> Result<(), String> {
@@ -75,7 +78,7 @@ pub(super) async fn command<E: Env>(
 }
 
 /// Commits, in case slurmdbd runs with `CommitDelay`.
-pub(super) async fn commit<E: Env>(client: &mut Client<E>) -> Result<(), String> {
+pub(crate) async fn commit<E: Env>(client: &mut Client<E>) -> Result<(), String> {
     command(client, DbdMessage::DbdFini(Fini { close_conn: 0, commit: 1 })).await
 }
 
@@ -144,6 +147,7 @@ impl<E: Env> Agent<'_, E> {
                 controller.accounting().publish(|progress| progress.refreshed = wanted);
             }
             registration.maintain(controller, &mut client).await?;
+            self.membership.poll(controller, &mut client).await?;
             let has_more = self.delivery.send_batch(controller, &mut client, &self.ids).await?;
             self.outage.end(SUBJECT);
             if !has_more {
@@ -186,6 +190,7 @@ impl<E: Env> Agent<'_, E> {
     async fn refresh(&mut self, client: &mut Client<E>) -> Result<(), String> {
         // Ends the database transaction of earlier queries, whose snapshot would hide the change.
         commit(client).await?;
+        self.membership.refresh(self.controller, client).await?;
         let tables = self.read_tables(client, false).await?;
         self.ids.update(&tables);
         policy::enforce(self.controller, self.term, tables, client.release).await

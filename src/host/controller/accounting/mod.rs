@@ -4,7 +4,7 @@
 //! With embedded storage every replica runs `applier` and `embedded`, and the leader `trimming`. With
 //! external storage the leader runs `agent`. A cluster without accounting runs no task here.
 
-mod agent;
+pub(crate) mod agent;
 mod applier;
 mod completions;
 pub(crate) mod copy;

@@ -29,6 +29,7 @@ use flurm_base::knob::Knob;
 use flurm_ctld::StartEstimates;
 use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
 
+use crate::controller::federation::FederationTasks;
 use crate::controller::leader::energy::EnergyPoller;
 use crate::controller::leader::timers::Timers;
 use crate::controller::members::{MembershipReconciler, ReloadCause};
@@ -124,6 +125,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
     let mut membership = MembershipReconciler::default();
     let mut energy = EnergyPoller::default();
     let mut accounting = accounting::LeaderTasks::default();
+    let mut federation = FederationTasks::default();
     let mut timers = Timers::new(term, controller.env().clock().wall());
     let mut watch = controller.raft().watch();
     while controller.leading() == Some(term) {
@@ -136,6 +138,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
         membership.poll(controller, term);
         energy.poll(controller, term);
         accounting.poll(controller, term);
+        federation.poll(controller, term);
         let wait = timers.wait(controller).unwrap_or(ROUND_MAX.get());
         let pause = E::Rt::sleep(wait.clamp(Span::millis(1), ROUND_MAX.get()).duration());
         match E::Rt::select2(Box::pin(watch.changed()), Box::pin(pause)).await {

@@ -118,7 +118,7 @@ pub(crate) async fn het_allocated<E: Env>(
 async fn wait_for_scheduler<E: Env>(controller: &Controller<E>, job: JobId) {
     let evaluated = |cluster: &Cluster| {
         let job = cluster.job(job);
-        job.is_none_or(|job| job.base != JobBase::Pending || job.reason != Reason::None)
+        job.is_none_or(|job| !job.is_startable() || job.reason != Reason::None)
     };
     holds_within(controller, SCHEDULER_WAIT_MAX.get(), evaluated).await;
 }

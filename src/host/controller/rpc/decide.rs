@@ -151,7 +151,7 @@ pub(super) fn is_large(cluster: &Cluster) -> bool {
 }
 
 /// Whether a scan of this many records takes too long for an async worker.
-pub(super) fn is_many(records: usize) -> bool {
+pub(crate) fn is_many(records: usize) -> bool {
     records > INLINE_RECORDS_MAX.get()
 }
 
@@ -175,7 +175,7 @@ pub(super) async fn with_state<E: Env, T: Send + 'static>(
 }
 
 /// Runs `work`, on a blocking thread if it `is_long`.
-pub(super) async fn run<E: Env, T: Send + 'static>(
+pub(crate) async fn run<E: Env, T: Send + 'static>(
     is_long: bool,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Panic> {

@@ -142,7 +142,15 @@ async fn answer<E: Env>(
     let action = decide::with_state(controller, &message, work).await;
     let mut action = action.unwrap_or_else(|panic| Action::Reply(internal_error(panic)));
     let second = match &mut action {
-        Action::Propose(command, _) => flurm_ctld::PrivilegedFields::apply(&privileged, command),
+        Action::Propose(command, _) => {
+            let second = flurm_ctld::PrivilegedFields::apply(&privileged, command);
+            flurm_ctld::federation::with_clusters(
+                &message,
+                command,
+                controller.replica().cluster(),
+            );
+            second
+        }
         _ => None,
     };
     let reply = execute(controller, leadership, action, request.release, began).await?;
@@ -155,7 +163,7 @@ async fn answer<E: Env>(
 
 /// Checks limits and permissions, performs the lookups and runs the job_submit plugins. Returns the
 /// lookup results and the filtered request, or else the refusal.
-async fn prepare<'a, E: Env>(
+pub(super) async fn prepare<'a, E: Env>(
     controller: &Controller<E>,
     request: &Forwarded,
     message: &'a Message,

@@ -64,7 +64,7 @@ async fn commit<E: Env>(
     kind: &ReplyKind,
     began: Option<Time>,
 ) -> Result<Message, ProposeFailure> {
-    if let Some(refusal) = burst_buffer::validate(controller, command).await {
+    if let Some(refusal) = burst_buffer::validate(controller, command.without_clusters()).await {
         leadership.confirm(controller).await?;
         return Ok(refusal);
     }

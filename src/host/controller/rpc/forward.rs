@@ -12,7 +12,7 @@ use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::rpc::reply::code;
 use crate::controller::rpc::{admission, dispatch, read};
 use crate::controller::state::Controller;
-use crate::controller::{accounting, admin, survey};
+use crate::controller::{accounting, admin, federation, survey};
 use crate::log_target::CONTROLLER_RPC;
 
 /// Timeout before a forwarded request is retried, since the leader may be partitioned. The retry
@@ -74,6 +74,9 @@ pub(crate) fn serve_forwarded<E: Env>(controller: &Controller<E>) {
                 }
                 (Some(controller), Ok(request)) if request.release == read::RELEASE => {
                     read::serve_peer(&controller, &request.body).await
+                }
+                (Some(controller), Ok(request)) if request.release == federation::RELEASE => {
+                    federation::serve_peer(&controller, &request.body).await
                 }
                 (Some(controller), Ok(request)) => serve_client(&controller, &request).await,
                 (None, _) => ForwardedAnswer::NotLeader,

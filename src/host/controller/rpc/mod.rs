@@ -20,5 +20,6 @@ pub(crate) mod reply;
 mod respond;
 pub(crate) mod route;
 pub(crate) mod session;
+pub(crate) mod sibling;
 mod submit_host;
 pub(crate) mod token_request;

@@ -15,7 +15,7 @@ use crate::controller::rpc::admission;
 use crate::controller::rpc::reply::{Recipient, Response, code, send};
 use crate::controller::rpc::respond::{respond, unavailable};
 use crate::controller::state::Controller;
-use crate::controller::{accounting, admin, events};
+use crate::controller::{accounting, admin, events, federation};
 use crate::drain::Active;
 use crate::http;
 use crate::log_target::CONTROLLER_RPC;
@@ -82,12 +82,13 @@ pub(crate) async fn accept<E: Env>(
     }
 }
 
-/// Whether the accounting daemon signed the request with its own key. That key is valid only for
-/// accounting messages.
+/// Whether the request is signed with the accounting daemon's key. That key is valid only for
+/// accounting messages and the calls of other clusters.
 fn is_from_storage(header: &Header) -> bool {
     let accounting = names::ACCOUNTING_UPDATE_MSG..=names::ACCOUNTING_NODES_CHANGE_DB;
     header.flags & flags::GLOBAL_AUTH_KEY != 0
-        && (accounting.contains(&header.msg_type) || header.msg_type == names::REQUEST_PERSIST_INIT)
+        && (accounting.contains(&header.msg_type)
+            || [names::REQUEST_PERSIST_INIT, federation::MSG_TYPE].contains(&header.msg_type))
 }
 
 async fn session<E: Env>(
@@ -133,6 +134,9 @@ async fn session<E: Env>(
         Ok(verified) if frame.header.msg_type == crate::admin::MSG_TYPE => {
             let counted = (connection, active);
             return Box::pin(tool(controller, counted, &mut stream, &frame, &verified)).await;
+        }
+        Ok(verified) if frame.header.msg_type == federation::MSG_TYPE => {
+            return Box::pin(federation::serve(controller, &mut stream, &frame, &verified)).await;
         }
         Ok(verified) => rpc(controller, &mut stream, &frame, verified, (peer, arrived)).await,
         Err(refusal) => {

@@ -19,6 +19,7 @@ use crate::admin::Executable;
 use crate::controller::Options;
 use crate::controller::accounting::Accounting;
 use crate::controller::digest::Digests;
+use crate::controller::federation::Contacts;
 use crate::controller::inspect::Gate;
 use crate::controller::metrics::ControllerMetrics;
 use crate::controller::replica::Replica;
@@ -82,6 +83,7 @@ struct Inner<E: Env> {
     leader_requests: Drain,
     handover_lock: futures_util::lock::Mutex<()>,
     digests: Digests,
+    contacts: Contacts,
     queries: Gate<E>,
     admission: Admission,
     reads: Reads<E>,
@@ -193,6 +195,7 @@ impl<E: Env> Controller<E> {
                 leader_requests: Drain::default(),
                 handover_lock: futures_util::lock::Mutex::new(()),
                 digests: Digests::default(),
+                contacts: Contacts::default(),
                 queries: Gate::default(),
                 reads: Reads::default(),
                 metrics: ControllerMetrics::default(),
@@ -231,6 +234,10 @@ impl<E: Env> Controller<E> {
     /// Held during a transfer of leadership.
     pub(crate) fn handover_lock(&self) -> &futures_util::lock::Mutex<()> {
         &self.inner.handover_lock
+    }
+
+    pub(crate) fn contacts(&self) -> &Contacts {
+        &self.inner.contacts
     }
 
     pub(crate) fn digests(&self) -> &Digests {

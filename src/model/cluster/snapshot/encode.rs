@@ -85,6 +85,7 @@ impl SnapshotEncoder {
             epoch: cluster.epoch.clone(),
             config_history: cluster.config_history.clone(),
             site_factor_script: cluster.site_factor_script.clone(),
+            federation: cluster.federation.clone(),
             index: Default::default(),
             touched: Default::default(),
         };

@@ -20,8 +20,8 @@ const DEPTH_MAX: u32 = 10;
 /// Reverse index from dependency targets to the pending jobs that wait for them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Dependents {
-    by_job: OrdMap<JobId, OrdSet<JobId>>,
-    by_name: OrdMap<(u32, String), OrdSet<JobId>>,
+    pub(super) by_job: OrdMap<JobId, OrdSet<JobId>>,
+    pub(super) by_name: OrdMap<(u32, String), OrdSet<JobId>>,
     pub(crate) due: OrdSet<(Time, JobId)>,
 }
 
@@ -199,6 +199,9 @@ impl Cluster {
             };
             return (state, false);
         }
+        if self.is_remote(one.job) {
+            return (DependencyState::Waits, one.saw_failure);
+        }
         if flurm_base::planted::is("model_takes_any_end_for_success") {
             let ended = self.progress(one).is_none_or(|progress| progress.ended);
             return (if ended { DependencyState::Met } else { DependencyState::Waits }, false);
@@ -220,7 +223,7 @@ impl Cluster {
     }
 
     /// The progress of a condition's target; `None` if it has no records.
-    fn progress(&self, one: &Dependency) -> Option<Progress> {
+    pub(super) fn progress(&self, one: &Dependency) -> Option<Progress> {
         let array = self.index.arrays.get(&one.job);
         let jobs: Vec<&Job> = match one.tasks {
             DependencyTasks::None => self.jobs.get(&one.job).into_iter().collect(),
@@ -247,7 +250,9 @@ impl Cluster {
         };
         let ended = |job: &&Job| job.is_finished() && staged(job);
         Some(Progress {
-            pending: jobs.iter().any(|job| job.base == JobBase::Pending),
+            pending: jobs
+                .iter()
+                .any(|job| job.base == JobBase::Pending && !job.has_started_elsewhere()),
             start: jobs.iter().map(|job| job.start).max().unwrap_or(first.start),
             ended: jobs.iter().all(ended),
             succeeded: jobs
@@ -260,6 +265,9 @@ impl Cluster {
 
     /// Whether another job with the same name and user is running, or pending with a lower ID.
     fn blocked_by_singleton(&self, job: &Job) -> bool {
+        if self.federation().is_some() {
+            return self.blocked_in_federation(job);
+        }
         let same = |other: &&Job| {
             other.id != job.id && other.spec.uid == job.spec.uid && other.spec.name == job.spec.name
         };

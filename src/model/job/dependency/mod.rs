@@ -5,6 +5,7 @@
 
 pub(crate) mod deferred;
 pub(crate) mod dependents;
+pub(crate) mod remote;
 #[cfg(test)]
 mod tests;
 
@@ -141,6 +142,15 @@ impl Dependencies {
             (false, true) => Some(Reason::DependencyNeverSatisfied),
             (false, false) => Some(Reason::Dependency),
         }
+    }
+
+    /// The time at which delays alone stop blocking the job; `None` if none does.
+    pub(crate) fn met_at(&self) -> Option<Time> {
+        let due = self.list.iter().filter_map(|one| match one.state {
+            DependencyState::Due(at) => Some(at),
+            DependencyState::Waits | DependencyState::Met | DependencyState::Failed => None,
+        });
+        if self.any { due.min() } else { due.max() }
     }
 
     /// The earliest time at which an `after` delay expires.

@@ -272,7 +272,10 @@ impl Cluster {
     /// component waits for the whole hetjob, and the record with an array's ID goes last
     /// (`_test_job_array_purged`).
     pub(crate) fn may_purge(&self, id: JobId) -> bool {
-        if self.index.mailing.contains(&id) || self.index.bursting.contains(&id) {
+        if self.index.mailing.contains(&id)
+            || self.index.bursting.contains(&id)
+            || self.awaits_origin(id)
+        {
             return false;
         }
         if self.jobs.get(&id).is_some_and(|job| self.has_deferred_dependents(job)) {

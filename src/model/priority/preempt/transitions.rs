@@ -112,10 +112,11 @@ impl Cluster {
         };
         let held =
             job.hold != Hold::None && !flurm_base::planted::is("model_makes_room_for_what_is_held");
-        let waits = job.is_startable() && !held;
-        if !waits || !job.partitions.contains(partition) {
+        let waits = job.is_startable() && !held && !self.is_inactive();
+        if !waits || !job.partitions.contains(partition) || !self.claim(at, id) {
             return Reply::Stale;
         }
+        let job = &self.jobs[&id];
         let ranks = self.ranks();
         let rank = self.rank(&ranks, job, partition);
         let all: BTreeMap<JobId, AttemptId> = victims.iter().copied().collect();

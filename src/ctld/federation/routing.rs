@@ -1,0 +1,117 @@
+//! Sends a client to the cluster that controls its job.
+
+use flurm_base::{JobId, Time};
+use flurm_model::{Cluster, Command, Errno, FederationAct, Stage, member_bit, origin_of};
+use flurm_wire::dbd::Reroute;
+use flurm_wire::messages::{JobStepKill, kill_flags};
+use flurm_wire::{Message, StepId};
+
+use super::view::cluster_record;
+use crate::job::target::Target;
+use crate::job::update::target_of;
+use crate::refused::Refused;
+use crate::request::{Decision, ReplyKind, Request};
+
+const SIGKILL: u16 = 9;
+
+/// The kinds of request that are routed differently.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// Any cluster that has the job accepts it, and passes it on.
+    Cancel,
+    /// For the cluster that runs the job, or else its origin.
+    Requeue,
+    /// For the cluster that runs or ran the job, or else its origin.
+    Control,
+    /// For the origin.
+    RemoveSibling,
+}
+
+fn kind_of(kill: &JobStepKill) -> Kind {
+    let is_whole = kill.flags & (kill_flags::BATCH | kill_flags::STEPS_ONLY) == 0;
+    match kill.sibling.as_deref() {
+        Some(name) if !name.is_empty() => Kind::RemoveSibling,
+        _ if kill.signal == SIGKILL && is_whole => Kind::Cancel,
+        _ => Kind::Control,
+    }
+}
+
+fn subject(message: &Message, cluster: &Cluster) -> Option<(JobId, Kind)> {
+    let named = |text: &Option<String>, id: StepId| match text.as_deref() {
+        // Task IDs are for the other cluster's `MaxArraySize` to limit.
+        Some(text) if !text.is_empty() => {
+            text.trim().split(['_', '+']).next()?.parse().ok().map(JobId)
+        }
+        _ => Some(Target::of(id).job()),
+    };
+    match message {
+        Message::RequestKillJob(kill) => Some((named(&kill.sjob_id, kill.step_id)?, kind_of(kill))),
+        Message::RequestCancelJobStep(kill) => Some((JobId(kill.step_id.job_id), Kind::Control)),
+        Message::RequestUpdateJob(desc) => {
+            Some((target_of(desc, cluster).ok()?.job(), Kind::Control))
+        }
+        Message::RequestJobRequeue(it) => Some((named(&it.job_id_str, it.job.0)?, Kind::Requeue)),
+        Message::RequestSuspend(it) => Some((named(&it.job_id_str, it.job.0)?, Kind::Control)),
+        Message::RequestJobNotify(it) => Some((JobId(it.step_id.job_id), Kind::Control)),
+        Message::RequestJobAllocationInfo(it) | Message::RequestHetJobAllocInfo(it) => {
+            Some((JobId(it.job.0.job_id), Kind::Control))
+        }
+        _ => None,
+    }
+}
+
+/// The other cluster that must answer a request, if there is one.
+fn destination(cluster: &Cluster, id: JobId, kind: Kind) -> Option<u8> {
+    let (job, origin) = (cluster.job(id), origin_of(id));
+    let Some(peer) = cluster.peer(origin) else {
+        let is_open = job.is_some_and(|job| !job.base.is_terminal());
+        let needs_holder = is_open && matches!(kind, Kind::Requeue | Kind::Control);
+        return cluster.remote_holder(id).filter(|_| needs_holder);
+    };
+    let is_local = match cluster.federated(id).and_then(|record| record.stage()) {
+        None => job.is_some(),
+        Some(_) if kind == Kind::RemoveSibling || job.is_none() => false,
+        Some(Stage::Granted(_) | Stage::Started(_)) => true,
+        Some(Stage::Ended(_)) => kind != Kind::Requeue,
+        Some(_) => kind == Kind::Cancel && peer.is_down,
+    };
+    (!is_local).then_some(origin)
+}
+
+/// The reply to a request about a job that another cluster controls.
+pub(crate) fn reroute(request: &Request<'_>, cluster: &Cluster) -> Option<Message> {
+    let federation = cluster.federation()?;
+    let (id, kind) = subject(request.message, cluster)?;
+    let member = destination(cluster, id, kind)?;
+    let record = cluster_record(cluster, federation, member, request.release);
+    let is_up = cluster.peer(member).is_some_and(|peer| !peer.is_down);
+    let Some(record) = record.filter(|record| is_up && record.control_port != 0) else {
+        let name = federation.names(member_bit(member));
+        let text = format!("job {id} is controlled by cluster {name}, which is unreachable");
+        return Some(Refused::because(Errno::FederationLock.number(), text).message());
+    };
+    let reroute = Reroute { working_cluster_rec: Some(record), stepmgr: None };
+    Some(Message::ResponseSlurmRerouteMsg(Box::new(reroute)))
+}
+
+/// Handles `scancel --sibling`, for a job that the caller may modify.
+pub(crate) fn remove_sibling(kill: &JobStepKill, job: JobId, now: Time) -> Option<Decision> {
+    let cluster = kill.sibling.clone().filter(|name| !name.is_empty())?;
+    let act = Box::new(FederationAct::RemoveSibling { job, cluster });
+    Some(Decision::Propose(Box::new(Command::OfFederation { at: now, act }), ReplyKind::Code))
+}
+
+/// Adds the `--clusters` of a submission or update to the command that it has led to.
+pub fn with_clusters(message: &Message, command: &mut Box<Command>, cluster: &Cluster) {
+    let (Message::RequestSubmitBatchJob(desc)
+    | Message::RequestResourceAllocation(desc)
+    | Message::RequestUpdateJob(desc)) = message
+    else {
+        return;
+    };
+    let clusters = desc.clusters.as_deref().filter(|_| cluster.federation().is_some());
+    if let Some((clusters, at)) = clusters.map(str::to_owned).zip(command.at()) {
+        let act = Box::new(FederationAct::WithClusters { clusters, command: command.clone() });
+        **command = Command::OfFederation { at, act };
+    }
+}

@@ -1,0 +1,244 @@
+//! Turns an offered job back into a submission, so that a sibling's checks and `JobSubmitPlugins`
+//! treat it as if its owner had submitted it there. The inverse of [`crate::job::submit`].
+
+use flurm_base::Time;
+use flurm_model::{AllocClient, JobSpec, Limit, OpenMode, Requests, Sharing, Size};
+use flurm_wire::records::JobDesc;
+use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL16, NO_VAL64, Text, UnixTime};
+
+use crate::job::submit::NICE_OFFSET;
+
+fn text(value: &Option<String>) -> Option<Text> {
+    value.as_deref().map(Text::from)
+}
+
+fn texts(values: &[String]) -> Vec<Text> {
+    values.iter().map(|value| Text::from(value.as_str())).collect()
+}
+
+fn joined<'a>(names: impl Iterator<Item = &'a str>) -> Option<Text> {
+    let list = names.collect::<Vec<_>>().join(",");
+    (!list.is_empty()).then(|| Text::from(list.as_str()))
+}
+
+fn count(value: Option<u16>) -> u16 {
+    value.unwrap_or(NO_VAL16)
+}
+
+fn flag(value: Option<bool>) -> u16 {
+    count(value.map(u16::from))
+}
+
+fn time(value: Option<Time>) -> UnixTime {
+    UnixTime(value.map_or(0, Time::secs))
+}
+
+/// The request for a job of cluster `origin`. One without a script is an allocation for `client`.
+pub fn submission(spec: &JobSpec, client: Option<&AllocClient>, origin: &str) -> Message {
+    let mut desc = Box::new(job(spec));
+    desc.origin_cluster = Some(origin.into());
+    if let Some(batch) = &spec.batch {
+        desc.script = Some(batch.script.as_str().into());
+        desc.argv = texts(&batch.argv);
+        desc.environment = texts(&batch.environment);
+        desc.spank_job_env = texts(&batch.spank_environment);
+        return Message::RequestSubmitBatchJob(desc);
+    }
+    if let Some(client) = client {
+        desc.resp_host = Some(client.host.as_str().into());
+        (desc.alloc_resp_port, desc.other_port) = (client.allocation_port, client.message_port);
+    }
+    Message::RequestResourceAllocation(desc)
+}
+
+fn job(spec: &JobSpec) -> JobDesc {
+    let warning = spec.warning.map_or((0, 0, 0), |it| (it.signal, it.before_s, it.flags));
+    JobDesc {
+        name: Some(spec.name.as_str().into()),
+        user_id: spec.uid,
+        group_id: spec.gid,
+        account: text(&spec.account),
+        partition: joined(spec.partitions.iter().map(|name| name.as_str())),
+        qos: text(&spec.qos),
+        comment: text(&spec.comment),
+        work_dir: Some(spec.work_dir.as_str().into()),
+        std_in: text(&spec.streams.std_in),
+        std_out: text(&spec.streams.std_out),
+        std_err: text(&spec.streams.std_err),
+        open_mode: match spec.streams.open_mode {
+            None => 0,
+            Some(OpenMode::Append) => 1,
+            Some(OpenMode::Truncate) => 2,
+        },
+        time_limit: match spec.time_limit {
+            None => NO_VAL,
+            Some(Limit::Unlimited) => INFINITE,
+            Some(Limit::Max(minutes)) => minutes,
+        },
+        time_min: spec.time_min.unwrap_or(NO_VAL),
+        priority: NO_VAL,
+        nice: NICE_OFFSET.wrapping_add_signed(spec.nice),
+        begin_time: time(spec.begin),
+        deadline: time(spec.deadline),
+        req_nodes: joined(spec.nodes_required.iter().map(|name| name.as_str())),
+        exc_nodes: joined(spec.nodes_excluded.iter().map(|name| name.as_str())),
+        features: text(&spec.features),
+        shared: count(spec.sharing.map(|sharing| match sharing {
+            Sharing::Exclusive => 0,
+            Sharing::Oversubscribe => 1,
+            Sharing::User => 2,
+            Sharing::Mcs => 3,
+            Sharing::Topology => 4,
+        })),
+        contiguous: spec.contiguous.into(),
+        requeue: flag(spec.requeue),
+        kill_on_node_fail: spec.kill_on_node_fail.into(),
+        mail_type: spec.mail.types,
+        mail_user: text(&spec.mail.user),
+        warn_signal: warning.0,
+        warn_time: warning.1,
+        warn_flags: warning.2,
+        reboot: flag(spec.reboot.then_some(true)),
+        wait_all_nodes: flag(spec.wait_all_nodes),
+        alloc_node: text(&spec.submit_host),
+        submit_line: text(&spec.submit_line),
+        alloc_sid: spec.alloc_sid,
+        ..with_size(&spec.size, requests(&spec.requests))
+    }
+}
+
+fn with_size(size: &Size, desc: JobDesc) -> JobDesc {
+    JobDesc {
+        min_cpus: size.cpus_min,
+        max_cpus: size.cpus_max.unwrap_or(NO_VAL),
+        min_nodes: size.nodes_min,
+        max_nodes: size.nodes_max.unwrap_or(NO_VAL),
+        num_tasks: size.tasks.unwrap_or(NO_VAL),
+        ntasks_per_node: count(size.tasks_per_node),
+        ntasks_per_socket: count(size.tasks_per_socket),
+        ntasks_per_core: count(size.tasks_per_core),
+        ntasks_per_board: count(size.tasks_per_board),
+        ntasks_per_tres: count(size.tasks_per_tres),
+        cpus_per_task: count(size.cpus_per_task),
+        pn_min_cpus: count(size.cpus_per_node_min),
+        pn_min_memory: size.memory.map_or(NO_VAL64, |it| crate::view::context::memory(Some(it))),
+        pn_min_tmp_disk: size.tmp_disk_mb,
+        boards_per_node: count(size.boards_per_node),
+        sockets_per_board: count(size.sockets_per_board),
+        sockets_per_node: count(size.sockets_per_node),
+        cores_per_socket: count(size.cores_per_socket),
+        threads_per_core: count(size.threads_per_core),
+        overcommit: size.overcommit.into(),
+        core_spec: count(size.core_spec),
+        ..desc
+    }
+}
+
+fn requests(requests: &Requests) -> JobDesc {
+    let [cpu_freq_min, cpu_freq_max, cpu_freq_gov] =
+        requests.cpu_freq.map(|it| it.unwrap_or(NO_VAL));
+    let (mem_update_margin, mem_update_delay) = requests.mem_update.unwrap_or((0, 0));
+    let display = requests.display.as_ref();
+    JobDesc {
+        licenses: text(&requests.licenses),
+        reservation: text(&requests.reservation_text()),
+        wckey: text(&requests.wckey),
+        prefer: text(&requests.prefer),
+        mcs_label: text(&requests.mcs_label),
+        batch_features: text(&requests.batch_features),
+        req_switch: requests.switches.map_or(NO_VAL, |(count, _)| count),
+        wait4switch: requests.switches.and_then(|(_, wait)| wait).unwrap_or(NO_VAL),
+        cluster_features: text(&requests.cluster_features),
+        extra: text(&requests.extra),
+        container: text(&requests.container),
+        container_id: text(&requests.container_id),
+        container_type: text(&requests.container_type),
+        network: text(&requests.network),
+        segment_size: count(Some(requests.segment).filter(|size| *size > 0)),
+        oom_kill_step: flag(requests.oom_kill_step),
+        mem_update_margin,
+        mem_update_delay,
+        tres_bind: text(&requests.tres_bind),
+        tres_freq: text(&requests.tres_freq),
+        tres_per_job: text(&requests.tres_per_job),
+        tres_per_node: text(&requests.tres_per_node),
+        tres_per_socket: text(&requests.tres_per_socket),
+        tres_per_task: text(&requests.tres_per_task),
+        cpus_per_tres: text(&requests.cpus_per_tres),
+        mem_per_tres: text(&requests.mem_per_tres),
+        acctg_freq: text(&requests.acctg_freq),
+        cpu_bind: text(&requests.cpu_bind),
+        cpu_bind_type: count(requests.cpu_bind_type),
+        mem_bind: text(&requests.mem_bind),
+        mem_bind_type: count(requests.mem_bind_type),
+        cpu_freq_min,
+        cpu_freq_max,
+        cpu_freq_gov,
+        task_dist: requests.task_dist.unwrap_or(NO_VAL),
+        plane_size: count(requests.plane_size),
+        profile: requests.profile.unwrap_or(NO_VAL),
+        delay_boot: requests.delay_boot_s.unwrap_or(NO_VAL),
+        x11: requests.x11,
+        x11_magic_cookie: display.map(|it| it.cookie.as_str().into()),
+        x11_target: display.map(|it| it.target.as_str().into()),
+        x11_target_port: display.map_or(0, |it| it.port),
+        bitflags: requests.bitflags,
+        spank_job_env: texts(&requests.spank_environment),
+        ..JobDesc::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Identity;
+    use crate::access::identity::Level;
+    use crate::job::submit::{Submitter, batch_job};
+
+    #[test]
+    fn a_submission_gives_the_spec_that_it_was_made_from() {
+        let submitter = Submitter {
+            identity: &Identity { uid: 1000, gid: 100 },
+            user_name: Some("user".into()),
+            groups: vec![100],
+            level: Level::User,
+            client_release: flurm_wire::Release::NEWEST.version(),
+            array_size_max: 10,
+            gres_types: &["gpu".to_owned()],
+        };
+        let plain = JobDesc {
+            script: Some("#!/bin/sh\n".into()),
+            environment: vec!["A=b".into()],
+            ..JobDesc::default()
+        };
+        let full = JobDesc {
+            partition: Some("a,b".into()),
+            req_nodes: Some("n[1-3]".into()),
+            exc_nodes: Some("n9".into()),
+            reservation: Some("r1,r2".into()),
+            tres_per_node: Some("gres/gpu:2".into()),
+            argv: vec!["job.sh".into(), "two words".into()],
+            begin_time: UnixTime(5_000),
+            pn_min_memory: crate::job::submit::MEM_PER_CPU | 100,
+            nice: NICE_OFFSET + 5,
+            time_limit: INFINITE,
+            min_nodes: 2,
+            num_tasks: 4,
+            cpus_per_task: 2,
+            shared: 2,
+            requeue: 0,
+            open_mode: 1,
+            warn_signal: 10,
+            warn_time: 60,
+            req_switch: 1,
+            ..plain.clone()
+        };
+        for desc in [plain, full] {
+            let spec = batch_job(&desc, &submitter).unwrap();
+            let Message::RequestSubmitBatchJob(again) = submission(&spec, None, "a") else {
+                panic!()
+            };
+            assert_eq!(batch_job(&again, &submitter).unwrap(), spec);
+        }
+    }
+}

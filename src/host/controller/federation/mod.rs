@@ -1,0 +1,139 @@
+//! The calls between the clusters of a federation; see docs/decisions/federation.md.
+
+mod link;
+mod receive;
+pub(crate) mod storage;
+mod transport;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use flurm_base::knob::Knob;
+use flurm_base::{JobId, Span};
+use flurm_model::{Cluster, Command, Exchange, FederationAct, Position, Reply, Storage};
+use flurm_rt::{Clock, Env};
+
+pub(crate) use self::receive::{RELEASE, serve, serve_peer};
+pub(crate) use self::transport::MSG_TYPE;
+use crate::controller::state::{Controller, ProposeFailure};
+use crate::task::detach;
+
+/// How long a sibling keeps a grant for a job that it does not start.
+static GRANT_MAX: Knob<Span> =
+    Knob::new("host.federation.grant_max", Span::secs(5), Span::millis(200), Span::secs(10));
+
+/// When each peer last called or answered this controller, in monotonic time.
+#[derive(Default)]
+pub(crate) struct Contacts(Mutex<BTreeMap<u8, Span>>);
+
+impl Contacts {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u8, Span>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The leader's tasks for the federation.
+#[derive(Default)]
+pub(crate) struct FederationTasks {
+    /// A link holds the strong reference while it runs.
+    links: BTreeMap<u8, Weak<()>>,
+    /// When each unused grant was first seen.
+    grants: BTreeMap<(JobId, u32), Span>,
+    leaving: Weak<()>,
+}
+
+impl FederationTasks {
+    /// Starts missing links, and returns grants that have stayed unused.
+    pub(crate) fn poll<E: Env>(&mut self, controller: &Controller<E>, term: u64) {
+        let replica = controller.replica();
+        let cluster = replica.cluster();
+        let Some(federation) = cluster.federation() else { return };
+        if cluster.settings().recording.storage != Storage::External {
+            if self.leaving.strong_count() == 0 {
+                tracing::warn!(
+                    "leaving federation {}, which needs slurmdbd or flurmdbd",
+                    federation.name
+                );
+                self.leaving = commit_later(controller, FederationAct::Membership(None));
+            }
+            return;
+        }
+        for peer in federation.peers() {
+            let link = self.links.entry(peer).or_default();
+            if link.strong_count() == 0 {
+                let (running, controller) = (Arc::new(()), controller.clone());
+                *link = Arc::downgrade(&running);
+                detach::<E>(async move {
+                    Box::pin(link::run(&controller, term, peer)).await;
+                    drop(running);
+                });
+            }
+        }
+        let now = controller.env().clock().monotonic();
+        let since = |grant| (grant, self.grants.get(&grant).copied().unwrap_or(now));
+        let (due, fresh): (BTreeMap<_, _>, _) = cluster
+            .unused_grants()
+            .map(since)
+            .partition(|(_, since)| *since + GRANT_MAX.get() <= now);
+        self.grants = fresh;
+        if !due.is_empty() {
+            commit_later(controller, FederationAct::ReturnGrants(due.into_keys().collect()));
+        }
+    }
+}
+
+/// Commits in the background. The result can be upgraded until that has ended.
+fn commit_later<E: Env>(controller: &Controller<E>, act: FederationAct) -> Weak<()> {
+    let (running, controller) = (Arc::new(()), controller.clone());
+    let handle = Arc::downgrade(&running);
+    detach::<E>(async move {
+        // The next poll finds the act due again.
+        let _failure = commit(&controller, act).await;
+        drop(running);
+    });
+    handle
+}
+
+async fn commit<E: Env>(
+    controller: &Controller<E>,
+    act: FederationAct,
+) -> Result<Reply, ProposeFailure> {
+    let at = controller.env().clock().wall();
+    controller.propose(&Command::OfFederation { at, act: Box::new(act) }).await
+}
+
+/// The message for `peer`, which has applied this cluster's records up to `position`.
+fn exchange_for<E: Env>(
+    controller: &Controller<E>,
+    cluster: &Cluster,
+    peer: u8,
+    position: Option<Position>,
+) -> Option<Exchange> {
+    let federation = cluster.federation()?;
+    let named = |id: u8| Some((id, federation.members.get(&id)?.name.clone()));
+    let own = crate::admin::controllers(&controller.setup().conf(), None);
+    Some(Exchange {
+        federation: federation.name.clone(),
+        from: named(federation.own)?,
+        to: named(peer)?,
+        controllers: own.into_iter().map(|one| (one.host, one.port)).collect(),
+        batch: cluster.batch_for(peer, position),
+        questions: Vec::new(),
+    })
+}
+
+/// Returns the sender's ID, if the two clusters agree on who they are.
+fn sender_of(cluster: &Cluster, message: &Exchange) -> Result<u8, String> {
+    let own = &cluster.settings().cluster_name;
+    let federation = cluster.federation().filter(|it| it.name == message.federation);
+    let federation = federation
+        .ok_or_else(|| format!("cluster {own} is not in federation {:?}", message.federation))?;
+    let (from, to) = (&message.from, &message.to);
+    if to.0 != federation.own || federation.id_of(&to.1) != Some(to.0) {
+        return Err(format!("cluster {own} is not member {} ({:?})", to.0, to.1));
+    }
+    if from.0 == federation.own || federation.id_of(&from.1) != Some(from.0) {
+        return Err(format!("cluster {own} has no sibling {} ({:?})", from.0, from.1));
+    }
+    Ok(from.0)
+}

@@ -1,0 +1,76 @@
+//! Admits a job that another cluster of the federation offers, as a submission of its owner.
+
+use std::pin::pin;
+
+use flurm_ctld::Action;
+use flurm_model::{AllocClient, Cluster, Command, JobSpec};
+use flurm_rt::Env;
+use flurm_wire::{Errno, Message, Release};
+
+use crate::controller::leader::burst_buffer;
+use crate::controller::peers::Forwarded;
+use crate::controller::rpc::decide::{self, Inputs, LeaderView, internal_error};
+use crate::controller::rpc::dispatch::prepare;
+use crate::controller::rpc::job_submit::Filtered;
+use crate::controller::state::Controller;
+use crate::task::contain_future;
+
+fn text_of(refusal: &Message) -> String {
+    match refusal {
+        Message::ResponseSlurmRcMsg(it) => it.err_msg.clone().unwrap_or_default(),
+        Message::ResponseSlurmRc(it) => Errno(it.return_code).to_string(),
+        other => other.name().to_owned(),
+    }
+}
+
+/// Returns the job as this cluster's plugins have left it.
+///
+/// # Errors
+/// The reason why its owner could not submit it here.
+pub(crate) async fn admit<E: Env>(
+    controller: &Controller<E>,
+    spec: &JobSpec,
+    client: Option<&AllocClient>,
+    origin: &str,
+) -> Result<Box<JobSpec>, String> {
+    let uid = spec.uid;
+    let user = controller.setup().users().user_by_id(uid).await;
+    let user = user.map_err(|error| format!("could not look up uid {uid}: {error}"))?;
+    let user = user.filter(|user| spec.user_name.as_ref().is_none_or(|name| *name == user.name));
+    let user = user.ok_or_else(|| format!("uid {uid} is unknown, or is another user"))?;
+    let release = Release::from_version(spec.client_release).unwrap_or(Release::NEWEST);
+    let message = flurm_ctld::federation::submission(spec, client, origin);
+    let sender = Forwarded {
+        uid,
+        gid: spec.gid,
+        key: None,
+        user: Some((user.name, user.groups)),
+        // The origin may not have verified the submit host, so it satisfies no `AllocNodes`.
+        peer: String::new(),
+        release: release.version(),
+        msg_type: message.msg_type(),
+        body: Vec::new(),
+    };
+    let prepared = contain_future(pin!(prepare(controller, &sender, &message))).await;
+    let prepared = prepared.map_err(internal_error).and_then(|prepared| prepared);
+    let (resolved, Filtered { message, privileged, .. }) = prepared.map_err(|it| text_of(&it))?;
+    let inputs = Inputs::new(&sender, release, resolved, LeaderView::own(controller));
+    let work = move |message: &Message, cluster: &Cluster| inputs.decide(message, cluster);
+    let mut command = match decide::with_state(controller, &message, work).await {
+        Ok(Action::Propose(command, _)) => command,
+        Ok(Action::Reply(refusal)) => return Err(text_of(&refusal)),
+        Ok(_) => return Err("the job was not accepted".into()),
+        Err(panic) => return Err(text_of(&internal_error(panic))),
+    };
+    flurm_ctld::PrivilegedFields::apply(&privileged, &mut command);
+    if let Some(refusal) = burst_buffer::validate(controller, &command).await {
+        return Err(text_of(&refusal));
+    }
+    let (Command::Submit { spec: mut admitted, .. } | Command::Allocate { spec: mut admitted, .. }) =
+        *command
+    else {
+        return Err("the job was not accepted".into());
+    };
+    admitted.submit_host.clone_from(&spec.submit_host);
+    Ok(admitted)
+}

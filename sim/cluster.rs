@@ -1,5 +1,8 @@
 //! Service supervision: starts and restarts the daemons on each machine, and tracks the possibly
 //! overlapping faults that keep them down.
+//!
+//! A federated world has several Slurm clusters, called *sites* and numbered from 0. They divide the
+//! controllers and the nodes evenly, in order, and share the login hosts.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,6 +76,7 @@ pub struct Cluster {
     pub client_port: u16,
     /// Controller port for Raft.
     pub peer_port: u16,
+    sites: usize,
 }
 
 thread_local! {
@@ -82,6 +86,11 @@ thread_local! {
 /// The cluster of this thread's world.
 pub fn current() -> Option<Rc<Cluster>> {
     CLUSTER.with_borrow(Clone::clone)
+}
+
+/// The site of the process whose task is being polled.
+pub(crate) fn current_site() -> usize {
+    current().zip(world::current()).map_or(0, |(cluster, place)| cluster.site_of(place.machine))
 }
 
 /// Sets the cluster of this thread's world.
@@ -107,8 +116,48 @@ impl Cluster {
         client_port: u16,
         peer_port: u16,
     ) -> Rc<Self> {
+        Self::with_sites(1, [controllers, nodes, logins], client_port, peer_port)
+    }
+
+    /// Like [`Self::new`], for `sites` clusters.
+    pub(crate) fn with_sites(
+        sites: usize,
+        [controllers, nodes, logins]: [Vec<MachineId>; 3],
+        client_port: u16,
+        peer_port: u16,
+    ) -> Rc<Self> {
         let state = RefCell::default();
-        Rc::new(Self { state, controllers, nodes, logins, client_port, peer_port })
+        Rc::new(Self { state, controllers, nodes, logins, client_port, peer_port, sites })
+    }
+
+    /// The number of sites.
+    pub(crate) fn sites(&self) -> usize {
+        self.sites
+    }
+
+    fn share<'a>(&self, machines: &'a [MachineId], site: usize) -> &'a [MachineId] {
+        let each = machines.len() / self.sites;
+        &machines[site * each..][..each]
+    }
+
+    /// The controllers of a site.
+    pub(crate) fn controllers_of(&self, site: usize) -> &[MachineId] {
+        self.share(&self.controllers, site)
+    }
+
+    /// The nodes of a site.
+    pub(crate) fn nodes_of(&self, site: usize) -> &[MachineId] {
+        self.share(&self.nodes, site)
+    }
+
+    /// The controllers and nodes of a site.
+    pub(crate) fn machines_of(&self, site: usize) -> Vec<MachineId> {
+        [self.controllers_of(site), self.nodes_of(site)].concat()
+    }
+
+    /// The site of a machine; 0 for a login host.
+    pub(crate) fn site_of(&self, machine: MachineId) -> usize {
+        (1..self.sites).find(|site| self.machines_of(*site).contains(&machine)).unwrap_or(0)
     }
 
     /// One-based IDs of the configured controllers.
@@ -344,9 +393,14 @@ impl Cluster {
     /// Returns the running controller that claims leadership in the latest term, or `None` while
     /// the cluster is mutably borrowed. For faults and diagnostics only, never for oracles.
     pub fn leader(&self) -> Option<MachineId> {
+        self.leader_of(0)
+    }
+
+    /// Like [`Self::leader`], for any site.
+    pub(crate) fn leader_of(&self, site: usize) -> Option<MachineId> {
         self.state.try_borrow().ok()?;
-        let running =
-            (1..).zip(&self.controllers).filter(|(_, id)| self.is_running(**id, CONTROLLER));
+        let own = (1..).zip(&self.controllers).filter(|(_, id)| self.site_of(**id) == site);
+        let running = own.filter(|(_, id)| self.is_running(**id, CONTROLLER));
         let terms =
             running.filter_map(|(member, id)| Some((crate::leaders::term_led_by(member)?, *id)));
         terms.max().map(|(_, id)| id)

@@ -38,9 +38,11 @@ fn lines(w: &World) -> Vec<String> {
         ));
     }
     if let Some(cluster) = cluster::current() {
-        let leader = cluster.leader().map(|id| w.machine(id).name.clone());
-        let leader = leader.unwrap_or_else(|| "nobody".to_owned());
-        lines.push(format!("leader   {leader} seems to lead"));
+        for site in 0..cluster.sites() {
+            let leader = cluster.leader_of(site).map(|id| w.machine(id).name.clone());
+            let leader = leader.unwrap_or_else(|| "nobody".to_owned());
+            lines.push(format!("leader   {leader} seems to lead"));
+        }
         lines.extend(cluster.state_lines(w));
     }
     for process in w.processes.alive() {

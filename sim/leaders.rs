@@ -15,8 +15,8 @@ use flurm_tla::LogEvent;
 
 use crate::steps::seen;
 
-/// Returns a member's view of the leader.
-type Belief = Box<dyn Fn() -> Option<Leader>>;
+/// Returns the term in which a member claims leadership.
+type Belief = Box<dyn Fn() -> Option<u64>>;
 
 thread_local! {
     static BELIEFS: RefCell<BTreeMap<u64, Belief>> = const { RefCell::new(BTreeMap::new()) };
@@ -24,8 +24,7 @@ thread_local! {
 
 /// Returns the term in which `member` claims leadership.
 pub(crate) fn term_led_by(member: u64) -> Option<u64> {
-    let leader = BELIEFS.with_borrow(|beliefs| beliefs.get(&member)?())?;
-    (leader.id == member).then_some(leader.term)
+    BELIEFS.with_borrow(|beliefs| beliefs.get(&member)?())
 }
 
 /// Wraps a member's log and records the calls to it.
@@ -35,9 +34,13 @@ pub(crate) struct WatchedLog<E: Env> {
 }
 
 impl<E: Env> WatchedLog<E> {
-    pub(crate) fn new(member: u64, log: Arc<dyn OrderedLog<E>>) -> Self {
+    /// `member` is unique in the world, and `id` in its cluster.
+    pub(crate) fn new(member: u64, id: u64, log: Arc<dyn OrderedLog<E>>) -> Self {
         let held = Arc::downgrade(&log);
-        let belief = Box::new(move || held.upgrade()?.leader());
+        let belief = Box::new(move || {
+            let leader = held.upgrade()?.leader()?;
+            (leader.id == id).then_some(leader.term)
+        });
         BELIEFS.with_borrow_mut(|beliefs| beliefs.insert(member, belief));
         Self { member, log }
     }

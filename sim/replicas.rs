@@ -73,15 +73,16 @@ type Position = (u64, u64);
 
 #[derive(Default)]
 struct State {
-    /// The state at each checkpoint, once an intact replica has reached it.
-    checkpoints: BTreeMap<Position, Option<Content>>,
+    /// The state at each checkpoint of each site, once an intact replica has reached it.
+    checkpoints: BTreeMap<(usize, Position), Option<Content>>,
     /// The last `Configure` command.
     configure: Option<Command>,
     /// The member whose state is to be corrupted at its next entry.
     to_corrupt: Option<u64>,
     /// The member whose state has been corrupted.
     corrupt: Option<u64>,
-    restores: Restores,
+    /// By site.
+    restores: BTreeMap<usize, Restores>,
     violation: Option<Violation>,
 }
 
@@ -109,10 +110,10 @@ pub(crate) fn end(history: &History) -> Option<Violation> {
 }
 
 /// Notes a command when the first member applies it.
-pub(crate) fn note(position: Position, command: &Command) {
+pub(crate) fn note(site: usize, position: Position, command: &Command) {
     STATE.with_borrow_mut(|state| match command {
         Command::OfCluster { act: ClusterAct::Checkpoint, .. } => {
-            state.checkpoints.insert(position, None);
+            state.checkpoints.insert((site, position), None);
         }
         Command::Configure { .. } => state.configure = Some(command.clone()),
         _ => {}
@@ -128,19 +129,20 @@ pub(crate) fn check_snapshot(replica: &Replica, snapshot: &[u8]) {
 }
 
 /// Notes that a member's state comes from a snapshot.
-pub(crate) fn note_restore(member: u64) {
-    STATE.with_borrow_mut(|state| state.restores.note_restore(member));
+pub(crate) fn note_restore(site: usize, member: u64) {
+    STATE.with_borrow_mut(|state| state.restores.entry(site).or_default().note_restore(member));
 }
 
 /// Compares a member's state with the others' after it has applied an entry.
-pub(crate) fn compare(member: u64, position: Position, replica: &Replica) {
+pub(crate) fn compare(site: usize, member: u64, position: Position, replica: &Replica) {
     STATE.with_borrow_mut(|state| {
         if state.corrupt == Some(member) || state.violation.is_some() {
             return;
         }
-        let verdict = state.restores.compare(member, position, replica.cluster());
+        let verdict =
+            state.restores.entry(site).or_default().compare(member, position, replica.cluster());
         state.record(verdict);
-        let Some(known) = state.checkpoints.get_mut(&position) else { return };
+        let Some(known) = state.checkpoints.get_mut(&(site, position)) else { return };
         let own = Content::of(&replica.snapshot());
         if *known.get_or_insert(own) != own {
             let text = format!("the state of member {member} differs at entry {}", position.1);

@@ -167,6 +167,13 @@ struct Built {
     logins: Vec<MachineId>,
 }
 
+impl Built {
+    fn cluster(self, scenario: &Scenario) -> Rc<Cluster> {
+        let machines = [self.controllers, self.nodes, self.logins];
+        Cluster::with_sites(scenario.cluster.clusters.into(), machines, CLIENT_PORT, PEER_PORT)
+    }
+}
+
 fn build(world: &mut World, scenario: &Scenario, rng: &Rng) -> Built {
     let spec = &scenario.cluster;
     let mut clocks = rng.child("clocks");
@@ -182,18 +189,21 @@ fn build(world: &mut World, scenario: &Scenario, rng: &Rng) -> Built {
         clock.set_drift(0, drift_ppm);
         id
     };
-    let controllers = 1..=spec.controllers;
+    let (controllers, nodes) = spec.totals();
+    let controllers = 1..=controllers;
     let controllers = controllers.map(|n| add(format!("ctl{n}"), [10, 0, 0, n], 4, 4000)).collect();
     let node = |n: u16| (format!("n{n}"), [10, 1, (n >> 8) as u8, n as u8]);
-    let nodes: Vec<MachineId> = (1..=spec.nodes)
-        .map(node)
-        .map(|(name, ip)| add(name, ip, spec.cpus, spec.memory_mib))
-        .collect();
+    let nodes: Vec<MachineId> =
+        (1..=nodes).map(node).map(|(name, ip)| add(name, ip, spec.cpus, spec.memory_mib)).collect();
     let logins = (1..=LOGINS).map(|n| add(format!("login{n}"), [10, 2, 0, n], 4, 4000)).collect();
     for id in &nodes {
         let machine = world.machine(*id);
         let facts = (machine.name.clone(), machine.cpus, machine.memory_mib);
         world.history.machines.insert(*id, facts);
+    }
+    if spec.clusters > 1 {
+        let site = |(nth, id): (usize, &MachineId)| (*id, nth / usize::from(spec.nodes));
+        world.history.sites = nodes.iter().enumerate().map(site).collect();
     }
     world.compare_clocks();
     let draw = |range: crate::scenario::SpanRange| (range.low(), range.high());
@@ -236,7 +246,8 @@ pub fn run_seed_until(
         knob::start_drawing(rng.child("knobs"));
     }
     mark::start_recording();
-    steps::begin(keep.histories);
+    // The specifications of histories describe one cluster.
+    steps::begin(keep.histories && scenario.cluster.clusters == 1);
     replicas::begin();
     let owned = scenario.clone();
     let (world, result) = engine.run(world, move || Box::pin(drive(owned, built, rng)));
@@ -364,17 +375,15 @@ pub fn plan_of(scenario: &Scenario, seed: u64) -> (Nanos, Vec<Planned>) {
     let scenario = &*scenario.for_seed(seed);
     let mut ids = (0..).map(MachineId);
     let mut take = |count: usize| ids.by_ref().take(count).collect::<Vec<_>>();
-    let controllers = take(usize::from(scenario.cluster.controllers));
-    let nodes = take(usize::from(scenario.cluster.nodes));
-    let logins = take(usize::from(LOGINS));
-    let cluster = Cluster::new(controllers, nodes, logins, CLIENT_PORT, PEER_PORT);
+    let (controllers, nodes) = scenario.cluster.totals();
+    let (controllers, nodes) = (take(controllers.into()), take(nodes.into()));
+    let cluster = Built { controllers, nodes, logins: take(LOGINS.into()) }.cluster(scenario);
     (trouble_of(scenario, &rng), plan_for(scenario, &cluster, &rng))
 }
 
 /// The main task of a run. Returns the work that is unfinished at the end.
 async fn drive(scenario: Scenario, built: Built, rng: Rng) -> Vec<String> {
-    let Built { controllers, nodes, logins } = built;
-    let cluster = Cluster::new(controllers, nodes, logins, CLIENT_PORT, PEER_PORT);
+    let cluster = built.cluster(&scenario);
     cluster::set_current(Some(Rc::clone(&cluster)));
     system::start(&scenario, &cluster, &rng);
     let working = system::start_clients(&scenario, &cluster, &rng);
@@ -397,7 +406,8 @@ async fn drive(scenario: Scenario, built: Built, rng: Rng) -> Vec<String> {
         if is_late || !is_waiting(&working) {
             let missing = missing(&cluster, &working);
             if is_late || missing.is_empty() {
-                if missing.is_empty() && scenario.cluster.accounting != Accounting::None {
+                let has_audit = scenario.cluster.accounting != Accounting::None;
+                if missing.is_empty() && has_audit && cluster.sites() == 1 {
                     audit(&scenario, &cluster, &rng).await;
                 }
                 world::with(read_outputs);

@@ -87,6 +87,7 @@ impl<'h> Observer<'h> {
             Effect::Paused(_)
             | Effect::Continued(_)
             | Effect::Listed { .. }
+            | Effect::SiteListed { .. }
             | Effect::NodesListed { .. }
             | Effect::OutputRead { .. }
             | Effect::Observed { .. }

@@ -4,6 +4,8 @@
 //! first member applies it. The prior state is that after the previous command, on whichever member
 //! applied it, so state lost in a snapshot or restart is detected too. It also checks that all
 //! members apply the same entry at each index of an epoch.
+//!
+//! Each cluster of a world has its own log, and members are numbered through all clusters.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -20,6 +22,7 @@ use flurm_tla::{
     AttemptNumbers, LogEvent, RaftEvent, ScanScope, Step, StepChecker, StepSpec, Steps,
 };
 
+use crate::cluster;
 use crate::leaders::WatchedLog;
 use crate::oracle::Violation;
 use crate::replicas::{self, Stop};
@@ -46,6 +49,16 @@ thread_local! {
 /// The oracle's state for one run.
 #[derive(Default)]
 struct Watch {
+    /// By site.
+    logs: BTreeMap<usize, Log>,
+    refused: Option<Violation>,
+    /// All steps, if they are recorded.
+    kept: Option<Kept>,
+}
+
+/// The oracle's state for one cluster.
+#[derive(Default)]
+struct Log {
     steps: Steps,
     /// The member that first applied the last command, unless its state has been reset since.
     first: Option<u64>,
@@ -53,9 +66,6 @@ struct Watch {
     epoch: u64,
     /// Term and length of every entry that was applied, by epoch and index.
     applied: BTreeMap<(u64, u64), (u64, usize)>,
-    refused: Option<Violation>,
-    /// All steps, if they are recorded.
-    kept: Option<Kept>,
 }
 
 /// The steps of a run.
@@ -146,8 +156,8 @@ pub(crate) fn seen(what: LogEvent) -> Option<usize> {
 /// Forces a comparison of all jobs after a member's state is reset, to detect lost state.
 fn on_state_reset(member: u64) {
     WATCH.with_borrow_mut(|watch| {
-        if let Some(watch) = watch {
-            watch.first.take_if(|first| *first == member);
+        for log in watch.iter_mut().flat_map(|watch| watch.logs.values_mut()) {
+            log.first.take_if(|first| *first == member);
         }
     });
 }
@@ -193,22 +203,23 @@ impl<E: Env, C: Consensus<E>> Consensus<E> for Tap<C> {
         handshake: H,
     ) -> Result<Arc<dyn OrderedLog<E>>, StartError> {
         let any: &(dyn Any + Send + Sync) = &machine;
+        let (site, id) = (cluster::current_site(), config.id);
+        let each = cluster::current().map_or(0, |cluster| cluster.controllers_of(site).len());
+        let member = (site * each) as u64 + id;
         match any.downcast_ref::<Arc<RwLock<Replica>>>() {
             Some(replica) => {
-                let member = config.id;
                 seen(LogEvent::Started { member });
                 on_state_reset(member);
-                let tapped = Tapped { member, replica: Arc::clone(replica) };
+                let tapped = Tapped { site, member, replica: Arc::clone(replica) };
                 let tapped = Arc::new(RwLock::new(tapped));
                 let log = self.0.start(env, config, tapped, handshake).await?;
-                Ok(Arc::new(WatchedLog::new(member, log)))
+                Ok(Arc::new(WatchedLog::new(member, id, log)))
             }
             None => {
-                let member = config.id;
                 seen(LogEvent::Started { member });
                 let noted = Arc::new(RwLock::new(Noted { member, machine }));
                 let log = self.0.start(env, config, noted, handshake).await?;
-                Ok(Arc::new(WatchedLog::new(member, log)))
+                Ok(Arc::new(WatchedLog::new(member, id, log)))
             }
         }
     }
@@ -244,6 +255,7 @@ impl<S: StateMachine> StateMachine for Noted<S> {
 
 /// Wraps a controller's replica and checks each applied command.
 struct Tapped {
+    site: usize,
     member: u64,
     replica: Arc<RwLock<Replica>>,
 }
@@ -253,8 +265,8 @@ impl StateMachine for Tapped {
         let mut replica = self.replica.write().unwrap_or_else(PoisonError::into_inner);
         let epoch = term >> ELECTION_BITS;
         WATCH.with_borrow_mut(|watch| {
-            if let Some(watch) = watch.as_mut().filter(|watch| watch.epoch < epoch) {
-                watch.begin_epoch(epoch, &replica);
+            if let Some(watch) = watch {
+                watch.enter_epoch(self.site, epoch, &replica);
             }
         });
         if let Some(extra) = replicas::take_corruption(self.member, &replica) {
@@ -268,10 +280,10 @@ impl StateMachine for Tapped {
         seen(LogEvent::Applied { member: self.member, index, term });
         WATCH.with_borrow_mut(|watch| {
             if let Some(watch) = watch {
-                watch.applied(self.member, (index, term), command, &replica);
+                watch.applied((self.site, self.member), (index, term), command, &replica);
             }
         });
-        replicas::compare(self.member, (epoch, index), &replica);
+        replicas::compare(self.site, self.member, (epoch, index), &replica);
         answer
     }
 
@@ -290,7 +302,7 @@ impl StateMachine for Tapped {
     fn restore(&mut self, bytes: &[u8]) -> Result<(), String> {
         noted_state(self.member, bytes, true);
         on_state_reset(self.member);
-        replicas::note_restore(self.member);
+        replicas::note_restore(self.site, self.member);
         self.replica.write().unwrap_or_else(PoisonError::into_inner).restore(bytes)
     }
 
@@ -300,38 +312,43 @@ impl StateMachine for Tapped {
 }
 
 impl Watch {
-    /// Continues from a recovered state. The specifications of histories have no action that loses
-    /// committed entries, so the run records none.
-    fn begin_epoch(&mut self, epoch: u64, replica: &Replica) {
+    /// Continues from a recovered state if `epoch` is a later one. The specifications of histories
+    /// have no action that loses committed entries, so the run then records none.
+    fn enter_epoch(&mut self, site: usize, epoch: u64, replica: &Replica) {
+        let log = self.logs.entry(site).or_default();
+        if epoch <= log.epoch {
+            return;
+        }
         let nothing = Command::OfCluster { at: Time(0), act: ClusterAct::Checkpoint };
-        self.steps.after(&nothing, replica.cluster(), ScanScope::All);
-        (self.epoch, self.first, self.kept) = (epoch, None, None);
+        log.steps.after(&nothing, replica.cluster(), ScanScope::All);
+        (log.epoch, log.first, self.kept) = (epoch, None, None);
     }
 
-    fn applied(&mut self, member: u64, at: (u64, u64), bytes: &[u8], replica: &Replica) {
-        let (index, term) = at;
+    fn applied(&mut self, by: (usize, u64), at: (u64, u64), bytes: &[u8], replica: &Replica) {
+        let ((site, member), (index, term)) = (by, at);
+        let log = self.logs.entry(site).or_default();
         let (position, entry) = ((term >> ELECTION_BITS, index), (term, bytes.len()));
-        if let Some(earlier) = self.applied.get(&position) {
-            if *earlier != entry {
+        if let Some(&earlier) = log.applied.get(&position) {
+            if earlier != entry {
                 let text = "StateMachineSafety: conflicting entries applied at one index";
                 self.refuse(format!("{text}: {index}, of term {}, then {term}", earlier.0));
             }
             return;
         }
-        let newest = self.applied.last_key_value().is_none_or(|(last, _)| *last < position);
-        self.applied.insert(position, entry);
+        let newest = log.applied.last_key_value().is_none_or(|(last, _)| *last < position);
+        log.applied.insert(position, entry);
         if !newest {
             return;
         }
         reach(Point::Commit, member);
         // An undecodable command has already stopped the replica.
         let Ok(command) = Command::decode(bytes) else { return };
-        replicas::note(position, &command);
-        let look = match self.first.replace(member) == Some(member) {
+        replicas::note(site, position, &command);
+        let look = match log.first.replace(member) == Some(member) {
             true => ScanScope::Touched,
             false => ScanScope::All,
         };
-        for (job, step) in self.steps.after(&command, replica.cluster(), look) {
+        for (job, step) in log.steps.after(&command, replica.cluster(), look) {
             let verdict = CHECKER.with_borrow_mut(|judge| match judge {
                 Some(judge) => judge.judge(&step),
                 None => Ok(()),

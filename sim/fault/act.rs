@@ -25,7 +25,7 @@ const RESTART_AFTER: Nanos = 2 * SECOND;
 pub enum Act {
     /// A controller goes down.
     Controller {
-        /// The target for [`Who::Any`], or if there is no leader.
+        /// The target for [`Who::Any`], or if there is no leader. It also selects the cluster.
         machine: MachineId,
         /// Target selection.
         who: Who,
@@ -123,10 +123,11 @@ impl Act {
     pub fn happen(&self, cluster: &Rc<Cluster>, lasts: Nanos) {
         match self {
             Self::Controller { machine, who, when, power } => {
+                let site = cluster.site_of(*machine);
                 let targets = match who {
                     Who::Any => vec![*machine],
-                    Who::Leader => vec![cluster.leader().unwrap_or(*machine)],
-                    Who::All => cluster.controllers.clone(),
+                    Who::Leader => vec![cluster.leader_of(site).unwrap_or(*machine)],
+                    Who::All => cluster.controllers_of(site).to_vec(),
                 };
                 for target in targets {
                     match when {

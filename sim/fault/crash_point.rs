@@ -39,7 +39,8 @@ enum Damage {
 
 impl Damage {
     fn act(self, cluster: &Cluster, machine: MachineId) -> Act {
-        let (first, is_node) = (cluster.controllers[0], cluster.nodes.contains(&machine));
+        let first = cluster.controllers_of(cluster.site_of(machine))[0];
+        let is_node = cluster.nodes.contains(&machine);
         let controller =
             |machine, who, power| Act::Controller { machine, who, when: When::AnyTime, power };
         let cut = |from: &[MachineId]| Act::Links(LinkFault::between(&[machine], from, Link::CUT));
@@ -50,7 +51,7 @@ impl Damage {
                 _ if is_node => Act::Node { machine, power },
                 _ if cluster.controllers.contains(&machine) => controller(machine, Who::Any, power),
                 // Clients run on the machine of flurmdbd, so it keeps its power.
-                _ => Act::Service { machine, service: "flurmdbd".to_owned() },
+                _ => Act::Service { machine, service: crate::system::FLURMDBD.to_owned() },
             },
             Self::KillStepDaemon => {
                 Act::KillProcess { machine, only: Some("flurmstepd".to_owned()), draw: 0 }

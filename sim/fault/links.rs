@@ -28,6 +28,12 @@ enum Shape {
     Pair,
     /// All links between controllers and nodes are cut.
     NodesFromControllers,
+    /// One cluster is cut off from the others.
+    IsolateCluster,
+    /// Two clusters are cut off from each other.
+    ClusterPair,
+    /// The links from one cluster to another are cut in one direction.
+    ClusterOneWay,
 }
 
 /// A network partition.
@@ -91,7 +97,19 @@ fn cut(planner: &mut Planner<'_>, shape: Shape) -> Act {
             let cluster = planner.cluster();
             Act::Links(LinkFault::between(&cluster.controllers, &cluster.nodes, Link::CUT))
         }
+        Shape::IsolateCluster => Act::Links(between_sites(planner, usize::MAX)),
+        Shape::ClusterPair => Act::Links(between_sites(planner, 1)),
+        Shape::ClusterOneWay => Act::Links(between_sites(planner, 1).one_way()),
     }
+}
+
+/// Cuts a random cluster off from at most `others`. The login hosts still reach all.
+fn between_sites(planner: &mut Planner<'_>, others: usize) -> LinkFault {
+    let cluster = planner.cluster();
+    let mut sites: Vec<usize> = (0..cluster.sites()).collect();
+    planner.rng().shuffle(&mut sites);
+    let rest = sites[1..].iter().take(others).flat_map(|site| cluster.machines_of(*site));
+    LinkFault::between(&cluster.machines_of(sites[0]), &rest.collect::<Vec<_>>(), Link::CUT)
 }
 
 fn sides(planner: &mut Planner<'_>, machines: &[MachineId]) -> (Vec<MachineId>, Vec<MachineId>) {

@@ -60,6 +60,7 @@ kinds! {
     "swizzle" => services::Swizzle,
     "upgrade" => services::Upgrade,
     "munge_down" => services::MungeDown,
+    "kill_flurmdbd" => services::KillFlurmdbd,
     "partition" => links::Partition,
     "delay" => links::Delay,
     "loss" => links::Loss,

@@ -7,6 +7,7 @@ use super::plan::Planner;
 use super::{Fault, Group, When, Who, once_to_thrice, seconds};
 use crate::cluster::MUNGED;
 use crate::scenario::{CountRange, SpanRange};
+use crate::system::FLURMDBD;
 use crate::world::{MachineId, Nanos};
 
 /// Kills controllers with SIGKILL and restarts them.
@@ -250,6 +251,26 @@ impl Fault for MungeDown {
     fn plan(&self, planner: &mut Planner<'_>) {
         planner.repeat(self.times, self.lasts, |p| {
             Some(Act::Service { machine: p.machine(), service: MUNGED.to_owned() })
+        });
+    }
+}
+
+/// Kills flurmdbd with SIGKILL and restarts it.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct KillFlurmdbd {
+    /// Number of occurrences.
+    #[serde(default = "once_to_thrice")]
+    times: CountRange,
+    /// Downtime.
+    #[serde(default = "seconds")]
+    down_for: SpanRange,
+}
+
+impl Fault for KillFlurmdbd {
+    fn plan(&self, planner: &mut Planner<'_>) {
+        planner.repeat(self.times, self.down_for, |p| {
+            Some(Act::Service { machine: p.dbd_host(), service: FLURMDBD.to_owned() })
         });
     }
 }

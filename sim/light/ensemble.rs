@@ -48,8 +48,9 @@ struct Read {
     promise: ReadPromise,
 }
 
-/// All members.
+/// All members of one cluster.
 pub(super) struct Ensemble {
+    pub(super) site: usize,
     pub(super) members: BTreeMap<u64, Member>,
     pub(super) voters: Vec<u64>,
     pub(super) rng: Rng,
@@ -60,9 +61,9 @@ pub(super) struct Ensemble {
 }
 
 /// Schedules a step after a delay.
-pub(super) fn later(after: Nanos, step: impl FnOnce(&mut Ensemble) + 'static) {
-    let event = Event::Call(Box::new(|| {
-        super::with(step);
+pub(super) fn later(site: usize, after: Nanos, step: impl FnOnce(&mut Ensemble) + 'static) {
+    let event = Event::Call(Box::new(move || {
+        super::with(site, step);
     }));
     world::with(|w| {
         let at = w.now().saturating_add(after);
@@ -72,16 +73,16 @@ pub(super) fn later(after: Nanos, step: impl FnOnce(&mut Ensemble) + 'static) {
 
 impl Ensemble {
     /// Creates an ensemble without members.
-    pub(super) fn new(rng: Rng) -> Self {
+    pub(super) fn new(site: usize, rng: Rng) -> Self {
         let (members, committed) = (BTreeMap::new(), BTreeMap::new());
-        Self { members, voters: Vec::new(), rng, bootstrapped: false, committed }
+        Self { site, members, voters: Vec::new(), rng, bootstrapped: false, committed }
     }
 
     /// Schedules the spurious election timeouts.
     pub(super) fn plan_suspicions(&mut self) {
         for _ in 0..self.rng.range(0..=SUSPICIONS_MAX) {
             let at = self.rng.range(SUSPICIONS_FROM..=SUSPICIONS_UNTIL);
-            later(at, Self::suspect);
+            later(self.site, at, Self::suspect);
         }
     }
 
@@ -216,7 +217,7 @@ impl Ensemble {
         }
         life.syncing = true;
         let number = life.number;
-        later(self.sync_time(id), move |all| all.synced(id, number, last));
+        later(self.site, self.sync_time(id), move |all| all.synced(id, number, last));
     }
 
     /// Rule *Store*, for a leader's own entries.
@@ -272,7 +273,7 @@ impl Ensemble {
         let previous = Position { index, term: term_before };
         let entries = entries.after(index, ENTRIES_MAX);
         let append = Append { from, to, term, snapshot: sent, previous, entries, commit };
-        later(transit_time, move |all| all.append(append));
+        later(self.site, transit_time, move |all| all.append(append));
     }
 
     /// Rule *Append*: a follower handles an append.
@@ -336,12 +337,12 @@ impl Ensemble {
         let last = Position { index: upto, term: member.entries.term_at(upto).unwrap_or(0) };
         let storing = if dirty { self.sync_time(id) } else { 0 };
         let Some(back) = self.transit_time(id, leader) else {
-            return later(storing, move |all| {
+            return later(self.site, storing, move |all| {
                 all.stored(id, number, last);
                 all.lost(leader, id, term);
             });
         };
-        later(storing + back, move |all| {
+        later(self.site, storing + back, move |all| {
             let failed = dirty && !all.stored(id, number, last);
             let unheard = all.transit_time(id, leader).is_none();
             if failed || unheard {
@@ -383,7 +384,7 @@ impl Ensemble {
         let up = self.members.get(&to).is_some_and(|member| member.life.is_some());
         if reachable && up {
             let after = self.rng.range(50 * MILLI..=RESUME_MAX);
-            later(after, move |all| all.send(leader, to));
+            later(self.site, after, move |all| all.send(leader, to));
         }
     }
 
@@ -391,7 +392,7 @@ impl Ensemble {
     pub(super) fn reply_with_term(&mut self, from: u64, to: u64) {
         let Some(back) = self.transit_time(from, to) else { return };
         let Some(term) = self.members.get(&from).map(|member| member.term) else { return };
-        later(back, move |all| {
+        later(self.site, back, move |all| {
             if all.transit_time(from, to).is_none() {
                 return;
             }
@@ -511,7 +512,7 @@ impl Ensemble {
             None => Some(world::MILLI / 10),
             Some(last) => times.get(last).copied(),
         };
-        later(wait.unwrap_or(READ_AGAIN), move |all| all.confirm(read));
+        later(self.site, wait.unwrap_or(READ_AGAIN), move |all| all.confirm(read));
     }
 
     fn confirm(&mut self, mut read: Read) {
@@ -557,7 +558,7 @@ impl Ensemble {
 
     /// Rule *Forward*: delivers a request to another member if the link is still up.
     pub(super) fn forward(&mut self, to: u64, after: Nanos, request: Forwarded) {
-        later(after, move |all| {
+        later(self.site, after, move |all| {
             let arrives = all.transit_time(request.from, to).is_some();
             let Some(member) = all.members.get_mut(&to) else { return };
             let Some(life) = member.life.as_mut().filter(|life| arrives && life.handler.is_some())

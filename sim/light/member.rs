@@ -78,21 +78,23 @@ impl<S: StateMachine> Hooks for Bound<S> {
 
 /// Crashes the member when its process is killed.
 struct Guard {
+    site: usize,
     id: u64,
     number: u64,
 }
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        let Self { id, number } = *self;
+        let Self { site, id, number } = *self;
         if world::present() {
-            super::with(|all| all.crash(id, number));
+            super::with(site, |all| all.crash(id, number));
         }
     }
 }
 
 /// A member.
 struct LightMember {
+    site: usize,
     env: SimEnv,
     config: Config,
     number: u64,
@@ -113,7 +115,7 @@ impl Consensus<SimEnv> for Light {
     ) -> Result<Arc<dyn OrderedLog<SimEnv>>, StartError> {
         config.validate().map_err(StartError::Config)?;
         let disk_is_new = mark_directory(&env, &config.folder).await?;
-        let (id, place) = (config.id, env.place());
+        let (site, id, place) = (crate::cluster::current_site(), config.id, env.place());
         let (sender, status) =
             <<SimRt as AsyncRuntime>::Watch as Watch>::channel(Status::initial(id));
         let settings = Settings {
@@ -125,13 +127,13 @@ impl Consensus<SimEnv> for Light {
         };
         let voters = config.members.iter().map(|member| member.id).collect();
         let bound = Bound::<S> { place, machine, status: sender };
-        let number = super::with(|all| {
+        let number = super::with(site, |all| {
             all.start(id, place.machine, voters, settings, Rc::new(bound), disk_is_new)
         });
         let number = number.expect("a light world has a light log");
-        let guard = Guard { id, number };
+        let guard = Guard { site, id, number };
         drop(SimRt::spawn(serve(guard)));
-        Ok(Arc::new(LightMember { env, config, number, status }))
+        Ok(Arc::new(LightMember { site, env, config, number, status }))
     }
 }
 
@@ -156,10 +158,10 @@ async fn mark_directory<E: Env>(env: &E, folder: &Path) -> Result<bool, StartErr
 
 /// Handles forwarded requests until the process exits.
 async fn serve(guard: Guard) {
-    let Guard { id, number } = guard;
+    let Guard { site, id, number } = guard;
     loop {
         let next = poll_fn(|cx| {
-            let taken = super::with(|all| {
+            let taken = super::with(site, |all| {
                 let life = all.members.get_mut(&id)?.life(number)?;
                 let next = life.inbox.pop_front();
                 if next.is_none() {
@@ -193,7 +195,7 @@ impl LightMember {
         }
         let (id, number) = (self.config.id, self.number);
         let (sender, answer) = <SimRt as AsyncRuntime>::Oneshot::channel();
-        super::with(|all| {
+        super::with(self.site, |all| {
             let promise = Box::new(move |result| drop(sender.send(result)));
             all.propose(id, number, command, promise);
         });
@@ -210,7 +212,7 @@ impl LightMember {
         }
         let (id, number) = (self.config.id, self.number);
         let (sender, answer) = <SimRt as AsyncRuntime>::Oneshot::channel();
-        super::with(|all| {
+        super::with(self.site, |all| {
             let promise = Box::new(move |result| drop(sender.send(result)));
             all.read(id, number, promise);
         });
@@ -226,9 +228,9 @@ impl LightMember {
         if self.config.limits.forward_bytes_max < request.len() {
             return Err(ForwardError::Refused("the request is too large".to_owned()));
         }
-        let own = self.config.id;
+        let (site, own) = (self.site, self.config.id);
         let (sender, answer) = <SimRt as AsyncRuntime>::Oneshot::channel();
-        let sent = super::with(|all| {
+        let sent = super::with(self.site, |all| {
             let there = all.transit_time(own, peer)?;
             let up = all.members.get(&peer).is_some_and(|member| member.life.is_some());
             if !up {
@@ -236,9 +238,9 @@ impl LightMember {
             }
             let reply = move |bytes: Vec<u8>| {
                 // The reply is lost if the return path is cut.
-                let back = super::with(|all| all.transit_time(peer, own)).flatten();
+                let back = super::with(site, |all| all.transit_time(peer, own)).flatten();
                 if let Some(back) = back {
-                    later(back, move |_| drop(sender.send(bytes)));
+                    later(site, back, move |_| drop(sender.send(bytes)));
                 }
             };
             let reply = Box::new(reply);
@@ -289,7 +291,7 @@ impl OrderedLog<SimEnv> for LightMember {
 
     fn on_forward(&self, handler: ForwardHandler) {
         let (id, number) = (self.config.id, self.number);
-        super::with(|all| {
+        super::with(self.site, |all| {
             if let Some(life) = all.members.get_mut(&id).and_then(|member| member.life(number)) {
                 life.handler = Some(handler);
             }
@@ -307,7 +309,7 @@ impl OrderedLog<SimEnv> for LightMember {
 
     fn reaches(&self, peer: u64) -> bool {
         let own = self.config.id;
-        super::with(|all| {
+        super::with(self.site, |all| {
             let up = all.members.get(&peer).is_some_and(|member| member.life.is_some());
             up && all.linked(own, peer)
         })
@@ -332,7 +334,7 @@ impl OrderedLog<SimEnv> for LightMember {
 
     fn shutdown(&self) -> Pending<'_, ()> {
         let (id, number) = (self.config.id, self.number);
-        super::with(|all| all.crash(id, number));
+        super::with(self.site, |all| all.crash(id, number));
         tracing::debug!(?self.env, "the light member leaves");
         Box::pin(std::future::ready(()))
     }

@@ -23,29 +23,32 @@ use ensemble::Ensemble;
 pub use member::Light;
 
 thread_local! {
-    static ENSEMBLE: RefCell<Option<Ensemble>> = const { RefCell::new(None) };
+    /// By site.
+    static ENSEMBLES: RefCell<Vec<Ensemble>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Creates the light log of this thread's world.
-pub(crate) fn begin(rng: Rng) {
-    ENSEMBLE.with_borrow_mut(|slot| {
-        let ensemble = slot.insert(Ensemble::new(rng));
+/// Creates a light log for each cluster of this thread's world.
+pub(crate) fn begin(rng: &Rng, sites: usize) {
+    let create = |site| {
+        let rng = if site == 0 { rng.clone() } else { rng.child_at("site", site as u64) };
+        let mut ensemble = Ensemble::new(site, rng);
         ensemble.plan_suspicions();
-    });
+        ensemble
+    };
+    ENSEMBLES.set((0..sites).map(create).collect());
 }
 
-/// Drops the light log of this thread's world.
+/// Drops the light logs of this thread's world.
 pub(crate) fn end() {
-    let before = ENSEMBLE.with_borrow_mut(Option::take);
-    drop(before);
+    drop(ENSEMBLES.take());
 }
 
 /// Resumes replication and starts elections as needed after links or machines change.
 pub(crate) fn on_connectivity_change() {
-    with(Ensemble::on_connectivity_change);
+    ENSEMBLES.with_borrow_mut(|all| all.iter_mut().for_each(Ensemble::on_connectivity_change));
 }
 
-/// Accesses the ensemble. Must not be called while the world is borrowed.
-fn with<R>(f: impl FnOnce(&mut Ensemble) -> R) -> Option<R> {
-    ENSEMBLE.with_borrow_mut(|slot| slot.as_mut().map(f))
+/// Accesses the ensemble of a site. Must not be called while the world is borrowed.
+fn with<R>(site: usize, f: impl FnOnce(&mut Ensemble) -> R) -> Option<R> {
+    ENSEMBLES.with_borrow_mut(|all| all.get_mut(site).map(f))
 }

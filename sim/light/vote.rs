@@ -40,7 +40,7 @@ impl Ensemble {
         for id in ids {
             if self.members.get(&id).and_then(Member::leads).is_some() {
                 let after = self.rng.range(MILLI..=RESUME_MAX);
-                later(after, move |all| all.heartbeat(id));
+                later(self.site, after, move |all| all.heartbeat(id));
             }
         }
     }
@@ -130,7 +130,7 @@ impl Ensemble {
         let after = self.rng.range(life.settings.election_min..=life.settings.election_max);
         // A sole voter has no leader to wait for.
         let after = if self.voters.len() == 1 { MILLI } else { after };
-        later(after, move |all| all.stand(id, number));
+        later(self.site, after, move |all| all.stand(id, number));
     }
 
     /// Rule *Stand*: after its election timeout, a member holds a pre-vote.
@@ -159,7 +159,7 @@ impl Ensemble {
         // One round trip for the pre-vote and one for the vote, which is synced.
         let round = rounds.min().unwrap_or(0);
         let votes = 2 * round + self.sync_time(id);
-        later(votes, move |all| all.elect(id, number));
+        later(self.site, votes, move |all| all.elect(id, number));
     }
 
     fn reaches_majority(&self, id: u64) -> bool {

@@ -30,8 +30,11 @@ pub(super) fn waiting_for(history: &History) -> Vec<String> {
         missing.push(format!("submission {key} has no answer after {} tries", tries + 1));
     }
     let Some(healed) = history.healed_at() else { return missing };
-    // An earlier listing would not show the last job.
-    let is_answer = |effect: &Effect| matches!(effect, Effect::Submitted { .. });
+    // An earlier listing would not show the last job, or in a federation the last requeue.
+    let is_answer = |effect: &Effect| match effect {
+        Effect::Ordered(..) => !history.sites.is_empty(),
+        _ => matches!(effect, Effect::Submitted { .. }),
+    };
     let submitted = history.effects().iter().rfind(|(_, effect)| is_answer(effect));
     let since = submitted.map_or(healed, |(at, _)| healed.max(*at));
     let Some(listing) = last_listing(history, since) else {

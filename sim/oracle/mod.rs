@@ -87,6 +87,8 @@ oracles! {
     turns_are_taken::TurnsAreTaken,
     events_are_exact::EventsAreExact,
     accounting::AttemptsAreRecorded + RollupsAddUp + StoresAgree,
+    federation::FederatedJobsRunOnce + CancellationsTakeEffect + OriginsLearnTheEnd
+        + LocalWorkContinues,
 }
 
 fn one<O: Oracle>(history: &History) -> Option<Violation> {
@@ -122,6 +124,7 @@ mod state {
     pub(super) const RUNNING: u32 = 1;
     pub(super) const SUSPENDED: u32 = 2;
     pub(super) const COMPLETED: u32 = 3;
+    pub(super) const CANCELLED: u32 = 4;
     pub(super) const FAILED: u32 = 5;
     const BASE: u32 = 0xff;
     const COMPLETING: u32 = 0x8000;
@@ -190,6 +193,13 @@ mod test_support {
                 history.machines.insert(MachineId(node), (format!("n{node}"), 4, 1000));
             }
             Self { history, second: 0 }
+        }
+
+        /// Makes each node a cluster of its own.
+        pub(super) fn federated() -> Self {
+            let mut builder = Self::new();
+            builder.history.sites = [(MachineId(1), 0), (MachineId(2), 1)].into();
+            builder
         }
 
         pub(super) fn then(mut self, effect: Effect) -> Self {

@@ -125,6 +125,8 @@ pub struct ClusterSpec {
     pub system: System,
     /// The consensus implementation.
     pub consensus: ConsensusMode,
+    /// Number of clusters. Each has all the controllers, nodes and settings that follow.
+    pub clusters: u8,
     /// Number of controllers.
     pub controllers: u8,
     /// Number of controllers, counted from the last, that are not initially configured.
@@ -160,6 +162,7 @@ impl Default for ClusterSpec {
         Self {
             system,
             consensus,
+            clusters: 1,
             controllers: 3,
             spare_controllers: 0,
             nodes: 8,
@@ -174,6 +177,13 @@ impl Default for ClusterSpec {
             files: BTreeMap::new(),
             swarm: Swarm::default(),
         }
+    }
+}
+
+impl ClusterSpec {
+    /// The numbers of controllers and nodes in the world.
+    pub(crate) fn totals(&self) -> (u8, u16) {
+        (self.controllers * self.clusters, self.nodes * u16::from(self.clusters))
     }
 }
 
@@ -320,8 +330,9 @@ impl Scenario {
 
     /// Host names, indexed by machine ID.
     pub fn machine_names(&self) -> Vec<String> {
-        let controllers = (1..=self.cluster.controllers).map(|n| format!("ctl{n}"));
-        let nodes = (1..=self.cluster.nodes).map(|n| format!("n{n}"));
+        let (controllers, nodes) = self.cluster.totals();
+        let controllers = (1..=controllers).map(|n| format!("ctl{n}"));
+        let nodes = (1..=nodes).map(|n| format!("n{n}"));
         let logins = (1..=crate::run::LOGINS).map(|n| format!("login{n}"));
         controllers.chain(nodes).chain(logins).collect()
     }
@@ -333,6 +344,31 @@ impl Scenario {
         self.plan.as_ref().map(read).transpose()
     }
 
+    fn check_clusters(&self) -> Result<(), String> {
+        let spec = &self.cluster;
+        if !(1..=9).contains(&spec.clusters) {
+            return Err(format!("{} clusters: between 1 and 9 are possible", spec.clusters));
+        }
+        if spec.clusters == 1 {
+            let federates = self.workload.iter().any(|one| one.workload().needs_several_clusters());
+            return if federates {
+                Err("a federation needs `cluster.clusters`".into())
+            } else {
+                Ok(())
+            };
+        }
+        if spec.system != System::Flurm || spec.accounting != Accounting::Flurmdbd {
+            return Err("several clusters need `accounting = \"flurmdbd\"`".into());
+        }
+        if !(1..=1_000).contains(&spec.nodes) {
+            return Err("each of several clusters has between 1 and 1000 nodes".into());
+        }
+        if self.needs_full_world() || self.expect.core.is_some() {
+            return Err("several clusters have no membership changes, upgrades or `core`".into());
+        }
+        Ok(())
+    }
+
     fn check(&self) -> Result<(), String> {
         if self.story.trim().is_empty() {
             return Err("`description` must not be empty".into());
@@ -341,6 +377,7 @@ impl Scenario {
         if !(1..=9).contains(&controllers) {
             return Err(format!("{controllers} controllers: between 1 and 9 are possible"));
         }
+        self.check_clusters()?;
         for name in &self.expect.oracles {
             if !crate::oracle::NAMES.contains(&name.as_str()) {
                 let known = crate::oracle::NAMES.join(", ");
@@ -441,6 +478,9 @@ mod tests {
         assert!(refused("\"3m\"", "\"3\"").contains("needs a unit"));
         assert!(refused("no_double_launch", "no_luck").contains("no_luck"));
         assert!(refused("description =", "tale =").contains("tale"));
+        assert!(refused("nodes = 8", "clusters = 3").contains("flurmdbd"));
+        assert!(refused("nodes = 8", "clusters = 0").contains("between 1 and 9"));
+        assert!(refused("submit_with_retry", "submit_federated").contains("cluster.clusters"));
         let planted = refused("[expect]", "[expect]\nplanted = \"x\"");
         assert!(planted.contains("caught_by"), "{planted}");
     }

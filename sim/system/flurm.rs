@@ -24,7 +24,7 @@ use crate::world::{self, MILLI, MachineId, TaskFuture};
 
 /// Path of slurm.conf on every machine.
 pub(crate) const CONF: &str = "/etc/slurm/slurm.conf";
-/// `ClusterName`.
+/// `ClusterName` of the first site.
 pub(crate) const CLUSTER: &str = "sim";
 /// `AccountingStoragePort`.
 pub(super) const DBD_PORT: u16 = 6819;
@@ -37,8 +37,13 @@ const FLURM_CONF: &str = "/etc/slurm/flurm.conf";
 /// uid and gid of SlurmUser in [`world::ident::Users`].
 pub(crate) const SLURM: (u32, u32) = (64030, 64030);
 
-fn slurm_conf(scenario: &Scenario, cluster: &Cluster) -> String {
-    let mut text = format!("ClusterName={CLUSTER}\nJobFileAppend=1\n");
+/// The `ClusterName` of a site.
+pub(crate) fn cluster_name(site: usize) -> String {
+    if site == 0 { CLUSTER.to_owned() } else { format!("{CLUSTER}{}", site + 1) }
+}
+
+fn slurm_conf(scenario: &Scenario, cluster: &Cluster, site: usize) -> String {
+    let mut text = format!("ClusterName={}\nJobFileAppend=1\n", cluster_name(site));
     let facts = |id: MachineId| {
         world::with(|w| {
             let machine = w.machine(id);
@@ -49,7 +54,7 @@ fn slurm_conf(scenario: &Scenario, cluster: &Cluster) -> String {
     let mut line = |words: std::fmt::Arguments<'_>| {
         writeln!(text, "{words}").expect("writing to a string cannot fail");
     };
-    line(format_args!("{}", controller_lines(cluster, scenario.cluster.by_name)));
+    line(format_args!("{}", controller_lines(cluster, site, scenario.cluster.by_name)));
     line(format_args!("SlurmctldPort={}", cluster.client_port));
     for fixed in [
         "SlurmUser=slurm",
@@ -75,7 +80,7 @@ fn slurm_conf(scenario: &Scenario, cluster: &Cluster) -> String {
     for extra in &scenario.cluster.conf {
         line(format_args!("{extra}"));
     }
-    for (nth, id) in cluster.nodes.iter().enumerate() {
+    for (nth, id) in cluster.nodes_of(site).iter().enumerate() {
         let (name, addr) = facts(*id);
         let feature = workload::feature_of(nth + 1);
         let (cpus, memory) = (scenario.cluster.cpus, scenario.cluster.memory_mib);
@@ -83,33 +88,35 @@ fn slurm_conf(scenario: &Scenario, cluster: &Cluster) -> String {
             "NodeName={name} NodeAddr={addr} CPUs={cpus} RealMemory={memory} Features={feature}"
         ));
     }
-    let last = cluster.nodes.len();
-    line(format_args!(
-        "PartitionName=main Nodes=n[1-{last}] Default=YES MaxTime=INFINITE State=UP"
-    ));
+    let each = cluster.nodes_of(site).len();
+    let nodes = format!("Nodes=n[{}-{}]", site * each + 1, (site + 1) * each);
+    line(format_args!("PartitionName=main {nodes} Default=YES MaxTime=INFINITE State=UP"));
+    if cluster.sites() > 1 {
+        line(format_args!("PartitionName={} {nodes} MaxTime=INFINITE", cluster_name(site)));
+    }
     text
 }
 
 /// The lines of slurm.conf that name the controllers.
-fn controller_lines(cluster: &Cluster, by_name: bool) -> String {
+fn controller_lines(cluster: &Cluster, site: usize, by_name: bool) -> String {
     let line = |(_, name, ip)| match by_name {
         true => format!("SlurmctldHost={name}"),
         false => format!("SlurmctldHost={name}({ip})"),
     };
-    named(cluster).into_iter().map(line).collect::<Vec<_>>().join("\n")
+    named(cluster, site).into_iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
 /// The `Peer` lines of flurm.conf, for scenarios with membership changes.
 fn peer_lines(cluster: &Cluster) -> String {
-    named(cluster).into_iter().map(|(id, name, _)| format!("Peer={name} Id={id}\n")).collect()
+    named(cluster, 0).into_iter().map(|(id, name, _)| format!("Peer={name} Id={id}\n")).collect()
 }
 
 /// ID, name and address of each configured controller.
-fn named(cluster: &Cluster) -> Vec<(u64, String, IpAddr)> {
+fn named(cluster: &Cluster, site: usize) -> Vec<(u64, String, IpAddr)> {
     let one = |id: u64| {
         let place = usize::try_from(id - 1).expect("controllers are few");
         world::with(|w| {
-            let machine = w.machine(cluster.controllers[place]);
+            let machine = w.machine(cluster.controllers_of(site)[place]);
             (id, machine.name.clone(), machine.ip)
         })
     };
@@ -120,7 +127,7 @@ fn named(cluster: &Cluster) -> Vec<(u64, String, IpAddr)> {
 pub(super) fn configure_controllers(cluster: &Cluster) {
     let is_controller = |line: &&str| line.starts_with("SlurmctldHost=");
     let is_peer = |line: &&str| line.starts_with("Peer=");
-    let (controllers, peers) = (controller_lines(cluster, false), peer_lines(cluster));
+    let (controllers, peers) = (controller_lines(cluster, 0, false), peer_lines(cluster));
     world::with(|w| {
         for machine in &mut w.machines {
             let disk = &mut machine.disk;
@@ -186,7 +193,6 @@ fn install_machine_facts(machine: MachineId) {
 
 /// Starts all daemons.
 pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
-    let conf = slurm_conf(scenario, cluster);
     let purges = scenario.cluster.conf.iter().any(|line| line.starts_with("MinJobAge="));
     world::with(|w| w.history.purges = purges);
     let flurm_conf = flurm_conf(scenario, cluster, rng);
@@ -195,9 +201,10 @@ pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
         world::with(|w| w.machine_mut(*machine).disk.install(&path, flurm_conf.as_bytes()))
             .expect("a new disk has room for a configuration");
     }
-    let conf = Arc::new(conf.into_bytes());
+    let conf_of = |site| Arc::new(slurm_conf(scenario, cluster, site).into_bytes());
+    let confs: Vec<_> = (0..cluster.sites()).map(conf_of).collect();
     for machine in cluster.machines() {
-        install_files(scenario, cluster, machine, &conf);
+        install_files(scenario, cluster, machine, &confs[cluster.site_of(machine)]);
         install_machine_facts(machine);
     }
     if scenario.cluster.accounting == Accounting::Flurmdbd {

@@ -13,7 +13,7 @@ use crate::world::env::{ProcessRef, SimEnv};
 use crate::world::{self, TaskFuture};
 
 /// The name of the service.
-const SERVICE: &str = "flurmdbd";
+pub(crate) const FLURMDBD: &str = "flurmdbd";
 const PATH: &str = "/etc/slurm/slurmdbd.conf";
 const TEXT: &str = "DbdHost=localhost\nSlurmUser=slurm\nAuthType=auth/munge\n\
     StorageType=accounting_storage/sqlite\nStorageLoc=/var/lib/flurm/accounting.db\n";
@@ -24,9 +24,9 @@ pub(super) fn start(cluster: &Cluster) {
     world::with(|w| w.machine_mut(machine).disk.install(PATH.as_ref(), TEXT.as_bytes()))
         .expect("a new disk has room for a configuration");
     let make = |place: ProcessRef| -> TaskFuture {
-        Box::pin(async move { log_exit(SERVICE, run(SimEnv::new(place)).await) })
+        Box::pin(async move { log_exit(FLURMDBD, run(SimEnv::new(place)).await) })
     };
-    cluster.add(machine, SERVICE, SLURM, Rc::new(make));
+    cluster.add(machine, FLURMDBD, SLURM, Rc::new(make));
 }
 
 async fn run(env: SimEnv) -> Result<(), String> {

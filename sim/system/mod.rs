@@ -20,7 +20,8 @@ use std::rc::Rc;
 use flurm_base::Rng;
 
 pub(crate) use self::fence::NODE_FENCE;
-pub(crate) use self::flurm::{CLUSTER, CONF, KEY, SLURM};
+pub(crate) use self::flurm::{CLUSTER, CONF, KEY, SLURM, cluster_name};
+pub(crate) use self::flurmdbd::FLURMDBD;
 pub(crate) use self::hooks::{NODE_REBOOT, TRIGGER_PROGRAM};
 pub(crate) use self::lua::{LUA, POOL_SIZE, REJECTED_SUFFIX, REJECTION, SCRIPT_COMMENT};
 pub(crate) use self::power::NODE_POWER;
@@ -69,7 +70,7 @@ pub fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) {
         add_munged(cluster, machine, key);
     }
     if scenario.cluster.consensus == ConsensusMode::Light {
-        crate::light::begin(rng.child("light"));
+        crate::light::begin(&rng.child("light"), cluster.sites());
     }
     let spec = &scenario.cluster;
     let members = 1..=u64::from(spec.controllers.saturating_sub(spec.spare_controllers));

@@ -32,6 +32,8 @@ use crate::world::{self, MachineId, Nanos};
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// Slurm's `TCPTimeout`.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
+/// Slurm's clients follow reroutes without a limit or a pause, so this many count as a spin.
+const REROUTES_MAX: u32 = 1_000;
 /// Node states that `scontrol update` sends (slurm.h, `NODE_STATE_*`).
 const NODE_STATE_DOWN: u32 = 1;
 const NODE_STATE_RESUME: u32 = 1 << 8;
@@ -62,17 +64,30 @@ pub(super) struct SlurmClient<E: Env> {
     pub(super) uid: u32,
 }
 
+/// The addresses of a site's controllers.
+fn controllers_of(site: usize) -> Vec<SocketAddr> {
+    let cluster = crate::cluster::current().expect("clients are started within a cluster");
+    let addr = |machine: &MachineId| {
+        SocketAddr::new(world::with(|w| w.machine(*machine).ip), cluster.client_port)
+    };
+    cluster.controllers_of(site).iter().map(addr).collect()
+}
+
+/// The controller to which a reply reroutes its request.
+fn rerouted_to(reply: &Message) -> Option<SocketAddr> {
+    let Message::ResponseSlurmRerouteMsg(reroute) = reply else { return None };
+    let cluster = reroute.working_cluster_rec.as_ref()?;
+    let host = cluster.control_host.as_deref()?;
+    let named = || world::with(|w| Some(w.machine(w.machine_named(host)?).ip));
+    Some(SocketAddr::new(host.parse().ok().or_else(named)?, cluster.control_port.try_into().ok()?))
+}
+
 impl<E: Env> SlurmClient<E> {
     /// Creates a client. `number` selects its Slurm release and its first controller.
     pub(super) fn new(env: E, number: u32, uid: u32) -> Self {
-        let cluster = crate::cluster::current().expect("clients are started within a cluster");
-        let addr = |machine: &MachineId| {
-            SocketAddr::new(world::with(|w| w.machine(*machine).ip), cluster.client_port)
-        };
-        let addrs = cluster.controllers.iter().map(addr).collect();
         let releases = Release::ALL;
         let release = releases[number as usize % releases.len()];
-        Self { env, addrs, next: number as usize, release, uid }
+        Self { env, addrs: controllers_of(0), next: number as usize, release, uid }
     }
 
     pub(super) async fn frame(&self, message: &Message) -> Option<Vec<u8>> {
@@ -118,9 +133,19 @@ impl<E: Env> SlurmClient<E> {
         reply
     }
 
+    /// Sends a request, and follows reroutes to other clusters as Slurm's clients do.
     pub(super) async fn ask(&mut self, message: &Message) -> Option<Message> {
         let bytes = self.frame(message).await?;
-        self.exchange(&bytes).await
+        let mut reply = self.exchange(&bytes).await?;
+        let mut hops = 0;
+        while let Some(addr) = rerouted_to(&reply) {
+            hops += 1;
+            assert!(hops < REROUTES_MAX, "a request is rerouted in a loop");
+            flurm_base::sometimes!("a client was rerouted to another cluster");
+            let bytes = self.frame(message).await?;
+            reply = self.call_addr(addr, &bytes).await?;
+        }
+        Some(reply)
     }
 }
 
@@ -391,6 +416,10 @@ impl<E: Env> ClientApi for SlurmClient<E> {
         edit: &'a (dyn Fn(&mut JobDesc) + Sync),
     ) -> ClientFuture<'a, Option<Prepared>> {
         Box::pin(self.make(wanted, edit))
+    }
+
+    fn select_site(&mut self, site: usize) {
+        self.addrs = controllers_of(site);
     }
 
     fn request<'a>(&'a mut self, message: &'a Message) -> ClientFuture<'a, Option<Message>> {

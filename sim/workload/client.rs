@@ -118,6 +118,9 @@ pub trait ClientApi: Send {
         self.prepare(wanted)
     }
 
+    /// Sends further requests to another cluster of the world, counted from 0.
+    fn select_site(&mut self, _site: usize) {}
+
     /// Sends any message to a controller once, and returns the reply if one arrives. After no reply
     /// or a transient refusal, the next request goes to another controller.
     fn request<'a>(&'a mut self, _message: &'a Message) -> ClientFuture<'a, Option<Message>> {

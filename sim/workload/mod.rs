@@ -7,6 +7,7 @@ mod audit;
 mod broadcast_files;
 mod change_controllers;
 mod client;
+mod federation;
 mod flood_requests;
 mod follow_events;
 mod hang_up;
@@ -40,6 +41,7 @@ use std::sync::Arc;
 use flurm_base::Rng;
 use serde::{Deserialize, Deserializer};
 
+pub(crate) use federation::{LOCAL_WORK, VIABLE_SITES};
 pub(crate) use follow_events::{EVENTS_READ, Reading};
 pub(crate) use lifecycle::{RECOVERED, UNFINISHED, check_ownership, note_refusal};
 pub(crate) use submit_for_devices::DEVICES;
@@ -79,6 +81,11 @@ pub trait Workload: Debug + Send + Sync {
 
     /// Whether light worlds cannot run it.
     fn needs_full_world(&self) -> bool {
+        false
+    }
+
+    /// Whether a world of one cluster cannot run it.
+    fn needs_several_clusters(&self) -> bool {
         false
     }
 
@@ -151,6 +158,8 @@ kinds! {
     "submit_urgent" => submit_urgent::SubmitUrgent,
     "submit_twice" => submit_twice::SubmitTwice,
     "submit_placed" => submit_placed::SubmitPlaced,
+    "create_federation" => federation::CreateFederation,
+    "submit_federated" => federation::SubmitFederated,
     "submit_limited" => policy::SubmitLimited,
     "submit_varied" => policy::SubmitVaried,
     "submit_across_switches" => policy::SubmitAcrossSwitches,
@@ -228,6 +237,10 @@ fn record(lane: &str, effect: Effect) {
     world::with(|w| {
         let text = match &effect {
             Effect::Listed { jobs, .. } => format!("client sees {} jobs", jobs.len()),
+            Effect::SiteListed { site, jobs, .. } => {
+                let states = jobs.iter().map(|it| (it.job, crate::oracle::state_name(it.state)));
+                format!("client sees on site {site}: {:?}", states.collect::<Vec<_>>())
+            }
             Effect::Audited(audits) => {
                 let counts = audits.iter().map(|(_, audit)| Some(audit.as_ref()?.attempts.len()));
                 format!("the stores have {:?} job records", counts.collect::<Vec<_>>())

@@ -52,7 +52,11 @@ impl Workload for ReadQueue {
                     ctx.pause(pause).await;
                 }
                 let asked = world::with(|w| w.now());
-                if let Response::Answer(jobs) = ctx.api.list().await {
+                let listing = match super::federation::sites() {
+                    1 => ctx.api.list().await,
+                    _ => ctx.list_sites().await,
+                };
+                if let Response::Answer(jobs) = listing {
                     times = 1 + jobs.len() as u64 / LONG;
                     ctx.tell(Effect::Listed { client: ctx.client, asked, jobs });
                 }

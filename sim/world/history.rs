@@ -271,6 +271,16 @@ pub enum Effect {
         /// The listed jobs.
         jobs: Vec<SeenJob>,
     },
+    /// A client read the queue of one cluster of several. A [`Effect::Listed`] with the records of
+    /// all clusters follows if each has answered.
+    SiteListed {
+        /// The cluster, counted from 0.
+        site: usize,
+        /// When the request was sent.
+        asked: Nanos,
+        /// The listed jobs.
+        jobs: Vec<SeenJob>,
+    },
     /// A client sends an order.
     Ordering(Order),
     /// An order was answered, or given up.
@@ -361,6 +371,8 @@ pub struct History {
     pub(crate) starts_at_s: i64,
     /// Whether the scenario sets `MinJobAge`, so that finished jobs leave the queue.
     pub(crate) purges: bool,
+    /// The cluster of each node; empty unless there are several.
+    pub(crate) sites: BTreeMap<MachineId, usize>,
 }
 
 impl History {
@@ -380,6 +392,11 @@ impl History {
     /// A machine's name.
     pub fn machine_name(&self, id: MachineId) -> &str {
         self.machines.get(&id).map_or("?", |(name, _, _)| name)
+    }
+
+    /// The cluster of a node, counted from 0.
+    pub(crate) fn site_of(&self, node: MachineId) -> usize {
+        self.sites.get(&node).copied().unwrap_or(0)
     }
 
     /// True wall time at `at`, in seconds since the epoch.

@@ -8,6 +8,7 @@ mod allocation;
 mod alter;
 mod checkers;
 mod dump;
+mod federation;
 mod fence;
 mod histories;
 mod history;

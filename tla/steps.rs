@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{
     Cluster, Command, Job, JobChanges, JobFlags, NodeName, NodeStateChange, PowerStep,
-    PriorityChange, RequeueFlags, Start, TaskAct,
+    PriorityChange, RequeueFlags, Start, TaskAct, origin_of,
 };
 
 use crate::job_view::JobView;
@@ -106,11 +106,17 @@ impl Steps {
     ) -> Vec<(JobId, Step)> {
         let command =
             if let Command::WithUsage { report, .. } = command { report } else { command };
+        let command = command.without_clusters();
         let changed = self.changed(cluster, look);
         let mut steps = Vec::new();
         // The specification has no cron jobs, which are pending again once they have ended.
         let is_cron = |id: JobId| cluster.job(id).is_some_and(|job| job.spec.cron.is_some());
-        for id in changed.iter().filter(|id| !is_cron(**id)) {
+        // `Federation.tla` covers the changes that peers cause, and copies, which come and go.
+        let is_federation_step = |id: JobId| {
+            let stays = self.known.contains_key(&id) && cluster.job(id).is_some();
+            matches!(command, Command::OfFederation { .. }) || origin_of(id) != 0 && !stays
+        };
+        for id in changed.iter().filter(|id| !is_cron(**id) && !is_federation_step(**id)) {
             self.steps_of(*id, command, cluster, &mut steps);
         }
         for id in changed {
@@ -118,7 +124,9 @@ impl Steps {
                 Some(job) => drop(self.known.insert(id, Known::of(job))),
                 None => drop(self.known.remove(&id)),
             }
-            self.highest = self.highest.max(id.0);
+            if origin_of(id) == 0 {
+                self.highest = self.highest.max(id.0);
+            }
         }
         if let Command::NodeRegistered { node, facts, .. } = command {
             self.boots.insert(node.clone(), facts.boot);

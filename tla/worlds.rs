@@ -8,6 +8,7 @@ use crate::accounting::Accounting;
 use crate::allocation::Allocation;
 use crate::checkers::Tools;
 use crate::dump::Graph;
+use crate::federation::Federation;
 use crate::fence::Fence;
 use crate::job_life::JobLife;
 use crate::manifest::Check;
@@ -26,6 +27,8 @@ pub(crate) enum AnyWorld {
     Allocation(Box<Allocation>),
     /// Of `JobLife.tla`.
     JobLife(Box<JobLife>),
+    /// Of `Federation.tla`.
+    Federation(Box<Federation>),
     /// Of `Fence.tla`.
     Fence(Box<Fence>),
     /// Of `Upgrade.tla`.
@@ -54,6 +57,10 @@ impl AnyWorld {
                 let world = constants(&config).and_then(JobLife::new).map_err(context)?;
                 Ok(Self::JobLife(Box::new(world)))
             }
+            "Federation" => {
+                let world = constants(&config).and_then(Federation::new).map_err(context)?;
+                Ok(Self::Federation(Box::new(world)))
+            }
             "Fence" => {
                 let world = constants(&config).and_then(Fence::new).map_err(context)?;
                 Ok(Self::Fence(Box::new(world)))
@@ -75,6 +82,7 @@ impl AnyWorld {
             Self::Accounting(world) => graph_of(*world),
             Self::Allocation(world) => graph_of(*world),
             Self::JobLife(world) => graph_of(*world),
+            Self::Federation(world) => graph_of(*world),
             Self::Fence(world) => graph_of(*world),
             Self::Upgrade(world) => graph_of(*world),
         }
@@ -87,6 +95,7 @@ impl AnyWorld {
             Self::Accounting(world) => departs(*world, spec),
             Self::Allocation(world) => departs(*world, spec),
             Self::JobLife(world) => departs(*world, spec),
+            Self::Federation(world) => departs(*world, spec),
             Self::Fence(world) => departs(*world, spec),
             Self::Upgrade(world) => departs(*world, spec),
         }

@@ -220,6 +220,7 @@ impl Cluster {
         own.into_iter().flatten().for_each(|id| self.forget_sibling(at, id, peer, events));
         self.federation.peers.remove(&peer);
         self.federation.awaited &= !member_bit(peer);
+        self.touch_own_jobs(at, events);
     }
 
     fn leave_federation(&mut self, at: Time, own: u8, events: &mut Events) {

@@ -291,7 +291,9 @@ impl Cluster {
                 Peer { controllers: std::mem::take(&mut state.controllers), ..Peer::default() };
             self.federation.awaited |= membership::member_bit(peer);
         }
-        self.touch_own_jobs(at, events);
+        for id in self.federation.jobs_of(federation.own) {
+            self.mark_recovered(at, id, events);
+        }
     }
 
     fn touch_own_jobs(&mut self, at: Time, events: &mut Events) {

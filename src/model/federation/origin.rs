@@ -125,6 +125,12 @@ impl Cluster {
         }
     }
 
+    pub(super) fn mark_recovered(&mut self, at: Time, id: JobId, events: &mut Events) {
+        if let Some((generation, origin)) = self.origin(id) {
+            self.put_origin(at, id, (generation, Origin { is_recovered: true, ..origin }), events);
+        }
+    }
+
     /// The other cluster that has, or ended the job with, its grant.
     pub fn remote_holder(&self, id: JobId) -> Option<u8> {
         let holder = self.federated(id)?.origin()?.holder?;
@@ -173,10 +179,19 @@ impl Cluster {
         };
         if is_requeued {
             generation += 1;
-            let (clusters, defaults, viable) = (origin.clusters, origin.defaults, origin.viable);
-            let attempt_generation = generation;
-            origin = Origin { clusters, defaults, viable, attempt_generation, ..Origin::default() };
+            origin = Origin {
+                holder: None,
+                cancel: None,
+                declined: 0,
+                is_offered: false,
+                is_unfenced: false,
+                ..origin
+            };
         }
+        if job.base.is_terminal() {
+            origin.attempt_generation = generation + 1;
+        }
+        origin.is_recovered &= self.federation.awaited != 0;
         if matches!(job.base, JobBase::Running | JobBase::Suspended) {
             origin.holder = Some(federation.own);
         }
@@ -188,11 +203,14 @@ impl Cluster {
             let viable = federation.viable(origin.clusters.as_deref(), constraint);
             (origin.viable, origin.declined) = (viable.unwrap_or(origin.viable), 0);
         }
-        let is_awaiting = is_free && origin.viable & self.federation.awaited != 0;
+        let is_awaiting = is_free && origin.is_recovered;
         let is_unplaced = is_ready && origin.viable & !origin.declined == 0;
         let is_offered = is_ready && !is_awaiting && !is_unplaced;
         generation += u32::from(is_offered && !origin.is_offered);
         origin.is_offered = is_offered;
+        if is_unplaced {
+            origin.declined = 0;
+        }
         let runs_here = origin.viable & !origin.declined & member_bit(federation.own) != 0;
         let is_granted_away = origin.holder.is_some_and(|holder| holder != federation.own)
             && (job.start.is_some() || !planted::is("model_origin_starts_granted_jobs"));
@@ -359,7 +377,14 @@ impl Cluster {
             Stage::Cancelled(uid) if reported >= origin.attempt_generation => Some(*uid),
             _ => origin.cancel.filter(|_| origin.holder.is_none()),
         };
+        let was_busy = matches!(stage, Stage::Cancelled(_) | Stage::Returned(_) | Stage::Ended(_));
+        let is_repeated =
+            was_busy && reported < generation && origin.is_offered && cancel.is_none();
         self.put_origin(at, id, (generation, origin), events);
+        // The sibling may have skipped the offer while it owed this report.
+        if let Some(record) = self.federated(id).filter(|_| is_repeated).cloned() {
+            self.federation.put(id, record, true);
+        }
         if let Some(uid) = cancel {
             // A job that has ended meanwhile needs no cancellation.
             _ = self.kill(at, id, Actor { uid, privileged: false }, SIGKILL, 0, events);
@@ -433,7 +458,11 @@ impl Cluster {
                 self.change_job(at, id, |job, _| hold_unplaced(job, &text));
             }
         }
+        let cancel = origin.cancel.filter(|_| origin.holder.is_none());
         self.put_origin(at, id, (generation, origin), events);
+        if let Some(uid) = cancel {
+            _ = self.kill(at, id, Actor { uid, privileged: false }, SIGKILL, 0, events);
+        }
     }
 
     /// Turns a job of a cluster that leaves its federation into a local one.

@@ -7,7 +7,10 @@ use super::exchange::{BatchEntry, JobBatch, Notice, Position};
 use super::membership::{job_ids_of, member_bit, origin_of};
 use super::record::Stage;
 use crate::cluster::apply::Events;
-use crate::{Cluster, Reply};
+use crate::{Cluster, Job, Reply};
+
+/// No job has that many offers; a report of a later one is ignored.
+const GENERATION_MAX: u32 = u32::MAX / 2;
 
 impl Peer {
     /// Whether a batch is older than one that was applied.
@@ -32,6 +35,10 @@ impl Cluster {
         }
         // A job that the lost history started must be gone before its grant is returned.
         if known.is_ahead_of(batch) || self.awaited_nodes().len() > 0 {
+            return None;
+        }
+        let acknowledges_too_much = self.acknowledged_by(batch) > self.federation.clock.cursor;
+        if acknowledges_too_much || batch.through > batch.clock.cursor {
             return None;
         }
         if known.must_restart(batch) {
@@ -65,6 +72,11 @@ impl Cluster {
     ) -> Reply {
         let Some(after) = self.wanted_after(peer, batch) else { return Reply::Stale };
         let mut state = self.federation.peers[&peer].clone();
+        // First, because an offer replaces only a copy whose report is acknowledged.
+        let acknowledged = self.acknowledged_by(batch);
+        self.drop_reports(peer, state.acknowledged, acknowledged);
+        state.acknowledged = state.acknowledged.max(acknowledged);
+        self.federation.peers.insert(peer, state.clone());
         if state.must_restart(batch) {
             flurm_base::sometimes!(
                 state.position.cursor > 0,
@@ -85,9 +97,6 @@ impl Cluster {
                 self.touch_own_jobs(at, events);
             }
         }
-        let acknowledged = self.acknowledged_by(batch);
-        self.drop_reports(peer, state.acknowledged, acknowledged);
-        state.acknowledged = state.acknowledged.max(acknowledged);
         self.federation.peers.insert(peer, state);
         Reply::Done
     }
@@ -96,6 +105,9 @@ impl Cluster {
     fn apply_entry(&mut self, at: Time, peer: u8, entry: &BatchEntry, events: &mut Events) -> bool {
         let (id, generation) = (entry.job, entry.generation);
         match &entry.notice {
+            // The report must find the recovered job after its cleanup, or both would run.
+            Notice::Report(Stage::Started(_)) if self.is_recovering(peer, id) => return false,
+            Notice::Report(_) if generation > GENERATION_MAX => {}
             Notice::Report(stage) => self.on_report(at, peer, (id, generation), stage, events),
             // Only a job's origin decides about it.
             _ if origin_of(id) != peer => {}
@@ -106,6 +118,12 @@ impl Cluster {
             Notice::Withdraw => self.drop_if_unstarted(at, id, events),
         }
         true
+    }
+
+    /// Whether a job from before a recovery has nodes here, while `peer` has yet to report.
+    fn is_recovering(&self, peer: u8, id: JobId) -> bool {
+        let has_nodes = |job: &Job| !job.base.is_terminal() && !job.is_pending_without_nodes();
+        self.federation.awaited & member_bit(peer) != 0 && self.jobs.get(&id).is_some_and(has_nodes)
     }
 
     /// Drops the acknowledged reports that have no job.

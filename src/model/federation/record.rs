@@ -41,8 +41,10 @@ pub struct Origin {
     pub(super) refusal: String,
     /// Whether siblings should have a copy.
     pub(super) is_offered: bool,
-    /// The first generation of the current attempt.
+    /// The first generation since the job last ended. Earlier cancellations are void.
     pub(super) attempt_generation: u32,
+    /// It is from before a recovery, so a peer that has not reported since may run it.
+    pub(super) is_recovered: bool,
     /// The member that has the grant.
     pub holder: Option<u8>,
     /// The user who cancelled it while another cluster had the grant.

@@ -64,11 +64,11 @@ impl Cluster {
 
     /// Removes the job of a copy that holds no nodes.
     pub(super) fn remove_copy(&mut self, at: Time, id: JobId, events: &mut Events) {
-        if self.jobs.contains_key(&id) {
-            self.change_job(at, id, |job, _| job.flags.set(JobFlags::REVOKED, true));
-            self.remove_job(at, id);
-            events.extend([Event::JobChanged(id), Event::JobPurged(id)]);
-        }
+        let Some(spec) = self.jobs.get(&id).map(|job| job.spec.clone()) else { return };
+        self.change_job(at, id, |job, _| job.flags.set(JobFlags::REVOKED, true));
+        self.remove_job(at, id);
+        events.extend([Event::JobChanged(id), Event::JobPurged(id)]);
+        self.evaluate_singleton(at, &spec, events);
     }
 
     pub(super) fn drop_if_unstarted(&mut self, at: Time, id: JobId, events: &mut Events) {

@@ -319,6 +319,46 @@ fn a_recovered_origin_finds_the_job_that_it_had_granted() {
 }
 
 #[test]
+fn a_recovered_origin_waits_for_its_own_cleanup_before_it_reads_a_start() {
+    let mut grid = Grid::new();
+    let job = grid.submit(1, |_| {});
+    assert!(grid.tries(1, job));
+    grid.on(1).requeues(job);
+    let backup = grid.on(1).clone();
+    grid.on(1).epilog(job, "n1");
+    grid.sync();
+    grid.on(2).passes(600);
+    grid.runs_on(2, job);
+    *grid.on(1) = backup;
+    let kit = grid.on(1);
+    kit.passes(600);
+    kit.apply(&Command::OfCluster {
+        at: kit.now,
+        act: ClusterAct::BeginEpoch(NewEpoch::default()),
+    });
+    let attempt = kit.attempt(job);
+    kit.registers("n1", &[(job, attempt)]);
+    grid.sync();
+    grid.on(1).epilog(job, "n1");
+    grid.sync();
+    assert_eq!((grid.cluster(1).remote_holder(job), grid.copies(job)), (Some(2), vec![2]));
+}
+
+#[test]
+fn inactive_and_draining_clusters_refuse_submissions() {
+    let mut grid = Grid::new();
+    let job = grid.submit(1, |_| {});
+    let draining = member_states::ACTIVE | member_states::DRAIN;
+    for (state, starts) in [(member_states::INACTIVE, false), (draining, true)] {
+        let mut next = federation(1);
+        next.members.get_mut(&1).unwrap().state = state;
+        grid.act(1, FederationAct::Membership(Some(next)));
+        assert_eq!(grid.on(1).try_submit(spec()).unwrap_err().errno, Errno::SubmissionsDisabled);
+        assert_eq!(grid.tries(1, job), starts);
+    }
+}
+
+#[test]
 fn dependencies_and_singletons_wait_for_other_clusters() {
     let mut grid = Grid::new();
     let first = grid.submit(1, |_| {});

@@ -159,7 +159,7 @@ impl Cluster {
             assert!(attempt > job.attempt, "attempt IDs must increase");
             job.attempt = attempt;
             job.base = JobBase::Pending;
-            job.flags.set(JobFlags::LAUNCH_FAILED, false);
+            job.flags.set(JobFlags::LAUNCH_FAILED | JobFlags::REVOKED, false);
             job.submit = at;
             job.priority = priority;
             job.allocation = None;

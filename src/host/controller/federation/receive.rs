@@ -105,6 +105,7 @@ pub(super) async fn apply<E: Env>(
     let deadline = controller.env().clock().monotonic() + ADMISSION_MAX;
     let mut entries = std::mem::take(&mut batch.entries);
     entries.retain(|entry| entry.changed > after);
+    batch.after = batch.after.max(after);
     for mut entry in entries {
         if controller.env().clock().monotonic() > deadline {
             batch.through = entry.changed - 1;

@@ -14,7 +14,7 @@ use crate::auth::Verified;
 use crate::auth::munge::UID_ANY;
 use crate::controller::state::Controller;
 use crate::net::frame_io::write_frame;
-use crate::net::rpc::exchange_frame;
+use crate::net::rpc::{RpcError, exchange_frame};
 
 /// A message type that Slurm does not have.
 pub(crate) const MSG_TYPE: u16 = 0xF101;
@@ -22,6 +22,7 @@ pub(crate) const MSG_TYPE: u16 = 0xF101;
 const FRAME_RELEASE: Release = Release::V24_11;
 /// Timeout of a call. The receiver's admission of a batch takes at most a part of it.
 pub(super) const CALL_MAX: Duration = Duration::from_secs(5);
+const NOT_FLURM: &str = "a federation cannot include a cluster that runs slurmctld";
 const OK: u8 = 0;
 const FAILED: u8 = 1;
 
@@ -73,14 +74,13 @@ pub(super) async fn call<E: Env>(
     let addr = controller.setup().resolve(host, *port).await?;
     let bytes = signed(controller, &request.encode()).await?;
     let reply = exchange_frame(controller.env(), addr, &bytes, CALL_MAX).await;
-    let reply = reply.map_err(|error| error.to_string())?;
-    let reply = frame::split(&reply).ok().filter(|frame| frame.header.msg_type == MSG_TYPE);
-    let reply = reply.ok_or_else(|| {
-        format!(
-            "{addr} refused the call: it has another key, or is not a flurmctld that supports \
-             federations; a federation cannot include slurmctld"
-        )
+    let reply = reply.map_err(|error| match error {
+        RpcError::NoReply(text) => format!("{text}; {NOT_FLURM}"),
+        other => other.to_string(),
     })?;
+    let reply = frame::split(&reply).ok().filter(|frame| frame.header.msg_type == MSG_TYPE);
+    let reply =
+        reply.ok_or_else(|| format!("{addr} refused the call; check the keys; {NOT_FLURM}"))?;
     let auth = controller.setup().storage_auth();
     let sender = auth.verify(reply.auth.as_ref(), MSG_TYPE, reply.body).await;
     check_sender(controller, &sender.map_err(|error| format!("reply of {addr}: {error}"))?)?;

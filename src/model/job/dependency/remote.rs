@@ -180,6 +180,19 @@ impl Cluster {
         }
     }
 
+    /// Evaluates the first singleton that a removed job may have blocked.
+    pub(crate) fn evaluate_singleton(
+        &mut self,
+        at: Time,
+        removed: &crate::JobSpec,
+        events: &mut Events,
+    ) {
+        let waiting = self.index.dependents.by_name.get(&(removed.uid, removed.name.clone()));
+        if let Some(id) = waiting.and_then(|jobs| jobs.get_min().copied()) {
+            self.evaluate_dependencies(at, id, events);
+        }
+    }
+
     /// Evaluates the first singleton of each name, after the members have changed.
     pub(crate) fn evaluate_singletons(&mut self, at: Time, events: &mut Events) {
         let names = self.index.dependents.by_name.values();

@@ -64,7 +64,7 @@ pub fn decide(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
 }
 
 fn admit(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
-    if let Some(elsewhere) = crate::federation::routing::reroute(request, cluster) {
+    if let Some(elsewhere) = crate::federation::reroute(request.message, request.release, cluster) {
         return Action::Reply(elsewhere);
     }
     let view = ViewContext::new(cluster, now);

@@ -10,7 +10,7 @@ use super::view::cluster_record;
 use crate::job::target::Target;
 use crate::job::update::target_of;
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Request};
+use crate::request::{Decision, ReplyKind};
 
 const SIGKILL: u16 = 9;
 
@@ -79,11 +79,11 @@ fn destination(cluster: &Cluster, id: JobId, kind: Kind) -> Option<u8> {
 }
 
 /// The reply to a request about a job that another cluster controls.
-pub(crate) fn reroute(request: &Request<'_>, cluster: &Cluster) -> Option<Message> {
+pub fn reroute(message: &Message, release: u16, cluster: &Cluster) -> Option<Message> {
     let federation = cluster.federation()?;
-    let (id, kind) = subject(request.message, cluster)?;
+    let (id, kind) = subject(message, cluster)?;
     let member = destination(cluster, id, kind)?;
-    let record = cluster_record(cluster, federation, member, request.release);
+    let record = cluster_record(cluster, federation, member, release);
     let is_up = cluster.peer(member).is_some_and(|peer| !peer.is_down);
     let Some(record) = record.filter(|record| is_up && record.control_port != 0) else {
         let name = federation.names(member_bit(member));

@@ -62,7 +62,7 @@ pub(crate) fn put_siblings(cluster: &Cluster, job: &Job, info: &mut JobInfo) {
         None => return,
     };
     let names = |set| (set != 0).then(|| federation.names(set).as_str().into());
-    info.fed_origin_str = names(origin);
+    (info.has_fed, info.fed_origin_str) = (true, names(origin));
     (info.fed_siblings_viable, info.fed_siblings_viable_str) = (viable, names(viable));
     (info.fed_siblings_active, info.fed_siblings_active_str) = (active, names(active));
 }

@@ -209,13 +209,21 @@ pub(super) fn log_refusal(caller: Identity, message: &Message, reply: &Message) 
 /// Checks the request limits and the permission table, as far as that needs no lookup.
 ///
 /// # Errors
-/// The refusal.
+/// The refusal, or the reply that sends the client to another cluster.
 pub(super) fn admit(
     sender: &Forwarded,
     message: &Message,
     cluster: &Cluster,
 ) -> Result<(), Box<Message>> {
-    let refusal = flurm_ctld::exceeded_limit(message, sender.key(), cluster).or_else(|| {
+    // An update is authorized against its job, which only another cluster may have.
+    let elsewhere = || match message {
+        Message::RequestUpdateJob(_) => {
+            flurm_ctld::federation::reroute(message, sender.release, cluster)
+        }
+        _ => None,
+    };
+    let refusal = flurm_ctld::exceeded_limit(message, sender.key(), cluster);
+    let refusal = refusal.or_else(elsewhere).or_else(|| {
         Some(flurm_ctld::authorize(sender.identity(), message, cluster).err()?.message())
     });
     refusal.map_or(Ok(()), |refusal| Err(Box::new(refusal)))

@@ -58,6 +58,7 @@ pub struct Cluster {
     pub controllers: u16,
     /// Number of nodes.
     pub nodes: u16,
+    first_node: u16,
     daemons: Daemons,
     accounting: Accounting,
     auth_slurm: bool,
@@ -106,15 +107,17 @@ impl Cluster {
         open(folder, 0o755);
         open(&folder.join("work"), 0o1777);
         let text = conf::slurm_conf(shape, folder, controller_port.first, node_port.first);
+        let first_node = conf::first_node(text.lines());
         fs::write(folder.join("slurm.conf"), text).expect("write slurm.conf");
         mixed::write_cgroup_conf(folder, shape.daemons);
-        for node in 1..=shape.nodes {
+        for node in first_node..first_node + shape.nodes {
             fs::create_dir_all(folder.join(format!("spool/n{node}"))).expect("make a spool");
         }
         let cluster = Self {
             folder: folder.to_owned(),
             controllers: shape.controllers,
             nodes: shape.nodes,
+            first_node,
             daemons: shape.daemons,
             accounting,
             auth_slurm: shape.auth_slurm,
@@ -143,6 +146,7 @@ impl Cluster {
             folder: folder.to_owned(),
             controllers: u16::try_from(count("c")).unwrap_or(u16::MAX),
             nodes: u16::try_from(count("n")).unwrap_or(u16::MAX),
+            first_node: conf::first_node(text.lines()),
             daemons,
             accounting: Accounting::recorded(text.lines(), daemons),
             auth_slurm: text.contains("AuthType=auth/slurm"),
@@ -236,9 +240,9 @@ impl Cluster {
             .collect()
     }
 
-    /// Names of its nodes: `n1`, `n2`, …
+    /// Names of its nodes: `n1`, `n2`, …, except in the later clusters of a [`Site`](crate::Site).
     pub fn node_names(&self) -> Vec<String> {
-        (1..=self.nodes).map(|number| format!("n{number}")).collect()
+        (0..self.nodes).map(|at| format!("n{}", self.first_node + at)).collect()
     }
 
     /// Names of all its daemons but munged, in the order in which they start.

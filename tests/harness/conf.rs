@@ -159,6 +159,14 @@ pub fn hostname() -> String {
     name.trim().split('.').next().unwrap_or_default().to_owned()
 }
 
+/// The start of a slurm.conf comment with the number of the first node, if that is not 1.
+pub(crate) const FIRST_NODE: &str = "# FirstNode=";
+
+/// The number of the first node of a configuration.
+pub(crate) fn first_node<'a>(mut lines: impl Iterator<Item = &'a str>) -> u16 {
+    lines.find_map(|line| line.strip_prefix(FIRST_NODE)?.parse().ok()).unwrap_or(1)
+}
+
 /// `n1`, or `n[1-9]`.
 fn range(prefix: &str, first: u16, count: u16) -> String {
     match count {
@@ -181,7 +189,7 @@ pub fn slurm_conf(shape: &Shape, folder: &Path, controller_port: u16, node_port:
     lines.extend(shape.lines.iter().map(|line| line.replace("FOLDER", &folder_name)));
     lines.push(format!(
         "NodeName={} NodeHostname={} NodeAddr=127.0.0.1 Port={} CPUs={} RealMemory={}{}",
-        range("n", 1, shape.nodes),
+        range("n", first_node(shape.lines.iter().map(String::as_str)), shape.nodes),
         hostname(),
         range("", node_port, shape.nodes),
         shape.cpus,

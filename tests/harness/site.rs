@@ -1,6 +1,8 @@
 //! Several clusters that share a MUNGE key, an accounting storage and a working directory.
 //!
 //! The first cluster runs munged and the storage. The others are in its `clusters` directory.
+//! Their nodes count from `n101`, `n201`, …: clients from 23.11 on look a name up in their own
+//! slurm.conf first, so the names must differ.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -49,7 +51,8 @@ impl Site {
         let text = fs::read_to_string(site.clusters[0].slurm_conf()).expect("read slurm.conf");
         let is_shared = |line: &&str| SHARED_KEYS.iter().any(|key| line.starts_with(key));
         for (at, name) in NAMES.iter().enumerate().take(shapes.len()).skip(1) {
-            let mut shape = named(at).accounting(Accounting::None);
+            let first_node = format!("{}{}", conf::FIRST_NODE, at * 100 + 1);
+            let mut shape = named(at).accounting(Accounting::None).line(first_node);
             for line in text.lines().filter(is_shared) {
                 if shape.lines.iter().all(|own| conf::key(own) != conf::key(line)) {
                     shape = shape.line(line);

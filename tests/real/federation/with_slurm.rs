@@ -15,8 +15,12 @@ fn flurmdbd_refuses_a_federation_with_slurmctld() {
     }
     let site = Site::start(&[shape(), shape().real()]);
     let root = site.cluster("alpha").client().release(slurm_release());
-    let refusal = sh(&root, "sacctmgr -i add federation union clusters=alpha,beta").refused();
-    assert!(refusal.contains("its controller is slurmctld"), "{refusal}");
+    // sacctmgr prints the storage's explanation only as a debug message.
+    let refusal = sh(&root, "sacctmgr -vvi add federation union clusters=alpha,beta").refused();
+    let log = fs::read_to_string(site.cluster("alpha").log("dbd")).unwrap();
+    for text in [refusal, log] {
+        assert!(text.contains("its controller is slurmctld"), "{text}");
+    }
     assert_eq!(sh(&root, "sacctmgr -nP show federation").ok(), "");
     site.assert_healthy();
 }

@@ -87,7 +87,15 @@ sim_determinism() {
 sim_planted() {
     find scenarios/negative -name '*.toml' | sort \
         | grep -vxFf <(printf 'scenarios/negative/%s.toml\n' "${slow_to_catch[@]}") \
-        | simulated xargs -n 1 -P 2 "$simulator" run --jobs 1 --keep-going
+        | simulated xargs -n 1 -P 2 "$simulator" run --jobs 1 --keep-going && readme_replay_fails
+}
+# A change of timing can make the README's seed pass.
+readme_replay_fails() {
+    local command
+    read -ra command < <(grep -m 1 '^ci/replay scenarios/negative/' README.md)
+    [[ "$(FLURM_SIM="$simulator" "${command[@]}")" == *" failed: job_exists_once "* ]] && return
+    echo "the README's replay finds no bug; choose another seed, and regenerate its picture"
+    return 1
 }
 sim_engines() {
     simulated "$simulator" compare-engines "${compared[@]}" --seeds "$seeds_engines" \

@@ -83,7 +83,7 @@ fn report_backlog(files: Files<'_>, findings: &mut Findings) -> Result<(), State
     {
         findings.lost(
             format!("federation {name}"),
-            "federations are not supported; remove the cluster from it with sacctmgr",
+            "federated jobs are not imported; remove the cluster from it with sacctmgr",
         );
     }
     for name in file::BURST_BUFFERS {

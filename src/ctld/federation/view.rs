@@ -1,6 +1,6 @@
 //! The federation in replies: `scontrol show federation`, and the siblings of a job.
 
-use flurm_model::{Cluster, Federation, Job, Role, member_bit, origin_of};
+use flurm_model::{Cluster, Federation, Job, Role, Stage, member_bit, origin_of};
 use flurm_wire::records::JobInfo;
 use flurm_wire::{Message, dbd};
 
@@ -57,6 +57,10 @@ pub(crate) fn put_siblings(cluster: &Cluster, job: &Job, info: &mut JobInfo) {
     let origin = member_bit(origin_of(job.id));
     let (viable, active) = match cluster.federated(job.id).map(|record| &record.role) {
         Some(Role::Origin(state)) => (state.viable, state.active(federation.own)),
+        // Slurm shows the active siblings of a job that waits only on its origin.
+        Some(Role::Sibling(copy)) if matches!(copy.stage, Stage::Offered | Stage::Requested) => {
+            (copy.viable, 0)
+        }
         Some(Role::Sibling(copy)) => (copy.viable, copy.active),
         None if origin_of(job.id) == federation.own => (origin, origin),
         None => return,

@@ -58,6 +58,7 @@ pub(super) fn any_member_changes_a_pending_job(session: Session) {
     sh(&alpha, &format!("scancel --sibling=gamma {id}")).ok();
     session.pends_on(id, "alpha beta");
     session.shows("alpha", id, "siblingsviable,siblingsactive", "alpha,beta,gamma alpha,beta");
+    session.shows("beta", id, "siblingsviable,siblingsactive", "alpha,beta,gamma NA");
     sh(&beta, &format!("scancel {id}")).ok();
     session.pends_on(id, "");
     session.shows("alpha", id, "state", "CANCELLED");

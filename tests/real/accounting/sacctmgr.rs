@@ -41,6 +41,8 @@ fn transcript(client: &Client) -> Vec<Vec<String>> {
         let is_noise = |line: &&str| {
             line.is_empty()
                 || is_chance(line)
+                // sacctmgr prints this when a request takes five seconds.
+                || line.contains("Database is busy")
                 || omits_users && line.contains("U = ")
                 || reads_configuration && line.starts_with("sacctmgr: ")
         };

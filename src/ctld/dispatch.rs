@@ -14,6 +14,7 @@ use crate::access::job::{modifiable_target, owned_job};
 use crate::access::rpc::authorize;
 use crate::access::visibility::Visibility;
 use crate::admin::partition_update;
+use crate::federation::view as federation;
 use crate::job::admission::{check_access, submitter_of};
 use crate::job::kill;
 use crate::job::submit::batch_job;
@@ -194,9 +195,7 @@ fn route_other(
         Message::RequestDeletePartition(delete) => {
             partition_update::delete(caller, delete, cluster, now)?
         }
-        Message::RequestFedInfo => {
-            Decision::Reply(crate::federation::view::info(cluster, request.release))
-        }
+        Message::RequestFedInfo => Decision::Reply(federation::info(cluster, request.release)),
         Message::RequestTopoInfo(_) => Decision::Reply(view().switches()),
         Message::RequestLicenseInfo(msg) => {
             let updated = cluster.updated();

@@ -65,7 +65,7 @@ impl Cluster {
             Command::OfAssociations { at, act } => self.act_on_associations(*at, act, events),
             Command::OfOutbox { .. } | Command::OfCluster { .. } => self.maintain(command, events),
             Command::OfSiteFactor { at, act } => self.act_on_site_factor(*at, act, events),
-            Command::OfFederation { at, act } => self.act_on_federation(*at, act, events),
+            Command::OfFederation { .. } | Command::Purge { .. } => self.maintain(command, events),
             Command::WithUsage { .. } => Err(Refusal::from(Errno::NotSupported)),
             Command::Submit { at, key, by, spec } => self.submit(*at, *key, *by, spec, events),
             Command::Update { .. } | Command::Requeue { .. } | Command::Kill { .. } => {
@@ -81,7 +81,6 @@ impl Cluster {
             | Command::NodeFenced { .. }
             | Command::NodeDown { .. } => self.dispatch_reports(command, events),
             Command::EvaluateDependencies { at } => Ok(self.evaluate_deferred(*at, events)),
-            Command::Purge { at } => Ok(self.purge(*at, events)),
             Command::UpdateNode { .. }
             | Command::NodeRegistered { .. }
             | Command::NodeResponding { .. }
@@ -135,6 +134,8 @@ impl Cluster {
         match command {
             Command::OfOutbox { at, act } => self.act_on_outbox(*at, act),
             Command::OfCluster { at, act } => self.act_on_cluster(*at, act, events),
+            Command::OfFederation { at, act } => self.act_on_federation(*at, act, events),
+            Command::Purge { at } => Ok(self.purge(*at, events)),
             _ => unreachable!("not a maintenance command"),
         }
     }

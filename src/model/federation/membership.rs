@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
-use super::{Peer, State};
+use super::State;
 use crate::cluster::apply::{Events, Outcome};
 use crate::{Cluster, Errno, Event, Refusal, Reply};
 
@@ -199,7 +199,7 @@ impl Cluster {
             self.federation.begin_epoch(at);
         }
         for peer in next.into_iter().flat_map(Federation::peers) {
-            self.federation.peers.entry(peer).or_insert_with(Peer::default);
+            self.federation.peers.entry(peer).or_default();
         }
         *self.federation.membership = next.cloned();
         self.evaluate_singletons(at, events);

@@ -52,7 +52,7 @@ pub(crate) async fn admit<E: Env>(
         body: Vec::new(),
     };
     let prepared = contain_future(pin!(prepare(controller, &sender, &message))).await;
-    let prepared = prepared.map_err(internal_error).and_then(|prepared| prepared);
+    let prepared = prepared.map_err(|panic| text_of(&internal_error(panic)))?;
     let (resolved, Filtered { message, privileged, .. }) = prepared.map_err(|it| text_of(&it))?;
     let inputs = Inputs::new(&sender, release, resolved, LeaderView::own(controller));
     let work = move |message: &Message, cluster: &Cluster| inputs.decide(message, cluster);

@@ -81,11 +81,16 @@ pub(crate) async fn take_over<E: Env>(controller: &Controller<E>) -> Result<(), 
                 survey::ask(controller, leader.id, &Question::HandOver(own)).await;
             }
             let mut watch = raft.watch();
-            let _ = E::Rt::timeout(RETRY_PAUSE, watch.until(|now| now.leading().is_some())).await;
+            let elected = watch.until(|now| now.leading().is_some());
+            if let Ok(None) = E::Rt::timeout(RETRY_PAUSE, elected).await {
+                return Err("could not take over: this controller's Raft member has stopped");
+            }
         }
+        Ok(())
     };
     let late = "could not take over: there is no quorum, or this controller is not up to date";
-    E::Rt::timeout(controller.hold_max().duration(), attempts).await.map_err(|_| late.to_owned())
+    let outcome = E::Rt::timeout(controller.hold_max().duration(), attempts).await;
+    outcome.unwrap_or(Err(late)).map_err(str::to_owned)
 }
 
 /// Hands over, closes the client ports and finishes the requests in flight.

@@ -3,7 +3,7 @@
 use flurm_base::Span;
 use flurm_base::knob::Knob;
 use flurm_model::{Cluster, FederationAct, Position, Question};
-use flurm_rt::{AsyncRuntime, Clock, Env};
+use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
 
 use super::receive::{self, CONTROLLERS_MAX, QUESTIONS_MAX};
 use super::{commit, exchange_for, sender_of, transport};
@@ -67,8 +67,10 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64, peer: u8)
         let is_due = due <= now;
         if !is_due && !link.has_news() {
             let pause = E::Rt::sleep((due - now).duration());
-            E::Rt::select2(Box::pin(watch.changed()), Box::pin(pause)).await;
-            continue;
+            match E::Rt::select2(Box::pin(watch.changed()), Box::pin(pause)).await {
+                Select2::First(false) => return,
+                Select2::First(true) | Select2::Second(()) => continue,
+            }
         }
         if is_due {
             due = now + INTERVAL.get();

@@ -208,6 +208,11 @@ mod test_support {
             self
         }
 
+        pub(super) fn purging_after(mut self, seconds: u64) -> Self {
+            (self.history.purges, self.history.min_job_age_s) = (true, Some(seconds));
+            self
+        }
+
         pub(super) fn later(mut self, seconds: u64) -> Self {
             self.second += seconds;
             self

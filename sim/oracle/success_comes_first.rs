@@ -3,17 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Oracle;
-use crate::workload::AFTER_SUCCESS_OF;
-use crate::world::history::{Effect, Gone, History};
+use crate::workload::{ACCEPTS_PURGED, AFTER_SUCCESS_OF};
+use crate::world::history::{Answer, Effect, Gone, History};
 use crate::world::{Nanos, SECOND};
 
 /// A job with `afterok` starts only after the other job's last process has exited 0. Source:
-/// `--dependency` in sbatch(1). As in Slurm, a dependency on a purged job (`MinJobAge`) counts as
-/// met.
+/// `--dependency` in sbatch(1). As in Slurm 22.05, a client of that release may name a job that is
+/// already purged (`MinJobAge`), which counts as met.
 pub(super) struct SuccessComesFirst;
-
-/// A job that ended this long ago may have been purged.
-const PURGED_AFTER: Nanos = 240 * SECOND;
 
 impl Oracle for SuccessComesFirst {
     const NAME: &'static str = "success_comes_first";
@@ -22,8 +19,20 @@ impl Oracle for SuccessComesFirst {
         let mut waits: BTreeMap<&str, u32> = BTreeMap::new();
         let mut live: BTreeSet<u32> = BTreeSet::new();
         let mut last: BTreeMap<u32, (Nanos, Gone)> = BTreeMap::new();
+        // Submissions of 22.05, and when they were acknowledged.
+        let mut lenient: BTreeMap<&str, Nanos> = BTreeMap::new();
+        let age =
+            history.min_job_age_s.map(|secs| (secs * SECOND).saturating_sub(history.clocks_wrong));
         for (at, effect) in history.effects() {
             match effect {
+                Effect::Observed { who, what, .. } if what == ACCEPTS_PURGED => {
+                    lenient.insert(who, Nanos::MAX);
+                }
+                Effect::Submitted { key, answer: Answer::Accepted(_) } => {
+                    if let Some(accepted) = lenient.get_mut(key.as_str()) {
+                        *accepted = (*accepted).min(*at);
+                    }
+                }
                 Effect::Observed { who, what, value } if what == AFTER_SUCCESS_OF => {
                     waits.insert(who, u32::try_from(*value).unwrap_or(0));
                 }
@@ -32,7 +41,10 @@ impl Oracle for SuccessComesFirst {
                     let Some(job) = process.job else { continue };
                     if let Some(other) = other {
                         let ended = last.get(other).filter(|_| !live.contains(other));
-                        let old = ended.is_some_and(|(ended, _)| ended + PURGED_AFTER < *at);
+                        let accepted = process.key.as_deref().and_then(|key| lenient.get(key));
+                        let purged = ended.zip(age).map(|((ended, _), age)| ended + age);
+                        let old =
+                            purged.zip(accepted).is_some_and(|(purged, it)| purged <= *at.min(it));
                         let well = ended.is_some_and(|(_, how)| *how == Gone::Ended(0));
                         if !well && !old {
                             let text = format!("job {job} starts before job {other} succeeded");
@@ -74,5 +86,19 @@ mod tests {
         let live = pair().starts(&first).starts(&second);
         assert_eq!(live.verdict::<SuccessComesFirst>(), early);
         assert_eq!(pair().starts(&second).verdict::<SuccessComesFirst>(), early);
+    }
+
+    #[test]
+    fn only_a_client_of_22_05_may_name_a_purged_job() {
+        let (first, second) = (on(1, 7, "a"), on(2, 8, "a"));
+        let passes = |what: &str, submitted_after| {
+            let note = Effect::Observed { who: "k8".into(), what: what.to_owned(), value: 1 };
+            let failed = pair().purging_after(5).then(note).starts(&first).ends(&first, 256);
+            let history = failed.later(submitted_after).submitted("k8", Answer::Accepted(8));
+            history.later(500).starts(&second).verdict::<SuccessComesFirst>() == "fine"
+        };
+        assert!(passes(ACCEPTS_PURGED, 10));
+        assert!(!passes(ACCEPTS_PURGED, 0));
+        assert!(!passes("another note", 10));
     }
 }

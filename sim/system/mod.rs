@@ -175,3 +175,8 @@ fn start_workload_client<C: ClientApi + 'static>(
         spec.workload().start(ctx)
     })
 }
+
+/// The Slurm release that client `number` speaks.
+pub(crate) const fn release_of_client(number: u32) -> flurm_wire::Release {
+    flurm_wire::Release::ALL[number as usize % flurm_wire::Release::ALL.len()]
+}

@@ -85,8 +85,7 @@ fn rerouted_to(reply: &Message) -> Option<SocketAddr> {
 impl<E: Env> SlurmClient<E> {
     /// Creates a client. `number` selects its Slurm release and its first controller.
     pub(super) fn new(env: E, number: u32, uid: u32) -> Self {
-        let releases = Release::ALL;
-        let release = releases[number as usize % releases.len()];
+        let release = super::release_of_client(number);
         Self { env, addrs: controllers_of(0), next: number as usize, release, uid }
     }
 

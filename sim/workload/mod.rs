@@ -47,7 +47,8 @@ pub(crate) use lifecycle::{RECOVERED, UNFINISHED, check_ownership, note_refusal}
 pub(crate) use submit_for_devices::DEVICES;
 pub(crate) use submit_licensed::{LICENSES, LICENSES_IN_ALL};
 pub(crate) use submit_related::{
-    AFTER_SUCCESS_OF, ON_AN_EVEN_NODE, TASKS, TASKS_AT_ONCE, feature_of,
+    ACCEPTS_PURGED, AFTER_SUCCESS_OF, ON_AN_EVEN_NODE, TASKS, TASKS_AT_ONCE, feature_of,
+    note_dependency,
 };
 
 pub(crate) use submit_together::{COMPONENTS, component_name, is_het_follower};

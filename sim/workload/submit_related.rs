@@ -1,5 +1,6 @@
 //! Submits throttled arrays, `afterok` pairs and jobs with feature constraints.
 
+use flurm_wire::Release;
 use serde::Deserialize;
 
 use super::{ClientContext, JobRequest, Workload, one_client, pause, percent};
@@ -14,6 +15,8 @@ pub(crate) const TASKS: &str = "tasks of its array";
 pub(crate) const TASKS_AT_ONCE: &str = "tasks at once";
 /// Observation: the job ID in an `afterok` dependency.
 pub(crate) const AFTER_SUCCESS_OF: &str = "after success of";
+/// Observation: the client is of 22.05, whose dependency on a purged job counts as met.
+pub(crate) const ACCEPTS_PURGED: &str = "may depend on a purged job";
 /// Observation: the required feature, `even` (1) or `odd` (0).
 pub(crate) const ON_AN_EVEN_NODE: &str = "on an even node";
 
@@ -103,10 +106,18 @@ impl SubmitRelated {
         let first = self.job(ctx, format!("c{}-first{round}", ctx.client), fails);
         let Answer::Accepted(job) = self.submit(ctx, &first).await else { return };
         let key = format!("c{}-second{round}", ctx.client);
-        note(ctx, &key, AFTER_SUCCESS_OF, u64::from(job));
+        note_dependency(ctx, &key, job);
         let dependency = Some(format!("afterok:{job}"));
         let second = JobRequest { dependency, ..self.job(ctx, key, false) };
         let _checked_by_oracles = self.submit(ctx, &second).await;
+    }
+}
+
+/// Records that submission `key` has `afterok` on `job`.
+pub(crate) fn note_dependency(ctx: &ClientContext, key: &str, job: u32) {
+    note(ctx, key, AFTER_SUCCESS_OF, u64::from(job));
+    if crate::system::release_of_client(ctx.client) == Release::V22_05 {
+        note(ctx, key, ACCEPTS_PURGED, 1);
     }
 }
 

@@ -371,6 +371,8 @@ pub struct History {
     pub(crate) starts_at_s: i64,
     /// Whether the scenario sets `MinJobAge`, so that finished jobs leave the queue.
     pub(crate) purges: bool,
+    /// That setting, in seconds.
+    pub(crate) min_job_age_s: Option<u64>,
     /// The cluster of each node; empty unless there are several.
     pub(crate) sites: BTreeMap<MachineId, usize>,
 }

@@ -8,7 +8,7 @@ use super::{feature_of, sites};
 use crate::scenario::{CountRange, SpanRange};
 use crate::system::cluster_name;
 use crate::workload::{
-    AFTER_SUCCESS_OF, ClientContext, JobRequest, Response, Workload, one_client, pause, percent,
+    ClientContext, JobRequest, Response, Workload, note_dependency, one_client, pause, percent,
 };
 use crate::world::history::{Answer, Effect, Order};
 use crate::world::script::Plan;
@@ -214,7 +214,7 @@ impl User {
             Action::Depend => {
                 let mut dependent = self.request(format!("{key}-after"));
                 dependent.dependency = Some(format!("afterok:{job}"));
-                self.observe(&dependent.key, AFTER_SUCCESS_OF, job.into());
+                note_dependency(&self.ctx, &dependent.key, job);
                 let other = (origin + self.ctx.rng.index(1..sites())) % sites();
                 self.submit(other, dependent, true).await;
             }

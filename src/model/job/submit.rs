@@ -50,8 +50,7 @@ impl Cluster {
         let origin = self.federate(spec, clusters)?;
         let partitions = self.partitions_for(spec)?;
         let spec = self.resolve_spec(at, spec, &partitions)?;
-        let depends =
-            self.read_dependencies(None, spec.requests.dependency.as_deref().unwrap_or(""))?;
+        let depends = self.dependencies_of(&spec)?;
         let id = self.next_job_id()?;
         let mut job = self.new_job(at, id, by, spec, partitions);
         job.depends = depends.map(Box::new);
@@ -77,7 +76,7 @@ impl Cluster {
         self.check_job_count(spec)?;
         let partitions = self.partitions_for(spec)?;
         let spec = self.resolve_spec(at, spec, &partitions)?;
-        self.read_dependencies(None, spec.requests.dependency.as_deref().unwrap_or(""))?;
+        self.dependencies_of(&spec)?;
         Ok(spec)
     }
 
@@ -97,9 +96,13 @@ impl Cluster {
         }
         let partitions = self.partitions_for(spec)?;
         let spec = self.resolve_spec(at, spec, &partitions)?;
-        let depends =
-            self.read_dependencies(None, spec.requests.dependency.as_deref().unwrap_or(""))?;
+        let depends = self.dependencies_of(&spec)?;
         Ok((spec, partitions, depends))
+    }
+
+    fn dependencies_of(&self, spec: &JobSpec) -> Result<Option<crate::Dependencies>, Refusal> {
+        let text = spec.requests.dependency.as_deref().unwrap_or("");
+        self.read_dependencies(None, spec.client_release, text)
     }
 
     fn check_job_count(&self, spec: &JobSpec) -> Result<(), Refusal> {

@@ -46,7 +46,7 @@ impl Cluster {
             None => None,
         };
         let depends = match &changes.dependency {
-            Some(text) => Some(self.read_dependencies(Some(id), text)?),
+            Some(text) => Some(self.read_dependencies(Some(id), job.spec.client_release, text)?),
             None => None,
         };
         let redepends = depends.is_some();

@@ -16,6 +16,8 @@ use crate::{
 
 /// Maximum search depth for circular dependencies (`max_depend_depth`).
 const DEPTH_MAX: u32 = 10;
+/// The protocol version of Slurm 23.02, which refuses `afterok` and `afternotok` on an unknown job.
+const NEEDS_OUTCOME_SINCE: u16 = 39 << 8;
 
 /// Reverse index from dependency targets to the pending jobs that wait for them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -86,10 +88,12 @@ impl Job {
 }
 
 impl Cluster {
-    /// Parses and validates the dependencies of job `id`, which is `None` at submission.
+    /// Parses and validates the dependencies of job `id`, which is `None` at submission, and whose
+    /// client has protocol version `release`.
     pub(crate) fn read_dependencies(
         &self,
         id: Option<JobId>,
+        release: u16,
         text: &str,
     ) -> Result<Option<Dependencies>, Refusal> {
         let parsed = Dependencies::parse(text, self.settings.array_size_max())?;
@@ -102,11 +106,24 @@ impl Cluster {
             if id.is_some_and(|id| self.is_of(id, one.job)) {
                 return Err(Refusal::new(Errno::Dependency, "a job cannot depend on itself"));
             }
+            if release >= NEEDS_OUTCOME_SINCE && self.lacks_outcome(one) {
+                let text = format!("job {} is unknown, or ended more than MinJobAge ago", one.job);
+                return Err(Refusal::new(Errno::Dependency, text));
+            }
         }
         if id.is_some_and(|id| self.depends_on(&depends, id)) {
             return Err(Refusal::from(Errno::CircularDependency));
         }
         Ok(Some(depends))
+    }
+
+    /// Whether a condition is on the outcome of a job of which there is no record.
+    fn lacks_outcome(&self, one: &Dependency) -> bool {
+        matches!(one.kind, DependencyKind::AfterOk | DependencyKind::AfterNotOk)
+            && self.version() >= crate::CLUSTER_VERSION_FEDERATION
+            && !self.is_remote(one.job)
+            && !self.jobs.contains_key(&one.job)
+            && !self.index.arrays.contains_key(&one.job)
     }
 
     /// Whether `named` is the ID of job `id` or of its array.

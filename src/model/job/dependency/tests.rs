@@ -208,6 +208,19 @@ fn dependency_on_an_unknown_job_is_satisfied() {
 }
 
 #[test]
+fn the_outcome_of_an_unknown_job_is_refused_from_23_02_on() {
+    let mut kit = Kit::new(2);
+    let accepts = |kit: &mut Kit, client_release, text| {
+        kit.try_submit(JobSpec { client_release, ..after(text) }).is_ok()
+    };
+    assert!(accepts(&mut kit, 39 << 8, "afterok:4711"), "the rule of cluster version 18");
+    kit.apply(&crate::Command::OfCluster { at: kit.now, act: crate::ClusterAct::Finalize(19) });
+    let texts = ["afterok:4711", "afternotok:1:4711", "afterany:4711", "afterok:1"];
+    assert_eq!(texts.map(|text| accepts(&mut kit, 39 << 8, text)), [false, false, true, true]);
+    assert!(accepts(&mut kit, 38 << 8, "afterok:4711"));
+}
+
+#[test]
 fn dependencies_survive_a_snapshot() {
     let mut kit = Kit::new(2);
     let first = kit.submits();

@@ -191,13 +191,18 @@ fn install_machine_facts(machine: MachineId) {
     });
 }
 
-/// Starts all daemons.
-pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
+/// Tells the oracles the scenario's `MinJobAge`.
+fn record_purging(scenario: &Scenario) {
     let age = scenario.cluster.conf.iter().rev().find_map(|line| line.strip_prefix("MinJobAge="));
     world::with(|w| {
         w.history.purges = age.is_some();
         w.history.min_job_age_s = age.and_then(|secs| secs.trim().parse().ok());
     });
+}
+
+/// Starts all daemons.
+pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
+    record_purging(scenario);
     let flurm_conf = flurm_conf(scenario, cluster, rng);
     for machine in &cluster.controllers {
         let path = PathBuf::from(FLURM_CONF);

@@ -130,7 +130,8 @@ fn run(cluster: &Cluster, release: Release, varying: &[&str], line: &str) -> Out
         compared_lines(&ran).map(|text| masked(cluster, varying, text)).collect();
     if line.starts_with("unordered: ") {
         // The controller's abort message races with the exit of the tasks.
-        lines.retain(|line| !line.starts_with("srun: Job step aborted"));
+        let aborts = ["srun: Job step aborted", "srun: Force Terminated StepId"];
+        lines.retain(|line| !aborts.iter().any(|text| line.starts_with(text)));
         lines.sort();
     }
     lines.push(format!("exit status {}", ran.status));

@@ -7,5 +7,5 @@ mod submission;
 pub(crate) mod view;
 
 pub use membership::{drained_update, membership_of, membership_query};
-pub use routing::{reroute, with_clusters};
+pub use routing::{is_in_transit, reroute, with_clusters};
 pub use submission::submission;

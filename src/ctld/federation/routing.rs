@@ -78,6 +78,21 @@ fn destination(cluster: &Cluster, id: JobId, kind: Kind) -> Option<u8> {
     (!is_local).then_some(origin)
 }
 
+/// Whether a request is about a copy that this cluster and its origin may each take for the other's,
+/// until a message between them arrives.
+pub fn is_in_transit(message: &Message, cluster: &Cluster) -> bool {
+    let Some((id, kind)) = cluster.federation().and_then(|_| subject(message, cluster)) else {
+        return false;
+    };
+    let is_unsettled = match cluster.federated(id).and_then(|record| record.stage()) {
+        None | Some(Stage::Offered) => false,
+        Some(Stage::Requested) => true,
+        Some(_) => cluster.awaits_origin(id),
+    };
+    let origin = destination(cluster, id, kind).and_then(|member| cluster.peer(member));
+    is_unsettled && kind != Kind::Cancel && origin.is_some_and(|peer| !peer.is_down)
+}
+
 /// The reply to a request about a job that another cluster controls.
 pub fn reroute(message: &Message, release: u16, cluster: &Cluster) -> Option<Message> {
     let federation = cluster.federation()?;

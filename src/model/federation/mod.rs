@@ -198,7 +198,7 @@ impl Cluster {
     }
 
     /// Whether a copy's report has yet to reach its origin.
-    pub(crate) fn awaits_origin(&self, id: JobId) -> bool {
+    pub fn awaits_origin(&self, id: JobId) -> bool {
         let record = self.federated(id).filter(|record| record.stage().is_some());
         let peer = record.and_then(|_| self.peer(origin_of(id)));
         record.zip(peer).is_some_and(|(record, peer)| record.changed > peer.acknowledged)

@@ -124,7 +124,7 @@ async fn wait_for_scheduler<E: Env>(controller: &Controller<E>, job: JobId) {
 }
 
 /// Waits until `holds` is true. Returns false on timeout.
-async fn holds_within<E: Env>(
+pub(super) async fn holds_within<E: Env>(
     controller: &Controller<E>,
     timeout: Span,
     holds: impl Fn(&Cluster) -> bool,

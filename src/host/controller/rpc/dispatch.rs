@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::pin::pin;
 
+use flurm_base::Span;
 use flurm_base::panics::contain;
 use flurm_ctld::{Action, Refused, topology_names};
 use flurm_model::Cluster;
@@ -24,6 +25,10 @@ use crate::controller::rpc::{allocations, class, read, submit_host};
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::controller::{accounting, slurmd, trace};
 use crate::task::contain_future;
+
+/// How long a request waits for two clusters to agree which of them controls its job. Clients follow
+/// reroutes without a pause or a limit.
+const TRANSIT_WAIT_MAX: Span = Span::secs(1);
 
 /// Decodes and answers a request that a controller has forwarded, if this replica leads.
 pub(super) async fn as_leader<E: Env>(
@@ -124,6 +129,10 @@ async fn answer<E: Env>(
         accounting::await_first_associations(controller).await;
     }
     slurmd::await_confirmation(controller, message).await;
+    let is_settled = |cluster: &Cluster| !flurm_ctld::federation::is_in_transit(message, cluster);
+    if !is_settled(controller.replica().cluster()) {
+        Box::pin(allocations::holds_within(controller, TRANSIT_WAIT_MAX, is_settled)).await;
+    }
     let prepared = contain_future(pin!(prepare(controller, request, message))).await;
     let (resolved, Filtered { message, user_message, privileged }) =
         match prepared.map_err(internal_error) {

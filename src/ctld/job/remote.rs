@@ -36,9 +36,13 @@ pub(crate) fn mark(allocation: &mut Allocation, is_remote: bool, cluster: &Clust
 
 /// Adapts the reply to a query for an allocation to the cluster of the client that asks, which may
 /// differ from that of the client that submitted the job.
-pub(crate) fn for_client_of(asker: Option<&str>, mut reply: Message, cluster: &Cluster) -> Message {
+pub(crate) fn for_client_of(
+    requester: Option<&str>,
+    mut reply: Message,
+    cluster: &Cluster,
+) -> Message {
     for allocation in allocations_in(&mut reply) {
-        mark(allocation, is_other(asker, cluster), cluster);
+        mark(allocation, is_other(requester, cluster), cluster);
     }
     reply
 }
@@ -92,11 +96,11 @@ mod tests {
     #[test]
     fn a_query_names_the_cluster_only_to_a_remote_client_and_with_nodes() {
         let cluster = cluster();
-        let named = |asker, node_cnt| {
+        let named = |requester, node_cnt| {
             let mut allocation = Allocation { node_cnt, ..Allocation::default() };
             mark(&mut allocation, true, &cluster);
             let reply = Message::ResponseJobAllocationInfo(allocation.into());
-            let mut reply = for_client_of(Some(asker), reply, &cluster);
+            let mut reply = for_client_of(Some(requester), reply, &cluster);
             allocations_in(&mut reply)[0].working_cluster_rec.take()?.name
         };
         assert_eq!(named("far", 1).as_deref(), Some("here"));

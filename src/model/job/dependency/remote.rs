@@ -104,7 +104,7 @@ impl Cluster {
         answer
     }
 
-    /// The asker may have been cut off while the job was purged, so an unknown outcome fails.
+    /// The other cluster may have been cut off while the job was purged, so an unknown outcome fails.
     fn remote_state_of(&self, one: &Dependency) -> (DependencyState, bool) {
         let is_array =
             one.tasks == DependencyTasks::None && self.index.arrays.contains_key(&one.job);

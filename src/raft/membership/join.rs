@@ -76,8 +76,11 @@ pub(crate) async fn begin<F: Fs>(fs: &F, config: &Config) -> io::Result<bool> {
 }
 
 async fn end<F: Fs>(fs: &F, folder: &Path) -> io::Result<()> {
-    fs.remove(&path(folder)).await?;
-    fs.sync_dir(folder).await
+    match fs.remove(&path(folder)).await {
+        // An earlier attempt may have failed after the removal.
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => fs.sync_dir(folder).await,
+    }
 }
 
 /// Conclusion of a survey round.
@@ -163,7 +166,8 @@ impl<E: Env, S: StateMachine> Join<E, S> {
                 if last < self.progress.applied.load(Ordering::Acquire) {
                     flurm_base::sometimes!("a member with an empty folder caught up");
                     tracing::info!("caught up with the cluster; voting enabled");
-                    return self.open().await;
+                    self.open().await;
+                    return Ok(());
                 }
             } else {
                 if phase == Phase::Open && self.is_initialized().await? {
@@ -213,17 +217,24 @@ impl<E: Env, S: StateMachine> Join<E, S> {
         tracing::info!(not_responding = ?silent, "cannot join yet: need a leader and a quorum with state, or all members to bootstrap");
     }
 
-    async fn open(&self) -> Result<(), String> {
-        let ended = end(self.env.fs(), &self.config.folder).await;
-        ended.map_err(|error| error.to_string())?;
+    /// Enables voting once the marker file is durably removed. Disk errors are retried.
+    async fn open(&self) {
+        let mut failures: u64 = 0;
+        while let Err(error) = end(self.env.fs(), &self.config.folder).await {
+            if failures.is_multiple_of(ROUNDS_PER_LINE) {
+                let path = path(&self.config.folder);
+                tracing::error!("cannot join yet: cannot remove {}: {error}", path.display());
+            }
+            failures += 1;
+            E::Rt::sleep(ROUND_PAUSE.get()).await;
+        }
         self.guard.set(Phase::Open);
         self.raft.runtime_config().elect(true);
-        Ok(())
     }
 
     async fn bootstrap(&self, phase: Phase) -> Result<(), String> {
         if phase != Phase::Open {
-            self.open().await?;
+            self.open().await;
         }
         initialize(&self.raft, &self.config).await
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use flurm_base::{AttemptId, JobId};
-use flurm_model::{Hold, Job, JobBase, Launch, NodeAllocationState, NodeName};
+use flurm_model::{Hold, Job, JobBase, Launch, NodeAllocation, NodeAllocationState, NodeName};
 use tla_eval::Value;
 
 /// Maps attempt IDs to the specifications' per-job numbers, which count from 1.
@@ -95,10 +95,20 @@ const fn launch_of(launch: Launch) -> LaunchPhase {
     }
 }
 
+/// The node allocations of a job, that of its batch host first.
+fn shares_of(job: &Job) -> impl Iterator<Item = &NodeAllocation> {
+    job.allocation.iter().flat_map(|allocation| {
+        let host = allocation.batch_on.as_ref();
+        let is_host = move |share: &&NodeAllocation| Some(&share.node) == host;
+        let others = allocation.all().filter(move |share| !is_host(share));
+        allocation.all().filter(is_host).chain(others)
+    })
+}
+
 impl JobView {
     /// Abstracts a job.
     pub fn of(job: &Job) -> Self {
-        let shares = job.allocation.iter().flat_map(|all| all.all());
+        let shares = shares_of(job);
         Self {
             base: job.base,
             launch: launch_of(job.launch),
@@ -112,11 +122,10 @@ impl JobView {
 
     /// Whether `job` still has this abstract state.
     pub fn is_of(&self, job: &Job) -> bool {
-        let shares = || job.allocation.iter().flat_map(|all| all.all());
-        let same =
-            |(share, (node, phase)): (&flurm_model::NodeAllocation, &(NodeName, SharePhase))| {
-                phase_of(share.state) == *phase && share.node == *node
-            };
+        let shares = || shares_of(job);
+        let same = |(share, (node, phase)): (&NodeAllocation, &(NodeName, SharePhase))| {
+            phase_of(share.state) == *phase && share.node == *node
+        };
         self.base == job.base
             && self.launch == launch_of(job.launch)
             && self.held == (job.hold != Hold::None)

@@ -487,7 +487,10 @@ impl Subject<'_> {
         about.named = true;
         about.current = self.is_current(start.attempt);
         about.places = start.placements.iter().map(|part| part.node.clone()).collect();
-        about.node = about.places.first().cloned();
+        // `--batch` may choose any node of the start as the batch host.
+        let chosen = self.after.iter().find_map(|job| job.allocation.as_ref()?.batch_on.as_ref());
+        let host = chosen.filter(|node| about.places.contains(node));
+        about.node = host.or(about.places.first()).cloned();
     }
 
     /// Whether the start names the record that this task was copied from.

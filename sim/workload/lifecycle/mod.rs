@@ -77,16 +77,18 @@ fn check(history: &History) -> Result<(), String> {
     Stop::ALL.into_iter().find_map(|stop| replicas::missed_stop(history, stop)).map_or(Ok(()), Err)
 }
 
-/// Repeats `attempt` until it succeeds, for at most [`STEP_MAX`] without faults.
+/// Repeats `attempt` until it succeeds, for at most [`STEP_MAX`] without faults. An attempt that
+/// began during the faults is always repeated: a lost reply takes longer than that to time out.
 async fn until<T>(goal: &str, attempt: impl AsyncFn() -> Result<T, String>) -> Result<T, String> {
     let began = world::with(|w| w.now());
     let is_late = || {
         world::with(|w| w.history.healed_at().is_some_and(|at| at.max(began) + STEP_MAX < w.now()))
     };
     loop {
+        let is_healed = world::with(|w| w.history.healed_at().is_some());
         match attempt().await {
             Ok(value) => return Ok(value),
-            Err(text) if is_late() => return Err(format!("{goal}: {text}")),
+            Err(text) if is_healed && is_late() => return Err(format!("{goal}: {text}")),
             Err(_) => world::wait(RETRY_PAUSE).await,
         }
     }

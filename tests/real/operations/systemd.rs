@@ -162,7 +162,10 @@ fn a_slow_start_extends_the_timeout_and_a_failed_one_is_never_ready() {
     let mut fifo = fs::File::options().write(true).open(&slow).unwrap();
     fs::write(&draft, "Nonsense=1\n").unwrap();
     fs::rename(&draft, &slow).unwrap();
-    fifo.write_all(b"Nonsense=1\n").unwrap();
+    // Its reader is gone if the controller has read the regular file and exited already.
+    if let Err(error) = fifo.write_all(b"Nonsense=1\n") {
+        assert_eq!(error.kind(), std::io::ErrorKind::BrokenPipe);
+    }
     drop(fifo);
     c1.daemon.wait_gone();
     let rest = c1.until(None);

@@ -35,7 +35,7 @@ const JOB_SPECIAL_EXIT: u32 = 1 << 12;
 const JOB_INCOMPLETE: u32 = 1;
 
 /// EAGAIN.
-const AGAIN: u32 = 11;
+pub(crate) const AGAIN: u32 = 11;
 
 /// Authorizes a request and runs its handler. A controller calls [`crate::decide`], which adds
 /// admission.

@@ -73,6 +73,8 @@ pub enum Gather {
         /// The other jobs, with their errors.
         refused: Vec<(JobId, u32)>,
     },
+    /// `EAGAIN`, whatever the results: the sender repeats its request.
+    Again,
 }
 
 /// The kind of reply to build from a committed command's result.

@@ -85,6 +85,7 @@ pub use job::{
 };
 pub use names::{NodeName, PartitionName};
 pub use node::fence::{FenceKind, NodeLoss};
+pub use node::lifecycle::NOT_RESPONDING;
 pub use node::power::{NodePower, PowerProgram, PowerRules, PowerStep, next_states};
 pub use node::topology::{Switch, Topology};
 pub use node::{InitialState, Node, NodeBase, NodeConf, NodeFacts, NodeFlags, NodeUse, PowerUse};

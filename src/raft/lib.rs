@@ -34,7 +34,7 @@ pub use membership::plan::Steered;
 pub use node::{Node, Reply};
 pub use ordered::{Consensus, OrderedLog, Pending, Replicated};
 pub use statistics::{Statistics, SyncObserver};
-pub use status::{Leader, Role, Status, StatusWatch};
+pub use status::{Leader, MembershipPhase, Role, Status, StatusWatch};
 pub use storage::archive::{Archive, Archived, ArchivedEntry, ArchivedSnapshot};
 pub use storage::halt::{halt, halt_reason};
 pub use storage::observer;

@@ -358,6 +358,11 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         }
     }
 
+    /// Returns how far a change of the membership has come.
+    pub fn membership_phase(&self) -> crate::MembershipPhase {
+        crate::MembershipPhase::of::<E>(&self.inner.raft.metrics().borrow_watched())
+    }
+
     /// Whether another member is connected at the moment.
     pub fn reaches(&self, peer: u64) -> bool {
         self.inner.links.reaches(peer)

@@ -18,7 +18,7 @@ use crate::machine::StateMachine;
 use crate::membership::plan::Steered;
 use crate::node::{Node, Reply};
 use crate::statistics::{Statistics, SyncObserver};
-use crate::status::{Leader, Status, StatusWatch};
+use crate::status::{Leader, MembershipPhase, Status, StatusWatch};
 use crate::transport::handshake::Handshake;
 use crate::transport::server::ForwardHandler;
 
@@ -64,6 +64,11 @@ pub trait OrderedLog<E: Env>: Send + Sync + 'static {
         request: Vec<u8>,
         wait: Span,
     ) -> Pending<'_, Result<Vec<u8>, ForwardError>>;
+
+    /// Returns how far a change of the membership has come; stable by default.
+    fn membership_phase(&self) -> MembershipPhase {
+        MembershipPhase::Stable
+    }
 
     /// Whether another member is connected at the moment.
     fn reaches(&self, peer: u64) -> bool;
@@ -176,6 +181,10 @@ impl<E: Env, S: StateMachine> OrderedLog<E> for Node<E, S> {
         wait: Span,
     ) -> Pending<'_, Result<Vec<u8>, ForwardError>> {
         Box::pin(Node::forward(self, peer, request, wait))
+    }
+
+    fn membership_phase(&self) -> MembershipPhase {
+        Node::membership_phase(self)
     }
 
     fn reaches(&self, peer: u64) -> bool {

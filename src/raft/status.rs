@@ -71,6 +71,33 @@ pub struct Status {
     pub dismissed: bool,
 }
 
+/// How far a change of the membership has come, by one member's log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MembershipPhase {
+    /// All members are voters, and that is committed.
+    #[default]
+    Stable,
+    /// There is a learner, or the last change is not committed.
+    Changing,
+    /// Decisions need a majority of both the old and the new voters.
+    Joint,
+}
+
+impl MembershipPhase {
+    pub(crate) fn of<E: Env>(metrics: &Metrics<E>) -> Self {
+        let members = &metrics.membership_config;
+        let index = members.log_id().as_ref().map(|id| id.index);
+        let is_committed = index <= metrics.local_committed.map(|id| id.index);
+        if members.get_joint_config().len() > 1 {
+            Self::Joint
+        } else if is_committed && members.nodes().count() == members.voter_ids().count() {
+            Self::Stable
+        } else {
+            Self::Changing
+        }
+    }
+}
+
 impl Status {
     /// The term this member leads, once it is ready.
     pub fn leading(&self) -> Option<u64> {

@@ -104,6 +104,9 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
+    /// List, drain, resume, fence and delete nodes.
+    #[command(subcommand)]
+    Node(operate::node::Command),
     /// Upgrade the daemons without downtime.
     #[command(subcommand)]
     Upgrade(operate::upgrade::Command),
@@ -112,10 +115,7 @@ enum Command {
     /// It holds the replicated state and embedded accounting, but no configuration
     /// files or keys. Only its owner can read it.
     #[command(verbatim_doc_comment)]
-    Backup {
-        /// The file to write.
-        file: PathBuf,
-    },
+    Backup(operate::backup::Options),
     /// Rebuild a stopped cluster from a backup
     ///
     /// Run it on one controller's host; the others join with empty data directories.
@@ -142,7 +142,7 @@ enum Command {
     /// Move a Slurm site to FLURM.
     #[command(subcommand)]
     Migrate(migrate::Command),
-    /// Validate configuration files, and compare or roll back the one in force.
+    /// Validate configuration files, apply them, and compare or roll back the one in force.
     #[command(subcommand)]
     Conf(ConfCommand),
     /// Decode, capture and compare Slurm protocol messages.
@@ -217,7 +217,8 @@ fn execute(cli: Cli) -> Result<ExitCode, String> {
         }
         Command::Status { json } => operate::status::run(&conf?, json),
         Command::Upgrade(command) => command.run(&conf?),
-        Command::Backup { file } => operate::backup::run(&conf?, &file),
+        Command::Node(command) => command.run(&conf?),
+        Command::Backup(options) => operate::backup::run(&conf?, &options),
         Command::Restore { file, options } => operate::recover::restore(&conf?, &options, &file),
         Command::Recover { options, skip_entry } => {
             operate::recover::recover(&conf?, &options, &skip_entry)

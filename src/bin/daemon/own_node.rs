@@ -17,10 +17,10 @@ use crate::daemon::startup;
 
 /// Default port for `--conf-server`.
 const PORT_DEFAULT: u16 = 6817;
-/// Attempts to fetch the configuration before exiting.
-const FETCH_TRIES_MAX: u32 = 12;
-/// Delay between attempts.
-const FETCH_PAUSE: Duration = Duration::from_secs(5);
+/// First delay between attempts to fetch the configuration; it doubles.
+const FETCH_PAUSE_MIN: Duration = Duration::from_millis(500);
+/// Longest delay between those attempts.
+const FETCH_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Name of a dynamic node's generated configuration.
 const DYNAMIC_CONF: &str = "slurm.conf";
 /// Subdirectory of the spool that holds it.
@@ -133,47 +133,48 @@ fn link_side_files(slurm_conf: &Path, dir: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Fetches the configuration from a controller into the spool. Returns the path of slurm.conf.
+/// Fetches the configuration from a controller into the spool, and returns the path of slurm.conf.
+/// It tries until a controller sends the files, since nodes may start first.
 pub fn fetch_conf(
     servers: &str,
     authinfo: Option<&str>,
     node: Option<&str>,
 ) -> Result<PathBuf, String> {
+    let servers = split_servers(servers)?;
+    if servers.is_empty() {
+        return Err("--conf-server lists no controller".to_owned());
+    }
     let builder = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = builder.map_err(|error| error.to_string())?;
     let authinfo = Parameters(authinfo.unwrap_or_default().to_owned());
-    let mut text = String::new();
-    for attempt in 0..FETCH_TRIES_MAX {
-        if attempt > 0 {
-            eprintln!("flurmd: could not get the configuration: {text}; retrying");
-            std::thread::sleep(FETCH_PAUSE);
+    let (env, mut pause) = (Tokio::new(), FETCH_PAUSE_MIN);
+    loop {
+        match runtime.block_on(fetch_once(&env, &servers, authinfo.value("socket"))) {
+            Ok(files) => return runtime.block_on(write_cache(&env, &files, node)),
+            Err(text) => eprintln!("flurmd: could not get the configuration: {text}; retrying"),
         }
-        match runtime.block_on(fetch_once(servers, authinfo.value("socket"), node)) {
-            Ok(path) => return Ok(path),
-            Err(error) => text = error,
-        }
+        std::thread::sleep(pause);
+        pause = (pause * 2).min(FETCH_PAUSE_MAX);
     }
-    Err(format!("could not get the configuration: {text}"))
 }
 
 async fn fetch_once(
-    servers: &str,
+    env: &Tokio,
+    servers: &[(String, u16)],
     socket: Option<&str>,
-    node: Option<&str>,
-) -> Result<PathBuf, String> {
-    let env = Tokio::new();
-    let own = startup::own();
-    let mut text = "--conf-server lists no controller".to_owned();
-    for (host, port) in split_servers(servers)? {
-        let addrs = env.net().resolve(&host, port).await;
-        for addr in addrs.map_err(|error| format!("{host}: {error}"))? {
+) -> Result<Vec<configless::File>, String> {
+    let (own, mut failures) = (startup::own(), Vec::new());
+    for (host, port) in servers {
+        let addrs = env.net().resolve(host, *port).await;
+        let addrs = addrs.inspect_err(|error| failures.push(format!("{host}: {error}")));
+        for addr in addrs.unwrap_or_default() {
             match configless::fetch(env.clone(), addr, &own, socket.map(Path::new)).await {
-                Ok(files) => return write_cache(&env, &files, node).await,
-                Err(error) => text = error,
+                Ok(files) => return Ok(files),
+                Err(text) => failures.push(text),
             }
         }
     }
-    Err(text)
+    Err(failures.join("; "))
 }
 
 /// Parses a comma-separated list of `host[:port]` or `[address]:port`.
@@ -206,8 +207,15 @@ async fn write_cache(
     };
     let conf = flurm_conf::parse(&find_file, "slurm.conf");
     let conf = conf.map_err(|found| crate::conf_files::errors(&found))?;
-    let node = find(&conf, node)?;
-    let spool = PathBuf::from(Paths::for_node(&conf.paths.slurmd_spool_pattern, node));
+    let pattern = &conf.paths.slurmd_spool_pattern;
+    let spool = PathBuf::from(match find(&conf, node) {
+        Ok(node) => Paths::for_node(pattern, node),
+        // A dynamic node is not listed, and its host name defaults to its name.
+        Err(_) => {
+            let name = node.map_or_else(|| env.hostname(), str::to_owned);
+            pattern.replace("%n", &name).replace("%h", &name)
+        }
+    });
     let cache = spool.join(configless::CACHE_DIR);
     configless::write_cache(env, &cache, files).await?;
     Ok(cache.join("slurm.conf"))

@@ -190,6 +190,7 @@ impl DbdConf {
             .list("StorageParameters")
             .iter()
             .any(|option| option.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("ssl")));
+        let password_file = self.text("StoragePassFile");
         match kind.strip_prefix("accounting_storage/").unwrap_or(&kind) {
             "sqlite" => match self.text("StorageLoc").filter(|path| path.starts_with('/')) {
                 Some(path) => Ok(DbdStorage::Sqlite(path)),
@@ -198,6 +199,12 @@ impl DbdConf {
             "postgresql" if wants_tls => {
                 let text = "TLS to PostgreSQL is not supported; use a Unix socket or a local proxy";
                 error("StorageParameters", text.into())
+            }
+            "postgresql" if password_file.is_some() && self.text("StoragePass").is_some() => {
+                error("StoragePassFile", "excludes StoragePass; set one of them".into())
+            }
+            "postgresql" if password_file.is_some_and(|path| !path.starts_with('/')) => {
+                error("StoragePassFile", "must be an absolute path".into())
             }
             "postgresql" => Ok(DbdStorage::Postgresql {
                 hosts: [self.list("StorageHost"), self.list("StorageBackupHost")].concat(),

@@ -80,6 +80,7 @@ pub const SLURMDBD: &[Key] = &[
     key("StorageLoc", Text).honoured(),
     key("StorageParameters", Text),
     key("StoragePass", Text).honoured(),
+    key("StoragePassFile", Text).honoured(),
     key("StoragePassScript", Text).since(V25_11),
     key("StoragePort", U16).default("5432").honoured(),
     key("StorageType", Text).honoured(),

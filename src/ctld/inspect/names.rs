@@ -133,7 +133,7 @@ pub(super) const NODE_STATES: [&str; 16] = [
 ];
 
 /// Returns the name and suffix of a node state number (`node_state_string`), in lower case.
-pub(super) fn node_state(state: u32) -> (&'static str, &'static str) {
+pub(crate) fn node_state(state: u32) -> (&'static str, &'static str) {
     let has = |flag: u32| state & flag != 0;
     let base = state & 0xf;
     let is_used = matches!(base, ALLOCATED | MIXED);

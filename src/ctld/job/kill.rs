@@ -177,6 +177,7 @@ pub fn committed_many(gather: &Gather, replies: &[Reply]) -> Message {
         Gather::Rebooted { names, tells } => {
             return crate::node::power::rebooted(names, *tells, replies);
         }
+        Gather::Again => return code(crate::dispatch::AGAIN),
         Gather::Killed(jobs) => (jobs, &[][..]),
         Gather::PartlyKilled { jobs, refused } => (jobs, &refused[..]),
     };

@@ -1,9 +1,10 @@
 //! Dynamic nodes: `scontrol create nodename=…`, `scontrol delete nodename=…` and `slurmd -Z`.
 
 use flurm_base::Time;
-use flurm_model::{Cluster, Command, Errno, InitialState, NodeConf};
+use flurm_model::{Cluster, Command, Errno, InitialState, Node, NodeChanges, NodeConf, NodeFlags};
 use flurm_wire::records::{NodeRegistration, UpdateNode};
 
+use crate::node::control;
 use crate::node::selection::select;
 use crate::refused::Refused;
 use crate::request::{Decision, Gather, ReplyKind};
@@ -64,6 +65,79 @@ pub(crate) fn of_daemon(
     if registration.dynamic_type != DYNAMIC_NORM || cluster.node(name).is_some() {
         return Ok(None);
     }
+    Ok(Some(Command::CreateNodes { at: now, nodes: defined(registration, peer, cluster)? }))
+}
+
+/// Returns the commands that must precede the first registration of a new `flurmd -Z` whose node
+/// exists with another address or definition. `is_replaced` tells that the daemon has another spool
+/// than its predecessor, and so none of its jobs.
+pub(super) fn of_successor(
+    (registration, peer): (&NodeRegistration, &str),
+    node: &Node,
+    is_replaced: bool,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Vec<Command>, Refused> {
+    let by_scontrol = matches!(node.configured.initial, InitialState::Future | InitialState::Cloud);
+    if registration.dynamic_type != DYNAMIC_NORM
+        || !node.flags.has(NodeFlags::DYNAMIC_NORM)
+        || by_scontrol
+    {
+        return Ok(Vec::new());
+    }
+    let Some(wanted) = defined(registration, peer, cluster)?.pop() else { return Ok(Vec::new()) };
+    let uid = cluster.settings().slurm_uid;
+    if !is_same_machine(&wanted, &node.configured) && !control::is_reserved(cluster, node) {
+        let is_vacant = cluster.jobs_on(&node.conf.name).next().is_none();
+        if is_vacant && (node.orphans.is_empty() || is_replaced && node.loss.is_some()) {
+            return Ok(redefine(node, wanted, uid, now));
+        }
+        if is_replaced {
+            return Ok(control::fence(cluster, node, uid, now));
+        }
+    }
+    if (&wanted.address, &wanted.hostname) == (&node.conf.address, &node.conf.hostname) {
+        return Ok(Vec::new());
+    }
+    let (address, hostname) = (Some(wanted.address), Some(wanted.hostname));
+    let changes = NodeChanges { address, hostname, ..NodeChanges::default() };
+    Ok(vec![control::update(node, changes, uid, now)])
+}
+
+/// Whether two definitions differ at most in the address and the state.
+fn is_same_machine(one: &NodeConf, other: &NodeConf) -> bool {
+    let (address, hostname) = (other.address.clone(), other.hostname.clone());
+    let (initial, reason) = (other.initial, other.reason.clone());
+    NodeConf { address, hostname, initial, reason, ..one.clone() } == *other
+}
+
+/// No command resizes a node, so it is created again with what administrators have set.
+fn redefine(node: &Node, mut conf: NodeConf, uid: u32, at: Time) -> Vec<Command> {
+    let is_invalid = node.flags.has(NodeFlags::INVALID_REG) && node.reason.starts_with("Low ");
+    conf.initial = match node.flags {
+        // That drain concerned the old definition.
+        _ if is_invalid => InitialState::Unknown,
+        flags if flags.has(NodeFlags::DRAIN) => InitialState::Drain,
+        flags if flags.has(NodeFlags::FAIL) => InitialState::Fail,
+        _ if node.is_down() && !node.has_automatic_reason() => InitialState::Down,
+        _ => InitialState::Unknown,
+    };
+    conf.reason = (conf.initial != InitialState::Unknown).then(|| node.reason.clone());
+    let (comment, extra) = (Some(node.comment.clone()), node.extra.clone());
+    vec![
+        Command::DeleteNode { at, node: node.conf.name.clone() },
+        Command::CreateNodes { at, nodes: vec![conf] },
+        control::update(node, NodeChanges { comment, extra, ..NodeChanges::default() }, uid, at),
+    ]
+}
+
+/// Returns the node that a `slurmd -Z` registration from `peer` defines.
+fn defined(
+    registration: &NodeRegistration,
+    peer: &str,
+    cluster: &Cluster,
+) -> Result<Vec<NodeConf>, Refused> {
+    let name = registration.node_name.as_deref().unwrap_or("");
     let mut nodes = line(registration.dynamic_conf.as_deref().unwrap_or(""), cluster)?;
     nodes.retain(|node| node.name.as_str() == name);
     for node in &mut nodes {
@@ -76,5 +150,5 @@ pub(crate) fn of_daemon(
             node.address = peer.to_owned();
         }
     }
-    Ok(Some(Command::CreateNodes { at: now, nodes }))
+    Ok(nodes)
 }

@@ -72,7 +72,7 @@ pub(super) fn before_registration(
 
 /// Returns whether the run that registered `before` used another spool. Its stamp decides even
 /// without a tag, since the stamps of one spool increase from `first_run`.
-fn is_lost(before: &NodeFacts, facts: &NodeFacts, first_run: Time) -> bool {
+pub(super) fn is_lost(before: &NodeFacts, facts: &NodeFacts, first_run: Time) -> bool {
     before.daemon_start.is_some_and(|earlier| earlier < first_run)
         || tag_of(before).is_some_and(|tag| Some(tag) != tag_of(facts))
 }

@@ -1,10 +1,12 @@
 //! Node registration, reports and administration.
 
 pub(crate) mod addresses;
+pub(crate) mod control;
 pub(crate) mod dynamic;
 pub(crate) mod fence;
 pub(crate) mod gres;
 pub(crate) mod health_check;
+pub(crate) mod inventory;
 pub(crate) mod lost_spool;
 pub(crate) mod power;
 pub(crate) mod reports;

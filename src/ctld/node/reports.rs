@@ -8,9 +8,9 @@ use flurm_wire::records::{NodeRegistration, TresRecord};
 use flurm_wire::{EXTERN_STEP, Errno as WireErrno, StepId, UnixTime};
 
 use crate::accounting::usage::with_usage;
-use crate::node::lost_spool;
+use crate::node::{dynamic, lost_spool};
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind};
+use crate::request::{Decision, Gather, ReplyKind};
 
 /// Registration flags of a node daemon (slurm_protocol_defs.h, `SLURMD_REG_FLAG_*`).
 const REGISTRATION_WANTS_TRES: u16 = 1 << 1;
@@ -22,7 +22,7 @@ pub(crate) fn register(
     now: Time,
 ) -> Result<Decision, Refused> {
     // The daemon registers again after its node is created.
-    if let Some(command) = crate::node::dynamic::of_daemon(registration, peer, cluster, now)? {
+    if let Some(command) = dynamic::of_daemon(registration, peer, cluster, now)? {
         return Ok(Decision::Propose(Box::new(command), ReplyKind::Again));
     }
     let name = registration.node_name.as_deref().unwrap_or("");
@@ -39,6 +39,16 @@ pub(crate) fn register(
     }
     if let Some(spool) = registration.dynamic_feature.as_deref().and_then(SpoolEntry::parse) {
         lost_spool::tag(&mut facts, spool.id);
+        if let Some(first_run) = spool.first_run {
+            let is_lost = |before| lost_spool::is_lost(before, &facts, first_run);
+            let is_replaced = node.facts.as_ref().is_some_and(is_lost);
+            let first =
+                dynamic::of_successor((registration, peer), node, is_replaced, cluster, now)?;
+            if !first.is_empty() {
+                let commands = first.into_iter().map(Box::new).collect();
+                return Ok(Decision::ProposeMany(commands, Gather::Again));
+            }
+        }
         if let Some(down) =
             lost_spool::before_registration(cluster, node, &facts, spool.first_run, now)
         {

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_conf::{Conf, FlurmConf};
-use flurm_rt::{Env, Net};
+use flurm_rt::{AsyncRuntime, Env, Net};
 use flurm_wire::{Errno, Header, Release, frame};
+use futures_util::future::select_ok;
 use serde::de::DeserializeOwned;
 
 use super::{DaemonInfo, Endpoint, MSG_TYPE, Request};
@@ -20,6 +21,10 @@ use crate::setup::uid_of;
 
 /// How long a controller may take to show that it is not frozen.
 const PROBE_WAIT: Duration = Duration::from_secs(3);
+/// How long [`Client::find_ready`] looks for a controller, which covers an election.
+const SEARCH_WAIT: Duration = Duration::from_secs(8);
+/// Pause between two probes of one controller.
+const PROBE_PAUSE: Duration = Duration::from_millis(250);
 
 /// Failure of a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -84,6 +89,11 @@ impl<E: Env> Client<E> {
         &self.env
     }
 
+    /// `ClusterName`.
+    pub fn cluster_name(&self) -> &str {
+        &self.conf.cluster_name
+    }
+
     /// The controllers in this host's configuration.
     pub fn controllers(&self) -> &[Endpoint] {
         &self.controllers
@@ -100,6 +110,55 @@ impl<E: Env> Client<E> {
             }
         }
         ordered
+    }
+
+    /// Probes all controllers at once, and returns the first that has a quorum.
+    ///
+    /// # Errors
+    /// There is none within a few seconds, or all refuse the caller.
+    pub async fn find_ready(&self) -> Result<&Endpoint, String> {
+        let silent = |to: &Endpoint| format!("{}: no reply", to.name);
+        let mut causes: Vec<String> = self.controllers.iter().map(silent).collect();
+        let probes: Vec<_> = (self.controllers.iter().zip(&mut causes))
+            .map(|(to, cause)| Box::pin(self.await_ready(to, cause)))
+            .collect();
+        let found = E::Rt::timeout(SEARCH_WAIT, select_ok(probes)).await;
+        let found = found.ok().and_then(Result::ok).map(|(at, _)| at);
+        let found = self.controllers.iter().find(|to| Some(&to.name) == found.as_ref());
+        found.ok_or_else(|| format!("no controller is available: {}", causes.join("; ")))
+    }
+
+    /// Returns the controller's name once it has a quorum. `cause` tells why it has not yet.
+    async fn await_ready(&self, to: &Endpoint, cause: &mut String) -> Result<String, ()> {
+        loop {
+            match self.call::<DaemonInfo>(to, &Request::Daemon, PROBE_WAIT).await {
+                Ok(daemon) if daemon.is_ready => return Ok(to.name.clone()),
+                Ok(_) => *cause = format!("{}: no quorum", to.name),
+                Err(error) => {
+                    *cause = format!("{}: {error}", to.name);
+                    if matches!(error, CallError::Refused(_) | CallError::Foreign) {
+                        return Err(());
+                    }
+                }
+            }
+            E::Rt::sleep(PROBE_PAUSE).await;
+        }
+    }
+
+    /// Sends a request to the controller that [`Self::find_ready`] returns.
+    ///
+    /// # Errors
+    /// There is none, or the request fails.
+    pub async fn ask_ready<T: DeserializeOwned>(
+        &self,
+        request: &Request,
+        wait: Duration,
+    ) -> Result<T, String> {
+        let controller = self.find_ready().await?;
+        self.call(controller, request, wait).await.map_err(|error| match error {
+            CallError::Refused(text) => text,
+            error => format!("{}: {error}", controller.name),
+        })
     }
 
     /// Sends a request to one daemon.

@@ -24,6 +24,10 @@ pub struct Member {
     /// Its report.
     #[serde(flatten)]
     pub status: Option<ControllerStatus>,
+    /// Whether there is a report.
+    pub responding: bool,
+    /// Whether the leader counts it as a voter, outside joint consensus.
+    pub voter: bool,
     /// The entries that the leader has applied and it has not.
     pub lag: Option<u64>,
     /// Why there is no report.
@@ -39,6 +43,10 @@ pub struct Health {
     pub quorum: bool,
     /// That leader.
     pub leader: Option<String>,
+    /// The names of its voters, sorted.
+    pub voters: Option<Vec<String>>,
+    /// Whether it is adding or removing controllers.
+    pub changing_members: bool,
     /// The highest Raft term.
     pub term: u64,
     /// The highest epoch.
@@ -60,7 +68,7 @@ pub async fn survey<E: Env>(client: &Client<E>) -> Health {
             Ok(status) => (Some(status), None),
             Err(error) => (None, Some(error.to_string())),
         };
-        Member { endpoint, status, lag: None, error }
+        Member { endpoint, responding: status.is_some(), status, voter: false, lag: None, error }
     };
     let mut asked = Vec::new();
     for endpoint in client.controllers() {
@@ -93,11 +101,18 @@ impl Health {
         for member in &mut members {
             let both = head.zip(member.status.as_ref());
             member.lag = both.map(|(head, own)| head.applied.saturating_sub(own.applied));
+            let (name, own) = (&member.endpoint.name, member.status.as_ref());
+            member.voter = head.filter(|head| !head.joint).is_some_and(|head| {
+                head.voter_names.contains(name)
+                    || own.is_some_and(|own| head.voters.contains(&own.id))
+            });
         }
         let reports = || members.iter().flat_map(|member| &member.status);
         let mut health = Self {
             quorum: reports().any(|status| status.daemon.is_ready),
             leader: leader.as_ref().map(|leader| leader.endpoint.name.clone()),
+            voters: head.map(|head| voter_names(head, &members)),
+            changing_members: head.is_some_and(|head| head.changing_members),
             term: reports().map(|status| status.term).max().unwrap_or(0),
             epoch: reports().map(|status| status.epoch).max().unwrap_or(0),
             cluster_version: reports().map(|status| status.cluster_version).max().unwrap_or(0),
@@ -118,6 +133,17 @@ impl Health {
         }
         Self { healthy: health.problems.is_empty(), controllers: members, ..health }
     }
+}
+
+/// A leader of an older release reports only IDs.
+fn voter_names(leader: &ControllerStatus, members: &[Member]) -> Vec<String> {
+    if !leader.voter_names.is_empty() {
+        return leader.voter_names.clone();
+    }
+    let voters = members.iter().filter(|member| member.voter);
+    let mut names: Vec<String> = voters.map(|member| member.endpoint.name.clone()).collect();
+    names.sort();
+    names
 }
 
 fn without_quorum(members: &[Member]) -> String {
@@ -200,7 +226,9 @@ mod tests {
             ..ControllerStatus::default()
         };
         let endpoint = Endpoint { name: format!("c{id}"), ..Endpoint::default() };
-        Member { endpoint, status: (role != "down").then_some(status), lag: None, error: None }
+        let responding = role != "down";
+        let status = responding.then_some(status);
+        Member { endpoint, status, responding, voter: false, lag: None, error: None }
     }
 
     #[test]

@@ -18,4 +18,4 @@ pub(crate) use executable::{check_installed, describe};
 pub use protocol::{
     ControllerStatus, DaemonInfo, Daemons, DigestCheck, Endpoint, Request, Verification,
 };
-pub(crate) use protocol::{Json, MSG_TYPE, json, parse, send_reply};
+pub(crate) use protocol::{Json, MSG_TYPE, NODE_NAMES_MAX, json, parse, send_reply};

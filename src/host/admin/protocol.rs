@@ -12,6 +12,8 @@ use crate::net::frame_io::write_frame;
 
 /// Message type of requests and replies; far above Slurm's own.
 pub(crate) const MSG_TYPE: u16 = 0xF100;
+/// Number of nodes that one request may change.
+pub(crate) const NODE_NAMES_MAX: usize = 1 << 16;
 /// Timeout for writing a reply.
 const REPLY_MAX: Duration = Duration::from_secs(30);
 
@@ -55,6 +57,17 @@ pub enum Request {
     /// A controller: a `Result` of [`flurm_ctld::inspect::Reply`] or
     /// [`flurm_ctld::inspect::QueryError`].
     Inspect(flurm_ctld::inspect::Query),
+    /// The leader: [`flurm_ctld::Inventory`].
+    Nodes,
+    /// The leader: change nodes. `()`.
+    ChangeNodes {
+        /// A host list.
+        nodes: String,
+        /// The change.
+        action: flurm_ctld::NodeAction,
+    },
+    /// The leader: like `scontrol reconfigure`. `()`.
+    ConfApply,
 }
 
 impl Request {
@@ -139,6 +152,14 @@ pub struct ControllerStatus {
     pub cluster_version: u8,
     /// The IDs of the voters.
     pub voters: Vec<u64>,
+    /// Their names, sorted.
+    pub voter_names: Vec<String>,
+    /// Whether the membership is in joint consensus.
+    pub joint: bool,
+    /// Whether the membership has yet to become the list of controllers in force.
+    pub changing_members: bool,
+    /// The SHA-256 of its slurm.conf as it is on disk now, in hexadecimal; `None` if unreadable.
+    pub conf_sha256: Option<String>,
     /// The controllers in its configuration files.
     pub controllers: Vec<Endpoint>,
     /// The index of its last log entry.
@@ -179,7 +200,8 @@ pub(crate) fn parse<E: Env>(
         .map_err(|_| "this daemon does not know the request; it is older than this tool")?;
     let uid = verified.identity.uid;
     if !request.is_public() && !auth.is_slurm_user(uid) {
-        tracing::warn!(uid, "refused {request:?}: not SlurmUser or root");
+        let request = format!("{request:?}");
+        tracing::warn!(uid, "refused {request:.200}: not SlurmUser or root");
         return Err("permission denied: only SlurmUser and root may do this".to_owned());
     }
     Ok(request)

@@ -4,21 +4,28 @@
 //! committed membership change. Until then the others may need its vote, even across a restart. It
 //! therefore stores its ID and address, and keeps running until it learns of its removal.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use flurm_base::Span;
 use flurm_base::knob::Knob;
 use flurm_raft::{Config as RaftConfig, Member};
-use flurm_rt::{AsyncRuntime, Env, Fs};
+use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Fs, Net};
 
 use crate::controller::state::Controller;
 use crate::lookup::hosts::Families;
+use crate::lookup::is_literal;
 use crate::setup::Setup;
 
 /// File in the data directory that holds the Raft ID and address.
 const IDENTITY_FILE: &str = "seat";
 const IDENTITY_BYTES_MAX: usize = 256;
+/// How long a controller waits at startup for its name to resolve to this host.
+const ADDRESS_WAIT: Span = Span::secs(120);
+/// Interval between those lookups.
+const ADDRESS_PAUSE: Duration = Duration::from_secs(1);
 /// Interval between checks that this controller is still listed in `SlurmctldHost`.
 static POLL_INTERVAL: Knob<Duration> = Knob::new(
     "host.seat.look_pause",
@@ -127,6 +134,33 @@ impl RaftIdentity {
         }
         let kept = env.fs().replace(&path, text.as_bytes(), 0o600).await;
         kept.map_err(|error| format!("could not write {}: {error}", path.display()))
+    }
+}
+
+/// Waits, up to [`ADDRESS_WAIT`], until this controller's name resolves to an address of this host.
+/// DNS learns the address of a new container only after it has started.
+pub(crate) async fn await_own_address<E: Env>(setup: &Setup<E>, name: Option<&str>) {
+    let Ok(position) = setup.controller_position(name) else { return };
+    let Some(peer) = setup.flurm().peers.get(position).cloned() else { return };
+    if is_literal(&peer.addr) {
+        return;
+    }
+    let deadline = setup.env().clock().monotonic() + ADDRESS_WAIT;
+    while setup.env().clock().monotonic() < deadline {
+        let Err(text) = check_own_address(setup, name).await else { return };
+        tracing::warn!("{text}; waiting for the name {} to be updated", peer.addr);
+        E::Rt::sleep(ADDRESS_PAUSE).await;
+        setup.reload_or_log().await;
+    }
+}
+
+async fn check_own_address<E: Env>(setup: &Setup<E>, name: Option<&str>) -> Result<(), String> {
+    let ip = RaftIdentity::find(setup, name).await?.member.addr.ip();
+    match setup.env().net().listen(&Addr::Ip(SocketAddr::new(ip, 0))).await {
+        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {
+            Err(format!("{ip} is not an address of this host"))
+        }
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 

@@ -43,6 +43,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use flurm_raft::{Consensus, Replicated, StateMachine};
 use flurm_rt::{Addr, AsyncRuntime, Clock, Env, FolderLock, Fs, Listener, Net, Select2};
+use futures_util::future::{Either, select};
 
 use crate::admin::{Executable, Linked};
 use crate::auth::sack;
@@ -103,6 +104,11 @@ pub async fn run_as<E: Env>(
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), String> {
     let setup = Setup::load(env.clone(), &options.conf, &options.own, Role::Controller).await?;
+    let mut stop = Box::pin(stop);
+    let has_address = Box::pin(identity::await_own_address(&setup, options.host.as_deref()));
+    if matches!(select(has_address, &mut stop).await, Either::Right(_)) {
+        return Ok(());
+    }
     let start_files = restart::StartFiles::read(&setup).await;
     let own_identity = RaftIdentity::find(&setup, options.host.as_deref()).await?;
     let config = own_identity.raft_config(&setup);

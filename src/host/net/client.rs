@@ -1,6 +1,7 @@
 //! Sends one RPC to the controllers as the invoking user.
 //!
-//! With auth/slurm the token comes from the local SACK server, as for Slurm's commands.
+//! With auth/slurm the token comes from the local SACK server, as for Slurm's commands. Without
+//! one, a caller who can read the key signs with it.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -88,8 +89,13 @@ pub(crate) async fn sign<E: Env>(
     }
     if settings.primary == Kind::Slurm {
         let payload = hash_block(HashKind::K12, body, msg_type);
-        let token = token_from(env, &caller.sockets, payload).await?;
-        return Ok(AuthBlock::Slurm { token: Some(token) });
+        let no_token = match token_from(env, &caller.sockets, payload).await {
+            Ok(token) => return Ok(AuthBlock::Slurm { token: Some(token) }),
+            Err(text) => text,
+        };
+        let auth = Auth::load(env.clone(), settings).await;
+        let auth = auth.map_err(|text| format!("{no_token}; {text}"))?;
+        return auth.sign(RELEASE, msg_type, body, UID_ANY).await.map_err(|it| it.to_string());
     }
     let auth = std::sync::Arc::new(Auth::load(env.clone(), settings).await?);
     let auth = storage.map_or_else(|| auth.clone(), |conf| auth.clone().for_storage(conf));

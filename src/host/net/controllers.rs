@@ -201,7 +201,7 @@ impl<E: Env> Controllers<E> {
         for (host, port) in self.read(|state| state.addrs.clone()) {
             let Ok(addr) = self.resolver.resolve(&host, port).await else { continue };
             match self.identify_at(addr).await {
-                Identified::Nobody => {}
+                Identified::Nobody => self.resolver.expire(&host),
                 Identified::Incompatible(addr) => found = Identified::Incompatible(addr),
                 known @ (Identified::Flurmctld | Identified::Slurmctld(_)) => return known,
             }

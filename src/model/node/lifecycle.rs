@@ -16,9 +16,9 @@ use crate::{
 /// arrive.
 pub(crate) const REGISTRATION_DELAY_MAX: Span = Span::secs(60);
 /// The reason of a node that exceeded `SlurmdTimeout`.
-pub(crate) const NOT_RESPONDING: &str = "Not responding";
+pub const NOT_RESPONDING: &str = "Not responding";
 /// The reason of a node that rebooted unexpectedly.
-const REBOOTED: &str = "Node unexpectedly rebooted";
+pub(crate) const REBOOTED: &str = "Node unexpectedly rebooted";
 
 impl Cluster {
     pub(crate) fn node_registered(

@@ -353,6 +353,11 @@ impl Node {
         self.is_down() || self.flags.0 & barred != 0
     }
 
+    /// Whether its reason is none, or one that the controllers give for an outage or a reboot.
+    pub fn has_automatic_reason(&self) -> bool {
+        ["", lifecycle::NOT_RESPONDING, lifecycle::REBOOTED].contains(&self.reason.as_str())
+    }
+
     /// Whether its jobs count as terminated without confirmation; see [`Self::operator_down`].
     pub fn is_answered_for(&self) -> bool {
         let word = self.operator_down || flurm_base::planted::is("model_needs_no_operators_word");

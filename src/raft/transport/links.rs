@@ -30,6 +30,8 @@ struct Shared<E: Env> {
     start: Start<E>,
     progress: Arc<Progress>,
     held: Mutex<BTreeMap<u64, Held<E>>>,
+    /// The addresses in the last membership.
+    logged: Mutex<BTreeMap<u64, SocketAddr>>,
 }
 
 /// Cloneable handle to the links to all peers.
@@ -68,8 +70,8 @@ impl<E: Env> Links<E> {
             };
             Link::start(env.clone(), target, Arc::clone(&hook), stop.clone())
         });
-        let shared =
-            Shared { own_id, start, progress: Arc::clone(progress), held: Mutex::default() };
+        let (held, logged) = (Mutex::default(), Mutex::default());
+        let shared = Shared { own_id, start, progress: Arc::clone(progress), held, logged };
         let links = Self { shared: Arc::new(shared) };
         for member in members {
             links.reach(member.id, member.addr);
@@ -140,17 +142,22 @@ impl<E: Env> Links<E> {
     }
 
     /// Updates the links to match a membership from the log. The first membership only adds peers,
-    /// because the configuration may have newer addresses.
+    /// because the configuration may have newer addresses. For the same reason, a later one moves
+    /// only the peers whose address it changes.
     pub(crate) fn follow(&self, members: &StoredMembership, is_first: bool) {
         let known: BTreeMap<u64, SocketAddr> =
             members.nodes().filter_map(|(id, info)| Some((*id, info.addr.parse().ok()?))).collect();
         if known.is_empty() {
             return;
         }
+        let mut logged = self.shared.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = std::mem::replace(&mut *logged, known.clone());
+        drop(logged);
         for (id, addr) in &known {
             // A member whose own name resolves to loopback records an address that only it can use.
             let is_remote = self.held().get(id).is_some_and(|held| !held.addr.ip().is_loopback());
-            let keeps_address = is_first || is_remote && addr.ip().is_loopback();
+            let keeps_address =
+                is_first || before.get(id) == Some(addr) || is_remote && addr.ip().is_loopback();
             if keeps_address { self.meet(*id, *addr) } else { self.reach(*id, *addr) }
         }
         if is_first {

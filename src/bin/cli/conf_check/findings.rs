@@ -3,13 +3,11 @@
 use std::path::Path;
 
 use flurm_conf::key::Key;
-use flurm_conf::{Diagnostic, Effect, Place, Severity, Verdict};
-
-use crate::conf_files;
+use flurm_conf::{Diagnostic, Effect, Loader, Place, Severity, Verdict};
 
 /// The diagnostics of all files, and the effects of their settings.
-#[derive(Default)]
-pub(super) struct Findings {
+pub(super) struct Findings<'a> {
+    load: Loader<'a>,
     diagnostics: Vec<Diagnostic>,
     verdicts: Vec<Verdict>,
 }
@@ -20,18 +18,26 @@ pub(super) fn about(path: &str, severity: Severity, message: impl Into<String>) 
     Diagnostic { place, severity, key: None, message: message.into() }
 }
 
-impl Findings {
+fn with_key(one: &Diagnostic) -> String {
+    one.key.as_ref().map_or_else(|| one.message.clone(), |key| format!("{key}: {}", one.message))
+}
+
+impl<'a> Findings<'a> {
+    pub(super) fn new(load: Loader<'a>) -> Self {
+        Self { load, diagnostics: Vec::new(), verdicts: Vec::new() }
+    }
+
     /// Adds the diagnostics of the file at `path` and, if it has `keys`, the effect of each.
     pub(super) fn add(&mut self, keys: Option<&'static [Key]>, path: &str, found: Vec<Diagnostic>) {
         self.diagnostics.extend(found);
-        let verdicts = keys.map(|keys| flurm_conf::audit(keys, &conf_files::load, path));
+        let verdicts = keys.map(|keys| flurm_conf::audit(keys, self.load, path));
         self.verdicts.extend(verdicts.into_iter().flatten());
     }
 
     /// Adds a `key=value` file that no daemon reads.
     pub(super) fn add_unread(&mut self, path: &str) {
         let warning = |text: String| about(path, Severity::Warning, text);
-        match flurm_conf::audit_unread(&conf_files::load, path) {
+        match flurm_conf::audit_unread(self.load, path) {
             Ok(verdicts) => {
                 self.diagnostics.extend(verdicts.iter().map(|one| Diagnostic {
                     place: one.place.clone(),
@@ -48,6 +54,25 @@ impl Findings {
 
     pub(super) fn has_errors(&self) -> bool {
         self.count(Severity::Error) > 0
+    }
+
+    /// Formats each error as `FILE:LINE: message`. The line is 0 for a file as a whole.
+    pub(super) fn error_lines(&self) -> String {
+        let line = |one: &Diagnostic| {
+            let message = with_key(one).replace('\n', " ");
+            format!("{}:{}: {message}\n", one.place.file, one.place.line)
+        };
+        self.of(Severity::Error).map(line).collect()
+    }
+
+    pub(super) fn json(&self) -> serde_json::Value {
+        let entry = |one: &Diagnostic| {
+            let Place { file, line, .. } = &one.place;
+            serde_json::json!({ "file": file, "line": line, "message": with_key(one) })
+        };
+        let [errors, warnings] = [Severity::Error, Severity::Warning]
+            .map(|severity| self.of(severity).map(entry).collect::<Vec<_>>());
+        serde_json::json!({ "valid": errors.is_empty(), "errors": errors, "warnings": warnings })
     }
 
     /// Formats the notes, then the warnings and errors, then a summary for slurm.conf at `path`.
@@ -103,6 +128,10 @@ impl Findings {
     }
 
     fn count(&self, severity: Severity) -> usize {
-        self.diagnostics.iter().filter(|one| one.severity == severity).count()
+        self.of(severity).count()
+    }
+
+    fn of(&self, severity: Severity) -> impl Iterator<Item = &Diagnostic> {
+        self.diagnostics.iter().filter(move |one| one.severity == severity)
     }
 }

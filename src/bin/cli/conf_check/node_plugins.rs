@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
-use flurm_conf::{Conf, Diagnostic, JobContainerConf, PlugStack, Severity};
+use flurm_conf::{Conf, Diagnostic, JobContainerConf, Loader, PlugStack, Severity};
 use flurm_rt_tokio::Tokio;
 
 use super::all;
 use super::findings::about;
-use crate::conf_files::load;
 
 /// Reads plugstack.conf with its includes, and looks for each plugin without loading it.
 pub(super) fn plugstack(conf: &Conf, slurm_conf: &Path) -> Vec<Diagnostic> {
@@ -43,10 +42,10 @@ pub(super) fn namespace_type(conf: &Conf, slurm_conf: &str) -> Vec<Diagnostic> {
 }
 
 /// Validates job_container.conf for each node, and reports each finding once.
-pub(super) fn job_container(conf: &Conf, path: &str) -> Vec<Diagnostic> {
+pub(super) fn job_container(load: Loader<'_>, conf: &Conf, path: &str) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     for node in &conf.nodes {
-        for one in all(JobContainerConf::parse(&load, path, &node.name), |own| own.warnings) {
+        for one in all(JobContainerConf::parse(load, path, &node.name), |own| own.warnings) {
             if !found.contains(&one) {
                 found.push(one);
             }

@@ -4,22 +4,24 @@ use std::path::{Path, PathBuf};
 
 use flurm_conf::key::Key;
 use flurm_conf::{
-    BurstConf, CgroupConf, Conf, DbdConf, Detect, Diagnostic, GresConf, NodeConf, OciConf,
+    BurstConf, CgroupConf, Conf, DbdConf, Detect, Diagnostic, GresConf, Loader, NodeConf, OciConf,
     SLURMDBD_KEYS, Severity, Topologies, associations, table,
 };
 use flurm_node::launch::NodeGres;
 
 use super::findings::{Findings, about};
 use super::{all, node_plugins, script};
-use crate::conf_files::{is_present, load};
+use crate::conf_files::is_present;
 
 /// The settings that select the side files to check.
 pub(super) struct Site<'a> {
+    pub(super) load: Loader<'a>,
     /// Path of slurm.conf.
     pub(super) path: &'a Path,
     pub(super) conf: &'a Conf,
     pub(super) embeds_accounting: bool,
     pub(super) has_flurmdbd: bool,
+    pub(super) files_only: bool,
 }
 
 impl Site<'_> {
@@ -29,6 +31,13 @@ impl Site<'_> {
 
     fn has(&self, name: &str) -> bool {
         is_present(&self.beside(name))
+    }
+
+    fn check_script(&self, path: &str) -> Vec<Diagnostic> {
+        failure(
+            path,
+            if self.files_only { (self.load)(path).map(drop) } else { script::check(path) },
+        )
     }
 
     fn has_bursts(&self) -> bool {
@@ -96,7 +105,7 @@ pub(super) const SIDE_FILES: &[SideFile] = &[
         need: |_| Need::Optional,
         keys: None,
         validate: |site, path| {
-            topologies(site, path, Topologies::parse_yaml(&load, path, site.conf))
+            topologies(site, path, Topologies::parse_yaml(site.load, path, site.conf))
         },
     },
     SideFile {
@@ -107,7 +116,7 @@ pub(super) const SIDE_FILES: &[SideFile] = &[
         },
         keys: Some(table::TOPOLOGY),
         validate: |site, path| {
-            topologies(site, path, Topologies::parse_conf(&load, path, site.conf))
+            topologies(site, path, Topologies::parse_conf(site.load, path, site.conf))
         },
     },
     // Without either file, partitions and nodes can still name a topology.
@@ -123,7 +132,7 @@ pub(super) const SIDE_FILES: &[SideFile] = &[
         name: "oci.conf",
         need: |_| Need::Optional,
         keys: Some(table::OCI),
-        validate: |_, path| all(OciConf::parse(&load, path), |conf| conf.warnings),
+        validate: |site, path| all(OciConf::parse(site.load, path), |conf| conf.warnings),
     },
     SideFile {
         name: "burst_buffer.conf",
@@ -141,7 +150,7 @@ pub(super) const SIDE_FILES: &[SideFile] = &[
         name: "burst_buffer.lua",
         need: |site| Need::required_if(site.has_bursts(), "BurstBufferType"),
         keys: None,
-        validate: |_, path| failure(path, load(path).map(drop)),
+        validate: |site, path| failure(path, (site.load)(path).map(drop)),
     },
     SideFile {
         name: "job_submit.lua",
@@ -150,13 +159,13 @@ pub(super) const SIDE_FILES: &[SideFile] = &[
             Need::required_if(has_lua, "JobSubmitPlugins")
         },
         keys: None,
-        validate: |_, path| failure(path, script::check(path)),
+        validate: |site, path| site.check_script(path),
     },
     SideFile {
         name: "site_factor.lua",
         need: |site| Need::required_if(site.conf.has_site_factor_lua(), "PrioritySiteFactorPlugin"),
         keys: None,
-        validate: |_, path| failure(path, script::check(path)),
+        validate: |site, path| site.check_script(path),
     },
     SideFile {
         name: "slurmdbd.conf",
@@ -166,15 +175,15 @@ pub(super) const SIDE_FILES: &[SideFile] = &[
         },
         keys: Some(SLURMDBD_KEYS),
         validate: |site, path| match site.has_flurmdbd {
-            true => flurmdbd(path),
-            false => all(DbdConf::parse(&load, path), |conf| conf.warnings),
+            true => flurmdbd(site.load, path),
+            false => all(DbdConf::parse(site.load, path), |conf| conf.warnings),
         },
     },
     SideFile {
         name: "job_container.conf",
         need: |site| Need::required_if(node_plugins::has_namespaces(site.conf), "NamespaceType"),
         keys: None,
-        validate: |site, path| node_plugins::job_container(site.conf, path),
+        validate: |site, path| node_plugins::job_container(site.load, site.conf, path),
     },
     SideFile::unread("acct_gather.conf"),
     SideFile::unread("helpers.conf"),
@@ -193,7 +202,7 @@ impl SideFile {
     }
 
     /// Adds what there is to say about this file.
-    pub(super) fn check(&self, site: &Site<'_>, findings: &mut Findings) {
+    pub(super) fn check(&self, site: &Site<'_>, findings: &mut Findings<'_>) {
         let path = site.beside(self.name);
         let path = &*path.to_string_lossy();
         match ((self.need)(site), site.has(self.name)) {
@@ -211,8 +220,8 @@ impl SideFile {
 }
 
 /// Validates slurmdbd.conf as flurmdbd does, including its database settings.
-pub(super) fn flurmdbd(path: &str) -> Vec<Diagnostic> {
-    all(DbdConf::parse(&load, path), |conf| {
+pub(super) fn flurmdbd(load: Loader<'_>, path: &str) -> Vec<Diagnostic> {
+    all(DbdConf::parse(load, path), |conf| {
         let storage = conf.storage().err().map(|error| *error);
         conf.warnings.into_iter().chain(storage).collect()
     })
@@ -227,19 +236,19 @@ fn with_warnings(mut found: Vec<Diagnostic>, path: &str, more: Vec<String>) -> V
     found
 }
 
-fn accounts(_: &Site<'_>, path: &str) -> Vec<Diagnostic> {
-    all(associations::parse(&load, path), |parsed| {
+fn accounts(site: &Site<'_>, path: &str) -> Vec<Diagnostic> {
+    all(associations::parse(site.load, path), |parsed| {
         let unenforced = flurm_ctld::accounting::policy::unenforced(&parsed.associations);
         with_warnings(parsed.warnings, path, unenforced)
     })
 }
 
-fn burst(_: &Site<'_>, path: &str) -> Vec<Diagnostic> {
-    all(BurstConf::parse(&load, path), |conf| conf.warnings)
+fn burst(site: &Site<'_>, path: &str) -> Vec<Diagnostic> {
+    all(BurstConf::parse(site.load, path), |conf| conf.warnings)
 }
 
 fn cgroup(site: &Site<'_>, path: &str) -> Vec<Diagnostic> {
-    all(CgroupConf::parse(&load, path), |mut conf| {
+    all(CgroupConf::parse(site.load, path), |mut conf| {
         let has_plugin = site.conf.task_plugins.iter().any(|name| name.ends_with("cgroup"));
         let constraints = [
             ("ConstrainCores", conf.constrain_cores),
@@ -260,7 +269,7 @@ fn cgroup(site: &Site<'_>, path: &str) -> Vec<Diagnostic> {
 
 /// Also builds each node's resources as flurmd does, unless they depend on detected devices.
 fn gres(site: &Site<'_>, path: &str) -> Vec<Diagnostic> {
-    all(GresConf::parse(&load, path), |conf| {
+    all(GresConf::parse(site.load, path), |conf| {
         let is_static =
             |node: &&NodeConf| node.gres.is_some() && conf.detect_on(&node.name) == Detect::Off;
         let built = site.conf.nodes.iter().filter(is_static).try_for_each(|node| {

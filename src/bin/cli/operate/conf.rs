@@ -1,6 +1,6 @@
-//! `flurm conf diff`, `history` and `rollback`.
+//! `flurm conf apply`, `diff`, `history` and `rollback`.
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -11,13 +11,17 @@ use flurm_ctld::conf_diff::{AffectedJob, HistoryEntry, JobEffect, Preview, Rollb
 use flurm_host::admin::{Client, Request};
 use flurm_rt_tokio::Tokio;
 
-use super::{table, time_text, with_client};
+use super::{say, table, time_text, with_client};
 
 /// Longer than a follower waits for the leader.
 const WAIT: Duration = Duration::from_secs(90);
+/// How long a controller that has just responded may take to apply the files.
+const APPLY_WAIT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Command {
+    /// Apply the leader's files, like `scontrol reconfigure`.
+    Apply,
     /// Show what `scontrol reconfigure` would change, and which jobs it would end
     ///
     /// The leader reads its own files, and changes nothing.
@@ -51,6 +55,7 @@ pub(in crate::cli) enum Command {
 impl Command {
     pub(in crate::cli) fn run(self, conf: &Path) -> Result<ExitCode, String> {
         with_client(conf, async |client| match self {
+            Self::Apply => client.ask_ready(&Request::ConfApply, APPLY_WAIT).await,
             Self::Diff { json: true } => print_json(client, &Request::ConfDiff).await,
             Self::History { json: true } => print_json(client, &Request::ConfHistory).await,
             Self::Diff { json: false } => diff(client).await,
@@ -59,11 +64,6 @@ impl Command {
         })?;
         Ok(ExitCode::SUCCESS)
     }
-}
-
-/// Prints text. A closed pipe does not fail the command.
-fn say(text: &str) {
-    drop(write!(io::stdout(), "{text}").and_then(|()| io::stdout().flush()));
 }
 
 async fn print_json(client: &Client<Tokio>, request: &Request) -> Result<(), String> {

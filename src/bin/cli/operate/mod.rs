@@ -1,11 +1,13 @@
-//! The commands that operate a cluster: status, upgrades, backups and recovery.
+//! The commands that operate a cluster: status, nodes, upgrades, backups and recovery.
 
 pub(super) mod backup;
 pub(super) mod conf;
+pub(super) mod node;
 pub(super) mod recover;
 pub(super) mod status;
 pub(super) mod upgrade;
 
+use std::io::{self, Write as _};
 use std::path::Path;
 
 use flurm_base::Time;
@@ -18,9 +20,18 @@ pub(super) fn with_client<T>(
     work: impl AsyncFnOnce(&Client<Tokio>) -> Result<T, String>,
 ) -> Result<T, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(|error| error.to_string())?.block_on(async {
+    let runtime = runtime.map_err(|error| error.to_string())?;
+    let result = runtime.block_on(async {
         work(&Client::new(Tokio::new(), conf, super::explain::caller()).await?).await
-    })
+    });
+    // Dropping it would wait for lookups that a hung name service never answers.
+    runtime.shutdown_background();
+    result
+}
+
+/// Prints text. A closed pipe does not fail the command.
+fn say(text: &str) {
+    drop(write!(io::stdout(), "{text}").and_then(|()| io::stdout().flush()));
 }
 
 /// Lays out rows in columns.

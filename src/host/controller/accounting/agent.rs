@@ -115,6 +115,7 @@ impl<E: Env> Agent<'_, E> {
                     }
                     Err(OpenError::Refused(text)) => error = error.or(Some(text)),
                     Err(OpenError::Unreachable(text)) => {
+                        setup.resolver().expire(host);
                         error = Some(text);
                         break;
                     }

@@ -1,4 +1,4 @@
-//! `flurm conf diff`, `history` and `rollback`, on the leader.
+//! `flurm conf apply`, `diff`, `history` and `rollback`, on the leader.
 
 use std::sync::Arc;
 
@@ -14,6 +14,11 @@ use crate::controller::reconfigure;
 use crate::controller::state::{ConfigLock, Controller};
 use crate::lookup::hosts::Families;
 use crate::setup::Files;
+
+pub(super) async fn apply<E: Env>(controller: &Controller<E>) -> Json {
+    let applied = reconfigure::reconfigure(controller).await;
+    applied.inspect_err(|text| tracing::error!("could not reconfigure: {text}")).and_then(json)
+}
 
 pub(super) async fn diff<E: Env>(controller: &Controller<E>) -> Json {
     let (loaded, prepared) = {

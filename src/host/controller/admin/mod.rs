@@ -3,6 +3,7 @@
 
 mod backup;
 mod conf;
+mod nodes;
 mod status;
 mod version;
 
@@ -109,6 +110,24 @@ pub(crate) async fn serve_peer<E: Env>(
             None => return ForwardedAnswer::NotLeader,
         },
         Ok(Request::Finalize) => version::finalize(controller, forwarded.uid).await.and_then(json),
+        Ok(Request::Nodes | Request::ChangeNodes { .. })
+            if !controller.replica().cluster().is_configured() =>
+        {
+            return ForwardedAnswer::NotLeader;
+        }
+        Ok(Request::Nodes) => nodes::list(controller).await,
+        Ok(Request::ChangeNodes { nodes, action }) => {
+            match Box::pin(nodes::change(controller, &nodes, &action, forwarded.uid)).await {
+                Some(reply) => reply,
+                None => return ForwardedAnswer::NotLeader,
+            }
+        }
+        Ok(Request::ConfApply) => {
+            let Some(_counted) = controller.leader_requests().try_enter() else {
+                return ForwardedAnswer::NotLeader;
+            };
+            Box::pin(conf::apply(controller)).await
+        }
         Ok(Request::ConfDiff) => conf::diff(controller).await,
         Ok(Request::ConfHistory) => conf::history(controller).await,
         Ok(Request::ConfRollbackConfirmed { number, replaces }) => {

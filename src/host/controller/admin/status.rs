@@ -1,8 +1,10 @@
 //! A controller's report on itself and on the other daemons.
 
-use flurm_model::{Node, NodeBase, Storage};
-use flurm_raft::{Role, Status};
+use flurm_conf::FILE_BYTES_MAX;
+use flurm_model::{ControllerConf, Node, NodeBase, Storage};
+use flurm_raft::{MembershipPhase, Role, Status};
 use flurm_rt::{Env, Fs};
+use sha2::{Digest, Sha256};
 
 use crate::admin::{self, ControllerStatus, DaemonInfo, Daemons, Endpoint};
 use crate::controller::quorum;
@@ -39,11 +41,20 @@ pub(super) async fn own<E: Env>(controller: &Controller<E>, uid: u32) -> Control
     let (setup, fs, folder) = (controller.setup(), controller.env().fs(), controller.data_dir());
     let data_bytes = fs.list(folder).await.unwrap_or_default().iter().map(|file| file.len).sum();
     let disk = (fs.capacity(folder).await.ok(), fs.available(folder).await.ok());
-    let raft = controller.raft().status();
+    let conf = fs.read(setup.conf_path(), FILE_BYTES_MAX).await.ok();
+    let hex = |byte: &u8| format!("{byte:02x}");
+    let conf_sha256 = conf.map(|bytes| Sha256::digest(bytes).iter().map(hex).collect());
+    let (raft, phase) = (controller.raft().status(), controller.raft().membership_phase());
+    let mut voter_names: Vec<_> = raft.voters.iter().map(|id| controller.name_of(*id)).collect();
+    voter_names.sort();
     let role = role_name(&raft);
     let names_max = if may_see_nodes(controller, uid) { NAMES_MAX } else { 0 };
     let replica = controller.replica();
     let cluster = replica.cluster();
+    // State written by an older release has no controller list, which counts as settled.
+    let is_due = |one: &ControllerConf| one.left == raft.voters.contains(&one.id);
+    let changing_members =
+        phase != MembershipPhase::Stable || cluster.settings().controllers.iter().any(is_due);
     ControllerStatus {
         daemon,
         id: raft.id,
@@ -52,6 +63,10 @@ pub(super) async fn own<E: Env>(controller: &Controller<E>, uid: u32) -> Control
         epoch: cluster.epoch(),
         cluster_version: cluster.version(),
         voters: raft.voters,
+        voter_names,
+        joint: phase == MembershipPhase::Joint,
+        changing_members,
+        conf_sha256,
         controllers: admin::controllers(&setup.conf(), Some(&setup.flurm())),
         last_log: raft.last_log.unwrap_or(0),
         applied: raft.applied.unwrap_or(0),

@@ -146,6 +146,7 @@ async fn answer<E: Env>(
         true => Some(controller.association_updates().lock().await),
         false => None,
     };
+    let _shared = controller.node_lock().share_for(&message).await;
     let inputs = Inputs::new(request, release, resolved, LeaderView::own(controller));
     let work = move |message: &Message, cluster: &Cluster| inputs.decide(message, cluster);
     let action = decide::with_state(controller, &message, work).await;

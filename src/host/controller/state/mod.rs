@@ -1,6 +1,7 @@
 //! The state that all tasks of a controller share.
 
 pub(crate) mod clients;
+pub(crate) mod node_lock;
 pub(crate) mod script;
 
 use std::path::{Path, PathBuf};
@@ -28,6 +29,7 @@ use crate::controller::rpc::admission::Admission;
 use crate::controller::rpc::many::Cancellations;
 use crate::controller::rpc::read::Reads;
 use crate::controller::state::clients::{AllocationReplies, Waiters};
+use crate::controller::state::node_lock::NodeLock;
 use crate::controller::state::script::Script;
 use crate::drain::Drain;
 use crate::log_control::{LogControl, LogLevels};
@@ -68,6 +70,7 @@ struct Inner<E: Env> {
     /// Set while the [`ConfigLock`] is held.
     configuring: AtomicBool,
     association_updates: futures_util::lock::Mutex<()>,
+    node_lock: NodeLock,
     log_control: LogControl,
     /// Shutdown was requested; `ending` is notified once the reply is sent.
     shutdown_requested: AtomicBool,
@@ -184,6 +187,7 @@ impl<E: Env> Controller<E> {
                 estimates: Mutex::default(),
                 configuring: AtomicBool::new(false),
                 association_updates: futures_util::lock::Mutex::new(()),
+                node_lock: NodeLock::default(),
                 log_control,
                 shutdown_requested: AtomicBool::new(false),
                 ending: Notify::default(),
@@ -283,6 +287,11 @@ impl<E: Env> Controller<E> {
     /// Held from decision to commit of a request that [`flurm_ctld::changes_association`].
     pub(crate) fn association_updates(&self) -> &futures_util::lock::Mutex<()> {
         &self.inner.association_updates
+    }
+
+    /// Held from decision to commit of a request that changes nodes.
+    pub(crate) fn node_lock(&self) -> &NodeLock {
+        &self.inner.node_lock
     }
 
     /// A handle that does not keep the controller alive.

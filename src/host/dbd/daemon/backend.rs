@@ -28,7 +28,7 @@ use crate::trace::Sampler;
 use crate::{LogControl, LogLevels, Notify, Own, conf_files};
 
 /// Keys that a reload does not apply.
-const STARTUP_KEYS: [&str; 14] = [
+const STARTUP_KEYS: [&str; 15] = [
     "CommunicationParameters",
     "DbdAddr",
     "DbdHost",
@@ -40,6 +40,7 @@ const STARTUP_KEYS: [&str; 14] = [
     "StorageHost",
     "StorageLoc",
     "StoragePass",
+    "StoragePassFile",
     "StoragePort",
     "StorageType",
     "StorageUser",

@@ -11,12 +11,13 @@ use flurm_wire::{DbdMessage, Release};
 use crate::dbd::ServerConf;
 
 /// Keys that `sacctmgr show config` omits; Slurm 26.05 hides the same storage keys.
-const HIDDEN: [&str; 7] = [
+const HIDDEN: [&str; 8] = [
     "AllResourcesAbsolute",
     "LogTimeFormat",
     "StorageLoc",
     "StorageParameters",
     "StoragePass",
+    "StoragePassFile",
     "StoragePassScript",
     "StorageUser",
 ];

@@ -85,7 +85,7 @@ async fn scrape<E: Env>(daemon: &Daemon<E>, own: &Process) -> Response {
     let checks = metrics.readiness.sample(env, checks(daemon.clone())).await;
     let mut page = process::page(env, own.executable.running(), own.started).await;
     checks.add_to(&mut page);
-    if let Ok(flurm_rt::Location::Sqlite(path)) = super::location(&daemon.conf().file) {
+    if let Ok(flurm_rt::Location::Sqlite(path)) = super::startup::location(&daemon.conf().file) {
         process::add_disks(env, &mut page, &[("database", path.as_path())]).await;
     }
     let help = "Duration of a write transaction, including the wait for the writer";

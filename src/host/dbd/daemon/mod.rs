@@ -24,7 +24,7 @@ use self::backend::Daemon;
 pub use self::config::{config_reply, retention, settings};
 pub(super) use self::config::{connection_flags, effective_config};
 pub(crate) use self::process::Process;
-pub(super) use self::startup::location;
+pub(super) use self::startup::login;
 use super::server::Server;
 use super::{Backend, archive};
 use crate::admin::{Executable, Linked};

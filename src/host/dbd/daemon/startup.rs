@@ -16,6 +16,8 @@ use crate::lookup::Resolver;
 const CONNECT_PAUSE: Duration = Duration::from_secs(2);
 /// Permission bits that slurmdbd.conf must not have: all but read for its group.
 const FORBIDDEN_MODE: u32 = 0o037;
+/// Size limit of `StoragePassFile`.
+const PASSWORD_BYTES_MAX: usize = 4096;
 
 /// Validates the owner and mode of slurmdbd.conf and its includes, and returns SlurmUser's uid.
 pub(super) async fn check_files<E: Env>(env: &E, conf: &DbdConf) -> Result<u32, String> {
@@ -41,7 +43,7 @@ pub(super) async fn check_files<E: Env>(env: &E, conf: &DbdConf) -> Result<u32, 
 }
 
 /// Returns the database that the `Storage*` keys name.
-pub(in crate::dbd) fn location(conf: &DbdConf) -> Result<Location, String> {
+pub(super) fn location(conf: &DbdConf) -> Result<Location, String> {
     Ok(match conf.storage().map_err(|error| error.to_string())? {
         DbdStorage::Sqlite(path) => Location::Sqlite(path.into()),
         DbdStorage::Postgresql { hosts, port, user, password, name } => {
@@ -50,9 +52,34 @@ pub(in crate::dbd) fn location(conf: &DbdConf) -> Result<Location, String> {
     })
 }
 
+/// Like [`location`], with the password from `StoragePassFile`.
+pub(in crate::dbd) async fn login<E: Env>(env: &E, conf: &DbdConf) -> Result<Location, String> {
+    let mut location = location(conf)?;
+    if let (Location::Postgres { password, .. }, Some(path)) =
+        (&mut location, conf.text("StoragePassFile"))
+    {
+        let read = read_password(env, Path::new(&path)).await;
+        *password = Some(read.map_err(|text| format!("StoragePassFile: {path}: {text}"))?);
+    }
+    Ok(location)
+}
+
+async fn read_password<E: Env>(env: &E, path: &Path) -> Result<String, String> {
+    let mode = env.fs().access(path).await.map_err(|error| error.to_string())?.unix_mode;
+    if mode & FORBIDDEN_MODE != 0 {
+        return Err(format!("has mode {:o}; set it to 600 or 640", mode & 0o777));
+    }
+    let bytes = env.fs().read(path, PASSWORD_BYTES_MAX).await.map_err(|error| error.to_string())?;
+    let text = String::from_utf8(bytes).map_err(|_| "is not UTF-8")?;
+    match text.trim_end_matches(['\r', '\n']) {
+        "" => Err("is empty".to_owned()),
+        password => Ok(password.to_owned()),
+    }
+}
+
 /// Opens the database, and waits for a server that is down.
 pub(super) async fn open_store<E: Env>(env: &E, conf: &DbdConf) -> Result<Store, String> {
-    let location = location(conf)?;
+    let location = login(env, conf).await?;
     let (is_server, mut logged) = (matches!(location, Location::Postgres { .. }), None);
     loop {
         match Store::open(env, &location).await {

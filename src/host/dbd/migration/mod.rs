@@ -150,7 +150,7 @@ pub async fn run<E: Env>(
     options: &Options<'_>,
     report: &mut dyn FnMut(Progress<'_>),
 ) -> Result<Vec<String>, String> {
-    let location = super::daemon::location(options.target)?;
+    let location = super::daemon::login(&env, options.target).await?;
     let site = Site::load(env.clone(), options).await?;
     let mut source = site.source(options).await?;
     if options.is_final {

@@ -1,0 +1,190 @@
+//! `flurm node`, on the leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use flurm_base::{Hostlist, Time};
+use flurm_ctld::{Inventory, NodeAction};
+use flurm_model::{Cluster, Command, Node, NodeName, Reply};
+use flurm_rt::{AsyncRuntime, Clock, Env, Net};
+use flurm_wire::{Errno, Message};
+
+use crate::admin::{Json, NODE_NAMES_MAX, json};
+use crate::controller::bulk::propose_all;
+use crate::controller::fan_out::fan_out;
+use crate::controller::orders::{OrderError, call_node};
+use crate::controller::rpc::decide;
+use crate::controller::state::{Controller, ProposeFailure};
+use crate::net::rpc::RpcError;
+
+/// How long a node that is to be fenced has to answer.
+const PING_WAIT: Duration = Duration::from_secs(3);
+/// Width of the sliding window of those pings.
+const PINGS_MAX: usize = 64;
+/// Rounds of commits for a fence. The result of an earlier ping may commit between its commands.
+const FENCE_ROUNDS: usize = 3;
+/// Number of failures that a reply describes.
+const FAILURES_SHOWN: usize = 20;
+
+/// The cause of each node's failure.
+type Failures = BTreeMap<String, String>;
+
+/// The address and the start time of a node's daemon.
+type Daemon = (String, u16, Option<Time>);
+
+fn daemon_of(node: &Node) -> Daemon {
+    (node.conf.address.clone(), node.conf.port, node.run())
+}
+
+pub(super) async fn list<E: Env>(controller: &Controller<E>) -> Json {
+    let (cluster, now) = (controller.cluster(), controller.env().clock().wall());
+    let listed = decide::run::<E, _>(true, move || json(Inventory::of(&cluster, now))).await;
+    listed.map_err(|panic| format!("internal error: {panic}"))?
+}
+
+/// Applies `action` to the nodes of a host list; `None` if this replica no longer leads. A failure
+/// for one node does not keep the others from being changed.
+pub(super) async fn change<E: Env>(
+    controller: &Controller<E>,
+    nodes: &str,
+    action: &NodeAction,
+    uid: u32,
+) -> Option<Json> {
+    let term = controller.leading()?;
+    let mut names = match action.validate().and_then(|()| expand(nodes)) {
+        Ok(names) => names,
+        Err(text) => return Some(Err(text)),
+    };
+    let (mut failures, pinged) = (Failures::new(), controller.cluster());
+    let is_fence = *action == NodeAction::Fence;
+    if is_fence {
+        failures = answering(controller, &pinged, &names).await;
+    }
+    let _counted = controller.leader_requests().try_enter()?;
+    let _lock = controller.node_lock().exclude::<E>().await?;
+    if is_fence {
+        let cluster = controller.cluster();
+        let daemon = |of: &Cluster, name: &str| of.node(name).map(daemon_of);
+        let is_new = |name: &&String| {
+            daemon(&cluster, name).is_some_and(|now| Some(now) != daemon(&pinged, name))
+        };
+        let cause = || "its daemon has just registered".to_owned();
+        failures.extend(names.iter().filter(is_new).map(|name| (name.clone(), cause())));
+    }
+    for _ in 0..if is_fence { FENCE_ROUNDS } else { 1 } {
+        names.retain(|name| !failures.contains_key(name));
+        match commit(controller, term, &names, (action, uid)).await {
+            Ok(refused) => failures.extend(refused),
+            Err(ProposeFailure::NotLeader | ProposeFailure::Unknown) => return None,
+            Err(error) => return Some(Err(error.to_string())),
+        }
+    }
+    if is_fence {
+        let cluster = controller.cluster();
+        let is_open = |name: &&String| cluster.node(name).is_some_and(|node| !node.is_fenced());
+        for name in names.iter().filter(is_open) {
+            failures.entry(name.clone()).or_insert_with(|| "its daemon responds".to_owned());
+        }
+    }
+    Some(outcome(&failures))
+}
+
+fn expand(nodes: &str) -> Result<BTreeSet<String>, String> {
+    let list = Hostlist::parse(nodes).map_err(|error| format!("invalid node list: {error}"))?;
+    match list.len() {
+        1..=NODE_NAMES_MAX => Ok(list.iter().collect()),
+        count => Err(format!("{count} nodes are named; expected 1 to {NODE_NAMES_MAX}")),
+    }
+}
+
+/// Decides on the current state, and commits the commands.
+async fn commit<E: Env>(
+    controller: &Controller<E>,
+    term: u64,
+    names: &BTreeSet<String>,
+    (action, uid): (&NodeAction, u32),
+) -> Result<Failures, ProposeFailure> {
+    let (cluster, at) = (controller.cluster(), controller.env().clock().wall());
+    let mut failures = Failures::new();
+    let (mut subjects, mut commands): (Vec<&String>, Vec<Command>) = (Vec::new(), Vec::new());
+    for name in names {
+        match action.commands(&cluster, name, uid, at) {
+            Ok(more) => commands.extend(more),
+            Err(text) => drop(failures.insert(name.clone(), text)),
+        }
+        subjects.resize(commands.len(), name);
+    }
+    let replies = propose_all(controller, term, commands).await?;
+    for (name, reply) in subjects.iter().zip(replies) {
+        let Reply::Refused(refusal) = reply else { continue };
+        // A fence ends the jobs that kept a removed node.
+        if controller.replica().cluster().node(name).is_some() {
+            let code = || Errno(refusal.errno.number()).to_string();
+            let text = Some(refusal.text.clone()).filter(|text| !text.is_empty());
+            failures.insert((*name).clone(), text.unwrap_or_else(code));
+        }
+    }
+    subjects.dedup();
+    subjects.retain(|name| !failures.contains_key(*name));
+    if !subjects.is_empty() {
+        let nodes = flurm_base::hostlist::compress(subjects.iter().map(|name| name.as_str()));
+        tracing::info!(uid, "changed {nodes}: {action:?}");
+    }
+    Ok(failures)
+}
+
+/// Pings the nodes, and returns those that are not known to be silent.
+async fn answering<E: Env>(
+    controller: &Controller<E>,
+    cluster: &Cluster,
+    names: &BTreeSet<String>,
+) -> Failures {
+    let known = names.iter().filter_map(|name| cluster.node(name));
+    let nodes: Vec<NodeName> = known.map(|node| node.conf.name.clone()).collect();
+    let not_pinged = |node: &NodeName| (node.to_string(), "it could not be pinged".to_owned());
+    let mut failures: Failures = nodes.iter().map(not_pinged).collect();
+    let width = PINGS_MAX.min(controller.env().net().connections_max().div_ceil(4));
+    let ping = |node| ping(controller.clone(), node);
+    for (node, silence) in fan_out::<E, _, _>(width, nodes, ping).await {
+        match silence {
+            Ok(()) => failures.remove(node.as_str()),
+            Err(text) => failures.insert(node.to_string(), text),
+        };
+    }
+    failures
+}
+
+/// Succeeds if the node's own daemon does not answer. Another node may have taken its address, so
+/// the request is one whose reply names the node.
+async fn ping<E: Env>(controller: Controller<E>, node: NodeName) -> (NodeName, Result<(), String>) {
+    let call = Box::pin(call_node(&controller, &node, &Message::RequestDaemonStatus));
+    let reply = E::Rt::timeout(PING_WAIT, call).await;
+    let is_other = |name: &str| {
+        let replica = controller.replica();
+        // slurmd reports its host name instead.
+        let is_slurmd = flurm_ctld::slurmd::release_on(replica.cluster(), &node).is_some();
+        !is_slurmd && name != node.as_str()
+    };
+    let silence = match reply {
+        Ok(Ok(Message::ResponseSlurmdStatus(status)))
+            if status.hostname.as_deref().is_some_and(is_other) =>
+        {
+            Ok(())
+        }
+        Ok(Ok(_)) => Err("its daemon responds; stop the machine first".to_owned()),
+        Ok(Err(OrderError::Rpc(RpcError::Local(text)))) => {
+            Err(format!("it could not be pinged: {text}"))
+        }
+        Ok(Err(_)) | Err(_) => Ok(()),
+    };
+    (node, silence)
+}
+
+fn outcome(failures: &Failures) -> Json {
+    let shown = failures.iter().take(FAILURES_SHOWN);
+    let mut lines: Vec<String> = shown.map(|(name, text)| format!("{name}: {text}")).collect();
+    if failures.len() > FAILURES_SHOWN {
+        lines.push(format!("and {} more nodes", failures.len() - FAILURES_SHOWN));
+    }
+    if lines.is_empty() { json(()) } else { Err(lines.join("\n")) }
+}

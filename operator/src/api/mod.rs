@@ -1,0 +1,26 @@
+//! The custom resources. Their doc comments are the descriptions of `kubectl explain`.
+
+mod cluster;
+mod condition;
+mod node_set;
+mod pod;
+
+pub use cluster::{
+    Accounting, AntiAffinity, Backup, Controllers, FlurmCluster, FlurmClusterSpec,
+    FlurmClusterStatus, Login, Postgres, SecretKey, Storage,
+};
+pub use condition::{Condition, ConditionStatus, Conditions, PROGRESSING, READY, VALID};
+use kube::CustomResourceExt;
+pub use node_set::{NodeSet, NodeSetSpec, NodeSetStatus};
+pub use pod::{PodOptions, PullPolicy, Resources, Volume};
+
+/// The definitions that the Helm chart installs, as a YAML stream of JSON documents.
+pub fn definitions() -> String {
+    [FlurmCluster::crd(), NodeSet::crd()]
+        .map(|it| format!("---\n{:#}\n", serde_json::json!(it)))
+        .concat()
+}
+
+const fn one() -> u32 {
+    1
+}

@@ -30,7 +30,7 @@ use super::{Conditions, PodOptions, one};
 )]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
-    "rule": "self.?keySecret == oldSelf.?keySecret",
+    "rule": "has(self.keySecret) ? has(oldSelf.keySecret) && self.keySecret == oldSelf.keySecret : !has(oldSelf.keySecret)",
     "message": "keySecret cannot be changed",
 }]))]
 pub struct FlurmClusterSpec {
@@ -102,7 +102,7 @@ pub enum AntiAffinity {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [{
-    "rule": "self.size == oldSelf.size && self.?storageClassName == oldSelf.?storageClassName",
+    "rule": "self.size == oldSelf.size && (has(self.storageClassName) ? has(oldSelf.storageClassName) && self.storageClassName == oldSelf.storageClassName : !has(oldSelf.storageClassName))",
     "message": "size and storageClassName cannot be changed; resize the claims instead",
 }]))]
 pub struct Storage {

@@ -24,3 +24,15 @@ pub fn definitions() -> String {
 const fn one() -> u32 {
     1
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_chart_has_the_current_definitions() {
+        let installed = include_str!("../../../packaging/helm/flurm/crds/flurm.yaml");
+        assert!(
+            installed == super::definitions(),
+            "run `cargo run -- crds > ../packaging/helm/flurm/crds/flurm.yaml`"
+        );
+    }
+}

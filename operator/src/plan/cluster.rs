@@ -8,6 +8,9 @@ use crate::names::Names;
 use crate::render::config::{Config, Stored};
 use crate::render::{self, Manifest};
 
+/// Suffix of the stored digest of a configuration that was applied while a member did not respond.
+const PARTIAL: &str = "-partial";
+
 /// A controller's pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pod {
@@ -111,6 +114,25 @@ impl Observed {
         stored.or(self.stateful_set.as_ref().map(|set| set.replicas)).or(retained).unwrap_or(wanted)
     }
 
+    /// Renders the configuration, and returns whether it is applied without some member.
+    ///
+    /// Such a member may return, and load its files, before its kubelet has updated them. Once all
+    /// respond, the [`PARTIAL`] suffix therefore counts as a change, which is applied again.
+    fn next_config(&self, names: &Names, spec: &FlurmClusterSpec) -> (Config, bool) {
+        let lost = || Stored { revision: self.applied_revision, ..Stored::default() };
+        let mut previous = self.config.clone().unwrap_or_else(lost);
+        let members = self.next_members(spec.controllers.replicas);
+        let is_partial = previous.digest.ends_with(PARTIAL) && !self.all_respond(members);
+        if is_partial {
+            previous.digest.truncate(previous.digest.len() - PARTIAL.len());
+        }
+        (Config::new(names, spec, members, &previous), is_partial)
+    }
+
+    fn all_respond(&self, count: u32) -> bool {
+        (0..count).all(|ordinal| self.health.responding.contains_key(&ordinal))
+    }
+
     fn is_serving(&self, ordinal: u32) -> bool {
         self.health.caught_up.contains(&ordinal)
             && self.pods.get(&ordinal).is_some_and(|pod| pod.is_ready && !pod.is_terminating)
@@ -155,14 +177,10 @@ impl Observed {
 
 /// Plans the next step of a cluster whose spec is valid.
 pub fn plan(names: &Names, uid: &str, spec: &FlurmClusterSpec, observed: &Observed) -> Plan {
-    let lost = || Stored { revision: observed.applied_revision, ..Stored::default() };
-    let previous = observed.config.clone().unwrap_or_else(lost);
-    let members = observed.next_members(spec.controllers.replicas);
-    let config = Config::new(names, spec, members, &previous);
+    let (mut config, is_partial) = observed.next_config(names, spec);
     let replicas = observed.replicas(&config);
     let rolled_image = observed.image.as_deref().unwrap_or(&spec.image);
     let cluster = render::Cluster { names, uid, spec, config: &config, replicas, rolled_image };
-    let manifests = cluster.manifests();
 
     let digest = cluster.controller_digest();
     let set = observed.stateful_set.as_ref().filter(|set| set.digest == digest);
@@ -173,6 +191,13 @@ pub fn plan(names: &Names, uid: &str, spec: &FlurmClusterSpec, observed: &Observ
         && observed.health.leader.is_some_and(|leader| observed.pods.contains_key(&leader));
     let image = if is_rolled { Some(spec.image.clone()) } else { observed.image.clone() };
     let (action, progress) = step.next().map_or((None, None), |(it, why)| (it, Some(why)));
+
+    let skips_member = action == Some(Action::Reconfigure) && !observed.all_respond(config.members);
+    if is_partial || skips_member {
+        config.digest += PARTIAL;
+    }
+    let cluster = render::Cluster { names, uid, spec, config: &config, replicas, rolled_image };
+    let manifests = cluster.manifests();
     Plan { config, replicas, manifests, action, image, progress }
 }
 
@@ -201,6 +226,7 @@ impl Step<'_> {
             .or_else(|| self.await_members())
             .or_else(|| self.roll())
             .or_else(|| self.finalize())
+            .or_else(|| self.await_surplus())
     }
 
     fn outdated(&self) -> impl DoubleEndedIterator<Item = (u32, &Pod)> {
@@ -234,8 +260,8 @@ impl Step<'_> {
             return None;
         }
         let reason = if has_members { "Reconfiguring" } else { "ChangingMembers" };
-        // Any controller may lead by then. One that is down reads the new files when it starts,
-        // but the voters change only with all of them.
+        // Any controller may lead by then. One that is down causes another reconfigure when it
+        // returns, but the voters change only with all of them.
         let digest = self.config.slurm_conf_digest();
         let is_behind = |ordinal: &u32| match health.responding.get(ordinal) {
             Some(on_disk) => *on_disk != digest,
@@ -276,6 +302,18 @@ impl Step<'_> {
         let outdated = self.outdated().map(|(ordinal, _)| ordinal);
         let order = |ordinal: &u32| (Some(*ordinal) != observed.health.leader, *ordinal);
         self.restart(outdated.max_by_key(order)?)
+    }
+
+    /// A removed controller counts in the cluster's report until the StatefulSet has shrunk.
+    fn await_surplus(&self) -> Next {
+        let (observed, members) = (self.observed, self.config.members);
+        let mut surplus: BTreeSet<u32> = observed.claims.range(members..).copied().collect();
+        surplus.extend(observed.pods.range(members..).map(|(ordinal, _)| ordinal));
+        if surplus.is_empty() {
+            return None;
+        }
+        let names = self.list(surplus.into_iter());
+        wait("ChangingMembers", format!("waiting for the pod and claim of {names} to be deleted"))
     }
 
     fn finalize(&self) -> Next {

@@ -4,7 +4,7 @@ pub mod cluster;
 pub mod node_set;
 pub mod pod;
 
-/// What keeps a resource from matching its spec: the `Progressing` condition.
+/// The reason why a resource does not match its spec: the `Progressing` condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// The condition's reason.

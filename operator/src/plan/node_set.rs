@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Progress;
 
-/// How long a pod that failed is kept after its creation, so that failures do not spin.
+/// The minimum lifetime of a pod that fails, so that failures do not spin.
 pub const RETRY_SECONDS: i64 = 10;
-/// How long a pod that has not registered is kept: it may register and get a job at any moment.
+/// The minimum lifetime of an unregistered pod, which may register and get a job at any moment.
 pub const REGISTRATION_SECONDS: i64 = 60;
 
-/// How far a pod has come.
+/// The stage of a pod's life cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// It is not bound to a Kubernetes node, so it has never run.
@@ -25,7 +25,7 @@ pub enum Phase {
 /// A worker's pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pod {
-    /// How far it has come.
+    /// Its phase.
     pub phase: Phase,
     /// Whether it has the template of the spec.
     pub is_current: bool,
@@ -39,7 +39,7 @@ pub struct Pod {
     pub age: i64,
 }
 
-/// Who has drained a node.
+/// The owner of a node's drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Drain {
     /// The operator.
@@ -68,7 +68,7 @@ pub enum Nodes {
     NoCluster,
 }
 
-/// What the spec asks for.
+/// The desired state of a node set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
     /// This many current workers.
@@ -84,7 +84,7 @@ pub enum Goal {
     Freeze,
 }
 
-/// Why a worker must leave.
+/// The cause of a worker's drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// Its ordinal is beyond the replicas.
@@ -93,7 +93,7 @@ pub enum Cause {
     Cordon,
     /// Its template is outdated.
     Update,
-    /// Someone else has deleted its pod.
+    /// Someone else has deleted its pod, or its pod is gone.
     Deleted,
 }
 
@@ -127,7 +127,7 @@ pub struct Plan {
     pub is_gone: bool,
 }
 
-/// Why a worker does not match the spec, with the most urgent first.
+/// The reason why a worker does not match the spec, with the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Wait {
     /// Its pod is gone without evidence that it has stopped, and jobs depend on that.
@@ -253,6 +253,12 @@ fn select_updates(
 
 fn without_pod(node: Option<&Node>, is_wanted: bool) -> (Vec<Action>, Option<Wait>) {
     match node {
+        // A pod that was removed by force may still accept jobs, so only a drained node stays idle.
+        Some(Node { drain: None, is_busy }) => {
+            let cause = if is_wanted { Cause::Deleted } else { Cause::ScaleIn };
+            let idle = if is_wanted { Wait::Start } else { Wait::Jobs };
+            (vec![Action::Drain(cause)], Some(if *is_busy { Wait::Fence } else { idle }))
+        }
         // A new daemon would report these jobs as gone, and they could run twice.
         Some(node) if node.is_busy => (vec![], Some(Wait::Fence)),
         _ if is_wanted => (vec![Action::Create], Some(Wait::Start)),

@@ -1,4 +1,4 @@
-//! What Kubernetes' records say about a pod.
+//! The state of a pod according to Kubernetes' records.
 
 use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod, Toleration};
 use k8s_openapi::jiff::Timestamp;

@@ -74,6 +74,9 @@ pub struct FlurmConf {
     pub fence_timeout: Span,
     /// `RequeueOnTimeout`: `SlurmdTimeout` alone counts as a fence, as in Slurm.
     pub requeue_on_timeout: bool,
+    /// `TrustAccountingKey`: clients may sign with the key of `AccountingStoragePass`, as in Slurm.
+    #[serde(default)]
+    pub trust_accounting_key: bool,
     /// `MaxDependencyWork`: dependency conditions that one log entry evaluates.
     pub dependency_work_max: u64,
     /// `MaxJobDataMB`: budget for the scripts, environments and other data of all job records.
@@ -180,6 +183,7 @@ fn resolve(
         fence_program: given("FenceProgram"),
         fence_timeout: span("FenceTimeout"),
         requeue_on_timeout: number("RequeueOnTimeout") == Some(1),
+        trust_accounting_key: number("TrustAccountingKey") == Some(1),
         dependency_work_max: number("MaxDependencyWork").unwrap_or(0),
         job_data_max_mb: number("MaxJobDataMB").unwrap_or(0),
         user_job_data_max_mb: number("MaxUserJobDataMB").unwrap_or(0),

@@ -724,6 +724,7 @@ pub const FLURM: &[Key] = &[
     key("RunDir", Text).default(crate::files::flurm::RUN_DIR).honoured(),
     key("SackSocket", Text).honoured(),
     key("SnapshotEvery", U64).default("10000").honoured(),
+    key("TrustAccountingKey", Flag).default("no").honoured(),
     key("Peer", Kind::Line(PEER)).honoured(),
 ];
 

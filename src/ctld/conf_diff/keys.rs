@@ -169,6 +169,7 @@ fn flurm(old: &FlurmConf, new: &FlurmConf) -> Vec<Field> {
         "AccountingStorage=embedded" => embedded_accounting,
         "AccountingDir" => accounting_dir_pattern, "Dashboard" => dashboard,
         "LogFormat=json" => log_json, "Metrics" => metrics,
+        "TrustAccountingKey" => trust_accounting_key,
     )
 }
 

@@ -104,6 +104,7 @@ impl Cluster {
             self.tracker.rename_attempt(id, attempt);
             events.push(Event::JobChanged(id));
         }
+        self.fail_federated_launches(at, events);
     }
 
     /// Stops waiting for nodes that have registered and are clean, or have left service.

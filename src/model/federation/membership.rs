@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
@@ -213,7 +214,7 @@ impl Cluster {
             let record = self.federation.take(id);
             match record.is_some_and(|record| record.is_unstarted_copy()) {
                 true => self.remove_copy(at, id, events),
-                false => self.touch_federated(at, id, events),
+                false => self.keep_as_local(at, id, events),
             }
         }
         let own = self.federation().map(|federation| self.federation.jobs_of(federation.own));
@@ -221,6 +222,14 @@ impl Cluster {
         self.federation.peers.remove(&peer);
         self.federation.awaited &= !member_bit(peer);
         self.touch_own_jobs(at, events);
+    }
+
+    /// A finished copy cannot be requeued, because its origin may run the job again.
+    fn keep_as_local(&mut self, at: Time, id: JobId, events: &mut Events) {
+        if self.jobs.get(&id).is_some_and(|job| job.base.is_terminal()) {
+            self.change_job(at, id, |job, _| Arc::make_mut(&mut job.spec).requeue = Some(false));
+        }
+        self.touch_federated(at, id, events);
     }
 
     fn leave_federation(&mut self, at: Time, own: u8, events: &mut Events) {

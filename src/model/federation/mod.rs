@@ -21,7 +21,7 @@ use self::exchange::{JobBatch, Position};
 use self::membership::{Federation, origin_of};
 use self::record::{FederatedJob, Role};
 use crate::cluster::apply::{Events, Outcome};
-use crate::{Cluster, Command, Errno, Event, Question, Refusal, Reply};
+use crate::{Cluster, Command, Errno, Event, Launch, Question, Refusal, Reply};
 
 /// The cluster version that adds federations, and the format of the calls between clusters.
 pub const CLUSTER_VERSION_FEDERATION: u8 = 19;
@@ -293,6 +293,16 @@ impl Cluster {
         }
         for id in self.federation.jobs_of(federation.own) {
             self.mark_recovered(at, id, events);
+        }
+    }
+
+    /// After a recovery, an unconfirmed launch is not repeated: the lost history may have requeued
+    /// the job and granted it to another cluster.
+    pub(crate) fn fail_federated_launches(&mut self, at: Time, events: &mut Events) {
+        let jobs = self.federation.records.keys().filter_map(|id| self.jobs.get(id));
+        let unconfirmed = jobs.filter(|job| matches!(job.launch, Launch::Needed { .. }));
+        for id in Vec::from_iter(unconfirmed.map(|job| job.id)) {
+            self.fail_launch(at, id, 0, 0, events);
         }
     }
 

@@ -236,7 +236,7 @@ impl Cluster {
             }
             (Role::Origin(origin), Some(holder)) if is_requeue && origin.is_unfenced => {
                 let name = self.member_name(holder);
-                let text = format!("job {id} may still run on a lost node of cluster {name}");
+                let text = format!("job {id} may still run on cluster {name}");
                 Err(Refusal::new(Errno::TransitionStateNoUpdate, text))
             }
             (Role::Origin(_), _) => Ok(()),
@@ -321,6 +321,21 @@ impl Cluster {
         Ok(Reply::Done)
     }
 
+    /// Whether a report shows a grant that this cluster has lost in a recovery.
+    fn was_forgotten(&self, peer: u8, (id, reported): (JobId, u32), stage: &Stage) -> bool {
+        let is_awaited = self.federation.awaited & member_bit(peer) != 0;
+        let known = is_awaited.then(|| self.origin(id).zip(self.jobs.get(&id))).flatten();
+        let Some(((generation, origin), job)) = known else { return false };
+        match stage {
+            // The lost history has requeued it.
+            Stage::Started(_) if job.base.is_terminal() => reported > generation,
+            _ if !job.is_pending_without_nodes() => false,
+            Stage::Started(_) => true,
+            Stage::Ended(_) => origin.holder.is_none() && reported >= generation,
+            _ => false,
+        }
+    }
+
     pub(super) fn on_report(
         &mut self,
         at: Time,
@@ -331,13 +346,9 @@ impl Cluster {
     ) {
         let Some((mut generation, mut origin)) = self.origin(id) else { return };
         let is_pending = self.jobs[&id].is_pending_without_nodes();
-        let was_forgotten = match stage {
-            Stage::Started(_) => true,
-            Stage::Ended(_) => origin.holder.is_none() && reported >= generation,
-            _ => false,
-        };
-        if was_forgotten && is_pending && self.federation.awaited & member_bit(peer) != 0 {
+        if self.was_forgotten(peer, (id, reported), stage) {
             (generation, origin.holder, origin.is_offered) = (reported, Some(peer), false);
+            origin.is_unfenced = !is_pending;
         }
         let is_current = reported == generation;
         let holds = is_current && origin.holder == Some(peer);
@@ -371,6 +382,7 @@ impl Cluster {
                 let requeue = if let Stage::Returned(it) = stage { it.as_deref() } else { None };
                 self.requeue_returned(at, id, requeue, events);
             }
+            Stage::Returned(_) if holds => origin.is_unfenced = false,
             _ => {}
         }
         let cancel = match stage {
@@ -470,7 +482,7 @@ impl Cluster {
         let Some((_, origin)) = self.origin(id) else { return };
         let runs_here = origin.viable & member_bit(crate::origin_of(id)) != 0;
         self.change_job(at, id, |job, _| {
-            if origin.is_unfenced {
+            if origin.is_unfenced || job.base.is_terminal() {
                 Arc::make_mut(&mut job.spec).requeue = Some(false);
             }
             if job.is_pending_without_nodes() {

@@ -10,7 +10,7 @@ use crate::cluster::apply::Events;
 use crate::{Cluster, Job, Reply};
 
 /// No job has that many offers; a report of a later one is ignored.
-const GENERATION_MAX: u32 = u32::MAX / 2;
+pub(super) const GENERATION_MAX: u32 = u32::MAX / 2;
 
 impl Peer {
     /// Whether a batch is older than one that was applied.

@@ -49,7 +49,8 @@ pub struct Origin {
     pub holder: Option<u8>,
     /// The user who cancelled it while another cluster had the grant.
     pub(super) cancel: Option<u32>,
-    /// It ended on the holder, but may be alive on a lost node there.
+    /// It has ended, but may be alive on the holder: on a lost node, or in an attempt that a
+    /// recovery has lost.
     pub(super) is_unfenced: bool,
 }
 

@@ -2,7 +2,8 @@
 
 use flurm_base::{JobId, Time};
 
-use crate::test_support::{ALICE, Kit, ROOT, spec};
+use super::receive::GENERATION_MAX;
+use crate::test_support::{ALICE, Kit, ROOT, config, spec};
 use crate::{
     AllocClient, BatchEntry, Cluster, ClusterAct, Command, Dependency, DependencyKind,
     DependencyState, DependencyTasks, Errno, Exchange, Federation, FederationAct, Hold, JobBase,
@@ -171,6 +172,16 @@ impl Grid {
         self.on(id).epilog(job, "n1");
     }
 
+    /// Replaces a cluster's state with a backup, and begins an epoch.
+    fn restore(&mut self, id: u8, backup: Kit) -> &mut Kit {
+        let kit = self.on(id);
+        *kit = backup;
+        kit.passes(600);
+        let act = ClusterAct::BeginEpoch(NewEpoch::default());
+        kit.apply(&Command::OfCluster { at: kit.now, act });
+        kit
+    }
+
     fn copies(&self, job: JobId) -> Vec<u8> {
         let shows =
             |id: &u8| self.cluster(*id).job(job).is_some_and(|it| !it.flags.has(JobFlags::REVOKED));
@@ -304,13 +315,7 @@ fn a_recovered_origin_finds_the_job_that_it_had_granted() {
     let job = grid.submit(1, |_| {});
     let backup = grid.on(1).clone();
     grid.runs_on(2, job);
-    *grid.on(1) = backup;
-    let kit = grid.on(1);
-    kit.passes(10);
-    kit.apply(&Command::OfCluster {
-        at: kit.now,
-        act: ClusterAct::BeginEpoch(NewEpoch::default()),
-    });
+    let kit = grid.restore(1, backup);
     kit.registers("n1", &[]);
     grid.sync_among(&[1, 3]);
     assert!(!grid.tries(1, job) && !grid.tries(3, job));
@@ -329,19 +334,105 @@ fn a_recovered_origin_waits_for_its_own_cleanup_before_it_reads_a_start() {
     grid.sync();
     grid.on(2).passes(600);
     grid.runs_on(2, job);
-    *grid.on(1) = backup;
-    let kit = grid.on(1);
-    kit.passes(600);
-    kit.apply(&Command::OfCluster {
-        at: kit.now,
-        act: ClusterAct::BeginEpoch(NewEpoch::default()),
-    });
+    let kit = grid.restore(1, backup);
     let attempt = kit.attempt(job);
     kit.registers("n1", &[(job, attempt)]);
     grid.sync();
     grid.on(1).epilog(job, "n1");
     grid.sync();
     assert_eq!((grid.cluster(1).remote_holder(job), grid.copies(job)), (Some(2), vec![2]));
+}
+
+#[test]
+fn a_recovered_cluster_does_not_launch_a_job_that_has_moved_on() {
+    for first in [1, 2] {
+        let mut grid = Grid::new();
+        let job = grid.submit(1, |_| {});
+        if first == 1 {
+            assert!(grid.tries(1, job));
+        } else {
+            grid.runs_on(2, job);
+        }
+        let backup = grid.on(first).clone();
+        let launch = format!("launch {job} n1");
+        assert!(backup.orders().contains(&launch));
+        grid.on(first).requeues(job);
+        grid.on(first).epilog(job, "n1");
+        grid.sync();
+        grid.on(3).passes(600);
+        grid.runs_on(3, job);
+
+        let kit = grid.restore(first, backup);
+        assert!(!kit.orders().contains(&launch), "cluster {first}");
+        kit.registers("n1", &[]);
+        kit.epilog(job, "n1");
+        grid.sync();
+        assert_eq!((grid.cluster(1).remote_holder(job), grid.copies(job)), (Some(3), vec![3]));
+    }
+}
+
+#[test]
+fn a_recovered_origin_does_not_requeue_a_job_whose_later_attempt_runs() {
+    let mut grid = Grid::new();
+    let job = grid.submit(1, |_| {});
+    assert!(grid.tries(1, job));
+    grid.ends_on(1, job, 0);
+    let backup = grid.on(1).clone();
+    grid.on(1).requeues(job);
+    grid.sync();
+    grid.on(2).passes(600);
+    grid.runs_on(2, job);
+    grid.restore(1, backup).registers("n1", &[]);
+    grid.sync();
+    assert!(matches!(grid.on(1).requeues(job), Reply::Refused(_)));
+    grid.ends_on(2, job, 0);
+    grid.sync();
+    assert_eq!(grid.on(1).requeues(job), Reply::Done);
+}
+
+#[test]
+fn a_report_cannot_exhaust_the_generations() {
+    let mut grid = Grid::new();
+    let job = grid.submit(1, |_| {});
+    let backup = grid.on(1).clone();
+    grid.runs_on(2, job);
+    for (generation, holder) in [(GENERATION_MAX + 1, None), (GENERATION_MAX, Some(2))] {
+        grid.restore(1, backup.clone()).registers("n1", &[]);
+        let mut batch = grid.batch(2, 1);
+        batch.entries[0].generation = generation;
+        assert_eq!(grid.act(1, FederationAct::Receive { peer: 2, batch }), Reply::Done);
+        assert_eq!(grid.cluster(1).remote_holder(job), holder);
+    }
+}
+
+#[test]
+fn pending_copies_fill_at_most_half_of_max_job_count() {
+    let mut grid = Grid::new();
+    let mut small = config(1);
+    small.settings.job_count_max = 4;
+    grid.on(2).configure(small);
+    let jobs = [1, 3, 1].map(|origin| grid.submit(origin, |_| {}));
+    assert_eq!(jobs.map(|job| grid.copies(job).contains(&2)), [true, true, false]);
+    grid.submit(2, |_| {});
+    grid.runs_on(2, jobs[0]);
+    grid.on(1).holds(jobs[2], ALICE);
+    grid.on(1).releases(jobs[2], ALICE);
+    grid.sync();
+    assert_eq!(grid.copies(jobs[2]), [1, 2, 3]);
+}
+
+#[test]
+fn finished_jobs_cannot_be_requeued_after_their_cluster_has_left() {
+    let mut grid = Grid::new();
+    let (own, copy) = (grid.submit(2, |_| {}), grid.submit(1, |_| {}));
+    assert!(grid.tries(2, own));
+    grid.ends_on(2, own, 0);
+    grid.runs_on(2, copy);
+    grid.ends_on(2, copy, 0);
+    grid.act(2, FederationAct::Membership(None));
+    for job in [own, copy] {
+        assert!(matches!(grid.on(2).requeues(job), Reply::Refused(_)), "job {job}");
+    }
 }
 
 #[test]

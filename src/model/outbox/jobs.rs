@@ -162,7 +162,11 @@ impl Cluster {
 
     /// Ends the records of an attempt that is about to be replaced or removed.
     pub(crate) fn record_last(&mut self, at: Time, id: JobId, removed: bool) {
-        if !self.tracker.jobs.contains_key(&id) {
+        let Some(tracked) = self.tracker.jobs.get(&id) else { return };
+        let job = &self.jobs[&id];
+        // A requeued copy goes back to its origin before its next attempt has a record.
+        if removed && job.flags.has(JobFlags::REVOKED) && tracked.attempt != job.attempt {
+            self.tracker.jobs.remove(&id);
             return;
         }
         self.record_job(at, id);

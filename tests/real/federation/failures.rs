@@ -1,21 +1,43 @@
 //! A federation whose controllers fail.
 
+use flurm_tests::accounting::DBD;
 use flurm_tests::conf::against_slurm;
 use flurm_tests::{Site, skip};
 
-use super::{Session, prints, shape};
+use super::{Session, admission, prints, shape};
 
 #[test]
 fn a_federated_job_runs_once_through_failures() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let site = Site::start(&[shape().controllers(3), shape().controllers(3)]);
-    site.federate();
+    let shapes = [admission::origin, admission::sibling].map(|add| add(shape().controllers(3)));
+    let site = Site::prepared(&shapes, admission::prepare);
     let session = Session::of(&site);
+    admission::the_accounting_key_is_trusted_on_request(session);
+    site.federate();
+    session.sacctmgr("modify cluster beta set features=far");
+    session.wait_known("Features:far");
+    admission::a_sibling_applies_its_own_rules(session);
+    admission::parameters_widen_listings_and_narrow_singletons(session);
     leaders_die_under_a_stream_of_jobs(session);
     a_sibling_outlasts_a_stopped_origin(session);
+    listings_outlast_a_failover_without_the_storage(session);
     site.assert_healthy();
+}
+
+fn listings_outlast_a_failover_without_the_storage(session: Session) {
+    let origin = session.site.cluster("alpha");
+    session.fill("alpha");
+    session.fill("beta");
+    let leader = origin.wait_leader();
+    origin.kill(DBD);
+    origin.kill(&leader);
+    for name in session.site.names() {
+        prints(&session.on(name), "squeue --federation -h -S cluster -O cluster", "alpha beta");
+    }
+    origin.start_daemon(&leader);
+    origin.start_daemon(DBD);
 }
 
 fn leaders_die_under_a_stream_of_jobs(session: Session) {

@@ -104,6 +104,8 @@ pub(super) fn interactive_jobs_run_on_a_sibling(session: Session) {
     }
     let alpha = session.on("alpha");
     assert_eq!(sh(&alpha, "srun --cluster-constraint=fast sh -c 'exit 7'").status, 7);
+    let local = sh(&alpha, "srun -M alpha printenv SLURM_CLUSTER_NAME 2>&1").ok();
+    assert!(local.contains("queued and waiting") && local.ends_with("\nalpha\n"), "{local}");
     // The script inherits the origin's SLURM_CONF, and its steps must still find the sibling.
     let options = ["--cluster-constraint=fast", "-o", "step.out"];
     let id = alpha.sbatch(&options, "srun printenv SLURM_CLUSTER_NAME");

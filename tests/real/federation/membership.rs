@@ -27,9 +27,10 @@ pub(super) fn only_administrators_create_a_federation(session: Session) {
     prints(&alpha, "sinfo --local -h -p main -o %D", "1");
 }
 
+/// A cluster without jobs goes on from `DRAIN` to `DRAINED`, which also matches.
 fn set_state(session: Session, cluster: &str, id: u32, state: &str) {
     session.sacctmgr(&format!("modify cluster {cluster} set fedstate={state}"));
-    session.wait_known(&format!("ID:{id} FedState:{state} "));
+    session.wait_known(&format!("ID:{id} FedState:{state}"));
 }
 
 pub(super) fn inactive_and_draining_clusters_take_no_jobs(session: Session) {

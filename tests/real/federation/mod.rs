@@ -3,6 +3,7 @@
 //! Starting several clusters takes seconds, so each test runs many checks on one site. Every check
 //! leaves the clusters idle.
 
+mod admission;
 mod dependencies;
 mod failures;
 mod jobs;

@@ -27,10 +27,9 @@ struct Link<'a, E: Env> {
     name: String,
     /// How far the peer has applied this cluster's records; `None` before its first reply.
     position: Option<Position>,
-    /// How far it knows its own to be applied here.
-    acknowledged: Position,
-    /// Whether its last batch was not its newest.
-    has_more: bool,
+    /// Whether its last reply was ahead of what the call acknowledged. The records of its own calls
+    /// are acknowledged in the replies to those.
+    must_follow_up: bool,
     /// The controller that answered last, or else how many have failed since.
     answered: Option<Endpoint>,
     failures: usize,
@@ -54,8 +53,7 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64, peer: u8)
         peer,
         name,
         position: None,
-        acknowledged: Position::default(),
-        has_more: false,
+        must_follow_up: false,
         answered: None,
         failures: 0,
         question_next: 0,
@@ -64,8 +62,8 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64, peer: u8)
     while controller.leading() == Some(term) && link.is_member() {
         let _ = watch.current();
         let now = clock.monotonic();
-        let is_due = due <= now;
-        if !is_due && !link.has_news() {
+        let (is_due, had_news) = (due <= now, link.has_news());
+        if !is_due && !had_news {
             let pause = E::Rt::sleep((due - now).duration());
             match E::Rt::select2(Box::pin(watch.changed()), Box::pin(pause)).await {
                 Select2::First(false) => return,
@@ -77,7 +75,7 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64, peer: u8)
         }
         let before = link.progress();
         let pause = match link.call(is_due).await {
-            Ok(()) if link.progress() != before || !link.has_news() => continue,
+            Ok(()) if !had_news || link.progress() != before || !link.has_news() => continue,
             Ok(()) => RETRY_DELAY,
             Err(text) => link.fail(&text).await,
         };
@@ -95,13 +93,13 @@ impl<E: Env> Link<'_, E> {
         replica.cluster().peer(self.peer).map(|peer| peer.position).unwrap_or_default()
     }
 
-    fn progress(&self) -> (Option<Position>, Position, Position) {
-        (self.position, self.acknowledged, self.received())
+    fn progress(&self) -> (Option<Position>, bool, Position) {
+        (self.position, self.must_follow_up, self.received())
     }
 
     fn has_news(&self) -> bool {
         let clock = self.controller.replica().cluster().federation_clock();
-        self.has_more || self.position != Some(clock) || self.acknowledged != self.received()
+        self.must_follow_up || self.position != Some(clock)
     }
 
     /// The controller that answered last, or else the registered one and the others in turn.
@@ -139,8 +137,8 @@ impl<E: Env> Link<'_, E> {
         }
         controller.contacts().lock().insert(peer, controller.env().clock().monotonic());
         (self.answered, self.failures) = (Some(endpoint.clone()), 0);
-        (self.position, self.acknowledged) = (Some(reply.batch.received), request.batch.received);
-        self.has_more = reply.batch.through < reply.batch.clock.cursor;
+        self.position = Some(reply.batch.received);
+        self.must_follow_up = reply.batch.clock != request.batch.received;
         let others = reply.controllers.into_iter().filter(|one| *one != endpoint);
         let controllers = std::iter::once(endpoint.clone()).chain(others).take(CONTROLLERS_MAX);
         self.record(Some(controllers.collect()), "").await;

@@ -76,6 +76,14 @@ pub(crate) async fn allocated<E: Env>(
     job: JobId,
     immediate: bool,
 ) -> Result<Message, ProposeFailure> {
+    // As in Slurm, a federated job is first "pending"; the cluster that starts it sends the nodes.
+    let queued = controller.with_tables(|view| {
+        view.cluster.federated(job)?;
+        view.waiting_allocations(view.cluster.job(job)?).components.into_iter().next()
+    });
+    if let Some(queued) = queued {
+        return Ok(Message::ResponseResourceAllocation(Box::new(queued)));
+    }
     controller.answers().begin(job);
     wait_for_scheduler(controller, job).await;
     let found = controller.with_tables(|view| {

@@ -1,17 +1,36 @@
-//! Adds the addresses that an salloc or srun of another cluster needs to its allocation.
+//! Adds the addresses that clients need to reach this cluster without its slurm.conf.
 
+use flurm_conf::Conf;
 use flurm_rt::Env;
 use flurm_wire::records::Allocation;
-use flurm_wire::{Release, WireAddr};
+use flurm_wire::{Message, Release, WireAddr};
 
 use crate::auth::addresses::wire_addr;
 use crate::controller::accounting::SELECT_PLUGIN;
 use crate::controller::state::Controller;
 
+/// The one address that a client keeps: `SlurmctldAddr`, or else that of the answering controller,
+/// which is at `position` and known to be up.
+fn control_host(conf: &Conf, position: usize) -> Option<String> {
+    let own = conf.controllers.get(position).or(conf.controllers.first());
+    let shared = Some(conf.text("SlurmctldAddr")).filter(|addr| !addr.is_empty());
+    shared.map(str::to_owned).or_else(|| own.map(|host| host.addr.clone()))
+}
+
+/// Replaces this cluster's registered address in a list of its federation's members, if that can be
+/// out of date: the accounting storage may have missed a failover.
+pub(super) fn name_own_controller(reply: &mut Message, conf: &Conf, position: usize) {
+    let Message::ResponseFedInfo(federation) = reply else { return };
+    let mut members = federation.iter_mut().flat_map(|it| it.cluster_list.iter_mut().flatten());
+    let is_own = |name: &String| name.eq_ignore_ascii_case(conf.text("ClusterName"));
+    let Some(own) = members.find(|it| it.name.as_ref().is_some_and(is_own)) else { return };
+    if conf.controllers.len() > 1 || own.control_port == 0 {
+        own.control_host = control_host(conf, position);
+        own.control_port = conf.slurmctld_ports.first.into();
+    }
+}
+
 /// Completes an allocation that names its cluster, for a client of protocol version `client`.
-///
-/// The client keeps one address. Without `SlurmctldAddr` it gets that of this controller, which is
-/// known to be up.
 pub(super) async fn add_addresses<E: Env>(
     controller: &Controller<E>,
     client: u16,
@@ -19,9 +38,7 @@ pub(super) async fn add_addresses<E: Env>(
 ) {
     let Some(record) = &mut allocation.working_cluster_rec else { return };
     let (setup, conf) = (controller.setup(), controller.setup().conf());
-    let own = conf.controllers.get(controller.position()).or(conf.controllers.first());
-    let shared = Some(conf.text("SlurmctldAddr")).filter(|addr| !addr.is_empty());
-    record.control_host = shared.map(str::to_owned).or_else(|| own.map(|host| host.addr.clone()));
+    record.control_host = control_host(&conf, controller.position());
     record.control_port = conf.slurmctld_ports.first.into();
     record.rpc_version = client;
     record.plugin_id_select = SELECT_PLUGIN;

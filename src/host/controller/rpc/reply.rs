@@ -9,6 +9,7 @@ use flurm_base::knob::Knob;
 use flurm_ctld::listing::Listing;
 use flurm_rt::{AsyncRuntime, Env, Net};
 use flurm_wire::hash::{HashKind, hash_block, k12_block};
+use flurm_wire::header::flags;
 use flurm_wire::messages::ReturnCode;
 use flurm_wire::{AuthBlock, Errno, Header, Message, Release, frame};
 
@@ -81,7 +82,7 @@ pub(super) enum Recipient {
     Unknown,
     /// The auth type and uid of the request's credential.
     User(Kind, u32),
-    /// The same for the accounting daemon, whose munged may be another.
+    /// The same for a request signed with the accounting daemon's key, whose munged may be another.
     Storage(Kind, u32),
 }
 
@@ -104,7 +105,10 @@ pub(super) async fn send<E: Env>(
             }
         }
     }
-    let header = Header::new(release, response.msg_type);
+    let mut header = Header::new(release, response.msg_type);
+    if matches!(recipient, Recipient::Storage(..)) {
+        header.flags |= flags::GLOBAL_AUTH_KEY;
+    }
     let written = match &response.body {
         Body::Whole(body) => {
             let bytes = frame::build(header, auth.as_ref(), body);

@@ -82,13 +82,15 @@ pub(crate) async fn accept<E: Env>(
     }
 }
 
-/// Whether the request is signed with the accounting daemon's key. That key is valid only for
-/// accounting messages and the calls of other clusters.
-fn is_from_storage(header: &Header) -> bool {
+/// Whether the request is verified with the accounting daemon's key. That key is valid for
+/// accounting messages and the calls of other clusters, and with `TrustAccountingKey` for Slurm's RPCs.
+fn uses_storage_key<E: Env>(controller: &Controller<E>, header: &Header) -> bool {
     let accounting = names::ACCOUNTING_UPDATE_MSG..=names::ACCOUNTING_NODES_CHANGE_DB;
     header.flags & flags::GLOBAL_AUTH_KEY != 0
         && (accounting.contains(&header.msg_type)
-            || [names::REQUEST_PERSIST_INIT, federation::MSG_TYPE].contains(&header.msg_type))
+            || [names::REQUEST_PERSIST_INIT, federation::MSG_TYPE].contains(&header.msg_type)
+            || header.msg_type != crate::admin::MSG_TYPE
+                && controller.setup().flurm().trust_accounting_key)
 }
 
 async fn session<E: Env>(
@@ -157,7 +159,8 @@ async fn rpc<E: Env>(
     (peer, arrived): (&Peer, Span),
 ) {
     let release = frame.header.release;
-    let signer = if is_from_storage(&frame.header) { Recipient::Storage } else { Recipient::User };
+    let is_storage_key = uses_storage_key(controller, &frame.header);
+    let signer = if is_storage_key { Recipient::Storage } else { Recipient::User };
     let recipient = signer(verified.kind, verified.identity.uid);
     let slot = admission::admit(controller, frame, &verified, (peer, arrived)).await;
     let response = match &slot {
@@ -237,12 +240,17 @@ async fn verify<E: Env>(
 ) -> Result<Verified, Message> {
     let _slot = admission::before_verification(controller, frame, peer).await?;
     let setup = controller.setup();
-    let auth = if is_from_storage(&frame.header) { setup.storage_auth() } else { setup.auth() };
+    let is_storage_key = uses_storage_key(controller, &frame.header);
+    let auth = if is_storage_key { setup.storage_auth() } else { setup.auth() };
     let msg_type = frame.header.msg_type;
     let verified = auth.verify(frame.auth.as_ref(), msg_type, frame.body).await;
     verified.map_err(|unverified| {
         controller.metrics().rpc.auth_failed();
-        tracing::warn!(target: CONTROLLER_RPC, msg_type, "refused a message: {unverified}");
+        let remedy = match frame.header.flags & flags::GLOBAL_AUTH_KEY != 0 && !is_storage_key {
+            true => "; the key of AccountingStoragePass needs TrustAccountingKey=yes in flurm.conf",
+            false => "",
+        };
+        tracing::warn!(target: CONTROLLER_RPC, msg_type, "refused a message: {unverified}{remedy}");
         match unverified.errno {
             TRY_AGAIN => unavailable(controller, unverified.text).message(),
             errno => code(errno),

@@ -26,7 +26,7 @@ use crate::controller::rpc::decide::{
 };
 use crate::controller::rpc::leadership::{Leadership, require_configured};
 use crate::controller::rpc::reply::Response;
-use crate::controller::rpc::{class, lookup};
+use crate::controller::rpc::{class, lookup, remote_client};
 use crate::controller::state::Controller;
 use crate::metrics::Page;
 use crate::task::contain_future;
@@ -176,18 +176,19 @@ async fn build<E: Env>(controller: &Controller<E>, inputs: Inputs, message: &Mes
     if flurm_ctld::listing::is_listing(message) {
         return Box::pin(listing::answer(controller, inputs, message)).await;
     }
-    let release = inputs.release;
-    let work = move |message: &Message, cluster: &Cluster| encode(&inputs, message, cluster);
+    let (release, position) = (inputs.release, controller.position());
+    let work = move |message: &Message, state: &Cluster| encode(&inputs, position, message, state);
     let built = decide::with_state(controller, message, work).await;
     built.unwrap_or_else(|panic| Response::of(&internal_error(panic), release))
 }
 
-fn encode(inputs: &Inputs, message: &Message, cluster: &Cluster) -> Response {
+fn encode(inputs: &Inputs, position: usize, message: &Message, cluster: &Cluster) -> Response {
     let Action::Reply(mut reply) = inputs.decide(message, cluster) else {
         unreachable!("{} is classified as a read", message.name());
     };
     log_refusal(inputs.identity, message, &reply);
     topology_names::to_shown(&mut reply, &inputs.files.topologies);
+    remote_client::name_own_controller(&mut reply, &inputs.files.conf, position);
     Response::of(&reply, inputs.release)
 }
 

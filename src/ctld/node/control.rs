@@ -3,7 +3,7 @@
 
 use flurm_base::Time;
 use flurm_model::{
-    Actor, Cluster, Command, DownCause, NOT_RESPONDING, Node, NodeChanges, NodeFlags,
+    Actor, Cluster, Command, DownCause, NOT_RESPONDING, Node, NodeBase, NodeChanges, NodeFlags,
     NodeStateChange,
 };
 use serde::{Deserialize, Serialize};
@@ -123,7 +123,9 @@ fn resume(node: &Node, prefix: Option<&str>) -> Result<Option<NodeChanges>, Stri
 pub(super) fn fence(cluster: &Cluster, node: &Node, uid: u32, at: Time) -> Vec<Command> {
     let name = || node.conf.name.clone();
     let is_vacant = cluster.jobs_on(&node.conf.name).next().is_none();
-    if is_vacant && node.is_down() && node.is_answered_for() && node.is_fenced() {
+    let is_settled = node.is_fenced() || node.orphans.is_empty();
+    let is_off = node.base == NodeBase::Future || node.is_down() && node.is_answered_for();
+    if is_vacant && is_settled && is_off {
         return Vec::new();
     }
     let down = Command::NodeDown { at, node: name(), cause: DownCause::Silence };

@@ -18,7 +18,7 @@ use crate::{ALICE, UNTIL_FINISHED, alice, ended, finish, first_text};
 const OWN_NAMES: &str = r#"for file in nsswitch.conf hosts passwd; do
     mount --bind "$0/$file" "/etc/$file" || exit; done; exec "$@""#;
 
-fn wait_logged(cluster: &Cluster, name: &str, text: &str) {
+pub(super) fn wait_logged(cluster: &Cluster, name: &str, text: &str) {
     eventually(&format!("{name} logs: {text}"), || {
         let log = fs::read_to_string(cluster.log(name)).unwrap_or_default();
         if log.contains(text) { Ok(()) } else { Err(cluster.tail(name)) }
@@ -40,7 +40,7 @@ fn completes_undisturbed(client: &Client, id: u32) {
 
 /// Lays out a cluster whose daemons find hosts and users only in files of its directory, so that
 /// no query leaves the machine. They read `named.conf`, which lists the controllers by name.
-fn with_own_names(shape: &Shape, name: &str) -> Cluster {
+pub(super) fn with_own_names(shape: &Shape, name: &str) -> Cluster {
     let folder = std::env::temp_dir().join(format!("flurm-{}-{name}", std::process::id()));
     let cluster = Cluster::lay_out(shape, &folder);
     fs::write(folder.join("nsswitch.conf"), "hosts: files\npasswd: files\ngroup: files\n").unwrap();
@@ -61,19 +61,22 @@ fn set_hosts(cluster: &Cluster, last_line: &str) {
 }
 
 /// Starts daemons of a cluster from [`with_own_names`].
-fn start(cluster: &Cluster, names: &[&str]) {
-    for name in names {
-        let (program, option) =
-            if name.starts_with('c') { ("flurmctld", "--host") } else { ("flurmd", "-N") };
-        let mut command = Command::new("unshare");
-        command.args(["--mount", "sh", "-c", OWN_NAMES]).arg(&cluster.folder).arg(binary(program));
-        command.args(["-D", option, name, "-f"]).arg(cluster.folder.join("named.conf"));
-        command.env("SLURM_CONF", cluster.slurm_conf()).current_dir("/");
-        let log = fs::File::options().create(true).append(true).open(cluster.log(name));
-        writeln!(log.unwrap(), "=== started {name}").unwrap();
-        let Daemon { pid, born } = Daemon::start(command, &cluster.log(name));
-        fs::write(cluster.folder.join("pid").join(name), format!("{pid} {born}\n")).unwrap();
-    }
+pub(super) fn start(cluster: &Cluster, names: &[&str]) {
+    names.iter().for_each(|name| start_with(cluster, name, &[]));
+}
+
+/// Starts one daemon of such a cluster with further options.
+pub(super) fn start_with(cluster: &Cluster, name: &str, options: &[&str]) {
+    let (program, option) =
+        if name.starts_with('c') { ("flurmctld", "--host") } else { ("flurmd", "-N") };
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "sh", "-c", OWN_NAMES]).arg(&cluster.folder).arg(binary(program));
+    command.args(["-D", option, name, "-f"]).arg(cluster.folder.join("named.conf"));
+    command.env("SLURM_CONF", cluster.slurm_conf()).current_dir("/").args(options);
+    let log = fs::File::options().create(true).append(true).open(cluster.log(name));
+    writeln!(log.unwrap(), "=== started {name}").unwrap();
+    let Daemon { pid, born } = Daemon::start(command, &cluster.log(name));
+    fs::write(cluster.folder.join("pid").join(name), format!("{pid} {born}\n")).unwrap();
 }
 
 #[test]

@@ -40,7 +40,7 @@ fn are_up(client: &Client, count: usize) {
 }
 
 /// Lists these controllers in slurm.conf and their IDs in flurm.conf.
-fn configure(cluster: &Cluster, numbers: &[u16]) {
+pub(super) fn configure(cluster: &Cluster, numbers: &[u16]) {
     let host = |number: &u16| {
         let (name, address) = controller(Daemons::Flurm, *number);
         format!("SlurmctldHost={name}({address})")

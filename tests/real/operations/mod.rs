@@ -1,6 +1,7 @@
 //! Administration, site programs and daemon failures.
 
 pub(crate) mod administration;
+mod automation;
 pub(crate) mod burst;
 mod cloud;
 mod conf_history;

@@ -81,7 +81,8 @@ pub(super) async fn change<E: Env>(
     }
     if is_fence {
         let cluster = controller.cluster();
-        let is_open = |name: &&String| cluster.node(name).is_some_and(|node| !node.is_fenced());
+        let at = controller.env().clock().wall();
+        let is_open = |name: &&String| action.commands(&cluster, name, uid, at) != Ok(Vec::new());
         for name in names.iter().filter(is_open) {
             failures.entry(name.clone()).or_insert_with(|| "its daemon responds".to_owned());
         }

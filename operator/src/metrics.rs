@@ -53,7 +53,7 @@ impl Metrics {
         });
         for (cluster, partitions) in self.0.lock().unwrap_or_else(PoisonError::into_inner).iter() {
             for partition in partitions {
-                let labels = [("cluster", cluster.clone()), ("partition", escape(&partition.name))];
+                let labels = [("cluster", cluster.clone()), ("partition", partition.name.clone())];
                 jobs.get_or_create(&labels).set(partition.pending_jobs);
                 cpus.get_or_create(&labels).set(partition.pending_cpus);
                 nodes.get_or_create(&labels).set(partition.pending_nodes);
@@ -95,11 +95,6 @@ impl Metrics {
             tokio::spawn(tokio::time::timeout(CONNECTION_MAX, connection));
         }
     }
-}
-
-/// The encoder writes label values as they are.
-fn escape(value: &str) -> String {
-    value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
 #[cfg(test)]

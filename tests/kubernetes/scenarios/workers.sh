@@ -12,7 +12,7 @@ scenario_jobs() {
     id="$(submit 'srun id -un && srun hostname' -N2)"
     completes "$id"
     expect "output of job $id" "$(sorted < "$shared/$cluster-$id.out")" "$workers nobody nobody"
-    eventually "its steps are accounted" prints "$id|nobody $id.0| $id.1| $id.batch|" \
+    eventually "its steps are accounted" prints "$id.0| $id.1| $id.batch| $id|nobody" \
         as_user sh -c "sacct -nP -j $id -o JobID,User | sort | paste -sd ' '"
     refused 'Invalid user id|Access/permission denied' as_user scontrol update "NodeName=$node_set-0" State=DRAIN Reason=x
     refused 'Permission denied' as_user cat /etc/slurm/slurm.key

@@ -16,10 +16,13 @@ use serde_json::Value;
 const FIRST_ATTEMPT_HANGS: &str =
     "[ ${SLURM_RESTART_COUNT:-0} = 0 ] || exit 0; echo on > ran.$SLURM_JOB_ID; sleep 600";
 
-/// Runs `flurm` with the words of `line`.
+/// Runs `flurm` with the words of `line`, outside the side roots of other releases.
 fn flurm(client: &Client, line: &str) -> Ran {
     let words: Vec<&str> = line.split(' ').collect();
-    client.run(binary("flurm").to_str().unwrap(), &words)
+    client
+        .clone()
+        .release(flurm_tests::Release::V22_05)
+        .run(binary("flurm").to_str().unwrap(), &words)
 }
 
 /// Checks that `flurm` exits with 1 and says `text` on stderr.

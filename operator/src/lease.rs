@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::names::OPERATOR;
 
-/// How long another holder's lease must stay unchanged before it is taken.
+/// Another holder's lease expires once it has been unchanged for this long.
 const DURATION_SECONDS: u8 = 15;
 /// The holder gives up this long after its last renewal began.
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);

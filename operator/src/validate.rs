@@ -49,7 +49,7 @@ const SLURMDBD_KEYS: &[&str] = &[
     "StorageUser",
 ];
 
-/// Why a resource is not accepted.
+/// A validation error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Invalid {

@@ -63,7 +63,7 @@ scenario_cordon() {
     before="$(containers worker)"
     kubectl cordon "$host" > /dev/null
     is_draining "$node"
-    # What `kubectl drain` would do next.
+    # `kubectl drain` evicts next.
     refused 'disruption budget' kubectl create --raw "/api/v1/namespaces/flurm/pods/$node/eviction" -f - <<< \
         "{\"apiVersion\": \"policy/v1\", \"kind\": \"Eviction\", \"metadata\": {\"name\": \"$node\"}}"
     kubectl uncordon "$host" > /dev/null

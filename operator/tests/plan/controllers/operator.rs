@@ -102,7 +102,7 @@ impl Operator {
         self.last_plan = Some(plan);
     }
 
-    /// Judges a plan by the true state at the end of its observation, since no plan can foresee a
+    /// Checks a plan against the true state at the end of its observation, since no plan can foresee a
     /// later failure.
     fn check(&mut self, spec: &FlurmClusterSpec, observed: &Observed, plan: &Plan, world: &World) {
         let image = image_of(&spec.image);

@@ -121,7 +121,7 @@ impl Pass {
         assert!(is_within || self.spec.is_deleted, "{leaving} workers leave while {out} are out");
     }
 
-    /// Judges an action by the true state at its execution, and names the situation.
+    /// Checks an action against the true state at its execution, and names the situation.
     fn check_action(&self, ordinal: u32, action: Action, world: &World) -> &'static str {
         let is_frozen = !self.spec.is_valid && !self.spec.is_deleted;
         assert!(!is_frozen || action == Action::Fence, "{action:?} with an invalid spec");

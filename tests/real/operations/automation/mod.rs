@@ -1,4 +1,4 @@
-//! What an orchestrator relies on: the `flurm` commands for automation, and daemons in containers.
+//! The `flurm` commands for automation, and daemons in containers.
 //!
 //! Slurm has neither, so these tests are skipped against it.
 

@@ -22,6 +22,7 @@ mod refusal;
 mod reservation;
 mod resources;
 mod services;
+pub mod shape;
 mod signals;
 mod step;
 #[cfg(test)]
@@ -40,7 +41,9 @@ pub use cluster::epoch::{JOB_IDS_SKIPPED_PER_DAY, NewEpoch};
 pub use cluster::import::Import;
 pub use cluster::orders::Order;
 pub use cluster::snapshot::{SnapshotDecoder, SnapshotEncoder};
-pub use cluster::version::{CLUSTER_VERSION_OLDEST, CLUSTER_VERSION_POLICY, ClusterAct};
+pub use cluster::version::{
+    CLUSTER_VERSION_OLDEST, CLUSTER_VERSION_POLICY, CLUSTER_VERSION_SHAPES, ClusterAct,
+};
 pub use cluster::{Cluster, Updated};
 pub use codec::{CodecError, FORMAT_VERSION};
 pub use command::changes::{JobChanges, NodeChanges, NodeStateChange, PriorityChange, TresChanges};

@@ -15,6 +15,8 @@ use crate::{Cluster, Command, Errno, FORMAT_VERSION, NewEpoch, Refusal, Reply};
 pub const CLUSTER_VERSION_OLDEST: u8 = 17;
 /// The version that adds the configuration history and the site factor script.
 pub const CLUSTER_VERSION_POLICY: u8 = 18;
+/// The version from which jobs and steps get their resources by the rules of [`crate::shape`].
+pub const CLUSTER_VERSION_SHAPES: u8 = 20;
 
 /// A change of the cluster as a whole. Stored: append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

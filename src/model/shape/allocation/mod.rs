@@ -1,0 +1,1 @@
+//! From a resolved request to nodes, cores and devices.

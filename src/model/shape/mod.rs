@@ -1,0 +1,16 @@
+//! The shape of a job: its nodes, ranks, CPUs, memory and devices, by the rules of Slurm 26.05.
+//!
+//! ```text
+//! options -> request -> allocation -> step -> task
+//!                            \         /
+//!                              layout
+//! ```
+//!
+//! Each stage is a pure function of the one before. Admission, the scheduler, `apply`, launches and
+//! views call these stages. docs/reference/shapes.md explains the rules with examples.
+
+pub mod allocation;
+pub mod layout;
+pub mod request;
+pub mod step;
+pub mod task;

@@ -1,0 +1,1 @@
+//! From the options of a job to its resolved request.

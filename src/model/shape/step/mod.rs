@@ -1,0 +1,1 @@
+//! From a job's allocation to a step's share of it.

@@ -1,0 +1,1 @@
+//! From a step's share to each task's CPUs, devices and variables.

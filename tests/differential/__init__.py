@@ -1,0 +1,1 @@
+"""Differential testing of job shapes against Slurm; see docs/development/differential.md."""

@@ -1,0 +1,44 @@
+"""Names of clusters and cases. A name is also the seed of what it names."""
+
+import re
+from dataclasses import replace
+
+from .draw.clusters import draw_cluster
+from .draw.dice import Dice
+from .draw.jobs import draw_job
+from .model import Case, Cluster, Node
+
+JOBS_PER_CLUSTER = 25
+
+_SETTINGS = ("SelectTypeParameters=CR_Core_Memory", "TaskPlugin=task/affinity", "DefMemPerCPU=500")
+_NODE = Node(sockets=2, cores_per_socket=4, threads=2, memory_mb=16000)
+_TYPED = replace(_NODE, gpus=("v100", "v100", "a100", "a100"), gpu_cores=True, shards_per_gpu=2)
+PRESETS = {
+    "cores": Cluster((replace(_NODE, threads=1),) * 3, _SETTINGS),
+    "threads": Cluster((_NODE,) * 3, _SETTINGS),
+    "gpus": Cluster((replace(_NODE, gpus=("",) * 4),) * 3, (*_SETTINGS, "GresTypes=gpu")),
+    "typed": Cluster((_TYPED,) * 3, (*_SETTINGS, "GresTypes=gpu,shard")),
+}
+
+
+def cluster_named(name: str) -> Cluster:
+    """Returns a preset, or the drawn cluster SEED/CLUSTER."""
+    if name in PRESETS:
+        return PRESETS[name]
+    if not re.fullmatch(r"\d+/\d+", name):
+        raise ValueError(f"cluster {name}: expected SEED/CLUSTER or one of {', '.join(PRESETS)}")
+    return draw_cluster(Dice(name))
+
+
+def case_named(name: str) -> Case:
+    """Returns the drawn case SEED/CLUSTER/JOB."""
+    if not re.fullmatch(r"\d+/\d+/\d+", name):
+        raise ValueError(f"case {name}: expected SEED/CLUSTER/JOB")
+    cluster = cluster_named(name.rpartition("/")[0])
+    return Case(name, cluster, draw_job(Dice(name), cluster))
+
+
+def draw_cases(seed: int, count: int, first: int = 0) -> list[Case]:
+    """Returns `count` consecutive cases of a seed."""
+    positions = (divmod(index, JOBS_PER_CLUSTER) for index in range(first, first + count))
+    return [case_named(f"{seed}/{cluster}/{job}") for cluster, job in positions]

@@ -1,0 +1,1 @@
+"""Draws clusters, jobs and steps from a seed."""

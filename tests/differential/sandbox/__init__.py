@@ -1,0 +1,1 @@
+"""Runs one cluster and its jobs in private namespaces."""

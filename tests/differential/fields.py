@@ -10,7 +10,7 @@ from .model import Cluster
 
 UNSET = "<unset>"
 
-_COMPARED_VARIABLES = re.compile(r"SLURM_|SLURMD_NODENAME|CUDA_|ROCR_|GPU_|ZE_")
+_COMPARED_VARIABLES = re.compile(r"SLURMD?_|CUDA_|ROCR_|GPU_|ZE_")
 # Of these, only the presence is compared.
 _VARYING = frozenset(
     (
@@ -74,7 +74,8 @@ def fields(answer: Answer, cluster: Cluster) -> dict[Field, str]:
 
 def _error(output: str) -> str:
     """Returns the text of the error code, which ends a client's last message."""
-    return output.strip().rpartition("\n")[2].rpartition(": ")[2]
+    lines = [line for line in output.strip().splitlines() if "has been revoked" not in line]
+    return lines[-1].rpartition(": ")[2] if lines else ""
 
 
 def _normalized(name: str, value: str) -> str:

@@ -3,7 +3,7 @@
 import re
 import time
 from collections.abc import Mapping
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, nullcontext
 
 from ..answer import Answer, Outcome
 from ..model import Job, Side
@@ -11,7 +11,7 @@ from .clients import DEADLINE_SECONDS, ENVIRONMENT, Client, poll, query
 from .daemons import log_tails
 from .probes import Probes, probe_command
 from .root import JOB_USER
-from .step import RunningStep, step_arguments, wait_for_steps
+from .step import RunningStep, step_arguments, threads_in_order, wait_for_steps
 
 _LABEL = "job"
 _QUEUED = re.compile(r"(?:Submitted batch job|Pending job allocation|job(?= \d+ queued)) (\d+)")
@@ -97,7 +97,8 @@ class _Run:
         held = []
         for number, step in enumerate(self._job.steps, 1):
             label = f"step{number}"
-            client = self._start(step_arguments(step, label), environment)
+            with threads_in_order() if len(step.components) > 1 else nullcontext():
+                client = self._start(step_arguments(step, label), environment)
             running = RunningStep(self._probes, client, label)
             self._answer["steps"].append(running.answer)
             if step.hold and running.id:

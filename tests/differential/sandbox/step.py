@@ -1,6 +1,9 @@
 """Observes one srun."""
 
+import os
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 
 from ..answer import Outcome, StepAnswer
 from ..model import Step
@@ -17,6 +20,26 @@ def step_arguments(step: Step, label: str) -> list[str]:
         start = ":" if index else "srun"
         arguments += [start, "--immediate=1", *options, *probe_command(label, index)]
     return arguments
+
+
+@contextmanager
+def threads_in_order() -> Iterator[None]:
+    """Makes the threads of clients started meanwhile run in the order of their creation.
+
+    srun launches each component of a heterogeneous step from its own thread, and the thread that
+    runs first also gets the last component's variables. Where real-time scheduling is not
+    permitted, that race remains.
+    """
+    cpus = os.sched_getaffinity(0)
+    policy, parameters = os.sched_getscheduler(0), os.sched_getparam(0)
+    os.sched_setaffinity(0, {max(cpus)})
+    with suppress(PermissionError):
+        os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))
+    try:
+        yield
+    finally:
+        os.sched_setscheduler(0, policy, parameters)
+        os.sched_setaffinity(0, cpus)
 
 
 class RunningStep:
@@ -49,7 +72,7 @@ class RunningStep:
             return "ran"
         if _BUSY.search(output):
             return "waiting"
-        launched = self._tasks or re.search(r"launch.* failed|task \d|tasks \d", output)
+        launched = self._tasks or re.search(r"launch.* failed|: tasks? [\d,-]+: ", output)
         return "failed" if launched else "refused"
 
 

@@ -9,9 +9,9 @@ from itertools import groupby
 from . import conf, report, store
 from .arguments import build_parser
 from .cases import case_named, cluster_named, draw_cases
-from .compare import matching
+from .compare import SHAPE, matching
 from .comparison import Comparison, Results
-from .model import Case, Job, Side
+from .model import REFERENCE, Case, Job, Side
 from .session import SandboxError
 
 
@@ -47,10 +47,20 @@ def _run(arguments: Namespace) -> int:
     if not results and not arguments.differing:
         raise ValueError("none of these jobs has run on FLURM yet")
     _print_results(arguments, comparison, results)
-    agreeing = sum(not differences for differences in results.values())
+    percent, required = _agreement(results, "", "every field"), 99
+    if arguments.clients != REFERENCE:
+        percent, required = _agreement(results, SHAPE, "refusal and shape"), 100
+    if arguments.min_agreement is not None:
+        required = arguments.min_agreement
+    return 0 if percent >= required else 1
+
+
+def _agreement(results: Results, pattern: str, subject: str) -> float:
+    """Prints and returns the percentage of jobs without a difference in the matching fields."""
+    agreeing = sum(not matching(differences, pattern) for differences in results.values())
     percent = 100 * agreeing / len(results) if results else 100
-    print(f"{agreeing} of {len(results)} jobs agree ({percent:.2f} %), {arguments.clients} clients")
-    return 0 if percent >= arguments.min_agreement else 1
+    print(f"{agreeing} of {len(results)} jobs ({percent:.2f} %) agree in {subject}")
+    return percent
 
 
 def _select(arguments: Namespace, comparison: Comparison) -> list[Case]:

@@ -8,6 +8,13 @@ from .answer import Answer
 from .fields import UNSET, Field, Stage, fields
 from .model import Cluster
 
+# The kinds of field that state a refusal or a shape.
+SHAPE = (
+    r"^(admission|allocation)\.|^step\.(outcome|NodeList|Nodes|CPUs|Tasks|TRES)$"
+    r"|\.(tasks_per_node|node_of_rank|mask|CUDA_VISIBLE_DEVICES)$"
+    r"|\.SLURM_(NNODES|NTASKS|PROCID|LOCALID|TASKS_PER_NODE|JOB_CPUS_PER_NODE|[CG]PUS_ON_NODE)$"
+)
+
 
 class Difference(NamedTuple):
     """A value that every reference contradicts."""
@@ -26,7 +33,9 @@ def compare(cluster: Cluster, references: Sequence[Answer], answer: Answer) -> l
         # Only a reference that got as far can vouch for a value, or for its absence.
         outcomes = _outcomes_before(field)
         peers = [
-            other for other in expected if all(other.get(key) == actual.get(key) for key in outcomes)
+            other
+            for other in expected
+            if all(other.get(key) == actual.get(key) for key in outcomes)
         ]
         values = tuple(other.get(field, UNSET) for other in peers)
         value = actual.get(field, UNSET)

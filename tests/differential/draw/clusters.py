@@ -53,7 +53,16 @@ def draw_cluster(dice: Dice) -> Cluster:
 
 
 def _hardware(dice: Dice, threads: int) -> Node:
-    layouts = {(2, 4): 10, (2, 2): 2, (2, 3): 1, (2, 6): 2, (2, 8): 3, (1, 8): 3, (4, 2): 1, (4, 4): 1}
+    layouts = {
+        (2, 4): 10,
+        (2, 2): 2,
+        (2, 3): 1,
+        (2, 6): 2,
+        (2, 8): 3,
+        (1, 8): 3,
+        (4, 2): 1,
+        (4, 4): 1,
+    }
     sockets, cores = dice.weighted(layouts)
     memory = sockets * cores * threads * dice.pick([1000, 1000, 2000, 2048, 4000])
     return Node(sockets, cores, threads, memory, adjacent_threads=dice.percent(60))

@@ -102,7 +102,9 @@ def _gres(dice: Dice, size: Estimate, has_tasks: bool) -> list[str]:
     if dice.percent(16):
         options.append(shared.gpu_binding(dice, size.gpus_per_node))
     if dice.percent(12 if node.gpu_cores else 3):
-        options.append("--gres-flags=" + dice.weighted({"enforce-binding": 2, "disable-binding": 1}))
+        options.append(
+            "--gres-flags=" + dice.weighted({"enforce-binding": 2, "disable-binding": 1})
+        )
     return options
 
 

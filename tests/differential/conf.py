@@ -25,6 +25,7 @@ SlurmctldPidFile={DIRECTORY}/slurmctld.pid
 SlurmdPidFile={DIRECTORY}/slurmd-%n.pid
 ProctrackType=proctrack/pgid
 JobAcctGatherType=jobacct_gather/none
+PriorityType=priority/multifactor
 SelectType=select/cons_tres
 SlurmdParameters=config_overrides
 SchedulerParameters=batch_sched_delay=0,sched_interval=1,bf_interval=10800

@@ -5,16 +5,20 @@ import time
 from collections.abc import Mapping
 from contextlib import ExitStack, closing, nullcontext
 
-from ..answer import Answer, Outcome
+from ..answer import Answer, Outcome, StepAnswer
 from ..model import Job, Side
 from .clients import DEADLINE_SECONDS, ENVIRONMENT, Client, poll, query
 from .daemons import log_tails
 from .probes import Probes, probe_command
 from .root import JOB_USER
-from .step import RunningStep, step_arguments, threads_in_order, wait_for_steps
+from .step import RunningStep, running_steps, step_arguments, threads_in_order, wait_for_steps
 
 _LABEL = "job"
+# A standalone srun waits silently for its step, and --immediate would change its job request.
+_STEP_WAIT_SECONDS = 12
+_QUEUE = ("squeue", "--noheader", f"--user={JOB_USER}", "--format=%i")
 _QUEUED = re.compile(r"(?:Submitted batch job|Pending job allocation|job(?= \d+ queued)) (\d+)")
+_ACTIVE = ("PENDING", "CONFIGURING", "RUNNING")
 _ALLOCATED = re.compile(r"Unable to create step|launch.* failed|tasks? \d.*: Exited")
 
 
@@ -26,8 +30,7 @@ def run_job(job: Job, side: Side, blockers: list[str]) -> Answer:
     try:
         with ExitStack() as resources:
             _Run(job, side, answer, resources).run()
-        queue = ("squeue", "--noheader", f"--user={JOB_USER}", "--format=%i")
-        poll("the job is gone", lambda: not query(*queue), pause=0.1)
+        poll("the job is gone", lambda: not query(*_QUEUE), pause=0.1)
     except TimeoutError as error:
         answer["outcome"] = "timeout"
         answer["output"] += f"{error}\n{log_tails()}"
@@ -53,7 +56,9 @@ class _Run:
         answer["output"] = client.output()
         if reports:
             answer["view"] = _view(reports[0]["environment"].get("SLURM_JOB_ID", ""))
-        if answer["outcome"] == "ran" and self._job.command == "srun":
+        if answer["outcome"] == "ran" and not reports and not client.ended():
+            answer["steps"].append(StepAnswer(outcome="waiting", output="", view="", tasks=[]))
+        elif answer["outcome"] == "ran" and self._job.command == "srun":
             step = RunningStep(self._probes, client, _LABEL)
             answer["steps"].append(step.answer)
             step.finish()
@@ -78,12 +83,14 @@ class _Run:
         ):
             if time.monotonic() > deadline:
                 raise TimeoutError(f"the job neither ran nor waited: {client.output()}")
+            if self._job.command == "srun" and self._step_waits():
+                return "ran"
             if not (queued := _QUEUED.search(client.output())):
                 continue
             view = _view(queued[1])
             if not (state := re.search(r"JobState=(\S+) Reason=(\S+)", view)):
                 continue
-            if state[1] not in ("PENDING", "CONFIGURING", "RUNNING"):
+            if self._job.command == "sbatch" and state[1] not in _ACTIVE:
                 return "failed"
             if state[1] == "PENDING" and state[2] == previous != "None":
                 self._answer["view"] = view
@@ -92,6 +99,16 @@ class _Run:
         if reports or (self._job.command == "srun" and _ALLOCATED.search(client.output())):
             return "ran"
         return "failed" if _QUEUED.search(client.output()) else "refused"
+
+    def _step_waits(self) -> bool:
+        """Returns whether a standalone srun has its allocation, but gets no step in it."""
+        client, reports = self._client, self._probes.reports[_LABEL]
+        job_id = query(*_QUEUE, "--states=RUNNING").strip()
+        return (
+            bool(job_id)
+            and not self._probes.wait(client, lambda: reports or client.ended(), _STEP_WAIT_SECONDS)
+            and not running_steps(job_id)
+        )
 
     def _run_steps(self, environment: Mapping[str, str]) -> None:
         held = []

@@ -56,7 +56,7 @@ class RunningStep:
             variables = self._tasks[0]["environment"]
             job_id = variables.get("SLURM_JOB_ID", "")
             self.id = f"{job_id}.{variables.get('SLURM_STEP_ID')}"
-            view = "\n".join(line for step_id, line in _steps(job_id) if step_id == self.id)
+            view = "\n".join(line for step_id, line in running_steps(job_id) if step_id == self.id)
         self.answer = StepAnswer(outcome="timeout", output="", view=view, tasks=self._tasks)
 
     def finish(self) -> None:
@@ -79,10 +79,10 @@ class RunningStep:
 def wait_for_steps(job_id: str, held: list[RunningStep]) -> None:
     """Waits until only `held` run: srun may exit before the controller frees its resources."""
     expected = {step.id for step in held}
-    poll("the step is gone", lambda: {step_id for step_id, _ in _steps(job_id)} <= expected)
+    poll("the step is gone", lambda: {step_id for step_id, _ in running_steps(job_id)} <= expected)
 
 
-def _steps(job_id: str) -> list[tuple[str, str]]:
+def running_steps(job_id: str) -> list[tuple[str, str]]:
     """Returns the ID and line of each numbered step or component that holds resources."""
     view = query("scontrol", "--oneliner", "show", "step", job_id)
     lines = re.finditer(r"^StepId=(\d+\.\d+).*", view, re.MULTILINE)

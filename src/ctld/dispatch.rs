@@ -15,7 +15,7 @@ use crate::access::rpc::authorize;
 use crate::access::visibility::Visibility;
 use crate::admin::partition_update;
 use crate::federation::view as federation;
-use crate::job::admission::{check_access, submitter_of};
+use crate::job::admission::{admit, submitter_of};
 use crate::job::kill;
 use crate::job::submit::batch_job;
 use crate::job::target::{self, Target};
@@ -237,7 +237,7 @@ fn submit(
     let settings = cluster.settings();
     let mut spec = Box::new(batch_job(desc, &submitter_of(request, desc, cluster))?);
     crate::plugins::burst_buffer::parse_request(desc, &mut spec, settings)?;
-    check_access(request, &spec, cluster)?;
+    admit(request, &mut spec, cluster)?;
     let by = caller.actor(settings);
     let command = Command::Submit { at: now, key: request.key, by, spec };
     Ok(Decision::Propose(Box::new(command), ReplyKind::Submitted))

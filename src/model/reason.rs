@@ -361,4 +361,6 @@ reasons! {
     QosMaxOtherRunMinutesPerUser = 218 "MaxUnknownRunMinsPerUser",
     /// Its origin in the federation cannot be asked whether it may start.
     FederationLock = 180 "FedJobLock",
+    /// It needs more memory than `MaxMemPerNode`. Since cluster version 20.
+    MaxMemPerLimit = 182 "MaxMemPerLimit",
 }

@@ -34,13 +34,19 @@ pub(crate) fn submitter_of<'a>(
     }
 }
 
-/// Checks partition access, and that the nodes, licenses and features exist. The order of the
-/// checks matches Slurm's, so a job with several faults gets the same error.
-pub(crate) fn check_access(
+/// Checks a new job, and completes its request for this cluster.
+pub(crate) fn admit(
     request: &Request<'_>,
-    spec: &JobSpec,
+    spec: &mut JobSpec,
     cluster: &Cluster,
 ) -> Result<(), Refused> {
+    check_access(request, spec, cluster)?;
+    Ok(cluster.complete_request(spec)?)
+}
+
+/// Checks partition access, and that the nodes, licenses and features exist. The order of the
+/// checks matches Slurm's, so a job with several faults gets the same error.
+fn check_access(request: &Request<'_>, spec: &JobSpec, cluster: &Cluster) -> Result<(), Refused> {
     let (account, qos) = cluster.account_and_qos(spec);
     let applicant = Applicant {
         caller: request.identity,

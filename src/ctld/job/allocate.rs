@@ -11,19 +11,18 @@ use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release, StepId};
 use crate::access::identity::Identity;
 use crate::access::job::{job_to_report, visible_job};
 use crate::access::visibility::Visibility;
-use crate::job::admission::{check_access, submitter_of};
+use crate::job::admission::{admit, submitter_of};
 use crate::job::remote::{self, REMOTE_CLIENT};
 use crate::job::submit::{allocation_job, text};
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
 use crate::view::context::{ViewContext, memory, unix};
+use crate::view::job_shape::ANY;
 
 /// All readiness bits: nodes, job and prolog (slurm.h, `READY_*`).
 const READY: u32 = 1 | 2 | 4;
 /// The job runs, but its nodes are not ready (`READY_JOB_STATE`).
 const READY_JOB: u32 = 2;
-/// "Any" on the wire where Slurm prints `*`.
-const ANY: u16 = u16::MAX;
 
 /// Validates an allocation request and proposes the job.
 pub(crate) fn allocate(
@@ -36,7 +35,7 @@ pub(crate) fn allocate(
     let settings = cluster.settings();
     let mut spec = Box::new(allocation_job(desc, &submitter_of(request, desc, cluster))?);
     remote::note_origin(&mut spec, desc, cluster);
-    check_access(request, &spec, cluster)?;
+    admit(request, &mut spec, cluster)?;
     let by = caller.actor(settings);
     let immediate = spec.immediate;
     let client = Box::new(client_of(request, desc));
@@ -67,7 +66,7 @@ pub(crate) fn info(
         JobBase::Pending => return Err(Errno::JobPending.into()),
         _ => return Err(Errno::AlreadyDone.into()),
     }
-    Ok(Message::ResponseJobAllocationInfo(Box::new(view.allocation(job))))
+    Ok(Message::ResponseJobAllocationInfo(Box::new(view.allocation_info(job))))
 }
 
 /// Whether a job's nodes are ready for its steps.
@@ -111,6 +110,18 @@ pub(crate) fn complete(
 }
 
 impl ViewContext<'_> {
+    /// The record for srun inside a job, which takes the omitted options from its environment.
+    pub(crate) fn allocation_info(&self, job: &Job) -> Allocation {
+        Allocation {
+            environment: Vec::new(),
+            ntasks_per_tres: 0,
+            segment_size: 0,
+            tres_per_node: None,
+            tres_per_task: None,
+            ..self.allocation(job)
+        }
+    }
+
     /// Builds a job's allocation record. A pending job has no nodes.
     pub fn allocation(&self, job: &Job) -> Allocation {
         let spec = &job.spec;
@@ -147,7 +158,10 @@ impl ViewContext<'_> {
             },
             qos: spec.qos.clone(),
             resv_name: spec.requests.reservation_text(),
+            segment_size: spec.requests.segment,
             start_protocol_ver: spec.client_release,
+            tres_per_node: spec.requests.tres_per_node.clone(),
+            tres_per_task: spec.requests.tres_per_task.clone(),
             uid: spec.uid,
             user_name: spec.user_name.clone(),
             ..Allocation::default()

@@ -7,7 +7,7 @@ use flurm_wire::records::{CronEntry, JobDesc};
 use flurm_wire::{Bits, Errno as WireErrno, Message};
 
 use crate::access::identity::Identity;
-use crate::job::admission::{check_access, submitter_of};
+use crate::job::admission::{admit, submitter_of};
 use crate::job::submit::batch_job;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
@@ -83,7 +83,7 @@ fn job(
     let entry = desc.crontab_entry.take();
     let entry = entry.ok_or_else(|| Refused::plain(WireErrno::SLURM_ERROR.0))?;
     let mut spec = batch_job(&desc, &submitter_of(request, &desc, cluster))?;
-    check_access(request, &spec, cluster)?;
+    admit(request, &mut spec, cluster)?;
     spec.cron = Some(Box::new(times(&entry)));
     Ok(spec)
 }

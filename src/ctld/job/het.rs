@@ -9,7 +9,7 @@ use flurm_wire::{Errno as WireErrno, Message, StepId};
 
 use crate::access::job::visible_job;
 use crate::access::visibility::Visibility;
-use crate::job::admission::{check_access, submitter_of};
+use crate::job::admission::{admit, submitter_of};
 use crate::job::allocate::client_of;
 use crate::job::submit::{allocation_job, batch_job, owner_uid};
 use crate::refused::Refused;
@@ -37,7 +37,7 @@ pub(crate) fn submit(
         };
         let mut spec = spec.map_err(|refused| of_component(offset, refused))?;
         crate::job::remote::note_origin(&mut spec, desc, cluster);
-        check_access(request, &spec, cluster).map_err(|refused| of_component(offset, refused))?;
+        admit(request, &mut spec, cluster).map_err(|refused| of_component(offset, refused))?;
         check(offset, &spec)?;
         if owner_uid(desc, request.identity.uid) != owner_uid(first, request.identity.uid) {
             let text = format!("component {offset} has a different owner than the first");

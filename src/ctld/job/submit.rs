@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use flurm_base::Time;
 use flurm_base::hostlist::Hostlist;
+use flurm_model::shape::request::{self, flags::NTASKS_SET};
 use flurm_model::{
     ArrayRequest, Batch, Display, Errno, JobSpec, Limit, Mail, Memory, NODES_ARE_CANDIDATES,
     NodeName, OpenMode, PartitionName, Requests, Sharing, Size, Streams, TaskSet, Warning,
@@ -90,23 +91,17 @@ fn job(
     batch: Option<Arc<Batch>>,
 ) -> Result<JobSpec, Refused> {
     let (uid, gid) = owner(desc, submitter)?;
-    let nodes_required = nodes(&desc.req_nodes, "--nodelist")?;
-    let nodes_excluded = nodes(&desc.exc_nodes, "--exclude")?;
-    let excluded: BTreeSet<&NodeName> = nodes_excluded.iter().collect();
-    if let Some(name) = nodes_required.iter().find(|name| excluded.contains(name)) {
-        let text = format!("{name} is both required and excluded");
-        return Err(Refused::because(Errno::InvalidNodeName.number(), text));
-    }
+    let (nodes_required, nodes_excluded) = named_nodes(desc)?;
     let mut requests = requests(desc);
     requests.reserve(desc.reservation.as_deref());
     if batch.is_none() {
         requests.spank_environment = strings(&desc.spank_job_env);
     }
     super::tres_bind::check(desc.tres_bind.as_deref(), submitter.client_release)?;
-    let size = size(desc)?;
+    let mut size = size(desc, &nodes_required)?;
     requests.bitflags |= nodelist_flag(desc, submitter, &nodes_required);
-    let gres = crate::node::gres::of_job(&requests, &size, submitter.gres_types)?;
-    Ok(JobSpec {
+    request::resolve(&requests, &mut size)?;
+    let spec = JobSpec {
         name: desc.name.as_deref().unwrap_or_default().to_owned(),
         uid,
         gid,
@@ -122,7 +117,7 @@ fn job(
         work_dir: text(&desc.work_dir).unwrap_or_else(|| "/".into()),
         streams: streams(desc).into(),
         batch,
-        size: crate::node::gres::sized(size, &gres),
+        size,
         time_limit: limit(desc.time_limit),
         time_min: number(desc.time_min),
         priority: priority(desc, submitter)?,
@@ -152,7 +147,35 @@ fn job(
         client_release: submitter.client_release,
         array: array(desc, submitter.array_size_max)?.map(Box::new),
         cron: None,
+    };
+    with_known_gres(spec, submitter.gres_types)
+}
+
+/// Checks the job's GRES against `GresTypes`.
+fn with_known_gres(spec: JobSpec, types: &[String]) -> Result<JobSpec, Refused> {
+    let mut names = request::gres_requests(&spec).into_iter().map(|request| request.name);
+    let Some(name) = names.find(|name| !types.contains(name)) else { return Ok(spec) };
+    Err(match name.starts_with("license/") {
+        true => Refused::because(
+            Errno::NotSupported.number(),
+            "licenses per task are not supported; use --licenses",
+        ),
+        false => {
+            Refused::because(Errno::InvalidGres.number(), format!("{name} is not among GresTypes"))
+        }
     })
+}
+
+/// The required and the excluded nodes.
+fn named_nodes(desc: &JobDesc) -> Result<(Vec<NodeName>, Vec<NodeName>), Refused> {
+    let required = nodes(&desc.req_nodes, "--nodelist")?;
+    let excluded = nodes(&desc.exc_nodes, "--exclude")?;
+    let set: BTreeSet<&NodeName> = excluded.iter().collect();
+    if let Some(name) = required.iter().find(|name| set.contains(name)) {
+        let text = format!("{name} is both required and excluded");
+        return Err(Refused::because(Errno::InvalidNodeName.number(), text));
+    }
+    Ok((required, excluded))
 }
 
 /// Since 23.02, a `--nodelist` with more nodes than the job needs names candidates.
@@ -243,8 +266,9 @@ fn owner(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<(u32, u32), Refuse
     Ok((uid, gid))
 }
 
-fn size(desc: &JobDesc) -> Result<Size, Refused> {
-    let nodes_min = number(desc.min_nodes).unwrap_or(1).max(1);
+fn size(desc: &JobDesc, required: &[NodeName]) -> Result<Size, Refused> {
+    let named = u32::try_from(required.len()).unwrap_or(u32::MAX);
+    let nodes_min = number(desc.min_nodes).unwrap_or(named).max(1);
     let nodes_max = number(desc.max_nodes).filter(|max| *max > 0);
     if nodes_max.is_some_and(|max| max < nodes_min) {
         return Err(Errno::InvalidNodeCount.into());
@@ -253,8 +277,17 @@ fn size(desc: &JobDesc) -> Result<Size, Refused> {
     if tasks == Some(0) {
         return Err(Errno::BadTaskCount.into());
     }
+    // Slurm's commands always send a CPU count; slurmrestd need not.
+    let cpus_min = number(desc.min_cpus).unwrap_or_else(|| match desc.overcommit {
+        1 => nodes_min,
+        _ => {
+            let on_nodes =
+                nodes_min.saturating_mul(count(desc.ntasks_per_node).unwrap_or(1).into());
+            tasks.unwrap_or(on_nodes).saturating_mul(count(desc.cpus_per_task).unwrap_or(1).into())
+        }
+    });
     Ok(Size {
-        cpus_min: number(desc.min_cpus).unwrap_or(1).max(1),
+        cpus_min: cpus_min.max(1),
         cpus_max: number(desc.max_cpus).filter(|max| *max > 0),
         nodes_min,
         nodes_max,
@@ -409,7 +442,7 @@ fn requests(desc: &JobDesc) -> Requests {
         profile: number(desc.profile),
         delay_boot_s: number(desc.delay_boot),
         x11: desc.x11,
-        bitflags: desc.bitflags
+        bitflags: (desc.bitflags | number(desc.num_tasks).map_or(0, |_| NTASKS_SET))
             & !(flurm_model::QOS_GRANTED | NODES_ARE_CANDIDATES | REMOTE_CLIENT),
         display: (desc.x11 != 0).then(|| Display {
             cookie: text(&desc.x11_magic_cookie).unwrap_or_default(),

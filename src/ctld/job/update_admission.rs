@@ -46,7 +46,7 @@ pub(crate) fn validate(
     }
     let mut previous = None;
     for (job, _) in selected {
-        let spec = job.updated_spec(changes);
+        let spec = cluster.updated_request(job, changes)?;
         // The tasks of an array rarely differ, and testing feasibility is expensive.
         let key = Some((JobSpec { batch: None, ..spec.clone() }, job.base, job.time_limit_fixed));
         if key == previous {

@@ -8,7 +8,7 @@ use flurm_wire::{JobRef, Message, UnixTime};
 
 use crate::access::job::visible_job;
 use crate::access::visibility::Visibility;
-use crate::job::admission::{check_access, infeasible, submitter_of};
+use crate::job::admission::{admit, infeasible, submitter_of};
 use crate::job::submit::{allocation_job, batch_job};
 use crate::refused::Refused;
 use crate::request::{Decision, Request, WillRunQuery};
@@ -30,11 +30,11 @@ pub(crate) fn decide(
     }
     let submitter = submitter_of(request, desc, cluster);
     let has_script = desc.script.as_ref().is_some_and(|script| !script.is_empty());
-    let spec = match has_script {
+    let mut spec = match has_script {
         true => batch_job(desc, &submitter)?,
         false => allocation_job(desc, &submitter)?,
     };
-    check_access(request, &spec, cluster)?;
+    admit(request, &mut spec, cluster)?;
     let spec = cluster.would_accept(now, &spec)?;
     Ok(Decision::WillRun(WillRunQuery::New(Box::new(spec))))
 }

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_model::{
-    Cluster, CoreMap, GresDevice, GresFound, GresHeld, GresPart, GresRequest, Job, NodeAllocation,
-    NodeConf, NodeName, Size, Step, StepSpec, is_shared_gres,
+    Cluster, CoreMap, GresDevice, GresFound, GresHeld, GresPart, GresRequest, NodeAllocation,
+    NodeConf, NodeName, Step, StepSpec, is_shared_gres,
 };
 use flurm_wire::launch_fields::{GRES_CONF_HAS_FILE, GRES_CONF_ONE_SHARING, gres_plugin_id};
 use flurm_wire::records::{
     GresJobNodes, GresJobState, GresNodeConfig, GresNodeRecord, GresStepNodes, GresStepState,
-    JobInfo, NodeInfo, StepCreate,
+    NodeInfo, StepCreate,
 };
 use flurm_wire::{Bits, Errno, Mem, NO_VAL16, Release, Text, Wire};
 
@@ -41,22 +41,6 @@ pub fn found_in(record: &GresNodeRecord) -> Option<GresFound> {
 /// Whether a name is non-empty and free of GRES list delimiters.
 fn is_word(text: &str) -> bool {
     !text.is_empty() && !text.contains([',', ':', '(', ')', '='])
-}
-
-/// Parses a job's GRES requests and checks them against `GresTypes`.
-pub(crate) fn of_job(
-    requests: &flurm_model::Requests,
-    size: &Size,
-    types: &[String],
-) -> Result<Vec<GresRequest>, Refused> {
-    let gres = GresRequest::of(requests, size).map_err(refused)?;
-    match gres.iter().find(|request| !types.contains(&request.name)) {
-        None => Ok(gres),
-        Some(request) => {
-            let text = format!("{} is not among GresTypes", request.name);
-            Err(Refused::because(Errno::ESLURM_INVALID_GRES.0, text))
-        }
-    }
 }
 
 fn refused(fault: flurm_model::GresFault) -> Refused {
@@ -107,26 +91,8 @@ pub(crate) fn by_tasks(msg: &StepCreate, spec: &mut StepSpec) -> Result<(), Refu
     Ok(())
 }
 
-/// Derives the task count from `--ntasks-per-gpu` or, if no count was given, from `--gpus` and
-/// `--gpus-per-task`.
-pub(crate) fn sized(mut size: Size, gres: &[GresRequest]) -> Size {
-    let both = gres.iter().filter(|request| request.per_task > 0 && request.per_job > 0);
-    let both = both.map(|request| request.per_job.div_ceil(request.per_task)).max();
-    let each = gres.iter().filter(|request| request.tasks_each > 0).map(|request| {
-        let on_nodes = request.per_node.saturating_mul(u64::from(size.nodes_min.max(1)));
-        request.per_job.max(on_nodes).saturating_mul(u64::from(request.tasks_each))
-    });
-    let each = each.reduce(u64::saturating_add).filter(|tasks| *tasks > 0);
-    if let Some(tasks) = each.or(both.filter(|_| size.tasks.is_none())) {
-        let tasks = u32::try_from(tasks).unwrap_or(u32::MAX);
-        size.tasks = Some(tasks);
-        size.cpus_min = size.cpus_min.max(tasks.saturating_mul(size.cpus_per_task_or_default()));
-    }
-    size
-}
-
 /// A name and type, as listings have them: `gpu:tesla`.
-fn label(name: &str, kind: Option<&str>) -> String {
+pub(crate) fn label(name: &str, kind: Option<&str>) -> String {
     kind.map_or_else(|| name.to_owned(), |kind| format!("{name}:{kind}"))
 }
 
@@ -196,62 +162,6 @@ fn used(cluster: &Cluster, node: &NodeName) -> Option<String> {
     };
     let texts: Vec<String> = parts.iter().map(one).collect();
     (!texts.is_empty()).then(|| texts.join(","))
-}
-
-/// Returns the GRES of a node that the job requested or holds.
-fn parts_shown<'c>(
-    cluster: &'c Cluster,
-    job: &Job,
-    share: &'c NodeAllocation,
-) -> Vec<&'c GresPart> {
-    let gres = GresRequest::of(&job.spec.requests, &job.spec.size).unwrap_or_default();
-    let shown = |part: &&GresPart| {
-        let asked = gres.iter().any(|request| request.is_met_by(&part.name, part.kind.as_deref()));
-        asked || held(share, part).is_some()
-    };
-    cluster.gres_of(&share.node).iter().filter(shown).collect()
-}
-
-fn held<'s>(share: &'s NodeAllocation, part: &GresPart) -> Option<&'s GresHeld> {
-    share.gres.iter().find(|held| held.name == part.name && held.kind == part.kind)
-}
-
-/// Fills in the job's GRES totals.
-pub(crate) fn put_total(cluster: &Cluster, job: &Job, info: &mut JobInfo) {
-    let details = std::mem::take(&mut info.gres_detail_str);
-    put_details(cluster, job, info);
-    info.gres_detail_str = details;
-}
-
-/// Fills in the job's GRES totals and per-node details (`scontrol -d show job`).
-pub(crate) fn put_details(cluster: &Cluster, job: &Job, info: &mut JobInfo) {
-    let Some(allocation) = &job.allocation else { return };
-    if allocation.shares.iter().all(|share| share.gres.is_empty()) {
-        return;
-    }
-    let mut totals: Vec<(String, u64)> = Vec::new();
-    for share in &allocation.shares {
-        let mut texts = Vec::new();
-        for part in parts_shown(cluster, job, share) {
-            let label = label(&part.name, part.kind.as_deref());
-            let held = held(share, part);
-            let count = held.map_or(0, |held| held.count);
-            match totals.iter_mut().find(|(known, _)| *known == label) {
-                Some((_, total)) => *total = total.saturating_add(count),
-                None => totals.push((label.clone(), count)),
-            }
-            texts.push(match part.devices.is_empty() {
-                true => format!("{label}(CNT:{count})"),
-                false => {
-                    let devices = held.map(|held| held.devices.clone()).unwrap_or_default();
-                    format!("{label}:{count}(IDX:{})", ranges(devices))
-                }
-            });
-        }
-        info.gres_detail_str.push(Some(texts.join(",").into()));
-    }
-    let totals = totals.into_iter().map(|(label, total)| format!("{label}:{total}"));
-    info.gres_total = Some(totals.collect::<Vec<_>>().join(",").into());
 }
 
 type Key = (String, Option<String>);
@@ -380,17 +290,5 @@ mod tests {
     fn undecodable_registration_has_no_gres() {
         assert_eq!(found(&Mem(Vec::new())), None);
         assert_eq!(found(&Mem(vec![0x26, 0, 0, 9])), None);
-    }
-
-    #[test]
-    fn totals_and_tasks_give_the_number_of_tasks() {
-        let request = GresRequest { per_job: 5, per_task: 2, ..GresRequest::default() };
-        let size = sized(Size::default(), std::slice::from_ref(&request));
-        assert_eq!((size.tasks, size.cpus_min), (Some(3), 3));
-        let own = Size { tasks: Some(9), ..Size::default() };
-        assert_eq!(sized(own, std::slice::from_ref(&request)).tasks, Some(9));
-        let each = GresRequest { per_node: 2, tasks_each: 3, ..GresRequest::default() };
-        let two = Size { nodes_min: 2, tasks: Some(1), ..Size::default() };
-        assert_eq!(sized(two, &[each]).tasks, Some(12));
     }
 }

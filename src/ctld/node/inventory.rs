@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use flurm_base::{JobId, Time};
 use flurm_model::{
-    Amounts, Cluster, Hold, Job, Limit, LimitUsage, Node, NodeFlags, PartitionConf, PartitionState,
-    Reason,
+    Cluster, Hold, Job, Limit, LimitUsage, Node, NodeFlags, PartitionConf, PartitionState, Reason,
 };
 use serde::{Deserialize, Serialize};
 
@@ -179,7 +178,7 @@ impl<'c> Demand<'c> {
     /// Charges as many of `tasks` as the association and QOS limits allow, and returns their number.
     fn within_limits(&mut self, job: &Job, conf: &PartitionConf, tasks: u32) -> u32 {
         let Some(usage) = &mut self.usage else { return tasks };
-        let (spec, amounts) = (&job.spec, Amounts::asked(&job.spec));
+        let (spec, amounts) = (&job.spec, self.cluster.minimum_tres(&job.spec));
         for task in 0..tasks {
             if usage.refuses(spec, &conf.name, amounts.clone(), job.time_limit).is_some() {
                 return task;

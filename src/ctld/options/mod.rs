@@ -6,6 +6,7 @@
 pub(crate) mod table;
 #[cfg(test)]
 mod tests;
+mod values;
 #[cfg(test)]
 pub(crate) mod variables;
 
@@ -64,11 +65,11 @@ pub(crate) fn refuse_unsupported(desc: &JobDesc) -> Result<(), Refused> {
     for row in crate::options::table::ROWS {
         let Effect::Refused(rule) = row.effect else { continue };
         if (rule.asked)(desc) {
-            let text = format!("--{}: not supported by this controller", row.names[0]);
+            let text = format!("--{}: not supported by this controller", row.names.join(", --"));
             return Err(Refused::because(rule.errno.0, text));
         }
     }
-    Ok(())
+    values::refuse_unsupported(desc)
 }
 
 /// Whether a string is set and not empty.

@@ -29,6 +29,9 @@ macro_rules! rows {
 
 use Effect::{Client, Honoured, Recorded, Step};
 
+/// slurm.h, `SPREAD_SEGMENTS` and `CONSOLIDATE_SEGMENTS`.
+const SEGMENT_PLACEMENT: u64 = 1 << 43 | 1 << 44;
+
 #[cfg(test)]
 /// Submission fields that correspond to no option, each with its purpose.
 pub(crate) const OTHER_FIELDS: &[(&str, &str)] = &[
@@ -51,7 +54,6 @@ pub(crate) const OTHER_FIELDS: &[(&str, &str)] = &[
     ("script", "the batch script"),
     ("argv", "the batch script's arguments"),
     ("submit_line", "the command line, to be shown"),
-    ("job_size_str", "the text of --nodes, which comes as numbers too"),
     ("ntasks_per_board", "no client has an option for it"),
     ("boards_per_node", "no client has an option for it"),
     ("sockets_per_board", "no client has an option for it"),
@@ -82,7 +84,8 @@ pub(crate) const ROWS: &[Row] = rows! {
         "clients without SELinux refuse it themselves";
     "segment" ["segment_size"] Honoured, "with `TopologyPlugin=topology/block`",
         "topology::segments_of_a_job_stay_within_blocks";
-    "spread-segments" "consolidate-segments" ["bitflags"] Recorded,
+    "spread-segments" "consolidate-segments" ["bitflags"]
+        refused!(ESLURM_NOT_SUPPORTED, desc: desc.bitflags & SEGMENT_PLACEMENT != 0, ""),
         "a job always uses as few blocks as possible";
     "resv-ports" ["resv_port_cnt"]
         refused!(ESLURM_PORTS_INVALID, desc: is_nonzero(desc.resv_port_cnt), "--stepmgr --resv-ports=2"),
@@ -193,7 +196,9 @@ pub(crate) const ROWS: &[Row] = rows! {
         "gres::tasks_see_the_devices_that_they_are_bound_to";
     "gpu-freq" ["tres_freq"] Recorded, "as on nodes whose frequency cannot be set";
     "gres-flags" ["bitflags"] Honoured,
-        "`enforce-binding`, `disable-binding`: devices with affinity to the job's cores (`Cores` in gres.conf)",
+        "`enforce-binding`, `disable-binding`: devices with affinity to the job's cores (`Cores` in gres.conf); \
+         `allow-task-sharing`; `multiple-tasks-per-sharing` is the default; `one-task-per-sharing` is refused, \
+         as without `MULTIPLE_SHARING_GRES_PJ`: Invalid generic resource (gres) specification",
         "gres::devices_come_with_cores_that_are_near";
     "gpus-per-socket" ["tres_per_socket"] Honoured,
         "with `--sockets-per-node`; refused: Invalid generic resource (gres) specification",
@@ -210,7 +215,8 @@ pub(crate) const ROWS: &[Row] = rows! {
         "gres::jobs_have_devices_of_their_own", "gres::what_cannot_be_had_is_refused",
         "gres::devices_stay_with_their_job_through_failover";
     "gpus-per-task" "tres-per-task" ["tres_per_task"] Honoured,
-        "`--tres-per-task=cpu:N` is `--cpus-per-task`",
+        "`--tres-per-task=cpu:N` is `--cpus-per-task`; `license/` is refused: Requested operation not \
+         supported on this system",
         "gres::totals_and_counts_for_tasks_choose_nodes";
     "cpus-per-gpu" "mem-per-gpu" ["cpus_per_tres" "mem_per_tres"] Honoured, "",
         "gres::totals_and_counts_for_tasks_choose_nodes";
@@ -241,8 +247,10 @@ pub(crate) const ROWS: &[Row] = rows! {
     "mincpus" ["pn_min_cpus"] Honoured, "", "shapes::a_job_gets_the_cpus_and_tasks_it_asks_for";
     "nice" ["nice"] Honoured, "negative values need an operator; refused: Invalid --nice value", "shapes::users_may_only_be_nice";
     "no-kill" ["kill_on_node_fail"] Honoured, "", "model: a_job_may_go_on_without_a_failed_node";
-    "nodes" "use-min-nodes" ["min_nodes" "max_nodes" "bitflags"] Honoured,
-        "a range gets as many nodes as are available at once", "control::a_held_job_waits_until_it_is_released",
+    "nodes" "use-min-nodes" ["min_nodes" "max_nodes" "job_size_str" "bitflags"] Honoured,
+        "a range gets as many nodes as are available at once; a list of counts with gaps, such as \
+         `1,4` or `2-8:2`, is refused: Requested operation not supported on this system",
+        "control::a_held_job_waits_until_it_is_released",
         "shapes::a_job_gets_the_cpus_and_tasks_it_asks_for";
     "ntasks" "ntasks-per-node" "tasks-per-node" "ntasks-per-core" "ntasks-per-socket"
         ["num_tasks" "ntasks_per_node" "ntasks_per_core" "ntasks_per_socket" "bitflags"] Honoured,
@@ -260,7 +268,8 @@ pub(crate) const ROWS: &[Row] = rows! {
     "qos" ["qos"] Honoured,
         "with an `associations.conf`; refused: Invalid qos specification; recorded only without it",
         "accounts::a_job_needs_an_account_and_a_service_that_are_its_users";
-    "requeue" "no-requeue" ["requeue"] Honoured, "",
+    "requeue" "no-requeue" ["requeue" "bitflags"] Honoured,
+        "`=expedite` is refused: Requested operation not supported on this system",
         "nodes::a_job_of_a_node_set_down_is_requeued_and_runs_elsewhere",
         "administration::a_job_that_may_not_be_requeued_ends_with_its_node";
     "reservation" ["reservation"] Honoured,

@@ -1,7 +1,7 @@
 //! Core bitmaps for credentials and `scontrol -d show job`, concatenated over a job's nodes.
 
 use flurm_base::BitSet;
-use flurm_model::{CoreMap, Job, JobSteps, NodeAllocation, Sharing};
+use flurm_model::{CoreMap, Job, JobSteps, NodeAllocation, SelectUnit};
 use flurm_wire::records::{CoreRuns, JobInfo, JobResources, Runs};
 use flurm_wire::{Bits, NO_VAL16};
 
@@ -57,7 +57,8 @@ impl ViewContext<'_> {
     /// Returns the job's usable CPUs per node, given `--threads-per-core`
     /// (`build_job_resources_cpu_array`).
     pub(crate) fn cpu_runs(&self, job: &Job, shares: &[NodeAllocation]) -> Runs<u16> {
-        let threads = job.spec.size.threads_used();
+        let by_cpu = self.cluster.settings().select.unit == SelectUnit::Cpu;
+        let threads = job.spec.size.threads_used().filter(|_| !by_cpu);
         Runs::of(shares.iter().map(|share| {
             let node = self.cluster.node(&share.node);
             let per_core = node.map_or(1, |node| CoreMap::of(&node.conf).cpus_per_core);
@@ -67,7 +68,7 @@ impl ViewContext<'_> {
 
     /// Fills in the per-node CPUs, memory and devices of a detailed listing.
     pub(crate) fn put_details(&self, job: &Job, info: &mut JobInfo) {
-        crate::node::gres::put_details(self.cluster, job, info);
+        info.gres_detail_str = self.gres_details(job);
         info.job_resrcs = self.resources(job);
     }
 
@@ -87,7 +88,7 @@ impl ViewContext<'_> {
             next_step_node_inx: 0,
             node_req: ONE_ROW,
             nodes: Some(self.host_list(shares.iter().map(|share| &share.node)).into()),
-            whole_node: u8::from(job.spec.sharing == Some(Sharing::Exclusive)),
+            whole_node: u8::from(shares.iter().all(|share| share.whole_node)),
             threads_per_core: job.spec.size.threads_per_core.unwrap_or(NO_VAL16),
             cr_type: crate::config::select_bits(self.cluster.settings().select),
             cpu_array_reps: cpus.repeats.into(),

@@ -4,22 +4,16 @@ use std::collections::BTreeSet;
 
 use flurm_base::Span;
 use flurm_base::panics::{Place, fault_point};
-use flurm_model::{
-    Amounts, Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason, Requests, Sharing,
-};
-use flurm_wire::records::{JobInfo, MultiCore};
+use flurm_model::{Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason, Requests};
+use flurm_wire::records::JobInfo;
 use flurm_wire::{NO_VAL, NO_VAL16, Release, StepId, Text, UnixTime};
 
 use crate::job::submit::NICE_OFFSET;
-use crate::view::context::{
-    SHOWN_BYTES_MAX, ViewContext, clipped, given, limit, memory, seconds, unix,
-};
+use crate::view::context::{SHOWN_BYTES_MAX, ViewContext, clipped, given, limit, seconds, unix};
 use crate::view::estimates::Expected;
 
 /// Slurm shows an unlimited job's end one year after its start.
 const UNLIMITED_RUN: Span = Span::secs(365 * 24 * 3600);
-/// "Any" on the wire where Slurm prints `*`.
-const ANY: u16 = u16::MAX;
 
 /// Request flag that adds per-node details (slurm.h).
 pub(crate) const SHOW_DETAIL: u16 = 2;
@@ -50,6 +44,7 @@ fn asked(requests: &Requests) -> JobInfo {
         tres_per_node: text(&requests.tres_per_node),
         tres_per_socket: text(&requests.tres_per_socket),
         tres_per_task: text(&requests.tres_per_task),
+        burst_buffer: text(&requests.burst_buffer),
         extra: text(&requests.extra),
         container: text(&requests.container),
         container_again: text(&requests.container),
@@ -85,13 +80,14 @@ impl ViewContext<'_> {
     /// Builds the record of one job.
     pub fn job(&self, job: &Job) -> JobInfo {
         fault_point(Place::Listing, &job.spec.name);
-        let mut info = self.identity(job);
+        let request = self.cluster.effective_request(job);
+        let mut info = self.identity(job, &request);
         self.put_times(job, &mut info);
         self.put_placement(job, &mut info);
-        self.put_size(job, &mut info);
+        self.put_shape(job, &request, &mut info);
         put_files(job, self.script_spec(job), self.release, &mut info);
         crate::view::array::put_array(job, &mut info);
-        crate::node::gres::put_total(self.cluster, job, &mut info);
+        info.gres_total = self.gres_total(job);
         crate::job::het::put(job, &mut info);
         self.put_fences(job, &mut info);
         crate::federation::view::put_siblings(self.cluster, job, &mut info);
@@ -131,8 +127,7 @@ impl ViewContext<'_> {
         leader.map_or(&job.spec, |leader| &leader.spec)
     }
 
-    fn identity(&self, job: &Job) -> JobInfo {
-        let spec = &job.spec;
+    fn identity(&self, job: &Job, spec: &JobSpec) -> JobInfo {
         let requests = &spec.requests;
         let desc = self.reason_description(job);
         let batch = self.script_spec(job).batch.as_ref();
@@ -177,6 +172,7 @@ impl ViewContext<'_> {
             work_dir: Some(shown(&spec.work_dir)),
             requeue: u16::from(spec.requeue.unwrap_or(self.cluster.settings().requeue_default)),
             dependency: job.depends.as_ref().map(|depends| depends.to_string()).map(Text::from),
+            burst_buffer_state: crate::plugins::burst_buffer::shown(job).map(Text::from),
             reboot: spec.reboot.into(),
             ..asked(requests)
         }
@@ -302,118 +298,6 @@ impl ViewContext<'_> {
         if !spec.nodes_excluded.is_empty() {
             info.exc_nodes = Some(self.host_list(&spec.nodes_excluded).into());
             info.exc_node_inx = self.bits(spec.nodes_excluded.iter().map(|name| name.as_str()));
-        }
-    }
-
-    /// Estimates the node count of a job without an allocation: its planned nodes, or else the
-    /// number of the partition's largest nodes that its tasks need (`_pack_default_job_details`).
-    pub(crate) fn nodes_needed(&self, job: &Job) -> u32 {
-        let size = &job.spec.size;
-        if let Some(expected) = self.expected(job) {
-            return u32::try_from(expected.nodes.len()).unwrap_or(u32::MAX);
-        }
-        let on_nodes_of = |cpus: u32| {
-            let fit = (cpus / size.cpus_per_task_or_default()).max(1);
-            let given = size.tasks_per_node.map(|given| u32::from(given).max(1));
-            let by_tasks = size.tasks_or_default().div_ceil(given.map_or(fit, |n| n.min(fit)));
-            size.nodes_min.max(by_tasks).max(size.cpus_min.div_ceil(cpus))
-        };
-        // Most jobs need no more nodes however small these are, which saves finding the largest.
-        let waits = job.base == JobBase::Pending && on_nodes_of(1) > size.nodes_min;
-        let partition = job.partitions.first().filter(|_| waits);
-        let largest = partition.and_then(|name| self.cluster.largest_node_cpus(name.as_str()));
-        largest.map_or(size.nodes_min, |cpus| on_nodes_of(cpus.max(1)))
-    }
-
-    fn put_size(&self, job: &Job, info: &mut JobInfo) {
-        let size = &job.spec.size;
-        let allocation = job.allocation.as_ref();
-        info.num_cpus = allocation.map_or(size.cpus_asked(), |held| held.cpus());
-        info.max_cpus = size.cpus_max.unwrap_or(0);
-        let held = allocation.map(|held| u32::try_from(held.shares.len()).unwrap_or(u32::MAX));
-        info.num_nodes = held.unwrap_or_else(|| self.nodes_needed(job));
-        // 26.05 reports the task count as the default maximum.
-        let by_tasks = size.tasks.filter(|_| self.release >= Release::V26_05);
-        info.max_nodes = if held.is_some() { 0 } else { size.nodes_max.or(by_tasks).unwrap_or(0) };
-        info.num_tasks = held.map_or_else(|| size.tasks_or_default(), |nodes| size.tasks_on(nodes));
-        info.cpus_per_task = size.cpus_per_task.unwrap_or(1);
-        info.ntasks_per_node = size.tasks_per_node.unwrap_or(0);
-        info.ntasks_per_tres = size.tasks_per_tres.unwrap_or(NO_VAL16);
-        let per_task = size.cpus_per_task.unwrap_or(1);
-        let floor = size.tasks_per_node.unwrap_or(1).saturating_mul(per_task);
-        info.pn_min_cpus = size.cpus_per_node_min.unwrap_or(0).max(floor);
-        info.pn_min_memory = memory(size.memory);
-        info.pn_min_tmp_disk = size.tmp_disk_mb;
-        info.core_spec = size.core_spec.unwrap_or(NO_VAL16);
-        info.contiguous = u16::from(job.spec.contiguous);
-        info.shared = match job.spec.sharing {
-            None => NO_VAL16,
-            Some(Sharing::Exclusive) => 0,
-            Some(Sharing::Oversubscribe) => 1,
-            Some(Sharing::User) => 2,
-            Some(Sharing::Mcs) => 3,
-            Some(Sharing::Topology) => 4,
-        };
-        info.burst_buffer = job.spec.requests.burst_buffer.as_deref().map(shown);
-        info.burst_buffer_state = crate::plugins::burst_buffer::shown(job).map(Text::from);
-        (info.exclusive, info.oversubscribe) = self.split_sharing(job);
-        info.mc = Some(MultiCore {
-            boards_per_node: size.boards_per_node.unwrap_or(0),
-            sockets_per_board: size.sockets_per_board.unwrap_or(0),
-            sockets_per_node: size.sockets_per_node.unwrap_or(NO_VAL16),
-            cores_per_socket: size.cores_per_socket.unwrap_or(NO_VAL16),
-            threads_per_core: size.threads_per_core.unwrap_or(NO_VAL16),
-            ntasks_per_board: size.tasks_per_board.unwrap_or(0),
-            ntasks_per_socket: size.tasks_per_socket.unwrap_or(ANY),
-            ntasks_per_core: size.tasks_per_core.unwrap_or(ANY),
-            plane_size: job.spec.requests.plane_size.unwrap_or(0),
-        });
-        self.put_tres(job, info);
-    }
-
-    /// Returns the separate exclusive and oversubscribe values of 26.05 (slurm.h, `JOB_EXCLUSIVE_*`
-    /// and `JOB_OVERSUBSCRIBE_*`; `get_job_oversubscribe_value`).
-    pub(crate) fn split_sharing(&self, job: &Job) -> (u16, u16) {
-        let partition = self.cluster.partition(&job.partition);
-        let may = partition.is_some_and(|partition| partition.conf.rows_max() > 1);
-        let usual = if may { 2 } else { 0 };
-        match job.spec.sharing {
-            None => (0, usual),
-            Some(Sharing::Exclusive) => (1, 0),
-            Some(Sharing::Oversubscribe) => (0, 1),
-            Some(Sharing::User) => (2, usual),
-            Some(Sharing::Mcs) => (3, usual),
-            Some(Sharing::Topology) => (4, usual),
-        }
-    }
-
-    fn put_tres(&self, job: &Job, info: &mut JobInfo) {
-        let size = &job.spec.size;
-        let asked = size.memory.map_or(0, |memory| memory.on_node(size.cpus_asked(), 0));
-        let per_node = matches!(size.memory, Some(flurm_model::Memory::PerNode(_)));
-        let asked = if per_node { asked.saturating_mul(u64::from(size.nodes_min)) } else { asked };
-        let counts_all = self.counts_all_tres(&job.partition);
-        let billed = |others: &dyn Fn() -> Amounts, cpus: u32, memory_mb, nodes| {
-            let others = if counts_all { others() } else { Amounts::default() };
-            let mut all = Amounts { cpus: cpus.into(), memory_mb, nodes, ..others };
-            all.billing = self.cluster.billing(&job.partition, &all);
-            all
-        };
-        let requested =
-            billed(&|| Amounts::asked(&job.spec), size.cpus_asked(), asked, size.nodes_min.into());
-        info.tres_req_str = Some(self.tres_text(&requested).into());
-        if let Some(allocation) = &job.allocation {
-            let mb = allocation.shares.iter().map(|share| share.memory_mb).sum();
-            let held = billed(
-                &|| Amounts::held(job),
-                allocation.cpus(),
-                mb,
-                allocation.shares.len() as u64,
-            );
-            info.tres_alloc_str = Some(self.tres_text(&held).into());
-            info.billable_tres = held.billing as f64 / 1_000.0;
-        } else {
-            info.billable_tres = f64::from(NO_VAL);
         }
     }
 }

@@ -46,8 +46,18 @@ impl JobDefaults {
 }
 
 impl Cluster {
+    /// The defaults of a partition, which inherits unset values from the cluster.
+    pub(crate) fn defaults_per_gpu(&self, conf: &PartitionConf) -> JobDefaults {
+        let own = JobDefaults::of(conf.job_defaults.as_ref());
+        let all = JobDefaults::of(self.settings.job_defaults.as_ref());
+        JobDefaults {
+            cpus_per_gpu: own.cpus_per_gpu.or(all.cpus_per_gpu).filter(|cpus| *cpus > 0),
+            memory_per_gpu_mb: own.memory_per_gpu_mb.or(all.memory_per_gpu_mb).filter(|mb| *mb > 0),
+        }
+    }
+
     /// Fills in a GPU job's unset CPUs and memory from the partition's defaults, or else the
-    /// cluster's (`gres_select_util_job_set_defs`).
+    /// cluster's. This is the rule before cluster version 20.
     pub(crate) fn apply_gpu_defaults(&self, spec: &mut JobSpec, conf: &PartitionConf) {
         let own = JobDefaults::of(conf.job_defaults.as_ref());
         let all = JobDefaults::of(self.settings.job_defaults.as_ref());

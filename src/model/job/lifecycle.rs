@@ -149,6 +149,7 @@ impl Cluster {
     /// Queues a new attempt after the previous one is cleaned up on all nodes.
     pub(crate) fn queue_new_attempt(&mut self, at: Time, id: JobId, events: &mut Events) {
         self.record_last(at, id, false);
+        self.restore_request(at, id);
         let attempt = self.next_attempt(at);
         let job = &self.jobs[&id];
         let lost = !job.partitions.iter().any(|name| self.partitions.contains_key(name));

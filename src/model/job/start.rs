@@ -396,6 +396,7 @@ impl Cluster {
 
     /// Allocates resources to a job. The start must have passed `check_start`.
     pub(crate) fn start(&mut self, at: Time, start: &Start, events: &mut Events) {
+        self.fix_request(at, start.job, &start.partition);
         let conf = &self.partitions[&start.partition].conf;
         let job = &self.jobs[&start.job];
         let time_max = self.exemptions(&job.spec).time_max(conf);

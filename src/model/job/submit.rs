@@ -8,10 +8,11 @@ use crate::assoc::limits::Incoming;
 use crate::cluster::Accepted;
 use crate::cluster::apply::{Events, Outcome, PRIORITY_MAX};
 use crate::federation::membership::{LOCAL_ID_MAX, job_ids_of};
+use crate::shape::request::{self, flags::NTASKS_SET, flags::SPREAD_JOB};
 use crate::{
-    Actor, Cluster, EnforcePartLimits, Errno, Event, Hold, Job, JobArray, JobBase, JobFlags,
-    JobSpec, Launch, Limit, Memory, NodeName, Partition, PartitionConf, PartitionName, Reason,
-    Refusal, Reply,
+    Actor, CLUSTER_VERSION_SHAPES, Cluster, EnforcePartLimits, Errno, Event, Hold, Job, JobArray,
+    JobBase, JobFlags, JobSpec, Launch, Limit, Memory, NodeName, Partition, PartitionConf,
+    PartitionName, Reason, Refusal, Reply,
 };
 
 /// Maximum request keys kept for deduplication; the oldest are evicted first.
@@ -257,33 +258,14 @@ impl Cluster {
         self.resolve_wckey(&mut spec)?;
         self.resolve_mcs_label(&mut spec)?;
         spec.requeue = Some(spec.requeue.unwrap_or(self.settings.requeue_default));
-        spec.size.nodes_min = spec.size.nodes_min.max(1);
-        spec.size.cpus_min = spec.size.cpus_min.max(1);
-        if self.settings.one_task_per_core {
-            spec.size.tasks_per_core = spec.size.tasks_per_core.or(Some(1));
-        }
-        spec.size.core_spec = spec.size.core_spec.filter(|_| self.settings.core_spec_by_jobs);
-        let exempt = self.exemptions(&spec);
-        let least =
-            partitions.iter().map(|partition| exempt.nodes_min(&partition.conf)).min().unwrap_or(0);
-        let most = spec.size.nodes_max.unwrap_or(u32::MAX);
-        if spec.size.nodes_min < least && least <= most {
-            spec.size.nodes_min = least;
-        }
+        self.apply_site_rules(&mut spec, &partitions);
         let first = &partitions[0].conf;
         let has_no_limit = spec.time_limit.or(first.time_default).is_none();
         if spec.time_limit.is_none() {
             let most = self.wall_max(&spec, &names[0]).map_or(Limit::Unlimited, Limit::Max);
             spec.time_limit = Some(first.time_default.unwrap_or(first.time_max.min(most)));
         }
-        self.apply_gpu_defaults(&mut spec, first);
-        let beside_gres = spec.requests.mem_per_tres.is_some();
-        if spec.size.memory.is_some() {
-            spec.requests.bitflags |= crate::MEMORY_SET;
-        }
-        if spec.size.memory.is_none() && self.settings.select.memory && !beside_gres {
-            spec.size.memory = first.memory_default.or(self.settings.memory_default);
-        }
+        self.resolve_memory(&mut spec, first);
         if has_no_limit && let Some(most) = self.minutes_max(&spec, &names[0]) {
             spec.time_limit = spec.time_limit.map(|limit| limit.min(Limit::Max(most)));
         }
@@ -297,6 +279,73 @@ impl Cluster {
         self.check_submit_limits(&spec, &names[0], Incoming::Submitted(tasks))?;
         self.check_limits_alone(&spec, &names[0])?;
         Ok(spec)
+    }
+
+    fn apply_site_rules(&self, spec: &mut JobSpec, partitions: &[&Partition]) {
+        spec.size.nodes_min = spec.size.nodes_min.max(1);
+        spec.size.cpus_min = spec.size.cpus_min.max(1);
+        if self.settings.one_task_per_core {
+            spec.size.tasks_per_core = spec.size.tasks_per_core.or(Some(1));
+        }
+        spec.size.core_spec = spec.size.core_spec.filter(|_| self.settings.core_spec_by_jobs);
+        let exempt = self.exemptions(spec);
+        let least =
+            partitions.iter().map(|partition| exempt.nodes_min(&partition.conf)).min().unwrap_or(0);
+        let most = spec.size.nodes_max.unwrap_or(u32::MAX);
+        if spec.size.nodes_min < least && least <= most {
+            spec.size.nodes_min = least;
+        }
+    }
+
+    /// Completes a [resolved](request::resolve) request with the counts that depend on the cluster.
+    /// Call it before proposing the submission.
+    ///
+    /// # Errors
+    /// If those counts contradict the request, or the cluster version cannot run it.
+    pub fn complete_request(&self, spec: &mut JobSpec) -> Result<(), Refusal> {
+        if self.version() < CLUSTER_VERSION_SHAPES {
+            // The scheduler of those versions multiplies `--ntasks-per-node` itself.
+            if spec.requests.bitflags & NTASKS_SET == 0 && spec.size.tasks_per_tres.is_none() {
+                spec.size.tasks.take_if(|_| spec.size.tasks_per_node.is_some());
+            }
+            return self.check_gres_types(spec);
+        }
+        let names = self.partitions_for(spec)?;
+        let partitions: Vec<&Partition> = names.iter().map(|name| &self.partitions[name]).collect();
+        let nodes = spec.size.nodes_min;
+        // The default QOS may exempt the job from `MinNodes`.
+        let (_, qos) = self.account_and_qos(spec);
+        let named = std::mem::replace(&mut spec.qos, qos);
+        self.apply_site_rules(spec, &partitions);
+        spec.qos = named;
+        if spec.size.nodes_min != nodes {
+            request::resolve(&spec.requests, &mut spec.size)?;
+        }
+        if spec.size.memory.is_some() {
+            spec.requests.bitflags |= crate::MEMORY_SET;
+        }
+        let size = &mut spec.size;
+        if spec.requests.bitflags & SPREAD_JOB != 0 && size.nodes_max.is_none() {
+            let all = u32::try_from(self.nodes_listed()).unwrap_or(u32::MAX);
+            size.nodes_max = size.tasks.map(|tasks| tasks.min(all).max(size.nodes_min));
+        }
+        request::check_task_count(size)
+    }
+
+    /// Notes whether the job requests memory, and otherwise gives it the partition's default.
+    fn resolve_memory(&self, spec: &mut JobSpec, conf: &PartitionConf) {
+        if spec.size.memory.is_some() {
+            spec.requests.bitflags |= crate::MEMORY_SET;
+        }
+        if self.version() >= CLUSTER_VERSION_SHAPES {
+            spec.size.memory = spec.size.memory.or(self.default_memory(conf));
+            return;
+        }
+        self.apply_gpu_defaults(spec, conf);
+        let beside_gres = spec.requests.mem_per_tres.is_some();
+        if spec.size.memory.is_none() && self.settings.select.memory && !beside_gres {
+            spec.size.memory = conf.memory_default.or(self.settings.memory_default);
+        }
     }
 
     pub(crate) fn check_submittable(
@@ -360,8 +409,7 @@ impl Cluster {
             (nodes + 1, cpus.saturating_add(node.conf.cpus))
         });
         let size = &spec.size;
-        let tasks = size.tasks.unwrap_or(1).max(size.nodes_min);
-        if tasks.saturating_mul(size.cpus_per_task_or_default()) > cpus {
+        if size.cpus_min > cpus {
             let text = format!("partition {name} has {cpus} CPUs");
             return Some(Refusal::new(Errno::TooManyRequestedCpus, text));
         }
@@ -389,6 +437,14 @@ impl Cluster {
         if most < exempt.nodes_min(conf) {
             let text = format!("partition {name} requires at least {} nodes", conf.nodes_min);
             return Some(Refusal::new(Errno::InvalidNodeCount, text));
+        }
+        if self.version() >= CLUSTER_VERSION_SHAPES {
+            let errno = match spec.requests.bitflags & crate::MEMORY_SET {
+                0 => Errno::RequestedPartConfigUnavailable,
+                _ => Errno::InvalidTaskMemory,
+            };
+            let text = || format!("the job's memory exceeds MaxMemPerNode of partition {name}");
+            return self.request_in(spec, conf).is_none().then(|| Refusal::new(errno, text()));
         }
         let max = conf.memory_max.or(self.settings.memory_max);
         match (spec.size.memory, max) {

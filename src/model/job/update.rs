@@ -10,8 +10,9 @@ use crate::cluster::apply::{Events, Outcome, PRIORITY_MAX};
 use crate::job::lifecycle::hold_for;
 use crate::job::submit::check_shape;
 use crate::{
-    Actor, Cluster, Errno, Event, GresRequest, Hold, Job, JobBase, JobChanges, JobFlags, JobSpec,
-    Limit, PriorityChange, QOS_GRANTED, Reason, Refusal, Reply, Requests, TresChanges,
+    Actor, CLUSTER_VERSION_SHAPES, Cluster, Errno, Event, GresRequest, Hold, Job, JobBase,
+    JobChanges, JobFlags, JobSpec, Limit, PriorityChange, QOS_GRANTED, Reason, Refusal, Reply,
+    Requests, TresChanges,
 };
 
 impl Cluster {
@@ -50,6 +51,10 @@ impl Cluster {
             None => None,
         };
         let redepends = depends.is_some();
+        if job.base == JobBase::Pending {
+            // The update of a job that is being requeued applied to its submitted request.
+            self.submitted_requests.remove(&id);
+        }
         self.change_job(at, id, |job, _| {
             job.spec = Arc::new(spec);
             if let Some(depends) = depends {
@@ -84,7 +89,7 @@ impl Cluster {
 
     /// Builds and validates the updated spec.
     fn checked_spec(&self, job: &Job, changes: &JobChanges) -> Result<JobSpec, Refusal> {
-        let mut spec = changed_spec(job, changes);
+        let mut spec = self.resolve_update(job, changes)?;
         if changes.core_spec.is_some() && !self.settings.core_spec_by_jobs {
             return Err(Refusal::from(Errno::AccessDenied));
         }
@@ -151,8 +156,10 @@ impl Cluster {
     /// Checks that every requested GRES is in `GresTypes`.
     pub(crate) fn check_gres_types(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let refuse = |text: String| Refusal::new(Errno::InvalidGres, text);
-        let requested =
-            GresRequest::of(&spec.requests, &spec.size).map_err(|fault| refuse(fault.0))?;
+        let requested = match self.version() < CLUSTER_VERSION_SHAPES {
+            true => GresRequest::of(&spec.requests, &spec.size).map_err(|fault| refuse(fault.0))?,
+            false => crate::shape::request::gres_requests(spec),
+        };
         let known = |request: &&GresRequest| self.settings.gres_types.contains(&request.name);
         match requested.iter().find(|request| !known(request)) {
             None => Ok(()),
@@ -357,7 +364,11 @@ fn option<T: Clone>(target: &mut Option<T>, change: &Option<T>) {
 
 /// The job's spec with `changes` applied.
 pub(crate) fn changed_spec(job: &Job, changes: &JobChanges) -> JobSpec {
-    let mut spec = (*job.spec).clone();
+    changed_request(job, (*job.spec).clone(), changes)
+}
+
+/// Applies `changes` to `spec`, a request of `job`.
+pub(crate) fn changed_request(job: &Job, mut spec: JobSpec, changes: &JobChanges) -> JobSpec {
     value(&mut spec.nice, &changes.nice);
     option(&mut spec.time_limit, &changes.time_limit);
     option(&mut spec.time_min, &changes.time_min);

@@ -87,7 +87,7 @@ impl Cluster {
         job: &Job,
         changes: &JobChanges,
     ) -> Result<(), Refusal> {
-        let mut spec = job.updated_spec(changes);
+        let mut spec = self.updated_request(job, changes)?;
         let is_pending = job.base == JobBase::Pending;
         if changes.changes_times() && !job.is_finished() {
             let deadline = spec.deadline.filter(|_| is_pending && !by.privileged);

@@ -44,8 +44,9 @@ impl Cluster {
         let shortage = self.shortage(&node.conf, facts);
         let slurm_uid = self.settings.slurm_uid;
         let returns = self.settings.return_to_service;
+        let stored = self.with_shard_types(name, facts);
         self.change_node(at, name, events, |node| {
-            node.facts = Some(facts.clone());
+            node.facts = Some(stored);
             node.registered = Some(at);
             node.flags.set(NodeFlags::NO_RESPOND, false);
             node.operator_down = false;

@@ -298,7 +298,7 @@ impl Cluster {
             self.record_suspension(id, end.at);
         }
         let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
-        let mut requested = Amounts::asked(&job.spec);
+        let mut requested = self.requested_tres(job);
         requested.billing = self.billing(&job.partition, &requested);
         let shares = job.allocation.iter().filter(|_| start.is_some()).flat_map(|all| &all.shares);
         let reservation = job.spec.requests.reservation.as_ref();

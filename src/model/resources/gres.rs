@@ -165,6 +165,7 @@ impl GresPart {
     /// of [`list_found`]).
     pub fn of_node(conf: Option<&str>, found: Option<&str>) -> Vec<Self> {
         let mut next: BTreeMap<String, u32> = BTreeMap::new();
+        let has_types = found.is_some_and(super::shard_types::is_marked);
         let mut found = read_found(found.unwrap_or_default());
         let mut parts: Vec<Self> = Vec::new();
         for (name, kind, count) in items(conf.unwrap_or_default()).unwrap_or_default() {
@@ -187,7 +188,7 @@ impl GresPart {
             };
             parts.push(Self { name, kind, count, devices, one_at_once });
         }
-        parts
+        if has_types { super::shard_types::split(parts) } else { parts }
     }
 
     /// Parses a list such as `gpu:tesla:2,craynet:3`; the result has no devices.
@@ -305,7 +306,7 @@ pub fn found_counts(text: &str) -> BTreeMap<String, u64> {
 
 /// List entries that are not GRES: `--gres=none`, and `--tres-per-task=cpu:N`, which clients
 /// convert to `--cpus-per-task`.
-const NOT_GRES: [&str; 2] = ["none", "cpu"];
+pub(crate) const NOT_GRES: [&str; 2] = ["none", "cpu"];
 
 /// Accessor for one of a request's counts.
 type Field = fn(&mut GresRequest) -> &mut u64;
@@ -313,7 +314,7 @@ type Field = fn(&mut GresRequest) -> &mut u64;
 type Item = (String, Option<String>, u64);
 
 /// The items of a list such as `gpu:tesla:2,craynet:3`.
-fn items(text: &str) -> Result<Vec<Item>, GresFault> {
+pub(crate) fn items(text: &str) -> Result<Vec<Item>, GresFault> {
     let texts: Vec<&str> = text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect();
     if texts.len() > KINDS_MAX {
         return Err(GresFault(format!("more than {KINDS_MAX} GRES are listed")));
@@ -345,7 +346,8 @@ fn item_of(text: &str) -> Result<Item, GresFault> {
 }
 
 impl GresRequest {
-    /// Parses and validates a job's GRES requests; empty if it has none.
+    /// Parses and validates a job's GRES requests by the rules before cluster version 20. Later
+    /// versions use [`gres_requests`](crate::shape::request::gres_requests).
     pub fn of(requests: &Requests, size: &Size) -> Result<Vec<Self>, GresFault> {
         let text = |value: &Option<String>| value.clone().unwrap_or_default();
         let mut requested = Self::read(

@@ -32,8 +32,20 @@ pub struct Amounts {
 }
 
 impl Amounts {
-    /// The minimum TRES that a job requests.
+    /// The minimum TRES that a job requests, by the rules before cluster version 20. See
+    /// [`Cluster::minimum_tres`].
     pub fn asked(spec: &JobSpec) -> Self {
+        let mut all = Self::asked_without_gres(spec);
+        let tasks = u64::from(spec.size.tasks.unwrap_or(1));
+        for request in GresRequest::of(&spec.requests, &spec.size).unwrap_or_default() {
+            let on_nodes = request.per_node.max(request.per_socket).saturating_mul(all.nodes);
+            let count = request.per_job.max(on_nodes).max(request.per_task.saturating_mul(tasks));
+            all.add_gres(&request.name, request.kind.as_deref(), count);
+        }
+        all
+    }
+
+    pub(crate) fn asked_without_gres(spec: &JobSpec) -> Self {
         let cpus = u64::from(spec.size.cpus_min);
         let nodes = u64::from(spec.size.nodes_min.max(1));
         let memory_mb = match spec.size.memory {
@@ -41,14 +53,7 @@ impl Amounts {
             Some(Memory::PerNode(mb)) => mb.saturating_mul(nodes),
             Some(Memory::PerCpu(mb)) => mb.saturating_mul(cpus),
         };
-        let mut all = Self { cpus, memory_mb, nodes, ..Self::default() };
-        let tasks = u64::from(spec.size.tasks.unwrap_or(1));
-        for request in GresRequest::of(&spec.requests, &spec.size).unwrap_or_default() {
-            let on_nodes = request.per_node.max(request.per_socket).saturating_mul(nodes);
-            let count = request.per_job.max(on_nodes).max(request.per_task.saturating_mul(tasks));
-            all.add_gres(&request.name, request.kind.as_deref(), count);
-        }
-        all.with_licenses(spec)
+        Self { cpus, memory_mb, nodes, ..Self::default() }.with_licenses(spec)
     }
 
     /// The TRES of a job with the given placements.

@@ -1,7 +1,7 @@
 //! Rebuilds a job's request as a submission, which the controller's own translation then reads.
 
 use flurm_ctld::{Identity, Submitter};
-use flurm_model::{Import, JobSpec, Limit, QOS_GRANTED};
+use flurm_model::{Import, JobSpec, Limit, Memory, QOS_GRANTED, Size};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno, NO_VAL, NO_VAL16, NO_VAL64, Release, Text};
 
@@ -17,9 +17,13 @@ const CPUS_SET: u64 = 1 << 15;
 const MEMORY_SET: u64 = 1 << 23;
 const EXTERNAL: u64 = 1 << 24;
 const STEP_MANAGER: u64 = 1 << 41;
+/// slurm.h, `JOB_IMPLICIT_MAX_NODES`: `max_nodes` is only the task count.
+const IMPLICIT_MAX_NODES: u64 = 1 << 47;
 /// The `bit_flags` that slurmctld sets for its own bookkeeping.
-const INTERNAL_FLAGS: [u32; 19] =
-    [2, 3, 7, 10, 11, 12, 13, 16, 17, 18, 20, 21, 29, 31, 32, 33, 41, 46, 51];
+const INTERNAL_FLAGS: [u32; 20] =
+    [2, 3, 7, 10, 11, 12, 13, 16, 17, 18, 20, 21, 29, 31, 32, 33, 41, 46, 47, 51];
+/// slurm.h, `MEM_PER_CPU`.
+const MEM_PER_CPU: u64 = 1 << 63;
 /// slurm.h, `WARN_SENT`.
 pub(super) const WARN_SENT: u16 = 1 << 15;
 /// slurm.h, `NICE_OFFSET`, which site factors use too.
@@ -64,7 +68,28 @@ pub(super) fn spec(
             false => refused.text,
         })?;
     complete(import, context, saved, &mut spec, findings);
+    spec.requests.bitflags &= job.bit_flags | !TASKS_SET;
+    if has_started(job) {
+        adjust(saved, &mut spec.size);
+    }
     Ok(spec)
+}
+
+/// Takes over the counts that `MaxMemPerCPU` or `DefCpuPerGPU` changed for a started job.
+fn adjust(Saved { details, .. }: Saved<'_>, size: &mut Size) {
+    if (2..NO_VAL16).contains(&details.cpus_per_task) {
+        size.cpus_per_task = Some(details.cpus_per_task);
+    }
+    if details.pn_min_cpus > details.orig_pn_min_cpus {
+        size.cpus_per_node_min = u16::try_from(details.pn_min_cpus).ok();
+    }
+    if details.pn_min_memory != details.orig_pn_min_memory {
+        size.memory = match details.pn_min_memory {
+            0 => None,
+            mb if mb & MEM_PER_CPU != 0 => Some(Memory::PerCpu(mb & !MEM_PER_CPU)),
+            mb => Some(Memory::PerNode(mb)),
+        };
+    }
 }
 
 /// Sets the fields that admission resolves, or that a submission cannot carry.
@@ -240,30 +265,34 @@ fn placement(release: Release, saved: Saved<'_>) -> JobDesc {
         desc.cpu_freq_min = unless_zero(details.cpu_freq_min);
         desc.cpu_freq_max = unless_zero(details.cpu_freq_max);
         desc.cpu_freq_gov = unless_zero(details.cpu_freq_gov);
-        desc.job_size_str = details.job_size_bitmap.as_ref().map(|sizes| {
+        // FLURM refuses a list of counts, which only matters until the job starts.
+        let sizes = details.job_size_bitmap.as_ref().filter(|sizes| {
+            !has_started(job) && sizes.iter().zip(sizes.iter().skip(1)).any(|(a, b)| b - a > 1)
+        });
+        desc.job_size_str = sizes.map(|sizes| {
             sizes.iter().map(|size| size.to_string()).collect::<Vec<String>>().join(",").into()
         });
     }
     desc
 }
 
-/// The counts. slurmctld fills in some that the user left out, and `bit_flags` tells which.
+/// The submitted counts. slurmctld fills in some that the user left out, and `bit_flags` tells which.
 fn size(Saved { job, details }: Saved<'_>) -> JobDesc {
     let is_set = |flag: u64| job.bit_flags & flag != 0;
-    let has_tasks = is_set(TASKS_SET) || !has_started(job);
-    let has_cpus = is_set(CPUS_SET) || details.cpus_per_task > 1;
-    let has_memory = is_set(MEMORY_SET) || details.pn_min_memory != 0;
+    let has_tasks = is_set(TASKS_SET) || !has_started(job) || job.tres_per_task.is_some();
+    let has_cpus = is_set(CPUS_SET) || details.orig_cpus_per_task > 1;
+    let has_memory = is_set(MEMORY_SET) || details.orig_pn_min_memory != 0;
     let mut desc = JobDesc {
         min_nodes: details.min_nodes,
-        max_nodes: unless_zero(details.max_nodes),
-        min_cpus: details.min_cpus,
-        max_cpus: details.max_cpus,
+        max_nodes: if is_set(IMPLICIT_MAX_NODES) { NO_VAL } else { unless_zero(details.max_nodes) },
+        min_cpus: details.orig_min_cpus,
+        max_cpus: details.orig_max_cpus,
         num_tasks: if has_tasks { unless_zero(details.num_tasks) } else { NO_VAL },
-        cpus_per_task: if has_cpus { details.cpus_per_task } else { NO_VAL16 },
+        cpus_per_task: if has_cpus { details.orig_cpus_per_task } else { NO_VAL16 },
         ntasks_per_node: details.ntasks_per_node,
         ntasks_per_tres: details.ntasks_per_tres,
-        pn_min_cpus: u16::try_from(details.pn_min_cpus).unwrap_or(NO_VAL16),
-        pn_min_memory: if has_memory { details.pn_min_memory } else { NO_VAL64 },
+        pn_min_cpus: u16::try_from(details.orig_pn_min_cpus).unwrap_or(NO_VAL16),
+        pn_min_memory: if has_memory { details.orig_pn_min_memory } else { NO_VAL64 },
         pn_min_tmp_disk: details.pn_min_tmp_disk,
         overcommit: details.overcommit,
         core_spec: details.core_spec,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use flurm_base::{JobId, Time, work};
 
 use super::{CheckedLimits, LimitUsage};
-use crate::{Amounts, Cluster, Errno, Job, JobSpec, Limit, PartitionName, Refusal, enforce};
+use crate::{Cluster, Errno, Job, JobSpec, Limit, PartitionName, Refusal, enforce};
 
 /// Jobs about to count against the submit limits of an association or QOS.
 #[derive(Clone, Copy)]
@@ -47,7 +47,7 @@ impl Cluster {
         let up = own.flat_map(|own| self.associations_up(own));
         let all = of_qos
             .chain(up.flat_map(|at| self.associations()[at].limits.max_tres_mins_per_job.clone()));
-        let mut asked = Amounts::asked(spec);
+        let mut asked = self.minimum_tres(spec);
         asked.billing = self.billing(partition, &asked);
         let mut checked = CheckedLimits::default();
         let nearest = all.filter(|(name, _)| checked.first("mins_per_job", name));
@@ -115,7 +115,7 @@ impl Cluster {
         }
         let limit = spec.time_limit.unwrap_or(Limit::Unlimited);
         let alone = LimitUsage::idle(self, Time::default());
-        match alone.refuses(spec, partition, Amounts::asked(spec), limit) {
+        match alone.refuses(spec, partition, self.minimum_tres(spec), limit) {
             Some(reason) => Err(Refusal::new(Errno::AccountingPolicy, reason.text())),
             None => Ok(()),
         }

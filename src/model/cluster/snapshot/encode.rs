@@ -67,6 +67,7 @@ impl SnapshotEncoder {
             nodes: cluster.nodes.clone(),
             partitions: cluster.partitions.clone(),
             requests: cluster.requests.clone(),
+            submitted_requests: cluster.submitted_requests.clone(),
             job_id_next: cluster.job_id_next,
             attempt_last: cluster.attempt_last,
             priority_next: cluster.priority_next,

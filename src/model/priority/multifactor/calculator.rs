@@ -233,7 +233,7 @@ impl<'a> PriorityCalculator<'a> {
         if rules.tres.is_empty() {
             return Vec::new();
         }
-        let asked = Amounts::asked(&job.spec);
+        let asked = self.cluster.minimum_tres(&job.spec);
         let none = Amounts::default();
         let all = self.parts.get(partition).unwrap_or(&none);
         let part = |(name, weight): &(String, u64)| {

@@ -1,0 +1,191 @@
+//! The counts, sharing and TRES in a job's record.
+
+use std::collections::BTreeSet;
+
+use flurm_model::shape::request::{gres_requests, nodes_max};
+use flurm_model::{
+    Amounts, CoreMap, GresRequest, Job, JobBase, JobSpec, NodeAllocation, OverSubscribe,
+    SelectUnit, Sharing, Size,
+};
+use flurm_wire::records::{JobInfo, MultiCore};
+use flurm_wire::{NO_VAL, NO_VAL16, Release};
+
+use crate::view::context::{ViewContext, memory};
+
+/// "Any" on the wire where Slurm prints `*`.
+pub(crate) const ANY: u16 = u16::MAX;
+/// How many of a partition's nodes are examined to estimate a pending job's node count.
+const NODES_SAMPLED: usize = 16;
+
+impl ViewContext<'_> {
+    /// Fills in the counts of `spec`, the job's effective request.
+    pub(super) fn put_shape(&self, job: &Job, spec: &JobSpec, info: &mut JobInfo) {
+        let size = &spec.size;
+        if let Some(allocation) = &job.allocation {
+            let cpus = allocation.shares.iter().map(|share| self.charged_cpus(share));
+            info.num_cpus = cpus.fold(0, u32::saturating_add);
+            info.num_nodes = u32::try_from(allocation.shares.len()).unwrap_or(u32::MAX);
+            (info.max_cpus, info.max_nodes) = (0, 0);
+            info.num_tasks = size.tasks.unwrap_or_else(|| size.tasks_on(info.num_nodes));
+            if job.resized.is_some() {
+                info.num_tasks =
+                    info.num_tasks.min(info.num_cpus / size.cpus_per_task_or_default());
+            }
+        } else {
+            (info.num_cpus, info.max_cpus) = (size.cpus_min, size.cpus_max.unwrap_or(0));
+            info.num_nodes = self.estimate_nodes(job, spec);
+            let max =
+                if self.release >= Release::V26_05 { nodes_max(size) } else { size.nodes_max };
+            info.max_nodes = max.unwrap_or(0);
+            info.num_tasks = size.tasks_or_default();
+        }
+        info.cpus_per_task = size.cpus_per_task.unwrap_or(1);
+        info.ntasks_per_node = size.tasks_per_node.unwrap_or(0);
+        info.ntasks_per_tres = size.tasks_per_tres.unwrap_or(0);
+        info.pn_min_cpus = size.cpus_per_node_min.unwrap_or(1);
+        info.pn_min_memory = memory(size.memory);
+        info.pn_min_tmp_disk = size.tmp_disk_mb;
+        info.core_spec = size.core_spec.unwrap_or(NO_VAL16);
+        info.contiguous = u16::from(spec.contiguous);
+        info.shared = self.legacy_sharing(job);
+        (info.exclusive, info.oversubscribe) = self.split_sharing(job);
+        info.mc = Some(multi_core(size, spec.requests.plane_size));
+        self.put_tres(job, info);
+    }
+
+    /// The CPUs of a node that count for a job: all of a whole node or socket, even if the job may
+    /// use fewer.
+    fn charged_cpus(&self, share: &NodeAllocation) -> u32 {
+        let by_socket = self.cluster.settings().select.unit == SelectUnit::Socket;
+        let node = (share.whole_node || by_socket).then(|| self.cluster.node(&share.node));
+        let Some(node) = node.flatten() else { return share.cpus };
+        if share.whole_node {
+            return node.conf.usable_cpus().max(share.cpus);
+        }
+        let map = CoreMap::of(&node.conf);
+        let sockets: BTreeSet<usize> =
+            share.cores.iter().map(|core| core / usize::from(map.per_socket.max(1))).collect();
+        let each = u32::from(map.per_socket) * u32::from(map.cpus_per_core);
+        u32::try_from(sockets.len()).unwrap_or(u32::MAX).saturating_mul(each).max(share.cpus)
+    }
+
+    /// Estimates the node count of a job without an allocation.
+    pub(crate) fn nodes_needed(&self, job: &Job) -> u32 {
+        self.estimate_nodes(job, &self.cluster.effective_request(job))
+    }
+
+    /// The job's planned nodes, or else as many of the partition's largest nodes as it needs.
+    fn estimate_nodes(&self, job: &Job, spec: &JobSpec) -> u32 {
+        let size = &spec.size;
+        if let Some(expected) = self.expected(job) {
+            return u32::try_from(expected.nodes.len()).unwrap_or(u32::MAX);
+        }
+        if job.base != JobBase::Pending || size.nodes_max == Some(size.nodes_min) {
+            return size.nodes_min;
+        }
+        let Some(cpus) = self.cluster.largest_node_cpus(job.partition.as_str()) else {
+            return size.nodes_min;
+        };
+        let fit = if size.overcommit { u32::MAX } else { cpus / size.cpus_per_task_or_default() };
+        let per_node = size.tasks_per_node.map_or(fit, |given| fit.min(given.into()));
+        let by_tasks = size.tasks_or_default().div_ceil(per_node.max(1));
+        let by_gres = gres_requests(spec).iter().filter_map(|it| self.nodes_for(job, it)).max();
+        let by_cpus = size.cpus_min.div_ceil(cpus.max(1));
+        size.nodes_min.max(by_tasks).max(by_cpus).max(by_gres.unwrap_or(0))
+    }
+
+    /// The nodes that a GRES count per job needs.
+    fn nodes_for(&self, job: &Job, request: &GresRequest) -> Option<u32> {
+        let partition = self.cluster.partition(&job.partition).filter(|_| request.per_job > 1)?;
+        let nodes = &partition.conf.nodes;
+        let units = nodes.iter().step_by(nodes.len() / NODES_SAMPLED + 1).map(|node| {
+            let parts = self.cluster.gres_of(node).iter();
+            let parts = parts.filter(|part| request.is_met_by(&part.name, part.kind.as_deref()));
+            parts.map(|part| part.count).fold(0, u64::saturating_add)
+        });
+        u32::try_from(request.per_job.div_ceil(units.max().filter(|units| *units > 0)?)).ok()
+    }
+
+    /// The job's own sharing mode, which its partition overrides once it has started.
+    fn sharing(&self, job: &Job, partition: OverSubscribe) -> Option<Sharing> {
+        let is_linear = self.cluster.settings().select.unit == SelectUnit::Node;
+        match (job.allocation.as_ref().map(|_| partition), job.spec.sharing) {
+            (Some(OverSubscribe::Exclusive), _) => Some(Sharing::Exclusive),
+            (Some(OverSubscribe::Force(2..)), _)
+            | (Some(OverSubscribe::Yes(2..)), Some(Sharing::Oversubscribe)) => {
+                Some(Sharing::Oversubscribe)
+            }
+            (Some(_), _) if is_linear => Some(Sharing::Exclusive),
+            _ if job.spec.size.core_spec.is_some() => Some(Sharing::Exclusive),
+            (_, own) => own,
+        }
+    }
+
+    /// The sharing mode to show, and the partition's `OverSubscribe`.
+    fn shown_sharing(&self, job: &Job) -> (Option<Sharing>, OverSubscribe) {
+        let conf = self.cluster.partition(&job.partition).map(|partition| &partition.conf);
+        let mode = conf.map_or(OverSubscribe::No, |conf| conf.over_subscribe);
+        let by_user = conf.is_some_and(|conf| conf.exclusive_user).then_some(Sharing::User);
+        let by_node = (mode == OverSubscribe::Exclusive).then_some(Sharing::Exclusive);
+        (self.sharing(job, mode).or(by_user).or(by_node), mode)
+    }
+
+    /// The single sharing value of releases before 26.05 (slurm.h, `JOB_SHARED_*`).
+    fn legacy_sharing(&self, job: &Job) -> u16 {
+        match self.shown_sharing(job) {
+            (Some(Sharing::Exclusive), _) => 0,
+            (Some(Sharing::Oversubscribe), _) | (None, OverSubscribe::Force(2..)) => 1,
+            (Some(Sharing::User), _) => 2,
+            (Some(Sharing::Mcs), _) => 3,
+            (Some(Sharing::Topology), _) => 4,
+            (None, _) => NO_VAL16,
+        }
+    }
+
+    /// The separate values of 26.05 (slurm.h, `JOB_EXCLUSIVE_*` and `JOB_OVERSUBSCRIBE_*`).
+    pub(crate) fn split_sharing(&self, job: &Job) -> (u16, u16) {
+        let (sharing, mode) = self.shown_sharing(job);
+        let may = matches!(mode, OverSubscribe::Force(_) | OverSubscribe::Yes(2..));
+        let usual = if may { 2 } else { 0 };
+        match sharing {
+            None => (0, usual),
+            Some(Sharing::Exclusive) => (1, 0),
+            Some(Sharing::Oversubscribe) => (0, 1),
+            Some(Sharing::User) => (2, usual),
+            Some(Sharing::Mcs) => (3, usual),
+            Some(Sharing::Topology) => (4, usual),
+        }
+    }
+
+    fn put_tres(&self, job: &Job, info: &mut JobInfo) {
+        let mut requested = self.cluster.requested_tres(job);
+        requested.billing = self.cluster.billing(&job.partition, &requested);
+        info.tres_req_str = Some(self.tres_text(&requested).into());
+        info.billable_tres = f64::from(NO_VAL);
+        let Some(allocation) = &job.allocation else { return };
+        let counts_all = self.counts_all_tres(&job.partition);
+        let mut held = Amounts {
+            cpus: info.num_cpus.into(),
+            memory_mb: allocation.shares.iter().map(|share| share.memory_mb).sum(),
+            nodes: info.num_nodes.into(),
+            ..if counts_all { Amounts::held(job) } else { Amounts::default() }
+        };
+        held.billing = self.cluster.billing(&job.partition, &held);
+        info.tres_alloc_str = Some(self.tres_text(&held).into());
+        info.billable_tres = held.billing as f64 / 1_000.0;
+    }
+}
+
+fn multi_core(size: &Size, plane_size: Option<u16>) -> MultiCore {
+    MultiCore {
+        boards_per_node: size.boards_per_node.unwrap_or(0),
+        sockets_per_board: size.sockets_per_board.unwrap_or(0),
+        sockets_per_node: size.sockets_per_node.unwrap_or(NO_VAL16),
+        cores_per_socket: size.cores_per_socket.unwrap_or(NO_VAL16),
+        threads_per_core: size.threads_per_core.unwrap_or(NO_VAL16),
+        ntasks_per_board: size.tasks_per_board.unwrap_or(0),
+        ntasks_per_socket: size.tasks_per_socket.unwrap_or(ANY),
+        ntasks_per_core: size.tasks_per_core.unwrap_or(ANY),
+        plane_size: plane_size.unwrap_or(0),
+    }
+}

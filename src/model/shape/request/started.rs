@@ -1,0 +1,75 @@
+//! The request of a started job, which includes its partition's defaults and adjustments.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use flurm_base::{JobId, Time};
+use serde::{Deserialize, Serialize};
+
+use crate::{Cluster, Job, JobSpec, PartitionName, Size};
+
+/// The submitted values of the fields that a start may replace.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SubmittedRequest {
+    size: Size,
+    tres_per_task: Option<String>,
+    cpus_per_tres: Option<String>,
+    mem_per_tres: Option<String>,
+}
+
+impl SubmittedRequest {
+    fn of(spec: &JobSpec) -> Self {
+        Self {
+            size: spec.size.clone(),
+            tres_per_task: spec.requests.tres_per_task.clone(),
+            cpus_per_tres: spec.requests.cpus_per_tres.clone(),
+            mem_per_tres: spec.requests.mem_per_tres.clone(),
+        }
+    }
+
+    fn restore(&self, spec: &mut JobSpec) {
+        spec.size = self.size.clone();
+        spec.requests.tres_per_task.clone_from(&self.tres_per_task);
+        spec.requests.cpus_per_tres.clone_from(&self.cpus_per_tres);
+        spec.requests.mem_per_tres.clone_from(&self.mem_per_tres);
+    }
+}
+
+impl Cluster {
+    /// Stores the request that a starting job has in `partition`.
+    pub(crate) fn fix_request(&mut self, at: Time, id: JobId, partition: &PartitionName) {
+        let submitted = &self.jobs[&id].spec;
+        let Cow::Owned(spec) = self.request_at_start(submitted, partition) else { return };
+        self.submitted_requests.insert(id, SubmittedRequest::of(submitted));
+        self.change_job(at, id, |job, _| job.spec = Arc::new(spec));
+    }
+
+    /// Undoes [`Self::fix_request`].
+    pub(crate) fn restore_request(&mut self, at: Time, id: JobId) {
+        if let Some(submitted) = self.submitted_requests.remove(&id) {
+            self.change_job(at, id, |job, _| submitted.restore(Arc::make_mut(&mut job.spec)));
+        }
+    }
+
+    /// A job's request without the changes of its start.
+    pub fn submitted_request<'j>(&self, job: &'j Job) -> Cow<'j, JobSpec> {
+        let mut spec = Cow::Borrowed(&*job.spec);
+        if let Some(submitted) = self.submitted_requests.get(&job.id) {
+            submitted.restore(spec.to_mut());
+        }
+        spec
+    }
+
+    /// The request with which a job runs, or would run in its first partition.
+    pub fn effective_request<'j>(&self, job: &'j Job) -> Cow<'j, JobSpec> {
+        match job.allocation {
+            Some(_) => Cow::Borrowed(&job.spec),
+            None => self.request_at_start(&job.spec, &job.partition),
+        }
+    }
+
+    fn request_at_start<'s>(&self, spec: &'s JobSpec, name: &PartitionName) -> Cow<'s, JobSpec> {
+        let request = self.partition(name).and_then(|it| self.request_in(spec, &it.conf));
+        request.unwrap_or(Cow::Borrowed(spec))
+    }
+}

@@ -1,0 +1,1 @@
+//! Requests as Slurm 26.05 resolves them.

@@ -1,0 +1,57 @@
+//! The TRES of a request.
+
+use super::gres::{GPU, gres_requests, total_gres};
+use super::memory::nonzero;
+use crate::{Amounts, CLUSTER_VERSION_SHAPES, Cluster, GresRequest, Job, JobSpec, MEMORY_SET};
+
+impl Cluster {
+    /// The TRES that a job needs on any nodes, for limits and priorities.
+    pub fn minimum_tres(&self, spec: &JobSpec) -> Amounts {
+        match self.version() < CLUSTER_VERSION_SHAPES {
+            true => Amounts::asked(spec),
+            false => self.tres_with(spec, 0),
+        }
+    }
+
+    /// `ReqTRES` without billing: the submitted request, estimated for the first partition.
+    pub fn requested_tres(&self, job: &Job) -> Amounts {
+        if self.version() < CLUSTER_VERSION_SHAPES {
+            return Amounts::asked(&job.spec);
+        }
+        let first = job.spec.partitions.first().and_then(|name| self.partition(name));
+        let node_mb = first.map_or(0, |first| self.first_node_memory_mb(&first.conf));
+        self.tres_with(&self.submitted_request(job), node_mb)
+    }
+
+    /// A request for all memory of a node counts as `node_mb`.
+    fn tres_with(&self, spec: &JobSpec, node_mb: u64) -> Amounts {
+        let gres = gres_requests(spec);
+        let mut all = Amounts::asked_without_gres(spec);
+        if nonzero(spec.size.memory).is_none() {
+            all.memory_mb = node_mb.saturating_mul(all.nodes);
+        }
+        all.memory_mb = self.memory_of_gpus(spec, &gres).unwrap_or(all.memory_mb);
+        for request in &gres {
+            all.add_gres(&request.name, request.kind.as_deref(), units(request, spec));
+        }
+        all
+    }
+
+    /// The memory that follows from `--mem-per-gpu` or `DefMemPerGPU`, if either applies.
+    fn memory_of_gpus(&self, spec: &JobSpec, gres: &[GresRequest]) -> Option<u64> {
+        let first = gres.iter().find(|request| request.name == GPU);
+        let first = first.filter(|_| spec.requests.bitflags & MEMORY_SET == 0)?;
+        if spec.requests.mem_per_tres.is_some() {
+            let of = |request| units(request, spec).saturating_mul(request.memory_each_mb);
+            return gres.iter().map(of).reduce(u64::saturating_add);
+        }
+        let conf = &self.partition(spec.partitions.first()?)?.conf;
+        let each = self.defaults_per_gpu(conf).memory_per_gpu_mb?;
+        // Slurm estimates the default from the first GPU type alone.
+        Some(each.saturating_mul(total_gres(first, &spec.size)))
+    }
+}
+
+fn units(request: &GresRequest, spec: &JobSpec) -> u64 {
+    if request.per_job > 0 { request.per_job } else { total_gres(request, &spec.size) }
+}

@@ -1,0 +1,69 @@
+//! The counts that follow an update of a pending job (`scontrol update`).
+
+use super::counts::{check_task_count, set_cpus, tasks_by_nodes};
+use super::flags::NTASKS_SET;
+use super::gres_counts::reconcile;
+use crate::job::update::{changed_request, changed_spec};
+use crate::{
+    CLUSTER_VERSION_SHAPES, Cluster, Job, JobBase, JobChanges, JobSpec, MEMORY_SET, Refusal, Size,
+    TresChanges,
+};
+
+impl Cluster {
+    /// The request that a job would have after an update.
+    ///
+    /// # Errors
+    /// If the new counts contradict each other.
+    pub fn updated_request(&self, job: &Job, changes: &JobChanges) -> Result<JobSpec, Refusal> {
+        let partitions = changes.partitions.as_ref().unwrap_or(&job.partitions).clone();
+        Ok(JobSpec { partitions, ..self.resolve_update(job, changes)? })
+    }
+
+    /// Like [`Self::updated_request`], but leaves the list of partitions to the caller.
+    pub(crate) fn resolve_update(
+        &self,
+        job: &Job,
+        changes: &JobChanges,
+    ) -> Result<JobSpec, Refusal> {
+        if self.version() < CLUSTER_VERSION_SHAPES || job.base != JobBase::Pending {
+            return Ok(changed_spec(job, changes));
+        }
+        let mut spec = changed_request(job, self.submitted_request(job).into_owned(), changes);
+        if changes.nodes.is_some() || changes.tasks_per_node.is_some() {
+            follow_nodes(&mut spec.size, changes);
+        }
+        if changes.tasks.is_some() {
+            check_task_count(&spec.size)?;
+            spec.requests.bitflags |= NTASKS_SET;
+        }
+        let changes_counts = changes.tasks.is_some() || changes.nodes.is_some();
+        if changes_counts || changes.tres != TresChanges::default() {
+            // The CPU count may fall with the GPU count.
+            if spec.requests.cpus_per_tres.is_some() && changes.cpus.is_none() {
+                spec.size.cpus_min = 1;
+            }
+            reconcile(&spec.requests, &mut spec.size)?;
+        }
+        let first = changes.partitions.iter().flatten().find_map(|name| self.partition(name));
+        if let Some(first) = first.filter(|_| spec.requests.bitflags & MEMORY_SET == 0) {
+            spec.size.memory = self.default_memory(&first.conf);
+        }
+        Ok(spec)
+    }
+}
+
+/// Adapts the tasks and CPUs that the update does not name to a new node count or tasks per node.
+fn follow_nodes(size: &mut Size, changes: &JobChanges) {
+    let before = size.tasks;
+    if changes.tasks.is_none() && size.nodes_max.is_none_or(|max| max == size.nodes_min) {
+        size.tasks = tasks_by_nodes(size).or(size.tasks);
+    }
+    size.tasks = size.tasks.map(|tasks| tasks.max(size.nodes_min));
+    if changes.cpus.is_some() || size.overcommit {
+        return;
+    }
+    let of_tasks = size.tasks_or_default().saturating_mul(size.cpus_per_task_or_default());
+    let of_nodes = size.nodes_min.saturating_mul(size.cpus_per_node_min.unwrap_or(1).into());
+    let kept = if size.tasks == before { size.cpus_min } else { 1 };
+    set_cpus(size, of_tasks.max(of_nodes).max(kept));
+}

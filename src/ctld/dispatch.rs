@@ -49,7 +49,9 @@ pub fn answer(request: &Request<'_>, cluster: &Cluster, now: Time) -> Decision {
 pub fn committed(kind: &ReplyKind, reply: &Reply) -> Message {
     match (kind, reply) {
         (ReplyKind::Crontab, reply) => crate::job::cron::committed(reply),
-        (_, Reply::Refused(refusal)) => Refused::from(refusal.clone()).message(),
+        (_, Reply::Refused(refusal) | Reply::StepFailed(refusal)) => {
+            Refused::from(refusal.clone()).message()
+        }
         (ReplyKind::Submitted, Reply::Submitted { job, attempt, .. }) => {
             let step = StepId::step(job.0, BATCH_STEP).with_sluid(attempt.0);
             let response =

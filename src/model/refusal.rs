@@ -188,6 +188,16 @@ errnos! {
     NoValidClusters = 7106,
     /// ESLURM_SUBMISSIONS_DISABLED
     SubmissionsDisabled = 2105,
+    /// `SLURM_ERROR`.
+    Unspecified = 0xffff_ffff,
+    /// `ESLURM_INSUFFICIENT_GRES`.
+    InsufficientGres = 2134,
+    /// `ESLURM_BAD_THREAD_PER_CORE`.
+    BadThreadPerCore = 2132,
+    /// `ESLURM_INVALID_TRES`.
+    InvalidTres = 2115,
+    /// `ESLURM_INVALID_GRES_TYPE`.
+    InvalidGresType = 2119,
 }
 
 /// The reason a request was refused, returned to the client.

@@ -155,7 +155,9 @@ impl Deriver {
             Change::JobSuspended(id, _) => (EventType::JobSuspended, id, None),
             Change::JobResumed(id, _) => (EventType::JobResumed, id, None),
             Change::StepEnded(id, step) => (EventType::StepFinished, id, Some(step)),
-            Change::StepChanged(id, step) if matches!(command, Command::CreateStep { .. }) => {
+            Change::StepChanged(id, step)
+                if matches!(command, Command::CreateStep { .. } | Command::PlaceStep { .. }) =>
+            {
                 (EventType::StepStarted, id, Some(step))
             }
             _ => return,

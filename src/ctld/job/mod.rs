@@ -10,6 +10,7 @@ pub(crate) mod kill;
 mod kill_filter;
 pub(crate) mod remote;
 pub(crate) mod sluid;
+mod step_create;
 pub(crate) mod step_response;
 pub(crate) mod steps;
 pub(crate) mod submit;

@@ -14,6 +14,10 @@ use crate::view::context::ViewContext;
 
 /// Lifetime of an sbcast credential for a job without a time limit.
 const SBCAST_MAX: Span = Span::secs(365 * 24 * 3600);
+/// slurm.h, `CPU_BIND_VERBOSE`.
+const BIND_VERBOSE: u32 = 0x1;
+/// Binding to threads, cores, sockets or NUMA domains (slurm.h, `CPU_BIND_T_TO_MASK`).
+const BIND_TO: u32 = 0x1e;
 
 impl ViewContext<'_> {
     /// Returns the mapping of a step's tasks to nodes.
@@ -23,8 +27,8 @@ impl ViewContext<'_> {
             node_list: Some(self.host_list(nodes)),
             node_cnt: u32::try_from(step.parts.len()).unwrap_or(u32::MAX),
             start_protocol_ver: step.spec.client_release,
-            task_cnt: step.spec.tasks,
-            task_dist: step.spec.effective_distribution(),
+            task_cnt: step.tasks(),
+            task_dist: if step.is_special() { 0 } else { step.spec.effective_distribution() },
             tids: step.parts.iter().map(|part| part.tasks.clone()).collect(),
             ..StepLayout::default()
         }
@@ -97,29 +101,42 @@ impl ViewContext<'_> {
         })
     }
 
-    /// Returns the default CPU binding: the nodes' `CpuBind` if all that set one agree, or else the
-    /// partition's (`_set_def_cpu_bind`). Nodes apply the cluster-wide default themselves.
-    fn binding(&self, job: &Job) -> u32 {
+    /// Returns the default CPU binding: that of the srun that allocated the job, the nodes'
+    /// `CpuBind` if all that set one agree, or else the partition's (`_set_def_cpu_bind`). Nodes
+    /// apply the cluster-wide default themselves.
+    fn binding(&self, job: &Job, step: &Step) -> u32 {
+        let of_job = job.spec.requests.cpu_bind_type.map_or(0, u32::from);
+        if of_job & BIND_TO != 0 || step.is_special() {
+            return of_job;
+        }
         let shares = job.allocation.iter().flat_map(|all| &all.shares);
         let of_nodes = shares.filter_map(|share| self.cluster.node(&share.node));
         let bindings: BTreeSet<u32> =
             of_nodes.map(|node| node.conf.cpu_bind).filter(|bits| *bits != 0).collect();
-        match (bindings.first(), bindings.len()) {
+        let configured = match (bindings.first(), bindings.len()) {
             (Some(bits), 1) => *bits,
             _ => self.cluster.partition(&job.partition).map_or(0, |one| one.conf.cpu_bind),
-        }
+        };
+        configured | of_job & BIND_VERBOSE
     }
 
     /// Builds the step creation reply around a signed credential.
     pub fn step_created(&self, job: &Job, step: &Step, credential: Credential) -> StepCreated {
+        let details = self.cluster.step_details(job.id, step.number);
+        let Runs { values: cpt_compact_array, repeats: cpt_compact_reps } =
+            Runs::of(details.iter().flat_map(|it| it.cpus_per_task.iter().copied()));
         StepCreated {
             step_id: StepId::numbered(job.id.0, step.number).with_sluid(job.attempt.0),
-            step_layout: Some(self.layout(step)),
+            step_layout: Some(StepLayout {
+                cpt_compact_array,
+                cpt_compact_reps,
+                ..self.layout(step)
+            }),
             cred: Some(Box::new(credential)),
             switch_job: SwitchJobInfo::default(),
             use_protocol_ver: step.spec.client_release,
             resv_ports: ports(step),
-            def_cpu_bind_type: self.binding(job),
+            def_cpu_bind_type: self.binding(job, step),
             state: crate::job::steps::RUNNING,
             ..StepCreated::default()
         }

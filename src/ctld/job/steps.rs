@@ -1,42 +1,27 @@
-//! Step requests: create, complete, update, signal and list.
+//! Step requests: complete, update, signal and list.
 
-use flurm_base::hostlist::Hostlist;
 use flurm_base::{AttemptId, Time};
-use flurm_model::{
-    AskedTres, Cluster, Command, Errno, Job, JobBase, Limit, NodeName, Step, StepSpec,
-};
+use flurm_model::{AskedTres, Cluster, Command, Errno, Job, JobBase, Limit, NodeName, Step};
 use flurm_wire::messages::{JobStepKill, StepComplete, UpdateStep};
-use flurm_wire::records::{StepCreate, StepInfo, StepInfoMsg, StepLayoutAnswer};
-use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno as WireErrno};
-use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL16, StepId, UnixTime};
+use flurm_wire::records::{StepInfo, StepInfoMsg, StepLayoutAnswer};
+use flurm_wire::{BATCH_STEP, EXTERN_STEP};
+use flurm_wire::{INFINITE, Message, NO_VAL, StepId, UnixTime};
 
 use crate::access::identity::Identity;
-use crate::access::job::{job_to_report, job_to_run_in, modifiable_job, visible_job};
+use crate::access::job::{job_to_report, modifiable_job, visible_job};
 use crate::access::visibility::Visibility;
 use crate::job::allocate;
 use crate::job::remote::for_client_of;
-use crate::job::submit::{limit, memory, number, text};
+use crate::job::submit::{limit, number};
 use crate::listing::select::{Records, job_of_steps};
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
 use crate::view::context::{ViewContext, clipped, given, seconds, unix};
 
-/// SLURM_DIST_ARBITRARY.
-const DIST_ARBITRARY: u32 = 3;
-/// Mask that removes the flags from a task distribution.
-const DIST_BASE: u32 = 0xffff;
 /// The largest signal number.
 const SIGNAL_MAX: u16 = 64;
 /// Slurm's pseudo-signals (slurm_protocol_defs.h, `SIG_*`). All terminate a step gracefully.
 const SLURM_SIGNALS: std::ops::RangeInclusive<u16> = 991..=999;
-/// Node count that means all of the job's nodes.
-const ALL_NODES: u32 = INFINITE;
-/// The accepted step flags (`flurm_model::step_flags`). `--no-kill` and the later ones only affect
-/// srun itself.
-const FLAGS_KNOWN: u32 = 0x7f | NO_SIGNAL_FAIL | WAIT_FOR_CHILDREN | KILL_ON_BAD_EXIT;
-const NO_SIGNAL_FAIL: u32 = 1 << 7;
-const WAIT_FOR_CHILDREN: u32 = 1 << 10;
-const KILL_ON_BAD_EXIT: u32 = 1 << 11;
 
 /// Handles allocation and step requests; `None` for other requests.
 pub(crate) fn decide(
@@ -67,7 +52,9 @@ pub(crate) fn decide(
         Message::RequestCompleteJobAllocation(end) => {
             allocate::complete(caller, end, cluster, now)?
         }
-        Message::RequestJobStepCreate(msg) => create(request, msg, cluster, now)?,
+        Message::RequestJobStepCreate(msg) => {
+            super::step_create::create(request, msg, cluster, now)?
+        }
         Message::RequestStepComplete(end) => complete(caller, end, cluster, now)?,
         Message::RequestUpdateJobStep(change) => update(caller, change, cluster, now)?,
         Message::RequestStepLayout(step) => layout(visibility, *step, &view())?,
@@ -75,111 +62,6 @@ pub(crate) fn decide(
         _ => return Ok(None),
     };
     Ok(Some(answer))
-}
-
-fn create(
-    request: &Request<'_>,
-    msg: &StepCreate,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
-    let job = job_to_run_in(request.identity, cluster, msg.step_id.job_id)?;
-    refuse_unsupported(msg)?;
-    crate::slurmd::check_client(cluster, job, request.release)?;
-    let most = job.spec.size.threads_used();
-    if msg.threads_per_core != NO_VAL16
-        && most.is_some_and(|most| most < u32::from(msg.threads_per_core))
-    {
-        return Err(Refused::plain(WireErrno::ESLURM_BAD_THREAD_PER_CORE.0));
-    }
-    let spec = Box::new(spec(msg, request.release)?);
-    let command = Command::CreateStep { at: now, job: job.id, key: request.key, spec };
-    Ok(Decision::Propose(Box::new(command), ReplyKind::StepCreated { release: request.release }))
-}
-
-fn refuse_unsupported(msg: &StepCreate) -> Result<(), Refused> {
-    let asked = |value: &Option<String>| value.as_ref().is_some_and(|text| !text.is_empty());
-    let unsupported = [
-        (asked(&msg.features), "--constraint for a step"),
-        (msg.launch_params.is_some(), "--async"),
-        (msg.flags & !FLAGS_KNOWN != 0, "an option of this step"),
-    ];
-    for (asked, option) in unsupported {
-        if asked {
-            let text = format!("{option} is not supported by this controller");
-            return Err(Refused::because(Errno::NotSupported.number(), text));
-        }
-    }
-    Ok(())
-}
-
-fn names(list: &Option<String>) -> Result<Vec<NodeName>, Refused> {
-    let Some(list) = list.as_deref().filter(|list| !list.is_empty()) else {
-        return Ok(Vec::new());
-    };
-    let hosts = Hostlist::parse(list).map_err(|_| Refused::from(Errno::InvalidNodeName))?;
-    Ok(hosts.iter().map(|host| NodeName::from(host.to_string())).collect())
-}
-
-/// Returns the task and CPU counts. With only `--cpus-per-task`, clients of 23.11 and later send it
-/// in `tres_per_task` and leave the task count to the controller.
-fn size(msg: &StepCreate) -> Result<(u32, u32), Refused> {
-    let cpus = number(msg.cpu_count).unwrap_or(0);
-    let per_task = msg.tres_per_task.as_deref().unwrap_or("");
-    let mut each = per_task.split(',').filter_map(|tres| tres.strip_prefix("cpu:"));
-    match (msg.num_tasks, each.next().and_then(|count| count.parse().ok())) {
-        (0, _) => Err(Errno::BadTaskCount.into()),
-        (NO_VAL, Some(each)) if !per_task.contains("gres/") => Ok((0, each)),
-        (NO_VAL, _) => Ok((1, cpus)),
-        (tasks, _) => Ok((tasks, cpus)),
-    }
-}
-
-fn spec(msg: &StepCreate, release: u16) -> Result<StepSpec, Refused> {
-    let (tasks, cpus) = size(msg)?;
-    let nodes = names(&msg.node_list)?;
-    let arbitrary = msg.task_dist & DIST_BASE == DIST_ARBITRARY;
-    let mut spec = StepSpec {
-        number: number(msg.step_id.step_id),
-        component: number(msg.step_id.step_het_comp),
-        nodes_min: (msg.min_nodes != ALL_NODES).then_some(msg.min_nodes),
-        nodes_max: if msg.max_nodes == NO_VAL { 0 } else { msg.max_nodes },
-        nodes_of_tasks: if arbitrary { nodes.clone() } else { Vec::new() },
-        nodes_required: nodes,
-        nodes_excluded: names(&msg.exc_nodes)?,
-        relative: (msg.relative != NO_VAL16).then_some(msg.relative),
-        cpus,
-        tasks,
-        memory: memory(msg.pn_min_memory).filter(|_| msg.pn_min_memory != 0),
-        flags: msg.flags,
-        distribution: msg.task_dist,
-        plane_size: if msg.plane_size == NO_VAL16 { 1 } else { msg.plane_size },
-        time_limit: limit(msg.time_limit).filter(|limit| *limit != Limit::Max(0)),
-        name: msg.name.clone().unwrap_or_default(),
-        host: text(&msg.host),
-        port: msg.port,
-        srun_pid: msg.srun_pid,
-        submit_line: text(&msg.submit_line),
-        work_dir: text(&msg.cwd),
-        std_streams: [&msg.std_in, &msg.std_out, &msg.std_err].map(text),
-        client_release: release,
-        gres: crate::node::gres::of_step(msg)?,
-        network: text(&msg.network),
-        container: text(&msg.container),
-        ports: (msg.resv_port_cnt != NO_VAL16).then_some(msg.resv_port_cnt),
-        asked: AskedTres {
-            cpus_each: text(&msg.cpus_per_tres),
-            memory_each: text(&msg.mem_per_tres),
-            bind: text(&msg.tres_bind),
-            freq: text(&msg.tres_freq),
-            per_step: text(&msg.tres_per_step),
-            per_node: text(&msg.tres_per_node),
-            per_socket: text(&msg.tres_per_socket),
-            per_task: text(&msg.tres_per_task),
-        },
-    };
-    crate::node::gres::by_tasks(msg, &mut spec)?;
-    Ok(spec)
 }
 
 /// Handles step completion on a range of nodes, reported by a node or by an srun whose launch
@@ -303,13 +185,36 @@ pub(crate) fn listed<'a>(
         let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
         let outer = wants(EXTERN_STEP).then(|| view.extern_step(job)).flatten();
         let batch = (runs && job.is_batch() && wants(BATCH_STEP)).then(|| view.batch_step(job));
-        let numbered = running.filter(asked).map(move |step| view.step(job, step));
-        numbered.chain(outer).chain(batch.flatten())
+        let mut running: Vec<&Step> = running.filter(asked).collect();
+        running.sort_by_key(|step| (!step.is_interactive(), flurm_base::steps::split(step.number)));
+        let numbered = running.into_iter().map(move |step| view.step(job, step));
+        let implicit = outer.into_iter().chain(batch.flatten());
+        let implicit = implicit.map(|info| StepInfo { submit_line: None, ..without_share(info) });
+        let array = job.array.as_deref();
+        implicit.chain(numbered).map(move |info| StepInfo {
+            array_job_id: array.map_or(0, |array| array.job.0),
+            array_task_id: given(array.and_then(|array| array.task)),
+            ..info
+        })
     })))
 }
 
 /// Slurm's state value for a running step.
 pub(crate) const RUNNING: u32 = 1;
+
+/// Clears what Slurm does not show of a step that runs on all of the job's resources.
+fn without_share(info: StepInfo) -> StepInfo {
+    StepInfo {
+        num_cpus: 0,
+        cpu_freq_min: 0,
+        cpu_freq_max: 0,
+        cpu_freq_gov: 0,
+        task_dist: 0,
+        tres_fmt_alloc_str: None,
+        cwd: None,
+        ..info
+    }
+}
 
 /// Fills in the TRES options, which are shown verbatim.
 fn asked(asked: &AskedTres) -> StepInfo {
@@ -330,19 +235,26 @@ impl ViewContext<'_> {
     fn step(&self, job: &Job, step: &Step) -> StepInfo {
         let spec = &step.spec;
         let nodes = step.parts.iter().map(|part| &part.node);
-        let name = if spec.name.is_empty() { &job.spec.name } else { &spec.name };
+        let name = match spec.name.as_str() {
+            _ if step.is_interactive() => "interactive",
+            "" => &job.spec.name,
+            name => name,
+        };
+        let details = self.cluster.step_details(job.id, step.number);
+        let [cpu_freq_min, cpu_freq_max, cpu_freq_gov] =
+            details.map_or([None; 3], |details| details.cpu_freq).map(given);
         let mb = step.parts.iter().map(|part| part.memory_mb).fold(0, u64::saturating_add);
         let gres = step.parts.iter().flat_map(|part| &part.gres);
         let count = u32::try_from(step.parts.len()).unwrap_or(u32::MAX);
-        StepInfo {
+        let info = StepInfo {
             array_task_id: NO_VAL,
             step_id: StepId::numbered(job.id.0, step.number).with_sluid(job.attempt.0),
             user_id: job.spec.uid,
             num_cpus: step.cpus(),
-            cpu_freq_min: NO_VAL,
-            cpu_freq_max: NO_VAL,
-            cpu_freq_gov: NO_VAL,
-            num_tasks: spec.tasks,
+            cpu_freq_min,
+            cpu_freq_max,
+            cpu_freq_gov,
+            num_tasks: step.tasks(),
             task_dist: spec.distribution,
             time_limit: spec.time_limit.map_or(INFINITE, crate::view::context::limit),
             state: RUNNING,
@@ -370,7 +282,8 @@ impl ViewContext<'_> {
             container: spec.container.clone(),
             resv_ports: crate::job::step_response::ports(step),
             ..asked(&spec.asked)
-        }
+        };
+        if step.is_special() { without_share(info) } else { info }
     }
 
     /// The batch script as a step.

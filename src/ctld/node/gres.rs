@@ -3,17 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_model::{
-    Cluster, CoreMap, GresDevice, GresFound, GresHeld, GresPart, GresRequest, NodeAllocation,
-    NodeConf, NodeName, Step, StepSpec, is_shared_gres,
+    Cluster, CoreMap, GresDevice, GresFound, GresHeld, GresPart, NodeAllocation, NodeConf,
+    NodeName, Step, is_shared_gres,
 };
 use flurm_wire::launch_fields::{GRES_CONF_HAS_FILE, GRES_CONF_ONE_SHARING, gres_plugin_id};
 use flurm_wire::records::{
     GresJobNodes, GresJobState, GresNodeConfig, GresNodeRecord, GresStepNodes, GresStepState,
-    NodeInfo, StepCreate,
+    NodeInfo,
 };
-use flurm_wire::{Bits, Errno, Mem, NO_VAL16, Release, Text, Wire};
-
-use crate::refused::Refused;
+use flurm_wire::{Bits, Mem, NO_VAL16, Release, Text, Wire};
 
 /// Decodes the GRES of a registration into its stored form; `None` if absent or undecodable.
 pub(crate) fn found(info: &Mem) -> Option<String> {
@@ -41,54 +39,6 @@ pub fn found_in(record: &GresNodeRecord) -> Option<GresFound> {
 /// Whether a name is non-empty and free of GRES list delimiters.
 fn is_word(text: &str) -> bool {
     !text.is_empty() && !text.contains([',', ':', '(', ')', '='])
-}
-
-fn refused(fault: flurm_model::GresFault) -> Refused {
-    Refused::because(Errno::ESLURM_INVALID_GRES.0, fault.0)
-}
-
-/// Parses a step's GRES requests. A per-socket count is inherited from the job and dropped: the
-/// step gets all of the job's GRES on the node (`_step_get_gres_needed`).
-pub(crate) fn of_step(msg: &StepCreate) -> Result<Vec<GresRequest>, Refused> {
-    let text = |value: &Option<String>| value.clone().unwrap_or_default();
-    let read = GresRequest::read(
-        &text(&msg.tres_per_step),
-        &text(&msg.tres_per_node),
-        &text(&msg.tres_per_socket),
-        &text(&msg.tres_per_task),
-        &text(&msg.cpus_per_tres),
-        &text(&msg.mem_per_tres),
-    );
-    let mut gres = read.map_err(refused)?;
-    gres.iter_mut().for_each(|request| request.per_socket = 0);
-    Ok(gres)
-}
-
-/// Applies a step's `--ntasks-per-gpu`: raises the task count to match its GPUs, or derives the GPU
-/// count from its tasks (`_handle_ntasks_per_tres_step`).
-pub(crate) fn by_tasks(msg: &StepCreate, spec: &mut StepSpec) -> Result<(), Refused> {
-    let each = u32::from(msg.ntasks_per_tres);
-    if msg.ntasks_per_tres == NO_VAL16 || each == 0 || spec.tasks == 0 {
-        return Ok(());
-    }
-    let asked = spec.gres.iter().filter(|request| request.name == "gpu");
-    let gpus = asked.map(|request| request.per_job.max(request.on_node(spec.tasks))).max();
-    let Some(gpus) = gpus else {
-        if !spec.tasks.is_multiple_of(each) {
-            let text =
-                format!("task count {} is not a multiple of --ntasks-per-gpu={each}", spec.tasks);
-            return Err(Refused::because(Errno::ESLURM_INVALID_GRES.0, text));
-        }
-        let (name, per_job) = ("gpu".to_owned(), u64::from(spec.tasks / each));
-        spec.gres.push(GresRequest { name, per_job, ..GresRequest::default() });
-        return Ok(());
-    };
-    let tasks = u32::try_from(gpus).unwrap_or(u32::MAX).saturating_mul(each);
-    if spec.tasks < tasks {
-        spec.cpus = (spec.cpus / spec.tasks).saturating_mul(tasks);
-        spec.tasks = tasks;
-    }
-    Ok(())
 }
 
 /// A name and type, as listings have them: `gpu:tesla`.
@@ -171,25 +121,34 @@ fn keys<'h>(held: impl Iterator<Item = &'h GresHeld>) -> BTreeSet<Key> {
     held.map(|held| (held.name.clone(), held.kind.clone())).collect()
 }
 
-/// Returns the per-node counts and device bitmaps of one GRES, for a credential.
-fn by_node(
-    cluster: &Cluster,
-    key: &Key,
-    nodes: &[(&NodeName, &[GresHeld])],
-) -> (Vec<u64>, Vec<Option<Bits>>) {
-    let mut counts = Vec::with_capacity(nodes.len());
-    let mut bits = Vec::with_capacity(nodes.len());
+/// One GRES on each node of a job, for a credential.
+#[derive(Default)]
+struct ByNode {
+    counts: Vec<u64>,
+    bits: Vec<Option<Bits>>,
+    /// For a shared GRES, the units on each device.
+    per_bit: Vec<Option<Vec<u64>>>,
+}
+
+fn by_node(cluster: &Cluster, key: &Key, nodes: &[(&NodeName, &[GresHeld])]) -> ByNode {
+    let mut all = ByNode::default();
     for (node, held) in nodes {
-        let held = held.iter().find(|held| (&held.name, &held.kind) == (&key.0, &key.1));
-        counts.push(held.map_or(0, |held| held.count));
-        let named = cluster.gres_of(node).iter().filter(|part| part.name == key.0);
+        let held = held.iter().filter(|held| (&held.name, &held.kind) == (&key.0, &key.1));
+        all.counts.push(held.clone().map(|held| held.count).fold(0, u64::saturating_add));
+        let parts = cluster.gres_of(node);
+        let named = parts.iter().filter(|part| part.name == key.0);
         let size: usize = named.map(|part| part.devices.len()).sum();
-        let devices = held.map(|held| held.devices.clone()).unwrap_or_default();
         let size = u32::try_from(size).unwrap_or(u32::MAX).min(DEVICES_MAX);
-        let devices: Vec<u32> = devices.into_iter().filter(|device| *device < size).collect();
-        bits.push((!devices.is_empty()).then(|| Bits::from_indices(size, devices)));
+        let units = held.flat_map(|held| flurm_model::shape::step::units_per_device(held, parts));
+        let units: BTreeMap<u32, u64> = units.filter(|(device, _)| *device < size).collect();
+        let has_devices = !units.is_empty();
+        all.bits.push(has_devices.then(|| Bits::from_indices(size, units.keys().copied())));
+        if is_shared_gres(&key.0) {
+            let each = (0..size).map(|device| units.get(&device).copied().unwrap_or(0));
+            all.per_bit.push(has_devices.then(|| each.collect()));
+        }
     }
-    (counts, bits)
+    all
 }
 
 /// Maximum size of a device bitmap in a credential.
@@ -200,7 +159,7 @@ pub(crate) fn job_states(cluster: &Cluster, shares: &[NodeAllocation]) -> Vec<Gr
     let nodes: Vec<(&NodeName, &[GresHeld])> =
         shares.iter().map(|share| (&share.node, &share.gres[..])).collect();
     let state = |key: Key| {
-        let (counts, bits) = by_node(cluster, &key, &nodes);
+        let ByNode { counts, bits, per_bit } = by_node(cluster, &key, &nodes);
         let has_bits = bits.iter().any(Option::is_some);
         GresJobState {
             magic: (),
@@ -219,6 +178,7 @@ pub(crate) fn job_states(cluster: &Cluster, shares: &[NodeAllocation]) -> Vec<Gr
                 node_cnt: u32::try_from(nodes.len()).unwrap_or(u32::MAX),
                 gres_cnt_node_alloc: Some(counts),
                 gres_bit_alloc: has_bits.then_some(bits),
+                gres_per_bit_alloc: per_bit,
                 ..GresJobNodes::default()
             },
         }
@@ -239,7 +199,7 @@ pub(crate) fn step_states(
     let nodes: Vec<(&NodeName, &[GresHeld])> =
         shares.iter().map(|share| (&share.node, of(share))).collect();
     let state = |key: Key| {
-        let (counts, bits) = by_node(cluster, &key, &nodes);
+        let ByNode { counts, bits, per_bit } = by_node(cluster, &key, &nodes);
         let has_bits = bits.iter().any(Option::is_some);
         let count = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
         let used = (0..count).zip(&nodes).filter(|(_, (node, _))| parts.contains_key(*node));
@@ -260,7 +220,7 @@ pub(crate) fn step_states(
                 node_in_use: Some(Bits::from_indices(count, used.map(|(at, _)| at))),
                 gres_cnt_node_alloc: Some(counts),
                 gres_bit_alloc: has_bits.then_some(bits),
-                ..GresStepNodes::default()
+                gres_per_bit_alloc: per_bit,
             },
         }
     };

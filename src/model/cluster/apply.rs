@@ -95,6 +95,7 @@ impl Cluster {
             | Command::ClientSilent { .. }
             | Command::NewsTold { .. }
             | Command::CreateStep { .. }
+            | Command::PlaceStep { .. }
             | Command::StepPartEnded { .. }
             | Command::SignalStep { .. }
             | Command::StepSignalDelivered { .. }
@@ -309,7 +310,11 @@ impl Cluster {
                 Ok(self.notice_delivered(*at, *job, *attempt, *news))
             }
             Command::CreateStep { at, job, key, spec } => {
-                self.create_step(*at, *job, *key, spec, events)
+                self.create_step(*at, *job, *key, (spec, None), events)
+            }
+            Command::PlaceStep { at, job, key, spec, options } => {
+                self.require_version(crate::CLUSTER_VERSION_SHAPES, "this step")?;
+                self.create_step(*at, *job, *key, (spec, Some(options)), events)
             }
             Command::StepPartEnded { at, job, attempt, step, range, status } => {
                 let part = (*step, range.0, range.1);
@@ -391,6 +396,7 @@ impl Cluster {
         self.touched.0.push(id);
         let over = over_time_limit_of(&self.partitions, &self.settings, &job);
         self.index.remove(&job, over);
+        self.step_details.remove_job(id);
         if let Some(steps) = self.steps.remove(&id) {
             self.index.update_steps(id, job.spec.uid, &steps, false);
         }

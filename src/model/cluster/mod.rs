@@ -112,6 +112,9 @@ pub struct Cluster {
     #[serde(deserialize_with = "crate::codec::since::<20, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<20, _>")]
     pub(crate) submitted_requests: OrdMap<JobId, crate::shape::request::SubmittedRequest>,
+    #[serde(deserialize_with = "crate::codec::since::<20, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<20, _>")]
+    pub(crate) step_details: crate::step::details::DetailsTable,
     #[serde(skip)]
     pub(crate) index: Index,
     #[serde(skip)]

@@ -280,7 +280,15 @@ impl Step {
                     time_limit: (self.x > 200).then_some(Limit::Max(1)),
                     ..StepSpec::default()
                 });
-                Command::CreateStep { at, job, key, spec }
+                let options = Box::new(crate::shape::step::StepOptions {
+                    cpus_per_task: u16::from(self.x % 2 + 1),
+                    ..Default::default()
+                });
+                // Steps of both kinds share a job across the finalization of version 20.
+                match self.x % 7 {
+                    0..=2 => Command::CreateStep { at, job, key, spec },
+                    _ => Command::PlaceStep { at, job, key, spec, options },
+                }
             }
             30 => {
                 let (first, last) = (u32::from(self.x % 2), u32::from(self.x % 3));

@@ -773,6 +773,19 @@ pub enum Command {
         /// The change.
         act: Box<crate::FederationAct>,
     },
+    /// Creates a step by the rules of [`crate::shape::step`].
+    PlaceStep {
+        /// Timestamp assigned by the leader.
+        at: Time,
+        /// The job.
+        job: JobId,
+        /// Idempotency key that deduplicates retries.
+        key: Option<RequestKey>,
+        /// The request, resolved by [`crate::Cluster::resolve_step`].
+        spec: Box<StepSpec>,
+        /// Its other options.
+        options: Box<crate::shape::step::StepOptions>,
+    },
 }
 
 /// An action on array tasks or hetjob components.

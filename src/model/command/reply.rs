@@ -87,6 +87,8 @@ pub enum Reply {
         /// The refusal of that entry.
         refusal: Refusal,
     },
+    /// A step was refused after it had been given an ID, which no later step gets.
+    StepFailed(Refusal),
 }
 
 /// A change notification. Events only wake observers, which read the details from the state.

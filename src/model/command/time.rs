@@ -21,6 +21,7 @@ impl Command {
             | Self::Purge { at, .. } | Self::Warn { at, .. }
             | Self::OfTasks { at, .. } | Self::Allocate { at, .. }
             | Self::AllocationOver { at, .. } | Self::NewsTold { at, .. }
+            | Self::PlaceStep { at, .. }
             | Self::CreateStep { at, .. } | Self::StepPartEnded { at, .. }
             | Self::SignalStep { at, .. } | Self::StepTimeLimitReached { at, .. }
             | Self::Suspend { at, .. } | Self::SuspensionTold { at, .. }

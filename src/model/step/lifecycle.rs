@@ -1,32 +1,19 @@
-//! Lifecycle of allocations and steps: creation, signals, time limits and completion.
+//! Lifecycle of allocations and steps: notices, signals, time limits and completion.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use flurm_base::steps::{COMPONENTS_MAX, WITH_COMPONENTS, of_component, split};
-use flurm_base::{AttemptId, JobId, RequestKey, Span, Time};
+use flurm_base::{AttemptId, JobId, RequestKey, Time};
 
 use crate::cluster::apply::{Events, Outcome};
 use crate::job::control::SIGNALS_MAX;
 use crate::job::lifecycle::{Ending, ending_of_status};
 use crate::signals::SIGKILL;
-use crate::step::INTERACTIVE_STEP;
-use crate::step::placement::{place, sized};
 use crate::{
-    Actor, AllocClient, AllocationNotice, Cluster, CoreMap, EndCause, Errno, Event, Job, JobBase,
-    JobSpec, JobSteps, Limit, NodeConf, NodeName, Order, Reason, Refusal, Reply, SignalRequest,
-    Step, StepPart, StepSpec,
+    Actor, AllocClient, AllocationNotice, Cluster, EndCause, Errno, Event, Job, JobBase, JobSpec,
+    JobSteps, Limit, NodeName, Order, Reason, Refusal, Reply, SignalRequest, Step,
 };
-
-/// Default `MaxStepCount`: steps over a job's lifetime.
-pub(crate) const STEPS_MAX: u32 = 40_000;
-/// Default `MaxTasksPerNode`.
-const TASKS_PER_NODE_MAX: u32 = 512;
-/// Maximum concurrent steps per job.
-pub(crate) const STEPS_RUNNING_MAX: usize = 10_000;
-/// The largest regular step ID; Slurm's special IDs are higher.
-const STEP_NUMBER_MAX: u32 = 0x7fff_ffff;
 
 impl Cluster {
     /// The steps of a job, and the client of its allocation; `None` where it has neither.
@@ -158,6 +145,7 @@ impl Cluster {
 
     /// Clears the steps once the attempt is cleaned up on all nodes.
     pub(crate) fn clear_steps(&mut self, at: Time, id: JobId) {
+        self.step_details.remove_job(id);
         if !self.steps.contains_key(&id) {
             return;
         }
@@ -228,101 +216,6 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn create_step(
-        &mut self,
-        at: Time,
-        id: JobId,
-        key: Option<RequestKey>,
-        spec: &StepSpec,
-        events: &mut Events,
-    ) -> Outcome {
-        let job = self.find_job(id)?;
-        match job.base {
-            JobBase::Running if job.flags.has(crate::JobFlags::CONFIGURING) => {
-                return Err(Refusal::from(Errno::PrologRunning));
-            }
-            JobBase::Running if job.spec.is_external() => {
-                return Err(Refusal::from(Errno::NotSupported));
-            }
-            JobBase::Running => {}
-            JobBase::Pending => return Err(Refusal::from(Errno::DuplicateJobId)),
-            JobBase::Suspended => return Err(Refusal::from(Errno::Disabled)),
-            _ => return Err(Refusal::from(Errno::AlreadyDone)),
-        }
-        let none = JobSteps { attempt: job.attempt, ..JobSteps::default() };
-        let steps = self.steps.get(&id).unwrap_or(&none);
-        let same = |step: &&Step| key.is_some() && step.key == key;
-        if let Some(step) = steps.running.values().find(same) {
-            flurm_base::sometimes!("a request for a step was repeated and answered with the same");
-            return Ok(Reply::StepCreated { job: id, step: step.number });
-        }
-        let most = self.settings.steps_max.unwrap_or(STEPS_MAX);
-        let number = new_step_id(steps, spec, self.step_number_next(job), most)?;
-        let spec = &*sized(job, steps, spec, |name| self.is_node_up(name))?;
-        let (parts, cpus_per_task) = self.place_step(job, steps, spec)?;
-        let most = self.settings.tasks_per_node_max.unwrap_or(TASKS_PER_NODE_MAX);
-        if spec.tasks as usize > parts.len().saturating_mul(most as usize) {
-            let text = format!("the step exceeds MaxTasksPerNode ({most})");
-            return Err(Refusal::new(Errno::BadTaskCount, text));
-        }
-        let ports = self.ports_for(id, spec, &parts)?;
-        let attempt = job.attempt;
-        let step = Step {
-            number,
-            spec: Arc::new(spec.clone()),
-            key,
-            start: at,
-            cpus_per_task,
-            parts,
-            status: 0,
-            timed_out: false,
-            signals: Vec::new(),
-            signal_next: 0,
-            paused: Span(0),
-            ports,
-        };
-        self.change_steps(at, id, |steps| {
-            steps.attempt = attempt;
-            let (plain, _) = split(number);
-            if plain < STEP_NUMBER_MAX {
-                steps.next = steps.next.max(plain + 1);
-            }
-            steps.running.insert(number, step);
-        });
-        events.push(Event::StepChanged(id, number));
-        Ok(Reply::StepCreated { job: id, step: number })
-    }
-
-    /// Whether a step that was refused because resources were busy would fit.
-    pub fn has_room_for_step(&self, id: JobId, spec: &StepSpec) -> bool {
-        let running = |job: &&Job| job.base == JobBase::Running;
-        let Some(job) = self.jobs.get(&id).filter(running) else { return false };
-        let none = JobSteps { attempt: job.attempt, ..JobSteps::default() };
-        let steps = self.steps.get(&id).unwrap_or(&none);
-        let Ok(spec) = sized(job, steps, spec, |name| self.is_node_up(name)) else { return false };
-        let placed = self.place_step(job, steps, &spec);
-        placed.and_then(|(parts, _)| self.ports_for(id, &spec, &parts)).is_ok()
-    }
-
-    fn is_node_up(&self, name: &NodeName) -> bool {
-        self.nodes.get(name).is_some_and(|node| node.base == crate::NodeBase::Up)
-    }
-
-    fn place_step(
-        &self,
-        job: &Job,
-        steps: &JobSteps,
-        spec: &StepSpec,
-    ) -> Result<(Vec<StepPart>, u16), Refusal> {
-        if spec.has(crate::step_flags::INTERACTIVE) {
-            return interactive(job);
-        }
-        let cores = |name: &NodeName| {
-            self.nodes.get(name).map_or(CoreMap::of(&NodeConf::default()), |n| CoreMap::of(&n.conf))
-        };
-        place(job, steps, spec, |name| self.is_node_up(name), cores)
-    }
-
     /// Handles the completion of a step on a range of its nodes.
     pub(crate) fn step_part_ended(
         &mut self,
@@ -370,6 +263,7 @@ impl Cluster {
             self.change_steps(at, id, |steps| parts.iter().map(|part| end(steps, part)).collect());
         for (number, highest) in ended {
             if let Some(status) = highest {
+                self.step_details.remove(id, number);
                 self.record_step_end(at, id, number, status);
                 if status > self.jobs[&id].derived_exit_status {
                     self.change_job(at, id, |job, _| job.derived_exit_status = status);
@@ -525,47 +419,6 @@ impl Cluster {
         }
         Ok(())
     }
-}
-
-/// Chooses and validates the ID of a new step.
-fn new_step_id(steps: &JobSteps, spec: &StepSpec, next: u32, most: u32) -> Result<u32, Refusal> {
-    if steps.running.len() >= STEPS_RUNNING_MAX || next >= most {
-        return Err(Refusal::from(Errno::StepLimit));
-    }
-    let interactive = spec.has(crate::step_flags::INTERACTIVE).then_some(INTERACTIVE_STEP);
-    let number = interactive.or(spec.number).unwrap_or(next);
-    let special = number > STEP_NUMBER_MAX && interactive.is_none();
-    let number = match spec.component {
-        Some(component) if component < COMPONENTS_MAX && number < WITH_COMPONENTS => {
-            of_component(number, component)
-        }
-        Some(_) => return Err(Refusal::from(Errno::DuplicateStepId)),
-        None => number,
-    };
-    if special || steps.running.contains_key(&number) {
-        return Err(Refusal::from(Errno::DuplicateStepId));
-    }
-    Ok(number)
-}
-
-/// Places an interactive step: one task on the job's first node, consuming no resources.
-fn interactive(job: &Job) -> Result<(Vec<StepPart>, u16), Refusal> {
-    let shares = job.allocation.iter().flat_map(|all| &all.shares);
-    let mut held = shares.filter(|share| share.state == crate::NodeAllocationState::Held);
-    let first = held.next().ok_or_else(|| Refusal::from(Errno::NodeNotAvail))?;
-    let part = StepPart {
-        node: first.node.clone(),
-        cpus: first.cpus,
-        cpus_counted: 0,
-        memory_counted_mb: 0,
-        memory_mb: 0,
-        tasks: vec![0],
-        ended: false,
-        gres: first.gres.clone(),
-        gres_counted: false,
-        cores: first.cores.clone(),
-    };
-    Ok((vec![part], 1))
 }
 
 /// Slurm's pseudo-signal for graceful termination at the time limit (slurm_protocol_defs.h).

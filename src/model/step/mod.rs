@@ -3,13 +3,13 @@
 //! Both are stored by job ID, outside the job record. A step holds CPUs and memory of the job's
 //! allocation on each node until that node reports its completion.
 
-pub(crate) mod cores;
-pub(crate) mod gres;
+pub(crate) mod create;
+pub(crate) mod details;
 pub(crate) mod lifecycle;
-pub(crate) mod placement;
 pub(crate) mod ports;
 #[cfg(test)]
 mod tests;
+mod v19;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use std::sync::Arc;
 use flurm_base::{AttemptId, BitSet, RequestKey, Span, Time};
 use serde::{Deserialize, Serialize};
 
+use crate::shape::layout::Distribution;
 use crate::{Limit, Memory, NodeName, SignalRequest};
 
 /// The step ID of an interactive step (slurm.h, `SLURM_INTERACTIVE_STEP`).
@@ -38,6 +39,8 @@ pub mod step_flags {
     pub const MEM_ZERO: u32 = 1 << 5;
     /// May share resources with other steps.
     pub const OVERLAP: u32 = 1 << 6;
+    /// One task on each node that starts the daemons of an MPI launcher.
+    pub const EXTERNAL_LAUNCHER: u32 = 1 << 8;
 }
 
 /// Where the srun or salloc of an allocation listens.
@@ -109,7 +112,7 @@ pub struct StepSpec {
     pub std_streams: [Option<String>; 3],
     /// The Slurm protocol version of its srun.
     pub client_release: u16,
-    /// GRES requests; if empty, the step shares all of the job's GRES.
+    /// GRES requests. Up to cluster version 19, a step without any shares all of the job's GRES.
     #[serde(deserialize_with = "crate::codec::since::<11, _, _>")]
     pub gres: Vec<crate::GresRequest>,
     /// `--network`, as it was written.
@@ -154,6 +157,14 @@ impl StepSpec {
     /// Whether a flag is set.
     pub const fn has(&self, flag: u32) -> bool {
         self.flags & flag != 0
+    }
+
+    /// The distribution that the step shows: block, if it requests neither one nor memory.
+    pub fn effective_distribution(&self) -> u32 {
+        match self.memory {
+            Some(Memory::PerNode(1..) | Memory::PerCpu(1..)) => self.distribution,
+            _ => Distribution::from_bits(self.distribution).or_block().bits(),
+        }
     }
 }
 
@@ -220,6 +231,17 @@ impl Step {
     /// Whether it is the interactive step, which consumes no resources.
     pub const fn is_interactive(&self) -> bool {
         self.number == INTERACTIVE_STEP
+    }
+
+    /// Whether it is the interactive step or an external launcher's. These run beside other steps
+    /// on all of the job's resources.
+    pub fn is_special(&self) -> bool {
+        self.is_interactive() || self.spec.has(step_flags::EXTERNAL_LAUNCHER)
+    }
+
+    /// Tasks over all nodes.
+    pub fn tasks(&self) -> u32 {
+        self.parts.iter().fold(0, |sum, part| sum.saturating_add(part.tasks.len() as u32))
     }
 
     /// When its own time limit ends it.

@@ -158,9 +158,21 @@ pub(super) async fn holds_within<E: Env>(
 }
 
 /// Returns whether a step was refused because other steps hold its nodes or ports.
-fn is_busy(refusal: &flurm_model::Refusal) -> bool {
+fn is_busy(reply: &flurm_model::Reply) -> bool {
     use flurm_model::Errno::{NodesBusy, PortsBusy};
-    [NodesBusy, PortsBusy].contains(&refusal.errno)
+    use flurm_model::Reply::{Refused, StepFailed};
+    matches!(reply, Refused(it) | StepFailed(it) if [NodesBusy, PortsBusy].contains(&it.errno))
+}
+
+/// Returns whether the step that `command` requests has no reason to wait any longer.
+fn has_room(cluster: &Cluster, command: &Command) -> bool {
+    match command {
+        Command::CreateStep { job, spec, .. } => cluster.has_room_for_step(*job, spec),
+        Command::PlaceStep { job, spec, options, .. } => {
+            !cluster.is_step_blocked(*job, spec, options)
+        }
+        _ => false,
+    }
 }
 
 /// Retries a step once if its resources become free shortly. srun exits when its tasks do, so the
@@ -170,17 +182,20 @@ pub(crate) async fn retry_busy_step<E: Env>(
     command: &Command,
     reply: flurm_model::Reply,
 ) -> Result<flurm_model::Reply, ProposeFailure> {
-    let Command::CreateStep { job, key, spec, .. } = command else { return Ok(reply) };
-    if !matches!(&reply, flurm_model::Reply::Refused(refusal) if is_busy(refusal)) {
+    if !is_busy(&reply) {
         return Ok(reply);
     }
-    let has_room = |cluster: &Cluster| cluster.has_room_for_step(*job, spec);
-    if !holds_within(controller, STEP_WAIT_MAX.get(), has_room).await {
+    let mut again = command.clone();
+    let (Command::CreateStep { at, .. } | Command::PlaceStep { at, .. }) = &mut again else {
+        return Ok(reply);
+    };
+    let fits = |cluster: &Cluster| has_room(cluster, command);
+    if !holds_within(controller, STEP_WAIT_MAX.get(), fits).await {
         return Ok(reply);
     }
     flurm_base::sometimes!("a step got the CPUs of one that was just ending");
-    let at = controller.env().clock().wall();
-    controller.propose(&Command::CreateStep { at, job: *job, key: *key, spec: spec.clone() }).await
+    *at = controller.env().clock().wall();
+    controller.propose(&again).await
 }
 
 /// Builds the reply for a created step, with a signed credential.
@@ -292,12 +307,12 @@ pub(crate) fn on_answer<E: Env>(
     reply: &flurm_model::Reply,
 ) {
     match (command.split_usage().0, reply) {
-        (Command::CreateStep { job, spec, .. }, flurm_model::Reply::Refused(refusal))
-            if is_busy(refusal) =>
+        (Command::CreateStep { job, spec, .. } | Command::PlaceStep { job, spec, .. }, _)
+            if is_busy(reply) =>
         {
             controller.waiters().add(*job, spec);
             // The blocking step may have ended since the refusal; avoid a lost wakeup.
-            if controller.replica().cluster().has_room_for_step(*job, spec) {
+            if has_room(controller.replica().cluster(), command) {
                 flurm_base::sometimes!("a step found room just after it was refused");
                 wake(controller, *job);
             }

@@ -88,7 +88,8 @@ impl Cluster {
                 let shared = own.map(usage).filter(|(_, references)| *references > 1);
                 (uid, shared.map(|(bytes, _)| unless_small(bytes)).sum())
             }
-            Command::CreateStep { job, key, spec, .. } => {
+            Command::CreateStep { job, key, spec, .. }
+            | Command::PlaceStep { job, key, spec, .. } => {
                 let mut running =
                     self.steps.get(job).into_iter().flat_map(|it| it.running.values());
                 if key.is_some() && running.any(|step| step.key == *key) {

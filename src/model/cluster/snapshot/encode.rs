@@ -74,6 +74,7 @@ impl SnapshotEncoder {
             updated: cluster.updated,
             starts_refused: cluster.starts_refused,
             steps: Table::default(),
+            step_details: cluster.step_details.clone(),
             reservations: cluster.reservations.clone(),
             usage: cluster.usage.clone(),
             crontabs: Table::default(),

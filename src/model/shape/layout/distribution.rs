@@ -28,6 +28,8 @@ pub(crate) enum NodeOrder {
 impl Distribution {
     /// `--distribution=block`.
     pub const BLOCK: Self = Self(BLOCK);
+    /// `--distribution=cyclic`.
+    pub const CYCLIC: Self = Self(CYCLIC);
 
     /// Wraps the value of a message.
     pub const fn from_bits(bits: u32) -> Self {

@@ -1,6 +1,10 @@
-//! Step placement: node selection within the job, and task distribution.
+//! Step placement up to cluster version 19, for [`Command::CreateStep`](crate::Command).
 //!
-//! Follows `step_mgr.c` and `slurm_step_layout.c`.
+//! Logs of those versions must replay to the same state, so these rules do not change. The present
+//! ones are in [`crate::shape::step`].
+
+mod cores;
+mod gres;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,16 +27,6 @@ const DIST_PLANE: u32 = 4;
 const DIST_UNKNOWN: u32 = 0x2000;
 const DIST_PACK_NODES: u32 = 0x80_0000;
 
-impl StepSpec {
-    /// The distribution that the step shows: block, if it requests neither one nor memory.
-    pub fn effective_distribution(&self) -> u32 {
-        let has_memory = matches!(self.memory, Some(Memory::PerNode(1..) | Memory::PerCpu(1..)));
-        match self.distribution & DIST_BASE == DIST_UNKNOWN && !has_memory {
-            true => self.distribution & !DIST_BASE | DIST_BLOCK,
-            false => self.distribution,
-        }
-    }
-}
 /// Tasks a node may have (`MaxTasksPerNode`).
 const TASKS_PER_NODE_MAX: u32 = 512;
 
@@ -110,8 +104,8 @@ pub(crate) fn place(
     let parts = picked.iter().zip(tasks).map(|(at, tasks)| part(spec, at, tasks, cpus_per_task));
     let mut parts: Vec<StepPart> = parts.collect();
     let picked: Vec<&NodeAllocation> = picked.iter().map(|at| at.share).collect();
-    crate::step::gres::assign(spec, steps, &picked, &mut parts)?;
-    crate::step::cores::assign(spec, steps, &picked, &mut parts, cores)?;
+    gres::assign(spec, steps, &picked, &mut parts)?;
+    cores::assign(spec, steps, &picked, &mut parts, cores)?;
     Ok((parts, u16::try_from(cpus_per_task).unwrap_or(u16::MAX)))
 }
 
@@ -156,7 +150,7 @@ fn candidate<'a>(share: &'a NodeAllocation, steps: &JobSteps, spec: &StepSpec) -
         }
         Some(Memory::PerCpu(_) | Memory::PerNode(_)) | None => {}
     }
-    let (has, may_have) = crate::step::gres::on_node(spec, steps, share);
+    let (has, may_have) = gres::on_node(spec, steps, share);
     usable = if has { usable } else { 0 };
     total = if may_have { total } else { 0 };
     Candidate { share, usable, total, idle: !steps.is_busy(&share.node) }
@@ -427,4 +421,24 @@ fn part(spec: &StepSpec, at: &Candidate<'_>, tasks: Vec<u32>, cpus_per_task: u32
         gres_counted: !overlaps && !spec.gres.is_empty(),
         cores: BitSet::new(),
     }
+}
+
+/// Places an interactive step: one task on the job's first node, consuming no resources.
+pub(super) fn interactive(job: &Job) -> Result<(Vec<StepPart>, u16), Refusal> {
+    let shares = job.allocation.iter().flat_map(|all| &all.shares);
+    let mut held = shares.filter(|share| share.state == NodeAllocationState::Held);
+    let first = held.next().ok_or_else(|| Refusal::from(Errno::NodeNotAvail))?;
+    let part = StepPart {
+        node: first.node.clone(),
+        cpus: first.cpus,
+        cpus_counted: 0,
+        memory_counted_mb: 0,
+        memory_mb: 0,
+        tasks: vec![0],
+        ended: false,
+        gres: first.gres.clone(),
+        gres_counted: false,
+        cores: first.cores.clone(),
+    };
+    Ok((vec![part], 1))
 }

@@ -1,0 +1,162 @@
+//! From srun's step request to the command that creates the step.
+
+mod v19;
+
+use flurm_base::Time;
+use flurm_base::hostlist::Hostlist;
+use flurm_model::shape::layout::Distribution;
+use flurm_model::shape::step::StepOptions;
+use flurm_model::{
+    AskedTres, CLUSTER_VERSION_SHAPES, Cluster, Command, EnforcePartLimits, Errno, Job, Limit,
+    Node, NodeName, StepSpec, step_flags,
+};
+use flurm_wire::records::StepCreate;
+use flurm_wire::{INFINITE, NO_VAL, NO_VAL16, Release};
+
+use crate::access::job::job_to_run_in;
+use crate::job::submit::{limit, memory, number, text};
+use crate::refused::Refused;
+use crate::request::{Decision, ReplyKind, Request};
+
+/// Node count that means all of the job's nodes.
+const ALL_NODES: u32 = INFINITE;
+/// The implemented step flags: all below `SSF_ASYNC` (slurm.h). Those that are not in
+/// [`step_flags`] take effect in srun or on the nodes.
+const FLAGS_KNOWN: u32 = (1 << 12) - 1;
+
+pub(super) fn create(
+    request: &Request<'_>,
+    msg: &StepCreate,
+    cluster: &Cluster,
+    at: Time,
+) -> Result<Decision, Refused> {
+    let (key, release) = (request.key, request.release);
+    let job = job_to_run_in(request.identity, cluster, msg.step_id.job_id)?;
+    refuse_unsupported(msg)?;
+    crate::slurmd::check_client(cluster, job, release)?;
+    crate::job::tres_bind::check(msg.tres_bind.as_deref(), release)?;
+    if msg.num_tasks == 0 {
+        return Err(Errno::BadTaskCount.into());
+    }
+    let mut spec = Box::new(spec(msg, release)?);
+    if spec.has(step_flags::EXTERNAL_LAUNCHER) {
+        cluster.require_version(CLUSTER_VERSION_SHAPES, "--external-launcher")?;
+    }
+    spec.nodes_excluded.extend(without_feature(cluster, job, text(&msg.features))?);
+    check_time_limit(cluster, job, &spec)?;
+    let command = if cluster.version() < CLUSTER_VERSION_SHAPES {
+        v19::resolve(msg, job, &mut spec)?;
+        Command::CreateStep { at, job: job.id, key, spec }
+    } else {
+        let mut options = Box::new(options(msg, job, release));
+        cluster.resolve_step(job, &mut spec, &mut options)?;
+        Command::PlaceStep { at, job: job.id, key, spec, options }
+    };
+    Ok(Decision::Propose(Box::new(command), ReplyKind::StepCreated { release }))
+}
+
+fn refuse_unsupported(msg: &StepCreate) -> Result<(), Refused> {
+    let option = match msg.launch_params {
+        Some(_) => "--async",
+        None if msg.flags & !FLAGS_KNOWN != 0 => "an option of this step",
+        None => return Ok(()),
+    };
+    let text = format!("{option} is not supported by this controller");
+    Err(Refused::because(Errno::NotSupported.number(), text))
+}
+
+/// The job's nodes that a step's `--constraint` excludes. It repeats the job's or names one feature.
+fn without_feature(
+    cluster: &Cluster,
+    job: &Job,
+    constraint: Option<String>,
+) -> Result<Vec<NodeName>, Refused> {
+    let Some(feature) = constraint.filter(|it| Some(it) != job.spec.features.as_ref()) else {
+        return Ok(Vec::new());
+    };
+    let has_it = |node: &Node| node.features_active().contains(&feature);
+    if !cluster.nodes().any(has_it) {
+        return Err(Errno::InvalidFeature.into());
+    }
+    let names = job.allocation.iter().flat_map(|all| &all.shares).map(|share| &share.node);
+    Ok(names.filter(|name| !cluster.node(name).is_some_and(has_it)).cloned().collect())
+}
+
+/// With `EnforcePartLimits`, the partition's `MaxTime` also applies to a step.
+fn check_time_limit(cluster: &Cluster, job: &Job, spec: &StepSpec) -> Result<(), Errno> {
+    let is_enforced = cluster.settings().enforce_part_limits != EnforcePartLimits::No;
+    let most = cluster.partition(&job.partition).map(|partition| partition.conf.time_max);
+    match (spec.time_limit, most) {
+        (Some(Limit::Max(wanted)), Some(Limit::Max(most))) if is_enforced && wanted > most => {
+            Err(Errno::InvalidTimeLimit)
+        }
+        _ => Ok(()),
+    }
+}
+
+fn names(list: &Option<String>) -> Result<Vec<NodeName>, Refused> {
+    let Some(list) = list.as_deref().filter(|list| !list.is_empty()) else {
+        return Ok(Vec::new());
+    };
+    let hosts = Hostlist::parse(list).map_err(|_| Refused::from(Errno::InvalidNodeName))?;
+    Ok(hosts.iter().map(|host| NodeName::from(host.to_string())).collect())
+}
+
+fn options(msg: &StepCreate, job: &Job, release: u16) -> StepOptions {
+    let count = |value: u16| Some(value).filter(|value| (1..NO_VAL16).contains(value));
+    let mut options = StepOptions::default();
+    options.threads_per_core = count(msg.threads_per_core);
+    options.tasks_per_core = match release < Release::V23_02.version() {
+        // The request of 22.05 has no such field.
+        true => job.spec.size.tasks_per_core.and_then(count),
+        false => count(msg.ntasks_per_core),
+    };
+    options.tasks_per_gpu = count(msg.ntasks_per_tres);
+    options.plane_size = count(msg.plane_size);
+    options.cpu_freq = [msg.cpu_freq_min, msg.cpu_freq_max, msg.cpu_freq_gov].map(number);
+    options
+}
+
+fn spec(msg: &StepCreate, release: u16) -> Result<StepSpec, Refused> {
+    let nodes = names(&msg.node_list)?;
+    let arbitrary = Distribution::from_bits(msg.task_dist).is_arbitrary();
+    Ok(StepSpec {
+        number: number(msg.step_id.step_id),
+        component: number(msg.step_id.step_het_comp),
+        nodes_min: (msg.min_nodes != ALL_NODES).then_some(msg.min_nodes),
+        nodes_max: if msg.max_nodes == NO_VAL { 0 } else { msg.max_nodes },
+        nodes_of_tasks: if arbitrary { nodes.clone() } else { Vec::new() },
+        nodes_required: nodes,
+        nodes_excluded: names(&msg.exc_nodes)?,
+        relative: (msg.relative != NO_VAL16).then_some(msg.relative),
+        cpus: number(msg.cpu_count).unwrap_or(0),
+        tasks: if msg.num_tasks == NO_VAL { 0 } else { msg.num_tasks },
+        memory: memory(msg.pn_min_memory).filter(|_| msg.pn_min_memory != 0),
+        flags: msg.flags,
+        distribution: msg.task_dist,
+        plane_size: if msg.plane_size == NO_VAL16 { 1 } else { msg.plane_size },
+        time_limit: limit(msg.time_limit).filter(|limit| *limit != Limit::Max(0)),
+        name: msg.name.clone().unwrap_or_default(),
+        host: text(&msg.host),
+        port: msg.port,
+        srun_pid: msg.srun_pid,
+        submit_line: text(&msg.submit_line),
+        work_dir: text(&msg.cwd),
+        std_streams: [&msg.std_in, &msg.std_out, &msg.std_err].map(text),
+        client_release: release,
+        gres: Vec::new(),
+        network: text(&msg.network),
+        container: text(&msg.container),
+        ports: (msg.resv_port_cnt != NO_VAL16).then_some(msg.resv_port_cnt),
+        asked: AskedTres {
+            cpus_each: text(&msg.cpus_per_tres),
+            memory_each: text(&msg.mem_per_tres),
+            bind: text(&msg.tres_bind),
+            freq: text(&msg.tres_freq),
+            per_step: text(&msg.tres_per_step),
+            per_node: text(&msg.tres_per_node),
+            per_socket: text(&msg.tres_per_socket),
+            per_task: text(&msg.tres_per_task),
+        },
+    })
+}

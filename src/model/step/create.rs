@@ -1,0 +1,187 @@
+//! The creation of steps.
+
+use std::sync::Arc;
+
+use flurm_base::steps::{COMPONENTS_MAX, WITH_COMPONENTS, of_component, split};
+use flurm_base::{JobId, RequestKey, Span, Time};
+
+use super::v19;
+use crate::cluster::apply::{Events, Outcome};
+use crate::shape::step::{JobResources, NotPlaced, StepOptions, place};
+use crate::{
+    Cluster, CoreMap, Errno, Event, INTERACTIVE_STEP, Job, JobBase, JobSteps, NodeBase, NodeConf,
+    NodeName, Refusal, Reply, Step, StepDetails, StepPart, StepSpec, step_flags,
+};
+
+/// Default `MaxStepCount`: steps over a job's lifetime.
+pub(crate) const STEPS_MAX: u32 = 40_000;
+/// Default `MaxTasksPerNode`.
+pub(crate) const TASKS_PER_NODE_MAX: u32 = 512;
+/// Maximum concurrent steps per job.
+pub(crate) const STEPS_RUNNING_MAX: usize = 10_000;
+/// The largest regular step ID; Slurm's special IDs are higher.
+const STEP_NUMBER_MAX: u32 = 0x7fff_ffff;
+
+impl Cluster {
+    /// Creates a step. Without `options`, it is placed by the rules of cluster version 19.
+    pub(crate) fn create_step(
+        &mut self,
+        at: Time,
+        id: JobId,
+        key: Option<RequestKey>,
+        (spec, options): (&StepSpec, Option<&StepOptions>),
+        events: &mut Events,
+    ) -> Outcome {
+        let job = self.find_job(id)?;
+        check_runs(job)?;
+        let none = JobSteps { attempt: job.attempt, ..JobSteps::default() };
+        let steps = self.steps.get(&id).unwrap_or(&none);
+        let same = |step: &&Step| key.is_some() && step.key == key;
+        if let Some(step) = steps.running.values().find(same) {
+            flurm_base::sometimes!("a request for a step was repeated and answered with the same");
+            return Ok(Reply::StepCreated { job: id, step: step.number });
+        }
+        let most = self.settings.steps_max.unwrap_or(STEPS_MAX);
+        let number = new_step_id(steps, spec, self.step_number_next(job), most)?;
+        let (mut details, mut next_node) =
+            (StepDetails::default(), self.step_details.next_node(id));
+        let (spec, parts, cpus_per_task) = match options {
+            None => self.place_v19(job, spec)?,
+            Some(options) => match place(&JobResources::of(self, job), spec, options) {
+                Err(NotPlaced::Refused(errno)) => return Err(errno.into()),
+                Err(NotPlaced::Failed { errno, next_node }) => {
+                    self.use_step_id(at, id, (number, next_node), None);
+                    return Ok(Reply::StepFailed(errno.into()));
+                }
+                Ok(placed) => {
+                    (details.cpus_per_task, details.cpu_freq) =
+                        (placed.cpus_per_task, options.cpu_freq);
+                    next_node = placed.next_node;
+                    let tasks = placed.parts.iter().map(|part| part.tasks.len() as u32).sum();
+                    (StepSpec { tasks, ..spec.clone() }, placed.parts, options.cpus_per_task)
+                }
+            },
+        };
+        let ports = self.ports_for(id, &spec, &parts)?;
+        let step = Step {
+            number,
+            spec: Arc::new(spec),
+            key,
+            start: at,
+            cpus_per_task,
+            parts,
+            status: 0,
+            timed_out: false,
+            signals: Vec::new(),
+            signal_next: 0,
+            paused: Span(0),
+            ports,
+        };
+        self.use_step_id(at, id, (number, next_node), Some(step));
+        self.step_details.insert(id, number, details);
+        events.push(Event::StepChanged(id, number));
+        Ok(Reply::StepCreated { job: id, step: number })
+    }
+
+    /// Advances the job's next step ID and next node, and stores the step unless it has failed.
+    fn use_step_id(
+        &mut self,
+        at: Time,
+        id: JobId,
+        (number, next_node): (u32, u32),
+        step: Option<Step>,
+    ) {
+        let attempt = self.jobs[&id].attempt;
+        self.step_details.set_next_node(id, next_node);
+        self.change_steps(at, id, |steps| {
+            steps.attempt = attempt;
+            let (plain, _) = split(number);
+            if plain < STEP_NUMBER_MAX {
+                steps.next = steps.next.max(plain + 1);
+            }
+            steps.running.extend(step.map(|step| (number, step)));
+        });
+    }
+
+    /// Whether a [`Command::CreateStep`](crate::Command) that found resources busy would fit.
+    pub fn has_room_for_step(&self, id: JobId, spec: &StepSpec) -> bool {
+        let job = self.jobs.get(&id).filter(|job| job.base == JobBase::Running);
+        let placed = job.and_then(|job| self.place_v19(job, spec).ok());
+        placed.is_some_and(|(spec, parts, _)| self.ports_for(id, &spec, &parts).is_ok())
+    }
+
+    /// Whether a [`Command::PlaceStep`](crate::Command) would find nodes or ports busy.
+    pub fn is_step_blocked(&self, id: JobId, spec: &StepSpec, options: &StepOptions) -> bool {
+        let Some(job) = self.jobs.get(&id).filter(|job| job.base == JobBase::Running) else {
+            return false;
+        };
+        match place(&JobResources::of(self, job), spec, options) {
+            Ok(placed) => self
+                .ports_for(id, spec, &placed.parts)
+                .is_err_and(|it| it.errno == Errno::PortsBusy),
+            Err(NotPlaced::Refused(errno) | NotPlaced::Failed { errno, .. }) => {
+                errno == Errno::NodesBusy
+            }
+        }
+    }
+
+    /// Returns the request with its task count, the parts, and the CPUs per task.
+    fn place_v19(
+        &self,
+        job: &Job,
+        spec: &StepSpec,
+    ) -> Result<(StepSpec, Vec<StepPart>, u16), Refusal> {
+        let none = JobSteps::default();
+        let steps = self.steps.get(&job.id).unwrap_or(&none);
+        let is_up =
+            |name: &NodeName| self.nodes.get(name).is_some_and(|it| it.base == NodeBase::Up);
+        let cores = |name: &NodeName| {
+            self.nodes.get(name).map_or(CoreMap::of(&NodeConf::default()), |n| CoreMap::of(&n.conf))
+        };
+        let spec = v19::sized(job, steps, spec, is_up)?;
+        let (parts, cpus_per_task) = match spec.has(step_flags::INTERACTIVE) {
+            true => v19::interactive(job)?,
+            false => v19::place(job, steps, &spec, is_up, cores)?,
+        };
+        let most = self.settings.tasks_per_node_max.unwrap_or(TASKS_PER_NODE_MAX);
+        if spec.tasks as usize > parts.len().saturating_mul(most as usize) {
+            let text = format!("the step exceeds MaxTasksPerNode ({most})");
+            return Err(Refusal::new(Errno::BadTaskCount, text));
+        }
+        Ok((spec.into_owned(), parts, cpus_per_task))
+    }
+}
+
+fn check_runs(job: &Job) -> Result<(), Errno> {
+    match job.base {
+        JobBase::Running if job.flags.has(crate::JobFlags::CONFIGURING) => {
+            Err(Errno::PrologRunning)
+        }
+        JobBase::Running if job.spec.is_external() => Err(Errno::NotSupported),
+        JobBase::Running => Ok(()),
+        JobBase::Pending => Err(Errno::DuplicateJobId),
+        JobBase::Suspended => Err(Errno::Disabled),
+        _ => Err(Errno::AlreadyDone),
+    }
+}
+
+/// Chooses and validates the ID of a new step.
+fn new_step_id(steps: &JobSteps, spec: &StepSpec, next: u32, most: u32) -> Result<u32, Refusal> {
+    if steps.running.len() >= STEPS_RUNNING_MAX || next >= most {
+        return Err(Refusal::from(Errno::StepLimit));
+    }
+    let interactive = spec.has(step_flags::INTERACTIVE).then_some(INTERACTIVE_STEP);
+    let number = interactive.or(spec.number).unwrap_or(next);
+    let special = number > STEP_NUMBER_MAX && interactive.is_none();
+    let number = match spec.component {
+        Some(component) if component < COMPONENTS_MAX && number < WITH_COMPONENTS => {
+            of_component(number, component)
+        }
+        Some(_) => return Err(Refusal::from(Errno::DuplicateStepId)),
+        None => number,
+    };
+    if special || steps.running.contains_key(&number) {
+        return Err(Refusal::from(Errno::DuplicateStepId));
+    }
+    Ok(number)
+}

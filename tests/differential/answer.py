@@ -2,7 +2,9 @@
 
 from typing import Literal, TypedDict
 
-Outcome = Literal["ran", "refused", "waiting", "failed", "timeout"]
+Outcome = Literal["ran", "refused", "waiting", "failed", "timeout", "crashed"]
+# After these outcomes, the state of the cluster is unknown.
+FAULTS = ("timeout", "crashed")
 
 
 class Connection(TypedDict):

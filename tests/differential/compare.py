@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from .answer import Answer
+from .answer import FAULTS, Answer
 from .fields import UNSET, Field, Stage, fields
 from .model import Cluster
 
@@ -25,7 +25,7 @@ class Difference(NamedTuple):
 
 
 def compare(cluster: Cluster, references: Sequence[Answer], answer: Answer) -> list[Difference]:
-    """Returns the differences, earliest stage first. A timeout never agrees."""
+    """Returns the differences, earliest stage first. A timeout or crash never agrees."""
     actual = fields(answer, cluster)
     expected = [fields(reference, cluster) for reference in references]
     differences = []
@@ -39,7 +39,7 @@ def compare(cluster: Cluster, references: Sequence[Answer], answer: Answer) -> l
         ]
         values = tuple(other.get(field, UNSET) for other in peers)
         value = actual.get(field, UNSET)
-        if peers and (value not in values or (field.name, value) == ("outcome", "timeout")):
+        if peers and (value not in values or (field.name == "outcome" and value in FAULTS)):
             differences.append(Difference(field, values, value))
     return differences
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import cast
 
 from . import store
-from .answer import Answer, Startup
+from .answer import FAULTS, Answer, Startup
 from .model import Case, Cluster, Job, Side
 
 # Resolved once, so that a run uses one build even if a link changes.
@@ -42,7 +42,7 @@ class Session:
         if self._process is None:
             self._start()
         answer = cast(Answer, self._exchange(job))
-        if answer["outcome"] in ("timeout", "failed"):  # A failed launch may drain a node.
+        if answer["outcome"] in (*FAULTS, "failed"):  # A failed launch may drain a node.
             self.close()
         return answer
 

@@ -25,7 +25,7 @@ def main() -> None:
     root.enter(side_root, cluster, shared)
     capture = None if side.flurm else Capture(len(cluster.nodes))
     try:
-        daemons.start(cluster, side)
+        check_alive = daemons.start(cluster, side)
     except OSError as error:
         sys.exit(f"{side}: {error}\n{daemons.log_tails()}")
     blockers = daemons.start_blockers(cluster)
@@ -35,7 +35,7 @@ def main() -> None:
             job = pickle.load(sys.stdin.buffer)
         except EOFError:
             return
-        answer = run_job(job, side, blockers)
+        answer = run_job(job, side, blockers, check_alive)
         if capture:
             answer["traffic"] = capture.take()
         _send(answer)

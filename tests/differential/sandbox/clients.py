@@ -10,6 +10,8 @@ from .root import JOB_USER
 
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/bin", "SLURM_CONF": f"{DIRECTORY}/slurm.conf"}
 DEADLINE_SECONDS = 90
+# A client retries for minutes if the controller has ended.
+_QUERY_SECONDS = 30
 
 
 class Client:
@@ -50,14 +52,18 @@ class Client:
 
 def query(*arguments: str) -> str:
     """Runs a client as root and returns its standard output."""
-    return subprocess.run(
-        arguments,
-        env=ENVIRONMENT,
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        check=False,
-    ).stdout
+    try:
+        return subprocess.run(
+            arguments,
+            env=ENVIRONMENT,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=_QUERY_SECONDS,
+        ).stdout
+    except subprocess.TimeoutExpired as error:
+        raise TimeoutError(str(error)) from error
 
 
 def poll(subject: str, condition: Callable[[], bool], pause: float = 0.05) -> None:

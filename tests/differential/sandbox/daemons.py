@@ -19,8 +19,8 @@ from .root import BLOCKER_USER
 GPU_MAJOR = 240
 
 
-def start(cluster: Cluster, side: Side) -> None:
-    """Returns when every node is idle."""
+def start(cluster: Cluster, side: Side) -> Callable[[], None]:
+    """Returns once every node is idle, with a function that raises if a daemon has ended."""
     for name, text in conf.files(cluster, side).items():
         (DIRECTORY / name).write_text(text)
     for index in range(max(len(node.gpus) for node in cluster.nodes)):
@@ -46,6 +46,7 @@ def start(cluster: Cluster, side: Side) -> None:
     poll("the controller listens", listening)
     daemons += [_start_node(name, node, side) for name, node in cluster.named_nodes.items()]
     poll("every node is idle", idle, pause=0.3)
+    return check_alive
 
 
 def start_blockers(cluster: Cluster) -> list[str]:

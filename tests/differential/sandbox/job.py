@@ -2,7 +2,7 @@
 
 import re
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack, closing, nullcontext
 
 from ..answer import Answer, Outcome, StepAnswer
@@ -22,8 +22,7 @@ _ACTIVE = ("PENDING", "CONFIGURING", "RUNNING")
 _ALLOCATED = re.compile(r"Unable to create step|launch.* failed|tasks? \d.*: Exited")
 
 
-def run_job(job: Job, side: Side, blockers: list[str]) -> Answer:
-    """After the outcome `timeout`, the cluster's state is unknown."""
+def run_job(job: Job, side: Side, blockers: list[str], check_alive: Callable[[], None]) -> Answer:
     answer = Answer(
         outcome="timeout", output="", view="", blockers=blockers, script=None, steps=[], traffic=[]
     )
@@ -33,6 +32,11 @@ def run_job(job: Job, side: Side, blockers: list[str]) -> Answer:
         poll("the job is gone", lambda: not query(*_QUEUE), pause=0.1)
     except TimeoutError as error:
         answer["outcome"] = "timeout"
+        answer["output"] += f"{error}\n{log_tails()}"
+    try:
+        check_alive()
+    except ChildProcessError as error:
+        answer["outcome"] = "crashed"
         answer["output"] += f"{error}\n{log_tails()}"
     return answer
 

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Golden files, oldest first; the last is the current format.
-const GOLDEN: [&str; 19] = [
+const GOLDEN: [&str; 20] = [
     include_str!("../golden/v1.txt"),
     include_str!("../golden/v2.txt"),
     include_str!("../golden/v3.txt"),
@@ -37,6 +37,7 @@ const GOLDEN: [&str; 19] = [
     include_str!("../golden/v17.txt"),
     include_str!("../golden/v18.txt"),
     include_str!("../golden/v19.txt"),
+    include_str!("../golden/v20.txt"),
 ];
 
 fn golden(version: usize) -> BTreeMap<&'static str, Vec<u8>> {

@@ -3,9 +3,11 @@
 mod explain;
 mod federation;
 mod handover;
+mod previous;
 mod recovery;
 mod released;
 mod rolling;
+mod shaped_jobs;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -36,7 +36,7 @@ fn put(folder: &Path, name: &str, make: impl FnOnce(&Path)) {
     std::fs::rename(draft, folder.join("bin").join(name)).unwrap();
 }
 
-fn put_script(folder: &Path, name: &str, line: &str) {
+pub(super) fn put_script(folder: &Path, name: &str, line: &str) {
     put(folder, name, |path| {
         // Written by a child: a descriptor of this process could leak into another test's fork.
         let script = format!("#!/bin/bash\n{line}\n");
@@ -77,7 +77,12 @@ pub(super) fn install(folder: &Path, version: u8) {
 
 /// Checks `flurm upgrade status` as an ordinary user.
 #[track_caller]
-fn assert_versions(cluster: &Cluster, cluster_version: u8, binaries: u8, daemons: usize) {
+pub(super) fn assert_versions(
+    cluster: &Cluster,
+    cluster_version: u8,
+    binaries: u8,
+    daemons: usize,
+) {
     let status = flurm(&alice(cluster), &["upgrade", "status"]).ok();
     assert!(status.starts_with(&format!("Cluster version: {cluster_version}\n")), "{status}");
     let supports = format!(" to {binaries}");

@@ -1,0 +1,107 @@
+//! The rolling upgrade from release 0.2.0, which shapes jobs and steps by other rules.
+
+use std::path::{Path, PathBuf};
+
+use flurm_tests::accounting::Accounting;
+use flurm_tests::cluster::binary;
+use flurm_tests::{Cluster, eventually, skip};
+
+use super::rolling::{assert_versions, own_version, put_script};
+use super::shaped_jobs::{JobSet, cluster_shape, create_gpus};
+use super::{flurm, healthy, under_load};
+
+/// The cluster version of release 0.2.0.
+const PREVIOUS_VERSION: u8 = 19;
+const ALL: &[&str] = &["c1", "c2", "c3", "n1", "n2"];
+
+/// The name of each phase, the daemons that run this build in it, and the number of its leader.
+const PHASES: [(&str, &[&str], u8); 4] = [
+    ("old-leader", &["c2", "n1"], 3),
+    ("new-leader", &["c1", "c2", "n1"], 2),
+    ("rolled-back", &[], 3),
+    ("upgraded", ALL, 2),
+];
+
+/// Installs this build for the `upgraded` daemons, and the one in `previous` for the others. All
+/// start by the same paths, so a script chooses by the daemon's name among its arguments.
+fn install(folder: &Path, previous: &Path, upgraded: &[&str]) {
+    for program in ["flurmctld", "flurmd"] {
+        let script = format!(
+            "program='{}'\n\
+             for name in {}; do [[ \" $* \" != *\" $name \"* ]] || program='{}'; done\n\
+             exec -a \"$0\" \"$program\" \"$@\"",
+            previous.join(program).display(),
+            upgraded.join(" "),
+            binary(program).display(),
+        );
+        put_script(folder, program, &script);
+    }
+}
+
+/// Reloads every daemon. That fails unless the controllers' state digests agree.
+#[track_caller]
+fn reload_and_compare(cluster: &Cluster) {
+    healthy(cluster);
+    flurm(&cluster.client(), &["upgrade", "apply"]).ok();
+}
+
+fn transfer_leadership(cluster: &Cluster, number: u8) {
+    cluster.client().run("scontrol", &["takeover", &(number - 1).to_string()]).ok();
+    eventually(&format!("c{number} leads"), || {
+        let leader = cluster.wait_leader();
+        if leader == format!("c{number}") { Ok(()) } else { Err(leader) }
+    });
+}
+
+#[test]
+fn shaped_jobs_survive_a_rolling_upgrade_from_0_2_0() {
+    let Some(previous) = std::env::var_os("FLURM_PREVIOUS_BIN_DIR").map(PathBuf::from) else {
+        return skip("ci/upgrade builds release 0.2.0");
+    };
+    let cluster = Cluster::prepared(&cluster_shape().accounting(Accounting::Embedded), |folder| {
+        create_gpus(folder);
+        install(folder, &previous, &[]);
+    });
+    healthy(&cluster);
+    assert_versions(&cluster, PREVIOUS_VERSION, PREVIOUS_VERSION, ALL.len());
+    let running_throughout = JobSet::submit(&cluster, "running-throughout").start();
+    let pending_throughout = JobSet::submit(&cluster, "pending-throughout");
+    // These jobs are submitted in one phase, start in the next, and end in the one after it.
+    let mut running = JobSet::submit(&cluster, "running").start();
+    let mut pending = JobSet::submit(&cluster, "pending");
+
+    under_load(&cluster, || {
+        for (phase, upgraded, leader) in PHASES {
+            println!("phase {phase}");
+            install(&cluster.folder, &previous, upgraded);
+            reload_and_compare(&cluster);
+            assert_versions(&cluster, PREVIOUS_VERSION, own_version(), upgraded.len());
+            transfer_leadership(&cluster, leader);
+            running.finish();
+            running = pending.start();
+            pending = JobSet::submit(&cluster, phase);
+            if (1..ALL.len()).contains(&upgraded.len()) {
+                // The state holds the resources of a step only while it runs.
+                reload_and_compare(&cluster);
+                let refusal = flurm(&cluster.client(), &["upgrade", "finalize"]).refused();
+                assert!(refusal.contains("c3, n2 first"), "{refusal}");
+            }
+        }
+
+        println!("phase finalized");
+        flurm(&cluster.client(), &["upgrade", "finalize"]).ok();
+        assert_versions(&cluster, own_version(), own_version(), ALL.len());
+        let finalized = JobSet::submit(&cluster, "finalized").start();
+        reload_and_compare(&cluster);
+        for jobs in [running_throughout, running, finalized] {
+            jobs.finish();
+        }
+        for jobs in [pending_throughout, pending] {
+            jobs.start().finish();
+        }
+    });
+    cluster.wait_idle();
+    healthy(&cluster);
+    // The PIDs have not changed.
+    cluster.assert_healthy();
+}

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 
 use flurm_base::{AttemptId, BitSet, CgroupLimits, JobId, Span, Time};
+use flurm_model::shape::layout::{Distribution, Layout};
+use flurm_wire::NO_VAL16;
 use serde::{Deserialize, Serialize};
 
 use crate::pattern::{self, Names};
@@ -209,14 +211,14 @@ impl BatchOrder {
         let mut env = BTreeMap::new();
         for (key, value) in self.environment.iter().filter_map(|entry| entry.split_once('=')) {
             let propagated = key.starts_with("SLURM_RLIMIT_") || key == "SLURM_UMASK";
-            if !propagated && key.len() + value.len() < ENTRY_MAX {
+            if !propagated {
                 env.insert(key.to_owned(), value.to_owned());
             }
         }
         self.add_job(&mut env, facts);
         self.add_sizes(&mut env);
         self.add_task(&mut env);
-        env.into_iter().map(|(key, value)| format!("{key}={value}")).collect()
+        entries(env)
     }
 
     fn add_job(&self, env: &mut BTreeMap<String, String>, facts: &Facts<'_>) {
@@ -272,11 +274,13 @@ impl BatchOrder {
             set("SLURM_NTASKS", ntasks.to_string());
             set("SLURM_NPROCS", ntasks.to_string());
         }
-        let per_task = self.cpus_per_task.max(1);
+        let per_task = if self.cpus_per_task < NO_VAL16 { self.cpus_per_task.max(1) } else { 1 };
         if self.variable("SLURM_CPUS_PER_TASK").is_some() {
             set("SLURM_CPUS_PER_TASK", per_task.to_string());
         }
-        set("SLURM_TASKS_PER_NODE", self.tasks_per_node(ntasks, per_task));
+        if let Some(counts) = self.tasks_per_node(ntasks, per_task.into()) {
+            set("SLURM_TASKS_PER_NODE", counts);
+        }
         if self.pn_min_memory & MEM_PER_CPU != 0 {
             set("SLURM_MEM_PER_CPU", (self.pn_min_memory & !MEM_PER_CPU).to_string());
         } else if self.pn_min_memory != 0 {
@@ -284,29 +288,19 @@ impl BatchOrder {
         }
     }
 
-    /// Tasks on each node: a block distribution over the allocated CPUs, at least one a node.
-    fn tasks_per_node(&self, ntasks: u32, per_task: u16) -> String {
-        let mut slots = Vec::new();
-        for (cpus, nodes) in &self.cpus_per_node {
-            for _ in 0..*nodes {
-                slots.push(u32::from((cpus / per_task).max(1)));
-            }
+    /// Returns a block layout, unless the controller has sent `SLURM_TASKS_PER_NODE`. An older one
+    /// sends none, or the value of the job that submitted this one.
+    fn tasks_per_node(&self, ntasks: u32, per_task: u32) -> Option<String> {
+        let fits = |(nodes, tasks)| nodes == self.node_count() && [0, tasks].contains(&self.ntasks);
+        if self.variable("SLURM_TASKS_PER_NODE").and_then(totals).is_some_and(fits) {
+            return None;
         }
-        if ntasks == 0 {
-            return compressed(&run_length(&slots));
-        }
-        let nodes = u32::try_from(slots.len()).unwrap_or(u32::MAX);
-        let mut tasks = vec![u32::from(ntasks >= nodes); slots.len()];
-        let mut left = ntasks.saturating_sub(tasks.iter().sum());
-        for (at, slot) in slots.iter().enumerate() {
-            let more = slot.saturating_sub(tasks[at]).min(left);
-            tasks[at] += more;
-            left -= more;
-        }
-        if let Some(first) = tasks.first_mut() {
-            *first += left;
-        }
-        compressed(&run_length(&tasks))
+        let runs = self.cpus_per_node.iter();
+        let cpus = runs.flat_map(|(cpus, nodes)| (0..*nodes).map(|_| u32::from(*cpus)));
+        let room = cpus.clone().map(|cpus| cpus / per_task).fold(0, u32::saturating_add);
+        let tasks = if ntasks == 0 { room } else { ntasks };
+        let layout = Layout::new(tasks, Distribution::BLOCK, cpus.map(|cpus| (cpus, per_task)));
+        Some(compressed(&run_length(&layout.counts()?)))
     }
 
     fn add_task(&self, env: &mut BTreeMap<String, String>) {
@@ -363,6 +357,21 @@ impl BatchEnd {
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         record::decode(EXIT_KIND, EXIT_FORMAT, bytes)
     }
+}
+
+/// Formats an environment, without the entries that would make `execve` fail.
+pub(crate) fn entries(environment: BTreeMap<String, String>) -> Vec<String> {
+    let all = environment.into_iter().map(|(key, value)| format!("{key}={value}"));
+    all.filter(|entry| entry.len() < ENTRY_MAX).collect()
+}
+
+/// Returns the nodes and the sum of a list in the form of [`compressed`].
+fn totals(list: &str) -> Option<(u32, u32)> {
+    list.split(',').try_fold((0_u32, 0_u32), |(nodes, sum), run| {
+        let (value, count) = run.trim_end_matches(')').split_once("(x").unwrap_or((run, "1"));
+        let (value, count): (u32, u32) = (value.parse().ok()?, count.parse().ok()?);
+        Some((nodes.checked_add(count)?, sum.checked_add(value.checked_mul(count)?)?))
+    })
 }
 
 fn run_length(values: &[u32]) -> Vec<(u32, u32)> {
@@ -465,7 +474,7 @@ mod tests {
         let start = order().start(&FACTS);
         assert_eq!(value(&start, "SLURM_JOB_NUM_NODES"), Some("2"));
         assert_eq!(value(&start, "SLURM_JOB_CPUS_PER_NODE"), Some("4(x2)"));
-        assert_eq!(value(&start, "SLURM_TASKS_PER_NODE"), Some("4,2"));
+        assert_eq!(value(&start, "SLURM_TASKS_PER_NODE"), Some("3(x2)"));
         assert_eq!(value(&start, "SLURM_MEM_PER_NODE"), Some("200"));
         assert_eq!(value(&start, "SLURM_NTASKS"), Some("6"));
     }

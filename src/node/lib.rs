@@ -6,7 +6,6 @@ pub mod batch;
 pub mod binding;
 pub mod boot;
 pub mod connection;
-mod cpu_layout;
 pub mod devices;
 pub mod energy;
 pub mod gpus;

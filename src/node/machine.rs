@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::BitSet;
+use flurm_conf::{Conf, NodeConf};
+
+use crate::binding::Topology;
 
 /// Upper bound on accepted CPU IDs.
 const CPUS_MAX: usize = 1 << 13;
@@ -84,6 +87,29 @@ pub fn cpu_order(cpuinfo: &str) -> Vec<u32> {
     }
     cpus.sort_unstable();
     cpus.into_iter().map(|(_, _, cpu)| cpu).collect()
+}
+
+/// Returns the topology that the tasks of `node` are bound to, from `/proc/cpuinfo` and the CPUs of
+/// each NUMA domain.
+///
+/// slurm.conf supplies the counts where the machine's do not apply: its cores differ from each
+/// other, each of its CPUs is configured as a socket, or caches or NUMA domains count as sockets.
+pub fn topology(conf: &Conf, node: &NodeConf, cpuinfo: &str, domains: Vec<BitSet>) -> Topology {
+    let mut order = cpu_order(cpuinfo);
+    if order.is_empty() {
+        order = (0..u32::from(node.cpus.max(1))).collect();
+    }
+    let total = |counts: &[u16; 3]| counts.iter().map(|it| usize::from(*it)).product::<usize>();
+    let configured = [node.sockets, node.cores_per_socket, node.threads_per_core];
+    let regroups = conf.text("SlurmdParameters").to_ascii_lowercase().contains("_as_socket");
+    let overrides = total(&configured) == order.len() && (regroups || configured[1..] == [1, 1]);
+    let found =
+        processors(cpuinfo).map(|it| [it.sockets, it.cores_per_socket, it.threads_per_core]);
+    let counts = found.filter(|found| total(found) == order.len() && !overrides);
+    let [sockets, cores_per_socket, threads_per_core] =
+        counts.unwrap_or(configured).map(|count| u32::from(count.max(1)));
+    let one_thread = u32::from(node.cpus) == node.cores();
+    Topology { sockets, cores_per_socket, threads_per_core, one_thread, order, domains }
 }
 
 /// Returns the sysfs files that [`with_topology`] needs: none on x86, where `/proc/cpuinfo` names

@@ -1,7 +1,7 @@
 //! Launch order of a step on one node, and each task's command, environment and files.
 //!
 //! Source of names and values: `slurmd/slurmstepd/task.c`, `fname.c`, and the observed behaviour of
-//! slurmd 22.05.
+//! slurmd 26.05.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -10,7 +10,7 @@ use flurm_base::{AttemptId, BitSet, CgroupLimits, JobId};
 use flurm_wire::{INTERACTIVE_STEP, Release};
 use serde::{Deserialize, Serialize};
 
-use crate::batch::NodeAddress;
+use crate::batch::{NodeAddress, entries};
 use crate::binding::Binding;
 use crate::devices::TaskDevices;
 use crate::pattern::{expand_with, short, uses_node_name};
@@ -28,10 +28,14 @@ pub mod launch_flags {
     pub const LABEL_IO: u32 = 1 << 4;
     /// A debugger attaches before the program starts.
     pub const PARALLEL_DEBUG: u32 = 1 << 0;
+    /// `--external-launcher`.
+    pub const EXTERNAL_LAUNCHER: u32 = 1 << 5;
     /// `--no-allocate`.
     pub const NO_ALLOC: u32 = 1 << 6;
     /// Tasks may share CPUs.
     pub const OVERCOMMIT: u32 = 1 << 7;
+    /// `--gres-flags=allow-task-sharing`.
+    pub const ALLOW_TASK_SHARING: u32 = 1 << 9;
 }
 
 const ORDER_KIND: [u8; 6] = *b"FLMSTP";
@@ -44,7 +48,7 @@ const END_FORMAT: u16 = 1;
 /// adds the offset itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HetOffsets {
-    /// Job ID of the hetjob leader.
+    /// Job ID of the hetjob leader, or of the step's job if that is not heterogeneous.
     pub job: JobId,
     /// Nodes of the step in components before this one.
     pub nodes_before: u32,
@@ -287,11 +291,15 @@ impl StepOrder {
     /// The environment of a task.
     pub fn environment_of(&self, facts: &StepFacts<'_>, local_id: usize) -> Vec<String> {
         let mut env: BTreeMap<String, String> = BTreeMap::new();
-        for (key, value) in self.environment.iter().filter_map(|entry| entry.split_once('=')) {
-            // mpi/none, mpi/pmi2 and slurmstepd remove these; `SLURM_UMASK` stays visible.
+        env.insert("SLURM_CLUSTER_NAME".to_owned(), facts.cluster_name.to_owned());
+        let devices = self.devices.get(local_id).into_iter().flat_map(|own| &own.variables);
+        let given = self.environment.iter().chain(devices);
+        for (key, value) in given.filter_map(|entry| entry.split_once('=')) {
+            // These instruct the step daemon and its MPI plugin, and are not passed on.
             let taken = key.starts_with("SLURM_RLIMIT_")
+                || key == "SLURM_UMASK" && self.step == INTERACTIVE_STEP
                 || match self.mpi {
-                    Mpi::None => key == "SLURM_MPI_TYPE",
+                    Mpi::None => key == "SLURM_MPI_TYPE" && value == "none",
                     Mpi::Pmi2 => key.starts_with("SLURM_PMI2_"),
                     Mpi::Pmix(_) => false,
                 };
@@ -316,9 +324,10 @@ impl StepOrder {
         set("SLURM_TOPOLOGY_ADDR_PATTERN", self.address.pattern.clone());
         set("SLURM_LAUNCH_NODE_IPADDR", self.srun.to_string());
         set("SLURM_SRUN_COMM_HOST", self.srun.to_string());
-        set("SLURM_CLUSTER_NAME", facts.cluster_name.to_owned());
+        if let Some(port) = self.port_among(&self.response_ports) {
+            set("SLURM_SRUN_COMM_PORT", port.to_string());
+        }
         set("SLURM_CONF", facts.slurm_conf.to_owned());
-        set("SLURM_JOB_PARTITION", self.partition.clone());
         set("SLURM_JOB_USER", self.user_name.clone());
         set("SLURM_JOB_UID", self.uid.to_string());
         set("SLURM_JOB_GID", self.gid.to_string());
@@ -327,15 +336,14 @@ impl StepOrder {
             set("PMI_RANK", self.tasks.get(local_id).copied().unwrap_or(0).to_string());
             set("PMI_SIZE", self.ntasks.to_string());
         }
-        if let Some(het) = self.het {
-            set("SLURM_JOB_ID", het.job.to_string());
-            set("SLURM_JOBID", het.job.to_string());
-        }
+        let job = self.het.map_or(self.job, |het| het.job);
+        set("SLURM_JOB_ID", job.to_string());
+        set("SLURM_JOBID", job.to_string());
         if local_id == 0 {
             // slurmstepd sets up the directory only for its first task.
             env.entry("TMPDIR".to_owned()).or_insert_with(|| "/tmp".to_owned());
         }
-        env.into_iter().map(|(key, value)| format!("{key}={value}")).collect()
+        entries(env)
     }
 
     /// A file of a task, patterns expanded; `None` where it goes through srun.

@@ -1,5 +1,7 @@
 //! Syntax check of `--tres-bind`, which clients of 26.05 leave to the controller (sbatch(1)).
 
+use flurm_model::is_shared_gres;
+use flurm_model::shape::task::{DeviceBind, DeviceRule};
 use flurm_wire::{Errno, Release};
 
 use crate::refused::Refused;
@@ -18,18 +20,15 @@ pub(crate) fn check(bindings: Option<&str>, client_release: u16) -> Result<(), R
 }
 
 fn is_valid(binding: &str) -> bool {
-    let binding = binding.to_ascii_lowercase();
-    let Some((_, rule)) = binding.strip_prefix("gres/").and_then(|rest| rest.split_once(':'))
+    let Some((name, text)) = binding.strip_prefix("gres/").and_then(|rest| rest.split_once(':'))
     else {
         return false;
     };
-    let rule = rule.strip_prefix("verbose,").unwrap_or(rule);
-    match rule.split_once(':') {
-        None => matches!(rule, "closest" | "none"),
-        Some(("map" | "map_gpu", list)) => is_list(list, "", 10),
-        Some(("mask" | "mask_gpu", list)) => is_list(list, "0x", 16),
-        Some(("per_task" | "single", count)) => count.parse::<u64>().is_ok(),
-        Some(_) => false,
+    let list = text.split_once(':').map_or("", |(_, list)| list);
+    match DeviceBind::parse(text, is_shared_gres(name)).map(|bind| bind.rule) {
+        Some(DeviceRule::Map(_)) => is_list(list, "", 10),
+        Some(DeviceRule::Mask(_)) => is_list(list, "0x", 16),
+        rule => rule.is_some(),
     }
 }
 
@@ -58,6 +57,7 @@ mod tests {
         for rule in ["map:z", "map:0x00", "mask:x0", "mask:1*", "per_task:-1", "none+nic", "near"] {
             assert!(!accepts(rule, Release::V26_05), "{rule}");
         }
+        assert!(!accepts("none+gres/shard:closest", Release::V26_05));
         assert!(accepts("map:0x1", Release::V24_11));
     }
 }

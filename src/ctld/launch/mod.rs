@@ -8,6 +8,7 @@ pub(crate) mod option_env;
 pub(crate) mod prepare;
 
 use flurm_base::{Span, Time};
+use flurm_model::shape::task;
 use flurm_model::{Job, JobBase, JobFlags, Limit, NodeAllocation, NodeName, OpenMode};
 use flurm_wire::launch_fields::{CLIENT_ENTRY, RUN_ENTRY, TERM_ENTRY};
 use flurm_wire::records::{
@@ -49,7 +50,7 @@ impl ViewContext<'_> {
             user_name: spec.user_name.clone(),
             gids: spec.groups.clone(),
             partition: Some(job.partition.to_string()),
-            ntasks: spec.size.tasks.unwrap_or(0),
+            ntasks: task::requested_tasks(spec).unwrap_or(0),
             pn_min_memory: crate::view::context::memory(spec.size.memory),
             open_mode: match spec.streams.open_mode {
                 Some(OpenMode::Append) => 1,
@@ -103,6 +104,17 @@ impl ViewContext<'_> {
         environment.extend(job.burst.iter().flat_map(|burst| burst.environment.clone()));
         self.add_option_variables(job, &mut environment);
         environment
+    }
+
+    /// Returns a job's `SLURM_TASKS_PER_NODE`; `None` if it has no nodes or no valid layout.
+    pub(crate) fn tasks_per_node(&self, job: &Job) -> Option<String> {
+        let shares = &job.allocation.as_ref()?.shares;
+        let nodes: Vec<NodeName> = shares.iter().map(|share| share.node.clone()).collect();
+        let Runs { values, repeats } = self.cpu_runs(job, shares);
+        let runs = values.into_iter().zip(repeats);
+        let cpus = runs.flat_map(|(cpus, nodes)| (0..nodes).map(move |_| u32::from(cpus)));
+        let counts = task::tasks_per_node(&job.spec, &nodes, &cpus.collect::<Vec<_>>(), false)?;
+        Some(crate::job::het::compressed(counts.into_iter()))
     }
 
     pub(crate) fn credential(

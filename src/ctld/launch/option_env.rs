@@ -42,6 +42,7 @@ impl ViewContext<'_> {
         let segment = (requests.segment != 0).then(|| requests.segment.to_string());
         let options = [
             ("SLURM_JOB_NAME", Some(spec.name.clone())),
+            ("SLURM_TASKS_PER_NODE", self.tasks_per_node(job)),
             ("SLURM_OPEN_MODE", mode.map(str::to_owned)),
             ("SLURM_PROFILE", requests.profile.and_then(profile)),
             ("SLURM_ACCTG_FREQ", requests.acctg_freq.clone()),

@@ -6,14 +6,12 @@ use flurm_wire::messages::{ReturnCode, SignalTasks, kill_flags};
 use flurm_wire::records::{CredentialBody, GresJobState, GresPrep, GresPrepNodes, KillJob};
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, List, Message, NO_VAL, StepId, UnixTime};
 
-use crate::job::het::compressed;
 use crate::launch::prepare::UnsignedPrepare;
 use crate::launch::{UnsignedLaunch, user_spank_environment};
 use crate::view::context::ViewContext;
 
 /// The pseudo-signal for a step that has reached its time limit (`SIG_TIME_LIMIT`).
 const SIG_TIME_LIMIT: u16 = 996;
-const TASKS_PER_NODE: &str = "SLURM_TASKS_PER_NODE=";
 const SIGKILL: u16 = 9;
 /// `EAGAIN`.
 const TRY_AGAIN: Errno = Errno(11);
@@ -39,12 +37,9 @@ impl ViewContext<'_> {
         let launch = &mut unsigned.launch;
         launch.spank_job_env = user_spank_environment(&job.spec).collect();
         launch.job_mem = launch.pn_min_memory;
-        // Recent releases leave the default output file and the task counts to the controller.
+        // Recent releases leave the default output file to the controller.
         let output = if job.array.is_some() { "slurm-%A_%a.out" } else { "slurm-%j.out" };
         launch.std_out.get_or_insert_with(|| output.to_owned());
-        let tasks = compressed(job.allocation.as_ref()?.shares.iter().map(|share| share.tasks));
-        launch.environment.retain(|entry| !entry.starts_with(TASKS_PER_NODE));
-        launch.environment.push(format!("{TASKS_PER_NODE}{tasks}"));
         Some(LaunchGate::Open(unsigned))
     }
 

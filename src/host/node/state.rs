@@ -256,7 +256,7 @@ impl<E: Env> NodeDaemon<E> {
     ) -> Result<Self, String> {
         let setup = Setup::load(env.clone(), &options.conf, &options.own, Role::Node).await?;
         let node = own_node(&setup, options.node_name.as_deref())?;
-        let topology = binding::load(&env, &node).await;
+        let topology = binding::load(&env, &setup.conf(), &node).await;
         let programs = options.stepd.parent().unwrap_or(Path::new("/"));
         let gres = gres::load(&env, &options.conf, &node, &topology, programs).await?;
         let rules = cgroup::load(&env, &options.conf, &setup.conf(), &gres).await?;

@@ -662,8 +662,7 @@ impl<'a, E: Env> Launcher<'a, E> {
             (None, false) => Output::SameAsStdout,
         };
         let limits = order.limits().into_iter();
-        let mut own = self.variables.get(local_id).cloned().unwrap_or_default();
-        own.extend(order.devices.get(local_id).iter().flat_map(|of| of.variables.clone()));
+        let own = self.variables.get(local_id).cloned().unwrap_or_default();
         let environment = with_overrides(&order.environment_of(&facts, local_id), own);
         Spawn {
             handed: None,

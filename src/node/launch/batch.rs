@@ -1,11 +1,13 @@
 //! Builds the order for `REQUEST_BATCH_JOB_LAUNCH`.
 
 use flurm_base::{AttemptId, JobId};
+use flurm_model::shape::task::Scope;
 use flurm_wire::UnixTime;
 use flurm_wire::records::{BatchJobLaunch, CredentialBody};
 
-use super::{LaunchError, LocalNode, cgroup, cpus, environment, gres};
-use crate::access::check_node;
+use super::devices::Grant;
+use super::{LaunchError, LocalNode, cgroup, cpus, environment};
+use crate::access::index_in;
 use crate::batch::{BatchOrder, OPEN_MODE_APPEND};
 use crate::pattern::{uses_node_name, with_node_name};
 
@@ -18,17 +20,15 @@ pub fn batch_order(
     launch: &BatchJobLaunch,
     body: &CredentialBody,
 ) -> Result<BatchOrder, LaunchError> {
-    check_node(body.job_hostlist.as_deref(), &local.node.name)?;
+    let in_job = index_in(body.job_hostlist.as_deref(), &local.node.name)?;
     let array = (launch.array_task_id != flurm_wire::NO_VAL).then_some(launch.array_task_id);
     let runs = launch.cpus_per_node.values.iter().zip(&launch.cpus_per_node.repeats);
     let time = |time: UnixTime| flurm_base::Time::from_secs(time.0);
-    // The script runs on the first node of its job.
-    let mut own = gres::of_job(local, body, 0);
-    own.extend(environment::of_batch(local, launch, body));
-    // For the script's srun (source: `setup_env`).
-    own.extend((launch.overcommit != 0).then(|| "SLURM_OVERCOMMIT=1".to_owned()));
+    let client = environment::client_of(launch);
+    let mut variables = environment::of_batch(local, launch, body);
+    Grant::of_job(body, in_job).export(local, (Scope::Job, client), &mut variables);
     // The order does not record the client's release, on which `%N` depends.
-    let file = |name: &str| match uses_node_name(environment::client_of(launch)) {
+    let file = |name: &str| match uses_node_name(client) {
         true => with_node_name(name, &local.node.name),
         false => name.to_owned(),
     };
@@ -54,7 +54,7 @@ pub fn batch_order(
         array_task_id: array,
         script: launch.script.clone().unwrap_or_default(),
         argv: launch.argv.clone(),
-        environment: environment::with_overrides(&launch.environment, own),
+        environment: variables.applied_to(&launch.environment),
         work_dir: launch.work_dir.clone().unwrap_or_else(|| "/tmp".into()),
         std_in: launch.std_in.as_deref().map(file),
         std_out: launch.std_out.as_deref().map(file),
@@ -66,9 +66,9 @@ pub fn batch_order(
         tres_per_task: launch.tres_per_task.clone(),
         start_time: time(body.job_start_time),
         end_time: (body.job_end_time.0 != 0).then(|| time(body.job_end_time)),
-        cpus: cpus::of_batch(local, body),
-        memory_mb: body.job_mem_alloc.at(0).unwrap_or(0),
-        holds: cgroup::of_batch(local, body),
+        cpus: cpus::of_batch(local, body, in_job),
+        memory_mb: cgroup::job_memory_mb(body, in_job),
+        holds: cgroup::of_whole_job(local, body, in_job),
         address: local.address.clone(),
         container: launch.container.clone().filter(|bundle| !bundle.is_empty()),
         ends_together: launch.oom_kill_step,

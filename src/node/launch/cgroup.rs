@@ -4,7 +4,8 @@ use flurm_base::{Bounds, CgroupLimits};
 use flurm_conf::CgroupConf;
 use flurm_wire::records::CredentialBody;
 
-use super::gres::{self, DeviceFile, NodeGres};
+use super::devices::Grant;
+use super::gres::{DeviceFile, NodeGres};
 use super::{LocalNode, cpus};
 
 /// A node's cgroup constraints. The default constrains nothing.
@@ -27,18 +28,12 @@ impl CgroupRules {
     }
 }
 
-/// Returns the limits of a batch script and its job.
-pub(super) fn of_batch(local: &LocalNode<'_>, body: &CredentialBody) -> CgroupLimits {
-    // The script runs on the first node of its job.
-    of_extern_step(local, body, 0)
-}
-
 /// Returns the limits of a step and its job. `in_job` is this node's index in the job.
 pub(super) fn of_step(
     local: &LocalNode<'_>,
     body: &CredentialBody,
     in_job: usize,
-    memory_mb: u64,
+    (memory_mb, gres): (u64, &Grant<'_>),
 ) -> CgroupLimits {
     let rules = local.cgroup;
     let job = of_job(local, body, in_job);
@@ -47,19 +42,18 @@ pub(super) fn of_step(
     if rules.conf.constrain_cores {
         part.cpus = cpus::granted_cpus(local, body, in_job, true);
     }
-    part.closed_devices =
-        denied_files(rules, |plugin_id| gres::devices_of_step(body, in_job, plugin_id));
+    part.closed_devices = denied_files(rules, |plugin_id| gres.devices(plugin_id));
     CgroupLimits { job, part }
 }
 
-/// Returns the limits of the extern step, which are those of its job.
-pub(super) fn of_extern_step(
+/// Returns the limits of a batch script or extern step, which are those of its job.
+pub(super) fn of_whole_job(
     local: &LocalNode<'_>,
     body: &CredentialBody,
     in_job: usize,
 ) -> CgroupLimits {
     let job = of_job(local, body, in_job);
-    let devices = |plugin_id| gres::devices_of_job(body, in_job, plugin_id);
+    let devices = |plugin_id| Grant::of_job(body, in_job).devices(plugin_id);
     let part = Bounds { closed_devices: denied_files(local.cgroup, devices), ..job.clone() };
     CgroupLimits { job, part }
 }
@@ -67,12 +61,18 @@ pub(super) fn of_extern_step(
 fn of_job(local: &LocalNode<'_>, body: &CredentialBody, in_job: usize) -> Bounds {
     let rules = local.cgroup;
     let mut bounds = Bounds::default();
-    let memory = u32::try_from(in_job).ok().and_then(|at| body.job_mem_alloc.at(at)).unwrap_or(0);
+    let memory = job_memory_mb(body, in_job);
     rules.conf.hold_memory(&mut bounds, memory, local.node.real_memory_mib);
     if rules.conf.constrain_cores {
         bounds.cpus = cpus::granted_cpus(local, body, in_job, false);
     }
     bounds
+}
+
+/// Returns the job's memory on a node. slurmctld's batch credential lists only the batch host's.
+pub(super) fn job_memory_mb(body: &CredentialBody, in_job: usize) -> u64 {
+    let own = u32::try_from(in_job).ok().and_then(|at| body.job_mem_alloc.at(at));
+    own.or_else(|| body.job_mem_alloc.at(0)).unwrap_or(0)
 }
 
 /// Returns the files of the devices that are not allocated.
@@ -96,7 +96,7 @@ mod tests {
         let text =
             "Name=gpu Type=b File=/dev/b[0-1]\nName=gpu Type=a File=/dev/a0\nName=net Count=2\n";
         let slurm = "GresTypes=gpu,net\nNodeName=n1 Gres=gpu:a:1,gpu:b:2,net:2";
-        let devices = gres::of_text(text, slurm, 0).unwrap().files;
+        let devices = crate::launch::gres::of_text(text, slurm, 0).unwrap().files;
         let short: Vec<(u32, &str)> =
             devices.iter().map(|file| (file.number, file.path.as_str())).collect();
         assert_eq!(short, [(0, "/dev/a0"), (1, "/dev/b0"), (2, "/dev/b1")]);

@@ -2,11 +2,11 @@
 
 use flurm_base::BitSet;
 use flurm_conf::Conf;
-use flurm_wire::NO_VAL16;
-use flurm_wire::records::{CredentialBody, LaunchTasks};
+use flurm_model::shape::task::{BindError, BindRequest, Binding, NodeCpus, bind};
+use flurm_wire::records::{CredentialBody, LaunchTasks, Runs};
+use flurm_wire::{INTERACTIVE_STEP, NO_VAL16};
 
 use super::LocalNode;
-use crate::binding::{BindRequest, Binding, bind};
 
 /// `TaskPluginParam` bits that select a default binding (slurm.h, `CPU_AUTO_BIND_*`).
 const AUTO: [(u64, u32); 3] =
@@ -43,10 +43,9 @@ pub(super) fn granted(body: &CredentialBody, node: usize, of_step: bool) -> (Bit
 
 /// Returns a step's `SLURM_CPUS_ON_NODE` on the job's node with index `node`.
 pub(super) fn step_cpus(local: &LocalNode<'_>, body: &CredentialBody, node: u32) -> u32 {
-    let topology = local.topology;
-    let each = if topology.one_thread { 1 } else { topology.threads_per_core };
-    let (cores, _) = granted(body, node as usize, true);
-    u32::try_from(cores.len()).unwrap_or(u32::MAX).saturating_mul(each).max(1)
+    let (cores, count) = granted(body, node as usize, true);
+    let each = u32::from(local.node.cpus).checked_div(count).unwrap_or(1).max(1);
+    u32::try_from(cores.len()).unwrap_or(u32::MAX).max(1).saturating_mul(each)
 }
 
 /// Returns the kernel CPU IDs of the job's or step's cores on the job's node with index `node`.
@@ -56,61 +55,79 @@ pub(super) fn granted_cpus(
     node: usize,
     of_step: bool,
 ) -> BitSet {
-    let (cores, count) = granted(body, node, of_step);
-    let topology = local.topology;
-    Binding::of_batch(topology, &cores, count).cpus(topology, 0).unwrap_or_default()
+    local.cpus().cpus_of(&granted(body, node, of_step).0)
 }
 
-/// Returns the CPU affinity of a batch script; empty if unbound.
-pub(super) fn of_batch(local: &LocalNode<'_>, body: &CredentialBody) -> BitSet {
+/// Returns the node's CPUs with the job's core specialization.
+fn specialized<'a>(local: &'a LocalNode<'_>, body: &CredentialBody) -> NodeCpus<'a> {
+    let mut cpus = local.cpus();
+    cpus.core_spec = Some(body.job_core_spec).filter(|spec| *spec < NO_VAL16);
+    cpus
+}
+
+/// Returns the CPU affinity of a batch script on the job's node with index `node`; empty if unbound.
+pub(super) fn of_batch(local: &LocalNode<'_>, body: &CredentialBody, node: usize) -> BitSet {
     if !binds(local.conf) {
         return BitSet::new();
     }
-    // The script runs on the first node of its job.
-    granted_cpus(local, body, 0, false)
+    specialized(local, body).cpus_of(&granted(body, node, false).0)
 }
 
-/// Returns a step's binding and each task's CPU affinity (empty if unbound).
+/// Returns the binding that a step asks for, or else that of `TaskPluginParam`.
+fn requested(launch: &LaunchTasks, param: u64) -> Binding {
+    if super::step::uses_whole_job(launch) {
+        return Binding { kind: bind::NONE, list: None };
+    }
+    let mut kind = u32::from(launch.cpu_bind_type);
+    if kind & !bind::VERBOSE == 0 {
+        // srun forwards the default in a field of 16 bits.
+        kind |= u32::try_from(param & 0xffff).unwrap_or(0);
+    }
+    Binding { kind, list: launch.cpu_bind.clone() }
+}
+
+/// Returns a step's binding and each task's CPU affinity (empty if unbound), given this node's
+/// indices in the job and in the step.
 ///
 /// # Errors
-/// A message for the user if `--cpu-bind` cannot be satisfied.
+/// `--cpu-bind` cannot be satisfied.
 pub(super) fn of_step(
     local: &LocalNode<'_>,
     launch: &LaunchTasks,
     body: &CredentialBody,
-    node: usize,
+    (in_job, in_step): (usize, u32),
     tasks: usize,
-) -> Result<(Binding, Vec<BitSet>), String> {
-    let conf = local.conf;
-    let kind = u32::from(launch.cpu_bind_type);
-    if !binds(conf) {
-        return Ok((Binding { kind, list: launch.cpu_bind.clone() }, Vec::new()));
+) -> Result<(Binding, Vec<BitSet>), BindError> {
+    let param = local.conf.number("TaskPluginParam").unwrap_or(0);
+    let asked = requested(launch, param);
+    if !binds(local.conf) || launch.step_id.step_id == INTERACTIVE_STEP {
+        return Ok((asked, Vec::new()));
     }
-    let (cores, cores_said) = granted(body, node, true);
-    let tasks = u32::try_from(tasks).unwrap_or(u32::MAX);
-    let param = conf.number("TaskPluginParam").unwrap_or(0);
-    let named = param & u64::from(bind::TO | bind::NONE | bind::VERBOSE);
-    let usual = if kind == 0 { u32::try_from(named).unwrap_or(0) } else { 0 };
+    let (cores, cores_said) = granted(body, in_job, true);
     let auto = AUTO.iter().find(|(bit, _)| param & bit != 0).map_or(0, |(_, to)| *to);
-    let given = |value: u16| if value == NO_VAL16 || value == u16::MAX { 0 } else { value.into() };
-    let topology = local.topology;
-    let binding = Binding::of_step(
-        topology,
-        &BindRequest {
-            kind: kind | usual,
-            list: launch.cpu_bind.clone(),
-            tasks,
-            cpus_per_task: u32::from(launch.cpus_per_task.max(1)),
-            tasks_per_core: given(launch.ntasks_per_core),
-            tasks_per_socket: given(launch.ntasks_per_socket),
-            threads_per_core: given(launch.threads_per_core),
-            distribution: launch.task_dist,
-            overcommit: launch.flags & crate::step::launch_flags::OVERCOMMIT != 0,
-            cores,
-            cores_said,
-            usual: (auto, conf.select_type_parameters & BLOCKS != 0),
-        },
-    )?;
-    let cpus = (0..tasks).map(|task| binding.cpus(topology, task).unwrap_or_default()).collect();
+    let given = |value: u16| if value >= NO_VAL16 { 0 } else { value.into() };
+    // With `--cpus-per-gpu`, the controller decides the CPUs per task of each node.
+    let of_nodes =
+        Runs { values: launch.cpt_compact_array.clone(), repeats: launch.cpt_compact_reps.clone() };
+    let request = BindRequest {
+        kind: asked.kind,
+        list: asked.list,
+        tasks: u32::try_from(tasks).unwrap_or(u32::MAX),
+        cpus_per_task: of_nodes.at(in_step).unwrap_or(launch.cpus_per_task).max(1).into(),
+        tasks_per_core: given(launch.ntasks_per_core),
+        tasks_per_socket: given(launch.ntasks_per_socket),
+        threads_per_core: given(launch.threads_per_core),
+        distribution: launch.task_dist,
+        overcommit: launch.flags & crate::step::launch_flags::OVERCOMMIT != 0,
+        cores,
+        cores_said,
+        usual: (auto, local.conf.select_type_parameters & BLOCKS != 0),
+    };
+    let binding = Binding::resolve(&specialized(local, body), &request)?;
+    let mut cpus = binding.masks(local.topology, tasks);
+    if binding.kind & bind::VERBOSE != 0 && binding.kind & bind::NONE != 0 {
+        // The report shows the CPUs that an unbound task may use.
+        cpus.fill(local.topology.order.iter().map(|cpu| *cpu as usize).collect());
+    }
     Ok((binding, cpus))
 }

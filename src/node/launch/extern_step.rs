@@ -59,7 +59,7 @@ pub fn extern_step_order(
         binding: Binding::default(),
         cpus: Vec::new(),
         memory_mb,
-        holds: cgroup::of_extern_step(local, body, index),
+        holds: cgroup::of_whole_job(local, body, index),
         task_prolog: None,
         task_epilog: None,
         mpi: Mpi::None,

@@ -1,20 +1,16 @@
-//! A node's GRES, and the devices and environment variables that a credential grants.
+//! A node's GRES: its registration records, device files and GPU variables.
 
-use flurm_base::{AttemptId, BitSet};
 use flurm_conf::{Detect, GresLine, NodeConf};
+use flurm_model::shape::task::{Device, DeviceKind, DeviceShare, NodeCpus};
 use flurm_model::{GresFound, GresPart, is_shared_gres};
 use flurm_wire::launch_fields::{
     GRES_CONF_HAS_FILE, GRES_CONF_ONE_SHARING, GRES_CONF_SHARED, gres_plugin_id,
 };
-use flurm_wire::records::{CredentialBody, GresNodeConfig, GresNodeRecord, LaunchTasks};
-use flurm_wire::{Bits, Mem, Release, Wire};
+use flurm_wire::records::{GresNodeConfig, GresNodeRecord};
+use flurm_wire::{Mem, Release, Wire};
 
-use super::LocalNode;
-use crate::access::index_in;
-use crate::binding::{Binding, Topology};
-use crate::devices::{DeviceBinding, TaskDevices, said};
+use crate::binding::Topology;
 use crate::gpus::{self, Gpu};
-use crate::programs::JobFacts;
 
 /// GRES name of GPUs.
 const GPU: &str = "gpu";
@@ -44,7 +40,7 @@ pub struct NodeGres {
     /// Devices, indexed as the controllers index them.
     parts: Vec<GresPart>,
     pub(super) files: Vec<DeviceFile>,
-    /// Enabled entries of [`GPU_VARIABLES`].
+    /// Enabled entries of [`GPU_VARIABLES`]; none on a node without GPUs.
     variables: Vec<&'static str>,
     /// The driver's number of each GPU, by device index; empty if they are the same.
     driver_numbers: Vec<usize>,
@@ -125,7 +121,10 @@ impl NodeGres {
         };
         // Controllers number devices in the order of slurm.conf.
         lines.sort_by_key(index);
-        let mut all = Self { variables: variables_of(&lines), ..Self::default() };
+        let mut all = Self::default();
+        if configured.iter().any(|part| part.name == GPU) {
+            all.variables = variables_of(&lines);
+        }
         for line in lines.iter().filter(|line| !is_shared_gres(&line.name)) {
             all.records.push(record(line, node, line.count, 0));
             all.add_files(line);
@@ -224,80 +223,28 @@ impl NodeGres {
         Ok(())
     }
 
-    /// Returns the count of a shared GRES on one device.
-    fn amount(&self, name: &str, number: u32) -> u64 {
-        let devices = self.parts.iter().filter(|part| part.name == name).flat_map(|p| &p.devices);
-        devices.filter(|device| device.number == number).map(|device| device.amount).sum()
+    /// Returns the driver's number of the device with this index.
+    pub(super) fn driver_number(&self, kind: DeviceKind, index: u32) -> usize {
+        let number = self.driver_numbers.get(index as usize).filter(|_| kind != DeviceKind::Nic);
+        number.copied().unwrap_or(index as usize)
     }
 
-    /// Returns the GPU variables of a job or step.
-    fn variables(&self, own: &str, count: u64, devices: &[u32], constrained: bool) -> Vec<String> {
-        let mut all = vec![format!("SLURM_GPUS_ON_NODE={count}")];
-        if !devices.is_empty() {
-            let indices: Vec<usize> = (0..devices.len()).collect();
-            all.extend(self.visible(own, devices, &indices, constrained));
+    /// Returns the node's devices of the GRES `name`, with nothing allocated.
+    pub(super) fn share(&self, kind: DeviceKind, name: &str, cpus: &NodeCpus<'_>) -> DeviceShare {
+        let mut share = DeviceShare::new(kind);
+        share.gpu_variables.clone_from(&self.variables);
+        let files = self.files.iter().filter(|file| file.plugin_id == gres_plugin_id(name));
+        for found in self.parts.iter().filter(|part| part.name == name).flat_map(|it| &it.devices) {
+            let file = files.clone().find(|file| file.number == found.number);
+            let digits = file.and_then(|it| it.path.rsplit(|c: char| !c.is_ascii_digit()).next());
+            let mut device = Device::default();
+            device.cpus = cpus.cpus_of(&found.near);
+            device.capacity = found.amount;
+            device.file_number = digits.and_then(|digits| digits.parse().ok()).unwrap_or(0);
+            share.installed.insert(self.driver_number(kind, found.number), device);
         }
-        all
+        share
     }
-
-    /// Returns the variables that expose the given indices of `devices`.
-    fn visible(
-        &self,
-        own: &str,
-        devices: &[u32],
-        indices: &[usize],
-        constrained: bool,
-    ) -> Vec<String> {
-        let number = |device: &u32| {
-            let index = *device as usize;
-            self.driver_numbers.get(index).copied().unwrap_or(index)
-        };
-        let numbers = indices.iter().map(|at| number(&devices[*at]));
-        // In a device cgroup, the driver counts only the accessible GPUs.
-        let rank = |own: usize| devices.iter().filter(|other| number(other) < own).count();
-        let known = list(numbers.clone().map(|number| number.to_string()));
-        let seen = if constrained {
-            list(numbers.map(|own| rank(own).to_string()))
-        } else {
-            known.clone()
-        };
-        let seen = self.variables.iter().map(|name| format!("{name}={seen}"));
-        std::iter::once(format!("{own}={known}")).chain(seen).collect()
-    }
-
-    /// Returns the GRES variables for a credential's allocation on one node. `own` is
-    /// `SLURM_JOB_GPUS` or `SLURM_STEP_GPUS`; `constrained` renumbers devices from 0.
-    fn entries<'a>(
-        &self,
-        own: &str,
-        states: impl Iterator<Item = State<'a>> + Clone,
-        node: usize,
-        constrained: bool,
-    ) -> Vec<String> {
-        let mut all = Vec::new();
-        for name in [GPU, "mps", "shard"] {
-            let allocation = allocation(states.clone(), node, gres_plugin_id(name));
-            if allocation.count == 0 {
-                continue;
-            }
-            let gpus = if name == GPU { allocation.count } else { allocation.devices.len() as u64 };
-            all.extend(self.variables(own, gpus, &allocation.devices, constrained));
-            if name == "shard" {
-                all.push(format!("SLURM_SHARDS_ON_NODE={}", allocation.count));
-            }
-            if name == "mps" {
-                let whole =
-                    allocation.devices.first().map_or(0, |device| self.amount(name, *device));
-                let percent = (allocation.count * 100).checked_div(whole).unwrap_or(0).max(1);
-                all.push(format!("CUDA_MPS_ACTIVE_THREAD_PERCENTAGE={percent}"));
-            }
-        }
-        all
-    }
-}
-
-fn list(entries: impl Iterator<Item = String>) -> String {
-    entries.collect::<Vec<_>>().join(",")
 }
 
 fn named(name: &str) -> GresLine {
@@ -322,144 +269,6 @@ fn variables_of(lines: &[GresLine]) -> Vec<&'static str> {
     let chosen = GPU_VARIABLES.iter().filter(|(_, flag)| gpus().any(|line| line.has(flag)));
     let chosen: Vec<&str> = chosen.map(|(name, _)| *name).collect();
     if chosen.is_empty() { GPU_VARIABLES.map(|(name, _)| name).to_vec() } else { chosen }
-}
-
-/// Allocation of one GRES on one node.
-struct Allocation {
-    count: u64,
-    devices: Vec<u32>,
-}
-
-/// One GRES in a credential: plugin ID, counts by node, device bitmaps by node.
-type State<'a> = (u32, Option<&'a Vec<u64>>, Option<&'a Vec<Option<Bits>>>);
-
-/// Sums the allocation of one GRES on the job's node with index `node`.
-fn allocation<'a>(
-    states: impl Iterator<Item = State<'a>>,
-    node: usize,
-    plugin_id: u32,
-) -> Allocation {
-    let mut allocation = Allocation { count: 0, devices: Vec::new() };
-    for (_, counts, bits) in states.filter(|(id, ..)| *id == plugin_id) {
-        let count = counts.and_then(|counts| counts.get(node)).copied().unwrap_or(0);
-        allocation.count = allocation.count.saturating_add(count);
-        let bits = bits.and_then(|bits| bits.get(node)).and_then(Option::as_ref);
-        allocation.devices.extend(bits.into_iter().flat_map(Bits::iter));
-    }
-    allocation.devices.sort_unstable();
-    if flurm_base::planted::is("host_numbers_devices_anew") {
-        allocation.devices = (0..).take(allocation.devices.len()).collect();
-    }
-    allocation
-}
-
-fn states_of_job(body: &CredentialBody) -> impl Iterator<Item = State<'_>> + Clone {
-    body.job_gres_list.iter().map(|state| {
-        let nodes = &state.nodes;
-        (state.plugin_id, nodes.gres_cnt_node_alloc.as_ref(), nodes.gres_bit_alloc.as_ref())
-    })
-}
-
-fn states_of_step(body: &CredentialBody) -> impl Iterator<Item = State<'_>> + Clone {
-    body.step_gres_list.iter().map(|state| {
-        let nodes = &state.nodes;
-        (state.plugin_id, nodes.gres_cnt_node_alloc.as_ref(), nodes.gres_bit_alloc.as_ref())
-    })
-}
-
-/// Returns the allocated devices of one GRES. A share of a GPU gives access to that GPU.
-fn devices<'a>(
-    states: impl Iterator<Item = State<'a>> + Clone,
-    node: usize,
-    plugin_id: u32,
-) -> Vec<u32> {
-    let of = |id: u32| allocation(states.clone(), node, id).devices;
-    let mut all = of(plugin_id);
-    if plugin_id == gres_plugin_id(GPU) {
-        all.extend(["mps", "shard"].into_iter().flat_map(|name| of(gres_plugin_id(name))));
-    }
-    all
-}
-
-/// Returns a job's devices of one GRES on one of its nodes.
-pub(super) fn devices_of_job(body: &CredentialBody, node: usize, plugin_id: u32) -> Vec<u32> {
-    devices(states_of_job(body), node, plugin_id)
-}
-
-/// Returns a step's devices of one GRES on one of its job's nodes.
-pub(super) fn devices_of_step(body: &CredentialBody, node: usize, plugin_id: u32) -> Vec<u32> {
-    devices(states_of_step(body), node, plugin_id)
-}
-
-/// Returns the GRES variables of a batch script.
-pub(super) fn of_job(local: &LocalNode<'_>, body: &CredentialBody, node: usize) -> Vec<String> {
-    let constrained = local.cgroup.constrains_devices();
-    local.gres.entries("SLURM_JOB_GPUS", states_of_job(body), node, constrained)
-}
-
-/// Returns the job attributes for `Prolog` and `Epilog`. GPUs keep their node-wide indices, because
-/// these programs see all devices.
-pub fn job_facts(
-    local: &LocalNode<'_>,
-    body: &CredentialBody,
-    attempt: AttemptId,
-    work_dir: &str,
-) -> JobFacts {
-    let mut facts = JobFacts::of(body, attempt, work_dir);
-    let index = index_in(body.job_hostlist.as_deref(), &local.node.name);
-    let entries =
-        local.gres.entries("SLURM_JOB_GPUS", states_of_job(body), index.unwrap_or(0), false);
-    let entries = entries.iter().filter_map(|entry| entry.split_once('='));
-    let entries = entries.filter(|(key, _)| *key != "SLURM_GPUS_ON_NODE");
-    facts.named.extend(entries.map(|(key, value)| (key.to_owned(), value.to_owned())));
-    facts
-}
-
-/// Returns the GRES variables of a step.
-pub(super) fn of_step(local: &LocalNode<'_>, body: &CredentialBody, node: usize) -> Vec<String> {
-    let constrained = local.cgroup.constrains_devices();
-    local.gres.entries("SLURM_STEP_GPUS", states_of_step(body), node, constrained)
-}
-
-/// Returns each task's GPU binding; empty if all see the same GPUs. `cpus` holds each task's CPU
-/// affinity and is empty if they are unbound.
-pub(super) fn of_tasks(
-    local: &LocalNode<'_>,
-    launch: &LaunchTasks,
-    body: &CredentialBody,
-    node: usize,
-    (tasks, cpus): (usize, &[BitSet]),
-) -> Vec<TaskDevices> {
-    let binding = DeviceBinding::of(launch.accel_bind_type, launch.tres_bind.as_deref());
-    let devices = devices_of_step(body, node, gres_plugin_id(GPU));
-    let (gres, constrained) = (local.gres, local.cgroup.constrains_devices());
-    let topology = local.topology;
-    let count = topology.sockets * topology.cores_per_socket;
-    let near = |device: u32| -> BitSet {
-        let all = gres.parts.iter().filter(|part| part.name == GPU).flat_map(|p| &p.devices);
-        let mut cores = BitSet::new();
-        all.filter(|one| one.number == device).for_each(|one| cores.union_with(&one.near));
-        Binding::of_batch(topology, &cores, count).cpus(topology, 0).unwrap_or_default()
-    };
-    let near: Vec<(u32, BitSet)> = devices.iter().map(|device| (*device, near(*device))).collect();
-    let of_task = |task: usize| {
-        let own = cpus.get(task).filter(|own| !own.is_empty());
-        let is_near = |device: u32| {
-            let near = near.iter().find(|(one, _)| *one == device).map(|(_, near)| near);
-            let near = near.filter(|near| !near.is_empty());
-            own.is_none_or(|own| near.is_none_or(|near| near.intersects(own)))
-        };
-        let indices = binding.pick(&devices, is_near, task, constrained)?;
-        let variables = gres.visible("SLURM_STEP_GPUS", &devices, &indices, constrained);
-        let usable: Vec<u32> = indices.iter().map(|at| devices[*at]).collect();
-        let seen = variables.get(1).and_then(|entry| entry.split_once('=')).map_or("", |(_, s)| s);
-        let said = binding.is_verbose.then(|| said(&usable, &devices, seen));
-        Some(TaskDevices { variables, said })
-    };
-    if devices.is_empty() {
-        return Vec::new();
-    }
-    (0..tasks).map_while(of_task).collect()
 }
 
 /// Builds a node's GRES from the text of gres.conf and slurm.conf.
@@ -489,6 +298,11 @@ mod tests {
             .collect()
     }
 
+    fn shards_on(gres: &NodeGres, gpu: u32) -> u64 {
+        let devices = gres.parts.iter().filter(|it| it.name == "shard").flat_map(|it| &it.devices);
+        devices.filter(|device| device.number == gpu).map(|device| device.amount).sum()
+    }
+
     #[test]
     fn slurm_conf_supplies_gres_missing_from_gres_conf() {
         let text = "NodeName=n1 Name=gpu Type=tesla File=/dev/nvidia[0-1]\n";
@@ -506,21 +320,13 @@ mod tests {
         let even = of_text(gpus, slurm, 0).unwrap();
         let expected = [("gpu", 2, GRES_CONF_HAS_FILE), ("shard", 2, shared), ("shard", 3, shared)];
         assert_eq!(short(&even), expected);
-        assert_eq!(even.amount("shard", 1), 3);
+        assert_eq!(shards_on(&even, 1), 3);
         let named = format!("{gpus}Name=shard Count=5 File=/dev/x1\n");
-        assert_eq!(of_text(&named, slurm, 0).unwrap().amount("shard", 0), 0);
+        assert_eq!(shards_on(&of_text(&named, slurm, 0).unwrap(), 0), 0);
         assert!(of_text("", slurm, 0).unwrap_err().to_string().contains("shard"));
         let body = slurm.replace("shard:5", "mps:200");
         let mps = of_text(gpus, &body, 0).unwrap();
         assert_eq!(mps.records[1].config_flags, shared | GRES_CONF_ONE_SHARING);
-        let (counts, bits) = (vec![25], vec![Some(Bits::from_indices(2, [1]))]);
-        let state: State<'_> = (gres_plugin_id("mps"), Some(&counts), Some(&bits));
-        let entries = mps.entries("SLURM_JOB_GPUS", std::iter::once(state), 0, false);
-        assert!(
-            entries.contains(&"CUDA_MPS_ACTIVE_THREAD_PERCENTAGE=25".to_owned()),
-            "{entries:?}"
-        );
-        assert!(entries.contains(&"CUDA_VISIBLE_DEVICES=1".to_owned()), "{entries:?}");
     }
 
     #[test]
@@ -530,27 +336,12 @@ mod tests {
         let gres =
             gres.numbered_as(&gpus::of_lines("a|/dev/nvidia0\nb|/dev/nvidia1\na|/dev/nvidia2"));
         // Device 0 is the GPU of type b.
-        let of_b = |constrained| gres.visible("OWN", &[0, 1], &[0], constrained)[..2].join(" ");
-        assert_eq!(of_b(false), "OWN=1 CUDA_VISIBLE_DEVICES=1");
-        assert_eq!(of_b(true), "OWN=1 CUDA_VISIBLE_DEVICES=1");
-        assert_eq!(gres.visible("OWN", &[0, 2], &[0], true)[1], "CUDA_VISIBLE_DEVICES=0");
+        assert_eq!([0, 1, 2].map(|index| gres.driver_number(DeviceKind::Gpu, index)), [1, 0, 2]);
     }
 
     #[test]
-    fn variables_name_the_devices() {
-        let gres = NodeGres { variables: variables_of(&[]), ..NodeGres::default() };
-        let said = gres.variables("SLURM_JOB_GPUS", 2, &[0, 2], false);
-        assert_eq!(
-            said[..3],
-            ["SLURM_GPUS_ON_NODE=2", "SLURM_JOB_GPUS=0,2", "CUDA_VISIBLE_DEVICES=0,2",]
-        );
-        let constrained = gres.variables("SLURM_JOB_GPUS", 2, &[0, 2], true);
-        assert_eq!(constrained[1..3], ["SLURM_JOB_GPUS=0,2", "CUDA_VISIBLE_DEVICES=0,1"]);
-        assert_eq!(gres.variables("SLURM_JOB_GPUS", 2, &[], false), ["SLURM_GPUS_ON_NODE=2"]);
-        let before = ["A=1".to_owned(), "CUDA_VISIBLE_DEVICES=9".to_owned()];
-        let after =
-            crate::launch::with_overrides(&before, vec!["CUDA_VISIBLE_DEVICES=0".to_owned()]);
-        assert_eq!(after, ["A=1", "CUDA_VISIBLE_DEVICES=0"]);
+    fn flags_select_the_vendor_variables() {
+        assert_eq!(variables_of(&[named(GPU)]).len(), GPU_VARIABLES.len());
         let amd = GresLine { flags: vec!["amd_gpu_env".into()], ..named(GPU) };
         assert_eq!(variables_of(&[amd]), ["ROCR_VISIBLE_DEVICES"]);
     }

@@ -6,19 +6,20 @@ use std::collections::BTreeMap;
 
 use flurm_base::BitSet;
 use flurm_conf::Conf;
+use flurm_model::shape::task::{Variables, mask_of, short_mask};
 use flurm_wire::INTERACTIVE_STEP;
 use flurm_wire::records::LaunchTasks;
 
-use crate::binding::{mask_of, short_mask};
 use crate::step::StepOrder;
 
 // slurm.h, `MEM_BIND_*`.
 const VERBOSE: u16 = 0x01;
+const NONE: u16 = 0x02;
 const SORT: u16 = 0x40;
 const PREFER: u16 = 0x80;
 /// Each kind's bit, its keyword, and its name in the verbose report.
 const KINDS: [(Kind, u16, &str, &str); 5] = [
-    (Kind::None, 0x02, "none", "NONE"),
+    (Kind::None, NONE, "none", "NONE"),
     (Kind::Rank, 0x04, "rank", "RANK"),
     (Kind::Map, 0x08, "map_mem:", "MAP"),
     (Kind::Mask, 0x10, "mask_mem:", "MASK"),
@@ -34,26 +35,26 @@ enum Kind {
     Local,
 }
 
-/// Returns the `SLURM_MEM_BIND*` variables of a step.
-pub(super) fn variables(launch: &LaunchTasks) -> Vec<String> {
-    let bits = launch.mem_bind_type;
+/// Sets the `SLURM_MEM_BIND*` variables of a step.
+pub(super) fn export(launch: &LaunchTasks, variables: &mut Variables) {
+    let (bits, list) = match super::step::uses_whole_job(launch) {
+        true => (NONE, ""),
+        false => (launch.mem_bind_type, launch.mem_bind.as_deref().unwrap_or_default()),
+    };
     if bits == 0 || launch.step_id.step_id == INTERACTIVE_STEP {
-        return Vec::new();
+        return;
     }
     let verbose = if bits & VERBOSE != 0 { "verbose" } else { "quiet" };
     let kind = KINDS.iter().find(|(_, bit, ..)| bits & bit != 0).map_or("", |(_, _, word, _)| word);
-    let list = launch.mem_bind.as_deref().unwrap_or_default();
     let prefer = if bits & PREFER != 0 { ",prefer" } else { "" };
     let rest = if kind.is_empty() { String::new() } else { format!(",{kind}{list}") };
-    let mut entries = vec![
-        format!("SLURM_MEM_BIND={verbose}{prefer}{rest}"),
-        format!("SLURM_MEM_BIND_LIST={list}"),
-        format!("SLURM_MEM_BIND_TYPE={kind}"),
-        format!("SLURM_MEM_BIND_VERBOSE={verbose}"),
-    ];
-    entries.extend((bits & PREFER != 0).then(|| "SLURM_MEM_BIND_PREFER=prefer".to_owned()));
-    entries.extend((bits & SORT != 0).then(|| "SLURM_MEM_BIND_SORT=sort".to_owned()));
-    entries
+    variables.set("SLURM_MEM_BIND", format!("{verbose}{prefer}{rest}"));
+    variables.set("SLURM_MEM_BIND_LIST", list);
+    variables.set("SLURM_MEM_BIND_TYPE", kind);
+    variables.set("SLURM_MEM_BIND_VERBOSE", verbose);
+    variables.unset("SLURM_MEM_BIND_PREFER");
+    variables.set_some("SLURM_MEM_BIND_PREFER", (bits & PREFER != 0).then_some("prefer"));
+    variables.set_some("SLURM_MEM_BIND_SORT", (bits & SORT != 0).then_some("sort"));
 }
 
 /// The memory binding of a step.

@@ -6,6 +6,7 @@
 mod batch;
 mod cgroup;
 mod cpus;
+mod devices;
 mod environment;
 mod extern_step;
 mod gres;
@@ -17,13 +18,15 @@ mod tests;
 mod unallocated;
 
 use flurm_conf::{Conf, NodeConf};
+use flurm_model::shape::task::{BindError, NodeCpus};
 use flurm_wire::Errno;
 
 pub use self::batch::batch_order;
 pub use self::cgroup::CgroupRules;
+pub use self::devices::job_facts;
 pub use self::environment::with_overrides;
 pub use self::extern_step::extern_step_order;
-pub use self::gres::{NodeGres, SharedGresError, add_detected_gpus, job_facts};
+pub use self::gres::{NodeGres, SharedGresError, add_detected_gpus};
 pub use self::memory::MemoryBinding;
 pub use self::spank::SpankOrder;
 pub use self::step::{StepRequest, check_supported, step_order};
@@ -41,7 +44,7 @@ pub struct LocalNode<'a> {
     pub node: &'a NodeConf,
     /// The machine's host name.
     pub hostname: &'a str,
-    /// CPU topology.
+    /// The machine's CPU topology; see [`crate::machine::topology`].
     pub topology: &'a Topology,
     /// Generic resources.
     pub gres: &'a NodeGres,
@@ -49,6 +52,12 @@ pub struct LocalNode<'a> {
     pub cgroup: &'a CgroupRules,
     /// Position in the network topology.
     pub address: &'a NodeAddress,
+}
+
+impl LocalNode<'_> {
+    fn cpus(&self) -> NodeCpus<'_> {
+        NodeCpus::new(self.topology, self.node)
+    }
 }
 
 /// Reason to refuse a launch.
@@ -74,11 +83,15 @@ pub enum LaunchError {
 impl LaunchError {
     /// Returns the errno for the reply.
     pub const fn errno(&self) -> Errno {
+        const TOO_FEW_CPUS: &[u8] = BindError::TOO_FEW_CPUS.as_bytes();
         match self {
             Self::Credential(_) | Self::NoTasks => Errno::ESLURMD_INVALID_JOB_CREDENTIAL,
             Self::Unsupported(_) => Errno::ESLURM_NOT_SUPPORTED,
             Self::MpiPlugin(_) => Errno::SLURM_MPI_PLUGIN_NAME_INVALID,
-            Self::CpuBind(_) => Errno::ESLURMD_CPU_BIND_ERROR,
+            Self::CpuBind(text) => match text.as_bytes() {
+                TOO_FEW_CPUS => Errno::ESLURMD_CPU_LAYOUT_ERROR,
+                _ => Errno::ESLURMD_CPU_BIND_ERROR,
+            },
         }
     }
 }

@@ -6,9 +6,10 @@ use flurm_base::hostlist::Hostlist;
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_wire::launch_fields::attempt_of;
 use flurm_wire::records::{Credential, CredentialBody, LaunchTasks};
-use flurm_wire::{NO_VAL, Release};
+use flurm_wire::{INTERACTIVE_STEP, NO_VAL, Release};
 
-use super::{LaunchError, LocalNode, cgroup, cpus, environment, gres, memory};
+use super::devices::{self, Grant};
+use super::{LaunchError, LocalNode, cgroup, cpus, environment};
 use crate::access::{Caller, check_step_credential, index_in};
 use crate::batch::OPEN_MODE_APPEND;
 use crate::step::{HetOffsets, Mpi, StepOrder, launch_flags};
@@ -48,7 +49,7 @@ pub fn check_supported(launch: &LaunchTasks) -> Result<(), LaunchError> {
 /// The node daemon adds only the paths of broadcast files and the forwarded X11 display.
 ///
 /// # Errors
-/// The credential does not allow the launch, or `--mpi` or `--cpu-bind` cannot be satisfied.
+/// The credential does not allow the launch, or `--mpi` or a binding cannot be satisfied.
 pub fn step_order(
     local: &LocalNode<'_>,
     request: StepRequest<'_>,
@@ -62,16 +63,12 @@ pub fn step_order(
     let tasks = launch.tasks.get(in_step).ok_or(LaunchError::NoTasks)?.global_task_ids.clone();
     let node_id = u32::try_from(in_step).unwrap_or(u32::MAX);
     let memory_mb = body.step_mem_alloc.at(node_id).unwrap_or(0);
-    let (binding, cpus) =
-        cpus::of_step(local, launch, body, in_job, tasks.len()).map_err(LaunchError::CpuBind)?;
-    let devices = gres::of_tasks(local, launch, body, in_job, (tasks.len(), &cpus));
+    let (binding, cpus) = cpus::of_step(local, launch, body, (in_job, node_id), tasks.len())
+        .map_err(|error| LaunchError::CpuBind(error.to_string()))?;
     let ends_together = oom_kills_step(local, launch, release);
-    let mut own = gres::of_step(local, body, in_job);
-    own.extend(environment::of_step(release, body, ends_together));
-    own.extend(memory::variables(launch));
-    // The step daemon reads its sampling interval from here.
-    let frequency = launch.acctg_freq.as_deref().filter(|text| !text.is_empty());
-    own.extend(frequency.map(|text| format!("SLURM_ACCTG_FREQ={text}")));
+    let mut variables = environment::of_step(local, request, ends_together);
+    let devices = devices::of_step(local, request, in_job, (tasks.len(), &cpus), &mut variables)?;
+    let gres = Grant::of_launch(launch, body, in_job);
     Ok(StepOrder {
         job: JobId(body.step_id.job_id),
         attempt: AttemptId(attempt_of(body)),
@@ -88,7 +85,7 @@ pub fn step_order(
         cpus_on_node: cpus::step_cpus(local, body, u32::try_from(in_job).unwrap_or(u32::MAX)),
         partition: body.job_partition.name.clone().unwrap_or_default(),
         argv: launch.argv.clone(),
-        environment: environment::with_overrides(&launch.env, own),
+        environment: variables.applied_to(&launch.env),
         work_dir: launch.cwd.clone().unwrap_or_else(|| "/tmp".into()),
         flags: launch.flags,
         files: [launch.ifname.clone(), launch.ofname.clone(), launch.efname.clone()],
@@ -104,7 +101,7 @@ pub fn step_order(
         binding,
         cpus,
         memory_mb,
-        holds: cgroup::of_step(local, body, in_job, memory_mb),
+        holds: cgroup::of_step(local, body, in_job, (memory_mb, &gres)),
         task_prolog: launch.task_prolog.clone(),
         task_epilog: launch.task_epilog.clone(),
         mpi,
@@ -116,6 +113,13 @@ pub fn step_order(
         ends_together,
         log_level: log_level(launch, release),
     })
+}
+
+/// Whether the step is a shell or an MPI launcher's daemon, which starts processes itself. It has
+/// the job's devices, and ignores `--cpu-bind` and `--mem-bind`.
+pub(super) const fn uses_whole_job(launch: &LaunchTasks) -> bool {
+    launch.step_id.step_id == INTERACTIVE_STEP
+        || launch.flags & launch_flags::EXTERNAL_LAUNCHER != 0
 }
 
 /// Returns the key that srun expects on I/O connections: the credential's signature or token.
@@ -131,6 +135,7 @@ fn io_key(launch: &LaunchTasks, client: Release) -> Option<String> {
 /// Maps the MPI plugin ID (`interfaces/mpi.h`). The error is the name of an unsupported plugin.
 fn mpi(launch: &LaunchTasks, body: &CredentialBody) -> Result<Mpi, &'static str> {
     match launch.mpi_plugin_id {
+        _ if launch.step_id.step_id == INTERACTIVE_STEP => Ok(Mpi::None),
         // Releases since 23.11 leave mpi/none out.
         101 | NO_VAL => Ok(Mpi::None),
         102 => Ok(Mpi::Pmi2),
@@ -163,10 +168,11 @@ fn log_level(launch: &LaunchTasks, client: Release) -> u16 {
     }
 }
 
-/// Returns the component's offsets if the step is heterogeneous.
+/// Returns the component's offsets if the step is heterogeneous. Its job need not be.
 fn het_offsets(launch: &LaunchTasks) -> Option<HetOffsets> {
     let given = |value: u32| Some(value).filter(|value| *value != NO_VAL);
-    let job = given(launch.het_job_id).filter(|job| *job != 0)?;
+    let job = given(launch.het_job_id).filter(|job| *job != 0);
+    let job = job.or(given(launch.het_job_task_offset).map(|_| launch.step_id.job_id))?;
     Some(HetOffsets {
         job: JobId(job),
         nodes_before: given(launch.het_job_node_offset).unwrap_or(0),

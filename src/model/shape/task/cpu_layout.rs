@@ -3,7 +3,7 @@
 
 use flurm_base::BitSet;
 
-use crate::binding::{Topology, bind};
+use super::{BindRequest, NodeCpus, Topology, bind};
 
 /// Node and socket fields of a distribution (slurm.h, `SLURM_DIST_NODESOCKMASK`).
 const DIST_PARTS: u32 = 0xf0ff;
@@ -14,40 +14,47 @@ const DIST_PLANE: u32 = 4;
 
 /// Layout constraints; 0 means unlimited.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Layout {
-    pub(crate) kind: u32,
-    pub(crate) tasks: u32,
-    pub(crate) cpus_per_task: u32,
-    pub(crate) tasks_per_core: u32,
-    pub(crate) tasks_per_socket: u32,
-    pub(crate) threads_per_core: u32,
-    pub(crate) distribution: u32,
-    /// Use block distribution by default.
-    pub(crate) in_blocks: bool,
+struct Layout {
+    kind: u32,
+    tasks: u32,
+    cpus_per_task: u32,
+    tasks_per_core: u32,
+    tasks_per_socket: u32,
+    threads_per_core: u32,
 }
 
-/// Returns the abstract CPU IDs of each task; `None` if there are too few CPUs.
-pub(crate) fn lay_out(
-    topology: &Topology,
-    layout: &Layout,
+/// Returns the abstract CPU IDs of each task, bound to the unit in `kind`; `None` if there are too
+/// few CPUs.
+pub(super) fn lay_out(
+    node: &NodeCpus<'_>,
+    request: &BindRequest,
+    kind: u32,
     granted: &BitSet,
 ) -> Option<Vec<BitSet>> {
-    let count = u32::try_from(granted.len()).unwrap_or(u32::MAX);
-    let threads = topology.threads_per_core.max(1);
-    let mut layout = Layout { cpus_per_task: layout.cpus_per_task.max(1), ..*layout };
-    if let Some(each) = threads.checked_div(layout.threads_per_core)
-        && count < layout.cpus_per_task.saturating_mul(each)
+    let topology = node.machine;
+    let cpus_per_task = request.cpus_per_task.max(1);
+    let threads_per_core = request.threads_per_core.max(u32::from(kind & bind::ONE_THREAD != 0));
+    // One task must fit with the threads that it leaves idle, if the machine has these threads.
+    if let Some(each) = node.threads().checked_div(threads_per_core as usize)
+        && node.threads() <= topology.threads_per_core as usize
+        && granted.len() < each.saturating_mul(cpus_per_task as usize)
     {
         return None;
     }
-    if layout.tasks == 0 || count < layout.tasks {
-        return None;
-    }
-    layout.cpus_per_task = layout.cpus_per_task.min(count / layout.tasks);
-    let full = layout.distribution & DIST_SOCKETS == DIST_SOCKETS_FULL;
-    let blocks = match layout.distribution & DIST_SOCKETS {
-        _ if layout.distribution & DIST_PARTS == DIST_PLANE => true,
-        0 => layout.in_blocks,
+    let count = u32::try_from(granted.len()).unwrap_or(u32::MAX);
+    let most = count.checked_div(request.tasks).filter(|most| *most > 0)?;
+    let layout = Layout {
+        kind,
+        tasks: request.tasks,
+        cpus_per_task: cpus_per_task.min(most),
+        tasks_per_core: request.tasks_per_core,
+        tasks_per_socket: request.tasks_per_socket,
+        threads_per_core,
+    };
+    let full = request.distribution & DIST_SOCKETS == DIST_SOCKETS_FULL;
+    let blocks = match request.distribution & DIST_SOCKETS {
+        _ if request.distribution & DIST_PARTS == DIST_PLANE => true,
+        0 => request.usual.1,
         sockets => sockets == DIST_SOCKETS_BLOCK,
     };
     let mut table = Table::new(topology, layout, granted);

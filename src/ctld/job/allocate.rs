@@ -134,7 +134,8 @@ impl ViewContext<'_> {
             (!shares.is_empty()).then(|| self.host_list(shares.iter().map(|share| &share.node)));
         // Clients before 26.05 compute this themselves.
         let tasks = (spec.client_release >= Release::V26_05.version() && !shares.is_empty())
-            .then(|| crate::job::het::compressed(shares.iter().map(|share| share.tasks)));
+            .then(|| self.tasks_per_node(job))
+            .flatten();
         let mut allocation = Allocation {
             account: spec.account.clone(),
             environment: tasks.map(|n| format!("SLURM_TASKS_PER_NODE={n}")).into_iter().collect(),

@@ -170,8 +170,7 @@ impl ViewContext<'_> {
     fn component_variables(&self, job: &Job) -> Vec<(&'static str, String)> {
         let spec = &job.spec;
         let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
-        let cpus = compressed(shares.iter().map(|share| share.cpus));
-        let tasks = compressed(shares.iter().map(|share| share.tasks));
+        let cpus = compressed(self.usable_cpus(job).into_iter());
         let nodes = self.host_list(shares.iter().map(|share| &share.node));
         let (per_cpu, per_node) = match spec.size.memory {
             Some(Memory::PerCpu(mb)) => (Some(mb), None),
@@ -190,7 +189,7 @@ impl ViewContext<'_> {
             ("SLURM_JOB_RESERVATION", spec.requests.reservation_text()),
             ("SLURM_MEM_PER_CPU", per_cpu.map(|mb| mb.to_string())),
             ("SLURM_MEM_PER_NODE", per_node.map(|mb| mb.to_string())),
-            ("SLURM_TASKS_PER_NODE", Some(tasks)),
+            ("SLURM_TASKS_PER_NODE", self.tasks_per_node(job)),
         ];
         variables.into_iter().filter_map(|(name, value)| Some(name).zip(value)).collect()
     }

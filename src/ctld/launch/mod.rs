@@ -110,11 +110,16 @@ impl ViewContext<'_> {
     pub(crate) fn tasks_per_node(&self, job: &Job) -> Option<String> {
         let shares = &job.allocation.as_ref()?.shares;
         let nodes: Vec<NodeName> = shares.iter().map(|share| share.node.clone()).collect();
+        let counts = task::tasks_per_node(&job.spec, &nodes, &self.usable_cpus(job), false)?;
+        Some(crate::job::het::compressed(counts.into_iter()))
+    }
+
+    /// Returns the counts of a job's `SLURM_JOB_CPUS_PER_NODE`.
+    pub(crate) fn usable_cpus(&self, job: &Job) -> Vec<u32> {
+        let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
         let Runs { values, repeats } = self.cpu_runs(job, shares);
         let runs = values.into_iter().zip(repeats);
-        let cpus = runs.flat_map(|(cpus, nodes)| (0..nodes).map(move |_| u32::from(cpus)));
-        let counts = task::tasks_per_node(&job.spec, &nodes, &cpus.collect::<Vec<_>>(), false)?;
-        Some(crate::job::het::compressed(counts.into_iter()))
+        runs.flat_map(|(cpus, nodes)| (0..nodes).map(move |_| u32::from(cpus))).collect()
     }
 
     pub(crate) fn credential(

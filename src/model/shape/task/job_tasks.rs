@@ -1,10 +1,9 @@
 //! A job's `SLURM_TASKS_PER_NODE`, by which mpirun places its ranks.
 
 use crate::shape::layout::{Distribution, Layout, arbitrary};
+use crate::shape::request::flags::NTASKS_SET;
 use crate::{JobSpec, NodeName};
 
-/// `JOB_NTASKS_SET` (slurm.h).
-const NTASKS_SET: u64 = 1 << 14;
 /// `SLURM_DIST_CYCLIC`, which a job has if its client sent no distribution.
 const CYCLIC: u32 = 1;
 

@@ -1,0 +1,1 @@
+"""The recorded corpus of job shapes; see docs/development/corpus.md."""

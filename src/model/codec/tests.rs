@@ -56,6 +56,7 @@ fn commands() -> Vec<(&'static str, Command)> {
     all.extend(recovery(at, job, attempt));
     all.extend(storage(at, job, attempt));
     all.extend(whole_cluster(at, job));
+    all.push(("place_step", place_step(at, job)));
     all.extend(crate::federation::tests::golden_commands(at, job));
     let part = Placement {
         node: node.clone(),
@@ -343,6 +344,18 @@ fn whole_cluster(at: Time, job: JobId) -> Vec<(&'static str, Command)> {
         ("site_script", Command::OfSiteFactor { at, act: SiteFactorAct::Script(script) }),
         ("site_factors", Command::OfSiteFactor { at, act: SiteFactorAct::Set(factors) }),
     ]
+}
+
+fn place_step(at: Time, job: JobId) -> Command {
+    let options = Box::new(crate::shape::step::StepOptions {
+        threads_per_core: Some(1),
+        tasks_per_core: Some(2),
+        tasks_per_gpu: Some(3),
+        plane_size: Some(4),
+        cpu_freq: [Some(5), None, Some(6)],
+        cpus_per_task: 7,
+    });
+    Command::PlaceStep { at, job, key: None, spec: Box::new(step_spec()), options }
 }
 
 /// Raises the version of a cluster.

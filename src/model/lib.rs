@@ -68,6 +68,7 @@ pub use federation::record::{
     FederatedJob, Origin, RemoteEnd, RemoteRequeue, Role, Sibling, Stage,
 };
 pub use federation::{CLUSTER_VERSION_FEDERATION, FederationAct, Peer};
+pub use job::annotations::Annotation;
 pub use job::array::task_set::TaskSet;
 pub use job::array::{ArrayIndex, ArrayRequest, ArrayUse, JobArray};
 pub use job::dependency::remote::Question;

@@ -153,6 +153,10 @@ impl Net for Network {
         Ok(addrs)
     }
 
+    async fn host_name(&self, address: std::net::IpAddr) -> Option<String> {
+        tokio::task::spawn_blocking(move || crate::ident::host_name_of(address)).await.ok()?
+    }
+
     fn connections_max(&self) -> usize {
         limits::connections_max()
     }

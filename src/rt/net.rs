@@ -73,6 +73,10 @@ pub trait Net: Send + Sync + 'static {
         host: &str,
         port: u16,
     ) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + Send;
+    /// Looks up the name of the host that has an address; `None` if it has none.
+    fn host_name(&self, _address: std::net::IpAddr) -> impl Future<Output = Option<String>> + Send {
+        async { None }
+    }
     /// The most connections that one pool may hold, such as the clients of a port or the requests
     /// of one kind. It keeps a pool from taking the file descriptors that the others need.
     fn connections_max(&self) -> usize {

@@ -41,6 +41,16 @@ pub fn is_needed(message: &Message, cluster: &Cluster) -> bool {
     is_judged(message) && cluster.partitions().any(|one| !one.conf.alloc_nodes.is_empty())
 }
 
+/// Whether the request is for an allocation and names no submit host, as from salloc and srun.
+pub fn is_missing(message: &Message) -> bool {
+    let first = match message {
+        Message::RequestResourceAllocation(desc) => Some(&**desc),
+        Message::RequestHetJobAllocation(list) => list.components.first(),
+        _ => None,
+    };
+    first.is_some_and(|desc| claim(desc).is_none())
+}
+
 /// Returns the entries that may be `peer`, the preferred first: those of the requested partitions,
 /// and among them the claimed host. Of the nodes, only the first few and the claimed one are
 /// resolved.

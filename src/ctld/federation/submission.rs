@@ -2,7 +2,7 @@
 //! treat it as if its owner had submitted it there. The inverse of [`crate::job::submit`].
 
 use flurm_base::Time;
-use flurm_model::{AllocClient, JobSpec, Limit, OpenMode, Requests, Sharing, Size};
+use flurm_model::{AllocClient, Annotation, JobSpec, Limit, OpenMode, Requests, Sharing, Size};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL16, NO_VAL64, Text, UnixTime};
 
@@ -37,11 +37,15 @@ fn time(value: Option<Time>) -> UnixTime {
 pub fn submission(spec: &JobSpec, client: Option<&AllocClient>, origin: &str) -> Message {
     let mut desc = Box::new(job(spec));
     desc.origin_cluster = Some(origin.into());
+    desc.spank_job_env = spec.spank_variables().map(|entry| entry.as_str().into()).collect();
+    desc.argv = spec.requests.annotation(Annotation::Command).map(Text::from).into_iter().collect();
+    if let Some(hosts) = spec.requests.annotation(Annotation::TaskHosts) {
+        desc.req_nodes = Some(hosts.into());
+    }
     if let Some(batch) = &spec.batch {
         desc.script = Some(batch.script.as_str().into());
         desc.argv = texts(&batch.argv);
         desc.environment = texts(&batch.environment);
-        desc.spank_job_env = texts(&batch.spank_environment);
         return Message::RequestSubmitBatchJob(desc);
     }
     if let Some(client) = client {
@@ -183,7 +187,6 @@ fn requests(requests: &Requests) -> JobDesc {
         x11_target: display.map(|it| it.target.as_str().into()),
         x11_target_port: display.map_or(0, |it| it.port),
         bitflags: requests.bitflags,
-        spank_job_env: texts(&requests.spank_environment),
         ..JobDesc::default()
     }
 }

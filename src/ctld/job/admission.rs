@@ -1,7 +1,7 @@
 //! Admission: the checks that a new job passes before it is proposed.
 
 use flurm_base::{AttemptId, RequestKey, Time};
-use flurm_model::{Cluster, Command, EnforcePartLimits, Errno, JobSpec, Refusal, Reply};
+use flurm_model::{Cluster, Command, EnforcePartLimits, Errno, JobSpec, Limit, Refusal, Reply};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno as WireErrno, Message};
 
@@ -113,22 +113,28 @@ pub(crate) fn refuse_infeasible(command: &Command, cluster: &Cluster) -> Option<
     Some(Refused::from(refusal).message())
 }
 
-/// Returns whether the job has more nodes or CPUs than one of its partitions, and stays pending for
-/// that: with `EnforcePartLimits=NO`, slurmctld examines such a job no further.
+/// Returns whether the job has a node or CPU count that none of its partitions allows. It stays
+/// pending: with `EnforcePartLimits=NO`, slurmctld examines such a job no further.
 fn waits_for_larger_partition(cluster: &Cluster, spec: &JobSpec) -> bool {
     if cluster.settings().enforce_part_limits != EnforcePartLimits::No || spec.immediate {
         return false;
     }
     let named = spec.partitions.iter().filter_map(|name| cluster.partition(name));
     let default = cluster.partition_default().filter(|_| spec.partitions.is_empty());
-    named.chain(default).any(|partition| {
+    let (size, exempt) = (&spec.size, cluster.exemptions(spec));
+    named.chain(default).all(|partition| {
+        let is_outside_limits = size.nodes_max.is_some_and(|max| {
+            max < exempt.nodes_min(&partition.conf)
+                || !exempt.nodes_max(&partition.conf).allows(Limit::Max(max))
+        });
         let nodes = partition.conf.nodes.iter().filter_map(|name| cluster.node(name));
         // Stops at the first nodes that suffice, because this is on the submit path.
         let mut sums = nodes.scan(0u32, |sum, node| {
             *sum = sum.saturating_add(node.conf.cpus);
             Some(*sum)
         });
-        spec.size.nodes_min as usize > partition.conf.nodes.len()
+        is_outside_limits
+            || spec.size.nodes_min as usize > partition.conf.nodes.len()
             || !sums.any(|cpus| cpus >= spec.size.cpus_min)
     })
 }

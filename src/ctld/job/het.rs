@@ -128,7 +128,10 @@ pub(crate) fn components(
         return Err(Refused::plain(WireErrno::ESLURM_NOT_HET_JOB_LEADER.0));
     }
     crate::job::allocate::info(visibility, step, view)?;
-    Ok(Message::ResponseHetJobAllocation(view.allocations(job)))
+    let ids = view.cluster.components(job);
+    let jobs = ids.iter().filter_map(|id| view.cluster.job(*id));
+    let components = jobs.map(|job| view.allocation_info(job)).collect();
+    Ok(Message::ResponseHetJobAllocation(AllocationList { components }))
 }
 
 impl ViewContext<'_> {
@@ -170,13 +173,14 @@ impl ViewContext<'_> {
     fn component_variables(&self, job: &Job) -> Vec<(&'static str, String)> {
         let spec = &job.spec;
         let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
-        let cpus = compressed(self.usable_cpus(job).into_iter());
+        let cpus = compressed(shares.iter().map(|share| self.usable_cpus(job, share)));
         let nodes = self.host_list(shares.iter().map(|share| &share.node));
         let (per_cpu, per_node) = match spec.size.memory {
             Some(Memory::PerCpu(mb)) => (Some(mb), None),
             Some(Memory::PerNode(mb)) => (None, Some(mb).filter(|mb| *mb > 0)),
             None => (None, None),
         };
+        let segment = spec.requests.segment;
         let variables = [
             ("SLURM_JOB_ACCOUNT", spec.account.clone()),
             ("SLURM_JOB_CPUS_PER_NODE", Some(cpus)),
@@ -187,6 +191,7 @@ impl ViewContext<'_> {
             ("SLURM_JOB_PARTITION", Some(job.partition.to_string())),
             ("SLURM_JOB_QOS", spec.qos.clone()),
             ("SLURM_JOB_RESERVATION", spec.requests.reservation_text()),
+            ("SLURM_JOB_SEGMENT_SIZE", (segment > 0).then(|| segment.to_string())),
             ("SLURM_MEM_PER_CPU", per_cpu.map(|mb| mb.to_string())),
             ("SLURM_MEM_PER_NODE", per_node.map(|mb| mb.to_string())),
             ("SLURM_TASKS_PER_NODE", self.tasks_per_node(job)),

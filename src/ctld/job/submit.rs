@@ -10,8 +10,9 @@ use flurm_base::Time;
 use flurm_base::hostlist::Hostlist;
 use flurm_model::shape::request::{self, flags::NTASKS_SET};
 use flurm_model::{
-    ArrayRequest, Batch, Display, Errno, JobSpec, Limit, Mail, Memory, NODES_ARE_CANDIDATES,
-    NodeName, OpenMode, PartitionName, Requests, Sharing, Size, Streams, TaskSet, Warning,
+    Annotation, ArrayRequest, Batch, Display, Errno, JobSpec, Limit, Mail, Memory,
+    NODES_ARE_CANDIDATES, NodeName, OpenMode, PartitionName, Requests, Sharing, Size, Streams,
+    TaskSet, Warning,
 };
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno as WireErrno, INFINITE, NO_VAL, NO_VAL16, NO_VAL64, Text, UnixTime};
@@ -20,6 +21,7 @@ use crate::access::identity::{Identity, Level};
 use crate::job::remote::REMOTE_CLIENT;
 use crate::options::refuse_unsupported;
 use crate::refused::Refused;
+use crate::view::context::clipped;
 
 /// Marks an amount of memory as per CPU (slurm.h, `MEM_PER_CPU`).
 pub(crate) const MEM_PER_CPU: u64 = 0x8000_0000_0000_0000;
@@ -28,6 +30,9 @@ pub(crate) const NICE_OFFSET: u32 = 0x8000_0000;
 const KILL_INV_DEP: u64 = 1 << 0;
 const NO_KILL_INV_DEP: u64 = 1 << 1;
 const EXTERNAL_JOB: u64 = 1 << 24;
+/// slurm.h, `SLURM_DIST_STATE_BASE` and `SLURM_DIST_ARBITRARY`.
+const DIST_BASE: u32 = 0xffff;
+const DIST_ARBITRARY: u32 = 3;
 /// ESLURM_JOB_SCRIPT_MISSING.
 const JOB_SCRIPT_MISSING: u32 = 2009;
 /// ESLURM_USER_ID_MISSING.
@@ -96,7 +101,11 @@ fn job(
     requests.reserve(desc.reservation.as_deref());
     if batch.is_none() {
         requests.spank_environment = strings(&desc.spank_job_env);
+        requests.clear_annotations();
+        let command = desc.argv.first().map(|program| clipped(program));
+        requests.annotate(Annotation::Command, command.as_deref());
     }
+    requests.annotate(Annotation::TaskHosts, task_hosts(desc, submitter, &nodes_required)?);
     super::tres_bind::check(desc.tres_bind.as_deref(), submitter.client_release)?;
     let mut size = size(desc, &nodes_required)?;
     requests.bitflags |= nodelist_flag(desc, submitter, &nodes_required);
@@ -176,6 +185,28 @@ fn named_nodes(desc: &JobDesc) -> Result<(Vec<NodeName>, Vec<NodeName>), Refused
         return Err(Refused::because(Errno::InvalidNodeName.number(), text));
     }
     Ok((required, excluded))
+}
+
+/// The hostlist of `--distribution=arbitrary`, which must name a node for each task. Before 25.11
+/// Slurm accepts other counts, and the list then only names the required nodes.
+fn task_hosts<'d>(
+    desc: &'d JobDesc,
+    submitter: &Submitter<'_>,
+    distinct: &[NodeName],
+) -> Result<Option<&'d str>, Refused> {
+    let list = desc.req_nodes.as_deref().filter(|_| desc.task_dist & DIST_BASE == DIST_ARBITRARY);
+    let Some(hosts) = list.and_then(|list| Hostlist::parse(list).ok()) else { return Ok(None) };
+    let other_nodes = number(desc.min_nodes).is_some_and(|nodes| nodes as usize != distinct.len());
+    let errno = match number(desc.num_tasks) {
+        Some(_) if other_nodes => Errno::InvalidNodeCount,
+        Some(tasks) if tasks as usize == hosts.iter().count() => return Ok(list),
+        _ => Errno::BadTaskCount,
+    };
+    if submitter.client_release < flurm_wire::Release::V25_11.version() {
+        return Ok(None);
+    }
+    let text = "--distribution=arbitrary: the task and node counts must match the node list";
+    Err(Refused::because(errno.number(), text))
 }
 
 /// Since 23.02, a `--nodelist` with more nodes than the job needs names candidates.

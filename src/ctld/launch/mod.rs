@@ -110,16 +110,9 @@ impl ViewContext<'_> {
     pub(crate) fn tasks_per_node(&self, job: &Job) -> Option<String> {
         let shares = &job.allocation.as_ref()?.shares;
         let nodes: Vec<NodeName> = shares.iter().map(|share| share.node.clone()).collect();
-        let counts = task::tasks_per_node(&job.spec, &nodes, &self.usable_cpus(job), false)?;
+        let cpus: Vec<u32> = shares.iter().map(|share| self.usable_cpus(job, share)).collect();
+        let counts = task::tasks_per_node(&job.spec, &nodes, &cpus, false)?;
         Some(crate::job::het::compressed(counts.into_iter()))
-    }
-
-    /// Returns the counts of a job's `SLURM_JOB_CPUS_PER_NODE`.
-    pub(crate) fn usable_cpus(&self, job: &Job) -> Vec<u32> {
-        let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
-        let Runs { values, repeats } = self.cpu_runs(job, shares);
-        let runs = values.into_iter().zip(repeats);
-        runs.flat_map(|(cpus, nodes)| (0..nodes).map(move |_| u32::from(cpus))).collect()
     }
 
     pub(crate) fn credential(
@@ -225,7 +218,6 @@ pub(crate) fn end_time(job: &Job) -> Option<Time> {
 /// that accepted a forged term would refuse every later order as stale.
 pub(crate) fn user_spank_environment(spec: &flurm_model::JobSpec) -> impl Iterator<Item = String> {
     let reserved = [TERM_ENTRY, RUN_ENTRY, CLIENT_ENTRY];
-    let of_batch = spec.batch.iter().flat_map(|batch| &batch.spank_environment);
-    let entries = of_batch.chain(&spec.requests.spank_environment);
+    let entries = spec.spank_variables();
     entries.filter(move |entry| !reserved.iter().any(|name| entry.starts_with(name))).cloned()
 }

@@ -71,7 +71,8 @@ fn described(cluster: &Cluster, conf: &NodeConf, text: &str) -> String {
         let sockets: BTreeSet<usize> = near.map(|core| core / per_socket).collect();
         sockets.into_iter().filter_map(|socket| u32::try_from(socket).ok()).collect()
     };
-    if parts.iter().all(|part| sockets(part).is_empty()) {
+    let is_typed_shard = |part: &GresPart| is_shared_gres(&part.name) && part.kind.is_some();
+    if parts.iter().all(|part| sockets(part).is_empty() && !is_typed_shard(part)) {
         return text.to_owned();
     }
     let one = |part: &GresPart| {

@@ -139,8 +139,8 @@ pub(super) fn job_fields(job: &Job, view: &ViewContext<'_>) -> Fields {
         &LuaValue::List(1, batch.map(|batch| batch.argv.clone()).unwrap_or_default()),
     );
     put(fields, "script", &batch.map(|batch| batch.script.as_str()));
-    let spank = batch.map_or(&spec.requests.spank_environment, |batch| &batch.spank_environment);
-    put(fields, "spank_job_env", &list(spank));
+    let spank: Vec<String> = spec.spank_variables().cloned().collect();
+    put(fields, "spank_job_env", &list(&spank));
     put(fields, "spank_job_env_size", &spank.len());
     let unsplit = job.array.as_ref().filter(|array| array.task.is_none());
     put(fields, "array_task_cnt", &unsplit.map(|array| array.undivided.count()));

@@ -54,16 +54,18 @@ impl ViewContext<'_> {
         JobCores(shares.iter().map(map).collect())
     }
 
-    /// Returns the job's usable CPUs per node, given `--threads-per-core`
-    /// (`build_job_resources_cpu_array`).
-    pub(crate) fn cpu_runs(&self, job: &Job, shares: &[NodeAllocation]) -> Runs<u16> {
+    /// Returns the CPUs that the job may use on a node, given `--threads-per-core`.
+    pub(crate) fn usable_cpus(&self, job: &Job, share: &NodeAllocation) -> u32 {
         let by_cpu = self.cluster.settings().select.unit == SelectUnit::Cpu;
         let threads = job.spec.size.threads_used().filter(|_| !by_cpu);
-        Runs::of(shares.iter().map(|share| {
-            let node = self.cluster.node(&share.node);
-            let per_core = node.map_or(1, |node| CoreMap::of(&node.conf).cpus_per_core);
-            narrow(flurm_model::cpus_with_memory(share.cpus, u32::from(per_core), threads))
-        }))
+        let node = self.cluster.node(&share.node);
+        let per_core = node.map_or(1, |node| CoreMap::of(&node.conf).cpus_per_core);
+        flurm_model::cpus_with_memory(share.cpus, u32::from(per_core), threads)
+    }
+
+    /// Returns [`Self::usable_cpus`] of each node, run-length encoded.
+    pub(crate) fn cpu_runs(&self, job: &Job, shares: &[NodeAllocation]) -> Runs<u16> {
+        Runs::of(shares.iter().map(|share| narrow(self.usable_cpus(job, share))))
     }
 
     /// Fills in the per-node CPUs, memory and devices of a detailed listing.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use flurm_base::Span;
 use flurm_base::panics::{Place, fault_point};
-use flurm_model::{Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason, Requests};
+use flurm_model::{Annotation, Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason, Requests};
 use flurm_wire::records::JobInfo;
 use flurm_wire::{NO_VAL, NO_VAL16, Release, StepId, Text, UnixTime};
 
@@ -167,7 +167,9 @@ impl ViewContext<'_> {
             user_id: spec.uid,
             user_name: spec.user_name.as_deref().map(shown),
             nice: NICE_OFFSET.wrapping_add_signed(spec.nice),
-            command: command.map(Text::from),
+            command: command
+                .map(Text::from)
+                .or_else(|| requests.annotation(Annotation::Command).map(shown)),
             submit_line: spec.submit_line.as_deref().map(shown),
             work_dir: Some(shown(&spec.work_dir)),
             requeue: u16::from(spec.requeue.unwrap_or(self.cluster.settings().requeue_default)),
@@ -292,7 +294,8 @@ impl ViewContext<'_> {
             info.sched_nodes = Some(self.host_list(&expected.nodes).into());
         }
         if !spec.nodes_required.is_empty() {
-            info.req_nodes = Some(self.host_list(&spec.nodes_required).into());
+            let of_tasks = spec.requests.annotation(Annotation::TaskHosts).map(shown);
+            info.req_nodes = of_tasks.or_else(|| Some(self.host_list(&spec.nodes_required).into()));
             info.req_node_inx = self.bits(spec.nodes_required.iter().map(|name| name.as_str()));
         }
         if !spec.nodes_excluded.is_empty() {

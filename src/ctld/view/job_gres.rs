@@ -1,5 +1,7 @@
 //! `JOB_GRES` and each node's `GRES` in `scontrol -d show job`.
 
+use std::borrow::Cow;
+
 use flurm_model::shape::request::gres_requests;
 use flurm_model::{
     GresDevice, GresHeld, GresPart, GresRequest, Job, NodeAllocation, is_shared_gres,
@@ -17,7 +19,7 @@ impl ViewContext<'_> {
             let total = shares.iter().map(|share| count(share, part)).fold(0, u64::saturating_add);
             format!("{}:{total}", label(&part.name, part.kind.as_deref()))
         };
-        joined(self.listed_gres(shares, &gres_requests(&job.spec)).into_iter().map(total))
+        joined(self.listed_gres(shares, &gres_requests(&job.spec)).iter().map(total))
     }
 
     /// The job's GRES on each of its nodes.
@@ -25,25 +27,39 @@ impl ViewContext<'_> {
         let Some(shares) = shares_with_gres(job) else { return Vec::new() };
         let listed = self.listed_gres(shares, &gres_requests(&job.spec));
         let on_node = |share: &NodeAllocation| {
-            let parts = self.cluster.gres_of(&share.node);
+            let parts = self.configured_parts(share);
             let own = listed.iter().filter_map(|it| parts.iter().find(|part| is_same(part, it)));
-            joined(own.filter_map(|part| detail(share, part, parts)))
+            joined(own.filter_map(|part| detail(share, part, &parts)))
         };
         shares.iter().map(on_node).collect()
     }
 
+    /// A node's GRES as slurm.conf lists them: the types that shards take from their GPUs select
+    /// devices, but do not appear in a job's allocation.
+    fn configured_parts(&self, share: &NodeAllocation) -> Cow<'_, [GresPart]> {
+        let mut parts = Cow::Borrowed(self.cluster.gres_of(&share.node));
+        if share.gres.iter().any(|held| held.kind.is_some() && is_shared_gres(&held.name)) {
+            let text = self.cluster.node(&share.node).and_then(|node| node.conf.gres.as_deref());
+            for untyped in GresPart::of_node(text, None).into_iter().filter(is_untyped_shared) {
+                let named = parts.to_mut().iter_mut().filter(|part| part.name == untyped.name);
+                named.for_each(|part| part.kind = None);
+            }
+        }
+        parts
+    }
+
     /// One part for each name and type to list. An untyped request lists every type of its nodes,
     /// even one of which the job has none.
-    fn listed_gres(&self, shares: &[NodeAllocation], requests: &[GresRequest]) -> Vec<&GresPart> {
-        let mut listed: Vec<&GresPart> = Vec::new();
+    fn listed_gres(&self, shares: &[NodeAllocation], requests: &[GresRequest]) -> Vec<GresPart> {
+        let mut listed: Vec<GresPart> = Vec::new();
         for share in shares {
-            let parts = self.cluster.gres_of(&share.node);
+            let parts = self.configured_parts(share);
             let requested = requests.iter().filter(|_| !share.whole_node).flat_map(|request| {
                 parts.iter().filter(|part| request.is_met_by(&part.name, part.kind.as_deref()))
             });
             for part in requested.chain(parts.iter().filter(|part| count(share, part) > 0)) {
                 if !listed.iter().any(|known| is_same(known, part)) {
-                    listed.push(part);
+                    listed.push(GresPart { devices: Vec::new(), ..part.clone() });
                 }
             }
         }
@@ -56,12 +72,18 @@ fn shares_with_gres(job: &Job) -> Option<&[NodeAllocation]> {
     shares.iter().any(|share| !share.gres.is_empty()).then_some(shares)
 }
 
+fn is_untyped_shared(part: &GresPart) -> bool {
+    part.kind.is_none() && is_shared_gres(&part.name)
+}
+
 fn is_same(one: &GresPart, other: &GresPart) -> bool {
     one.name == other.name && one.kind == other.kind
 }
 
 fn held<'s>(share: &'s NodeAllocation, part: &GresPart) -> impl Iterator<Item = &'s GresHeld> {
-    share.gres.iter().filter(|held| held.name == part.name && held.kind == part.kind)
+    share.gres.iter().filter(|held| {
+        held.name == part.name && (held.kind == part.kind || is_untyped_shared(part))
+    })
 }
 
 fn count(share: &NodeAllocation, part: &GresPart) -> u64 {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use flurm_model::shape::request::{gres_requests, nodes_max};
 use flurm_model::{
-    Amounts, CoreMap, GresRequest, Job, JobBase, JobSpec, NodeAllocation, OverSubscribe,
-    SelectUnit, Sharing, Size,
+    Amounts, CoreMap, GresRequest, Hold, Job, JobBase, JobSpec, NodeAllocation, NodeName,
+    OverSubscribe, Reason, SelectUnit, Sharing, Size,
 };
 use flurm_wire::records::{JobInfo, MultiCore};
 use flurm_wire::{NO_VAL, NO_VAL16, Release};
@@ -33,10 +33,7 @@ impl ViewContext<'_> {
             }
         } else {
             (info.num_cpus, info.max_cpus) = (size.cpus_min, size.cpus_max.unwrap_or(0));
-            info.num_nodes = self.estimate_nodes(job, spec);
-            let max =
-                if self.release >= Release::V26_05 { nodes_max(size) } else { size.nodes_max };
-            info.max_nodes = max.unwrap_or(0);
+            (info.num_nodes, info.max_nodes) = self.node_range(job, spec);
             info.num_tasks = size.tasks_or_default();
         }
         info.cpus_per_task = size.cpus_per_task.unwrap_or(1);
@@ -69,6 +66,40 @@ impl ViewContext<'_> {
         u32::try_from(sockets.len()).unwrap_or(u32::MAX).saturating_mul(each).max(share.cpus)
     }
 
+    /// `NumNodes` of a job without an allocation; the maximum is 0 if there is none.
+    fn node_range(&self, job: &Job, spec: &JobSpec) -> (u32, u32) {
+        let size = &spec.size;
+        let max = if self.release >= Release::V26_05 { nodes_max(size) } else { size.nodes_max };
+        let max = max.unwrap_or(0);
+        let is_unplaced = job.hold != Hold::None
+            || matches!(job.reason, Reason::PartitionConfig | Reason::PartitionNodeLimit);
+        if !is_unplaced || self.release < Release::V26_05 {
+            return (self.estimate_nodes(job, spec), max);
+        }
+        // For a job that never reached node selection, Slurm considers only one option.
+        let tasks = size.tasks.unwrap_or(0);
+        let cpus = self.cluster.largest_node_cpus(job.partition.as_str()).unwrap_or(1).max(1);
+        let nodes = match (size.tasks_per_node, size.cpus_per_task, size.tasks_per_core) {
+            (Some(per_node @ 1..), ..) => tasks / u32::from(per_node),
+            (_, Some(per_task @ 2..), _) => tasks / (cpus / u32::from(per_task)).max(1),
+            (.., Some(per_core @ 1..)) => {
+                let nodes = self.sampled_nodes(job).filter_map(|name| self.cluster.node(name));
+                let cores = nodes.map(|node| CoreMap::of(&node.conf).count()).fold(1, u32::max);
+                tasks.div_ceil(per_core.into()).div_ceil(cores)
+            }
+            _ => {
+                let nodes = tasks.div_ceil(cpus).max(size.nodes_min);
+                return (nodes, max.max(nodes));
+            }
+        };
+        (nodes.max(size.nodes_min), max)
+    }
+
+    fn sampled_nodes(&self, job: &Job) -> impl Iterator<Item = &NodeName> {
+        let nodes = self.cluster.partition(&job.partition).map_or(&[][..], |it| &it.conf.nodes);
+        nodes.iter().step_by(nodes.len() / NODES_SAMPLED + 1)
+    }
+
     /// Estimates the node count of a job without an allocation.
     pub(crate) fn nodes_needed(&self, job: &Job) -> u32 {
         self.estimate_nodes(job, &self.cluster.effective_request(job))
@@ -96,9 +127,7 @@ impl ViewContext<'_> {
 
     /// The nodes that a GRES count per job needs.
     fn nodes_for(&self, job: &Job, request: &GresRequest) -> Option<u32> {
-        let partition = self.cluster.partition(&job.partition).filter(|_| request.per_job > 1)?;
-        let nodes = &partition.conf.nodes;
-        let units = nodes.iter().step_by(nodes.len() / NODES_SAMPLED + 1).map(|node| {
+        let units = self.sampled_nodes(job).take_while(|_| request.per_job > 1).map(|node| {
             let parts = self.cluster.gres_of(node).iter();
             let parts = parts.filter(|part| request.is_met_by(&part.name, part.kind.as_deref()));
             parts.map(|part| part.count).fold(0, u64::saturating_add)

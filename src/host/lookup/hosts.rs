@@ -63,12 +63,13 @@ impl Families {
 pub(crate) struct Resolver<E: Env> {
     env: E,
     cache: Cache<String, Vec<SocketAddr>>,
+    names: Cache<IpAddr, String>,
     families: Arc<Mutex<Families>>,
 }
 
 impl<E: Env> Resolver<E> {
     pub(crate) fn new(env: E) -> Self {
-        Self { env, cache: Cache::new(TTL), families: Arc::default() }
+        Self { env, cache: Cache::new(TTL), names: Cache::new(TTL), families: Arc::default() }
     }
 
     /// Selects the families of the addresses that are returned from now on.
@@ -98,6 +99,18 @@ impl<E: Env> Resolver<E> {
             })?;
         addr.set_port(port);
         Ok(addr)
+    }
+
+    /// The name of the host at `address` without its domain, or else the address. It is only fit for
+    /// display: whoever owns an address chooses its name.
+    pub(crate) async fn short_name(&self, address: IpAddr) -> String {
+        let look_up = |env: E, address: IpAddr| async move {
+            let name = env.net().host_name(address).await;
+            let short = name.as_deref().and_then(|name| name.split('.').next());
+            Ok(Some(short.map_or_else(|| address.to_string(), str::to_owned)))
+        };
+        let found = self.names.get(&self.env, address, look_up).await;
+        found.ok().flatten().unwrap_or_else(|| address.to_string())
     }
 
     /// Makes the next use look `host` up again, because it does not answer and may have moved.

@@ -1,5 +1,6 @@
 //! The job record: state, current attempt and allocation.
 
+pub(crate) mod annotations;
 pub(crate) mod array;
 pub(crate) mod control;
 pub(crate) mod dependency;

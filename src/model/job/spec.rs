@@ -306,7 +306,8 @@ pub struct Requests {
     /// All reservations of a `--reservation` list of several, or the one that attracted the job.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub reservations_any: Vec<String>,
-    /// [`Batch::spank_environment`] of a job without a script.
+    /// [`Batch::spank_environment`] of a job without a script, and any job's
+    /// [annotations](crate::Annotation). Read it with [`JobSpec::spank_variables`].
     #[serde(deserialize_with = "crate::codec::since::<15, _, _>")]
     pub spank_environment: Vec<String>,
 }

@@ -308,6 +308,7 @@ impl Cluster {
             if spec.requests.bitflags & NTASKS_SET == 0 && spec.size.tasks_per_tres.is_none() {
                 spec.size.tasks.take_if(|_| spec.size.tasks_per_node.is_some());
             }
+            spec.requests.clear_annotations();
             return self.check_gres_types(spec);
         }
         let names = self.partitions_for(spec)?;
@@ -427,8 +428,9 @@ impl Cluster {
             let text = format!("partition {name} allows at most {max} minutes");
             return Some(Refusal::new(Errno::InvalidTimeLimit, text));
         }
+        let range_end = spec.size.nodes_max.filter(|_| self.version() >= CLUSTER_VERSION_SHAPES);
         if let Limit::Max(max) = exempt.nodes_max(conf)
-            && spec.size.nodes_min > max
+            && range_end.unwrap_or(spec.size.nodes_min) > max
         {
             let text = format!("partition {name} allows at most {max} nodes");
             return Some(Refusal::new(Errno::InvalidNodeCount, text));

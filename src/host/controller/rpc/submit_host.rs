@@ -35,7 +35,7 @@ pub(super) async fn verified<'a, E: Env>(
     message: &'a Message,
 ) -> Cow<'a, Message> {
     if !submit_host::is_needed(message, controller.replica().cluster()) {
-        return Cow::Borrowed(message);
+        return named(controller, peer, message).await;
     }
     let mut message = message.clone();
     let mut found = None;
@@ -49,6 +49,24 @@ pub(super) async fn verified<'a, E: Env>(
         found = first_at(controller, candidates, addr).await;
     }
     submit_host::set(&mut message, found.as_deref(), peer, controller.replica().cluster());
+    Cow::Owned(message)
+}
+
+/// Gives a request without a submit host the name of its sender, which is shown as `AllocNode`.
+async fn named<'a, E: Env>(
+    controller: &Controller<E>,
+    peer: &str,
+    message: &'a Message,
+) -> Cow<'a, Message> {
+    if peer.is_empty() || !submit_host::is_missing(message) {
+        return Cow::Borrowed(message);
+    }
+    let name = match peer.parse() {
+        Ok(address) => controller.setup().resolver().short_name(address).await,
+        Err(_) => peer.to_owned(),
+    };
+    let mut message = message.clone();
+    submit_host::set(&mut message, None, &name, controller.replica().cluster());
     Cow::Owned(message)
 }
 

@@ -64,7 +64,7 @@ fn check_combination(requests: &Requests, list: &[GresRequest]) -> Result<(), Re
         let is_typed = |other: &GresRequest| other.name == *name && other.kind.is_some();
         if request.kind.is_none() && has_count(request) && list.iter().any(is_typed) {
             let text = format!("{name} is requested with and without a type");
-            return Err(Refusal::new(Errno::InvalidGres, text));
+            return Err(Refusal::new(Errno::InvalidGresType, text));
         }
     }
     Ok(())

@@ -52,7 +52,8 @@ impl PartitionMemory {
         Some(request)
     }
 
-    fn with_memory<'s>(&self, spec: &'s JobSpec) -> Option<Cow<'s, JobSpec>> {
+    /// The first half of [`Self::apply`], without the defaults per GPU.
+    pub(super) fn with_memory<'s>(&self, spec: &'s JobSpec) -> Option<Cow<'s, JobSpec>> {
         let mut size = spec.size.clone();
         // Jobs of earlier cluster versions were stored without these counts.
         derive_tasks(&mut size);
@@ -146,7 +147,7 @@ fn raise_cpus_per_node(size: &mut Size, cpus: u16) {
 }
 
 /// `--tres-per-task` with the job's current CPU count, in the client's syntax.
-fn tres_per_task(spec: &JobSpec) -> Option<String> {
+pub(super) fn tres_per_task(spec: &JobSpec) -> Option<String> {
     let item = |item: &str| match item.get(..4) {
         Some(key @ ("cpu=" | "cpu:")) => format!("{key}{}", spec.size.cpus_per_task_or_default()),
         _ => item.to_owned(),

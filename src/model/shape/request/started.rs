@@ -6,7 +6,8 @@ use std::sync::Arc;
 use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
-use crate::{Cluster, Job, JobSpec, PartitionName, Size};
+use super::PartitionMemory;
+use crate::{CLUSTER_VERSION_SHAPES, Cluster, Hold, Job, JobSpec, PartitionName, Size};
 
 /// The submitted values of the fields that a start may replace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +40,8 @@ impl Cluster {
     /// Stores the request that a starting job has in `partition`.
     pub(crate) fn fix_request(&mut self, at: Time, id: JobId, partition: &PartitionName) {
         let submitted = &self.jobs[&id].spec;
-        let Cow::Owned(spec) = self.request_at_start(submitted, partition) else { return };
+        let request = self.request_in(submitted, &self.partitions[partition].conf);
+        let Some(Cow::Owned(spec)) = request else { return };
         self.submitted_requests.insert(id, SubmittedRequest::of(submitted));
         self.change_job(at, id, |job, _| job.spec = Arc::new(spec));
     }
@@ -60,16 +62,16 @@ impl Cluster {
         spec
     }
 
-    /// The request with which a job runs, or would run in its first partition.
+    /// The request with which a job runs, or would run in its first partition. As in Slurm, a held
+    /// job has no defaults per GPU yet.
     pub fn effective_request<'j>(&self, job: &'j Job) -> Cow<'j, JobSpec> {
-        match job.allocation {
-            Some(_) => Cow::Borrowed(&job.spec),
-            None => self.request_at_start(&job.spec, &job.partition),
-        }
-    }
-
-    fn request_at_start<'s>(&self, spec: &'s JobSpec, name: &PartitionName) -> Cow<'s, JobSpec> {
-        let request = self.partition(name).and_then(|it| self.request_in(spec, &it.conf));
-        request.unwrap_or(Cow::Borrowed(spec))
+        let waits = job.allocation.is_none() && self.version() >= CLUSTER_VERSION_SHAPES;
+        let partition = waits.then(|| self.partition(&job.partition)).flatten();
+        let rules = partition.map(|partition| PartitionMemory::of(self, &partition.conf));
+        let request = rules.and_then(|rules| match job.hold {
+            Hold::None => rules.apply(&job.spec),
+            Hold::User | Hold::Admin => rules.with_memory(&job.spec),
+        });
+        request.unwrap_or(Cow::Borrowed(&job.spec))
     }
 }

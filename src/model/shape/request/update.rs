@@ -5,8 +5,8 @@ use super::flags::NTASKS_SET;
 use super::gres_counts::reconcile;
 use crate::job::update::{changed_request, changed_spec};
 use crate::{
-    CLUSTER_VERSION_SHAPES, Cluster, Job, JobBase, JobChanges, JobSpec, MEMORY_SET, Refusal, Size,
-    TresChanges,
+    Annotation, CLUSTER_VERSION_SHAPES, Cluster, Job, JobBase, JobChanges, JobSpec, MEMORY_SET,
+    Refusal, Size, TresChanges,
 };
 
 impl Cluster {
@@ -36,6 +36,9 @@ impl Cluster {
             check_task_count(&spec.size)?;
             spec.requests.bitflags |= NTASKS_SET;
         }
+        if changes.cpus_per_task.is_some() {
+            spec.requests.tres_per_task = super::memory::tres_per_task(&spec);
+        }
         let changes_counts = changes.tasks.is_some() || changes.nodes.is_some();
         if changes_counts || changes.tres != TresChanges::default() {
             // The CPU count may fall with the GPU count.
@@ -43,6 +46,9 @@ impl Cluster {
                 spec.size.cpus_min = 1;
             }
             reconcile(&spec.requests, &mut spec.size)?;
+        }
+        if changes.nodes_required.is_some() || changes_counts {
+            spec.requests.annotate(Annotation::TaskHosts, None);
         }
         let first = changes.partitions.iter().flatten().find_map(|name| self.partition(name));
         if let Some(first) = first.filter(|_| spec.requests.bitflags & MEMORY_SET == 0) {

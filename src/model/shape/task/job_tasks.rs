@@ -27,8 +27,8 @@ pub fn tasks_per_node(
     let tasks = requested_tasks(spec).unwrap_or_else(|| on_each.fold(0, u32::saturating_add));
     let distribution = Distribution::from_bits(spec.requests.task_dist.unwrap_or(CYCLIC));
     if distribution.is_arbitrary() {
-        let hosts = Some(&spec.nodes_required).filter(|hosts| hosts.len() == tasks as usize)?;
-        return arbitrary(nodes, hosts)?.iter().map(|ranks| ranks.len().try_into().ok()).collect();
+        let hosts = spec.task_hosts().filter(|hosts| hosts.len() == tasks as usize)?;
+        return arbitrary(nodes, &hosts)?.iter().map(|ranks| ranks.len().try_into().ok()).collect();
     }
     let mut layout = Layout::new(tasks, distribution, cpus.iter().map(|cpus| (*cpus, per_task)));
     layout.plane_size = spec.requests.plane_size.filter(|size| *size > 0);

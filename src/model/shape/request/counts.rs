@@ -67,11 +67,13 @@ pub(super) fn narrow32(count: u64) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX).min(u32::MAX - 2)
 }
 
-/// The most nodes that a job may get: its own maximum, or else one per task.
+/// The most nodes that a job may get: its own maximum, or else one for each task or for each
+/// `--ntasks-per-node` tasks.
 ///
 /// Only a job with its own maximum prefers more nodes to fewer (`JOB_IMPLICIT_MAX_NODES`).
 pub fn nodes_max(size: &Size) -> Option<u32> {
-    size.nodes_max.or(size.tasks.map(|tasks| tasks.max(size.nodes_min)))
+    let per_node = u32::from(size.tasks_per_node.unwrap_or(1).max(1));
+    size.nodes_max.or(size.tasks.map(|tasks| tasks.div_ceil(per_node).max(size.nodes_min)))
 }
 
 /// Checks that every node gets a task.

@@ -75,6 +75,7 @@ fn options_imply_the_other_counts() {
         ("gpus=4 gpus-per-node=2", [2, 2, 1, 2, 1, 1]),
         ("gpus=4 gpus-per-task=2 cpus-per-gpu=3", [1, 2, 12, 2, 6, 6]),
         ("n=6 ntasks-per-gpu=2", [1, 6, 6, 6, 1, 1]),
+        ("ntasks-per-node=2", [1, 1, 2, 2, 1, 2]),
         ("N=1-3 gpus=2", [1, 2, 1, 1, 1, 1]),
         ("N=2 ntasks-per-node=1 gpus-per-node=1 cpus-per-gpu=6", [2, 2, 12, 2, 1, 1]),
         ("gpus=a100:2 gpus-per-task=a100:1 cpus-per-gpu=2", [1, 2, 4, 2, 1, 1]),

@@ -30,7 +30,7 @@ Usage: flurm-corpus [OPTIONS]   report the differences from Slurm
   --stage STAGE   only admission, allocation, view, batch, step or task
   --field FIELD   only this field
   --earliest      only the earliest differing stage of each case
-  --show COUNT    print the shortest cases instead of the summary
+  --show COUNT    print the shortest cases before the summary
   --messages      print their requests and Slurm's replies too
   --case ID       print this case with its messages
 
@@ -40,7 +40,7 @@ FLURM_CORPUS names another corpus file.";
 struct Options {
     command: Option<String>,
     filter: Filter,
-    show: Option<usize>,
+    show: usize,
     messages: bool,
     case: Option<String>,
 }
@@ -56,7 +56,7 @@ fn options() -> Fallible<Options> {
             }
             Long("field") => options.filter.field = Some(parser.value()?.string()?),
             Long("earliest") => options.filter.earliest = true,
-            Long("show") => options.show = Some(parser.value()?.parse()?),
+            Long("show") => options.show = parser.value()?.parse()?,
             Long("messages") => options.messages = true,
             Long("case") => options.case = Some(parser.value()?.string()?),
             Long("help") | Short('h') => options.command = Some("help".into()),
@@ -73,16 +73,13 @@ fn print_report(sites: &[corpus::Site], options: &Options) -> Fallible<()> {
     let Options { filter, case, .. } = options;
     let mut outcomes = replay::all(sites, &|it| case.as_ref().is_none_or(|id| *id == it.id));
     outcomes.sort_by_key(|outcome| outcome.case.commands.len());
-    match (case, options.show) {
-        (Some(id), _) => {
-            report::case(outcomes.first().ok_or(format!("no case {id}"))?, filter, true)
-        }
-        (None, Some(count)) => {
-            let differing = outcomes.iter().filter(|outcome| filter.of(outcome).next().is_some());
-            differing.take(count).for_each(|it| report::case(it, filter, options.messages));
-        }
-        (None, None) => report::summary(&outcomes, filter),
+    if let Some(id) = case {
+        report::case(outcomes.first().ok_or(format!("no case {id}"))?, filter, true);
+        return Ok(());
     }
+    let differing = outcomes.iter().filter(|outcome| filter.of(outcome).next().is_some());
+    differing.take(options.show).for_each(|it| report::case(it, filter, options.messages));
+    report::summary(&outcomes, filter);
     Ok(())
 }
 

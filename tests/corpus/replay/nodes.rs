@@ -1,5 +1,6 @@
 //! The node daemons of a site without I/O, which call the node core as `flurmd` does.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use flurm_base::BitSet;
@@ -46,17 +47,18 @@ impl Spawned {
 }
 
 /// The hardware that `ci/differential` simulates for a node: one NUMA domain per socket.
-fn topology(node: &NodeConf, cpu_ids: &[u32]) -> Topology {
+fn topology(conf: &Conf, node: &NodeConf, cpu_ids: &[u32]) -> Topology {
     let sockets = cpu_ids.chunks(cpu_ids.len() / usize::from(node.sockets));
-    let threads_per_core = u32::from(node.threads_per_core);
-    Topology {
-        sockets: u32::from(node.sockets),
-        cores_per_socket: u32::from(node.cores_per_socket),
-        threads_per_core,
-        one_thread: u32::from(node.cpus) == node.cores(),
-        order: cpu_ids.to_vec(),
-        domains: sockets.map(|cpus| cpus.iter().map(|cpu| *cpu as usize).collect()).collect(),
+    let mut cpuinfo = BTreeMap::new();
+    for (socket, cpus) in sockets.clone().enumerate() {
+        for (index, cpu) in cpus.iter().enumerate() {
+            let core = index / usize::from(node.threads_per_core);
+            let text = format!("processor: {cpu}\nphysical id: {socket}\ncore id: {core}\n\n");
+            cpuinfo.insert(cpu, text);
+        }
     }
+    let domains = sockets.map(|cpus| cpus.iter().map(|cpu| *cpu as usize).collect()).collect();
+    flurm_node::machine::topology(conf, node, &cpuinfo.into_values().collect::<String>(), domains)
 }
 
 impl Nodes {
@@ -71,7 +73,7 @@ impl Nodes {
             let (names, pattern) = flurm_ctld::address_of(&Default::default(), &node.name);
             nodes.push(Node {
                 conf: node.clone(),
-                topology: topology(node, cpu_ids),
+                topology: topology(&conf, node, cpu_ids),
                 gres: NodeGres::new(lines, node).map_err(|error| error.to_string())?,
                 address: NodeAddress { names, pattern },
             });
@@ -122,11 +124,7 @@ impl Nodes {
         let request = StepRequest { launch, credential, release: RELEASE, caller, srun };
         let order = launch::step_order(&local, request, NOW)?;
         let facts = StepFacts { cluster_name: &self.conf.cluster_name, slurm_conf: "/" };
-        let task = |id: usize| {
-            let devices = order.devices.get(id).map(|of| of.variables.clone()).unwrap_or_default();
-            let environment = launch::with_overrides(&order.environment_of(&facts, id), devices);
-            Spawned::new(&local, environment, order.cpus.get(id))
-        };
+        let task = |id| Spawned::new(&local, order.environment_of(&facts, id), order.cpus.get(id));
         Ok((0..order.tasks.len()).map(task).collect())
     }
 }

@@ -28,7 +28,7 @@ struct Step {
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let step = (0u8..50, any::<u8>(), any::<u8>(), any::<u8>());
+    let step = (0u8..51, any::<u8>(), any::<u8>(), any::<u8>());
     let step = step.prop_map(|(kind, job, node, x)| Step { kind, job, node, x });
     prop::collection::vec(step, 1..120)
 }
@@ -182,6 +182,10 @@ impl Step {
             24 => self.configuration(at),
             26..=33 => self.step_command(at, job, attempt),
             38..=45 => self.power_command(at, node, kit),
+            50 => {
+                let act = crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_SHAPES);
+                Command::OfCluster { at, act }
+            }
             46..=49 => self.preemption_command(at, (job, attempt), kit),
             37 => Command::Top { at, by: self.by(), jobs: vec![job, JobId(7)] },
             34 | 35 => Command::Suspend { at, job, by: ROOT, resume: self.kind == 35 },

@@ -359,7 +359,7 @@ pub enum Command {
         /// The notice.
         news: AllocationNotice,
     },
-    /// Creates a step.
+    /// Creates a step by the rules up to cluster version 19; see [`Self::PlaceStep`].
     CreateStep {
         /// Timestamp assigned by the leader.
         at: Time,

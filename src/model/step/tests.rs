@@ -2,10 +2,11 @@
 
 use flurm_base::{JobId, RequestKey, Span, steps};
 
+use crate::shape::step::StepOptions;
 use crate::test_support::{ALICE, Kit, ROOT, name, spec};
 use crate::{
-    AllocClient, AllocationNotice, Command, Errno, JobSpec, Limit, Memory, Reply, Size, StepSpec,
-    step_flags,
+    AllocClient, AllocationNotice, CLUSTER_VERSION_SHAPES, Cluster, ClusterAct, Command, Errno,
+    JobSpec, Limit, Memory, Reply, Size, StepSpec, step_flags,
 };
 
 const WHOLE: u32 = step_flags::WHOLE;
@@ -56,6 +57,15 @@ fn creates(kit: &mut Kit, job: JobId, spec: StepSpec) -> Result<u32, Errno> {
         Reply::Refused(refusal) => Err(refusal.errno),
         other => panic!("{other:?}"),
     }
+}
+
+/// Like [`creates`], but resolved and placed as from cluster version 20 on.
+fn places(kit: &mut Kit, job: JobId, spec: StepSpec) -> Reply {
+    let at = kit.now;
+    kit.apply(&Command::OfCluster { at, act: ClusterAct::Finalize(CLUSTER_VERSION_SHAPES) });
+    let (mut spec, mut options) = (Box::new(spec), Box::<StepOptions>::default());
+    kit.cluster.resolve_step(kit.cluster.job(job).unwrap(), &mut spec, &mut options).unwrap();
+    kit.apply(&Command::PlaceStep { at, job, key: None, spec, options }).reply
 }
 
 fn tasks(kit: &Kit, job: JobId, step: u32) -> Vec<Vec<u32>> {
@@ -265,4 +275,43 @@ fn commands_on_all_steps_of_a_job_take_linear_time() {
         assert_eq!(applied.reply, Reply::Done);
     }
     assert_eq!((kit.cluster.step(job, 0), kit.job(job).derived_exit_status), (None, 9));
+}
+
+#[test]
+fn a_step_from_before_the_finalization_keeps_its_cores_and_memory() {
+    let mut kit = Kit::new(1);
+    let job = allocation(&mut kit, &["n1"]);
+    let with = |tasks, mb| StepSpec { memory: Some(Memory::PerNode(mb)), ..wants(1, tasks, 0) };
+    let earlier = creates(&mut kit, job, with(2, 3_000)).unwrap();
+    let busy = Reply::Refused(Errno::NodesBusy.into());
+    assert_eq!(places(&mut kit, job, with(3, 1_000)), busy);
+    assert_eq!(places(&mut kit, job, with(1, 2_000)), busy);
+    assert_eq!(places(&mut kit, job, with(2, 1_000)), Reply::StepCreated { job, step: 1 });
+    let cores = &kit.cluster.step(job, 1).unwrap().parts[0].cores;
+    assert_eq!(cores.iter().collect::<Vec<_>>(), [2, 3]);
+    ends(&mut kit, job, earlier, 0, 0);
+    assert_eq!(places(&mut kit, job, with(2, 3_000)), Reply::StepCreated { job, step: 2 });
+}
+
+#[test]
+fn the_next_node_survives_a_snapshot() {
+    let mut kit = Kit::new(3);
+    let job = allocation(&mut kit, &["n1", "n2", "n3"]);
+    for (step, node) in (0..).zip(["n1", "n2", "n3", "n1"]) {
+        places(&mut kit, job, StepSpec { nodes_max: 1, ..wants(1, 1, WHOLE) });
+        assert_eq!(kit.cluster.step(job, step).unwrap().nodes_open(), [name(node)]);
+        ends(&mut kit, job, step, 0, 0);
+        kit.cluster = Cluster::restore(&kit.cluster.snapshot()).unwrap();
+    }
+}
+
+#[test]
+fn a_step_that_fails_on_its_nodes_uses_up_an_id() {
+    let mut kit = Kit::new(2);
+    let job = allocation(&mut kit, &["n1", "n2"]);
+    let too_large = Reply::Refused(Errno::TooManyRequestedCpus.into());
+    assert_eq!(places(&mut kit, job, wants(2, 9, 0)), too_large);
+    let node_without_task = Reply::StepFailed(Errno::BadTaskCount.into());
+    assert_eq!(places(&mut kit, job, wants(2, 1, 0)), node_without_task);
+    assert_eq!(places(&mut kit, job, wants(2, 2, 0)), Reply::StepCreated { job, step: 1 });
 }

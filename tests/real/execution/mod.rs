@@ -11,6 +11,7 @@ pub(crate) mod mpi;
 mod private_dirs;
 pub(crate) mod programs;
 mod spank;
+mod step_shapes;
 pub(crate) mod step_tools;
 pub(crate) mod steps;
 mod surroundings;

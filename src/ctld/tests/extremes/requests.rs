@@ -174,7 +174,7 @@ pub(super) fn step(draw: &mut Draw<'_>, running: &[u32]) -> Message {
         ..StepCreate::default()
     };
     for _ in 0..draw.byte() % 3 {
-        match draw.byte() % 13 {
+        match draw.byte() % 17 {
             0 => (step.min_nodes, step.max_nodes) = (draw.u32(), draw.u32()),
             1 => step.num_tasks = draw.u32(),
             2 => step.cpu_count = draw.u32(),
@@ -189,6 +189,10 @@ pub(super) fn step(draw: &mut Draw<'_>, running: &[u32]) -> Message {
                 (step.num_tasks, step.tres_per_task) = (NO_VAL, Some(format!("cpu:{}", draw.u32())))
             }
             11 => (step.step_id.step_id, step.step_id.step_het_comp) = (draw.u32(), draw.u32()),
+            12 => (step.threads_per_core, step.ntasks_per_core) = (draw.u16(), draw.u16()),
+            13 => (step.cpus_per_tres, step.mem_per_tres) = (Some(draw.gres()), Some(draw.gres())),
+            14 => step.tres_per_node = Some(draw.gres()),
+            15 => step.flags = draw.u16().into(),
             _ => (step.name, step.submit_line) = (Some(draw.text()), Some(draw.text())),
         }
     }

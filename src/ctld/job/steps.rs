@@ -283,7 +283,11 @@ impl ViewContext<'_> {
             resv_ports: crate::job::step_response::ports(step),
             ..asked(&spec.asked)
         };
-        if step.is_special() { without_share(info) } else { info }
+        match step.is_special() {
+            false => info,
+            true if step.is_interactive() => without_share(info),
+            true => StepInfo { srun_host: None, srun_pid: 0, ..without_share(info) },
+        }
     }
 
     /// The batch script as a step.

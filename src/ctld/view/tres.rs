@@ -20,7 +20,7 @@ impl ViewContext<'_> {
         has_weights || !self.cluster.settings().accounting.tres.is_empty()
     }
 
-    /// Formats the TRES of a step, which are never billed.
+    /// Formats the TRES of a step, which are never billed. CPUs and memory appear even if 0.
     pub(crate) fn step_tres<'g>(
         &self,
         cpus: u32,
@@ -28,11 +28,11 @@ impl ViewContext<'_> {
         nodes: u32,
         gres: impl IntoIterator<Item = &'g GresHeld>,
     ) -> String {
-        let mut all =
-            Amounts { cpus: cpus.into(), memory_mb, nodes: nodes.into(), ..Amounts::default() };
+        let mut all = Amounts { nodes: nodes.into(), ..Amounts::default() };
         gres.into_iter()
             .for_each(|held| all.add_gres(&held.name, held.kind.as_deref(), held.count));
-        self.tres_text(&all)
+        let memory = if memory_mb == 0 { "0".to_owned() } else { megabytes(memory_mb) };
+        format!("cpu={cpus},mem={memory},{}", self.tres_text(&all))
     }
 
     /// Formats the tracked TRES of which there is any.

@@ -37,6 +37,14 @@ pub(super) fn available(node: &JobNode<'_>, request: &GresRequest, overlap: bool
     used.map(|(_, used)| used.count).fold(held_of(&node.share.gres, request), u64::saturating_sub)
 }
 
+/// Shards that slurm.conf lists without a type have their GPU's type for jobs, but none for steps.
+fn has_unknown_type(node: &JobNode<'_>, request: &GresRequest) -> bool {
+    let is_untyped = |part: &GresPart| part.name == request.name && part.kind.is_none();
+    request.kind.is_some()
+        && is_shared_gres(&request.name)
+        && GresPart::of_node(node.configured_gres, None).iter().any(is_untyped)
+}
+
 /// The CPUs that the node's GRES can serve. `missing` is the part of a total that the node must
 /// supply. Fails if the GRES, or the memory for them, do not suffice for one task.
 pub(super) fn cpu_limit(
@@ -50,7 +58,7 @@ pub(super) fn cpu_limit(
         let units = available(node, request, overlap);
         let counts = [request.per_node, request.per_socket, request.per_task, missing(request)];
         let least = counts.into_iter().fold(1, u64::max);
-        if units < least {
+        if units < least || has_unknown_type(node, request) {
             return Err(Errno::InvalidGres);
         }
         if has_gres_memory && least.saturating_mul(request.memory_each_mb) > node.memory_mb(overlap)

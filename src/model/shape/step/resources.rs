@@ -35,6 +35,8 @@ pub(super) struct JobNode<'a> {
     /// `ThreadsPerCore`. It exceeds the CPUs per core if `CPUs` counts cores.
     pub(super) threads: u32,
     pub(super) gres: &'a [GresPart],
+    /// Its `Gres=`.
+    pub(super) configured_gres: Option<&'a str>,
     pub(super) used: Used,
 }
 
@@ -61,6 +63,7 @@ impl<'a> JobResources<'a> {
                 map: CoreMap::of(&node.conf),
                 threads: node.conf.threads_per_core.max(1).into(),
                 gres: cluster.gres_of(&share.node),
+                configured_gres: node.conf.gres.as_deref(),
                 used: Used::default(),
             })
         };

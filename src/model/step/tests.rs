@@ -46,6 +46,7 @@ fn wants(nodes: u32, tasks: u32, flags: u32) -> StepSpec {
         tasks,
         flags,
         distribution: 2,
+        client_release: client().release,
         ..StepSpec::default()
     }
 }

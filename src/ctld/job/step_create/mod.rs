@@ -49,7 +49,10 @@ pub(super) fn create(
         Command::CreateStep { at, job: job.id, key, spec }
     } else {
         let mut options = Box::new(options(msg, job, release));
+        // Before 23.11, srun itself turns `--cpus-per-gpu` into the step's CPU count.
+        let shown_only = spec.asked.cpus_each.take_if(|_| release < Release::V23_11.version());
         cluster.resolve_step(job, &mut spec, &mut options)?;
+        spec.asked.cpus_each = shown_only.or(spec.asked.cpus_each.take());
         Command::PlaceStep { at, job: job.id, key, spec, options }
     };
     Ok(Decision::Propose(Box::new(command), ReplyKind::StepCreated { release }))

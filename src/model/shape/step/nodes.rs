@@ -7,6 +7,9 @@ use super::capacity::{self, Capacity};
 use super::{Request, gres, sum};
 use crate::{Errno, GresRequest, NodeName};
 
+/// The first release whose steps take nodes round-robin. Those of older clients begin at the first.
+const RELEASE_24_11: u16 = 42 << 8;
+
 /// The nodes of a step, and its size.
 pub(super) struct Selection {
     /// In the job's order. Never empty.
@@ -42,8 +45,8 @@ pub(super) fn select(step: Request<'_>) -> Result<Selection, Errno> {
     }
     let capacity = capacity::measure(step)?;
     let open = (0..count).filter(|at| capacity.cpus[*at] > 0).collect();
-    let (tasks, cpus, next_node) = (spec.tasks, spec.cpus, step.job.next_node);
-    let found = Selection { nodes: Vec::new(), tasks, cpus, next_node };
+    let next_node = if spec.client_release < RELEASE_24_11 { 0 } else { step.job.next_node };
+    let found = Selection { nodes: Vec::new(), tasks: spec.tasks, cpus: spec.cpus, next_node };
     let mut search = Search { step, capacity, open, least, most, found };
     // An srun that allocates repeats the job's list for its step, where it has no further effect.
     if step.distribution().is_arbitrary() || spec.nodes_required != step.job.spec.nodes_required {
@@ -57,7 +60,7 @@ pub(super) fn select(step: Request<'_>) -> Result<Selection, Errno> {
         search.open.retain(|at| *at >= skipped);
         search.found.next_node = 0;
     }
-    if tasks == 0 {
+    if spec.tasks == 0 {
         search.count_tasks()?;
     }
     search.count_nodes()?;

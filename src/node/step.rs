@@ -230,7 +230,19 @@ impl StepOrder {
 
     /// Returns `PMI_JOBID`.
     pub fn pmi_job_id(&self) -> String {
-        format!("{}.{}", self.job.0, self.step)
+        let (job, step) = self.global_id();
+        format!("{job}.{step}")
+    }
+
+    /// Returns the job and step IDs that all components of a heterogeneous step share.
+    pub fn global_id(&self) -> (JobId, u32) {
+        (self.het.map_or(self.job, |het| het.job), flurm_base::steps::split(self.step).0)
+    }
+
+    /// Returns the number of tasks in all components of the step.
+    pub fn global_task_count(&self) -> u32 {
+        let total = self.het.and_then(|_| self.variable("SLURM_STEP_NUM_TASKS")?.parse().ok());
+        total.unwrap_or(self.ntasks)
     }
 
     /// Returns the port of srun's mpi/pmi2 plugin.
@@ -239,12 +251,12 @@ impl StepOrder {
     }
 
     /// Returns the task ID including the hetjob offset.
-    fn global_task_id(&self, task: u32) -> u32 {
+    pub fn global_task_id(&self, task: u32) -> u32 {
         task.saturating_add(self.het.map_or(0, |het| het.tasks_before))
     }
 
     /// Returns the node index including the hetjob offset.
-    fn global_node_id(&self) -> u32 {
+    pub fn global_node_id(&self) -> u32 {
         self.node_id.saturating_add(self.het.map_or(0, |het| het.nodes_before))
     }
 
@@ -333,10 +345,10 @@ impl StepOrder {
         set("SLURM_JOB_GID", self.gid.to_string());
         if self.mpi == Mpi::Pmi2 {
             set("PMI_JOBID", self.pmi_job_id());
-            set("PMI_RANK", self.tasks.get(local_id).copied().unwrap_or(0).to_string());
-            set("PMI_SIZE", self.ntasks.to_string());
+            set("PMI_RANK", self.global_task_id(task).to_string());
+            set("PMI_SIZE", self.global_task_count().to_string());
         }
-        let job = self.het.map_or(self.job, |het| het.job);
+        let (job, _) = self.global_id();
         set("SLURM_JOB_ID", job.to_string());
         set("SLURM_JOBID", job.to_string());
         if local_id == 0 {
@@ -384,8 +396,8 @@ impl StepOrder {
             'b' => number(array_task % 10),
             'r' => number(variable("SLURM_RESTART_COUNT").unwrap_or(0)),
             'S' => Some(flurm_wire::token::sluid_text(self.attempt.0)),
-            'J' => Some(format!("{:0width$}.{}", self.job.0, self.step)),
-            's' => number(self.step),
+            'J' => Some(format!("{:0width$}.{}", self.job.0, self.global_id().1)),
+            's' => number(self.global_id().1),
             't' => number(self.global_task_id(task)),
             'n' => number(self.global_node_id()),
             'N' if Release::from_version(self.release).is_some_and(uses_node_name) => {

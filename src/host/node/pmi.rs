@@ -4,6 +4,7 @@
 use flurm_base::JobId;
 use flurm_ctld::Identity;
 use flurm_node::pmix;
+use flurm_node::step::StepOrder;
 use flurm_rt::Env;
 use flurm_wire::Errno;
 use flurm_wire::messages::ForwardData;
@@ -27,12 +28,9 @@ pub(crate) async fn forward<E: Env>(
         return Errno::ESLURM_NOT_SUPPORTED;
     };
     let job = JobId(job);
-    let live = daemon.ledger().live().find(|(id, ..)| *id == job).map(|(_, attempt, _)| attempt);
-    let Some(attempt) = live else { return Errno::ESLURM_INVALID_JOB_ID };
-    let part = Part::of_step(daemon, job, attempt, step);
-    if !attempts::has(daemon, &part.dir.launch()).await {
+    let Some(part) = find(daemon, job, step).await else {
         return Errno::ESLURMD_STEP_NOTRUNNING;
-    }
+    };
     let is_allowed = match pmix_step {
         Some(_) => daemon.setup().auth().is_slurm_user(caller.uid),
         None => owns(daemon, &part.dir, caller).await,
@@ -48,4 +46,27 @@ pub(crate) async fn forward<E: Env>(
             Errno::ESLURMD_STEP_NOTRUNNING
         }
     }
+}
+
+/// Finds a step, or this node's component of a heterogeneous step with these IDs.
+async fn find<E: Env>(daemon: &NodeDaemon<E>, job: JobId, step: u32) -> Option<Part> {
+    let live: Vec<_> = daemon.ledger().live().map(|(id, attempt, _)| (id, attempt)).collect();
+    if let Some(&(_, attempt)) = live.iter().find(|(id, _)| *id == job) {
+        let part = Part::of_step(daemon, job, attempt, step);
+        if attempts::has(daemon, &part.dir.launch()).await {
+            return Some(part);
+        }
+    }
+    for (id, attempt) in live {
+        for part in attempts::parts(daemon, id, attempt).await {
+            if part.step.is_none_or(|number| flurm_base::steps::split(number).0 != step) {
+                continue;
+            }
+            let order = attempts::decoded(daemon, &part.dir.launch(), StepOrder::decode).await;
+            if order.is_some_and(|order| order.global_id() == (job, step)) {
+                return Some(part);
+            }
+        }
+    }
+    None
 }

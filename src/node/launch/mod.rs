@@ -14,6 +14,8 @@ mod memory;
 mod spank;
 mod step;
 #[cfg(test)]
+mod task_tests;
+#[cfg(test)]
 mod tests;
 mod unallocated;
 

@@ -1,5 +1,6 @@
 //! Builds the order for `REQUEST_LAUNCH_TASKS`.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use flurm_base::hostlist::Hostlist;
@@ -145,8 +146,16 @@ fn mpi(launch: &LaunchTasks, body: &CredentialBody) -> Result<Mpi, &'static str>
     }
 }
 
-/// Returns the name and task IDs of each node of the step.
+/// Returns the name and task IDs of each node of the step, in all its components unless two of
+/// them share a node: PMIx has one server on each.
 fn nodes(launch: &LaunchTasks, body: &CredentialBody) -> Vec<(String, Vec<u32>)> {
+    let all =
+        Hostlist::parse(launch.het_job_node_list.as_deref().unwrap_or("")).unwrap_or_default();
+    let all: Vec<_> = all.iter().zip(launch.het_job_tids.iter().cloned()).collect();
+    let distinct: BTreeSet<&String> = all.iter().map(|(name, _)| name).collect();
+    if distinct.len() == launch.het_job_tids.len() && !all.is_empty() {
+        return all;
+    }
     let hosts = Hostlist::parse(body.step_hostlist.as_deref().unwrap_or("")).unwrap_or_default();
     let tasks = launch.tasks.iter().map(|tasks| tasks.global_task_ids.clone());
     hosts.iter().map(|host| host.to_string()).zip(tasks).collect()

@@ -101,7 +101,7 @@ impl KeyValueSpace {
     pub fn new(order: &StepOrder) -> Self {
         let mapping = order.variable("SLURM_PMI2_PROC_MAPPING").unwrap_or_default();
         let task = |rank: &u32| Task {
-            rank: *rank,
+            rank: order.global_task_id(*rank),
             inbox: Inbox::default(),
             at_fence: false,
             is_over: false,
@@ -109,9 +109,9 @@ impl KeyValueSpace {
         let known = [(MAPPING_KEY.into(), mapping.into())];
         Self {
             id: order.pmi_job_id(),
-            node_id: order.node_id,
+            node_id: order.global_node_id(),
             node_name: order.node_name.clone(),
-            ntasks: order.ntasks,
+            ntasks: order.global_task_count(),
             tasks: order.tasks.iter().map(task).collect(),
             known: BTreeMap::from(known),
             known_bytes: MAPPING_KEY.len() + mapping.len(),

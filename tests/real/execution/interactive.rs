@@ -234,7 +234,7 @@ fn dead_sattach_does_not_block_the_task() {
 fn salloc_gives_a_shell_on_the_first_node_as_an_interactive_step() {
     let shape = Shape::small().line("LaunchParameters=use_interactive_step");
     each_release(&shape, |cluster, client| {
-        let mut child = terminal(client, "salloc -w n2; echo status $?").spawn().unwrap();
+        let mut child = terminal(client, "salloc -w n2 -N1 -n4; echo status $?").spawn().unwrap();
         let mut stdin = child.stdin.take().unwrap();
         let lines = "test -t 0 && echo node:$SLURMD_NODENAME > where\n\
             squeue -h -s -j $SLURM_JOB_ID -o %i > step\nsrun -n1 sh -c 'echo step > within' < /dev/null\n\

@@ -15,4 +15,5 @@ mod step_shapes;
 pub(crate) mod step_tools;
 pub(crate) mod steps;
 mod surroundings;
+mod task_shapes;
 pub(crate) mod tree;

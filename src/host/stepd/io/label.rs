@@ -38,7 +38,7 @@ impl<E: Env> Labels<E> {
         task: &mut Spawn,
     ) -> Result<Self, SpawnError> {
         let width = order.ntasks.saturating_sub(1).to_string().len();
-        let label = format!("{:width$}: ", order.tasks[local_id]);
+        let label = format!("{:width$}: ", order.global_task_id(order.tasks[local_id]));
         let mut all = Self { label, writers: Vec::new() };
         if order.flags & launch_flags::LABEL_IO == 0 {
             return Ok(all);

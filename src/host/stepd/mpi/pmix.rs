@@ -58,6 +58,8 @@ impl<E: Env> Clone for Pmix<E> {
 struct Inner<E: Env> {
     setup: Setup<E>,
     step: StepId,
+    /// The job and step IDs under which all of `nodes` know the step.
+    world: (u32, u32),
     nodes: Vec<(String, Vec<u32>)>,
     node_id: u32,
     /// Address of srun's abort agent.
@@ -81,13 +83,19 @@ impl<E: Env> Pmix<E> {
         let Mpi::Pmix(nodes) = &order.mpi else { return None };
         let port = order.variable("SLURM_PMIXP_ABORT_AGENT_PORT").and_then(|it| it.parse().ok());
         let ranks = nodes.iter().map(|(_, ranks)| ranks.clone()).collect();
+        let node_id = nodes.iter().zip(0..).find(|((name, _), _)| *name == order.node_name)?.1;
+        let tasks: usize = nodes.iter().map(|(_, ranks)| ranks.len()).sum();
+        let spans_components = tasks > order.ntasks as usize;
+        let (job, step) =
+            if spans_components { order.global_id() } else { (order.job, order.step) };
         let inner = Inner {
+            world: (job.0, step),
             setup: setup.clone(),
             step: StepId::numbered(order.job.0, order.step).with_sluid(order.attempt.0),
             nodes: nodes.clone(),
-            node_id: order.node_id,
+            node_id,
             srun: port.map(|port| SocketAddr::new(order.srun, port)),
-            exchange: Mutex::new(Exchange::new(order.node_id, ranks)),
+            exchange: Mutex::new(Exchange::new(node_id, ranks)),
             library: AsyncMutex::new(Connection::Queued(Vec::new())),
             is_over: AtomicBool::new(false),
         };
@@ -124,7 +132,7 @@ impl<E: Env> Pmix<E> {
             return Err("the PMIx server has no pipes".to_owned());
         };
         let job = PmixJob {
-            name: format!("slurm.pmix.{}.{}", self.inner.step.job_id, self.inner.step.step_id),
+            name: format!("slurm.pmix.{}.{}", self.inner.world.0, self.inner.world.1),
             uid: user.uid,
             gid: user.gid,
             nodes: self.inner.nodes.clone(),
@@ -231,9 +239,9 @@ impl<E: Env> Pmix<E> {
 
     /// Sends a message to another node. Terminates the step on failure, since its tasks would hang.
     async fn send(&self, node: u32, word: &PeerMessage) {
-        let step = self.inner.step;
+        let (job, step) = self.inner.world;
         let message = Message::RequestForwardData(ForwardData {
-            address: Some(address(step.job_id, step.step_id)),
+            address: Some(address(job, step)),
             data: Mem(word.encode()),
         });
         let mut pause = RETRY_PAUSE;

@@ -105,3 +105,14 @@ fn binding_is_exported_and_reported() {
     assert_eq!(said, "cpu-bind=MASK - n1, task  3  1 [77]: mask 0x10 set");
     assert_eq!(Binding::default().variables(), []);
 }
+
+#[test]
+fn mps_is_exported_as_a_percentage_of_its_gpu() {
+    let mut share = DeviceShare::new(DeviceKind::Mps);
+    share.installed.insert(1, Device { capacity: 200, ..Device::default() });
+    (share.count, share.amounts) = (Some(50), [(1, 50)].into());
+    let mut variables = Variables::default();
+    DeviceShare::export_all(&[share], Scope::Job, &mut variables);
+    let expected = ["CUDA_MPS_ACTIVE_THREAD_PERCENTAGE=25", "CUDA_VISIBLE_DEVICES=1"];
+    assert_eq!(variables.applied_to(&[])[..2], expected);
+}

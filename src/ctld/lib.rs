@@ -53,6 +53,7 @@ pub use job::remote::{allocations_in, node_endpoints};
 pub use job::submit::{Submitter, allocation_job, batch_job, owner_uid};
 pub use job::suspend::SuspendOrder;
 pub use job::update_admission::changes_association;
+pub use launch::pack_nodes::with_pack_nodes;
 pub use launch::prepare::UnsignedPrepare;
 pub use launch::{UnsignedLaunch, terminate_orphan};
 pub use lookups::{LookupFailure, Lookups, groups_to_name, is_for_groups, lookups};

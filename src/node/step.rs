@@ -309,9 +309,10 @@ impl StepOrder {
         for (key, value) in given.filter_map(|entry| entry.split_once('=')) {
             // These instruct the step daemon and its MPI plugin, and are not passed on.
             let taken = key.starts_with("SLURM_RLIMIT_")
-                || key == "SLURM_UMASK" && self.step == INTERACTIVE_STEP
+                || key == crate::usage::STEP_FREQUENCY
                 || match self.mpi {
-                    Mpi::None => key == "SLURM_MPI_TYPE" && value == "none",
+                    _ if self.step == INTERACTIVE_STEP => key == "SLURM_UMASK",
+                    Mpi::None => key == "SLURM_MPI_TYPE",
                     Mpi::Pmi2 => key.starts_with("SLURM_PMI2_"),
                     Mpi::Pmix(_) => false,
                 };

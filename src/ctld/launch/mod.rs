@@ -5,6 +5,7 @@
 
 pub(crate) mod job_environment;
 pub(crate) mod option_env;
+pub(crate) mod pack_nodes;
 pub(crate) mod prepare;
 
 use flurm_base::{Span, Time};
@@ -111,7 +112,7 @@ impl ViewContext<'_> {
         let shares = &job.allocation.as_ref()?.shares;
         let nodes: Vec<NodeName> = shares.iter().map(|share| share.node.clone()).collect();
         let cpus: Vec<u32> = shares.iter().map(|share| self.usable_cpus(job, share)).collect();
-        let counts = task::tasks_per_node(&job.spec, &nodes, &cpus, false)?;
+        let counts = task::tasks_per_node(&job.spec, &nodes, &cpus)?;
         Some(crate::job::het::compressed(counts.into_iter()))
     }
 

@@ -161,7 +161,11 @@ pub(super) fn of_step(
 ) -> Result<Vec<TaskDevices>, LaunchError> {
     let StepRequest { launch, credential: body, release, .. } = request;
     let is_interactive = launch.step_id.step_id == INTERACTIVE_STEP;
-    let of_step = Grant::of_step(body, node);
+    // An external launcher has no devices of its own, so with a binding its variables name none.
+    let of_step = match step::uses_whole_job(launch) {
+        true => Grant(Vec::new()),
+        false => Grant::of_step(body, node),
+    };
     let Some(bindings) = bindings(launch, &of_step, release).filter(|_| !is_interactive) else {
         let scope = if is_interactive { Scope::Job } else { Scope::Step };
         Grant::of_launch(launch, body, node).export(local, (scope, release), variables);

@@ -9,6 +9,7 @@ use flurm_wire::{BATCH_STEP, INTERACTIVE_STEP, Release};
 
 use super::{LocalNode, StepRequest};
 use crate::batch::end_told;
+use crate::usage::STEP_FREQUENCY;
 
 /// Protocol version and select plugin ID in `SLURM_WORKING_CLUSTER`, for 22.05 and 23.02 clients.
 const WORKING_CLUSTER_TAIL: &str = "9728:109";
@@ -64,8 +65,7 @@ pub(super) fn of_step(
         (!default.is_empty() && step != INTERACTIVE_STEP).then(|| format!("gpu:{default}"));
     variables.set_some("SLURMD_TRES_FREQ", launch.tres_freq.clone().or(default));
     variables.set_some("SLURMD_TRES_BIND", launch.tres_bind.as_ref());
-    // The step daemon reads its sampling interval from here.
-    variables.set_some("SLURM_ACCTG_FREQ", launch.acctg_freq.as_ref().filter(|it| !it.is_empty()));
+    variables.set_some(STEP_FREQUENCY, launch.acctg_freq.as_ref().filter(|it| !it.is_empty()));
     super::memory::export(launch, &mut variables);
     variables
 }

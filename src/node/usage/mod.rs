@@ -119,10 +119,14 @@ pub fn gather_interval_s(text: &str) -> u64 {
     flurm_conf::task_frequency_s(text).unwrap_or(GATHER_INTERVAL_S)
 }
 
+/// Carries srun's `--acctg-freq` to the step daemon. Tasks do not get this variable.
+pub(crate) const STEP_FREQUENCY: &str = "FLURM_ACCTG_FREQ";
+
 /// Returns a step's sampling interval: that of `--acctg-freq` if `environment` has one, else that
 /// of `JobAcctGatherFrequency`.
 pub fn step_interval_s(configured: &str, environment: &[String]) -> u64 {
-    let asked = environment.iter().find_map(|entry| entry.strip_prefix("SLURM_ACCTG_FREQ="));
+    let value = |name| environment.iter().find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
+    let asked = value(STEP_FREQUENCY).or_else(|| value("SLURM_ACCTG_FREQ"));
     asked.and_then(flurm_conf::task_frequency_s).unwrap_or_else(|| gather_interval_s(configured))
 }
 

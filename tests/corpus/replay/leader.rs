@@ -80,7 +80,8 @@ impl<'a> Leader<'a> {
             has_scheduler_log: false,
             outlook: &StartEstimates::default(),
         };
-        flurm_ctld::decide(&request, &self.cluster, NOW)
+        let action = flurm_ctld::decide(&request, &self.cluster, NOW);
+        flurm_ctld::with_pack_nodes(action, &self.nodes.conf)
     }
 
     /// Applies a command from its encoding in the log.

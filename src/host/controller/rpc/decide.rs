@@ -110,7 +110,8 @@ impl Inputs {
         let timeout = conf.times.batch_start_timeout;
         let report =
             flurm_ctld::slurmd::with_attempts(message, release.version(), cluster, now, timeout);
-        flurm_ctld::decide(&self.request(report.as_ref().unwrap_or(message)), cluster, now)
+        let request = self.request(report.as_ref().unwrap_or(message));
+        flurm_ctld::with_pack_nodes(flurm_ctld::decide(&request, cluster, now), conf)
     }
 }
 

@@ -6,6 +6,17 @@ use crate::{JobSpec, NodeName};
 
 /// `SLURM_DIST_CYCLIC`, which a job has if its client sent no distribution.
 const CYCLIC: u32 = 1;
+/// `SLURM_DIST_PACK_NODES`.
+const PACK: u32 = 0x80_0000;
+
+/// Makes a job's tasks fill its first nodes, unless it asks for `NoPack`.
+pub fn pack_by_default(spec: &mut JobSpec) {
+    if let Some(bits) = &mut spec.requests.task_dist
+        && Distribution::from_bits(*bits).pack().is_none()
+    {
+        *bits |= PACK;
+    }
+}
 
 /// Returns the task count that the client asked for. One that was derived from other options stays
 /// out of the job's environment, where every step would inherit it.
@@ -14,13 +25,8 @@ pub fn requested_tasks(spec: &JobSpec) -> Option<u32> {
 }
 
 /// Lays a job's tasks out on its `nodes`, which have `cpus` usable CPUs each. Without `--ntasks`
-/// and `--ntasks-per-node`, there are as many as fit. `packs` is `CR_Pack_Nodes`.
-pub fn tasks_per_node(
-    spec: &JobSpec,
-    nodes: &[NodeName],
-    cpus: &[u32],
-    packs: bool,
-) -> Option<Vec<u32>> {
+/// and `--ntasks-per-node`, there are as many as fit.
+pub fn tasks_per_node(spec: &JobSpec, nodes: &[NodeName], cpus: &[u32]) -> Option<Vec<u32>> {
     let per_task = u32::from(spec.size.cpus_per_task.unwrap_or(1).max(1));
     let per_node = spec.size.tasks_per_node.filter(|tasks| *tasks > 0);
     let on_each = cpus.iter().map(|cpus| per_node.map_or(cpus / per_task, u32::from));
@@ -32,6 +38,5 @@ pub fn tasks_per_node(
     }
     let mut layout = Layout::new(tasks, distribution, cpus.iter().map(|cpus| (*cpus, per_task)));
     layout.plane_size = spec.requests.plane_size.filter(|size| *size > 0);
-    layout.pack_by_default = packs;
     layout.counts()
 }

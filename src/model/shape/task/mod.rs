@@ -23,7 +23,7 @@ mod variables;
 pub use binding::Binding;
 pub use device_rule::{Affinity, DeviceBind, DeviceRule};
 pub use device_share::{Device, DeviceKind, DeviceShare, Scope, binding_report};
-pub use job_tasks::{requested_tasks, tasks_per_node};
+pub use job_tasks::{pack_by_default, requested_tasks, tasks_per_node};
 pub use mask::{mask_of, short_mask};
 pub use node_cpus::{NodeCpus, Topology};
 pub use resolve::{BindError, BindRequest};

@@ -2,8 +2,8 @@
 
 use flurm_base::{AttemptId, JobId};
 use flurm_model::shape::task::Scope;
-use flurm_wire::UnixTime;
 use flurm_wire::records::{BatchJobLaunch, CredentialBody};
+use flurm_wire::{Release, UnixTime};
 
 use super::devices::Grant;
 use super::{LaunchError, LocalNode, cgroup, cpus, environment};
@@ -63,7 +63,8 @@ pub fn batch_order(
             0 if local.conf.jobs.file_append => OPEN_MODE_APPEND,
             asked => asked,
         },
-        tres_per_task: launch.tres_per_task.clone(),
+        // Older clients write it in a syntax that the variable never had.
+        tres_per_task: launch.tres_per_task.clone().filter(|_| client >= Release::V23_11),
         start_time: time(body.job_start_time),
         end_time: (body.job_end_time.0 != 0).then(|| time(body.job_end_time)),
         cpus: cpus::of_batch(local, body, in_job),

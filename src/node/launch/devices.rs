@@ -166,7 +166,11 @@ pub(super) fn of_step(
         true => Grant(Vec::new()),
         false => Grant::of_step(body, node),
     };
-    let Some(bindings) = bindings(launch, &of_step, release).filter(|_| !is_interactive) else {
+    // Before 25.11, a task that is alone on its node keeps all devices, whatever binding it inherits.
+    let binds = !is_interactive && (tasks > 1 || release >= Release::V25_11);
+    let given = launch.tres_bind.as_ref().filter(|_| binds || is_interactive);
+    variables.set_some("SLURMD_TRES_BIND", given);
+    let Some(bindings) = bindings(launch, &of_step, release).filter(|_| binds) else {
         let scope = if is_interactive { Scope::Job } else { Scope::Step };
         Grant::of_launch(launch, body, node).export(local, (scope, release), variables);
         return Ok(Vec::new());

@@ -64,7 +64,6 @@ pub(super) fn of_step(
     let default =
         (!default.is_empty() && step != INTERACTIVE_STEP).then(|| format!("gpu:{default}"));
     variables.set_some("SLURMD_TRES_FREQ", launch.tres_freq.clone().or(default));
-    variables.set_some("SLURMD_TRES_BIND", launch.tres_bind.as_ref());
     variables.set_some(STEP_FREQUENCY, launch.acctg_freq.as_ref().filter(|it| !it.is_empty()));
     super::memory::export(launch, &mut variables);
     variables

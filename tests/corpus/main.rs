@@ -69,9 +69,14 @@ fn options() -> Fallible<Options> {
     Ok(options)
 }
 
-fn print_report(sites: &[corpus::Site], options: &Options) -> Fallible<()> {
+fn print_report(mut sites: Vec<corpus::Site>, options: &Options) -> Fallible<()> {
     let Options { filter, case, .. } = options;
-    let mut outcomes = replay::all(sites, &|it| case.as_ref().is_none_or(|id| *id == it.id));
+    // These stages end with the submission.
+    if filter.stage.is_some_and(|stage| stage <= Stage::Allocation) {
+        let cases = sites.iter_mut().flat_map(|site| &mut site.cases);
+        cases.for_each(|case| case.exchanges.truncate(1));
+    }
+    let mut outcomes = replay::all(&sites, &|it| case.as_ref().is_none_or(|id| *id == it.id));
     outcomes.sort_by_key(|outcome| outcome.case.commands.len());
     if let Some(id) = case {
         report::case(outcomes.first().ok_or(format!("no case {id}"))?, filter, true);
@@ -86,7 +91,7 @@ fn print_report(sites: &[corpus::Site], options: &Options) -> Fallible<()> {
 fn run(options: Options) -> Fallible<()> {
     let path = std::env::var_os("FLURM_CORPUS").map_or(CORPUS.into(), PathBuf::from);
     match options.command.as_deref() {
-        None => print_report(&corpus::read(&path)?, &options)?,
+        None => print_report(corpus::read(&path)?, &options)?,
         Some("accept") => {
             let sites = corpus::read(CORPUS.as_ref())?;
             std::fs::write(KNOWN, known::list(&replay::all(&sites, &|_| true)))?;

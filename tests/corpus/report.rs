@@ -52,14 +52,17 @@ pub(crate) fn summary(outcomes: &[Outcome<'_>], filter: &Filter) {
         let (stage, count, id) = (stage.name(), cases.len(), &case.id);
         println!("{stage:<10} {field:<31} {count:>5} {first:>8}  {id}: {slurm:.50} / {flurm:.50}");
     }
-    for stage in Stage::ALL {
+    for stage in filter.stage.as_ref().map_or(&Stage::ALL[..], std::slice::from_ref).iter().copied()
+    {
         let differs = |it: &&Outcome<'_>| it.differences.0.iter().any(|it| it.stage == stage);
         let count = outcomes.iter().filter(differs).count();
         let first = outcomes.iter().filter(|it| earliest_stage(it) == Some(stage)).count();
         println!("{:<10} {:<31} {count:>5} {first:>8}", stage.name(), "(any)");
     }
-    let agree = outcomes.iter().filter(|outcome| outcome.differences.0.is_empty()).count();
-    println!("{agree} of {} cases agree", outcomes.len());
+    if filter.stage.is_none() {
+        let agree = outcomes.iter().filter(|outcome| outcome.differences.0.is_empty()).count();
+        println!("{agree} of {} cases agree", outcomes.len());
+    }
 }
 
 /// Prints a case with its cluster and differences, and optionally its messages.

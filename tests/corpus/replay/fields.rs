@@ -109,12 +109,19 @@ pub(crate) fn job(job: &JobInfo) -> Fields {
     all
 }
 
+/// The nodes and CPUs in an allocation reply.
+pub(crate) fn granted(allocation: &Allocation) -> Fields {
+    let mut all = fields!("reply.", allocation; node_list);
+    all.insert("reply.cpus_per_node", per_node(&allocation.cpus_per_node));
+    all
+}
+
 /// What salloc and srun derive their variables and step requests from.
 pub(crate) fn allocation(allocation: &Allocation) -> Fields {
     let mut all = fields!("reply.", allocation;
-        node_list node_cnt batch_host partition environment pn_min_memory ntasks_per_board
+        node_cnt batch_host partition environment pn_min_memory ntasks_per_board
         ntasks_per_core ntasks_per_socket ntasks_per_tres segment_size tres_per_node tres_per_task);
-    all.insert("reply.cpus_per_node", per_node(&allocation.cpus_per_node));
+    all.extend(granted(allocation));
     all
 }
 

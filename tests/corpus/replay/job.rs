@@ -63,6 +63,15 @@ impl Replay<'_> {
         for slurm in flurm_ctld::allocations_in(&mut slurm).iter().filter(|it| it.node_cnt > 0) {
             let id = slurm.step_id.job_id;
             let flurm = self.leader.view().allocation(self.leader.job(JobId(id)));
+            // An srun whose step fails ends before its job is listed. Only this reply shows where
+            // it ran, which is too little to adopt.
+            if records.is_empty() {
+                let [expected, actual] = [slurm, &flurm].map(fields::granted);
+                if !self.differences.fields((Stage::Allocation, &subject(id)), &expected, &actual) {
+                    self.in_sync = false;
+                    return;
+                }
+            }
             let [expected, actual] = [slurm, &flurm].map(fields::allocation);
             self.differences.fields((Stage::View, &subject(id)), &expected, &actual);
         }

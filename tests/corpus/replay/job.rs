@@ -55,8 +55,6 @@ impl Replay<'_> {
         self.stage = Stage::View;
         for slurm in records {
             let (flurm, subject) = (self.record(slurm), subject(slurm.job_number()));
-            let [expected, actual] = [slurm, &flurm].map(fields::request);
-            self.differences.fields((Stage::Admission, &subject), &expected, &actual);
             let [expected, actual] = [slurm, &flurm].map(fields::job);
             self.differences.fields((Stage::View, &subject), &expected, &actual);
         }
@@ -86,8 +84,8 @@ impl Replay<'_> {
         listing.jobs.into_iter().find(|job| job.job_number() == id).expect("the job is listed")
     }
 
-    /// Compares the allocations, adopts Slurm's where they differ, and returns whether that
-    /// succeeded.
+    /// Compares the requests and allocations. Adopts Slurm's allocation where it differs, and
+    /// returns whether that succeeded.
     fn compare_selection(&mut self, records: &[JobInfo]) -> bool {
         let mut jobs: Vec<_> = self.leader.running().cloned().collect();
         let mut agrees = true;
@@ -97,6 +95,8 @@ impl Replay<'_> {
             if !self.differences.field(place, "state", &state(slurm), &state(&flurm)) {
                 return false;
             }
+            let [expected, actual] = [slurm, &flurm].map(fields::request);
+            self.differences.fields((Stage::Admission, &subject), &expected, &actual);
             let Some(job) = jobs.iter_mut().find(|job| job.id.0 == slurm.job_number()) else {
                 continue;
             };

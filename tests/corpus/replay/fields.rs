@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flurm_base::hostlist::compress;
+use flurm_base::hostlist::{Hostlist, compress};
 use flurm_wire::launch_fields::gres_plugin_id;
 use flurm_wire::records::{
     Allocation, CredentialBody, JobInfo, JobResources, Runs, StepCreated, StepInfo,
@@ -35,6 +35,11 @@ fn text(value: &impl Wire) -> String {
 pub(crate) fn ranges<T: ToString>(numbers: impl IntoIterator<Item = T>) -> String {
     let numbers: Vec<String> = numbers.into_iter().map(|number| number.to_string()).collect();
     compress(numbers.iter().map(String::as_str)).replace(['[', ']'], "")
+}
+
+pub(crate) fn hosts(list: Option<&str>) -> Vec<String> {
+    let list = Hostlist::parse(list.unwrap_or_default()).expect("a valid hostlist");
+    list.iter().map(|host| host.to_string()).collect()
 }
 
 fn per_node<T: Wire + Copy + ToString>(runs: &Runs<T>) -> String {
@@ -150,6 +155,16 @@ pub(crate) fn credential(step: &StepCreated) -> Option<CredentialBody> {
     Some(step.cred.as_ref()?.body(RELEASE)?.into_owned())
 }
 
+/// Formats a step's memory limit on each node. slurmd reads 0 as the job's (`slurm_cred_get_mem`).
+fn step_memory(body: &CredentialBody) -> String {
+    let [job, step] = [&body.job_hostlist, &body.step_hostlist].map(|list| hosts(list.as_deref()));
+    let each = (0..).zip(&step).map(|(index, host)| {
+        let of_job = || body.job_mem_alloc.at((0..).zip(&job).find(|(_, it)| *it == host)?.0);
+        body.step_mem_alloc.at(index).filter(|mb| *mb > 0).or_else(of_job).unwrap_or(0).to_string()
+    });
+    each.collect::<Vec<_>>().join(" | ")
+}
+
 /// The resources that a step takes from its job, on which later steps depend.
 pub(crate) fn step_share(step: &StepCreated) -> Fields {
     let mut all = fields!("", step.step_id; step_id step_het_comp);
@@ -164,7 +179,7 @@ pub(crate) fn step_share(step: &StepCreated) -> Fields {
             (state.plugin_id, &state.nodes.gres_cnt_node_alloc, &state.nodes.gres_bit_alloc)
         });
         all.insert("cores", cores_text(cores));
-        all.insert("memory", per_node(&body.step_mem_alloc));
+        all.insert("memory", step_memory(&body));
         all.insert("gres", gres(states));
     }
     all

@@ -1,7 +1,6 @@
 //! Replays the launches of batch scripts and tasks.
 
 use flurm_base::JobId;
-use flurm_base::hostlist::Hostlist;
 use flurm_wire::records::{BatchJobLaunch, LaunchTasks};
 use flurm_wire::{Errno, Message};
 
@@ -33,9 +32,8 @@ impl Replay<'_> {
         let recorded = launch.cred.credential.body(RELEASE).expect("a credential");
         let own = self.credentials.remove(&launch.step_id);
         let (credential, step) = (own.as_ref().unwrap_or(&recorded), step::subject(launch.step_id));
-        let hosts = Hostlist::parse(recorded.step_hostlist.as_deref().unwrap_or_default());
         let (mut nodes, mut errno) = (Vec::new(), Errno::SLURM_SUCCESS);
-        for node in hosts.expect("a hostlist").iter().map(|host| host.to_string()) {
+        for node in fields::hosts(recorded.step_hostlist.as_deref()) {
             match self.leader.nodes.tasks(&node, launch, credential) {
                 Ok(tasks) => nodes.push((node, tasks)),
                 Err(error) => errno = error.errno(),

@@ -99,7 +99,8 @@ fn exchanges(calls: &[Call], recorded: &[RecordedProcess]) -> Fallible<Vec<Excha
     let mut exchanges: Vec<Exchange> = Vec::new();
     // Only the listing that follows a launch does not race with the end of a step.
     let mut awaits_listing = false;
-    for call in calls.iter().skip_while(|call| !call.is_submission()) {
+    let own = calls.iter().skip_while(|call| !call.is_submission());
+    for call in own.take_while(|call| !call.is_cancellation()) {
         let (request, reply) = (Body::of(&call.request), Body::of(&call.reply));
         let mut new = Exchange { request, reply, jobs: Vec::new(), processes: Vec::new() };
         let earlier = exchanges.iter_mut().find(|earlier| earlier.request == new.request);

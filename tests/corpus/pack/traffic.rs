@@ -34,6 +34,11 @@ impl Call {
         )
     }
 
+    /// Whether it is the scancel that ends a case.
+    pub(super) const fn is_cancellation(&self) -> bool {
+        matches!(self.request, Message::RequestKillJob(_) | Message::RequestKillJobs(_))
+    }
+
     /// Returns the ID of the job that this call created.
     pub(super) fn submitted(&self) -> Option<u32> {
         match &self.reply {

@@ -334,7 +334,9 @@ impl Subject<'_> {
                     about.marks.insert("kills");
                 }
             }
-            Command::Schedule { starts, .. } => self.describe_start(starts, about),
+            Command::Schedule { starts, .. } | Command::ScheduleSelected { starts, .. } => {
+                self.describe_start(starts, about)
+            }
             Command::TimeLimitReached { job, attempt, .. }
             | Command::ClientSilent { job, attempt, .. } => {
                 about.kind = "time-limit";

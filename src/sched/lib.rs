@@ -27,6 +27,7 @@ pub use pass::isolate::{Culprit, plan_isolating, plan_isolating_under, snapshot_
 pub use pass::license::Licenses;
 pub use pass::plan::{
     Explanation, Plan, PlannedStart, REASONS_MAX, STARTS_MAX, plan, plan_under, plan_within,
+    schedule_command,
 };
 pub use pass::policy::{BackfillLimits, Policy};
 pub use pass::queue::first_in_line;

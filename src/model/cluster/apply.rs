@@ -103,6 +103,7 @@ impl Cluster {
             | Command::StepTimeLimitReached { .. } => self.dispatch_steps(command, events),
             Command::Suspend { .. }
             | Command::Schedule { .. }
+            | Command::ScheduleSelected { .. }
             | Command::UpdatePartition { .. }
             | Command::DeletePartition { .. }
             | Command::SuspensionTold { .. }
@@ -258,7 +259,10 @@ impl Cluster {
                 Ok(self.time_limit_reached(*at, *job, *attempt, events))
             }
             Command::Schedule { at, starts, reasons } => {
-                Ok(self.schedule(*at, starts, reasons, events))
+                Ok(self.schedule(*at, starts, &[], reasons, events))
+            }
+            Command::ScheduleSelected { at, starts, selected, reasons } => {
+                Ok(self.schedule(*at, starts, selected, reasons, events))
             }
             Command::OfTriggers { at, act } => self.act_on_triggers(*at, act),
             Command::Tune { at, tune } => self.tune(*at, *tune),

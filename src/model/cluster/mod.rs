@@ -336,6 +336,15 @@ impl Cluster {
         Some(self.room_with(name, parts, taken))
     }
 
+    /// The free cores and devices of any node; `parts` is its [`Self::gres_shared`].
+    pub fn room_on(&self, node: &Node, parts: Arc<[crate::GresPart]>) -> crate::NodeRoom {
+        let name = &node.conf.name;
+        let uses = self.index.gres_use.get(name).cloned().unwrap_or_default();
+        let mut room = self.vacant_room(&node.conf, parts, uses);
+        self.index.core_use.get(name).iter().for_each(|used| room.take_cores(&used.taken));
+        room
+    }
+
     pub(crate) fn room_with(
         &self,
         name: &str,
@@ -363,7 +372,12 @@ impl Cluster {
 
     pub(crate) fn core_rules(&self) -> crate::resources::gres_select::CoreRules {
         let unit = self.settings.select.unit;
-        crate::resources::gres_select::CoreRules { unit, in_blocks: self.settings.cores_in_blocks }
+        let selection = crate::shape::allocation::Rules {
+            in_blocks: self.settings.cores_in_blocks,
+            one_task_per_core: self.settings.one_task_per_core,
+            is_legacy: self.version() < crate::CLUSTER_VERSION_SHAPES,
+        };
+        crate::resources::gres_select::CoreRules { unit, selection }
     }
 
     /// Whether a node has no jobs, not even suspended ones.

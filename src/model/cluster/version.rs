@@ -79,7 +79,7 @@ impl Command {
     /// The least cluster version at which this command may be proposed.
     pub fn version_needed(&self) -> u8 {
         match self {
-            Self::PlaceStep { .. } => CLUSTER_VERSION_SHAPES,
+            Self::PlaceStep { .. } | Self::ScheduleSelected { .. } => CLUSTER_VERSION_SHAPES,
             Self::OfSiteFactor { .. } => CLUSTER_VERSION_POLICY,
             Self::OfFederation { .. } => crate::CLUSTER_VERSION_FEDERATION,
             _ => CLUSTER_VERSION_OLDEST,

@@ -749,6 +749,18 @@ pub enum Command {
         /// Its other options.
         options: Box<crate::shape::step::StepOptions>,
     },
+    /// Like [`Command::Schedule`], with the cores and devices that the scheduler selected.
+    ScheduleSelected {
+        /// When.
+        at: Time,
+        /// Jobs to start, in order.
+        starts: Vec<Start>,
+        /// For each start, an entry for each placement. `apply` chooses by itself where an entry is
+        /// missing or no longer free.
+        selected: Vec<Vec<crate::Chosen>>,
+        /// Changed pending reasons.
+        reasons: Vec<(JobId, Reason)>,
+    },
 }
 
 /// An action on array tasks or hetjob components.

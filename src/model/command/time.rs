@@ -12,6 +12,7 @@ impl Command {
             Self::Configure { at, .. } | Self::Submit { at, .. }
             | Self::Update { at, .. } | Self::Requeue { at, .. }
             | Self::Kill { at, .. } | Self::Schedule { at, .. }
+            | Self::ScheduleSelected { at, .. }
             | Self::LaunchConfirmed { at, .. } | Self::LaunchFailed { at, .. }
             | Self::BatchComplete { at, .. } | Self::EpilogComplete { at, .. }
             | Self::TimeLimitReached { at, .. } | Self::NodeRegistered { at, .. }

@@ -7,11 +7,13 @@ use flurm_base::{BitSet, JobId, Time, planted};
 use crate::cluster::apply::Events;
 use crate::priority::gang::Preempted;
 use crate::resources::cores::CoreRequest;
+use crate::shape::{allocation, request};
 use crate::{
-    Allocation, Chosen, Cluster, Constraint, CoreMap, Cores, Event, Fences, GresPart, GresRequest,
-    Hold, Job, JobBase, JobFlags, JobSpec, Launch, Layout, Limit, Memory, Node, NodeAllocation,
-    NodeAllocationState, NodeAvailability, NodeBounds, NodeConf, NodeName, NodeRoom, NodeUse,
-    PartitionConf, PartitionName, Placement, Reason, Reply, Start, StartRefusal,
+    Allocation, CLUSTER_VERSION_SHAPES, Chosen, Cluster, Constraint, CoreMap, Cores, Event, Fences,
+    GresHeld, GresPart, GresRequest, Hold, Job, JobBase, JobFlags, JobSpec, Launch, Layout, Limit,
+    Memory, Node, NodeAllocation, NodeAllocationState, NodeAvailability, NodeBounds, NodeConf,
+    NodeName, NodeRoom, NodeUse, PartitionConf, PartitionName, Placement, Reason, Reply, Start,
+    StartRefusal,
 };
 
 /// The circumstances of one node that affect a starting job.
@@ -20,6 +22,8 @@ struct NodeContext<'c> {
     preempted: Preempted<'c>,
     /// The resources that partial-node reservations leave available.
     availability: Option<&'c NodeAvailability>,
+    /// The cores and devices that the scheduler selected.
+    selected: Option<&'c Chosen>,
 }
 
 impl NodeContext<'_> {
@@ -42,6 +46,7 @@ impl Cluster {
         &mut self,
         at: Time,
         starts: &[Start],
+        selected: &[Vec<Chosen>],
         reasons: &[(JobId, Reason)],
         events: &mut Events,
     ) -> Reply {
@@ -49,10 +54,11 @@ impl Cluster {
         let mut refused = Vec::new();
         let mut rest = starts;
         while let Some(start) = rest.first() {
+            let selected = selected.get(starts.len() - rest.len()..).unwrap_or_default();
             let (group, later) = rest.split_at(self.starts_together(rest));
             rest = later;
             if self.jobs.get(&start.job).is_some_and(|job| job.het.is_some()) {
-                match self.start_all(at, group, events) {
+                match self.start_all(at, group, selected, events) {
                     Ok(()) => started.extend(group.iter().map(|start| start.job)),
                     Err(refusal) => {
                         self.starts_refused = self.starts_refused.saturating_add(1);
@@ -61,14 +67,15 @@ impl Cluster {
                 }
                 continue;
             }
-            self.enter_reservation(at, start);
-            match self.check_start(at, start) {
+            let selected = selected.first().map_or(&[][..], Vec::as_slice);
+            self.enter_reservation(at, start, selected);
+            match self.check_start(at, start, selected) {
                 Ok(()) if !self.claim(at, start.job) => {
                     refused.push((start.job, StartRefusal::NotPending));
                 }
                 Ok(()) => match self.take_task(at, start, events) {
                     Ok(start) => {
-                        self.start(at, &start, events);
+                        self.start(at, &start, selected, events);
                         started.push(start.job);
                     }
                     Err(refusal) => refused.push((start.job, refusal)),
@@ -102,7 +109,12 @@ impl Cluster {
         events.push(Event::JobChanged(id));
     }
 
-    pub(crate) fn check_start(&self, at: Time, start: &Start) -> Result<(), StartRefusal> {
+    pub(crate) fn check_start(
+        &self,
+        at: Time,
+        start: &Start,
+        selected: &[Chosen],
+    ) -> Result<(), StartRefusal> {
         let job = self.jobs.get(&start.job).ok_or(StartRefusal::NotPending)?;
         let held = job.hold != Hold::None && !planted::is("model_starts_held_jobs");
         let waits = job.is_startable() && job.attempt == start.attempt && !held;
@@ -117,7 +129,8 @@ impl Cluster {
         if !allowed || self.start_over_limits(job, start) {
             return Err(StartRefusal::Partition);
         }
-        check_placements(job, &start.placements)?;
+        let spec = self.request_in(&job.spec, &partition.conf).ok_or(StartRefusal::Partition)?;
+        check_placements(&spec, &start.placements, self.version())?;
         if start.time_limit.is_some_and(|minutes| !may_run(job, minutes)) {
             return Err(StartRefusal::Shape);
         }
@@ -129,15 +142,16 @@ impl Cluster {
         let bounds = self.bounds_of(at, start, &job.spec).map_err(|_| StartRefusal::NotPending)?;
         let fences = self.availability_for(&bounds, &start.partition);
         let members = &self.index.members[&start.partition];
-        for placement in &start.placements {
+        for (nth, placement) in start.placements.iter().enumerate() {
             let node = self.nodes.get(&placement.node).ok_or(StartRefusal::Node)?;
             let serves = node.is_usable() || planted::is("model_starts_on_nodes_out_of_service");
             let may = bounds.allow(&placement.node);
             if !serves || !may || !members.contains(&placement.node) {
                 return Err(StartRefusal::Node);
             }
-            let context = self.context(&placement.node, job, &start.partition, &fences);
-            self.check_free_resources(job, node, placement, rows, &context)?;
+            let context =
+                self.context(&placement.node, job, &start.partition, &fences, selected.get(nth));
+            self.check_free_resources(job, &spec, node, placement, rows, &context)?;
             let tenants = self.tenants_except(&placement.node, &context.preempted);
             if !tenants.admit(job.spec.tenant(), closed) {
                 return Err(StartRefusal::Resources);
@@ -186,10 +200,12 @@ impl Cluster {
         job: &Job,
         partition: &PartitionName,
         fences: &'c Fences,
+        selected: Option<&'c Chosen>,
     ) -> NodeContext<'c> {
         NodeContext {
             preempted: self.preempted_on(node, job, partition),
             availability: fences.get(node),
+            selected,
         }
     }
 
@@ -224,6 +240,7 @@ impl Cluster {
     fn check_free_resources(
         &self,
         job: &Job,
+        spec: &JobSpec,
         node: &Node,
         part: &Placement,
         rows: u16,
@@ -250,7 +267,7 @@ impl Cluster {
         if !fits_cpus || !fits_memory || !alone || !is_whole {
             return Err(StartRefusal::Resources);
         }
-        let size = &job.spec.size;
+        let size = &spec.size;
         let per_core = u32::from(CoreMap::of(&node.conf).cpus_per_core);
         let counted = crate::cpus_with_memory(part.cpus, per_core, size.threads_used());
         let of = |memory: Memory| memory.on_node(counted, node.conf.usable_memory_mb());
@@ -351,6 +368,13 @@ impl Cluster {
             true => self.shared_cores_for(job, part, context),
             false => self.cores_for(job, part, context),
         };
+        let has_shapes = self.version() >= CLUSTER_VERSION_SHAPES;
+        if has_shapes && part.whole_node {
+            return Some(Chosen { cores: cores(), gres: self.all_devices(part) });
+        }
+        if let Some(selected) = context.selected.filter(|one| self.is_free(one, part, context)) {
+            return Some(selected.clone());
+        }
         let parts = self.gres_shared(&part.node).filter(|_| !part.gres.is_empty());
         let Some(parts) = parts else {
             return Some(Chosen { cores: cores(), gres: Vec::new() });
@@ -358,13 +382,54 @@ impl Cluster {
         let taken = self.cores_taken_except(&part.node, &context.preempted);
         let mut room = self.room_with(&part.node, parts, Some(&taken));
         context.availability.iter().for_each(|availability| availability.close(&mut room));
-        let requested = GresRequest::of(&job.spec.requests, &job.spec.size).unwrap_or_default();
+        let requested = match has_shapes {
+            true => Vec::new(),
+            false => GresRequest::of(&job.spec.requests, &job.spec.size).unwrap_or_default(),
+        };
         let wanted = NodeRoom::wanted(&requested, &part.gres, part.whole_node);
         let layout = Layout::of(&job.spec);
         if part.whole_node || part.shared {
             return room.choose(&layout, Cores::These(&cores()), &wanted);
         }
         room.choose(&layout, Cores::Free(part.cpus), &wanted)
+    }
+
+    /// Every device of the GRES that an exclusive placement has.
+    fn all_devices(&self, part: &Placement) -> Vec<GresHeld> {
+        let mut all = Vec::new();
+        for grant in &part.gres {
+            let held = |count, devices| GresHeld {
+                name: grant.name.clone(),
+                kind: grant.kind.clone(),
+                count,
+                devices,
+            };
+            let own = self
+                .gres_of(&part.node)
+                .iter()
+                .find(|one| one.name == grant.name && one.kind == grant.kind);
+            let devices = own.map_or(&[][..], |own| &own.devices);
+            if crate::is_shared_gres(&grant.name) && !devices.is_empty() {
+                all.extend(devices.iter().map(|one| held(one.amount, vec![one.number])));
+            } else {
+                let numbers = devices.iter().zip(0..grant.count).map(|(one, _)| one.number);
+                all.push(held(grant.count, numbers.collect()));
+            }
+        }
+        all
+    }
+
+    /// Whether the scheduler's cores and devices match its placement and are still free.
+    fn is_free(&self, selected: &Chosen, part: &Placement, context: &NodeContext<'_>) -> bool {
+        let node = &self.nodes[&part.node];
+        let mut room = self.room_on(node, self.gres_shared(&part.node).unwrap_or_default());
+        context.availability.iter().for_each(|availability| availability.close(&mut room));
+        let granted = part.gres.iter().map(|one| (&one.name, &one.kind, one.count));
+        let cores = CoreMap::of(&node.conf).cores_of(part.cpus) as usize..=part.cpus as usize;
+        cores.contains(&selected.cores.len())
+            && selected.cores.is_subset(room.free())
+            && granted.eq(selected.gres.iter().map(|one| (&one.name, &one.kind, one.count)))
+            && selected.gres.iter().all(|held| room.has_free(held))
     }
 
     /// Turns a placement into an allocation of specific cores and devices.
@@ -374,10 +439,11 @@ impl Cluster {
         part: &Placement,
         conf: &PartitionConf,
         fences: &Fences,
+        selected: Option<&Chosen>,
     ) -> NodeAllocation {
         let rows = conf.rows(&job.spec);
         // `check_start` has verified that the selection succeeds.
-        let context = self.context(&part.node, job, &conf.name, fences);
+        let context = self.context(&part.node, job, &conf.name, fences, selected);
         let chosen = self.choose(job, part, &context).unwrap_or_default();
         NodeAllocation {
             node: part.node.clone(),
@@ -395,14 +461,24 @@ impl Cluster {
     }
 
     /// Allocates resources to a job. The start must have passed `check_start`.
-    pub(crate) fn start(&mut self, at: Time, start: &Start, events: &mut Events) {
+    pub(crate) fn start(
+        &mut self,
+        at: Time,
+        start: &Start,
+        selected: &[Chosen],
+        events: &mut Events,
+    ) {
         self.fix_request(at, start.job, &start.partition);
         let conf = &self.partitions[&start.partition].conf;
         let job = &self.jobs[&start.job];
         let time_max = self.exemptions(&job.spec).time_max(conf);
         let bounds = self.bounds_of(at, start, &job.spec).unwrap_or_default();
         let fences = self.availability_for(&bounds, &start.partition);
-        let shares = start.placements.iter().map(|part| self.share_of(job, part, conf, &fences));
+        let shares = start
+            .placements
+            .iter()
+            .enumerate()
+            .map(|(nth, part)| self.share_of(job, part, conf, &fences, selected.get(nth)));
         let shares: Vec<NodeAllocation> = shares.collect();
         let batch_on = self.batch_host_for(job, &shares);
         let licenses = self.licenses_for(at, job).expect("a start was validated");
@@ -462,8 +538,7 @@ impl Cluster {
 }
 
 /// Whether the placements satisfy the job's GRES request.
-fn has_gres(spec: &crate::JobSpec, parts: &[Placement]) -> bool {
-    let Ok(requested) = GresRequest::of(&spec.requests, &spec.size) else { return false };
+fn has_gres(requested: &[GresRequest], parts: &[Placement]) -> bool {
     requested.iter().all(|request| {
         let on = |part: &Placement| {
             let like =
@@ -476,8 +551,11 @@ fn has_gres(spec: &crate::JobSpec, parts: &[Placement]) -> bool {
 }
 
 /// Checks that the placements together satisfy the job's request.
-fn check_placements(job: &Job, parts: &[Placement]) -> Result<(), StartRefusal> {
-    let spec = &job.spec;
+fn check_placements(spec: &JobSpec, parts: &[Placement], version: u8) -> Result<(), StartRefusal> {
+    let (cpus_least, gres) = match version >= CLUSTER_VERSION_SHAPES {
+        true => (allocation::cpus_least(spec), Ok(request::gres_requests(spec))),
+        false => (spec.size.cpus_min.into(), GresRequest::of(&spec.requests, &spec.size)),
+    };
     let names: BTreeSet<&str> = parts.iter().map(|part| part.node.as_str()).collect();
     let count = u32::try_from(parts.len()).unwrap_or(u32::MAX);
     let cpus: u64 = parts.iter().map(|part| u64::from(part.cpus)).sum();
@@ -485,7 +563,7 @@ fn check_placements(job: &Job, parts: &[Placement]) -> Result<(), StartRefusal> 
         count >= spec.size.nodes_min.max(1) || planted::is("model_starts_part_of_a_gang");
     let few_nodes = spec.size.nodes_max.is_none_or(|most| count <= most);
     let enough_cpus = spec.size.overcommit
-        || cpus >= u64::from(spec.size.cpus_min)
+        || cpus >= cpus_least
         || planted::is("model_grants_fewer_cpus_than_asked");
     let given = spec.nodes_required.iter().filter(|node| names.contains(node.as_str())).count();
     let named =
@@ -493,7 +571,7 @@ fn check_placements(job: &Job, parts: &[Placement]) -> Result<(), StartRefusal> 
     let unnamed = !spec.nodes_excluded.iter().any(|node| names.contains(node.as_str()));
     let each = parts.iter().all(|part| part.cpus > 0);
     let right = enough_nodes && few_nodes && enough_cpus && named && unnamed && each;
-    let right = right && has_gres(spec, parts);
+    let right = right && gres.is_ok_and(|gres| has_gres(&gres, parts));
     if right && names.len() == parts.len() { Ok(()) } else { Err(StartRefusal::Shape) }
 }
 

@@ -69,7 +69,12 @@ impl Job {
 
 impl Cluster {
     /// Chooses the reservation in which `start` takes place, if the job leaves a choice.
-    pub(crate) fn enter_reservation(&mut self, at: Time, start: &Start) {
+    pub(crate) fn enter_reservation(
+        &mut self,
+        at: Time,
+        start: &Start,
+        selected: &[crate::Chosen],
+    ) {
         let Some(job) = self.jobs.get(&start.job) else { return };
         // The partition may have been removed since the scheduling pass; the start is then refused.
         if job.base != JobBase::Pending || !self.partitions.contains_key(&start.partition) {
@@ -77,7 +82,7 @@ impl Cluster {
         }
         let requests = &job.spec.requests;
         if requests.reservation.is_none() || requests.is_attracted() {
-            self.enter_magnetic(at, start);
+            self.enter_magnetic(at, start, selected);
         } else if !requests.reservations_any.is_empty() {
             self.enter_listed(at, start);
         }
@@ -92,7 +97,7 @@ impl Cluster {
     }
 
     /// Chooses the first `MAGNETIC` reservation in which `start` is valid, or else none.
-    fn enter_magnetic(&mut self, at: Time, start: &Start) {
+    fn enter_magnetic(&mut self, at: Time, start: &Start, selected: &[crate::Chosen]) {
         let job = &self.jobs[&start.job];
         let attracted = self.reservations.values().filter(|one| one.is_magnetic()).map(|one| {
             let mut spec = (*job.spec).clone();
@@ -103,7 +108,7 @@ impl Cluster {
             attracted.filter(|spec| self.is_within(at, start, spec)).collect();
         for spec in specs {
             self.change_job(at, start.job, |job, _| job.spec = Arc::new(spec));
-            if self.check_start(at, start).is_ok() {
+            if self.check_start(at, start, selected).is_ok() {
                 flurm_base::sometimes!("a MAGNETIC reservation attracted a job");
                 return;
             }

@@ -1,7 +1,8 @@
 //! Joint selection of cores and devices on nodes whose GRES have core affinity or links, or are
 //! shared (gres.conf(5), `Cores`, `Links`; sbatch(1), `--gres-flags`).
 //!
-//! The scheduler and `apply` use the same selection, so they agree. Follows `gres_select_filter.c`.
+//! `apply` uses it for reservations, and for a start that names no cores and devices or some that
+//! are no longer free. Other starts follow [`crate::shape::allocation`].
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -37,8 +38,7 @@ pub struct Layout {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CoreRules {
     pub(crate) unit: SelectUnit,
-    /// `CR_CORE_DEFAULT_DIST_BLOCK`.
-    pub(crate) in_blocks: bool,
+    pub(crate) selection: crate::shape::allocation::Rules,
 }
 
 impl Layout {
@@ -67,7 +67,7 @@ impl Layout {
             // Either whole sockets are allocated or the socket is irrelevant.
             SelectUnit::Node | SelectUnit::Socket | SelectUnit::Cpu => Spread::Block,
             SelectUnit::Core => {
-                let usual = if rules.in_blocks { Spread::Block } else { Spread::Cyclic };
+                let usual = if rules.selection.in_blocks { Spread::Block } else { Spread::Cyclic };
                 self.distribution.and_then(Spread::of).unwrap_or(usual)
             }
         };
@@ -101,25 +101,25 @@ pub enum Cores<'c> {
 /// The free cores and devices of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRoom {
-    map: CoreMap,
+    pub(super) map: CoreMap,
     usable: BitSet,
-    free: BitSet,
-    parts: Arc<[GresPart]>,
+    pub(super) free: BitSet,
+    pub(super) parts: Arc<[GresPart]>,
     uses: GresUses,
-    rules: CoreRules,
+    pub(super) rules: CoreRules,
 }
 
 /// A device that could satisfy a request.
-struct Candidate<'r> {
-    part: usize,
-    device: &'r GresDevice,
-    free: u64,
+pub(crate) struct Candidate<'r> {
+    pub(crate) part: usize,
+    pub(crate) device: &'r GresDevice,
+    pub(crate) free: u64,
     /// The sockets it has affinity to; `None` for all.
-    sockets: Option<Vec<usize>>,
+    pub(crate) sockets: Option<Vec<usize>>,
 }
 
 impl Candidate<'_> {
-    fn has_affinity(&self, socket: usize) -> bool {
+    pub(crate) fn has_affinity(&self, socket: usize) -> bool {
         self.sockets.as_ref().is_some_and(|sockets| sockets.contains(&socket))
     }
 
@@ -286,7 +286,7 @@ impl NodeRoom {
     }
 
     /// Free devices that match a request.
-    fn candidates(&self, layout: &Layout, request: &GresRequest) -> Vec<Candidate<'_>> {
+    pub(crate) fn candidates(&self, layout: &Layout, request: &GresRequest) -> Vec<Candidate<'_>> {
         let mut all = Vec::new();
         let parts = self.parts.iter().enumerate();
         for (at, part) in parts.filter(|(_, p)| request.is_met_by(&p.name, p.kind.as_deref())) {
@@ -302,7 +302,7 @@ impl NodeRoom {
     }
 
     /// Free units of a device. Allocating a GPU and sharing it are mutually exclusive.
-    fn free_of(&self, part: &GresPart, device: &GresDevice) -> u64 {
+    pub(crate) fn free_of(&self, part: &GresPart, device: &GresDevice) -> u64 {
         let shared = is_shared_gres(&part.name);
         let excludes = |name: &str| match shared {
             true => name == "gpu" || is_shared_gres(name),
@@ -396,13 +396,13 @@ impl NodeRoom {
     }
 
     /// Free count-only units that match a request.
-    fn counted(&self, request: &GresRequest) -> u64 {
+    pub(crate) fn counted(&self, request: &GresRequest) -> u64 {
         let parts = self.parts.iter().filter(|part| part.devices.is_empty());
         let like = parts.filter(|part| request.is_met_by(&part.name, part.kind.as_deref()));
         like.map(|part| self.free_count(part)).fold(0, u64::saturating_add)
     }
 
-    fn free_count(&self, part: &GresPart) -> u64 {
+    pub(crate) fn free_count(&self, part: &GresPart) -> u64 {
         let used = self.uses.get(&part.key()).map_or(0, |used| used.count);
         part.count.saturating_sub(used)
     }
@@ -483,7 +483,7 @@ impl NodeRoom {
         (left == 0).then_some(held)
     }
 
-    fn held(&self, part: usize, count: u64, devices: Vec<u32>) -> GresHeld {
+    pub(crate) fn held(&self, part: usize, count: u64, devices: Vec<u32>) -> GresHeld {
         let (name, kind) = self.parts[part].key();
         GresHeld { name, kind, count, devices }
     }
@@ -615,7 +615,7 @@ mod tests {
     fn room(found: &str, conf: &str) -> NodeRoom {
         let map = CoreMap { sockets: 2, per_socket: 2, cpus_per_core: 1 };
         let parts = GresPart::of_node(Some(conf), Some(found));
-        let rules = CoreRules { unit: SelectUnit::Core, in_blocks: false };
+        let rules = CoreRules { unit: SelectUnit::Core, selection: Default::default() };
         NodeRoom::new(map, set(0..4), parts.into(), GresUses::new(), rules)
     }
 

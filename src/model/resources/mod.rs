@@ -6,6 +6,7 @@ pub(crate) mod gres;
 pub(crate) mod gres_select;
 pub(crate) mod license;
 pub(crate) mod mcs;
+mod room;
 pub(crate) mod shard_types;
 pub(crate) mod socket_limit;
 pub(crate) mod tenants;

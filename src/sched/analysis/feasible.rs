@@ -1,9 +1,11 @@
 //! Feasibility: whether a job could run if every node were usable and idle.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use flurm_base::Time;
 use flurm_model::reservation_flags::{ANY_NODES, FLEX};
+use flurm_model::shape::allocation::request_in;
 use flurm_model::{Cluster, Errno, JobSpec, Limit, Node, NodeName, PartitionName, Refusal};
 
 use crate::select::demand::Demand;
@@ -16,6 +18,25 @@ const SPARE_NODES: [usize; 2] = [0, 16];
 
 /// Checks that a job could ever run in one of `partitions`, and in one of its reservations.
 pub fn could_run(
+    cluster: &Cluster,
+    now: Time,
+    spec: &JobSpec,
+    partitions: &[PartitionName],
+) -> Result<(), Refusal> {
+    let mut refusal = Refusal::from(Errno::RequestedNodeConfigUnavailable);
+    for name in partitions {
+        let Some(partition) = cluster.partition(name) else { continue };
+        // A job above the partition's memory limit may wait for a higher one.
+        let spec = request_in(cluster, spec, &partition.conf).unwrap_or(Cow::Borrowed(spec));
+        match could_run_as(cluster, now, &spec, std::slice::from_ref(name)) {
+            Ok(()) => return Ok(()),
+            Err(why) => refusal = why,
+        }
+    }
+    Err(refusal)
+}
+
+fn could_run_as(
     cluster: &Cluster,
     now: Time,
     spec: &JobSpec,
@@ -104,7 +125,7 @@ pub fn feasible(
         let Some(partition) = snapshot.partition(name) else { continue };
         let closed = Arc::new(partition.closed_when_idle.clone());
         let fits = |demand: &Demand| {
-            let demand = demand.fenced(&closed);
+            let demand = demand.fenced(&closed).as_test();
             place(&demand, &snapshot.nodes, &partition.nodes).is_some()
         };
         // Relaxing the limits copies the names of all nodes, which most submissions can do without.

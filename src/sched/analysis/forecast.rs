@@ -11,6 +11,7 @@ use flurm_model::{
 };
 
 use crate::plan;
+use crate::preempt::suspended::cpus_blocked;
 use crate::snapshot::build::job_view;
 use crate::{ExpectedRelease, JobView, NodeView, Snapshot};
 
@@ -70,7 +71,9 @@ pub fn forecast(cluster: &Cluster, now: Time, asked: ForecastTarget<'_>) -> Opti
             job
         }
         ForecastTarget::New(spec, partitions) => {
-            snapshot.pending.push(view_of(cluster, spec, partitions, now));
+            snapshot
+                .pending
+                .push(view_of(cluster, spec, partitions, now).in_each_partition(cluster));
             NOT_YET
         }
     };
@@ -137,7 +140,7 @@ pub(crate) fn occupants(cluster: &Cluster, snapshot: &Snapshot) -> Occupants {
     let part = |share: &NodeAllocation| {
         let placement = Placement {
             node: share.node.clone(),
-            cpus: share.cpus,
+            cpus: cpus_blocked(cluster, share),
             memory_mb: share.memory_mb,
             tasks: share.tasks,
             whole_node: share.whole_node,
@@ -228,11 +231,13 @@ impl Projection {
             self.snapshot.pending.remove(at);
         }
         let mut parts = Vec::with_capacity(start.placements.len());
-        for part in start.placements {
+        for mut part in start.placements {
             let place = self.snapshot.nodes.iter().position(|node| node.name == part.node);
             let place = place.expect("placements name nodes of the snapshot");
             let node = &mut self.snapshot.nodes[place];
-            node.take(&part);
+            part.cpus = node
+                .cpus_blocked(part.cpus, part.cpus.div_ceil(node.cpus_per_core.max(1)) as usize);
+            node.take_counts(&part, part.cpus);
             node.tenants = node.tenants.with(who, closed);
             parts.push((place, part));
         }

@@ -205,7 +205,9 @@ impl<'a> Backfill<'a> {
 
     fn book(&mut self, request: &BackfillRequest<'a, '_>, from: Time, mut placed: Placed) {
         // The other users at that time are unknown, so a user-exclusive job books whole nodes.
-        placed.iter_mut().for_each(|(_, part)| part.whole_node |= request.demand.user_only);
+        placed
+            .iter_mut()
+            .for_each(|(_, part)| part.placement.whole_node |= request.demand.user_only);
         let booking = self.timeline().book(from, request.length, placed, NOBODY);
         self.bookings.entry(request.job).or_default().push(booking);
         self.planned += 1;
@@ -222,7 +224,7 @@ impl<'a> Backfill<'a> {
         let now = self.snapshot.now;
         // The job failed to start now on core or device layout, which the timeline's counts do not
         // show.
-        let from = match demand.is_particular() && request.from <= now {
+        let from = match demand.is_particular && request.from <= now {
             true => self.timeline().change_after(now)?,
             false => request.from,
         };

@@ -168,7 +168,8 @@ fn a_plan_that_begins_where_a_window_ended_is_seen_by_the_next_window() {
     timeline.book(NOW, minutes(5), part(1), (1, false));
     add_job(&mut s, 4, |_, _| {});
     let conf = s.partitions[0].conf.clone();
-    let demand = Demand::of(&s.pending[0].spec, &conf, s.select).pop().expect("no constraint");
+    let demand =
+        Demand::of(&s.pending[0].spec, &conf, s.select, s.rules()).pop().expect("no constraint");
     let found = timeline.earliest(
         &demand,
         &[0, 1],
@@ -386,7 +387,7 @@ proptest! {
         let job = snapshot.pending.iter().find(|job| job.id == id).expect("it was added");
         let conf = snapshot.partitions[0].conf.clone();
         let select = Select { unit: SelectUnit::Core, memory: true };
-        let demand = Demand::of(&job.spec, &conf, select).pop().expect("it has no constraint");
+        let demand = Demand::of(&job.spec, &conf, select, Default::default()).pop().expect("it has no constraint");
         let gate = ReservationFilter::new(&snapshot, &job.spec, Limit::Unlimited);
         let found = timeline.earliest(&demand, &snapshot.partitions[0].nodes, minutes(length), NOW, &gate);
         let expected = (0..60).find(|from| could_start(&job.spec, &naive(&snapshot, &booked, *from, length)));

@@ -3,13 +3,15 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
 
 use flurm_base::{Span, Time};
-use flurm_model::{Limit, Placement};
+use flurm_model::Limit;
+use flurm_model::shape::allocation::MemoryNeed;
 
 use crate::backfill::profile::{Counts, Profile, Use};
 use crate::select::demand::Demand;
-use crate::select::place::place;
+use crate::select::place::{Share, place};
 use crate::select::reservations::ReservationFilter;
 use crate::{NodeView, Snapshot};
 
@@ -17,7 +19,7 @@ use crate::{NodeView, Snapshot};
 const UNLIMITED: Span = Span::secs(100 * 365 * 24 * 3600);
 
 /// Per-node placements with their node indices.
-pub(crate) type Placed = Vec<(usize, Placement)>;
+pub(crate) type Placed = Vec<(usize, Share)>;
 
 /// Assumed duration of a job: its time limit plus `OverTimeLimit`.
 pub(crate) fn length(limit: Limit, over: Limit) -> Span {
@@ -57,10 +59,11 @@ pub(crate) struct Timeline {
     window: Vec<NodeView>,
 }
 
-fn part_of(node: &NodeView, placement: &Placement) -> Use {
+fn part_of(node: &NodeView, placement: &Share) -> Use {
+    let cpus = node.cpus_blocked(placement.cpus, placement.cores);
     let counts = Counts {
-        cpus: placement.cpus,
-        apart: if placement.shared { 0 } else { placement.cpus },
+        cpus,
+        apart: if placement.shared { 0 } else { cpus },
         memory_mb: placement.memory_mb,
         jobs: 1,
         alone: u32::from(placement.whole_node),
@@ -90,8 +93,6 @@ fn show_counts(node: &mut NodeView, taken: Counts) {
     node.memory_used_mb = taken.memory_mb;
     node.jobs = taken.jobs;
     node.whole_node_taken = taken.alone > 0;
-    // Future usage is tracked by count only.
-    node.room = None;
 }
 
 impl Timeline {
@@ -121,7 +122,9 @@ impl Timeline {
             }
         }
         let booked = vec![0; nodes.len()];
-        let (present, window) = (nodes.clone(), nodes.clone());
+        // Future usage is tracked by count only.
+        let window = nodes.iter().map(|node| NodeView { room: None, ..node.clone() }).collect();
+        let present = nodes.clone();
         let full_until = vec![now; nodes.len()];
         let mut timeline = Self { now, profiles, changes, booked, full_until, present, window };
         (0..nodes.len()).for_each(|at| timeline.note_full(at));
@@ -188,8 +191,11 @@ impl Timeline {
         for at in &planned {
             show(&mut self.present[*at], self.profiles[*at].over(self.now, until));
         }
-        for at in candidates.iter().filter(|at| nodes[**at].room.is_some()) {
-            self.present[*at].room.clone_from(&nodes[*at].room);
+        for at in candidates {
+            let (shown, room) = (&mut self.present[*at].room, &nodes[*at].room);
+            if shown.as_ref().map(Arc::as_ptr) != room.as_ref().map(Arc::as_ptr) {
+                shown.clone_from(room);
+            }
         }
         let placed = place(demand, &self.present, candidates);
         self.look_at_now(&planned);
@@ -222,7 +228,7 @@ impl Timeline {
             true => members.iter().filter(suits).copied().collect(),
             false => Cow::Borrowed(members),
         };
-        let mut rooms = Capacities::new(self.profiles.len());
+        let mut rooms = Capacities::new(self.profiles.len(), demand);
         let (profiles, full_until) = (&self.profiles, &self.full_until);
         let mut look =
             WindowSearch { demand, length, profiles, full_until, window: &mut self.window };
@@ -276,7 +282,7 @@ impl WindowSearch<'_> {
     ) -> Option<Placed> {
         let bounds = gate.bounds(at).ok()?;
         let allows = |node: &usize| bounds.is_open() || bounds.allow(&self.window[*node].name);
-        let open = suiting.iter().copied().filter(|node| rooms.units[*node] > 0);
+        let open = suiting.iter().copied().filter(|node| rooms.cpus[*node] > 0);
         let open: Vec<usize> = open.filter(allows).collect();
         match bounds.has_parts() {
             true => {
@@ -299,46 +305,62 @@ impl WindowSearch<'_> {
         // Fast path: most nodes of a busy cluster are full at some point of the window.
         let alone = self.demand.rows < 2;
         if alone && from < self.full_until[node] {
-            return rooms.put(node, 0);
+            return rooms.put(node, 0, 0);
         }
         let (profile, view) = (&self.profiles[node], &mut self.window[node]);
         let until = from + self.length;
         let full = if alone { view.cpus } else { u32::MAX };
         let Some(taken) = profile.counts_over(from, until, full) else {
-            return rooms.put(node, 0);
+            return rooms.put(node, 0, 0);
         };
         show_counts(view, taken);
         if view.gres.is_some() {
             view.gres_used = profile.gres_over(from, until);
         }
-        rooms.put(node, self.demand.units_on(view));
+        let (demand, cpus) = (self.demand, self.demand.cpus_on(view));
+        let offered = demand.needs.gres.iter().map(|request| demand.gres_offered(view, request));
+        rooms.put(node, cpus, if cpus > 0 { offered.fold(0, u64::saturating_add) } else { 0 });
+        // Free memory decides how many devices are usable, which the counts do not show.
+        rooms.grew |=
+            cpus > 0 && (demand.is_particular || demand.needs.memory == MemoryNeed::PerDevice);
     }
 }
 
 /// Capacity per node in the current window; a cheap filter before node selection.
 struct Capacities {
     is_member: Vec<bool>,
-    units: Vec<u32>,
+    cpus: Vec<u32>,
     total: u64,
+    /// Free units of all requested GRES; empty for a job without any.
+    gres: Vec<u64>,
+    gres_total: u128,
     open: u32,
     /// A node's capacity grew since the last placement attempt.
     grew: bool,
 }
 
 impl Capacities {
-    fn new(nodes: usize) -> Self {
-        let (is_member, units) = (vec![false; nodes], vec![0; nodes]);
-        Self { is_member, units, total: 0, open: 0, grew: false }
+    fn new(nodes: usize, demand: &Demand) -> Self {
+        let (is_member, cpus) = (vec![false; nodes], vec![0; nodes]);
+        let gres = vec![0; if demand.needs.gres.is_empty() { 0 } else { nodes }];
+        Self { is_member, cpus, total: 0, gres, gres_total: 0, open: 0, grew: false }
     }
 
-    fn put(&mut self, node: usize, units: u32) {
-        let before = std::mem::replace(&mut self.units[node], units);
-        self.total = self.total - u64::from(before) + u64::from(units);
-        self.open = self.open - u32::from(before > 0) + u32::from(units > 0);
-        self.grew |= units > before;
+    fn put(&mut self, node: usize, cpus: u32, gres: u64) {
+        let before = std::mem::replace(&mut self.cpus[node], cpus);
+        self.total = self.total - u64::from(before) + u64::from(cpus);
+        self.open = self.open - u32::from(before > 0) + u32::from(cpus > 0);
+        self.grew |= cpus > before;
+        if let Some(known) = self.gres.get_mut(node) {
+            self.gres_total = self.gres_total - u128::from(*known) + u128::from(gres);
+            self.grew |= gres > std::mem::replace(known, gres);
+        }
     }
 
     fn may_suffice(&self, demand: &Demand) -> bool {
-        self.open >= demand.nodes_min && self.total >= u64::from(demand.units)
+        let gres = demand.needs.gres.iter().map(|request| u128::from(request.per_job));
+        self.open >= demand.nodes_min
+            && self.total >= demand.needs.cpus
+            && self.gres_total >= gres.sum()
     }
 }

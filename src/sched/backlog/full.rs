@@ -32,6 +32,8 @@ pub struct FullPass {
     pub first: Vec<JobId>,
     /// Input for the head passes that follow.
     pub hints: HeadHints,
+    /// The cores and devices of the first starts, for [`crate::schedule_command`].
+    pub selected: Vec<Vec<flurm_model::Chosen>>,
 }
 
 impl Backlog {
@@ -96,12 +98,12 @@ fn conclude(
     sampled: SampledPlan,
     head: usize,
 ) -> FullPass {
-    let SampledPlan { plan, infeasible, .. } = sampled;
+    let SampledPlan { plan, infeasible, selected, .. } = sampled;
     let news = || plan.waiting.iter().filter(|why| why.is_news);
     let read = news().map(|why| (why.job, why.reason));
     let unread = news().flat_map(|why| sample.behind(why.job).map(|job| (job, why.reason)));
     let reasons = read.chain(unread).take(REASONS_MAX).collect();
     let first = crate::first_in_line(snapshot, head);
     let hints = HeadHints::new(snapshot, &plan, &first, infeasible);
-    FullPass { plan, reasons, first, hints }
+    FullPass { plan, reasons, first, hints, selected }
 }

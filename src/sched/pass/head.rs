@@ -51,12 +51,12 @@ impl HeadHints {
     }
 
     fn is_booked(&self, job: &JobView) -> bool {
-        self.booked.get(&job.id).is_some_and(|(spec, _)| Arc::ptr_eq(spec, &job.spec))
+        self.booked.get(&job.id).is_some_and(|(spec, _)| *spec == job.spec)
     }
 
     fn is_infeasible(&self, job: &JobView, partition: &PartitionView) -> bool {
         let spec = self.infeasible.get(&(job.id, partition.conf.name.clone()));
-        spec.is_some_and(|spec| Arc::ptr_eq(spec, &job.spec))
+        spec.is_some_and(|spec| *spec == job.spec)
     }
 }
 
@@ -68,6 +68,8 @@ pub struct HeadPass {
     pub starts: Vec<Start>,
     /// How many of them start ahead of a job that waits for resources.
     pub backfilled: usize,
+    /// The cores and devices of the first starts, for [`crate::schedule_command`].
+    pub selected: Vec<Vec<flurm_model::Chosen>>,
 }
 
 /// The boundary of the jobs in a snapshot.
@@ -110,7 +112,7 @@ pub(crate) fn plan_head(
         }
     });
     let backfilled = pass.depth.starts() as usize;
-    (HeadPass { starts: pass.starts, backfilled }, open, reached)
+    (HeadPass { starts: pass.starts, selected: pass.selected, backfilled }, open, reached)
 }
 
 impl<'a> Pass<'a> {

@@ -11,7 +11,7 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Command, LimitUsage, NodeName, Reason, Start};
+use flurm_model::{Chosen, Command, LimitUsage, NodeName, Reason, Start};
 
 use crate::pass::queue::queue;
 use crate::pass::state::Pass;
@@ -73,6 +73,19 @@ impl Plan {
     pub fn preempt_command(&self, at: Time) -> Option<Command> {
         let Preempt { job, attempt, partition, victims } = self.preempt.clone()?;
         Some(Command::Preempt { at, job, attempt, partition, victims })
+    }
+}
+
+/// Builds the command for `starts`, with the cores and devices in `selected` if there are any.
+pub fn schedule_command(
+    at: Time,
+    starts: Vec<Start>,
+    selected: Vec<Vec<Chosen>>,
+    reasons: Vec<(JobId, Reason)>,
+) -> Command {
+    match selected.is_empty() {
+        true => Command::Schedule { at, starts, reasons },
+        false => Command::ScheduleSelected { at, starts, selected, reasons },
     }
 }
 

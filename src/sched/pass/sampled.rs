@@ -15,6 +15,7 @@ pub(crate) struct SampledPlan {
     /// The last jobs of their classes that had an effect, in queue order.
     pub(crate) open: Vec<JobId>,
     pub(crate) infeasible: Infeasible,
+    pub(crate) selected: Vec<Vec<flurm_model::Chosen>>,
 }
 
 /// Runs one pass. `is_last` tells the jobs that stand for further ones with the same request.
@@ -32,7 +33,8 @@ pub(crate) fn plan_sampled(
         }
     });
     let infeasible = std::mem::take(&mut pass.infeasible);
-    SampledPlan { plan: pass.finish(), open, infeasible }
+    let selected = std::mem::take(&mut pass.selected);
+    SampledPlan { plan: pass.finish(), open, infeasible, selected }
 }
 
 impl<'a> Pass<'a> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use flurm_base::{JobId, Span, Time};
-use flurm_model::{Amounts, Hold, LimitUsage, Reason, Start, Tenants};
+use flurm_model::{Amounts, Chosen, Hold, LimitUsage, Reason, Start, Tenants};
 
 use crate::backfill::depth::Depth;
 use crate::backfill::plan::Backfill;
@@ -54,6 +54,8 @@ pub(crate) struct Pass<'a> {
     /// How many times a node became full in this pass.
     pub(crate) filled: usize,
     pub(crate) starts: Vec<Start>,
+    /// The cores and devices of the first `starts`.
+    pub(crate) selected: Vec<Vec<Chosen>>,
     /// The pass ended before the end of the queue.
     pub(crate) is_cut: bool,
     pub(crate) reasons: BTreeMap<JobId, (Reason, String)>,
@@ -105,6 +107,7 @@ impl<'a> Pass<'a> {
             candidates: BTreeMap::new(),
             filled: 0,
             starts: Vec::new(),
+            selected: Vec::new(),
             is_cut: false,
             reasons: BTreeMap::new(),
             usable: BTreeMap::new(),
@@ -129,7 +132,8 @@ impl<'a> Pass<'a> {
         length: Span,
     ) {
         if let Some(ledger) = &mut self.ledger {
-            let amounts = Amounts::placed(&job.spec, placed.iter().map(|(_, part)| part));
+            let amounts =
+                Amounts::placed(&job.spec, placed.iter().map(|(_, part)| &part.placement));
             ledger.start(&job.spec, &partition.conf.name, amounts, job.time_limit);
         }
         self.quotas.start(partition, &placed);
@@ -140,11 +144,13 @@ impl<'a> Pass<'a> {
         self.preemption.start(&placed);
         for (at, part) in &placed {
             let node = &mut self.nodes[*at];
-            node.start(&job.spec, part);
+            node.take(part);
             node.tenants = node.tenants.with(user.0, user.1);
             self.filled += usize::from(node.is_full(1));
             let planted = flurm_base::planted::is("model_grants_more_than_a_node_has");
-            let over = node.cpus_used > node.cpus + node.cpus_kept && !part.shared;
+            let over = node.cpus_used
+                > (node.cpus + node.cpus_kept).next_multiple_of(node.cpus_per_core.max(1))
+                && !part.shared;
             assert!(!over || planted, "a node's CPUs are overallocated");
         }
         let started = self.started.entry(job.id).or_default();
@@ -154,11 +160,16 @@ impl<'a> Pass<'a> {
             self.blocked.retain(|_, first| *first != job.id);
         }
         self.reasons.remove(&job.id);
+        let (placements, chosen) =
+            placed.into_iter().map(|(_, part)| (part.placement, part.chosen)).unzip();
+        if !self.snapshot.rules().is_legacy {
+            self.selected.push(chosen);
+        }
         self.starts.push(Start {
             job: job.id,
             attempt: job.attempt,
             partition: partition.conf.name.clone(),
-            placements: placed.into_iter().map(|(_, part)| part).collect(),
+            placements,
             time_limit: None,
         });
     }

@@ -135,7 +135,7 @@ fn a_job_of_several_partitions_takes_the_first_with_room() {
 
 #[test]
 fn a_node_count_range_takes_as_many_nodes_as_it_may_unless_few_are_preferred() {
-    let few = crate::select::demand::USE_MIN_NODES;
+    let few = flurm_model::shape::request::flags::USE_MIN_NODES;
     for (flags, wanted) in [(0, "1=n1:2 n2:2, 2=Resources"), (few, "1=n3:4, 2=n1:1 n2:1")] {
         let mut s = cluster(&[2, 2, 4]);
         add_job(&mut s, 4, |_, spec| {

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use flurm_base::{BitSet, JobId};
-use flurm_model::{Cluster, CoreMap, Job, NodeAllocation, NodeName};
+use flurm_model::{Cluster, CoreMap, Job, NodeAllocation, NodeName, SelectUnit};
 
 /// Suspended jobs and their cores per node, highest tier first.
 pub(crate) struct Claims<'c> {
@@ -37,7 +37,7 @@ impl<'c> Claims<'c> {
     /// CPUs that become free and unclaimed when the job ends.
     pub(crate) fn left_by(&self, job: &Job, share: &NodeAllocation) -> u32 {
         let Some(claims) = self.by_node.get(&share.node).filter(|_| !share.is_shared()) else {
-            return share.cpus;
+            return cpus_blocked(self.cluster, share);
         };
         let mut cores = share.cores.clone();
         let before = claims.iter().take_while(|(id, _)| *id != job.id);
@@ -67,8 +67,18 @@ impl<'c> Claims<'c> {
         let node = self.cluster.node(&share.node);
         let each = node.map_or(1, |node| u32::from(CoreMap::of(&node.conf).cpus_per_core));
         let cpus = u32::try_from(cores.len()).unwrap_or(u32::MAX).saturating_mul(each);
-        cpus.min(share.cpus)
+        cpus.min(cpus_blocked(self.cluster, share))
     }
+}
+
+/// The CPUs that an allocation keeps from other jobs: with `CR_CPU`, also its cores' unused threads.
+pub(crate) fn cpus_blocked(cluster: &Cluster, share: &NodeAllocation) -> u32 {
+    let is_by_cpu = cluster.settings().select.unit == SelectUnit::Cpu;
+    let Some(node) = is_by_cpu.then(|| cluster.node(&share.node)).flatten() else {
+        return share.cpus;
+    };
+    let cores = u32::try_from(share.cores.len()).unwrap_or(u32::MAX);
+    share.cpus.max(cores.saturating_mul(CoreMap::of(&node.conf).cpus_per_core.into()))
 }
 
 /// `PriorityTier` of the partition in which the job runs.

@@ -15,6 +15,7 @@ use flurm_model::{
 
 use crate::backfill::timeline::Placed;
 use crate::preempt::suspended::Claims;
+use crate::preempt::suspended::cpus_blocked;
 use crate::select::demand::Demand;
 use crate::select::place::place;
 use crate::{ExpectedRelease, NodeView};
@@ -144,14 +145,21 @@ impl PreemptCandidates {
                 let part = VictimAllocation {
                     job: job.id,
                     node: *node,
-                    cpus: if is_aside { claims.unused_by(job, share) } else { share.cpus },
+                    cpus: if is_aside {
+                        claims.unused_by(job, share)
+                    } else {
+                        cpus_blocked(cluster, share)
+                    },
                     memory_mb: share.memory_mb,
                     whole_node: share.whole_node,
                     shared: share.is_shared(),
                     gres: crate::snapshot::build::gres_counts(cluster, share),
                     stays: held && (is_aside || mode == Some(PreemptMode::Suspend)),
                     leaves_at: crate::snapshot::build::leaves_at(cluster, job, share, now),
-                    places: places(cluster, share),
+                    places: Some(Arc::new(Chosen {
+                        cores: share.cores.clone(),
+                        gres: share.gres.clone(),
+                    })),
                 };
                 match summary || !held {
                     true => room.going.push(part),
@@ -189,13 +197,6 @@ impl PreemptCandidates {
             (worth, Reverse(one.start), Reverse(one.job))
         });
     }
-}
-
-/// The allocation's cores and devices, if placement on its node depends on them.
-fn places(cluster: &Cluster, share: &NodeAllocation) -> Option<Arc<Chosen>> {
-    let matters = cluster.has_places(&share.node);
-    let chosen = || Chosen { cores: share.cores.clone(), gres: share.gres.clone() };
-    matters.then(|| Arc::new(chosen()))
 }
 
 /// A preemption decision.

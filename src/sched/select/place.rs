@@ -1,109 +1,124 @@
-//! Selects nodes for one job: lowest weights first, then as few nodes as possible.
+//! Places one job: narrows the nodes by features and topology, and allocates among them by
+//! [`flurm_model::shape::allocation`].
 
-use std::borrow::Cow;
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::ops::Deref;
 
-use flurm_model::Placement;
+use flurm_model::shape::allocation::{Grant, NodeCounts, Strategy, allocate, is_selectable};
+use flurm_model::{Chosen, GresGrant, GresHeld, Placement};
 
 use crate::NodeView;
+use crate::backfill::timeline::Placed;
 use crate::select::demand::Demand;
-use crate::select::round_robin::round_robin;
 
-/// A candidate node and the number of units that fit on it.
-#[derive(Clone, Copy, Debug)]
-struct NodeCapacity {
-    at: usize,
-    units: u32,
-    weight: u32,
-    required: bool,
+/// A placement with the cores and devices that were selected for it.
+#[derive(Clone, Debug)]
+pub(crate) struct Share {
+    pub(crate) placement: Placement,
+    /// Has no cores if they are unknown or oversubscribed.
+    pub(crate) chosen: Chosen,
+    /// The number of cores.
+    pub(crate) cores: usize,
+}
+
+impl Deref for Share {
+    type Target = Placement;
+
+    fn deref(&self) -> &Placement {
+        &self.placement
+    }
 }
 
 /// Places a job on a subset of `candidates`, which are sorted by weight. Returns placements with
 /// their node indices, or `None` if it does not fit.
-pub(crate) fn place(
-    demand: &Demand,
-    nodes: &[NodeView],
-    candidates: &[usize],
-) -> Option<Vec<(usize, Placement)>> {
-    let candidates = &*emptiest_first(demand, nodes, candidates);
+pub(crate) fn place(demand: &Demand, nodes: &[NodeView], candidates: &[usize]) -> Option<Placed> {
     match demand.near && !demand.contiguous {
         true => crate::select::switches::place(demand, nodes, candidates),
         false => place_anywhere(demand, nodes, candidates),
     }
 }
 
-/// With `LLN=YES`, sorts nodes of equal weight by descending idle CPUs.
-fn emptiest_first<'c>(
-    demand: &Demand,
-    nodes: &[NodeView],
-    candidates: &'c [usize],
-) -> Cow<'c, [usize]> {
-    if !demand.least_loaded {
-        return Cow::Borrowed(candidates);
-    }
-    let mut sorted = candidates.to_vec();
-    sorted.sort_by_key(|at| (nodes[*at].weight, Reverse(nodes[*at].cpus_free(demand.rows)), *at));
-    Cow::Owned(sorted)
-}
-
-/// Units that fit on node `at`; 0 if it is unsuitable.
+/// Tasks that fit on node `at`; 0 if it is unsuitable.
 pub(crate) fn units_at(demand: &Demand, nodes: &[NodeView], at: usize) -> u32 {
-    room(demand, nodes, at).map_or(0, |room| room.units)
+    if demand.suits(&nodes[at]) { demand.units_on(&nodes[at]) } else { 0 }
 }
 
-/// Places a job ignoring topology.
-///
-/// Adds groups of equal weight in ascending order until they suffice. Then picks as few nodes as
-/// possible: the first ones if they suffice, otherwise those with the most capacity.
+/// Places a job ignoring topology. It shares cores only if the idle ones do not suffice.
 pub(crate) fn place_anywhere(
     demand: &Demand,
     nodes: &[NodeView],
     candidates: &[usize],
-) -> Option<Vec<(usize, Placement)>> {
+) -> Option<Placed> {
     if !demand.constraint.same.is_empty() {
         return place_alike(demand, nodes, candidates);
     }
     if !demand.constraint.counts.is_empty() {
         return place_counted(demand, nodes, candidates);
     }
-    if demand.has_totals() {
-        return crate::select::totals::place(demand, nodes, candidates);
-    }
-    let mut rooms: Vec<NodeCapacity> = Vec::new();
-    let named = demand.contiguous || !demand.required.is_empty();
-    for at in candidates {
-        let Some(room) = room(demand, nodes, *at) else { continue };
-        let heavier = rooms.last().is_some_and(|last| last.weight != room.weight);
-        if !named
-            && heavier
-            && let Some(chosen) = choose(demand, &rooms)
-            && chosen.len() >= demand.nodes_wanted as usize
-        {
-            return Some(distribute(demand, nodes, chosen));
-        }
-        // Lower weights did not suffice, and a single node is optimal.
-        if !named && demand.nodes_wanted == 1 && room.units >= demand.units {
-            return Some(distribute(demand, nodes, vec![room]));
-        }
-        rooms.push(room);
-    }
-    let chosen = if demand.contiguous {
-        neighbours(demand, &rooms)
-    } else if named {
-        choose_named(demand, &rooms)
-    } else {
-        choose(demand, &rooms)
-    };
-    chosen.map(|chosen| distribute(demand, nodes, chosen))
+    let shared =
+        || (demand.rows > 1).then(|| place_in_rows(demand, nodes, candidates, demand.rows));
+    place_in_rows(demand, nodes, candidates, 1).or_else(|| shared().flatten())
 }
 
-/// Handles `[a|b]`: all nodes must share the first alternative that fits.
-fn place_alike(
+fn place_in_rows(
     demand: &Demand,
     nodes: &[NodeView],
     candidates: &[usize],
-) -> Option<Vec<(usize, Placement)>> {
+    rows: u16,
+) -> Option<Placed> {
+    let strategies = [
+        (demand.contiguous, Strategy::Contiguous),
+        (demand.spreads, Strategy::Spread),
+        (demand.least_loaded, Strategy::LeastLoaded),
+        (demand.near, Strategy::InOrder),
+    ];
+    let strategy =
+        strategies.iter().find(|(applies, _)| *applies).map_or(Strategy::BestFit, |one| one.1);
+    let mut counts =
+        NodeCounts::new(demand.nodes_min, demand.nodes_wanted, demand.nodes_max, strategy);
+    counts.required = demand.required.len();
+    let filters = demand.filters_nodes();
+    let suitable = candidates.iter().filter(|at| !filters || demand.suits(&nodes[**at]));
+    let open = suitable.filter_map(|at| {
+        let mut candidate = demand.candidate(&nodes[*at], rows)?;
+        candidate.position = *at;
+        candidate.required = demand.required.contains(&nodes[*at].name);
+        candidate.is_exact &= rows == 1;
+        Some(candidate)
+    });
+    let rooms = |at: usize| demand.room(&nodes[at], rows);
+    // The caller counts the switches of a placement.
+    if demand.is_test && !demand.near {
+        return is_selectable(&demand.needs, counts, open, &rooms).then(Placed::new);
+    }
+    let grants = allocate(&demand.needs, counts, open, &rooms)?.into_iter();
+    Some(
+        grants
+            .map(|grant| (grant.position, share(demand, &nodes[grant.position], grant)))
+            .collect(),
+    )
+}
+
+fn share(demand: &Demand, node: &NodeView, grant: Grant) -> Share {
+    let count = |held: &GresHeld| GresGrant {
+        name: held.name.clone(),
+        kind: held.kind.clone(),
+        count: held.count,
+    };
+    let placement = Placement {
+        node: node.name.clone(),
+        cpus: grant.cpus,
+        memory_mb: grant.memory_mb,
+        tasks: grant.tasks,
+        whole_node: demand.needs.whole_node,
+        shared: demand.rows > 1,
+        gres: grant.chosen.gres.iter().map(count).collect(),
+    };
+    Share { placement, chosen: grant.chosen, cores: grant.cores }
+}
+
+/// Handles `[a|b]`: all nodes must share the first alternative that fits.
+fn place_alike(demand: &Demand, nodes: &[NodeView], candidates: &[usize]) -> Option<Placed> {
     let mut plain = demand.clone();
     plain.constraint.same = Vec::new();
     // A constraint can list hundreds of alternatives that select the same nodes.
@@ -117,12 +132,8 @@ fn place_alike(
 
 /// Handles feature counts such as `[a*2&b*1]`: requires the lowest-weight nodes with each feature,
 /// then places the rest.
-fn place_counted(
-    demand: &Demand,
-    nodes: &[NodeView],
-    candidates: &[usize],
-) -> Option<Vec<(usize, Placement)>> {
-    let has_room = |at: &&usize| room(demand, nodes, **at).is_some();
+fn place_counted(demand: &Demand, nodes: &[NodeView], candidates: &[usize]) -> Option<Placed> {
+    let has_room = |at: &&usize| units_at(demand, nodes, **at) > 0;
     let mut open: Vec<usize> = candidates.iter().filter(has_room).copied().collect();
     // Nodes that are required anyhow are counted first.
     open.sort_by_key(|at| !demand.required.contains(&nodes[*at].name));
@@ -132,145 +143,4 @@ fn place_counted(
     plain.constraint.counts = Vec::new();
     plain.required.extend(counted.iter().map(|nth| nodes[open[*nth]].name.clone()));
     place_anywhere(&plain, nodes, candidates)
-}
-
-fn room(demand: &Demand, nodes: &[NodeView], at: usize) -> Option<NodeCapacity> {
-    let node = &nodes[at];
-    let units = if demand.suits(node) { demand.units_on(node) } else { 0 };
-    let required = demand.required.contains(&node.name);
-    (units > 0).then_some(NodeCapacity { at, units, weight: node.weight, required })
-}
-
-/// Selects all required nodes plus the lowest-weight others that are needed.
-fn choose_named(demand: &Demand, rooms: &[NodeCapacity]) -> Option<Vec<NodeCapacity>> {
-    let required = rooms.iter().filter(|room| room.required).count();
-    if required < demand.required.len() {
-        return None;
-    }
-    let mut end = 0;
-    while end < rooms.len() {
-        let weight = rooms[end].weight;
-        end += rooms[end..].iter().take_while(|room| room.weight == weight).count();
-        let later = rooms[end..].iter().filter(|room| room.required);
-        let at_hand: Vec<NodeCapacity> = rooms[..end].iter().chain(later).copied().collect();
-        if let Some(chosen) = choose(demand, &at_hand)
-            && (chosen.len() >= demand.nodes_wanted as usize || end == rooms.len())
-        {
-            return Some(chosen);
-        }
-    }
-    None
-}
-
-/// Selects the fewest nodes that suffice, or the preferred count, including all required ones.
-fn choose(demand: &Demand, rooms: &[NodeCapacity]) -> Option<Vec<NodeCapacity>> {
-    let must: Vec<NodeCapacity> = rooms.iter().filter(|room| room.required).copied().collect();
-    let mut free: Vec<NodeCapacity> = rooms.iter().filter(|room| !room.required).copied().collect();
-    if let Some(first) = must.first().map(|room| room.at) {
-        // Prefer nodes near the first required one, higher indices first.
-        free.sort_by_key(|room| (room.weight, room.at < first, room.at.abs_diff(first)));
-    }
-    let mut roomy = free.clone();
-    roomy.sort_by_key(|room| (Reverse(room.units), room.weight, room.at));
-    let fixed: u64 = units_of(&must);
-    let least = (demand.nodes_min as usize).saturating_sub(must.len());
-    let most = (demand.nodes_max as usize).checked_sub(must.len())?.min(free.len());
-    let mut total = fixed + units_of(&roomy[..least.min(roomy.len())]);
-    if least > most {
-        return None;
-    }
-    let mut extra = least;
-    while total < u64::from(demand.units) {
-        if extra == most {
-            return None;
-        }
-        total += u64::from(roomy[extra].units);
-        extra += 1;
-    }
-    let wanted = (demand.nodes_wanted as usize).saturating_sub(must.len());
-    extra = extra.max(wanted.min(most));
-    if must.is_empty() && extra == 1 {
-        let enough = |room: &&NodeCapacity| room.units >= demand.units;
-        return rooms.iter().find(enough).map(|room| vec![*room]);
-    }
-    let first = &free[..extra];
-    let suffices = fixed + units_of(first) >= u64::from(demand.units);
-    let picked = if suffices { first } else { &roomy[..extra] };
-    let mut chosen: Vec<NodeCapacity> = must.into_iter().chain(picked.iter().copied()).collect();
-    chosen.sort_by_key(|room| room.at);
-    Some(chosen)
-}
-
-/// Selects the first contiguous run that suffices, as close to the preferred count as possible.
-fn neighbours(demand: &Demand, rooms: &[NodeCapacity]) -> Option<Vec<NodeCapacity>> {
-    if rooms.iter().filter(|room| room.required).count() < demand.required.len() {
-        return None;
-    }
-    let mut sorted = rooms.to_vec();
-    sorted.sort_by_key(|room| room.at);
-    let mut found = run_of(demand, &sorted, demand.nodes_min)?;
-    // A longer run implies a shorter one, so binary search works.
-    let most = demand.nodes_wanted.min(u32::try_from(rooms.len()).unwrap_or(u32::MAX));
-    let (mut low, mut high) = (demand.nodes_min + 1, most);
-    while low <= high {
-        let middle = low + (high - low) / 2;
-        match run_of(demand, &sorted, middle) {
-            Some(run) => (found, low) = (run, middle + 1),
-            None => high = middle - 1,
-        }
-    }
-    Some(found)
-}
-
-/// The first sufficient run of at least `least` contiguous nodes.
-fn run_of(demand: &Demand, sorted: &[NodeCapacity], least: u32) -> Option<Vec<NodeCapacity>> {
-    let must = sorted.iter().filter(|room| room.required).count();
-    for start in 0..sorted.len() {
-        let mut run: Vec<NodeCapacity> = Vec::new();
-        for room in &sorted[start..] {
-            let adjacent = run.last().is_none_or(|last| last.at + 1 == room.at);
-            if !adjacent || run.len() >= demand.nodes_max as usize {
-                break;
-            }
-            run.push(*room);
-            let has_all = run.iter().filter(|room| room.required).count() == must;
-            let enough = units_of(&run) >= u64::from(demand.units);
-            if has_all && enough && run.len() >= least as usize {
-                return Some(run);
-            }
-        }
-    }
-    None
-}
-
-fn units_of(rooms: &[NodeCapacity]) -> u64 {
-    rooms.iter().map(|room| u64::from(room.units)).sum()
-}
-
-/// Distributes units: each node gets its minimum, and the rest fill nodes in order (round-robin
-/// with `--spread-job`).
-fn units_each(demand: &Demand, nodes: &[NodeView], chosen: &[NodeCapacity]) -> Vec<u32> {
-    let step = demand.step;
-    let count = u32::try_from(chosen.len()).expect("chosen nodes are within a u32 limit");
-    let first = |room: &NodeCapacity| demand.units_first(&nodes[room.at], count).min(room.units);
-    let mut each: Vec<u32> = chosen.iter().map(first).collect();
-    let all = u64::from(demand.units_over(count)).min(units_of(chosen));
-    let all = u32::try_from(all).expect("no more than a u32 limit");
-    let rest = all.saturating_sub(each.iter().fold(0, |sum, units| units.saturating_add(sum)));
-    let capacities = chosen.iter().map(|room| room.units);
-    round_robin(&mut each, capacities, rest, if demand.spreads { step } else { u32::MAX });
-    each
-}
-
-fn distribute(
-    demand: &Demand,
-    nodes: &[NodeView],
-    chosen: Vec<NodeCapacity>,
-) -> Vec<(usize, Placement)> {
-    let units = units_each(demand, nodes, &chosen);
-    let parts = chosen.iter().zip(units);
-    let mut placements: Vec<Placement> =
-        parts.map(|(room, units)| demand.placement(&nodes[room.at], units)).collect();
-    demand.trim_tasks(&mut placements);
-    chosen.iter().map(|room| room.at).zip(placements).collect()
 }

@@ -8,9 +8,8 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use flurm_model::Placement;
-
 use crate::NodeView;
+use crate::backfill::timeline::Placed;
 use crate::select::demand::Demand;
 use crate::select::place::{place_anywhere, units_at};
 
@@ -18,11 +17,7 @@ use crate::select::place::{place_anywhere, units_at};
 type Groups = BTreeMap<(bool, usize), Vec<usize>>;
 
 /// Places a job by the switches of its nodes; each placement comes with its node's position.
-pub(crate) fn place(
-    demand: &Demand,
-    nodes: &[NodeView],
-    candidates: &[usize],
-) -> Option<Vec<(usize, Placement)>> {
+pub(crate) fn place(demand: &Demand, nodes: &[NodeView], candidates: &[usize]) -> Option<Placed> {
     let has_room = |at: &usize| units_at(demand, nodes, *at) > 0;
     let open: Vec<usize> = candidates.iter().copied().filter(has_room).collect();
     if demand.segment > 0 {
@@ -52,11 +47,7 @@ pub(crate) fn place(
 
 /// Places segments, each within one block, on as few blocks as possible. The last block is the
 /// tightest that fits the remainder.
-fn place_segments(
-    demand: &Demand,
-    nodes: &[NodeView],
-    open: &[usize],
-) -> Option<Vec<(usize, Placement)>> {
+fn place_segments(demand: &Demand, nodes: &[NodeView], open: &[usize]) -> Option<Placed> {
     let size = demand.segment as usize;
     let mut blocks: Vec<Vec<usize>> = groups(nodes, open, 0).into_values().collect();
     blocks.iter_mut().for_each(|block| {
@@ -104,13 +95,13 @@ fn groups(nodes: &[NodeView], some: &[usize], level: usize) -> Groups {
 }
 
 /// Number of leaf switches that a placement spans.
-fn groups_of(nodes: &[NodeView], placed: &[(usize, Placement)]) -> usize {
+fn groups_of(nodes: &[NodeView], placed: &Placed) -> usize {
     let leaves: BTreeSet<_> = placed.iter().map(|(at, _)| nodes[*at].way_up.first()).collect();
     leaves.len()
 }
 
 /// Places a job on few leaf switches: the largest first, then the tightest that fits the remainder.
-fn gather(demand: &Demand, nodes: &[NodeView], group: &[usize]) -> Option<Vec<(usize, Placement)>> {
+fn gather(demand: &Demand, nodes: &[NodeView], group: &[usize]) -> Option<Placed> {
     let mut leaves: Vec<Vec<usize>> = groups(nodes, group, 0).into_values().collect();
     let requires =
         |leaf: &Vec<usize>| leaf.iter().any(|at| demand.required.contains(&nodes[*at].name));

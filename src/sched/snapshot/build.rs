@@ -173,6 +173,7 @@ const ASLEEP: u32 = 1 << 31;
 
 fn node_view(cluster: &Cluster, node: &Node) -> NodeView {
     let used = cluster.node_use(&node.conf.name);
+    let gres = cluster.gres_shared(&node.conf.name);
     NodeView {
         name: node.conf.name.clone(),
         index: node.index,
@@ -193,10 +194,10 @@ fn node_view(cluster: &Cluster, node: &Node) -> NodeView {
         jobs: used.jobs,
         whole_node_taken: used.whole_node_jobs > 0,
         tenants: cluster.tenants(&node.conf.name),
-        gres: cluster.gres_shared(&node.conf.name),
         gres_used: gres_used(cluster, &node.conf.name),
         way_up: Arc::default(),
-        room: cluster.room_of(&node.conf.name).map(Arc::new),
+        room: Some(Arc::new(cluster.room_on(node, gres.clone().unwrap_or_default()))),
+        gres,
     }
 }
 
@@ -265,9 +266,9 @@ pub(crate) fn gres_counts(cluster: &Cluster, share: &NodeAllocation) -> Vec<u64>
         return Vec::new();
     }
     let of = |part: &GresPart| {
-        let mut like = share.gres.iter();
-        let held = like.find(|held| held.name == part.name && held.kind == part.kind);
-        held.map_or(0, |held| held.count)
+        let like =
+            share.gres.iter().filter(|held| held.name == part.name && held.kind == part.kind);
+        like.map(|held| held.count).fold(0, u64::saturating_add)
     };
     cluster.gres_of(&share.node).iter().map(of).collect()
 }
@@ -321,4 +322,5 @@ pub(crate) fn job_view(
         elsewhere: Vec::new(),
     }
     .in_each_reservation(cluster)
+    .in_each_partition(cluster)
 }

@@ -4,6 +4,7 @@ pub(crate) mod build;
 pub(crate) mod view;
 
 use flurm_base::{Span, Time};
+use flurm_model::shape::allocation::Rules;
 use flurm_model::{JobSpec, Limit, PartitionConf, ReservedParts, Select};
 
 use crate::select::demand::Demand;
@@ -63,6 +64,12 @@ impl TopologyPolicy {
 }
 
 impl Snapshot {
+    /// The cluster's settings of selection, which every node's room has.
+    pub(crate) fn rules(&self) -> Rules {
+        let room = self.nodes.first().and_then(|node| node.room.as_ref());
+        room.map(|room| room.rules()).unwrap_or_default()
+    }
+
     /// Returns a job's alternative demands in a partition, most preferred first. Feasibility checks
     /// pass no `submit` time, which disables the `--switches` limit.
     pub(crate) fn demands(
@@ -71,7 +78,7 @@ impl Snapshot {
         conf: &PartitionConf,
         submit: Option<Time>,
     ) -> Vec<Demand> {
-        let mut demands = Demand::of(spec, conf, self.select);
+        let mut demands = Demand::of(spec, conf, self.select, self.rules());
         let asks = spec.requests.switches.is_some();
         let wait = submit.and_then(|submit| self.near.wait_of(spec, submit));
         let most = wait.filter(|(_, until)| self.now < *until).map(|(count, _)| count);

@@ -1,13 +1,17 @@
 //! The scheduler's views of nodes, partitions, pending jobs and running allocations.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flurm_base::{AttemptId, BitSet, JobId, Time};
+use flurm_base::{AttemptId, JobId, Time};
+use flurm_model::shape::allocation::request_in;
 use flurm_model::{
-    Cluster, Cores, Fences, GresGrant, GresPart, GresRequest, Hold, JobSpec, Layout, Limit,
-    NodeName, NodeRoom, PartitionConf, PartitionName, Reason, Reservation, Tenants,
+    Cluster, CoreMap, Fences, GresGrant, GresPart, Hold, JobSpec, Limit, NodeName, NodeRoom,
+    PartitionConf, PartitionName, Reason, Reservation, Tenants,
 };
+
+use crate::select::place::Share;
 
 /// A node's capacity and current usage.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +60,7 @@ pub struct NodeView {
     pub gres_used: Vec<u64>,
     /// Switches from the leaf to the root; empty if the node is outside the topology.
     pub way_up: Arc<[u16]>,
-    /// Free cores and devices, if placement depends on them and they are known.
+    /// Free cores and devices, if they are known.
     pub room: Option<Arc<NodeRoom>>,
 }
 
@@ -72,37 +76,47 @@ impl NodeView {
         flurm_model::NodeUse::free(self.cpus, self.cpus_used, shared, rows)
     }
 
-    /// Allocates CPUs, memory and GRES by count, discarding the core and device map.
-    pub(crate) fn take(&mut self, part: &flurm_model::Placement) {
-        self.room = None;
-        self.cpus_used = self.cpus_used.saturating_add(part.cpus);
-        self.cpus_alone = self.cpus_alone.saturating_add(if part.shared { 0 } else { part.cpus });
+    /// Its sockets, cores and threads; see [`CoreMap::of`].
+    pub(crate) fn core_map(&self) -> CoreMap {
+        let short = |count: u32| u16::try_from(count.max(1)).unwrap_or(u16::MAX);
+        let (all, cpus_per_core) = (self.cpus + self.cpus_kept, short(self.cpus_per_core));
+        match self.sockets.saturating_mul(self.cores_per_socket).saturating_mul(self.cpus_per_core)
+            < all
+        {
+            true => CoreMap { sockets: 1, per_socket: short(all), cpus_per_core },
+            false => CoreMap {
+                sockets: short(self.sockets),
+                per_socket: short(self.cores_per_socket),
+                cpus_per_core,
+            },
+        }
+    }
+
+    /// The CPUs that a job with `cpus` on `cores` keeps from others: even `CR_CPU` shares no core.
+    pub(crate) fn cpus_blocked(&self, cpus: u32, cores: usize) -> u32 {
+        let all = u32::try_from(cores).unwrap_or(u32::MAX).saturating_mul(self.cpus_per_core);
+        cpus.max(all.min(self.cpus))
+    }
+
+    /// Allocates a placement, including its specific cores and devices.
+    pub(crate) fn take(&mut self, part: &Share) {
+        self.take_counts(part, self.cpus_blocked(part.cpus, part.cores));
+        self.room.iter_mut().for_each(|room| Arc::make_mut(room).take(&part.chosen));
+    }
+
+    /// Allocates a placement that blocks `cpus` CPUs, by count only.
+    pub(crate) fn take_counts(&mut self, part: &flurm_model::Placement, cpus: u32) {
+        self.cpus_used = self.cpus_used.saturating_add(cpus);
+        self.cpus_alone = self.cpus_alone.saturating_add(if part.shared { 0 } else { cpus });
         self.memory_used_mb = self.memory_used_mb.saturating_add(part.memory_mb);
         self.jobs += 1;
         self.whole_node_taken |= part.whole_node;
         self.take_gres(&part.gres);
     }
 
-    /// Allocates a placement, including its specific cores and devices.
-    pub(crate) fn start(&mut self, spec: &JobSpec, part: &flurm_model::Placement) {
-        let room = self.room.take();
-        self.take(part);
-        let Some(mut room) = room else { return };
-        let layout = Layout::of(spec);
-        let wishes = GresRequest::of(&spec.requests, &spec.size).unwrap_or_default();
-        let wanted = NodeRoom::wanted(&wishes, &part.gres, part.whole_node);
-        let none = BitSet::new();
-        // Which cores are shared is decided when a job starts.
-        let cores = if part.shared { Cores::These(&none) } else { Cores::Free(part.cpus) };
-        if let Some(chosen) = room.choose(&layout, cores, &wanted) {
-            Arc::make_mut(&mut room).take(&chosen);
-        }
-        self.room = Some(room);
-    }
-
-    /// Releases CPUs by count, discarding the core and device map.
+    /// Releases CPUs by count, and forgets which cores and devices are in use.
     pub(crate) fn give_back_cpus(&mut self, cpus: u32, shared: bool) {
-        self.room = None;
+        self.room.iter_mut().for_each(|room| Arc::make_mut(room).vacate());
         self.cpus_used = self.cpus_used.saturating_sub(cpus);
         self.cpus_alone = self.cpus_alone.saturating_sub(if shared { 0 } else { cpus });
     }
@@ -157,7 +171,7 @@ impl NodeView {
         }
         let of = |part: &GresPart| {
             let same = |take: &&GresGrant| take.name == part.name && take.kind == part.kind;
-            taken.iter().find(same).map_or(0, |take| take.count)
+            taken.iter().filter(same).map(|take| take.count).fold(0, u64::saturating_add)
         };
         self.gres_parts().iter().map(of).collect()
     }
@@ -211,7 +225,8 @@ pub struct JobView {
     pub tasks_startable: u32,
     /// Hetjob membership; all components start together.
     pub het: Option<Box<flurm_model::Het>>,
-    /// Copies of the job for its alternative reservations, or for those that attract it.
+    /// Copies of the job for its alternative reservations, for those that attract it, and for the
+    /// partitions in which it has another request.
     pub elsewhere: Vec<JobView>,
     /// The partition limits from which its QOS exempts it.
     pub exemptions: flurm_model::Exemptions,
@@ -246,6 +261,53 @@ impl JobView {
                 .collect()
         };
         Self { elsewhere, ..self.where_admitted(cluster) }
+    }
+
+    /// Applies each partition's defaults and memory limits, with a copy for each different result.
+    pub(crate) fn in_each_partition(mut self, cluster: &Cluster) -> Self {
+        let others = std::mem::take(&mut self.elsewhere);
+        let mut elsewhere = Vec::new();
+        for mut view in others {
+            let more = view.split_by_request(cluster);
+            elsewhere.extend(std::iter::once(view).chain(more));
+        }
+        let more = self.split_by_request(cluster);
+        elsewhere.extend(more.into_iter().filter(|_| self.het.is_none()));
+        Self { elsewhere, ..self }
+    }
+
+    /// Keeps the partitions with the same request as the first, and returns views for the others.
+    fn split_by_request(&mut self, cluster: &Cluster) -> Vec<Self> {
+        let request = |name: &PartitionName| match cluster.partition(name) {
+            Some(partition) => request_in(cluster, &self.spec, &partition.conf),
+            None => Some(Cow::Borrowed(&*self.spec)),
+        };
+        if self.partitions.iter().all(|name| matches!(request(name), Some(Cow::Borrowed(_)))) {
+            return Vec::new();
+        }
+        let mut views: Vec<Self> = Vec::new();
+        for (nth, name) in self.partitions.iter().enumerate() {
+            let Some(spec) = request(name) else { continue };
+            let is_same =
+                |view: &Self| view.spec.size == spec.size && view.spec.requests == spec.requests;
+            let at = views.iter().position(is_same).unwrap_or(views.len());
+            if at == views.len() {
+                let spec = Arc::new(spec.into_owned());
+                views.push(Self {
+                    spec,
+                    partitions: Vec::new(),
+                    priorities: Vec::new(),
+                    ..self.clone()
+                });
+            }
+            views[at].partitions.push(name.clone());
+            views[at].priorities.extend(self.priorities.get(nth));
+        }
+        match views.is_empty() {
+            true => self.depends = self.depends.or(Some(Reason::MaxMemPerLimit)),
+            false => *self = views.remove(0),
+        }
+        views
     }
 
     /// Keeps the partitions in which the job's reservation admits it. With none, the job waits.

@@ -303,6 +303,7 @@ impl Cluster {
         &mut self,
         at: Time,
         starts: &[Start],
+        selected: &[Vec<crate::Chosen>],
         events: &mut Events,
     ) -> Result<(), (JobId, StartRefusal)> {
         let first = starts[0].job;
@@ -320,12 +321,13 @@ impl Cluster {
             return Err((first, StartRefusal::Node));
         }
         let before = self.checkpoint(starts, events);
-        for start in starts {
-            if let Err(refusal) = self.check_start(at, start) {
+        for (nth, start) in starts.iter().enumerate() {
+            let selected = selected.get(nth).map_or(&[][..], Vec::as_slice);
+            if let Err(refusal) = self.check_start(at, start, selected) {
                 self.roll_back(at, before, events);
                 return Err((start.job, refusal));
             }
-            self.start(at, start, events);
+            self.start(at, start, selected, events);
         }
         Ok(())
     }

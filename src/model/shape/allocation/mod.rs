@@ -1,1 +1,55 @@
-//! From a resolved request to nodes, cores and devices.
+//! From a resolved request to nodes, cores and devices, as `select/cons_tres` chooses them.
+//!
+//! ```text
+//! offer     what each node could give          offer, supply, affinity
+//! select    which nodes, and at most how much  search, strategy, best_fit, selection
+//! divide    tasks and CPUs of each node        tasks
+//! pick      its cores, then its devices        cores, devices
+//! ```
+//!
+//! A job always gets the lowest free cores of a socket, so every stage but the last counts cores
+//! per socket. The scheduler calls [`allocate`] and sends the result with the start; `apply` only
+//! verifies it, so these rules can change without a cluster version.
+
+mod affinity;
+mod best_fit;
+mod candidate;
+mod cores;
+mod devices;
+mod grant;
+mod needs;
+mod offer;
+mod picker;
+mod search;
+mod selection;
+mod strategy;
+mod supply;
+mod tasks;
+
+pub use candidate::{Candidate, NodeCounts, Rooms, Strategy};
+pub use grant::Grant;
+pub(crate) use needs::cpus_least;
+pub use needs::{MemoryNeed, Needs, Rules, request_in};
+pub use offer::cpus_offered;
+
+/// Allocates a job on some of `candidates`, which are in ascending order of weight and position.
+/// Returns the grants in order of position, or `None` if the job does not fit.
+pub fn allocate(
+    needs: &Needs,
+    counts: NodeCounts,
+    candidates: impl Iterator<Item = Candidate>,
+    rooms: Rooms<'_>,
+) -> Option<Vec<Grant>> {
+    grant::grants(needs, search::select(needs, counts, candidates, rooms)?, rooms)
+}
+
+/// Whether nodes can be selected for a job. Slurm accepts a job that passes this test on idle
+/// nodes, even if its tasks, devices or memory then cannot be divided among them.
+pub fn is_selectable(
+    needs: &Needs,
+    counts: NodeCounts,
+    candidates: impl Iterator<Item = Candidate>,
+    rooms: Rooms<'_>,
+) -> bool {
+    search::select(needs, counts, candidates, rooms).is_some()
+}

@@ -118,7 +118,7 @@ impl<'a> Pass<'a> {
         let Some(placed) = self.place_now(partition, &demands, length, &bounds) else {
             return false;
         };
-        let amounts = Amounts::placed(&job.spec, placed.iter().map(|(_, part)| part));
+        let amounts = Amounts::placed(&job.spec, placed.iter().map(|(_, part)| &part.placement));
         if self.limited(job, partition, amounts).is_some() {
             return false;
         }
@@ -190,6 +190,7 @@ impl<'a> Pass<'a> {
         self.backfill = before.backfill;
         self.started = before.started;
         self.filled = before.filled;
+        self.selected.truncate(before.starts.len());
         self.starts = before.starts;
         self.candidates.clear();
     }

@@ -2,9 +2,10 @@
 
 use std::cmp::Reverse;
 
-use flurm_model::{Features, GresRequest, Limit, Memory};
+use flurm_model::shape::allocation::{Candidate, MemoryNeed};
+use flurm_model::{Features, Limit};
 
-use super::{Demand, NO_MEMORY};
+use super::Demand;
 use crate::NodeView;
 use crate::select::place::place;
 use crate::select::shortage::{Extent, Resource, Shortage};
@@ -24,34 +25,35 @@ impl Demand {
             return vec![shortage];
         }
         let least = self.units_least();
-        let counts = |node: &NodeView| self.gres_least(node, least);
-        let cpus = |node: &NodeView| self.cpus_on(node, least, &counts(node));
-        let all_cpus = u64::from(self.units) * u64::from(self.cpus_per_unit);
-        let all_cpus = if self.overcommit { 0 } else { all_cpus };
+        let least_on = |node: &NodeView| self.needs.least_on(&self.idle(node), least);
+        let cpus = |node: &NodeView| least_on(node).0;
+        let all_cpus = if self.needs.overcommit { 0 } else { self.needs.cpus };
         let mut found = Vec::new();
         found.extend(self.short_of(Resource::Cpus, &open, all_cpus, |node| {
-            let free = if node.whole_node_taken { 0 } else { self.cpus_free(node) };
-            (cpus(node).into(), free.into())
+            let free = if node.whole_node_taken { 0 } else { self.cpus_free(node, self.rows) };
+            (cpus(node), free.into())
         }));
         if let (Limit::Max(most), true) = (self.cpus_per_node_max, found.is_empty()) {
             found.extend(self.short_of(Resource::PartitionCpus(most), &open, all_cpus, |node| {
                 let taken = self.taken.get(&node.name).copied().unwrap_or(0);
-                (cpus(node).into(), most.saturating_sub(taken).min(self.cpus_free(node)).into())
+                (cpus(node), most.saturating_sub(taken).min(self.cpus_free(node, self.rows)).into())
             }));
         }
-        let all_memory = match self.memory {
-            Some(Memory::PerCpu(each)) if each != NO_MEMORY => each.saturating_mul(all_cpus),
-            Some(_) | None => 0,
+        let all_memory = match self.needs.memory {
+            MemoryNeed::PerCpu(each) if self.needs.select.memory => each.saturating_mul(all_cpus),
+            _ => 0,
         };
         found.extend(self.short_of(Resource::Memory, &open, all_memory, |node| {
-            let needed = self.memory_on(node, cpus(node), &counts(node));
+            let needed = least_on(node).1;
             (needed, node.memory_mb.saturating_sub(node.memory_used_mb))
         }));
-        for (nth, request) in self.gres.iter().enumerate() {
+        for request in &self.needs.gres {
             let kind = request.kind.as_ref().map(|kind| format!(":{kind}")).unwrap_or_default();
             let resource = Resource::Gres(format!("{}{kind}", request.name));
-            let all = request.per_job.max(request.per_task.saturating_mul(self.units.into()));
-            let offer = |node: &NodeView| (counts(node)[nth], self.gres_offered(node, request));
+            let all = request.per_job;
+            let offer = |node: &NodeView| {
+                (self.needs.units_least(request, least), self.gres_offered(node, request))
+            };
             found.extend(self.short_of(resource, &open, all, offer));
         }
         if found.is_empty() && place(self, nodes, candidates).is_none() {
@@ -97,7 +99,9 @@ impl Demand {
             })
             .or_else(|| self.short_of(Resource::TmpDisk, open, 0, disk))
             .or_else(|| keep(open, Resource::Geometry, &|node| self.suits(node)))
-            .or_else(|| keep(open, Resource::IdleNodes, &|node| !self.whole_node || node.jobs == 0))
+            .or_else(|| {
+                keep(open, Resource::IdleNodes, &|node| !self.needs.whole_node || node.jobs == 0)
+            })
             .or_else(|| keep(open, Resource::UserNodes, &admits))
     }
 
@@ -123,14 +127,12 @@ impl Demand {
 
     /// The fewest units that a node of the job gets.
     fn units_least(&self) -> u32 {
-        let elsewhere = self.nodes_max.saturating_sub(1).saturating_mul(self.units_per_node_max);
-        self.units.saturating_sub(elsewhere).max(self.step)
+        let each = u32::try_from(self.needs.tasks_per_node).unwrap_or(u32::MAX);
+        if self.nodes_max == 1 { self.units } else { each.clamp(1, self.units) }
     }
 
-    fn gres_offered(&self, node: &NodeView, request: &GresRequest) -> u64 {
-        let parts = node.gres_parts().iter().enumerate();
-        let own = parts.filter(|(_, part)| request.is_met_by(&part.name, part.kind.as_deref()));
-        own.map(|(at, _)| self.gres_free(node, at)).fold(0, u64::saturating_add)
+    fn idle(&self, node: &NodeView) -> Candidate {
+        Candidate::new(node.core_map(), self.cpus_all(node), node.memory_mb)
     }
 
     /// Checks one resource on each node and in total. `offer` gives the least that the job needs on
@@ -148,7 +150,7 @@ impl Demand {
         };
         let mut offers: Vec<Offer<'_>> = open.iter().copied().map(of).collect();
         offers.sort_by_key(|one| Reverse(one.free));
-        let idle_only = self.whole_node && resource != Resource::TmpDisk;
+        let idle_only = self.needs.whole_node && resource != Resource::TmpDisk;
         let on = |one: &Offer<'_>, extent| Shortage {
             resource: resource.clone(),
             needed: one.needed,

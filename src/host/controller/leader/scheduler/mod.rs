@@ -153,7 +153,7 @@ impl<E: Env> Task<E> {
         }
         if starts {
             flurm_base::sometimes!("the first in line got at once what another job left");
-            self.commit(work::commands(begun.wall, outcome.starts, &[])).await?;
+            self.commit(work::commands(begun.wall, outcome.starts, outcome.selected, &[])).await?;
         }
         Ok(starts)
     }
@@ -264,7 +264,7 @@ impl<E: Env> Task<E> {
         if let Some(estimates) = estimates.filter(|_| leads) {
             self.controller.set_estimates(estimates);
         }
-        let mut commands = work::commands(begun.wall, starts, &reasons);
+        let mut commands = work::commands(begun.wall, starts, decisions.selected, &reasons);
         commands.extend(evictions);
         if commands.is_empty() && flurm_base::planted::is("host_planner_stops_when_idle") {
             self.pace.stop();
@@ -328,7 +328,10 @@ async fn blocking<E: Env, T: Send + 'static>(work: impl FnOnce() -> T + Send + '
 
 /// Logs the starts of a command, for `DebugFlags` and `SlurmSchedLogFile`.
 fn log_starts(command: &Command) {
-    let Command::Schedule { starts, .. } = command else { return };
+    let (Command::Schedule { starts, .. } | Command::ScheduleSelected { starts, .. }) = command
+    else {
+        return;
+    };
     let nodes = |start: &Start| {
         start.placements.iter().map(|placement| &*placement.node).collect::<Vec<_>>().join(",")
     };

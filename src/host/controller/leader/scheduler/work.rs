@@ -40,11 +40,15 @@ pub(super) struct Input {
 /// Starts in queue order, divided into commands.
 pub(super) type Batches = Vec<Vec<Start>>;
 
+/// The cores and devices of the first starts.
+pub(super) type Selected = Vec<Vec<flurm_model::Chosen>>;
+
 /// Result of a head pass.
 #[derive(Default)]
 pub(super) struct HeadOutcome {
     pub(super) backlog: Option<Backlog>,
     pub(super) starts: Batches,
+    pub(super) selected: Selected,
     pub(super) backfilled: usize,
 }
 
@@ -59,6 +63,7 @@ pub(super) struct FullOutcome {
 /// The decisions of a full pass.
 pub(super) struct Decisions {
     pub(super) starts: Batches,
+    pub(super) selected: Selected,
     pub(super) reasons: Vec<(JobId, Reason)>,
     /// Preemption, or the end of time slices.
     pub(super) evictions: Option<Command>,
@@ -107,6 +112,7 @@ pub(super) fn head(input: Input, hints: &HeadHints) -> HeadOutcome {
     HeadOutcome {
         backlog: worth_keeping(backlog, &cluster).filter(|_| is_whole),
         starts: batches(&cluster, pass.starts),
+        selected: pass.selected,
         backfilled: pass.backfilled,
     }
 }
@@ -142,7 +148,7 @@ fn conclude(
     published: &StartEstimates,
     explains: bool,
 ) -> Decisions {
-    let FullPass { mut plan, reasons, first, hints, .. } = pass;
+    let FullPass { mut plan, reasons, first, hints, selected, .. } = pass;
     for why in &plan.waiting {
         tracing::trace!(target: SCHEDULER, job = why.job.0, "pending: {}", why.text);
     }
@@ -166,7 +172,17 @@ fn conclude(
     };
     let estimates = Some(estimates(now, plan, explains)).filter(is_news);
     let again_at = times.into_iter().flatten().min();
-    Decisions { starts, reasons, evictions, hints, estimates, again_at, backfilled, is_cut }
+    Decisions {
+        starts,
+        selected,
+        reasons,
+        evictions,
+        hints,
+        estimates,
+        again_at,
+        backfilled,
+        is_cut,
+    }
 }
 
 /// Divides starts into commands. The components of a hetjob stay together.
@@ -183,13 +199,24 @@ fn batches(cluster: &Cluster, starts: Vec<Start>) -> Batches {
 }
 
 /// Builds the `Schedule` commands. The last starts share theirs with the first reasons.
-pub(super) fn commands(at: Time, starts: Batches, reasons: &[(JobId, Reason)]) -> Vec<Command> {
+pub(super) fn commands(
+    at: Time,
+    starts: Batches,
+    selected: Selected,
+    reasons: &[(JobId, Reason)],
+) -> Vec<Command> {
     let mut reasons = reasons.chunks(COMMAND_REASONS_MAX).map(<[_]>::to_vec);
     let mut commands = Vec::new();
-    let count = starts.len();
+    let (count, mut selected) = (starts.len(), selected.into_iter());
     for (nth, starts) in starts.into_iter().enumerate() {
         let reasons = if nth + 1 == count { reasons.next() } else { None };
-        commands.push(Command::Schedule { at, starts, reasons: reasons.unwrap_or_default() });
+        let selected = selected.by_ref().take(starts.len()).collect();
+        commands.push(flurm_sched::schedule_command(
+            at,
+            starts,
+            selected,
+            reasons.unwrap_or_default(),
+        ));
     }
     commands.extend(reasons.map(|reasons| Command::Schedule { at, starts: Vec::new(), reasons }));
     commands
@@ -240,7 +267,8 @@ mod tests {
             Command::Schedule { starts, reasons, .. } => (starts.len(), reasons.len()),
             other => panic!("{other:?}"),
         };
-        let commands = commands(Time(0), starts, &[(JobId(1), Reason::Priority); 1_500]);
+        let commands =
+            commands(Time(0), starts, Vec::new(), &[(JobId(1), Reason::Priority); 1_500]);
         assert_eq!(
             commands.iter().map(size).collect::<Vec<_>>(),
             [(256, 0), (44, 1_000), (0, 500)]

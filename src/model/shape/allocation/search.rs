@@ -1,0 +1,121 @@
+//! Repeats node selection with fewer restrictions and fewer poor nodes until the job fits.
+
+use super::offer::Offer;
+use super::selection::Selection;
+use super::{Candidate, Needs, NodeCounts, Rooms, Strategy, strategy};
+
+/// Attempts that drop a single node. Later ones drop a quarter of the surplus, so that the number
+/// of attempts is logarithmic in the nodes.
+const SINGLE_DROPS_MAX: usize = 16;
+
+/// Returns the selected offers in order of position.
+pub(super) fn select(
+    needs: &Needs,
+    mut counts: NodeCounts,
+    candidates: impl Iterator<Item = Candidate>,
+    rooms: Rooms<'_>,
+) -> Option<Vec<Offer>> {
+    if counts.max < counts.min || counts.required > counts.max as usize {
+        return None;
+    }
+    if counts.max == 1 && counts.strategy != Strategy::LeastLoaded {
+        return first_fit(needs, counts, candidates, rooms).map(|offer| vec![offer]);
+    }
+    let tasks = u32::try_from(needs.tasks).unwrap_or(u32::MAX);
+    match u32::try_from(needs.tasks_per_node).unwrap_or(u32::MAX) {
+        _ if tasks == 0 => {}
+        0 => counts.max = counts.max.min(tasks.max(counts.min)),
+        each => counts.min = counts.min.max(tasks.div_ceil(each)),
+    }
+    let most = needs.cpus_max.filter(|_| needs.whole_node).map_or(u64::MAX, u64::from);
+    let mut offers = Vec::with_capacity(candidates.size_hint().1.unwrap_or(0));
+    let all = candidates.filter_map(|node| Offer::of(needs, node, rooms));
+    offers.extend(all.filter(|offer| offer.cpus <= most));
+    if !may_suffice(needs, counts, &offers) {
+        return None;
+    }
+    offers.sort_unstable_by_key(|offer| offer.node.position);
+    let mut taken = attempts(needs, counts, &mut offers)?;
+    taken.sort_unstable();
+    let mut selected: Vec<Offer> =
+        taken.into_iter().rev().map(|at| offers.swap_remove(at)).collect();
+    selected.reverse();
+    for offer in &mut selected {
+        if let Some(devices) = &offer.devices {
+            offer.cpus = offer.cpus.min(devices.cores.iter().sum::<u64>() * offer.node.threads());
+        }
+    }
+    Some(selected)
+}
+
+/// A job that is limited to one node gets the first that fits, preferring local cores.
+fn first_fit(
+    needs: &Needs,
+    counts: NodeCounts,
+    candidates: impl Iterator<Item = Candidate>,
+    rooms: Rooms<'_>,
+) -> Option<Offer> {
+    let fit = |offer: Offer, is_local: bool| {
+        let mut offers = [offer];
+        let mut selection = Selection::new(needs, counts, &mut offers, is_local);
+        let cpus = selection.evaluate(0);
+        selection.take(0, cpus);
+        selection.finish().and(offers.into_iter().next())
+    };
+    let mut remote = None;
+    for node in candidates.filter(|node| node.required || counts.required == 0) {
+        let Some(offer) = Offer::of(needs, node, rooms) else { continue };
+        if let Some(offer) = fit(offer, true) {
+            return Some(offer);
+        }
+        if remote.is_none() && !needs.gres.is_empty() {
+            remote = Offer::of(needs, node, rooms).and_then(|offer| fit(offer, false));
+        }
+    }
+    remote
+}
+
+/// Whether the largest offers together have the job's nodes, CPUs and GRES.
+fn may_suffice(needs: &Needs, counts: NodeCounts, offers: &[Offer]) -> bool {
+    let best = |amount: &dyn Fn(&Offer) -> u64| {
+        let mut amounts: Vec<u64> = offers.iter().map(amount).collect();
+        let surplus = amounts.len().saturating_sub(counts.max as usize);
+        if surplus > 0 {
+            amounts.select_nth_unstable(surplus - 1);
+        }
+        amounts[surplus..].iter().fold(0, |sum, amount| amount.saturating_add(sum))
+    };
+    let mut totals = needs.gres.iter().enumerate();
+    offers.len() >= counts.min as usize
+        && offers.iter().filter(|offer| offer.node.required).count() >= counts.required
+        && best(&|offer| offer.cpus) >= needs.cpus
+        && totals.all(|(nth, request)| best(&|offer| offer.gres(nth)) >= request.per_job)
+}
+
+/// As in Slurm, an offer that one attempt has lowered stays so in the next.
+fn attempts(needs: &Needs, counts: NodeCounts, offers: &mut [Offer]) -> Option<Vec<usize>> {
+    let size = |offer: &Offer| {
+        offer.cpus.saturating_mul(offer.devices.as_ref().map_or(1, |devices| devices.gpus))
+    };
+    let sizes: Vec<u64> = offers.iter().map(size).collect();
+    let attempt = |offers: &mut [Offer], open: &[usize], is_local: bool| {
+        strategy::run(Selection::new(needs, counts, offers, is_local), counts.strategy, open)
+    };
+    let mut open: Vec<usize> = (0..offers.len()).collect();
+    if let Some(taken) = attempt(offers, &open, true) {
+        return Some(taken);
+    }
+    let mut poorest: Vec<usize> =
+        (0..offers.len()).filter(|at| !offers[*at].node.required).collect();
+    poorest.sort_by_key(|at| sizes[*at]);
+    let mut dropped = 0;
+    loop {
+        if let Some(taken) = attempt(offers, &open, false) {
+            return Some(taken);
+        }
+        let surplus = open.len().checked_sub(counts.min as usize).filter(|count| *count > 0)?;
+        dropped += if dropped < SINGLE_DROPS_MAX { 1 } else { surplus.div_ceil(4) };
+        let first = *poorest.get(dropped)?;
+        open.retain(|at| offers[*at].node.required || (sizes[*at], *at) >= (sizes[first], first));
+    }
+}

@@ -2,13 +2,16 @@
 
 use flurm_base::JobId;
 use flurm_ctld::{Action, Identity, ReplyKind, Request, StartEstimates, ViewContext};
-use flurm_model::{Cluster, Command, Import, Job, JobBase, JobKey, LimitUsage, Order, Reply};
-use flurm_sched::Snapshot;
+use flurm_model::{Cluster, Command, Import, Job, JobBase, JobKey, Order, Reply};
+use flurm_sched::{Backlog, FullPass, SampleSizes};
 use flurm_wire::records::{self, SignedCredential};
 use flurm_wire::{BATCH_STEP, Message, StepId};
 
 use super::nodes::Nodes;
 use crate::corpus::{Body, NOW, RELEASE};
+
+/// Larger than any queue in the corpus.
+const SAMPLE: SampleSizes = SampleSizes { full: 100, head: 100 };
 
 #[derive(Clone)]
 pub(crate) struct Leader<'a> {
@@ -134,10 +137,11 @@ impl<'a> Leader<'a> {
     pub(crate) fn schedule(&mut self) {
         let cluster = &self.cluster;
         let policy = flurm_ctld::scheduling_policy(&self.nodes.conf, cluster, NOW);
-        let (snapshot, usage) = (Snapshot::of(cluster, NOW), LimitUsage::apart(cluster, NOW));
-        if let Some(command) = flurm_sched::plan_under(&snapshot, usage, &policy).command(NOW)
-            && let Reply::Scheduled { refused, .. } = self.commit(&command)
-        {
+        let (pass, culprits) = Backlog::of(cluster.clone().into()).plan(NOW, &policy, SAMPLE);
+        assert!(culprits.is_empty(), "the scheduler panicked: {culprits:?}");
+        let FullPass { plan, selected, reasons, .. } = pass.expect("a scheduling pass");
+        let command = flurm_sched::schedule_command(NOW, plan.starts, selected, reasons);
+        if let Reply::Scheduled { refused, .. } = self.commit(&command) {
             assert!(refused.is_empty(), "apply refused a start: {refused:?} in {command:?}");
         }
         for order in self.cluster.outstanding().collect::<Vec<_>>() {

@@ -9,8 +9,7 @@ use std::sync::Arc;
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{
-    Chosen, Cluster, NodeAllocation, NodeAllocationState, NodeName, PartitionName, PreemptMode,
-    Rank, Ranks,
+    Chosen, Cluster, NodeAllocationState, NodeName, PartitionName, PreemptMode, Rank, Ranks,
 };
 
 use crate::backfill::timeline::Placed;

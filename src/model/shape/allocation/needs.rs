@@ -168,7 +168,7 @@ impl Needs {
             cpus_max: size.cpus_max,
             cpus_least: cpus_least(spec),
             nodes_min: size.nodes_min.max(1).into(),
-            nodes_max: size.nodes_max.or(size.tasks).unwrap_or(0).into(),
+            nodes_max: request::nodes_max(size).unwrap_or(0).into(),
             tasks_per_socket: size.tasks_per_socket.unwrap_or(0),
             tasks_per_core: size.tasks_per_core.unwrap_or(0),
             tasks_per_gpu: size.tasks_per_tres.unwrap_or(0),

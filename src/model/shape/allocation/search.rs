@@ -27,6 +27,9 @@ pub(super) fn select(
         0 => counts.max = counts.max.min(tasks.max(counts.min)),
         each => counts.min = counts.min.max(tasks.div_ceil(each)),
     }
+    if tasks > 0 && matches!(counts.strategy, Strategy::LeastLoaded | Strategy::Spread) {
+        counts.max = counts.max.min(tasks.max(counts.min));
+    }
     let most = needs.cpus_max.filter(|_| needs.whole_node).map_or(u64::MAX, u64::from);
     let mut offers = Vec::with_capacity(candidates.size_hint().1.unwrap_or(0));
     let all = candidates.filter_map(|node| Offer::of(needs, node, rooms));

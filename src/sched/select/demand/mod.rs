@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use flurm_model::shape::allocation::{MemoryNeed, Needs, Rules};
+use flurm_model::shape::request;
 use flurm_model::shape::request::flags::{SPREAD_JOB, USE_MIN_NODES};
 use flurm_model::{
     Constraint, Fences, JobSpec, Layout, Limit, NodeName, OverSubscribe, PartitionConf, Select,
@@ -105,7 +106,9 @@ fn named_if(spec: &JobSpec, applies: bool) -> BTreeSet<NodeName> {
 fn nodes_wanted(spec: &JobSpec, min: u32, max: u32) -> u32 {
     let flags = spec.requests.bitflags;
     let ranges = spec.size.nodes_max.is_some() && flags & USE_MIN_NODES == 0;
-    if ranges || flags & SPREAD_JOB != 0 { max.max(min) } else { min }
+    let spreads =
+        flags & SPREAD_JOB != 0 && spec.size.nodes_max.is_none() && spec.size.tasks.is_some();
+    if ranges || spreads { max.max(min) } else { min }
 }
 
 impl Demand {
@@ -146,7 +149,7 @@ impl Demand {
         let nodes_min = size.nodes_min.max(conf.nodes_min).max(constraint.nodes_counted()).max(1);
         let units = u32::try_from(needs.cpus.div_ceil(needs.cpus_per_task)).unwrap_or(u32::MAX);
         let named = u32::try_from(spec.nodes_required.len()).unwrap_or(u32::MAX);
-        let implied = size.tasks.map(|tasks| tasks.max(nodes_min).max(named));
+        let implied = request::nodes_max(size).map(|most| most.max(nodes_min).max(named));
         let nodes_max =
             size.nodes_max.or(implied).unwrap_or(u32::MAX).min(conf.nodes_max.or(u32::MAX));
         Self {

@@ -209,6 +209,10 @@ impl<'a> Pass<'a> {
         } else if job.spec.size.nodes_min as usize > partition.nodes.len() {
             let text = String::from("the partition has too few nodes");
             self.explain(job, Reason::PartitionNodeLimit, text);
+        } else if place(&demand.as_test(), &self.vacant, &partition.nodes).is_some() {
+            // Slurm reports `Resources` for any job that passes the test of admission.
+            let text = "its tasks, memory or GRES cannot be divided even among idle nodes";
+            self.explain(job, Reason::Resources, text.into());
         } else {
             let text = String::from("no nodes in the partition can ever satisfy the request");
             self.explain(job, Reason::BadConstraints, text);

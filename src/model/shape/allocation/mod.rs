@@ -51,5 +51,6 @@ pub fn is_selectable(
     candidates: impl Iterator<Item = Candidate>,
     rooms: Rooms<'_>,
 ) -> bool {
-    search::select(needs, counts, candidates, rooms).is_some()
+    let needs = Needs { is_test: !needs.rules.is_legacy, ..needs.clone() };
+    search::select(&needs, counts, candidates, rooms).is_some()
 }

@@ -112,6 +112,8 @@ pub struct Needs {
     /// [`GresRequest::cpus_each`] comes from `DefCpuPerGPU`.
     pub(super) has_default_gpu_cpus: bool,
     pub(super) enforce_binding: bool,
+    /// The test of admission, which adds up the shards of all GPUs.
+    pub(super) is_test: bool,
     /// Cores fill one socket before the next.
     pub(super) fills_sockets: bool,
 }
@@ -179,6 +181,7 @@ impl Needs {
             has_default_gpu_cpus: (requests.cpus_per_tres.as_deref())
                 .is_some_and(|text| text.starts_with("gpu:")),
             enforce_binding: requests.bitflags & flags::GRES_ENFORCE_BIND != 0,
+            is_test: false,
             fills_sockets: in_blocks || select.unit == SelectUnit::Cpu,
         };
         if rules.is_legacy {

@@ -112,6 +112,11 @@ fn allowed(needs: &Needs, node: &Candidate, cpus: u64) -> Option<u64> {
         tasks => tasks.max(1),
     };
     let cpus = cpus.min(node.cpus_allowed.min(node.cpus_free).into());
+    // With `CPUs=` counting cores, a job cannot ask for their threads.
+    let threads = if needs.tasks_per_core == 0 { needs.threads_per_core.into() } else { 0 };
+    if threads > node.threads() && !needs.rules.is_legacy {
+        return None;
+    }
     let is_cut = needs.whole_node && node.cpus_allowed < node.cpus_free;
     (!is_cut && cpus >= tasks * needs.cpus_per_task).then_some(cpus)
 }

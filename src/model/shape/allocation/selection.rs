@@ -41,7 +41,8 @@ impl<'s> Selection<'s> {
             .max(needs.gres_cpus_per_node().saturating_mul(nodes_goal.into()))
             .max(needs.gres_cpus_in_total(needs.nodes_min, tasks));
         let task_budget = match needs.tasks_per_node {
-            _ if needs.overcommit || needs.cpus_per_task == 1 => cpu_budget,
+            _ if needs.overcommit => cpu_budget.max(needs.tasks),
+            _ if needs.cpus_per_task == 1 => cpu_budget,
             0 => cpu_budget / needs.cpus_per_task,
             each => each * u64::from(counts.max),
         };

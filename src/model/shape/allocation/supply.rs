@@ -60,7 +60,7 @@ impl Supply {
             }
         }
         // A job's shards on a node come from one GPU.
-        let limit = if is_shared { or_unlimited(largest) } else { u64::MAX };
+        let limit = if is_shared && !needs.is_test { or_unlimited(largest) } else { u64::MAX };
         let supply = Self { anywhere, by_socket, usable, offered: usable, limit, largest };
         (usable >= request.per_node.max(request.per_task).max(1)).then_some(supply)
     }

@@ -60,7 +60,7 @@ fn find_runs(
     any_rank: bool,
 ) -> (Vec<Member>, Vec<Run>) {
     let (mut members, mut runs) = (Vec::with_capacity(open.len()), Vec::<Run>::new());
-    let mut next_index = None;
+    let (mut next_index, mut follows_rank) = (None, false);
     for at in open {
         let required = selection.offers[*at].node.required;
         let cpus = if required { 0 } else { selection.evaluate(*at) };
@@ -71,6 +71,7 @@ fn find_runs(
         let rank = offer.rank();
         let continues = |run: &Run| any_rank || run.nodes == 0 || run.rank == rank;
         if next_index != Some(offer.node.index) || !runs.last().is_some_and(continues) {
+            follows_rank = next_index == Some(offer.node.index);
             let gres = vec![0; selection.needs.gres.len()];
             runs.push(Run { members: nth..nth, anchor: None, rank, nodes: 0, cpus: 0, gres });
         }
@@ -81,6 +82,10 @@ fn find_runs(
         if required {
             run.anchor.get_or_insert(nth);
             continue;
+        }
+        // As in Slurm, required nodes at a change of rank do not attract the nodes after them.
+        if follows_rank && run.nodes == 0 {
+            run.anchor = None;
         }
         (run.rank, run.nodes, run.cpus) = (rank, run.nodes + 1, run.cpus + cpus);
         for (request, sum) in run.gres.iter_mut().enumerate() {

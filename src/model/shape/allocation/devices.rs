@@ -102,10 +102,11 @@ fn pick_total(needs: &Needs, nth: usize, pickers: &mut [Picker<'_>], hosts: &[Ho
     let mut left = request.per_job;
     for (at, (picker, host)) in pickers.iter_mut().zip(hosts).enumerate() {
         let cpus = host.cores.iter().sum::<u64>() * needs.threads_used(host.offer.node.threads());
-        let goal = (left.saturating_sub((hosts.len() - at - 1) as u64))
-            .min(host.offer.gres(nth))
-            .min(cpus.checked_div(cpus_each).unwrap_or(u64::MAX))
-            .max(1);
+        let most = match picker.has_topology() || needs.rules.is_legacy {
+            true => host.offer.gres(nth).min(cpus.checked_div(cpus_each).unwrap_or(u64::MAX)),
+            false => u64::MAX,
+        };
+        let goal = left.saturating_sub((hosts.len() - at - 1) as u64).min(most).max(1);
         if is_shared_gres(&request.name) && picker.has_devices() {
             picker.share((0..host.cores.len()).map(Some).chain([None]), goal);
         } else if goal > 1 && picker.has_links() {

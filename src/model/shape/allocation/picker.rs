@@ -50,6 +50,16 @@ impl<'r> Picker<'r> {
         !self.open.is_empty()
     }
 
+    /// Whether Slurm selects single devices: those with a type, `Cores=` or shards. It only counts
+    /// the others.
+    pub(super) fn has_topology(&self) -> bool {
+        let parts = self.room.parts();
+        let has_shards = parts.iter().any(|part| crate::is_shared_gres(&part.name));
+        let is_described =
+            |one: &Device<'_>| parts[one.part].kind.is_some() || !one.device.near.is_empty();
+        self.open.iter().any(|one| has_shards || is_described(one))
+    }
+
     pub(super) fn has_links(&self) -> bool {
         self.open.iter().any(|one| !one.device.links.is_empty())
     }

@@ -11,6 +11,7 @@ pub(crate) mod het;
 mod listings;
 pub(crate) mod mail;
 pub(crate) mod options;
+mod requests;
 mod requeue_delay;
 mod selection;
 pub(crate) mod shapes;

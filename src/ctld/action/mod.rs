@@ -73,10 +73,12 @@ fn admit(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
             Some((kind, earlier)) => Action::Replay(kind, earlier),
             None => Action::Reply(reply),
         },
-        Decision::Propose(command, kind) => match admission::refuse_infeasible(&command, cluster) {
-            Some(refusal) => Action::Reply(refusal),
-            None => Action::Propose(command, kind),
-        },
+        Decision::Propose(mut command, kind) => {
+            match admission::refuse_infeasible(&mut command, cluster) {
+                Some(refusal) => Action::Reply(refusal),
+                None => Action::Propose(command, kind),
+            }
+        }
         Decision::ProposeMany(commands, gather) => Action::ProposeMany(commands, gather),
         Decision::WillRun(query) => Action::Reply(will_run::forecast(&view, &query)),
         Decision::Elsewhere => {

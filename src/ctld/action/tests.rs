@@ -100,8 +100,9 @@ fn infeasible_crontab_job_gets_a_crontab_reply() {
     let mut spec = JobSpec::default();
     (spec.size.cpus_per_task, spec.size.cpus_min) = (Some(3), 3);
     let by = Actor { uid: ALICE, privileged: false };
-    let command = Command::SetCrontab { at: NOW, by, uid: ALICE, text: None, specs: vec![spec] };
-    let reply = admission::refuse_infeasible(&command, &cluster());
+    let mut command =
+        Command::SetCrontab { at: NOW, by, uid: ALICE, text: None, specs: vec![spec] };
+    let reply = admission::refuse_infeasible(&mut command, &cluster());
     assert!(matches!(reply, Some(Message::ResponseUpdateCrontab(it)) if it.return_code != 0));
 }
 

@@ -1,7 +1,10 @@
 //! Admission: the checks that a new job passes before it is proposed.
 
 use flurm_base::{AttemptId, RequestKey, Time};
-use flurm_model::{Cluster, Command, EnforcePartLimits, Errno, JobSpec, Limit, Refusal, Reply};
+use flurm_model::{
+    Annotation, CLUSTER_VERSION_SHAPES, Cluster, Command, EnforcePartLimits, Errno, JobSpec, Limit,
+    Refusal, Reply,
+};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno as WireErrno, Message};
 
@@ -90,11 +93,12 @@ pub fn is_accepted(key: Option<RequestKey>, cluster: &Cluster) -> bool {
 }
 
 /// Returns the refusal for a command that submits a job which even an idle cluster could not run.
-/// A retry of an accepted submission is not checked again.
-pub(crate) fn refuse_infeasible(command: &Command, cluster: &Cluster) -> Option<Message> {
-    let (at, key, specs): (_, _, &[JobSpec]) = match command {
+/// A retry of an accepted submission is not checked again. A job that passes keeps the node count
+/// of the test, which is its `NumNodes` while it is pending.
+pub(crate) fn refuse_infeasible(command: &mut Command, cluster: &Cluster) -> Option<Message> {
+    let (at, key, specs): (_, _, &mut [JobSpec]) = match command {
         Command::Submit { at, key, spec, .. } | Command::Allocate { at, key, spec, .. } => {
-            (at, key, std::slice::from_ref(&**spec))
+            (at, key, std::slice::from_mut(&mut **spec))
         }
         Command::SubmitHet { at, key, specs, .. } => (at, key, specs),
         Command::SetCrontab { at, specs, .. } => {
@@ -108,9 +112,23 @@ pub(crate) fn refuse_infeasible(command: &Command, cluster: &Cluster) -> Option<
     if is_accepted(*key, cluster) {
         return None;
     }
-    let mut checked = specs.iter().filter(|spec| !waits_for_larger_partition(cluster, spec));
-    let refusal = checked.find_map(|spec| infeasible(cluster, spec, *at))?;
-    Some(Refused::from(refusal).message())
+    for spec in specs.iter_mut().filter(|spec| !waits_for_larger_partition(cluster, spec)) {
+        match idle_node_count(cluster, spec, *at) {
+            Ok(Some(nodes)) => note_node_count(cluster, spec, nodes),
+            Ok(None) => {}
+            Err(refusal) => return Some(Refused::from(refusal).message()),
+        }
+    }
+    None
+}
+
+fn note_node_count(cluster: &Cluster, spec: &mut JobSpec, nodes: usize) {
+    let size = &spec.size;
+    let is_obvious = size.nodes_max == Some(size.nodes_min)
+        || nodes == 1 && size.cpus_min == 1 && spec.requests.tres_per_job.is_none();
+    if !is_obvious && cluster.version() >= CLUSTER_VERSION_SHAPES {
+        spec.requests.annotate(Annotation::NodeEstimate, Some(&nodes.to_string()));
+    }
 }
 
 /// Returns whether the job has a node or CPU count that none of its partitions allows. It stays
@@ -141,6 +159,11 @@ fn waits_for_larger_partition(cluster: &Cluster, spec: &JobSpec) -> bool {
 
 /// Returns the reason a job could not run even on an idle cluster, if there is one.
 pub(crate) fn infeasible(cluster: &Cluster, spec: &JobSpec, at: Time) -> Option<Refusal> {
+    idle_node_count(cluster, spec, at).err()
+}
+
+/// Returns how many nodes the job would get on an idle cluster, unless it names unknown ones.
+fn idle_node_count(cluster: &Cluster, spec: &JobSpec, at: Time) -> Result<Option<usize>, Refusal> {
     let partitions = match spec.partitions.is_empty() {
         false => spec.partitions.clone(),
         true => cluster.partition_default().map(|it| it.conf.name.clone()).into_iter().collect(),
@@ -149,11 +172,11 @@ pub(crate) fn infeasible(cluster: &Cluster, spec: &JobSpec, at: Time) -> Option<
     let known_nodes = spec.nodes_required.iter().all(|name| cluster.node(name).is_some());
     if partitions.is_empty() || !known_partitions || !known_nodes {
         // Applying the command refuses these with the proper error.
-        return None;
+        return Ok(None);
     }
-    let refusal = flurm_sched::could_run(cluster, at, spec, &partitions).err()?;
-    let exceeded = partitions.first().and_then(|name| cluster.exceeds_partition(spec, name));
-    Some(exceeded.unwrap_or(refusal))
+    let exceeded = || partitions.first().and_then(|name| cluster.exceeds_partition(spec, name));
+    let tested = flurm_sched::idle_node_count(cluster, at, spec, &partitions);
+    tested.map(Some).map_err(|refusal| exceeded().unwrap_or(refusal))
 }
 
 /// Returns the original result of a retried submission. It overrides a refusal, e.g. for a node or

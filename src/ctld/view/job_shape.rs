@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use flurm_model::shape::request::{gres_requests, nodes_max};
 use flurm_model::{
-    Amounts, CoreMap, GresRequest, Hold, Job, JobBase, JobSpec, NodeAllocation, NodeName,
-    OverSubscribe, Reason, SelectUnit, Sharing, Size,
+    Amounts, Annotation, CoreMap, GresRequest, Hold, Job, JobBase, JobSpec, NodeAllocation,
+    NodeName, OverSubscribe, Reason, SelectUnit, Sharing, Size,
 };
 use flurm_wire::records::{JobInfo, MultiCore};
 use flurm_wire::{NO_VAL, NO_VAL16, Release};
@@ -73,7 +73,7 @@ impl ViewContext<'_> {
         let max = max.unwrap_or(0);
         let is_unplaced = job.hold != Hold::None
             || matches!(job.reason, Reason::PartitionConfig | Reason::PartitionNodeLimit);
-        if !is_unplaced || self.release < Release::V26_05 {
+        if !is_unplaced {
             return (self.estimate_nodes(job, spec), max);
         }
         // For a job that never reached node selection, Slurm considers only one option.
@@ -89,7 +89,8 @@ impl ViewContext<'_> {
             }
             _ => {
                 let nodes = tasks.div_ceil(cpus).max(size.nodes_min);
-                return (nodes, max.max(nodes));
+                let shows_range = max > 0 || self.release >= Release::V26_05;
+                return (nodes, if shows_range { max.max(nodes) } else { 0 });
             }
         };
         (nodes.max(size.nodes_min), max)
@@ -105,9 +106,14 @@ impl ViewContext<'_> {
         self.estimate_nodes(job, &self.cluster.effective_request(job))
     }
 
-    /// The job's planned nodes, or else as many of the partition's largest nodes as it needs.
+    /// The node count found at admission, or else the planned one, or else as many of the
+    /// partition's largest nodes as the job needs.
     fn estimate_nodes(&self, job: &Job, spec: &JobSpec) -> u32 {
         let size = &spec.size;
+        let tested = spec.requests.annotation(Annotation::NodeEstimate);
+        if let Some(nodes) = tested.and_then(|text| text.parse().ok()) {
+            return nodes;
+        }
         if let Some(expected) = self.expected(job) {
             return u32::try_from(expected.nodes.len()).unwrap_or(u32::MAX);
         }

@@ -15,6 +15,8 @@ pub enum Annotation {
     Command,
     /// The hostlist of `--distribution=arbitrary`, which names a node once for each of its tasks.
     TaskHosts,
+    /// The number of nodes that the job would get on an idle cluster.
+    NodeEstimate,
 }
 
 impl Annotation {
@@ -22,6 +24,7 @@ impl Annotation {
         match self {
             Self::Command => "=command=",
             Self::TaskHosts => "=task_hosts=",
+            Self::NodeEstimate => "=node_estimate=",
         }
     }
 }

@@ -50,6 +50,9 @@ impl Cluster {
         if changes.nodes_required.is_some() || changes_counts {
             spec.requests.annotate(Annotation::TaskHosts, None);
         }
+        if changes.changes_resources() {
+            spec.requests.annotate(Annotation::NodeEstimate, None);
+        }
         let first = changes.partitions.iter().flatten().find_map(|name| self.partition(name));
         if let Some(first) = first.filter(|_| spec.requests.bitflags & MEMORY_SET == 0) {
             spec.size.memory = self.default_memory(&first.conf);

@@ -239,7 +239,7 @@ fn submit(
     let settings = cluster.settings();
     let mut spec = Box::new(batch_job(desc, &submitter_of(request, desc, cluster))?);
     crate::plugins::burst_buffer::parse_request(desc, &mut spec, settings)?;
-    admit(request, &mut spec, cluster)?;
+    admit(request, desc, &mut spec, cluster)?;
     let by = caller.actor(settings);
     let command = Command::Submit { at: now, key: request.key, by, spec };
     Ok(Decision::Propose(Box::new(command), ReplyKind::Submitted))

@@ -40,10 +40,15 @@ pub(crate) fn submitter_of<'a>(
 /// Checks a new job, and completes its request for this cluster.
 pub(crate) fn admit(
     request: &Request<'_>,
+    desc: &JobDesc,
     spec: &mut JobSpec,
     cluster: &Cluster,
 ) -> Result<(), Refused> {
     check_access(request, spec, cluster)?;
+    // `--hint=multithread` sends an infinite count, which overrides `CR_ONE_TASK_PER_CORE`.
+    if cluster.settings().one_task_per_core && desc.ntasks_per_core != u16::MAX {
+        spec.size.tasks_per_core.get_or_insert(1);
+    }
     Ok(cluster.complete_request(spec)?)
 }
 

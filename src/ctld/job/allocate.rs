@@ -35,7 +35,7 @@ pub(crate) fn allocate(
     let settings = cluster.settings();
     let mut spec = Box::new(allocation_job(desc, &submitter_of(request, desc, cluster))?);
     remote::note_origin(&mut spec, desc, cluster);
-    admit(request, &mut spec, cluster)?;
+    admit(request, desc, &mut spec, cluster)?;
     let by = caller.actor(settings);
     let immediate = spec.immediate;
     let client = Box::new(client_of(request, desc));

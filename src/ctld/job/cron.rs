@@ -83,7 +83,7 @@ fn job(
     let entry = desc.crontab_entry.take();
     let entry = entry.ok_or_else(|| Refused::plain(WireErrno::SLURM_ERROR.0))?;
     let mut spec = batch_job(&desc, &submitter_of(request, &desc, cluster))?;
-    admit(request, &mut spec, cluster)?;
+    admit(request, &desc, &mut spec, cluster)?;
     spec.cron = Some(Box::new(times(&entry)));
     Ok(spec)
 }

@@ -37,7 +37,8 @@ pub(crate) fn submit(
         };
         let mut spec = spec.map_err(|refused| of_component(offset, refused))?;
         crate::job::remote::note_origin(&mut spec, desc, cluster);
-        admit(request, &mut spec, cluster).map_err(|refused| of_component(offset, refused))?;
+        admit(request, desc, &mut spec, cluster)
+            .map_err(|refused| of_component(offset, refused))?;
         check(offset, &spec)?;
         if owner_uid(desc, request.identity.uid) != owner_uid(first, request.identity.uid) {
             let text = format!("component {offset} has a different owner than the first");

@@ -34,7 +34,7 @@ pub(crate) fn decide(
         true => batch_job(desc, &submitter)?,
         false => allocation_job(desc, &submitter)?,
     };
-    admit(request, &mut spec, cluster)?;
+    admit(request, desc, &mut spec, cluster)?;
     let spec = cluster.would_accept(now, &spec)?;
     Ok(Decision::WillRun(WillRunQuery::New(Box::new(spec))))
 }

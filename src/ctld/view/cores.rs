@@ -1,6 +1,7 @@
 //! Core bitmaps for credentials and `scontrol -d show job`, concatenated over a job's nodes.
 
 use flurm_base::BitSet;
+use flurm_model::shape::request::cpus_needed;
 use flurm_model::{CoreMap, Job, JobSteps, NodeAllocation, SelectUnit};
 use flurm_wire::records::{CoreRuns, JobInfo, JobResources, Runs};
 use flurm_wire::{Bits, NO_VAL16};
@@ -86,7 +87,7 @@ impl ViewContext<'_> {
         let cpus = self.cpu_runs(job, shares);
         Some(JobResources {
             nhosts: u32::try_from(shares.len()).unwrap_or(u32::MAX),
-            ncpus: allocation.cpus(),
+            ncpus: cpus_needed(&job.spec, shares.len(), allocation.cpus()),
             next_step_node_inx: 0,
             node_req: ONE_ROW,
             nodes: Some(self.host_list(shares.iter().map(|share| &share.node)).into()),

@@ -284,7 +284,8 @@ impl Cluster {
     fn apply_site_rules(&self, spec: &mut JobSpec, partitions: &[&Partition]) {
         spec.size.nodes_min = spec.size.nodes_min.max(1);
         spec.size.cpus_min = spec.size.cpus_min.max(1);
-        if self.settings.one_task_per_core {
+        // Later versions decide this before the proposal.
+        if self.settings.one_task_per_core && self.version() < CLUSTER_VERSION_SHAPES {
             spec.size.tasks_per_core = spec.size.tasks_per_core.or(Some(1));
         }
         spec.size.core_spec = spec.size.core_spec.filter(|_| self.settings.core_spec_by_jobs);

@@ -1,7 +1,8 @@
 //! The task, node and CPU counts that a job's options imply.
 
+use super::gres::{gres_requests, total_gres};
 use super::gres_counts::reconcile;
-use crate::{Errno, Memory, Refusal, Requests, Size};
+use crate::{Errno, JobSpec, Memory, Refusal, Requests, Size};
 
 /// Completes `size` with the counts that follow from the other options.
 ///
@@ -74,6 +75,20 @@ pub(super) fn narrow32(count: u64) -> u32 {
 pub fn nodes_max(size: &Size) -> Option<u32> {
     let per_node = u32::from(size.tasks_per_node.unwrap_or(1).max(1));
     size.nodes_max.or(size.tasks.map(|tasks| tasks.div_ceil(per_node).max(size.nodes_min)))
+}
+
+/// The CPUs that a job needs on `nodes` nodes. It may have been `allocated` more, to fill cores.
+pub fn cpus_needed(spec: &JobSpec, nodes: usize, allocated: u32) -> u32 {
+    let size = Size { nodes_min: narrow32(nodes as u64), ..spec.size.clone() };
+    if let Some(tasks) = size.tasks.filter(|_| size.overcommit) {
+        return tasks.min(allocated);
+    }
+    let per_node = size.tasks_per_node.max(size.cpus_per_node_min).unwrap_or(1);
+    let of_gres = gres_requests(spec).into_iter().map(|request| {
+        total_gres(&request, &size).saturating_mul(request.cpus_each.max(request.tasks_each).into())
+    });
+    let of_gres = narrow32(of_gres.fold(0, u64::saturating_add));
+    size.nodes_min.saturating_mul(per_node.into()).max(size.cpus_min).max(of_gres)
 }
 
 /// Checks that every node gets a task.

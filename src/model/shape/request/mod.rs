@@ -20,7 +20,7 @@ mod tests;
 mod tres;
 mod update;
 
-pub use counts::{check_task_count, nodes_max, resolve};
+pub use counts::{check_task_count, cpus_needed, nodes_max, resolve};
 pub use gres::{gres_requests, total_gres};
 pub use memory::PartitionMemory;
 pub(crate) use started::SubmittedRequest;

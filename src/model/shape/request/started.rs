@@ -7,7 +7,7 @@ use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use super::PartitionMemory;
-use crate::{CLUSTER_VERSION_SHAPES, Cluster, Hold, Job, JobSpec, PartitionName, Size};
+use crate::{CLUSTER_VERSION_SHAPES, Cluster, Hold, Job, JobSpec, PartitionName, Reason, Size};
 
 /// The submitted values of the fields that a start may replace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,9 +63,14 @@ impl Cluster {
     }
 
     /// The request with which a job runs, or would run in its first partition. As in Slurm, a held
-    /// job has no defaults per GPU yet.
+    /// job has no defaults per GPU yet, and one over a partition limit has no adjustment at all.
     pub fn effective_request<'j>(&self, job: &'j Job) -> Cow<'j, JobSpec> {
-        let waits = job.allocation.is_none() && self.version() >= CLUSTER_VERSION_SHAPES;
+        let is_over_limit = matches!(
+            job.reason,
+            Reason::PartitionConfig | Reason::PartitionNodeLimit | Reason::PartitionTimeLimit
+        );
+        let waits =
+            job.allocation.is_none() && !is_over_limit && self.version() >= CLUSTER_VERSION_SHAPES;
         let partition = waits.then(|| self.partition(&job.partition)).flatten();
         let rules = partition.map(|partition| PartitionMemory::of(self, &partition.conf));
         let request = rules.and_then(|rules| match job.hold {

@@ -15,7 +15,10 @@ pub(super) fn apply(spec: &mut Cow<'_, JobSpec>, defaults: JobDefaults) {
             fill(spec.to_mut(), defaults, per_task);
         }
     }
-    // Memory per GPU replaces the default memory, but not `--mem` or `--mem-per-cpu`.
+}
+
+/// Memory per GPU replaces the default memory, but not `--mem` or `--mem-per-cpu`.
+pub(super) fn drop_default_memory(spec: &mut Cow<'_, JobSpec>) {
     let has_default = spec.size.memory.is_some() && spec.requests.bitflags & MEMORY_SET == 0;
     if has_default && spec.requests.mem_per_tres.is_some() {
         spec.to_mut().size.memory = None;

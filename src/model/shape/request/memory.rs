@@ -45,6 +45,13 @@ impl PartitionMemory {
         if !self.enabled {
             return Some(Cow::Borrowed(spec));
         }
+        let mut request = self.with_defaults(spec)?;
+        super::gpu_defaults::drop_default_memory(&mut request);
+        Some(request)
+    }
+
+    /// Like [`Self::apply`], but keeps the default memory beside memory per GPU.
+    pub(super) fn with_defaults<'s>(&self, spec: &'s JobSpec) -> Option<Cow<'s, JobSpec>> {
         let mut request = self.with_memory(spec)?;
         // Only the job's own `--cpus-per-task` overrides `DefCpuPerGPU`.
         let cpus_per_gpu = self.per_gpu.cpus_per_gpu.filter(|_| spec.size.cpus_per_task.is_none());

@@ -39,8 +39,16 @@ impl SubmittedRequest {
 impl Cluster {
     /// Stores the request that a starting job has in `partition`.
     pub(crate) fn fix_request(&mut self, at: Time, id: JobId, partition: &PartitionName) {
+        if self.version() < CLUSTER_VERSION_SHAPES {
+            return;
+        }
         let submitted = &self.jobs[&id].spec;
-        let request = self.request_in(submitted, &self.partitions[partition].conf);
+        let rules = PartitionMemory::of(self, &self.partitions[partition].conf);
+        // In Slurm, an allocation with `DefMemPerGPU` still reports the default that it replaces.
+        let request = match submitted.batch.is_none() && submitted.requests.mem_per_tres.is_none() {
+            true => rules.with_defaults(submitted),
+            false => rules.apply(submitted),
+        };
         let Some(Cow::Owned(spec)) = request else { return };
         self.submitted_requests.insert(id, SubmittedRequest::of(submitted));
         self.change_job(at, id, |job, _| job.spec = Arc::new(spec));
@@ -74,7 +82,7 @@ impl Cluster {
         let partition = waits.then(|| self.partition(&job.partition)).flatten();
         let rules = partition.map(|partition| PartitionMemory::of(self, &partition.conf));
         let request = rules.and_then(|rules| match job.hold {
-            Hold::None => rules.apply(&job.spec),
+            Hold::None => rules.with_defaults(&job.spec),
             Hold::User | Hold::Admin => rules.with_memory(&job.spec),
         });
         request.unwrap_or(Cow::Borrowed(&job.spec))

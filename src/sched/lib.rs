@@ -16,7 +16,7 @@ mod test_support;
 
 pub use analysis::explain::diagnose::{Blocker, Cause, Diagnoser, JobsAhead};
 pub use analysis::explain::{Findings, Obstacle, Suggestion, findings};
-pub use analysis::feasible::{could_run, feasible};
+pub use analysis::feasible::{could_run, feasible, idle_node_count};
 pub use analysis::forecast::{Forecast, ForecastTarget, forecast};
 pub use analysis::metrics::{CompletedJob, QueueMetrics, measure};
 pub use analysis::replay::{RecordedJob, ReplayOutcome, replay};

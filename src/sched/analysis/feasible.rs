@@ -23,13 +23,23 @@ pub fn could_run(
     spec: &JobSpec,
     partitions: &[PartitionName],
 ) -> Result<(), Refusal> {
+    idle_node_count(cluster, now, spec, partitions).map(drop)
+}
+
+/// Like [`could_run`], but returns the number of nodes that the test gave the job.
+pub fn idle_node_count(
+    cluster: &Cluster,
+    now: Time,
+    spec: &JobSpec,
+    partitions: &[PartitionName],
+) -> Result<usize, Refusal> {
     let mut refusal = Refusal::from(Errno::RequestedNodeConfigUnavailable);
     for name in partitions {
         let Some(partition) = cluster.partition(name) else { continue };
         // A job above the partition's memory limit may wait for a higher one.
         let spec = request_in(cluster, spec, &partition.conf).unwrap_or(Cow::Borrowed(spec));
         match could_run_as(cluster, now, &spec, std::slice::from_ref(name)) {
-            Ok(()) => return Ok(()),
+            Ok(count) => return Ok(count),
             Err(why) => refusal = why,
         }
     }
@@ -41,12 +51,12 @@ fn could_run_as(
     now: Time,
     spec: &JobSpec,
     partitions: &[PartitionName],
-) -> Result<(), Refusal> {
-    could_run_anywhere(cluster, now, spec, partitions)?;
-    let Some(names) = spec.requests.reservation_text() else { return Ok(()) };
+) -> Result<usize, Refusal> {
+    let count = could_run_anywhere(cluster, now, spec, partitions)?;
+    let Some(names) = spec.requests.reservation_text() else { return Ok(count) };
     let fits = |name: &str| could_run_in(cluster, now, spec, partitions, name);
     if spec.requests.is_attracted() || names.split(',').any(fits) {
-        return Ok(());
+        return Ok(count);
     }
     let text = format!("the job does not fit on the nodes of reservation {names}");
     Err(Refusal::new(Errno::RequestedNodeConfigUnavailable, text))
@@ -81,16 +91,21 @@ fn could_run_anywhere(
     now: Time,
     spec: &JobSpec,
     partitions: &[PartitionName],
-) -> Result<(), Refusal> {
+) -> Result<usize, Refusal> {
     // Nodes adjacent in the sample need not be contiguous.
     let fits = |spare: usize| {
         let nodes = few_nodes(cluster, spec, partitions, spare);
-        feasible(&Snapshot::idle_of(cluster, now, &nodes), spec, partitions).is_ok()
+        node_count(&Snapshot::idle_of(cluster, now, &nodes), spec, partitions).ok()
     };
-    if !spec.contiguous && SPARE_NODES.into_iter().any(fits) {
-        return Ok(());
+    // A job with a range of nodes takes as many as it can.
+    let range = spec.size.nodes_max.map_or(0, |max| max.saturating_sub(spec.size.nodes_min));
+    let mut spares = SPARE_NODES.into_iter().map(|spare| spare + range as usize);
+    if !spec.contiguous
+        && let Some(count) = spares.find_map(fits)
+    {
+        return Ok(count);
     }
-    feasible(&Snapshot::idle(cluster, now), spec, partitions)
+    node_count(&Snapshot::idle(cluster, now), spec, partitions)
 }
 
 /// An evenly spaced sample of each partition, plus the job's required nodes.
@@ -120,27 +135,35 @@ pub fn feasible(
     spec: &JobSpec,
     partitions: &[PartitionName],
 ) -> Result<(), Refusal> {
+    node_count(snapshot, spec, partitions).map(drop)
+}
+
+fn node_count(
+    snapshot: &Snapshot,
+    spec: &JobSpec,
+    partitions: &[PartitionName],
+) -> Result<usize, Refusal> {
     let mut refusal = Refusal::from(Errno::RequestedNodeConfigUnavailable);
     for name in partitions {
         let Some(partition) = snapshot.partition(name) else { continue };
         let closed = Arc::new(partition.closed_when_idle.clone());
         let fits = |demand: &Demand| {
             let demand = demand.fenced(&closed).as_test();
-            place(&demand, &snapshot.nodes, &partition.nodes).is_some()
+            place(&demand, &snapshot.nodes, &partition.nodes).map(|placed| placed.len())
         };
         // Relaxing the limits copies the names of all nodes, which most submissions can do without.
         let conf = &partition.conf;
         let is_within = conf.nodes_min <= spec.size.nodes_min.max(1)
             && conf.nodes_max.allows(Limit::Max(spec.size.nodes_min));
-        if is_within && snapshot.demands(spec, conf, None).iter().any(fits) {
-            return Ok(());
+        if is_within && let Some(count) = snapshot.demands(spec, conf, None).iter().find_map(fits) {
+            return Ok(count);
         }
         let demands = snapshot.demands(spec, &relaxed(partition), None);
         let Some(last) = demands.last() else {
             return Err(Refusal::from(Errno::InvalidFeature));
         };
-        if demands.iter().any(fits) {
-            return Ok(());
+        if let Some(count) = demands.iter().find_map(fits) {
+            return Ok(count);
         }
         refusal = never(last, snapshot, partition);
     }

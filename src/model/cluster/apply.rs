@@ -58,6 +58,7 @@ impl Cluster {
         Applied { reply, events }
     }
 
+    #[rustfmt::skip]
     fn dispatch(&mut self, command: &Command, events: &mut Events) -> Outcome {
         match command {
             Command::Configure { at, config } => self.configure(*at, config, events),
@@ -94,16 +95,14 @@ impl Cluster {
             | Command::AllocationOver { .. }
             | Command::ClientSilent { .. }
             | Command::NewsTold { .. }
-            | Command::CreateStep { .. }
-            | Command::PlaceStep { .. }
+            | Command::CreateStep { .. } | Command::PlaceStep { .. }
             | Command::StepPartEnded { .. }
             | Command::SignalStep { .. }
             | Command::StepSignalDelivered { .. }
             | Command::UpdateStep { .. }
             | Command::StepTimeLimitReached { .. } => self.dispatch_steps(command, events),
             Command::Suspend { .. }
-            | Command::Schedule { .. }
-            | Command::ScheduleSelected { .. }
+            | Command::Schedule { .. } | Command::ScheduleSelected { .. }
             | Command::UpdatePartition { .. }
             | Command::DeletePartition { .. }
             | Command::SuspensionTold { .. }

@@ -182,10 +182,7 @@ impl Step {
             24 => self.configuration(at),
             26..=33 => self.step_command(at, job, attempt),
             38..=45 => self.power_command(at, node, kit),
-            50 => {
-                let act = crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_SHAPES);
-                Command::OfCluster { at, act }
-            }
+            50 => Command::OfCluster { at, act: crate::ClusterAct::Finalize(20) },
             46..=49 => self.preemption_command(at, (job, attempt), kit),
             37 => Command::Top { at, by: self.by(), jobs: vec![job, JobId(7)] },
             34 | 35 => Command::Suspend { at, job, by: ROOT, resume: self.kind == 35 },

@@ -474,12 +474,8 @@ impl Cluster {
         let time_max = self.exemptions(&job.spec).time_max(conf);
         let bounds = self.bounds_of(at, start, &job.spec).unwrap_or_default();
         let fences = self.availability_for(&bounds, &start.partition);
-        let shares = start
-            .placements
-            .iter()
-            .enumerate()
-            .map(|(nth, part)| self.share_of(job, part, conf, &fences, selected.get(nth)));
-        let shares: Vec<NodeAllocation> = shares.collect();
+        let share = |(nth, part)| self.share_of(job, part, conf, &fences, selected.get(nth));
+        let shares: Vec<NodeAllocation> = start.placements.iter().enumerate().map(share).collect();
         let batch_on = self.batch_host_for(job, &shares);
         let licenses = self.licenses_for(at, job).expect("a start was validated");
         let boots = |part: &Placement| self.nodes[&part.node].boots_for_jobs();

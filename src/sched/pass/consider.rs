@@ -65,8 +65,7 @@ impl<'a> Pass<'a> {
             };
             match self.place_now(partition, &demands, length, &bounds) {
                 Some(placed) => {
-                    let amounts =
-                        Amounts::placed(&job.spec, placed.iter().map(|(_, part)| &part.placement));
+                    let amounts = Amounts::placed(&job.spec, placed.iter().map(|(_, it)| &**it));
                     if let Some(reason) = self.limited(job, partition, amounts) {
                         return self.explain(job, reason, String::new());
                     }

@@ -83,6 +83,7 @@ fn place_in_rows(
         let mut candidate = demand.candidate(&nodes[*at], rows)?;
         candidate.position = *at;
         candidate.required = demand.required.contains(&nodes[*at].name);
+        candidate.tasks = demand.tasks_on.get(&nodes[*at].name).copied().unwrap_or(0);
         candidate.is_exact &= rows == 1;
         Some(candidate)
     });

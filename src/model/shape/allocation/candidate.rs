@@ -20,6 +20,8 @@ pub struct Candidate {
     pub weight: u32,
     /// Whether `--nodelist` names it.
     pub required: bool,
+    /// Its tasks under `--distribution=arbitrary`; otherwise 0.
+    pub tasks: u16,
     /// Its sockets, cores and threads.
     pub map: CoreMap,
     /// CPUs of the free cores.
@@ -43,6 +45,7 @@ impl Candidate {
             index: 0,
             weight: 0,
             required: false,
+            tasks: 0,
             map,
             cpus_free,
             cpus_allowed: u32::MAX,

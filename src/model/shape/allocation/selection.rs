@@ -129,7 +129,12 @@ impl<'s> Selection<'s> {
         let is_socket = needs.select.unit == SelectUnit::Socket;
         let cores = if is_socket { offer.node.map.per_socket.into() } else { 1 };
         let kept = nodes_after * cores * needs.cpus_per_core(offer.node.threads());
-        let budget = self.cpu_budget.saturating_sub(kept);
+        let named =
+            u64::from(if needs.overcommit { 0 } else { offer.node.tasks }) * needs.cpus_per_task;
+        if cpus < named {
+            return false;
+        }
+        let budget = first_set([named, self.cpu_budget.saturating_sub(kept)]);
         if !needs.whole_node && cpus > budget {
             let own = offer.devices.as_ref().map_or(0, |devices| devices.cpus_min);
             let for_devices = first_set([own, needs.gres_cpus_per_node()]);

@@ -119,7 +119,8 @@ impl Deal<'_> {
 
     /// Further tasks that a node's CPUs, devices and `--ntasks-per-node` allow.
     fn room(&self, at: usize) -> u64 {
-        let most = self.limits[at].min(or_unlimited(self.needs.tasks_per_node));
+        let most = first_set([self.offers[at].node.tasks.into(), self.needs.tasks_per_node]);
+        let most = self.limits[at].min(or_unlimited(most));
         let by_cpus = self.spare_cpus(at) / self.needs.cpus_per_task;
         by_cpus.min(most.saturating_sub(self.loads[at].tasks))
     }

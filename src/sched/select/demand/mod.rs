@@ -5,7 +5,7 @@ mod scarcity;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use flurm_model::shape::allocation::{MemoryNeed, Needs, Rules};
@@ -48,6 +48,8 @@ pub(crate) struct Demand {
     pub(crate) nodes_wanted: u32,
     /// Required nodes (`--nodelist`).
     pub(crate) required: BTreeSet<NodeName>,
+    /// The tasks of each node (`--distribution=arbitrary`).
+    pub(crate) tasks_on: BTreeMap<NodeName, u16>,
     /// Nodes must be contiguous in configuration order.
     pub(crate) contiguous: bool,
     excluded: BTreeSet<NodeName>,
@@ -100,6 +102,15 @@ fn has_all(spec: &JobSpec, conf: &PartitionConf, select: Select) -> bool {
 /// Returns the nodes of `--nodelist` if `applies`, and otherwise none.
 fn named_if(spec: &JobSpec, applies: bool) -> BTreeSet<NodeName> {
     spec.nodes_required.iter().filter(|_| applies).cloned().collect()
+}
+
+fn tasks_on(spec: &JobSpec) -> BTreeMap<NodeName, u16> {
+    let mut counts = BTreeMap::<NodeName, u16>::new();
+    for host in spec.task_hosts().into_iter().flatten() {
+        let count = counts.entry(host).or_default();
+        *count = count.saturating_add(1);
+    }
+    counts
 }
 
 /// Preferred node count: the top of a range.
@@ -159,6 +170,7 @@ impl Demand {
             nodes_wanted: nodes_wanted(spec, nodes_min, nodes_max),
             required: named_if(spec, !spec.chooses_among_nodes()),
             candidates: named_if(spec, spec.chooses_among_nodes()),
+            tasks_on: tasks_on(spec),
             contiguous: spec.contiguous,
             excluded: spec.nodes_excluded.iter().cloned().collect(),
             constraint,

@@ -7,9 +7,9 @@ use std::time::Instant;
 
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{
-    Actor, Batch, BatchEnd, Cluster, Command, Config, JobBase, JobSpec, Limit, Memory,
-    NodeAllocation, NodeAllocationState, NodeConf, NodeFacts, NodeName, PartitionConf,
-    PartitionName, Reply, Settings, Size,
+    Actor, Batch, BatchEnd, Cluster, ClusterAct, Command, Config, FORMAT_VERSION, JobBase, JobSpec,
+    Limit, Memory, NodeAllocation, NodeAllocationState, NodeConf, NodeFacts, NodeName,
+    PartitionConf, PartitionName, Reply, Settings, Size,
 };
 use flurm_sched::{Backlog, Policy, SampleSizes, Snapshot, plan};
 
@@ -41,6 +41,7 @@ fn config(nodes: usize) -> Config {
 
 fn idle(nodes: usize) -> Cluster {
     let mut cluster = Cluster::default();
+    cluster.apply(&Command::OfCluster { at: NOW, act: ClusterAct::Finalize(FORMAT_VERSION) });
     cluster.apply(&Command::Configure { at: NOW, config: Box::new(config(nodes)) });
     for at in 0..nodes {
         let facts = NodeFacts {
@@ -65,7 +66,7 @@ fn idle(nodes: usize) -> Cluster {
 fn submit(cluster: &mut Cluster, batch: &Batch, tasks: u32, minutes: u32) {
     let memory = Some(Memory::PerCpu(1_000));
     let number = cluster.jobs_count();
-    let spec = JobSpec {
+    let mut spec = JobSpec {
         name: format!("simulation-{number}"),
         uid: 1_000,
         gid: 1_000,
@@ -79,6 +80,7 @@ fn submit(cluster: &mut Cluster, batch: &Batch, tasks: u32, minutes: u32) {
         batch: Some(Arc::new(batch.clone())),
         ..JobSpec::default()
     };
+    flurm_model::shape::request::resolve(&spec.requests, &mut spec.size).expect("the counts agree");
     let by = Actor { uid: 1_000, privileged: false };
     let submit = Command::Submit { at: NOW, key: None, by, spec: Box::new(spec) };
     let reply = cluster.apply(&submit).reply;

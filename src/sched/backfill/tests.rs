@@ -11,6 +11,7 @@ use proptest::prelude::*;
 use crate::backfill::timeline::Timeline;
 use crate::plan;
 use crate::select::demand::Demand;
+use crate::select::place::Share;
 use crate::select::reservations::ReservationFilter;
 use crate::select::tests::could_start;
 use crate::test_support::{NOW, add_job, add_partition, cluster, line};
@@ -55,6 +56,10 @@ fn backfilled(cpus: &[u32]) -> Snapshot {
 
 fn limit(minutes: u32) -> impl Fn(&mut JobView, &mut flurm_model::JobSpec) {
     move |job, _| job.time_limit = Limit::Max(minutes)
+}
+
+fn by_count(placement: Placement) -> Share {
+    Share { placement, chosen: Default::default(), cores: 0 }
 }
 
 #[test]
@@ -153,7 +158,7 @@ fn a_plan_that_begins_where_a_window_ended_is_seen_by_the_next_window() {
         let node = s.nodes[at].name.clone();
         vec![(
             at,
-            Placement {
+            by_count(Placement {
                 node,
                 cpus: 1,
                 memory_mb: 1,
@@ -161,7 +166,7 @@ fn a_plan_that_begins_where_a_window_ended_is_seen_by_the_next_window() {
                 whole_node: false,
                 shared: false,
                 gres: Vec::new(),
-            },
+            }),
         )]
     };
     timeline.book(NOW + minutes(12), minutes(2), part(0), (1, false));
@@ -375,7 +380,7 @@ proptest! {
             if there.cpus_used + cpus <= there.cpus {
                 let name: NodeName = there.name.clone();
                 let part = Placement { node: name, cpus, memory_mb: u64::from(cpus), tasks: 1, whole_node: false, shared: false, gres: Vec::new() };
-                timeline.book(NOW + minutes(first), minutes(many), vec![(node, part)], (1, false));
+                timeline.book(NOW + minutes(first), minutes(many), vec![(node, by_count(part))], (1, false));
                 booked.push((node, cpus, first, many));
             }
         }

@@ -98,7 +98,7 @@ pub struct Needs {
     pub(super) cpus_least: u64,
     pub(super) nodes_min: u64,
     /// The job's own maximum, which a task count implies.
-    pub(super) nodes_max: u64,
+    pub nodes_max: u64,
     pub(super) tasks_per_socket: u16,
     pub(super) tasks_per_core: u16,
     pub(super) tasks_per_gpu: u16,
@@ -201,10 +201,14 @@ impl Needs {
         self.cpus_per_node = self.cpus_per_task.max(size.cpus_on_each_node().into());
         let cpus = u64::from(size.cpus_asked()).max(self.cpus_per_node * self.nodes_min);
         self.cpus = cpus.next_multiple_of(self.cpus_per_task);
-        let tasks = u64::from(size.tasks_or_default());
+        let tasks = u64::from(size.tasks_or_default()).max(self.nodes_min);
+        // Such a job was admitted with as many nodes as its `--gpus` need, whatever its tasks.
+        let is_open = size.tasks.is_none() || spec.requests.tres_per_job.is_some();
+        self.nodes_max = size.nodes_max.map_or(if is_open { 0 } else { tasks }, u64::from);
+        self.tasks = if size.tasks.is_some() { tasks } else { 0 };
         self.has_task_count = self.tasks * self.cpus_per_task >= self.cpus;
         self.is_raised = true;
-        for request in self.gres.iter_mut().filter(|request| request.per_job == 0) {
+        for request in self.gres.iter_mut().filter(|request| request.per_task > 0) {
             request.per_job = request.per_task.saturating_mul(tasks);
         }
     }

@@ -24,6 +24,8 @@ pub(super) fn select(
     let tasks = u32::try_from(needs.tasks).unwrap_or(u32::MAX);
     match u32::try_from(needs.tasks_per_node).unwrap_or(u32::MAX) {
         _ if tasks == 0 => {}
+        0 if needs.rules.is_legacy
+            && needs.gres.iter().any(|one| one.per_job > 0 && one.per_task == 0) => {}
         0 => counts.max = counts.max.min(tasks.max(counts.min)),
         each => counts.min = counts.min.max(tasks.div_ceil(each)),
     }

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use flurm_model::shape::allocation::{MemoryNeed, Needs, Rules};
-use flurm_model::shape::request;
 use flurm_model::shape::request::flags::{SPREAD_JOB, USE_MIN_NODES};
 use flurm_model::{
     Constraint, Fences, JobSpec, Layout, Limit, NodeName, OverSubscribe, PartitionConf, Select,
@@ -160,7 +159,8 @@ impl Demand {
         let nodes_min = size.nodes_min.max(conf.nodes_min).max(constraint.nodes_counted()).max(1);
         let units = u32::try_from(needs.cpus.div_ceil(needs.cpus_per_task)).unwrap_or(u32::MAX);
         let named = u32::try_from(spec.nodes_required.len()).unwrap_or(u32::MAX);
-        let implied = request::nodes_max(size).map(|most| most.max(nodes_min).max(named));
+        let implied = u32::try_from(needs.nodes_max).ok().filter(|most| *most > 0);
+        let implied = implied.map(|most| most.max(nodes_min).max(named));
         let nodes_max =
             size.nodes_max.or(implied).unwrap_or(u32::MAX).min(conf.nodes_max.or(u32::MAX));
         Self {

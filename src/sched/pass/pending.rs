@@ -38,9 +38,11 @@ impl<'a> Pass<'a> {
         if !job.time_limit_fixed && !job.exemptions.time_max(conf).allows(shortest) {
             return Some(Reason::PartitionTimeLimit);
         }
-        let least = Limit::Max(job.spec.size.nodes_min);
+        // The whole range of node counts must be within `MaxNodes`.
+        let range_end = job.spec.size.nodes_max.filter(|_| !self.snapshot.rules().is_legacy);
+        let asked = Limit::Max(range_end.unwrap_or(job.spec.size.nodes_min));
         let most = job.spec.size.nodes_max.unwrap_or(u32::MAX);
-        if !job.exemptions.nodes_max(conf).allows(least) || most < job.exemptions.nodes_min(conf) {
+        if !job.exemptions.nodes_max(conf).allows(asked) || most < job.exemptions.nodes_min(conf) {
             return Some(Reason::PartitionNodeLimit);
         }
         self.limited(job, partition, Amounts::asked(&job.spec))

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::ops::Deref;
 
-use flurm_model::shape::allocation::{Grant, NodeCounts, Strategy, allocate, is_selectable};
+use flurm_model::shape::allocation::{Grant, NodeCounts, Strategy, allocate, select_nodes};
 use flurm_model::{Chosen, GresGrant, GresHeld, Placement};
 
 use crate::NodeView;
@@ -89,10 +89,8 @@ fn place_in_rows(
     });
     let rooms = |at: usize| demand.room(&nodes[at], rows);
     // The caller counts the switches of a placement.
-    if demand.is_test && !demand.near {
-        return is_selectable(&demand.needs, counts, open, &rooms).then(Placed::new);
-    }
-    let grants = allocate(&demand.needs, counts, open, &rooms)?.into_iter();
+    let select = if demand.is_test && !demand.near { select_nodes } else { allocate };
+    let grants = select(&demand.needs, counts, open, &rooms)?.into_iter();
     Some(
         grants
             .map(|grant| (grant.position, share(demand, &nodes[grant.position], grant)))

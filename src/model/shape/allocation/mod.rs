@@ -43,14 +43,22 @@ pub fn allocate(
     grant::grants(needs, search::select(needs, counts, candidates, rooms)?, rooms)
 }
 
-/// Whether nodes can be selected for a job. Slurm accepts a job that passes this test on idle
-/// nodes, even if its tasks, devices or memory then cannot be divided among them.
-pub fn is_selectable(
+/// Selects only the nodes of a job, and returns an empty grant for each. Slurm accepts a job that
+/// passes this test on idle nodes, even if its tasks, devices or memory then cannot be divided.
+pub fn select_nodes(
     needs: &Needs,
     counts: NodeCounts,
     candidates: impl Iterator<Item = Candidate>,
     rooms: Rooms<'_>,
-) -> bool {
+) -> Option<Vec<Grant>> {
     let needs = Needs { is_test: !needs.rules.is_legacy, ..needs.clone() };
-    search::select(&needs, counts, candidates, rooms).is_some()
+    let empty = |offer: &offer::Offer| Grant {
+        position: offer.node.position,
+        cpus: 0,
+        cores: 0,
+        tasks: 0,
+        memory_mb: 0,
+        chosen: crate::Chosen::default(),
+    };
+    Some(search::select(&needs, counts, candidates, rooms)?.iter().map(empty).collect())
 }

@@ -78,7 +78,7 @@ pub(crate) struct Demand {
     pub(crate) least_loaded: bool,
     /// Whether fitting depends on specific cores and devices rather than counts.
     pub(crate) is_particular: bool,
-    /// Only selects nodes, as admission does; the placement is empty.
+    /// Only selects nodes, as admission does; the placements have no resources.
     pub(crate) is_test: bool,
     /// Specialized cores per node (`--core-spec`).
     cores_kept: Option<u16>,

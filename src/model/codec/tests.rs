@@ -56,6 +56,7 @@ fn commands() -> Vec<(&'static str, Command)> {
     all.extend(recovery(at, job, attempt));
     all.extend(storage(at, job, attempt));
     all.extend(whole_cluster(at, job));
+    all.push(("schedule_selected", schedule_selected(at, job)));
     all.push(("place_step", place_step(at, job)));
     all.extend(crate::federation::tests::golden_commands(at, job));
     let part = Placement {
@@ -344,6 +345,14 @@ fn whole_cluster(at: Time, job: JobId) -> Vec<(&'static str, Command)> {
         ("site_script", Command::OfSiteFactor { at, act: SiteFactorAct::Script(script) }),
         ("site_factors", Command::OfSiteFactor { at, act: SiteFactorAct::Set(factors) }),
     ]
+}
+
+fn schedule_selected(at: Time, job: JobId) -> Command {
+    let gpu = crate::GresHeld { name: "gpu".into(), kind: None, count: 1, devices: vec![2] };
+    let selected =
+        vec![vec![crate::Chosen { cores: [1, 3].into_iter().collect(), gres: vec![gpu] }]];
+    let reasons = vec![(job, crate::Reason::MaxMemPerLimit)];
+    Command::ScheduleSelected { at, starts: Vec::new(), selected, reasons }
 }
 
 fn place_step(at: Time, job: JobId) -> Command {

@@ -102,7 +102,7 @@ pub enum Cores<'c> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRoom {
     pub(super) map: CoreMap,
-    usable: BitSet,
+    pub(super) usable: BitSet,
     pub(super) free: BitSet,
     pub(super) parts: Arc<[GresPart]>,
     uses: GresUses,

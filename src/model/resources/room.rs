@@ -40,6 +40,14 @@ impl NodeRoom {
         counts
     }
 
+    /// The socket of each core that is in use.
+    pub(crate) fn used_sockets(&self) -> impl Iterator<Item = usize> {
+        self.usable
+            .iter()
+            .filter(|core| !self.free.contains(*core))
+            .map(|core| self.socket_of(core))
+    }
+
     /// The lowest `counts` free cores of each socket.
     pub(crate) fn first_free(&self, counts: &[u64]) -> BitSet {
         let mut left = counts.to_vec();

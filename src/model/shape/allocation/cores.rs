@@ -2,14 +2,38 @@
 
 use std::cmp::Reverse;
 
-use super::Needs;
+use super::{Candidate, Needs};
+use crate::{NodeRoom, SelectUnit};
+
+/// The cores of each socket that a job could get. `CR_Socket` leaves out partly used sockets.
+pub(super) fn free(needs: &Needs, node: &Candidate, room: &NodeRoom) -> Vec<u64> {
+    let mut cores = room.free_by_socket();
+    if needs.needs_whole_sockets(node) {
+        room.used_sockets().for_each(|socket| cores[socket] = 0);
+    }
+    cores
+}
 
 /// Picks cores for `cpus` CPUs from the `open` cores of each socket; `None` if they are too few.
-pub(super) fn pick(needs: &Needs, open: &[u64], cpus: u64, per_core: u64) -> Option<Vec<u64>> {
-    let (taken, missing) = match needs.fills_sockets {
+/// `CR_Socket` adds the other `free` cores of these sockets.
+pub(super) fn pick(
+    needs: &Needs,
+    free: &[u64],
+    open: &[u64],
+    cpus: u64,
+    per_core: u64,
+) -> Option<Vec<u64>> {
+    let mut passed = vec![false; open.len()];
+    let (mut taken, missing) = match needs.fills_sockets {
         true => block(open, needs.cores_for(cpus, per_core)),
-        false => cyclic(needs, open.to_vec(), cpus, per_core),
+        false => cyclic(needs, open.to_vec(), cpus, per_core, &mut passed),
     };
+    for socket in (0..open.len()).filter(|_| needs.select.unit == SelectUnit::Socket) {
+        // Slurm does not complete a socket that ran out of open cores before the job had enough.
+        if taken[socket] > 0 && (!passed[socket] || needs.rules.is_legacy) {
+            taken[socket] = free[socket];
+        }
+    }
     (missing == 0 || needs.overcommit).then_some(taken)
 }
 
@@ -28,8 +52,14 @@ fn block(open: &[u64], cores: u64) -> (Vec<u64>, u64) {
 }
 
 /// A core of each socket in turn. Tasks of several CPUs first fill the sockets one after the other,
-/// so that they do not straddle two.
-fn cyclic(needs: &Needs, mut open: Vec<u64>, mut cpus: u64, per_core: u64) -> (Vec<u64>, u64) {
+/// so that they do not straddle two. Marks the sockets that had no core at their turn as `passed`.
+fn cyclic(
+    needs: &Needs,
+    mut open: Vec<u64>,
+    mut cpus: u64,
+    per_core: u64,
+    passed: &mut [bool],
+) -> (Vec<u64>, u64) {
     let each = needs.cpus_per_task;
     let mut taken = vec![0; open.len()];
     if needs.tasks_per_socket > 0 {
@@ -48,7 +78,8 @@ fn cyclic(needs: &Needs, mut open: Vec<u64>, mut cpus: u64, per_core: u64) -> (V
         }
     }
     while cpus > 0 && taken != open {
-        for (open, taken) in open.iter().zip(&mut taken) {
+        for ((open, taken), passed) in open.iter().zip(&mut taken).zip(&mut *passed) {
+            *passed |= *taken == *open && cpus > 0;
             if *taken < *open && cpus > 0 {
                 *taken += 1;
                 cpus = cpus.saturating_sub(per_core);

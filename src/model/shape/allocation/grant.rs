@@ -86,16 +86,14 @@ fn pick_cores<'r>(needs: &Needs, offer: &Offer, cpus: u64, rooms: Rooms<'r>) -> 
         return Some(Picked { room: None, by_socket: Vec::new(), cores, cpus: allocated(cores) });
     }
     let room = rooms(node.position);
-    let mut by_socket = room.free_by_socket();
+    let mut by_socket = cores::free(needs, node, &room);
     if !needs.whole_node {
         let mut open = by_socket.clone();
         match &offer.devices {
             Some(devices) => open.clone_from(&devices.cores),
             None => _ = keep_usable_cores(needs, node, &mut open)?,
         }
-        for (free, taken) in by_socket.iter_mut().zip(cores::pick(needs, &open, cpus, per_core)?) {
-            *free = if unit == SelectUnit::Socket && taken > 0 { *free } else { taken };
-        }
+        by_socket = cores::pick(needs, &by_socket, &open, cpus, per_core)?;
     }
     let cores = by_socket.iter().sum();
     let cpus = allocated(cores).min(node.cpus_free.into());

@@ -25,6 +25,8 @@ mod selection;
 mod strategy;
 mod supply;
 mod tasks;
+#[cfg(test)]
+mod tests;
 
 pub use candidate::{Candidate, NodeCounts, Rooms, Strategy};
 pub use grant::Grant;

@@ -123,10 +123,12 @@ pub struct Needs {
 pub(crate) fn cpus_least(spec: &JobSpec) -> u64 {
     let size = &spec.size;
     let (cpus, each) = (u64::from(size.cpus_min), u64::from(size.cpus_per_task_or_default()));
+    // `MaxMemPerCPU` can raise a task's CPUs above those of a node, whose only task then gets fewer.
+    let sure = size.cpus_per_node_min.map_or(each, |cpus| each.min(cpus.into()));
     match (size.overcommit, size.tasks_per_node, size.tasks) {
         (true, ..) => 0,
-        (false, Some(tasks), _) => cpus.min(u64::from(tasks) * u64::from(size.nodes_min) * each),
-        (false, None, Some(tasks)) => (cpus - cpus % each).min(u64::from(tasks) * each),
+        (false, Some(tasks), _) => cpus.min(u64::from(tasks) * u64::from(size.nodes_min) * sure),
+        (false, None, Some(tasks)) => (cpus - cpus % each).min(u64::from(tasks) * sure),
         (false, None, None) => cpus - cpus % each,
     }
 }
@@ -221,6 +223,13 @@ impl Needs {
     /// Whether it matters on which sockets a node's free cores are.
     pub fn depends_on_sockets(&self) -> bool {
         self.sockets > 1 || self.cores_per_socket > 1 || self.tasks_per_socket > 0
+    }
+
+    pub(super) fn needs_whole_sockets(&self, node: &super::Candidate) -> bool {
+        self.select.unit == SelectUnit::Socket
+            && node.is_exact
+            && !self.whole_node
+            && !self.rules.is_legacy
     }
 
     /// The CPUs that the job uses on a core of `threads` CPUs.

@@ -20,12 +20,13 @@ impl Offer {
     /// `None` if the job cannot use the node.
     pub(super) fn of(needs: &Needs, node: Candidate, rooms: Rooms<'_>) -> Option<Self> {
         flurm_base::work::tick();
-        if needs.gres.is_empty() && !needs.depends_on_sockets() {
+        if needs.gres.is_empty() && !needs.depends_on_sockets() && !needs.needs_whole_sockets(&node)
+        {
             let cpus = cpus_offered(needs, &node);
             return (cpus > 0).then_some(Self { node, cpus, devices: None });
         }
         let room = rooms(node.position);
-        let mut cores = room.free_by_socket();
+        let mut cores = super::cores::free(needs, &node, &room);
         let supplies = needs.gres.iter().map(|one| Supply::of(needs, one, &room, &mut cores));
         let mut supplies = supplies.collect::<Option<Vec<Supply>>>()?;
         let cpus = keep_usable_cores(needs, &node, &mut cores)?;

@@ -207,7 +207,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "refused: Invalid generic resource (gres) specification",
         "gres::devices_come_for_each_socket_and_each_so_many_tasks";
     "gpus" ["tres_per_job"] Honoured,
-        "on as few nodes as possible; refused: Requested node configuration is not available",
+        "at most one node per GPU; refused: Requested node configuration is not available",
         "gres::totals_and_counts_for_tasks_choose_nodes";
     "gres" "gpus-per-node" ["tres_per_node"] Honoured,
         "refused: Invalid generic resource (gres) specification, Requested node configuration is \

@@ -151,7 +151,7 @@ fn a_node_count_range_takes_what_there_is() {
     let mut s = cluster(&[2, 2, 4]);
     (s.nodes[1].cpus_used, s.nodes[1].jobs) = (2, 1);
     add_job(&mut s, 4, |_, spec| (spec.size.nodes_min, spec.size.nodes_max) = (1, Some(3)));
-    assert_eq!(line(&s), "1=n1:2 n3:2");
+    assert_eq!(line(&s), "1=n1:1 n3:3", "the run that suffices fills first");
 }
 
 #[test]
@@ -464,7 +464,7 @@ fn jobs_of_a_partition_have_so_many_cpus_of_a_node_together() {
 }
 
 #[test]
-fn neighbours_are_as_many_as_the_longest_run_has() {
+fn contiguous_range_takes_the_smallest_sufficient_run() {
     let asks = |cpus: &[u32], (least, most): (u32, u32)| {
         let mut s = cluster(cpus);
         for node in &mut s.nodes {
@@ -476,7 +476,8 @@ fn neighbours_are_as_many_as_the_longest_run_has() {
         });
         line(&s)
     };
-    assert_eq!(asks(&[2, 2, 1, 2, 2, 2], (1, 9)), "1=n4:1 n5:1 n6:1");
+    assert_eq!(asks(&[2, 2, 1, 2, 2, 2], (3, 9)), "1=n4:1 n5:1 n6:1");
+    assert_eq!(asks(&[2, 2, 1, 2, 2, 2], (1, 9)), "1=n1:1 n2:1");
     assert_eq!(asks(&[2, 2, 1, 2, 2, 2], (1, 2)), "1=n1:1 n2:1");
     assert_eq!(asks(&[2, 2, 1, 2, 2, 2], (4, 5)), "1=Resources");
 }

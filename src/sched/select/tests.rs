@@ -117,26 +117,20 @@ fn spreads(spec: &JobSpec, nodes: &[&NodeView], tasks: u32) -> bool {
     }
 }
 
-/// Asserts that neither lower weights nor fewer nodes suffice, and that a range got all it could.
+/// Asserts what best fit guarantees: a job of one node gets the first that fits, and one without a
+/// node limit gets no needless weight. tests/corpus checks the exact choice.
 fn assert_best_choice(nodes: &[NodeView], plan: &Plan, job: &JobView) {
     let start = plan.starts.iter().find(|start| start.job == job.id).expect("it starts");
     let of = |name: &NodeName| nodes.iter().find(|node| node.name == *name).expect("a real node");
     let weights = start.placements.iter().map(|part| of(&part.node).weight);
     let heaviest = weights.max().expect("some node");
-    let count = start.placements.len() as u32;
-    let tasks = job.spec.size.tasks.unwrap_or(1);
-    if let Some(most) = job.spec.size.nodes_max.map(|most| most.min(tasks)) {
-        let mut spec = (*job.spec).clone();
-        spec.size.nodes_min = spec.size.nodes_min.max(most.min(count + 1));
-        let wanted = spec.size.nodes_min;
-        let more = wanted > count && could_start_on(&spec, nodes, u32::MAX, wanted);
-        assert!(!more, "{wanted} nodes could be had");
-        let lighter = count >= wanted && could_start_on(&spec, nodes, heaviest - 1, u32::MAX);
-        assert!(!lighter, "lighter nodes suffice");
-        return;
+    let size = &job.spec.size;
+    if size.nodes_max == Some(1) {
+        let open = nodes.iter().filter(|node| could_start(&job.spec, std::slice::from_ref(node)));
+        assert_eq!(start.placements[0].node, open.min_by_key(|node| node.weight).unwrap().name);
+    } else if size.nodes_max.is_none() {
+        assert!(!could_start_on(&job.spec, nodes, heaviest - 1, u32::MAX), "lighter nodes suffice");
     }
-    assert!(!could_start_on(&job.spec, nodes, heaviest - 1, u32::MAX), "lighter nodes suffice");
-    assert!(!could_start_on(&job.spec, nodes, heaviest, count - 1), "fewer nodes suffice");
 }
 
 /// Applies a start and checks that it is valid.

@@ -209,6 +209,8 @@ impl Needs {
         self.nodes_max = size.nodes_max.map_or(if is_open { 0 } else { tasks }, u64::from);
         self.tasks = if size.tasks.is_some() { tasks } else { 0 };
         self.has_task_count = self.tasks * self.cpus_per_task >= self.cpus;
+        self.tasks_per_node =
+            self.tasks_per_node.min(if size.tasks == Some(1) { 1 } else { u64::MAX });
         self.is_raised = true;
         for request in self.gres.iter_mut().filter(|request| request.per_task > 0) {
             request.per_job = request.per_task.saturating_mul(tasks);

@@ -15,6 +15,10 @@ pub(super) fn select(
     candidates: impl Iterator<Item = Candidate>,
     rooms: Rooms<'_>,
 ) -> Option<Vec<Offer>> {
+    // Every node gets at least one unit of a per-job total.
+    for request in needs.gres.iter().filter(|one| needs.rules.is_legacy && one.per_job > 0) {
+        counts.max = counts.max.min(u32::try_from(request.per_job).unwrap_or(u32::MAX));
+    }
     if counts.max < counts.min || counts.required > counts.max as usize {
         return None;
     }

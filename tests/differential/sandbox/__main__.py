@@ -1,5 +1,6 @@
 """The process inside the namespaces. It exchanges pickles with a `Session` over standard I/O."""
 
+import os
 import pickle
 import resource
 import sys
@@ -12,6 +13,8 @@ from .job import run_job
 
 # Slurm's daemons close every possible descriptor when they fork.
 OPEN_FILES = 4096
+# Jobs see it as SLURM_PRIO_PROCESS, so stored answers must not depend on that of the caller.
+NICENESS = 10
 
 
 def _send(value: object) -> None:
@@ -22,6 +25,7 @@ def _send(value: object) -> None:
 def main() -> None:
     cluster, side, side_root, shared = pickle.load(sys.stdin.buffer)
     resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, OPEN_FILES))
+    os.setpriority(os.PRIO_PROCESS, 0, NICENESS)
     root.enter(side_root, cluster, shared)
     capture = None if side.flurm else Capture(len(cluster.nodes))
     try:

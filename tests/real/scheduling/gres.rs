@@ -294,12 +294,11 @@ fn devices_come_for_each_socket_and_each_so_many_tasks() {
             assert_eq!(allocation(client, id), pair(cores, gres), "{options:?}");
             cancel(client, &[id]);
         };
-        // Slurm 22.05 counts the sockets, and takes the cores of one.
-        let cores = if against_slurm() { "0-1" } else { "0,2" };
-        gets(&["--gpus-per-socket=1", "--sockets-per-node=2", "-n2"], cores, "gpu:2(IDX:0,2)");
-        gets(&["--gpus-per-socket=2", "--sockets-per-node=1", "-n2"], "0-1", "gpu:2(IDX:0-1)");
-        gets(&["--ntasks-per-gpu=2", "-n4"], "0-3", "gpu:2(IDX:0-1)");
-        gets(&["--ntasks-per-gpu=2", "--gpus=2"], "0-3", "gpu:2(IDX:0-1)");
+        // As in Slurm 26.05, where `--sockets-per-node` is a minimum.
+        gets(&["--gpus-per-socket=1", "--sockets-per-node=2", "-n2"], "0,2", "gpu:2(IDX:0,2)");
+        gets(&["--gpus-per-socket=2", "--sockets-per-node=1", "-n2"], "0,2", "gpu:4(IDX:0-3)");
+        gets(&["--ntasks-per-gpu=2", "-n4"], "0-3", "gpu:2(IDX:0,2)");
+        gets(&["--ntasks-per-gpu=2", "--gpus=2"], "0-3", "gpu:2(IDX:0,2)");
         for options in [&["--gpus-per-socket=1", "-n2"][..], &["--ntasks-per-gpu=2", "-n3"]] {
             let output = client.try_sbatch(options, "true").refused();
             assert!(output.contains("Invalid generic resource (gres) specification"), "{output}");
@@ -345,8 +344,12 @@ fn jobs_share_devices_by_shards() {
     each_release_on(with_sockets(",shard:8", ",shard"), |cluster, client| {
         let show = "env | grep -E '^(CUDA_VISIBLE|SLURM_.*GPUS|SLURM_SHARDS)' | sort; sleep 300";
         let on = |options: &[&str]| client.sbatch(&[&["-w", "n1"], options].concat(), show);
+        let of_first_gpu = |count: u32| match client.of_release() {
+            flurm_tests::Release::V22_05 => format!("shard:{count}(IDX:0)"),
+            _ => format!("shard:{count}({count}/2,0/2,0/2,0/2)"),
+        };
         let first = on(&["--gres=shard:2"]);
-        assert_eq!(allocation(client, first).1, "shard:2(IDX:0)");
+        assert_eq!(allocation(client, first).1, of_first_gpu(2));
         let variables = printed(cluster, first);
         assert_eq!(
             (&*variables["CUDA_VISIBLE_DEVICES"], &*variables["SLURM_SHARDS_ON_NODE"]),
@@ -363,23 +366,22 @@ fn jobs_share_devices_by_shards() {
         assert_eq!(allocation(client, three).1, "gpu:3(IDX:1-3)");
         let second = on(&["--gres=shard:1"]);
         let third = client.sbatch(&["-w", "n2", "--gres=shard:1"], show);
-        assert_eq!(allocation(client, third).1, "shard:1(IDX:0)");
+        assert_eq!(allocation(client, third).1, of_first_gpu(1));
         assert_eq!(client.job(second).get("JobState"), "PENDING");
         cancel(client, &[first]);
-        assert_eq!(allocation(client, second).1, "shard:1(IDX:0)");
+        assert_eq!(allocation(client, second).1, of_first_gpu(1));
         for both in [&["--gres=shard:1,gpu:1"][..], &["--gpus=1", "--gres=shard:1"]] {
             let output = client.try_sbatch(both, "true").refused();
             assert!(output.contains("Invalid generic resource (gres) specification"), "{output}");
         }
         cancel(client, &[second, third, three]);
-        if !against_slurm() {
-            // An exclusive job gets only the shards it requested.
-            let alone = client.sbatch(&["-w", "n2", "--exclusive", "--gres=shard:2"], show);
-            assert_eq!(allocation(client, alone).1, "shard:2(IDX:0)");
-            let output = client.try_sbatch(&["--exclusive", "--gres=shard:3"], "true").refused();
-            assert!(output.contains("Requested node configuration is not available"), "{output}");
-            cancel(client, &[alone]);
-        }
+        // An exclusive job needs all shards, which no single GPU has.
+        let alone = client.sbatch(&["-w", "n2", "--exclusive", "--gres=shard:2"], show);
+        eventually("it waits for resources", || {
+            let record = client.job(alone);
+            if record.get("Reason") == "Resources" { Ok(()) } else { Err(record) }
+        });
+        cancel(client, &[alone]);
         cluster.wait_idle();
     });
 }

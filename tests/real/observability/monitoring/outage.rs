@@ -41,8 +41,15 @@ fn start(shape: Shape) -> Cluster {
 fn run_jobs(cluster: &Cluster) {
     let client = cluster.client().user("nobody");
     client.sbatch(&["--hold"], "true");
-    client.sbatch(&[], "true");
-    client.sbatch(&[], "exit 3");
+    // A launch is measured only if its confirmation is committed before the job's end.
+    let first = Target::of(cluster, &cluster.controller_names()[0]);
+    for (launches, status) in [(1.0, 0), (2.0, 3)] {
+        let file = cluster.work().join(format!("exit-{status}"));
+        let wait = format!("until [ -e {} ]; do sleep 0.1; done", file.display());
+        client.sbatch(&[], &format!("{wait}; exit {status}"));
+        first.wait_for("flurm_job_launch_duration_seconds_count", |count| count == launches);
+        std::fs::write(file, "").unwrap();
+    }
     let mut submissions = 0.0;
     for name in cluster.controller_names() {
         let target = Target::of(cluster, &name);

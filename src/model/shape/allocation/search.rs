@@ -19,6 +19,10 @@ pub(super) fn select(
     for request in needs.gres.iter().filter(|one| needs.rules.is_legacy && one.per_job > 0) {
         counts.max = counts.max.min(u32::try_from(request.per_job).unwrap_or(u32::MAX));
     }
+    let tasks_max = needs.tasks_per_node * u64::from(counts.max);
+    if needs.rules.is_legacy && (1..needs.tasks).contains(&tasks_max) {
+        return None;
+    }
     if counts.max < counts.min || counts.required > counts.max as usize {
         return None;
     }

@@ -159,6 +159,17 @@ impl Profile {
         (most.cpus < cpus).then_some(most)
     }
 
+    /// The first interval from `from` on in which `cpus` CPUs are in use throughout.
+    pub(crate) fn full_span(&self, from: Time, cpus: u32) -> (Time, Time) {
+        let is_full = |taken: &&Counts| taken.cpus >= cpus;
+        let at = self.begins.partition_point(|begin| *begin <= from).saturating_sub(1);
+        let at = at + self.counts[at..].iter().take_while(|taken| !is_full(taken)).count();
+        let first = at - self.counts[..at].iter().rev().take_while(is_full).count();
+        let end = at + self.counts[at..].iter().take_while(is_full).count();
+        let begin = |step: usize| self.begins.get(step).copied().unwrap_or(END);
+        (begin(first), begin(end))
+    }
+
     /// First time at which fewer than `cpus` CPUs are in use.
     pub(crate) fn full_until(&self, cpus: u32) -> Time {
         let full = self.counts.iter().take_while(|taken| taken.cpus >= cpus).count();

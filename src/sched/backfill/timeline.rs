@@ -53,6 +53,8 @@ pub(crate) struct Timeline {
     booked: Vec<u32>,
     /// Time until which each node has no free CPU. A separate array for cache locality.
     full_until: Vec<Time>,
+    /// The interval in which each node was last found full, which spares reading its profile.
+    full_spans: Vec<(Time, Time)>,
     /// Current node state. During `place_now`, booked nodes temporarily show their peak usage.
     present: Vec<NodeView>,
     /// Scratch node state for the window last examined.
@@ -126,7 +128,9 @@ impl Timeline {
         let window = nodes.iter().map(|node| NodeView { room: None, ..node.clone() }).collect();
         let present = nodes.clone();
         let full_until = vec![now; nodes.len()];
-        let mut timeline = Self { now, profiles, changes, booked, full_until, present, window };
+        let full_spans = vec![(now, now); nodes.len()];
+        let mut timeline =
+            Self { now, profiles, changes, booked, full_until, full_spans, present, window };
         (0..nodes.len()).for_each(|at| timeline.note_full(at));
         timeline
     }
@@ -162,6 +166,7 @@ impl Timeline {
         for (at, placement) in &booking.placed {
             let part = part_of(&self.present[*at], placement);
             self.profiles[*at].give(booking.from, booking.until, &part);
+            self.full_spans[*at] = (self.now, self.now);
             self.note_full(*at);
             if booking.from > self.now {
                 self.booked[*at] -= 1;
@@ -230,8 +235,14 @@ impl Timeline {
         };
         let mut rooms = Capacities::new(self.profiles.len(), demand);
         let (profiles, full_until) = (&self.profiles, &self.full_until);
-        let mut look =
-            WindowSearch { demand, length, profiles, full_until, window: &mut self.window };
+        let mut look = WindowSearch {
+            demand,
+            length,
+            profiles,
+            full_until,
+            full_spans: &mut self.full_spans,
+            window: &mut self.window,
+        };
         for at in suiting.iter() {
             rooms.is_member[*at] = true;
             look.measure(*at, from, &mut rooms);
@@ -268,6 +279,7 @@ struct WindowSearch<'t> {
     length: Span,
     profiles: &'t [Profile],
     full_until: &'t [Time],
+    full_spans: &'t mut [(Time, Time)],
     window: &'t mut [NodeView],
 }
 
@@ -301,16 +313,26 @@ impl WindowSearch<'_> {
     }
 
     /// Computes a node's capacity for the window that starts at `from`.
+    #[inline]
     fn measure(&mut self, node: usize, from: Time, rooms: &mut Capacities) {
         // Fast path: most nodes of a busy cluster are full at some point of the window.
-        let alone = self.demand.rows < 2;
-        if alone && from < self.full_until[node] {
-            return rooms.put(node, 0, 0);
+        let overlaps = |(begin, end): (Time, Time)| from < end && begin < from + self.length;
+        if self.demand.rows > 1
+            || !(from < self.full_until[node] || overlaps(self.full_spans[node]))
+        {
+            self.measure_profile(node, from, rooms);
+        } else if rooms.cpus[node] > 0 {
+            rooms.put(node, 0, 0);
         }
+    }
+
+    fn measure_profile(&mut self, node: usize, from: Time, rooms: &mut Capacities) {
+        let alone = self.demand.rows < 2;
         let (profile, view) = (&self.profiles[node], &mut self.window[node]);
         let until = from + self.length;
         let full = if alone { view.cpus } else { u32::MAX };
         let Some(taken) = profile.counts_over(from, until, full) else {
+            self.full_spans[node] = profile.full_span(from, full);
             return rooms.put(node, 0, 0);
         };
         show_counts(view, taken);
@@ -346,6 +368,7 @@ impl Capacities {
         Self { is_member, cpus, total: 0, gres, gres_total: 0, open: 0, grew: false }
     }
 
+    #[inline]
     fn put(&mut self, node: usize, cpus: u32, gres: u64) {
         let before = std::mem::replace(&mut self.cpus[node], cpus);
         self.total = self.total - u64::from(before) + u64::from(cpus);

@@ -127,7 +127,7 @@ impl<'a> Pass<'a> {
         let planned = job.may_reserve && backfill.plan(&wish, &gate, &open);
         let allowed = within(&self.nodes, bounds, &usable);
         let fenced = self.fenced(std::slice::from_ref(demand), partition, bounds, Some(VACANT));
-        let look = || place(&fenced[0], &self.vacant, &allowed).is_some();
+        let look = || place(&fenced[0], self.vacant.of(self.snapshot), &allowed).is_some();
         let backfill = self.backfill.as_mut().expect("backfill is enabled");
         let waits_for_others = match bounds.is_open() {
             true => planned || backfill.is_feasible_cached(name, demand, look),
@@ -157,7 +157,7 @@ impl<'a> Pass<'a> {
         let usable: Vec<usize> =
             allowed.iter().filter(|at| self.nodes[**at].usable).copied().collect();
         let fenced = self.fenced(std::slice::from_ref(demand), partition, bounds, Some(VACANT));
-        if place(&fenced[0], &self.vacant, &usable).is_some() {
+        if place(&fenced[0], self.vacant.of(self.snapshot), &usable).is_some() {
             // If it fits on the free resources, only a higher-priority job blocks it.
             let behind = place(&fenced[0], &self.nodes, &usable).is_some();
             let name = partition.conf.name.as_str();
@@ -191,13 +191,13 @@ impl<'a> Pass<'a> {
             node.is_none_or(|node| !node.usable)
         });
         let reserved = allowed.len() < partition.nodes.len() || bounds.has_parts();
-        if reserved && place(demand, &self.vacant, &partition.nodes).is_some() {
+        if reserved && place(demand, self.vacant.of(self.snapshot), &partition.nodes).is_some() {
             let text = String::from("required nodes are reserved");
             self.explain(job, Reason::RequiredNodeNotAvailable, text);
         } else if required {
             let text = String::from("a required node is out of service");
             self.explain(job, Reason::RequiredNodeNotAvailable, text);
-        } else if place(demand, &self.vacant, &partition.nodes).is_some() {
+        } else if place(demand, self.vacant.of(self.snapshot), &partition.nodes).is_some() {
             let text = String::from("required nodes are DOWN, drained or not responding");
             self.explain(job, Reason::Resources, text);
         } else if u64::from(job.spec.size.cpus_min)
@@ -211,7 +211,9 @@ impl<'a> Pass<'a> {
         } else if job.spec.size.nodes_min as usize > partition.nodes.len() {
             let text = String::from("the partition has too few nodes");
             self.explain(job, Reason::PartitionNodeLimit, text);
-        } else if place(&demand.as_test(), &self.vacant, &partition.nodes).is_some() {
+        } else if place(&demand.as_test(), self.vacant.of(self.snapshot), &partition.nodes)
+            .is_some()
+        {
             // Slurm reports `Resources` for any job that passes the test of admission.
             let text = "its tasks, memory or GRES cannot be divided even among idle nodes";
             self.explain(job, Reason::Resources, text.into());

@@ -47,15 +47,20 @@ impl<'a> Pass<'a> {
         let when_idle = self.fenced(demands, partition, &bounds, Some(VACANT));
         let now = self.quotas.beside(partition, self.fenced(demands, partition, &bounds, None));
         let stages: [(Supply, &Demand, &[NodeView], &[usize]); 3] = [
-            (Supply::Configured, &demand, &self.vacant, &members),
-            (Supply::Available, &when_idle[0], &self.vacant, &available),
+            (Supply::Configured, &demand, self.vacant.of(self.snapshot), &members),
+            (Supply::Available, &when_idle[0], self.vacant.of(self.snapshot), &available),
             (Supply::Free, &now[0], &self.nodes, &available),
         ];
         let (supply, shortages) = stages
             .into_iter()
             .map(|(supply, demand, nodes, some)| (supply, demand.shortages(nodes, some)))
             .find(|(_, shortages)| !shortages.is_empty())?;
-        let matching = || members.iter().map(|at| &self.vacant[*at]).filter(|it| demand.suits(it));
+        let matching = || {
+            members
+                .iter()
+                .map(|at| &self.vacant.of(self.snapshot)[*at])
+                .filter(|it| demand.suits(it))
+        };
         let useful = |lost: &dyn Fn(&NodeView) -> bool| -> Vec<NodeName> {
             let useful = matching().filter(|node| lost(node) && demand.is_helped_by(node));
             useful.filter(|_| supply != Supply::Configured).map(|node| node.name.clone()).collect()

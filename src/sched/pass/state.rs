@@ -1,5 +1,6 @@
 //! Working state of a scheduling pass: records starts and pending reasons, and yields the plan.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -30,6 +31,20 @@ fn is_closed(snapshot: &Snapshot) -> bool {
         || snapshot.pending.iter().any(|job| job.spec.keeps_others_off())
 }
 
+/// A copy of the nodes without allocations, which most head passes never need.
+#[derive(Default)]
+pub(super) struct Vacant(OnceCell<Vec<NodeView>>);
+
+impl Vacant {
+    pub(super) fn of(&self, snapshot: &Snapshot) -> &[NodeView] {
+        self.0.get_or_init(|| {
+            let mut nodes = snapshot.nodes.clone();
+            nodes.iter_mut().for_each(NodeView::vacate);
+            nodes
+        })
+    }
+}
+
 /// Mutable state of one pass.
 pub(crate) struct Pass<'a> {
     pub(crate) snapshot: &'a Snapshot,
@@ -43,8 +58,7 @@ pub(crate) struct Pass<'a> {
     pub(super) quotas: Quotas<'a>,
     /// Whether placement depends on the job's user.
     pub(super) is_closed: bool,
-    /// Copy of the nodes without allocations.
-    pub(super) vacant: Vec<NodeView>,
+    pub(super) vacant: Vacant,
     /// Array tasks started per job; a plain job counts as one.
     pub(crate) started: BTreeMap<JobId, u32>,
     /// The first job pending for resources in each partition.
@@ -88,8 +102,6 @@ impl<'a> Pass<'a> {
         ledger: Option<LimitUsage<'a>>,
         policy: &'a Policy,
     ) -> Self {
-        let mut vacant = snapshot.nodes.clone();
-        vacant.iter_mut().for_each(NodeView::vacate);
         Self {
             snapshot,
             policy,
@@ -100,7 +112,7 @@ impl<'a> Pass<'a> {
             ledger,
             quotas: Quotas::new(snapshot),
             is_closed: is_closed(snapshot),
-            vacant,
+            vacant: Vacant::default(),
             started: BTreeMap::new(),
             blocked: BTreeMap::new(),
             reserved: BTreeSet::new(),

@@ -18,6 +18,7 @@ impl Demand {
     }
 
     /// CPUs currently available to the job on the node, if up to `rows` jobs may share each.
+    #[inline]
     pub(super) fn cpus_free(&self, node: &NodeView, rows: u16) -> u32 {
         let free = match self.cores_kept {
             Some(_) if node.jobs == 0 => self.cpus_all(node),

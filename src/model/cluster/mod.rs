@@ -108,7 +108,7 @@ pub struct Cluster {
     #[serde(deserialize_with = "crate::codec::since::<19, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<19, _>")]
     pub(crate) federation: crate::federation::State,
-    /// What started jobs had requested, where their start changed it.
+    /// The submitted requests of started jobs, if partition defaults or limits changed them.
     #[serde(deserialize_with = "crate::codec::since::<20, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<20, _>")]
     pub(crate) submitted_requests: OrdMap<JobId, crate::shape::request::SubmittedRequest>,

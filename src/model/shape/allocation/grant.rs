@@ -8,7 +8,7 @@ use super::tasks::{self, Load};
 use super::{Candidate, MemoryNeed, Needs, Rooms, cores};
 use crate::{Chosen, GresHeld, GresRequest, NodeRoom, SelectUnit, held_of};
 
-/// What a job gets on one node.
+/// A job's allocation on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Grant {

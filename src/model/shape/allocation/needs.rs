@@ -48,7 +48,7 @@ impl Default for Rules {
     }
 }
 
-/// What a job's memory is proportional to.
+/// A job's memory request and its unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum MemoryNeed {

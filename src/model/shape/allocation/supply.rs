@@ -4,7 +4,7 @@ use super::needs::or_unlimited;
 use super::{Candidate, Needs};
 use crate::{GresRequest, Layout, NodeRoom, is_shared_gres};
 
-/// What a node has for one GRES request.
+/// A node's free units for one GRES request.
 #[derive(Debug)]
 pub(super) struct Supply {
     /// Units without affinity.

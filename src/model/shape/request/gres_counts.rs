@@ -1,4 +1,4 @@
-//! What GRES counts imply for nodes, tasks and CPUs (sbatch(1), `--gpus*`).
+//! Derives node, task and CPU counts from GRES counts (sbatch(1), `--gpus*`).
 //!
 //! Two counts of one GRES fix a third count of the job, which is their quotient: `--gpus=4
 //! --gpus-per-node=2` means two nodes.

@@ -16,9 +16,9 @@ pub struct PartitionMemory {
     enabled: bool,
     default: Option<Memory>,
     max: Option<Memory>,
-    /// What a request for all memory of a node counts as.
+    /// The memory assumed for `--mem=0`, MB.
     node_mb: u64,
-    /// What a request for a whole node counts as.
+    /// The CPU count assumed for `--exclusive`.
     node_cpus: u32,
     exclusive: bool,
     per_gpu: JobDefaults,

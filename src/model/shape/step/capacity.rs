@@ -6,7 +6,7 @@ use super::resources::JobNode;
 use super::{Request, gres, saturate};
 use crate::{Errno, GresRequest, Memory, NodeName, step_flags};
 
-/// What the job's nodes offer to a step.
+/// The resources of the job's nodes that are available to a step.
 #[derive(Default)]
 pub(super) struct Capacity {
     /// The usable CPUs of each node; 0 where no task can start.
@@ -22,7 +22,7 @@ struct Supply {
     now: u32,
     /// If other steps held no memory and no GRES.
     ever: u32,
-    /// What limits `now`, if it is the GRES or the memory for them.
+    /// The resource that limits `now`, if that is GRES or their memory.
     gres_shortage: Option<Errno>,
 }
 

@@ -202,7 +202,7 @@ impl BatchOrder {
         }
     }
 
-    fn variable(&self, name: &str) -> Option<&str> {
+    pub(crate) fn variable(&self, name: &str) -> Option<&str> {
         let mut entries = self.environment.iter().filter_map(|entry| entry.split_once('='));
         entries.find(|(key, _)| *key == name).map(|(_, value)| value)
     }
@@ -211,7 +211,7 @@ impl BatchOrder {
         let mut env = BTreeMap::new();
         for (key, value) in self.environment.iter().filter_map(|entry| entry.split_once('=')) {
             let propagated = key.starts_with("SLURM_RLIMIT_") || key == "SLURM_UMASK";
-            if !propagated {
+            if !propagated && key != crate::cpu_frequency::VARIABLE {
                 env.insert(key.to_owned(), value.to_owned());
             }
         }

@@ -6,6 +6,7 @@ pub mod batch;
 pub mod binding;
 pub mod boot;
 pub mod connection;
+pub mod cpu_frequency;
 pub mod devices;
 pub mod energy;
 pub mod gpus;

@@ -36,6 +36,8 @@ pub mod launch_flags {
     pub const OVERCOMMIT: u32 = 1 << 7;
     /// `--gres-flags=allow-task-sharing`.
     pub const ALLOW_TASK_SHARING: u32 = 1 << 9;
+    /// `--wait-for-children`.
+    pub const WAIT_FOR_CHILDREN: u32 = 1 << 10;
 }
 
 const ORDER_KIND: [u8; 6] = *b"FLMSTP";
@@ -310,6 +312,7 @@ impl StepOrder {
             // These instruct the step daemon and its MPI plugin, and are not passed on.
             let taken = key.starts_with("SLURM_RLIMIT_")
                 || key == crate::usage::STEP_FREQUENCY
+                || key == crate::cpu_frequency::VARIABLE
                 || match self.mpi {
                     _ if self.step == INTERACTIVE_STEP => key == "SLURM_UMASK",
                     Mpi::None => key == "SLURM_MPI_TYPE",

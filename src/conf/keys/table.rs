@@ -45,7 +45,9 @@ const DEBUG_FLAGS_HONOURED: &[&str] = &[
 
 /// Supported `LaunchParameters`. Slurm's commands implement most of them.
 const LAUNCH_PARAMETERS: &[&str] = &[
+    "batch_step_set_cpu_freq",
     "enable_nss_slurm",
+    "interactive_step_set_cpu_freq",
     "mpir_use_nodeaddr",
     "srun_exclusive_allocation",
     "test_exec",
@@ -164,8 +166,8 @@ pub const GLOBAL: &[Key] = &[
     key("ControlAddr", Text).honoured(),
     key("ControlMachine", Text).honoured(),
     key("CoreSpecPlugin", Text).defunct(REMOVED),
-    key("CpuFreqDef", Text),
-    key("CpuFreqGovernors", Text).default("OnDemand,Performance,UserSpace"),
+    key("CpuFreqDef", Text).honoured(),
+    key("CpuFreqGovernors", Text).default("OnDemand,Performance,UserSpace").by_clients(),
     key("CredType", Text).default("cred/munge").honoured(),
     key("CryptoType", Text).renamed("CredType"),
     key("DataParserParameters", Text).since(V24_11).by_clients(),

@@ -67,7 +67,9 @@ pub(crate) const ROWS: &[Row] = rows! {
     "container" ["container"] Honoured,
         "with `oci.conf`, see oci.conf(5); no effect without it, as in Slurm",
         "containers::jobs_and_steps_run_in_their_bundles";
-    "container-id" "container-type" ["container_id" "container_type"] Recorded, "";
+    "container-id" "container-type" ["container_id" "container_type"] Recorded,
+        "labels, as in Slurm; shown for jobs only, and steps cannot be looked up by them",
+        "options::recorded_options_are_shown_and_passed_on";
     "clusters" "cluster" ["clusters"] Honoured,
         "the client finds the clusters through the accounting storage; in a federation, the \
          siblings that may run the job",
@@ -75,7 +77,9 @@ pub(crate) const ROWS: &[Row] = rows! {
     "reboot" ["reboot"] Honoured,
         "with `RebootProgram`; administrators only; others are refused: Access/permission denied",
         "power::a_job_may_have_its_nodes_restarted_first";
-    "network" ["network"] Recorded, "as with `SwitchType=switch/none`", "shapes::remarks_are_shown";
+    "network" ["network"] Recorded,
+        "as in Slurm without a `SwitchType`",
+        "shapes::remarks_are_shown";
     "core-spec" "thread-spec" ["core_spec"] Honoured,
         "with `AllowSpecResourcesUsage=yes`: the job gets whole nodes minus that many cores; ignored \
          otherwise, as in Slurm",
@@ -93,12 +97,20 @@ pub(crate) const ROWS: &[Row] = rows! {
          `MpiParams=ports=` (`steps::steps_have_ports_of_their_own`)";
     "external" ["bitflags"] Honoured, "nodes are allocated, but nothing is launched on them",
         "steps::an_external_job_has_its_nodes_and_no_steps";
-    "stepmgr" ["bitflags"] Recorded, "the controllers manage all steps";
-    "power" ["power_flags"] Recorded, "as with `PowerPlugin=power/none`";
+    "stepmgr" ["bitflags"] Recorded,
+        "selects the daemon that creates steps, here always a controller; the options that need \
+         a step manager are refused",
+        "options::recorded_options_are_shown_and_passed_on";
+    "power" ["power_flags"]
+        refused!(ESLURM_NOT_SUPPORTED, desc: desc.power_flags == 1, ""),
+        "`=level`, from older clients; 26.05 has no such option",
+        "options::unsupported_values_are_refused_by_name";
     "oom-kill-step" ["oom_kill_step"] Honoured, "`TaskPluginParam=OOMKillStep` sets it for all jobs",
         "cgroups::a_task_without_memory_ends_its_whole_step_on_demand";
-    "mem-update" ["mem_update_delay" "mem_update_margin"] Recorded,
-        "as without `SlurmctldParameters=enable_stepmgr`";
+    "mem-update" ["mem_update_delay" "mem_update_margin"]
+        refused!(ESLURM_NOT_SUPPORTED, desc: is_nonzero(desc.mem_update_delay), ""),
+        "needs a step manager",
+        "options::unsupported_values_are_refused_by_name";
     "x11" ["x11" "x11_magic_cookie" "x11_target" "x11_target_port"] Honoured,
         "allocations only, with `PrologFlags=X11`; refused: X11 forwarding not available",
         "contain::windows_of_a_step_are_shown_where_its_srun_runs";
@@ -142,7 +154,9 @@ pub(crate) const ROWS: &[Row] = rows! {
     "cluster-constraint" ["cluster_features"] Honoured,
         "in a federation, the features that a cluster needs to run the job",
         "mod::three_clusters_schedule_jobs_together";
-    "comment" ["comment"] Recorded, "", "shapes::remarks_are_shown";
+    "comment" ["comment"] Recorded,
+        "a label, as in Slurm",
+        "shapes::remarks_are_shown";
     "constraint" ["features"] Honoured,
         "with `&`, `,`, `\\|`, `( )`, `*N`, `[a*1&b*2]`, `[a\\|b]`; refused: Invalid feature \
          specification, Requested node configuration is not available",
@@ -153,15 +167,20 @@ pub(crate) const ROWS: &[Row] = rows! {
     "cores-per-socket" "sockets-per-node" "threads-per-core" "extra-node-info"
         ["cores_per_socket" "sockets_per_node" "threads_per_core"] Honoured,
         "selects nodes with at least that many", "shapes::sizes_choose_the_nodes_that_can_give_them";
-    "cpu-freq" ["cpu_freq_min" "cpu_freq_max" "cpu_freq_gov"] Recorded,
-        "as on nodes whose frequency cannot be set";
+    "cpu-freq" ["cpu_freq_min" "cpu_freq_max" "cpu_freq_gov"] Honoured,
+        "for bound or confined steps on nodes with cpufreq, as in Slurm: [CPU \
+         frequency](../guide/steps.md#cpu-frequency)",
+        "frequency::steps_set_and_restore_cpu_frequencies",
+        "frequency::latest_request_applies_to_a_shared_cpu";
     "cpus-per-task" ["cpus_per_task" "min_cpus" "max_cpus"] Honoured, "",
         "shapes::a_job_gets_the_cpus_and_tasks_it_asks_for";
     "deadline" ["deadline"] Honoured,
         "refused: Requested time limit is invalid (missing or exceeds some limit)",
         "times::a_job_that_cannot_end_before_its_deadline_is_refused_or_given_up",
         "times::a_deadline_shortens_the_time_limit_of_a_job_that_starts";
-    "delay-boot" ["delay_boot"] Recorded, "nodes are not booted for a job";
+    "delay-boot" ["delay_boot"] Recorded,
+        "as in Slurm without `NodeFeaturesPlugins`: no node reboots to change its features",
+        "options::recorded_options_are_shown_and_passed_on";
     "dependency" ["dependency"] Honoured,
         "`after:ID[+MIN]`, `afterany`, `afterok`, `afternotok`, `aftercorr`, `singleton`, `,` and \
          `?`; `afterburstbuffer`; `expand` is refused: Requested operation not \
@@ -186,7 +205,9 @@ pub(crate) const ROWS: &[Row] = rows! {
     "export" "export-file" "propagate" "get-user-env" ["environment"] Honoured, "",
         "environment::the_environment_of_a_batch_job_is_that_of_slurm",
         "submission::the_submitters_limits_and_umask_reach_the_job";
-    "extra" ["extra"] Recorded, "", "shapes::remarks_are_shown";
+    "extra" ["extra"] Recorded,
+        "a label, as in Slurm without `SchedulerParameters=extra_constraints`",
+        "options::recorded_options_are_shown_and_passed_on";
     "gid" "uid" ["group_id" "user_id"] Honoured,
         "for root and SlurmUser; refused by clients or with Invalid user id",
         "shapes::root_submits_for_others",
@@ -194,7 +215,10 @@ pub(crate) const ROWS: &[Row] = rows! {
     "gpu-bind" "tres-bind" ["tres_bind"] Honoured,
         "for steps: sets each task's `CUDA_VISIBLE_DEVICES` and similar variables",
         "gres::tasks_see_the_devices_that_they_are_bound_to";
-    "gpu-freq" ["tres_freq"] Recorded, "as on nodes whose frequency cannot be set";
+    "gpu-freq" ["tres_freq"] Recorded,
+        "a step with GPUs prints `GpuFreq=control_disabled` on each node, as in Slurm without a \
+         GPU library",
+        "frequency::gpu_frequency_control_is_reported_as_disabled";
     "gres-flags" ["bitflags"] Honoured,
         "`enforce-binding`, `disable-binding`: devices with affinity to the job's cores (`Cores` in gres.conf); \
          `allow-task-sharing`; `multiple-tasks-per-sharing` is the default; `one-task-per-sharing` is refused, \
@@ -248,7 +272,8 @@ pub(crate) const ROWS: &[Row] = rows! {
     "nice" ["nice"] Honoured, "negative values need an operator; refused: Invalid --nice value", "shapes::users_may_only_be_nice";
     "no-kill" ["kill_on_node_fail"] Honoured, "", "model: a_job_may_go_on_without_a_failed_node";
     "nodes" "use-min-nodes" ["min_nodes" "max_nodes" "job_size_str" "bitflags"] Honoured,
-        "a range gets as many nodes as are available at once; a list of counts with gaps, such as \
+        "0 is refused: Node count specification invalid; \
+         a range gets as many nodes as are available at once; a list of counts with gaps, such as \
          `1,4` or `2-8:2`, is refused: Requested operation not supported on this system",
         "control::a_held_job_waits_until_it_is_released",
         "shapes::a_job_gets_the_cpus_and_tasks_it_asks_for";
@@ -264,7 +289,9 @@ pub(crate) const ROWS: &[Row] = rows! {
     "priority" ["priority"] Honoured,
         "for operators; others are refused: Access/permission denied",
         "ownership::an_ordinary_user_cannot_submit_for_another_or_raise_a_priority";
-    "profile" ["profile"] Recorded, "as with `AcctGatherProfileType=none`";
+    "profile" ["profile"] Recorded,
+        "as in Slurm without an `AcctGatherProfileType`",
+        "options::recorded_options_are_shown_and_passed_on";
     "qos" ["qos"] Honoured,
         "with an `associations.conf`; refused: Invalid qos specification; recorded only without it",
         "accounts::a_job_needs_an_account_and_a_service_that_are_its_users";
@@ -282,8 +309,14 @@ pub(crate) const ROWS: &[Row] = rows! {
     "time-min" ["time_min"] Honoured, "the job gets the longest limit that delays no other job",
         "backfill::a_job_that_needs_less_time_takes_what_the_gap_has";
     "tmp" ["pn_min_tmp_disk"] Honoured, "", "shapes::sizes_that_no_node_has_are_refused";
-    "wait-all-nodes" ["wait_all_nodes"] Recorded, "nodes that are not ready get no job";
-    "wckey" ["wckey"] Recorded, "", "shapes::remarks_are_shown";
+    "wait-all-nodes" ["wait_all_nodes"] Recorded,
+        "a job always waits until all its nodes have booted, as with `=1`; with `=0`, Slurm may \
+         start it earlier",
+        "options::recorded_options_are_shown_and_passed_on";
+    "wckey" ["wckey"] Honoured,
+        "accounted with `TrackWCKey`, and validated with `AccountingStorageEnforce=wckeys`; \
+         otherwise a label",
+        "limits::changes_of_limits_reach_the_scheduler";
     "test-only" [] Honoured,
         "assumes that running and higher-priority jobs use their full time limits; refused \
          as the submission would be",
@@ -297,5 +330,6 @@ pub(crate) const ROWS: &[Row] = rows! {
         "interactive" "jobid" "kill-on-bad-exit" "label" "mpi" "msg-timeout" "multi-prog"
         "no-allocate" "overlap" "pack-group" "preserve-env" "prolog" "pty" "quit-on-interrupt"
         "relative" "send-libs" "slurmd-debug" "task-epilog" "task-prolog" "threads" "treewidth"
-        "unbuffered" "wait-for-children" "whole" [] Step, "";
+        "unbuffered" "wait-for-children" "whole" [] Step,
+        "`--async` and `--wait-for-children` are refused";
 };

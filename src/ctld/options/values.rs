@@ -1,9 +1,10 @@
 //! Unsupported values of supported options.
 
 use flurm_model::shape::request::flags::ONE_TASK_PER_SHARING;
-use flurm_wire::Errno;
 use flurm_wire::records::JobDesc;
+use flurm_wire::{Errno, NO_VAL};
 
+use crate::options::is_set;
 use crate::refused::Refused;
 
 /// `--requeue=expedite` (slurm.h).
@@ -17,10 +18,18 @@ pub(super) fn refuse_unsupported(desc: &JobDesc) -> Result<(), Refused> {
         (Errno::ESLURM_INVALID_GRES, "--gres-flags=one-task-per-sharing")
     } else if desc.job_size_str.as_deref().is_some_and(has_gaps) {
         (Errno::ESLURM_NOT_SUPPORTED, "--nodes with a list of counts")
+    } else if lacks_nodes(desc) {
+        (Errno::ESLURM_INVALID_NODE_COUNT, "--nodes=0")
     } else {
         return Ok(());
     };
     Err(Refused::because(errno.0, format!("{value}: not supported by this controller")))
+}
+
+/// Whether the node count is zero. As in Slurm, a single batch job may have a range from zero.
+fn lacks_nodes(desc: &JobDesc) -> bool {
+    let is_range = (1..NO_VAL).contains(&desc.max_nodes);
+    desc.min_nodes == 0 && (!is_range || desc.script.is_none() || is_set(&desc.array_inx))
 }
 
 /// Whether a list of node counts is more than one range. Clients merge adjacent counts.

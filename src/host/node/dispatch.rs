@@ -252,10 +252,12 @@ async fn handle_user_rpc<E: Env>(
             let Some(srun) = origin(frame, peer) else { return code(Errno::ESLURM_NOT_SUPPORTED) };
             match steps::launch(daemon, release, *launch, caller, srun).await {
                 Ok(errno) => code(errno),
-                Err(error @ LaunchError::CpuBind(_)) => Message::ResponseSlurmRcMsg(RcMsg {
-                    return_code: error.errno().0,
-                    err_msg: Some(error.to_string()),
-                }),
+                Err(error @ (LaunchError::CpuBind(_) | LaunchError::Unsupported(_))) => {
+                    Message::ResponseSlurmRcMsg(RcMsg {
+                        return_code: error.errno().0,
+                        err_msg: Some(error.to_string()),
+                    })
+                }
                 Err(error) => code(error.errno()),
             }
         }

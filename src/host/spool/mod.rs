@@ -4,6 +4,7 @@
 //! survive a power loss. `RunDir` holds state that is meaningless once all processes are gone:
 //! launch records, sockets, and the progress of attempts and steps.
 
+pub(crate) mod cpu_frequency;
 pub(crate) mod energy;
 pub(crate) mod limits;
 pub(crate) mod passwd;
@@ -185,6 +186,12 @@ impl AttemptDir {
     /// State of the node's energy meter.
     pub(crate) fn meter(&self) -> PathBuf {
         self.durable.with_file_name(METER)
+    }
+
+    /// The node's volatile directory for CPU frequency requests.
+    pub(crate) fn cpu_frequencies(&self) -> PathBuf {
+        let attempt = self.path.ancestors().find(|it| it.file_name() == self.durable.file_name());
+        attempt.unwrap_or(&self.path).with_file_name("cpufreq")
     }
 
     /// The node's [controller record](Spool::controller).

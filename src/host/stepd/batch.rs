@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_node::batch::{BatchEnd, BatchOrder, Facts as BatchFacts, Start};
+use flurm_node::cpu_frequency::Request;
 use flurm_rt::{
     AsyncRuntime, Callback, CallbackOutcome, Child, Clock, Container, Env, ExitStatus, Fs, Limit,
     Output, PluginTask, Proc, Spawn, SpawnError, SpawnStage, Usage, User,
@@ -14,7 +15,9 @@ use flurm_wire::{BATCH_STEP, Errno};
 
 use crate::setup::Setup;
 use crate::spool::report::{gathers, report_end};
-use crate::spool::{AttemptDir, RECORD_MAX, batch_container, container_name, limits};
+use crate::spool::{
+    AttemptDir, RECORD_MAX, batch_container, container_name, cpu_frequency, limits,
+};
 use crate::stepd::api::Facts;
 use crate::stepd::directories::{file_in, settle_tmpdir, settle_work_dir};
 use crate::stepd::gather::{Gather, only_task};
@@ -54,6 +57,7 @@ pub(crate) async fn run<E: Env>(
         Ok(bytes) => BatchEnd::decode(&bytes)?,
         Err(_) => run_and_record(setup, dir, order, termination, script).await?,
     };
+    cpu_frequency::restore(env, dir).await;
     api.close().await;
     let mut report = pin!(report_end(setup, dir, order, &end));
     if E::Rt::timeout(PERSIST_AFTER.get(), report.as_mut()).await.is_err() {
@@ -164,6 +168,13 @@ async fn start_limited<E: Env>(
     start(setup, dir, order, name, spank).await
 }
 
+/// Writes `lines`, if there are any, to the output of a script that has not started.
+async fn show_first<E: Env>(env: &E, lines: &str, spawn: &mut Spawn) {
+    if !lines.is_empty() {
+        task_programs::write_first(env, lines, spawn).await;
+    }
+}
+
 /// Appends the plugins' messages to the output of a script that has ended.
 async fn show_last<E: Env>(env: &E, outcome: CallbackOutcome, task: Option<&Spawn>) {
     if let Some(task) = task.filter(|_| !outcome.messages.is_empty()) {
@@ -239,12 +250,14 @@ async fn start<E: Env>(
         slurm_conf: &conf_path,
         script_path: &script_path,
     };
+    let frequency = Request::of_batch(&setup.conf(), order);
     let environment = login::environment(setup, order).await;
     let order = &BatchOrder { environment, ..order.clone() };
     let start = order.start(&facts);
     let mut spawn = spawn_of(&start, order, user.clone(), &script, container);
     init_plugins(env, spank, (&user, &order.work_dir), &mut spawn).await?;
     let conf = setup.conf();
+    show_first(env, &cpu_frequency::apply(env, dir, frequency).await, &mut spawn).await;
     let programs = Programs { site: &conf.paths.task_prolog, user: None };
     // The prolog and `TMPDIR` follow `slurm_spank_task_init`, so such a script handles them itself,
     // unless its environment has to go into an OCI bundle first.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_node::attach::RunningTask;
+use flurm_node::cpu_frequency::Request;
 use flurm_node::launch::with_overrides;
 use flurm_node::oci;
 use flurm_node::step::{StepEnd, StepFacts, StepOrder, launch_flags};
@@ -22,7 +23,7 @@ use flurm_wire::io_channel::Stream;
 use crate::setup::Setup;
 use crate::spool::plugins::fail_tasks;
 use crate::spool::report::report_step;
-use crate::spool::{AttemptDir, container_name, limits, step_container};
+use crate::spool::{AttemptDir, container_name, cpu_frequency, limits, step_container};
 use crate::stepd::directories::{file_in, settle_tmpdir, settle_work_dir};
 use crate::stepd::exec_error::{self, plain};
 use crate::stepd::gather::Gather;
@@ -148,6 +149,7 @@ async fn run_and_record<E: Env>(
     };
     let used = container.usage().await.unwrap_or_default();
     kill_remaining::<E>(&container).await;
+    cpu_frequency::restore(env, dir).await;
     if let Some(gather) = gather {
         gather.record(dir, used).await;
     }
@@ -393,6 +395,8 @@ impl<'a, E: Env> Launcher<'a, E> {
         let oci = oci.map_err(|text| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text))?;
         let (oci, log, ends) =
             (oci.map(Arc::new), StepLog::of(order, &links.hub), TaskExits::default());
+        let frequency = Request::of_step(&setup.conf(), order);
+        show(order, &links.hub, 0, &cpu_frequency::apply(env, dir, frequency).await).await;
         let memory = MemoryBinder::of(setup, order).await;
         let launcher =
             Launcher { srun, links: links.clone(), watch, variables, oci, log, ends, memory };

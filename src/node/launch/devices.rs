@@ -208,6 +208,29 @@ pub(super) fn of_step(
     Ok(all.into_iter().map(of_task).collect())
 }
 
+/// Makes the first task of a step with GPUs report that `--gpu-freq` has no effect, in the words of
+/// a Slurm without a GPU library.
+pub(super) fn with_frequency_notice(
+    mut tasks: Vec<TaskDevices>,
+    launch: &LaunchTasks,
+    grant: &Grant<'_>,
+) -> Vec<TaskDevices> {
+    const NOTICE: &str = "GpuFreq=control_disabled";
+    let is_requested = launch.tres_freq.as_ref().is_some_and(|text| text.contains("gpu:"));
+    if !is_requested
+        || step::uses_whole_job(launch)
+        || grant.devices(gres_plugin_id("gpu")).is_empty()
+    {
+        return tasks;
+    }
+    match tasks.first_mut().map(|first| &mut first.said) {
+        Some(Some(lines)) => *lines = format!("{NOTICE}\n{lines}"),
+        Some(lines) => *lines = Some(NOTICE.to_owned()),
+        None => tasks.push(TaskDevices { variables: Vec::new(), said: Some(NOTICE.to_owned()) }),
+    }
+    tasks
+}
+
 /// Returns the step's `--tres-bind`. `--accel-bind` counts only where there is a choice of devices,
 /// and since 23.11 it acts as a binding that names no GRES.
 fn bindings<'a>(launch: &'a LaunchTasks, grant: &Grant<'_>, client: Release) -> Option<&'a str> {

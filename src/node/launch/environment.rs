@@ -41,6 +41,8 @@ pub(super) fn of_batch(
     if term_of(&launch.spank_job_env) == 0 && client < Release::V26_05 {
         variables.unset("SLURM_TASKS_PER_NODE");
     }
+    let frequency = [launch.cpu_freq_min, launch.cpu_freq_max, launch.cpu_freq_gov];
+    crate::cpu_frequency::export(frequency, &mut variables);
     variables.set_some("SLURM_OVERCOMMIT", (launch.overcommit != 0).then_some(1));
     variables
 }
@@ -65,6 +67,8 @@ pub(super) fn of_step(
         (!default.is_empty() && step != INTERACTIVE_STEP).then(|| format!("gpu:{default}"));
     variables.set_some("SLURMD_TRES_FREQ", launch.tres_freq.clone().or(default));
     variables.set_some(STEP_FREQUENCY, launch.acctg_freq.as_ref().filter(|it| !it.is_empty()));
+    let frequency = [launch.cpu_freq_min, launch.cpu_freq_max, launch.cpu_freq_gov];
+    crate::cpu_frequency::export(frequency, &mut variables);
     super::memory::export(launch, &mut variables);
     variables
 }

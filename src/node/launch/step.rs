@@ -50,7 +50,7 @@ pub fn check_supported(launch: &LaunchTasks) -> Result<(), LaunchError> {
 /// The node daemon adds only the paths of broadcast files and the forwarded X11 display.
 ///
 /// # Errors
-/// The credential does not allow the launch, or `--mpi` or a binding cannot be satisfied.
+/// The credential does not allow the launch, or an option cannot be satisfied.
 pub fn step_order(
     local: &LocalNode<'_>,
     request: StepRequest<'_>,
@@ -58,6 +58,9 @@ pub fn step_order(
 ) -> Result<StepOrder, LaunchError> {
     let StepRequest { launch, credential: body, release, caller, srun } = request;
     check_step_credential(body, launch.step_id, caller, now)?;
+    if launch.flags & launch_flags::WAIT_FOR_CHILDREN != 0 {
+        return Err(LaunchError::Unsupported("--wait-for-children"));
+    }
     let mpi = mpi(launch, body).map_err(LaunchError::MpiPlugin)?;
     let in_step = index_in(body.step_hostlist.as_deref(), &local.node.name)?;
     let in_job = index_in(body.job_hostlist.as_deref(), &local.node.name)?;
@@ -109,7 +112,7 @@ pub fn step_order(
         het: het_offsets(launch),
         windows: None,
         address: local.address.clone(),
-        devices,
+        devices: devices::with_frequency_notice(devices, launch, &gres),
         container: launch.container.clone().filter(|bundle| !bundle.is_empty()),
         ends_together,
         log_level: log_level(launch, release),

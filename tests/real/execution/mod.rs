@@ -5,6 +5,7 @@ pub(crate) mod cgroups;
 pub(crate) mod contain;
 pub(crate) mod containers;
 pub(crate) mod energy;
+mod frequency;
 mod hung_files;
 pub(crate) mod interactive;
 pub(crate) mod mpi;

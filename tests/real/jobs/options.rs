@@ -190,3 +190,48 @@ fn variables_stand_for_options() {
         assert_eq!(tasks.lines().count(), 3, "{tasks}");
     });
 }
+
+#[test]
+fn unsupported_values_are_refused_by_name() {
+    if against_slurm() {
+        return skip("tests FLURM only");
+    }
+    let cluster = Cluster::start(&Shape::small().nodes(1).line("ProctrackType=proctrack/cgroup"));
+    let client = alice(&cluster).release(Release::V26_05);
+    client.sbatch(&["--nodes=0-1"], "exit 0");
+    for option in [
+        "--nodes=0",
+        "--nodes=1,4",
+        "--mem-update=20@1",
+        "--requeue=expedite",
+        "--spread-segments",
+        "--consolidate-segments",
+    ] {
+        let refusal = client.try_sbatch(&["--mem=100", option], "exit 0").refused();
+        let name = option.split('=').next().unwrap();
+        assert!(refusal.contains(name) && refusal.contains("not supported"), "{option}: {refusal}");
+    }
+    let refusal = client.run("srun", &["--wait-for-children", "true"]).refused();
+    assert!(refusal.contains("--wait-for-children is not supported"), "{refusal}");
+    let refusal =
+        client.release(Release::V22_05).try_sbatch(&["--power=level"], "exit 0").refused();
+    assert!(refusal.contains("--power: not supported"), "{refusal}");
+    cluster.wait_idle();
+    cluster.assert_healthy();
+}
+
+#[test]
+fn recorded_options_are_shown_and_passed_on() {
+    if against_slurm() {
+        return skip("needs clients of 26.05");
+    }
+    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let client = alice(&cluster).release(Release::V26_05);
+    let options = "--container-id=c --container-type=t --delay-boot=2 --extra=e --profile=task \
+                   --stepmgr --wait-all-nodes=1 --output=out";
+    let options: Vec<&str> = options.split(' ').collect();
+    let record = crate::ended(&client, client.sbatch(&options, "srun printenv SLURM_PROFILE"));
+    let shown = ["ContainerID", "ContainerType", "DelayBoot", "Extra"].map(|key| record.get(key));
+    assert_eq!(shown, ["c", "t", "00:02:00", "e"]);
+    assert_eq!(crate::first_text(&cluster.work().join("out")), "Task\n");
+}

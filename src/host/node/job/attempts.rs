@@ -654,9 +654,11 @@ pub(crate) async fn destroy_part<E: Env>(
         kill_all(daemon, of, part.step, &part.container).await;
         let gone = E::Rt::timeout(KILL_PAUSE.get(), wait_on_socket(daemon, &part.dir)).await;
         if matches!(gone, Ok(false)) || planted_once() {
-            return;
+            break;
         }
     }
+    // The step daemon may have died before it could do this.
+    crate::spool::cpu_frequency::restore(daemon.env(), &part.dir).await;
 }
 
 /// Removes the launch record, so no step daemon is awaited and a late one starts nothing.

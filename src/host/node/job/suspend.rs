@@ -16,6 +16,7 @@ use flurm_wire::Errno;
 use crate::net::rpc::TRY_AGAIN;
 use crate::node::job::attempts;
 use crate::node::state::NodeDaemon;
+use crate::spool::cpu_frequency;
 use crate::task::detach;
 
 /// Delay between SIGTSTP, which a job can catch, and SIGSTOP; the same as in slurmstepd.
@@ -178,6 +179,9 @@ async fn resume_all<E: Env>(daemon: &NodeDaemon<E>, job: JobId, wanted: Pause) -
     let (containers, _) = containers(daemon, job, wanted.attempt).await;
     for container in &containers {
         signal(container, job, SIGCONT).await;
+    }
+    for part in attempts::parts(daemon, job, wanted.attempt).await {
+        cpu_frequency::resume(daemon.env(), &part.dir).await;
     }
     true
 }

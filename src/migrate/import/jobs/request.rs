@@ -224,8 +224,7 @@ fn description(release: Release, saved: Saved<'_>) -> JobDesc {
         x11_target: text(&details.x11_target),
         x11_target_port: details.x11_target_port,
         oom_kill_step: details.oom_kill_step,
-        mem_update_delay: details.mem_update_delay,
-        mem_update_margin: details.mem_update_margin,
+        // `--mem-update` is left out: it would be refused, and the job can run with all its memory.
         ..placement(release, saved)
     }
 }

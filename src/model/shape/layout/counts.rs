@@ -30,6 +30,13 @@ pub(super) fn planes(tasks: u32, room: &[u32], size: u32) -> Vec<u32> {
     let (mut counts, mut left) = one_each(tasks, room.len());
     let (mut turn, mut is_limited) = (size - 1, true);
     while left > 0 {
+        flurm_base::work::count(room.len());
+        if !is_limited {
+            // All complete rounds at once: with `--overcommit` their number is the user's choice.
+            let each = left / room.len() as u32 / size * size;
+            counts.iter_mut().for_each(|count| *count += each);
+            left -= each * room.len() as u32;
+        }
         let mut has_room = false;
         for (count, room) in counts.iter_mut().zip(room) {
             let free = if is_limited { room - *count } else { u32::MAX };

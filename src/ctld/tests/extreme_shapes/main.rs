@@ -1,0 +1,88 @@
+//! Sends extreme and combined shape requests through admission, node selection and step placement.
+//!
+//! No operation may panic or exceed its budget, and no core, device or memory may be given twice.
+//! `PROPTEST_RNG_SEED` selects other cases and `PROPTEST_CASES` their number. `EVERY=1`, as in
+//! `ci/test --deep`, raises the default.
+
+mod exclusive;
+mod leader;
+mod requests;
+mod site;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use flurm_base::Rng;
+use flurm_model::shape::layout::{Distribution, Layout};
+use flurm_wire::Release;
+
+use crate::leader::{Leader, Totals};
+
+const CASES: u64 = 48;
+const CASES_DEEP: u64 = 512;
+const JOBS_PER_CASE: usize = 16;
+const STEPS_PER_JOB: usize = 12;
+
+#[expect(clippy::disallowed_methods, reason = "the nightly run chooses the seed")]
+fn variable(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
+}
+
+fn pick<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
+    *rng.pick(values).expect("a list of choices is not empty")
+}
+
+/// Runs one case, and describes its configuration and accepted requests in `log`.
+fn run(rng: &mut Rng, totals: &mut Totals, log: &mut Vec<String>) {
+    let site = site::draw(rng);
+    log.push(site.slurm_conf.clone());
+    let mut leader = Leader::new(&site, totals);
+    for _ in 0..JOBS_PER_CASE {
+        let release = if rng.chance(0.5) { Release::NEWEST } else { pick(rng, &Release::ALL) };
+        let mut send = |leader: &mut Leader<'_>, (message, options)| {
+            log.push(format!("{release:?} {options}"));
+            match leader.request(release, &message) {
+                Some(reply) => log.push(format!("  {reply:?}")),
+                None => drop(log.pop()),
+            }
+        };
+        send(&mut leader, requests::job(rng));
+        for job in leader.schedule() {
+            for _ in 0..STEPS_PER_JOB {
+                send(&mut leader, requests::step(rng, job));
+            }
+            exclusive::check_jobs(&site, &leader.cluster);
+            exclusive::check_steps(&site, &leader.cluster, job);
+        }
+        let unfinished = leader.cluster.jobs().filter(|job| !job.is_finished());
+        for job in unfinished.map(|job| job.id).filter(|_| rng.chance(0.2)).collect::<Vec<_>>() {
+            send(&mut leader, requests::cancel(job));
+        }
+    }
+    assert_eq!(leader.cluster.check(), Ok(()));
+}
+
+#[test]
+fn extreme_shapes_take_bounded_work_and_exclusive_resources() {
+    let seed = variable("PROPTEST_RNG_SEED", 1);
+    let cases = if variable("EVERY", 0) == 0 { CASES } else { CASES_DEEP };
+    let cases = variable("PROPTEST_CASES", cases);
+    let (mut totals, mut failed) = (Totals::default(), Vec::new());
+    for case in 0..cases {
+        let (mut rng, mut log) = (Rng::from_seed(seed).child_at("case", case), Vec::new());
+        if catch_unwind(AssertUnwindSafe(|| run(&mut rng, &mut totals, &mut log))).is_err() {
+            eprintln!("case {case}:\n{}", log.join("\n"));
+            failed.push(case);
+        }
+    }
+    println!("{totals:?}");
+    assert!(failed.is_empty(), "seed {seed}: cases {failed:?} failed");
+    assert!(totals.selected.min(totals.placed) >= cases, "too few requests succeed: {totals:?}");
+}
+
+#[test]
+fn work_for_overcommitted_planes_does_not_depend_on_the_task_count() {
+    let mut layout = Layout::new(180_003, Distribution::from_bits(requests::PLANE), [(4, 1); 3]);
+    layout.plane_size = Some(2);
+    let (counts, _) = flurm_base::work::limit(100, || layout.counts());
+    assert_eq!(counts, Some(vec![60_002, 60_001, 60_000]));
+}

@@ -28,6 +28,7 @@ pub(crate) use self::power::NODE_POWER;
 pub(crate) use self::session::{NODE_PORT, Session, start_dynamic_node};
 pub(crate) use self::site_program::SITE_PROGRAM;
 use self::slurm_client::SlurmClient;
+pub(crate) use self::slurm_client::error_of;
 use crate::cluster::{self, Cluster, MUNGED};
 use crate::scenario::{Accounting, ConsensusMode, Scenario, System};
 use crate::workload::{ClientApi, ClientContext, WorkloadSpec};

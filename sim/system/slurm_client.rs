@@ -158,7 +158,7 @@ pub(super) async fn read_message(stream: &mut (impl AsyncRead + Unpin)) -> Optio
     frame::split(&bytes).ok()?.message().ok()
 }
 
-pub(super) fn error_of(reply: &Message) -> Option<u32> {
+pub(crate) fn error_of(reply: &Message) -> Option<u32> {
     match reply {
         Message::ResponseSlurmRc(answer) => Some(answer.return_code),
         Message::ResponseSlurmRcMsg(answer) => Some(answer.return_code),

@@ -186,6 +186,7 @@ kinds! {
     "corrupt_replica" => lifecycle::CorruptReplica,
     "recover_cluster" => lifecycle::RecoverCluster,
     "import_queue" => lifecycle::ImportQueue,
+    "request_shapes" => services::Scripted<services::RequestShapes>,
     "use_burst_buffers" => services::Scripted<services::UseBurstBuffers>,
     "use_crontab" => services::Scripted<services::UseCrontab>,
     "use_triggers" => services::Scripted<services::UseTriggers>,

@@ -124,6 +124,7 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("model_starts_beside_orphans", "a node gets new jobs while orphaned attempts are terminating"),
     ("model_starts_on_drained_nodes", "a node that an operator drained gets new jobs"),
     ("model_starts_components_apart", "a hetjob component starts although the others do not fit"),
+    ("model_steps_share_devices", "a step gets devices that another step of its job holds"),
     ("model_takes_any_epilog", "the end of an earlier attempt counts for the present one"),
     ("model_takes_any_end_for_success", "an afterok dependency is satisfied by a failed job"),
     ("model_takes_stale_reports", "a report about an earlier attempt ends the present one"),

@@ -10,6 +10,7 @@ mod forwarding;
 mod job_submit;
 mod queries;
 mod reboot;
+mod shapes;
 mod triggers;
 
 use std::fmt::Debug;
@@ -26,6 +27,7 @@ pub(super) use self::forwarding::ForwardMessages;
 pub(super) use self::job_submit::SubmitFiltered;
 pub(super) use self::queries::QueryEverything;
 pub(super) use self::reboot::RebootNodes;
+pub(super) use self::shapes::RequestShapes;
 pub(super) use self::triggers::UseTriggers;
 use super::lifecycle::local;
 use super::{ClientContext, Prepared, Response, Workload};

@@ -1,6 +1,6 @@
 //! A step's GRES on a node: how many it needs, and which of the job's devices it gets.
 
-use flurm_base::BitSet;
+use flurm_base::{BitSet, planted};
 
 use super::resources::JobNode;
 use super::{Request, saturate};
@@ -128,7 +128,7 @@ fn select(
     let mut free: Vec<(&GresHeld, Option<u32>, u64)> = Vec::new();
     for of in node.share.gres.iter().filter(|it| request.is_met_by(&it.name, it.kind.as_deref())) {
         let used = node.used.gres.get(&(of.name.clone(), of.kind.clone()));
-        let used = used.filter(|_| !step.overlaps());
+        let used = used.filter(|_| !step.overlaps() && !planted::is("model_steps_share_devices"));
         if of.devices.is_empty() {
             free.push((of, None, of.count.saturating_sub(used.map_or(0, |used| used.count))));
         }

@@ -39,6 +39,9 @@ def compare(cluster: Cluster, references: Sequence[Answer], answer: Answer) -> l
         ]
         values = tuple(other.get(field, UNSET) for other in peers)
         value = actual.get(field, UNSET)
+        # The blockers are allocated before the job, whatever becomes of it.
+        if field.name == "blockers":
+            values = tuple(other.get(field, UNSET) for other in expected)
         if peers and (value not in values or (field.name == "outcome" and value in FAULTS)):
             differences.append(Difference(field, values, value))
     return differences

@@ -4,7 +4,7 @@
 
 use flurm_base::Time;
 
-use crate::records::CredentialBody;
+use crate::records::{CredentialBody, Runs};
 
 /// Prefix of the SPANK environment entry that carries the leader's Raft term.
 pub const TERM_ENTRY: &str = "FLURM_TERM=";
@@ -41,6 +41,27 @@ pub fn mixed_aliases(attempt: u64) -> String {
 /// Whether some nodes of a credential run slurmd.
 pub fn has_slurmd(body: &CredentialBody) -> bool {
     body.job_alias_list.iter().flat_map(|list| list.split(',')).any(|entry| entry == MIXED_MARK)
+}
+
+/// Prefix of an entry of a credential's alias list: `CPUS*NODES`, the CPUs per task on consecutive
+/// nodes of a step. An srun before 23.11 cannot pass them on in its launch request.
+const TASK_CPUS_MARK: &str = "flurm-cpus:";
+
+/// Returns the alias entries for the CPUs per task of a step's nodes.
+pub fn task_cpus_aliases(cpus: Runs<u16>) -> impl Iterator<Item = String> {
+    let runs = cpus.values.into_iter().zip(cpus.repeats);
+    runs.map(|(cpus, nodes)| format!("{TASK_CPUS_MARK}{cpus}*{nodes}"))
+}
+
+/// Reads the entries of [`task_cpus_aliases`].
+pub fn task_cpus_of(body: &CredentialBody) -> Runs<u16> {
+    let entries = body.job_alias_list.iter().flat_map(|list| list.split(','));
+    let runs = entries.filter_map(|entry| {
+        let (cpus, nodes) = entry.strip_prefix(TASK_CPUS_MARK)?.split_once('*')?;
+        cpus.parse::<u16>().ok().zip(nodes.parse::<u32>().ok())
+    });
+    let (values, repeats) = runs.unzip();
+    Runs { values, repeats }
 }
 
 /// The GRES has device files (`gres.h`).

@@ -12,13 +12,18 @@ from pathlib import Path
 
 from differential import store
 from differential.answer import Answer, Process
-from differential.cases import draw_cases
+from differential.cases import case_named, draw_cases
 from differential.model import REFERENCE, Case, Cluster, Node, Side
 from differential.sandbox.hardware import cpu_ids
 from differential.sandbox.root import USERS
 from differential.session import Session
 
 SLURM = Side(REFERENCE)
+# Cases of other seeds for rules that the default seed does not reach.
+RARE_CASES = (
+    *("4501/18/9", "4501/41/14", "4501/44/18", "4501/59/4", "4501/60/18", "4501/81/2"),
+    *("4501/83/13", "4501/110/15", "4502/27/23"),
+)
 
 
 def _process(process: Process, nodes: dict[str, Node]) -> dict[str, object]:
@@ -77,6 +82,7 @@ def main() -> None:
     parser.add_argument("--stored", action="store_true", help="leave out jobs that have not run")
     options = parser.parse_args()
     cases = [case for seed in options.seed for case in draw_cases(seed, options.jobs)]
+    cases += map(case_named, RARE_CASES)
     cases = [case for case in cases if not options.stored or store.has_answer(SLURM, case)]
     if not cases:
         parser.error("no job is selected")

@@ -158,6 +158,9 @@ fn waits_for_larger_partition(cluster: &Cluster, spec: &JobSpec) -> bool {
         });
         is_outside_limits
             || spec.size.nodes_min as usize > partition.conf.nodes.len()
+            || u64::from(spec.size.cpus_min)
+                > u64::from(partition.conf.cpus_per_node_max.or(u32::MAX))
+                    * partition.conf.nodes.len() as u64
             || !sums.any(|cpus| cpus >= spec.size.cpus_min)
     })
 }

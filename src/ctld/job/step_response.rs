@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use flurm_base::Span;
-use flurm_model::{Allocation, Job, NodeAllocation, Step};
-use flurm_wire::launch_fields::{ATTEMPT_MARK, mixed_aliases};
+use flurm_model::{Allocation, Job, NodeAllocation, Step, step_flags};
+use flurm_wire::launch_fields::{ATTEMPT_MARK, mixed_aliases, task_cpus_aliases};
 use flurm_wire::records::{
     Credential, CredentialBody, Identity, Runs, SbcastBody, StepCreated, StepLayout, SwitchJobInfo,
 };
@@ -52,6 +52,9 @@ impl ViewContext<'_> {
         let known = step.parts.iter().filter_map(|part| self.cluster.node(&part.node));
         let mut aliases: Vec<String> = known.filter_map(crate::node::addresses::alias).collect();
         let is_mixed = crate::slurmd::is_among(self.cluster, step.parts.iter().map(|it| &it.node));
+        if step.spec.has(step_flags::IMPLIED_CPUS) && !is_mixed {
+            aliases.extend(task_cpus_aliases(self.implied_cpus(job, step)));
+        }
         aliases.push(match is_mixed {
             true => mixed_aliases(job.attempt.0),
             false => format!("{ATTEMPT_MARK}{:x}", job.attempt.0),
@@ -65,6 +68,14 @@ impl ViewContext<'_> {
             job_alias_list: (release < Release::V24_11 || is_mixed).then(|| aliases.join(",")),
             ..self.credential(job, shares, nodes)
         }
+    }
+
+    /// The CPUs per task on each node of a step: those of its GPUs, or else the job's.
+    fn implied_cpus(&self, job: &Job, step: &Step) -> Runs<u16> {
+        let details = self.cluster.step_details(job.id, step.number);
+        let of_gpus = |nth: usize| details?.cpus_per_task.get(nth).copied();
+        let of_job = job.spec.size.cpus_per_task.unwrap_or(1);
+        Runs::of((0..step.parts.len()).map(|nth| of_gpus(nth).unwrap_or(of_job)))
     }
 
     /// Builds the unsigned sbcast credential for the nodes of a job or step. It expires at the time

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use flurm_base::Time;
 use flurm_base::hostlist::Hostlist;
+use flurm_model::shape::layout::Distribution;
 use flurm_model::shape::request::{self, flags::NTASKS_SET};
 use flurm_model::{
     Annotation, ArrayRequest, Batch, Display, Errno, JobSpec, Limit, Mail, Memory,
@@ -30,9 +31,6 @@ pub(crate) const NICE_OFFSET: u32 = 0x8000_0000;
 const KILL_INV_DEP: u64 = 1 << 0;
 const NO_KILL_INV_DEP: u64 = 1 << 1;
 const EXTERNAL_JOB: u64 = 1 << 24;
-/// slurm.h, `SLURM_DIST_STATE_BASE` and `SLURM_DIST_ARBITRARY`.
-const DIST_BASE: u32 = 0xffff;
-const DIST_ARBITRARY: u32 = 3;
 /// ESLURM_JOB_SCRIPT_MISSING.
 const JOB_SCRIPT_MISSING: u32 = 2009;
 /// ESLURM_USER_ID_MISSING.
@@ -109,6 +107,7 @@ fn job(
     super::tres_bind::check(desc.tres_bind.as_deref(), submitter.client_release)?;
     let mut size = size(desc, &nodes_required)?;
     requests.bitflags |= nodelist_flag(desc, submitter, &nodes_required);
+    bound_nodes_by_tasks(desc, submitter, &mut size);
     request::resolve(&requests, &mut size)?;
     let spec = JobSpec {
         name: desc.name.as_deref().unwrap_or_default().to_owned(),
@@ -160,6 +159,17 @@ fn job(
     with_known_gres(spec, submitter.gres_types)
 }
 
+/// The clients of 22.05 leave it to the controller to derive node counts from the task count, and
+/// their srun starts no more tasks than it has asked for.
+fn bound_nodes_by_tasks(desc: &JobDesc, submitter: &Submitter<'_>, size: &mut Size) {
+    let is_older = submitter.client_release < flurm_wire::Release::V23_02.version();
+    let Some(tasks) = size.tasks.filter(|_| is_older) else { return };
+    if let Some(each) = size.tasks_per_node.filter(|each| *each > 0 && desc.min_nodes == NO_VAL) {
+        size.nodes_min = size.nodes_min.max(tasks.div_ceil(each.into()));
+    }
+    size.nodes_max = size.nodes_max.map(|max| max.min(tasks).max(size.nodes_min));
+}
+
 /// Checks the job's GRES against `GresTypes`.
 fn with_known_gres(spec: JobSpec, types: &[String]) -> Result<JobSpec, Refused> {
     let mut names = request::gres_requests(&spec).into_iter().map(|request| request.name);
@@ -194,7 +204,10 @@ fn task_hosts<'d>(
     submitter: &Submitter<'_>,
     distinct: &[NodeName],
 ) -> Result<Option<&'d str>, Refused> {
-    let list = desc.req_nodes.as_deref().filter(|_| desc.task_dist & DIST_BASE == DIST_ARBITRARY);
+    let list = desc
+        .req_nodes
+        .as_deref()
+        .filter(|_| Distribution::from_bits(desc.task_dist).is_arbitrary());
     let Some(hosts) = list.and_then(|list| Hostlist::parse(list).ok()) else { return Ok(None) };
     let other_nodes = number(desc.min_nodes).is_some_and(|nodes| nodes as usize != distinct.len());
     let errno = match number(desc.num_tasks) {

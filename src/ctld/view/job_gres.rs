@@ -6,7 +6,7 @@ use flurm_model::shape::request::gres_requests;
 use flurm_model::{
     GresDevice, GresHeld, GresPart, GresRequest, Job, NodeAllocation, is_shared_gres,
 };
-use flurm_wire::{Release, Text};
+use flurm_wire::Text;
 
 use crate::node::gres::{label, ranges};
 use crate::view::context::ViewContext;
@@ -29,7 +29,7 @@ impl ViewContext<'_> {
         let on_node = |share: &NodeAllocation| {
             let parts = self.configured_parts(share);
             let own = listed.iter().filter_map(|it| parts.iter().find(|part| is_same(part, it)));
-            joined(own.filter_map(|part| detail(share, part, &parts, self.release)))
+            joined(own.filter_map(|part| detail(share, part, &parts)))
         };
         shares.iter().map(on_node).collect()
     }
@@ -96,18 +96,12 @@ fn joined(items: impl Iterator<Item = String>) -> Option<Text> {
 }
 
 /// `gpu:2(IDX:0-1)`, `shard:1(0/4,1/4)` or `nic(CNT:2)`, for one of a node's `parts`.
-fn detail(
-    share: &NodeAllocation,
-    part: &GresPart,
-    parts: &[GresPart],
-    reader: Release,
-) -> Option<String> {
+fn detail(share: &NodeAllocation, part: &GresPart, parts: &[GresPart]) -> Option<String> {
     let (label, count) = (label(&part.name, part.kind.as_deref()), count(share, part));
     if part.devices.is_empty() {
         return (count > 0).then(|| format!("{label}(CNT:{count})"));
     }
-    // Before 23.11 a job's shards are listed by the index of their GPU.
-    if !is_shared_gres(&part.name) || reader < Release::V23_11 {
+    if !is_shared_gres(&part.name) {
         let devices = held(share, part).flat_map(|held| held.devices.iter().copied());
         return Some(format!("{label}:{count}(IDX:{})", ranges(devices)));
     }

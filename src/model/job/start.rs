@@ -270,6 +270,9 @@ impl Cluster {
         let size = &spec.size;
         let per_core = u32::from(CoreMap::of(&node.conf).cpus_per_core);
         let counted = crate::cpus_with_memory(part.cpus, per_core, size.threads_used());
+        // With `CR_CPU`, a job can have fewer CPUs than the threads that it may use on a core.
+        let has_shapes = self.version() >= CLUSTER_VERSION_SHAPES;
+        let counted = if has_shapes { counted.min(part.cpus) } else { counted };
         let of = |memory: Memory| memory.on_node(counted, node.conf.usable_memory_mb());
         let wanted = size.memory.map_or(0, of);
         let blind = planted::is("model_grants_less_memory_than_asked");
@@ -557,7 +560,9 @@ fn check_placements(spec: &JobSpec, parts: &[Placement], version: u8) -> Result<
     let cpus: u64 = parts.iter().map(|part| u64::from(part.cpus)).sum();
     let enough_nodes =
         count >= spec.size.nodes_min.max(1) || planted::is("model_starts_part_of_a_gang");
-    let few_nodes = spec.size.nodes_max.is_none_or(|most| count <= most);
+    let spreads = spec.requests.bitflags & request::flags::SPREAD_JOB != 0;
+    let few_nodes = spec.size.nodes_max.is_none_or(|most| count <= most)
+        || (spreads && version >= CLUSTER_VERSION_SHAPES);
     let enough_cpus = spec.size.overcommit
         || cpus >= cpus_least
         || planted::is("model_grants_fewer_cpus_than_asked");

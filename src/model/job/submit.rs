@@ -410,7 +410,8 @@ impl Cluster {
         let (nodes, cpus) = members.fold((0u32, 0u32), |(nodes, cpus), node| {
             (nodes + 1, cpus.saturating_add(node.conf.cpus))
         });
-        let size = &spec.size;
+        let per_node = self.partition(name)?.conf.cpus_per_node_max.or(u32::MAX);
+        let (size, cpus) = (&spec.size, cpus.min(per_node.saturating_mul(nodes)));
         if size.cpus_min > cpus {
             let text = format!("partition {name} has {cpus} CPUs");
             return Some(Refusal::new(Errno::TooManyRequestedCpus, text));

@@ -3,6 +3,7 @@
 use flurm_base::BitSet;
 use flurm_conf::Conf;
 use flurm_model::shape::task::{BindError, BindRequest, Binding, NodeCpus, bind};
+use flurm_wire::launch_fields::task_cpus_of;
 use flurm_wire::records::{CredentialBody, LaunchTasks, Runs};
 use flurm_wire::{INTERACTIVE_STEP, NO_VAL16};
 
@@ -109,11 +110,12 @@ pub(super) fn of_step(
     // With `--cpus-per-gpu`, the controller decides the CPUs per task of each node.
     let of_nodes =
         Runs { values: launch.cpt_compact_array.clone(), repeats: launch.cpt_compact_reps.clone() };
+    let decided = of_nodes.at(in_step).or_else(|| task_cpus_of(body).at(in_step));
     let request = BindRequest {
         kind: asked.kind,
         list: asked.list,
         tasks: u32::try_from(tasks).unwrap_or(u32::MAX),
-        cpus_per_task: of_nodes.at(in_step).unwrap_or(launch.cpus_per_task).max(1).into(),
+        cpus_per_task: decided.unwrap_or(launch.cpus_per_task).max(1).into(),
         tasks_per_core: given(launch.ntasks_per_core),
         tasks_per_socket: given(launch.ntasks_per_socket),
         threads_per_core: given(launch.threads_per_core),

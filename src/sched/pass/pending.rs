@@ -201,7 +201,15 @@ impl<'a> Pass<'a> {
             let text = String::from("required nodes are DOWN, drained or not responding");
             self.explain(job, Reason::Resources, text);
         } else if u64::from(job.spec.size.cpus_min)
-            > partition.nodes.iter().map(|at| u64::from(self.nodes[*at].cpus)).sum()
+            > partition
+                .nodes
+                .iter()
+                .map(|at| {
+                    u64::from(
+                        self.nodes[*at].cpus.min(partition.conf.cpus_per_node_max.or(u32::MAX)),
+                    )
+                })
+                .sum()
         {
             self.explain(
                 job,

@@ -53,10 +53,11 @@ impl<'a> Pass<'a> {
         }
         let mut demands = self.snapshot.demands(&job.spec, &conf, Some(job.submit));
         // A job with a range of nodes aims at no more than its limits allow.
-        for demand in demands.iter_mut().filter(|demand| demand.nodes_wanted > demand.nodes_min) {
+        for demand in demands.iter_mut().filter(|it| it.spreads || it.nodes_wanted > it.nodes_min) {
             let most =
                 self.ledger.as_ref().and_then(|ledger| ledger.nodes_max(&job.spec, &conf.name));
             let most = most.and_then(|most| u32::try_from(most).ok()).unwrap_or(u32::MAX);
+            demand.spread_limit = demand.spread_limit.min(most);
             demand.nodes_wanted = demand.nodes_wanted.min(most).max(demand.nodes_min);
         }
         match self.is_closed {

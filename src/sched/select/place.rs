@@ -76,6 +76,7 @@ fn place_in_rows(
         strategies.iter().find(|(applies, _)| *applies).map_or(Strategy::BestFit, |one| one.1);
     let mut counts =
         NodeCounts::new(demand.nodes_min, demand.nodes_wanted, demand.nodes_max, strategy);
+    counts.limit = if demand.near { 0 } else { demand.spread_limit };
     counts.required = demand.required.len();
     let filters = demand.filters_nodes();
     let suitable = candidates.iter().filter(|at| !filters || demand.suits(&nodes[**at]));

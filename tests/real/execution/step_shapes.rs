@@ -15,6 +15,10 @@ const HOLD: &str = "srun -n1 --exact sh -c 'touch up.$SLURM_JOB_ID; sleep 600' >
 /// Runs each script in an allocation with its options, and compares the words that it prints.
 /// Both nodes have eight cores of two threads, and four GPUs.
 fn check(cases: &[(&str, String, &str)]) {
+    check_with(Release::V26_05, cases);
+}
+
+fn check_with(release: Release, cases: &[(&str, String, &str)]) {
     let node =
         "Sockets=2 CoresPerSocket=4 ThreadsPerCore=2 Gres=gpu:tesla:2,gpu:kepler:2,craynet:3";
     let shape = Shape::small()
@@ -31,7 +35,7 @@ fn check(cases: &[(&str, String, &str)]) {
             cluster.wait_idle();
         }
     };
-    with_releases(&releases(&[Release::V26_05]), Cluster::prepared(&shape, prepare), test);
+    with_releases(&releases(&[release]), Cluster::prepared(&shape, prepare), test);
 }
 
 #[test]
@@ -92,4 +96,32 @@ fn components_of_a_step_share_one_range_of_ranks() {
 fn an_external_launcher_runs_beside_other_steps() {
     let script = format!("{HOLD}; srun --external-launcher {NODE} | sort");
     check(&[("-N2 -n2", script, "n1 n2")]);
+}
+
+#[test]
+fn steps_of_22_05_get_the_cpus_and_gpus_of_26_05() {
+    if flurm_tests::conf::against_slurm() {
+        return flurm_tests::skip("Slurm 26.05 does not serve clients of 22.05");
+    }
+    check_with(
+        Release::V22_05,
+        &[
+            ("-N1 -n4 -c2", format!("srun -n1 {CPUS}; srun -n2 --exact {CPUS}"), "2 4 4"),
+            ("-N1 -n1 --exclusive --gres=gpu:1 --cpus-per-gpu=4", format!("srun {CPUS}"), "4"),
+            ("-N1 --gpus-per-node=1", format!("srun --gres=none {GPUS}"), "none"),
+            ("-N1 -n2 --gpus-per-task=tesla:1", format!("srun {GPUS} | sort"), "0 1"),
+        ],
+    );
+}
+
+#[test]
+fn steps_of_22_05_keep_the_cpus_that_scripts_rely_on() {
+    check_with(
+        Release::V22_05,
+        &[
+            ("-N1 -n4 -c2", format!("srun -n1 --job-name=orted {CPUS}"), "8"),
+            ("-N1 -n1 -c4", format!("srun -n4 {CPUS}"), "4 4 4 4"),
+            ("-N1 -n1 -c4", format!("srun -n1 --exact {CPUS}"), "2"),
+        ],
+    );
 }

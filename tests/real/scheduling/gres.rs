@@ -344,10 +344,7 @@ fn jobs_share_devices_by_shards() {
     each_release_on(with_sockets(",shard:8", ",shard"), |cluster, client| {
         let show = "env | grep -E '^(CUDA_VISIBLE|SLURM_.*GPUS|SLURM_SHARDS)' | sort; sleep 300";
         let on = |options: &[&str]| client.sbatch(&[&["-w", "n1"], options].concat(), show);
-        let of_first_gpu = |count: u32| match client.of_release() {
-            flurm_tests::Release::V22_05 => format!("shard:{count}(IDX:0)"),
-            _ => format!("shard:{count}({count}/2,0/2,0/2,0/2)"),
-        };
+        let of_first_gpu = |count: u32| format!("shard:{count}({count}/2,0/2,0/2,0/2)");
         let first = on(&["--gres=shard:2"]);
         assert_eq!(allocation(client, first).1, of_first_gpu(2));
         let variables = printed(cluster, first);

@@ -1,5 +1,6 @@
 //! From srun's step request to the command that creates the step.
 
+mod older_srun;
 mod v19;
 
 use flurm_base::Time;
@@ -48,14 +49,37 @@ pub(super) fn create(
         v19::resolve(msg, job, &mut spec)?;
         Command::CreateStep { at, job: job.id, key, spec }
     } else {
-        let mut options = Box::new(options(msg, job, release));
-        // Before 23.11, srun itself turns `--cpus-per-gpu` into the step's CPU count.
-        let shown_only = spec.asked.cpus_each.take_if(|_| release < Release::V23_11.version());
-        cluster.resolve_step(job, &mut spec, &mut options)?;
-        spec.asked.cpus_each = shown_only.or(spec.asked.cpus_each.take());
-        Command::PlaceStep { at, job: job.id, key, spec, options }
+        let (spec, options) = resolve(cluster, job, *spec, options(msg, job, release))?;
+        Command::PlaceStep { at, job: job.id, key, spec: spec.into(), options: options.into() }
     };
     Ok(Decision::Propose(Box::new(command), ReplyKind::StepCreated { release }))
+}
+
+fn resolve(
+    cluster: &Cluster,
+    job: &Job,
+    mut spec: StepSpec,
+    options: StepOptions,
+) -> Result<(StepSpec, StepOptions), Refused> {
+    let resolved = |mut spec: StepSpec| {
+        let mut options = options.clone();
+        cluster.resolve_step(job, &mut spec, &mut options).map(|()| (spec, options))
+    };
+    older_srun::apply_gres_none(&mut spec);
+    if spec.client_release >= Release::V23_11.version() {
+        return Ok(resolved(spec)?);
+    }
+    if let Some(Ok((spec, options))) =
+        older_srun::with_implied_cpus(cluster, job, &spec).map(resolved)
+        && cluster.step_could_run(job, &spec, &options)
+    {
+        return Ok((spec, options));
+    }
+    // This srun has already turned `--cpus-per-gpu` into the step's CPU count.
+    let shown_only = spec.asked.cpus_each.take();
+    let (mut spec, options) = resolved(spec)?;
+    spec.asked.cpus_each = shown_only;
+    Ok((spec, options))
 }
 
 fn refuse_unsupported(msg: &StepCreate) -> Result<(), Refused> {

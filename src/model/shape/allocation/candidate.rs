@@ -91,6 +91,8 @@ pub struct NodeCounts {
     pub wanted: u32,
     /// The maximum.
     pub max: u32,
+    /// The limit of the site, up to which [`Strategy::Spread`] can exceed `max`.
+    pub limit: u32,
     /// The number of nodes that `--nodelist` requires.
     pub required: usize,
     /// The order of preference.
@@ -100,6 +102,6 @@ pub struct NodeCounts {
 impl NodeCounts {
     /// Between `min` and `max` nodes, none of them required.
     pub const fn new(min: u32, wanted: u32, max: u32, strategy: Strategy) -> Self {
-        Self { min, wanted, max, required: 0, strategy }
+        Self { min, wanted, max, limit: max, required: 0, strategy }
     }
 }

@@ -34,7 +34,9 @@ pub(super) fn pick(
             taken[socket] = free[socket];
         }
     }
-    (missing == 0 || needs.overcommit).then_some(taken)
+    // In blocks, Slurm settles for the open cores, whose other threads then take the tasks.
+    let may_lack = needs.overcommit || (needs.fills_sockets && !needs.rules.is_legacy);
+    (missing == 0 || may_lack).then_some(taken)
 }
 
 /// The smallest socket that holds all cores, or else the largest sockets first.

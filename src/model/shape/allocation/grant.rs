@@ -142,9 +142,12 @@ fn memory(needs: &Needs, node: &Candidate, cpus: u64, units: impl Fn(&GresReques
             let used = cpus.div_ceil(node.threads()) * needs.threads_used(node.threads());
             mb.saturating_mul(used.min(cpus))
         }
-        MemoryNeed::PerDevice => needs.gres.iter().fold(0u64, |sum, request| {
-            sum.saturating_add(units(request).saturating_mul(request.memory_each_mb))
-        }),
+        MemoryNeed::PerDevice => {
+            let each = needs.gres.iter().map(|one| units(one).saturating_mul(one.memory_each_mb));
+            // The devices that an exclusive job did not ask for get the memory that is left.
+            let most = if needs.whole_node { node.memory_mb } else { u64::MAX };
+            each.fold(0, u64::saturating_add).min(most)
+        }
     }
 }
 

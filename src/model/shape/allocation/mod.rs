@@ -22,6 +22,7 @@ mod offer;
 mod picker;
 mod search;
 mod selection;
+mod spread;
 mod strategy;
 mod supply;
 mod tasks;

@@ -2,14 +2,9 @@
 
 use std::borrow::Cow;
 
+use crate::shape::layout::Distribution;
 use crate::shape::request::{self, flags};
 use crate::{Cluster, GresRequest, JobSpec, MEMORY_SET, Memory, PartitionConf, Select, SelectUnit};
-
-/// The node and socket levels of a distribution (slurm.h, `SLURM_DIST_*`).
-const DIST_NODES: u32 = 0xf00f;
-const DIST_PLANE: u32 = 4;
-const DIST_SOCKETS: u32 = 0x00f0;
-const DIST_SOCKETS_BLOCK: u32 = 0x0020;
 
 /// Job flag that Slurm does not use, and that is never stored: a memory limit has raised the CPUs per node.
 const CPUS_RAISED: u64 = 1 << 56;
@@ -124,7 +119,7 @@ pub(crate) fn cpus_least(spec: &JobSpec) -> u64 {
     let size = &spec.size;
     let (cpus, each) = (u64::from(size.cpus_min), u64::from(size.cpus_per_task_or_default()));
     // `MaxMemPerCPU` can raise a task's CPUs above those of a node, whose only task then gets fewer.
-    let sure = size.cpus_per_node_min.map_or(each, |cpus| each.min(cpus.into()));
+    let sure = each.min(size.cpus_per_node_min.unwrap_or(1).into());
     match (size.overcommit, size.tasks_per_node, size.tasks) {
         (true, ..) => 0,
         (false, Some(tasks), _) => cpus.min(u64::from(tasks) * u64::from(size.nodes_min) * sure),
@@ -148,12 +143,9 @@ impl Needs {
     pub fn of(spec: &JobSpec, select: Select, rules: Rules, whole_node: bool) -> Self {
         let (size, requests) = (&spec.size, &*spec.requests);
         let gres = request::gres_requests(spec);
-        let distribution = requests.task_dist.unwrap_or(0);
-        let is_plane = distribution & DIST_NODES == DIST_PLANE;
-        let in_blocks = match distribution & DIST_SOCKETS {
-            0 => is_plane || rules.in_blocks,
-            level => level == DIST_SOCKETS_BLOCK,
-        };
+        let distribution = Distribution::from_bits(requests.task_dist.unwrap_or(0));
+        let is_plane = distribution.is_plane();
+        let in_blocks = distribution.fills_sockets_or(rules.in_blocks);
         let mut needs = Self {
             cpus: size.cpus_min.max(1).into(),
             memory: memory_need(spec, &gres),
@@ -211,6 +203,8 @@ impl Needs {
         self.has_task_count = self.tasks * self.cpus_per_task >= self.cpus;
         self.tasks_per_node =
             self.tasks_per_node.min(if size.tasks == Some(1) { 1 } else { u64::MAX });
+        self.cpus_least =
+            self.cpus_least.max(if size.overcommit { 0 } else { size.cpus_min.into() });
         self.is_raised = true;
         for request in self.gres.iter_mut().filter(|request| request.per_task > 0) {
             request.per_job = request.per_task.saturating_mul(tasks);

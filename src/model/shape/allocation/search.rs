@@ -68,21 +68,32 @@ fn first_fit(
     candidates: impl Iterator<Item = Candidate>,
     rooms: Rooms<'_>,
 ) -> Option<Offer> {
-    let fit = |offer: Offer, is_local: bool| {
+    // Returns the offer if it completes the job, and the units that then count towards its totals.
+    let fit = |offer: Offer, is_local: bool, counted: &[u64]| {
         let mut offers = [offer];
         let mut selection = Selection::new(needs, counts, &mut offers, is_local);
+        selection.gres_taken[..counted.len()].copy_from_slice(counted);
         let cpus = selection.evaluate(0);
         selection.take(0, cpus);
-        selection.finish().and(offers.into_iter().next())
+        let units = selection.gres_taken.clone();
+        (selection.finish().and(offers.into_iter().next()), units)
     };
-    let mut remote = None;
+    let (mut remote, mut passed) = (None, vec![0u64; needs.gres.len()]);
     for node in candidates.filter(|node| node.required || counts.required == 0) {
-        let Some(offer) = Offer::of(needs, node, rooms) else { continue };
-        if let Some(offer) = fit(offer, true) {
-            return Some(offer);
+        let offer = || Offer::of(needs, node, rooms);
+        let Some((local, units)) = offer().map(|offer| fit(offer, true, &[])) else { continue };
+        if local.is_some() {
+            // Slurm still counts the devices of the nodes that it has passed over, and so looks for
+            // cores beside fewer devices.
+            let is_affected = passed.iter().any(|units| *units > 0)
+                && needs.gres.iter().all(|one| one.per_task == 0 && needs.cpus_each(one) == 0)
+                && !(needs.enforce_binding || needs.rules.is_legacy);
+            let again = is_affected.then(offer).flatten();
+            return again.and_then(|offer| fit(offer, true, &passed).0).or(local);
         }
+        passed.iter_mut().zip(units).for_each(|(sum, units)| *sum = sum.saturating_add(units));
         if remote.is_none() && !needs.gres.is_empty() {
-            remote = Offer::of(needs, node, rooms).and_then(|offer| fit(offer, false));
+            remote = offer().and_then(|offer| fit(offer, false, &[]).0);
         }
     }
     remote

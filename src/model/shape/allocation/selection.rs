@@ -21,7 +21,8 @@ pub(super) struct Selection<'s> {
     cpu_budget: u64,
     /// Tasks for which the remaining nodes get devices.
     task_budget: u64,
-    gres_taken: Vec<u64>,
+    /// Units of each GRES request that count towards its total.
+    pub(super) gres_taken: Vec<u64>,
 }
 
 impl<'s> Selection<'s> {
@@ -72,6 +73,15 @@ impl<'s> Selection<'s> {
     /// Further nodes that the job may have.
     pub(super) fn nodes_allowed(&self) -> usize {
         self.nodes_until(self.counts.max)
+    }
+
+    /// The most nodes that a spread job can use, whatever its own maximum.
+    pub(super) fn nodes_limit(&self) -> usize {
+        let needs = self.needs;
+        let totals = needs.gres.iter().map(|request| or_unlimited(request.per_job));
+        let most = totals.fold(needs.cpus / needs.cpus_per_task, u64::min);
+        let most = if needs.rules.is_legacy { 0 } else { most.min(self.counts.limit.into()) };
+        most.max(self.counts.max.into()) as usize
     }
 
     /// Further nodes that a run needs to count as sufficient.

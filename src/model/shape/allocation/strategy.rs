@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::needs::or_unlimited;
 use super::selection::Selection;
-use super::{Strategy, best_fit};
+use super::{Strategy, best_fit, spread};
 
 /// Selects among the offers at `open`. Returns those taken, if they suffice.
 pub(super) fn run(
@@ -13,7 +13,7 @@ pub(super) fn run(
     open: &[usize],
 ) -> Option<Vec<usize>> {
     match strategy {
-        Strategy::Spread => spread(&mut selection, open)?,
+        Strategy::Spread => spread::take(&mut selection, open)?,
         Strategy::BestFit | Strategy::Contiguous => {
             take_required(&mut selection, open)?;
             best_fit::take_runs(&mut selection, open, strategy == Strategy::Contiguous);
@@ -78,32 +78,4 @@ fn take_least_loaded(selection: &mut Selection<'_>, order: &[usize]) {
         }
         open.remove(&(rank, at));
     }
-}
-
-/// Takes as many nodes as the job may have, and deals its tasks out to them in turn.
-fn spread(selection: &mut Selection<'_>, open: &[usize]) -> Option<()> {
-    let needs = selection.needs;
-    let evaluated = open.iter().map(|at| (*at, selection.evaluate(*at)));
-    let mut nodes: Vec<(usize, u64)> = evaluated.collect();
-    let offers = &*selection.offers;
-    nodes.retain(|(at, cpus)| *cpus > 0 || offers[*at].node.required);
-    nodes.sort_by_key(|(at, _)| (!offers[*at].node.required, offers[*at].rank()));
-    let (wanted, mut cpus) = (selection.nodes_wanted(), 0);
-    let is_needed = |(nth, (at, more)): &(usize, &(usize, u64))| {
-        cpus += more;
-        *nth < wanted || cpus - more < needs.cpus || needs.has_totals() || offers[*at].node.required
-    };
-    let count = nodes.iter().enumerate().take_while(is_needed).count();
-    nodes.truncate(count.min(selection.nodes_allowed()));
-    nodes.sort_unstable();
-    let room: Vec<u64> = nodes.iter().map(|(_, cpus)| cpus.div_ceil(needs.cpus_per_task)).collect();
-    let tasks = super::tasks::in_turn(&room, needs.cpus.div_ceil(needs.cpus_per_task));
-    for ((at, offered), tasks) in nodes.into_iter().zip(tasks) {
-        let cpus = needs.cpus_per_node.max(tasks * needs.cpus_per_task);
-        let is_taken = offered > 0 && selection.take(at, cpus);
-        if !is_taken && selection.offers[at].node.required {
-            return None;
-        }
-    }
-    Some(())
 }

@@ -63,6 +63,19 @@ impl Distribution {
         self.0 & SOCKETS == 0x20
     }
 
+    /// Whether tasks are dealt out in planes.
+    pub const fn is_plane(self) -> bool {
+        self.0 & NODES == PLANE
+    }
+
+    /// Like [`Self::fills_sockets`], with the cluster's default where no method is named.
+    pub const fn fills_sockets_or(self, by_default: bool) -> bool {
+        match self.0 & SOCKETS & !NODES {
+            0 => self.is_plane() || by_default,
+            _ => self.fills_sockets(),
+        }
+    }
+
     /// Whether the method for sockets is `fcyclic`.
     pub const fn alternates_sockets(self) -> bool {
         self.0 & SOCKETS == 0x30

@@ -70,7 +70,9 @@ pub(super) fn parse(requests: &Requests, size: &Size) -> Result<Vec<GresRequest>
     if let Some(each) = size.tasks_per_tres.filter(|each| *each > 0).map(u32::from) {
         if !list.iter().any(asks_for_gpus) {
             let tasks = size.tasks.unwrap_or_else(|| size.nodes_min.saturating_mul(each));
-            entry(&mut list, GPU.to_owned(), None).per_job = tasks.div_ceil(each).into();
+            if tasks >= each {
+                entry(&mut list, GPU.to_owned(), None).per_job = (tasks / each).into();
+            }
         }
         list.iter_mut().for_each(|request| request.tasks_each = each);
     }

@@ -17,6 +17,8 @@ pub(super) fn reconcile(requests: &Requests, size: &mut Size) -> Result<(), Refu
     if let Some(each) = size.tasks_per_tres {
         let named = parse(requests, &Size { tasks_per_tres: None, ..size.clone() });
         match gpus(&named.map_err(malformed)?, size) {
+            // Too few tasks for one GPU get none.
+            0 if size.tasks < Some(each.into()) => {}
             0 => _ = quotient(size.tasks.unwrap_or(0).into(), each.into(), "tasks per GPU")?,
             gpus => size.tasks = Some(narrow32(gpus.saturating_mul(each.into()))),
         }

@@ -50,6 +50,17 @@ impl Cluster {
         size_by_gpus(spec, options.tasks_per_gpu.filter(|tasks| *tasks > 0).map(u32::from))?;
         merge_untyped(&mut spec.gres)
     }
+
+    /// Whether a resolved step could start if its job had no other steps.
+    pub fn step_could_run(&self, job: &Job, spec: &StepSpec, options: &StepOptions) -> bool {
+        super::place(&JobResources::idle(self, job), spec, options).is_ok()
+    }
+
+    /// The number of tasks with the job's `--cpus-per-task` that its allocation holds.
+    pub fn tasks_fitting(&self, job: &Job) -> u32 {
+        let (all, each) = (JobResources::idle(self, job), job.spec.size.cpus_per_task_or_default());
+        sum(all.nodes.iter().map(|node| all.task_cpus(node) / each))
+    }
 }
 
 fn entries(list: &Option<String>) -> impl Iterator<Item = &str> {

@@ -4,13 +4,7 @@
 use flurm_base::BitSet;
 
 use super::{BindRequest, NodeCpus, Topology, bind};
-
-/// Node and socket fields of a distribution (slurm.h, `SLURM_DIST_NODESOCKMASK`).
-const DIST_PARTS: u32 = 0xf0ff;
-const DIST_SOCKETS: u32 = 0x00f0;
-const DIST_SOCKETS_BLOCK: u32 = 0x0020;
-const DIST_SOCKETS_FULL: u32 = 0x0030;
-const DIST_PLANE: u32 = 4;
+use crate::shape::layout::Distribution;
 
 /// Layout constraints; 0 means unlimited.
 #[derive(Clone, Copy, Debug)]
@@ -51,12 +45,9 @@ pub(super) fn lay_out(
         tasks_per_socket: request.tasks_per_socket,
         threads_per_core,
     };
-    let full = request.distribution & DIST_SOCKETS == DIST_SOCKETS_FULL;
-    let blocks = match request.distribution & DIST_SOCKETS {
-        _ if request.distribution & DIST_PARTS == DIST_PLANE => true,
-        0 => request.usual.1,
-        sockets => sockets == DIST_SOCKETS_BLOCK,
-    };
+    let distribution = Distribution::from_bits(request.distribution);
+    let full = distribution.alternates_sockets();
+    let blocks = distribution.fills_sockets_or(request.usual.1);
     let mut table = Table::new(topology, layout, granted);
     let done = if blocks { table.in_blocks() } else { table.cyclic(full) };
     done.then(|| table.masks.iter().map(|mask| widened(topology, &layout, mask, granted)).collect())

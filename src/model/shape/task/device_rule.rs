@@ -64,7 +64,7 @@ impl DeviceBind {
         let rule = match rule.split_once(':') {
             _ if rule.starts_with("none") => DeviceRule::All,
             Some((_, value)) if value.starts_with('-') => return None,
-            Some(("per_task", count)) => DeviceRule::PerTask(leading_number(count, 10)),
+            Some(("per_task", count)) => DeviceRule::PerTask(per_task_count(count)),
             _ if is_shared => return None,
             _ if rule.starts_with("closest") => DeviceRule::Closest,
             Some(("single", count)) => DeviceRule::Single(leading_number(count, 10)),
@@ -74,6 +74,12 @@ impl DeviceBind {
         };
         Some(Self { rule, verbose: rest.is_some() })
     }
+}
+
+/// Before 23.11, srun repeats `--gpus-per-task` here with its types, as in `a100:1,v100:1`.
+fn per_task_count(list: &str) -> u64 {
+    let counts = list.split(',').map(|item| item.rsplit_once(':').map_or(item, |(_, count)| count));
+    counts.map(|count| leading_number(count, 10)).fold(0, u64::saturating_add)
 }
 
 fn leading_number(text: &str, radix: u32) -> u64 {

@@ -43,6 +43,8 @@ pub(crate) struct Demand {
     pub(crate) nodes_min: u32,
     /// Maximum node count.
     pub(crate) nodes_max: u32,
+    /// The node count that the site allows a spread job, which can exceed its own maximum.
+    pub(crate) spread_limit: u32,
     /// Preferred node count if immediately available: the top of a requested range, as in Slurm.
     pub(crate) nodes_wanted: u32,
     /// Required nodes (`--nodelist`).
@@ -150,6 +152,7 @@ impl Demand {
         if flurm_base::planted::is("model_ignores_constraints") {
             constraint = Constraint::default();
         }
+        let spreads = spec.requests.bitflags & SPREAD_JOB != 0;
         let user_only = spec.keeps_others_off() || conf.exclusive_user;
         if conf.rows(spec) > 1 && select.unit == SelectUnit::Cpu {
             // Oversubscription counts jobs per core.
@@ -167,6 +170,7 @@ impl Demand {
             units: units.max(nodes_min),
             nodes_min,
             nodes_max,
+            spread_limit: if spreads { conf.nodes_max.or(u32::MAX) } else { 0 },
             nodes_wanted: nodes_wanted(spec, nodes_min, nodes_max),
             required: named_if(spec, !spec.chooses_among_nodes()),
             candidates: named_if(spec, spec.chooses_among_nodes()),
@@ -179,7 +183,7 @@ impl Demand {
             rows: conf.rows(spec),
             user_only,
             user: user_only.then(|| spec.tenant()),
-            spreads: spec.requests.bitflags & SPREAD_JOB != 0,
+            spreads,
             near: false,
             switches_max: None,
             blocks_max: None,

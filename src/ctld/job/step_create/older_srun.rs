@@ -1,0 +1,76 @@
+//! Completes the step request of an srun before 23.11 to the one that 26.05 would send.
+//!
+//! Such an srun does not inherit the job's `--cpus-per-task`, and its `--cpus-per-gpu` neither
+//! implies `--exact` nor reaches the nodes. Its request stays as it is where scripts depend on that.
+
+use flurm_model::shape::request::flags::CPUS_SET;
+use flurm_model::shape::task::requested_tasks;
+use flurm_model::{Cluster, Job, StepSpec, step_flags};
+
+/// The daemons that mpirun starts. They need all CPUs of their nodes, and this srun has no
+/// `--external-launcher` to say so.
+const LAUNCHERS: [&str; 5] =
+    ["orted", "prted", "hydra_pmi_proxy", "hydra_bstrap_proxy", "pmi_proxy"];
+
+/// Lets `--gres=none` override the `--gpus-per-node` that srun has put before it.
+pub(super) fn apply_gres_none(spec: &mut StepSpec) {
+    let last = spec.asked.per_node.as_deref().and_then(|list| list.rsplit(',').next());
+    if last.is_some_and(|entry| entry.eq_ignore_ascii_case("none")) {
+        spec.asked.per_node = Some("none".to_owned());
+    }
+}
+
+/// The request with the CPUs per task or per GPU that the step would have in 26.05, if they differ.
+pub(super) fn with_implied_cpus(cluster: &Cluster, job: &Job, spec: &StepSpec) -> Option<StepSpec> {
+    let nodes = job.allocation.as_ref()?.shares.iter().map(|share| &share.node);
+    if spec.has(step_flags::INTERACTIVE)
+        || LAUNCHERS.contains(&spec.name.as_str())
+        || crate::slurmd::is_among(cluster, nodes)
+    {
+        return None;
+    }
+    let per_task = spec.asked.per_task.iter().flat_map(|list| list.split(','));
+    let (own, gres): (Vec<&str>, Vec<&str>) = per_task.partition(|it| it.starts_with("cpu:"));
+    let mut implied = spec.clone();
+    implied.flags |= step_flags::IMPLIED_CPUS;
+    if own.is_empty() && spec.asked.cpus_each.is_some() {
+        implied.flags &= !step_flags::WHOLE;
+        // `--ntasks-per-core` can need more cores than the CPUs of the GPUs amount to.
+        return job.spec.size.tasks_per_core.is_none().then_some(implied);
+    }
+    let each = job.spec.size.cpus_per_task?;
+    let applies = match spec.submit_line.is_some() && spec.submit_line == job.spec.submit_line {
+        // The srun that allocated the job does not learn that a memory limit has raised its count.
+        true => !own.is_empty(),
+        false => own.is_empty() && inherits(cluster, job, spec),
+    };
+    if !spec.has(step_flags::OVERCOMMIT) {
+        implied.flags &= !step_flags::WHOLE;
+        implied.cpus = spec.tasks.saturating_mul(each.into());
+    }
+    let cpus = format!("cpu:{each}");
+    implied.asked.per_task = Some([&[cpus.as_str()], &gres[..]].concat().join(","));
+    implied.asked.cpus_each = None;
+    applies.then_some(implied)
+}
+
+/// Whether a step without `--cpus-per-task` takes the job's.
+fn inherits(cluster: &Cluster, job: &Job, spec: &StepSpec) -> bool {
+    let size = &job.spec.size;
+    let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
+    let fitting = cluster.tasks_fitting(job);
+    // A job of one task whose steps ask for `--exact` divides that task's CPUs among them.
+    let divides_task = !spec.has(step_flags::WHOLE) && fitting <= 1;
+    // Without a count, this srun starts a task per node, where 26.05 starts as many as fit.
+    let leaves_cpus = requested_tasks(&job.spec).is_none()
+        && size.tasks_per_node.is_none()
+        && spec.tasks as usize == shares.len()
+        && spec.tasks < fitting;
+    let is_requested = job.spec.requests.bitflags & CPUS_SET != 0;
+    // This srun drops a `--ntasks-per-node` that contradicts the job's task count.
+    let names_per_node =
+        spec.submit_line.as_ref().is_some_and(|it| it.contains("--ntasks-per-node"));
+    let by_nodes = spec.nodes_max.saturating_mul(spec.plane_size.into());
+    let has_other_tasks = names_per_node && spec.tasks != by_nodes;
+    is_requested && !divides_task && !leaves_cpus && !has_other_tasks
+}

@@ -60,12 +60,29 @@ struct Watch {
 #[derive(Default)]
 struct Log {
     steps: Steps,
+    /// `steps` before each entry, once panics have been planted.
+    before: BTreeMap<u64, Steps>,
     /// The member that first applied the last command, unless its state has been reset since.
     first: Option<u64>,
     /// The latest epoch in which a command was applied; 0 until a recovery.
     epoch: u64,
     /// Term and length of every entry that was applied, by epoch and index.
     applied: BTreeMap<(u64, u64), (u64, usize)>,
+}
+
+impl Log {
+    /// Takes back the steps of the entries that `command` discards, if another build has applied them.
+    fn follow_discards(&mut self, index: u64, command: &Command) {
+        if let Some(range) = command.discards(index) {
+            self.first = None;
+            if let Some(before) = self.before.remove(&range.start) {
+                self.steps = before;
+            }
+            self.before.clear();
+        } else if cluster::current().is_some_and(|cluster| cluster.has_had_planted_panics()) {
+            self.before.insert(index, self.steps.clone());
+        }
+    }
 }
 
 /// The steps of a run.
@@ -160,6 +177,14 @@ fn on_state_reset(member: u64) {
             log.first.take_if(|first| *first == member);
         }
     });
+}
+
+/// Notes that a member has not applied an entry, because of a panic. The specifications of histories
+/// have no such action, so the run then records none.
+fn on_stall(member: u64) {
+    on_state_reset(member);
+    WATCH.with_borrow_mut(|watch| watch.as_mut().map(|watch| watch.kept.take()));
+    reach(Point::Commit, member);
 }
 
 /// Records that a member took or restored a snapshot.
@@ -277,6 +302,10 @@ impl StateMachine for Tapped {
             assert!(Stop::of(&text) == Some(Stop::TooOld), "member {}: {text}", self.member);
             return answer;
         }
+        if replica.stall().is_some() {
+            on_stall(self.member);
+            return answer;
+        }
         seen(LogEvent::Applied { member: self.member, index, term });
         WATCH.with_borrow_mut(|watch| {
             if let Some(watch) = watch {
@@ -304,6 +333,10 @@ impl StateMachine for Tapped {
         on_state_reset(self.member);
         replicas::note_restore(self.site, self.member);
         self.replica.write().unwrap_or_else(PoisonError::into_inner).restore(bytes)
+    }
+
+    fn can_snapshot(&self) -> bool {
+        self.replica.read().unwrap_or_else(PoisonError::into_inner).can_snapshot()
     }
 
     fn restored_at(&mut self, index: u64) {
@@ -343,7 +376,8 @@ impl Watch {
         reach(Point::Commit, member);
         // An undecodable command has already stopped the replica.
         let Ok(command) = Command::decode(bytes) else { return };
-        replicas::note(site, position, &command);
+        replicas::note(site, position, command.unwrapped());
+        log.follow_discards(index, &command);
         let look = match log.first.replace(member) == Some(member) {
             true => ScanScope::Touched,
             false => ScanScope::All,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{
-    Cluster, Command, Job, JobChanges, JobFlags, NodeName, NodeStateChange, PowerStep,
+    Cluster, ClusterAct, Command, Job, JobChanges, JobFlags, NodeName, NodeStateChange, PowerStep,
     PriorityChange, RequeueFlags, Start, TaskAct, origin_of,
 };
 
@@ -106,7 +106,7 @@ impl Steps {
     ) -> Vec<(JobId, Step)> {
         let command =
             if let Command::WithUsage { report, .. } = command { report } else { command };
-        let command = command.without_clusters();
+        let command = command.unwrapped().without_clusters();
         let changed = self.changed(cluster, look);
         let mut steps = Vec::new();
         // The specification has no cron jobs, which are pending again once they have ended.
@@ -376,7 +376,9 @@ impl Subject<'_> {
                 about.named = *job == self.id;
                 about.marks.insert("hold");
             }
-            Command::Purge { .. } => about.kind = "purge",
+            Command::Purge { .. } | Command::OfCluster { act: ClusterAct::PurgeJob(_), .. } => {
+                about.kind = "purge"
+            }
             Command::ReservationOver { name, .. } | Command::DeleteReservation { name, .. } => {
                 about.kind = "unreserve";
                 about.named =

@@ -6,6 +6,7 @@ use crate::world::history::{Effect, History, SeenJob};
 mod limit;
 mod purging;
 
+pub(crate) use changes_apply_once::{CHANGE_ANSWERED, CHANGE_COUNTED};
 pub(crate) use limit::Limit;
 pub(crate) use others_are_served::{FLOOD_ANSWERED, FLOODING};
 pub(crate) use purging::{MAY_END_UNSTARTED, is_finished};
@@ -59,6 +60,7 @@ macro_rules! oracles {
 
 oracles! {
     job_exists_once::JobExistsOnce,
+    changes_apply_once::ChangesApplyOnce,
     no_double_launch::NoDoubleLaunch,
     resources::WithinCapacity + LicensesSuffice + CoresAreExclusive + DevicesAreExclusive,
     every_job_ends::EveryJobEnds,

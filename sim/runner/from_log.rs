@@ -6,11 +6,12 @@
 
 mod difference;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::Path;
 
 use flurm_base::{Time, calendar};
+use flurm_host::controller::recovery::discarded_entries;
 use flurm_model::{Cluster, Command};
 use flurm_raft::{Archive, Archived, ArchivedEntry, ArchivedSnapshot};
 use serde_json::{Value, json};
@@ -161,6 +162,7 @@ fn to_json<T: serde::Serialize>(value: &T) -> Result<Value, String> {
 /// State of a replay.
 struct Replay<'a> {
     logs: &'a Logs,
+    discarded: BTreeSet<u64>,
     cluster: Cluster,
     printer: Printer<'a>,
     applied: u64,
@@ -189,10 +191,14 @@ impl Replay<'_> {
         };
         let command = Command::decode(bytes)
             .map_err(|error| format!("entry {index} cannot be decoded by this release: {error}"))?;
-        let value = to_json(&command)?;
+        let value = to_json(command.unwrapped())?;
         let at = time_of(&value);
         if until.is_past(index, at) {
             return Ok(false);
+        }
+        if self.discarded.contains(&index) {
+            self.note(entry, json!({ "skipped": value }), || format!("skipped: {value}"));
+            return Ok(true);
         }
         let applied = self.cluster.apply(&command);
         self.applied += 1;
@@ -352,8 +358,15 @@ pub(super) fn from_log(args: &Args) -> Result<Exit, String> {
         logs.add(dir, archive)?;
     }
     let (first, cluster) = logs.start()?;
-    let mut replay =
-        Replay { logs: &logs, cluster, printer, applied: 0, snapshots_same: 0, snapshots_other: 0 };
+    let mut replay = Replay {
+        logs: &logs,
+        discarded: discarded_entries(logs.entries.values()),
+        cluster,
+        printer,
+        applied: 0,
+        snapshots_same: 0,
+        snapshots_other: 0,
+    };
     let last = replay.run(first, until)?;
     if let Until::Index(wanted) = until
         && last.is_none_or(|last| last < wanted)

@@ -78,6 +78,19 @@ impl Session {
         reply
     }
 
+    /// Sends a request as libslurm does: again, with a new credential, only if a controller says so.
+    /// Returns `None` if the connection fails.
+    pub(crate) async fn command(&mut self, message: &Message) -> Option<Message> {
+        loop {
+            let bytes = self.frame(message).await;
+            let reply = self.client.exchange(&bytes).await?;
+            if !error_of(&reply).is_some_and(is_standby_or_backoff) {
+                return Some(reply);
+            }
+            world::wait(100 * MILLI).await;
+        }
+    }
+
     /// Repeats a request until it has a final reply.
     pub(crate) async fn request(&mut self, message: &Message) -> Message {
         loop {

@@ -117,7 +117,9 @@ impl<E: Env> SlurmClient<E> {
             let connect = self.env.net().connect(&addr);
             let mut stream = E::Rt::timeout(CONNECT_MAX, connect).await.ok()?.ok()?;
             stream.write_all(bytes).await.ok()?;
-            read_message(&mut stream).await
+            // "The request may have taken effect" says no more than a timeout.
+            let unknown = Some(Errno::SLURMCTLD_COMMUNICATIONS_RECEIVE_ERROR.0);
+            read_message(&mut stream).await.filter(|reply| error_of(reply) != unknown)
         };
         E::Rt::timeout(ANSWER_MAX, Box::pin(call)).await.ok().flatten()
     }

@@ -1,13 +1,16 @@
 //! Deliberate bugs that the simulator must catch.
 //!
 //! Production builds contain none: [`is`] is a constant `false` without `--cfg flurm_planted`. With
-//! it, a bug is active only on a thread that plants it.
+//! it, a bug is active only on a thread or in a process that plants it.
 
 /// Name and effect of each plantable bug. `plant` rejects unlisted names, and a test scans the
 /// sources for them.
 pub const KNOWN: &[(&str, &str)] = &[
     ("ctld_admits_in_arrival_order", "all users wait for a slot in one queue, behind a flood"),
     ("ctld_events_skip_a_snapshot", "a cursor from before a restored snapshot does not expire"),
+    ("dbd_does_not_charge_entities", "the text that a request copies to each entity is free"),
+    ("dbd_does_not_charge_jobs", "the text that a request copies to each job record is free"),
+    ("dbd_forgets_charges", "each transaction has a user's whole allowance"),
     ("dbd_applies_entries_again", "a store applies a redelivered outbox entry a second time"),
     (
         "dbd_ignores_late_records",
@@ -19,6 +22,19 @@ pub const KNOWN: &[(&str, &str)] = &[
     ),
     ("engine_mistakes_clocks", "timers use a machine's clock instead of simulation time"),
     ("host_binds_to_the_first_cores", "a job is bound to the first cores, not its own"),
+    (
+        "host_discards_for_another_build",
+        "an entry that another build has acknowledged is discarded",
+    ),
+    (
+        "host_ignores_a_discard",
+        "a build that does not panic keeps the effects of a discarded entry",
+    ),
+    ("host_keeps_the_effects_of_a_panic", "the state is not rolled back after a panic in apply"),
+    (
+        "host_repeats_a_panic_at_once",
+        "a command on which apply panics is proposed again without delay",
+    ),
     ("host_accepts_before_commit", "a submission is acknowledged before it commits"),
     ("host_cancels_before_commit", "a cancellation is acknowledged before it commits"),
     (
@@ -30,8 +46,11 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("host_looks_up_the_user_of_every_launch", "launches fail while a node's directory is down"),
     ("host_pings_in_batches", "pings wait for hung nodes, and silence counts from the last reply"),
     ("host_reconfigures_at_elections", "a new leader applies its own configuration files"),
+    ("host_takes_any_power_down_for_a_fence", "a SuspendProgram that does nothing fences a node"),
     ("host_ignores_fence_failures", "a failed FenceProgram counts as a fence"),
     ("host_trims_unstored_records", "outbox entries are dropped before a quorum has stored them"),
+    ("host_keeps_a_damaged_store", "a damaged accounting store is never replaced"),
+    ("host_acknowledges_unenforced_changes", "sacctmgr succeeds although the leader's store fails"),
     ("host_skips_missing_history", "a controller that missed trimmed entries does not fetch them"),
     ("host_finalizes_unasked", "an upgrade is finalized although a controller is too old"),
     ("host_imports_over_served_state", "a repeated import replaces a queue that has changed"),
@@ -92,6 +111,9 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("model_lets_equals_make_room", "jobs preempt others of equal rank"),
     ("model_forgets_reservations", "jobs start on nodes that are reserved for others"),
     ("model_spares_attracted_jobs", "jobs outlive the MAGNETIC reservation that attracted them"),
+    ("model_keeps_no_receipts", "a change that is forwarded again is applied again"),
+    ("host_validates_retries_again", "the retry of a deletion is refused because it succeeded"),
+    ("host_redirects_requests_in_doubt", "a client is told to resend a change that may commit"),
     ("model_forgets_request_keys", "a repeated submission becomes a second job"),
     ("model_grants_more_than_a_node_has", "a start does not check for free resources"),
     ("model_ignores_constraints", "a job starts on nodes without the features it asks for"),
@@ -251,6 +273,16 @@ pub const fn possible() -> bool {
     cfg!(flurm_planted)
 }
 
+/// The bug that is active on all threads.
+static IN_PROCESS: std::sync::OnceLock<&str> = std::sync::OnceLock::new();
+
+/// Activates one bug on all threads, for tests of a real daemon. Returns `false` in a product
+/// build, for an unknown bug, and if the process has one already.
+pub fn plant_in_process(name: &str) -> bool {
+    let found = || all().find(|(known, _)| *known == name);
+    possible() && found().is_some_and(|(known, _)| IN_PROCESS.set(known).is_ok())
+}
+
 #[cfg(flurm_planted)]
 pub use active::{clear, plant};
 
@@ -266,11 +298,11 @@ mod active {
     }
 
     pub(super) fn any() -> bool {
-        ANY.get()
+        ANY.get() || super::IN_PROCESS.get().is_some()
     }
 
     pub(super) fn is(name: &str) -> bool {
-        ACTIVE.with_borrow(|active| active.contains(name))
+        ACTIVE.with_borrow(|active| active.contains(name)) || super::IN_PROCESS.get() == Some(&name)
     }
 
     /// Activates a bug on this thread; `false` when no such bug is known.

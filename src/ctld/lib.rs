@@ -45,7 +45,7 @@ pub use flurm_wire::launch_fields::{
     CLIENT_ENTRY, GRES_CONF_HAS_FILE, GRES_CONF_ONE_SHARING, GRES_CONF_SHARED, RUN_ENTRY,
     TERM_ENTRY, attempt_of, gres_plugin_id, run_of, term_of,
 };
-pub use job::admission::is_accepted;
+pub use job::admission::{accepted_before, is_accepted};
 pub use job::allocate::not_now;
 pub use job::cron::{refused as crontab_refused, times as cron_of};
 pub use job::kill::committed_many;
@@ -56,7 +56,7 @@ pub use job::update_admission::changes_association;
 pub use launch::pack_nodes::with_pack_nodes;
 pub use launch::prepare::UnsignedPrepare;
 pub use launch::{UnsignedLaunch, terminate_orphan};
-pub use lookups::{LookupFailure, Lookups, groups_to_name, is_for_groups, lookups};
+pub use lookups::{LookupFailure, Lookups, groups_to_name, is_for_groups, lookups, recorded_user};
 pub use node::control::NodeAction;
 pub use node::fence::{END_UNCONFIRMED, fences_needed, losses_due};
 pub use node::gres::found_in as gres_found_in;

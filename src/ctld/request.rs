@@ -4,6 +4,7 @@ use flurm_base::{JobId, RequestKey};
 use flurm_model::{Command, JobSpec, NodeName};
 use flurm_wire::Message;
 use flurm_wire::messages::ReturnCode;
+use serde::{Deserialize, Serialize};
 
 use crate::access::identity::Identity;
 use crate::view::estimates::StartEstimates;
@@ -52,8 +53,8 @@ pub enum Decision {
     Elsewhere,
 }
 
-/// Method of combining the results of several commands into one reply.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Method of combining the results of several commands into one reply. Stored: append new variants.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Gather {
     /// The return code of the first refusal, or success.
     FirstRefusal,
@@ -77,8 +78,8 @@ pub enum Gather {
     Again,
 }
 
-/// The kind of reply to build from a committed command's result.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The kind of reply to build from a committed command's result. Stored: append new variants.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplyKind {
     /// The ID of the submitted job.
     Submitted,

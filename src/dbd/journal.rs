@@ -101,7 +101,25 @@ pub fn apply_once(
         }
         tx.put(&KEYS, vec![key, write.at.secs().into()])?;
     }
-    write.apply(settings, catalog, tx).map(Some)
+    let outcome = write.apply(settings, catalog, tx)?;
+    if let (Some(key), Operation::MeteredCommit(_), Err(_)) =
+        (write.key, &write.operation, &outcome)
+    {
+        tx.put(&KEYS, vec![refusal_key(key), write.at.secs().into()])?;
+    }
+    Ok(Some(outcome))
+}
+
+/// The key of a second row, which records that a commit was refused.
+fn refusal_key(key: [u8; 16]) -> Value {
+    Value::Blob([&key[..], b"refused"].concat())
+}
+
+/// Whether an [`Operation::MeteredCommit`] took effect; `None` if the store has not applied it. A
+/// store that has copied a peer's tables learns the outcome in no other way.
+pub fn took_effect(tx: &mut dyn Tx, key: [u8; 16]) -> Result<Option<bool>, StoreError> {
+    let is_refused = tx.get(&KEYS, &[refusal_key(key)])?.is_some();
+    Ok(tx.get(&KEYS, &[Value::Blob(key.to_vec())])?.map(|_| !is_refused))
 }
 
 /// Applies the writes that the store lacks, and advances its cursor. The caller saves `catalog`.

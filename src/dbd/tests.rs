@@ -85,6 +85,20 @@ fn a_write_that_was_proposed_twice_takes_effect_once() {
 }
 
 #[test]
+fn the_store_records_whether_a_commit_took_effect() {
+    let mut store = Memory::default();
+    let write = |(key, request): (u8, DbdMessage)| {
+        let operation =
+            Operation::MeteredCommit(Messages { release: Release::V22_05, list: vec![request] });
+        (key.into(), Write { operation, ..commit(key, Vec::new()) })
+    };
+    let writes = [(1, add_account("a")), (2, DbdMessage::DbdReconfig)].map(write).into();
+    apply(&mut store, Batch { after: at(0), through: at(2), writes });
+    let found = [1, 2, 3].map(|key| journal::took_effect(&mut store, [key; 16]).unwrap());
+    assert_eq!(found, [Some(true), Some(false), None]);
+}
+
+#[test]
 fn a_commit_with_a_refused_request_changes_nothing() {
     let mut store = Memory::default();
     let writes = vec![(1, commit(7, vec![add_account("a"), DbdMessage::DbdReconfig]))];

@@ -40,14 +40,17 @@ pub use cluster::data::DataGrowth;
 pub use cluster::epoch::{JOB_IDS_SKIPPED_PER_DAY, NewEpoch};
 pub use cluster::import::Import;
 pub use cluster::orders::Order;
+pub use cluster::receipts::{Receipt, RequestId, RequestPart};
 pub use cluster::snapshot::{SnapshotDecoder, SnapshotEncoder};
 pub use cluster::version::{
-    CLUSTER_VERSION_OLDEST, CLUSTER_VERSION_POLICY, CLUSTER_VERSION_SHAPES, ClusterAct,
+    CLUSTER_VERSION_FAULTS, CLUSTER_VERSION_OLDEST, CLUSTER_VERSION_POLICY, CLUSTER_VERSION_SHAPES,
+    ClusterAct,
 };
 pub use cluster::{Cluster, Updated};
 pub use codec::{CodecError, FORMAT_VERSION};
 pub use command::changes::{JobChanges, NodeChanges, NodeStateChange, PriorityChange, TresChanges};
 pub use command::reply::{Applied, Event, Reply, StartRefusal, TaskOutcome};
+pub use command::stamp::Stamp;
 pub use command::{Actor, BatchEnd, Command, DownCause, Placement, RequeueFlags, Start, TaskAct};
 pub use config::admission::AdmissionLimits;
 pub use config::history::{CONFIG_HISTORY_MAX, ConfigRecord};

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 macro_rules! errnos {
     ($($(#[$doc:meta])* $name:ident = $number:literal,)*) => {
-        /// The Slurm errnos that the state machine returns.
+        /// The Slurm errnos that the state machine returns. Stored: append new variants.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         pub enum Errno {
             $($(#[$doc])* $name,)*

@@ -4,8 +4,10 @@
 //! eventually, so that the run does not settle otherwise.
 
 mod burst_buffers;
+mod changes;
 mod crontab;
 mod dynamic_nodes;
+mod extremes;
 mod forwarding;
 mod job_submit;
 mod queries;
@@ -21,8 +23,10 @@ use flurm_wire::records::JobDesc;
 use serde::Deserialize;
 
 pub(super) use self::burst_buffers::UseBurstBuffers;
+pub(super) use self::changes::CountChanges;
 pub(super) use self::crontab::UseCrontab;
 pub(super) use self::dynamic_nodes::AddDynamicNode;
+pub(super) use self::extremes::ExtremeRequests;
 pub(super) use self::forwarding::ForwardMessages;
 pub(super) use self::job_submit::SubmitFiltered;
 pub(super) use self::queries::QueryEverything;

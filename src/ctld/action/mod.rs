@@ -69,10 +69,12 @@ fn admit(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
     }
     let view = ViewContext::new(cluster, now);
     match data_budget::enforce(answer(request, cluster, now), cluster) {
-        Decision::Reply(reply) => match admission::accepted_before(request, cluster) {
-            Some((kind, earlier)) => Action::Replay(kind, earlier),
-            None => Action::Reply(reply),
-        },
+        Decision::Reply(reply) => {
+            match admission::accepted_before(request.message, request.key, cluster) {
+                Some((kind, earlier)) => Action::Replay(kind, earlier),
+                None => Action::Reply(reply),
+            }
+        }
         Decision::Propose(mut command, kind) => {
             match admission::refuse_infeasible(&mut command, cluster) {
                 Some(refusal) => Action::Reply(refusal),

@@ -65,6 +65,7 @@ impl Deriver {
         changes: &[Change],
         cluster: &Cluster,
     ) -> Vec<(EventType, Subject)> {
+        let command = command.unwrapped();
         if matches!(command, Command::Configure { .. }) {
             self.configured(changes, cluster);
         }

@@ -189,11 +189,12 @@ fn idle_node_count(cluster: &Cluster, spec: &JobSpec, at: Time) -> Result<Option
 
 /// Returns the original result of a retried submission. It overrides a refusal, e.g. for a node or
 /// partition deleted since, because a refused client would assume that no job exists.
-pub(crate) fn accepted_before(
-    request: &Request<'_>,
+pub fn accepted_before(
+    message: &Message,
+    key: Option<RequestKey>,
     cluster: &Cluster,
 ) -> Option<(ReplyKind, Reply)> {
-    let kind = match request.message {
+    let kind = match message {
         Message::RequestSubmitBatchJob(_) | Message::RequestSubmitBatchHetJob(_) => {
             ReplyKind::Submitted
         }
@@ -205,7 +206,7 @@ pub(crate) fn accepted_before(
         },
         _ => return None,
     };
-    let job = cluster.submitted(&request.key?)?;
+    let job = cluster.submitted(&key?)?;
     let attempt = cluster.job(job).map_or(AttemptId(0), |job| job.attempt);
     flurm_base::sometimes!("a submission was repeated that would be refused by now");
     Some((kind, Reply::Submitted { job, attempt, repeated: true }))

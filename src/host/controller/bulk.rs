@@ -47,10 +47,12 @@ pub(crate) async fn propose_all<E: Env, C: BorrowMut<Command> + Send>(
 
 /// A job ends when it is cancelled, which can be long after the request was decided.
 fn restamp(command: &mut Command, now: Time) {
-    if let Command::Kill { at, .. } | Command::OfHet { at, .. } | Command::OfTasks { at, .. } =
-        command
-    {
-        *at = now;
+    match command {
+        Command::Kill { at, .. } | Command::OfHet { at, .. } | Command::OfTasks { at, .. } => {
+            *at = now
+        }
+        Command::Once { command: Some(command), .. } => restamp(command, now),
+        _ => {}
     }
 }
 

@@ -20,6 +20,7 @@ mod liveness;
 pub(crate) mod members;
 mod metrics;
 pub(crate) mod observers;
+pub(crate) mod once;
 pub(crate) mod orders;
 pub(crate) mod passwd;
 pub(crate) mod peers;
@@ -51,6 +52,8 @@ use crate::auth::settings::{Own, Role};
 use crate::controller::identity::RaftIdentity;
 use crate::controller::peers::PeerProof;
 use crate::controller::replica::Replica;
+use crate::controller::replica::log::StampedLog;
+use crate::controller::replica::supervisor::Supervisor;
 use crate::controller::rpc::session;
 use crate::log_control::LogControl;
 use crate::notify::Notify;
@@ -114,20 +117,23 @@ pub async fn run_as<E: Env>(
     let config = own_identity.raft_config(&setup);
     let folder = config.folder.clone();
     let _lock = lock_data_dir(&env, &folder).await?;
+    let config = accounting::reserve::fit_log(&env, config).await;
     own_identity.save(&env, &folder).await?;
-    let replica = Replica::limited_to(executable.running().cluster_version_max);
+    let replica = Replica::of(&*executable);
     replica.observers().spans.enable(executable.trace_sampler());
     let replica = Arc::new(RwLock::new(replica));
     let sighup = options.bell.clone();
     let proof = PeerProof::new(setup.clone());
     let raft = consensus.start(env, config, replica.clone(), proof).await;
-    let raft = raft.map_err(|error| error.to_string())?;
+    let log = raft.map_err(|error| error.to_string())?;
+    let raft = Arc::new(StampedLog::new(log.clone(), &replica));
     let started = setup.env().clock().wall();
     replica.write().unwrap_or_else(PoisonError::into_inner).end_replay(started);
     let controller =
-        Controller::new(setup, raft, replica, folder, options, executable, start_files);
+        Controller::new(setup, raft, replica.clone(), folder, options, executable, start_files);
     let now = controller.env().clock().wall();
     controller.replica().diagnostics().lock().begin(now);
+    detach::<E>(Supervisor { controller: controller.clone(), log, replica }.run());
     metrics::observe_log(&controller);
     rpc::forward::serve_forwarded(&controller);
     let listeners = session::listen(&controller, &own_identity).await?;
@@ -143,11 +149,8 @@ pub async fn run_as<E: Env>(
     if controller.setup().auth().serves_tokens() {
         let path = controller.setup().sack_socket();
         let path = path.unwrap_or_else(|| sack::CONTROLLER_SOCKET.into());
-        detach::<E>(sack::run(
-            controller.env().clone(),
-            controller.setup().auth_cell().clone(),
-            path,
-        ));
+        let auth = controller.setup().auth_cell().clone();
+        detach::<E>(sack::run(controller.env().clone(), auth, path, Role::Controller));
     }
     if own_identity.position.is_none() {
         controller.raft().doubt_membership();

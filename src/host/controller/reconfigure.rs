@@ -20,6 +20,7 @@ use crate::auth::current::AuthCell;
 use crate::controller::fan_out::fan_out;
 use crate::controller::leader::uids;
 use crate::controller::members::{self, ReloadCause};
+use crate::controller::once::{Attempt, Plan};
 use crate::controller::orders;
 use crate::controller::state::{ConfigLock, Controller, ProposeFailure};
 use crate::net::rpc::Rpc;
@@ -42,9 +43,15 @@ static TRY_PAUSE: Knob<Duration> = Knob::new(
 ///
 /// # Errors
 /// A file is invalid or the proposal failed. No node is notified then.
-pub(crate) async fn reconfigure<E: Env>(controller: &Controller<E>) -> Result<(), String> {
+pub(crate) async fn reconfigure<E: Env>(attempt: &Attempt<'_, E>) -> Result<(), String> {
+    let controller = attempt.controller();
     let before = controller.setup().auth_cell().frozen();
-    configure(controller, ReloadCause::Order).await?;
+    match attempt.earlier_reply(0) {
+        Some(flurm_model::Reply::Refused(refusal)) => return Err(refusal.text.clone()),
+        // The earlier leader may not have reached the nodes.
+        Some(_) => {}
+        None => configure(attempt, ReloadCause::Order).await?,
+    }
     let nodes: Vec<NodeName> = {
         let cluster = controller.cluster();
         let nodes = cluster.nodes().filter(|node| node.base != NodeBase::Future);
@@ -84,7 +91,7 @@ pub(crate) async fn follow<E: Env>(controller: &Controller<E>, seen: &mut u64) {
     controller.setup().reload_or_log().await;
 }
 
-/// Resolves the gids of the MCS groups and drops unknown groups.
+/// Resolves the gids of the MCS groups, and drops those that have never been found.
 ///
 /// # Errors
 /// The lookup of a new group failed. Jobs would lose their label without it.
@@ -101,8 +108,8 @@ async fn resolve_groups<E: Env>(
     let found = join_all(lookups).await;
     for ((name, _), gid) in std::mem::take(groups).into_iter().zip(found) {
         match (gid, before.iter().find(|(known, _)| *known == name)) {
-            (Ok(Some(gid)), _) | (Err(_), Some(&(_, gid))) => groups.push((name, gid)),
-            (Ok(None), _) => tracing::warn!("MCSParameters: unknown group {name}"),
+            (Ok(Some(gid)), _) | (Ok(None) | Err(_), Some(&(_, gid))) => groups.push((name, gid)),
+            (Ok(None), None) => tracing::warn!("MCSParameters: unknown group {name}"),
             (Err(error), None) => {
                 return Err(format!("MCSParameters: could not look up group {name}: {error}"));
             }
@@ -113,9 +120,10 @@ async fn resolve_groups<E: Env>(
 
 /// Reads the configuration files, adopts them and proposes them to the cluster.
 pub(crate) async fn configure<E: Env>(
-    controller: &Controller<E>,
+    attempt: &Attempt<'_, E>,
     occasion: ReloadCause,
 ) -> Result<(), String> {
+    let controller = attempt.controller();
     // Without the lock, a proposal after a restart could undo the membership change of a
     // concurrent `scontrol reconfigure`.
     let _lock = ConfigLock::take(controller).await;
@@ -124,7 +132,7 @@ pub(crate) async fn configure<E: Env>(
     if let Some(rules) = &mut config.settings.burst {
         rules.pools = crate::controller::leader::burst_buffer::pools(controller).await;
     }
-    propose(controller, config).await
+    propose(attempt, &Plan::Reconfigure, config).await
 }
 
 /// Reads the files and builds their configuration, except its burst buffer pools. Adopts nothing.
@@ -156,11 +164,12 @@ pub(crate) async fn prepare<E: Env>(
 
 /// Commits a configuration. The caller holds the [`ConfigLock`].
 pub(crate) async fn propose<E: Env>(
-    controller: &Controller<E>,
+    attempt: &Attempt<'_, E>,
+    plan: &Plan<'_>,
     config: Box<Config>,
 ) -> Result<(), String> {
-    let at = controller.env().clock().wall();
-    match controller.propose(&Command::Configure { at, config }).await {
+    let at = attempt.controller().env().clock().wall();
+    match attempt.open(plan, Some(&Command::Configure { at, config })).await {
         Ok(flurm_model::Reply::Refused(refusal)) => Err(refusal.text),
         Ok(_) => Ok(()),
         Err(ProposeFailure::NotLeader | ProposeFailure::Unknown) => {

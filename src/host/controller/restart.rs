@@ -12,6 +12,7 @@ use std::time::Duration;
 use flurm_rt::{AsyncRuntime, Env};
 
 use crate::controller::members::ReloadCause;
+use crate::controller::once::Attempt;
 use crate::controller::reconfigure;
 use crate::controller::state::Controller;
 use crate::controller::survey::{self, Answer, Question};
@@ -100,7 +101,7 @@ async fn poll<E: Env>(controller: &Controller<E>, term: u64) -> bool {
             .iter()
             .any(|it| it.config.settings.files.digest == digest)
     };
-    match reconfigure::configure(controller, cause).await {
+    match reconfigure::configure(&Attempt::unkeyed(controller), cause).await {
         Ok(()) if is_known => tracing::warn!(
             "applied the configuration that the controllers restarted with; it was in force \
              before, so this may undo a rollback: see `flurm conf history`"

@@ -1,10 +1,10 @@
 //! SIGHUP to any controller acts like `scontrol reconfigure`.
 
-use flurm_base::RequestKey;
 use flurm_rt::Env;
 use flurm_wire::messages::ReturnCode;
 use flurm_wire::{Errno, Message, Release};
 
+use crate::controller::once::fresh_key;
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::rpc::forward;
 use crate::controller::state::Controller;
@@ -23,13 +23,11 @@ pub(crate) async fn run<E: Env>(controller: Controller<E>, sighup: Notify) {
 }
 
 async fn ask_leader<E: Env>(controller: &Controller<E>) -> Result<(), String> {
-    let mut key = [0; 16];
-    controller.env().random(&mut key);
     let (release, message) = (Release::NEWEST, Message::RequestReconfigure);
     let request = Forwarded {
         uid: controller.setup().slurm_uid(),
         gid: 0,
-        key: Some(RequestKey(key).0),
+        key: Some(fresh_key(controller).0),
         user: None,
         peer: String::new(),
         release: release.version(),

@@ -15,15 +15,15 @@ use flurm_wire::dbd::RegisterController;
 use flurm_wire::persist::{self, Parts, PersistRc};
 use flurm_wire::{DbdMessage, Errno, Registry, Release, names};
 
-use super::server::{Server, refusal_reply};
+use super::frames::{self, Incoming};
+use super::server::{Permit, Server, refusal_reply};
 use super::{
     Backend, INTRODUCTION, SEQUENCED_BATCH, ServerConf, archive, daemon, introduction, listing,
 };
-use crate::net::frame_io::{read_frame, write_frame};
+use crate::net::frame_io::write_frame;
 
-/// How long a connection may be idle. Clients reconnect by themselves.
-const IDLE_MAX: Duration = Duration::from_secs(24 * 3_600);
-/// Concurrent requests of one user besides job listings. Each holds one of the database's snapshots.
+/// Concurrent requests of one user besides job listings. Each holds one of the database's snapshots,
+/// and then its reply.
 const USER_QUERIES_MAX: usize = 4;
 /// slurmdbd_defs.h: marks a return code that is a cluster's ID.
 const RC_AS_CLUSTER_ID: u32 = 1 << 31;
@@ -31,8 +31,12 @@ const RC_AS_CLUSTER_ID: u32 = 1 << 31;
 pub(super) const REPLY_MAX: Duration = Duration::from_secs(30);
 
 /// The errors whose cause is logged.
-const UNEXPLAINED: [Errno; 3] =
-    [Errno::ESLURM_DISABLED, Errno::ESLURM_DB_CONNECTION, Errno::ESLURM_NOT_SUPPORTED];
+const UNEXPLAINED: [Errno; 4] = [
+    Errno::ESLURM_DISABLED,
+    Errno::ESLURM_DB_CONNECTION,
+    Errno::ESLURM_NOT_SUPPORTED,
+    Errno::ESLURM_RESULT_TOO_LARGE,
+];
 
 /// An owned [`Context`], for work that runs on the database's thread.
 #[derive(Clone)]
@@ -67,6 +71,10 @@ pub(super) struct Session<E, B> {
     /// Whether the peer has sent an [`INTRODUCTION`].
     is_flurmctld: bool,
     draft: Draft,
+    /// Whether no request has been answered yet.
+    is_new: bool,
+    /// The permit of a query whose reply has not been written.
+    query: Option<Permit>,
     env: PhantomData<E>,
 }
 
@@ -98,6 +106,8 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
             is_controller,
             is_flurmctld: false,
             draft,
+            is_new: true,
+            query: None,
             env: PhantomData,
         }
     }
@@ -105,28 +115,39 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
     /// Answers requests until the connection ends, which rolls back an open transaction.
     pub(super) async fn run(mut self, mut stream: <E::Net as Net>::Stream) {
         let (env, release) = (self.backend.env().clone(), self.caller.release());
-        while let Ok(bytes) = read_frame::<E, _>(&mut stream, IDLE_MAX).await {
-            let Ok(parts) = persist::split(&bytes) else { return };
+        while let Some(incoming) =
+            frames::read(&self.server, &self.backend, &self.caller, &mut stream).await
+        {
             let began = env.clock().monotonic();
-            let reply = match self.answer(parts, &mut stream).await {
+            let (msg_type, result, _large) = match incoming {
+                Incoming::Frame(bytes, permit) => {
+                    let Ok(parts) = persist::split(&bytes) else { return };
+                    (parts.msg_type, self.answer(parts, &mut stream).await, permit)
+                }
+                Incoming::Refused(msg_type, refusal) => (msg_type, Err(refusal), None),
+            };
+            self.is_new = false;
+            let _query = self.query.take();
+            let reply = match result {
                 Ok(reply) => reply,
                 Err(refusal) => {
-                    let reply = refusal_reply(&refusal, parts.msg_type);
+                    let reply = refusal_reply(&refusal, msg_type);
                     // Clients print only the error number for most of these, and nothing for a commit.
-                    if parts.msg_type == names::DBD_FINI || UNEXPLAINED.contains(&Errno(reply.rc)) {
-                        let name = names::name(parts.msg_type).unwrap_or("a request");
+                    if msg_type == names::DBD_FINI || UNEXPLAINED.contains(&Errno(reply.rc)) {
+                        let name = names::name(msg_type).unwrap_or("a request");
                         tracing::warn!(uid = self.caller.uid, "refused {name}: {refusal}");
                     }
                     Some(DbdMessage::PersistRc(reply))
                 }
             };
             let took = env.clock().monotonic() - began;
-            self.backend.rpc_metrics().observe(parts.msg_type, took);
-            if DbdMessage::registered(parts.msg_type, release).is_some() {
-                self.server.statistics.count(parts.msg_type, self.caller.uid, took);
+            self.backend.rpc_metrics().observe(msg_type, took);
+            if DbdMessage::registered(msg_type, release).is_some() {
+                self.server.statistics.count(msg_type, self.caller.uid, took);
             }
-            let Some(reply) = reply else { continue };
-            let reply = persist::build_message(&reply, release);
+            let Some(reply) = reply.map(|it| persist::build_message(&it, release)) else {
+                continue;
+            };
             if write_frame::<E, _>(&mut stream, &reply, REPLY_MAX).await.is_err() {
                 return;
             }
@@ -165,6 +186,7 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
                 format!("unreadable request: {error}"),
             )
         })?;
+        flurm_dbd::cost::check_filters(&message)?;
         match message {
             DbdMessage::DbdGetJobsCond(cond) => {
                 listing::send(&self.server, &self.backend, self.request(), *cond, stream).await?;
@@ -183,6 +205,12 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
         let (msg_type, request) = (message.msg_type(), self.request());
         match message {
             DbdMessage::DbdFini(fini) if fini.commit == 1 && fini.close_conn == 0 => {
+                // libslurm reconnects and sends the commit again, without its transaction.
+                if self.is_new && !self.is_controller {
+                    let text =
+                        "the transaction's connection was lost; check whether it took effect";
+                    return Err(Refusal::new(Errno::ESLURM_DB_CONNECTION, text));
+                }
                 self.commit().await?
             }
             DbdMessage::DbdFini(_) => drop(self.draft.take()),
@@ -269,13 +297,14 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
         let commits =
             self.is_controller || rolls_up || matches!(message, DbdMessage::DbdAddTres(_));
         let store = self.backend.store().await?;
+        let most = if self.caller.is_daemon { usize::MAX } else { USER_QUERIES_MAX };
+        self.query = Some(self.server.queries.wait::<E>(self.caller.uid, most).await);
         let unknown_users = match message {
             DbdMessage::DbdGetProbs(_) => self.unknown_users(&store).await?,
             _ => BTreeSet::new(),
         };
-        let most = if self.caller.is_daemon { usize::MAX } else { USER_QUERIES_MAX };
-        let permit = self.server.queries.wait::<E>(self.caller.uid, most).await;
-        let (view, mut draft) = (store.view().await?, std::mem::take(&mut self.draft));
+        let (view, mut draft) =
+            (store.view().await?, std::mem::take(&mut self.draft).among(&self.server.transactions));
         let was_open = draft.is_open();
         let work = move |committed: &Catalog, tx: &mut dyn Tx| {
             let (cx, catalog) = (&request.context(), draft.catalog(committed));
@@ -286,7 +315,7 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
             Ok((reply.unwrap_or_else(|| Err(Refusal::new(Errno(22), unsupported()))), draft))
         };
         let read = view.read(work).await;
-        drop((view, permit));
+        drop(view);
         let (reply, draft) = read.inspect_err(|_| self.draft = Draft::lost(was_open))?;
         self.draft = draft;
         let mut reply = reply?;
@@ -315,7 +344,12 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
     async fn commit(&mut self) -> Result<(), Refusal> {
         let requests = self.draft.take()?;
         if !requests.is_empty() {
-            self.write(Operation::Commit(self.messages(requests))).await?;
+            let commit = if self.backend.meters_commits() {
+                Operation::MeteredCommit
+            } else {
+                Operation::Commit
+            };
+            self.write(commit(self.messages(requests))).await?;
         }
         Ok(())
     }

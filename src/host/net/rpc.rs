@@ -6,15 +6,17 @@ use std::time::Duration;
 use flurm_base::knob::Knob;
 use flurm_rt::{Addr, AsyncRuntime, Env, Net};
 use flurm_wire::messages::ReturnCode;
-use flurm_wire::{Errno, Header, Message, Release, frame};
+use flurm_wire::{Errno, Header, Message, Release, frame, names};
 
 use crate::auth::current::AuthCell;
 use crate::auth::munge::UID_ANY;
 pub(crate) use crate::net::controllers::Controllers;
-use crate::net::frame_io::{read_frame, write_frame};
+use crate::net::frame_io::{FRAME_MAX, read_frame_up_to, write_frame};
 
 /// `EAGAIN`: the daemon is not ready, for example still registering; the sender should retry.
 pub(crate) const TRY_AGAIN: Errno = Errno(11);
+/// A controller does not know whether a change has committed. Nodes retry, as after no reply.
+pub(crate) const OUTCOME_UNKNOWN: Errno = Errno::SLURMCTLD_COMMUNICATIONS_RECEIVE_ERROR;
 
 /// Connect timeout (`TCPTimeout`'s default).
 static CONNECT_MAX: Knob<Duration> = Knob::new(
@@ -27,6 +29,10 @@ static CONNECT_MAX: Knob<Duration> = Knob::new(
 /// `ENOMEM`, `ENFILE`, `EMFILE`, `EADDRNOTAVAIL`, `ENETDOWN` and `ENOBUFS`: errors of `connect`
 /// that say nothing about the peer.
 const LOCAL_ERRNOS: [i32; 6] = [12, 23, 24, 99, 100, 105];
+
+/// Size limit of a reply from srun or salloc: a return code and a credential. Any user can choose
+/// the program that listens there, and its reply is not authenticated.
+const CLIENT_REPLY_MAX: usize = 64 << 10;
 
 /// Failure of an RPC.
 #[derive(Debug, thiserror::Error)]
@@ -88,7 +94,18 @@ impl<E: Env> Rpc<E> {
         exchange(&self.env, addr, &bytes, wait).await
     }
 
-    /// Like [`Self::call_in`], but also returns the open connection.
+    /// Like [`Self::call_in`], for the port of a user's srun or salloc.
+    pub(crate) async fn call_client(
+        &self,
+        release: Release,
+        addr: SocketAddr,
+        message: &Message,
+        wait: Duration,
+    ) -> Result<Message, RpcError> {
+        self.open_in(release, addr, message, wait).await.map(|(reply, _)| reply)
+    }
+
+    /// Like [`Self::call_client`], but also returns the open connection.
     pub(crate) async fn open_in(
         &self,
         release: Release,
@@ -97,7 +114,13 @@ impl<E: Env> Rpc<E> {
         wait: Duration,
     ) -> Result<(Message, <E::Net as Net>::Stream), RpcError> {
         let bytes = self.signed(release, message, UID_ANY).await?;
-        let (reply, stream) = open_with_frame(&self.env, addr, &bytes, wait).await?;
+        let (reply, stream) = open(&self.env, addr, &bytes, CLIENT_REPLY_MAX, wait).await?;
+        // Other messages, also those nested in the header, can decode to many times their size.
+        let codes = [names::RESPONSE_SLURM_RC, names::RESPONSE_SLURM_RC_MSG];
+        let head = frame::split_request(&reply, reply.len());
+        if !head.is_ok_and(|head| codes.contains(&head.header.msg_type)) {
+            return Err(RpcError::NoReply(format!("{addr}: the reply is no return code")));
+        }
         Ok((read(addr, &reply)?, stream))
     }
 
@@ -155,6 +178,16 @@ pub(crate) async fn open_with_frame<E: Env>(
     bytes: &[u8],
     wait: Duration,
 ) -> Result<(Vec<u8>, <E::Net as Net>::Stream), RpcError> {
+    open(env, addr, bytes, FRAME_MAX, wait).await
+}
+
+async fn open<E: Env>(
+    env: &E,
+    addr: SocketAddr,
+    bytes: &[u8],
+    reply_max: usize,
+    wait: Duration,
+) -> Result<(Vec<u8>, <E::Net as Net>::Stream), RpcError> {
     let target = Addr::Ip(addr);
     let connect = env.net().connect(&target);
     let mut stream = match E::Rt::timeout(CONNECT_MAX.get(), connect).await {
@@ -170,7 +203,8 @@ pub(crate) async fn open_with_frame<E: Env>(
     };
     let lost = |error: &dyn std::fmt::Display| RpcError::NoReply(format!("{addr}: {error}"));
     write_frame::<E, _>(&mut stream, bytes, wait).await.map_err(|error| lost(&error))?;
-    let reply = read_frame::<E, _>(&mut stream, wait).await.map_err(|error| lost(&error))?;
+    let reply = read_frame_up_to::<E, _>(&mut stream, reply_max, wait).await;
+    let reply = reply.map_err(|error| lost(&error))?;
     Ok((reply, stream))
 }
 
@@ -188,6 +222,7 @@ pub(crate) fn is_standby(reply: &Message) -> bool {
     let waits = [
         Errno::ESLURM_IN_STANDBY_MODE,
         Errno::ESLURM_IN_STANDBY_USE_BACKUP,
+        OUTCOME_UNKNOWN,
         Errno::SLURMCTLD_COMMUNICATIONS_BACKOFF,
     ];
     waits.contains(&code)

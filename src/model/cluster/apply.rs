@@ -25,10 +25,15 @@ impl Cluster {
     /// nothing.
     pub fn apply(&mut self, command: &Command) -> Applied {
         // Sizes and fingerprints of encoded values are part of the state.
-        flurm_base::codec::in_version(self.version(), || self.apply_command(command))
+        flurm_base::codec::in_version(self.version(), || match command {
+            Command::Once { at, request, part, command } => {
+                self.apply_once(*at, *request, part, command.as_deref())
+            }
+            plain => self.apply_command(plain),
+        })
     }
 
-    fn apply_command(&mut self, command: &Command) -> Applied {
+    pub(super) fn apply_command(&mut self, command: &Command) -> Applied {
         let mut events = Vec::new();
         self.touched.0.clear();
         let (command, usage) = command.split_usage();
@@ -67,7 +72,7 @@ impl Cluster {
             Command::OfOutbox { .. } | Command::OfCluster { .. } => self.maintain(command, events),
             Command::OfSiteFactor { at, act } => self.act_on_site_factor(*at, act, events),
             Command::OfFederation { .. } | Command::Purge { .. } => self.maintain(command, events),
-            Command::WithUsage { .. } => Err(Refusal::from(Errno::NotSupported)),
+            Command::WithUsage { .. } | Command::Once { .. } => Err(Errno::NotSupported.into()),
             Command::Submit { at, key, by, spec } => self.submit(*at, *key, *by, spec, events),
             Command::Update { .. } | Command::Requeue { .. } | Command::Kill { .. } => {
                 self.dispatch_control(command, events)

@@ -9,6 +9,7 @@ pub(crate) mod index;
 pub(crate) mod jobs;
 pub(crate) mod orders;
 pub(crate) mod pool;
+pub(crate) mod receipts;
 pub(crate) mod snapshot;
 pub(crate) mod table;
 #[cfg(test)]
@@ -115,6 +116,9 @@ pub struct Cluster {
     #[serde(deserialize_with = "crate::codec::since::<20, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<20, _>")]
     pub(crate) step_details: crate::step::details::DetailsTable,
+    #[serde(deserialize_with = "crate::codec::since::<21, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<21, _>")]
+    pub(crate) receipts: receipts::Receipts,
     #[serde(skip)]
     pub(crate) index: Index,
     #[serde(skip)]
@@ -663,6 +667,6 @@ impl Command {
     /// Deserializes a command from the Raft log. An unknown command is an error that must stop the
     /// process: skipping it would make replicas diverge.
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        codec::decode(KIND_COMMAND, bytes)
+        crate::command::stamp::decode(bytes)
     }
 }

@@ -4,7 +4,7 @@
 //! replicas of different releases stay equal until [`ClusterAct::Finalize`] raises it. To change a
 //! stored type or a rule of `apply`, see docs/development/versions.md.
 
-use flurm_base::Time;
+use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::{Events, Outcome};
@@ -17,6 +17,8 @@ pub const CLUSTER_VERSION_OLDEST: u8 = 17;
 pub const CLUSTER_VERSION_POLICY: u8 = 18;
 /// The version from which jobs and steps get their resources by the rules of [`crate::shape`].
 pub const CLUSTER_VERSION_SHAPES: u8 = 20;
+/// The version from which every request takes effect once, and replicas survive a panic in `apply`.
+pub const CLUSTER_VERSION_FAULTS: u8 = 21;
 
 /// A change of the cluster as a whole. Stored: append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +30,21 @@ pub enum ClusterAct {
     Finalize(u8),
     /// Begins an epoch.
     BeginEpoch(NewEpoch),
+    /// Changes nothing. Its [`crate::Stamp`] confirms the entries that a new leader has applied.
+    Confirm,
+    /// Makes replicas return to the state before an entry; see [`Command::discards`].
+    Discard {
+        /// The index of the entry on which `apply` panicked.
+        first: u64,
+        /// The index of the preceding entry. At any other place in the log, this has no effect.
+        last: u64,
+    },
+    /// The part of [`Command::Purge`] that concerns no job.
+    PurgeExpired,
+    /// The part of [`Command::Purge`] that concerns one job.
+    PurgeJob(JobId),
+    /// The part of [`Command::EvaluateDependencies`] that concerns one job.
+    EvaluateJob(JobId),
 }
 
 impl Cluster {
@@ -43,7 +60,10 @@ impl Cluster {
         events: &mut Events,
     ) -> Outcome {
         match act {
-            ClusterAct::Checkpoint => {}
+            ClusterAct::Checkpoint | ClusterAct::Confirm | ClusterAct::Discard { .. } => {}
+            ClusterAct::PurgeExpired => self.purge_expired(at),
+            ClusterAct::PurgeJob(id) => return Ok(self.purge_job(at, *id, events)),
+            ClusterAct::EvaluateJob(id) => return Ok(self.evaluate_deferred_job(at, *id, events)),
             ClusterAct::Finalize(version) if *version <= self.version() => return Ok(Reply::Stale),
             ClusterAct::Finalize(version) if FORMAT_VERSION < *version => {
                 return Err(Refusal::from(Errno::NotSupported));
@@ -80,6 +100,18 @@ impl Command {
     pub fn version_needed(&self) -> u8 {
         match self {
             Self::PlaceStep { .. } | Self::ScheduleSelected { .. } => CLUSTER_VERSION_SHAPES,
+            Self::OfCluster {
+                act:
+                    ClusterAct::Confirm
+                    | ClusterAct::Discard { .. }
+                    | ClusterAct::PurgeExpired
+                    | ClusterAct::PurgeJob(_)
+                    | ClusterAct::EvaluateJob(_),
+                ..
+            } => CLUSTER_VERSION_FAULTS,
+            Self::Once { command, .. } => {
+                command.as_deref().map_or(0, Self::version_needed).max(CLUSTER_VERSION_FAULTS)
+            }
             Self::OfSiteFactor { .. } => CLUSTER_VERSION_POLICY,
             Self::OfFederation { .. } => crate::CLUSTER_VERSION_FEDERATION,
             _ => CLUSTER_VERSION_OLDEST,

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Golden files, oldest first; the last is the current format.
-const GOLDEN: [&str; 20] = [
+const GOLDEN: [&str; 21] = [
     include_str!("../golden/v1.txt"),
     include_str!("../golden/v2.txt"),
     include_str!("../golden/v3.txt"),
@@ -38,6 +38,7 @@ const GOLDEN: [&str; 20] = [
     include_str!("../golden/v18.txt"),
     include_str!("../golden/v19.txt"),
     include_str!("../golden/v20.txt"),
+    include_str!("../golden/v21.txt"),
 ];
 
 fn golden(version: usize) -> BTreeMap<&'static str, Vec<u8>> {
@@ -384,7 +385,10 @@ fn storage(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Comma
     let max = crate::TaskUsage { value: 4, node: 1, task: 2 };
     let input = [(2, crate::TresUsage { max, total: 7, ..Default::default() })].into();
     let usage = Box::new(crate::StepUsage { user_us: 3, input, ..Default::default() });
+    let request = crate::RequestId::new(7, RequestKey([9; 16]));
     vec![
+        ("once_opening", request.opening(at, vec![1, 2], None)),
+        ("once_part", request.part(at, 3, Command::Purge { at })),
         ("of_associations", Command::OfAssociations { at, act: change }),
         ("trim_outbox", Command::OfOutbox { at, act: Box::new(trim) }),
         (
@@ -409,6 +413,15 @@ fn cluster_with_backlog() -> Cluster {
     kit.epilog(job, "n1");
     kit.operator("n2", NodeStateChange::Down);
     kit.cluster
+}
+
+/// Adds a receipt with a success and a refusal, if the cluster's version has receipts.
+fn with_receipt(mut cluster: Cluster) -> Cluster {
+    let (at, request) = (Time(1), crate::RequestId::new(7, RequestKey([9; 16])));
+    let checkpoint = Command::OfCluster { at, act: ClusterAct::Checkpoint };
+    cluster.apply(&request.opening(at, vec![1, 2], Some(checkpoint)));
+    cluster.apply(&request.part(at, 1, Command::DeleteNode { at, node: name("none") }));
+    cluster
 }
 
 /// A cluster with a job in each stage of its life.
@@ -470,8 +483,10 @@ fn written(version: u8) -> BTreeMap<&'static str, Vec<u8>> {
     let (plain, backlog) = (finalized(cluster(), version), cluster_with_backlog());
     let commands = commands().into_iter();
     let commands = commands.filter_map(|(name, one)| Some((name, one.encode_for(&plain).ok()?)));
-    let snapshots =
-        [("snapshot", plain.snapshot()), ("backlog", finalized(backlog, version).snapshot())];
+    let snapshots = [
+        ("snapshot", plain.snapshot()),
+        ("backlog", with_receipt(finalized(backlog, version)).snapshot()),
+    ];
     commands.chain(snapshots).collect()
 }
 
@@ -543,7 +558,7 @@ fn all_formats_decode() {
                 continue;
             }
             if name == "backlog" {
-                let expected = finalized(cluster_with_backlog(), version);
+                let expected = with_receipt(finalized(cluster_with_backlog(), version));
                 assert!(Cluster::restore(&bytes).expect("it is readable") == expected);
                 continue;
             }

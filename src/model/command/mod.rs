@@ -4,7 +4,9 @@
 
 pub(crate) mod changes;
 mod endings;
+mod parts;
 pub(crate) mod reply;
+pub(crate) mod stamp;
 mod time;
 
 pub use endings::{BatchEnd, DownCause, RequeueFlags};
@@ -760,6 +762,17 @@ pub enum Command {
         selected: Vec<Vec<crate::Chosen>>,
         /// Changed pending reasons.
         reasons: Vec<(JobId, Reason)>,
+    },
+    /// Applies a command of a client's request, unless its [`crate::Receipt`] has a reply to it.
+    Once {
+        /// Timestamp assigned by the leader.
+        at: Time,
+        /// The request.
+        request: crate::RequestId,
+        /// The place of this entry in the request.
+        part: crate::RequestPart,
+        /// `None` only opens the receipt.
+        command: Option<Box<Command>>,
     },
 }
 

@@ -31,7 +31,7 @@ pub enum StartRefusal {
     Licenses,
 }
 
-/// The reply to a command.
+/// The reply to a command. Stored: append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
     /// Success.
@@ -89,6 +89,8 @@ pub enum Reply {
     },
     /// A step was refused after it had been given an ID, which no later step gets.
     StepFailed(Refusal),
+    /// The request has a [`crate::Receipt`] already; nothing changed.
+    Repeated,
 }
 
 /// A change notification. Events only wake observers, which read the details from the state.

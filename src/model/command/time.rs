@@ -43,7 +43,7 @@ impl Command {
             | Self::NodeFenced { at, .. } | Self::EvaluateDependencies { at, .. }
             | Self::OfAssociations { at, .. } | Self::OfOutbox { at, .. }
             | Self::OfCluster { at, .. } | Self::OfFederation { at, .. }
-            | Self::OfSiteFactor { at, .. } => Some(*at),
+            | Self::OfSiteFactor { at, .. } | Self::Once { at, .. } => Some(*at),
             Self::WithUsage { report, .. } => report.at(),
             Self::SignalDelivered { .. } | Self::StepSignalDelivered { .. } => None,
         }

@@ -713,6 +713,14 @@ fn the_oldest_request_keys_go_when_there_are_too_many() {
     }
     assert_eq!(kit.cluster.submitted(&key(0)), None);
     assert_eq!(kit.cluster.submitted(&key(1)), Some(JobId(2)));
+    // From cluster version 21, a key outlasts the retries of its request.
+    let act = crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_FAULTS);
+    kit.cluster.apply(&Command::OfCluster { at: kit.now, act });
+    for (number, age, is_kept) in [(usize::MAX, 29, true), (usize::MAX - 1, 31, false)] {
+        let (at, spec) = (kit.now + flurm_base::Span::secs(age), Box::default());
+        kit.cluster.apply(&Command::Submit { at, key: Some(key(number)), by: ALICE, spec });
+        assert_eq!(kit.cluster.submitted(&key(1)).is_some(), is_kept);
+    }
     assert_eq!(kit.cluster.check(), Ok(()));
 }
 

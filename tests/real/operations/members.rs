@@ -23,7 +23,7 @@ pub(super) fn replace(path: &Path, text: &str) {
 }
 
 /// Sets the flag when dropped, so that threads also stop if the test panics.
-pub(super) struct Stop<'a>(pub(super) &'a AtomicBool);
+pub(crate) struct Stop<'a>(pub(crate) &'a AtomicBool);
 
 impl Drop for Stop<'_> {
     fn drop(&mut self) {

@@ -1,12 +1,15 @@
 //! Upgrades, handovers, backups and recovery. The commands come from the operations guide.
 
+mod apply_panics;
 mod explain;
 mod federation;
+mod frozen;
 mod handover;
 mod previous;
 mod recovery;
 mod released;
-mod rolling;
+mod retries;
+pub(crate) mod rolling;
 mod shaped_jobs;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +19,7 @@ use flurm_tests::cluster::binary;
 use flurm_tests::{Client, Cluster, eventually};
 
 /// Runs `flurm`.
-fn flurm(client: &Client, arguments: &[&str]) -> Ran {
+pub(crate) fn flurm(client: &Client, arguments: &[&str]) -> Ran {
     client.run(binary("flurm").to_str().unwrap(), arguments)
 }
 
@@ -42,7 +45,7 @@ fn runbook(cluster: &Cluster, heading: &str, number: usize) -> Ran {
 
 /// Waits until `flurm status` finds no problem, and returns its output.
 #[track_caller]
-fn healthy(cluster: &Cluster) -> String {
+pub(crate) fn healthy(cluster: &Cluster) -> String {
     eventually("the cluster is healthy", || {
         let ran = runbook(cluster, "Check the cluster", 0);
         if ran.status == 0 { Ok(ran.out) } else { Err(ran.out + &ran.err) }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_base::Span;
-use flurm_dbd::journal::{Batch, Outcomes};
+use flurm_dbd::journal::{self, Batch, Outcomes};
 use flurm_dbd::replication::Cursor;
 use flurm_dbd::write::{Operation, Outcome, Write};
 use flurm_dbd::{Caller, Refusal};
@@ -29,8 +29,12 @@ const LEADER_WAIT: Span = Span::secs(2);
 const LEADER_RETRY: Duration = Duration::from_millis(20);
 /// How long a request waits for the local store to catch up.
 const CATCH_UP_MAX: Duration = Duration::from_secs(30);
+/// How long a commit waits to be in force. A leader whose store hangs steps aside well within it.
+const ENFORCE_MAX: Span = Span::secs(30);
 /// Interval between checks whether the port should be open, and which.
 const LISTEN_CHECK: Duration = Duration::from_secs(1);
+/// The same while the controller stands aside.
+const REOPEN_CHECK: Duration = Duration::from_millis(100);
 
 fn unavailable(text: &str) -> Refusal {
     Refusal::new(Errno::ESLURM_DB_CONNECTION, text)
@@ -85,7 +89,7 @@ pub(super) async fn serve<E: Env>(controller: &Controller<E>) {
         let accepting = join_all(accepting.collect::<Vec<_>>());
         let obsolete = async {
             // Opening the store or a short recovery does not interrupt the service: requests wait for it.
-            while port() == bound {
+            while port() == bound && !controller.accounting().stands_aside() {
                 let was_usable = progress.borrow_watched().cursor.is_some();
                 E::Rt::sleep(LISTEN_CHECK).await;
                 if !was_usable && progress.borrow_watched().cursor.is_none() {
@@ -94,6 +98,9 @@ pub(super) async fn serve<E: Env>(controller: &Controller<E>) {
             }
         };
         E::Rt::select2(Box::pin(obsolete), Box::pin(accepting)).await;
+        while controller.accounting().stands_aside() {
+            E::Rt::sleep(REOPEN_CHECK).await;
+        }
         let _ = progress.wait_until(|progress| progress.cursor.is_some()).await;
     }
 }
@@ -172,16 +179,41 @@ impl<E: Env> Embedded<E> {
         }
     }
 
+    /// Waits until a leader has put the catalog in force.
+    async fn enforce(&self) -> Result<(), Refusal> {
+        let (controller, clock) = (&self.0, self.0.env().clock());
+        let deadline = clock.monotonic() + ENFORCE_MAX.max(controller.hold_max());
+        while clock.monotonic() < deadline {
+            if peer::ask_leader(controller, Question::Enforce, controller.hold_max())
+                .await
+                .is_some()
+                || flurm_base::planted::is("host_acknowledges_unenforced_changes")
+            {
+                return Ok(());
+            }
+            E::Rt::sleep(LEADER_RETRY).await;
+        }
+        Err(unavailable("the change is stored, but not in force yet; see `flurm status`"))
+    }
+
     /// Appends a packed write to the outbox, retrying across a failover. Its key makes that safe.
-    async fn append(&self, bytes: Vec<u8>) -> Result<Cursor, Refusal> {
+    ///
+    /// Returns the end of the outbox, and the refusal of a retry, which holds only if no earlier
+    /// attempt has appended the write.
+    async fn append(&self, bytes: Vec<u8>) -> Result<(Cursor, Option<String>), Refusal> {
+        let mut is_retry = false;
         let clock = self.0.env().clock();
         let deadline = clock.monotonic() + self.0.hold_max();
         while clock.monotonic() < deadline {
             match peer::ask_leader(&self.0, Question::Write(bytes.clone()), LEADER_WAIT).await {
-                Some(Answer::Cursor(end)) => return Ok(end),
+                Some(Answer::Cursor(end)) => return Ok((end, None)),
+                Some(Answer::Refused(text)) if is_retry => {
+                    return Ok((self.end().await, Some(text)));
+                }
                 Some(Answer::Refused(text)) => return Err(unavailable(&text)),
                 _ => E::Rt::sleep(LEADER_RETRY).await,
             }
+            is_retry = true;
         }
         Err(unavailable("the controllers have no leader; the change may or may not take effect"))
     }
@@ -216,22 +248,25 @@ impl<E: Env> Backend<E> for Embedded<E> {
         }
         controller.accounting().lock().outcomes.insert(key, None);
         let _awaited = Awaited(controller, key);
-        caught_up(controller, self.append(applier::pack(&write)).await?).await?;
-        let outcome = controller.accounting().lock().outcomes.remove(&key).flatten();
-        let replies = outcome
-            .ok_or_else(|| unavailable("the change is stored, but its outcome is unknown"))??;
-        if matches!(write.operation, Operation::Commit(_)) {
-            // If this fails, the leader finds the change by itself within a second.
-            let deadline = controller.env().clock().monotonic() + controller.hold_max();
-            while peer::ask_leader(controller, Question::Enforce, controller.hold_max())
-                .await
-                .is_none()
-                && controller.env().clock().monotonic() < deadline
-            {
-                E::Rt::sleep(LEADER_RETRY).await;
-            }
+        let (end, refusal) = self.append(applier::pack(&write)).await?;
+        let store = caught_up(controller, end).await?;
+        let mut outcome = controller.accounting().lock().outcomes.remove(&key).flatten();
+        if outcome.is_none() && matches!(write.operation, Operation::MeteredCommit(_)) {
+            let view = store.view().await?;
+            let took_effect = view.read(move |_, tx| Ok(journal::took_effect(tx, key)?)).await?;
+            let refused = || Refusal::new(Errno::SLURM_ERROR, "the transaction was refused");
+            outcome = took_effect.map(|took| took.then(Vec::new).ok_or_else(refused));
+        }
+        let text = refusal.as_deref().unwrap_or("the change is stored, but its outcome is unknown");
+        let replies = outcome.ok_or_else(|| unavailable(text))??;
+        if write.operation.requests().is_some() {
+            self.enforce().await?;
         }
         Ok(replies)
+    }
+
+    fn meters_commits(&self) -> bool {
+        self.0.replica().cluster().version() >= flurm_model::CLUSTER_VERSION_FAULTS
     }
 
     fn admit(&self, request: &DbdMessage) -> Result<(), Refusal> {

@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use flurm_ctld::Refused;
 use flurm_ctld::accounting::policy::usage_resets;
-use flurm_model::Storage;
-use flurm_rt::{AsyncRuntime, Env, Net, WatchReceiver};
+use flurm_model::{Command, Reply, Storage};
+use flurm_rt::{AsyncRuntime, Clock, Env, Net, WatchReceiver};
 use flurm_wire::dbd::Update;
 use flurm_wire::messages::ReturnCode;
 use flurm_wire::persist::{self, PersistInit, PersistRc, persist_types};
 use flurm_wire::{Errno, Message, Release, names};
 
-use super::{policy, storage};
+use super::storage;
+use crate::controller::once::{self, Attempt, Plan};
 use crate::controller::peers::Forwarded;
 use crate::controller::rpc::route::through_leader;
 use crate::controller::state::Controller;
@@ -27,14 +28,22 @@ const IDLE_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 const REPLY_MAX: Duration = Duration::from_secs(30);
 
 /// Handles an authorized update on the leader.
-pub(crate) async fn apply<E: Env>(controller: &Controller<E>, updates: &[Update]) -> Message {
+pub(crate) async fn apply<E: Env>(attempt: &Attempt<'_, E>, updates: &[Update]) -> Message {
+    let controller = attempt.controller();
     let accounting = controller.accounting();
     let tables = accounting.lock().tables.clone();
     let resets = usage_resets(controller.replica().cluster(), &tables, updates);
-    if let Some(resets) = resets
-        && let Err(text) = policy::commit(controller, resets).await
-    {
-        return Refused::because(Errno::SLURM_ERROR.0, text).message();
+    if let Some(resets) = resets {
+        let (at, act) = (controller.env().clock().wall(), Box::new(resets));
+        let failed = |text| Refused::because(Errno::SLURM_ERROR.0, text).message();
+        match attempt
+            .open(&Plan::AccountingUpdate, Some(&Command::OfAssociations { at, act }))
+            .await
+        {
+            Ok(Reply::Refused(refusal)) => return failed(refusal.text),
+            Err(failure) => return failed(failure.to_string()),
+            Ok(_) => {}
+        }
     }
     if storage(controller) == Storage::External {
         let (wanted, is_ready) = {
@@ -82,6 +91,7 @@ pub(crate) async fn serve_connection<E: Env>(
             return;
         }
         (sender.msg_type, sender.body) = (parts.msg_type, parts.body.to_vec());
+        sender.key = once::is_enabled(controller).then(|| once::fresh_key(controller).0);
         let Some((msg_type, body)) = through_leader(controller, stream, &sender).await else {
             return;
         };

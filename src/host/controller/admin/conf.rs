@@ -5,18 +5,19 @@ use std::sync::Arc;
 use flurm_base::panics::contain;
 use flurm_conf::{Conf, FlurmConf};
 use flurm_ctld::conf_diff::{self, Preview, Rollback};
-use flurm_model::{CLUSTER_VERSION_POLICY, Config};
+use flurm_model::{CLUSTER_VERSION_POLICY, Config, Receipt, Reply};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
 use crate::admin::{Json, json};
 use crate::controller::members::ReloadCause;
+use crate::controller::once::{Attempt, IN_DOUBT, Plan};
 use crate::controller::reconfigure;
 use crate::controller::state::{ConfigLock, Controller};
 use crate::lookup::hosts::Families;
 use crate::setup::Files;
 
-pub(super) async fn apply<E: Env>(controller: &Controller<E>) -> Json {
-    let applied = reconfigure::reconfigure(controller).await;
+pub(super) async fn apply<E: Env>(attempt: &Attempt<'_, E>) -> Json {
+    let applied = reconfigure::reconfigure(attempt).await;
     applied.inspect_err(|text| tracing::error!("could not reconfigure: {text}")).and_then(json)
 }
 
@@ -48,11 +49,15 @@ pub(super) async fn history<E: Env>(controller: &Controller<E>) -> Json {
 /// Applies an earlier configuration. If that terminates jobs, `confirmed` must be the serial number
 /// that was in force when the user saw their list.
 pub(super) async fn rollback<E: Env>(
-    controller: &Controller<E>,
+    attempt: &Attempt<'_, E>,
     number: Option<u64>,
     confirmed: Option<u64>,
     uid: u32,
 ) -> Json {
+    if let Some(receipt) = attempt.earlier() {
+        return first_rollback_reply(receipt);
+    }
+    let controller = attempt.controller();
     let _lock = ConfigLock::take(controller).await;
     let replaces = controller.replica().cluster().settings().files.serial;
     if confirmed.is_some_and(|serial| serial != replaces) {
@@ -62,15 +67,26 @@ pub(super) async fn rollback<E: Env>(
     let warnings = check_files(controller, &config).await;
     let warnings = warnings.map_err(|text| format!("cannot roll back to {number}: {text}"))?;
     let preview = preview(controller, config.clone()).await?;
-    let mut applied_as = None;
-    if confirmed.is_some() || !preview.terminates_jobs() {
-        applied_as = Some(config.settings.files.serial);
-        reconfigure::propose(controller, Box::new(config)).await?;
+    let applies = confirmed.is_some() || !preview.terminates_jobs();
+    let applied_as = applies.then_some(config.settings.files.serial);
+    let reply = json(Rollback { number, replaces, applied_as, preview, warnings })?;
+    if applies {
+        reconfigure::propose(attempt, &Plan::Rollback(reply.to_string()), Box::new(config)).await?;
         tracing::warn!(uid, "rolled back to configuration {number}; the files are unchanged");
         // Followers reload their files on every configuration, and the leader must not differ.
         controller.setup().reload_or_log().await;
     }
-    json(Rollback { number, replaces, applied_as, preview, warnings })
+    Ok(reply)
+}
+
+fn first_rollback_reply(receipt: &Receipt) -> Json {
+    match (receipt.reply(0), Plan::decode(receipt.plan())) {
+        (Some(Reply::Refused(refusal)), _) => Err(refusal.text.clone()),
+        (_, Some(Plan::Rollback(reply))) => {
+            serde_json::from_str(&reply).map_err(|error| error.to_string())
+        }
+        _ => Err(IN_DOUBT.to_owned()),
+    }
 }
 
 /// Checks `config` against the files that the controllers use after a rollback: those on disk, or

@@ -12,6 +12,7 @@ use flurm_wire::{Errno, Message};
 use crate::admin::{Json, NODE_NAMES_MAX, json};
 use crate::controller::bulk::propose_all;
 use crate::controller::fan_out::fan_out;
+use crate::controller::once::{Attempt, Plan};
 use crate::controller::orders::{OrderError, call_node};
 use crate::controller::rpc::decide;
 use crate::controller::state::{Controller, ProposeFailure};
@@ -29,6 +30,9 @@ const FAILURES_SHOWN: usize = 20;
 /// The cause of each node's failure.
 type Failures = BTreeMap<String, String>;
 
+/// The index in the receipt of each node that has no reply there.
+type Indexes = BTreeMap<String, u32>;
+
 /// The address and the start time of a node's daemon.
 type Daemon = (String, u16, Option<Time>);
 
@@ -44,17 +48,24 @@ pub(super) async fn list<E: Env>(controller: &Controller<E>) -> Json {
 
 /// Applies `action` to the nodes of a host list; `None` if this replica no longer leads. A failure
 /// for one node does not keep the others from being changed.
+///
+/// A retry skips the nodes that have been changed. It decides again for the others, because their
+/// conditions held only under the lock of the earlier attempt.
 pub(super) async fn change<E: Env>(
-    controller: &Controller<E>,
+    attempt: &Attempt<'_, E>,
     nodes: &str,
     action: &NodeAction,
     uid: u32,
 ) -> Option<Json> {
+    let controller = attempt.controller();
     let term = controller.leading()?;
     let mut names = match action.validate().and_then(|()| expand(nodes)) {
         Ok(names) => names,
         Err(text) => return Some(Err(text)),
     };
+    let mut indexes: Indexes = names.iter().cloned().zip(0..).collect();
+    names.retain(|name| attempt.earlier_reply(indexes[name]) != Some(&Reply::Done));
+    indexes.retain(|_, index| attempt.earlier_reply(*index).is_none());
     let (mut failures, pinged) = (Failures::new(), controller.cluster());
     let is_fence = *action == NodeAction::Fence;
     if is_fence {
@@ -73,7 +84,7 @@ pub(super) async fn change<E: Env>(
     }
     for _ in 0..if is_fence { FENCE_ROUNDS } else { 1 } {
         names.retain(|name| !failures.contains_key(name));
-        match commit(controller, term, &names, (action, uid)).await {
+        match commit(attempt, term, (&names, std::mem::take(&mut indexes)), (action, uid)).await {
             Ok(refused) => failures.extend(refused),
             Err(ProposeFailure::NotLeader | ProposeFailure::Unknown) => return None,
             Err(error) => return Some(Err(error.to_string())),
@@ -100,20 +111,28 @@ fn expand(nodes: &str) -> Result<BTreeSet<String>, String> {
 
 /// Decides on the current state, and commits the commands.
 async fn commit<E: Env>(
-    controller: &Controller<E>,
+    attempt: &Attempt<'_, E>,
     term: u64,
-    names: &BTreeSet<String>,
+    (names, indexes): (&BTreeSet<String>, Indexes),
     (action, uid): (&NodeAction, u32),
 ) -> Result<Failures, ProposeFailure> {
+    let controller = attempt.controller();
     let (cluster, at) = (controller.cluster(), controller.env().clock().wall());
     let mut failures = Failures::new();
     let (mut subjects, mut commands): (Vec<&String>, Vec<Command>) = (Vec::new(), Vec::new());
     for name in names {
         match action.commands(&cluster, name, uid, at) {
-            Ok(more) => commands.extend(more),
+            Ok(mut more) => {
+                // The last command for a node records it as changed.
+                let last = indexes.get(name).and_then(|it| Some(attempt.part(*it, more.pop()?)));
+                commands.extend(more.into_iter().chain(last));
+            }
             Err(text) => drop(failures.insert(name.clone(), text)),
         }
         subjects.resize(commands.len(), name);
+    }
+    if attempt.earlier().is_none() && !indexes.is_empty() && !commands.is_empty() {
+        attempt.open(&Plan::Nodes, None).await?;
     }
     let replies = propose_all(controller, term, commands).await?;
     for (name, reply) in subjects.iter().zip(replies) {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use flurm_model::{ClusterAct, Command, NewEpoch};
 use flurm_rt::{Clock, Env};
 
+use crate::controller::once::IN_DOUBT;
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::controller::survey::{self, Answer, Question};
 
@@ -56,7 +57,10 @@ pub(super) async fn finalize<E: Env>(controller: &Controller<E>, uid: u32) -> Re
             None => return Err(format!("{name} does not respond; start it or remove it first")),
         }
     }
-    propose(controller, ClusterAct::Finalize(target)).await.map_err(|error| error.to_string())?;
+    propose(controller, ClusterAct::Finalize(target)).await.map_err(|failure| match failure {
+        ProposeFailure::NotLeader | ProposeFailure::Unknown => IN_DOUBT.to_owned(),
+        ProposeFailure::Busy | ProposeFailure::TooLarge => failure.to_string(),
+    })?;
     tracing::info!(uid, "the cluster version is now {target}");
     Ok(target)
 }

@@ -16,6 +16,7 @@ pub(crate) mod node_ping;
 pub(crate) mod peer_liveness;
 pub(crate) mod power;
 pub(crate) mod scheduler;
+mod signals;
 pub(crate) mod site_factor;
 pub(crate) mod srun_ping;
 mod timers;
@@ -33,6 +34,7 @@ use crate::controller::federation::FederationTasks;
 use crate::controller::leader::energy::EnergyPoller;
 use crate::controller::leader::timers::Timers;
 use crate::controller::members::{MembershipReconciler, ReloadCause};
+use crate::controller::once::Attempt;
 use crate::controller::state::Controller;
 use crate::controller::{accounting, admin, digest, handover, job_counters, reconfigure, restart};
 use crate::site_program::{self, SiteProgram};
@@ -158,7 +160,7 @@ async fn configure_first<E: Env>(controller: &Controller<E>, term: u64) -> bool 
         }
         let configured = async {
             admin::begin_new_cluster(controller).await.map_err(|error| error.to_string())?;
-            reconfigure::configure(controller, ReloadCause::FirstStart).await
+            reconfigure::configure(&Attempt::unkeyed(controller), ReloadCause::FirstStart).await
         };
         if let Err(text) = configured.await {
             tracing::error!("could not commit the configuration: {text}");

@@ -10,11 +10,10 @@ use flurm_model::{
     AllocClient, AllocationNotice, Cluster, Command, JobBase, NodeName, Reason, StepSpec,
 };
 use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
-use flurm_wire::messages::{JobNotify, JobStepKill, ReturnCode, SignalTasks, SrunUserMsg};
+use flurm_wire::messages::{JobNotify, JobStepKill, ReturnCode, SrunUserMsg};
 use flurm_wire::records::{SbcastAnswer, SbcastBody};
 use flurm_wire::{Errno, JobRef, Message, Release, StepId};
 
-use crate::auth::munge::UID_ANY;
 use crate::controller::orders::{OrderError, call_node, commit, current};
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::ALLOCATION;
@@ -41,7 +40,7 @@ static ANSWER_PAUSE: Knob<Duration> = Knob::new(
     Duration::from_millis(1),
     Duration::from_millis(100),
 );
-const SIGKILL: u16 = 9;
+pub(crate) const SIGKILL: u16 = 9;
 /// Timeout for a message to a client.
 static CLIENT_TIMEOUT: Knob<Duration> = Knob::new(
     "host.allocations.tell_max",
@@ -87,7 +86,10 @@ pub(crate) async fn allocated<E: Env>(
     controller.answers().begin(job);
     wait_for_scheduler(controller, job).await;
     let found = controller.with_tables(|view| {
-        let job = view.cluster.job(job)?;
+        // A retry finds the job that the first attempt has ended for not starting at once.
+        let is_live =
+            |base| matches!(base, JobBase::Pending | JobBase::Running | JobBase::Suspended);
+        let job = view.cluster.job(job).filter(|job| !immediate || is_live(job.base))?;
         Some((job.base == JobBase::Pending, Box::new(view.allocation(job))))
     });
     controller.answers().end(job, found.as_ref().is_some_and(|(waits, _)| !waits));
@@ -446,29 +448,15 @@ pub(crate) async fn send<E: Env>(
     let release = Release::from_version(release).unwrap_or(Release::NEWEST);
     let addr = controller.setup().resolve(host, port).await.map_err(RpcError::NotSent)?;
     let rpc = controller.setup().rpc();
-    match rpc.call_in(release, addr, message, UID_ANY, CLIENT_TIMEOUT.get()).await {
+    match rpc.call_client(release, addr, message, CLIENT_TIMEOUT.get()).await {
         // Some messages have no reply, so sending counts as success.
         Ok(_) | Err(RpcError::NoReply(_)) => Ok(()),
         Err(error) => Err(error),
     }
 }
 
-/// A signal to deliver to the nodes of a step.
-pub(crate) struct StepSignal<'a> {
-    /// Step ID.
-    pub step: u32,
-    /// Nodes that may still run tasks of the step.
-    pub nodes: &'a [NodeName],
-    /// Signal number.
-    pub signal: u16,
-    /// Slurm's `KILL_*` flags.
-    pub flags: u16,
-    /// Sequence number among the step's signals.
-    pub sequence: u32,
-}
-
 /// Completes a step on a node that does not run it and will refuse a late launch.
-async fn complete_on_node<E: Env>(
+pub(crate) async fn complete_on_node<E: Env>(
     controller: &Controller<E>,
     job: JobId,
     attempt: AttemptId,
@@ -487,32 +475,6 @@ async fn complete_on_node<E: Env>(
     commit(controller, &ended).await?;
     wake(controller, job);
     Ok(())
-}
-
-/// Signals a step on its nodes.
-pub(crate) async fn signal_step<E: Env>(
-    controller: &Controller<E>,
-    job: JobId,
-    attempt: AttemptId,
-    wanted: StepSignal<'_>,
-) -> Result<(), OrderError> {
-    let StepSignal { step, nodes, signal, flags, sequence } = wanted;
-    let step_id = StepId::numbered(job.0, step).with_sluid(attempt.0);
-    for node in nodes {
-        let tasks = Message::RequestSignalTasks(SignalTasks { step_id, flags, signal });
-        let reply = call_node(controller, node, &tasks).await?;
-        let errno = return_code(&reply)?;
-        if errno == crate::net::rpc::TRY_AGAIN {
-            return Err(OrderError::NotReady);
-        }
-        if errno == Errno::ESLURMD_STEP_NOTRUNNING && signal == SIGKILL {
-            flurm_base::sometimes!("a step was killed that never came to its node");
-            complete_on_node(controller, job, attempt, step, node).await?;
-        } else if errno != Errno::SLURM_SUCCESS {
-            tracing::debug!(target: ALLOCATION, job = job.0, "{node} could not signal step {step}: {errno}");
-        }
-    }
-    commit(controller, &Command::StepSignalDelivered { job, attempt, step, sequence }).await
 }
 
 /// Returns whether the reply to the allocation request included the nodes, and removes the record.

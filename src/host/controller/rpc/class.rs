@@ -10,7 +10,7 @@ const PLAIN_NODES_MAX: u32 = 16;
 /// can build it.
 ///
 /// Topologies are read from the leader's files, and `--test-only` runs its job_submit plugins.
-pub(super) fn is_read(message: &Message) -> bool {
+pub(crate) fn is_read(message: &Message) -> bool {
     shows_estimates(message)
         || matches!(
             message,

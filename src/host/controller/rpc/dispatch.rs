@@ -6,22 +6,24 @@
 use std::borrow::Cow;
 use std::pin::pin;
 
-use flurm_base::Span;
 use flurm_base::panics::contain;
+use flurm_base::{Span, Time};
+use flurm_ctld::overload::RecordCharge;
 use flurm_ctld::{Action, Refused, topology_names};
 use flurm_model::Cluster;
 use flurm_rt::{Clock, Env};
 use flurm_wire::{Errno, Message, Release};
 
+use crate::controller::once::{self, Attempt};
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::replica::SharedDiagnostics;
 use crate::controller::rpc::decide::{self, Inputs, LeaderView, internal_error, log_refusal};
-use crate::controller::rpc::execute::execute;
+use crate::controller::rpc::execute::{Additions, execute, reply_for};
 use crate::controller::rpc::job_submit::{self, Filtered};
 use crate::controller::rpc::leadership::{Leadership, require_configured};
 use crate::controller::rpc::lookup::{self, Resolved};
 use crate::controller::rpc::reply::{Response, code};
-use crate::controller::rpc::{allocations, class, read, submit_host};
+use crate::controller::rpc::{allocations, class, read, resume, submit_host};
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::controller::{accounting, slurmd, trace};
 use crate::task::contain_future;
@@ -84,6 +86,11 @@ pub(super) async fn serve<E: Env>(
                 log_refusal(request.identity(), message, &reply);
                 reply
             }
+            Err(ProposeFailure::Unknown)
+                if !once::is_repeatable(message) && once::is_enabled(controller) =>
+            {
+                once::in_doubt()
+            }
             Err(ProposeFailure::NotLeader | ProposeFailure::Unknown) => return None,
             Err(ProposeFailure::Busy) => code(Errno::SLURMCTLD_COMMUNICATIONS_BACKOFF),
             Err(ProposeFailure::TooLarge) => code(Errno::ESLURM_PATHNAME_TOO_LONG),
@@ -112,7 +119,7 @@ impl Drop for InProgress<'_> {
     }
 }
 
-/// Handles a request that only the leader can answer: look up, decide, commit, reply.
+/// Handles a request that only the leader can answer.
 async fn answer<E: Env>(
     controller: &Controller<E>,
     request: &Forwarded,
@@ -121,6 +128,42 @@ async fn answer<E: Env>(
 ) -> Result<Message, ProposeFailure> {
     let began = trace::begin(controller);
     let leadership = Leadership::presumed(controller).await?;
+    let attempt = match once::needs_receipt(message) {
+        true => Attempt::begin(controller, request)?,
+        false => Attempt::unkeyed(controller),
+    };
+    let earlier =
+        attempt.earlier().filter(|_| !flurm_base::planted::is("host_validates_retries_again"));
+    let result = match earlier {
+        Some(receipt) => {
+            let _shared = controller.node_lock().share_for(message).await;
+            Box::pin(resume::answer(&attempt, leadership.term(), receipt)).await
+        }
+        None => answer_new(&attempt, leadership, request, message, release, began).await,
+    };
+    // Whatever fails or refuses the retry of an accepted submission, its job exists.
+    let has_failed =
+        matches!(result, Err(_) | Ok(Message::ResponseSlurmRc(_) | Message::ResponseSlurmRcMsg(_)));
+    let accepted =
+        || flurm_ctld::accepted_before(message, request.key(), controller.replica().cluster());
+    if let Some((kind, first)) = has_failed.then(accepted).flatten() {
+        let reply = Box::pin(reply_for(controller, &kind, &first)).await;
+        let reply = reply.or(Err(ProposeFailure::Unknown))?;
+        return Ok(allocations::with_lookups(controller, request.release, reply).await);
+    }
+    attempt.finish(result)
+}
+
+/// Handles a request that has no receipt: look up, decide, commit, reply.
+async fn answer_new<E: Env>(
+    attempt: &Attempt<'_, E>,
+    leadership: Leadership,
+    request: &Forwarded,
+    message: &Message,
+    release: Release,
+    began: Option<Time>,
+) -> Result<Message, ProposeFailure> {
+    let controller = attempt.controller();
     if !matches!(message, Message::RequestReconfigure) {
         require_configured(controller)?;
     }
@@ -148,9 +191,7 @@ async fn answer<E: Env>(
     };
     let _shared = controller.node_lock().share_for(&message).await;
     let inputs = Inputs::new(request, release, resolved, LeaderView::own(controller));
-    let work = move |message: &Message, cluster: &Cluster| inputs.decide(message, cluster);
-    let action = decide::with_state(controller, &message, work).await;
-    let mut action = action.unwrap_or_else(|panic| Action::Reply(internal_error(panic)));
+    let (mut action, charge) = decide_and_charge(controller, inputs, &message).await;
     let second = match &mut action {
         Action::Propose(command, _) => {
             let second = flurm_ctld::PrivilegedFields::apply(&privileged, command);
@@ -163,12 +204,35 @@ async fn answer<E: Env>(
         }
         _ => None,
     };
-    let reply = execute(controller, leadership, action, request.release, began).await?;
-    if let Some(second) = second.filter(|_| reply == code(Errno::SLURM_SUCCESS)) {
-        controller.propose(&second).await?;
+    let additions = Additions { user_message, second: second.map(Box::new) };
+    let reply = execute(attempt, leadership, (action, &additions), request.release, began).await?;
+    if let Some(charge) = charge {
+        controller.record_allowances().settle(request.uid, charge, &reply);
     }
     let reply = allocations::with_lookups(controller, request.release, reply).await;
-    Ok(flurm_ctld::say(reply, user_message))
+    additions.complete(attempt, reply).await
+}
+
+/// Decides a request, and deducts the cost of its accounting records from the sender's allowance.
+async fn decide_and_charge<E: Env>(
+    controller: &Controller<E>,
+    inputs: Inputs,
+    message: &Message,
+) -> (Action, Option<RecordCharge>) {
+    let uid = inputs.identity.uid;
+    let work = move |message: &Message, cluster: &Cluster| {
+        let action = inputs.decide(message, cluster);
+        let charge = RecordCharge::of(&action, cluster);
+        (action, charge)
+    };
+    let is_covered = |charge| {
+        controller.record_allowances().take(uid, charge, controller.env().clock().monotonic())
+    };
+    match decide::with_state(controller, message, work).await {
+        Ok((_, Some(charge))) if !is_covered(charge) => (Action::Reply(charge.refusal()), None),
+        Ok(decided) => decided,
+        Err(panic) => (Action::Reply(internal_error(panic)), None),
+    }
 }
 
 /// Checks limits and permissions, performs the lookups and runs the job_submit plugins. Returns the

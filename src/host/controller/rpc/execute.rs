@@ -8,6 +8,7 @@ use flurm_wire::records::BurstBufferStatus;
 use flurm_wire::{Errno, Message};
 
 use crate::controller::leader::burst_buffer;
+use crate::controller::once::{Attempt, Plan};
 use crate::controller::rpc::decide::{self, internal_error};
 use crate::controller::rpc::leadership::Leadership;
 use crate::controller::rpc::reply::code;
@@ -16,14 +17,36 @@ use crate::controller::state::{Controller, ProposeFailure};
 use crate::controller::{accounting, reconfigure, trace};
 use crate::task::contain_future;
 
+/// The additions of the job_submit plugins to a decision.
+pub(super) struct Additions {
+    pub(super) user_message: Option<String>,
+    /// Privileged changes that follow a successful update.
+    pub(super) second: Option<Box<Command>>,
+}
+
+impl Additions {
+    /// Commits the second command, and adds the message to the reply.
+    pub(super) async fn complete<E: Env>(
+        self,
+        attempt: &Attempt<'_, E>,
+        reply: Message,
+    ) -> Result<Message, ProposeFailure> {
+        if let Some(second) = self.second.filter(|_| reply == code(Errno::SLURM_SUCCESS)) {
+            attempt.controller().propose(&attempt.part(1, *second)).await?;
+        }
+        Ok(flurm_ctld::say(reply, self.user_message))
+    }
+}
+
 /// Executes an action and returns the reply for a client with protocol version `release`.
 pub(super) async fn execute<E: Env>(
-    controller: &Controller<E>,
+    attempt: &Attempt<'_, E>,
     leadership: Leadership,
-    action: Action,
+    (action, additions): (Action, &Additions),
     release: u16,
     began: Option<Time>,
 ) -> Result<Message, ProposeFailure> {
+    let controller = attempt.controller();
     match &action {
         Action::Propose(..) => {}
         Action::ProposeMany(commands, _) if !commands.is_empty() => leadership.check(controller)?,
@@ -33,13 +56,14 @@ pub(super) async fn execute<E: Env>(
         Action::Reply(reply) => reply,
         Action::Replay(kind, earlier) => reply_for(controller, &kind, &earlier).await?,
         Action::Propose(command, kind) => {
-            commit(controller, leadership, &command, &kind, began).await?
+            commit(attempt, leadership, &command, (&kind, additions), began).await?
         }
         Action::ProposeMany(commands, gather) => {
-            many::answer(controller, leadership.term(), commands, &gather).await?
+            let commands = commands.into_iter().map(|command| *command).collect();
+            many::answer(attempt, leadership.term(), commands, &gather).await?
         }
-        Action::Reconfigure => reconfigure_cluster(controller).await,
-        Action::AccountingUpdate(all) => accounting::updates::apply(controller, &all).await,
+        Action::Reconfigure => reconfigure_cluster(attempt).await,
+        Action::AccountingUpdate(all) => accounting::updates::apply(attempt, &all).await,
         Action::Statistics { reset } => statistics(controller, reset).await,
         Action::SignSbcast(body) => allocations::sign_sbcast(controller, *body, release).await,
         Action::SignAddresses(nodes) => node_addresses::answer(controller, nodes, release).await,
@@ -48,9 +72,11 @@ pub(super) async fn execute<E: Env>(
             Message::ResponseBurstBufferStatus(BurstBufferStatus { status_resp })
         }
         Action::NotifyClient(client, notice) => {
+            attempt.open(&Plan::Notify, None).await?;
             allocations::notify_client(controller, client, &notice)
         }
         Action::NotifyBatchHost(node, notice) => {
+            attempt.open(&Plan::Notify, None).await?;
             allocations::notify_batch_host(controller, node, &notice)
         }
     })
@@ -58,12 +84,13 @@ pub(super) async fn execute<E: Env>(
 
 /// Commits a command, unless `burst_buffer.lua` refuses it, and returns the reply.
 async fn commit<E: Env>(
-    controller: &Controller<E>,
+    attempt: &Attempt<'_, E>,
     leadership: Leadership,
     command: &Command,
-    kind: &ReplyKind,
+    (kind, additions): (&ReplyKind, &Additions),
     began: Option<Time>,
 ) -> Result<Message, ProposeFailure> {
+    let controller = attempt.controller();
     if let Some(refusal) = burst_buffer::validate(controller, command.without_clusters()).await {
         leadership.confirm(controller).await?;
         return Ok(refusal);
@@ -72,7 +99,9 @@ async fn commit<E: Env>(
     if let Some(early) = planted_answer(controller, command) {
         return Ok(flurm_ctld::committed(kind, &early));
     }
-    let reply = propose(controller, leadership, command).await?;
+    let (user_message, second) = (additions.user_message.clone(), additions.second.clone());
+    let plan = Plan::One { kind: kind.clone(), user_message, second };
+    let reply = propose(attempt, leadership, &plan, command).await?;
     trace::submitted(controller, began, &reply);
     let reply = allocations::retry_busy_step(controller, command, reply).await?;
     record_registration(controller, kind, &reply);
@@ -82,11 +111,13 @@ async fn commit<E: Env>(
 
 /// Proposes a command. One that needs a later cluster version is refused without a commit.
 async fn propose<E: Env>(
-    controller: &Controller<E>,
+    attempt: &Attempt<'_, E>,
     leadership: Leadership,
+    plan: &Plan<'_>,
     command: &Command,
 ) -> Result<Reply, ProposeFailure> {
-    let reply = controller.propose(command).await?;
+    let controller = attempt.controller();
+    let reply = attempt.open(plan, Some(command)).await?;
     let is_refused = matches!(reply, Reply::Refused(_));
     if is_refused && command.encode_for(controller.replica().cluster()).is_err() {
         leadership.confirm(controller).await?;
@@ -95,7 +126,7 @@ async fn propose<E: Env>(
 }
 
 /// Builds the reply for a committed command.
-async fn reply_for<E: Env>(
+pub(super) async fn reply_for<E: Env>(
     controller: &Controller<E>,
     kind: &ReplyKind,
     reply: &Reply,
@@ -174,8 +205,8 @@ fn record_registration<E: Env>(controller: &Controller<E>, kind: &ReplyKind, rep
     }
 }
 
-async fn reconfigure_cluster<E: Env>(controller: &Controller<E>) -> Message {
-    match reconfigure::reconfigure(controller).await {
+pub(super) async fn reconfigure_cluster<E: Env>(attempt: &Attempt<'_, E>) -> Message {
+    match reconfigure::reconfigure(attempt).await {
         Ok(()) => code(Errno::SLURM_SUCCESS),
         Err(text) => {
             tracing::error!("could not reconfigure: {text}");

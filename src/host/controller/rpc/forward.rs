@@ -12,7 +12,7 @@ use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::rpc::reply::code;
 use crate::controller::rpc::{admission, dispatch, read};
 use crate::controller::state::Controller;
-use crate::controller::{accounting, admin, federation, survey};
+use crate::controller::{accounting, admin, federation, replica, survey};
 use crate::log_target::CONTROLLER_RPC;
 
 /// Timeout before a forwarded request is retried, since the leader may be partitioned. The retry
@@ -29,29 +29,32 @@ pub(crate) async fn ask_leader<E: Env>(
     if controller.leading().is_some() {
         return Some(dispatch::as_leader(controller, request).await);
     }
-    to_leader(controller, request, wait).await
+    to_leader(controller, request, wait).await.ok()
 }
 
-/// Sends the request to another controller that leads. Returns `None` if there is none or no reply.
+/// Sends the request to another controller that leads.
 pub(super) async fn to_leader<E: Env>(
     controller: &Controller<E>,
     request: &Forwarded,
     wait: Span,
-) -> Option<ForwardedAnswer> {
+) -> Result<ForwardedAnswer, ForwardError> {
     let raft = controller.raft();
-    let leader = raft.leader().filter(|leader| leader.id != raft.status().id)?;
+    let leader = raft.leader().filter(|leader| leader.id != raft.status().id);
+    let leader = leader.ok_or(ForwardError::Unreachable)?;
     match raft.forward(leader.id, request.encode(), wait.min(FORWARD_MAX.get())).await {
-        Ok(bytes) => ForwardedAnswer::decode(&bytes).ok(),
+        Ok(bytes) => ForwardedAnswer::decode(&bytes).or(Err(ForwardError::Unknown)),
         Err(ForwardError::Unknown) => {
             flurm_base::sometimes!("a forwarded request got no answer");
-            if flurm_base::planted::is("host_refuses_what_it_may_have_taken") {
+            if flurm_base::planted::is("host_refuses_what_it_may_have_taken")
+                && let Some(release) = Release::from_version(request.release)
+            {
                 let message = code(Errno::SLURM_ERROR);
-                let body = message.to_bytes(Release::from_version(request.release)?);
-                return Some(ForwardedAnswer::Reply { msg_type: message.msg_type(), body });
+                let body = message.to_bytes(release);
+                return Ok(ForwardedAnswer::Reply { msg_type: message.msg_type(), body });
             }
-            None
+            Err(ForwardError::Unknown)
         }
-        Err(_) => None,
+        Err(error) => Err(error),
     }
 }
 
@@ -69,6 +72,7 @@ pub(crate) fn serve_forwarded<E: Env>(controller: &Controller<E>) {
                 (Some(controller), Ok(request)) if request.release == accounting::PEER_RELEASE => {
                     accounting::serve_peer(&controller, peer, &request.body).await
                 }
+(Some(controller), Ok(request)) if request.release == replica::peer::RELEASE => { Box::pin(replica::peer::serve(&controller, peer, &request.body)).await }
                 (Some(controller), Ok(request)) if request.release == admin::RELEASE => {
                     Box::pin(admin::serve_peer(&controller, &request)).await
                 }

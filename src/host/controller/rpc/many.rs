@@ -4,19 +4,20 @@
 //! cancellation therefore continues in the background while `scancel --ctld` is told to back off.
 //! It repeats its request until one finds so few jobs left that it is answered in time.
 
-use std::borrow::BorrowMut;
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use flurm_ctld::Gather;
-use flurm_model::{Command, TaskAct};
+use flurm_ctld::{Gather, Refused};
+use flurm_model::{Command, Reply, TaskAct};
 use flurm_rt::{AsyncRuntime, Env};
-use flurm_wire::Message;
 use flurm_wire::messages::kill_flags;
+use flurm_wire::{Errno, Message};
 
 use crate::controller::bulk::{WINDOW, propose_all};
-use crate::controller::state::{Controller, ProposeFailure};
+use crate::controller::once::{Attempt, Plan};
+use crate::controller::state::ProposeFailure;
 
 /// How long a request waits for its cancellation: less than a follower waits for the leader.
 const REPLY_WAIT: Duration = Duration::from_millis(1_500);
@@ -46,27 +47,72 @@ impl Drop for Turn {
 ///
 /// # Errors
 /// [`ProposeFailure::Busy`] also while a cancellation continues in the background.
-pub(super) async fn answer<E: Env, C: BorrowMut<Command> + Send + 'static>(
-    controller: &Controller<E>,
+pub(super) async fn answer<E: Env>(
+    attempt: &Attempt<'_, E>,
     term: u64,
-    commands: Vec<C>,
+    commands: Vec<Command>,
     gather: &Gather,
 ) -> Result<Message, ProposeFailure> {
     let first = commands.first().filter(|_| commands.len() > WINDOW.get());
-    let replies = match first.and_then(|first| canceller(first.borrow(), gather)) {
-        None => propose_all(controller, term, commands).await?,
-        Some(uid) => {
-            let turn = controller.cancellations().begin(uid).ok_or(ProposeFailure::Busy)?;
-            let controller = controller.clone();
-            let task = E::Rt::spawn(async move {
-                let _turn = turn;
-                propose_all(&controller, term, commands).await
-            });
-            let done = E::Rt::timeout(REPLY_WAIT, Box::pin(task)).await;
-            done.map_err(|_| ProposeFailure::Busy)?.map_err(|_| ProposeFailure::Unknown)??
-        }
+    let Some(uid) = first.and_then(|first| canceller(first, gather)) else {
+        return commit(attempt, term, commands, gather).await;
     };
+    // It needs no receipt: a repetition selects only the jobs that are left.
+    let controller = attempt.controller().clone();
+    let turn = controller.cancellations().begin(uid).ok_or(ProposeFailure::Busy)?;
+    let task = E::Rt::spawn(async move {
+        let _turn = turn;
+        propose_all(&controller, term, commands).await
+    });
+    let done = E::Rt::timeout(REPLY_WAIT, Box::pin(task)).await;
+    let replies =
+        done.map_err(|_| ProposeFailure::Busy)?.map_err(|_| ProposeFailure::Unknown)??;
     Ok(flurm_ctld::committed_many(gather, &replies))
+}
+
+/// Commits the list of the commands, so that a retry continues with the same ones, and then each.
+async fn commit<E: Env>(
+    attempt: &Attempt<'_, E>,
+    term: u64,
+    commands: Vec<Command>,
+    gather: &Gather,
+) -> Result<Message, ProposeFailure> {
+    let plan = Plan::Many { gather: Cow::Borrowed(gather), commands: Cow::Borrowed(&commands) };
+    let opened = match &commands[..] {
+        [] => return Ok(flurm_ctld::committed_many(gather, &[])),
+        [only] => {
+            let reply = attempt.open(&plan, Some(only)).await?;
+            return Ok(flurm_ctld::committed_many(gather, &[reply]));
+        }
+        _ => attempt.open(&plan, None).await,
+    };
+    match opened {
+        Ok(Reply::Refused(refusal)) => Ok(Refused::from(refusal).message()),
+        Ok(_) => complete(attempt, term, commands, gather).await,
+        Err(ProposeFailure::TooLarge) => {
+            let text = format!("{} changes exceed a log entry; send them in parts", commands.len());
+            Ok(Refused::because(Errno::ESLURM_NOT_SUPPORTED.0, text).message())
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Commits the commands of a plan that no earlier attempt has, and builds the reply from all.
+pub(super) async fn complete<E: Env>(
+    attempt: &Attempt<'_, E>,
+    term: u64,
+    commands: Vec<Command>,
+    gather: &Gather,
+) -> Result<Message, ProposeFailure> {
+    let (mut earlier, mut missing) = (Vec::new(), Vec::new());
+    for (index, command) in (0..).zip(commands) {
+        let reply = attempt.earlier_reply(index);
+        missing.extend(reply.is_none().then(|| attempt.part(index, command)));
+        earlier.push(reply);
+    }
+    let mut new = propose_all(attempt.controller(), term, missing).await?.into_iter();
+    let replies = earlier.into_iter().filter_map(|reply| reply.cloned().or_else(|| new.next()));
+    Ok(flurm_ctld::committed_many(gather, &replies.collect::<Vec<_>>()))
 }
 
 /// The UID of the sender of a `REQUEST_KILL_JOBS` that cancels jobs. A request that only signals

@@ -2,7 +2,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod allocations;
-mod class;
+pub(crate) mod class;
 pub(crate) mod decide;
 mod dispatch;
 mod execute;
@@ -18,6 +18,7 @@ pub(crate) mod read;
 mod remote_client;
 pub(crate) mod reply;
 mod respond;
+mod resume;
 pub(crate) mod route;
 pub(crate) mod session;
 pub(crate) mod sibling;

@@ -1,11 +1,11 @@
 //! Decodes an authenticated request, identifies its sender and has it answered.
 
-use flurm_base::RequestKey;
 use flurm_ctld::Refused;
 use flurm_rt::{Env, Net, Peer};
 use flurm_wire::{Errno, Frame, Message};
 
 use crate::auth::Verified;
+use crate::controller::once::fresh_key;
 use crate::controller::peers::Forwarded;
 use crate::controller::rpc::reply::{Response, code};
 use crate::controller::rpc::route::{Call, route};
@@ -13,6 +13,10 @@ use crate::controller::rpc::{local, lookup};
 use crate::controller::state::Controller;
 use crate::log_target::CONTROLLER_RPC;
 use crate::net::rpc::TRY_AGAIN;
+
+/// Size limit of a request that is not from SlurmUser or root: twice the most that one can store.
+/// Decoding takes up to ten times as much memory.
+const USER_BODY_BYTES_MAX: usize = 16 << 20;
 
 /// Refuses a request because munged or the name service failed on this machine. The sender is sent
 /// on to the next controller, if there is one.
@@ -33,6 +37,13 @@ pub(super) async fn respond<E: Env>(
 ) -> Option<Response> {
     let release = frame.header.release;
     let plain = |message: Message| Some(Response::of(&message, release));
+    let length = frame.body.len();
+    if length > USER_BODY_BYTES_MAX
+        && !controller.setup().auth().is_slurm_user(verified.identity.uid)
+    {
+        let text = format!("request: {length} bytes exceed the limit of {USER_BODY_BYTES_MAX}");
+        return plain(Refused::because(Errno::ESLURM_PATHNAME_TOO_LONG.0, text).message());
+    }
     let message = match frame.message() {
         Ok(message) => message,
         Err(error) => {
@@ -83,10 +94,4 @@ fn unreadable_body(error: &flurm_wire::DecodeError) -> Errno {
 /// that is allowed.
 fn is_retry<E: Env>(controller: &Controller<E>, verified: &Verified) -> bool {
     flurm_ctld::is_accepted(verified.key, controller.replica().cluster())
-}
-
-fn fresh_key<E: Env>(controller: &Controller<E>) -> RequestKey {
-    let mut key = [0; 16];
-    controller.env().random(&mut key);
-    RequestKey(key)
 }

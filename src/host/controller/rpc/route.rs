@@ -2,15 +2,18 @@
 //!
 //! Any replica accepts any request. A follower answers reads and forwards the rest to the leader.
 //! Without a leader the request is held, and only shortly before the client would time out is it
-//! redirected to another controller.
+//! redirected to another controller. A change that may have committed is never redirected, because
+//! the client would send it with a new key.
 
 use std::time::Duration;
 
 use flurm_base::Span;
 use flurm_base::knob::Knob;
+use flurm_raft::ForwardError;
 use flurm_rt::{AsyncRuntime, Clock, Env, Net, Select2};
 use flurm_wire::{Errno, Message, Release, names};
 
+use crate::controller::once;
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::rpc::read::{self, Unserved};
 use crate::controller::rpc::reply::{Response, code};
@@ -33,6 +36,13 @@ pub(super) struct Call<'a> {
     pub(super) message: &'a Message,
     /// The encoding of `message`.
     pub(super) body: &'a [u8],
+}
+
+/// Why an attempt has no reply for the client.
+enum Unanswered {
+    NoLeader,
+    /// A leader may have committed the request.
+    InDoubt,
 }
 
 /// Like [`route`], for an encoded request. Returns the reply's message type and body.
@@ -62,39 +72,60 @@ pub(super) async fn route<E: Env>(
     let deadline = clock.monotonic() + controller.hold_max();
     // slurmd closes the connection as soon as it has sent this report.
     let is_one_way = call.sender.msg_type == names::MESSAGE_EPILOG_COMPLETE;
-    let mut retried = false;
+    let (mut retried, mut is_in_doubt) = (false, false);
     loop {
         if !is_one_way && <E::Net as Net>::hung_up(stream) {
             flurm_base::sometimes!("a client hung up before its request was taken");
             return None;
         }
         if clock.monotonic() >= deadline {
+            if is_in_doubt && !flurm_base::planted::is("host_redirects_requests_in_doubt") {
+                return Some(Response::of(&once::in_doubt(), call.release));
+            }
             flurm_base::sometimes!("a client was sent to another controller");
             return Some(Response::of(&code(Errno::ESLURM_IN_STANDBY_MODE), call.release));
         }
-        if let Some(response) = attempt(controller, &mut call, deadline).await {
-            flurm_base::sometimes!(retried, "a request was answered after a change of leaders");
-            return Some(response);
+        let is_change = !once::is_repeatable(call.message);
+        let result = match attempt(controller, &mut call, deadline).await {
+            Ok(response) if is_change => unless_in_doubt(response, call.release),
+            other => other,
+        };
+        match result {
+            Ok(response) => {
+                flurm_base::sometimes!(retried, "a request was answered after a change of leaders");
+                return Some(response);
+            }
+            Err(Unanswered::InDoubt) => is_in_doubt |= is_change && once::is_enabled(controller),
+            Err(Unanswered::NoLeader) => {}
         }
         retried = true;
         wait_for_leader(controller).await;
     }
 }
 
-/// Returns `None` if there is no leader or no reply.
+fn unless_in_doubt(response: Response, release: Release) -> Result<Response, Unanswered> {
+    let (msg_type, body) = response.into_parts();
+    if msg_type == names::RESPONSE_SLURM_RC_MSG && body == once::in_doubt().to_bytes(release) {
+        return Err(Unanswered::InDoubt);
+    }
+    Ok(Response::encoded(msg_type, body))
+}
+
 async fn attempt<E: Env>(
     controller: &Controller<E>,
     call: &mut Call<'_>,
     deadline: Span,
-) -> Option<Response> {
+) -> Result<Response, Unanswered> {
     let Call { sender, release, message, body } = call;
     if controller.leading().is_some() || read::planted_stale_read(sender.msg_type) {
-        return dispatch::serve(controller, sender, message, *release).await;
+        return dispatch::serve(controller, sender, message, *release)
+            .await
+            .ok_or(Unanswered::NoLeader);
     }
     if class::is_read(message) {
         match Box::pin(read::as_follower(controller, sender, message, *release, deadline)).await {
-            Ok(response) => return Some(response),
-            Err(Unserved::NoLeader) => return None,
+            Ok(response) => return Ok(response),
+            Err(Unserved::NoLeader) => return Err(Unanswered::NoLeader),
             Err(Unserved::Forward) => {}
         }
     }
@@ -102,9 +133,11 @@ async fn attempt<E: Env>(
         sender.body = body.to_vec();
     }
     let left = deadline - controller.env().clock().monotonic();
-    match forward::to_leader(controller, sender, left).await? {
-        ForwardedAnswer::Reply { msg_type, body } => Some(Response::encoded(msg_type, body)),
-        ForwardedAnswer::NotLeader => None,
+    match forward::to_leader(controller, sender, left).await {
+        Ok(ForwardedAnswer::Reply { msg_type, body }) => Ok(Response::encoded(msg_type, body)),
+        Err(ForwardError::Unknown) => Err(Unanswered::InDoubt),
+        Ok(ForwardedAnswer::NotLeader)
+        | Err(ForwardError::Unreachable | ForwardError::Refused(_)) => Err(Unanswered::NoLeader),
     }
 }
 

@@ -6,11 +6,12 @@ pub(crate) mod script;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Weak};
 use std::time::Duration;
 
 use flurm_base::Span;
 use flurm_base::knob::Knob;
+use flurm_ctld::overload::RecordAllowances;
 use flurm_ctld::{NodeLiveness, StartEstimates, ViewContext};
 use flurm_model::{Cluster, Command, Reply};
 use flurm_raft::{OrderedLog, ProposeError, Status};
@@ -23,7 +24,10 @@ use crate::controller::digest::Digests;
 use crate::controller::federation::Contacts;
 use crate::controller::inspect::Gate;
 use crate::controller::metrics::ControllerMetrics;
-use crate::controller::replica::Replica;
+use crate::controller::once::InFlight;
+use crate::controller::replica::backoff::Backoff;
+use crate::controller::replica::peer::Copies;
+use crate::controller::replica::{Replica, isolate};
 use crate::controller::restart::StartFiles;
 use crate::controller::rpc::admission::Admission;
 use crate::controller::rpc::many::Cancellations;
@@ -62,6 +66,7 @@ struct Inner<E: Env> {
     health: Mutex<NodeLiveness>,
     waiters: Waiters,
     cancellations: Cancellations,
+    in_flight: InFlight,
     answers: AllocationReplies,
     lua: PathBuf,
     script: Script<E>,
@@ -70,6 +75,7 @@ struct Inner<E: Env> {
     /// Set while the [`ConfigLock`] is held.
     configuring: AtomicBool,
     association_updates: futures_util::lock::Mutex<()>,
+    record_allowances: Mutex<RecordAllowances>,
     node_lock: NodeLock,
     log_control: LogControl,
     /// Shutdown was requested; `ending` is notified once the reply is sent.
@@ -86,6 +92,8 @@ struct Inner<E: Env> {
     leader_requests: Drain,
     handover_lock: futures_util::lock::Mutex<()>,
     digests: Digests,
+    panic_backoff: Backoff,
+    state_copies: Copies,
     contacts: Contacts,
     queries: Gate<E>,
     admission: Admission,
@@ -181,12 +189,14 @@ impl<E: Env> Controller<E> {
                 health: Mutex::default(),
                 waiters: Waiters::default(),
                 cancellations: Cancellations::default(),
+                in_flight: InFlight::default(),
                 answers: AllocationReplies::default(),
                 lua,
                 script: Script::default(),
                 estimates: Mutex::default(),
                 configuring: AtomicBool::new(false),
                 association_updates: futures_util::lock::Mutex::new(()),
+                record_allowances: Mutex::default(),
                 node_lock: NodeLock::default(),
                 log_control,
                 shutdown_requested: AtomicBool::new(false),
@@ -199,6 +209,8 @@ impl<E: Env> Controller<E> {
                 leader_requests: Drain::default(),
                 handover_lock: futures_util::lock::Mutex::new(()),
                 digests: Digests::default(),
+                panic_backoff: Backoff::default(),
+                state_copies: Copies::default(),
                 contacts: Contacts::default(),
                 queries: Gate::default(),
                 reads: Reads::default(),
@@ -244,6 +256,14 @@ impl<E: Env> Controller<E> {
         &self.inner.contacts
     }
 
+    pub(crate) fn panic_backoff(&self) -> &Backoff {
+        &self.inner.panic_backoff
+    }
+
+    pub(crate) fn state_copies(&self) -> &Copies {
+        &self.inner.state_copies
+    }
+
     pub(crate) fn digests(&self) -> &Digests {
         &self.inner.digests
     }
@@ -284,6 +304,10 @@ impl<E: Env> Controller<E> {
         &self.inner.accounting
     }
 
+    pub(crate) fn record_allowances(&self) -> MutexGuard<'_, RecordAllowances> {
+        self.inner.record_allowances.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Held from decision to commit of a request that [`flurm_ctld::changes_association`].
     pub(crate) fn association_updates(&self) -> &futures_util::lock::Mutex<()> {
         &self.inner.association_updates
@@ -317,6 +341,10 @@ impl<E: Env> Controller<E> {
     /// The sruns whose steps this replica refused for lack of free resources.
     pub(crate) fn waiters(&self) -> &Waiters {
         &self.inner.waiters
+    }
+
+    pub(crate) fn in_flight(&self) -> &InFlight {
+        &self.inner.in_flight
     }
 
     /// The cancellations that continue in the background.
@@ -413,8 +441,13 @@ impl<E: Env> Controller<E> {
     }
 
     /// Proposes a command and returns the result of applying it. One that needs a later cluster
-    /// version is refused.
+    /// version is refused, and so is one on which `apply` panics.
     pub async fn propose(&self, command: &Command) -> Result<Reply, ProposeFailure> {
+        isolate::propose(self, command).await
+    }
+
+    /// Commits exactly this command.
+    pub(super) async fn append(&self, command: &Command) -> Result<Reply, ProposeFailure> {
         let encoded = command.encode_for(self.replica().cluster());
         let bytes = match encoded {
             Ok(bytes) => bytes,

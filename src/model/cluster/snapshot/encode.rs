@@ -88,6 +88,7 @@ impl SnapshotEncoder {
             config_history: cluster.config_history.clone(),
             site_factor_script: cluster.site_factor_script.clone(),
             federation: cluster.federation.clone(),
+            receipts: cluster.receipts.clone(),
             index: Default::default(),
             touched: Default::default(),
         };

@@ -49,7 +49,7 @@ fn row(archive: &Archive, entry: &ArchivedEntry) -> LogRow {
     let (name, effects) = match (&entry.what, &command) {
         (Archived::Blank, _) => (String::from("NewLeader"), String::new()),
         (Archived::Members(members), _) => (String::from("Membership"), members.join(", ")),
-        (Archived::Command(_), Some(command)) => (variant_name(command), String::new()),
+        (Archived::Command(_), Some(command)) => (variant_name(command.unwrapped()), String::new()),
         (Archived::Command(_), None) => (String::from("Unreadable"), String::new()),
     };
     LogRow {

@@ -1,0 +1,43 @@
+//! Makes a request take effect once, however often controllers retry it.
+//!
+//! The leader commits through an [`Attempt`], whose first entry stores the decision as a [`Plan`] in
+//! a replicated receipt. A retry finds the receipt before any validation, commits the commands that
+//! are missing, and builds the reply from the stored results. See docs/decisions/idempotency.md.
+
+mod attempt;
+mod kind;
+mod plan;
+
+use flurm_base::RequestKey;
+use flurm_ctld::Refused;
+use flurm_model::CLUSTER_VERSION_FAULTS;
+use flurm_rt::Env;
+use flurm_wire::Message;
+
+pub(crate) use self::attempt::{Attempt, InFlight};
+pub(crate) use self::kind::{is_repeatable, needs_receipt};
+pub(crate) use self::plan::Plan;
+use crate::controller::state::Controller;
+use crate::net::rpc::OUTCOME_UNKNOWN;
+
+/// The error for a change whose outcome no leader has reported in time.
+pub(crate) const IN_DOUBT: &str =
+    "the leader did not reply; the request may have taken effect, so check before repeating it";
+
+/// A key for a request without a unique credential.
+pub(crate) fn fresh_key<E: Env>(controller: &Controller<E>) -> RequestKey {
+    let mut key = [0; 16];
+    controller.env().random(&mut key);
+    RequestKey(key)
+}
+
+/// Whether the cluster version has receipts.
+pub(crate) fn is_enabled<E: Env>(controller: &Controller<E>) -> bool {
+    controller.replica().cluster().version() >= CLUSTER_VERSION_FAULTS
+}
+
+/// [`IN_DOUBT`] as a reply. A controller that gets it from the leader retries with the same key.
+/// Slurm's clients, whose retry would have a new key, report it.
+pub(crate) fn in_doubt() -> Message {
+    Refused::because(OUTCOME_UNKNOWN.0, IN_DOUBT).message()
+}

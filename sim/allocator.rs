@@ -5,6 +5,7 @@
 
 use std::alloc::{GlobalAlloc, Layout};
 
+use flurm_sim::heap;
 use libmimalloc_sys as mi;
 
 /// `mi_option_purge_delay` of mimalloc.h; -1 is never.
@@ -19,6 +20,7 @@ static ALLOCATOR: Mimalloc = Mimalloc;
 // block of at least the requested size and alignment.
 unsafe impl GlobalAlloc for Mimalloc {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        heap::allocated(layout.size());
         if layout.align() <= size_of::<usize>() {
             // SAFETY: mimalloc takes any size, and each of its blocks is aligned to a word.
             return unsafe { mi::mi_malloc(layout.size()).cast() };
@@ -28,16 +30,20 @@ unsafe impl GlobalAlloc for Mimalloc {
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        heap::allocated(layout.size());
         // SAFETY: as above.
         unsafe { mi::mi_zalloc_aligned(layout.size(), layout.align()).cast() }
     }
 
-    unsafe fn dealloc(&self, block: *mut u8, _layout: Layout) {
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        heap::freed(layout.size());
         // SAFETY: the caller guarantees that this allocator returned the block.
         unsafe { mi::mi_free(block.cast()) }
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        heap::freed(layout.size());
+        heap::allocated(size);
         // SAFETY: the caller guarantees that this allocator returned the block with this layout.
         unsafe { mi::mi_realloc_aligned(block.cast(), size, layout.align()).cast() }
     }

@@ -6,6 +6,7 @@
 pub mod cluster;
 pub mod engine;
 pub mod fault;
+pub mod heap;
 pub mod histories;
 pub mod inspect;
 mod leaders;

@@ -289,6 +289,10 @@ impl Disk {
 
     /// Renames, replacing the target.
     pub fn rename(&mut self, source: &Path, target: &Path) -> io::Result<()> {
+        if let Some(tables) = self.databases.remove(source) {
+            self.databases.insert(target.to_owned(), tables);
+            return Ok(());
+        }
         let (from, from_name) = self.parent_of(source)?;
         let (to, to_name) = self.parent_of(target)?;
         let inode = *self.folder(from)?.cache.get(from_name).ok_or_else(|| missing(source))?;
@@ -300,6 +304,9 @@ impl Disk {
 
     /// Removes a file.
     pub fn remove(&mut self, path: &Path) -> io::Result<()> {
+        if self.databases.remove(path).is_some() {
+            return Ok(());
+        }
         let (parent, name) = self.parent_of(path)?;
         let inode = *self.folder(parent)?.cache.get(name).ok_or_else(|| missing(path))?;
         let len = self.len(inode)?;
@@ -431,6 +438,16 @@ impl Disk {
     /// The committed tables of a database, which is created if it is missing.
     pub(super) fn database(&mut self, path: &Path) -> &mut Memory {
         self.databases.entry(path.to_owned()).or_default()
+    }
+
+    /// Makes the queries of every database fail.
+    pub(crate) fn damage_databases(&mut self) {
+        self.databases.values_mut().for_each(super::database::damage);
+    }
+
+    /// The size of all files and databases.
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.used + self.databases.values().map(|tables| tables.bytes() as u64).sum::<u64>()
     }
 
     /// Durably deletes a top-level directory and its contents.

@@ -3,16 +3,21 @@
 //! sacctmgr shows the result of its requests and asks before it commits. No lock is held meanwhile:
 //! the requests change a private copy of the catalog, and run again at the commit.
 
+use std::sync::Arc;
+
 use flurm_store::Tx;
 use flurm_wire::{DbdMessage, Errno, Registry};
 
+use crate::cost::{Allowance, OpenTransactions, Reservation, USER_REQUEST_BYTES_MAX};
 use crate::{Catalog, Context, Refusal, history};
 
-/// Size limit of the requests in an operator's transaction, and in that of another user.
+/// Size limit of the requests in an operator's transaction.
 const OPERATOR_BYTES_MAX: usize = 256 << 20;
-const USER_BYTES_MAX: usize = 4 << 20;
-/// Job modifications in such a user's transaction. Each can rewrite many rows at the commit.
+/// Job modifications in another user's transaction. Each can rewrite many rows at the commit.
 const USER_JOB_CHANGES_MAX: usize = 8;
+/// Requests of an operator's transaction after which only the commit measures the hierarchy.
+/// `sacctmgr load` sends a request for each line.
+const OPERATOR_MEASURED_MAX: usize = 4;
 
 /// The requests of an open transaction, and the catalog that they result in.
 #[derive(Clone, Debug, Default)]
@@ -21,6 +26,8 @@ pub struct Draft {
     requests: Vec<DbdMessage>,
     bytes: usize,
     is_lost: bool,
+    open: OpenTransactions,
+    reservations: Vec<Arc<Reservation>>,
 }
 
 impl Draft {
@@ -28,6 +35,12 @@ impl Draft {
     /// fails instead of applying only those that follow.
     pub fn lost(had_requests: bool) -> Self {
         Self { is_lost: had_requests, ..Self::default() }
+    }
+
+    /// Makes further changes share their user's allowance with the other transactions in `open`.
+    #[must_use]
+    pub fn among(self, open: &OpenTransactions) -> Self {
+        Self { open: open.clone(), ..self }
     }
 
     /// Whether the client has made changes that it has not committed.
@@ -49,36 +62,64 @@ impl Draft {
         tx: &mut dyn Tx,
         request: &DbdMessage,
     ) -> Option<Result<DbdMessage, Refusal>> {
+        self.try_change(cx, committed, tx, request).transpose()
+    }
+
+    fn try_change(
+        &mut self,
+        cx: &Context<'_>,
+        committed: &Catalog,
+        tx: &mut dyn Tx,
+        request: &DbdMessage,
+    ) -> Result<Option<DbdMessage>, Refusal> {
+        let allowance = Allowance::load(cx, committed, tx)?;
+        let meter = &mut self.open.meter(cx.caller.uid, &allowance);
         let mut catalog = self.catalog(committed).clone();
-        let result = match catalog.change(cx, tx, request) {
-            Some(result) => result.map(|changed| (changed.reply, !changed.transactions.is_empty())),
-            None => history::change(cx, &catalog, tx, request, false)?,
+        let result = match catalog.change_metered(cx, tx, request, meter) {
+            Some(result) => Some(result.map(|it| (it.reply, !it.transactions.is_empty()))),
+            None => history::change_metered(cx, &catalog, tx, request, false, meter),
         };
-        let reply = match result {
-            Ok((reply, true)) => reply,
-            unchanged => return Some(unchanged.map(|(reply, _)| reply)),
+        let reply = match result.transpose()? {
+            Some((reply, true)) => reply,
+            unchanged => return Ok(unchanged.map(|(reply, _)| reply)),
         };
         // The commit would fail as well, but not every sacctmgr reports that.
         if let Err(error) = catalog.clone().admit_write() {
-            return Some(Err(Refusal::new(Errno::SLURM_ERROR, error.to_string())));
+            return Err(Refusal::new(Errno::SLURM_ERROR, error.to_string()));
         }
-        let bytes = self.bytes + request.to_bytes(cx.caller.release()).len();
+        let bytes = request.to_bytes(cx.caller.release()).len();
         let is_operator = committed.is_operator(cx.caller);
+        self.check_size(request, bytes, is_operator)?;
+        meter.charge(allowance.request_price(bytes))?;
+        if !is_operator || self.requests.len() < OPERATOR_MEASURED_MAX {
+            meter.charge(catalog.derived_growth(self.catalog(committed)))?;
+        }
+        let reservation = self.open.reserve(cx.caller.uid, &allowance, meter.spent())?;
+        self.reservations.push(Arc::new(reservation));
+        self.requests.push(request.clone());
+        (self.catalog, self.bytes) = (Some(catalog), self.bytes + bytes);
+        Ok(Some(reply))
+    }
+
+    fn check_size(
+        &self,
+        request: &DbdMessage,
+        bytes: usize,
+        is_operator: bool,
+    ) -> Result<(), Refusal> {
         let modifies_jobs = |request: &DbdMessage| matches!(request, DbdMessage::DbdModifyJob(_));
         let job_changes = || self.requests.iter().filter(|it| modifies_jobs(it)).count();
         if !is_operator && modifies_jobs(request) && job_changes() >= USER_JOB_CHANGES_MAX {
             let text = format!("commit after at most {USER_JOB_CHANGES_MAX} job modifications");
-            return Some(Err(Refusal::new(Errno::SLURM_ERROR, text)));
+            return Err(Refusal::new(Errno::SLURM_ERROR, text));
         }
-        let bytes_max = if is_operator { OPERATOR_BYTES_MAX } else { USER_BYTES_MAX };
-        if bytes > bytes_max {
+        let bytes_max = if is_operator { OPERATOR_BYTES_MAX } else { USER_REQUEST_BYTES_MAX };
+        if self.bytes + bytes > bytes_max {
             let text =
                 format!("the transaction exceeds {} MiB; commit it in parts", bytes_max >> 20);
-            return Some(Err(Refusal::new(Errno::SLURM_ERROR, text)));
+            return Err(Refusal::new(Errno::SLURM_ERROR, text));
         }
-        self.requests.push(request.clone());
-        (self.catalog, self.bytes) = (Some(catalog), bytes);
-        Some(Ok(reply))
+        Ok(())
     }
 
     /// Ends the transaction and returns its requests.

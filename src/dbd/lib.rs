@@ -6,6 +6,7 @@
 
 pub mod catalog;
 mod context;
+pub mod cost;
 mod draft;
 pub mod history;
 pub mod journal;

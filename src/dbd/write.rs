@@ -7,6 +7,7 @@ use flurm_wire::dbd::RegisterController;
 use flurm_wire::{DbdMessage, Errno, Registry, Release};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::cost::{Allowance, Meter};
 use crate::history::archive::{self, Edit};
 use crate::{Caller, Catalog, Context, Refusal, Settings, history};
 
@@ -70,6 +71,19 @@ pub enum Operation {
     Import(Option<Box<(Associations, Rights)>>),
     /// Rows that are purged or loaded from an archive.
     Archive(Edit),
+    /// Like [`Self::Commit`], within the caller's [allowance](crate::cost). Embedded stores get it
+    /// from cluster version 21 on.
+    MeteredCommit(Messages),
+}
+
+impl Operation {
+    /// The requests, if this is a transaction of sacctmgr.
+    pub fn requests(&self) -> Option<&[DbdMessage]> {
+        match self {
+            Self::Commit(requests) | Self::MeteredCommit(requests) => Some(&requests.list),
+            Self::Records(_) | Self::Register { .. } | Self::Import(_) | Self::Archive(_) => None,
+        }
+    }
 }
 
 /// An operation with everything that its effect depends on.
@@ -123,7 +137,7 @@ impl Write {
         Self { key: None, caller: Caller::daemon(cluster), at, settings: None, operation }
     }
 
-    /// Applies the write. A refused one changes nothing. The caller saves `catalog`.
+    /// Applies the write. A refused one changes only allowances. The caller saves `catalog`.
     pub fn apply(
         &self,
         settings: &Settings,
@@ -141,8 +155,10 @@ impl Write {
                 return history::record(cx, catalog, tx, &messages.list).map(Ok);
             }
             Operation::Commit(requests) => {
-                return Ok(split(commit(cx, catalog, tx, &requests.list))?.map(|()| Vec::new()));
+                let result = commit(cx, catalog, tx, &requests.list, &mut Meter::unlimited());
+                return split(result.map(|()| Vec::new()));
             }
+            Operation::MeteredCommit(requests) => return metered_commit(cx, catalog, tx, requests),
             Operation::Register { host, port, flags, cluster_id } => {
                 let request = RegisterController {
                     dimensions: 1,
@@ -168,6 +184,21 @@ impl Write {
     }
 }
 
+/// Commits, and deducts the cost. The requests are in the log even if they are refused.
+fn metered_commit(
+    cx: &Context<'_>,
+    catalog: &mut Catalog,
+    tx: &mut dyn Tx,
+    Messages { release, list }: &Messages,
+) -> Result<Outcome, StoreError> {
+    let allowance = Allowance::load(cx, catalog, tx)?;
+    let logged = allowance.request_price(list.iter().map(|it| it.to_bytes(*release).len()).sum());
+    let meter = &mut allowance.meter(0, 0);
+    let result = split(meter.charge(logged).and_then(|()| commit(cx, catalog, tx, list, meter)))?;
+    allowance.deduct(tx, if result.is_ok() { meter.spent() } else { logged })?;
+    Ok(result.map(|()| Vec::new()))
+}
+
 /// Repeats the requests of a transaction on the current state. Another transaction may have
 /// committed since the client saw their replies, so each is validated before anything is written.
 fn commit(
@@ -175,21 +206,28 @@ fn commit(
     catalog: &mut Catalog,
     tx: &mut dyn Tx,
     requests: &[DbdMessage],
+    meter: &mut Meter,
 ) -> Result<(), Refusal> {
     let mut changed = catalog.clone();
     let (mut transactions, mut of_history) = (Vec::new(), Vec::new());
     for request in requests {
-        if let Some(result) = changed.change(cx, tx, request) {
+        if let Some(result) = changed.change_metered(cx, tx, request, meter) {
             transactions.extend(result?.transactions);
             continue;
         }
         let unknown = || Refusal::new(Errno::SLURM_UNEXPECTED_MSG_ERROR, "not a change");
-        history::change(cx, &changed, tx, request, false).ok_or_else(unknown)??;
-        of_history.push(request);
+        let before = meter.spent();
+        history::change_metered(cx, &changed, tx, request, false, meter).ok_or_else(unknown)??;
+        of_history.push((request, meter.spent() - before));
     }
-    for request in of_history {
-        // An earlier request may have left this one nothing to do.
-        if let Some(Err(Refusal::Store(error))) = history::change(cx, &changed, tx, request, true) {
+    if meter.is_limited() {
+        meter.charge(changed.derived_growth(catalog))?;
+    }
+    for (request, estimate) in of_history {
+        // An earlier request may have left this one nothing to do, or more than it can pay for.
+        meter.refund(estimate);
+        let result = history::change_metered(cx, &changed, tx, request, true, meter);
+        if let Some(Err(Refusal::Store(error))) = result {
             return Err(error.into());
         }
     }

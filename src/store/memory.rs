@@ -16,6 +16,18 @@ pub struct Memory {
 }
 
 impl Memory {
+    /// The size of all values, with 8 bytes for a number or a null.
+    pub fn bytes(&self) -> usize {
+        let size =
+            |value: &Value| value.text().map(str::as_bytes).or(value.blob()).map_or(8, <[u8]>::len);
+        self.tables
+            .values()
+            .flat_map(|rows| rows.values())
+            .flat_map(|row| row.iter())
+            .map(size)
+            .sum()
+    }
+
     fn starting_with<'a>(
         &'a self,
         table: &Table,

@@ -8,12 +8,13 @@ use std::ops::Deref;
 use flurm_base::RequestKey;
 use flurm_base::hostlist::{HOSTS_MAX, Hostlist};
 use flurm_model::{COMPONENTS_MAX, Cluster, Dependencies, GresRequest, Settings};
-use flurm_wire::records::{JobDesc, StepCreate, UpdateReservation};
+use flurm_wire::records::{JobDesc, StepCreate, UpdateNode, UpdatePartition, UpdateReservation};
 use flurm_wire::{Errno, INFINITE, Message, NO_VAL, NO_VAL64, Text, UnixTime};
 
 use crate::job::admission::is_accepted;
 use crate::job::submit::MEM_PER_CPU;
 use crate::job::{cron, update};
+use crate::plugins::mail::resembles_option;
 use crate::refused::Refused;
 
 /// An inclusive upper bound, with its unit and the error for a request that exceeds it.
@@ -40,6 +41,10 @@ const SCRIPT: Bound = bytes(4 << 20);
 const SUBMIT_LINE: Bound = bytes(1 << 20);
 /// Arguments and environment together: the most that execve(2) accepts.
 const EXEC: Bound = bytes(6 << 20);
+/// The texts of a request, times the nodes that each get a copy.
+const NODE_TEXTS: Bound = bytes(32 << 20);
+/// The memory that an item of a list takes besides its text.
+const ITEM_BYTES: usize = 32;
 /// The overhead of each string in execve(2): a pointer and the terminator.
 const EXEC_ENTRY_BYTES: u64 = 9;
 
@@ -65,6 +70,8 @@ const NAMES: Bound = Bound { most: 1 << 16, unit: "entries", errno: Errno::ESLUR
 /// Conditions that a request makes every replica parse or visit, over all job records it changes.
 const DEPENDENCY_WORK: Bound =
     Bound { most: 5_000_000, unit: "conditions", errno: Errno::ESLURM_DEPENDENCY };
+
+const EINVAL: u32 = 22;
 
 type Checked = Result<(), Refused>;
 
@@ -149,6 +156,14 @@ fn check(message: &Message, cluster: &Cluster) -> Checked {
         Message::RequestBurstBufferStatus(msg) => {
             LONG_TEXT.check("arguments", exec_bytes(&msg.argv))
         }
+        Message::RequestUpdateNode(msg) => node_update(msg, cluster),
+        Message::RequestCreateNode(msg) => node_line(msg.extra.as_deref().unwrap_or_default()),
+        Message::RequestRebootNodes(msg) => {
+            node_texts(&[&msg.reason, &msg.features], &msg.node_list, cluster)
+        }
+        Message::RequestCreatePartition(msg) | Message::RequestUpdatePartition(msg) => {
+            partition(msg)
+        }
         other => selection(other),
     }
 }
@@ -215,6 +230,9 @@ fn job_texts(desc: &JobDesc, settings: &Settings) -> Checked {
         mem_per_tres name network origin_cluster partition prefer qos req_context reservation
         resp_host tres_bind tres_freq tres_per_job tres_per_node tres_per_socket tres_per_task wckey
         x11_magic_cookie);
+    if desc.mail_user.as_deref().is_some_and(resembles_option) {
+        return Err(Refused::because(EINVAL, "--mail-user: an address may not start with `-`"));
+    }
     texts!(PATH, desc: container std_err std_in std_out work_dir x11_target);
     texts!(ARRAY, desc: array_inx);
     texts!(BURST_BUFFER, desc: burst_buffer);
@@ -298,6 +316,60 @@ fn step(msg: &StepCreate, settings: &Settings) -> Checked {
     memory(msg.pn_min_memory)?;
     let counts = [&msg.tres_per_step, &msg.tres_per_node, &msg.tres_per_socket, &msg.tres_per_task];
     gres(counts.map(Option::as_deref), msg.cpus_per_tres.as_deref(), msg.mem_per_tres.as_deref())
+}
+
+/// The size of a text once it is split at its commas.
+fn list_bytes(text: &str) -> usize {
+    text.len() + ITEM_BYTES * text.matches(',').count()
+}
+
+/// Checks texts that go into a command for each selected node.
+fn node_texts(texts: &[&Option<String>], names: &Option<String>, cluster: &Cluster) -> Checked {
+    let bytes: usize = texts.iter().copied().flatten().map(|text| list_bytes(text)).sum();
+    // Any other name may be `ALL` or a node set.
+    let hosts = names.as_deref().and_then(|names| Hostlist::parse(names).ok());
+    let hosts = hosts.filter(|hosts| hosts.iter().all(|name| cluster.node(&name).is_some()));
+    let nodes =
+        hosts.map(|hosts| hosts.len()).filter(|count| *count > 0).unwrap_or(cluster.nodes_count());
+    NODE_TEXTS.count("texts for all selected nodes", bytes * nodes)
+}
+
+fn node_update(msg: &UpdateNode, cluster: &Cluster) -> Checked {
+    let texts = [
+        &msg.comment,
+        &msg.extra,
+        &msg.features,
+        &msg.features_act,
+        &msg.gres,
+        &msg.reason,
+        &msg.topology_str,
+    ];
+    // These are either one value for all nodes or a list with one for each.
+    for text in [&msg.instance_id, &msg.instance_type].into_iter().flatten() {
+        text.split(',').try_for_each(|item| WORD.count("instance", item.len()))?;
+    }
+    node_texts(&texts, &msg.node_names, cluster)
+}
+
+/// Checks a `NodeName=` line, whose values other than host lists are copied to each node.
+fn node_line(line: &str) -> Checked {
+    let (mut nodes, mut bytes) = (1, 0);
+    for word in line.split_whitespace() {
+        let (key, value) = word.split_once('=').unwrap_or_default();
+        let is_list =
+            ["NodeName", "NodeAddr", "NodeHostname"].iter().any(|it| it.eq_ignore_ascii_case(key));
+        match is_list.then(|| Hostlist::parse(value.trim_matches('"')).ok()).flatten() {
+            Some(hosts) => nodes = nodes.max(hosts.len()),
+            None => bytes += list_bytes(word),
+        }
+    }
+    NODE_TEXTS.count("texts for all new nodes", bytes * nodes)
+}
+
+fn partition(msg: &UpdatePartition) -> Checked {
+    texts!(WORD, msg: alternate name qos_char topology_name);
+    texts!(LONG_TEXT, msg: billing_weights_str job_defaults_str);
+    Ok(())
 }
 
 fn reservation(msg: &UpdateReservation) -> Checked {

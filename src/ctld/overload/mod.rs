@@ -6,9 +6,11 @@
 mod fair_queue;
 mod lane;
 mod rate_limiter;
+mod record_allowance;
 #[cfg(test)]
 mod tests;
 
 pub use fair_queue::{FairQueue, QueueLimits};
 pub use lane::{Class, Flow, Lane, back_off, is_backoff_supported};
 pub use rate_limiter::{RateLimiter, RateVerdict};
+pub use record_allowance::{RecordAllowances, RecordCharge};

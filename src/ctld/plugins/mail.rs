@@ -16,11 +16,19 @@ pub struct MailProgCall {
     pub environment: Vec<String>,
 }
 
+/// Whether `MailProg` could take a recipient for an option. Wrappers such as `smail` split it into
+/// words, and `mail` passes each address of a list to `sendmail`, without its quotes or brackets.
+pub(crate) fn resembles_option(recipient: &str) -> bool {
+    let is_separator = |c: char| c.is_whitespace() || ",<\"'".contains(c);
+    recipient.split(is_separator).any(|word| word.starts_with('-'))
+}
+
 impl ViewContext<'_> {
-    /// Returns the recipient: `--mail-user`, or else the job's owner.
+    /// Returns the recipient: `--mail-user`, or else the job's owner. A job from an import or an
+    /// earlier release can have a `--mail-user` that admission refuses; it is ignored.
     pub(crate) fn mail_user(&self, job: &Job) -> String {
         let named = job.spec.mail.user.as_ref().filter(|name| !name.is_empty());
-        if let Some(name) = named {
+        if let Some(name) = named.filter(|name| !resembles_option(name)) {
             return name.clone();
         }
         let user = job.spec.user_name.clone().unwrap_or_else(|| job.spec.uid.to_string());
@@ -37,7 +45,7 @@ impl ViewContext<'_> {
         if (event.kind, event.at) != (kind, written) {
             return None;
         }
-        let to = self.mail_user(job);
+        let to = Some(self.mail_user(job)).filter(|to| !to.starts_with('-'))?;
         Some(MailProgCall {
             to,
             subject: subject(job, event),
@@ -130,4 +138,30 @@ fn clock(span: Span) -> String {
     let (days, hours) = (seconds / 86_400, seconds / 3_600 % 24);
     let rest = format!("{hours:02}:{:02}:{:02}", seconds / 60 % 60, seconds % 60);
     if days > 0 { format!("{days}-{rest}") } else { rest }
+}
+
+#[cfg(test)]
+mod tests {
+    use flurm_model::{Actor, Cluster, Command, JobSpec};
+
+    use super::*;
+
+    #[test]
+    fn a_stored_recipient_that_resembles_an_option_is_replaced_by_the_owner() {
+        let text =
+            "ClusterName=c\nSlurmctldHost=c\nNodeName=n1\nPartitionName=p Nodes=n1 Default=YES\n";
+        let conf = flurm_conf::parse(&|_: &str| Ok(text.to_owned()), "slurm.conf").unwrap();
+        let (mut cluster, at) = (Cluster::default(), Time(1));
+        cluster
+            .apply(&Command::Configure { at, config: Box::new(crate::cluster_config(&conf, 0)) });
+        for recipient in ["-v", "a,-v", "a\t-v", "a-b@c-d,e"] {
+            let mut spec = Box::new(JobSpec { uid: 7, ..JobSpec::default() });
+            spec.mail.user = Some(recipient.into());
+            let by = Actor { uid: 7, privileged: false };
+            cluster.apply(&Command::Submit { at, key: None, by, spec });
+        }
+        let view = ViewContext::new(&cluster, at);
+        let recipients = Vec::from_iter(cluster.jobs().map(|job| view.mail_user(job)));
+        assert_eq!(recipients, ["7", "7", "7", "a-b@c-d,e"]);
+    }
 }

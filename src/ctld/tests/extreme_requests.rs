@@ -49,3 +49,15 @@ fn state_stored_without_limits_causes_no_panic_and_bounded_work() {
 fn cached_listings_equal_uncached_ones() {
     run_cases(Mode::Listed);
 }
+
+#[test]
+fn every_permitted_rpc_causes_no_panic_and_bounded_work() {
+    let seed = variable("PROPTEST_RNG_SEED", 1);
+    let cases = if variable("EVERY", 0) == 0 { 2 } else { CASES };
+    for case in 0..variable("PROPTEST_CASES", cases) {
+        println!("seed {seed}, case {case}");
+        let mut bytes = [0; 10 * CASE_BYTES];
+        Rng::from_seed(seed).child_at("rpcs", case).fill(&mut bytes);
+        extremes::rpcs::run(&bytes, &mut Totals::default());
+    }
+}

@@ -2,6 +2,7 @@
 
 mod change;
 mod copy;
+mod derived;
 mod entities;
 mod federation;
 mod filter;

@@ -9,9 +9,10 @@ use flurm_wire::{Errno, NO_VAL, Registry as _, Release};
 use super::codes::{ALTERED, cond, state};
 use super::ingest::Batch;
 use super::period::{self, or_open, seconds};
-use super::rows::{Job, PAGE_ROWS};
+use super::rows::{Job, PAGE_ROWS, Record as _};
 use super::terms::items;
 use super::{JobQuery, denied, log_transactions, reply, rollup, tres};
+use crate::cost::{Meter, ROW_BYTES};
 use crate::{Catalog, Context, Refusal};
 
 /// Jobs that one request may modify.
@@ -31,21 +32,36 @@ pub fn change(
     request: &DbdMessage,
     commit: bool,
 ) -> Option<Result<(DbdMessage, bool), Refusal>> {
+    change_metered(cx, catalog, tx, request, commit, &mut Meter::unlimited())
+}
+
+/// Like [`change`], but refuses a request that costs more than `meter` allows before it writes.
+pub(crate) fn change_metered(
+    cx: &Context,
+    catalog: &Catalog,
+    tx: &mut dyn Tx,
+    request: &DbdMessage,
+    commit: bool,
+    meter: &mut Meter,
+) -> Option<Result<(DbdMessage, bool), Refusal>> {
     let done = || reply(request, Errno::SLURM_SUCCESS, None);
     Some(match request {
-        DbdMessage::DbdModifyJob(modify) => match modify_jobs(cx, catalog, tx, modify, commit) {
-            Ok(_) if modify.cond.flags & cond::NO_WAIT != 0 => Ok((done(), true)),
-            Ok(jobs) => {
-                Ok((DbdMessage::DbdGotList(Listing { records: Some(jobs), return_code: 0 }), true))
+        DbdMessage::DbdModifyJob(modify) => {
+            match modify_jobs(cx, catalog, tx, modify, commit, meter) {
+                Ok(_) if modify.cond.flags & cond::NO_WAIT != 0 => Ok((done(), true)),
+                Ok(jobs) => Ok((
+                    DbdMessage::DbdGotList(Listing { records: Some(jobs), return_code: 0 }),
+                    true,
+                )),
+                // Before 23.11 sacctmgr would print this as an error.
+                Err(Refusal::Request { errno: Errno::SLURM_NO_CHANGE_IN_DATA, comment })
+                    if cx.caller.release() < Release::V23_11 =>
+                {
+                    Ok((reply(request, Errno::SLURM_SUCCESS, Some(comment)), false))
+                }
+                Err(refusal) => Err(refusal),
             }
-            // Before 23.11 sacctmgr would print this as an error.
-            Err(Refusal::Request { errno: Errno::SLURM_NO_CHANGE_IN_DATA, comment })
-                if cx.caller.release() < Release::V23_11 =>
-            {
-                Ok((reply(request, Errno::SLURM_SUCCESS, Some(comment)), false))
-            }
-            Err(refusal) => Err(refusal),
-        },
+        }
         DbdMessage::DbdFixRunawayJob(list) => {
             fix_runaways(cx, catalog, tx, items(&list.records), commit).map(|any| (done(), any))
         }
@@ -72,6 +88,7 @@ pub(super) fn modify_jobs(
     tx: &mut dyn Tx,
     Modify { cond, rec: values }: &Modify<JobCond, JobRecord>,
     commit: bool,
+    meter: &mut Meter,
 ) -> Result<Vec<String>, Refusal> {
     let is_operator = catalog.is_operator(cx.caller);
     let restricted = [&values.admin_comment, &values.system_comment, &values.tres_alloc_str];
@@ -92,6 +109,7 @@ pub(super) fn modify_jobs(
             if !is_operator && job.uid != cx.caller.uid {
                 return Err(denied());
             }
+            charge(meter, &job, &info)?;
             let wckey_id = wckey_id(cx, catalog, &job, values)?;
             targets.push((job.cluster, job.job_id, job.time_submit, wckey_id));
         }
@@ -129,6 +147,15 @@ pub(super) fn modify_jobs(
         .iter()
         .map(|(_, id, submit, _)| format!("{id} submitted at {}", text(*submit)))
         .collect())
+}
+
+/// Charges for the new values in a job's record and in its entry of the transaction log.
+fn charge(meter: &mut Meter, job: &Job, info: &str) -> Result<(), Refusal> {
+    if flurm_base::planted::is("dbd_does_not_charge_jobs") {
+        return Ok(());
+    }
+    meter.rewrite(job.to_row().iter().filter_map(|value| value.text()).map(str::len).sum())?;
+    meter.charge(2 * (ROW_BYTES + info.len()))
 }
 
 /// Returns the text of a modification for the transaction log; `None` if it sets nothing.

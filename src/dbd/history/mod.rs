@@ -23,6 +23,7 @@ use flurm_wire::persist::PersistRc;
 use flurm_wire::{DbdMessage, Errno, Registry as _};
 
 pub use change::change;
+pub(crate) use change::change_metered;
 pub use ingest::{is_record, record};
 pub use listing::JobQuery;
 pub use reports::{
@@ -31,6 +32,7 @@ pub use reports::{
 pub use rollup::roll_up;
 pub(crate) use rows::TABLES;
 
+use self::rows::Record as _;
 use crate::Refusal;
 
 /// A pending, running or suspended job.
@@ -63,6 +65,15 @@ pub fn cluster_resources(
 ) -> Result<Option<(String, String)>, StoreError> {
     let event = rows::Event::of_node(cluster, "").last::<rows::Event>(tx)?;
     Ok(event.map(|event| (event.cluster_nodes, event.tres)))
+}
+
+/// Returns a named number; 0 if it was never set.
+pub(crate) fn counter(tx: &mut dyn Tx, name: &str) -> Result<u32, StoreError> {
+    Ok(rows::Counter::get(tx, &[name.into()])?.map_or(0, |counter| counter.last_id))
+}
+
+pub(crate) fn set_counter(tx: &mut dyn Tx, name: &str, value: u32) -> Result<(), StoreError> {
+    rows::Counter { name: name.into(), last_id: value }.put(tx)
 }
 
 /// Returns the reply that carries only a return code.

@@ -14,6 +14,10 @@ use crate::net::frame_io::write_frame;
 pub(crate) const MSG_TYPE: u16 = 0xF100;
 /// Number of nodes that one request may change.
 pub(crate) const NODE_NAMES_MAX: usize = 1 << 16;
+/// Size limit of a request, and of one that is not from SlurmUser or root. Parsing takes up to 32
+/// times as much memory.
+const REQUEST_BYTES_MAX: usize = 5 << 20;
+const USER_REQUEST_BYTES_MAX: usize = 256 << 10;
 /// Timeout for writing a reply.
 const REPLY_MAX: Duration = Duration::from_secs(30);
 
@@ -196,9 +200,13 @@ pub(crate) fn parse<E: Env>(
     if verified.replayed {
         return Err("replayed credential".to_owned());
     }
+    let (uid, length) = (verified.identity.uid, frame.body.len());
+    let most = if auth.is_slurm_user(uid) { REQUEST_BYTES_MAX } else { USER_REQUEST_BYTES_MAX };
+    if length > most {
+        return Err(format!("request: {length} bytes exceed the limit of {most}"));
+    }
     let request: Request = serde_json::from_slice(frame.body)
         .map_err(|_| "this daemon does not know the request; it is older than this tool")?;
-    let uid = verified.identity.uid;
     if !request.is_public() && !auth.is_slurm_user(uid) {
         let request = format!("{request:?}");
         tracing::warn!(uid, "refused {request:.200}: not SlurmUser or root");

@@ -53,6 +53,11 @@ pub(crate) trait Backend<E: Env>: Clone + Send + Sync + 'static {
         self.write(write)
     }
 
+    /// Whether every store can apply [`flurm_dbd::write::Operation::MeteredCommit`].
+    fn meters_commits(&self) -> bool {
+        true
+    }
+
     /// Refuses a query or change that this daemon does not serve.
     fn admit(&self, _request: &DbdMessage) -> Result<(), Refusal> {
         Ok(())

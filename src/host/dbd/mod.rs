@@ -5,6 +5,7 @@ pub(crate) mod archive;
 mod backend;
 pub(crate) mod client;
 pub mod daemon;
+mod frames;
 mod introduction;
 mod listing;
 pub mod migration;

@@ -4,23 +4,28 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use flurm_dbd::cost::OpenTransactions;
 use flurm_dbd::{Caller, Refusal};
 use flurm_rt::{Addr, AsyncRuntime, Env, Listener, Net, Peer};
 use flurm_wire::persist::{self, PersistInit, PersistRc, persist_types};
-use flurm_wire::{DbdMessage, Errno, Frame, Message, Release, frame};
+use flurm_wire::{DbdMessage, Errno, Frame, Message, Release};
 
 use super::daemon::Process;
 use super::session::Session;
 use super::statistics::Statistics;
 use super::{Backend, GREETING, daemon};
+use crate::auth::{Unverified, Verified};
 use crate::drain::{Active, Drain};
 use crate::net::frame_io::{FrameError, write_frame};
-use crate::net::sessions::{Connection, Connections};
+use crate::net::incoming::Incoming;
+use crate::net::sessions::{Connection, Connections, FREE_BYTES};
 use crate::task::detach;
 
 /// Open connections of all users, and of one who is not root or SlurmUser.
 const CONNECTIONS_MAX: usize = 4_096;
 const USER_CONNECTIONS_MAX: usize = 512;
+/// Size limit of the cluster name that a client gives. Each of its writes carries it.
+const CLUSTER_NAME_MAX: usize = 255;
 /// Timeout for the first message, and for its reply.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// Pause while no connection can be accepted.
@@ -77,6 +82,8 @@ pub(crate) struct Server {
     connections: Quota,
     pub(super) listings: Quota,
     pub(super) queries: Quota,
+    pub(super) large_requests: Quota,
+    pub(super) transactions: OpenTransactions,
     pub(super) statistics: Statistics,
 }
 
@@ -97,8 +104,9 @@ impl Server {
         let connections = Connections::new(CONNECTIONS_MAX, pool);
         let user_max = USER_CONNECTIONS_MAX.min(pool.div_ceil(2));
         let _accepting = self.sessions.enter();
+        let shared = self.process.is_none().then(|| listener.share_with_guard());
         let serve = |(stream, peer): (<E::Net as Net>::Stream, Peer)| {
-            let counted = (connections.add(), self.sessions.enter());
+            let counted = (connections.add(&peer), self.sessions.enter());
             detach::<E>(self.clone().serve(backend.clone(), counted, stream, peer, user_max));
         };
         loop {
@@ -112,9 +120,36 @@ impl Server {
                     tracing::warn!("could not accept an accounting connection: {error}");
                     E::Rt::sleep(ACCEPT_PAUSE).await;
                 }
-                None => return listener.close().into_iter().for_each(serve),
+                None => break,
             }
         }
+        drop(shared);
+        listener.close().into_iter().for_each(serve);
+    }
+
+    /// Authenticates the first request; `None` if it is one of `flurm`, which ends the connection.
+    async fn first_request<E: Env>(
+        &self,
+        backend: &impl Backend<E>,
+        mut request: Incoming,
+        connection: &mut Connection,
+        stream: &mut <E::Net as Net>::Stream,
+    ) -> Option<Result<(Caller, PersistInit), Refusal>> {
+        let auth = backend.auth();
+        let (msg_type, claim) = match request.frame() {
+            Ok(head) => (head.header.msg_type, auth.claim(head.auth.as_ref()).await),
+            Err(error) => {
+                request.discard::<E>(connection, stream).await;
+                let errno = Errno::SLURM_PROTOCOL_VERSION_ERROR;
+                return Some(Err(Refusal::new(errno, error.to_string())));
+            }
+        };
+        let verified = request.authenticate::<E>(connection, stream, claim).await;
+        if msg_type == crate::admin::MSG_TYPE {
+            self.process.as_ref()?.serve(&auth, verified, stream).await;
+            return None;
+        }
+        Some(identify(backend, verified).await)
     }
 
     async fn serve<E: Env, B: Backend<E>>(
@@ -125,8 +160,9 @@ impl Server {
         peer: Peer,
         user_max: usize,
     ) {
-        let bytes = match connection.read_request::<E, _>(&mut stream, HANDSHAKE_MAX).await {
-            Ok(bytes) => bytes,
+        let read = Incoming::read_head::<E>(&mut connection, &mut stream, HANDSHAKE_MAX);
+        let request = match read.await {
+            Ok(request) => request,
             Err(FrameError::TooLong(start)) if crate::http::is_method(start) => {
                 drop(active);
                 let options = backend.conf().file.parameters("CommunicationParameters");
@@ -137,14 +173,9 @@ impl Server {
             }
             Err(_) => return,
         };
-        let admitted = match frame::split(&bytes) {
-            Ok(frame) if frame.header.msg_type == crate::admin::MSG_TYPE => {
-                let Some(process) = &self.process else { return };
-                return process.serve(&backend.auth(), &frame, &mut stream).await;
-            }
-            Ok(frame) => authenticate(&backend, &frame).await,
-            Err(error) => Err(Refusal::new(Errno::SLURM_PROTOCOL_VERSION_ERROR, error.to_string())),
-        };
+        let admitted = self.first_request(&backend, request, &mut connection, &mut stream).await;
+        let Some(admitted) = admitted else { return };
+        connection.release();
         let admitted = admitted.and_then(|(caller, init)| {
             let most = if caller.is_daemon { usize::MAX } else { user_max };
             let text = format!("user {} has {user_max} open accounting connections", caller.name);
@@ -181,22 +212,25 @@ impl Server {
     }
 }
 
-async fn authenticate<E: Env>(
+async fn identify<E: Env>(
     backend: &impl Backend<E>,
-    frame: &Frame<'_>,
+    verified: Result<(Frame<'_>, Verified), Unverified>,
 ) -> Result<(Caller, PersistInit), Refusal> {
     let auth = backend.auth();
-    let verified = auth.verify(frame.auth.as_ref(), frame.header.msg_type, frame.body).await;
     let verified = verified.inspect_err(|_| backend.rpc_metrics().auth_failed());
-    let verified = verified.map_err(|refused| Refusal::new(refused.errno, refused.text))?;
+    let (frame, verified) =
+        verified.map_err(|refused| Refusal::new(refused.errno, refused.text))?;
     if verified.replayed {
         return Err(Refusal::new(
             Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR,
             "replayed credential",
         ));
     }
-    let init = match frame.message() {
-        Ok(Message::RequestPersistInit(init)) if CONNECTION_TYPES.contains(&init.persist_type) => {
+    // The session keeps the names in this message, outside the port's budget.
+    let init = match (frame.body.len() <= FREE_BYTES).then(|| frame.message()) {
+        Some(Ok(Message::RequestPersistInit(init)))
+            if CONNECTION_TYPES.contains(&init.persist_type) =>
+        {
             init
         }
         _ => {
@@ -204,6 +238,10 @@ async fn authenticate<E: Env>(
             return Err(Refusal::new(Errno::SLURM_UNEXPECTED_MSG_ERROR, text));
         }
     };
+    if init.cluster_name.as_ref().is_some_and(|name| name.len() > CLUSTER_NAME_MAX) {
+        let text = format!("the cluster name is longer than {CLUSTER_NAME_MAX} bytes");
+        return Err(Refusal::new(Errno::ESLURM_INVALID_CLUSTER_NAME, text));
+    }
     let uid = verified.identity.uid;
     let is_daemon = auth.is_slurm_user(uid);
     let name = match auth.users().user_by_id(uid).await {

@@ -17,7 +17,7 @@ use crate::{
 /// Length at which a recorded text is cut, so that the tasks of an array cannot multiply it.
 pub(super) const TEXT_BYTES_MAX: usize = 8 << 10;
 /// The same for the comments and the command line of a job that is not an array task.
-const LONG_TEXT_BYTES_MAX: usize = 65_535;
+pub(super) const LONG_TEXT_BYTES_MAX: usize = 65_535;
 /// `AccountingStorageEnforce=nojobs`.
 const NO_JOBS: u16 = 1 << 5;
 

@@ -5,6 +5,7 @@
 //! leader trims the entries that are safe. History therefore stays out of Raft snapshots.
 
 mod cluster_records;
+mod cost;
 mod import;
 mod jobs;
 pub(crate) mod record;

@@ -1,8 +1,10 @@
 //! Authentication and permissions.
 
 pub(crate) mod access;
+mod disclosure;
 mod extreme_requests;
 pub(crate) mod hostile;
+mod jwt_options;
 pub(crate) mod keys;
 mod node_files;
 mod node_requests;
@@ -10,4 +12,6 @@ mod open_files;
 pub(crate) mod ownership;
 mod permissions;
 pub(crate) mod rights;
+mod slow_requests;
 pub(crate) mod slurm_auth;
+mod write_cost;

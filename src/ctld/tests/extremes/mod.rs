@@ -8,6 +8,8 @@ mod draw;
 mod leader;
 mod listings;
 mod requests;
+#[cfg(test)]
+pub(crate) mod rpcs;
 mod sites;
 
 use flurm_base::Span;

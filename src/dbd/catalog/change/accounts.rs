@@ -14,6 +14,7 @@ use crate::Refusal;
 use crate::catalog::entities::{Account, ROOT};
 use crate::catalog::filter::{AssocFilter, Wanted, users_are_coordinators};
 use crate::catalog::present;
+use crate::catalog::tree::Tree;
 
 /// Applies the values of a request, and returns them for the transaction log.
 fn apply(account: &mut Account, record: &wire::Account) -> Result<Vec<String>, Refusal> {
@@ -35,7 +36,7 @@ impl Edit<'_> {
             // slurmrestd updates an account by adding it again.
             if !self.add_account(&name, None, record)? && self.is_operator {
                 let info = self.modify_account(&name, record)?;
-                self.record(names::DBD_ADD_ACCOUNTS, name.clone(), &info).accts = present(&name);
+                self.record(names::DBD_ADD_ACCOUNTS, name.clone(), &info)?.accts = present(&name);
             }
         }
         self.add_associations(records.iter().flat_map(|record| items(&record.assoc_list)))
@@ -80,6 +81,7 @@ impl Edit<'_> {
         if self.catalog.accounts.get(name).is_some_and(|it| !it.deleted) {
             return Ok(false);
         }
+        self.check_former_owner(name)?;
         let organization = parent.filter(|parent| *parent != ROOT).unwrap_or(name).into();
         let mut account = Account { description: name.into(), organization, ..Account::default() };
         apply(&mut account, record)?;
@@ -87,9 +89,32 @@ impl Edit<'_> {
             "description='{}', organization='{}'",
             account.description, account.organization
         )];
+        self.meter.entity(name, &account)?;
         self.catalog.accounts.insert(name.into(), account);
-        self.record(names::DBD_ADD_ACCOUNTS, name.into(), &info).accts = present(name);
+        self.record(names::DBD_ADD_ACCOUNTS, name.into(), &info)?.accts = present(name);
         Ok(true)
+    }
+
+    /// Refuses a coordinator who adds an account that is or was outside the coordinated ones, on any
+    /// cluster. Rights follow the name, so that would disclose the account's jobs and scripts.
+    pub(super) fn check_former_owner(&self, account: &str) -> Result<(), Refusal> {
+        // An unmetered commit must have the effect that it has in the stores of older releases.
+        if self.is_operator || !self.meter.is_limited() {
+            return Ok(());
+        }
+        let is_foreign = |tree: &Tree| {
+            tree.find(account, "", "").is_some_and(|(id, _)| {
+                !tree.ancestry(id).any(|(_, it)| !it.deleted && self.manages(&it.account))
+            })
+        };
+        if self.catalog.trees.iter().any(|(_, tree)| is_foreign(tree)) {
+            let text = format!(
+                "Account '{account}' exists or existed outside the accounts that you coordinate; \
+                 choose another name, or ask an operator to add it"
+            );
+            return Err(Refusal::new(Errno::ESLURM_ACCESS_DENIED, text));
+        }
+        Ok(())
     }
 
     fn modify_account(
@@ -97,7 +122,9 @@ impl Edit<'_> {
         name: &str,
         record: &wire::Account,
     ) -> Result<Vec<String>, Refusal> {
-        let info = apply(self.catalog.accounts.get_mut(name).ok_or_else(no_change)?, record)?;
+        let account = self.catalog.accounts.get_mut(name).ok_or_else(no_change)?;
+        let info = apply(account, record)?;
+        self.meter.entity(name, account)?;
         if let Some(is_set) = users_are_coordinators(record.flags) {
             for cluster in self.catalog.cluster_names() {
                 let tree = self.catalog.tree_mut(&cluster);
@@ -128,7 +155,7 @@ impl Edit<'_> {
         for name in &accounts {
             self.modify_account(name, record)?;
         }
-        self.record_accounts(names::DBD_MODIFY_ACCOUNTS, &accounts, &info);
+        self.record_accounts(names::DBD_MODIFY_ACCOUNTS, &accounts, &info)?;
         Ok(Reply::List(accounts))
     }
 
@@ -153,14 +180,21 @@ impl Edit<'_> {
         if !accounts.is_empty() {
             self.dismiss(&Wanted::default(), &Wanted(accounts.iter().cloned().collect()))?;
         }
-        self.record_accounts(names::DBD_REMOVE_ACCOUNTS, &accounts, &[]);
+        self.record_accounts(names::DBD_REMOVE_ACCOUNTS, &accounts, &[])?;
         Ok(Reply::List(accounts))
     }
 
-    fn record_accounts(&mut self, action: u16, accounts: &[String], info: &[String]) {
+    fn record_accounts(
+        &mut self,
+        action: u16,
+        accounts: &[String],
+        info: &[String],
+    ) -> Result<(), Refusal> {
         if !accounts.is_empty() {
-            self.record(action, selection("name", accounts), info).accts = Some(accounts.join(","));
+            self.record(action, selection("name", accounts), info)?.accts =
+                Some(accounts.join(","));
         }
+        Ok(())
     }
 
     pub(super) fn add_coordinators(&mut self, request: &AccountCoordinators) -> Outcome {
@@ -192,8 +226,11 @@ impl Edit<'_> {
             return Err(Refusal::new(Errno::ESLURM_USER_ID_MISSING, format!("No user '{user}'")));
         };
         it.coordinates.insert(account.clone());
-        let entry =
-            self.record(names::DBD_ADD_ACCOUNT_COORDS, user.into(), std::slice::from_ref(&account));
+        let entry = self.record(
+            names::DBD_ADD_ACCOUNT_COORDS,
+            user.into(),
+            std::slice::from_ref(&account),
+        )?;
         (entry.users, entry.accts) = (present(user), Some(account));
         Ok(())
     }
@@ -226,7 +263,7 @@ impl Edit<'_> {
             }
             lines.push(format!("U = {user:<9} A = {account:<10}"));
             let target = format!("(user='{user}') && (acct='{account}')");
-            let entry = self.record(names::DBD_REMOVE_ACCOUNT_COORDS, target, &[]);
+            let entry = self.record(names::DBD_REMOVE_ACCOUNT_COORDS, target, &[])?;
             (entry.users, entry.accts) = (Some(user), Some(account));
         }
         Ok(lines)

@@ -45,7 +45,12 @@ impl Edit<'_> {
             let tree = self.catalog.tree_mut(&cluster);
             if let Some(id) = tree.live(&names.account, &names.user, &names.partition) {
                 self.modify_association(&cluster, id, &settings)?;
-                self.record_associations(names::DBD_MODIFY_ASSOCS, &cluster, &[id], &settings.info);
+                self.record_associations(
+                    names::DBD_MODIFY_ASSOCS,
+                    &cluster,
+                    &[id],
+                    &settings.info,
+                )?;
             } else {
                 let parent = record.parent_acct.as_deref().filter(|it| !it.is_empty());
                 let parent = if user.is_empty() { parent.unwrap_or(ROOT) } else { &names.account };
@@ -76,6 +81,7 @@ impl Edit<'_> {
         for (cluster, account) in
             clusters.iter().flat_map(|it| accounts.iter().map(move |account| (it, account)))
         {
+            self.meter.check_reply(report.len())?;
             let exists =
                 self.catalog.tree_mut(cluster).account(&account.to_ascii_lowercase()).is_some();
             has_account |= exists;
@@ -155,6 +161,7 @@ impl Edit<'_> {
         check_depth(tree.ancestry(parent_id).count() + 1)?;
         let mut new = Association { parent: parent_id, ..names.clone() };
         if new.user.is_empty() {
+            self.check_former_owner(&new.account)?;
             let account = self.catalog.accounts.get(&new.account).filter(|it| !it.deleted);
             let missing = || {
                 Refusal::new(Errno::ESLURM_INVALID_ACCOUNT, format!("No account '{}'", new.account))
@@ -168,6 +175,7 @@ impl Edit<'_> {
         }
         settings.apply(&mut new, &self.catalog)?;
         self.check_coordinator(cluster, None, &new, settings)?;
+        self.meter.entity(cluster, &new)?;
         let id = self.catalog.tree_mut(cluster).add(new);
         if !names.user.is_empty() {
             self.check_default_qos(cluster, &[id]).map_err(|refusal| match refusal {
@@ -182,7 +190,7 @@ impl Edit<'_> {
             }
         };
         let info = [&[place], &settings.info[..]].concat();
-        self.record_associations(names::DBD_ADD_ASSOCS, cluster, &[id], &info);
+        self.record_associations(names::DBD_ADD_ASSOCS, cluster, &[id], &info)?;
         Ok(())
     }
 

@@ -24,6 +24,7 @@ impl Edit<'_> {
             if let Some(Some(id)) = settings.default_qos {
                 settings.qos.changes.insert(id, true);
             }
+            self.meter.search(self.catalog.clusters.iter().count())?;
             self.catalog.add_cluster(self.cx, &name, record.id);
             if let Some(cluster) = self.catalog.clusters.get_mut(&name) {
                 cluster.classification = record.classification;
@@ -33,7 +34,7 @@ impl Edit<'_> {
             if has_membership(record) {
                 settings.info.extend(self.change_membership(&name, record)?);
             }
-            self.record(names::DBD_ADD_CLUSTERS, name.clone(), &settings.info).clusters =
+            self.record(names::DBD_ADD_CLUSTERS, name.clone(), &settings.info)?.clusters =
                 present(&name);
         }
         Ok(Reply::Done)
@@ -65,7 +66,7 @@ impl Edit<'_> {
                 info.push(format!("classification={}", record.classification));
             }
             info.extend(self.change_membership(name, record)?);
-            self.record(names::DBD_MODIFY_CLUSTERS, selection("name", [name]), &info).clusters =
+            self.record(names::DBD_MODIFY_CLUSTERS, selection("name", [name]), &info)?.clusters =
                 present(name);
         }
         Ok(Reply::List(clusters))
@@ -89,7 +90,7 @@ impl Edit<'_> {
                 cluster.deleted = true;
                 cluster.leave_federation();
             }
-            self.record(names::DBD_REMOVE_CLUSTERS, selection("name", [name]), &[]).clusters =
+            self.record(names::DBD_REMOVE_CLUSTERS, selection("name", [name]), &[])?.clusters =
                 present(name);
         }
         Ok(Reply::List(clusters))
@@ -112,7 +113,7 @@ impl Edit<'_> {
             if let (id, true) = self.catalog.add_tres(&kind, name) {
                 let info = [format!("type='{kind}', name='{name}'")];
                 let cluster = present(&self.cx.caller.cluster);
-                self.record(names::DBD_ADD_TRES, format!("id={id}"), &info).clusters = cluster;
+                self.record(names::DBD_ADD_TRES, format!("id={id}"), &info)?.clusters = cluster;
             }
         }
         Ok(Reply::Done)

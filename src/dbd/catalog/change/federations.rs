@@ -80,7 +80,7 @@ impl Edit<'_> {
                 return Err(Refusal::new(Errno::SLURM_ERROR, text));
             }
             let info = self.change_federation(&name, record)?;
-            self.record(names::DBD_ADD_FEDERATIONS, name, &info);
+            self.record(names::DBD_ADD_FEDERATIONS, name, &info)?;
         }
         Ok(Reply::Done)
     }
@@ -101,7 +101,7 @@ impl Edit<'_> {
         }
         for name in &federations {
             let info = self.change_federation(name, record)?;
-            self.record(names::DBD_MODIFY_FEDERATIONS, selection("name", [name]), &info);
+            self.record(names::DBD_MODIFY_FEDERATIONS, selection("name", [name]), &info)?;
         }
         Ok(Reply::List(federations))
     }
@@ -113,7 +113,7 @@ impl Edit<'_> {
         for name in &federations {
             self.remove_members(name, |_| true);
             self.catalog.header.federations.remove(name);
-            self.record(names::DBD_REMOVE_FEDERATIONS, selection("name", [name]), &[]);
+            self.record(names::DBD_REMOVE_FEDERATIONS, selection("name", [name]), &[])?;
         }
         Ok(Reply::List(federations))
     }

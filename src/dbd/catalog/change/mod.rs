@@ -21,6 +21,7 @@ use flurm_wire::{DbdMessage, Errno, List, Registry as _, Release, UnixTime};
 use super::entities::Association;
 use super::filter::Wanted;
 use super::{Catalog, Changed, present};
+use crate::cost::{Meter, ROW_BYTES};
 use crate::{Context, Refusal};
 
 /// Maximum length in bytes of a name. slurmdbd's columns hold 255.
@@ -35,6 +36,7 @@ struct Edit<'a> {
     catalog: Catalog,
     cx: &'a Context<'a>,
     tx: &'a mut dyn Tx,
+    meter: &'a mut Meter,
     /// The caller's rights before the request.
     is_operator: bool,
     is_administrator: bool,
@@ -67,13 +69,30 @@ impl Catalog {
         tx: &mut dyn Tx,
         request: &DbdMessage,
     ) -> Option<Result<Changed, Refusal>> {
+        self.change_metered(cx, tx, request, &mut Meter::unlimited())
+    }
+
+    /// Like [`Self::change`], but stops as soon as the request has cost more than `meter` allows.
+    pub(crate) fn change_metered(
+        &mut self,
+        cx: &Context<'_>,
+        tx: &mut dyn Tx,
+        request: &DbdMessage,
+        meter: &mut Meter,
+    ) -> Option<Result<Changed, Refusal>> {
         let apply = handler(request)?;
+        let free = &mut Meter::unlimited();
         let is_operator = self.is_operator(cx.caller);
         let coordinates = !is_operator && !cx.settings.disable_coordinators;
         let mut edit = Edit {
             catalog: self.clone(),
             cx,
             tx,
+            meter: if flurm_base::planted::is("dbd_does_not_charge_entities") {
+                free
+            } else {
+                meter
+            },
             is_operator,
             is_administrator: self.is_administrator(cx.caller),
             coordinated: if coordinates {
@@ -294,20 +313,34 @@ impl Edit<'_> {
     }
 
     /// Appends to the transaction log, and returns the entry for further details.
-    fn record(&mut self, action: u16, target: String, info: &[String]) -> &mut Transaction {
+    fn record(
+        &mut self,
+        action: u16,
+        target: String,
+        info: &[String],
+    ) -> Result<&mut Transaction, Refusal> {
+        let info = info.join(", ");
+        // The details repeat the names in the target.
+        self.meter.charge(ROW_BYTES + self.cx.caller.name.len() + 2 * target.len() + info.len())?;
         self.log.push(Transaction {
             action,
             actor_name: present(&self.cx.caller.name),
             timestamp: UnixTime(self.cx.now.secs()),
             where_query: Some(target),
-            set_info: present(&info.join(", ")),
+            set_info: present(&info),
             ..Transaction::default()
         });
-        self.log.last_mut().expect("an entry was appended")
+        Ok(self.log.last_mut().expect("an entry was appended"))
     }
 
     /// Logs a change of associations together with their accounts and users.
-    fn record_associations(&mut self, action: u16, cluster: &str, ids: &[u32], info: &[String]) {
+    fn record_associations(
+        &mut self,
+        action: u16,
+        cluster: &str,
+        ids: &[u32],
+        info: &[String],
+    ) -> Result<(), Refusal> {
         let tree = self.catalog.trees.get(cluster);
         let names = |name: fn(&Association) -> &str| {
             let all = ids.iter().filter_map(|id| tree?.get(*id)).map(name);
@@ -315,9 +348,11 @@ impl Edit<'_> {
             present(&Vec::from_iter(names).join(","))
         };
         let (accounts, users) = (names(|it| &it.account), names(|it| &it.user));
+        self.meter.charge(accounts.iter().chain(&users).map(String::len).sum())?;
         let terms: Vec<String> = ids.iter().map(|id| format!("id_assoc={id}")).collect();
-        let entry = self.record(action, terms.join(" || "), info);
+        let entry = self.record(action, terms.join(" || "), info)?;
         (entry.clusters, entry.accts, entry.users) = (present(cluster), accounts, users);
+        Ok(())
     }
 
     /// Ends a `*_COND` request, which is refused if it added nothing.

@@ -147,7 +147,7 @@ impl Edit<'_> {
         }
         settings.info.extend((is_def == 1).then(|| "is_def=1".into()));
         settings.info.extend(parent.iter().map(|parent| format!("parent_acct='{parent}'")));
-        let mut lines = Vec::new();
+        let (mut lines, mut reply_bytes) = (Vec::new(), 0);
         for cluster in self.cluster_names(&filter.clusters) {
             let (mut changed, mut default_accounts) = (Vec::new(), BTreeMap::new());
             for id in filter.select(self.catalog.tree_mut(&cluster)) {
@@ -163,10 +163,12 @@ impl Edit<'_> {
                     continue;
                 }
                 changed.push(id);
+                let (release, listed) = (self.release(), lines.len());
                 lines.push(place);
-                let release = self.release();
                 let reach = Reach::of(&settings, is_move && release >= Release::V23_11);
                 reach.list(&cluster, self.catalog.tree_mut(&cluster), id, release, &mut lines);
+                reply_bytes += lines[listed..].iter().map(String::len).sum::<usize>();
+                self.meter.check_reply(reply_bytes)?;
                 if is_def == 1 && !it.user.is_empty() {
                     default_accounts.insert(it.user, it.account);
                 }
@@ -184,12 +186,8 @@ impl Edit<'_> {
                 self.check_default_qos(&cluster, &Vec::from_iter(affected))?;
             }
             if !changed.is_empty() {
-                self.record_associations(
-                    names::DBD_MODIFY_ASSOCS,
-                    &cluster,
-                    &changed,
-                    &settings.info,
-                );
+                let info = &settings.info;
+                self.record_associations(names::DBD_MODIFY_ASSOCS, &cluster, &changed, info)?;
             }
         }
         if lines.is_empty() { Err(no_change()) } else { Ok(Reply::List(lines)) }
@@ -211,6 +209,9 @@ impl Edit<'_> {
         let is_only_default = new == Association { default_qos: new.default_qos, ..old.clone() };
         require(self.manages(&above) || old.user == self.cx.caller.name && is_only_default)?;
         self.check_coordinator(cluster, Some(id), &new, settings)?;
+        self.meter.entity(cluster, &new)?;
+        // The values are parsed again for each association.
+        self.meter.charge(settings.info.iter().map(String::len).sum())?;
         self.catalog.tree_mut(cluster).put(id, new.clone());
         Ok(new)
     }
@@ -241,10 +242,10 @@ impl Edit<'_> {
             tree.update(target, |it| it.parent = former);
         }
         let depth = |id| tree.ancestry(id).count();
-        let height = tree
-            .subtree(id, true)
-            .last()
-            .map_or(0, |deepest| depth(*deepest).saturating_sub(depth(id)));
+        let moved = tree.subtree(id, true);
+        let height = moved.last().map_or(0, |deepest| depth(*deepest).saturating_sub(depth(id)));
+        // The reply sorts them by their new lineage.
+        self.meter.charge(moved.len() * tree.lineage(target).len())?;
         check_depth(depth(target) + 1 + height)?;
         tree.update(id, |it| it.parent = target);
         Ok(true)

@@ -84,9 +84,10 @@ impl Edit<'_> {
         require(self.is_administrator)?;
         for record in records {
             let name = valid_name("QOS", record.name.as_deref())?;
+            self.meter.search(self.catalog.qos.next_id() as usize)?;
             let id = self.catalog.add_qos(name, "");
             let info = self.set_qos(id, record)?;
-            self.record(names::DBD_ADD_QOS, name.into(), &info);
+            self.record(names::DBD_ADD_QOS, name.into(), &info)?;
         }
         Ok(Reply::Done)
     }
@@ -94,9 +95,12 @@ impl Edit<'_> {
     fn set_qos(&mut self, id: u32, record: &wire::Qos) -> Result<Vec<String>, Refusal> {
         let mut qos = self.catalog.qos.get(&id).cloned().ok_or_else(no_change)?;
         let info = apply(&mut qos, record, &self.catalog)?;
+        self.meter.entity("", &qos)?;
+        self.meter.charge(info.iter().map(String::len).sum())?;
         let mut open = Vec::from_iter(qos.preempts.iter().copied());
         let mut reached = BTreeSet::new();
         while let Some(next) = open.pop() {
+            self.meter.charge(1)?;
             if next == id {
                 return Err(Refusal::new(
                     Errno::ESLURM_QOS_PREEMPTION_LOOP,
@@ -127,7 +131,7 @@ impl Edit<'_> {
             self.set_qos(*id, record)?;
         }
         if !ids.is_empty() {
-            self.record(names::DBD_MODIFY_QOS, selection("name", &names), &info);
+            self.record(names::DBD_MODIFY_QOS, selection("name", &names), &info)?;
         }
         Ok(Reply::List(names))
     }
@@ -144,7 +148,7 @@ impl Edit<'_> {
         }
         if !ids.is_empty() {
             self.catalog.delete_qos(&ids);
-            self.record(names::DBD_REMOVE_QOS, selection("name", &names), &[]);
+            self.record(names::DBD_REMOVE_QOS, selection("name", &names), &[])?;
         }
         Ok(Reply::List(names))
     }

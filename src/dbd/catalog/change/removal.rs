@@ -39,7 +39,7 @@ impl Edit<'_> {
             let mut ids = Vec::from_iter(ids.iter().copied());
             sort_associations(&mut ids, tree, self.release());
             lines.extend(ids.iter().map(|id| self.place(cluster, *id, 10)));
-            self.record_associations(names::DBD_REMOVE_ASSOCS, cluster, &ids, &[]);
+            self.record_associations(names::DBD_REMOVE_ASSOCS, cluster, &ids, &[])?;
         }
         Ok(self.delete(&doomed)?.unwrap_or(Reply::List(lines)))
     }

@@ -61,6 +61,7 @@ impl Edit<'_> {
                 _ => {
                     let name = valid_name("resource", record.name.as_deref())?;
                     let server = valid_name("server", record.server.as_deref())?;
+                    self.meter.search(self.catalog.resources.next_id() as usize)?;
                     let (id, mut resource) = self.catalog.resource_named(name, server);
                     resource.kind = LICENSE;
                     let info = apply(&mut resource, record)?;
@@ -73,7 +74,7 @@ impl Edit<'_> {
                 resource.allowed.insert(cluster, part.allowed);
             }
             check_division(&resource)?;
-            self.put_resource(names::DBD_ADD_RES, id, resource, &info);
+            self.put_resource(names::DBD_ADD_RES, id, resource, &info)?;
         }
         Ok(Reply::Done)
     }
@@ -112,7 +113,7 @@ impl Edit<'_> {
             }
             let listed = if names_clusters || concerns_clusters { &clusters[..] } else { &[] };
             list(&resource, !names_clusters || clusters.is_empty(), listed, &mut lines);
-            self.put_resource(names::DBD_MODIFY_RES, id, resource, &info);
+            self.put_resource(names::DBD_MODIFY_RES, id, resource, &info)?;
         }
         if lines.is_empty() && part.is_some() { Err(no_change()) } else { Ok(Reply::List(lines)) }
     }
@@ -127,15 +128,23 @@ impl Edit<'_> {
                 resource.allowed.retain(|cluster, _| !clusters.contains(cluster));
                 resource.deleted = is_whole;
                 let info = [format!("cluster='{}'", clusters.join(","))];
-                self.put_resource(names::DBD_REMOVE_RES, id, resource, &info);
+                self.put_resource(names::DBD_REMOVE_RES, id, resource, &info)?;
             }
         }
         Ok(Reply::List(lines))
     }
 
-    fn put_resource(&mut self, action: u16, id: u32, resource: Resource, info: &[String]) {
-        self.record(action, format!("{}@{}", resource.name, resource.server), info);
+    fn put_resource(
+        &mut self,
+        action: u16,
+        id: u32,
+        resource: Resource,
+        info: &[String],
+    ) -> Result<(), Refusal> {
+        self.record(action, format!("{}@{}", resource.name, resource.server), info)?;
+        self.meter.entity("", &resource)?;
         self.catalog.resources.insert(id, Resource { modified: self.cx.now.secs(), ..resource });
+        Ok(())
     }
 }
 

@@ -85,9 +85,11 @@ impl Edit<'_> {
         }
         let is_new = self.catalog.users.get(&name).is_none_or(|it| it.deleted);
         if is_new {
-            self.catalog.users.insert(name.clone(), User { level, ..User::default() });
+            let user = User { level, ..User::default() };
+            self.meter.entity(&name, &user)?;
+            self.catalog.users.insert(name.clone(), user);
             let info = [format!("admin_level={}", level as u16)];
-            self.record(names::DBD_ADD_USERS, name.clone(), &info).users = present(&name);
+            self.record(names::DBD_ADD_USERS, name.clone(), &info)?.users = present(&name);
         }
         for account in items(&record.coord_accts).iter().filter_map(|it| it.name.as_deref()) {
             self.appoint(&name, account)?;
@@ -150,7 +152,7 @@ impl Edit<'_> {
                 ));
             }
         }
-        self.record_users(names::DBD_MODIFY_USERS, &users, &info);
+        self.record_users(names::DBD_MODIFY_USERS, &users, &info)?;
         Ok(Reply::List(users))
     }
 
@@ -246,13 +248,19 @@ impl Edit<'_> {
         for name in &users {
             self.catalog.users.insert(name.clone(), User { deleted: true, ..User::default() });
         }
-        self.record_users(names::DBD_REMOVE_USERS, &users, &[]);
+        self.record_users(names::DBD_REMOVE_USERS, &users, &[])?;
         Ok(Reply::List(users))
     }
 
-    fn record_users(&mut self, action: u16, users: &[String], info: &[String]) {
+    fn record_users(
+        &mut self,
+        action: u16,
+        users: &[String],
+        info: &[String],
+    ) -> Result<(), Refusal> {
         if !users.is_empty() {
-            self.record(action, selection("name", users), info).users = Some(users.join(","));
+            self.record(action, selection("name", users), info)?.users = Some(users.join(","));
         }
+        Ok(())
     }
 }

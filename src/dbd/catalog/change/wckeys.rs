@@ -79,7 +79,9 @@ impl Edit<'_> {
             valid_name("wckey", Some(name))?;
         }
         let tree = self.catalog.tree_mut(cluster);
+        self.meter.search(tree.wckeys_of(user).count())?;
         let (id, is_new) = tree.add_wckey(user, name);
+        self.meter.entity(cluster, &tree.wckeys().get(&id))?;
         let becomes_default = is_default && tree.wckeys().get(&id).is_some_and(|it| !it.is_default);
         if becomes_default {
             tree.set_default_wckey(user, id);
@@ -87,7 +89,7 @@ impl Edit<'_> {
         if is_new || becomes_default {
             let info =
                 [format!("wckey_name='{name}', user='{user}', is_def={}", u8::from(is_default))];
-            let entry = self.record(names::DBD_ADD_WCKEYS, format!("id_wckey={id}"), &info);
+            let entry = self.record(names::DBD_ADD_WCKEYS, format!("id_wckey={id}"), &info)?;
             (entry.clusters, entry.users) = (present(cluster), present(user));
         }
         Ok(is_new || becomes_default)
@@ -107,7 +109,7 @@ impl Edit<'_> {
             }
             ids.iter().for_each(|id| tree.delete_wckey(*id));
             if !ids.is_empty() {
-                self.record(names::DBD_REMOVE_WCKEYS, selection("id_wckey", &ids), &[]).clusters =
+                self.record(names::DBD_REMOVE_WCKEYS, selection("id_wckey", &ids), &[])?.clusters =
                     Some(cluster);
             }
         }

@@ -1,5 +1,6 @@
 //! Tests of the catalog on a store in memory. `tests/real` compares it with slurmdbd.
 
+mod cost;
 mod federations;
 mod hierarchy;
 mod mirror;

@@ -102,7 +102,8 @@ fn store(
         M::DbdFini(_) => Ok(()),
         M::DbdModifyJob(request) => {
             batch.save()?;
-            change::modify_jobs(&batch.cx, catalog, batch.tx, request, true).map(|_| ())
+            let meter = &mut crate::cost::Meter::unlimited();
+            change::modify_jobs(&batch.cx, catalog, batch.tx, request, true, meter).map(|_| ())
         }
         _ => Err(invalid(&format!("{} is not a report", message.name()))),
     };

@@ -31,7 +31,9 @@ pub fn query(
         M::DbdGetResvs(cond) => {
             reservations::reservations(cx, catalog, tx, cond).map(list).map(M::DbdGotResvs)
         }
-        M::DbdGetTxn(cond) => transactions::transactions(tx, cond).map(list).map(M::DbdGotTxn),
+        M::DbdGetTxn(cond) => {
+            transactions::transactions(cx, catalog, tx, cond).map(list).map(M::DbdGotTxn)
+        }
         M::DbdGetAssocUsage(one) => usage::of_association(cx, catalog, tx, one),
         M::DbdGetWckeyUsage(one) => usage::of_wckey(cx, catalog, tx, one),
         M::DbdGetClusterUsage(one) => usage::of_cluster(cx, catalog, tx, one),

@@ -2,16 +2,20 @@
 
 use flurm_store::{StoreError, Tx};
 use flurm_wire::dbd::{self as wire, TransactionCond};
-use flurm_wire::{Errno, List, UnixTime};
+use flurm_wire::{Errno, List, UnixTime, names};
 
-use super::non_empty;
-use crate::Refusal;
+use super::{is_hidden, non_empty};
 use crate::history::period::{or_open, seconds};
 use crate::history::rows::{Counter, Range, Record, Transaction};
-use crate::history::terms::{Names, Numbers, items, mentions};
+use crate::history::terms::{Names, Numbers, items};
+use crate::{Catalog, Context, Refusal, private};
 
 /// Size limit of a listing, which is built in memory. Users add to the log by modifying their jobs.
 const LISTING_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 256 << 20 };
+/// The same for a user who is no operator.
+const USER_LISTING_BYTES_MAX: usize = 32 << 20;
+/// Rows per read. One can have hundreds of KiB.
+const PAGE_ROWS: usize = 128;
 
 /// Appends to the log, with consecutive IDs.
 pub fn log_transactions(
@@ -44,7 +48,23 @@ pub fn log_transactions(
     Counter { name: name.into(), last_id: id }.put(tx)
 }
 
+/// Returns whether `PrivateData` lets the caller see an entry. Its texts name users and accounts and
+/// quote the comments of jobs, so it is shown whole or not at all.
+fn visibility(cx: &Context, catalog: &Catalog) -> impl Fn(&Transaction) -> bool {
+    let hides_jobs = is_hidden(cx, catalog, private::JOBS);
+    let hides_names = is_hidden(cx, catalog, private::USERS | private::ACCOUNTS);
+    let coordinates = hides_names && !cx.settings.disable_coordinators;
+    let coordinated = coordinates.then(|| catalog.coordinated_accounts(cx.caller));
+    move |row| {
+        let is_coordinated = |name| coordinated.as_ref().is_some_and(|all| all.contains(name));
+        let is_private = hides_names || hides_jobs && row.action == names::DBD_MODIFY_JOB;
+        !is_private || row.actor == cx.caller.name || row.accounts.split(',').all(is_coordinated)
+    }
+}
+
 pub(super) fn transactions(
+    cx: &Context,
+    catalog: &Catalog,
     tx: &mut dyn Tx,
     cond: &TransactionCond,
 ) -> Result<Vec<wire::Transaction>, Refusal> {
@@ -53,10 +73,17 @@ pub(super) fn transactions(
     let (accounts, users) = (Names::new(&cond.acct_list), Names::new(&cond.user_list));
     let lists = |names: &Names, list: &str| list.split(',').any(|name| names.accepts(name));
     let has_part = |parts: &List<String>, text: &str| {
-        items(parts).is_empty() || items(parts).iter().any(|part| mentions(text, part))
+        items(parts).is_empty() || {
+            let text = text.to_lowercase();
+            items(parts).iter().any(|part| text.contains(&part.to_lowercase()))
+        }
     };
+    let is_visible = visibility(cx, catalog);
+    let bytes_max =
+        if catalog.is_operator(cx.caller) { usize::MAX } else { USER_LISTING_BYTES_MAX };
     let accepts = |row: &Transaction| {
-        ids.accepts(row.id)
+        is_visible(row)
+            && ids.accepts(row.id)
             && actions.accepts(row.action.into())
             && actors.accepts(&row.actor)
             && lists(&clusters, &row.clusters)
@@ -81,12 +108,13 @@ pub(super) fn transactions(
     };
     let (mut found, mut bytes) = (Vec::new(), 0);
     while !range.is_done() {
-        for row in range.page(tx)?.into_iter().filter(accepts) {
+        for row in range.rows(tx, PAGE_ROWS)? {
+            let Some(row) = Some(Transaction::from_row(row)?).filter(accepts) else { continue };
             let texts = [&row.info, &row.target, &row.accounts, &row.users];
             bytes += size_of::<Transaction>() + texts.map(String::len).iter().sum::<usize>();
             found.push(record(row));
         }
-        if bytes > LISTING_BYTES_MAX {
+        if bytes > bytes_max.min(LISTING_BYTES_MAX) {
             let text = "too many transactions match; narrow the query with Start and End";
             return Err(Refusal::new(Errno::ESLURM_RESULT_TOO_LARGE, text));
         }

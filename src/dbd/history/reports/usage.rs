@@ -1,6 +1,6 @@
 //! The rolled-up usage behind sreport. A start or an end of 0 stands for that of yesterday.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_store::{StoreError, Table, Tx};
 use flurm_wire::UnixTime;
@@ -16,8 +16,33 @@ use crate::history::terms::Numbers;
 use crate::{Catalog, Context, Refusal, private};
 
 type ById = BTreeMap<u32, Vec<AccountingRecord>>;
+
+/// Records in a reply beyond which its periods are merged.
+const RECORDS_MAX: usize = 500_000;
+
 /// Allocated seconds by ID, start of the period, QOS and TRES.
-type Sums = BTreeMap<(u32, i64, u32, u32), u64>;
+///
+/// A long window that is not aligned to days has a record for each hour and each ancestor. If those
+/// are too many, they become one period. sreport adds the periods up, so it prints the same.
+#[derive(Default)]
+struct Sums {
+    seconds: BTreeMap<(u32, i64, u32, u32), u64>,
+    /// The start of the only period, once they are merged.
+    merged: Option<i64>,
+}
+
+impl Sums {
+    fn add(&mut self, (id, start, qos, tres): (u32, i64, u32, u32), seconds: u64) {
+        let sum = self.seconds.entry((id, self.merged.unwrap_or(start), qos, tres)).or_default();
+        *sum = sum.saturating_add(seconds);
+        if self.merged.is_none() && self.seconds.len() > RECORDS_MAX {
+            self.merged = self.seconds.keys().map(|key| key.1).min();
+            for (key, seconds) in std::mem::take(&mut self.seconds) {
+                self.add(key, seconds);
+            }
+        }
+    }
+}
 
 /// Returns the rows of the longest period that the window is aligned to.
 fn range(cx: &Context, table: &'static Table, cluster: &str, start: i64, end: i64) -> Range {
@@ -45,7 +70,7 @@ fn tres_names(catalog: &Catalog) -> impl Fn(u32) -> Tres {
 fn records(catalog: &Catalog, ids: &[u32], sums: Sums) -> ById {
     let named = tres_names(catalog);
     let mut found: ById = ids.iter().map(|id| (*id, Vec::new())).collect();
-    for ((id, start, id_alt, tres), alloc_secs) in sums {
+    for ((id, start, id_alt, tres), alloc_secs) in sums.seconds {
         let (tres_rec, period_start) = (named(tres), UnixTime(start));
         found.entry(id).or_default().push(AccountingRecord {
             alloc_secs,
@@ -72,16 +97,16 @@ fn subtree_usage(
             ancestors.entry(descendant).or_default().push(*id);
         }
     }
-    let mut sums = Sums::new();
+    let qos = qos.map(BTreeSet::from_iter);
+    let mut sums = Sums::default();
     rows::each(tx, [range], |row: AssociationUsage| {
-        let qos_id = match qos {
+        let qos_id = match &qos {
             None => 0,
             Some(wanted) if wanted.is_empty() || wanted.contains(&row.qos_id) => row.qos_id,
             Some(_) => return,
         };
         for id in ancestors.get(&row.assoc_id).into_iter().flatten() {
-            let sum = sums.entry((*id, row.time_start, qos_id, row.tres_id)).or_default();
-            *sum = sum.saturating_add(row.allocated);
+            sums.add((*id, row.time_start, qos_id, row.tres_id), row.allocated);
         }
     })?;
     Ok(records(catalog, ids, sums))
@@ -127,10 +152,10 @@ pub fn wckey_usage(
     start: i64,
     end: i64,
 ) -> Result<ById, StoreError> {
-    let (wanted, mut sums) = (Numbers(Some(ids.iter().copied().collect())), Sums::new());
+    let (wanted, mut sums) = (Numbers(Some(ids.iter().copied().collect())), Sums::default());
     rows::each(tx, [range(cx, WcKeyUsage::TABLE, cluster, start, end)], |row: WcKeyUsage| {
         if wanted.accepts(row.wckey_id) {
-            sums.insert((row.wckey_id, row.time_start, 0, row.tres_id), row.allocated);
+            sums.add((row.wckey_id, row.time_start, 0, row.tres_id), row.allocated);
         }
     })?;
     Ok(records(catalog, ids, sums))
@@ -216,4 +241,19 @@ pub(super) fn of_cluster(
     reply.rec.accounting_list =
         Some(cluster_usage(cx, catalog, tx, cluster, request.start.0, request.end.0)?);
     Ok(DbdMessage::DbdGotClusterUsage(Box::new(reply)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{RECORDS_MAX, Sums};
+
+    #[test]
+    fn too_many_periods_are_merged_with_the_same_totals() {
+        let (mut sums, hours) = (Sums::default(), RECORDS_MAX as u64 / 2 + 5);
+        for hour in 1..=hours.cast_signed() {
+            sums.add((1, hour, 0, 1), 2);
+            sums.add((2, hour, 0, 1), 3);
+        }
+        assert_eq!(sums.seconds, [((1, 1, 0, 1), 2 * hours), ((2, 1, 0, 1), 3 * hours)].into());
+    }
 }

@@ -82,7 +82,7 @@ record! {
 }
 
 record! {
-    /// The last ID of a kind, which outlives the purge of the rows.
+    /// The last ID of a kind, which outlives the purge of the rows; or a number of an allowance.
     Counter in "history_counters", key 1 => {
         name: String,
         last_id: u32,

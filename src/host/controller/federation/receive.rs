@@ -1,7 +1,9 @@
 //! Answers the calls of other clusters, and applies their batches.
 
 use flurm_base::Span;
-use flurm_model::{Exchange, FederationAct, JobBatch, Notice, Offered, member_bit};
+use flurm_model::{
+    BATCH_ENTRIES_MAX, Exchange, FederationAct, JobBatch, Notice, Offered, member_bit,
+};
 use flurm_rt::{Clock, Env, Net};
 use flurm_wire::Frame;
 
@@ -21,6 +23,8 @@ const ADMISSION_MAX: Span = Span::secs(1);
 /// Most questions that one call asks, and most controllers that a peer can name.
 pub(super) const QUESTIONS_MAX: usize = 1_000;
 pub(super) const CONTROLLERS_MAX: usize = 16;
+/// Size limit of a call: twice that of the log entry that its batch must fit.
+const CALL_BYTES_MAX: usize = 16 << 20;
 const NO_LEADER: &str = "the cluster has no leader";
 
 /// Serves a call on any controller.
@@ -66,7 +70,13 @@ pub(crate) async fn serve_peer<E: Env>(controller: &Controller<E>, body: &[u8]) 
 }
 
 async fn answer<E: Env>(controller: &Controller<E>, body: &[u8]) -> Result<Exchange, String> {
+    if body.len() > CALL_BYTES_MAX {
+        return Err(format!("the call exceeds {CALL_BYTES_MAX} bytes"));
+    }
     let mut request = Exchange::decode(body).map_err(|error| error.to_string())?;
+    if request.batch.entries.len() > BATCH_ENTRIES_MAX {
+        return Err(format!("the batch has more than {BATCH_ENTRIES_MAX} entries"));
+    }
     // A deposed leader would keep the caller from its successor, and take new jobs for purged ones.
     if controller.raft().read_barrier().await.is_err() || controller.leading().is_none() {
         return Err(NO_LEADER.into());

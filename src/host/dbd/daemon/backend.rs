@@ -152,8 +152,8 @@ impl<E: Env> Daemon<E> {
 
 /// Whether sacctmgr made the write. A controller that awaits a reply may be unable to take updates.
 fn is_administrative(operation: &Operation) -> bool {
-    let Operation::Commit(requests) = operation else { return false };
-    !requests.list.iter().all(|request| matches!(request, DbdMessage::DbdAddTres(_)))
+    let Some(requests) = operation.requests() else { return false };
+    !requests.iter().all(|request| matches!(request, DbdMessage::DbdAddTres(_)))
 }
 
 impl<E: Env> Backend<E> for Daemon<E> {

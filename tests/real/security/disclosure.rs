@@ -1,0 +1,52 @@
+//! Ways to the data of others, and to the options of `MailProg`, that Slurm leaves open.
+
+use flurm_tests::conf::against_slurm;
+use flurm_tests::{Accounting, Cluster, Release, Shape, skip};
+
+use super::write_cost::{recorded_array, sacctmgr, site};
+use crate::{BOB, alice};
+
+#[test]
+fn a_mail_user_that_resembles_an_option_is_refused() {
+    if against_slurm() {
+        return skip("Slurm accepts it");
+    }
+    let cluster = Cluster::start(&Shape::small());
+    let alice = alice(&cluster);
+    let id = alice.sbatch(&["-H", "--mail-type=END", "--mail-user=a-b@c-d"], "true");
+    for ran in [
+        alice.try_sbatch(&["--mail-user=-v"], "true"),
+        alice.try_sbatch(&["--mail-user=a,-v"], "true"),
+        alice.try_sbatch(&["-n1", ":", "--mail-user=-v"], "true"),
+        alice.run("srun", &["--mail-user=-v", "true"]),
+        alice.run("scontrol", &["update", &format!("JobId={id}"), "MailUser=-v"]),
+    ] {
+        let printed = ran.refused();
+        assert!(printed.contains("Invalid argument"), "{printed}");
+    }
+    assert_eq!(alice.job(id).get("MailUser"), "a-b@c-d");
+}
+
+#[test]
+fn a_coordinator_sees_nothing_of_other_accounts() {
+    if against_slurm() {
+        return skip("slurmdbd shows it");
+    }
+    let cluster =
+        site(Shape::small().accounting(Accounting::Embedded).line("PrivateData=jobs,accounts"));
+    let (root, alice, bob) = (cluster.client(), alice(&cluster), cluster.client().user(BOB));
+    sacctmgr(&root, "add account secret").ok();
+    sacctmgr(&root, &format!("add user {BOB} account=secret")).ok();
+    let id = recorded_array(&bob.clone().with("SBATCH_ACCOUNT", "secret"), 3);
+    sacctmgr(&bob, &format!("modify job where jobid={id} set comment=confidential")).ok();
+    sacctmgr(&root, "delete account secret").ok();
+    for release in [Release::V22_05, Release::V24_11] {
+        sacctmgr(&alice.clone().release(release), "add account secret parent=lab").refused();
+    }
+    assert_eq!(alice.run("sacct", &["-anP", &format!("-j{id}")]).ok(), "");
+    let shown = [&root, &alice, &bob].map(|client| {
+        let log = sacctmgr(client, "show transaction").ok();
+        ["lab", "secret", "confidential"].map(|word| log.contains(word))
+    });
+    assert_eq!(shown, [[true; 3], [true, false, false], [false, false, true]]);
+}

@@ -164,6 +164,9 @@ fn flurm_conf(scenario: &Scenario, cluster: &Cluster, rng: &mut Rng) -> String {
     if scenario.cluster.accounting == Accounting::Embedded {
         text.push_str("AccountingStorage=embedded\n");
     }
+    if super::power::is_fence(scenario) {
+        text.push_str("FenceProgram=SuspendProgram\n");
+    }
     for extra in &scenario.cluster.flurm_conf {
         text.push_str(extra);
         text.push('\n');

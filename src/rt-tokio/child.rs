@@ -6,6 +6,7 @@
 //! exception, from the moment that its streams are open: see [`Task`].
 #![expect(unsafe_code, reason = "system calls between fork and exec")]
 
+pub(crate) mod oom;
 mod privileged;
 
 use std::cell::Cell;
@@ -83,7 +84,7 @@ pub(crate) struct Plan {
     pub(crate) detached: bool,
     /// Whether to stop before the first instruction.
     pub(crate) stopped: bool,
-    /// Whether this is a job process, whose `oom_score_adj` is reset.
+    /// Whether this is a job's or a user's process, whose `oom_score_adj` is reset.
     expendable: bool,
     /// The daemon's pipe ends, by stream. Take them before forking.
     pub(crate) own_ends: [Option<ParentEnd>; 3],
@@ -132,6 +133,17 @@ pub(crate) enum Report {
     Failed(SpawnStage, i32),
 }
 
+/// Returns the child's environment, without the variables that name descriptors or its PID.
+fn initial_environment(spawn: &Spawn, mark: Option<(&str, &str)>) -> Vec<String> {
+    let mut environment = environment(&spawn.environment, mark);
+    environment.extend(oom::inherited_variable().filter(|_| !oom::is_expendable(spawn)));
+    // Drop a stale value inherited from the submitter's environment.
+    if let Some(own) = &spawn.own_pid_variable {
+        environment.retain(|variable| variable.split('=').next() != Some(own));
+    }
+    environment
+}
+
 impl Plan {
     /// Validates and converts `spawn`. `mark` is a variable to add to the environment.
     pub(crate) fn new(
@@ -156,11 +168,7 @@ impl Plan {
         .map_err(at(SpawnStage::Fork))?;
         let given = spawn.handed.as_ref().map(fd_passing::copy).transpose();
         let given = given.map_err(at(SpawnStage::Fork))?;
-        let mut environment = environment(&spawn.environment, mark);
-        // Drop a stale value inherited from the submitter's environment.
-        if let Some(own) = &spawn.own_pid_variable {
-            environment.retain(|variable| variable.split('=').next() != Some(own));
-        }
+        let mut environment = initial_environment(spawn, mark);
         if let Some(end) = &given {
             environment.push(format!("{}={}", fd_passing::HANDED, end.as_raw_fd()));
         }
@@ -196,7 +204,7 @@ impl Plan {
             task: None,
             detached: spawn.detached,
             stopped: spawn.stopped,
-            expendable: spawn.container.is_some(),
+            expendable: oom::is_expendable(spawn),
             own_ends,
             own_terminal,
             terminal,

@@ -38,6 +38,7 @@ mod wait;
 
 pub use allocator::Allocator;
 pub use cgroup::{CgroupSettings, Constraints};
+pub use child::oom::{set_node_daemon_oom_score, set_step_daemon_oom_score};
 pub use clock::SystemClock;
 pub use container::{Containment, SystemContainer};
 pub use daemon::{Readiness, become_user, detach, silence};
@@ -49,7 +50,7 @@ pub use limits::raise_open_files;
 pub use local_time::{local_now, local_time};
 pub use lua::{LuaCallback, LuaData, SystemLua};
 pub use memory::forget_code;
-pub use net::{Network, SocketListener, Stream};
+pub use net::{Network, SocketListener, Stream, guard};
 pub use openraft_rt_tokio::TokioRuntime;
 pub use pmix::OpenPmix;
 pub use process::Processes;

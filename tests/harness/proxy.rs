@@ -50,7 +50,7 @@ fn relay(mut client: TcpStream, target: SocketAddr, keep: &Mutex<Vec<Vec<u8>>>) 
 }
 
 /// Reads one frame, including its length prefix.
-fn read_frame(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
+pub fn read_frame(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
     stream.set_read_timeout(Some(REPLY_MAX))?;
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;

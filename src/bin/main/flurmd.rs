@@ -114,6 +114,9 @@ fn main() -> ExitCode {
             let (bell, dial) = (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());
             daemon.serve(move |env, stop| async move {
                 cgroups::set_up(&env, &prepared.conf, process.is_reloaded())?;
+                if let Err(error) = flurm_rt_tokio::set_node_daemon_oom_score() {
+                    tracing::warn!("{error}");
+                }
                 if args.lock_memory {
                     lock_memory();
                 }

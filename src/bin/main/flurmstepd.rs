@@ -113,6 +113,9 @@ fn run(daemon: Daemon, setup: Option<Setup<Tokio>>, args: &Args) -> ExitCode {
     };
     let conf = startup::conf_path(args.conf.as_deref());
     daemon.run(move |env, stop| async move {
+        if let Err(error) = flurm_rt_tokio::set_step_daemon_oom_score() {
+            tracing::debug!("this step daemon is not protected from the OOM killer: {error}");
+        }
         // A step daemon exits when its job does. A termination signal is treated as a crash, and
         // the node daemon cleans up.
         let running = async {

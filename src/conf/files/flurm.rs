@@ -29,6 +29,9 @@ pub(crate) const RUN_DIR: &str = "/run/flurm";
 /// Default of `EnergyCounters`.
 pub(crate) const ENERGY_COUNTERS: &str = "/sys/class/powercap";
 
+/// The value of `FenceProgram` by which a site states that `SuspendProgram` switches machines off.
+const BY_SUSPEND: &str = "SuspendProgram";
+
 /// FLURM's own settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FlurmConf {
@@ -68,7 +71,8 @@ pub struct FlurmConf {
     /// `Metrics`: like `MetricsType`, which Slurm's commands before 25.11 reject.
     #[serde(default)]
     pub metrics: bool,
-    /// `FenceProgram`: makes sure that an unresponsive node runs nothing.
+    /// `FenceProgram`: makes sure that an unresponsive node runs nothing. See
+    /// [`Self::fence_command`] and [`Self::power_down_fences`].
     pub fence_program: Option<String>,
     /// `FenceTimeout`: how long `FenceProgram` may run.
     pub fence_timeout: Span,
@@ -116,6 +120,17 @@ impl FlurmConf {
         let mut report = Report::default();
         let source = source::read(table::FLURM, load, path, &mut report);
         resolve(&source, path, conf, report)
+    }
+
+    /// Returns the command to run for a lost node, if there is one.
+    pub fn fence_command(&self) -> Option<&str> {
+        self.fence_program.as_deref().filter(|value| !value.eq_ignore_ascii_case(BY_SUSPEND))
+    }
+
+    /// Whether the success of `SuspendProgram` counts as a fence. slurm.conf(5) lets that program
+    /// leave the machine running, so the site must say so, or have waived fences altogether.
+    pub fn power_down_fences(&self) -> bool {
+        self.requeue_on_timeout || self.fence_program.is_some() && self.fence_command().is_none()
     }
 
     /// Returns the data directory of a controller.
@@ -180,7 +195,7 @@ fn resolve(
         metrics: number("Metrics") == Some(1),
         log_json: number("LogFormat") == Some(1),
         dashboard: has_dashboard(source, conf, &mut report),
-        fence_program: given("FenceProgram"),
+        fence_program: fence_program(source, conf, &mut report),
         fence_timeout: span("FenceTimeout"),
         requeue_on_timeout: number("RequeueOnTimeout") == Some(1),
         trust_accounting_key: number("TrustAccountingKey") == Some(1),
@@ -192,6 +207,19 @@ fn resolve(
         warnings: Vec::new(),
     };
     Ok(FlurmConf { warnings: report.into_result()?, ..flurm })
+}
+
+fn fence_program(source: &Source, conf: &Conf, report: &mut Report) -> Option<String> {
+    const KEY: &str = "FenceProgram";
+    let written = source.settings.get(KEY)?.last()?;
+    let lacks = |key| conf.text(key).trim().is_empty();
+    if written.value.text.eq_ignore_ascii_case(BY_SUSPEND)
+        && (lacks("SuspendProgram") || lacks("ResumeProgram"))
+    {
+        let text = "needs SuspendProgram and ResumeProgram in slurm.conf";
+        report.error(&written.place, Some(KEY), text);
+    }
+    Some(written.value.text.clone()).filter(|text| !text.is_empty())
 }
 
 fn warn_of_pair(peers: &[Peer], place: &Place, report: &mut Report) {

@@ -62,8 +62,11 @@ pub(super) fn problems(
         error("AuthInfo", format!("`ttl` must be a number of seconds up to {TTL_MAX_S}"));
     }
     for name in ["use_jwt_client_ids", "use_jwt_client_ids_only"] {
-        if info.has(name) {
-            error("AuthInfo", format!("`{name}` is not supported"));
+        // Slurm reads them from `AuthAltParameters`. In `AuthInfo` they are a misplaced policy.
+        for key in ["AuthAltParameters", "AuthInfo"] {
+            if options(key).has(name) {
+                error(key, format!("`{name}` is not supported"));
+            }
         }
     }
     for item in fields::list(&settings["PriorityWeightTRES"].text) {

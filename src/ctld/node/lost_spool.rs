@@ -3,7 +3,7 @@
 //! Such a node cannot tell a repeated launch from a first one. It accepts none before it is
 //! registered, so failing its jobs first keeps scripts and steps from starting twice.
 
-use flurm_base::Time;
+use flurm_base::{Span, Time};
 use flurm_model::{
     Cluster, Command, DownCause, Job, JobBase, JobFlags, Launch, Node, NodeAllocationState,
     NodeFacts, Order,
@@ -11,6 +11,9 @@ use flurm_model::{
 use flurm_wire::launch_fields;
 
 const MICROS_PER_SECOND: i64 = 1_000_000;
+/// How long after a registration that of an earlier run is refused: a credential's default
+/// lifetime. The limit admits a live daemon whose spool and clock were both rolled back.
+const SUPERSEDED_FOR: Span = Span::secs(300);
 
 /// Stores the spool's ID in the microseconds of the boot time, which nodes report in whole seconds.
 /// Replicas of every cluster version keep it there. Zero means that the ID is unknown.
@@ -75,6 +78,16 @@ pub(super) fn before_registration(
 pub(super) fn is_lost(before: &NodeFacts, facts: &NodeFacts, first_run: Time) -> bool {
     before.daemon_start.is_some_and(|earlier| earlier < first_run)
         || tag_of(before).is_some_and(|tag| Some(tag) != tag_of(facts))
+}
+
+/// Returns whether `facts` come from a dead daemon, whose successor has registered already. The
+/// start stamps of one spool increase, whatever the clock does.
+pub(super) fn is_superseded(node: &Node, facts: &NodeFacts, now: Time) -> bool {
+    let is_successor = |known: &NodeFacts| {
+        tag_of(known) == tag_of(facts) && facts.daemon_start < known.daemon_start
+    };
+    node.facts.as_ref().is_some_and(is_successor)
+        && node.registered.is_some_and(|at| now < at + SUPERSEDED_FOR)
 }
 
 #[cfg(test)]

@@ -39,6 +39,10 @@ pub(crate) fn register(
     }
     if let Some(spool) = registration.dynamic_feature.as_deref().and_then(SpoolEntry::parse) {
         lost_spool::tag(&mut facts, spool.id);
+        if lost_spool::is_superseded(node, &facts, now) {
+            let text = format!("a later run of the daemon of {name} has registered");
+            return Err(Refused::because(WireErrno::ESLURM_ALREADY_DONE.0, text));
+        }
         if let Some(first_run) = spool.first_run {
             let is_lost = |before| lost_spool::is_lost(before, &facts, first_run);
             let is_replaced = node.facts.as_ref().is_some_and(is_lost);

@@ -209,7 +209,7 @@ impl AuthSettings {
             }
         }
         let info = &conf.auth_info;
-        check_info(info)?;
+        refuse_client_ids(info, &conf.auth_alt_parameters)?;
         let state = Path::new(&conf.paths.state_save_location);
         let mut settings = Self {
             primary,
@@ -243,7 +243,7 @@ impl AuthSettings {
     ) -> Result<Self, String> {
         let text = |key| conf.text(key).unwrap_or_default();
         let info = conf.parameters("AuthInfo");
-        check_info(&info)?;
+        refuse_client_ids(&info, &conf.parameters("AuthAltParameters"))?;
         let alternatives = conf.list("AuthAltTypes");
         let mut settings = Self {
             primary: primary(&text("AuthType"), &own.keys)?,
@@ -323,9 +323,12 @@ pub(super) fn named_socket(options: &Parameters) -> Option<&Path> {
     options.value("socket").or(path).map(Path::new)
 }
 
-fn check_info(info: &Parameters) -> Result<(), String> {
-    if info.has("use_jwt_client_ids") || info.has("use_jwt_client_ids_only") {
-        return Err("AuthInfo=use_jwt_client_ids is not supported".into());
+fn refuse_client_ids(info: &Parameters, alternative: &Parameters) -> Result<(), String> {
+    for (key, options) in [("AuthAltParameters", alternative), ("AuthInfo", info)] {
+        let names = ["use_jwt_client_ids", "use_jwt_client_ids_only"];
+        if let Some(name) = names.into_iter().find(|name| options.has(name)) {
+            return Err(format!("{key}={name} is not supported"));
+        }
     }
     Ok(())
 }

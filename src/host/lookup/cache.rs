@@ -157,6 +157,11 @@ impl<K: Ord + Clone + Send + Sync + 'static, V: Clone + Send + 'static> Cache<K,
         if is_hung || called + wait <= now { Next::Return } else { Next::Queue }
     }
 
+    /// Returns the last answer for `key`, however old, without a lookup.
+    pub(super) fn last(&self, key: &K) -> Option<V> {
+        lock(&self.state).entries.get(key)?.answer.clone()?
+    }
+
     /// Makes the next use of `key` look it up again.
     pub(super) fn expire(&self, key: &K) {
         if let Some(entry) = lock(&self.state).entries.get_mut(key) {

@@ -2,6 +2,7 @@
 
 mod cache;
 pub(crate) mod hosts;
+mod retained;
 mod users;
 
 pub(crate) use hosts::{Resolver, is_literal};

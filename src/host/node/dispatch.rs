@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
-use flurm_base::{AttemptId, JobId, Time};
+use flurm_base::{AttemptId, JobId, Span, Time};
 use flurm_ctld::{Identity, SuspendOrder};
 use flurm_model::JobBase;
 use flurm_node::access::{self, Caller, is_user_rpc};
@@ -25,12 +25,15 @@ use flurm_wire::records::{BatchJobLaunch, Energy, KillJob};
 use flurm_wire::{Errno, Frame, Header, Message, Release, WireAddr, frame};
 
 use crate::admin::Request;
-use crate::auth::{Unverified, Verified};
+use crate::auth::munge::UID_ANY;
+use crate::auth::{Claim, Unverified, Verified};
 use crate::drain::Active;
 use crate::log_target::NODE_RPC;
 use crate::net::frame_io::write_frame;
+use crate::net::incoming::{Incoming, NO_ROOM};
 use crate::net::rpc::TRY_AGAIN;
 use crate::net::sessions::{Connection, Connections};
+use crate::net::signal_tag;
 use crate::node::job::trace::OpenSpan;
 use crate::node::job::{attempts, bcast, prepare, prolog, steps, suspend};
 use crate::node::resources::energy;
@@ -75,7 +78,7 @@ pub(crate) async fn accept<E: Env>(daemon: NodeDaemon<E>, mut listener: <E::Net 
         let active = daemon.sessions().enter();
         match daemon.sessions().accept::<E>(&mut listener).await {
             Some(Ok((stream, peer))) => {
-                let (daemon, counted) = (daemon.clone(), (connections.add(), active));
+                let (daemon, counted) = (daemon.clone(), (connections.add(&peer), active));
                 detach::<E>(async move { session(&daemon, counted, stream, &peer).await });
             }
             None => {
@@ -96,8 +99,9 @@ async fn session<E: Env>(
     mut stream: <E::Net as Net>::Stream,
     peer: &Peer,
 ) {
-    let bytes = match connection.read_request::<E, _>(&mut stream, EXCHANGE_MAX.get()).await {
-        Ok(bytes) => bytes,
+    let read = Incoming::read_head::<E>(&mut connection, &mut stream, EXCHANGE_MAX.get());
+    let mut request = match read.await {
+        Ok(request) => request,
         Err(crate::net::frame_io::FrameError::TooLong(start))
             if crate::http::is_method(start) && crate::http::is_enabled(&daemon.setup().conf()) =>
         {
@@ -110,29 +114,51 @@ async fn session<E: Env>(
             return;
         }
     };
-    let (release, answer) = match frame::split(&bytes) {
-        Ok(frame) if frame.header.msg_type == crate::admin::MSG_TYPE => {
-            let auth = daemon.setup().auth();
-            let verified =
-                auth.verify(frame.auth.as_ref(), frame.header.msg_type, frame.body).await;
-            let request = verified.map_err(|refused| refused.text);
-            let request =
-                request.and_then(|verified| crate::admin::parse(&auth, &frame, &verified));
-            let _active = Some(active).filter(|_| !matches!(request, Ok(Request::Reload { .. })));
-            return Box::pin(admin::serve(daemon, &mut stream, request)).await;
-        }
-        Ok(frame) => (frame.header.release, respond(daemon, &frame, peer).await),
+    let began = daemon.env().clock().monotonic();
+    let (release, msg_type, claim) = match request.frame() {
+        Ok(head) => (head.header.release, head.header.msg_type, claim(daemon, &head).await),
         Err(error) => {
             tracing::info!(target: NODE_RPC, "refused a message: {error}");
             if matches!(error, FrameError::Version { msg_type, .. } if !is_user_rpc(msg_type)) {
                 register::register_for_unreadable_request(daemon);
             }
-            let message = code(Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET);
-            (Release::NEWEST, Reply::of(message, crate::auth::munge::UID_ANY))
+            request.discard::<E>(&mut connection, &mut stream).await;
+            let reply = Reply::of(code(Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET), UID_ANY);
+            return send(daemon, &mut stream, Release::NEWEST, reply).await;
         }
     };
-    let Reply { message, reader, returned } = answer;
-    let ends = is_accepted_shutdown(&bytes, &message);
+    let verified = request.authenticate::<E>(&mut connection, &mut stream, claim).await;
+    if msg_type == crate::admin::MSG_TYPE {
+        let (auth, request) = (daemon.setup().auth(), verified.map_err(|refused| refused.text));
+        let request =
+            request.and_then(|(frame, sender)| crate::admin::parse(&auth, &frame, &sender));
+        let _active = Some(active).filter(|_| !matches!(request, Ok(Request::Reload { .. })));
+        return Box::pin(admin::serve(daemon, &mut stream, request)).await;
+    }
+    let reply = match verified {
+        Ok((frame, verified)) => {
+            // The controllers' orders for all users would otherwise wait for each other.
+            if daemon.setup().auth().is_slurm_user(verified.identity.uid) {
+                connection.release();
+            }
+            respond(daemon, &frame, verified, (peer, began)).await
+        }
+        Err(unverified) => refusal(daemon, msg_type, &unverified),
+    };
+    let ends = msg_type == flurm_wire::names::REQUEST_SHUTDOWN
+        && matches!(&reply.message, Message::ResponseSlurmRc(code) if code.return_code == 0);
+    send(daemon, &mut stream, release, reply).await;
+    if ends {
+        daemon.end();
+    }
+}
+
+async fn send<E: Env>(
+    daemon: &NodeDaemon<E>,
+    stream: &mut <E::Net as Net>::Stream,
+    release: Release,
+    Reply { message, reader, returned }: Reply,
+) {
     let body = message.to_bytes(release);
     let auth = match reader {
         Some(uid) => {
@@ -145,19 +171,19 @@ async fn session<E: Env>(
     };
     let header = Header { returned, ..Header::new(release, message.msg_type()) };
     let bytes = frame::build(header, auth.as_ref(), &body);
-    if let Err(error) = write_frame::<E, _>(&mut stream, &bytes, EXCHANGE_MAX.get()).await {
+    if let Err(error) = write_frame::<E, _>(stream, &bytes, EXCHANGE_MAX.get()).await {
         tracing::debug!(target: NODE_RPC, "could not send a reply: {error}");
-    }
-    if ends {
-        daemon.end();
     }
 }
 
-/// Returns whether the request was an accepted `REQUEST_SHUTDOWN`.
-fn is_accepted_shutdown(request: &[u8], reply: &Message) -> bool {
-    let taken = matches!(reply, Message::ResponseSlurmRc(code) if code.return_code == 0);
-    let is_order = |frame: Frame<'_>| frame.header.msg_type == flurm_wire::names::REQUEST_SHUTDOWN;
-    taken && frame::split(request).is_ok_and(is_order)
+/// Logs a request that was not authenticated, and returns the reply.
+fn refusal<E: Env>(daemon: &NodeDaemon<E>, msg_type: u16, unverified: &Unverified) -> Reply {
+    tracing::warn!(target: NODE_RPC, msg_type, "refused a message: {unverified}");
+    if unverified.errno == NO_ROOM {
+        return Reply::of(code(TRY_AGAIN), UID_ANY);
+    }
+    daemon.metrics().rpc.auth_failed();
+    Reply::of(code(unverified.errno), UID_ANY)
 }
 
 /// Reply to a request.
@@ -176,19 +202,14 @@ impl Reply {
     }
 }
 
-async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer) -> Reply {
-    let any = crate::auth::munge::UID_ANY;
+async fn respond<E: Env>(
+    daemon: &NodeDaemon<E>,
+    frame: &Frame<'_>,
+    verified: Verified,
+    (peer, began): (&Peer, Span),
+) -> Reply {
     let auth = daemon.setup().auth();
     let msg_type = frame.header.msg_type;
-    let began = daemon.env().clock().monotonic();
-    let verified = match verify(daemon, frame).await {
-        Ok(verified) => verified,
-        Err(unverified) => {
-            tracing::warn!(target: NODE_RPC, msg_type, "refused a message: {unverified}");
-            daemon.metrics().rpc.auth_failed();
-            return Reply::of(code(unverified.errno), any);
-        }
-    };
     let uid = verified.identity.uid;
     let from_user = is_user_rpc(msg_type);
     let is_trial = slurmctld(daemon).is_some();
@@ -222,17 +243,17 @@ async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer)
     Reply { message, reader, returned }
 }
 
-/// Authenticates a request. If a controller's request verifies only with the keys on disk, this
+/// Verifies a credential. If a controller's request verifies only with the keys on disk, this
 /// node missed a reconfigure and performs it here.
-async fn verify<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>) -> Result<Verified, Unverified> {
+async fn claim<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>) -> Result<Claim, Unverified> {
     let (block, msg_type) = (frame.auth.as_ref(), frame.header.msg_type);
-    let verdict = daemon.setup().auth().verify(block, msg_type, frame.body).await;
+    let verdict = daemon.setup().auth().claim(block).await;
     if verdict.is_ok() || is_user_rpc(msg_type) {
         return verdict;
     }
     let Some(other) = daemon.setup().other_keys().await else { return verdict };
-    let verified = other.verify(block, msg_type, frame.body).await?;
-    if !other.is_slurm_user(verified.identity.uid) || daemon.setup().reread_keys().await.is_err() {
+    let verified = other.claim(block).await?;
+    if !other.is_slurm_user(verified.uid()) || daemon.setup().reread_keys().await.is_err() {
         return verdict;
     }
     flurm_base::sometimes!("a node learned of other keys from an order");
@@ -315,7 +336,9 @@ async fn signal_for_any_sender<E: Env>(
     caller: Identity,
 ) -> Errno {
     if slurmctld(daemon).is_none() {
-        return signal_tasks(daemon, &request, caller).await;
+        let is_privileged = daemon.setup().auth().is_slurm_user(caller.uid);
+        let key = signal_tag::take(&mut request).filter(|_| is_privileged);
+        return daemon.signals().once(key, signal_tasks(daemon, &request, caller)).await;
     }
     adapt_signal(&daemon.ledger(), &mut request);
     for _ in 0..SIGNAL_TRIES_MAX {
@@ -453,7 +476,7 @@ async fn launch_batch<E: Env>(
         return TRY_AGAIN;
     }
     if names_other_spool(&launch.spank_job_env, daemon.boot().record.spool_id()) {
-        return TRY_AGAIN;
+        return register::refuse_other_run(daemon);
     }
     let release = launch.cred.release.unwrap_or(release);
     let opened = daemon.setup().auth().enclosed_credential(&launch.cred.credential, release);
@@ -515,7 +538,7 @@ async fn act_on_launch<E: Env>(
         }
         LaunchVerdict::OtherRun => {
             flurm_base::sometimes!("a launch for an earlier run of a node was not obeyed");
-            return TRY_AGAIN;
+            return register::refuse_other_run(daemon);
         }
         // slurmctld requeues the job for this error, and fails it for any other.
         LaunchVerdict::OlderAttemptEnding if is_slurmctld => return Errno::ESLURM_DUPLICATE_JOB_ID,

@@ -15,7 +15,7 @@ use flurm_wire::records::NodeRegistration;
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, Message, StepId, UnixTime};
 
 use crate::net::controllers::is_refused;
-use crate::net::rpc::{RpcError, return_code};
+use crate::net::rpc::{RpcError, TRY_AGAIN, return_code};
 use crate::node::resources::detect;
 use crate::node::state::NodeDaemon;
 use crate::node::trial::discovery::{self, discover};
@@ -120,6 +120,13 @@ pub(crate) async fn register_now<E: Env>(daemon: NodeDaemon<E>) {
     daemon.registrar().busy.store(false, Ordering::Release);
 }
 
+/// Answers a launch that is addressed to another run of this daemon. The controllers may have
+/// committed that run's registration last, so this one registers again.
+pub(crate) fn refuse_other_run<E: Env>(daemon: &NodeDaemon<E>) -> Errno {
+    crate::task::detach::<E>(register_now(daemon.clone()));
+    TRY_AGAIN
+}
+
 /// Registers after a controller's request in a protocol that FLURM does not read. slurmctld uses its
 /// oldest for a node that it has no record of, and 22.05 even to abort the jobs that the node's
 /// first registration lists.
@@ -141,7 +148,7 @@ pub(crate) fn register_for_unreadable_request<E: Env>(daemon: &NodeDaemon<E>) {
 async fn exchange<E: Env>(daemon: &NodeDaemon<E>) -> Result<Message, RpcError> {
     let send = async || {
         let message = Message::MessageNodeRegistrationStatus(Box::new(registration(daemon).await));
-        daemon.setup().controllers().ask(&message, &mut 0).await
+        daemon.setup().controllers().call(&message).await
     };
     let unidentified = || RpcError::NotSent("no controller was identified".to_owned());
     // slurmctld answers a dynamic node as flurmctld does, and keeps the first report of a node's

@@ -27,6 +27,7 @@ use crate::drain::Drain;
 use crate::log_control::{LogControl, LogLevels};
 use crate::node::boot::{self, Boot};
 use crate::node::job::bcast_state::Broadcasts;
+use crate::node::job::signal_history::SignalHistory;
 use crate::node::metrics::NodeMetrics;
 use crate::node::resources::{binding, cgroup, gres};
 use crate::node::spank::SlurmdContext;
@@ -154,6 +155,7 @@ struct Inner<E: Env> {
     seen: Mutex<ReplayCache>,
     /// sbcast state.
     broadcasts: Mutex<Broadcasts<E>>,
+    signals: SignalHistory,
     gres: Mutex<Arc<NodeGres>>,
     rules: Mutex<Arc<CgroupRules>>,
     /// This node's topology address.
@@ -295,6 +297,7 @@ impl<E: Env> NodeDaemon<E> {
                 serial_lock: AsyncMutex::new(()),
                 seen: Mutex::new(ReplayCache::default()),
                 broadcasts: Mutex::default(),
+                signals: SignalHistory::default(),
                 gres: Mutex::new(Arc::new(gres)),
                 rules: Mutex::new(Arc::new(rules)),
                 address: Mutex::new(address),
@@ -568,6 +571,11 @@ impl<E: Env> NodeDaemon<E> {
     /// sbcast state. Must not be held across an await.
     pub(crate) fn broadcasts(&self) -> MutexGuard<'_, Broadcasts<E>> {
         self.inner.broadcasts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The signals that this run has delivered.
+    pub(crate) fn signals(&self) -> &SignalHistory {
+        &self.inner.signals
     }
 
     /// The ledger. Must not be held across an await.

@@ -15,7 +15,7 @@ use crate::operations::members::replace;
 use crate::{ALICE, UNTIL_FINISHED, alice, ended, finish, first_text};
 
 /// Mounts the cluster's copies over the machine's name service files, then runs the arguments.
-const OWN_NAMES: &str = r#"for file in nsswitch.conf hosts passwd; do
+const OWN_NAMES: &str = r#"for file in nsswitch.conf hosts passwd group; do
     mount --bind "$0/$file" "/etc/$file" || exit; done; exec "$@""#;
 
 pub(super) fn wait_logged(cluster: &Cluster, name: &str, text: &str) {
@@ -45,6 +45,7 @@ pub(super) fn with_own_names(shape: &Shape, name: &str) -> Cluster {
     let cluster = Cluster::lay_out(shape, &folder);
     fs::write(folder.join("nsswitch.conf"), "hosts: files\npasswd: files\ngroup: files\n").unwrap();
     fs::copy("/etc/passwd", folder.join("passwd")).unwrap();
+    fs::copy("/etc/group", folder.join("group")).unwrap();
     set_hosts(&cluster, "127.0.0.3 c3");
     let mut conf = fs::read_to_string(cluster.slurm_conf()).unwrap();
     for number in 1..=3 {

@@ -102,19 +102,42 @@ fn fence_program_is_retried_until_it_succeeds() {
     runs_again_on_n2(&client, id);
 }
 
-#[test]
-fn a_completed_power_down_fences_a_dead_node() {
-    if against_slurm() {
-        return skip("Slurm requeues on timeout");
-    }
-    let shape = Shape::small().line("SuspendProgram=FOLDER/switch").line("SuspendTime=10000");
-    let cluster = start(shape.line("ResumeProgram=/bin/true").line("SuspendTimeout=1"), "");
+/// Powers n1 down under a requeueable job, with a `SuspendProgram` that succeeds and stops nothing.
+fn power_down_lost_node(flurm_conf: &str) -> (Cluster, u32) {
+    let shape = Shape::small().line("SuspendProgram=/bin/true").line("SuspendTime=10000");
+    let cluster = start(shape.line("ResumeProgram=/bin/true").line("SuspendTimeout=1"), flurm_conf);
     let client = alice(&cluster);
     let id = run_on_n1(&cluster, &client, &["--requeue"]);
     cluster.kill("n1");
     waits_for_fence(&client, id);
-    fs::write(cluster.work().join("off"), "").expect("write a file");
     cluster.client().run("scontrol", &["update", "NodeName=n1", "State=POWER_DOWN"]).ok();
+    (cluster, id)
+}
+
+#[test]
+fn a_power_down_is_a_fence_if_the_site_says_so() {
+    if against_slurm() {
+        return skip("Slurm requeues on timeout");
+    }
+    let (cluster, id) = power_down_lost_node("FenceProgram=SuspendProgram\n");
+    runs_again_on_n2(&alice(&cluster), id);
+}
+
+#[test]
+fn a_power_down_is_no_fence_by_default() {
+    if against_slurm() {
+        return skip("Slurm requeues on timeout");
+    }
+    let (cluster, id) = power_down_lost_node("");
+    let client = alice(&cluster);
+    super::environment::wait_logged(&cluster, "c1", "lost node n1 is not a fence");
+    eventually("n1 is powered down", || {
+        let node = client.node("n1");
+        if node.get("State").contains("POWERED_DOWN") { Ok(()) } else { Err(node) }
+    });
+    ended(&client, client.sbatch(&[], "sleep 2"));
+    waits_for_fence(&client, id);
+    crate::upgrades::flurm(&cluster.client(), &["node", "fence", "n1"]).ok();
     runs_again_on_n2(&client, id);
 }
 

@@ -8,6 +8,7 @@ mod conf_history;
 pub(crate) mod controller_programs;
 pub(crate) mod data_dir;
 pub(crate) mod diagnostics;
+mod directory_outage;
 pub(crate) mod dynamic;
 pub(crate) mod environment;
 pub(crate) mod failover;

@@ -16,7 +16,7 @@ use crate::{UNTIL_FINISHED, alice, ended, finish, first_text, reaches};
 const DAEMONS: [&str; 3] = ["flurmctld", "flurmd", "flurmdbd"];
 
 /// The highest cluster version of the build under test.
-pub(super) fn own_version() -> u8 {
+pub(crate) fn own_version() -> u8 {
     let mut command = Command::new(binary("flurmd"));
     let refusal = command.env("FLURM_CLUSTER_VERSION_MAX", "0").output().unwrap().stderr;
     String::from_utf8(refusal).unwrap().split_whitespace().last().unwrap().parse().unwrap()
@@ -55,7 +55,7 @@ pub(super) fn put_script(folder: &Path, name: &str, line: &str) {
 }
 
 /// Installs the daemons of the build with this highest cluster version.
-pub(super) fn install(folder: &Path, version: u8) {
+pub(crate) fn install(folder: &Path, version: u8) {
     let own = own_version();
     for name in DAEMONS {
         let target = match std::env::var_os("FLURM_NEXT_BIN_DIR").filter(|_| version > own) {

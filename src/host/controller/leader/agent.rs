@@ -9,11 +9,11 @@ use flurm_base::{AttemptId, JobId, Span};
 use flurm_ctld::{SuspendOrder, UnsignedLaunch, UnsignedPrepare};
 use flurm_model::{Cluster, Command, NodeName, Order};
 use flurm_rt::{AsyncRuntime, Clock, Env, Net, Select2};
-use flurm_wire::messages::SignalTasks;
 use flurm_wire::records::{Credential, CredentialBody};
-use flurm_wire::{BATCH_STEP, Errno, Message, Release, StepId};
+use flurm_wire::{Errno, Message, Release};
 
 use crate::controller::leader::deliveries::Deliveries;
+use crate::controller::leader::signals::Signals;
 use crate::controller::leader::{burst_buffer, job_programs, mail, power, trigger};
 use crate::controller::orders::{OrderError, call_node, commit, current};
 use crate::controller::rpc::allocations;
@@ -40,8 +40,9 @@ pub(crate) async fn begin<E: Env>(controller: &Controller<E>, term: u64) {
             None => E::Rt::sleep(SCAN_INTERVAL.duration()).await,
         }
     };
-    let (deliveries, ended, bell) = Default::default();
-    let agent = Agent { controller: controller.clone(), term, to_slurmd, deliveries, ended, bell };
+    let (signals, deliveries, ended, bell) = Default::default();
+    let controller = controller.clone();
+    let agent = Agent { controller, term, to_slurmd, signals, deliveries, ended, bell };
     detach::<E>(agent.run());
 }
 
@@ -51,6 +52,7 @@ struct Agent<E: Env> {
     controller: Controller<E>,
     term: u64,
     to_slurmd: Sent,
+    signals: Signals,
     /// Locked only by the agent's own task and by the scan that it waits for.
     deliveries: Arc<Mutex<Deliveries>>,
     /// The tries that have ended, and whether each completed its order.
@@ -106,7 +108,7 @@ impl<E: Env> Agent<E> {
     }
 
     fn refill(&self, cluster: &Cluster) {
-        let outstanding: Vec<Order> = cluster.outstanding().collect();
+        let outstanding = self.signals.split(cluster.outstanding().collect());
         self.to_slurmd.prune(&outstanding, cluster);
         let now = self.controller.env().clock().monotonic();
         let is_silent = |node: &NodeName| lock(self.controller.health()).is_silent(node);
@@ -117,13 +119,13 @@ impl<E: Env> Agent<E> {
     fn start_ready(&self) {
         let env = self.controller.env();
         let (now, pool) = (env.clock().monotonic(), env.net().connections_max());
-        let applies = |order: &Order| self.controller.replica().cluster().is_outstanding(order);
+        let applies =
+            |order: &Order| Signals::is_outstanding(order, self.controller.replica().cluster());
         let started = lock(&self.deliveries).start(now, pool, &applies);
         for (order, failures) in started {
             let agent = self.clone();
             detach::<E>(async move {
-                let Self { controller, term, to_slurmd, .. } = &agent;
-                let is_done = execute(controller, *term, to_slurmd, &order, failures).await;
+                let is_done = execute(&agent, &order, failures).await;
                 if is_done || !flurm_base::planted::is("host_never_repeats_an_order") {
                     lock(&agent.ended).push((order, is_done));
                     agent.bell.ring();
@@ -138,19 +140,14 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 }
 
 /// Tries an order once and returns whether it is complete or obsolete.
-async fn execute<E: Env>(
-    controller: &Controller<E>,
-    term: u64,
-    to_slurmd: &Sent,
-    order: &Order,
-    failures: u32,
-) -> bool {
+async fn execute<E: Env>(agent: &Agent<E>, order: &Order, failures: u32) -> bool {
+    let (controller, term) = (&agent.controller, agent.term);
     tracing::debug!(target: AGENT, term, failures, "{order:?}");
     let began = trace::begin(controller);
     let work = async {
-        match Try::of(controller, term, to_slurmd, order) {
+        match Try::of(controller, term, &agent.to_slurmd, order) {
             Some(on_slurmd) => Box::pin(on_slurmd.run(failures == 0)).await,
-            None => dispatch(controller, term, order, failures).await,
+            None => dispatch(agent, order, failures).await,
         }
     };
     match contain_future(work).await {
@@ -166,11 +163,11 @@ async fn execute<E: Env>(
 
 /// Calls the handler for an order.
 async fn dispatch<E: Env>(
-    controller: &Controller<E>,
-    term: u64,
+    agent: &Agent<E>,
     order: &Order,
     failures: u32,
 ) -> Result<(), OrderError> {
+    let (controller, term) = (&agent.controller, agent.term);
     match order {
         Order::Launch { job, attempt, node } => {
             launch(controller, term, *job, *attempt, node).await
@@ -184,26 +181,11 @@ async fn dispatch<E: Env>(
         Order::EndOrphan { job, attempt, node } => {
             end_orphan(controller, term, *job, *attempt, node).await
         }
-        Order::Signal { job, attempt, nodes, signal, flags, sequence } => {
-            let wanted = SignalTasks {
-                step_id: StepId::step(job.0, BATCH_STEP).with_sluid(attempt.0),
-                flags: *flags,
-                signal: *signal,
-            };
-            signal_job(controller, *job, *attempt, nodes, wanted, *sequence).await
+        Order::Signal { .. } | Order::SignalStep { .. } => {
+            agent.signals.deliver(controller, order).await
         }
         Order::Tell { job, attempt, news } => {
             allocations::send_notice(controller, term, *job, *attempt, *news, failures).await
-        }
-        Order::SignalStep { job, attempt, step, nodes, signal, flags, sequence } => {
-            let wanted = allocations::StepSignal {
-                step: *step,
-                nodes,
-                signal: *signal,
-                flags: *flags,
-                sequence: *sequence,
-            };
-            allocations::signal_step(controller, *job, *attempt, wanted).await
         }
         Order::Mail { job, kind, written } => {
             mail::send(controller, term, *job, *kind, *written).await
@@ -346,24 +328,6 @@ pub(crate) async fn end<E: Env>(
         Errno::SLURM_SUCCESS => Err(OrderError::InProgress),
         errno => Err(OrderError::Refused(errno)),
     }
-}
-
-async fn signal_job<E: Env>(
-    controller: &Controller<E>,
-    job: JobId,
-    attempt: AttemptId,
-    nodes: &[NodeName],
-    wanted: SignalTasks,
-    sequence: u32,
-) -> Result<(), OrderError> {
-    for node in nodes {
-        let reply = call_node(controller, node, &Message::RequestSignalTasks(wanted)).await?;
-        let errno = return_code(&reply)?;
-        if errno != Errno::SLURM_SUCCESS {
-            tracing::debug!(target: AGENT, job = job.0, "{node} could not signal the job: {errno}");
-        }
-    }
-    commit(controller, &Command::SignalDelivered { job, attempt, sequence }).await
 }
 
 async fn suspend<E: Env>(

@@ -74,7 +74,8 @@ async fn release_lost_nodes<E: Env>(
 
 /// Starts `FenceProgram` for the unfenced outages that are due, longest waiting first.
 async fn start_programs<E: Env>(controller: &Controller<E>, term: u64, runs: &Runs) {
-    let Some(program) = controller.setup().flurm().fence_program.clone() else { return };
+    let program = controller.setup().flurm().fence_command().map(str::to_owned);
+    let Some(program) = program else { return };
     let outages = scan(controller, Cluster::order_sources, flurm_ctld::fences_needed).await;
     let Some(outages) = outages else { return };
     let now = clock_now(controller);

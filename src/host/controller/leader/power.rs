@@ -66,9 +66,20 @@ pub(crate) async fn run<E: Env>(
     };
     let powers_down = nodes.iter().filter(|_| program == PowerProgram::Suspend);
     let outages: Vec<_> = powers_down.filter_map(|it| fencing::outage_of(controller, it)).collect();
+    let fences = controller.setup().flurm().power_down_fences()
+        || flurm_base::planted::is("host_takes_any_power_down_for_a_fence");
     match site_program::run(controller.env(), site).await {
         // An empty command runs nothing, so it is no evidence.
         Ok(()) if conf.text(key).trim().is_empty() => {}
+        Ok(()) if !fences => {
+            for (node, _) in outages {
+                tracing::warn!(
+                    target: POWER,
+                    "the power-down of lost node {node} is not a fence; run `flurm node fence \
+                     {node}` once it is off, or set FenceProgram in flurm.conf"
+                );
+            }
+        }
         Ok(()) => {
             for outage in outages {
                 fencing::record(controller, outage, FenceKind::PowerDown).await?;

@@ -52,20 +52,32 @@ async fn look_up<E: Env>(
     let one = |name: String| {
         let controller = controller.clone();
         async move {
-            let users = controller.setup().users();
             let found = match deadline {
-                None => users.user_ids(&name).await,
+                None => uid_of(&controller, &name).await,
                 Some((began, limit)) => {
                     let spent = controller.env().clock().monotonic() - began;
                     let left = limit.checked_sub(spent.duration())?;
-                    E::Rt::timeout(left, users.user_ids(&name)).await.ok()?
+                    E::Rt::timeout(left, uid_of(&controller, &name)).await.ok()?
                 }
             };
-            Some((name, found.ok()?.map(|(uid, _)| uid)))
+            Some((name, found?))
         }
     };
     let found = fan_out::<E, _, _>(FANOUT_MAX, names.into_iter().collect(), one).await;
     found.into_iter().flatten().collect()
+}
+
+/// Looks up one user; `None` if the lookup is inconclusive. A stopped sssd denies that its users
+/// exist, so one with a replicated uid loses it only to another user.
+async fn uid_of<E: Env>(controller: &Controller<E>, name: &str) -> Option<Option<u32>> {
+    let users = controller.setup().users();
+    if let Some((uid, _)) = users.user_ids(name).await.ok()? {
+        return Some(Some(uid));
+    }
+    let known = controller.replica().cluster().settings().accounting.uids.get(name).copied();
+    let Some(uid) = known else { return Some(None) };
+    let owner = users.user_by_id(uid).await.ok()??;
+    (owner.name != name).then_some(None)
 }
 
 /// Fills in the uids of a new configuration. Users unknown on this host cannot submit.

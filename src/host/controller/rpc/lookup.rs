@@ -34,11 +34,26 @@ pub(super) async fn user_of<E: Env>(
     if let Some(user) = sender.user.as_ref().filter(|_| uid == caller) {
         return Ok(Some((user.name.clone(), user.groups.clone())));
     }
-    match controller.setup().users().user_by_id(uid).await {
+    let users = controller.setup().users();
+    match users.user_by_id(uid).await {
+        Ok(None) if uid == caller && !users.has_found(uid) => {
+            Ok(recorded_user(controller, sender.identity).await)
+        }
         Ok(user) => Ok(user.map(|user| (user.name, user.groups))),
         Err(_) if needs_no_lookup(controller, uid, sender.key) => Ok(None),
         Err(error) => Err(format!("could not look up uid {uid}: {error}")),
     }
+}
+
+/// Identifies a caller from the replicated state, for a controller that began to serve during an
+/// outage of the name service. A name that now has another uid does not count.
+async fn recorded_user<E: Env>(
+    controller: &Controller<E>,
+    caller: Identity,
+) -> Option<(String, Vec<u32>)> {
+    let (name, groups) = flurm_ctld::recorded_user(&controller.cluster(), caller)?;
+    let now = controller.setup().users().user_ids(&name).await.ok()?;
+    now.is_none_or(|(uid, _)| uid == caller.uid).then_some((name, groups))
 }
 
 /// Whether a request can be decided without the name service. No policy restricts root and

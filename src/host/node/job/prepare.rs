@@ -14,9 +14,9 @@ use flurm_wire::{EXTERN_STEP, Errno, JobRef, Message, Release, StepId};
 
 use crate::net::rpc::TRY_AGAIN;
 use crate::node::job::{attempts, programs, prolog, steps};
-use crate::node::spank;
 use crate::node::state::NodeDaemon;
 use crate::node::trial::{failure, orders, tree};
+use crate::node::{register, spank};
 use crate::spool::plugins::died_in_callback;
 use crate::spool::report::send_until_acknowledged;
 use crate::task::detach;
@@ -32,7 +32,7 @@ pub(crate) async fn launch_prolog<E: Env>(
         return TRY_AGAIN;
     }
     if names_other_spool(&launch.spank_job_env, daemon.boot().record.spool_id()) {
-        return TRY_AGAIN;
+        return register::refuse_other_run(daemon);
     }
     let mut body = match daemon.setup().auth().enclosed_credential(&launch.cred, release) {
         Ok(body) => body,
@@ -57,7 +57,8 @@ pub(crate) async fn launch_prolog<E: Env>(
     match verdict {
         LaunchVerdict::Start | LaunchVerdict::AlreadyLaunched => {}
         LaunchVerdict::Stale | LaunchVerdict::Ended => return Errno::ESLURMD_CREDENTIAL_REVOKED,
-        LaunchVerdict::OtherRun | LaunchVerdict::OlderAttemptEnding => return TRY_AGAIN,
+        LaunchVerdict::OtherRun => return register::refuse_other_run(daemon),
+        LaunchVerdict::OlderAttemptEnding => return TRY_AGAIN,
     }
     // Always save: an entry made by another request may not be durable yet. On failure the entry
     // stays until termination, since another request may have saved it and started processes.

@@ -7,6 +7,7 @@
 mod accounting;
 mod compatibility;
 mod execution;
+mod fault_loop;
 mod federation;
 mod jobs;
 mod migration;

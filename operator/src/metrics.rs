@@ -1,6 +1,6 @@
 //! The operator's HTTP port: pending work for autoscalers, and a liveness probe.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -15,11 +15,15 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
+use tokio::task::AbortHandle;
 
 use crate::flurm::Partition;
 
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const CONNECTION_MAX: Duration = Duration::from_secs(10);
+/// A further connection displaces the oldest.
+const OPEN_MAX: usize = 256;
+const HEAD_BYTES_MAX: usize = 32 << 10;
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 type Series = Family<[(&'static str, String); 2], Gauge>;
@@ -80,6 +84,7 @@ impl Metrics {
 
     /// Serves `/metrics` and `/livez` until the process ends.
     pub async fn serve(self, listener: TcpListener) {
+        let mut open = VecDeque::<AbortHandle>::new();
         loop {
             let Ok((stream, _)) = listener.accept().await else {
                 tokio::time::sleep(ACCEPT_RETRY).await;
@@ -91,8 +96,12 @@ impl Metrics {
             });
             let connection = http1::Builder::new()
                 .keep_alive(false)
+                .max_buf_size(HEAD_BYTES_MAX)
                 .serve_connection(TokioIo::new(stream), service);
-            tokio::spawn(tokio::time::timeout(CONNECTION_MAX, connection));
+            let task = tokio::spawn(tokio::time::timeout(CONNECTION_MAX, connection));
+            open.retain(|task| !task.is_finished());
+            open.push_back(task.abort_handle());
+            open.drain(..open.len().saturating_sub(OPEN_MAX)).for_each(|oldest| oldest.abort());
         }
     }
 }

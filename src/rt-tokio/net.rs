@@ -1,5 +1,7 @@
 //! TCP and unix sockets.
 
+pub mod guard;
+
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -223,6 +225,20 @@ impl Listener for SocketListener {
             tcp_connection(TcpStream::from_std(stream)?, addr)
         };
         accepted.into_iter().flat_map(register).collect()
+    }
+
+    fn share_with_guard(&self) -> Option<Box<dyn Send + Sync>> {
+        let socket = match self {
+            Self::Tcp(socket) => socket.as_fd(),
+            Self::Local(socket, _) => socket.as_fd(),
+        };
+        match guard::Shared::new(socket) {
+            Ok(shared) => Some(Box::new(shared)),
+            Err(error) => {
+                tracing::warn!("could not share a listening socket with the guard: {error}");
+                None
+            }
+        }
     }
 
     fn local_addr(&self) -> io::Result<Addr> {

@@ -115,6 +115,11 @@ pub trait Listener: Send + 'static {
     {
         Vec::new()
     }
+    /// Lets this process's guard, which answers while the process is frozen, accept on this socket.
+    /// The socket stays open until the result is dropped too. `None` if the runtime has no guard.
+    fn share_with_guard(&self) -> Option<Box<dyn Send + Sync>> {
+        None
+    }
     /// The bound address, with the assigned port if port 0 was requested.
     fn local_addr(&self) -> io::Result<Addr>;
 }

@@ -1,8 +1,10 @@
 //! Daemon lifecycle: detach, write the PID file, open the log, drop privileges, run the component,
 //! handle signals and shut down.
 
+mod build_id;
 pub mod cgroups;
 pub mod debug_flags;
+pub mod guard;
 pub mod logging;
 pub mod own_node;
 mod panic_hook;

@@ -14,17 +14,19 @@ use std::time::Duration;
 
 use flurm_host::admin::{Build, Executable, Liveness};
 use flurm_host::trace::Sampler;
-use flurm_host::{Role, Setup};
+use flurm_host::{PlantedPanics, Role, Setup};
 use flurm_raft::Pending;
 use flurm_rt_tokio::Tokio;
 use flurm_rt_tokio::reload::{self, Listeners};
 
-use crate::daemon::{startup, systemd, telemetry};
+use crate::daemon::{guard, startup, systemd, telemetry};
 
 /// The working directory of the first executable, against which relative paths stay resolved.
 const START_DIR: &str = "FLURM_START_DIR";
 /// Makes this executable behave as a release whose highest cluster version is lower.
 const VERSION_MAX: &str = "FLURM_CLUSTER_VERSION_MAX";
+/// Makes `apply` panic on the transitions that it lists, for tests.
+const PLANTED_PANICS: &str = "FLURM_PLANTED_PANICS";
 /// How long the installed executable may take to check itself.
 const CHECK_MAX: Duration = Duration::from_secs(30);
 const CHECK_OUTPUT_MAX: u64 = 64 << 10;
@@ -102,7 +104,7 @@ impl Process {
     fn command(&self, program: &Path) -> Command {
         let mut command = Command::new(program);
         command.arg0(&self.installed).args(&self.arguments);
-        command.env(START_DIR, &self.start_dir).env_remove(VERSION_MAX);
+        command.env(START_DIR, &self.start_dir).env_remove(VERSION_MAX).env_remove(PLANTED_PANICS);
         command
     }
 
@@ -142,6 +144,16 @@ impl Process {
 }
 
 impl Executable for Process {
+    fn build_id(&self) -> u64 {
+        super::build_id::own()
+    }
+
+    fn planted_panics(&self) -> PlantedPanics {
+        let wrong =
+            |error| startup::fail(&self.build.program, &format!("{PLANTED_PANICS}: {error}"));
+        std::env::var(PLANTED_PANICS).unwrap_or_default().parse().unwrap_or_else(wrong)
+    }
+
     fn running(&self) -> Build {
         self.build.clone()
     }
@@ -151,6 +163,9 @@ impl Executable for Process {
     }
 
     fn serving(&self, liveness: Option<Arc<dyn Liveness>>) {
+        if let Some(liveness) = &liveness {
+            guard::start(Arc::clone(liveness));
+        }
         systemd::ready(liveness);
     }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use flurm_bin::arguments::{Getopt, UsageError};
-use flurm_bin::daemon::{Daemon, Mode};
+use flurm_bin::daemon::{Daemon, Mode, guard};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, reload, startup, usage};
 use flurm_conf::Conf;
@@ -74,8 +74,17 @@ impl Args {
 
 fn main() -> ExitCode {
     Allocator::use_small_pages();
+    if let Some(code) = guard::run_if_guard() {
+        return code;
+    }
     let process = reload::begin(PROGRAM);
     let args = Args::parse(std::env::args());
+    if flurm_base::planted::possible()
+        && let Ok(bug) = std::env::var("FLURM_PLANTED_BUG")
+        && !flurm_base::planted::plant_in_process(&bug)
+    {
+        startup::fail(PROGRAM, &format!("FLURM_PLANTED_BUG: unknown bug {bug:?}"));
+    }
     if args.help {
         println!("{}", usage::help(usage::flurmctld()));
         return ExitCode::SUCCESS;
@@ -87,6 +96,7 @@ fn main() -> ExitCode {
     match prepare(&args) {
         Ok((_, conf, _)) if args.check => process.report(Some((&conf, Role::Controller))),
         Ok((daemon, conf, host)) => {
+            guard::enable(&conf);
             let checks_slurm_state = !process.is_reloaded() && has_slurm_state(&conf);
             let clears = args.clear_state && !process.is_reloaded();
             let (bell, dial) = (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());

@@ -42,12 +42,29 @@ pub trait Liveness: Send + Sync + 'static {
 
     /// Tells a backlog from a hang. Never blocks.
     fn progress(&self) -> ApplyProgress;
+
+    /// The daemon's index among the controllers, if it has others that a
+    /// [guard](crate::guard) could send its clients to.
+    fn guarded_position(&self) -> Option<usize> {
+        None
+    }
 }
 
 /// The process that a daemon runs in.
 pub trait Executable: Send + Sync + 'static {
     /// The executable that is running.
     fn running(&self) -> Build;
+
+    /// Identifies the running code. Executables with equal IDs must panic on the same log entries.
+    /// The default, a hash of the release number, suits a program whose daemons share one build.
+    fn build_id(&self) -> u64 {
+        flurm_base::fnv1a(env!("CARGO_PKG_VERSION").bytes()).into()
+    }
+
+    /// The panics that a test has planted in this controller; none by default.
+    fn planted_panics(&self) -> crate::PlantedPanics {
+        crate::PlantedPanics::default()
+    }
 
     /// Whether a reload started it, so that clients are waiting on its sockets.
     fn is_reloaded(&self) -> bool {

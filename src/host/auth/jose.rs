@@ -13,6 +13,8 @@ use sha2::{Digest, Sha256};
 
 /// Maximum token length in bytes; ample for a job credential with a group list.
 pub const TOKEN_BYTES_MAX: usize = 1 << 20;
+/// Size limit of a token's header, which is parsed before the signature is checked.
+const HEADER_BYTES_MAX: usize = 32 << 10;
 /// Largest RSA modulus used, bits.
 const RSA_BITS_MAX: usize = 8192;
 /// Smallest RSA modulus used, bits (RFC 7518 section 3.3).
@@ -73,7 +75,7 @@ impl<'a> Unverified<'a> {
         }
         let (signed, signature) = token.rsplit_once('.').ok_or(TokenError::Malformed)?;
         let (header, claims) = signed.split_once('.').ok_or(TokenError::Malformed)?;
-        if claims.contains('.') {
+        if claims.contains('.') || header.len() > HEADER_BYTES_MAX {
             return Err(TokenError::Malformed);
         }
         let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| TokenError::Malformed)?;

@@ -47,6 +47,9 @@ use crate::net::rpc::TRY_AGAIN;
 /// Contexts of tokens that may come with messages.
 const MESSAGES: [Context; 2] = [Context::Auth, Context::Sack];
 
+/// Size limit of a message's MUNGE credential, which holds only a hash: about 200 bytes.
+const MUNGE_CREDENTIAL_MAX: usize = 16 << 10;
+
 /// A verified message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verified {
@@ -60,6 +63,31 @@ pub struct Verified {
     pub user: Option<ClientUser>,
     /// Credential type.
     pub kind: Kind,
+}
+
+/// A valid credential that has not been compared with its message yet.
+pub(crate) struct Claim {
+    sender: Verified,
+    /// The hash of the message, if this type of credential has one.
+    payload: Option<Vec<u8>>,
+}
+
+impl Claim {
+    pub(crate) const fn uid(&self) -> u32 {
+        self.sender.identity.uid
+    }
+
+    pub(crate) const fn is_replayed(&self) -> bool {
+        self.sender.replayed
+    }
+
+    /// Checks that the credential was made for this message.
+    pub(crate) fn verify(self, msg_type: u16, body: &[u8]) -> Result<Verified, Unverified> {
+        if let Some(payload) = &self.payload {
+            check_coverage(payload, msg_type, body)?;
+        }
+        Ok(self.sender)
+    }
 }
 
 /// An authentication failure.
@@ -170,6 +198,11 @@ impl<E: Env> Auth<E> {
         msg_type: u16,
         body: &[u8],
     ) -> Result<Verified, Unverified> {
+        self.claim(block).await?.verify(msg_type, body)
+    }
+
+    /// Verifies a credential before its message has arrived.
+    pub(crate) async fn claim(&self, block: Option<&AuthBlock>) -> Result<Claim, Unverified> {
         let block = block.ok_or_else(|| Unverified::refused("message without a credential"))?;
         let kind = Kind::of(block);
         if !self.settings.accepts(kind) {
@@ -177,15 +210,15 @@ impl<E: Env> Auth<E> {
         }
         match block {
             AuthBlock::None { uid, gid, .. } => {
-                Ok(verified(kind, Identity { uid: *uid, gid: *gid }))
+                let sender = verified(kind, Identity { uid: *uid, gid: *gid });
+                Ok(Claim { sender, payload: None })
             }
-            AuthBlock::Munge { credential } => {
-                self.verify_munge(credential.as_deref(), msg_type, body).await
-            }
+            AuthBlock::Munge { credential } => self.verify_munge(credential.as_deref()).await,
             AuthBlock::Jwt { token, username } => {
-                self.verify_jwt(token.as_deref(), username.as_deref()).await
+                let sender = self.verify_jwt(token.as_deref(), username.as_deref()).await?;
+                Ok(Claim { sender, payload: None })
             }
-            AuthBlock::Slurm { token } => self.verify_slurm(token.as_deref(), msg_type, body),
+            AuthBlock::Slurm { token } => self.verify_slurm(token.as_deref()),
         }
     }
 
@@ -481,36 +514,30 @@ impl<E: Env> Auth<E> {
         Grant { context, uid, gid, reader, payload, user: None, sbcast: None, nonce }
     }
 
-    async fn verify_munge(
-        &self,
-        credential: Option<&str>,
-        msg_type: u16,
-        body: &[u8],
-    ) -> Result<Verified, Unverified> {
+    async fn verify_munge(&self, credential: Option<&str>) -> Result<Claim, Unverified> {
         let credential = credential.ok_or_else(|| Unverified::refused("empty credential"))?;
+        // munged disconnects on a long request, which would count as its failure and be retried.
+        if credential.len() > MUNGE_CREDENTIAL_MAX {
+            return Err(Unverified::refused("the credential is too long"));
+        }
         let opened = self.munge.open(credential).await?;
-        check_coverage(&opened.payload, msg_type, body)?;
         let key = Some(request_key(credential));
         let identity = Identity { uid: opened.uid, gid: opened.gid };
-        Ok(Verified { key, replayed: opened.replayed, ..verified(Kind::Munge, identity) })
+        let sender = Verified { key, replayed: opened.replayed, ..verified(Kind::Munge, identity) };
+        Ok(Claim { sender, payload: Some(opened.payload) })
     }
 
-    fn verify_slurm(
-        &self,
-        token: Option<&str>,
-        msg_type: u16,
-        body: &[u8],
-    ) -> Result<Verified, Unverified> {
+    fn verify_slurm(&self, token: Option<&str>) -> Result<Claim, Unverified> {
         let text = token.ok_or_else(|| Unverified::refused("empty token"))?;
         let now = self.env.clock().wall();
         let token = self.tokens().verify(text, &MESSAGES, self.settings.own.uid, now)?;
-        check_coverage(&token.payload, msg_type, body)?;
         // Only FLURM's tokens have a nonce. Slurm's are equal for identical messages within a
         // second.
         let key = token.unique.then(|| request_key(text));
         let user = token.user.filter(|_| self.settings.use_client_ids);
         let identity = Identity { uid: token.uid, gid: token.gid };
-        Ok(Verified { key, user, ..verified(Kind::Slurm, identity) })
+        let sender = Verified { key, user, ..verified(Kind::Slurm, identity) };
+        Ok(Claim { sender, payload: Some(token.payload) })
     }
 
     async fn verify_jwt(

@@ -3,33 +3,29 @@
 //!
 //! The caller's identity comes from the socket's peer credentials, never from the request.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use flurm_rt::{Addr, AsyncRuntime, Env, Fs, Listener, Net, PeerCredential};
+use flurm_rt::{Addr, AsyncRuntime, Env, Fs, Listener, Net, Peer, PeerCredential};
 use flurm_wire::sack::{self, SackRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::auth::Auth;
 use crate::auth::current::AuthCell;
-use crate::task::detach;
+use crate::auth::settings::Role;
+use crate::net::local_server::{self, Limits, Served};
 
 /// Where programs look for a controller's socket.
 pub(crate) const CONTROLLER_SOCKET: &str = "/run/slurmctld/sack.socket";
 /// Where programs look for a node daemon's socket, and for sackd's.
 pub(crate) const NODE_SOCKET: &str = "/run/slurm/sack.socket";
 
-/// Connections served at once; more wait in the kernel's queue.
+/// Connections served at once. One user gets half of them.
 const SESSIONS_MAX: usize = 256;
-/// Maximum connections per user; excess ones are closed.
-const SESSIONS_OF_USER_MAX: usize = 128;
 /// Timeout for reading a request and writing its reply.
 const EXCHANGE_MAX: Duration = Duration::from_secs(5);
-/// Pause while there are too many connections, and after a failure to accept.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 /// Retry interval when the path is in use or cannot be bound.
 const LISTEN_PAUSE: Duration = Duration::from_secs(2);
 /// Everybody may connect.
@@ -43,14 +39,14 @@ const STICKY: u32 = 0o1000;
 
 /// Serves on `path` forever. If several local daemons use the same path, one serves and another
 /// takes over when it exits.
-pub(crate) async fn run<E: Env>(env: E, auth: AuthCell<E>, path: PathBuf) {
+pub(crate) async fn run<E: Env>(env: E, auth: AuthCell<E>, path: PathBuf, role: Role) {
     let mut logged = false;
     loop {
         match listen(&env, &auth.now(), &path).await {
             Ok(listener) => {
                 tracing::info!("serving tokens on {}", path.display());
-                let most = SESSIONS_MAX.min(env.net().connections_max());
-                accept::<E>(auth.clone(), listener, most).await;
+                let _shared = (role == Role::Controller).then(|| listener.share_with_guard());
+                accept(&env, &auth, listener).await;
             }
             Err(error) => {
                 let taken = error.kind() == io::ErrorKind::AddrInUse;
@@ -89,79 +85,41 @@ async fn listen<E: Env>(
     Ok(listener)
 }
 
-/// Open connections by user.
-type Open = Arc<Mutex<BTreeMap<u32, usize>>>;
-
-/// Acquires a connection slot; false if the user has `most` already.
-fn enter(open: &Open, uid: u32, most: usize) -> bool {
-    let mut open = open.lock().unwrap_or_else(PoisonError::into_inner);
-    let count = open.entry(uid).or_insert(0);
-    if *count >= most {
-        return false;
-    }
-    *count += 1;
-    true
-}
-
-fn leave(open: &Open, uid: u32) {
-    let mut open = open.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(count) = open.get_mut(&uid) {
-        *count -= 1;
-        if *count == 0 {
-            open.remove(&uid);
-        }
-    }
-}
-
-fn count(open: &Open) -> usize {
-    open.lock().unwrap_or_else(PoisonError::into_inner).values().sum()
-}
-
-async fn accept<E: Env>(auth: AuthCell<E>, mut listener: <E::Net as Net>::Listener, most: usize) {
-    let of_user = SESSIONS_OF_USER_MAX.min(most.div_ceil(2));
-    let open = Open::default();
-    loop {
-        if count(&open) >= most {
-            E::Rt::sleep(ACCEPT_PAUSE).await;
-            continue;
-        }
-        match listener.accept().await {
-            Ok((stream, peer)) => {
-                let Some(who) = peer.credential else { continue };
-                if !enter(&open, who.uid, of_user) {
-                    tracing::warn!(uid = who.uid, "refused a token: too many connections");
-                    continue;
-                }
-                let (auth, open) = (auth.clone(), open.clone());
-                detach::<E>(async move {
-                    match E::Rt::timeout(EXCHANGE_MAX, session(&auth.now(), stream, who)).await {
-                        Ok(Ok(())) => {}
-                        Ok(Err(error)) => {
-                            tracing::debug!(uid = who.uid, "SACK request failed: {error}")
-                        }
-                        Err(_) => tracing::debug!(uid = who.uid, "SACK request timed out"),
-                    }
-                    leave(&open, who.uid);
-                });
-            }
-            Err(error) => {
-                tracing::warn!("could not accept a connection: {error}");
-                E::Rt::sleep(ACCEPT_PAUSE).await;
+/// Serves until the listener fails.
+pub(crate) async fn accept<E: Env>(
+    env: &E,
+    auth: &AuthCell<E>,
+    listener: <E::Net as Net>::Listener,
+) {
+    let total = SESSIONS_MAX.min(env.net().connections_max());
+    let answer = |stream, Peer { credential, .. }, served: Arc<Served>| {
+        let auth = auth.now();
+        async move {
+            let Some(who) = credential else { return };
+            match E::Rt::timeout(EXCHANGE_MAX, session(&auth, stream, who, &served)).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => tracing::debug!(uid = who.uid, "SACK request failed: {error}"),
+                Err(_) => tracing::debug!(uid = who.uid, "SACK request timed out"),
             }
         }
-    }
+    };
+    let limits = Limits { total, per_user: total.div_ceil(2) };
+    let error = local_server::serve(env, limits, listener, answer).await;
+    tracing::warn!("could not accept a connection: {error}");
 }
 
 async fn session<E: Env>(
     auth: &Auth<E>,
     mut stream: <E::Net as Net>::Stream,
     who: PeerCredential,
+    served: &Served,
 ) -> io::Result<()> {
     let mut head = [0; sack::HEAD_BYTES];
     stream.read_exact(&mut head).await?;
     let length = SackRequest::rest_bytes(head).ok_or(io::ErrorKind::InvalidData)?;
     let mut rest = vec![0; length];
     stream.read_exact(&mut rest).await?;
+    served.protect();
     let request = SackRequest::decode(&rest);
     let request = request.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     let reply = match request {
@@ -178,24 +136,4 @@ async fn session<E: Env>(
     };
     stream.write_all(&reply).await?;
     stream.flush().await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn connections_are_limited_per_user() {
-        let open = Open::default();
-        for _ in 0..SESSIONS_OF_USER_MAX {
-            assert!(enter(&open, 1001, SESSIONS_OF_USER_MAX));
-        }
-        assert!(!enter(&open, 1001, SESSIONS_OF_USER_MAX));
-        assert!(enter(&open, 1002, SESSIONS_OF_USER_MAX));
-        assert_eq!(count(&open), SESSIONS_OF_USER_MAX + 1);
-        leave(&open, 1001);
-        assert!(enter(&open, 1001, SESSIONS_OF_USER_MAX));
-        leave(&open, 1002);
-        assert_eq!(count(&open), SESSIONS_OF_USER_MAX);
-    }
 }

@@ -406,7 +406,12 @@ async fn sack_issues_tokens_for_the_peer_and_survives_garbage() {
     let world = World::new().await;
     let auth = world.auth(Kind::Slurm, &[]).await;
     let socket = world.dir.join("run/sack.socket");
-    tokio::spawn(sack::run(world.env.clone(), AuthCell::new(auth.clone()), socket.clone()));
+    tokio::spawn(sack::run(
+        world.env.clone(),
+        AuthCell::new(auth.clone()),
+        socket.clone(),
+        crate::Role::Node,
+    ));
     while !world.env.fs().access(&socket).await.is_ok_and(|found| found.unix_mode == 0o777) {
         Runtime::sleep(Duration::from_millis(5)).await;
     }

@@ -38,7 +38,7 @@ pub async fn write_cache<E: Env>(env: &E, cache: &Path, files: &[File]) -> Resul
 pub(crate) async fn refresh<E: Env>(setup: &Setup<E>) -> Result<(), String> {
     let Some(cache) = directory(&setup.conf()) else { return Ok(()) };
     let request = Message::RequestConfig(ConfigRequest { flags: CONFIG_REQUEST_SLURMD, port: 0 });
-    let reply = setup.controllers().ask(&request, &mut 0).await;
+    let reply = setup.controllers().call(&request).await;
     let files = files_of(reply.map_err(|error| error.to_string())?)?;
     write_cache(setup.env(), &cache, &files).await
 }

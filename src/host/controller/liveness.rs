@@ -18,4 +18,9 @@ impl<E: Env> Liveness for Controller<E> {
     fn progress(&self) -> ApplyProgress {
         self.raft().apply_progress()
     }
+
+    fn guarded_position(&self) -> Option<usize> {
+        // Of two voters, neither has a quorum while the other is frozen.
+        (self.raft().status().voters.len() > 2).then(|| self.position())
+    }
 }

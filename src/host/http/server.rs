@@ -16,11 +16,13 @@ use flurm_rt::{AsyncRuntime, Env, Net};
 
 use super::stream::{HyperStream, Socket};
 use super::{Request, Response};
-use crate::net::sessions::Connection;
+use crate::net::sessions::{Connection, FREE_BYTES};
 use crate::task::contain_future;
 
 /// Size limit of a request's head. It also bounds what is buffered for a slow reader.
 const HEAD_MAX: usize = 64 * 1024;
+/// Factor by which the reservation for a long head grows.
+const HEAD_GROWTH: usize = 4;
 /// Timeout for receiving the head.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first four bytes of a request with each method.
@@ -44,8 +46,10 @@ pub(crate) fn serve<'a, E: Env, F: Future<Output = Response> + Send + 'a>(
 ) -> BoxFuture<'a, ()> {
     let mut handler: Handler<'a> = Box::new(|request| handler(request).boxed());
     Box::pin(async move {
-        let read = E::Rt::timeout(HEAD_TIMEOUT, read_head(&mut stream, start));
-        let Some(Ok(Ok(head))) = connection.unless_displaced::<E, _>(read).await else { return };
+        let read = read_head::<E>(&mut connection, &mut stream, start);
+        let Ok(Some(head)) = E::Rt::timeout(HEAD_TIMEOUT, read).await else { return };
+        // From here on, the number of requests bounds their memory.
+        connection.release();
         if !connection.count_as_http() {
             let text = "too many HTTP connections; try again\n";
             let busy = Response::text(StatusCode::SERVICE_UNAVAILABLE, text);
@@ -57,20 +61,38 @@ pub(crate) fn serve<'a, E: Env, F: Future<Output = Response> + Send + 'a>(
 }
 
 /// Reads to the end of the head, or until it is too long, which hyper then reports.
-async fn read_head(socket: &mut dyn Socket, start: u64) -> io::Result<Vec<u8>> {
-    let mut head = start.to_be_bytes()[4..].to_vec();
-    while head.len() <= HEAD_MAX {
+async fn read_head<E: Env>(
+    connection: &mut Connection,
+    socket: &mut dyn Socket,
+    start: u64,
+) -> Option<Vec<u8>> {
+    let (mut head, mut limit) = (start.to_be_bytes()[4..].to_vec(), FREE_BYTES);
+    let read = read_up_to(socket, &mut head, limit);
+    let mut is_complete = connection.unless_displaced::<E, _>(read).await?.ok()?;
+    while !is_complete && limit < HEAD_MAX {
+        limit *= HEAD_GROWTH;
+        connection.reserve_head::<E>(limit - head.len()).await.ok()?;
+        let read = read_up_to(socket, &mut head, limit);
+        is_complete = connection.unless_stalled::<E, _>(read).await?.ok()?;
+    }
+    Some(head)
+}
+
+/// Reads until the head has `limit` bytes or is complete, and returns whether it is complete.
+async fn read_up_to(socket: &mut dyn Socket, head: &mut Vec<u8>, limit: usize) -> io::Result<bool> {
+    head.reserve_exact(limit - head.len());
+    let mut socket = socket.take((limit - head.len()) as u64);
+    while head.len() < limit {
         let searched = head.len() - 2;
-        head.reserve(1_024);
-        if socket.read_buf(&mut head).await? == 0 {
+        if socket.read_buf(head).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let has = |end: &[u8]| head[searched..].windows(end.len()).any(|bytes| bytes == end);
         if has(b"\n\r\n") || has(b"\n\n") {
-            break;
+            return Ok(true);
         }
     }
-    Ok(head)
+    Ok(false)
 }
 
 async fn exchange(stream: HyperStream, handler: Handler<'_>) {

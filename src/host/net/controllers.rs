@@ -3,6 +3,9 @@
 //! Either can replace the other while jobs run. flurmctld understands Slurm's layouts too, but
 //! would take a report without an attempt ID for a stale one. A node under slurmctld therefore
 //! checks the controller's kind before its requests.
+//!
+//! Requests begin at the controller that last answered, so a frozen one costs a node one timeout.
+//! The node daemon and its step daemons share that through a file in the spool.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -53,6 +56,16 @@ struct State {
     controller: Controller,
     /// The node daemon's controller record, if this is a step daemon.
     followed: Option<PathBuf>,
+    /// The host that requests begin at.
+    preferred: String,
+    /// The file that holds `preferred` for all daemons of the node.
+    preferred_file: Option<PathBuf>,
+}
+
+impl State {
+    fn preferred_index(&self) -> usize {
+        self.addrs.iter().position(|(host, _)| *host == self.preferred).unwrap_or(0)
+    }
 }
 
 impl<E: Env> Controllers<E> {
@@ -118,6 +131,40 @@ impl<E: Env> Controllers<E> {
         }
     }
 
+    /// Keeps the name of the controller that last answered in `file`.
+    pub(crate) fn share_preference(&self, file: PathBuf) {
+        self.change(|state| state.preferred_file = Some(file));
+    }
+
+    /// The index of the controller that last answered a daemon of this node.
+    pub(crate) async fn preferred(&self) -> usize {
+        let file = self.read(|it| it.preferred_file.clone().filter(|_| it.addrs.len() > 1));
+        if let Some(file) = file
+            && let Ok(host) = self.env.fs().read(&file, RECORD_MAX).await
+        {
+            self.change(|state| state.preferred = String::from_utf8_lossy(&host).into_owned());
+        }
+        self.read(State::preferred_index)
+    }
+
+    async fn prefer(&self, at: usize, host: &str) {
+        if self.read(State::preferred_index) == at {
+            return;
+        }
+        self.change(|state| host.clone_into(&mut state.preferred));
+        let Some(file) = self.read(|state| state.preferred_file.clone()) else { return };
+        if let Err(error) = self.env.fs().put(&file, host.as_bytes(), 0o644).await {
+            tracing::debug!("could not write {}: {error}", file.display());
+            // A stale file would override what this daemon knows.
+            let _ = self.env.fs().remove(&file).await;
+        }
+    }
+
+    /// Like [`Self::ask`], beginning at the controller that last answered.
+    pub(crate) async fn call(&self, message: &Message) -> Result<Message, RpcError> {
+        self.ask(message, &mut self.preferred().await).await
+    }
+
     /// Tries the controllers from index `first` until one that is not in standby replies, and
     /// stores its index in `first`. The error is [`RpcError::NoReply`] if any got the request.
     pub async fn ask(&self, message: &Message, first: &mut usize) -> Result<Message, RpcError> {
@@ -137,6 +184,9 @@ impl<E: Env> Controllers<E> {
                 }
                 Ok(reply) => {
                     *first = at;
+                    // One that refuses the credential may be the only one with a wrong key.
+                    let next = (at + usize::from(is_refused(&reply))) % addrs.len();
+                    self.prefer(next, &addrs[next].0).await;
                     return Ok(reply);
                 }
                 Err(error @ RpcError::Local(_)) => error,
@@ -198,12 +248,18 @@ impl<E: Env> Controllers<E> {
     /// Finds out what the active controller is, with read-only requests that any client may send.
     pub(crate) async fn identify(&self) -> Identified {
         let mut found = Identified::Nobody;
-        for (host, port) in self.read(|state| state.addrs.clone()) {
+        let (first, addrs) = (self.preferred().await, self.read(|state| state.addrs.clone()));
+        for step in 0..addrs.len() {
+            let at = (first + step) % addrs.len();
+            let (host, port) = addrs[at].clone();
             let Ok(addr) = self.resolver.resolve(&host, port).await else { continue };
             match self.identify_at(addr).await {
                 Identified::Nobody => self.resolver.expire(&host),
                 Identified::Incompatible(addr) => found = Identified::Incompatible(addr),
-                known @ (Identified::Flurmctld | Identified::Slurmctld(_)) => return known,
+                known @ (Identified::Flurmctld | Identified::Slurmctld(_)) => {
+                    self.prefer(at, &host).await;
+                    return known;
+                }
             }
         }
         found

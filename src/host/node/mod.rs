@@ -32,6 +32,7 @@ use flurm_rt::{Addr, AsyncRuntime, Env, Listener, Net};
 
 use crate::admin::{Executable, Linked};
 use crate::auth::sack;
+use crate::auth::settings::Role;
 use crate::lookup::hosts::Families;
 use crate::node::job::{attempts, namespace};
 use crate::node::resources::energy;
@@ -76,7 +77,7 @@ pub async fn run_as<E: Env>(
     detach::<E>(energy::run(daemon.clone()));
     if daemon.setup().auth().serves_tokens() {
         let path = daemon.setup().sack_socket().unwrap_or_else(|| sack::NODE_SOCKET.into());
-        detach::<E>(sack::run(env.clone(), daemon.setup().auth_cell().clone(), path));
+        detach::<E>(sack::run(env.clone(), daemon.setup().auth_cell().clone(), path, Role::Node));
     }
     daemon.executable().serving(None);
     let ending = daemon.shutdown_signal().clone();

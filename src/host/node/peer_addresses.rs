@@ -39,7 +39,7 @@ impl<E: Env> PeerAddresses<E> {
     async fn query(&self, setup: &Setup<E>) -> Known {
         let query =
             NodeAddrs { node_addrs: Vec::new(), node_cnt: 0, node_list: self.nodes.clone() };
-        let reply = setup.controllers().ask(&Message::RequestNodeAliasAddrs(query), &mut 0).await;
+        let reply = setup.controllers().call(&Message::RequestNodeAliasAddrs(query)).await;
         let Ok(Message::ResponseNodeAliasAddrs(answer)) = reply else { return None };
         setup.auth().read_addresses(&answer.net_cred?).await
     }

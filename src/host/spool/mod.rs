@@ -28,6 +28,7 @@ const STEP_PREFIX: &str = "step";
 const METER: &str = "energy";
 /// Name of the controller record in `SlurmdSpoolDir`.
 const CONTROLLER: &str = "controller";
+const LAST_CONTROLLER: &str = "last_controller";
 
 /// The spool of one node daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,6 +87,11 @@ impl Spool {
     /// The controller record; absent for flurmctld with only the static TRES.
     pub(crate) fn controller(&self) -> PathBuf {
         self.root.join(CONTROLLER)
+    }
+
+    /// The address of the controller that last answered; absent while that is the first one.
+    pub(crate) fn last_controller(&self) -> PathBuf {
+        self.root.join(LAST_CONTROLLER)
     }
 
     /// The directories of an attempt.
@@ -197,6 +203,11 @@ impl AttemptDir {
     /// The node's [controller record](Spool::controller).
     pub(crate) fn controller(&self) -> PathBuf {
         self.durable.with_file_name(CONTROLLER)
+    }
+
+    /// See [`Spool::last_controller`].
+    pub(crate) fn last_controller(&self) -> PathBuf {
+        self.durable.with_file_name(LAST_CONTROLLER)
     }
 
     /// This node's parent in the completion tree of a step, if it has one.

@@ -10,7 +10,6 @@ use flurm_rt::{Env, Fs, Proc};
 use flurm_wire::messages::{LaunchedTasks, TaskExit};
 use flurm_wire::{Errno, Message, Release, StepId};
 
-use crate::auth::munge::UID_ANY;
 use crate::setup::Setup;
 use crate::spool::{AttemptDir, RECORD_MAX};
 
@@ -66,7 +65,7 @@ pub(crate) async fn fail_tasks<E: Env>(setup: &Setup<E>, order: &StepOrder, errn
     let (srun, wait) = (SocketAddr::new(order.srun, port), setup.message_timeout().duration());
     for message in [Message::MessageTaskExit(exit), Message::ResponseLaunchTasks(launch)] {
         // srun replies to neither, and may be gone.
-        let _ = setup.rpc().call_in(release, srun, &message, UID_ANY, wait).await;
+        let _ = setup.rpc().call_client(release, srun, &message, wait).await;
     }
 }
 

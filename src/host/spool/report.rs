@@ -139,7 +139,7 @@ async fn ask_until<E: Env>(
     is_expected: fn(&Message) -> bool,
 ) -> Message {
     let controllers = setup.controllers();
-    let mut first = 0;
+    let mut first = controllers.preferred().await;
     let mut pause = PAUSE_MIN.get();
     loop {
         match controllers.ask(message, &mut first).await {

@@ -22,16 +22,17 @@ use flurm_rt::{
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Release};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::net::local_server::{self, Limits};
 use crate::setup::Setup;
 use crate::spool::passwd::{self, JobUser};
 use crate::spool::{AttemptDir, batch_container, container_name, step_container};
 use crate::stepd::io::hub::Hub;
 use crate::stepd::io::x11::Forwarded;
 use crate::stepd::socket;
-use crate::task::{detach, serve_each};
+use crate::task::detach;
 
 /// Maximum concurrent connections.
-const SESSIONS_MAX: usize = 64;
+const SESSIONS_MAX: Limits = Limits { total: 256, per_user: 64 };
 /// Maximum length of a name in a request, bytes.
 const NAME_MAX: u32 = 1_024;
 const SOCKET_MODE: u32 = 0o777;
@@ -178,7 +179,7 @@ impl<E: Env> StepdApi<E> {
     }
 
     async fn accept(self, listener: <E::Net as Net>::Listener) {
-        let answer = |stream, Peer { credential, .. }| {
+        let answer = |stream, Peer { credential, .. }, _| {
             let api = self.clone();
             async move {
                 let Some(caller) = credential else { return };
@@ -187,7 +188,8 @@ impl<E: Env> StepdApi<E> {
                 }
             }
         };
-        serve_each::<E, _>(SESSIONS_MAX, listener, answer).await;
+        let error = local_server::serve(self.env(), SESSIONS_MAX, listener, answer).await;
+        tracing::warn!("could not accept on {}: {error}", self.inner.path.display());
     }
 
     async fn pids(&self) -> Vec<u32> {

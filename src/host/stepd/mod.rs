@@ -63,6 +63,7 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
     let env = setup.env().clone();
     let dir = AttemptDir::at(dir, spool);
     setup.controllers().follow(dir.controller());
+    setup.controllers().share_preference(dir.last_controller());
     let record = env.fs().read(&dir.launch(), RECORD_MAX).await;
     let record = record.map_err(|error| format!("could not read the launch record: {error}"))?;
     let bell = Notify::default();

@@ -10,7 +10,6 @@ use flurm_rt::{AsyncRuntime, Env};
 use flurm_wire::messages::{LaunchedTasks, TaskExit};
 use flurm_wire::{Errno, Message, Release, StepId};
 
-use crate::auth::munge::UID_ANY;
 use crate::net::rpc::RpcError;
 use crate::setup::Setup;
 use crate::stepd::io::hub::{Hub, Listener};
@@ -94,7 +93,7 @@ impl<E: Env> Srun<'_, E> {
 async fn send<E: Env>(setup: &Setup<E>, job: JobId, to: Listener, message: &Message) {
     let rpc = setup.rpc();
     for _ in 0..SEND_TRIES {
-        match rpc.call_in(to.release, to.addr, message, UID_ANY, SEND_TIMEOUT.get()).await {
+        match rpc.call_client(to.release, to.addr, message, SEND_TIMEOUT.get()).await {
             Ok(_) | Err(RpcError::NoReply(_)) => return,
             Err(error) => {
                 tracing::info!(job = job.0, "could not send a message to srun: {error}");

@@ -93,12 +93,16 @@ pub(crate) struct Head {
 
 /// Reads the header and authentication block, and switches `r` to the frame's release.
 pub(crate) fn read_head(r: &mut Reader<'_>) -> Result<Head, FrameError> {
+    decode_head(r, false)
+}
+
+fn decode_head(r: &mut Reader<'_>, is_request: bool) -> Result<Head, FrameError> {
     r.begin("header");
     let start = Start::decode(r)?;
     let release = Release::for_peer(start.version)
         .map_err(|unsupported| FrameError::Version { unsupported, msg_type: start.msg_type })?;
     r.set_release(release);
-    let (header, body_length) = Header::decode_rest(start, release, r)?;
+    let (header, body_length) = Header::decode_rest(start, release, is_request, r)?;
     r.end_record();
     let auth_at = r.at();
     let auth = if header.has_auth() { Some(r.field("auth")?) } else { None };
@@ -112,6 +116,19 @@ pub fn split(bytes: &[u8]) -> Result<Frame<'_>, FrameError> {
     let auth_bytes = &bytes[auth_at..r.at()];
     check_body_length(body_length, &r)?;
     Ok(Frame { header, auth, auth_bytes, body: r.rest() })
+}
+
+/// Parses a request of `length` bytes, of which `start` has arrived; its body may be incomplete.
+///
+/// Unlike [`split`], it allocates only strings, so it is safe before authentication: aggregated
+/// replies, which are whole messages, are refused.
+pub fn split_request(start: &[u8], length: usize) -> Result<Frame<'_>, FrameError> {
+    let mut r = Reader::new(Release::NEWEST, start);
+    let Head { header, auth, auth_at, body_length } = decode_head(&mut r, true)?;
+    if length.checked_sub(r.at()) != Some(body_length) {
+        return Err(r.invalid("the lengths of the frame and its body disagree").into());
+    }
+    Ok(Frame { header, auth, auth_bytes: &start[auth_at..r.at()], body: r.rest() })
 }
 
 /// Builds a frame with its length prefix. Sets `NO_AUTH` exactly when `auth` is `None`.

@@ -149,12 +149,16 @@ impl Header {
     pub(crate) fn decode_rest(
         start: Start,
         release: Release,
+        is_request: bool,
         r: &mut Reader<'_>,
     ) -> Result<(Self, usize), DecodeError> {
         let body_length = r.field::<u32>("body_length")? as usize;
         r.begin("forward");
         let forward = decode_forward(release, start.flags, r)?;
         r.end_record();
+        if is_request && r.peek_u16().is_some_and(|count| count > 0) {
+            return Err(r.invalid("a request carries replies of other nodes"));
+        }
         let (read, show) = (crate::encoding::codec::Count16::decode, Vec::<Returned>::view);
         let returned = r.field_with("returned", read, show)?;
         let orig_addr = r.field("orig_addr")?;

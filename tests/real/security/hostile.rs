@@ -46,7 +46,7 @@ pub(super) fn node(cluster: &Cluster) -> SocketAddr {
     port(cluster, " Port=[")
 }
 
-fn port(cluster: &Cluster, before: &str) -> SocketAddr {
+pub(super) fn port(cluster: &Cluster, before: &str) -> SocketAddr {
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
     let (_, after) = text.split_once(before).unwrap();
     let digits: String = after.chars().take_while(char::is_ascii_digit).collect();

@@ -14,7 +14,6 @@ use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::messages::SrunTimeout;
 use flurm_wire::{Message, Release, StepId, UnixTime};
 
-use crate::auth::munge::UID_ANY;
 use crate::controller::bulk::propose_all;
 use crate::controller::fan_out::fan_out;
 use crate::controller::rpc::allocations::send;
@@ -130,7 +129,7 @@ async fn is_silent<E: Env>(controller: Controller<E>, client: AllocClient, wait:
     let addr = controller.setup().resolve(&client.host, client.message_port).await;
     let Ok(addr) = addr else { return false };
     let rpc = controller.setup().rpc();
-    let reply = rpc.call_in(release, addr, &Message::SrunPing, UID_ANY, wait).await;
+    let reply = rpc.call_client(release, addr, &Message::SrunPing, wait).await;
     !matches!(reply, Ok(_) | Err(RpcError::Local(_)))
 }
 

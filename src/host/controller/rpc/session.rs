@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use flurm_base::Span;
 use flurm_base::knob::Knob;
+use flurm_ctld::overload::back_off;
 use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Listener, Net, Peer};
 use flurm_wire::header::flags;
 use flurm_wire::{Errno, Frame, Header, Message, Release, frame, names};
 
-use crate::auth::Verified;
+use crate::auth::{Claim, Unverified, Verified};
 use crate::controller::identity::RaftIdentity;
 use crate::controller::peers::Forwarded;
 use crate::controller::rpc::admission;
@@ -20,6 +21,7 @@ use crate::drain::Active;
 use crate::http;
 use crate::log_target::CONTROLLER_RPC;
 use crate::net::frame_io::FrameError;
+use crate::net::incoming::{Incoming, NO_ROOM};
 use crate::net::rpc::TRY_AGAIN;
 use crate::net::sessions::Connection;
 use crate::task::detach;
@@ -60,8 +62,9 @@ pub(crate) async fn accept<E: Env>(
 ) {
     let connections = controller.admission().connections();
     let _accepting = controller.sessions().enter();
+    let shared = listener.share_with_guard();
     let serve = |(stream, peer): (<E::Net as Net>::Stream, Peer)| {
-        let counted = (connections.add(), controller.sessions().enter());
+        let counted = (connections.add(&peer), controller.sessions().enter());
         let controller = controller.clone();
         // The session's future is large, and spawning would copy it several times.
         detach::<E>(async move { Box::pin(session(&controller, counted, stream, &peer)).await });
@@ -77,9 +80,11 @@ pub(crate) async fn accept<E: Env>(
                 tracing::warn!(target: CONTROLLER_RPC, "could not accept a connection: {error}");
                 E::Rt::sleep(ACCEPT_PAUSE.get()).await;
             }
-            None => return listener.close().into_iter().for_each(serve),
+            None => break,
         }
     }
+    drop(shared);
+    listener.close().into_iter().for_each(serve);
 }
 
 /// Whether the request is verified with the accounting daemon's key. That key is valid for
@@ -99,8 +104,9 @@ async fn session<E: Env>(
     mut stream: <E::Net as Net>::Stream,
     peer: &Peer,
 ) {
-    let bytes = match connection.read_request::<E, _>(&mut stream, REQUEST_MAX.get()).await {
-        Ok(bytes) => bytes,
+    let read = Incoming::read_head::<E>(&mut connection, &mut stream, REQUEST_MAX.get());
+    let mut request = match read.await {
+        Ok(request) => request,
         Err(FrameError::Closed) => return,
         Err(FrameError::TooLong(start))
             if http::is_method(start) && http::is_enabled(&controller.setup().conf()) =>
@@ -115,32 +121,43 @@ async fn session<E: Env>(
             return;
         }
     };
-    let frame = match frame::split(&bytes) {
-        Ok(frame) => frame,
+    let arrived = controller.env().clock().monotonic();
+    let (release, msg_type, claim) = match request.frame() {
+        Ok(head) => {
+            (head.header.release, head.header.msg_type, claim(controller, &head, peer).await)
+        }
         Err(error) => {
             tracing::info!(target: CONTROLLER_RPC, "refused a message: {error}");
-            answer_unreadable(controller, &mut stream, &error).await;
-            return;
+            request.discard::<E>(&mut connection, &mut stream).await;
+            return answer_unreadable(controller, &mut stream, &error).await;
         }
     };
-    let release = frame.header.release;
-    let arrived = controller.env().clock().monotonic();
-    match verify(controller, &frame, peer).await {
-        Ok(verified)
-            if frame.header.msg_type == names::REQUEST_PERSIST_INIT && !verified.replayed =>
-        {
+    let verified = match claim {
+        Ok(claim) => {
+            let verified = request.authenticate::<E>(&mut connection, &mut stream, claim).await;
+            verified.map_err(|unverified| refusal(controller, release, msg_type, unverified))
+        }
+        Err(refusal) => {
+            request.discard::<E>(&mut connection, &mut stream).await;
+            Err(refusal)
+        }
+    };
+    match verified {
+        Ok((frame, verified)) if msg_type == names::REQUEST_PERSIST_INIT && !verified.replayed => {
             // slurmdbd keeps it open, and reconnects.
             drop(active);
             return persistent(controller, &mut stream, &frame, &verified).await;
         }
-        Ok(verified) if frame.header.msg_type == crate::admin::MSG_TYPE => {
+        Ok((frame, verified)) if msg_type == crate::admin::MSG_TYPE => {
             let counted = (connection, active);
             return Box::pin(tool(controller, counted, &mut stream, &frame, &verified)).await;
         }
-        Ok(verified) if frame.header.msg_type == federation::MSG_TYPE => {
+        Ok((frame, verified)) if msg_type == federation::MSG_TYPE => {
             return Box::pin(federation::serve(controller, &mut stream, &frame, &verified)).await;
         }
-        Ok(verified) => rpc(controller, &mut stream, &frame, verified, (peer, arrived)).await,
+        Ok((frame, verified)) => {
+            rpc(controller, &mut stream, &frame, verified, (peer, arrived)).await
+        }
         Err(refusal) => {
             let response = Response::of(&refusal, release);
             send(controller, &mut stream, release, response, Recipient::Unknown).await;
@@ -232,28 +249,40 @@ async fn answer_unreadable<E: Env>(
     send(controller, stream, release, response, Recipient::Unknown).await;
 }
 
-/// Authenticates a request. The error is the reply.
-async fn verify<E: Env>(
+/// Verifies the credential in a request's head. The outer error is the reply to a request that got
+/// no slot.
+async fn claim<E: Env>(
     controller: &Controller<E>,
-    frame: &Frame<'_>,
+    head: &Frame<'_>,
     peer: &Peer,
-) -> Result<Verified, Message> {
-    let _slot = admission::before_verification(controller, frame, peer).await?;
+) -> Result<Result<Claim, Unverified>, Message> {
+    let _slot = admission::before_verification(controller, head, peer).await?;
     let setup = controller.setup();
-    let is_storage_key = uses_storage_key(controller, &frame.header);
+    let is_storage_key = uses_storage_key(controller, &head.header);
     let auth = if is_storage_key { setup.storage_auth() } else { setup.auth() };
-    let msg_type = frame.header.msg_type;
-    let verified = auth.verify(frame.auth.as_ref(), msg_type, frame.body).await;
-    verified.map_err(|unverified| {
-        controller.metrics().rpc.auth_failed();
-        let remedy = match frame.header.flags & flags::GLOBAL_AUTH_KEY != 0 && !is_storage_key {
-            true => "; the key of AccountingStoragePass needs TrustAccountingKey=yes in flurm.conf",
-            false => "",
-        };
-        tracing::warn!(target: CONTROLLER_RPC, msg_type, "refused a message: {unverified}{remedy}");
-        match unverified.errno {
-            TRY_AGAIN => unavailable(controller, unverified.text).message(),
-            errno => code(errno),
+    Ok(auth.claim(head.auth.as_ref()).await.map_err(|mut unverified| {
+        if head.header.flags & flags::GLOBAL_AUTH_KEY != 0 && !is_storage_key {
+            unverified.text +=
+                "; the key of AccountingStoragePass needs TrustAccountingKey=yes in flurm.conf";
         }
-    })
+        unverified
+    }))
+}
+
+/// Logs a request that was not authenticated, and returns the reply.
+fn refusal<E: Env>(
+    controller: &Controller<E>,
+    release: Release,
+    msg_type: u16,
+    unverified: Unverified,
+) -> Message {
+    tracing::warn!(target: CONTROLLER_RPC, msg_type, "refused a message: {unverified}");
+    if unverified.errno == NO_ROOM {
+        return back_off(release);
+    }
+    controller.metrics().rpc.auth_failed();
+    match unverified.errno {
+        TRY_AGAIN => unavailable(controller, unverified.text).message(),
+        errno => code(errno),
+    }
 }

@@ -8,7 +8,7 @@ use flurm_wire::Frame;
 
 use crate::Notify;
 use crate::admin::{self, Executable, Json, Request, json};
-use crate::auth::Auth;
+use crate::auth::{Auth, Unverified, Verified};
 
 /// The process of a `flurmdbd`.
 #[derive(Clone)]
@@ -23,15 +23,19 @@ impl Process {
     pub(crate) async fn serve<E: Env>(
         &self,
         auth: &Auth<E>,
-        frame: &Frame<'_>,
+        request: Result<(Frame<'_>, Verified), Unverified>,
         stream: &mut <E::Net as Net>::Stream,
     ) {
-        admin::send_reply::<E>(stream, &self.answer(auth, frame).await).await;
+        admin::send_reply::<E>(stream, &self.answer(auth, request).await).await;
     }
 
-    async fn answer<E: Env>(&self, auth: &Auth<E>, frame: &Frame<'_>) -> Json {
-        let verified = auth.verify(frame.auth.as_ref(), frame.header.msg_type, frame.body).await;
-        match admin::parse(auth, frame, &verified.map_err(|refused| refused.text)?)? {
+    async fn answer<E: Env>(
+        &self,
+        auth: &Auth<E>,
+        request: Result<(Frame<'_>, Verified), Unverified>,
+    ) -> Json {
+        let (frame, verified) = request.map_err(|refused| refused.text)?;
+        match admin::parse(auth, &frame, &verified)? {
             // It listens only once its database is open.
             Request::Daemon => json(admin::describe(&*self.executable, self.started, true)),
             Request::Reload { cluster_version } => {

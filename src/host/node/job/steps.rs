@@ -149,7 +149,7 @@ pub(super) async fn is_allocated<E: Env>(
 ) -> Option<bool> {
     let ask = JobAllocInfo { job: JobRef(StepId::job(job.0)), req_cluster: None };
     let controllers = daemon.setup().controllers();
-    let reply = controllers.ask(&Message::RequestJobAllocationInfo(ask), &mut 0).await.ok()?;
+    let reply = controllers.call(&Message::RequestJobAllocationInfo(ask)).await.ok()?;
     let Message::ResponseJobAllocationInfo(granted) = reply else {
         let over =
             [Errno::ESLURM_ALREADY_DONE, Errno::ESLURM_INVALID_JOB_ID, Errno::ESLURM_JOB_PENDING];

@@ -55,6 +55,7 @@ fn check<E: Env>(daemon: &NodeDaemon<E>, version: &str) -> Result<flurm_wire::Re
 /// Loads the controller that the last run has recorded.
 pub(crate) async fn load<E: Env>(daemon: &NodeDaemon<E>) {
     let controllers = daemon.setup().controllers();
+    controllers.share_preference(daemon.spool().last_controller());
     controllers.load(&daemon.spool().controller()).await;
     *daemon.registrar().recorded() = controllers.controller();
     if let Some(release) = slurmctld(daemon) {

@@ -65,7 +65,7 @@ pub(crate) async fn relay<E: Env>(daemon: &NodeDaemon<E>, end: StepComplete) -> 
         return Errno::SLURM_SUCCESS;
     }
     let message = Message::RequestStepComplete(Box::new(end));
-    let reply = daemon.setup().controllers().ask(&message, &mut 0).await;
+    let reply = daemon.setup().controllers().call(&message).await;
     match reply.and_then(|reply| return_code(&reply)) {
         Ok(Errno::ESLURM_INVALID_JOB_ID | Errno::ESLURM_ALREADY_DONE) => Errno::SLURM_SUCCESS,
         Ok(errno) => errno,

@@ -5,25 +5,30 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_node::step::{StepOrder, X11Forwarding};
 use flurm_rt::{Addr, Env, Fs, Net};
 use flurm_wire::messages::NetForward;
 use flurm_wire::{Errno, JobRef, Message, Release, StepId};
+use futures_util::future::{Either, select};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::net::local_server::{self, Limits, Served};
 use crate::net::rpc::return_code;
 use crate::setup::Setup;
 use crate::spool::AttemptDir;
 use crate::stepd::io::xauthority;
-use crate::task::{detach, serve_each};
+use crate::task::detach;
 
 /// Display numbers for jobs. `ssh -X` starts at 10.
 const DISPLAYS: std::ops::RangeInclusive<u16> = 20..=99;
 /// The port of display 0.
 const PORT_FIRST: u16 = 6_000;
 /// Maximum concurrent X11 connections per job and node.
-const CONNECTIONS_MAX: usize = 256;
+const CONNECTIONS_MAX: Limits = Limits { total: 256, per_user: usize::MAX };
 /// Timeout for the client's reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -94,30 +99,47 @@ struct Route {
 }
 
 async fn accept<E: Env>(setup: Setup<E>, listener: ListenerOf<E>, route: Route) {
-    let handle = |stream, _| {
+    let handle = |stream, _, served: Arc<Served>| {
         let (setup, route) = (setup.clone(), route.clone());
         async move {
-            if let Err(text) = relay(&setup, stream, &route).await {
+            if let Err(text) = relay(&setup, stream, &route, &served).await {
                 tracing::info!("could not forward an X11 connection: {text}");
             }
         }
     };
-    serve_each::<E, _>(CONNECTIONS_MAX, listener, handle).await;
+    let error = local_server::serve(setup.env(), CONNECTIONS_MAX, listener, handle).await;
+    tracing::warn!("could not accept an X11 connection: {error}");
 }
 
-/// Relays one X11 connection until both sides close.
+/// Relays one X11 connection until the X server closes it.
 async fn relay<E: Env>(
     setup: &Setup<E>,
-    mut stream: StreamOf<E>,
+    stream: StreamOf<E>,
     route: &Route,
+    served: &Served,
 ) -> Result<(), String> {
     let message = Message::SrunNetForward(route.forward.clone());
     let asked = setup.rpc().open_in(route.release, route.client, &message, REPLY_TIMEOUT).await;
-    let (reply, mut client) = asked.map_err(|error| error.to_string())?;
+    let (reply, client) = asked.map_err(|error| error.to_string())?;
     match return_code(&reply).map_err(|error| error.to_string())? {
         Errno::SLURM_SUCCESS => {}
         errno => return Err(format!("the client refused: {errno}")),
     }
-    let copied = tokio::io::copy_bidirectional(&mut stream, &mut client).await;
+    let (mut from_program, mut to_program) = tokio::io::split(stream);
+    let (mut from_server, mut to_server) = tokio::io::split(client);
+    let requests = async {
+        let copied = tokio::io::copy(&mut from_program, &mut to_server).await;
+        to_server.shutdown().await.and(copied)
+    };
+    let replies = async {
+        // An X server replies only to a complete setup, and disconnects if its cookie is wrong.
+        to_program.write_u8(from_server.read_u8().await?).await?;
+        served.protect();
+        tokio::io::copy(&mut from_server, &mut to_program).await
+    };
+    let copied = match select(pin!(requests), pin!(replies)).await {
+        Either::Left((_, replies)) => replies.await,
+        Either::Right((copied, _)) => copied,
+    };
     copied.map(|_| ()).map_err(|error| error.to_string())
 }

@@ -342,6 +342,11 @@ fn whole_cluster(at: Time, job: JobId) -> Vec<(&'static str, Command)> {
     vec![
         ("checkpoint", Command::OfCluster { at, act: ClusterAct::Checkpoint }),
         ("finalize", Command::OfCluster { at, act: ClusterAct::Finalize(18) }),
+        ("confirm", Command::OfCluster { at, act: ClusterAct::Confirm }),
+        ("discard", Command::OfCluster { at, act: ClusterAct::Discard { first: 5, last: 6 } }),
+        ("purge_expired", Command::OfCluster { at, act: ClusterAct::PurgeExpired }),
+        ("purge_job", Command::OfCluster { at, act: ClusterAct::PurgeJob(JobId(7)) }),
+        ("evaluate_job", Command::OfCluster { at, act: ClusterAct::EvaluateJob(JobId(7)) }),
         ("begin_epoch", Command::OfCluster { at, act: ClusterAct::BeginEpoch(epoch) }),
         ("site_script", Command::OfSiteFactor { at, act: SiteFactorAct::Script(script) }),
         ("site_factors", Command::OfSiteFactor { at, act: SiteFactorAct::Set(factors) }),

@@ -38,7 +38,9 @@ pub(super) fn with_implied_cpus(cluster: &Cluster, job: &Job, spec: &StepSpec) -
         // `--ntasks-per-core` can need more cores than the CPUs of the GPUs amount to.
         return job.spec.size.tasks_per_core.is_none().then_some(implied);
     }
-    let each = job.spec.size.cpus_per_task?;
+    // A memory limit can also lower the job's count, below the CPUs that its tasks were given.
+    let submitted = cluster.submitted_request(job).size.cpus_per_task;
+    let each = job.spec.size.cpus_per_task.filter(|each| Some(*each) >= submitted)?;
     let applies = match spec.submit_line.is_some() && spec.submit_line == job.spec.submit_line {
         // The srun that allocated the job does not learn that a memory limit has raised its count.
         true => !own.is_empty(),

@@ -49,7 +49,8 @@ impl Supply {
             }
             usable = usable.saturating_add(if is_reachable { device.free } else { 0 });
         }
-        if request.per_socket > 0 && largest > 0 {
+        // Devices without `Cores=` serve any socket.
+        if request.per_socket > 0 && by_socket.iter().any(|units| *units > 0) {
             for (units, cores) in by_socket.iter_mut().zip(cores) {
                 let kept = if *units < request.per_socket { 0 } else { request.per_socket };
                 usable = usable.saturating_sub(*units - kept);

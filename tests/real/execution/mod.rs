@@ -8,6 +8,7 @@ pub(crate) mod energy;
 mod frequency;
 mod hung_files;
 pub(crate) mod interactive;
+mod lost_replies;
 pub(crate) mod mpi;
 mod oom_scores;
 mod private_dirs;

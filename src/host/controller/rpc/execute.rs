@@ -103,6 +103,7 @@ async fn commit<E: Env>(
     let plan = Plan::One { kind: kind.clone(), user_message, second };
     let reply = propose(attempt, leadership, &plan, command).await?;
     trace::submitted(controller, began, &reply);
+    super::lost_steps::end_earlier_try(controller, command);
     let reply = allocations::retry_busy_step(controller, command, reply).await?;
     record_registration(controller, kind, &reply);
     allocations::on_answer(controller, command, &reply);

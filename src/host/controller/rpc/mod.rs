@@ -12,6 +12,7 @@ mod job_submit_lua;
 mod leadership;
 mod local;
 pub(crate) mod lookup;
+mod lost_steps;
 pub(crate) mod many;
 pub(crate) mod node_addresses;
 pub(crate) mod read;

@@ -103,6 +103,12 @@ groups:
         annotations:
           summary: "Scheduling passes of {{ $labels.cluster }} take more than 10 s."
 
+      - alert: FlurmApplyPanicked
+        expr: increase(flurm_apply_panics_total[15m]) > 0 or flurm_apply_stalled > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} panicked while applying a log entry."
+
       - alert: FlurmSchedulerFailing
         expr: increase(flurm_scheduler_failures_total[15m]) > 0
         labels: {severity: critical}
@@ -159,6 +165,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The embedded accounting store of {{ $labels.instance }} is not working."
+
+      - alert: FlurmNoAccountingStore
+        expr: max by (cluster) (flurm_accounting_store_up) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No controller of {{ $labels.cluster }} has a healthy accounting store."
 
       - alert: FlurmDbdDown
         expr: up{job="flurmdbd"} == 0

@@ -86,6 +86,8 @@ pub enum Act {
     },
     /// Another act follows when a machine reaches a crash point.
     AtPoint(super::AtPoint),
+    /// An embedded accounting store fails.
+    Store(super::StoreFault),
 }
 
 fn take_down(
@@ -166,6 +168,7 @@ impl Act {
                 cluster.begin(lasts, end);
             }
             Self::Sick(sickness) => sickness.happen(cluster, lasts),
+            Self::Store(fault) => fault.happen(cluster, lasts),
             Self::AtPoint(fault) => fault.arm(cluster, lasts),
             Self::Wipe(machine) => {
                 take_down(cluster, *machine, CONTROLLER, true, lasts);
@@ -216,6 +219,7 @@ impl Act {
                 format!("trouble of {}: {}", name(*machine), trouble.words())
             }
             Self::Sick(sickness) => sickness.words(name),
+            Self::Store(fault) => fault.words(name),
             Self::AtPoint(fault) => fault.words(),
             Self::Wipe(machine) => format!("loss of the disk of {}", name(*machine)),
             Self::Rot { machine, .. } => format!("a bit on the disk of {} rots", name(*machine)),

@@ -17,6 +17,7 @@ mod node_death;
 mod plan;
 mod processes;
 mod services;
+mod store;
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ pub use crash_point::AtPoint;
 pub use dump::{from_tables, to_tables};
 pub use environment::Sickness;
 pub use plan::{Planned, Planner, plan, schedule};
+pub use store::StoreFault;
 
 use crate::scenario::kinds::{self, Kind};
 use crate::scenario::{CountRange, SpanRange};
@@ -77,6 +79,8 @@ kinds! {
     "disk_errors" => disks::DiskErrors,
     "disk_full" => disks::DiskFull,
     "disk_slow" => disks::DiskSlow,
+    "leader_store_outage" => store::LeaderStoreOutage,
+    "store_damage" => store::StoreDamage,
     "store_outage" => disks::StoreOutage,
     "writes_hang" => disks::WritesHang,
     "disk_loss" => disks::DiskLoss,

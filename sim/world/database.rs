@@ -5,12 +5,21 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use flurm_rt::{Database, Location, Snapshot, Stored, Work};
-use flurm_store::{Memory, StoreError, Tx};
+use flurm_store::{Column, Memory, StoreError, Table, Tx, Value};
 
 use super::crash_point::Point;
 use super::fs::sync_time;
 use super::trace::Kind;
 use super::{MachineId, trouble, wait, with};
+
+/// A row here marks a database as damaged. No schema has the table, so it is never copied.
+static DAMAGE: Table =
+    Table { name: "damage", columns: &[Column::int("id")], key: 1, indexes: &[] };
+
+/// Makes the reads of all later snapshots fail.
+pub(super) fn damage(tables: &mut Memory) {
+    tables.put(&DAMAGE, vec![Value::Int(0)]).expect("tables in memory do not fail");
+}
 
 /// A database file.
 struct SimDatabase {
@@ -87,7 +96,11 @@ impl Snapshot for SimSnapshot {
     fn read_with(&self, work: Work) -> Stored<'_, ()> {
         Box::pin(async move {
             access(self.machine).await?;
-            work(&mut self.tables.clone())
+            let mut tables = self.tables.clone();
+            if tables.get(&DAMAGE, &[Value::Int(0)])?.is_some() {
+                return Err(StoreError::Unreadable("a page is damaged".into()));
+            }
+            work(&mut tables)
         })
     }
 }

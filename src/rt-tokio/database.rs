@@ -1,5 +1,7 @@
 //! Databases. Each connection lives on a thread of its own: one writer and a pool of readers.
 
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -17,6 +19,8 @@ const READER_WAIT: Duration = Duration::from_secs(30);
 const WRITES_MAX: usize = 64;
 /// Age from which a snapshot is ended if it keeps the write-ahead log above its limit.
 const SNAPSHOT_GRACE: Duration = Duration::from_secs(5);
+/// Interval between checks whether the threads of a closed database have ended.
+const CLOSE_PAUSE: Duration = Duration::from_millis(10);
 
 type Reply = oneshot::Sender<Result<(), StoreError>>;
 
@@ -33,6 +37,8 @@ struct Pool {
     writes: tokio::sync::mpsc::Sender<(Work, Reply)>,
     readers: Arc<Semaphore>,
     idle: IdleReaders,
+    /// Each thread holds a clone until it has dropped its connection.
+    is_closed: Arc<AtomicBool>,
 }
 
 /// A reader that returns to the pool when dropped.
@@ -55,17 +61,20 @@ pub(crate) async fn open(
     let source = Arc::new(Source::new(engine, schema));
     let (writes, mut queue) = tokio::sync::mpsc::channel::<(Work, Reply)>(WRITES_MAX);
     let (opened, result) = oneshot::channel();
-    let shared = Arc::clone(&source);
+    let is_closed = Arc::<AtomicBool>::default();
+    let (shared, must_end) = (Arc::clone(&source), Arc::clone(&is_closed));
     spawn("db-writer", move || {
         let mut writer = Writer::new(shared);
         let _ = opened.send(writer.migrate());
-        while let Some((work, reply)) = queue.blocking_recv() {
+        while let Some((work, reply)) = queue.blocking_recv()
+            && !must_end.load(Ordering::SeqCst)
+        {
             let _ = reply.send(writer.write(work));
         }
     })?;
     result.await.map_err(stopped)??;
     let readers = Arc::new(Semaphore::new(READERS_MAX));
-    Ok(Arc::new(Pool { source, writes, readers, idle: IdleReaders::default() }))
+    Ok(Arc::new(Pool { source, writes, readers, idle: IdleReaders::default(), is_closed }))
 }
 
 fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> Result<(), StoreError> {
@@ -78,7 +87,7 @@ fn stopped<E>(_: E) -> StoreError {
     StoreError::Unavailable("its thread has stopped".into())
 }
 
-fn serve_reads(source: Arc<Source>, queue: &mpsc::Receiver<Read>) {
+fn serve_reads(source: Arc<Source>, queue: &mpsc::Receiver<Read>, is_closed: &AtomicBool) {
     let mut reader = Reader::new(source);
     let mut began = Instant::now();
     loop {
@@ -86,6 +95,9 @@ fn serve_reads(source: Arc<Source>, queue: &mpsc::Receiver<Read>) {
             true => queue.recv_timeout(SNAPSHOT_GRACE),
             false => queue.recv().map_err(RecvTimeoutError::from),
         };
+        if is_closed.load(Ordering::SeqCst) {
+            return;
+        }
         if began.elapsed() >= SNAPSHOT_GRACE {
             reader.yield_to_writer();
         }
@@ -114,7 +126,8 @@ impl Pool {
             Some(reads) => reads,
             None => {
                 let ((reads, queue), source) = (mpsc::channel(), Arc::clone(&self.source));
-                spawn("db-reader", move || serve_reads(source, &queue))?;
+                let is_closed = Arc::clone(&self.is_closed);
+                spawn("db-reader", move || serve_reads(source, &queue, &is_closed))?;
                 reads
             }
         };
@@ -136,6 +149,23 @@ impl Database for Pool {
             let lease = self.lease().await?;
             lease.request(Read::Begin).await?;
             Ok(Box::new(lease) as Box<dyn Snapshot>)
+        })
+    }
+
+    fn reserve_space(&self, directory: &Path, bytes: u64) {
+        self.source.reserve_space(directory, bytes);
+    }
+
+    fn close(&self) -> Stored<'_, ()> {
+        Box::pin(async {
+            self.is_closed.store(true, Ordering::SeqCst);
+            // Wakes the writer, which ends without a reply.
+            let _ = self.write_with(Box::new(|_| Ok(()))).await;
+            while Arc::strong_count(&self.is_closed) > 1 {
+                self.idle.lock().unwrap_or_else(PoisonError::into_inner).clear();
+                tokio::time::sleep(CLOSE_PAUSE).await;
+            }
+            Ok(())
         })
     }
 }

@@ -2,7 +2,7 @@
 //! runs where it may block.
 
 use std::future::Future;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -43,6 +43,15 @@ pub trait Database: Send + Sync + 'static {
 
     /// Begins a read-only transaction, which neither blocks writers nor sees their later changes.
     fn snapshot(&self) -> Stored<'_, Box<dyn Snapshot>>;
+
+    /// Makes transactions fail that would leave less than `bytes` available to `directory`. From
+    /// then on even an empty one fails if the database's disk is full or its file is gone.
+    fn reserve_space(&self, _directory: &Path, _bytes: u64) {}
+
+    /// Ends all connections for good, so that the database's files can be moved.
+    fn close(&self) -> Stored<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
 }
 
 /// A read-only transaction; it ends when dropped.

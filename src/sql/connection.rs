@@ -2,6 +2,7 @@
 
 use flurm_store::{Row, Scan, StoreError, Table, Tx, Value};
 
+use crate::space::Reserve;
 use crate::statement::{Dialect, Range};
 
 /// The purpose of a connection or transaction.
@@ -36,6 +37,11 @@ pub(crate) trait Connection {
 
     /// Returns the engine's plan for a scan.
     fn explain(&mut self, table: &'static Table, range: &Range<'_>) -> Result<String, StoreError>;
+
+    /// Checks that there is space for a write transaction, and holds the next one to `reserve`.
+    fn admit_write(&mut self, _reserve: &Reserve) -> Result<(), StoreError> {
+        Ok(())
+    }
 
     /// Truncates a write-ahead log larger than `bytes_max`. Returns false if snapshots prevent it.
     fn trim_wal(&mut self, _bytes_max: u64) -> bool {

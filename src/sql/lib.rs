@@ -8,6 +8,7 @@ mod migrate;
 mod postgresql;
 mod session;
 mod source;
+mod space;
 mod sqlite;
 mod statement;
 

@@ -39,7 +39,7 @@ impl Writer {
         &mut self,
         work: impl FnOnce(&mut dyn Tx) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let mut connection = begin(&self.source, self.connection.take(), Access::Write)?;
+        let mut connection = self.begin()?;
         let result = run(connection.as_mut(), Access::Write, work)?;
         match result {
             Ok(()) => connection.commit()?,
@@ -49,6 +49,21 @@ impl Writer {
         self.source.wal_is_full.store(is_full, Relaxed);
         self.connection = Some(connection);
         result
+    }
+
+    fn begin(&mut self) -> Result<Box<dyn Connection>, StoreError> {
+        let Some(reserve) = self.source.reserve() else {
+            return begin(&self.source, self.connection.take(), Access::Write);
+        };
+        let idle = self.connection.take();
+        let mut connection = idle.map_or_else(|| self.source.connect(Access::Write), Ok)?;
+        if let Err(error) = connection.admit_write(&reserve) {
+            // Closing it would checkpoint into the reserve, or free a file that was removed.
+            self.connection = Some(connection);
+            return Err(error);
+        }
+        check_version(&self.source, connection.begin(Access::Write)?)?;
+        Ok(connection)
     }
 }
 
@@ -133,10 +148,14 @@ fn begin(source: &Source, idle: Slot, access: Access) -> Result<Box<dyn Connecti
         Some(Ok(begun)) => begun,
         Some(Err(_)) | None => start(source.connect(access)?)?,
     };
+    check_version(source, stored).map(|()| connection)
+}
+
+fn check_version(source: &Source, stored: i64) -> Result<(), StoreError> {
     if usize::try_from(stored) != Ok(source.schema.version()) {
         return Err(mismatch(stored, source.schema));
     }
-    Ok(connection)
+    Ok(())
 }
 
 /// Returns the result of `work`, inside an `Err` only if the connection failed.

@@ -1,12 +1,14 @@
 //! The location and schema of a database.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
+use std::sync::{Mutex, PoisonError};
 
 use flurm_store::{Schema, StoreError};
 
 use crate::connection::{Access, Connection};
 use crate::postgresql::Postgresql;
+use crate::space::Reserve;
 use crate::sqlite::Sqlite;
 
 /// Size of SQLite's write-ahead log beyond which long snapshots are ended.
@@ -44,12 +46,19 @@ pub struct Source {
     pub(crate) wal_bytes_max: u64,
     /// Snapshots keep the write-ahead log above its limit.
     pub(crate) wal_is_full: AtomicBool,
+    reserve: Mutex<Option<Reserve>>,
 }
 
 impl Source {
     /// Describes a database without opening it.
     pub const fn new(engine: Engine, schema: &'static Schema) -> Self {
-        Self { engine, schema, wal_bytes_max: WAL_BYTES_MAX, wal_is_full: AtomicBool::new(false) }
+        Self {
+            engine,
+            schema,
+            wal_bytes_max: WAL_BYTES_MAX,
+            wal_is_full: AtomicBool::new(false),
+            reserve: Mutex::new(None),
+        }
     }
 
     /// Changes the limit of SQLite's write-ahead log.
@@ -57,6 +66,16 @@ impl Source {
     pub const fn with_wal_limit(mut self, bytes: u64) -> Self {
         self.wal_bytes_max = bytes;
         self
+    }
+
+    /// Makes SQLite transactions fail that would leave less than `bytes` available to `directory`.
+    pub fn reserve_space(&self, directory: &Path, bytes: u64) {
+        let reserve = Reserve { directory: directory.to_owned(), bytes };
+        *self.reserve.lock().unwrap_or_else(PoisonError::into_inner) = Some(reserve);
+    }
+
+    pub(crate) fn reserve(&self) -> Option<Reserve> {
+        self.reserve.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(crate) fn connect(&self, access: Access) -> Result<Box<dyn Connection>, StoreError> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use rusqlite::types::ValueRef;
 use rusqlite::{CachedStatement, ErrorCode, OpenFlags};
 
 use crate::connection::{Access, Connection};
+use crate::space::{Reserve, Space};
 use crate::statement::{Dialect, Range, Shape, Statement, VERSION_TABLE, join, names, on_conflict};
 
 /// Longest wait for another process's lock.
@@ -25,11 +26,22 @@ const WRITER_PRAGMAS: &str = "PRAGMA page_size = 8192; PRAGMA journal_mode = WAL
     PRAGMA synchronous = FULL; PRAGMA cache_size = -32768; PRAGMA temp_store = MEMORY; \
     PRAGMA wal_autocheckpoint = 4096; PRAGMA journal_size_limit = 67108864";
 const READER_PRAGMAS: &str = "PRAGMA query_only = ON; PRAGMA cache_size = -2048";
+/// Spare space below which the writer's cache might not fit, and the log is kept short.
+const SPARE_LOW: u64 = 64 << 20;
+/// Bytes that a transaction may write between two measurements of the disk space.
+const UNMEASURED_MAX: u64 = 1 << 20;
+/// The `page_size` of [`WRITER_PRAGMAS`]; each changed row counts as a page besides its values.
+const PAGE_BYTES: u64 = 8_192;
 
 pub(crate) struct Sqlite {
     connection: rusqlite::Connection,
     path: PathBuf,
     texts: BTreeMap<(&'static str, Statement), String>,
+    /// The inode that `path` had when it was opened.
+    inode: Option<u64>,
+    reserve: Option<Reserve>,
+    /// An estimate of the bytes written since the disk space was measured.
+    unmeasured: u64,
 }
 
 impl Sqlite {
@@ -49,7 +61,40 @@ impl Sqlite {
             Ok(connection)
         };
         let connection = open().map_err(|error| fault(path, &error))?;
-        Ok(Self { connection, path: path.to_owned(), texts: BTreeMap::new() })
+        Ok(Self {
+            connection,
+            path: path.to_owned(),
+            texts: BTreeMap::new(),
+            inode: inode(path),
+            reserve: None,
+            unmeasured: 0,
+        })
+    }
+
+    fn space(&self, reserve: &Reserve) -> Result<Space, StoreError> {
+        let number = |sql| Ok(self.column::<u32>(sql, 0)?.pop().map_or(0, u64::from));
+        let bytes = number("PRAGMA page_count")? * number("PRAGMA page_size")?;
+        Space::measure(&self.path, bytes, reserve)
+            .map_err(|error| StoreError::Unavailable(format!("{}: {error}", self.path.display())))
+    }
+
+    /// Counts a changed row, and at intervals checks the disk space.
+    fn count_write(&mut self, values: &[Value]) -> Result<(), StoreError> {
+        let length = |value: &Value| value.text().map(str::len).or(value.blob().map(<[u8]>::len));
+        self.unmeasured += PAGE_BYTES + values.iter().filter_map(length).sum::<usize>() as u64;
+        if self.unmeasured < UNMEASURED_MAX { Ok(()) } else { self.check_space() }
+    }
+
+    /// Fails if committing the open transaction would take reserved space.
+    fn check_space(&mut self) -> Result<(), StoreError> {
+        let has_written = std::mem::take(&mut self.unmeasured) > 0;
+        let Some(reserve) = self.reserve.as_ref().filter(|_| has_written) else { return Ok(()) };
+        let mut space = self.space(reserve)?;
+        if (1..SPARE_LOW).contains(&space.spare()) {
+            self.connection.cache_flush().map_err(|error| fault(&self.path, &error))?;
+            space = self.space(reserve)?;
+        }
+        space.require_spare(&self.path)
     }
 
     fn with<T>(
@@ -87,6 +132,10 @@ fn create(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         result => result.and_then(|_| fs::File::open(directory)?.sync_all()),
     }
+}
+
+fn inode(path: &Path) -> Option<u64> {
+    fs::metadata(path).ok().map(|file| file.ino())
 }
 
 fn fault(path: &Path, error: &rusqlite::Error) -> StoreError {
@@ -172,6 +221,7 @@ impl Connection for Sqlite {
     }
 
     fn commit(&mut self) -> Result<(), StoreError> {
+        self.check_space()?;
         self.execute("COMMIT")
     }
 
@@ -211,19 +261,35 @@ impl Connection for Sqlite {
         self.with(table, Statement::Put, |statement| {
             bind(statement, &row)?;
             statement.raw_execute().map(drop)
-        })
+        })?;
+        self.count_write(&row)
     }
 
     fn delete(&mut self, table: &'static Table, prefix: &[Value]) -> Result<(), StoreError> {
         self.with(table, Statement::Delete(prefix.len()), |statement| {
             bind(statement, prefix)?;
             statement.raw_execute().map(drop)
-        })
+        })?;
+        self.count_write(prefix)
     }
 
     fn explain(&mut self, table: &'static Table, range: &Range<'_>) -> Result<String, StoreError> {
         let sql = format!("EXPLAIN QUERY PLAN {}", text(table, Statement::Scan(range.shape)));
         Ok(self.column::<String>(&sql, 3)?.join("\n"))
+    }
+
+    fn admit_write(&mut self, reserve: &Reserve) -> Result<(), StoreError> {
+        if inode(&self.path) != self.inode {
+            let text = format!("{} was removed or replaced while in use", self.path.display());
+            return Err(StoreError::Unavailable(text));
+        }
+        self.reserve = Some(reserve.clone());
+        let mut space = self.space(reserve)?;
+        if space.spare() < SPARE_LOW && space.allows_checkpoint() {
+            self.trim_wal(space.spare().max(UNMEASURED_MAX));
+            space = self.space(reserve)?;
+        }
+        space.require_spare(&self.path)
     }
 
     fn trim_wal(&mut self, bytes_max: u64) -> bool {

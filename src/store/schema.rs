@@ -84,15 +84,24 @@ impl Table {
     pub fn assert_fits(&self, row: &[Value]) {
         assert_eq!(row.len(), self.columns.len(), "columns of {}", self.name);
         for (at, (column, value)) in self.columns.iter().zip(row).enumerate() {
-            let is_indexed =
-                || self.indexes.iter().any(|index| index.columns.contains(&column.name));
-            let fits = match value {
-                Value::Null => at >= self.key && !is_indexed(),
-                Value::Int(_) => column.kind == Kind::Int,
-                Value::Text(_) => column.kind == Kind::Text,
-                Value::Blob(_) => column.kind == Kind::Blob,
-            };
-            assert!(fits, "{}.{} cannot hold {value:?}", self.name, column.name);
+            assert!(self.holds(at, value), "{}.{} cannot hold {value:?}", self.name, column.name);
+        }
+    }
+
+    /// Whether `row` passes [`Self::assert_fits`].
+    pub fn fits(&self, row: &[Value]) -> bool {
+        row.len() == self.columns.len()
+            && row.iter().enumerate().all(|(at, value)| self.holds(at, value))
+    }
+
+    fn holds(&self, at: usize, value: &Value) -> bool {
+        let column = &self.columns[at];
+        let is_indexed = || self.indexes.iter().any(|index| index.columns.contains(&column.name));
+        match value {
+            Value::Null => at >= self.key && !is_indexed(),
+            Value::Int(_) => column.kind == Kind::Int,
+            Value::Text(_) => column.kind == Kind::Text,
+            Value::Blob(_) => column.kind == Kind::Blob,
         }
     }
 }

@@ -191,6 +191,21 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'flurm_apply_panics_total{cluster="a", job="flurmctld", instance="c1"}', values: 0x24 1x15}
+      - {series: 'flurm_apply_panics_total{cluster="a", job="flurmctld", instance="c2"}', values: 1x40}
+      - {series: 'flurm_apply_stalled{cluster="a", job="flurmctld", instance="c2"}', values: 0x40}
+      - {series: 'flurm_apply_stalled{cluster="a", job="flurmctld", instance="c3"}', values: 1x40}
+    alert_rule_test:
+      - alertname: FlurmApplyPanicked
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {cluster: a, job: flurmctld, instance: c1, severity: critical}
+            exp_annotations: {summary: "c1 panicked while applying a log entry."}
+          - exp_labels: {cluster: a, job: flurmctld, instance: c3, severity: critical}
+            exp_annotations: {summary: "c3 panicked while applying a log entry."}
+
+  - interval: 1m
+    input_series:
       - {series: 'flurm_scheduler_failures_total{cluster="a", job="flurmctld", instance="c1"}', values: 0x24 1x15}
       - {series: 'flurm_scheduler_failures_total{cluster="b", job="flurmctld", instance="c1"}', values: 1x40}
     alert_rule_test:
@@ -285,6 +300,19 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: a, job: flurmctld, instance: c1, severity: warning}
             exp_annotations: {summary: "The embedded accounting store of c1 is not working."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'flurm_accounting_store_up{cluster="a", job="flurmctld", instance="c1"}', values: 0x40}
+      - {series: 'flurm_accounting_store_up{cluster="b", job="flurmctld", instance="c1"}', values: 0x40}
+      - {series: 'flurm_accounting_store_up{cluster="b", job="flurmctld", instance="c2"}', values: 1x40}
+    alert_rule_test:
+      - {alertname: FlurmNoAccountingStore, eval_time: 0m, exp_alerts: []}
+      - alertname: FlurmNoAccountingStore
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {cluster: a, severity: critical}
+            exp_annotations: {summary: "No controller of a has a healthy accounting store."}
 
   - interval: 1m
     input_series:

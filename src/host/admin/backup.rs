@@ -191,12 +191,15 @@ pub async fn read_state(file: &impl File) -> Result<(Header, Cluster), String> {
 /// Writes a backup from the first controller that can make one to `file`, and verifies it.
 ///
 /// # Errors
-/// No controller has a quorum, the transfer is interrupted, or the file cannot be written.
+/// No controller has a quorum, every transfer is interrupted, or the file cannot be written.
 pub async fn download<E: Env>(client: &Client<E>, file: &impl File) -> Result<Header, String> {
     let mut failures = Vec::new();
     for controller in client.responsive_first().await {
         match client.open(controller, &Request::Backup, SILENCE_MAX).await {
-            Ok((header, stream)) => return receive::<E>(stream, file).await.map(|()| header),
+            Ok((header, stream)) => match receive::<E>(stream, file).await {
+                Ok(()) => return Ok(header),
+                Err(text) => failures.push(format!("{}: {text}", controller.name)),
+            },
             Err(CallError::Refused(text)) if failures.contains(&text) => {}
             Err(error) => failures.push(error.to_string()),
         }
@@ -210,6 +213,7 @@ async fn receive<E: Env>(
 ) -> Result<(), String> {
     let (mut frames, mut offset) = (Frames::default(), 0);
     let unwritable = |error: io::Error| format!("could not write the file: {error}");
+    file.set_len(0).await.map_err(unwritable)?;
     loop {
         let mut chunk = Vec::with_capacity(CHUNK_BYTES);
         match E::Rt::timeout(SILENCE_MAX, stream.read_buf(&mut chunk)).await {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use flurm_rt::Env;
 use futures_util::future::join_all;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{Client, ControllerStatus, Endpoint, Request};
 
@@ -61,28 +61,60 @@ pub struct Health {
     pub warnings: Vec<String>,
 }
 
+/// The reply to [`Request::Status`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Report {
+    #[serde(flatten)]
+    pub(crate) status: ControllerStatus,
+    /// The fault of its embedded accounting store, with the remedy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) store_fault: Option<String>,
+    /// The log entry at which it is stalled after a panic in `apply`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stalled_at: Option<u64>,
+}
+
+impl Report {
+    /// The problem that the controller `name` has reported itself.
+    fn problem(&self, name: &str) -> Option<String> {
+        let stall = self.stalled_at.map(|index| {
+            format!("{name} is stalled at log entry {index}, on which apply panicked: see its log")
+        });
+        stall.or(self
+            .store_fault
+            .as_ref()
+            .map(|fault| format!("the accounting store of {name} {fault}")))
+    }
+}
+
 /// Asks every controller.
 pub async fn survey<E: Env>(client: &Client<E>) -> Health {
     let ask = async |endpoint: Endpoint| {
-        let (status, error) = match client.call(&endpoint, &Request::Status, STATUS_WAIT).await {
-            Ok(status) => (Some(status), None),
-            Err(error) => (None, Some(error.to_string())),
-        };
-        Member { endpoint, responding: status.is_some(), status, voter: false, lag: None, error }
+        let (problem, status, error) =
+            match client.call::<Report>(&endpoint, &Request::Status, STATUS_WAIT).await {
+                Ok(report) => (report.problem(&endpoint.name), Some(report.status), None),
+                Err(error) => (None, None, Some(error.to_string())),
+            };
+        let responding = status.is_some();
+        (Member { endpoint, responding, status, voter: false, lag: None, error }, problem)
     };
     let mut asked = Vec::new();
     for endpoint in client.controllers() {
         asked.push(ask(endpoint.clone()));
     }
-    let mut members = join_all(asked).await;
+    let (mut members, mut reported): (Vec<_>, Vec<_>) = join_all(asked).await.into_iter().unzip();
     let named = members.iter().flat_map(|member| &member.status);
     let named: Vec<Endpoint> = named.flat_map(|status| status.controllers.clone()).collect();
     for endpoint in named {
         if members.iter().all(|member| member.endpoint.name != endpoint.name) {
-            members.push(ask(endpoint).await);
+            let (member, problem) = ask(endpoint).await;
+            members.push(member);
+            reported.push(problem);
         }
     }
-    Health::of(members)
+    let mut health = Health::of(members);
+    health.problems.extend(reported.into_iter().flatten());
+    Health { healthy: health.problems.is_empty(), ..health }
 }
 
 fn names<'a>(members: impl Iterator<Item = &'a Member>) -> String {

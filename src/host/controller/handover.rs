@@ -26,9 +26,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Interval at which a voter that clients do not know tries to give leadership back.
 const HAND_BACK_PAUSE: Duration = Duration::from_secs(2);
 
-/// The index of this controller's last log entry, unless it is stopping or cannot sign requests.
+/// The index of this controller's last log entry, unless it is stopping or stalled, cannot sign
+/// requests, or stands aside because of its accounting store.
 pub(crate) async fn candidacy<E: Env>(controller: &Controller<E>) -> Option<u64> {
-    let is_fit = !controller.is_stopping() && fitness::check(controller, &[]).await.is_ok();
+    let is_fit = !controller.is_stopping()
+        && controller.replica().stall().is_none()
+        && !controller.accounting().stands_aside()
+        && fitness::check(controller, &[]).await.is_ok();
     controller.raft().status().last_log.filter(|_| is_fit)
 }
 

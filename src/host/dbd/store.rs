@@ -64,8 +64,11 @@ impl View {
 
 impl Store {
     pub(crate) async fn open<E: Env>(env: &E, location: &Location) -> Result<Self, StoreError> {
-        let database = env.open_database(location, &SCHEMA).await?;
-        Ok(Self { database, cache: Cache::default() })
+        env.open_database(location, &SCHEMA).await.map(Self::new)
+    }
+
+    pub(crate) fn new(database: Arc<dyn Database>) -> Self {
+        Self { database, cache: Cache::default() }
     }
 
     /// The database, for work that bypasses the catalog. Call [`Self::forget_catalog`] after

@@ -36,6 +36,11 @@ impl Checks {
 
     /// The answer to `/readyz`; with `is_verbose`, it has a line for each check.
     pub(crate) fn response(&self, is_verbose: bool) -> Response {
+        self.response_with(is_verbose, None)
+    }
+
+    /// Like [`Self::response`], with a line about a fault that leaves the daemon ready.
+    pub(crate) fn response_with(&self, is_verbose: bool, warning: Option<String>) -> Response {
         if !is_verbose {
             return verdict(self.is_ready());
         }
@@ -45,7 +50,8 @@ impl Checks {
         };
         let status =
             if self.is_ready() { StatusCode::OK } else { StatusCode::INTERNAL_SERVER_ERROR };
-        Response::text(status, self.0.iter().map(line).collect::<String>())
+        let warning = warning.map(|text| format!("warning: {text}\n"));
+        Response::text(status, self.0.iter().map(line).chain(warning).collect::<String>())
     }
 
     pub(crate) fn add_to(&self, page: &mut Page) {

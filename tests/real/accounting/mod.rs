@@ -7,6 +7,7 @@ mod flurmdbd;
 mod limits;
 mod sacct;
 mod sacctmgr;
+mod sick_store;
 mod sreport;
 mod tools;
 mod usage;

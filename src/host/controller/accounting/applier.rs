@@ -11,18 +11,26 @@ use flurm_dbd::replication::{self, Cursor, Next};
 use flurm_dbd::write::{self, Messages, Operation, Write};
 use flurm_dbd::{Caller, Catalog, Context, Settings};
 use flurm_model::{Cluster, Queue, Record, Storage};
-use flurm_rt::{AsyncRuntime, Clock, Env, Location};
+use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_store::{StoreError, Tx};
 use flurm_wire::Release;
 
-use super::{Outage, cluster_name, recovery, storage, store_path, target_flags, window};
+use super::files::{DRAFT, Files};
+use super::repair::Repair;
+use super::{
+    Outage, cluster_name, health, recovery, reserve, storage, store_path, target_flags, window,
+};
+use crate::controller::replica::finality::StateRead;
 use crate::controller::state::Controller;
 use crate::dbd::Store;
 
 /// Pause between transactions when nobody waits, so that they are few and large.
 const LINGER: Duration = Duration::from_millis(200);
-/// Pause after a failure.
+/// Limits of the pause after a failure, which is as long as the failed step took.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
+/// Interval between checks of the disk space and the stored cursor, which an idle store needs too.
+const PROBE_INTERVAL: Span = Span::secs(5);
 /// Interval between checks whether a rollup is due.
 const ROLLUP_INTERVAL: Span = Span::secs(60);
 /// Pause between the pieces of a rollup. Without it they would chase a backlog batch by batch.
@@ -127,6 +135,9 @@ impl Transaction {
         catalog: &mut Catalog,
         tx: &mut dyn Tx,
     ) -> Result<(Outcomes, KnownIds), StoreError> {
+        if journal::cursor(tx, &self.cluster)? < self.batch.after {
+            return Err(StoreError::Unreadable("it has lost committed transactions".into()));
+        }
         // A series of sacctmgr commands would otherwise list the catalog after each.
         let needs_ids =
             !matches!(&self.entries[..], [(_, only)] if matches!(**only, Record::Write(_)));
@@ -154,17 +165,27 @@ struct Applier<'a, E: Env> {
     cursor: Option<Cursor>,
     ids: KnownIds,
     rollup_due: Span,
+    probe_due: Span,
 }
 
 /// Runs until the storage is no longer embedded or Raft has stopped.
 pub(super) async fn run<E: Env>(controller: &Controller<E>) {
     const SUBJECT: &str = "the accounting store";
-    let mut applier = Applier { controller, cursor: None, ids: None, rollup_due: Span(0) };
-    let mut outage = Outage::default();
+    let mut applier =
+        Applier { controller, cursor: None, ids: None, rollup_due: Span(0), probe_due: Span(0) };
+    let (mut outage, mut repair) = (Outage::default(), Repair::default());
+    let clock = controller.env().clock();
+    // An interrupted copy only takes space. The next one reports a failure to remove it.
+    let _ = Files::of(controller).remove(DRAFT).await;
     while storage(controller) == Storage::Embedded && controller.raft().status().stopped.is_none() {
         recovery::expire_copies(controller);
+        let began = clock.monotonic();
         let step = applier.step().await;
+        controller.accounting().symptoms.note_step(step.as_ref().err());
         controller.accounting().publish(|progress| progress.is_failing = step.is_err());
+        if repair.poll(controller).await {
+            (applier.cursor, applier.ids) = (None, None);
+        }
         match step {
             Ok(true) => outage.end(SUBJECT),
             Ok(false) => {
@@ -177,7 +198,8 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>) {
                 outage.fail(SUBJECT, error.to_string());
                 (applier.cursor, applier.ids) = (None, None);
                 applier.publish(None);
-                E::Rt::sleep(RETRY_DELAY).await;
+                let took = (clock.monotonic() - began).duration();
+                E::Rt::sleep(took.clamp(RETRY_DELAY, RETRY_DELAY_MAX)).await;
             }
         }
     }
@@ -193,8 +215,9 @@ impl<E: Env> Applier<'_, E> {
         if let Some(store) = self.controller.accounting().lock().store.clone() {
             return Ok(store);
         }
-        let location = Location::Sqlite(store_path(&self.controller.accounting().lock().directory));
-        let store = Store::open(self.controller.env(), &location).await?;
+        let accounting = self.controller.accounting();
+        let path = store_path(&accounting.lock().directory);
+        let store = health::open(self.controller.env(), path, &accounting.symptoms).await?;
         self.controller.accounting().lock().store = Some(store.clone());
         Ok(store)
     }
@@ -202,11 +225,17 @@ impl<E: Env> Applier<'_, E> {
     /// Does one transaction, and returns whether more work is waiting.
     async fn step(&mut self) -> Result<bool, StoreError> {
         let (controller, store) = (self.controller, self.store().await?);
+        let now = controller.env().clock().monotonic();
         let cursor = match self.cursor {
-            Some(cursor) => cursor,
-            None => recovery::own_cursor(&store, cluster_name(controller)).await?,
+            Some(cursor) if now < self.probe_due => cursor,
+            _ => {
+                self.probe_due = now + PROBE_INTERVAL;
+                reserve::impose(controller, store.database()).await;
+                recovery::own_cursor(&store, cluster_name(controller)).await?
+            }
         };
         self.cursor = Some(cursor);
+        let read = StateRead::begin(controller);
         let (window, entries) = {
             let replica = controller.replica();
             let window = window(replica.cluster());
@@ -230,6 +259,9 @@ impl<E: Env> Applier<'_, E> {
         if cursor >= window.end() || window.last == 0 {
             self.publish(Some(cursor));
             return self.roll_up(&store).await.map(|()| false);
+        }
+        if !read.is_final(controller).await {
+            return Ok(false);
         }
         // Without entries, the rest was discarded from a full outbox.
         let sequence = entries.last().map_or(window.last, |(number, _)| *number);

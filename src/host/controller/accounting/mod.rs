@@ -1,8 +1,9 @@
 //! Accounting on a controller: moves the outboxes to their destinations, and brings the storage's
 //! associations to the scheduler.
 //!
-//! With embedded storage every replica runs `applier` and `embedded`, and the leader `trimming`. With
-//! external storage the leader runs `agent`. A cluster without accounting runs no task here.
+//! With embedded storage every replica runs `applier`, `embedded` and `health`, and the leader
+//! `trimming`. With external storage the leader runs `agent`. A cluster without accounting runs no
+//! task here.
 
 pub(crate) mod agent;
 mod applier;
@@ -10,10 +11,15 @@ mod completions;
 pub(crate) mod copy;
 mod delivery;
 mod embedded;
+mod files;
+mod health;
 mod peer;
 mod policy;
 mod recovery;
 mod registration;
+mod repair;
+mod replacement;
+pub(crate) mod reserve;
 mod trimming;
 pub(crate) mod updates;
 
@@ -45,6 +51,8 @@ type Receiver<E, T> = <<<E as Env>::Rt as AsyncRuntime>::Watch as Watch>::Receiv
 /// slurm.h, `SELECT_PLUGIN_CONS_TRES`. Clients before 24.05 reach a cluster by name only if they know
 /// its select plugin.
 pub(crate) const SELECT_PLUGIN: u32 = 109;
+/// The name of the embedded store, and the prefix of all related files.
+const STORE_FILE: &str = "accounting.db";
 
 /// The progress of the tasks, for those who wait for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,6 +74,8 @@ struct Shared {
     directory: PathBuf,
     is_embedded: bool,
     store: Option<Store>,
+    /// Whether a peer has a healthy store; known only while this one has a fault.
+    has_healthy_peer: bool,
     /// The writes that sessions of this controller wait for.
     outcomes: BTreeMap<[u8; 16], Option<Outcome>>,
     /// Since when queries have found no leader, on the monotonic clock.
@@ -89,6 +99,7 @@ pub(crate) struct Accounting<E: Env> {
     shared: Mutex<Shared>,
     publisher: Mutex<Sender<E, Progress>>,
     progress: Receiver<E, Progress>,
+    symptoms: health::Symptoms,
     /// Wakes the applier or the agent when someone waits for it.
     urgent: Notify,
     /// Held from reading the storage's tables until their changes have committed.
@@ -102,6 +113,7 @@ impl<E: Env> Default for Accounting<E> {
             shared: Mutex::default(),
             publisher: Mutex::new(publisher),
             progress,
+            symptoms: health::Symptoms::default(),
             urgent: Notify::default(),
             policy: futures_util::lock::Mutex::new(()),
         }
@@ -125,8 +137,9 @@ impl<E: Env> Accounting<E> {
     /// The directory of the embedded store and whether the store works; `None` without one.
     pub(crate) fn embedded_store(&self) -> Option<(PathBuf, bool)> {
         let Progress { cursor, is_failing, .. } = *self.progress.borrow_watched();
+        let is_up = cursor.is_some() && !is_failing && self.fault().is_none();
         let shared = self.lock();
-        shared.is_embedded.then(|| (shared.directory.clone(), cursor.is_some() && !is_failing))
+        shared.is_embedded.then(|| (shared.directory.clone(), is_up))
     }
 
     /// Sets the directory of the embedded store, and the addresses at which it will listen.
@@ -148,7 +161,7 @@ pub(crate) fn directory<E: Env>(setup: &Setup<E>, name: &str) -> PathBuf {
 
 /// The file of the embedded store in `directory`.
 pub(crate) fn store_path(directory: &Path) -> PathBuf {
-    directory.join("accounting.db")
+    directory.join(STORE_FILE)
 }
 
 fn storage<E: Env>(controller: &Controller<E>) -> Storage {
@@ -190,7 +203,9 @@ pub(crate) fn poll<E: Env>(controller: &Controller<E>) {
     let controller = controller.clone();
     detach::<E>(async move {
         let (apply, serve) = (applier::run(&controller), embedded::serve(&controller));
+        let serve = futures_util::future::join(serve, health::run(&controller));
         E::Rt::select2(Box::pin(apply), Box::pin(serve)).await;
+        controller.accounting().symptoms.reset(false);
         let mut shared = controller.accounting().lock();
         (shared.is_embedded, shared.store) = (false, None);
     });

@@ -16,7 +16,7 @@ use crate::controller::state::{Controller, ProposeFailure};
 /// [`Forwarded::release`] of a request.
 pub(crate) const RELEASE: u16 = 1;
 /// How long a peer may take to report its cursor.
-const CURSOR_WAIT: Span = Span::millis(500);
+pub(super) const CURSOR_WAIT: Span = Span::millis(500);
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Question {
@@ -34,6 +34,8 @@ pub(super) enum Question {
     Copy,
     /// The rows of a table that follow a row, in the copy with this ID.
     Rows { copy: u64, table: String, after: Option<Row> },
+    /// The cursor of the peer's store if that is healthy, and otherwise [`Answer::Done`].
+    Health,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -110,7 +112,15 @@ async fn answer<E: Env>(
     question: Question,
 ) -> Option<Answer> {
     let end = || Some(Answer::Cursor(window(controller.replica().cluster()).end()));
+    let accounting = controller.accounting();
     match question {
+        // A damaged store is the last resort for a copy.
+        Question::Cursor | Question::Journal(_) | Question::Copy
+            if accounting.symptoms.is_damaged() && accounting.stands_aside() =>
+        {
+            None
+        }
+        Question::Health => Some(accounting.healthy_cursor().map_or(Answer::Done, Answer::Cursor)),
         Question::Cursor => {
             let published = controller.accounting().progress.borrow_watched().cursor;
             match published {

@@ -1,7 +1,4 @@
 //! Obtains trimmed entries from a peer: from its journal, or by copying all its tables.
-//!
-//! A copy comes from one snapshot of the peer. The cursors are deleted first and copied last, so an
-//! interrupted copy leaves a store that looks empty to its peers, and starts over.
 
 use std::sync::Arc;
 
@@ -10,19 +7,20 @@ use flurm_dbd::journal::{self, Batch, CURSORS};
 use flurm_dbd::replication::{self, Cursor, Recovery, Window};
 use flurm_dbd::{SCHEMA, write};
 use flurm_rt::{Clock, Env, Snapshot};
-use flurm_store::{Row, StoreError, Table, Tx};
+use flurm_store::{StoreError, Tx};
 
 use super::copy::{PART_BYTES, part};
 use super::peer::{self, Answer, Question};
+use super::replacement::{self, CopyError, Reason};
 use super::{cluster_name, embedded};
 use crate::controller::state::Controller;
 use crate::dbd::Store;
 
 /// How long a peer may take for one part.
-const PART_WAIT: Span = Span::secs(30);
+pub(super) const PART_WAIT: Span = Span::secs(30);
 /// How long a snapshot is kept for a peer that has stopped asking.
 const COPY_IDLE_MAX: Span = Span::secs(60);
-/// The key in the cursors that marks tables as a partial copy. No cluster has this name.
+/// The key in the cursors with which release 0.2.0 marks a partial copy. No cluster has this name.
 const PARTIAL: &str = "partial copy";
 
 /// A snapshot that a peer is copying.
@@ -33,20 +31,10 @@ pub(super) struct Source {
     used: Span,
 }
 
-fn unavailable(text: &str) -> StoreError {
-    StoreError::Unavailable(text.to_owned())
-}
-
-/// Empties the store; with `partial`, marks it as the start of a copy.
-async fn clear(store: &Store, partial: bool) -> Result<(), StoreError> {
-    let cleared = store.database().write(move |tx| {
-        SCHEMA.tables.iter().try_for_each(|table| tx.delete(table, &[]))?;
-        if partial {
-            journal::set_cursor(tx, PARTIAL, Cursor { epoch: 1, sequence: 0 })
-        } else {
-            Ok(())
-        }
-    });
+async fn clear(store: &Store) -> Result<(), StoreError> {
+    let cleared = store
+        .database()
+        .write(|tx| SCHEMA.tables.iter().try_for_each(|table| tx.delete(table, &[])));
     let cleared = cleared.await;
     store.forget_catalog();
     cleared
@@ -58,7 +46,7 @@ pub(super) async fn own_cursor(store: &Store, cluster: String) -> Result<Cursor,
         move |tx: &mut dyn Tx| Ok((journal::cursor(tx, &cluster)?, journal::cursor(tx, PARTIAL)?));
     let (cursor, partial) = store.database().write(read).await?;
     if partial != Cursor::default() {
-        clear(store, false).await?;
+        clear(store).await?;
     }
     Ok(cursor)
 }
@@ -71,7 +59,7 @@ pub(super) async fn stored_cursor<E: Env>(controller: &Controller<E>) -> Option<
     snapshot.read(move |tx| journal::cursor(tx, &cluster)).await.ok()
 }
 
-/// Advances a store at `own` toward the start of `window`.
+/// Advances a store at `own` toward the start of `window`, trying each peer that is ahead of it.
 pub(super) async fn run<E: Env>(
     controller: &Controller<E>,
     store: &Store,
@@ -80,31 +68,41 @@ pub(super) async fn run<E: Env>(
 ) -> Result<(), StoreError> {
     let status = controller.raft().status();
     let peers: Vec<u64> = status.voters.iter().copied().filter(|id| *id != status.id).collect();
-    let donor = match replication::recovery(own, &peer::cursors(controller, &peers).await) {
-        Recovery::From(at) => peers[at],
-        Recovery::Lost if !status.voters.is_empty() => {
-            let missing = window.trimmed - if own.epoch == window.epoch { own.sequence } else { 0 };
-            tracing::error!(
-                "{missing} accounting records are missing from every controller's store"
-            );
-            let through = Cursor { epoch: window.epoch, sequence: window.trimmed };
-            return apply(controller, store, Batch { after: own, through, writes: Vec::new() })
-                .await;
+    let mut cursors = peer::cursors(controller, &peers).await;
+    let mut cause = "no reachable controller has the missing history".to_owned();
+    loop {
+        let at = match replication::recovery(own, &cursors) {
+            Recovery::From(at) => at,
+            Recovery::Lost if !status.voters.is_empty() => break,
+            Recovery::Wait | Recovery::Lost => return Err(StoreError::Unavailable(cause)),
+        };
+        match Box::pin(advance(controller, store, own, peers[at])).await {
+            Ok(()) => return Ok(()),
+            Err(CopyError::Store(error)) => return Err(error),
+            // Like one that did not answer, this peer keeps the entries from being given up.
+            Err(error) => (cursors[at], cause) = (None, error.to_string()),
         }
-        Recovery::Wait | Recovery::Lost => {
-            return Err(unavailable("no reachable controller has the missing history"));
-        }
-    };
+    }
+    let missing = window.trimmed - if own.epoch == window.epoch { own.sequence } else { 0 };
+    tracing::error!("{missing} accounting records are missing from every controller's store");
+    let through = Cursor { epoch: window.epoch, sequence: window.trimmed };
+    apply(controller, store, Batch { after: own, through, writes: Vec::new() }).await
+}
+
+async fn advance<E: Env>(
+    controller: &Controller<E>,
+    store: &Store,
+    own: Cursor,
+    donor: u64,
+) -> Result<(), CopyError> {
     let Some(Answer::Journal(batches)) =
         peer::ask(controller, donor, Question::Journal(own), PART_WAIT).await
     else {
-        return Err(unavailable("a controller did not send its journal"));
+        return Err(CopyError::Interrupted(donor));
     };
     if batches.is_empty() {
-        flurm_base::sometimes!("an accounting store copied the tables of a peer");
-        tracing::info!(peer = donor, "copying the accounting history from another controller");
-        copy(controller, store, donor).await?;
-        tracing::info!("the accounting history is complete");
+        let reason = if own == Cursor::default() { Reason::Empty } else { Reason::Outdated };
+        return replacement::run(controller, donor, reason).await;
     }
     for bytes in batches {
         flurm_base::sometimes!("an accounting store caught up from a peer's journal");
@@ -126,46 +124,6 @@ async fn apply<E: Env>(
     });
     embedded::hand_over(controller, written.await?.result);
     Ok(())
-}
-
-async fn copy<E: Env>(
-    controller: &Controller<E>,
-    store: &Store,
-    donor: u64,
-) -> Result<(), StoreError> {
-    let copy = match peer::ask(controller, donor, Question::Copy, PART_WAIT).await {
-        Some(Answer::Copy { id, schema }) if schema == SCHEMA.version() => id,
-        Some(_) => {
-            return Err(unavailable("the controller with the history has another schema version"));
-        }
-        None => return Err(unavailable("a controller did not begin a copy")),
-    };
-    let rows = async |table: &Table, after: Option<Row>| {
-        let question = Question::Rows { copy, table: table.name.to_owned(), after };
-        match peer::ask(controller, donor, question, PART_WAIT).await {
-            Some(Answer::Rows(rows)) => Ok(rows),
-            _ => Err(unavailable("the copy from another controller was interrupted")),
-        }
-    };
-    clear(store, true).await?;
-    for &table in SCHEMA.tables.iter().filter(|table| table.name != CURSORS.name) {
-        let mut part = rows(table, None).await?;
-        while let Some(last) = part.last().cloned() {
-            store
-                .database()
-                .write(move |tx| part.into_iter().try_for_each(|row| tx.put(table, row)))
-                .await?;
-            part = rows(table, Some(last)).await?;
-        }
-    }
-    let cursors = rows(&CURSORS, None).await?;
-    let finished = store.database().write(move |tx| {
-        tx.delete(&CURSORS, &[])?;
-        cursors.into_iter().try_for_each(|row| tx.put(&CURSORS, row))
-    });
-    let finished = finished.await;
-    store.forget_catalog();
-    finished
 }
 
 /// Answers a peer that recovers from this controller's store.

@@ -11,6 +11,7 @@ use crate::admin::backup::{Encoder, Header, Record};
 use crate::admin::{self, json};
 use crate::controller::accounting::copy;
 use crate::controller::quorum;
+use crate::controller::replica::finality::StateRead;
 use crate::controller::state::Controller;
 use crate::net::frame_io::write_frame;
 
@@ -43,15 +44,20 @@ async fn freeze<E: Env>(controller: &Controller<E>) -> Result<Frozen, String> {
     let mut watch = controller.raft().watch();
     watch.until(|status| Some(index) <= status.applied).await.ok_or(NO_QUORUM)?;
     loop {
+        let fault = controller.accounting().fault();
+        let refusal = fault.map(|fault| format!("the accounting store {fault}"));
+        if let Some(text) = refusal.clone().filter(|_| controller.accounting().stands_aside()) {
+            return Err(text);
+        }
         // The store first: it never gets ahead of the outbox, but the outbox may be trimmed past it.
         let store = copy::freeze(controller).await.map_err(|error| error.to_string())?;
         {
-            let replica = controller.replica();
-            let cluster = replica.cluster();
+            let read = StateRead::begin(controller);
+            let cluster = &controller.cluster();
             let is_embedded = cluster.settings().recording.storage == Storage::Embedded;
             let tables =
                 store.filter(|(_, cursor)| is_embedded && copy::continues(cluster, *cursor));
-            if tables.is_some() == is_embedded {
+            if tables.is_some() == is_embedded && read.is_final(controller).await {
                 let header = Header {
                     cluster: cluster.settings().cluster_name.clone(),
                     taken: controller.env().clock().wall(),
@@ -62,6 +68,7 @@ async fn freeze<E: Env>(controller: &Controller<E>) -> Result<Frozen, String> {
                 return Ok(Frozen { header, state: SnapshotEncoder::new(cluster), tables });
             }
         }
+        refusal.map_or(Ok(()), Err)?;
         E::Rt::sleep(RETRY_PAUSE).await;
     }
 }

@@ -6,6 +6,7 @@ use flurm_raft::{MembershipPhase, Role, Status};
 use flurm_rt::{Env, Fs};
 use sha2::{Digest, Sha256};
 
+use crate::admin::health::Report;
 use crate::admin::{self, ControllerStatus, DaemonInfo, Daemons, Endpoint};
 use crate::controller::quorum;
 use crate::controller::state::Controller;
@@ -36,7 +37,26 @@ pub(crate) fn role_name(raft: &Status) -> &'static str {
     }
 }
 
-pub(super) async fn own<E: Env>(controller: &Controller<E>, uid: u32) -> ControllerStatus {
+pub(super) async fn own<E: Env>(controller: &Controller<E>, uid: u32) -> Report {
+    let status = status(controller, uid).await;
+    let stalled_at = controller.replica().stall().map(|(index, _)| index);
+    Report { status, store_fault: store_fault(controller, uid), stalled_at }
+}
+
+fn store_fault<E: Env>(controller: &Controller<E>, uid: u32) -> Option<String> {
+    let fault = controller.accounting().fault()?;
+    let text = match controller.setup().auth().is_slurm_user(uid) {
+        true => fault.to_string().replace(char::is_control, "?"),
+        false => fault.summary(),
+    };
+    let remedy = match controller.accounting().stands_aside() {
+        true => "it recovers from a peer once its disk works and has space",
+        false => "no peer has a healthy store; check its disk and its log",
+    };
+    Some(format!("{text}: {remedy}"))
+}
+
+async fn status<E: Env>(controller: &Controller<E>, uid: u32) -> ControllerStatus {
     let daemon = daemon(controller).await;
     let (setup, fs, folder) = (controller.setup(), controller.env().fs(), controller.data_dir());
     let data_bytes = fs.list(folder).await.unwrap_or_default().iter().map(|file| file.len).sum();

@@ -39,7 +39,13 @@ pub(super) async fn ready<E: Env>(controller: &Controller<E>, request: &Request)
         }
     }
     let readiness = &controller.metrics().readiness;
-    readiness.check(controller.env(), checks(controller.clone())).await.response(is_verbose)
+    let checks = readiness.check(controller.env(), checks(controller.clone())).await;
+    checks.response_with(is_verbose, store_fault(controller).filter(|_| checks.holds("accounting")))
+}
+
+fn store_fault<E: Env>(controller: &Controller<E>) -> Option<String> {
+    let fault = controller.accounting().fault()?;
+    Some(format!("the accounting store {fault}").replace(char::is_control, "?"))
 }
 
 /// Answers `/metrics/flurm`.
@@ -58,11 +64,20 @@ fn checks<E: Env>(controller: Controller<E>) -> BoxFuture<'static, Checks> {
         let (index, auth) =
             join(quorum::confirm(&controller), probe::check_auth(controller.setup())).await;
         let is_configured = controller.replica().cluster().is_configured();
-        Checks(vec![
+        let is_stalled = controller.replica().stall().is_some();
+        let state = require(is_configured, "the cluster's state has not been received yet")
+            .and(require(!is_stalled, "apply has panicked on a log entry; run `flurm status`"));
+        let mut checks = vec![
             ("quorum", require(index.is_some(), "no leader has a quorum; run `flurm status`")),
-            ("state", require(is_configured, "the cluster's state has not been received yet")),
+            ("state", state),
             ("auth", auth),
             ("running", require(!controller.is_stopping(), "the controller is stopping")),
-        ])
+        ];
+        if controller.accounting().embedded_store().is_some() {
+            // If every store has a fault, failing would take all controllers from their clients.
+            let fault = store_fault(&controller).filter(|_| controller.accounting().stands_aside());
+            checks.push(("accounting", fault.map_or(Ok(()), Err)));
+        }
+        Checks(checks)
     })
 }

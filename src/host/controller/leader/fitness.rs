@@ -64,6 +64,14 @@ pub(crate) async fn check<E: Env>(
     found.transpose().map(drop)
 }
 
+/// Returns those of the controllers `ids` that can send requests to nodes.
+pub(crate) async fn select<E: Env>(controller: &Controller<E>, ids: Vec<u64>) -> Vec<u64> {
+    let hosts = scan(controller, Cluster::nodes_count, sample).await.unwrap_or_default();
+    let answers = survey::ask_each(controller, &ids, &Question::Fitness(hosts)).await;
+    let fit = ids.into_iter().zip(answers).filter(|(_, it)| *it == Some(Answer::Fitness(true)));
+    fit.map(|(id, _)| id).collect()
+}
+
 async fn hand_over<E: Env>(controller: &Controller<E>, term: u64, hosts: Vec<String>) {
     let status = controller.raft().status();
     let others: Vec<u64> = status.voters.into_iter().filter(|id| *id != status.id).collect();

@@ -8,6 +8,8 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use flurm_host::PlantedPanics;
+
 use crate::world::crash_point::Point;
 use crate::world::env::ProcessRef;
 use crate::world::history::Effect;
@@ -59,6 +61,8 @@ struct State {
     stores: Vec<MachineId>,
     /// The highest cluster version of the installed executables, where it is not this release's.
     installed: BTreeMap<MachineId, u8>,
+    /// The panics that are planted in the installed executables.
+    planted: BTreeMap<MachineId, PlantedPanics>,
     /// Machines whose daemon executes the installed binary when it ends.
     reloading: BTreeSet<MachineId>,
 }
@@ -183,6 +187,20 @@ impl Cluster {
     /// The machine of flurmdbd, if the scenario has one.
     pub(crate) fn dbd_host(&self) -> MachineId {
         *self.logins.last().expect("there is a login host")
+    }
+
+    /// The panics that are planted in a machine's installed executables.
+    pub(crate) fn planted_panics(&self, machine: MachineId) -> PlantedPanics {
+        self.state.borrow().planted.get(&machine).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn has_had_planted_panics(&self) -> bool {
+        !self.state.borrow().planted.is_empty()
+    }
+
+    /// Installs executables with these panics. Running daemons are not affected.
+    pub(crate) fn plant_panics(&self, machine: MachineId, panics: PlantedPanics) {
+        self.state.borrow_mut().planted.insert(machine, panics);
     }
 
     /// The highest cluster version that a machine's installed executables support.

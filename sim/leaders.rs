@@ -139,6 +139,10 @@ impl<E: Env> OrderedLog<E> for WatchedLog<E> {
         self.log.doubt_membership();
     }
 
+    fn request_snapshot(&self) -> Pending<'_, ()> {
+        self.log.request_snapshot()
+    }
+
     fn shutdown(&self) -> Pending<'_, ()> {
         self.log.shutdown()
     }

@@ -1,6 +1,6 @@
 //! The replica oracle, which is always on: all replicas have the same state at each checkpoint and
-//! after a restore, and no controller stops as diverged, fenced or too old unless a workload has
-//! given it cause.
+//! after a discard or a restore, and no controller stops as diverged, fenced or too old unless a
+//! workload has given it cause.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,6 +75,8 @@ type Position = (u64, u64);
 struct State {
     /// The state at each checkpoint of each site, once an intact replica has reached it.
     checkpoints: BTreeMap<(usize, Position), Option<Content>>,
+    /// Number of `Discard` commands.
+    discards: u64,
     /// The last `Configure` command.
     configure: Option<Command>,
     /// The member whose state is to be corrupted at its next entry.
@@ -115,9 +117,18 @@ pub(crate) fn note(site: usize, position: Position, command: &Command) {
         Command::OfCluster { act: ClusterAct::Checkpoint, .. } => {
             state.checkpoints.insert((site, position), None);
         }
+        Command::OfCluster { act: ClusterAct::Discard { .. }, .. } => {
+            state.checkpoints.insert((site, position), None);
+            state.discards += 1;
+        }
         Command::Configure { .. } => state.configure = Some(command.clone()),
         _ => {}
     });
+}
+
+/// Number of times that a leader has discarded an entry so far.
+pub(crate) fn discards() -> u64 {
+    STATE.with_borrow(|state| state.discards)
 }
 
 /// Checks a snapshot that was just taken of `replica`.

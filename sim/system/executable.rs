@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use flurm_host::PlantedPanics;
 use flurm_host::admin::{Build, Executable};
 use flurm_raft::Pending;
 
@@ -13,6 +14,7 @@ use crate::world::MachineId;
 pub(super) struct SimExecutable {
     machine: MachineId,
     running: Build,
+    panics: PlantedPanics,
 }
 
 fn installed(machine: MachineId, program: &str) -> Build {
@@ -22,13 +24,19 @@ fn installed(machine: MachineId, program: &str) -> Build {
 
 impl SimExecutable {
     pub(super) fn start(machine: MachineId, program: &str) -> Arc<dyn Executable> {
-        Arc::new(Self { machine, running: installed(machine, program) })
+        let panics =
+            cluster::current().expect("daemons run within a cluster").planted_panics(machine);
+        Arc::new(Self { machine, panics, running: installed(machine, program) })
     }
 }
 
 impl Executable for SimExecutable {
     fn running(&self) -> Build {
         self.running.clone()
+    }
+
+    fn planted_panics(&self) -> PlantedPanics {
+        self.panics.clone()
     }
 
     fn check_installed(&self) -> Pending<'_, Result<Build, String>> {

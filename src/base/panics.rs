@@ -1,7 +1,7 @@
-//! Containment of panics in code that only reads the replicated state.
+//! Containment of panics in requests, scheduling passes and `apply`.
 //!
 //! A panic normally stops its daemon. Inside [`contain`] it unwinds to the caller instead, which
-//! fails one request or holds one job. Code that changes replicated state must never be contained.
+//! fails one request or holds one job. A caller that changes replicated state must restore it.
 //!
 //! Tests and the simulator [`inject`] panics at a [`Place`]. While nothing is injected, a
 //! [`fault_point`] costs one read of a thread-local flag.
@@ -60,12 +60,21 @@ fn describe(payload: Box<dyn Any + Send>) -> Panic {
     if let Some(Injected(place)) = payload.downcast_ref() {
         return Panic(format!("panic injected at {place:?}"));
     }
+    if let Some(panic) = payload.downcast_ref::<Panic>() {
+        return panic.clone();
+    }
     if STRICT.get() {
         resume_unwind(payload);
     }
     let text = payload.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
     Panic(text.unwrap_or("panic without a message").to_owned())
+}
+
+/// Panics on purpose. This is an ordinary panic, except that strict mode contains it too.
+pub fn raise(message: String) -> ! {
+    assert!(STRICT.get(), "{message}");
+    resume_unwind(Box::new(Panic(message)))
 }
 
 /// Withdraws all injections on this thread. While `strict`, only injected panics are contained, so

@@ -37,10 +37,11 @@ pub use auth::keyring::KeyFiles;
 pub use auth::munge;
 pub use auth::settings::{Own, Role};
 pub use auth::slurm_token;
-pub use controller::replica::{PlantedPanics, PlantedPanicsError, Replica};
+pub use controller::replica::Replica;
 pub use log_control::{LogControl, LogLevels};
 pub use net::client as inquiry;
 pub use notify::Notify;
+pub use planted_panics::{PlantedPanics, PlantedPanicsError};
 pub use setup::Setup;
 pub use stepd::mpi::pmix_server;
 

@@ -218,7 +218,15 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder<E>> {
-        if force || self.is_snapshot_due() { Some(self.get_snapshot_builder().await) } else { None }
+        if !force && !self.is_snapshot_due() {
+            return None;
+        }
+        let builder = self.get_snapshot_builder().await;
+        if builder.is_deferred && !force {
+            self.progress.is_building.store(false, Ordering::Release);
+            return None;
+        }
+        Some(builder)
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder<E> {
@@ -230,7 +238,7 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
         let freezing = async move {
             // A panic in `apply` leaves the state unfit for a snapshot.
             let machine = machine.read().ok().filter(|machine| machine.failure().is_none());
-            machine.map(|machine| machine.snapshot_chunks())
+            machine.map(|machine| machine.can_snapshot().then(|| machine.snapshot_chunks()))
         };
         let chunks = self.env.run_on(Executor::Apply, Box::pin(freezing)).await;
         let meta =
@@ -241,7 +249,8 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
             saved: Arc::clone(&self.saved),
             progress: Arc::clone(&self.progress),
             meta,
-            chunks,
+            is_deferred: matches!(chunks, Some(None)),
+            chunks: chunks.flatten(),
         }
     }
 
@@ -284,6 +293,8 @@ pub(crate) struct Builder<E: Env> {
     saved: Arc<Saved<E>>,
     progress: Arc<Progress>,
     meta: SnapshotMeta,
+    /// Whether the state machine has put the snapshot off.
+    is_deferred: bool,
     chunks: Option<SnapshotChunks>,
 }
 
@@ -314,6 +325,10 @@ impl<E: Env> RaftSnapshotBuilder<TC<E::Rt>> for Builder<E> {
     type SnapshotData = SnapshotData<E>;
 
     async fn build_snapshot(&mut self) -> io::Result<OpenraftSnapshot<E>> {
+        if self.is_deferred {
+            self.progress.is_building.store(false, Ordering::Release);
+            return Ok(openraft::Snapshot { meta: SnapshotMeta::default(), snapshot: None });
+        }
         let chunks = self.chunks.take().ok_or_else(panicked)?;
         let meta = match self.write(chunks).await {
             // A failure from here on is fatal: it leaves unknown which snapshot is durable.

@@ -22,6 +22,12 @@ pub trait StateMachine: Send + Sync + 'static {
         None
     }
 
+    /// Whether the state has the effects of every command so far. Snapshots are put off while it
+    /// does not.
+    fn can_snapshot(&self) -> bool {
+        true
+    }
+
     /// Serializes the whole state for [`StateMachine::restore`]. Runs under the read lock, so it
     /// blocks `apply`.
     fn snapshot(&self) -> Vec<u8>;

@@ -379,6 +379,13 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         drop(self.inner.raft.trigger().transfer_leader(to).await);
     }
 
+    /// Starts a snapshot, unless one is being built.
+    pub async fn request_snapshot(&self) {
+        self.inner.progress.is_requested.store(true, Ordering::Release);
+        // Fails only if the node has stopped.
+        drop(self.inner.raft.trigger().snapshot().await);
+    }
+
     fn membership_driver(&self) -> MembershipDriver<'_, E, S> {
         let Inner { raft, links, guard, .. } = &*self.inner;
         MembershipDriver { raft, links, guard }

@@ -90,6 +90,11 @@ pub trait OrderedLog<E: Env>: Send + Sync + 'static {
     /// Signals that the configuration omits this member, which stops once its removal is confirmed.
     fn doubt_membership(&self);
 
+    /// Starts a snapshot before one is due. Does nothing by default.
+    fn request_snapshot(&self) -> Pending<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
     /// Returns the progress of the state machine.
     fn apply_progress(&self) -> ApplyProgress {
         ApplyProgress { applied: self.status().applied.unwrap_or(0), is_restoring: false }
@@ -209,6 +214,10 @@ impl<E: Env, S: StateMachine> OrderedLog<E> for Node<E, S> {
 
     fn doubt_membership(&self) {
         Node::doubt_membership(self);
+    }
+
+    fn request_snapshot(&self) -> Pending<'_, ()> {
+        Box::pin(Node::request_snapshot(self))
     }
 
     fn apply_progress(&self) -> ApplyProgress {

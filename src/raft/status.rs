@@ -127,27 +127,38 @@ impl Status {
 
 type Sender<E, T> = <<<E as Env>::Rt as AsyncRuntime>::Watch as Watch>::Sender<T>;
 type Receiver<E> = <<<E as Env>::Rt as AsyncRuntime>::Watch as Watch>::Receiver<Status>;
+type Mapping = Arc<dyn Fn(&mut Status) + Send + Sync>;
 
 /// A subscription to a node's [`Status`].
 pub struct StatusWatch<E: Env> {
     receiver: Receiver<E>,
+    mappings: Vec<Mapping>,
 }
 
 impl<E: Env> Clone for StatusWatch<E> {
     fn clone(&self) -> Self {
-        Self { receiver: self.receiver.clone() }
+        Self { receiver: self.receiver.clone(), mappings: self.mappings.clone() }
     }
 }
 
 impl<E: Env> StatusWatch<E> {
     /// Wraps a watch channel.
     pub fn new(receiver: Receiver<E>) -> Self {
-        Self { receiver }
+        Self { receiver, mappings: Vec::new() }
+    }
+
+    /// Passes each status through `change` when it is read.
+    #[must_use]
+    pub fn map(mut self, change: impl Fn(&mut Status) + Send + Sync + 'static) -> Self {
+        self.mappings.push(Arc::new(change));
+        self
     }
 
     /// Returns the current status and marks it as seen.
     pub fn current(&mut self) -> Status {
-        self.receiver.borrow_and_update().clone()
+        let mut status = self.receiver.borrow_and_update().clone();
+        self.mappings.iter().for_each(|change| change(&mut status));
+        status
     }
 
     /// Waits until the status differs from the one last seen. False when the node is gone.

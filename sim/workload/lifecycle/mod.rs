@@ -5,6 +5,7 @@ mod corrupt_replica;
 mod import_queue;
 pub(super) mod local;
 mod ownership;
+mod panic_in_apply;
 mod recover_cluster;
 mod upgrade_cluster;
 
@@ -20,6 +21,7 @@ use flurm_host::inquiry::Caller;
 pub(super) use corrupt_replica::CorruptReplica;
 pub(super) use import_queue::ImportQueue;
 pub(crate) use ownership::{check_ownership, note_refusal};
+pub(super) use panic_in_apply::PanicInApply;
 pub(super) use recover_cluster::RecoverCluster;
 pub(crate) use recover_cluster::{RECOVERED, UNFINISHED};
 pub(super) use upgrade_cluster::UpgradeCluster;

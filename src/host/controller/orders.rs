@@ -8,10 +8,11 @@ use std::time::Duration;
 use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_model::{Command, Job, NodeName};
-use flurm_rt::{Clock, Env};
+use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::{Errno, Message, Release};
 
 use crate::auth::munge::MungeError;
+use crate::controller::replica::isolate::is_discarded;
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::net::rpc::{Rpc, RpcError};
 
@@ -38,6 +39,8 @@ pub(crate) enum OrderError {
     Sign(#[from] MungeError),
     #[error("could not commit the result: {0}")]
     Propose(#[from] ProposeFailure),
+    #[error("apply panics on the result")]
+    Discarded,
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: std::io::Error },
 }
@@ -49,6 +52,10 @@ static RPC_TIMEOUT: Knob<Duration> = Knob::new(
     Duration::from_secs(2),
     Duration::from_secs(20),
 );
+
+/// Tries to commit a result on which `apply` panics, and the pause between them: an hour in all.
+const COMMIT_TRIES_MAX: u32 = 720;
+const COMMIT_RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// Applies `read` to the job. Returns `None` if `attempt` is not current, and fails if this replica
 /// does not lead in `term`.
@@ -68,13 +75,23 @@ pub(crate) fn current<T>(
     }))
 }
 
-/// Commits the result of an order.
+/// Commits the result of an order. If `apply` panics on it, only the commit is repeated at first,
+/// because the order may have sent a mail or a signal.
 pub(crate) async fn commit<E: Env>(
     controller: &Controller<E>,
     command: &Command,
 ) -> Result<(), OrderError> {
-    controller.propose(command).await?;
-    Ok(())
+    let term = controller.leading();
+    for _ in 0..COMMIT_TRIES_MAX {
+        if !is_discarded(&controller.propose(command).await?) {
+            return Ok(());
+        }
+        E::Rt::sleep(COMMIT_RETRY_PAUSE).await;
+        if controller.leading() != term {
+            return Err(OrderError::NotLeader);
+        }
+    }
+    Err(OrderError::Discarded)
 }
 
 /// Sends an RPC to a node daemon. A reply counts towards the node's liveness.

@@ -272,9 +272,14 @@ impl Cluster {
         Ok(Reply::Done)
     }
 
-    pub(crate) fn purge(&mut self, at: Time, events: &mut Events) -> Reply {
+    /// Purges everything that has expired, except jobs.
+    pub(crate) fn purge_expired(&mut self, at: Time) {
         self.purge_requests(at);
         self.purge_decayed_usage(at);
+    }
+
+    pub(crate) fn purge(&mut self, at: Time, events: &mut Events) -> Reply {
+        self.purge_expired(at);
         let age = self.settings.job_age_min;
         if age.0 == 0 {
             return Reply::Done;

@@ -14,7 +14,24 @@ impl Job {
     }
 }
 
+fn hold(job: &mut Job) {
+    hold_for(job, Reason::System, "scheduler failure held");
+}
+
 impl Cluster {
+    /// Returns a version in which the scheduler skips those of `jobs` that are pending. It bypasses
+    /// `apply` and the indexes, so no command may be applied to it.
+    #[must_use]
+    pub fn with_quarantined(&self, jobs: impl IntoIterator<Item = JobId>) -> Self {
+        let mut version = self.clone();
+        for id in jobs {
+            if let Some(job) = version.jobs.get_mut(&id).filter(|job| job.is_startable()) {
+                hold(job);
+            }
+        }
+        version
+    }
+
     pub(crate) fn quarantine(
         &mut self,
         at: Time,
@@ -25,7 +42,7 @@ impl Cluster {
         if !self.jobs.get(&id).is_some_and(|job| job.attempt == attempt && job.is_startable()) {
             return Reply::Stale;
         }
-        self.change_job(at, id, |job, _| hold_for(job, Reason::System, "scheduler failure held"));
+        self.change_job(at, id, |job, _| hold(job));
         events.push(Event::JobChanged(id));
         Reply::Done
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use flurm_base::{JobId, Span, Time};
+use flurm_host::controller::recovery::discarded_entries;
 use flurm_model::{Cluster, Command, Event, Job, Limit};
 use flurm_raft::{Archive, Archived};
 use flurm_sched::RecordedJob;
@@ -28,9 +29,10 @@ pub(super) fn read(dir: &Path) -> Result<Workload, String> {
     }
     let mut collector = Collector::default();
     let committed = archive.committed.unwrap_or(0);
+    let discarded = discarded_entries(&archive.entries);
     for entry in archive.entries {
         let Archived::Command(bytes) = entry.what else { continue };
-        if entry.index < from || committed < entry.index {
+        if entry.index < from || committed < entry.index || discarded.contains(&entry.index) {
             continue;
         }
         let command = Command::decode(&bytes)

@@ -16,7 +16,7 @@ use flurm_raft::offline::Replacement;
 use flurm_rt::{Clock, Env, FolderLock};
 
 pub use import::{SLURM_JOB_STATE, initial_config};
-pub use replay::Replayed;
+pub use replay::{Replayed, discarded_entries};
 
 use crate::auth::settings::{Own, Role};
 use crate::controller::identity::RaftIdentity;

@@ -1,11 +1,14 @@
 //! Rebuilds the state from a stopped controller's snapshot and log.
 
-use flurm_model::Cluster;
-use flurm_raft::{Archive, Archived, StateMachine, offline};
+use std::collections::BTreeSet;
+
+use flurm_model::{Cluster, Command};
+use flurm_raft::{Archive, Archived, ArchivedEntry, StateMachine, offline};
 use flurm_rt::Env;
 
 use super::Stopped;
 use crate::Replica;
+use crate::controller::replica::cannot_apply;
 
 /// The state after a controller's whole log.
 pub struct Replayed {
@@ -48,6 +51,27 @@ impl<E: Env> Stopped<E> {
     }
 }
 
+/// The indexes of the entries that a replay must skip: those that were discarded after a panic in
+/// `apply`, and the discards themselves.
+pub fn discarded_entries<'a>(
+    entries: impl IntoIterator<Item = &'a ArchivedEntry>,
+) -> BTreeSet<u64> {
+    /// No discard is longer, so other entries need not be decoded.
+    const DISCARD_BYTES_MAX: usize = 64;
+    let mut discarded = BTreeSet::new();
+    let mut oldest = None;
+    for entry in entries {
+        let oldest = *oldest.get_or_insert(entry.index);
+        if let Archived::Command(bytes) = &entry.what
+            && bytes.len() <= DISCARD_BYTES_MAX
+            && let Some(range) = Command::decode(bytes).ok().and_then(|it| it.discards(entry.index))
+        {
+            discarded.extend(range.start.max(oldest)..=entry.index);
+        }
+    }
+    discarded
+}
+
 fn replay(archive: &Archive, skipped: &[u64]) -> Result<Replayed, String> {
     let mut replica = Replica::default();
     let covered = archive.snapshot.as_ref().map(|snapshot| snapshot.index);
@@ -67,9 +91,14 @@ fn replay(archive: &Archive, skipped: &[u64]) -> Result<Replayed, String> {
     if let Some(index) = skipped.iter().find(|it| commands().all(|(one, _)| one.index != **it)) {
         return Err(format!("the log holds no command at index {index} after its snapshot"));
     }
-    for (entry, bytes) in commands().filter(|(entry, _)| !skipped.contains(&entry.index)) {
+    let mut left_out = discarded_entries(&archive.entries);
+    left_out.extend(skipped);
+    for (entry, bytes) in commands().filter(|(entry, _)| !left_out.contains(&entry.index)) {
         replica.apply(entry.index, entry.term, bytes);
         replica.failure().map_or(Ok(()), Err)?;
+        if let Some((index, cause)) = replica.stall() {
+            return Err(cannot_apply(index, &cause));
+        }
     }
     Ok(Replayed {
         cluster: replica.into_cluster(),
@@ -83,8 +112,7 @@ fn replay(archive: &Archive, skipped: &[u64]) -> Result<Replayed, String> {
 #[cfg(test)]
 mod tests {
     use flurm_base::Time;
-    use flurm_model::{ClusterAct, Command};
-    use flurm_raft::ArchivedEntry;
+    use flurm_model::ClusterAct;
 
     use super::*;
 

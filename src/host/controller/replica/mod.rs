@@ -9,14 +9,13 @@ mod history;
 pub(crate) mod isolate;
 pub(crate) mod log;
 pub(crate) mod peer;
-mod planted;
 mod position;
 mod stall;
 pub(crate) mod supervisor;
 #[cfg(test)]
 mod tests;
 
-pub use planted::{PlantedPanics, PlantedPanicsError};
+use crate::planted_panics::PlantedPanics;
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 

@@ -51,6 +51,24 @@ impl Cluster {
         reply
     }
 
+    pub(crate) fn deferred_jobs(&self) -> impl Iterator<Item = JobId> {
+        self.deferred.jobs.iter().copied()
+    }
+
+    /// Evaluates one job if it is deferred.
+    pub(crate) fn evaluate_deferred_job(
+        &mut self,
+        at: Time,
+        id: JobId,
+        events: &mut Events,
+    ) -> Reply {
+        if self.deferred.jobs.remove(&id).is_none() {
+            return Reply::Stale;
+        }
+        self.evaluate_counted(at, id, events);
+        Reply::Done
+    }
+
     pub(super) fn is_over_dependency_work(&self, spent: u64) -> bool {
         self.settings.dependency_work_max.is_some_and(|most| spent >= most)
     }

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use flurm_base::Time;
 use flurm_base::panics::contain;
 use flurm_ctld::events::EventLog;
+use flurm_host::controller::recovery::discarded_entries;
 use flurm_model::{Applied, Cluster, Command};
 use flurm_raft::{Archive, Archived, ArchivedEntry};
 
@@ -88,10 +89,11 @@ impl State {
         index: u64,
         mut observe: impl FnMut(u64, &Applied),
     ) -> Result<(), String> {
+        let discarded = discarded_entries(&archive.entries);
         for next in self.index.map_or(0, |last| last + 1)..=index {
             let entry =
                 entry(archive, next).ok_or_else(|| format!("log entry {next} is missing"))?;
-            if let Some(command) = command(entry)? {
+            if let Some(command) = command(entry)?.filter(|_| !discarded.contains(&next)) {
                 let applied = contain(|| self.cluster.apply(&command))
                     .map_err(|panic| format!("log entry {next} cannot be applied: {panic}"))?;
                 self.events.applied(next, &command, &applied.events, &self.cluster);

@@ -133,6 +133,8 @@ impl<E: Env> Task<E> {
             let replica = self.controller.replica();
             (self.moment(&replica), replica.frozen())
         };
+        let cluster =
+            self.controller.panic_backoff().without_skipped_jobs(cluster, begun.monotonic);
         self.pinned_at = begun.monotonic;
         let conf = self.controller.setup().conf();
         (begun, Input { cluster, now: begun.wall, conf, backlog: self.backlog.take() })

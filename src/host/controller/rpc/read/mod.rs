@@ -140,7 +140,7 @@ async fn catch_up<E: Env>(
     }
     require_configured(controller).or(Err(Unserved::NoLeader))?;
     let files = controller.setup().files();
-    if FilesKey::of(&files) != grant.files {
+    if FilesKey::of(&files) != grant.files || !controller.replica().is_final() {
         return Err(Unserved::Forward);
     }
     Ok(LeaderView { now: grant.now, estimates: grant.estimates, files })

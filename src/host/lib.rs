@@ -21,6 +21,7 @@ mod metrics;
 mod net;
 pub mod node;
 mod notify;
+mod planted_panics;
 pub mod plugstack;
 mod setup;
 mod site_program;

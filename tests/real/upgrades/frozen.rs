@@ -29,6 +29,16 @@ fn guard_of(controller: &Daemon) -> Daemon {
     })
 }
 
+/// Stops a process and waits for all its threads, which can accept a connection after `kill` returns.
+fn freeze(process: &Daemon) {
+    assert!(process.signal("STOP"));
+    eventually("all threads are stopped", || {
+        let threads = fs::read_dir(format!("/proc/{}/task", process.pid)).unwrap().flatten();
+        let mut states = threads.flat_map(|thread| fs::read_to_string(thread.path().join("stat")));
+        states.find(|stat| !stat.contains(") T ")).map_or(Ok(()), Err)
+    });
+}
+
 #[test]
 fn clients_get_past_a_frozen_first_controller() {
     if against_slurm() {
@@ -47,7 +57,7 @@ fn clients_get_past_a_frozen_first_controller() {
     let guard = guard_of(&first);
     healthy(&cluster);
 
-    assert!(first.signal("STOP"));
+    freeze(&first);
     for release in Release::ALL {
         let client = alice(&cluster).release(release);
         let id = client.sbatch(&["-o", "/dev/null"], "true");
@@ -65,9 +75,9 @@ fn clients_get_past_a_frozen_first_controller() {
     assert_eq!(jobs.lines().count(), 2 * Release::ALL.len(), "{jobs}");
 
     // Even a guard that holds the sockets and cannot run ends with its controller.
-    assert!(first.signal("STOP"));
+    freeze(&first);
     assert_eq!(status(), 503);
-    assert!(guard.signal("STOP"));
+    freeze(&guard);
     first.kill();
     guard.wait_gone();
     eventually("the port is closed", || TcpStream::connect(port).err().ok_or(()));
@@ -89,7 +99,7 @@ fn the_guard_issues_tokens_for_a_frozen_controller() {
     ["c2", "c3"].into_iter().for_each(|name| cluster.start_daemon(name));
     let first = cluster.daemon("c1").unwrap();
     guard_of(&first);
-    assert!(first.signal("STOP"));
+    freeze(&first);
     let submitted = alice(&cluster).release(Release::V26_05).try_sbatch(&["-H"], "true");
     first.kill();
     submitted.ok();
@@ -121,7 +131,8 @@ fn nodes_avoid_a_frozen_controller_without_its_guard() {
         });
     };
     starts(jobs[0]);
-    assert!(guard.signal("STOP") && first.signal("STOP"));
+    freeze(&guard);
+    freeze(&first);
     let backlogs = [0, 1, 2].map(|at| {
         fs::write(cluster.work().join(format!("go{}", jobs[at])), "").unwrap();
         starts(jobs[at + 1]);

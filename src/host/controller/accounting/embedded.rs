@@ -253,7 +253,7 @@ impl<E: Env> Backend<E> for Embedded<E> {
         let mut outcome = controller.accounting().lock().outcomes.remove(&key).flatten();
         if outcome.is_none() && matches!(write.operation, Operation::MeteredCommit(_)) {
             let view = store.view().await?;
-            let took_effect = view.read(move |_, tx| Ok(journal::took_effect(tx, key)?)).await?;
+            let took_effect = view.read(move |_, tx| journal::took_effect(tx, key)).await?;
             let refused = || Refusal::new(Errno::SLURM_ERROR, "the transaction was refused");
             outcome = took_effect.map(|took| took.then(Vec::new).ok_or_else(refused));
         }

@@ -37,9 +37,10 @@ pub(super) async fn ask<E: Env>(
         match ask_once(controller, &forwarded).await {
             Some(Err(text)) if text == IN_DOUBT && may_retry => {
                 // The attempt may have outlasted the deadline.
-                if !std::mem::replace(&mut is_in_doubt, true) {
+                if !is_in_doubt {
                     deadline = clock.monotonic() + controller.hold_max();
                 }
+                is_in_doubt = true;
             }
             Some(reply) => return reply,
             None => {}

@@ -51,7 +51,7 @@ impl Setting {
     }
 }
 
-/// What a policy offers, and its setting before any step changed it.
+/// The capabilities of a cpufreq policy, and its setting before any step changed it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Policy {

@@ -3,6 +3,7 @@
 use flurm_base::{Time, Zone, calendar};
 use flurm_conf::Conf;
 use flurm_model::{JobEnd, JobFlags, JobRecord, Limit};
+use flurm_wire::token::sluid_text;
 
 use super::messages::node_lists;
 
@@ -76,13 +77,11 @@ impl Completion<'_> {
     }
 
     fn cpus(&self) -> u64 {
-        let counts =
-            if self.job.start.is_some() { &self.job.allocated } else { &self.job.requested };
-        counts.iter().find(|(name, _)| name == "cpu").map_or(0, |(_, count)| *count)
+        self.job.allocated.iter().find(|(name, _)| name == "cpu").map_or(0, |(_, count)| *count)
     }
 
-    fn partitions(&self) -> String {
-        self.job.partitions.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(",")
+    fn partition(&self) -> String {
+        self.job.partitions.first().map(|name| name.as_str().to_owned()).unwrap_or_default()
     }
 
     fn requested(&self) -> String {
@@ -99,7 +98,10 @@ impl Completion<'_> {
     /// cannot forge a line.
     pub fn line(&self, zone: &Zone) -> String {
         let (job, request) = (self.job, &self.job.request);
-        let local = |time: Time| calendar::text(Time::from_secs(zone.local(time)));
+        let local = |time: Time| {
+            let text = calendar::text(Time::from_secs(zone.local(time)));
+            text.trim_end_matches(".000000").to_owned()
+        };
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
         let mut fields = vec![
             ("JobId", job.key.job.to_string()),
@@ -107,7 +109,7 @@ impl Completion<'_> {
             ("GroupId", format!("{}({})", self.group, request.gid)),
             ("Name", request.name.clone()),
             ("JobState", self.state().to_owned()),
-            ("Partition", self.partitions()),
+            ("Partition", self.partition()),
             ("TimeLimit", limit_text(job.time_limit, |minutes| minutes.to_string())),
             ("StartTime", local(job.start.unwrap_or(self.end.at))),
             ("EndTime", local(self.end.at)),
@@ -143,6 +145,8 @@ impl Completion<'_> {
         let seconds = |time: Option<Time>| time.map_or(0, Time::secs).to_string();
         let mut all = vec![
             ("JOBID", job.key.job.to_string()),
+            ("SLUID", sluid_text(job.key.index)),
+            ("ORIGINAL_SLUID", sluid_text(job.key.index)),
             ("EXITCODE", exit_code(self.end.exit_status)),
             ("DERIVED_EC", exit_code(self.end.derived_exit_status)),
             ("ARRAYJOBID", array.map_or(0, |array| array.job.0).to_string()),
@@ -155,7 +159,11 @@ impl Completion<'_> {
             ("ELIGIBLE", seconds(job.eligible)),
             ("PROCS", self.cpus().to_string()),
             ("NODECNT", job.nodes.len().to_string()),
-            ("DB_FLAGS", if job.start.is_some() { "SchedMain" } else { "SchedNotSet" }.to_owned()),
+            (
+                "DB_FLAGS",
+                if job.start.is_some() { "SchedMain,StartReceived" } else { "StartReceived" }
+                    .to_owned(),
+            ),
             ("BATCH", if request.is_batch { "yes" } else { "no" }.to_owned()),
             ("CLUSTER", self.cluster.unwrap_or_default().to_owned()),
             ("CONSTRAINTS", text(&request.features)),
@@ -163,7 +171,7 @@ impl Completion<'_> {
             ("ACCOUNT", text(&request.account)),
             ("JOBNAME", request.name.clone()),
             ("JOBSTATE", self.state().to_owned()),
-            ("PARTITION", self.partitions()),
+            ("PARTITION", self.partition()),
             ("QOS", text(&request.qos)),
             ("DEPENDENCY", text(&request.dependency)),
             ("WORK_DIR", request.work_dir.clone()),

@@ -70,7 +70,12 @@ impl Cluster {
         };
         let tracked = self.tracker.jobs.get_mut(&key.job).expect("the job is tracked");
         tracked.steps.insert(start.step, open);
-        self.record_of_job(Record::StepStart(Box::new(start)));
+        let frequency = self.step_details(key.job, start.step).map(|details| details.cpu_freq);
+        let record = match frequency.filter(|it| *it != [None; 3] && self.reports_as_slurmctld()) {
+            Some(frequency) => Record::StepStartWithFrequency(Box::new(start), frequency),
+            None => Record::StepStart(Box::new(start)),
+        };
+        self.record_of_job(record);
     }
 
     /// Opens the batch and extern steps of a job that has started, and closes the steps that are

@@ -151,7 +151,14 @@ impl ViewContext<'_> {
         visibility: Visibility<'_>,
     ) -> Message {
         let (list, all_qos) = (self.cluster.associations(), self.cluster.qos_all());
-        let (held, qos_held) = self.cluster.in_use(self.now);
+        let (mut held, mut qos_held) = self.cluster.in_use(self.now);
+        // slurmctld counts jobs only while it enforces limits.
+        if self.cluster.settings().accounting.enforce & flurm_model::enforce::LIMITS == 0 {
+            held.fill(InUse::default());
+            for one in &mut qos_held {
+                *one = QosInUse { used: one.used.clone(), ..QosInUse::default() };
+            }
+        }
         let own: Vec<&Limits> = list.iter().map(|one| &one.limits).collect();
         let of_qos: Vec<&Limits> = all_qos.iter().map(|one| &one.limits).collect();
         let all = held.iter().chain(qos_held.iter().map(|one| &one.all));

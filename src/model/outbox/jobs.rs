@@ -7,7 +7,7 @@ use flurm_base::kangaroo_twelve;
 use flurm_base::{AttemptId, JobId, Time};
 use serde::{Deserialize, Serialize};
 
-use super::reported::Reported;
+use super::reported::{Reported, is_recorded};
 use super::steps::OpenStep;
 use super::tracker::{counts, fingerprint};
 use crate::{
@@ -44,6 +44,10 @@ pub(crate) struct TrackedJob {
     #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
     pub(super) reported: Option<Reported>,
+    /// See [`Cluster::stale_tres`].
+    #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
+    pub(super) stale_tres: TresCounts,
 }
 
 impl TrackedJob {
@@ -152,7 +156,7 @@ impl Cluster {
         self.record_resize(id);
         let (end, is_open) = (end_of(&self.jobs[&id], at), !self.tracker.jobs[&id].ended);
         let is_due = if self.reports_as_slurmctld() {
-            is_open && self.update_report(id, end.is_some())
+            is_open && self.update_report(at, id, end.is_some())
         } else {
             self.track_reason(id);
             let content = content(&self.jobs[&id]);
@@ -175,7 +179,7 @@ impl Cluster {
         if let Some(job) = self.jobs.get(&id)
             && job.base == JobBase::Pending
             && job.start.is_none()
-            && !matches!(job.reason, Reason::None | Reason::Priority | Reason::Resources)
+            && is_recorded(job.reason)
             && let Some(tracked) = self.tracker.jobs.get_mut(&id)
         {
             tracked.reason = job.reason;
@@ -216,6 +220,9 @@ impl Cluster {
         self.close_steps(at, id);
         if removed {
             self.tracker.jobs.remove(&id);
+        } else {
+            let tres = self.stale_tres(id);
+            self.tracker.jobs.get_mut(&id).expect("looked up above").stale_tres = tres;
         }
     }
 
@@ -254,6 +261,7 @@ impl Cluster {
             steps: BTreeMap::new(),
             energy: 0,
             reported: None,
+            stale_tres: earlier.map(|earlier| earlier.stale_tres.clone()).unwrap_or_default(),
         };
         self.tracker.jobs.insert(id, tracked);
         batch.map(|batch| Record::Script { digests, batch })

@@ -56,7 +56,12 @@ impl Cluster {
         self.has_storage() && self.settings.accounting.enforce & NO_STEPS == 0
     }
 
-    fn open_step(&mut self, start: StepStart) {
+    fn open_step(&mut self, mut start: StepStart) {
+        // Unlike a job, a step lists its memory even if that is not allocated.
+        let lacks_memory = start.allocated.iter().all(|(name, _)| name != "mem");
+        if lacks_memory && start.step != EXTERN_STEP && self.reports_as_slurmctld() {
+            start.allocated.push(("mem".into(), 0));
+        }
         let nodes = u32::try_from(start.nodes.len()).unwrap_or(u32::MAX);
         let (key, tasks, reported) = (start.key, start.tasks, BitSet::new());
         let open = OpenStep {

@@ -52,9 +52,9 @@ fn a_suspended_job_stands_still_gives_its_cpus_away_and_goes_on() {
         let id = client.sbatch(&["-n4", "-w", "n1"], TICKS);
         let name = id.to_string();
         grows(&ticks);
-        let denied = client.run("scontrol", &["suspend", &name]).refused();
+        let denied = client.clone().user(crate::BOB).run("scontrol", &["suspend", &name]).refused();
         assert!(denied.contains("Access/permission denied"), "{denied}");
-        root.run("scontrol", &["suspend", &name]).ok();
+        client.run("scontrol", &["suspend", &name]).ok();
         let shown = client.job(id);
         assert_eq!((shown.get("JobState"), shown.get("Priority")), ("SUSPENDED", "0"));
         assert!(!shown.get("SuspendTime").starts_with("None"), "{shown:?}");

@@ -90,16 +90,16 @@ pub(crate) async fn allocated<E: Env>(
         let is_live =
             |base| matches!(base, JobBase::Pending | JobBase::Running | JobBase::Suspended);
         let job = view.cluster.job(job).filter(|job| !immediate || is_live(job.base))?;
-        Some((job.base == JobBase::Pending, Box::new(view.allocation(job))))
+        Some((job.base == JobBase::Pending, job.reason, Box::new(view.allocation(job))))
     });
-    controller.answers().end(job, found.as_ref().is_some_and(|(waits, _)| !waits));
-    let Some((waits, allocation)) = found else { return Ok(flurm_ctld::not_now()) };
+    controller.answers().end(job, found.as_ref().is_some_and(|(waits, ..)| !waits));
+    let Some((waits, reason, allocation)) = found else { return Ok(flurm_ctld::not_now()) };
     if waits && immediate {
         let (at, by) =
             (controller.env().clock().wall(), flurm_model::Actor { uid: 0, privileged: true });
         let over = Command::AllocationOver { at, job, by, status: 0 };
         controller.propose(&over).await?;
-        return Ok(flurm_ctld::not_now());
+        return Ok(flurm_ctld::immediate_refusal(reason));
     }
     Ok(Message::ResponseResourceAllocation(allocation))
 }
@@ -214,6 +214,7 @@ pub(crate) async fn step_created<E: Env>(
     });
     let gone = || Refused::plain(Errno::ESLURM_ALREADY_DONE.0).message();
     let Some(mut body) = body else { return gone() };
+    tracing::debug!(target: ALLOCATION, job = job.0, "created step {step}");
     crate::controller::passwd::complete(controller.setup(), &mut body.id).await;
     let reader = controller.setup().slurmd_uid();
     let signed = controller.setup().auth().sign_credential(body, release, reader).await;

@@ -29,7 +29,7 @@ fn test_only_says_when_and_where_a_job_would_start() {
     each_release(&Shape::small(), |cluster, client| {
         let (_, cpus, nodes) =
             parse_estimate(&client.try_sbatch(&["--test-only", "-n2"], "exit 0").err);
-        assert_eq!((&*cpus, &*nodes), ("2", "n1"));
+        assert_eq!((&*cpus, &*nodes), ("2", "n[1-2]"));
         let id = busy(client, "10");
         let output = client.try_sbatch(&["--test-only", "-w", "n2"], "exit 0").err;
         let (time, cpus, nodes) = parse_estimate(&output);

@@ -196,7 +196,9 @@ impl Cluster {
                 record.request.qos = job.spec.qos_choices().last().map(str::to_owned);
             }
         }
-        if job.is_batch() {
+        // Only the first component of a hetjob has the script.
+        let leader = job.het.as_ref().and_then(|het| self.job(het.leader));
+        if leader.unwrap_or(job).is_batch() {
             let pattern = if job.array.is_some() { "slurm-%A_%a.out" } else { "slurm-%j.out" };
             let [_, output, _] = &mut record.request.streams;
             output.get_or_insert_with(|| pattern.to_owned());

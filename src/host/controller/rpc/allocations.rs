@@ -23,6 +23,8 @@ use crate::task::detach;
 /// Maximum time that an allocation reply waits for the scheduler. Most allocations start at once.
 static SCHEDULER_WAIT_MAX: Knob<Span> =
     Knob::new("host.allocations.planner_max", Span::millis(800), Span::millis(100), Span::secs(2));
+/// The same with `--immediate`, where the job fails afterwards and its reason decides the error.
+const IMMEDIATE_WAIT_MAX: Span = Span::secs(4);
 /// Maximum time that a step request waits for busy CPUs before the client must retry.
 static STEP_WAIT_MAX: Knob<Span> =
     Knob::new("host.allocations.step_room_max", Span::millis(300), Span(0), Span::secs(1));
@@ -84,7 +86,7 @@ pub(crate) async fn allocated<E: Env>(
         return Ok(Message::ResponseResourceAllocation(Box::new(queued)));
     }
     controller.answers().begin(job);
-    wait_for_scheduler(controller, job).await;
+    wait_for_scheduler(controller, job, immediate).await;
     let found = controller.with_tables(|view| {
         // A retry finds the job that the first attempt has ended for not starting at once.
         let is_live =
@@ -125,12 +127,13 @@ pub(crate) async fn het_allocated<E: Env>(
 }
 
 /// Waits, with a timeout, until the job has started or has a pending reason.
-async fn wait_for_scheduler<E: Env>(controller: &Controller<E>, job: JobId) {
+async fn wait_for_scheduler<E: Env>(controller: &Controller<E>, job: JobId, immediate: bool) {
     let evaluated = |cluster: &Cluster| {
         let job = cluster.job(job);
         job.is_none_or(|job| !job.is_startable() || job.reason != Reason::None)
     };
-    holds_within(controller, SCHEDULER_WAIT_MAX.get(), evaluated).await;
+    let timeout = if immediate { IMMEDIATE_WAIT_MAX } else { SCHEDULER_WAIT_MAX.get() };
+    holds_within(controller, timeout, evaluated).await;
 }
 
 /// Waits until `holds` is true. Returns false on timeout.

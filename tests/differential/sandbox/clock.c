@@ -1,7 +1,8 @@
 /* Preloaded into the daemons and clients of a sequence: a wall clock that only the sandbox moves.
  *
  * In slurmctld, timed waits never expire. The sandbox ends them by writing a letter to a FIFO, and
- * so runs the periodic threads one at a time. In flurmctld, it advances the monotonic clock. */
+ * so runs the periodic threads one at a time. In flurmctld, the monotonic clock stands still too,
+ * and the FIFO announces that it has moved. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -11,12 +12,14 @@
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/time.h>
 #include <time.h>
 #include <unistd.h>
 
+#define WAKE_FIFO "/run/differential/wake"
 #define NEXT(name) ((__typeof__(name) *)dlsym(RTLD_NEXT, #name))
 /* The default bf_interval. */
 #define BACKFILL_SECONDS 30
@@ -31,12 +34,12 @@ struct waiter {
     struct waiter *next;
 };
 
-static const volatile struct { int64_t wall, monotonic_offset; } *shared;
+static const volatile struct { int64_t wall, monotonic_ms; } *shared;
 static int (*real_clock)(clockid_t, struct timespec *);
 static int in_slurmctld, in_flurmctld;
 static pthread_mutex_t waiters_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct waiter *waiters;
-static _Atomic int scheduler_passes;
+static _Atomic int scheduler_passes, skipped_ms;
 static __thread double next_interval_min;
 
 /* Constructors of other libraries may read the clock before this one has run. */
@@ -78,10 +81,31 @@ int clock_gettime(clockid_t clock, struct timespec *out)
         *out = (struct timespec){.tv_sec = shared->wall};
         return 0;
     }
-    int result = real_clock(clock, out);
-    if (in_flurmctld && (clock == CLOCK_MONOTONIC || clock == CLOCK_BOOTTIME))
-        out->tv_sec += shared->monotonic_offset;
-    return result;
+    if (!in_flurmctld || (clock != CLOCK_MONOTONIC && clock != CLOCK_BOOTTIME))
+        return real_clock(clock, out);
+    int64_t now = shared->monotonic_ms + skipped_ms;
+    *out = (struct timespec){now / 1000, now % 1000 * 1000000};
+    return 0;
+}
+
+/* To tokio, an event with the token 0 is a plain wake-up. */
+int epoll_create1(int flags)
+{
+    int fd = NEXT(epoll_create1)(flags);
+    struct epoll_event event = {.events = EPOLLIN | EPOLLET};
+    if (in_flurmctld && epoll_ctl(fd, EPOLL_CTL_ADD, open(WAKE_FIFO, O_RDWR | O_CLOEXEC), &event))
+        abort();
+    return fd;
+}
+
+int epoll_wait(int fd, struct epoll_event *events, int count, int timeout)
+{
+    /* tokio rounds every deadline up to the next millisecond, and each commit has one. */
+    if (in_flurmctld && timeout == 1) {
+        skipped_ms++;
+        timeout = 0;
+    }
+    return epoll_pwait(fd, events, count, in_flurmctld && timeout ? -1 : timeout, NULL);
 }
 
 /* The main scheduler measures sched_min_interval with this, so it runs once per wake-up. */
@@ -106,7 +130,7 @@ static void *wake_on_request(void *unused)
     sigset_t all;
     sigfillset(&all);
     pthread_sigmask(SIG_BLOCK, &all, NULL);
-    int fd = open("/run/differential/wake", O_RDWR | O_CLOEXEC);
+    int fd = open(WAKE_FIFO, O_RDWR | O_CLOEXEC);
     for (unsigned char role; read(fd, &role, 1) == 1;) {
         scheduler_passes += role == SCHEDULER;
         pthread_mutex_lock(&waiters_lock);
@@ -137,6 +161,9 @@ static struct timespec real_deadline(struct timespec deadline)
 int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, const struct timespec *deadline)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
+    /* sacctmgr would print a warning about a slow reply. */
+    if (!strcmp(program_invocation_short_name, "sacctmgr"))
+        return pthread_cond_wait(condition, mutex);
     if (!in_slurmctld) {
         struct timespec real = real_deadline(*deadline);
         return pthread_cond_clockwait(condition, mutex, CLOCK_REALTIME, &real);

@@ -78,7 +78,11 @@ def differences(number: int, expected: Step, actual: Step) -> Iterator[Differenc
 
 def _explains(expected: str, actual: str) -> bool:
     """Whether `actual` has each line of Slurm's error, in order, and ends with the same one."""
-    wanted, lines = expected.splitlines(), actual.splitlines()
+    # slurmdbd disconnects after some refusals, which a client notices when it signs off.
+    wanted, lines = (
+        [line for line in text.splitlines() if "DBD_FINI" not in line]
+        for text in (expected, actual)
+    )
     remaining = iter(lines)
     return wanted[-1:] == lines[-1:] and all(line in remaining for line in wanted)
 

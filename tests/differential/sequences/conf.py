@@ -13,10 +13,12 @@ JWT_KEY = "the key of a sandbox without a network"
 SCRIPT = DIRECTORY / "job"
 
 _JWT = f"AuthAltTypes=auth/jwt\nAuthAltParameters=jwt_key={DIRECTORY}/jwt.key\n"
+# CompleteWait keeps the schedulers from racing with the nodes that clean up after a job.
 _DEFAULTS = f"""\
 AccountingStorageType=accounting_storage/slurmdbd
 AccountingStorageHost={HOST}
 AccountingStoragePort={STORAGE_PORT}
+CompleteWait=300
 FirstJobId={FIRST_JOB_ID}
 GresTypes=gpu
 JobCompType=jobcomp/filetxt
@@ -26,6 +28,7 @@ MinJobAge=86400
 PriorityCalcPeriod=1
 PriorityDecayHalfLife=0
 PriorityUsageResetPeriod=NONE
+ReturnToService=1
 SlurmdTimeout=0
 {_JWT}"""
 # A site's own values are added to these. Few threads make the check for idleness cheap.
@@ -35,14 +38,6 @@ _PARAMETERS = {
     "SlurmctldParameters": _THREADS,
     "SlurmdParameters": f"config_overrides,{_THREADS}",
 }
-# With frequent heartbeats, flurmctld would rarely be idle on a loaded machine.
-_FLURM = """\
-AccountingStorage=embedded
-HeartbeatInterval=3s
-ElectionTimeoutMin=10s
-ElectionTimeoutMax=20s
-HoldTime=50s
-"""
 _SLURMDBD = f"""\
 AuthType=auth/none
 DbdHost={HOST}
@@ -65,7 +60,7 @@ def files(cluster: Cluster, side: Side) -> dict[str, str]:
         values[key] = f"{values[key]},{value}" if key in _PARAMETERS else value
     settings = "".join(f"{key}={value}\n" for key, value in values.items())
     texts["slurm.conf"] = texts["slurm.conf"].replace(conf.FIXED, settings)
-    texts["flurm.conf"] += _FLURM
+    texts["flurm.conf"] += "AccountingStorage=embedded\n"
     texts["jwt.key"] = JWT_KEY
     if not side.flurm:
         shared = (

@@ -5,13 +5,15 @@ import hmac
 import json
 import re
 import subprocess
+import time
 from collections.abc import Sequence
+from contextlib import suppress
 
 from ...conf import DIRECTORY
 from ...sandbox import clients
 from ..conf import JWT_KEY
 from ..model import API, START, USERS
-from .clock import DEADLINE_SECONDS
+from .clock import DEADLINE_SECONDS, Clock
 
 CLOCK_LIBRARY = f"{DIRECTORY}/programs/clock.so"
 ENVIRONMENT = clients.ENVIRONMENT | {
@@ -24,23 +26,38 @@ METHODS = ("GET", "POST", "DELETE")
 Result = subprocess.CompletedProcess[str]
 
 
-def run(arguments: Sequence[str], user: str = "root", text: str = "", **variables: str) -> Result:
+def run(
+    clock: Clock, arguments: Sequence[str], user: str = "root", text: str = "", **variables: str
+) -> Result:
     """Runs a client with `text` as its input."""
     uid = USERS[user] or None  # Without a change of user, Python can use vfork.
-    return subprocess.run(
+    pipe = subprocess.PIPE
+    process = subprocess.Popen(
         arguments,
         env=ENVIRONMENT | variables,
-        input=text,
-        capture_output=True,
+        stdin=pipe,
+        stdout=pipe,
+        stderr=pipe,
         errors="replace",
         user=uid,
         group=uid,
-        timeout=DEADLINE_SECONDS,
-        check=False,
     )
+    assert process.stdin
+    with suppress(BrokenPipeError), process.stdin:
+        process.stdin.write(text)
+    process.stdin = None
+    deadline, pause = time.monotonic() + DEADLINE_SECONDS, 0.02
+    while time.monotonic() < deadline:
+        try:
+            output, errors = process.communicate(timeout=pause)
+            return subprocess.CompletedProcess(arguments, process.returncode, output, errors)
+        except subprocess.TimeoutExpired:
+            clock.unblock()
+            pause = min(pause * 1.5, 0.25)
+    raise TimeoutError(f"timed out waiting for {' '.join(arguments)}")
 
 
-def request(user: str, method: str, path: str, body: str = "") -> Result:
+def request(clock: Clock, user: str, method: str, path: str, body: str = "") -> Result:
     """Sends one request to a slurmrestd in inetd mode. The exit status is that of HTTP."""
     lines = [
         f"{method} {path} HTTP/1.1",
@@ -52,7 +69,7 @@ def request(user: str, method: str, path: str, body: str = "") -> Result:
         lines += ["Content-Type: application/json", f"Content-Length: {len(body.encode())}"]
     plugin = "slurmdbd" if path.startswith("/slurmdb/") else "slurmctld"
     arguments = ["slurmrestd", "-a", "rest_auth/jwt", "-d", API, "-s", plugin]
-    result = run(arguments, "rest", "\r\n".join([*lines, "", body]), SLURM_JWT="daemon")
+    result = run(clock, arguments, "rest", "\r\n".join([*lines, "", body]), SLURM_JWT="daemon")
     head, _, reply = result.stdout.partition("\n\n")
     if not head.startswith("HTTP/"):
         raise ChildProcessError(f"slurmrestd did not reply: {result.stderr}")

@@ -8,7 +8,6 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from ...conf import CONTROLLER_PORT
 from ...model import Side
 from ..model import START
 
@@ -18,7 +17,10 @@ _SLURM_PRIORITIES = "dd"
 # The periodic checks and the main scheduler, backfill, and the first two again.
 _SLURM_PASSES = "psbps"
 # The longest interval of flurmctld's timers that act on jobs.
-_FLURM_TIMERS_SECONDS = 10
+_FLURM_MINUTE_MS = 10_000
+_FLURM_ROUND_MS = 1_100
+# Deadlines that flurmctld gives to the kernel must lie in the real future.
+_FLURM_AHEAD_SECONDS = 86_400
 
 
 def wait_until(subject: str, condition: Callable[[], object], pause: float = 0.001) -> None:
@@ -44,6 +46,7 @@ class Clock:
         with (directory / "clock").open("r+b") as file:
             self._shared = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
         self._shared[0] = START
+        self._shared[1] = 1000 * int(time.monotonic() + _FLURM_AHEAD_SECONDS)
         os.mkfifo(directory / "wake")
         self._wake = os.open(directory / "wake", os.O_RDWR)
         self._is_idle = ctypes.CDLL(str(directory / "programs/idle.so")).is_idle
@@ -54,13 +57,22 @@ class Clock:
 
     def advance_minute(self) -> None:
         self._shared[0] += 60
+        self._shared[1] += _FLURM_MINUTE_MS
+
+    def unblock(self) -> None:
+        """Lets time pass for flurmctld if nothing else can happen, to end a pause in a request."""
+        if self._side.flurm and self._is_idle():
+            self._tick()
+
+    def _tick(self) -> None:
+        self._shared[1] += _FLURM_ROUND_MS
+        os.write(self._wake, b"t")
 
     def run_timers(self) -> None:
         """Makes the controller do all of its periodic work once."""
         self.wait_until_idle()
         if self._side.flurm:
-            self._shared[1] += _FLURM_TIMERS_SECONDS
-            listens(CONTROLLER_PORT)  # Wakes the event loop, which then reads the clock.
+            self._tick()
             self.wait_until_idle()
             return
         for thread in _SLURM_PRIORITIES + _SLURM_PASSES:

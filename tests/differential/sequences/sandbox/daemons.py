@@ -80,13 +80,21 @@ class Daemons:
     def _is_ready(self) -> bool:
         self.check_alive()
         self._clock.run_timers()
-        states = set(run(["sinfo", "--all", "--noheader", "--format=%T"]).stdout.split())
+        states = set(
+            run(self._clock, ["sinfo", "--all", "--noheader", "--format=%T"]).stdout.split()
+        )
         ports = ["sacctmgr", "-nP", "show", "cluster", "format=ControlPort"]
-        return states == {"idle"} and run(ports).stdout.strip() == str(CONTROLLER_PORT)
+        return states == {"idle"} and run(self._clock, ports).stdout.strip() == str(CONTROLLER_PORT)
 
     def _serve(self, process: subprocess.Popen[bytes], port: int) -> None:
         self._processes.append(process)
-        wait_until(f"port {port} is open", lambda: process.poll() is not None or listens(port))
+
+        def is_open() -> bool:
+            self.check_alive()
+            self._clock.unblock()
+            return listens(port)
+
+        wait_until(f"port {port} is open", is_open)
         self._clock.wait_until_idle()
         self.check_alive()
 

@@ -13,6 +13,7 @@ from ...draw.dice import Dice
 from ..conf import FIRST_JOB_ID, JOB_ID, SCRIPT
 from ..model import OWNER
 from .clients import run
+from .clock import Clock
 
 # With the argument `checkpoint`, the script exits cleanly on SIGTERM.
 _SCRIPT_TEXT = f"""\
@@ -64,9 +65,9 @@ class Jobs:
         if found:
             self._names[found[1]] = name
 
-    def refresh(self) -> None:
+    def refresh(self, clock: Clock) -> None:
         columns = "JobID:|,JobArrayID:|,State:|,UserName:|,BatchFlag:|,Reason:"
-        result = run(["squeue", "-ahr", "--states=all", f"--Format={columns}"])
+        result = run(clock, ["squeue", "-ahr", "--states=all", f"--Format={columns}"])
         if result.returncode:
             raise ChildProcessError(f"squeue failed: {result.stderr}")
         jobs = [Job(*line.split("|", 5)) for line in result.stdout.splitlines()]

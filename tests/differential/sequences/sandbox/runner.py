@@ -2,7 +2,6 @@
 
 import re
 import shlex
-import subprocess
 
 from ...draw.dice import Dice
 from ...sandbox.daemons import log_tails
@@ -37,7 +36,7 @@ class Runner:
                     seen |= self._observe(command, is_last=not following)
                 named = {name: self._jobs.with_names(text) for name, text in seen.items()}
                 transcript.append(Step(command=command, views=named))
-        except (OSError, subprocess.TimeoutExpired) as error:
+        except OSError as error:
             transcript.append(Step(command=command, views={"fault": f"{error}\n{log_tails()}"}))
         return transcript
 
@@ -52,14 +51,17 @@ class Runner:
                     self._pass_minute()
                 return {}
             case [method, *_] if method in clients.METHODS:
-                result = clients.request(user, *self._jobs.with_ids(text).split(" ", 2))
+                result = clients.request(
+                    self._clock, user, *self._jobs.with_ids(text).split(" ", 2)
+                )
             case _:
                 arguments = shlex.split(self._jobs.with_ids(text))
                 if arguments[0] == "sbatch" and str(SCRIPT) not in text:
                     arguments.append(str(SCRIPT))
-                result = clients.run(arguments, user)
+                result = clients.run(self._clock, arguments, user)
         if re.match(r"sbatch|salloc|POST \S+/job/submit", text):
-            self._jobs.add_submission(result.stdout + result.stderr)
+            is_accepted = result.returncode in (0, 200)
+            self._jobs.add_submission(result.stdout + result.stderr if is_accepted else "")
         return {"status": str(result.returncode), "stdout": result.stdout, "stderr": result.stderr}
 
     def _observe(self, command: str, is_last: bool) -> dict[str, str]:
@@ -68,7 +70,7 @@ class Runner:
         queries = views.ALWAYS | (views.FINAL if is_last else {})
         if re.search(f"^{SETUP}|sacctmgr -i|(POST|DELETE) /slurmdb", command):
             queries |= views.CATALOG
-        return views.read(queries)
+        return views.read(self._clock, queries)
 
     def _pass_minute(self) -> None:
         self._clock.wait_until_idle()
@@ -80,7 +82,7 @@ class Runner:
             before = self._jobs.listed
             self._clock.run_timers()
             self._daemons.check_alive()
-            self._jobs.refresh()
+            self._jobs.refresh(self._clock)
             return self._jobs.listed == before and self._jobs.are_stable()
 
         wait_until("the queue has settled", is_settled, pause=0.01)

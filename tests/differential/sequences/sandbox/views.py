@@ -2,6 +2,7 @@
 
 from ...conf import DIRECTORY
 from .clients import run
+from .clock import Clock
 
 _LIMITS = (
     "GrpJobs,GrpJobsAccrue,GrpSubmit,GrpTRES,GrpTRESMins,GrpTRESRunMins,GrpWall,"
@@ -38,11 +39,13 @@ FINAL = {
 }
 
 
-def read(queries: dict[str, str]) -> dict[str, str]:
+def read(clock: Clock, queries: dict[str, str]) -> dict[str, str]:
     """Returns the output of `scontrol show` and of `queries`."""
     shown = run(
-        ["scontrol", "--all", "--details"], text="".join(f"show {name}\n" for name in _ENTITIES)
+        clock,
+        ["scontrol", "--all", "--details"],
+        text="".join(f"show {name}\n" for name in _ENTITIES),
     )
     return {"scontrol": shown.stdout} | {
-        name: run(query.split()).stdout for name, query in queries.items()
+        name: run(clock, query.split()).stdout for name, query in queries.items()
     }

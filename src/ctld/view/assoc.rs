@@ -208,7 +208,7 @@ impl ViewContext<'_> {
                 level_shares,
                 shares_norm: row.shares_norm,
                 usage_efctv: LongDouble::from(row.usage_effective),
-                usage_norm: LongDouble::from(row.usage_norm),
+                usage_norm: LongDouble::from(if at == 0 { 1.0 } else { row.usage_norm }),
                 usage_raw: LongDouble::from(row.usage.raw_s()),
                 usage_tres_raw: names.used(&row.usage),
                 used_jobs: held.running,
@@ -397,8 +397,8 @@ fn with_usage(
             norm_priority: 0.0,
             usage_raw: LongDouble::from(held.used.raw_s()),
             usage_tres_raw: names.used(&held.used),
-            user_limit_list: List::from(users.collect::<Vec<UsedLimits>>()),
-            acct_limit_list: List::from(accounts.collect::<Vec<UsedLimits>>()),
+            user_limit_list: (!held.users.is_empty()).then(|| users.collect()),
+            acct_limit_list: (!held.accounts.is_empty()).then(|| accounts.collect()),
         },
     }
 }

@@ -46,6 +46,14 @@ pub(crate) fn limits_accrual(limits: &Limits) -> bool {
 }
 
 impl Job {
+    /// The submit time that orders the queue. The record with an array's own ID has its last tasks,
+    /// so it follows the tasks that were split off, although their IDs are higher.
+    pub fn queued_at(&self) -> Time {
+        let own = self.array.as_ref().filter(|array| array.job == self.id);
+        let is_last = own.is_some_and(|it| it.task.is_some() || self.accrue == Some(NOT_ACCRUING));
+        Time(self.submit.0.saturating_add(is_last.into()))
+    }
+
     /// The time from which the job's age counts; `None` while a limit keeps it from accruing.
     pub fn accrues_since(&self) -> Option<Time> {
         self.accrue.or(self.eligible).filter(|since| *since != NOT_ACCRUING)

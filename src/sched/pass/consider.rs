@@ -73,12 +73,7 @@ impl<'a> Pass<'a> {
                     if let Some(reason) = self.limited(job, partition, &placed) {
                         return self.explain_limit(job, reason);
                     }
-                    self.take_licenses(job, &licenses, length);
-                    self.count_start(job, partition);
-                    let time_limit = self.backfill_time_limit(job, partition);
-                    self.start(job, partition, placed, length);
-                    self.starts.last_mut().expect("a start was just recorded").time_limit =
-                        time_limit;
+                    self.start_placed(job, partition, placed, length, &licenses);
                 }
                 None if job.spec.requests.is_attracted() => return,
                 None if self.waits_for_quota(partition, &demands, length, &bounds) => {
@@ -102,6 +97,21 @@ impl<'a> Pass<'a> {
         if job.tasks_startable < job.tasks {
             self.explain(job, Reason::ArrayTaskLimit, String::new());
         }
+    }
+
+    fn start_placed(
+        &mut self,
+        job: &'a JobView,
+        partition: &'a PartitionView,
+        placed: Placed,
+        length: Span,
+        licenses: &[(String, u32)],
+    ) {
+        self.take_licenses(job, licenses, length);
+        self.count_start(job, partition);
+        let time_limit = self.backfill_time_limit(job, partition);
+        self.start(job, partition, placed, length);
+        self.starts.last_mut().expect("a start was just recorded").time_limit = time_limit;
     }
 
     /// As in Slurm, backfill gives a year to a job for which nothing sets a time limit.

@@ -48,21 +48,13 @@ impl Cluster {
         if enforced & (enforce::LIMITS | enforce::SAFE) == enforce::LIMITS
             && self.index.directory.limits_usage
         {
-            let usage = LimitUsage::new(self, self.last_calculation(now));
+            let usage = LimitUsage::new(self, now);
             let running = self.holding().filter(|job| job.base == JobBase::Running);
             let over = running.filter(|job| usage.is_exhausted(job, now));
             exhausted.extend(over.map(|job| (job.id, job.attempt)));
         }
         let accrual_changes = self.limits_accrual() && !self.accrual_plan(now).is_empty();
         (accrual_changes || !exhausted.is_empty()).then_some(AssociationAct::Review { exhausted })
-    }
-
-    /// The start of the `PriorityCalcPeriod` that includes the last second. Slurm charges running
-    /// jobs once a period, so a job that finishes in the period in which a budget runs out survives.
-    fn last_calculation(&self, now: Time) -> Time {
-        let Some(rules) = &self.settings.priority else { return now };
-        let period = i64::try_from(rules.period.as_secs().max(1)).unwrap_or(i64::MAX);
-        Time::from_secs((now.secs() - 1) / period * period)
     }
 
     pub(crate) fn end_exhausted(

@@ -197,6 +197,12 @@ impl<'a> LimitUsage<'a> {
         }
     }
 
+    /// Keeps only the counts of users' associations and of QOS.
+    pub(super) fn forget_accounts(&mut self) {
+        let all = self.cluster.associations();
+        self.totals.associations.retain(|at, _| !all[*at].user.is_empty());
+    }
+
     /// The QOS and the association of a job; none if limits are not enforced.
     pub(super) fn scope(&self, spec: &JobSpec, partition: &PartitionName) -> Scope<'_> {
         let cluster = &*self.cluster;

@@ -1,4 +1,4 @@
-//! Tests of the rules of cluster version 22. The expected values are those of Slurm 26.05.
+//! Tests of the rules of cluster version 22. The expected values follow Slurm 26.05's source.
 
 use std::collections::BTreeMap;
 
@@ -162,14 +162,14 @@ fn a_pending_job_counts_in_the_qos_of_each_partition() {
 
 #[test]
 fn the_components_of_a_hetjob_count_together() {
-    for (of_a, is_accepted) in
-        [("GrpTRES=cpu=4", true), ("GrpTRES=cpu=3", false), ("GrpTRES=node=1", false)]
+    for (of_a, of_qos, is_accepted) in
+        [("GrpTRES=cpu=3", "", true), ("", "GrpTRES=cpu=3", false), ("", "GrpTRES=node=1", false)]
     {
-        let mut kit = site(of_a, "");
+        let mut kit = site(of_a, of_qos);
         let (at, specs) = (kit.now, vec![job(Some(5)); 2]);
         let reply =
             kit.apply(&Command::SubmitHet { at, key: None, by: ALICE, specs, client: None }).reply;
-        assert_eq!(matches!(reply, Reply::Submitted { .. }), is_accepted, "{of_a}: {reply:?}");
+        assert_eq!(matches!(reply, Reply::Submitted { .. }), is_accepted, "{of_a}{of_qos}");
     }
 }
 

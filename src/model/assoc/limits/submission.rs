@@ -90,7 +90,8 @@ impl Cluster {
         Ok(validation.time_limit)
     }
 
-    /// Refuses a hetjob whose components together exceed a limit even without other jobs.
+    /// Refuses a hetjob whose components together exceed a limit even without other jobs. As in
+    /// Slurm, the limits of accounts see each component alone.
     pub(crate) fn check_component_limits<'s>(
         &self,
         specs: impl Iterator<Item = &'s JobSpec>,
@@ -110,6 +111,7 @@ impl Cluster {
             let nodes = 0..asked.nodes.min(self.nodes_listed() as u64);
             asked.places = nodes.map(|nth| format!("{offset}.{nth}").as_str().into()).collect();
             usage.start(spec, partition, asked, spec.time_limit.unwrap_or(Limit::Unlimited));
+            usage.forget_accounts();
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ from pathlib import Path
 from ..session import SandboxError
 from . import corpus, report, session
 from .arguments import build_parser
-from .compare import compare
+from .compare import compare, is_divergence
 from .draw import draw_sequence
 from .model import Sequence
 from .report import Result
@@ -47,6 +47,8 @@ def _run(arguments: Namespace) -> int:
             report.print_sequence(result, arguments.field, arguments.show)
     else:
         report.print_fields(results, arguments.field, arguments.examples)
+    diverging = sum(is_divergence(one.field) for result in results for one in result.differences)
+    print(f"{diverging} of {len(results)} sequences diverge in a status, state or node list")
     good = sum(not result.differences for result in results)
     percent = 100 * good / len(results)
     verdict = "are recorded" if arguments.record else "agree in every field"

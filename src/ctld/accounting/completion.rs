@@ -9,6 +9,8 @@ use super::messages::node_lists;
 
 /// The default `JobCompLoc` of `jobcomp/filetxt`.
 const FILE_DEFAULT: &str = "/var/log/slurm_jobcomp.log";
+/// Parts of the names of the pending reasons that Slurm finds before it selects nodes.
+const BEFORE_SELECTION: [&str; 5] = ["Held", "Jobs", "Licenses", "Partition", "Wall"];
 /// Names of the base states, by number.
 const STATES: [&str; 12] = [
     "PENDING",
@@ -76,8 +78,14 @@ impl Completion<'_> {
         STATES.get(number as usize).copied().unwrap_or("UNKNOWN")
     }
 
+    /// A job that never started has a count only if the scheduler got as far as to select its nodes.
     fn cpus(&self) -> u64 {
-        self.job.allocated.iter().find(|(name, _)| name == "cpu").map_or(0, |(_, count)| *count)
+        let job = self.job;
+        let was_tested = job.eligible.is_some_and(|since| since <= self.end.at)
+            && !BEFORE_SELECTION.iter().any(|part| job.reason.text().contains(part));
+        let counts =
+            if job.start.is_none() && was_tested { &job.requested } else { &job.allocated };
+        counts.iter().find(|(name, _)| name == "cpu").map_or(0, |(_, count)| *count)
     }
 
     fn partition(&self) -> String {
@@ -107,7 +115,7 @@ impl Completion<'_> {
             ("JobId", job.key.job.to_string()),
             ("UserId", format!("{}({})", self.user, request.uid)),
             ("GroupId", format!("{}({})", self.group, request.gid)),
-            ("Name", request.name.clone()),
+            ("Name", if request.name.is_empty() { "(null)".into() } else { request.name.clone() }),
             ("JobState", self.state().to_owned()),
             ("Partition", self.partition()),
             ("TimeLimit", limit_text(job.time_limit, |minutes| minutes.to_string())),

@@ -10,6 +10,7 @@ use flurm_wire::{DbdMessage, INFINITE, INTERACTIVE_STEP, NO_VAL, NO_VAL64, StepI
 
 use super::messages::{Target, node_lists};
 use super::usage;
+use crate::view::job_derived::with_counts;
 
 /// slurm.h, `JOB_RESIZING`.
 const RESIZING: u32 = 1 << 13;
@@ -148,6 +149,9 @@ fn add_details(start: &mut JobStart, job: &JobRecord, details: &JobDetails) {
         Some(_) if details.started_on_submit => STARTED_ON_SUBMIT,
         Some(_) => STARTED_BY_SCHEDULER,
     };
+    if job.restarts > 0 {
+        start.licenses = start.licenses.as_deref().map(with_counts);
+    }
     if details.has_partition_limit {
         start.timelimit = NO_VAL;
     }

@@ -51,7 +51,7 @@ impl ViewContext<'_> {
 }
 
 /// A license request as slurmctld rewrites it at a requeue.
-fn with_counts(request: &str) -> String {
+pub(crate) fn with_counts(request: &str) -> String {
     let entry = |text: &str| {
         if text.contains([':', '=']) { text.replace('=', ":") } else { format!("{text}:1") }
     };

@@ -9,7 +9,7 @@ pub(crate) mod diagnostics;
 pub(crate) mod estimates;
 pub mod explain;
 pub(crate) mod job;
-mod job_derived;
+pub(crate) mod job_derived;
 mod job_gres;
 pub(crate) mod job_log;
 pub(crate) mod job_shape;

@@ -329,7 +329,14 @@ impl Cluster {
         counts(&amounts)
     }
 
-    fn write_job(&mut self, id: JobId, end: Option<JobEnd>) {
+    fn write_job(&mut self, id: JobId, mut end: Option<JobEnd>) {
+        if let Some(end) = end.as_mut().filter(|_| self.reports_as_slurmctld())
+            && self.jobs[&id].reason == Reason::NodeDown
+            && end.state == JobBase::NodeFail.number()
+        {
+            // A requeued attempt fails with its node, like one that is not requeued.
+            end.exit_status = 1;
+        }
         self.write_record(id, start_of(&self.jobs[&id], &self.tracker.jobs[&id]), end);
     }
 

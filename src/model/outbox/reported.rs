@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::jobs::{TEXT_BYTES_MAX, cut, head};
 use super::tracker::fingerprint;
 use crate::{
-    CLUSTER_VERSION_LIMITS, Cluster, Command, Hold, Job, JobBase, JobDetails, JobFlags, JobRecord,
-    Limit, Reason, TresCounts,
+    CLUSTER_VERSION_LIMITS, Cluster, Command, Hold, Job, JobBase, JobChanges, JobDetails, JobFlags,
+    JobRecord, Limit, Reason, TaskAct, TresCounts,
 };
 
 /// slurmctld reports the rest of an array when it next saves its state, which takes up to this long.
@@ -141,15 +141,18 @@ impl Cluster {
     }
 
     /// Makes a report due after an update of the priority that leaves it as it was.
-    pub(super) fn report_priority_update(&mut self, command: &Command) {
-        if let Command::Update { job, by, changes, .. } = command
-            && by.privileged
-            && changes.priority.is_some()
-            && self.touched().contains(job)
-            && let Some(tracked) = self.tracker.jobs.get_mut(job)
-            && tracked.reported.as_ref().is_some_and(|it| !it.was_held)
-        {
-            tracked.content = None;
+    pub(super) fn report_priority_update(&mut self, command: &Command, touched: &[JobId]) {
+        let changes: &JobChanges = match command {
+            Command::Update { changes, .. } => changes,
+            Command::OfTasks { act: TaskAct::Update(changes), .. } => changes,
+            _ => return,
+        };
+        for id in touched.iter().filter(|_| changes.priority.is_some()) {
+            if let Some(tracked) = self.tracker.jobs.get_mut(id)
+                && tracked.reported.as_ref().is_some_and(|it| !it.was_held)
+            {
+                tracked.content = None;
+            }
         }
     }
 

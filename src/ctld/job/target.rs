@@ -267,9 +267,14 @@ mod tests {
         };
         let gone = Some(Errno::InvalidJobId);
         let outcomes = [outcome("4-5", None), outcome("9", gone), outcome("1", None)];
-        let groups = group_by_result(JobId(7), &outcomes);
+        let reply = Reply::Tasks { array: JobId(7), outcomes: outcomes.into() };
+        let Some(Message::ResponseJobArrayErrors(JobArrayErrors { outcomes: groups })) =
+            tasks_reply(&ReplyKind::Tasks, &reply)
+        else {
+            panic!("not a reply by task")
+        };
         let text: Vec<_> =
             groups.iter().map(|one| (one.error_code, one.job_array_id.clone())).collect();
-        assert_eq!(text, [(0, Some("7_1,4-5".to_owned())), (2017, Some("7_9".to_owned()))]);
+        assert_eq!(text, [(0, Some("7_[1,4-5]".to_owned())), (2017, Some("7_[9]".to_owned()))]);
     }
 }

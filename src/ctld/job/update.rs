@@ -34,6 +34,14 @@ pub(crate) fn answer(
 ) -> Result<Decision, Refused> {
     let caller = acting_user(desc, request.identity);
     let (found, job) = updatable_target(caller, desc, cluster)?;
+    // A numeric ID, as slurmrestd sends it, names only the array's own record.
+    let own = match found {
+        Found::Tasks(id, None) if desc.job_id_str.is_none() && desc.array_inx.is_none() => {
+            cluster.job(id)
+        }
+        _ => None,
+    };
+    let (found, job) = own.map_or((found, job), |own| (Found::Job(own.id), own));
     propose(request, desc, (found.clone(), job), cluster, now).or_else(|refused| {
         if splits_despite(&refused, &found, cluster) {
             let nothing = TaskAct::Update(Box::default());
@@ -96,7 +104,11 @@ fn propose(
         changes.reset_accrual();
     }
     if let Some(names) = &mut changes.partitions {
-        super::choices::drop_closed(names, cluster);
+        if *names != job.partitions {
+            cluster.known_partitions(names)?;
+            super::choices::drop_closed(names, cluster);
+            names.iter_mut().try_for_each(|name| follow_alternate(name, cluster))?;
+        }
         super::choices::sort_by_tier(names, cluster);
     }
     check_tres_names(&changes.tres, request.release)?;
@@ -115,6 +127,16 @@ fn propose(
     let warning = update_admission::warning(by, &found, &changes, cluster, now);
     let (command, kind) = found.command(now, by, TaskAct::Update(changes));
     Ok(Decision::Propose(Box::new(command), warning.map_or(kind, ReplyKind::But)))
+}
+
+/// Replaces a partition that accepts no jobs with its first `Alternate` that does.
+fn follow_alternate(name: &mut PartitionName, cluster: &Cluster) -> Result<(), Refused> {
+    let chain = std::iter::successors(cluster.partition(name), |it| {
+        cluster.partition(it.conf.alternate.as_ref()?)
+    });
+    let open = chain.take(cluster.partitions().count()).find(|it| it.conf.state.takes());
+    *name = open.ok_or(Errno::PartitionNotAvail)?.conf.name.clone();
+    Ok(())
 }
 
 /// `Gres=` adds the type to each name; in `TresPerNode=` and the like, the user must.

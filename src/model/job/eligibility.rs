@@ -56,7 +56,8 @@ impl Cluster {
         if self.version() < CLUSTER_VERSION_LIMITS || !job.is_startable() {
             return;
         }
-        let is_blocked = job.is_blocked(at);
+        let is_invalid = matches!(job.reason, Reason::InvalidAccount | Reason::InvalidQos);
+        let is_blocked = is_invalid || job.is_blocked(at);
         let eligible = match job.spec.begin.filter(|begin| *begin > at) {
             Some(begin) => Some(begin),
             None if is_blocked || self.array_is_full(job) => None,

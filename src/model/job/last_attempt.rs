@@ -12,7 +12,7 @@ impl Job {
         self.spec.requests.annotation(Annotation::LastBilling)?.parse().ok()
     }
 
-    /// The TRES of the previous attempt without billing, if it had finished or lost a node.
+    /// The TRES of the previous attempt without billing, if it had finished or lost its only node.
     pub fn last_tres(&self) -> Option<Amounts> {
         let mut fields = self.spec.requests.annotation(Annotation::LastTres)?.split(',');
         let mut next = || fields.next()?.parse::<u64>().ok();
@@ -41,7 +41,8 @@ impl Cluster {
 
     pub(super) fn remember_tres(&mut self, at: Time, id: JobId) {
         let job = &self.jobs[&id];
-        let Some(held) = self.held_by(id) else { return };
+        let is_kept = |held: &Amounts| job.base.is_terminal() || held.nodes == 1;
+        let Some(held) = self.held_by(id).filter(is_kept) else { return };
         let counts = [job.restarts.into(), held.cpus, held.memory_mb, held.nodes];
         let mut fields = counts.map(|count| count.to_string()).to_vec();
         fields.extend(held.others.iter().map(|(name, count)| format!("{name}={count}")));

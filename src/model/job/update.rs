@@ -31,12 +31,7 @@ impl Cluster {
         if !is_checked {
             self.check_changes(at, job, by, changes)?;
         }
-        let mut spec = self.checked_spec(job, changes)?;
-        if changes.qos.is_some() && self.settings.accounting.is_current() {
-            let keeps = spec.qos == job.spec.qos && spec.requests.bitflags & QOS_GRANTED != 0;
-            spec.requests.bitflags &= !QOS_GRANTED;
-            spec.requests.bitflags |= if by.privileged || keeps { QOS_GRANTED } else { 0 };
-        }
+        let spec = self.checked_spec(job, by, changes)?;
         let timed = changes.time_limit.is_some() || changes.end.is_some();
         let time_limit = spec.time_limit.filter(|limit| timed && *limit != job.time_limit);
         if let Some(limit) = time_limit
@@ -54,7 +49,6 @@ impl Cluster {
             Some(text) => Some(self.read_dependencies(Some(id), job.spec.client_release, text)?),
             None => None,
         };
-        let redepends = depends.is_some();
         let before = Arc::clone(&job.spec);
         if job.base == JobBase::Pending {
             // The update of a job that is being requeued applied to its submitted request.
@@ -83,7 +77,7 @@ impl Cluster {
             reset_pending_reason(job, at);
         });
         self.follow_update(at, id, by, changes, &before);
-        if redepends {
+        if changes.dependency.is_some() {
             self.evaluate_dependencies(at, id, events);
         }
         if let Some(priority) = changes.priority {
@@ -94,7 +88,7 @@ impl Cluster {
     }
 
     /// Builds and validates the updated spec.
-    fn checked_spec(&self, job: &Job, changes: &JobChanges) -> Result<JobSpec, Refusal> {
+    fn checked_spec(&self, job: &Job, by: Actor, changes: &JobChanges) -> Result<JobSpec, Refusal> {
         let mut spec = self.resolve_update(job, changes)?;
         if self.version() >= crate::CLUSTER_VERSION_LIMITS {
             if changes.sharing == Some(crate::Sharing::Exclusive) {
@@ -127,6 +121,11 @@ impl Cluster {
         }
         if changes.tres != TresChanges::default() {
             self.check_gres_types(&spec)?;
+        }
+        if changes.qos.is_some() && self.settings.accounting.is_current() {
+            let keeps = spec.qos == job.spec.qos && spec.requests.bitflags & QOS_GRANTED != 0;
+            spec.requests.bitflags &= !QOS_GRANTED;
+            spec.requests.bitflags |= if by.privileged || keeps { QOS_GRANTED } else { 0 };
         }
         Ok(spec)
     }

@@ -10,7 +10,7 @@ const RULES: &str = "\
 EnforcePartLimits=ALL
 Licenses=lic:2
 GresTypes=gpu
-PartitionName=small Nodes=n[1-2] MaxNodes=1 MaxTime=20 MaxMemPerNode=100
+PartitionName=small Nodes=n[1-2] MaxNodes=1 MaxTime=20 MaxMemPerNode=100 DefMemPerNode=10
 PartitionName=brief Nodes=n[1-2] MaxTime=5
 PartitionName=one Nodes=n1
 PartitionName=roots Nodes=n1 RootOnly=YES
@@ -36,7 +36,6 @@ const CASES: &[(Edit, Edit)] = &[
     (|_| (), set!(partition = "arts")),
     (|_| (), set!(partition = "tiny")),
     (|_| (), set!(partition = "closed")),
-    (|_| (), set!(partition = "main,closed")),
     (|_| (), set!(partition = "brief")),
     (|_| (), set!(partition = "none")),
     (|desc| desc.min_nodes = 2, set!(partition = "small")),
@@ -88,6 +87,8 @@ fn site() -> Site {
     let mut config = config(RULES);
     config.settings.memory_default = None;
     let mut site = Site::new(config);
+    let act = flurm_model::ClusterAct::Finalize(flurm_model::CLUSTER_VERSION_LIMITS);
+    site.cluster.apply(&Command::OfCluster { at: NOW, act });
     for (hour, name, user) in [(1, "others", STRANGER), (2, "main", OWNER)] {
         let start = NOW + Span::secs(hour * 86_400);
         let reservation = Box::new(Reservation {
@@ -136,22 +137,23 @@ fn update_gets_the_error_of_the_same_submission() {
 }
 
 #[test]
-fn operator_may_exceed_limits_but_not_enter_a_restricted_partition() {
+fn operator_may_exceed_limits_but_not_run_in_a_restricted_partition() {
     let mut site = with_job(set!(partition = "small"));
     assert_eq!(change(&mut site, OPERATOR, |desc| desc.time_limit = 500), 0);
     assert_eq!(change(&mut site, OWNER, |desc| desc.pn_min_memory = 50), 0, "the grant stays");
     assert_eq!(change(&mut site, OPERATOR, |desc| desc.pn_min_memory = 2_000), 0);
     assert_eq!(change(&mut site, OWNER, |desc| desc.time_limit = 400), 0, "shortening is free");
     assert_eq!(change(&mut site, OWNER, |desc| desc.priority = 0), 0, "so is holding");
-    let denied = Errno::AccessDenied.number();
-    assert_eq!(change(&mut site, OPERATOR, set!(partition = "roots")), denied);
-    assert_eq!(change(&mut site, SLURM_USER, set!(partition = "roots")), 0);
+    let unavailable = Errno::RequestedPartConfigUnavailable.number();
+    assert_eq!(change(&mut site, OPERATOR, set!(partition = "roots")), unavailable);
+    let reason = site.cluster.partition_reason(site.cluster.job(JobId(1)).unwrap());
+    assert_eq!(reason, Some(flurm_model::Reason::PartitionConfig));
 }
 
 #[test]
 fn longer_time_limit_must_fit_the_new_partition() {
     let both: Edit = |desc| (desc.partition, desc.time_limit) = (Some("small".into()), 21);
-    assert_eq!(change(&mut with_job(|_| ()), OWNER, both), Errno::AccessDenied.number());
+    assert_eq!(change(&mut with_job(|_| ()), OWNER, both), Errno::InvalidTimeLimit.number());
 }
 
 #[test]

@@ -48,7 +48,7 @@ impl Leader {
                 commands.for_each(|words| _ = self.command(user, words));
             }
             ["schedule"] => _ = self.schedule(),
-            ["register", node, mb @ ..] => self.register(node, mb.first().map(|mb| number(mb))),
+            ["register", node, options @ ..] => self.register(node, options),
             ["set", node, state] => self.set_state(node, state),
             ["exit", job, code] => self.end(job, number::<u32>(code) << 8, 0),
             ["fail-prolog", job] => self.end(job, 0, Errno::ESLURMD_PROLOG_FAILED.0),

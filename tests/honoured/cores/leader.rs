@@ -10,6 +10,7 @@ use flurm_wire::records::NodeRegistration;
 use flurm_wire::{Message, Release, UnixTime};
 
 use super::site::{Site, uid};
+use super::submission::number;
 
 /// Friday, 15 January 2027, 08:00 UTC.
 const START_S: i64 = 1_800_000_000;
@@ -40,16 +41,16 @@ impl Leader {
             Self { site, cluster, now, limiter, stalled: Vec::new(), orders: String::new() };
         for node in nodes {
             if !matches!(node.state, NodeState::Cloud | NodeState::Future) {
-                leader.register(&node.name, None);
+                leader.register(&node.name, &[]);
             }
         }
         leader
     }
 
-    /// Registers a node with its configured hardware, or with less memory.
-    pub(super) fn register(&mut self, name: &str, memory_mb: Option<u64>) {
+    /// Registers a node with its configured hardware. The options are `slurmd`, or its memory.
+    pub(super) fn register(&mut self, name: &str, options: &[&str]) {
         let (conf, gres) = self.site.node(name);
-        let registration = NodeRegistration {
+        let mut registration = NodeRegistration {
             timestamp: UnixTime(self.now.secs()),
             node_name: Some(conf.name.clone()),
             cpus: conf.sockets * conf.cores_per_socket * conf.threads_per_core,
@@ -57,14 +58,27 @@ impl Leader {
             sockets: conf.sockets,
             cores: conf.cores_per_socket,
             threads: conf.threads_per_core,
-            real_memory: memory_mb.unwrap_or(conf.real_memory_mib),
+            real_memory: conf.real_memory_mib,
             tmp_disk: conf.tmp_disk_mib,
             up_time: 0,
             version: Some(env!("CARGO_PKG_VERSION").into()),
             gres_info: gres.registration(),
             ..NodeRegistration::default()
         };
-        self.request("root", &Message::MessageNodeRegistrationStatus(registration.into()));
+        match options {
+            [] => {}
+            ["slurmd"] => {
+                registration.version = Some("26.05.0".into());
+                registration.up_time = (self.now.secs() - START_S) as u32;
+            }
+            [memory_mb, ..] => registration.real_memory = number(memory_mb),
+        }
+        let message = Message::MessageNodeRegistrationStatus(registration.into());
+        let (release, timeout) =
+            (Release::NEWEST.version(), self.site.conf.times.batch_start_timeout);
+        let completed =
+            flurm_ctld::slurmd::with_attempts(&message, release, &self.cluster, self.now, timeout);
+        self.request("root", &completed.unwrap_or(message));
     }
 
     pub(super) fn view(&self) -> ViewContext<'_> {

@@ -70,7 +70,18 @@ impl ViewContext<'_> {
     fn last_choice<'j>(&self, job: &'j Job) -> Option<(Choice<'j>, u32)> {
         let has_choices = job.partitions.len() > 1 || job.spec.qos_list().is_some();
         let is_queued = |since| since <= job.end.unwrap_or(self.now);
-        if !has_choices || job.allocation.is_some() || !job.eligible.is_some_and(is_queued) {
+        // With `ALL` the submission tries every entry, which shows after the next calculation.
+        let was_tested = || {
+            self.cluster.settings().enforce_part_limits == flurm_model::EnforcePartLimits::All
+                && self
+                    .calculator()
+                    .rules()
+                    .is_some_and(|rules| is_queued(job.submit + rules.period))
+        };
+        if !has_choices
+            || job.allocation.is_some()
+            || !(job.eligible.is_some_and(is_queued) || was_tested())
+        {
             return None;
         }
         let place = |(partition, qos): Choice<'j>| {
@@ -106,6 +117,9 @@ impl ViewContext<'_> {
         let spec = &job.spec;
         if let Some(text) = spec.qos_request() {
             info.qos = Some(super::job::shown(text));
+        }
+        if job.reason == flurm_model::Reason::ReservationDeleted {
+            info.job_state = crate::node::fence::shown_state(self.cluster, job);
         }
         if spec.requests.is_attracted() {
             // It is left from an earlier attempt or array task.
@@ -149,7 +163,10 @@ impl ViewContext<'_> {
         let runs = rules.has(priority_flags::CALCULATE_RUNNING) && !job.gives_cpus_away();
         let always = rules.has(priority_flags::ACCRUE_ALWAYS);
         let is_eligible = job.eligible.is_some_and(|since| since <= self.now);
-        (waits || runs) && job.hold == Hold::None && (always || is_eligible)
+        (waits || runs)
+            && job.hold == Hold::None
+            && !super::unavailable_nodes::is_unsatisfiable(job)
+            && (always || is_eligible)
     }
 
     fn priority_of(

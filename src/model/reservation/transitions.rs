@@ -378,13 +378,15 @@ impl Cluster {
         let waiting: Vec<_> = self.jobs.values().filter(waits).map(|job| job.id).collect();
         let holds = !gone.has(flags::NO_HOLD_JOBS)
             && !flurm_base::planted::is("model_starts_what_lost_its_reservation");
-        let explains = self.version() >= CLUSTER_VERSION_LIMITS;
-        let text = if explains { format!("Reservation {name} was deleted") } else { String::new() };
+        let is_revised = self.version() >= CLUSTER_VERSION_LIMITS;
+        let text =
+            if is_revised { format!("Reservation {name} was deleted") } else { String::new() };
         for id in waiting {
             self.change_job(at, id, |job, _| {
                 let requested = !job.spec.requests.is_attracted();
                 let has_other = Arc::make_mut(&mut job.spec).requests.leave_reservation(name);
-                let waits = job.base == JobBase::Pending && job.hold == Hold::None && !has_other;
+                let replaces_hold = job.hold == Hold::None || is_revised && job.hold == Hold::User;
+                let waits = job.base == JobBase::Pending && replaces_hold && !has_other;
                 if holds && waits && requested {
                     flurm_base::sometimes!("a job was held because its reservation is over");
                     crate::job::lifecycle::hold_for(job, Reason::ReservationDeleted, &text);

@@ -180,7 +180,9 @@ impl<'a> PriorityCalculator<'a> {
     }
 
     fn waits_since(&self, job: &Job) -> Option<Time> {
-        if job.hold != Hold::None || job.dependency_reason(self.now).is_some() {
+        // A dependency that is added later need not clear `AccrueTime`.
+        let accrues = job.accrue.is_some() && self.cluster.version() >= CLUSTER_VERSION_LIMITS;
+        if job.hold != Hold::None || !accrues && job.dependency_reason(self.now).is_some() {
             return None;
         }
         job.accrues_since().filter(|since| *since <= self.now)

@@ -46,6 +46,8 @@ fn pending_job_may_become_infeasible_and_a_refused_one_has_a_record() {
     assert!(client.job(id).get("ReqTRES").starts_with("cpu=300,"));
     let output = client.try_sbatch(&["--mem=9T"], "true").refused();
     assert!(output.contains("error: Memory specification can not be satisfied"), "{output}");
+    let output = client.run("salloc", &["--no-shell", "--immediate", "-H"]).refused();
+    assert!(output.contains("Job dependency problem"), "{output}");
     let shown = client.job(id + 1);
     assert_eq!(
         ["JobState", "Reason", "ExitCode"].map(|key| shown.get(key)),

@@ -149,7 +149,10 @@ async fn answer<E: Env>(
     if let Some((kind, first)) = has_failed.then(accepted).flatten() {
         let reply = Box::pin(reply_for(controller, &kind, &first)).await;
         let reply = reply.or(Err(ProposeFailure::Unknown))?;
-        return Ok(allocations::with_lookups(controller, request.release, reply).await);
+        // An `--immediate` job that did not start has ended, and the first refusal says why.
+        if result.is_err() || !matches!(reply, Message::ResponseSlurmRc(_)) {
+            return Ok(allocations::with_lookups(controller, request.release, reply).await);
+        }
     }
     attempt.finish(result)
 }

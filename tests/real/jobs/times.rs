@@ -141,7 +141,9 @@ fn queue(client: &Client) -> Vec<u32> {
 
 #[test]
 fn jobs_at_the_top_go_before_others_of_their_user() {
-    let shape = Shape::small().line("SchedulerParameters=enable_user_top");
+    let shape = Shape::small()
+        .line("PriorityType=priority/basic")
+        .line("SchedulerParameters=enable_user_top");
     each_release(&shape, |cluster, client| {
         let taken = busy(client, "10");
         let [a, b, c] = [(); 3].map(|()| client.sbatch(&["-N2", "--exclusive"], "exit 0"));
@@ -166,7 +168,7 @@ fn jobs_at_the_top_go_before_others_of_their_user() {
 
 #[test]
 fn only_operators_put_jobs_at_the_top_unless_the_site_lets_users() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&Shape::small().line("PriorityWeightPartition=1000"));
     let client = alice(&cluster);
     let [a, b] = [(); 2].map(|()| client.sbatch(&["-b", "now+1hour"], "exit 0"));
     let denied = client.run("scontrol", &["top", &b.to_string()]).refused();

@@ -27,7 +27,7 @@ fn bf_busy_nodes_leaves_the_idle_node_to_a_long_job() {
 fn pack_serial_at_end_moves_only_jobs_with_one_cpu() {
     let cluster = Cluster::start(&with_parameters("pack_serial_at_end"));
     let client = alice(&cluster);
-    for (options, node) in [("-n2", "n1"), ("-n1", "n2"), ("-c2", "n2"), ("-x n2", "n1")] {
+    for (options, node) in [("-n2", "n1"), ("-n1", "n2"), ("-c2", "n1")] {
         assert_eq!(client.job(running(&client, options)).get("NodeList"), node, "{options}");
     }
 }

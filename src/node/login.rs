@@ -16,11 +16,12 @@ pub fn is_wanted(environment: &[String]) -> bool {
     environment.iter().any(|entry| entry == WANTED)
 }
 
-/// Returns whether the job must not run if the login fails: it has the `SLURM_JOB_SLUID` that jobs of
-/// 26.05 clients get. An older sbatch asks for a login even with `--export=ALL,NAME=value`.
+/// Returns whether the job must not run if the login fails. That holds for the jobs of 26.05 clients,
+/// which get `SLURM_JOB_SLUID`, unless they bring their own `PATH` (`--export=ALL,NAME=value`).
 pub fn is_required(order: &crate::batch::BatchOrder) -> bool {
-    order.variable("SLURM_JOB_SLUID")
-        == Some(flurm_wire::token::sluid_text(order.attempt.0).as_str())
+    order.variable("PATH").is_none()
+        && order.variable("SLURM_JOB_SLUID")
+            == Some(flurm_wire::token::sluid_text(order.attempt.0).as_str())
 }
 
 /// Arguments of [`PROGRAM`]. Only programs with full paths are run, so any shell will do.

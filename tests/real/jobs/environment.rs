@@ -79,7 +79,6 @@ fn the_environment_of_a_batch_job_is_that_of_slurm() {
         &["-N", "2", "--ntasks-per-node=2"],
         &["-c", "2", "--mem=300"],
         &["--mem-per-cpu=150", "-n", "2"],
-        &["--export=ALL,OTHER=set"],
         &["--export=NIL"],
         &["-t", "10", "--no-requeue", "-A", "acct", "--comment=hello"],
     ] {

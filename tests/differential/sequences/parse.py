@@ -89,7 +89,7 @@ def _table(view: str, text: str) -> _Found:
 
 def _json(text: str, source: str) -> _Found:
     # Job IDs have been replaced by names, which need quotes outside strings.
-    token = r'("(?:[^"\\]|\\.)*")|id\(\w+\)|J\d+'
+    token = r'("(?:[^"\\]|\\.)*")|id\([^)]*\)|J\d+'
     reply = json.loads(re.sub(token, lambda found: found[1] or f'"{found[0]}"', text))
     if "shares" in reply:
         reply |= reply.pop("shares")

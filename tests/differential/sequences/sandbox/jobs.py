@@ -97,10 +97,11 @@ class Jobs:
     def resolve(self, command: str, dice: Dice) -> str:
         """Replaces each placeholder, such as `{pending}`, and `owner` with the first one's user."""
         owners = []
+        accepted = [job for job in self.listed if "J0" not in job.name]
 
         def choose(placeholder: re.Match[str]) -> str:
             for kind in (placeholder[1], "active", "any"):
-                if jobs := list(filter(_PLACEHOLDERS[kind], self.listed)):
+                if jobs := list(filter(_PLACEHOLDERS[kind], accepted)):
                     job = dice.pick(sorted(jobs, key=lambda job: job.name))
                     owners.append(job.user)
                     return job.name if dice.percent(50) else job.name.partition("_")[0]

@@ -2,7 +2,7 @@
 
 use flurm_base::{Time, Zone, calendar};
 use flurm_conf::Conf;
-use flurm_model::{JobEnd, JobFlags, JobRecord, Limit};
+use flurm_model::{JobBase, JobEnd, JobFlags, JobRecord, Limit};
 use flurm_wire::token::sluid_text;
 
 use super::messages::node_lists;
@@ -82,6 +82,7 @@ impl Completion<'_> {
     fn cpus(&self) -> u64 {
         let job = self.job;
         let was_tested = job.eligible.is_some_and(|since| since <= self.end.at)
+            && self.end.state != JobBase::Failed.number()
             && !BEFORE_SELECTION.iter().any(|part| job.reason.text().contains(part));
         let counts =
             if job.start.is_none() && was_tested { &job.requested } else { &job.allocated };

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::jobs::{TEXT_BYTES_MAX, cut, head};
 use super::tracker::fingerprint;
 use crate::{
-    CLUSTER_VERSION_LIMITS, Cluster, Command, Hold, Job, JobBase, JobChanges, JobDetails, JobFlags,
-    JobRecord, Limit, Reason, TaskAct, TresCounts,
+    CLUSTER_VERSION_LIMITS, Cluster, Command, Hold, Job, JobBase, JobDetails, JobFlags, JobRecord,
+    Limit, PriorityChange, Reason, TaskAct, TresCounts,
 };
 
 /// slurmctld reports the rest of an array when it next saves its state, which takes up to this long.
@@ -142,12 +142,15 @@ impl Cluster {
 
     /// Makes a report due after an update of the priority that leaves it as it was.
     pub(super) fn report_priority_update(&mut self, command: &Command, touched: &[JobId]) {
-        let changes: &JobChanges = match command {
-            Command::Update { changes, .. } => changes,
-            Command::OfTasks { act: TaskAct::Update(changes), .. } => changes,
+        let (by, priority) = match command {
+            Command::Update { by, changes, .. } => (by, &changes.priority),
+            Command::OfTasks { by, act: TaskAct::Update(changes), .. } => (by, &changes.priority),
             _ => return,
         };
-        for id in touched.iter().filter(|_| changes.priority.is_some()) {
+        // slurmctld ignores an owner's release of a job that is not held.
+        let is_reported =
+            matches!(priority, Some(PriorityChange::Set(_))) || by.privileged && priority.is_some();
+        for id in touched.iter().filter(|_| is_reported) {
             if let Some(tracked) = self.tracker.jobs.get_mut(id)
                 && tracked.reported.as_ref().is_some_and(|it| !it.was_held)
             {

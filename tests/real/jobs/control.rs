@@ -284,7 +284,7 @@ fn a_running_job_gives_nodes_back_that_others_get() {
         assert_eq!(lines[..4], ["2 n[1-2]", "n1", "n2", "n3"], "{out}");
         if !against_slurm() {
             assert_eq!(lines[4], "1 n1", "{out}");
-            assert!(out.contains("Node count specification invalid"), "{out}");
+            assert!(out.contains("Requested operation not supported"), "{out}");
             cluster.wait_idle();
         }
     });

@@ -27,6 +27,7 @@ impl Cluster {
     ) -> Result<Vec<JobSpec>, Refusal> {
         let mut seen = BTreeSet::new();
         let mut specs = Vec::new();
+        let tasks = moved.values().copied().fold(0, u32::saturating_add);
         for job in moved.keys().filter_map(|id| self.job(*id)) {
             let mut spec = job.updated_spec(changes);
             let partitions = match &changes.partitions {
@@ -44,7 +45,7 @@ impl Cluster {
                 self.check_reservation(&spec)?;
             }
             if seen.insert((spec.account.clone(), spec.qos.clone(), spec.partitions.clone())) {
-                self.check_move(by, job, &spec, changes)?;
+                self.check_move(by, job, &spec, changes, tasks)?;
                 specs.push(spec);
             }
         }
@@ -58,6 +59,7 @@ impl Cluster {
         job: &Job,
         spec: &JobSpec,
         changes: &JobChanges,
+        tasks: u32,
     ) -> Result<(), Refusal> {
         let stays = (&spec.account, &spec.qos, &spec.partitions)
             == (&job.spec.account, &job.spec.qos, &job.partitions);
@@ -65,7 +67,7 @@ impl Cluster {
             return Ok(());
         }
         let violates =
-            |spec| self.validate_limits(spec, changes.time_limit, Occasion::Update).is_err();
+            |spec| self.validate_limits(spec, changes.time_limit, Occasion::Update(tasks)).is_err();
         if violates(spec) && !violates(&job.spec) {
             return Err(Errno::AccountingPolicy.into());
         }

@@ -45,8 +45,8 @@ const SUBMISSION: Stage = Stage {
 pub(crate) enum Occasion {
     /// This many jobs or array tasks are submitted.
     Submission(u32),
-    /// A user moves a job record to another account, QOS or partition.
-    Update,
+    /// A user moves this many to another account, QOS or partition.
+    Update(u32),
     /// The time limit of a queued job is derived again.
     Refresh,
 }
@@ -203,13 +203,14 @@ impl Validation<'_> {
         let (cluster, spec) = (scope.cluster, self.spec);
         let mut count =
             |tres| self.asked.get_or_insert_with(|| cluster.estimated_tres(spec)).of(tres);
-        let is_update = self.occasion == Occasion::Update;
+        let is_update = matches!(self.occasion, Occasion::Update(_));
         let checks_size = is_strict && (is_update || !spec.is_granted(bound.tres));
         match bound.kind {
             GrpJobs | Jobs | JobsPerAccount => false,
             GrpSubmit | Submit | SubmitPerAccount => match self.occasion {
-                Occasion::Submission(tasks) => scope.exceeds_submit_limit(bound, spec, tasks),
-                Occasion::Update => scope.exceeds_submit_limit(bound, spec, 1),
+                Occasion::Submission(tasks) | Occasion::Update(tasks) => {
+                    scope.exceeds_submit_limit(bound, spec, tasks)
+                }
                 Occasion::Refresh => false,
             },
             Grp | PerAccount | PerUser | PerJob => checks_size && count(bound.tres) > bound.limit,

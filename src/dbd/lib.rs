@@ -11,7 +11,6 @@ mod draft;
 pub mod history;
 pub mod journal;
 pub mod replication;
-mod rules;
 mod schema;
 #[cfg(test)]
 mod tests;
@@ -20,5 +19,4 @@ pub mod write;
 pub use catalog::Catalog;
 pub use context::{Caller, Context, Refusal, Settings, private};
 pub use draft::Draft;
-pub use rules::Rules;
 pub use schema::SCHEMA;

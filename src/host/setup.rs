@@ -303,8 +303,7 @@ impl<E: Env> Setup<E> {
 
     /// Whether nodes measure energy (`AcctGatherEnergyType`).
     pub(crate) fn gathers_energy(&self) -> bool {
-        let name = self.conf().text("AcctGatherEnergyType").to_ascii_lowercase();
-        name.trim_start_matches("acct_gather_energy/") == "rapl"
+        self.conf().text("AcctGatherEnergyType").eq_ignore_ascii_case("acct_gather_energy/rapl")
     }
 
     /// Directory of the kernel's CPU energy counters (`EnergyCounters`).

@@ -35,9 +35,6 @@ pub(in crate::workload) struct SubmitLimited {
     /// More options of the QOS in `associations.conf`, such as `:Flags=DenyOnLimit`.
     #[serde(default)]
     qos_options: String,
-    /// Percentage of jobs without a time limit, which get that of their `MaxWall`.
-    #[serde(default)]
-    untimed_percent: u8,
     /// Pause between submissions.
     #[serde(default = "pause")]
     pause: SpanRange,
@@ -46,7 +43,7 @@ pub(in crate::workload) struct SubmitLimited {
     run: SpanRange,
 }
 
-pub(super) fn install(text: &str) {
+fn install(text: &str) {
     let cluster = crate::cluster::current().expect("clients are started within a cluster");
     for machine in &cluster.controllers {
         let path = ASSOCIATIONS.as_ref();
@@ -79,11 +76,7 @@ impl SubmitLimited {
         let (cpus, minutes) =
             (ctx.rng.range(1..=JOB_CPUS_MAX) as u32, ctx.rng.range(5..=10) as u32);
         let mut wanted = ctx.plain_job(format!("c{}{KEY}{nth}", ctx.client), cpus, self.run);
-        let is_untimed =
-            self.untimed_percent > 0 && ctx.rng.range(1..=100) <= self.untimed_percent.into();
-        let minutes = Some(minutes).filter(|_| !is_untimed);
-        (wanted.account, wanted.time_limit_min) = (Some(account.into()), minutes);
-        let minutes = minutes.unwrap_or(0);
+        (wanted.account, wanted.time_limit_min) = (Some(account.into()), Some(minutes));
         let mut is_too_large = false;
         for (limit, scope, most) in accounts.limits(user, account, qos) {
             ctx.declare(&wanted.key, &limit.observation(&scope), most.into());

@@ -6,7 +6,7 @@
 pub(crate) mod table;
 #[cfg(test)]
 mod tests;
-pub(crate) mod values;
+mod values;
 #[cfg(test)]
 pub(crate) mod variables;
 

@@ -1,15 +1,15 @@
 //! Detects batch scripts and steps that exceed their memory limit. The kernel kills them under
 //! cgroup limits; the step daemon does with `JobAcctGatherParams=OverMemoryKill` (slurm.conf(5)).
 
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use flurm_conf::Conf;
-use flurm_node::usage::{MemoryMeasure, gather_interval_s};
-use flurm_rt::{AsyncRuntime, Container, Env, Proc};
+use flurm_node::usage::{gather_interval_s, resident};
+use flurm_rt::{AsyncRuntime, Container, Env, Fs, Proc};
 
-use crate::spool::procfs;
 use crate::spool::report::gathers;
 use crate::task::detach;
 
@@ -17,6 +17,8 @@ use crate::task::detach;
 pub(crate) const OUT_OF_MEMORY: u32 = 253;
 /// Polling interval for `--oom-kill-step`.
 const OOM_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Largest file of `/proc` that is read, bytes.
+const TEXT_MAX: usize = 64 * 1024;
 /// Maximum number of processes sampled.
 const PROCESSES_MAX: usize = 4_096;
 /// Bytes per megabyte.
@@ -53,7 +55,7 @@ impl MemoryWatch {
         let every_s = gather_interval_s(conf.text("JobAcctGatherFrequency"));
         if gathers(conf) && kills && limit_mb > 0 && every_s > 0 {
             let every = Duration::from_secs(every_s);
-            detach::<E>(watch.clone().enforce_limit(env.clone(), every, MemoryMeasure::of(conf)));
+            detach::<E>(watch.clone().enforce_limit(env.clone(), every));
         }
         if oom_kill_step && limit_mb > 0 {
             detach::<E>(watch.clone().kill_on_oom(env.clone()));
@@ -67,7 +69,7 @@ impl MemoryWatch {
         if let Some(used) = over {
             let limit = self.limit;
             return Some(format!(
-                "StepId={step_id} exceeded memory limit ({used} > {limit}), being killed"
+                "slurmstepd: error: StepId={step_id} exceeded memory limit ({used} > {limit}), being killed"
             ));
         }
         let container = env.proc().container(&self.container).await.ok()?;
@@ -75,7 +77,7 @@ impl MemoryWatch {
         let events = if kills == 1 { "event" } else { "events" };
         (kills > 0).then(|| {
             format!(
-                "Detected {kills} oom_kill {events} in StepId={step_id}. Some of the \
+                "slurmstepd: error: Detected {kills} oom_kill {events} in StepId={step_id}. Some of the \
                  step tasks have been OOM Killed."
             )
         })
@@ -96,7 +98,7 @@ impl MemoryWatch {
         }
     }
 
-    async fn enforce_limit<E: Env>(self, env: E, every: Duration, measure: MemoryMeasure) {
+    async fn enforce_limit<E: Env>(self, env: E, every: Duration) {
         let container = match env.proc().container(&self.container).await {
             Ok(container) => container,
             Err(error) => {
@@ -108,8 +110,9 @@ impl MemoryWatch {
             E::Rt::sleep(every).await;
             let mut used = 0_u64;
             for pid in container.pids().await.unwrap_or_default().into_iter().take(PROCESSES_MAX) {
-                let [status, rollup] = procfs::memory_files(&env, pid, measure).await;
-                used = used.saturating_add(measure.bytes(&status, &rollup));
+                let path = PathBuf::from(format!("/proc/{pid}/status"));
+                let text = env.fs().read(&path, TEXT_MAX).await.unwrap_or_default();
+                used = used.saturating_add(resident(&String::from_utf8_lossy(&text)));
             }
             if used > self.limit {
                 *self.over.lock().unwrap_or_else(PoisonError::into_inner) = Some(used);

@@ -9,7 +9,6 @@ mod cost;
 mod import;
 mod jobs;
 pub(crate) mod record;
-mod reported;
 mod steps;
 #[cfg(test)]
 mod tests;

@@ -108,12 +108,7 @@ impl Cluster {
         let mut touched = self.touched().to_vec();
         touched.sort_unstable();
         touched.dedup();
-        self.report_priority_update(command, &touched);
-        touched.iter().for_each(|id| self.record_job(at, *id));
-        if self.reports_as_slurmctld() {
-            // A record has the reason from before the command, and so has a new task of an array.
-            touched.into_iter().for_each(|id| self.track_state(id));
-        }
+        touched.into_iter().for_each(|id| self.record_job(at, id));
         if !self.has_storage() {
             return;
         }

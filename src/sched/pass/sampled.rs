@@ -16,7 +16,6 @@ pub(crate) struct SampledPlan {
     pub(crate) open: Vec<JobId>,
     pub(crate) infeasible: Infeasible,
     pub(crate) selected: Vec<Vec<flurm_model::Chosen>>,
-    pub(crate) short_of_nodes: Vec<JobId>,
 }
 
 /// Runs one pass. `is_last` tells the jobs that stand for further ones with the same request.
@@ -35,8 +34,7 @@ pub(crate) fn plan_sampled(
     });
     let infeasible = std::mem::take(&mut pass.infeasible);
     let selected = std::mem::take(&mut pass.selected);
-    let short_of_nodes = pass.blocking.short_of_nodes.iter().copied().collect();
-    SampledPlan { plan: pass.finish(), open, infeasible, selected, short_of_nodes }
+    SampledPlan { plan: pass.finish(), open, infeasible, selected }
 }
 
 impl<'a> Pass<'a> {
@@ -53,7 +51,7 @@ impl<'a> Pass<'a> {
             self.backfill.as_ref().map_or(0, Backfill::bookings_made),
             self.depth.counted(),
             self.blocked.len(),
-            self.reserved.len() + self.blocking.count(),
+            self.reserved.len(),
             self.quotas.spent_count(),
             self.awaited.len(),
             usize::from(self.preempt.is_some()),

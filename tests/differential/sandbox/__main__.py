@@ -26,8 +26,7 @@ def main() -> None:
     cluster, side, side_root, shared = pickle.load(sys.stdin.buffer)
     resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, OPEN_FILES))
     os.setpriority(os.PRIO_PROCESS, 0, NICENESS)
-    root.prepare(side_root, cluster, shared)
-    root.enter(side_root)
+    root.enter(side_root, cluster, shared)
     capture = None if side.flurm else Capture(len(cluster.nodes))
     try:
         check_alive = daemons.start(cluster, side)

@@ -225,8 +225,7 @@ pub(super) fn admit(
     };
     let refusal = flurm_ctld::exceeded_limit(message, sender.key(), cluster);
     let refusal = refusal.or_else(elsewhere).or_else(|| {
-        let refused = flurm_ctld::authorize(sender.identity(), message, cluster).err()?;
-        Some(flurm_ctld::refusal_reply(message, &refused, cluster))
+        Some(flurm_ctld::authorize(sender.identity(), message, cluster).err()?.message())
     });
     refusal.map_or(Ok(()), |refusal| Err(Box::new(refusal)))
 }

@@ -1,1 +1,0 @@
-"""Compares Slurm and FLURM after each command of a sequence, on a site with accounting."""

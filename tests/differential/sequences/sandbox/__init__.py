@@ -1,1 +1,0 @@
-"""Runs one sequence on one side, inside namespaces and on a simulated wall clock."""

@@ -16,11 +16,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use flurm_tests::client::{Ran, repository};
 use flurm_tests::cluster::binary;
-use flurm_tests::{Client, Cluster, eventually};
+use flurm_tests::{Client, Cluster, Release, eventually};
 
 /// Runs `flurm`.
 pub(crate) fn flurm(client: &Client, arguments: &[&str]) -> Ran {
-    client.run(binary("flurm").to_str().unwrap(), arguments)
+    on_host(client).run(binary("flurm").to_str().unwrap(), arguments)
+}
+
+/// The client outside any side root, where the built programs may not be visible.
+fn on_host(client: &Client) -> Client {
+    client.clone().release(Release::V22_05)
 }
 
 /// The `sh` blocks of the operations guide, with the heading of each.
@@ -40,7 +45,7 @@ fn runbook(cluster: &Cluster, heading: &str, number: usize) -> Ran {
     let path = format!("{}:/usr/bin", binary("flurm").parent().unwrap().display());
     let state = cluster.folder.join("state");
     let client = cluster.client().with("PATH", &path).with("STATE", state.to_str().unwrap());
-    client.run("bash", &["-ec", &block])
+    on_host(&client).run("bash", &["-ec", &block])
 }
 
 /// Waits until `flurm status` finds no problem, and returns its output.

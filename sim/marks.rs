@@ -163,6 +163,7 @@ pub const KNOWN: &[&str] = &[
     "an interrupted recovery was repeated",
     "an operator answered for a silent node",
     "an operator's order was done",
+    "an unused account was removed",
     "an upgrade was finalized",
     "entries of a deposed leader were cut",
     "entries of a deposed light leader were cut",

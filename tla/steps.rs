@@ -26,6 +26,8 @@ struct Known {
     depends: bool,
     /// Nothing was launched yet: its nodes boot, or PrologSlurmctld runs.
     configuring: bool,
+    /// It is being preempted.
+    in_grace_time: bool,
     /// The reservation that it is to run in.
     reservation: Option<String>,
 }
@@ -40,6 +42,7 @@ impl Known {
             leader: leader_of(job),
             depends: job.depends.is_some(),
             configuring: job.flags.has(JobFlags::CONFIGURING),
+            in_grace_time: job.making_room.is_some(),
             reservation: job.spec.requests.reservation.clone(),
         }
     }
@@ -48,6 +51,7 @@ impl Known {
     fn look(&mut self, job: &Job) {
         self.depends = job.depends.is_some();
         self.configuring = job.flags.has(JobFlags::CONFIGURING);
+        self.in_grace_time = job.making_room.is_some();
         self.reservation.clone_from(&job.spec.requests.reservation);
     }
 
@@ -260,9 +264,18 @@ impl Steps {
             !job.partitions.iter().any(|name| cluster.partition(name).is_some())
         });
         let cleans = subject.after.is_some_and(|job| job.programs.epilog.is_some());
+        let grace = subject.before.is_some_and(|known| known.in_grace_time)
+            && cluster.version() >= flurm_model::CLUSTER_VERSION_LIMITS;
+        let is_rejected = |job: &Job| job.spec.immediate || job.spec.rejection().is_some();
         let fresh = self.highest < subject.id.0;
-        let marks =
-            [("depends", depends), ("homeless", homeless), ("cleans", cleans), ("fresh", fresh)];
+        let marks = [
+            ("depends", depends),
+            ("rejected", subject.after.is_some_and(is_rejected)),
+            ("homeless", homeless),
+            ("cleans", cleans),
+            ("fresh", fresh),
+            ("grace", grace),
+        ];
         for (mark, holds) in marks {
             if holds {
                 about.marks.insert(mark);

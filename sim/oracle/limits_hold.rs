@@ -42,9 +42,22 @@ impl<'h> Declared<'h> {
         Ok(())
     }
 
+    /// A running job that has requested no time limit has at most that of its `MaxWall`.
+    fn check_imposed_time(&self, job: &SeenJob) -> Result<(), String> {
+        let key = job.name.as_str();
+        let is_untimed = self.sizes.get(key).is_some_and(|(_, minutes)| *minutes == 0);
+        let mut limits = self.limits.get(key).filter(|_| is_untimed).into_iter().flatten();
+        let minutes = job.lasts_s / 60;
+        match limits.find(|(limit, _, most)| *limit == Limit::JobMinutes && minutes > *most) {
+            Some((_, name, most)) => Err(format!("{minutes} {name} with {key}, limit {most}")),
+            None => Ok(()),
+        }
+    }
+
     fn check_listing(&self, jobs: &'h [SeenJob], requeued: &BTreeSet<u32>) -> Result<(), String> {
         let live = || jobs.iter().filter(|job| state::base(job.state) < state::COMPLETED);
         let running = live().filter(|job| state::base(job.state) != state::PENDING);
+        running.clone().try_for_each(|job| self.check_imposed_time(job))?;
         self.check(running.map(|job| job.name.as_str()), bounds_running)?;
         let submitted = live().filter(|job| !requeued.contains(&job.job));
         self.check(submitted.map(|job| job.name.as_str()), |limit| limit == Limit::SubmittedJobs)

@@ -62,7 +62,8 @@ oracles! {
     job_exists_once::JobExistsOnce,
     changes_apply_once::ChangesApplyOnce,
     no_double_launch::NoDoubleLaunch,
-    resources::WithinCapacity + LicensesSuffice + CoresAreExclusive + DevicesAreExclusive,
+    resources::WithinCapacity + LicensesSuffice + CoresAreExclusive + DevicesAreExclusive
+        + BookingsHold,
     every_job_ends::EveryJobEnds,
     reads_never_go_back::ReadsNeverGoBack,
     cancel_is_final::CancelIsFinal,

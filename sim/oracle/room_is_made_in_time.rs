@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::{Oracle, state};
 use crate::workload::{GRACE, URGENT};
-use crate::world::history::{Effect, History};
+use crate::world::history::{Effect, Gone, History};
 use crate::world::{Nanos, SECOND};
 
 /// A job is preempted only once a job of a higher tier exists, and only after the configured grace
-/// time. Source: `PreemptType` and `GraceTime` in slurm.conf(5).
+/// time, unless its script exits earlier. Source: `PreemptType` and `GraceTime` in slurm.conf(5).
 pub(super) struct RoomIsMadeInTime;
 
 const PREEMPTED: u32 = 8;
@@ -19,6 +19,7 @@ impl Oracle for RoomIsMadeInTime {
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut urgent: BTreeSet<&str> = BTreeSet::new();
         let mut grace = 0;
+        let mut exited: BTreeSet<u32> = BTreeSet::new();
         // Listed times are whole seconds.
         let wrong = history.clocks_wrong / SECOND + 1;
         for (at, effect) in history.effects() {
@@ -27,6 +28,9 @@ impl Oracle for RoomIsMadeInTime {
                     urgent.insert(who);
                 }
                 Effect::Observed { what, value, .. } if what == GRACE => grace = *value,
+                Effect::Gone(process, Gone::Ended(status)) if status & 0x7f == 0 => {
+                    exited.extend(process.job.filter(|_| !process.left_behind));
+                }
                 Effect::Listed { jobs, .. } => {
                     let gone = jobs.iter().filter(|job| state::base(job.state) == PREEMPTED);
                     for job in gone {
@@ -35,7 +39,7 @@ impl Oracle for RoomIsMadeInTime {
                             format!("job {id} of the highest tier was preempted")
                         } else if urgent.is_empty() {
                             format!("job {id} was preempted without a preemptor")
-                        } else if notice + wrong < grace {
+                        } else if notice + wrong < grace && !exited.contains(&id) {
                             format!("job {id} had {notice} s of grace, not {grace} s")
                         } else {
                             continue;

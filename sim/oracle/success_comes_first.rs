@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Oracle;
-use crate::workload::{ACCEPTS_PURGED, AFTER_SUCCESS_OF};
+use crate::workload::{ACCEPTS_PURGED, AFTER_CANCELLED_TASK_OF, AFTER_SUCCESS_OF};
 use crate::world::history::{Answer, Effect, Gone, History};
 use crate::world::{Nanos, SECOND};
 
 /// A job with `afterok` starts only after the other job's last process has exited 0. Source:
 /// `--dependency` in sbatch(1). As in Slurm 22.05, a client of that release may name a job that is
-/// already purged (`MinJobAge`), which counts as met.
+/// already purged (`MinJobAge`), which counts as met. An array with a cancelled task never succeeds.
 pub(super) struct SuccessComesFirst;
 
 impl Oracle for SuccessComesFirst {
@@ -17,6 +17,7 @@ impl Oracle for SuccessComesFirst {
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut waits: BTreeMap<&str, u32> = BTreeMap::new();
+        let mut unsatisfiable: BTreeMap<&str, u64> = BTreeMap::new();
         let mut live: BTreeSet<u32> = BTreeSet::new();
         let mut last: BTreeMap<u32, (Nanos, Gone)> = BTreeMap::new();
         // Submissions of 22.05, and when they were acknowledged.
@@ -36,9 +37,17 @@ impl Oracle for SuccessComesFirst {
                 Effect::Observed { who, what, value } if what == AFTER_SUCCESS_OF => {
                     waits.insert(who, u32::try_from(*value).unwrap_or(0));
                 }
+                Effect::Observed { who, what, value } if what == AFTER_CANCELLED_TASK_OF => {
+                    unsatisfiable.insert(who, *value);
+                }
                 Effect::Started(process) if !process.left_behind => {
                     let other = process.key.as_deref().and_then(|key| waits.get(key));
                     let Some(job) = process.job else { continue };
+                    if let Some(array) =
+                        process.key.as_deref().and_then(|key| unsatisfiable.get(key))
+                    {
+                        return Err((*at, format!("job {job} starts, but array {array} failed")));
+                    }
                     if let Some(other) = other {
                         let ended = last.get(other).filter(|_| !live.contains(other));
                         let accepted = process.key.as_deref().and_then(|key| lenient.get(key));

@@ -327,6 +327,9 @@ fn program(start: &Start) -> Option<TaskFuture> {
     if start.spawn.program.ends_with(super::NODE_REBOOT) {
         return Some(super::hooks::reboot(start));
     }
+    if start.spawn.program.ends_with(super::MAIL_PROGRAM) {
+        return super::hooks::mail(start);
+    }
     if start.spawn.program.ends_with(super::TRIGGER_PROGRAM) {
         return super::hooks::trigger(start);
     }

@@ -1,4 +1,4 @@
-//! The simulated `RebootProgram` and trigger program.
+//! The simulated `RebootProgram`, `MailProg` and trigger program.
 
 use crate::cluster;
 use crate::world::history::Effect;
@@ -10,6 +10,8 @@ use crate::world::{self, Event, MILLI, Nanos, SECOND, TaskFuture};
 pub(crate) const NODE_REBOOT: &str = "node_reboot";
 /// The program of triggers. A run is observed with the job's ID, or 0 for other events.
 pub(crate) const TRIGGER_PROGRAM: &str = "trigger_program";
+/// `MailProg=/usr/sbin/mail_program`. A run is observed with the mail's type and the job's ID.
+pub(crate) const MAIL_PROGRAM: &str = "mail_program";
 
 /// Records an action of a program in the history and the trace.
 pub(super) fn observe(who: &str, what: &str, value: u64) {
@@ -25,6 +27,14 @@ pub(super) fn observe(who: &str, what: &str, value: u64) {
 pub(super) fn trigger(start: &Start) -> Option<TaskFuture> {
     let job = start.spawn.argv.last()?.parse().unwrap_or(0);
     Some(Box::pin(async move { observe("trigger", TRIGGER_PROGRAM, job) }))
+}
+
+/// Returns the main task of `MailProg`.
+pub(super) fn mail(start: &Start) -> Option<TaskFuture> {
+    let value = |name| start.spawn.environment.iter().find_map(|entry| entry.strip_prefix(name));
+    let kind = value("SLURM_JOB_MAIL_TYPE=")?.to_owned();
+    let job = value("SLURM_JOB_ID=")?.parse().ok()?;
+    Some(Box::pin(async move { observe(&kind, MAIL_PROGRAM, job) }))
 }
 
 /// Returns the main task of a reboot. Like `shutdown -r`, it exits before the machine stops.

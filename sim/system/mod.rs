@@ -22,7 +22,7 @@ use flurm_base::Rng;
 pub(crate) use self::fence::NODE_FENCE;
 pub(crate) use self::flurm::{CLUSTER, CONF, KEY, SLURM, cluster_name};
 pub(crate) use self::flurmdbd::FLURMDBD;
-pub(crate) use self::hooks::{NODE_REBOOT, TRIGGER_PROGRAM};
+pub(crate) use self::hooks::{MAIL_PROGRAM, NODE_REBOOT, TRIGGER_PROGRAM};
 pub(crate) use self::lua::{LUA, POOL_SIZE, REJECTED_SUFFIX, REJECTION, SCRIPT_COMMENT};
 pub(crate) use self::power::NODE_POWER;
 pub(crate) use self::session::{NODE_PORT, Session, start_dynamic_node};

@@ -44,6 +44,7 @@ use serde::{Deserialize, Deserializer};
 pub(crate) use federation::{LOCAL_WORK, VIABLE_SITES};
 pub(crate) use follow_events::{EVENTS_READ, Reading};
 pub(crate) use lifecycle::{RECOVERED, UNFINISHED, check_ownership, note_refusal};
+pub(crate) use policy::{AFTER_CANCELLED_TASK_OF, BEHIND_WIDE, WIDE};
 pub(crate) use submit_for_devices::DEVICES;
 pub(crate) use submit_licensed::{LICENSES, LICENSES_IN_ALL};
 pub(crate) use submit_related::{
@@ -162,6 +163,9 @@ kinds! {
     "create_federation" => federation::CreateFederation,
     "submit_federated" => federation::SubmitFederated,
     "submit_limited" => policy::SubmitLimited,
+    "submit_qos_lists" => policy::SubmitQosLists,
+    "submit_wide" => policy::SubmitWide,
+    "cancel_tasks" => policy::CancelTasks,
     "submit_varied" => policy::SubmitVaried,
     "submit_across_switches" => policy::SubmitAcrossSwitches,
     "compete_for_shares" => policy::CompeteForShares,
@@ -191,6 +195,7 @@ kinds! {
     "use_burst_buffers" => services::Scripted<services::UseBurstBuffers>,
     "use_crontab" => services::Scripted<services::UseCrontab>,
     "count_changes" => services::Scripted<services::CountChanges>,
+    "fail_jobs" => services::Scripted<services::FailJobs>,
     "use_triggers" => services::Scripted<services::UseTriggers>,
     "submit_filtered" => services::Scripted<services::SubmitFiltered>,
     "reboot_nodes" => services::Scripted<services::RebootNodes>,

@@ -151,9 +151,19 @@ impl SimProc {
 
 /// Programs that are components, not scripts.
 fn is_component(program: &Path) -> bool {
-    use crate::system::{LUA, NODE_FENCE, NODE_POWER, NODE_REBOOT, SITE_PROGRAM, TRIGGER_PROGRAM};
-    let components =
-        ["flurmstepd", LUA, NODE_FENCE, NODE_POWER, NODE_REBOOT, SITE_PROGRAM, TRIGGER_PROGRAM];
+    use crate::system::{
+        LUA, MAIL_PROGRAM, NODE_FENCE, NODE_POWER, NODE_REBOOT, SITE_PROGRAM, TRIGGER_PROGRAM,
+    };
+    let components = [
+        "flurmstepd",
+        LUA,
+        MAIL_PROGRAM,
+        NODE_FENCE,
+        NODE_POWER,
+        NODE_REBOOT,
+        SITE_PROGRAM,
+        TRIGGER_PROGRAM,
+    ];
     program.file_name().is_some_and(|name| components.iter().any(|known| name == *known))
 }
 

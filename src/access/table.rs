@@ -3,8 +3,8 @@
 use flurm_wire::{Errno, names};
 
 use crate::Check::{
-    Configless, Coordinator, JobManager, JobViewer, Owner, OwnerOrOperator, OwnerOrRoot,
-    OwnerOrSlurmUser, ReservationUser, Top, Triggers, UnlessPrivate,
+    Configless, JobManager, JobViewer, Owner, OwnerOrOperator, OwnerOrRoot, OwnerOrSlurmUser,
+    ReservationUser, Top, Triggers, UnlessPrivate,
 };
 use crate::Level::{Administrator, Operator, SlurmUser};
 use crate::Private::{Jobs, Nodes, Partitions, Reservations, Usage};
@@ -53,13 +53,13 @@ pub(crate) const CONTROLLER: &[Rule] = rules! { names:
     REQUEST_UPDATE_CRONTAB => Checked(OwnerOrSlurmUser, INVALID_USER);
     REQUEST_CRONTAB => Checked(OwnerOrOperator, INVALID_USER);
     // Job control.
-    REQUEST_UPDATE_JOB => Checked(JobManager, DENIED),
+    REQUEST_UPDATE_JOB => Checked(JobManager, INVALID_USER),
         "acting as another user" => Administrator, INVALID_USER;
     REQUEST_KILL_JOB => Checked(JobManager, DENIED);
     REQUEST_KILL_JOBS => Checked(JobManager, DENIED),
         "`--admin-comment`" => Administrator, INVALID_USER;
     REQUEST_JOB_REQUEUE => Checked(JobManager, DENIED);
-    REQUEST_SUSPEND => Checked(Coordinator, DENIED);
+    REQUEST_SUSPEND => Checked(JobManager, DENIED);
     REQUEST_TOP_JOB => Checked(Top, DENIED);
     REQUEST_JOB_NOTIFY => Checked(OwnerOrSlurmUser, INVALID_USER);
     REQUEST_COMPLETE_JOB_ALLOCATION => Checked(OwnerOrSlurmUser, INVALID_USER);

@@ -53,6 +53,13 @@ pub fn text(time: Time) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{micros:06}")
 }
 
+/// Like [`text`] with milliseconds, as in Slurm's log messages.
+pub fn text_millis(time: Time) -> String {
+    let mut text = text(time);
+    text.truncate(text.len() - 3);
+    text
+}
+
 /// Parses `YYYY-MM-DD[THH:MM:SS[.ffffff][Z]]` as UTC, for the years 1970 to 9999.
 ///
 /// More lenient than `jiff`'s parser: zero padding is optional, and days up to 31 carry over.

@@ -8,6 +8,7 @@ pub mod calendar;
 pub mod codec;
 pub mod count;
 mod digest;
+pub mod file_pattern;
 pub mod hex;
 pub mod hostlist;
 mod ids;

@@ -3,7 +3,7 @@
 /// Maximum number of distinct licenses per list.
 pub const LICENSES_MAX: usize = 1_000;
 
-/// A list of `name[:count]`, joined by `,` or `;` (AND) or by `|` (OR).
+/// A list of `name[:count]` or `name=count`, joined by `,` or `;` (AND) or by `|` (OR).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LicenseList {
     /// Whether the items are alternatives (OR).
@@ -22,7 +22,7 @@ impl LicenseList {
         }
         let mut list = Self { any, items: Vec::new() };
         for part in text.split([',', ';', '|']).filter(|part| !part.is_empty()) {
-            let (name, count) = part.split_once(':').unwrap_or((part, "1"));
+            let (name, count) = part.split_once([':', '=']).unwrap_or((part, "1"));
             let count: u32 = count.parse().ok().filter(|count| i32::try_from(*count).is_ok())?;
             if let Some((_, sum)) = list.items.iter_mut().find(|(known, _)| known == name) {
                 *sum = sum.saturating_add(count);
@@ -54,6 +54,7 @@ mod tests {
             ("", "all "),
             ("a", "all a=1"),
             ("a:2,b@s:3;a", "all a=3 b@s=3"),
+            ("a=2", "all a=2"),
             ("a|b:2", "any a=1 b=2"),
             ("a|b,c", "invalid"),
             ("a: 2", "invalid"),

@@ -29,6 +29,7 @@ pub use files::slurmdbd_keys::SLURMDBD as SLURMDBD_KEYS;
 pub use files::topologies::{NamedTopology, Topologies, TopologyKind};
 pub use files::topology::{SwitchConf, TopologyConf};
 pub use keys::effect::Effect;
+pub use keys::files::KeyFile;
 pub use keys::key;
 pub use keys::table;
 pub use keys::words;

@@ -112,6 +112,9 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
 fn requeue_delay(conf: &Conf) -> flurm_model::RequeueDelay {
     use flurm_model::RequeueDelay::{BackOff, Fixed};
     let seconds = conf.scheduler_parameters.number("requeue_delay");
+    // Slurm waits for the old credential to expire, and ignores a lifetime below 5 s.
+    let lifetime = flurm_conf::Parameters(conf.text("AuthInfo").to_owned()).number("cred_expire");
+    let seconds = seconds.or(lifetime.filter(|seconds| *seconds >= 5));
     seconds.map_or(BackOff, |seconds| Fixed(flurm_base::Span::secs(seconds.min(1 << 31))))
 }
 
@@ -119,17 +122,19 @@ fn requeue_delay(conf: &Conf) -> flurm_model::RequeueDelay {
 fn accounting(conf: &Conf) -> flurm_model::Accounting {
     let enforce = u16::try_from(conf.number("AccountingStorageEnforce").unwrap_or(0)).unwrap_or(0);
     let mut tres: Vec<String> = Vec::new();
-    for name in conf.text("AccountingStorageTRES").to_ascii_lowercase().split(',').map(str::trim) {
-        // Slurm tracks the memory and utilization of GPUs along with their count.
-        let implied = ["gres/gpumem", "gres/gpuutil"].into_iter().filter(|_| name == "gres/gpu");
-        for name in std::iter::once(name).chain(implied) {
-            let is_known =
-                flurm_model::BUILT_IN_TRES.contains(&name) || tres.iter().any(|own| own == name);
-            if !name.is_empty() && !is_known {
-                tres.push(name.to_owned());
-            }
+    let listed = conf.text("AccountingStorageTRES").to_ascii_lowercase();
+    let names = || listed.split(',').map(str::trim);
+    // Slurm tracks the memory and utilization of GPUs along with their count.
+    let has_gpus = names().any(|name| name == "gres/gpu");
+    for name in names().chain(["gres/gpumem", "gres/gpuutil"].into_iter().filter(|_| has_gpus)) {
+        let is_known =
+            flurm_model::BUILT_IN_TRES.contains(&name) || tres.iter().any(|own| own == name);
+        if !name.is_empty() && !is_known {
+            tres.push(name.to_owned());
         }
     }
+    // slurmctld adds them in this order, which decides their IDs.
+    tres.sort_unstable();
     let tracks_wckeys =
         conf.number("TrackWCKey") == Some(1) || enforce & flurm_model::enforce::WCKEYS != 0;
     flurm_model::Accounting { enforce, tres, tracks_wckeys, ..flurm_model::Accounting::default() }
@@ -189,11 +194,13 @@ fn number(conf: &Conf, key: &str) -> Option<u32> {
 
 fn programs(conf: &Conf) -> ProgramRules {
     let parameters = conf.text("SchedulerParameters");
-    let retries = has_word(parameters, "nohold_on_prolog_fail");
+    let bit = |word, bit| if has_word(parameters, word) { bit } else { 0 };
     ProgramRules {
         prolog: !conf.paths.prolog_slurmctld.is_empty(),
         epilog: !conf.paths.epilog_slurmctld.is_empty(),
-        node_flags: conf.prolog_flags | if retries { prolog_flags::RETRY_ELSEWHERE } else { 0 },
+        node_flags: conf.prolog_flags
+            | bit("nohold_on_prolog_fail", prolog_flags::RETRY_ELSEWHERE)
+            | bit("ignore_prefer_validation", prolog_flags::IGNORE_PREFER_VALIDATION),
     }
 }
 
@@ -276,10 +283,6 @@ fn preemption(conf: &Conf) -> Preemption {
 }
 
 /// Multifactor priority settings; `None` for FIFO order.
-///
-/// Without `PriorityType`, any non-zero weight or the site factor script enables them. Slurm's
-/// default is `priority/multifactor` since 23.11 and `priority/basic` before; without weights both
-/// are FIFO.
 pub(crate) fn multifactor(conf: &Conf) -> Option<Multifactor> {
     let number = |key: &str| conf.number(key).unwrap_or(0);
     let small = |key: &str| u32::try_from(number(key)).unwrap_or(u32::MAX);
@@ -288,6 +291,8 @@ pub(crate) fn multifactor(conf: &Conf) -> Option<Multifactor> {
     let words = conf.text("PriorityFlags").to_ascii_uppercase();
     let levels = words.split(',').any(|word| word == "NO_FAIR_TREE" || word == "DEPTH_OBLIVIOUS");
     let tree = if levels { 0 } else { priority_flags::FAIR_TREE };
+    let resets = conf.text("PriorityUsageResetPeriod").eq_ignore_ascii_case("NOW");
+    let reset_now = if resets { priority_flags::RESET_NOW } else { 0 };
     let rules = Multifactor {
         age: small("PriorityWeightAge"),
         assoc: small("PriorityWeightAssoc"),
@@ -301,16 +306,10 @@ pub(crate) fn multifactor(conf: &Conf) -> Option<Multifactor> {
         period: seconds("PriorityCalcPeriod").max(Span::secs(1)),
         favors_small: number("PriorityFavorSmall") == 1,
         dampening: u16::try_from(number("FairShareDampeningFactor")).unwrap_or(u16::MAX).max(1),
-        flags: u16::try_from(number("PriorityFlags")).unwrap_or(0) | tree,
+        flags: u16::try_from(number("PriorityFlags")).unwrap_or(0) | tree | reset_now,
         reset: UsageReset::numbered(number("PriorityUsageResetPeriod")),
     };
-    let parts = [rules.age, rules.assoc, rules.fairshare, rules.size, rules.partition, rules.qos];
-    let has_weight = parts.iter().any(|weight| *weight > 0) || !rules.tres.is_empty();
-    let wanted = match conf.is_set("PriorityType") {
-        true => conf.priority_type.ends_with("multifactor"),
-        false => has_weight || conf.has_site_factor_lua(),
-    };
-    wanted.then_some(rules)
+    conf.priority_type.ends_with("multifactor").then_some(rules)
 }
 
 /// Parses `CPU=1000,Mem=0.25,GRES/gpu=3000` into lower-case names and weights in thousandths. A

@@ -65,11 +65,11 @@ pub fn committed(kind: &ReplyKind, reply: &Reply) -> Message {
             })
         }
         (ReplyKind::Again, _) => code(AGAIN),
-        (ReplyKind::But(number), _) => code(*number),
         (ReplyKind::Reserved(name), _) => crate::admin::reservation::created(name),
         (_, Reply::Tasks { .. }) => {
             target::tasks_reply(kind, reply).expect("the reply is Reply::Tasks")
         }
+        (ReplyKind::But(number), _) => code(*number),
         (_, _) => code(WireErrno::SLURM_SUCCESS.0),
     }
 }
@@ -89,7 +89,11 @@ pub(crate) fn route(
         Message::RequestKillJob(kill) => kill::kill_job(caller, kill, cluster, now),
         Message::RequestCancelJobStep(kill) => kill::cancel_step(caller, kill, cluster, now),
         Message::RequestKillJobs(kill) => kill::kill_jobs(caller, kill, cluster, now),
-        Message::RequestJobRequeue(requeue) => requeue_job(caller, requeue, cluster, now),
+        Message::RequestJobRequeue(requeue) => {
+            requeue_job(caller, requeue, cluster, now).or_else(|refused| {
+                Ok(Decision::Reply(crate::refusal_reply(request.message, &refused, cluster)))
+            })
+        }
         Message::RequestUpdateNode(change) => node_update::answer(caller, change, cluster, now),
         Message::RequestJobInfo(msg) => {
             unless_unchanged(msg.last_update, cluster.updated().jobs)?;

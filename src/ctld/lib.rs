@@ -46,12 +46,13 @@ pub use flurm_wire::launch_fields::{
     TERM_ENTRY, attempt_of, gres_plugin_id, run_of, term_of,
 };
 pub use job::admission::{accepted_before, is_accepted};
-pub use job::allocate::not_now;
+pub use job::allocate::{immediate_refusal, not_now};
 pub use job::cron::{refused as crontab_refused, times as cron_of};
 pub use job::kill::committed_many;
 pub use job::remote::{allocations_in, node_endpoints};
 pub use job::submit::{Submitter, allocation_job, batch_job, owner_uid};
 pub use job::suspend::SuspendOrder;
+pub use job::task_errors::refusal_reply;
 pub use job::update_admission::changes_association;
 pub use launch::pack_nodes::with_pack_nodes;
 pub use launch::prepare::UnsignedPrepare;

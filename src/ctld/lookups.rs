@@ -41,6 +41,18 @@ pub enum LookupFailure<'a> {
     Unavailable(String),
 }
 
+impl LookupFailure<'_> {
+    /// The refusal of `message`. For a new reservation's unknown user, Slurm has no error number.
+    pub fn refusal_of(self, message: &Message) -> Refused {
+        match (&self, message) {
+            (Self::UnknownUser(_), Message::RequestCreateReservation(_)) => {
+                Refused { errno: crate::admin::reservation::UNSPECIFIED, ..self.into() }
+            }
+            _ => self.into(),
+        }
+    }
+}
+
 impl From<LookupFailure<'_>> for Refused {
     fn from(failure: LookupFailure<'_>) -> Self {
         let (user, group) = (Errno::ESLURM_USER_ID_MISSING.0, Errno::ESLURM_GROUP_ID_MISSING.0);

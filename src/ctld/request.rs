@@ -76,6 +76,13 @@ pub enum Gather {
     },
     /// `EAGAIN`, whatever the results: the sender repeats its request.
     Again,
+    /// Like [`Self::PartlyKilled`], without the jobs that were signalled. From cluster version 22.
+    KillErrors {
+        /// The jobs, in command order.
+        jobs: Vec<JobId>,
+        /// The other jobs, with their errors.
+        refused: Vec<(JobId, u32)>,
+    },
 }
 
 /// The kind of reply to build from a committed command's result. Stored: append new variants.

@@ -9,7 +9,7 @@ use flurm_store::Tx;
 use flurm_wire::{DbdMessage, Errno, Registry};
 
 use crate::cost::{Allowance, OpenTransactions, Reservation, USER_REQUEST_BYTES_MAX};
-use crate::{Catalog, Context, Refusal, history};
+use crate::{Catalog, Context, Refusal, Rules, history};
 
 /// Size limit of the requests in an operator's transaction.
 const OPERATOR_BYTES_MAX: usize = 256 << 20;
@@ -26,6 +26,7 @@ pub struct Draft {
     requests: Vec<DbdMessage>,
     bytes: usize,
     is_lost: bool,
+    rules: Rules,
     open: OpenTransactions,
     reservations: Vec<Arc<Reservation>>,
 }
@@ -41,6 +42,17 @@ impl Draft {
     #[must_use]
     pub fn among(self, open: &OpenTransactions) -> Self {
         Self { open: open.clone(), ..self }
+    }
+
+    /// Sets the rules of the next transaction. An open one keeps those that it began with.
+    #[must_use]
+    pub fn with_rules(self, rules: Rules) -> Self {
+        if self.is_open() { self } else { Self { rules, ..self } }
+    }
+
+    /// The rules with which the transaction must be committed.
+    pub const fn rules(&self) -> Rules {
+        self.rules
     }
 
     /// Whether the client has made changes that it has not committed.
@@ -75,7 +87,7 @@ impl Draft {
         let allowance = Allowance::load(cx, committed, tx)?;
         let meter = &mut self.open.meter(cx.caller.uid, &allowance);
         let mut catalog = self.catalog(committed).clone();
-        let result = match catalog.change_metered(cx, tx, request, meter) {
+        let result = match catalog.change_metered(cx, tx, request, meter, self.rules) {
             Some(result) => Some(result.map(|it| (it.reply, !it.transactions.is_empty()))),
             None => history::change_metered(cx, &catalog, tx, request, false, meter),
         };

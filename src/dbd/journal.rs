@@ -102,9 +102,7 @@ pub fn apply_once(
         tx.put(&KEYS, vec![key, write.at.secs().into()])?;
     }
     let outcome = write.apply(settings, catalog, tx)?;
-    if let (Some(key), Operation::MeteredCommit(_), Err(_)) =
-        (write.key, &write.operation, &outcome)
-    {
+    if let Some(key) = write.key.filter(|_| write.operation.is_metered() && outcome.is_err()) {
         tx.put(&KEYS, vec![refusal_key(key), write.at.secs().into()])?;
     }
     Ok(Some(outcome))

@@ -11,6 +11,7 @@ mod draft;
 pub mod history;
 pub mod journal;
 pub mod replication;
+mod rules;
 mod schema;
 #[cfg(test)]
 mod tests;
@@ -19,4 +20,5 @@ pub mod write;
 pub use catalog::Catalog;
 pub use context::{Caller, Context, Refusal, Settings, private};
 pub use draft::Draft;
+pub use rules::Rules;
 pub use schema::SCHEMA;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::cost::{Allowance, Meter};
 use crate::history::archive::{self, Edit};
-use crate::{Caller, Catalog, Context, Refusal, Settings, history};
+use crate::{Caller, Catalog, Context, Refusal, Rules, Settings, history};
 
 /// The first byte of encoded writes. It follows the state format, because an import holds types of
 /// the replicated state.
@@ -74,13 +74,23 @@ pub enum Operation {
     /// Like [`Self::Commit`], within the caller's [allowance](crate::cost). Embedded stores get it
     /// from cluster version 21 on.
     MeteredCommit(Messages),
+    /// Like [`Self::MeteredCommit`], with [`Rules::Revised`]. Embedded stores get it from cluster
+    /// version 22 on.
+    RevisedCommit(Messages),
 }
 
 impl Operation {
+    /// Whether it is charged to an allowance, and the store records its outcome.
+    pub const fn is_metered(&self) -> bool {
+        matches!(self, Self::MeteredCommit(_) | Self::RevisedCommit(_))
+    }
+
     /// The requests, if this is a transaction of sacctmgr.
     pub fn requests(&self) -> Option<&[DbdMessage]> {
         match self {
-            Self::Commit(requests) | Self::MeteredCommit(requests) => Some(&requests.list),
+            Self::Commit(requests)
+            | Self::MeteredCommit(requests)
+            | Self::RevisedCommit(requests) => Some(&requests.list),
             Self::Records(_) | Self::Register { .. } | Self::Import(_) | Self::Archive(_) => None,
         }
     }
@@ -155,10 +165,22 @@ impl Write {
                 return history::record(cx, catalog, tx, &messages.list).map(Ok);
             }
             Operation::Commit(requests) => {
-                let result = commit(cx, catalog, tx, &requests.list, &mut Meter::unlimited());
+                let result = commit(
+                    cx,
+                    catalog,
+                    tx,
+                    &requests.list,
+                    &mut Meter::unlimited(),
+                    Rules::Original,
+                );
                 return split(result.map(|()| Vec::new()));
             }
-            Operation::MeteredCommit(requests) => return metered_commit(cx, catalog, tx, requests),
+            Operation::MeteredCommit(requests) => {
+                return metered_commit(cx, catalog, tx, requests, Rules::Original);
+            }
+            Operation::RevisedCommit(requests) => {
+                return metered_commit(cx, catalog, tx, requests, Rules::Revised);
+            }
             Operation::Register { host, port, flags, cluster_id } => {
                 let request = RegisterController {
                     dimensions: 1,
@@ -190,11 +212,13 @@ fn metered_commit(
     catalog: &mut Catalog,
     tx: &mut dyn Tx,
     Messages { release, list }: &Messages,
+    rules: Rules,
 ) -> Result<Outcome, StoreError> {
     let allowance = Allowance::load(cx, catalog, tx)?;
     let logged = allowance.request_price(list.iter().map(|it| it.to_bytes(*release).len()).sum());
     let meter = &mut allowance.meter(0, 0);
-    let result = split(meter.charge(logged).and_then(|()| commit(cx, catalog, tx, list, meter)))?;
+    let result =
+        split(meter.charge(logged).and_then(|()| commit(cx, catalog, tx, list, meter, rules)))?;
     allowance.deduct(tx, if result.is_ok() { meter.spent() } else { logged })?;
     Ok(result.map(|()| Vec::new()))
 }
@@ -207,11 +231,12 @@ fn commit(
     tx: &mut dyn Tx,
     requests: &[DbdMessage],
     meter: &mut Meter,
+    rules: Rules,
 ) -> Result<(), Refusal> {
     let mut changed = catalog.clone();
     let (mut transactions, mut of_history) = (Vec::new(), Vec::new());
     for request in requests {
-        if let Some(result) = changed.change_metered(cx, tx, request, meter) {
+        if let Some(result) = changed.change_metered(cx, tx, request, meter, rules) {
             transactions.extend(result?.transactions);
             continue;
         }

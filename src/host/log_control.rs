@@ -1,6 +1,6 @@
 //! Run-time log level changes, passed from a daemon component to the owner of the logger.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use flurm_conf::Conf;
 use flurm_model::Tuning;
@@ -45,7 +45,13 @@ pub struct LogControl {
 }
 
 #[derive(Clone, Debug, Default)]
-struct SharedLevels(Arc<Mutex<Option<LogLevels>>>);
+struct SharedLevels(Arc<Mutex<Levels>>);
+
+#[derive(Debug, Default)]
+struct Levels {
+    main: Option<LogLevels>,
+    syslog: Option<u8>,
+}
 
 /// Compares by identity.
 impl PartialEq for SharedLevels {
@@ -57,9 +63,34 @@ impl PartialEq for SharedLevels {
 impl Eq for SharedLevels {}
 
 impl LogControl {
+    fn lock(&self) -> MutexGuard<'_, Levels> {
+        self.current.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Creates a channel with the value of the daemon's syslog key, such as `SlurmdSyslogDebug`.
+    pub fn with_syslog_level(level: Option<u64>) -> Self {
+        let control = Self::default();
+        control.set_syslog_level(level);
+        control
+    }
+
+    /// Sets the value of the syslog key, and wakes the watcher if it changed.
+    pub(crate) fn set_syslog_level(&self, level: Option<u64>) {
+        let level = level.and_then(|level| u8::try_from(level).ok());
+        let before = std::mem::replace(&mut self.lock().syslog, level);
+        if before != level {
+            self.changed.ring();
+        }
+    }
+
+    /// Returns the value of the syslog key, if it is set.
+    pub fn syslog_level(&self) -> Option<u8> {
+        self.lock().syslog
+    }
+
     /// Sets the levels and wakes the watcher if they changed.
     pub fn turn(&self, to: LogLevels) {
-        let before = self.current.0.lock().unwrap_or_else(PoisonError::into_inner).replace(to);
+        let before = self.lock().main.replace(to);
         if before != Some(to) {
             self.changed.ring();
         }
@@ -69,7 +100,7 @@ impl LogControl {
     pub async fn turned(&self) -> LogLevels {
         loop {
             self.changed.heard().await;
-            let current = *self.current.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let current = self.lock().main;
             if let Some(levels) = current {
                 return levels;
             }

@@ -303,7 +303,8 @@ impl<E: Env> Setup<E> {
 
     /// Whether nodes measure energy (`AcctGatherEnergyType`).
     pub(crate) fn gathers_energy(&self) -> bool {
-        self.conf().text("AcctGatherEnergyType").eq_ignore_ascii_case("acct_gather_energy/rapl")
+        let name = self.conf().text("AcctGatherEnergyType").to_ascii_lowercase();
+        name.trim_start_matches("acct_gather_energy/") == "rapl"
     }
 
     /// Directory of the kernel's CPU energy counters (`EnergyCounters`).

@@ -51,6 +51,7 @@ pub(crate) fn as_lua(program: PathBuf, argv: Vec<String>, container: String) -> 
 /// # Errors
 /// It cannot be started, fails or times out.
 pub(crate) async fn run<E: Env>(env: &E, site: SiteProgram) -> Result<(), String> {
+    tracing::debug!(target: SITE_PROGRAM, "running {}", site.command);
     run_while(env, site, || true).await
 }
 

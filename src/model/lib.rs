@@ -33,7 +33,7 @@ pub use assoc::association::{Accounting, AssociationSource, QOS_GRANTED, enforce
 pub use assoc::changes::{AssociationAct, AssociationChanges, in_tree_order, user_names};
 pub use assoc::exemptions::Exemptions;
 pub use assoc::in_use::{InUse, QosInUse};
-pub use assoc::limits::{LimitOwner, LimitUsage, LimitViolation};
+pub use assoc::limits::{JobLimits, LimitOwner, LimitUsage, LimitViolation};
 pub use assoc::usage::Usage;
 pub use assoc::usage_reset::UsageReset;
 pub use cluster::data::DataGrowth;
@@ -43,8 +43,8 @@ pub use cluster::orders::Order;
 pub use cluster::receipts::{Receipt, RequestId, RequestPart};
 pub use cluster::snapshot::{SnapshotDecoder, SnapshotEncoder};
 pub use cluster::version::{
-    CLUSTER_VERSION_FAULTS, CLUSTER_VERSION_OLDEST, CLUSTER_VERSION_POLICY, CLUSTER_VERSION_SHAPES,
-    ClusterAct,
+    CLUSTER_VERSION_FAULTS, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_OLDEST, CLUSTER_VERSION_POLICY,
+    CLUSTER_VERSION_SHAPES, ClusterAct,
 };
 pub use cluster::{Cluster, Updated};
 pub use codec::{CodecError, FORMAT_VERSION};
@@ -79,6 +79,7 @@ pub use job::dependency::{
     Dependencies, Dependency, DependencyKind, DependencyState, DependencyTasks,
 };
 pub use job::het::{COMPONENTS_MAX, Het};
+pub use job::lifecycle::LOGIN_FAILURE;
 pub use job::prolog::prolog_flags;
 pub use job::requeue_delay::RequeueDelay;
 pub use job::spec::{
@@ -97,7 +98,7 @@ pub use node::power::{NodePower, PowerProgram, PowerRules, PowerStep, next_state
 pub use node::topology::{Switch, Topology};
 pub use node::{InitialState, Node, NodeBase, NodeConf, NodeFacts, NodeFlags, NodeUse, PowerUse};
 pub use outbox::record::{
-    ArrayPart, Digests, JobEnd, JobKey, JobRecord, JobRequest, NodeRecord, Record,
+    ArrayPart, Digests, JobDetails, JobEnd, JobKey, JobRecord, JobRequest, NodeRecord, Record,
     ReservationChange, ReservationRecord, StepEnd, StepStart, TresCounts,
 };
 pub use outbox::usage::{StepUsage, TaskUsage, TresUsage};

@@ -363,4 +363,18 @@ reasons! {
     FederationLock = 180 "FedJobLock",
     /// It needs more memory than `MaxMemPerNode`. Since cluster version 20.
     MaxMemPerLimit = 182 "MaxMemPerLimit",
+    /// Its partition does not allow its QOS. Since cluster version 22.
+    QosNotAllowed = 37 "QOSNotAllowed",
+    /// Its partition does not allow its owner's groups. Since cluster version 22.
+    AccountNotAllowed = 38 "AccountNotAllowed",
+    /// `GrpSubmitJobs` of a QOS.
+    QosGrpSubmitJobs = 46 "QOSGrpSubmitJobsLimit",
+    /// `MaxSubmitJobsPerUser` of a QOS.
+    QosMaxSubmitJobsPerUser = 55 "QOSMaxSubmitJobPerUserLimit",
+    /// `MaxSubmitJobsPerAccount` of a QOS.
+    QosMaxSubmitJobsPerAccount = 177 "MaxSubmitJobsPerAccount",
+    /// `GrpSubmitJobs` of an association.
+    AssocGrpSubmitJobs = 63 "AssocGrpSubmitJobsLimit",
+    /// `MaxSubmitJobs` of an association.
+    AssocMaxSubmitJobs = 70 "AssocMaxSubmitJobLimit",
 }

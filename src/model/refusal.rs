@@ -198,6 +198,10 @@ errnos! {
     InvalidTres = 2115,
     /// `ESLURM_INVALID_GRES_TYPE`.
     InvalidGresType = 2119,
+    /// `ESLURM_EXTERN_ONLY`.
+    ExternOnly = 2186,
+    /// `ESLURM_JOB_MISSING_REQUIRED_PARTITION_GROUP`. Since cluster version 22.
+    MissingPartitionGroup = 2003,
 }
 
 /// The reason a request was refused, returned to the client.

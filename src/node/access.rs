@@ -9,8 +9,16 @@ use flurm_wire::{Errno, StepId};
 use crate::batch::BatchOrder;
 use crate::step::StepOrder;
 
-/// Lifetime of a step credential (Slurm's `DEFAULT_EXPIRATION_WINDOW`).
+/// Default lifetime of a step credential (Slurm's `DEFAULT_EXPIRATION_WINDOW`).
 pub const CREDENTIAL_AGE_MAX: Span = Span::secs(120);
+
+/// Returns the lifetime of a step credential. As in Slurm, a `cred_expire` below 5 s is invalid.
+pub(crate) fn credential_lifetime(conf: &flurm_conf::Conf) -> Span {
+    let seconds = flurm_conf::Parameters(conf.text("AuthInfo").to_owned()).number("cred_expire");
+    seconds
+        .filter(|seconds| (5..=u32::MAX.into()).contains(seconds))
+        .map_or(CREDENTIAL_AGE_MAX, Span::secs)
+}
 
 /// The authenticated sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +70,7 @@ pub enum CredentialError {
     /// Its host list cannot be parsed.
     #[error("the credential has an invalid host list: {0}")]
     InvalidHostlist(String),
-    /// It is older than [`CREDENTIAL_AGE_MAX`].
+    /// It is older than `cred_expire` in `AuthInfo`.
     #[error("the credential has expired")]
     Expired,
     /// It has no attempt ID.
@@ -123,6 +131,7 @@ pub(crate) fn check_step_credential(
     requested: StepId,
     caller: Caller,
     now: Time,
+    lifetime: Span,
 ) -> Result<(), CredentialError> {
     let step = body.step_id;
     if (step.job_id, step.number()) != (requested.job_id, requested.number()) {
@@ -131,7 +140,7 @@ pub(crate) fn check_step_credential(
     if caller.uid != body.id.uid && !caller.is_slurm_user {
         return Err(CredentialError::OtherUser { caller: caller.uid, owner: body.id.uid });
     }
-    if now.since(Time::from_secs(body.ctime.0)) > CREDENTIAL_AGE_MAX {
+    if now.since(Time::from_secs(body.ctime.0)) > lifetime {
         return Err(CredentialError::Expired);
     }
     if attempt_of(body) == 0 {

@@ -172,7 +172,7 @@ impl BatchOrder {
             'S' => Some(flurm_wire::token::sluid_text(self.attempt.0)),
             _ => pattern::replacement(letter, width, &names),
         };
-        let expand = |name: &String| pattern::expand_with(name, replacement);
+        let expand = |name: &String| flurm_base::file_pattern::expand(name, replacement);
         let mut argv = vec![facts.script_path.to_owned()];
         argv.extend(self.argv.iter().skip(1).cloned());
         let stdout = self.std_out.as_ref().map(expand);
@@ -314,9 +314,6 @@ impl BatchOrder {
         set("SLURM_PROCID", "0");
         set("SLURM_TOPOLOGY_ADDR", &self.address.names);
         set("SLURM_TOPOLOGY_ADDR_PATTERN", &self.address.pattern);
-        if self.variable("TMPDIR").is_none() {
-            set("TMPDIR", "/tmp");
-        }
     }
 
     /// Encodes the launch record.

@@ -273,6 +273,21 @@ impl Ledger {
         }
     }
 
+    /// Like [`Self::on_terminate`], but an unknown attempt passes through [`Phase::Ending`] too, so
+    /// that its epilog runs once.
+    pub fn on_terminate_with_epilog(
+        &mut self,
+        now: Time,
+        term: u64,
+        job: JobId,
+        attempt: AttemptId,
+    ) -> TerminateVerdict {
+        if self.accept_term(term) {
+            self.on_step(job, attempt);
+        }
+        self.on_terminate(now, term, job, attempt)
+    }
+
     /// Rolls back a termination that could not be persisted, so that the retried order starts it.
     pub fn on_end_refused(&mut self, job: JobId, attempt: AttemptId) {
         let entry = self.jobs.get_mut(&job).filter(|entry| entry.attempt == attempt);

@@ -23,7 +23,7 @@ pub mod pmix;
 pub mod programs;
 pub mod record;
 pub mod replay;
-mod rlimits;
+pub mod rlimits;
 pub mod slot;
 pub mod step;
 pub mod termination;

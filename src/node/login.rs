@@ -16,6 +16,14 @@ pub fn is_wanted(environment: &[String]) -> bool {
     environment.iter().any(|entry| entry == WANTED)
 }
 
+/// Returns whether the job must not run if the login fails. That holds for the jobs of 26.05 clients,
+/// which get `SLURM_JOB_SLUID`, unless they bring their own `PATH` (`--export=ALL,NAME=value`).
+pub fn is_required(order: &crate::batch::BatchOrder) -> bool {
+    order.variable("PATH").is_none()
+        && order.variable("SLURM_JOB_SLUID")
+            == Some(flurm_wire::token::sluid_text(order.attempt.0).as_str())
+}
+
 /// Arguments of [`PROGRAM`]. Only programs with full paths are run, so any shell will do.
 pub fn arguments(user_name: &str) -> Vec<String> {
     let command = "/usr/bin/printf '\\0FLURM-ENVIRONMENT-BEGINS\\0'; /usr/bin/env -0; \

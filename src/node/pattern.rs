@@ -1,5 +1,6 @@
 //! File name patterns of `--output`, `--error` and `--input` (sbatch(1), "filename pattern").
 
+use flurm_base::file_pattern;
 use flurm_wire::Release;
 
 /// Values of the replacement symbols.
@@ -21,9 +22,6 @@ pub struct Names<'a> {
     pub node_rank: u32,
 }
 
-/// Largest zero-padding width honoured in a pattern such as `%10j` (sbatch(1)).
-const WIDTH_MAX: usize = 10;
-
 /// Returns a batch job's default output file.
 pub fn default_output(names: &Names<'_>) -> String {
     match (names.array_job_id, names.array_task_id) {
@@ -35,37 +33,7 @@ pub fn default_output(names: &Names<'_>) -> String {
 /// Replaces the patterns in a file name. A backslash anywhere switches all replacement off and is
 /// itself removed; an unknown pattern stays as it is.
 pub fn expand(name: &str, names: &Names<'_>) -> String {
-    expand_with(name, |letter, width| replacement(letter, width, names))
-}
-
-/// Like [`expand`] with custom replacements, given the symbol and its width (0 if none).
-pub(crate) fn expand_with(
-    name: &str,
-    replacement: impl Fn(char, usize) -> Option<String>,
-) -> String {
-    if name.contains('\\') {
-        return name.replace('\\', "");
-    }
-    let mut out = String::with_capacity(name.len() + 16);
-    let mut rest = name;
-    while let Some(at) = rest.find('%') {
-        out.push_str(&rest[..at]);
-        let after = &rest[at + 1..];
-        let digits = after.bytes().take_while(u8::is_ascii_digit).count();
-        let width = after[..digits].parse::<usize>().unwrap_or(WIDTH_MAX).min(WIDTH_MAX);
-        let width = if digits == 0 { 0 } else { width };
-        let Some(letter) = after[digits..].chars().next() else {
-            out.push_str(&rest[at..]);
-            return out;
-        };
-        match replacement(letter, width) {
-            Some(text) => out.push_str(&text),
-            None => out.push_str(&rest[at..at + 1 + digits + letter.len_utf8()]),
-        }
-        rest = &after[digits + letter.len_utf8()..];
-    }
-    out.push_str(rest);
-    out
+    file_pattern::expand(name, |letter, width| replacement(letter, width, names))
 }
 
 /// Returns whether `%N` is the node name for a client's jobs. It is the host name before 25.11
@@ -79,7 +47,7 @@ pub(crate) fn with_node_name(name: &str, node: &str) -> String {
     if name.contains('\\') {
         return name.to_owned();
     }
-    expand_with(name, |letter, _| (letter == 'N').then(|| node.to_owned()))
+    file_pattern::expand(name, |letter, _| (letter == 'N').then(|| node.to_owned()))
 }
 
 /// A host name without its domain.
@@ -124,7 +92,7 @@ mod tests {
         assert_eq!(expand("out-%j-%x-%u-%N.txt", &NAMES), "out-128-fit-alice-n3.txt");
         assert_eq!(expand("job%4j.out", &NAMES), "job0128.out");
         assert_eq!(expand("100%%-%j", &NAMES), "100%-128");
-        assert_eq!(expand("%q%j%", &NAMES), "%q128%");
+        assert_eq!(expand("%q%j%", &NAMES), "%q128");
         assert_eq!(default_output(&NAMES), "slurm-128.out");
     }
 
@@ -135,7 +103,7 @@ mod tests {
 
     #[test]
     fn the_node_name_replaces_only_its_own_symbol() {
-        assert_eq!(with_node_name("%4j-%N-%3N-%%N-%", "a.b"), "%4j-a.b-a.b-%%N-%");
+        assert_eq!(with_node_name("%4j-%N-%3N-%%N-%", "a.b"), "%4j-a.b-a.b-%%N-");
         assert_eq!(with_node_name("a\\%N", "n1"), "a\\%N");
     }
 

@@ -1,14 +1,14 @@
 //! Environment of `Prolog` and `Epilog`, and parsing of `TaskProlog` output.
 //!
 //! Source of names and values: `plugins/prep/script`, `slurmd/slurmstepd/task.c`, and the observed
-//! behaviour of slurmd 22.05.
+//! behaviour of slurmd 26.05.
 
 use std::collections::BTreeMap;
 
 use flurm_base::{AttemptId, JobId};
-use flurm_wire::launch_fields::{CLIENT_ENTRY, RUN_ENTRY, TERM_ENTRY};
+use flurm_wire::launch_fields::{job_control_variables, sharing_names};
 use flurm_wire::records::CredentialBody;
-use flurm_wire::{NO_VAL16, UnixTime};
+use flurm_wire::{NO_VAL, NO_VAL16, UnixTime};
 use serde::{Deserialize, Serialize};
 
 use crate::batch::compressed;
@@ -18,12 +18,14 @@ const FACTS_KIND: [u8; 6] = *b"FLMJOB";
 const FACTS_FORMAT: u16 = 1;
 /// Marks a `--core-spec` count as threads (`CORE_SPEC_THREAD`).
 const CORE_SPEC_THREADS: u16 = 0x8000;
-/// Prefix of job-control variables. It keeps a user from setting any other in a root program.
-const JOB_CONTROL: &str = "SPANK_";
-/// Limits of job-control variables. They must not make the kernel refuse the prolog's environment,
-/// which would drain the node.
-const JOB_CONTROL_BYTES_MAX: usize = 100 << 10;
-const JOB_CONTROL_COUNT_MAX: usize = 1_000;
+/// The variables that can change while a job runs.
+const CHANGING: [&str; 5] = [
+    "SLURM_JOB_COMMENT",
+    "SLURM_JOB_END_TIME",
+    "SLURM_JOB_EXTRA",
+    "SLURM_JOB_LICENSES",
+    "SLURM_JOB_QOS",
+];
 
 /// Job attributes for `Prolog` and `Epilog`, stored from the first launch on the node until the
 /// epilog.
@@ -94,6 +96,13 @@ impl JobFacts {
         set("NTASKS", count(body.job_ntasks));
         set("NUM_NODES", count(body.job_nhosts));
         set("PARTITION", body.job_partition.name.clone());
+        set("QOS", body.job_qos.clone());
+        set("SELINUX_CONTEXT", body.job_selinux_context.clone());
+        set("SLUID", Some(flurm_wire::token::sluid_text(attempt.0)));
+        let [exclusive, oversubscribe] =
+            sharing_names((body.job_exclusive, body.job_oversubscribe));
+        set("EXCLUSIVE", Some(exclusive.to_owned()));
+        set("OVERSUBSCRIBE", Some(oversubscribe.to_owned()));
         set("RESERVATION", body.job_reservation.clone());
         set("RESTART_COUNT", Some(body.job_restart_cnt.to_string()));
         set("START_TIME", time(body.job_start_time));
@@ -124,17 +133,24 @@ impl JobFacts {
 
     /// Adds the variables that the client's SPANK plugins set for the prolog and epilog.
     pub fn with_job_control(mut self, entries: &[String]) -> Self {
-        let reserved = [TERM_ENTRY, RUN_ENTRY, CLIENT_ENTRY];
-        let is_valid = |entry: &&String| {
-            !entry.contains('\0') && !reserved.iter().any(|name| entry.starts_with(name))
-        };
-        let mut room = JOB_CONTROL_BYTES_MAX;
-        for entry in entries.iter().filter(is_valid).take(JOB_CONTROL_COUNT_MAX) {
-            let Some((name, value)) = entry.split_once('=') else { continue };
-            let Some(left) = room.checked_sub(entry.len()) else { continue };
-            room = left;
-            let name = name.strip_prefix(JOB_CONTROL).unwrap_or(name);
-            self.named.insert(format!("{JOB_CONTROL}{name}"), value.to_owned());
+        self.named.extend(job_control_variables(entries));
+        self
+    }
+
+    /// Adds the ID of the hetjob leader, as launch messages carry it.
+    pub fn with_het_job(mut self, leader: u32) -> Self {
+        if ![0, NO_VAL].contains(&leader) {
+            let names = ["SLURM_HET_JOB_ID", "SLURM_PACK_JOB_ID"];
+            self.named.extend(names.map(|name| (name.to_owned(), leader.to_string())));
+        }
+        self
+    }
+
+    /// Takes the attributes that can change while the job runs from `later`.
+    pub fn updated(mut self, mut later: Self) -> Self {
+        for name in CHANGING {
+            self.named.remove(name);
+            self.named.extend(later.named.remove_entry(name));
         }
         self
     }
@@ -155,7 +171,6 @@ impl JobFacts {
         set("SLURM_JOB_WORK_DIR", self.work_dir.clone());
         set("SLURM_NODELIST", self.nodes.clone());
         set("SLURM_JOB_NODELIST", self.nodes.clone());
-        set("PATH", "/usr/sbin:/usr/bin:/sbin:/bin".to_owned());
         match context {
             ScriptContext::Prolog => {
                 set("SLURM_SCRIPT_CONTEXT", "prolog_slurmd".to_owned());
@@ -173,7 +188,9 @@ impl JobFacts {
                 }
             }
         }
-        env.into_iter().map(|(key, value)| format!("{key}={value}")).collect()
+        // A user's text must not make the program fail, which would drain the node.
+        env.retain(|_, value| !value.contains('\0'));
+        crate::batch::entries(env)
     }
 
     /// Encodes the record stored in the attempt's directory.
@@ -321,7 +338,7 @@ mod tests {
 
     #[test]
     fn job_control_variables_are_prefixed_and_bounded() {
-        let huge = format!("HUGE={}", "x".repeat(JOB_CONTROL_BYTES_MAX));
+        let huge = format!("HUGE={}", "x".repeat(100 << 10));
         let entries = ["LD_PRELOAD=x", "SPANK_A=1", "FLURM_TERM=3", "NUL=\0", "bare", &huge];
         let plain = JobFacts::of(&body(), AttemptId(5), "/");
         let mut added = plain.clone().with_job_control(&entries.map(str::to_owned)).named;

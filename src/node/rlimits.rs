@@ -6,7 +6,7 @@ const NAMES: [&str; 10] =
 
 /// Returns the soft limits of `SLURM_RLIMIT_*`, by name without prefix. Allocated memory bounds `RSS`,
 /// which Linux ignores but from which programs learn their allocation (`ulimit -m`).
-pub(crate) fn soft_limits(environment: &[String], memory_mb: u64) -> Vec<(String, u64)> {
+pub fn soft_limits(environment: &[String], memory_mb: u64) -> Vec<(String, u64)> {
     let limit = |entry: &String| {
         let (name, value) = entry.strip_prefix("SLURM_RLIMIT_")?.split_once('=')?;
         // `--propagate` prefixes the limits that the user named with `U`.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::batch::{NodeAddress, entries};
 use crate::binding::Binding;
 use crate::devices::TaskDevices;
-use crate::pattern::{expand_with, short, uses_node_name};
+use crate::pattern::{short, uses_node_name};
 use crate::record;
 
 /// Bits of [`StepOrder::flags`] (slurm.h, `LAUNCH_*`).
@@ -355,10 +355,6 @@ impl StepOrder {
         let (job, _) = self.global_id();
         set("SLURM_JOB_ID", job.to_string());
         set("SLURM_JOBID", job.to_string());
-        if local_id == 0 {
-            // slurmstepd sets up the directory only for its first task.
-            env.entry("TMPDIR".to_owned()).or_insert_with(|| "/tmp".to_owned());
-        }
         entries(env)
     }
 
@@ -385,7 +381,9 @@ impl StepOrder {
 
     /// Replaces the patterns of srun(1) in a file name. A backslash switches all replacement off.
     fn expand(&self, name: &str, task: u32) -> String {
-        expand_with(name, |letter, width| self.replacement(letter, width, task))
+        flurm_base::file_pattern::expand(name, |letter, width| {
+            self.replacement(letter, width, task)
+        })
     }
 
     fn replacement(&self, letter: char, width: usize, task: u32) -> Option<String> {

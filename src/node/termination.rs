@@ -8,6 +8,8 @@ use flurm_base::{Time, calendar};
 pub mod signals {
     /// SIGTERM.
     pub const TERM: u16 = 15;
+    /// A task has failed (`srun --kill-on-bad-exit`).
+    pub const TERM_KILL: u16 = 991;
     /// The job is requeued.
     pub const REQUEUED: u16 = 993;
     /// The job is preempted.
@@ -49,12 +51,15 @@ pub fn line(entity: &str, node: &str, local: Time, signal: u16) -> String {
         signals::PREEMPTED => " DUE TO PREEMPTION",
         signals::TIME_LIMIT => " DUE TO TIME LIMIT",
         signals::NODE_FAIL => " DUE TO NODE FAILURE, SEE SLURMCTLD LOG FOR DETAILS",
+        signals::TERM_KILL => " DUE TO TASK FAILURE",
+        signals::TERM => " DUE to SIGNAL Terminated",
+        SIGKILL => " DUE to SIGNAL Killed",
         _ => "",
     };
-    let at = calendar::text(local);
+    let stamp = calendar::text_millis(local);
     // Whole seconds.
-    let at = at.split('.').next().unwrap_or_default();
-    format!("slurmstepd: error: *** {entity} ON {node} CANCELLED AT {at}{why} ***\n")
+    let at = stamp.split('.').next().unwrap_or_default();
+    format!("[{stamp}] error: *** {entity} ON {node} CANCELLED AT {at}{why} ***\n")
 }
 
 #[cfg(test)]
@@ -70,8 +75,9 @@ mod tests {
     #[test]
     fn message_names_step_and_reason() {
         let line = |signal| line("STEP 7.0", "n1", Time::from_secs(86_400), signal);
-        let start = "slurmstepd: error: *** STEP 7.0 ON n1 CANCELLED AT 1970-01-02T00:00:00";
-        assert_eq!(line(signals::TERM), format!("{start} ***\n"));
+        let start =
+            "[1970-01-02T00:00:00.000] error: *** STEP 7.0 ON n1 CANCELLED AT 1970-01-02T00:00:00";
+        assert_eq!(line(signals::TERM), format!("{start} DUE to SIGNAL Terminated ***\n"));
         assert_eq!(line(signals::TIME_LIMIT), format!("{start} DUE TO TIME LIMIT ***\n"));
         assert!(
             ends(SIGKILL) && ends(signals::REQUEUED) && !ends(10) && !ends(signals::DEBUG_WAKE)

@@ -54,6 +54,7 @@ pub use net::{Network, SocketListener, Stream, guard};
 pub use openraft_rt_tokio::TokioRuntime;
 pub use pmix::OpenPmix;
 pub use process::Processes;
+pub use process::SYSLOG_SOCKET;
 pub use terminal::SystemTerminal;
 pub use wait::SystemChild;
 

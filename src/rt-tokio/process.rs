@@ -23,6 +23,9 @@ use crate::{spawner, tree};
 
 const NO_CGROUPS: &str = "cgroups are disabled or not writable";
 
+/// The variable that names another syslog socket than `/dev/log`. Step daemons inherit it.
+pub const SYSLOG_SOCKET: &str = "FLURM_SYSLOG_SOCKET";
+
 /// The processes of this machine.
 ///
 /// With process-tree containers the caller becomes a subreaper and reaps every unknown child, so it
@@ -105,6 +108,13 @@ impl Processes {
             // A step daemon outlives the node daemon, so it leaves that daemon's cgroup.
             let mut spawn = spawn.clone();
             spawn.environment.extend(placement.variable());
+            let syslog = std::env::var(SYSLOG_SOCKET);
+            spawn.environment.extend(syslog.map(|path| format!("{SYSLOG_SOCKET}={path}")));
+            // The setting that a test of `ci/honoured` drops.
+            #[cfg(debug_assertions)]
+            if let Ok(item) = std::env::var("FLURM_IGNORE") {
+                spawn.environment.push(format!("FLURM_IGNORE={item}"));
+            }
             let lists = placement.enter_as_step_daemon().map_err(in_fork)?;
             return Plan::new(&spawn, (lists, None), mark);
         };

@@ -17,7 +17,7 @@ mod test_support;
 pub use analysis::explain::diagnose::{Blocker, Cause, Diagnoser, JobsAhead};
 pub use analysis::explain::{Findings, Obstacle, Suggestion, findings};
 pub use analysis::feasible::{could_run, feasible, idle_node_count};
-pub use analysis::forecast::{Forecast, ForecastTarget, forecast};
+pub use analysis::forecast::{Forecast, ForecastTarget, forecast, forecast_preempting};
 pub use analysis::metrics::{CompletedJob, QueueMetrics, measure};
 pub use analysis::replay::{RecordedJob, ReplayOutcome, replay};
 pub use backlog::Backlog;
@@ -29,7 +29,7 @@ pub use pass::plan::{
     Explanation, Plan, PlannedStart, REASONS_MAX, STARTS_MAX, plan, plan_under, plan_within,
     schedule_command,
 };
-pub use pass::policy::{BackfillLimits, Policy};
+pub use pass::policy::{BackfillLimits, BookingRules, Policy, VictimRules};
 pub use pass::queue::first_in_line;
 pub use pass::shortfall::Shortfall;
 pub use preempt::gang::{TimeSlices, turns};

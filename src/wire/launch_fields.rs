@@ -73,6 +73,42 @@ pub const GRES_CONF_SHARED: u32 = 1 << 9;
 /// Only one device can be shared at a time (`gres.h`).
 pub const GRES_CONF_ONE_SHARING: u32 = 1 << 10;
 
+/// Prefix of job-control variables. It keeps a user from setting any other in a privileged program.
+const JOB_CONTROL: &str = "SPANK_";
+/// Limits of job-control variables. They must not make the kernel refuse the prolog's environment,
+/// which would drain the node.
+const JOB_CONTROL_BYTES_MAX: usize = 100 << 10;
+const JOB_CONTROL_COUNT_MAX: usize = 1_000;
+
+/// Returns the names and values that a client's SPANK plugins set for prologs and epilogs.
+pub fn job_control_variables<'a>(
+    spank_job_env: impl IntoIterator<Item = &'a String>,
+) -> impl Iterator<Item = (String, String)> {
+    let is_valid = |entry: &&String| {
+        let reserved = [TERM_ENTRY, RUN_ENTRY, CLIENT_ENTRY];
+        !entry.contains('\0') && !reserved.iter().any(|name| entry.starts_with(name))
+    };
+    let mut room = JOB_CONTROL_BYTES_MAX;
+    spank_job_env.into_iter().filter(is_valid).take(JOB_CONTROL_COUNT_MAX).filter_map(
+        move |entry| {
+            let (name, value) = entry.split_once('=')?;
+            room = room.checked_sub(entry.len())?;
+            let name = name.strip_prefix(JOB_CONTROL).unwrap_or(name);
+            Some((format!("{JOB_CONTROL}{name}"), value.to_owned()))
+        },
+    )
+}
+
+/// Returns `SLURM_JOB_EXCLUSIVE` and `SLURM_JOB_OVERSUBSCRIBE` for the numbers in a credential.
+pub fn sharing_names((exclusive, oversubscribe): (u16, u16)) -> [&'static str; 2] {
+    let name =
+        |names: &[&'static str], at: u16| names.get(usize::from(at)).copied().unwrap_or("NO");
+    [
+        name(&["NO", "NODE", "USER", "MCS", "TOPO"], exclusive),
+        name(&["NO", "YES", "OK"], oversubscribe),
+    ]
+}
+
 /// Returns the Raft term in a SPANK environment, or 0 if a stock controller sent it.
 pub fn term_of(spank_job_env: &[String]) -> u64 {
     let entry = spank_job_env.iter().find_map(|entry| entry.strip_prefix(TERM_ENTRY));

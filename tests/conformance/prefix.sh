@@ -6,7 +6,7 @@
 set -euo pipefail
 folder="$1" root="$2"
 libraries="/usr/lib/$(uname -m)-linux-gnu"
-mkdir -p "$folder"/local/{bin,sbin,lib} "$folder/etc"
+mkdir -p "$folder"/local/{bin,sbin,lib,daemons} "$folder/etc"
 
 # Debian's programs call themselves slurm-wlm, and the suite expects slurm.
 for program in bin/{sacct,sacctmgr,salloc,sattach,sbatch,sbcast,scancel,scontrol,scrontab,sdiag} \

@@ -17,6 +17,8 @@ work="$1" release="$2" system="$3" name="$4" seconds="$5"
 here="$(dirname "$(realpath "$0")")"
 # shellcheck source=tests/conformance/setup.sh
 . "$here/setup.sh"
+# shellcheck source=tests/conformance/auto-config.sh
+. "$here/auto-config.sh"
 out="$work/$release/$system/$name" cluster=/tmp/cluster
 root="$(realpath "$work/$release/root")" inside=()
 [ "$root" = / ] || inside=("$here/../../ci/side-root" --run "$root")
@@ -75,6 +77,20 @@ start_cluster() {
     fi
 }
 
+adjust_cluster() {
+    # flurm-cluster writes slurmdbd.conf itself.
+    if [[ "${words[*]}" = *slurmdbd.conf=* ]]; then
+        printf '%s\n' "${words[@]}" | sed -n 's/^slurmdbd.conf=//p' >> "$cluster/slurmdbd.conf"
+        SLURM_CONF="$cluster/slurm.conf" "${inside[@]}" sacctmgr -i reconfigure
+    fi
+    # At a site, controllers do not compete with jobs and other clusters for CPUs.
+    while read -r pid _; do
+        (cd "/proc/$pid/task" && renice -n -10 -p [0-9]* > /dev/null) || true
+    done < <(cat "$cluster"/pid/c?)
+    # The Python tests read slurm.conf themselves, and understand a port range only without brackets.
+    sed -i -E 's/ Port=\[([0-9-]+)\]/ Port=\1/' "$cluster/slurm.conf"
+}
+
 # The federation tests expect an installation per cluster, whose programs use that cluster.
 install_clusters() {
     local folder own program number=0
@@ -94,13 +110,13 @@ install_clusters() {
 run_test() {
     local command
     printf 'Slurm%s\n' SourceDir=/tmp/source BuildDir=/tmp/source InstallDir=/usr/local \
-        "ConfigDir=$cluster" > /tmp/testsuite.conf
+        "ConfigDir=$config" > /tmp/testsuite.conf
     # A test that runs as root needs a second user.
     [ "$user" != root ] || echo 'set testsuite_user tester' > /tmp/globals.local
     [ ! -d "$cluster/clusters" ] || install_clusters >> /tmp/globals.local
     local environment=(
         PATH="$PATH" USER="$user" LOGNAME="$user" HOME=/tmp/home SHELL=/bin/bash TERM=dumb
-        SLURM_CONF="$cluster/slurm.conf" SLURM_TESTSUITE_CONF=/tmp/testsuite.conf
+        SLURM_CONF="$config/slurm.conf" SLURM_TESTSUITE_CONF=/tmp/testsuite.conf
         SLURM_LOCAL_GLOBALS_FILE=/tmp/globals.local PYTHONPYCACHEPREFIX=/tmp/python-cache
     )
     if [[ "${words[*]}" = *same-version* ]]; then
@@ -112,7 +128,7 @@ run_test() {
         cd /tmp/source/testsuite/python
         command=(python3 -m pytest -q -rsfE --tb=short -p no:cacheprovider --disable-warnings
             --basetemp=/tmp/run/pytest "tests/$name.py")
-        [ "$release" = 22.05 ] || command+=(--allow-slurmdbd-modify --no-color)
+        [ "$release" = 22.05 ] || command+=("$mode" --allow-slurmdbd-modify --no-color)
     else
         # The Expect tests write to their own directory.
         cp -r /tmp/source/testsuite/expect/. /tmp/run && cd /tmp/run && chmod 777 .
@@ -137,19 +153,15 @@ mapfile -t words < <(setup_words "$here/$release-setups" "$name")
 [[ " ${words[*]} " != *" slow "* ]] || seconds=$((3 * seconds))
 isolate
 export FLURM_BIN_DIR=/tmp/bin PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin
-trap 'cp -r "$cluster"/{log,*.conf} /tmp/out/; keep_other_logs; echo "$release $name ${verdict:-error} $SECONDS" >&3' EXIT
-start_cluster 3>&-
-# flurm-cluster writes slurmdbd.conf itself.
-if [[ "${words[*]}" = *slurmdbd.conf=* ]]; then
-    printf '%s\n' "${words[@]}" | sed -n 's/^slurmdbd.conf=//p' >> "$cluster/slurmdbd.conf"
-    SLURM_CONF="$cluster/slurm.conf" "${inside[@]}" sacctmgr -i reconfigure
+config="$cluster" mode=--local-config
+trap 'cp -r "$cluster"/log* "$config"/*.conf /tmp/out/ || true; keep_other_logs; echo "$release $name ${verdict:-error} $SECONDS" >&3' EXIT
+if [[ " ${words[*]} " = *" auto-config "* ]]; then
+    config="$cluster/etc" mode=--auto-config user=tester PATH="/usr/local/daemons:$PATH"
+    prepare_auto_config "$cluster" "$root" "$system" "/tmp/source/testsuite/python/tests/$name.py" 3>&-
+else
+    start_cluster 3>&-
+    adjust_cluster
 fi
-# At a site, controllers do not compete with jobs and other clusters for CPUs.
-while read -r pid _; do
-    (cd "/proc/$pid/task" && renice -n -10 -p [0-9]* > /dev/null) || true
-done < <(cat "$cluster"/pid/c?)
-# The Python tests read slurm.conf themselves, and understand a port range only without brackets.
-sed -i -E 's/ Port=\[([0-9-]+)\]/ Port=\1/' "$cluster/slurm.conf"
 status=0
 run_test || status=$?
 

@@ -9,6 +9,7 @@
 #   node=                           further parameters of the NodeName line
 #   storage=                        a KIND of `flurm-cluster --accounting`
 #   user=                           root or tester, who runs the test
+#   auto-config                     the test configures and starts its own cluster (auto-config.sh)
 #   timed                           races a short timer: runs first, four tests at a time
 #   long                            waits for minutes: starts early, so that it does not end the run
 #   slow                            waits for many minutes: is long, and gets three times the time limit

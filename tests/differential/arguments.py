@@ -7,13 +7,13 @@ from .cases import PRESETS
 from .model import REFERENCE, RELEASES
 
 
-def _positive(text: str) -> int:
+def positive(text: str) -> int:
     if not text.isdecimal() or int(text) < 1:
         raise argparse.ArgumentTypeError(f"{text} is not a positive integer")
     return int(text)
 
 
-def _pattern(text: str) -> str:
+def pattern(text: str) -> str:
     try:
         return re.compile(text).pattern
     except re.error as error:
@@ -29,7 +29,7 @@ def build_parser() -> argparse.ArgumentParser:
     add = parser.add_argument_group("which jobs").add_argument
     add("cases", nargs="*", metavar="SEED/CLUSTER/JOB", help="these drawn jobs, in detail")
     add("--seed", type=int, default=1, help="default: %(default)s")
-    add("--jobs", type=_positive, default=100, help="how many to draw (default: %(default)s)")
+    add("--jobs", type=positive, default=100, help="how many to draw (default: %(default)s)")
     add("--first", type=int, default=0, metavar="N", help="skip the seed's first N jobs")
     add("--differing", action="store_true", help="only those that differed when they last ran")
     add("--job", action="append", help="such as 'sbatch -N2; srun -n1 &; srun -n1'; repeatable")
@@ -43,10 +43,10 @@ def build_parser() -> argparse.ArgumentParser:
 
     add = parser.add_argument_group("comparison").add_argument
     add("--clients", choices=RELEASES, default=REFERENCE, help="default: %(default)s")
-    add("--parallel", type=_positive, default=12, help="clusters at a time (default: %(default)s)")
+    add("--parallel", type=positive, default=12, help="clusters at a time (default: %(default)s)")
     add("--min-agreement", type=float, metavar="PERCENT", help="default: 99; older clients: 100")
-    add("--shrink", type=_positive, metavar="N", help="shrink one job of up to N kinds")
-    add("--field", type=_pattern, default="", help="regular expression for the fields to show")
+    add("--shrink", type=positive, metavar="N", help="shrink one job of up to N kinds")
+    add("--field", type=pattern, default="", help="regular expression for the fields to show")
     add("--details", action="store_true", help="print every differing job")
     add("--full", action="store_true", help="print every value of each side")
     return parser

@@ -17,12 +17,17 @@ from .model import Case, Cluster, Job, Side
 FLURM_BIN_DIR = Path(os.environ.get("FLURM_BIN_DIR", "target/debug")).resolve()
 
 _PACKAGE = Path(__file__).resolve().parent
-_PROGRAMS = {"probe": ("probe.c", "-static"), "affinity.so": ("affinity.c", "-shared")}
+_PROGRAMS = {
+    "probe": ("probe.c", "-static"),
+    "affinity.so": ("affinity.c", "-shared"),
+    "clock.so": ("clock.c", "-shared"),
+    "idle.so": ("idle.c", "-shared"),
+}
 _COMPILING = threading.Lock()
 # The shell is process 1 and reaps orphans. When it ends, the kernel ends all the others.
-_SANDBOX = [
+SANDBOX = [
     *("unshare", "--mount", "--net", "--pid", "--mount-proc", "--kill-child"),
-    *("sh", "-c", '"$@"; exit', "sh", sys.executable, "-BS", "-m", "differential.sandbox"),
+    *("sh", "-c", '"$@"; exit', "sh", sys.executable, "-BS", "-m"),
 ]
 
 
@@ -61,17 +66,12 @@ class Session:
                 process.communicate()
 
     def _start(self) -> None:
-        release = self._side.release
-        root = Path("/") if release == "22.05" else store.CACHE / f"side-{release}"
-        if not (root / "usr/bin/srun").exists():
-            raise SandboxError(f"Slurm {release} is missing: run `ci/test packages guests`")
-        shared = {"programs": _compile_programs()}
-        if self._side.flurm:
-            if not (FLURM_BIN_DIR / "flurmctld").exists():
-                raise SandboxError(f"no flurmctld in {FLURM_BIN_DIR}: set FLURM_BIN_DIR")
-            shared["flurm"] = FLURM_BIN_DIR
+        root, shared = directories(self._side)
         self._process = subprocess.Popen(
-            _SANDBOX, cwd=_PACKAGE.parent, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+            [*SANDBOX, "differential.sandbox"],
+            cwd=_PACKAGE.parent,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
         )
         startup = cast(Startup, self._exchange((self._cluster, self._side, root, shared)))
         store.save_startup(self._side, self._cluster, startup)
@@ -87,8 +87,22 @@ class Session:
             raise SandboxError(f"the sandbox of {self._side} ended; see above") from error
 
 
+def directories(side: Side) -> tuple[Path, dict[str, Path]]:
+    """Returns the root directory of a sandbox, and the directories to mount in it."""
+    release = side.release
+    root = Path("/") if release == "22.05" else store.CACHE / f"side-{release}"
+    if not (root / "usr/bin/srun").exists():
+        raise SandboxError(f"Slurm {release} is missing: run `ci/test packages guests`")
+    shared = {"programs": _compile_programs()}
+    if side.flurm:
+        if not (FLURM_BIN_DIR / "flurmctld").exists():
+            raise SandboxError(f"no flurmctld in {FLURM_BIN_DIR}: set FLURM_BIN_DIR")
+        shared["flurm"] = FLURM_BIN_DIR
+    return root, shared
+
+
 def _compile_programs() -> Path:
-    """Returns the directory with the probe and the affinity library."""
+    """Returns the directory with the probe and the libraries."""
     sources = _PACKAGE / "sandbox"
     text = "".join((sources / source).read_text() for source, _ in _PROGRAMS.values())
     directory = store.DIRECTORY / f"programs-{store.digest(text)}"

@@ -28,19 +28,19 @@ def has_answer(side: Side, case: Case) -> bool:
 
 
 def load_answer(side: Side, case: Case) -> Answer:
-    return cast(Answer, _read(_answer_path(side, case)))
+    return cast(Answer, read(_answer_path(side, case)))
 
 
 def save_answer(side: Side, case: Case, answer: Answer) -> None:
-    _write(_answer_path(side, case), answer)
+    write(_answer_path(side, case), answer)
 
 
 def load_startup(side: Side, cluster: Cluster) -> Startup:
-    return cast(Startup, _read(_directory(side, cluster) / "startup.json.gz"))
+    return cast(Startup, read(_directory(side, cluster) / "startup.json.gz"))
 
 
 def save_startup(side: Side, cluster: Cluster, startup: Startup) -> None:
-    _write(_directory(side, cluster) / "startup.json.gz", startup)
+    write(_directory(side, cluster) / "startup.json.gz", startup)
 
 
 @cache
@@ -52,11 +52,11 @@ def _answer_path(side: Side, case: Case) -> Path:
     return _directory(side, case.cluster) / f"{digest(str(case.job))}.json.gz"
 
 
-def _read(path: Path) -> object:
+def read(path: Path) -> object:
     return json.loads(gzip.decompress(path.read_bytes()))
 
 
-def _write(path: Path, value: object) -> None:
+def write(path: Path, value: object) -> None:
     """Replaces a file atomically, because several runs may share the cache."""
     path.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.NamedTemporaryFile(dir=path.parent, delete=False) as file:

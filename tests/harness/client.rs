@@ -2,11 +2,13 @@
 
 use std::fs;
 use std::io::Write as _;
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::record::Record;
+use crate::selection::default_release;
 
 /// Timeout of a client command, in seconds.
 const CLIENT_MAX_S: u32 = 240;
@@ -33,6 +35,23 @@ impl Release {
             Self::V24_11 => "24.11",
             Self::V26_05 => "26.05",
         }
+    }
+
+    /// The file of one of this release's clients.
+    pub fn executable(self, program: &str) -> PathBuf {
+        self.root().unwrap_or_else(|| "/".into()).join("usr/bin").join(program)
+    }
+
+    /// Adds the launchers of this release's clients to a search path, before the host's clients.
+    fn search_path(self, path: &str) -> String {
+        let Some(root) = self.root() else { return path.to_owned() };
+        let own = root.join("host/bin").display().to_string();
+        let mut dirs: Vec<&str> = path.split(':').collect();
+        let is_host = |dir: &&str| ["/usr/sbin", "/usr/bin", "/bin"].contains(dir);
+        if let Some(index) = dirs.iter().position(is_host) {
+            dirs.insert(index, &own);
+        }
+        dirs.join(":")
     }
 
     /// The side root that holds this release; `None` for the host's own.
@@ -103,10 +122,10 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of the host's release that runs as root in the directory `folder`.
+    /// A client of the [`default_release`] that runs as root in the directory `folder`.
     pub fn new(slurm_conf: &Path, folder: &Path) -> Self {
         let mut new = Self {
-            release: Release::V22_05,
+            release: default_release(),
             user: None,
             folder: folder.to_owned(),
             environment: Vec::new(),
@@ -189,16 +208,16 @@ impl Client {
     pub fn command(&self, program: &str, arguments: &[&str]) -> Command {
         let mut command = Command::new("timeout");
         command.arg("--kill-after=5").arg(CLIENT_MAX_S.to_string()).args(&self.wrapper);
-        if let Some(root) = self.release.root() {
-            command.arg(repository().join("ci/side-root")).arg("--run").arg(root);
-        }
         if let Some(user) = &self.user {
             let (uid, gid) = identity(user);
             command.args(["setpriv", "--init-groups"]);
             command.args([format!("--reuid={uid}"), format!("--regid={gid}")]);
         }
         command.args(["env", "-i"]);
-        command.args(self.environment.iter().map(|(name, value)| format!("{name}={value}")));
+        command.args(self.environment.iter().map(|(name, value)| match name.as_str() {
+            "PATH" => format!("PATH={}", self.release.search_path(value)),
+            _ => format!("{name}={value}"),
+        }));
         command.arg(program).args(arguments).current_dir(&self.folder);
         command
     }
@@ -220,7 +239,8 @@ impl Client {
         drop(stdin);
         let output = child.wait_with_output().expect("wait for the client");
         let took = started.elapsed();
-        let status = output.status.code().unwrap_or(255);
+        let status = output.status.code().or(output.status.signal().map(|signal| 128 + signal));
+        let status = status.expect("the client has ended");
         assert!(status != 124, "{program} {arguments:?} did not end within {CLIENT_MAX_S} s");
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         Ran { status, out: text(output.stdout), err: text(output.stderr), took }

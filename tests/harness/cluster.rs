@@ -184,7 +184,10 @@ impl Cluster {
         let has_metrics = text.lines().any(|line| conf::key(line) == "MetricsType");
         let client = if has_metrics { client.release(Release::V26_05) } else { client };
         match (self.auth_slurm, self.oldest_selected().map_or(self.daemons, Daemons::Slurm)) {
-            (true, _) => client.release(Release::V24_11).sack_at_default(&self.sack_folder()),
+            (true, daemons) => {
+                let release = daemons.release().unwrap_or(client.of_release()).max(Release::V24_11);
+                client.release(release).sack_at_default(&self.sack_folder())
+            }
             (false, Daemons::Slurm(release)) => client.release(release),
             (false, Daemons::Flurm) => match self.accounting {
                 Accounting::Slurmdbd(release) => client.release(release),

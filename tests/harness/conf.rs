@@ -33,8 +33,8 @@ pub struct Shape {
 impl Shape {
     /// One controller and two nodes of four CPUs, for tests that do not involve failover.
     ///
-    /// `FLURM_AGAINST=slurm` selects Debian's Slurm 22.05 instead, to verify that a test describes
-    /// Slurm's behaviour; `slurm-24.11` and `slurm-26.05` select those releases.
+    /// `FLURM_AGAINST=slurm` selects Debian's Slurm 26.05 instead, to verify that a test describes
+    /// Slurm's behaviour; `slurm-22.05` and `slurm-24.11` select those releases.
     pub fn small() -> Self {
         let flurm = Self {
             daemons: Daemons::Flurm,
@@ -98,7 +98,7 @@ impl Shape {
         self
     }
 
-    /// Uses auth/slurm instead of MUNGE. Clients then default to 24.11, as 22.05 lacks the plugin.
+    /// Uses auth/slurm instead of MUNGE. Clients are then at least 24.11: 22.05 lacks the plugin.
     pub fn auth_slurm(mut self) -> Self {
         self.auth_slurm = true;
         self.line("AuthType=auth/slurm").line("CredType=auth/slurm").line("AuthInfo=ttl=60")
@@ -139,7 +139,7 @@ pub fn slurm_release() -> Release {
     let number = asked.trim_start_matches("slurm").trim_start_matches('-');
     let known = Release::ALL.into_iter().find(|release| release.number() == number);
     assert!(known.is_some() || number.is_empty(), "FLURM_AGAINST={asked}: no such release");
-    known.unwrap_or(Release::V22_05)
+    known.unwrap_or_else(crate::selection::default_release)
 }
 
 /// Name and address of a controller, numbered from 1.

@@ -16,5 +16,7 @@ pub fn set(folder: &Path, variables: &[(&str, &str)]) {
 
 pub(crate) fn apply(folder: &Path, command: &mut Command) {
     let text = fs::read_to_string(folder.join(FILE)).unwrap_or_default();
+    // A test cluster never logs to the machine's syslog.
+    command.env("FLURM_SYSLOG_SOCKET", folder.join("syslog"));
     command.envs(text.lines().filter_map(|line| line.split_once('=')));
 }

@@ -31,6 +31,7 @@ With --clusters 2 to 8, the clusters alpha, beta, … share flurmdbd (sqlite by 
 The first is in FOLDER, and each other one in FOLDER/clusters/NAME. `stop FOLDER` stops them all.";
 
 fn main() -> ExitCode {
+    flurm_tests::selection::use_host_release();
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match run(&arguments) {
         Ok(()) => ExitCode::SUCCESS,

@@ -3,16 +3,35 @@
 //! | Variable | Effect |
 //! |---|---|
 //! | `FLURM_MATRIX=full` | runs the long tests, and each multi-release test with all its releases |
+//! | `FLURM_CLIENTS` | the release of tests that name none, instead of 26.05 |
+//! | `FLURM_PATIENCE` | the timeout of a wait in seconds, to see a failure sooner |
 //! | `FLURM_SEED` | replaces the fixed seed of generated inputs |
 //! | `FLURM_SKIP_LOG` | file to which [`skip`] appends `test name<TAB>reason` |
 
 use std::fs::File;
 use std::io::Write as _;
+use std::sync::OnceLock;
 
 use sha2::{Digest, Sha256};
 
 use crate::client::Release;
 use crate::conf::{against_slurm, slurm_release};
+
+static DEFAULT_RELEASE: OnceLock<Release> = OnceLock::new();
+
+/// The release of Slurm's clients and daemons where a test names none: `FLURM_CLIENTS`, or 26.05.
+pub fn default_release() -> Release {
+    *DEFAULT_RELEASE.get_or_init(|| {
+        let Ok(number) = std::env::var("FLURM_CLIENTS") else { return Release::V26_05 };
+        let known = Release::ALL.into_iter().find(|release| release.number() == number);
+        known.unwrap_or_else(|| panic!("FLURM_CLIENTS={number}: no such release"))
+    })
+}
+
+/// Makes the host's release the default, for a program that must work without side roots.
+pub fn use_host_release() {
+    DEFAULT_RELEASE.set(Release::V22_05).expect("the default release is not yet in use");
+}
 
 /// Whether `FLURM_MATRIX=full` is set, as in `ci/nightly`.
 pub fn full_matrix() -> bool {

@@ -27,7 +27,8 @@ pub fn avoid_midnight() {
 
 /// Polls until `probe` returns `Ok`; panics with its last `Err` after [`PATIENCE`].
 pub fn eventually<T, E: Debug>(what: &str, probe: impl FnMut() -> Result<T, E>) -> T {
-    eventually_within(PATIENCE, what, probe)
+    let parse = |text: String| Duration::from_secs(text.parse().expect("FLURM_PATIENCE: seconds"));
+    eventually_within(std::env::var("FLURM_PATIENCE").map_or(PATIENCE, parse), what, probe)
 }
 
 /// Like [`eventually`], with an explicit timeout.

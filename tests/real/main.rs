@@ -1,6 +1,6 @@
 //! End-to-end tests with unmodified Slurm clients and real daemons.
 //!
-//! `ci/test` runs them as root. With `FLURM_AGAINST=slurm` they run against Debian's Slurm 22.05,
+//! `ci/test` runs them as root. With `FLURM_AGAINST=slurm` they run against Debian's Slurm 26.05,
 //! to verify that they describe Slurm's behaviour; tests specific to FLURM are then skipped. See
 //! [`flurm_tests::selection`] for the other variables.
 

@@ -185,7 +185,8 @@ Completed(p) ==
     /\ Msg("end", p.job, p.node) \in msgs
     /\ AwaitsEnd(jobs[p.job], p.att, p.node)
     /\ Becomes(p.job, Ended(jobs[p.job],
-                            IF "stay-running" \in Bugs THEN "running" ELSE "completed",
+                            IF "stay-running" \in Bugs THEN "running"
+                            ELSE IF leave[p.job] # 0 THEN "preempted" ELSE "completed",
                             IF "free-at-end" \in Bugs THEN Nodes(jobs[p.job]) ELSE {}))
 
 \* The node has finished cleaning up the job. Command::EpilogComplete
@@ -210,20 +211,19 @@ MustYield(j) ==
        \/ "no-exemption" \in Bugs
 
 \* flurm_sched::plan: the job does not fit, even after the terminations in progress, and preempting
-\* these jobs suffices. Of two candidates, the one that started last is preempted.
+\* these jobs suffices. Of two candidates, the one with the lower ID is preempted.
 IsChosen(j, who) ==
     LET fits(gone) == \E n \in Machines :
             /\ IsOpenTo(j, n)
             /\ CpusTaken((On(n) \ gone) \union {j}) <= Cpus
         going == {i \in Numbers : leave[i] # 0 \/ ~Runs(jobs[i])}
-        later(i, k) == since[k] < since[i] \/ (since[k] = since[i] /\ k < i)
     IN /\ \A i \in Numbers : Before(i, j) => ~WaitsForRoom(i)
        /\ WaitsForRoom(j)
        /\ ~fits(going)
        /\ \E i \in who :
             /\ who = {i}
             /\ fits(going \union {i})
-            /\ \A k \in Numbers : (MustYield(k) /\ fits(going \union {k}) /\ k # i) => later(i, k)
+            /\ \A k \in Numbers : (MustYield(k) /\ fits(going \union {k}) /\ k # i) => i < k
 
 \* Command::Preempt: preempts all of these jobs or none. Cluster::preempt
 Preempt(j, who) ==
@@ -453,13 +453,14 @@ FreedOnceGone ==
             /\ Process(j, n) \notin alive
             /\ Entry(n, j).phase = "ended"]_vars
 
-\* Only non-urgent jobs are preempted, and only after their exempt time and grace time.
+\* Only non-urgent jobs are preempted, and only after their exempt time. They end when their grace
+\* time is over, or their script exits in it.
 OnlyWhoMust ==
     [][\A j \in Numbers :
         (jobs[j].base # "preempted" /\ jobs'[j].base = "preempted") =>
             /\ j \notin Urgent
             /\ since[j] + Exempt <= now
-            /\ Grace > 0 => MustGo(j)]_vars
+            /\ Grace > 0 => (MustGo(j) \/ (leave[j] # 0 /\ Msg("end", j, jobs[j].host) \in msgs))]_vars
 
 \* No job starts ahead of a higher-priority job that would start on an idle cluster.
 NobodyOvertakes ==

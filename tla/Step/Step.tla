@@ -30,6 +30,7 @@ Marks == {
     "requeue",     \* --requeue is switched on
     "norequeue",
     "depends",     \* the job has dependencies
+    "rejected",    \* no nodes can be selected for the job: at all, or with --immediate now
     "together",    \* a command on its heterogeneous job caused the same transition in another
                    \* component
     "homeless",    \* none of the job's partitions exists
@@ -38,6 +39,7 @@ Marks == {
     "booted",      \* the node reports a later boot than at its last registration
     "down",        \* the node is DOWN now
     "fenced",      \* the lost node is fenced, or RequeueOnTimeout is set
+    "grace",       \* the job is in the grace time of a preemption
     "well",        \* the script exited with status 0
     "badly",       \* the script exited with another status, or on a signal
     "oom",
@@ -75,6 +77,14 @@ NeverSatisfied(c) ==
           /\ Has(c, "fresh")
           /\ job' \in {Cancelled(fresh, {}) : fresh \in Fresh}
 
+\* The client gets a refusal, and the job a failed record. Cluster::reject_job
+Rejected(c) ==
+    /\ Has(c, "rejected")
+    /\ \/ /\ c.kind = "over" /\ c.named /\ job.base = "pending" /\ Nodes(job) = {}
+          /\ job' = [job EXCEPT !.base = "failed"]
+       \/ /\ c.kind = "submit" /\ ~Exists(job) /\ Has(c, "fresh")
+          /\ job' \in {[fresh EXCEPT !.base = "failed"] : fresh \in Fresh}
+
 \* Command::Schedule. Cluster::check_start, Cluster::start. Under gang scheduling the job may start
 \* suspended: Cluster::start_suspended
 Start(c) ==
@@ -94,12 +104,18 @@ Kill(c) ==
     /\ job.base \in Live
     /\ Becomes(c, Cancelled(job, c.answered))
 
+\* The job exits with the result `base`, which does not count in its grace time.
+Exits(c, base) ==
+    \/ ~Has(c, "grace") /\ Becomes(c, Ended(job, base, c.answered))
+    \/ Has(c, "grace") /\ job' = Ended(job, "preempted", c.answered)
+    \/ Has(c, "grace") /\ MayBeRequeued(job) /\ Becomes(c, Requeued(job, c.answered))
+
 \* Command::AllocationOver. Cluster::allocation_over
 GivenBack(c) ==
     /\ c.kind = "over"
     /\ c.named
     /\ Runs(job)
-    /\ \E base \in {"completed", "failed", "oom"} : job' = Ended(job, base, c.answered)
+    /\ \E base \in {"completed", "failed", "oom"} : Exits(c, base)
 
 \* Command::TimeLimitReached, Command::ClientSilent. Cluster::time_limit_reached, Cluster::client_timed_out
 TimeLimit(c) ==
@@ -190,9 +206,9 @@ Completed(c) ==
     /\ \/ Runs(job)
        \/ "late-ends" \in Bugs /\ IsTerminal(job)
     /\ job.host = c.node
-    /\ \/ Has(c, "well") /\ Becomes(c, Ended(job, "completed", c.answered))
-       \/ Has(c, "badly") /\ Becomes(c, Ended(job, "failed", c.answered))
-       \/ Has(c, "oom") /\ Becomes(c, Ended(job, "oom", c.answered))
+    /\ \/ Has(c, "well") /\ Exits(c, "completed")
+       \/ Has(c, "badly") /\ Exits(c, "failed")
+       \/ Has(c, "oom") /\ Exits(c, "oom")
        \/ Has(c, "restarted") /\ Becomes(c, FailedOn(job, c.node, c.answered))
        \/ Has(c, "refused") /\ LaunchFailed(c)
 
@@ -287,6 +303,7 @@ Purge(c) ==
 OfPeople(c) ==
     \/ Submit(c)
     \/ NeverSatisfied(c)
+    \/ Rejected(c)
     \/ Kill(c)
     \/ GivenBack(c)
     \/ Suspend(c)
@@ -331,7 +348,7 @@ Plain(kinds, marks) ==
 Reports(kind, marks) ==
     {Cmd(kind, TRUE, n, {}, answered, ms) : n \in Machines, answered \in Words, ms \in marks}
 Late(kind, marks) == {Cmd(kind, FALSE, n, {}, {}, ms) : n \in Machines, ms \in marks}
-Ends == {{"well"}, {"badly"}, {"oom"}, {"restarted"}, {"refused"}}
+Ends == {{"well"}, {"well", "grace"}, {"badly"}, {"oom"}, {"restarted"}, {"refused"}}
 
 Init == job = Absent
 Bounded == job'.att <= MaxAttempts
@@ -339,6 +356,7 @@ Bounded == job'.att <= MaxAttempts
 Next ==
     \/ \E c \in Plain({"submit"}, {{"fresh"}}) : Submit(c) /\ Bounded
     \/ \E c \in Plain({"update"}, {{"fresh", "depends"}}) : NeverSatisfied(c) /\ Bounded
+    \/ \E c \in Plain({"submit", "over"}, {{"fresh", "rejected"}}) : Rejected(c) /\ Bounded
     \/ \E n \in Machines : \E where \in {{n}, Machines} :
         Start(Cmd("schedule", TRUE, n, where, {}, {})) /\ Bounded
     \/ \E c \in Plain({"kill", "over"}, {{"kills"}}) : Kill(c) /\ Bounded

@@ -1,10 +1,12 @@
 //! Oracles of resources: no CPU, memory, device or license is given out twice.
 
+mod bookings_hold;
 mod cores_are_exclusive;
 mod devices_are_exclusive;
 mod licenses_suffice;
 mod within_capacity;
 
+pub(super) use bookings_hold::BookingsHold;
 pub(super) use cores_are_exclusive::CoresAreExclusive;
 pub(super) use devices_are_exclusive::DevicesAreExclusive;
 pub(super) use licenses_suffice::LicensesSuffice;

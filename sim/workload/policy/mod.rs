@@ -3,18 +3,26 @@
 //! Their clients are root and submit on behalf of ordinary users, as `sbatch --uid` does.
 
 mod accounts;
+mod cancel_tasks;
 mod compete_for_shares;
 mod job_options;
 mod submit_across_switches;
 mod submit_limited;
+mod submit_qos_lists;
 mod submit_varied;
+mod submit_wide;
 
 use flurm_wire::records::JobDesc;
 
+pub(crate) use cancel_tasks::AFTER_CANCELLED_TASK_OF;
+pub(super) use cancel_tasks::CancelTasks;
 pub(super) use compete_for_shares::CompeteForShares;
 pub(super) use submit_across_switches::SubmitAcrossSwitches;
 pub(super) use submit_limited::SubmitLimited;
+pub(super) use submit_qos_lists::SubmitQosLists;
 pub(super) use submit_varied::SubmitVaried;
+pub(super) use submit_wide::SubmitWide;
+pub(crate) use submit_wide::{BEHIND_WIDE, WIDE};
 
 use super::{ClientContext, JobRequest};
 use crate::scenario::SpanRange;

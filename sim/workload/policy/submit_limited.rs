@@ -35,6 +35,9 @@ pub(in crate::workload) struct SubmitLimited {
     /// More options of the QOS in `associations.conf`, such as `:Flags=DenyOnLimit`.
     #[serde(default)]
     qos_options: String,
+    /// Percentage of jobs without a time limit, which get that of their `MaxWall`.
+    #[serde(default)]
+    untimed_percent: u8,
     /// Pause between submissions.
     #[serde(default = "pause")]
     pause: SpanRange,
@@ -43,7 +46,7 @@ pub(in crate::workload) struct SubmitLimited {
     run: SpanRange,
 }
 
-fn install(text: &str) {
+pub(super) fn install(text: &str) {
     let cluster = crate::cluster::current().expect("clients are started within a cluster");
     for machine in &cluster.controllers {
         let path = ASSOCIATIONS.as_ref();
@@ -76,7 +79,11 @@ impl SubmitLimited {
         let (cpus, minutes) =
             (ctx.rng.range(1..=JOB_CPUS_MAX) as u32, ctx.rng.range(5..=10) as u32);
         let mut wanted = ctx.plain_job(format!("c{}{KEY}{nth}", ctx.client), cpus, self.run);
-        (wanted.account, wanted.time_limit_min) = (Some(account.into()), Some(minutes));
+        let is_untimed =
+            self.untimed_percent > 0 && ctx.rng.range(1..=100) <= self.untimed_percent.into();
+        let minutes = Some(minutes).filter(|_| !is_untimed);
+        (wanted.account, wanted.time_limit_min) = (Some(account.into()), minutes);
+        let minutes = minutes.unwrap_or(0);
         let mut is_too_large = false;
         for (limit, scope, most) in accounts.limits(user, account, qos) {
             ctx.declare(&wanted.key, &limit.observation(&scope), most.into());

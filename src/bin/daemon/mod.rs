@@ -148,7 +148,8 @@ impl Daemon {
             Mode::Foreground | Mode::Systemd => None,
         };
         let pid_file = self.pid_file.as_deref().map(PidFile::write);
-        let log = Log::start(self.log.clone()).map_err(|error| error.to_string())?;
+        let log = Log::start_with_syslog(self.log.clone(), self.dial.clone());
+        let log = log.map_err(|error| error.to_string())?;
         let nice = self.nice.as_deref().filter(|_| !is_reloaded);
         startup::set_nice(nice).unwrap_or_else(|text| tracing::error!("{text}"));
         if is_reloaded {

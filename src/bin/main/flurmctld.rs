@@ -132,7 +132,8 @@ fn has_slurm_state(path: &Path) -> bool {
 
 /// Returns the daemon settings, the path of slurm.conf and the `--host` name.
 fn prepare(args: &Args) -> Result<(Daemon, PathBuf, Option<String>), String> {
-    if args.ignore_state_errors {
+    // With -c, no job or node is recovered, so -i has nothing to ignore.
+    if args.ignore_state_errors && !args.clear_state {
         return Err(
             "-i is not supported: corrupt state is never ignored. Remove this controller's \
                     data directory to restore the state from its peers, or see `flurm recover --help`"
@@ -153,7 +154,7 @@ fn prepare(args: &Args) -> Result<(Daemon, PathBuf, Option<String>), String> {
         small: false,
         files_in_place: false,
         bell: Some(Notify::default()),
-        dial: LogControl::default(),
+        dial: LogControl::with_syslog_level(conf.number("SlurmctldSyslogDebug")),
     };
     if args.change_directory || args.systemd {
         let fallback = Some(conf.paths.state_save_location.as_str());

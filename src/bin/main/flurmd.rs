@@ -172,7 +172,7 @@ fn prepare(args: &Args) -> Result<(Daemon, Prepared), String> {
         small: false,
         files_in_place: true,
         bell: Some(Notify::default()),
-        dial: LogControl::default(),
+        dial: LogControl::with_syslog_level(conf.number("SlurmdSyslogDebug")),
     };
     let stepd = match args.stepd.as_deref() {
         Some(path) => reload::absolute(path),

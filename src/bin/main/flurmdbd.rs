@@ -115,6 +115,6 @@ fn process(args: &Args, conf: &DbdConf) -> Daemon {
         small: false,
         files_in_place: false,
         bell: Some(Notify::default()),
-        dial: LogControl::default(),
+        dial: LogControl::with_syslog_level(conf.syslog_level()),
     }
 }

@@ -255,6 +255,6 @@ fn daemon_of(args: &Args, path: &std::path::Path, conf: &Conf) -> Result<Daemon,
         files_in_place: true,
         // Reconfiguration requests arrive on the step socket.
         bell: None,
-        dial: LogControl::default(),
+        dial: LogControl::with_syslog_level(conf.number("SlurmdSyslogDebug")),
     })
 }

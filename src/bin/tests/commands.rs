@@ -148,6 +148,8 @@ fn ignoring_state_errors_is_refused_with_advice() {
     let (code, _, err) = outcome(&run(FLURMCTLD, &["-i"], Some(&site.conf())));
     assert_eq!(code, Some(1));
     assert!(err.contains("-i") && err.contains("data director"), "{err}");
+    let (_, _, err) = outcome(&run(FLURMCTLD, &["-c", "-i", "-f", "/nonexistent"], None));
+    assert!(err.contains("/nonexistent"), "{err}");
 }
 
 #[test]
@@ -236,7 +238,7 @@ fn the_check_tells_honoured_unnecessary_and_unenforced_settings_apart() {
     let site = Site::new(
         "effects",
         21_491,
-        "SchedulerParameters=bf_max_job_user=5,bf_continue,bf_busy_nodes",
+        "SchedulerParameters=bf_max_job_user=5,bf_continue,assoc_limit_stop",
     );
     std::fs::write(site.0.join("acct_gather.conf"), b"# f\xfcr\nProfileHDF5Dir=/x\n").unwrap();
     std::fs::write(site.0.join("cgroup.conf"), b"# f\xfcr\nConstrainCores=yes\n").unwrap();
@@ -245,7 +247,7 @@ fn the_check_tells_honoured_unnecessary_and_unenforced_settings_apart() {
     for expected in [
         "slurm.conf:15:21: note: SchedulerParameters: `bf_max_job_user` is honoured",
         "slurm.conf:15:21: note: SchedulerParameters: `bf_continue` is unnecessary here: ",
-        "slurm.conf:15:21: warning: SchedulerParameters: `bf_busy_nodes` is not enforced",
+        "slurm.conf:15:21: warning: SchedulerParameters: `assoc_limit_stop` is not enforced",
         "acct_gather.conf:2:1: warning: ProfileHDF5Dir: is not enforced",
         "cgroup.conf: warning: ConstrainCores: is not enforced without TaskPlugin=task/cgroup",
         " honoured, 1 unnecessary here, 3 not enforced\nslurm.conf: 0 errors, 3 warnings",

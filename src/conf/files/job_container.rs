@@ -30,7 +30,7 @@ const FIELDS: [Key; 11] = [
 ];
 
 /// Any key may start a line, and any other may follow it.
-const LINES: [Key; FIELDS.len()] = {
+pub(crate) const LINES: [Key; FIELDS.len()] = {
     let mut lines = FIELDS;
     let mut at = 0;
     while at < lines.len() {

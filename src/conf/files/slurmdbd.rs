@@ -108,6 +108,11 @@ pub struct DbdConf {
 }
 
 impl DbdConf {
+    /// Returns `DebugLevelSyslog`, if it is set.
+    pub fn syslog_level(&self) -> Option<u64> {
+        self.text("DebugLevelSyslog").map(|_| self.number("DebugLevelSyslog"))
+    }
+
     /// Reads slurmdbd.conf at `path`.
     pub fn parse(load: Loader<'_>, path: &str) -> Result<Self, Vec<Diagnostic>> {
         let mut report = Report::default();

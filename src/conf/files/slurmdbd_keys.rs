@@ -36,7 +36,7 @@ pub const SLURMDBD: &[Key] = &[
     key("DbdPort", U16).default("6819").honoured(),
     key("DebugFlags", Text),
     key("DebugLevel", OneOf(words::LOG_LEVELS)).default("info").honoured(),
-    key("DebugLevelSyslog", OneOf(words::LOG_LEVELS)),
+    key("DebugLevelSyslog", OneOf(words::LOG_LEVELS)).honoured(),
     key("DefaultQOS", Text).honoured(),
     key("DisableArchiveCommands", Flag).default("no").since(V25_11).honoured(),
     key("DisableCoordDBD", Flag).default("no").since(V23_11).honoured(),

@@ -51,7 +51,9 @@ fn of_option(key: &Key, honoured: &[&str], option: &str) -> Effect {
     };
     // The older form of `socket=`.
     let is_socket = key.name == "AuthInfo" && option.starts_with('/');
-    if is_socket || honoured.iter().any(is_named) {
+    // The older form of `task=`.
+    let is_interval = key.name == "JobAcctGatherFrequency" && option.parse::<u64>().is_ok();
+    if is_socket || is_interval || honoured.iter().any(is_named) {
         return Effect::Honoured;
     }
     let group = unnecessary::of(key.name).find(|group| group.words.iter().any(is_named));

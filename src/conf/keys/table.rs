@@ -3,7 +3,7 @@
 
 use crate::Release::{V22_05, V23_02, V23_11, V24_05, V24_11, V25_05, V25_11, V26_05};
 use crate::keys::key::{Key, Kind, U16, U32, U64};
-use crate::keys::words;
+use crate::keys::{supported, words};
 
 use Kind::{Each, Flag, Flags, LooseFlags, OneOf, Percent, Ports, Span, Text, Time};
 
@@ -12,112 +12,6 @@ const fn key(name: &'static str, kind: Kind) -> Key {
 }
 
 const REMOVED: &str = "removed from Slurm";
-
-/// Supported values of `JobAcctGatherType`.
-const GATHERERS: &[&str] =
-    &["jobacct_gather/none", "jobacct_gather/linux", "jobacct_gather/cgroup"];
-
-/// Supported values of `AccountingStorageType`.
-const STORAGES: &[&str] = &["accounting_storage/none", "accounting_storage/slurmdbd"];
-
-/// Supported values of `JobCompType`.
-const COMPLETION_LOGS: &[&str] = &["jobcomp/none", "jobcomp/filetxt", "jobcomp/script"];
-
-/// The `DebugFlags` that raise the log level of some part of a daemon.
-const DEBUG_FLAGS_HONOURED: &[&str] = &[
-    "Agent",
-    "AuditRPCs",
-    "Backfill",
-    "BurstBuffer",
-    "Net",
-    "Network",
-    "Power",
-    "PowerSave",
-    "Priority",
-    "Protocol",
-    "Script",
-    "SelectType",
-    "Steps",
-    "TraceJobs",
-    "Trigger",
-    "Triggers",
-];
-
-/// Supported `LaunchParameters`. Slurm's commands implement most of them.
-const LAUNCH_PARAMETERS: &[&str] = &[
-    "batch_step_set_cpu_freq",
-    "enable_nss_slurm",
-    "interactive_step_set_cpu_freq",
-    "mpir_use_nodeaddr",
-    "srun_exclusive_allocation",
-    "test_exec",
-    "use_interactive_step",
-];
-
-/// Supported values of `AutoDetect` in gres.conf.
-const DETECTORS: &[&str] = &["nvidia", "nvml", "off", "rsmi"];
-
-/// Supported `Flags` of gres.conf.
-const GRES_FLAGS: &[&str] = &[
-    "all_sharing",
-    "amd_gpu_env",
-    "CountOnly",
-    "intel_gpu_env",
-    "no_gpu_env",
-    "nvidia_gpu_env",
-    "one_sharing",
-    "opencl_env",
-];
-
-/// Supported `SelectTypeParameters`.
-const CONSUMABLES: &[&str] = &[
-    "CR_CPU",
-    "CR_CPU_Memory",
-    "CR_Socket",
-    "CR_Socket_Memory",
-    "CR_Core",
-    "CR_Core_Memory",
-    "CR_CORE_DEFAULT_DIST_BLOCK",
-    "CR_LLN",
-    "CR_Memory",
-    "CR_ONE_TASK_PER_CORE",
-    "CR_PACK_NODES",
-];
-
-/// Supported `PreemptParameters`.
-const PREEMPT_PARAMETERS: &[&str] = &["send_user_signal", "youngest_first"];
-
-/// Supported `AuthAltParameters`, all for auth/jwt.
-const JWT_OPTIONS: &[&str] =
-    &["disable_token_creation", "jwks", "jwt_key", "max_token_lifespan", "userclaimfield"];
-
-/// Supported `PriorityFlags`.
-const PRIORITY_FLAGS_HONOURED: &[&str] = &[
-    "ACCRUE_ALWAYS",
-    "CALCULATE_RUNNING",
-    "DEPTH_OBLIVIOUS",
-    "FAIR_TREE",
-    "MAX_TRES",
-    "MAX_TRES_GRES",
-    "NO_FAIR_TREE",
-    "NO_NORMAL_ALL",
-    "NO_NORMAL_ASSOC",
-    "NO_NORMAL_PART",
-    "NO_NORMAL_QOS",
-    "NO_NORMAL_TRES",
-    "SMALL_RELATIVE_TO_TIME",
-];
-
-/// Supported `CommunicationParameters`. The two `block_` options are always on.
-const COMMUNICATION: &[&str] = &[
-    "block_null_hash",
-    "block_zero_hash",
-    "disable_http",
-    "DisableIPv4",
-    "EnableIPv6",
-    "NoCtldInAddrAny",
-    "NoInAddrAny",
-];
 
 /// The top-level keys of slurm.conf.
 pub const GLOBAL: &[Key] = &[
@@ -132,7 +26,7 @@ pub const GLOBAL: &[Key] = &[
     key("AccountingStorageTRES", Text)
         .default("cpu,mem,energy,node,billing,fs/disk,vmem,pages")
         .honoured(),
-    key("AccountingStorageType", Text).partly(STORAGES),
+    key("AccountingStorageType", Text).partly(supported::STORAGES),
     key("AccountingStorageUser", Text).defunct(REMOVED),
     key("AccountingStoreFlags", LooseFlags(words::ACCOUNTING_STORE)).honoured(),
     key("AccountingStoreJobComment", Flag).refused("use AccountingStoreFlags=job_comment"),
@@ -143,9 +37,15 @@ pub const GLOBAL: &[Key] = &[
     key("AcctGatherNodeFreq", U16).default("0").honoured(),
     key("AcctGatherProfileType", Text),
     key("AllowSpecResourcesUsage", Flag).default("no").honoured(),
-    key("AuthAltParameters", Text).partly(JWT_OPTIONS),
+    key("AuthAltParameters", Text).partly(supported::JWT_OPTIONS),
     key("AuthAltTypes", Text).honoured(),
-    key("AuthInfo", Text).partly(&["disable_sack", "socket", "ttl", "use_client_ids"]),
+    key("AuthInfo", Text).partly(&[
+        "cred_expire",
+        "disable_sack",
+        "socket",
+        "ttl",
+        "use_client_ids",
+    ]),
     key("AuthType", Text).default("auth/munge").honoured(),
     key("BackupAddr", Text).honoured(),
     key("BackupController", Text).honoured(),
@@ -161,7 +61,7 @@ pub const GLOBAL: &[Key] = &[
     key("CliFilterParameters", Text).since(V25_11).by_clients(),
     key("CliFilterPlugins", Text).by_clients(),
     key("ClusterName", Text).honoured(),
-    key("CommunicationParameters", Text).partly(COMMUNICATION),
+    key("CommunicationParameters", Text).partly(supported::COMMUNICATION),
     key("CompleteWait", U16).default("0").honoured(),
     key("ControlAddr", Text).honoured(),
     key("ControlMachine", Text).honoured(),
@@ -171,7 +71,7 @@ pub const GLOBAL: &[Key] = &[
     key("CredType", Text).default("cred/munge").honoured(),
     key("CryptoType", Text).renamed("CredType"),
     key("DataParserParameters", Text).since(V24_11).by_clients(),
-    key("DebugFlags", Flags(words::DEBUG_FLAGS)).partly(DEBUG_FLAGS_HONOURED),
+    key("DebugFlags", Flags(words::DEBUG_FLAGS)).partly(supported::DEBUG_FLAGS_HONOURED),
     key("DefCPUPerGPU", U64).honoured(),
     key("DefMemPerCPU", U64).honoured(),
     key("DefMemPerGPU", U64).honoured(),
@@ -207,16 +107,16 @@ pub const GLOBAL: &[Key] = &[
     key("InteractiveStepOptions", Text)
         .default("--interactive --preserve-env --pty $SHELL")
         .by_clients(),
-    key("JobAcctGatherFrequency", Text).default("30").honoured(),
-    key("JobAcctGatherParams", Text).partly(&["OverMemoryKill"]),
-    key("JobAcctGatherType", Text).partly(GATHERERS),
+    key("JobAcctGatherFrequency", Text).default("30").partly(&["task"]),
+    key("JobAcctGatherParams", Text).partly(&["NoShare", "NoShared", "OverMemoryKill", "UsePss"]),
+    key("JobAcctGatherType", Text).partly(supported::GATHERERS),
     key("JobCompHost", Text).default("localhost"),
     key("JobCompLoc", Text).honoured(),
     key("JobCompParams", Text),
     key("JobCompPass", Text),
     key("JobCompPassScript", Text).since(V25_11),
     key("JobCompPort", U32).default("0"),
-    key("JobCompType", Text).partly(COMPLETION_LOGS),
+    key("JobCompType", Text).partly(supported::COMPLETION_LOGS),
     key("JobCompUser", Text).default("root"),
     key("JobContainerType", Text).renamed("NamespaceType").partly(NAMESPACES),
     key("JobCredentialPrivateKey", Text).defunct(REMOVED),
@@ -227,7 +127,7 @@ pub const GLOBAL: &[Key] = &[
     key("KeepAliveTime", U32),
     key("KillOnBadExit", U16).default("0").by_clients(),
     key("KillWait", U16).default("30").honoured(),
-    key("LaunchParameters", Text).partly(LAUNCH_PARAMETERS),
+    key("LaunchParameters", Text).partly(supported::LAUNCH_PARAMETERS),
     key("LaunchType", Text).defunct(REMOVED),
     key("LicenseParameters", Text).since(V26_05),
     key("Licenses", Text).honoured(),
@@ -273,12 +173,13 @@ pub const GLOBAL: &[Key] = &[
     key("PrEpPlugins", Text).default("prep/script"),
     key("PreemptExemptTime", Time).honoured(),
     key("PreemptMode", Flags(words::PREEMPT_MODES)).default("OFF").honoured(),
-    key("PreemptParameters", Text).partly(PREEMPT_PARAMETERS).since(V23_02),
+    key("PreemptParameters", Text).partly(supported::PREEMPT_PARAMETERS).since(V23_02),
     key("PreemptType", Text).honoured(),
     key("PriorityCalcPeriod", Time).default("5").honoured(),
     key("PriorityDecayHalfLife", Time).default("7-0").honoured(),
     key("PriorityFavorSmall", Flag).default("no").honoured(),
-    key("PriorityFlags", LooseFlags(words::PRIORITY_FLAGS)).partly(PRIORITY_FLAGS_HONOURED),
+    key("PriorityFlags", LooseFlags(words::PRIORITY_FLAGS))
+        .partly(supported::PRIORITY_FLAGS_HONOURED),
     key("PriorityMaxAge", Time).default("7-0").honoured(),
     key("PriorityParameters", Text),
     key("PrioritySiteFactorParameters", Text).honoured(),
@@ -302,8 +203,8 @@ pub const GLOBAL: &[Key] = &[
     key("PrologSlurmctld", Each).honoured(),
     key("PrologTimeout", U16).since(V25_05).honoured(),
     key("PropagatePrioProcess", U16).default("0"),
-    key("PropagateResourceLimits", Flags(words::RESOURCE_LIMITS)).default("ALL").honoured(),
-    key("PropagateResourceLimitsExcept", Flags(words::RESOURCE_LIMITS)).honoured(),
+    key("PropagateResourceLimits", Flags(words::RESOURCE_LIMITS)).default("ALL").by_clients(),
+    key("PropagateResourceLimitsExcept", Flags(words::RESOURCE_LIMITS)).by_clients(),
     key("RebootProgram", Text).honoured(),
     key("ReconfigFlags", LooseFlags(words::RECONFIG_FLAGS))
         .partly(&["KeepPartInfo", "KeepPartState"]),
@@ -322,7 +223,9 @@ pub const GLOBAL: &[Key] = &[
     key("SbcastParameters", Text).renamed("BcastParameters"),
     key("SchedulerAuth", Text).until(V23_11).defunct(REMOVED),
     key("SchedulerParameters", Text).partly(&[
+        "bf_busy_nodes",
         "bf_interval=-1",
+        "bf_licenses",
         "bf_max_job_array_resv",
         "bf_max_job_assoc",
         "bf_max_job_part",
@@ -330,7 +233,10 @@ pub const GLOBAL: &[Key] = &[
         "bf_max_job_test",
         "bf_max_job_user",
         "bf_max_job_user_part",
+        "bf_min_age_reserve",
+        "bf_min_prio_reserve",
         "enable_user_top",
+        "ignore_prefer_validation",
         "jobs_per_user_per_hour",
         "kill_invalid_depend",
         "max_array_tasks",
@@ -338,6 +244,9 @@ pub const GLOBAL: &[Key] = &[
         "max_submit_line_size",
         "max_switch_wait",
         "nohold_on_prolog_fail",
+        "pack_serial_at_end",
+        "preempt_reorder_count",
+        "preempt_strict_order",
         "preempt_youngest_first",
         "requeue_delay",
         "reduce_completing_frag",
@@ -345,7 +254,7 @@ pub const GLOBAL: &[Key] = &[
     ]),
     key("SchedulerTimeSlice", U16).default("30").honoured(),
     key("SchedulerType", OneOf(words::SCHEDULER_TYPES)).default("sched/backfill").honoured(),
-    key("ScronParameters", Text).honoured(),
+    key("ScronParameters", Text).partly(&["enable", "explicit_scancel"]),
     key("SelectType", OneOf(words::SELECT_TYPES)).default("select/cons_tres").partly(&[
         "select/cons_res",
         "select/cons_tres",
@@ -353,7 +262,7 @@ pub const GLOBAL: &[Key] = &[
     ]),
     key("SelectTypeParameters", Flags(words::SELECT_PARAMETERS))
         .default("CR_Core_Memory")
-        .partly(CONSUMABLES),
+        .partly(supported::CONSUMABLES),
     key("SlurmSchedLogFile", Text).honoured(),
     key("SlurmSchedLogLevel", U16).default("0").honoured(),
     key("SlurmUser", Text).default("root").honoured(),
@@ -383,7 +292,7 @@ pub const GLOBAL: &[Key] = &[
     key("SlurmctldPort", Ports).default("6817").honoured(),
     key("SlurmctldPrimaryOffProg", Text).honoured(),
     key("SlurmctldPrimaryOnProg", Text).honoured(),
-    key("SlurmctldSyslogDebug", OneOf(words::LOG_LEVELS)),
+    key("SlurmctldSyslogDebug", OneOf(words::LOG_LEVELS)).honoured(),
     key("SlurmctldTimeout", U16).default("120").given("Raft elects a new leader within a second"),
     key("SlurmdDebug", OneOf(words::LOG_LEVELS)).default("info").honoured(),
     key("SlurmdHttpAuthParameters", Text).since(V26_05),
@@ -392,7 +301,7 @@ pub const GLOBAL: &[Key] = &[
     key("SlurmdPidFile", Text).default("/var/run/slurmd.pid").honoured(),
     key("SlurmdPort", U32).default("6818").honoured(),
     key("SlurmdSpoolDir", Text).default("/var/spool/slurmd").honoured(),
-    key("SlurmdSyslogDebug", OneOf(words::LOG_LEVELS)),
+    key("SlurmdSyslogDebug", OneOf(words::LOG_LEVELS)).honoured(),
     key("SlurmdTimeout", U16).default("300").honoured(),
     key("SlurmdUser", Text).default("root").honoured(),
     key("SrunEpilog", Text).by_clients(),
@@ -401,7 +310,7 @@ pub const GLOBAL: &[Key] = &[
     key("StateSaveLocation", Text).default("/var/spool").honoured(),
     key("SuspendExcNodes", Text).honoured(),
     key("SuspendExcParts", Text).honoured(),
-    key("SuspendExcStates", Text).since(V23_02).honoured(),
+    key("SuspendExcStates", Text).since(V23_02).partly(supported::SUSPEND_EXC_STATES),
     key("SuspendProgram", Text).honoured(),
     key("SuspendRate", U16).default("60").honoured(),
     key("SuspendTime", Text).default("INFINITE").honoured(),
@@ -522,7 +431,7 @@ pub const PARTITION: &[Key] = &[
     key("OverSubscribe", Text).default("NO").honoured(),
     key("OverTimeLimit", U16).honoured(),
     key("PowerDownOnIdle", Flag).default("no").since(V23_02).honoured(),
-    key("PreemptMode", Flags(words::PREEMPT_MODES)).honoured(),
+    key("PreemptMode", Flags(words::PREEMPT_MODES)).partly(supported::PARTITION_PREEMPT_MODES),
     key("Priority", U16).honoured(),
     key("PriorityJobFactor", U16).default("1").honoured(),
     key("PriorityTier", U16).default("1").honoured(),
@@ -568,20 +477,20 @@ const NAMESPACES: &[&str] = &["namespace/tmpfs", "job_container/tmpfs"];
 
 /// The keys of gres.conf.
 pub const GRES: &[Key] = &[
-    key("AutoDetect", Text).default("off").partly(DETECTORS),
+    key("AutoDetect", Text).default("off").partly(supported::DETECTORS),
     key("Name", Kind::Line(GRES_LINE)).honoured(),
     key("NodeName", Kind::Line(GRES_LINE)).honoured(),
 ];
 
 /// The keys of a line of gres.conf.
 pub const GRES_LINE: &[Key] = &[
-    key("AutoDetect", Text).default("off").partly(DETECTORS),
+    key("AutoDetect", Text).default("off").partly(supported::DETECTORS),
     key("CPUs", Text).renamed("Cores"),
     key("Cores", Text).honoured(),
     key("Count", Text).honoured(),
     key("File", Text).honoured(),
     key("Files", Text).renamed("File"),
-    key("Flags", Text).partly(GRES_FLAGS),
+    key("Flags", Text).partly(supported::GRES_FLAGS),
     key("Link", Text).renamed("Links"),
     key("Links", Text).honoured(),
     key("MultipleFiles", Text).honoured(),
@@ -602,7 +511,7 @@ pub const BLOCK: &[Key] = &[key("Nodes", Text).honoured()];
 
 /// The keys of a `SwitchName=` line.
 pub const SWITCH: &[Key] = &[
-    key("LinkSpeed", U32).default("1").honoured(),
+    key("LinkSpeed", U32).default("1").given("it is only shown, as in Slurm"),
     key("Nodes", Text).honoured(),
     key("Switches", Text).honoured(),
 ];
@@ -621,12 +530,7 @@ pub const CGROUP: &[Key] = &[
     key("AllowedSwapSpace", Percent).default("0").honoured(),
     key("MaxSwapPercent", Percent).default("100").honoured(),
     key("ConstrainDevices", Flag).default("no").honoured(),
-    key("CgroupPlugin", Text).default("autodetect").partly(&[
-        "autodetect",
-        "cgroup/v1",
-        "cgroup/v2",
-        "disabled",
-    ]),
+    key("CgroupPlugin", Text).default("autodetect").partly(&["autodetect", "disabled"]),
     key("IgnoreSystemd", Flag).default("no").honoured(),
     key("IgnoreSystemdOnFailure", Flag).default("no").honoured(),
     key("EnableControllers", Flag).default("no").since(V23_11).honoured(),

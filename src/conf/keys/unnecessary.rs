@@ -22,6 +22,11 @@ const CONNECTION_MANAGER: &[&str] = &[
 
 const GROUPS: &[Group] = &[
     Group {
+        key: "CgroupPlugin",
+        reason: "the mounted version is used",
+        words: &["cgroup/v1", "cgroup/v2"],
+    },
+    Group {
         key: "CommunicationParameters",
         reason: "host names are looked up again after a minute or a failure, and addresses never",
         words: &["getnameinfo_cache_timeout", "NoAddrCache"],
@@ -30,6 +35,17 @@ const GROUPS: &[Group] = &[
         key: "DebugFlags",
         reason: "configuration hashes are not compared",
         words: &["NO_CONF_HASH"],
+    },
+    Group { key: "Flags", reason: "no GRES needs a plugin", words: &["CountOnly"] },
+    Group {
+        key: "JobAcctGatherFrequency",
+        reason: "it is the default",
+        words: &["energy=0", "filesystem=0", "network=0"],
+    },
+    Group {
+        key: "SchedulerParameters",
+        reason: "a job waits for all its nodes to boot anyway, as in Slurm",
+        words: &["sbatch_wait_nodes"],
     },
     Group {
         key: "SchedulerParameters",
@@ -100,7 +116,8 @@ mod tests {
     #[test]
     fn no_option_is_both_honoured_and_unnecessary() {
         for group in GROUPS {
-            let status = key::find(table::GLOBAL, group.key).unwrap().status;
+            let tables = [table::GLOBAL, table::CGROUP, table::GRES_LINE];
+            let status = tables.iter().find_map(|keys| key::find(keys, group.key)).unwrap().status;
             let Status::Partly(honoured) = status else { panic!("{} has no options", group.key) };
             assert!(group.words.iter().all(|word| !honoured.contains(word)), "{}", group.key);
         }

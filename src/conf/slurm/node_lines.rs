@@ -258,7 +258,12 @@ impl Builder<'_> {
 
     fn state(&mut self, fields: &Fields<'_>) -> NodeState {
         let text = fields.text("State").unwrap_or("UNKNOWN");
-        NodeState::parse(text).unwrap_or_else(|| {
+        let state = NodeState::parse(text);
+        if state == Some(NodeState::External) {
+            let text = "`EXTERNAL` is not enforced: the node needs a daemon";
+            self.report.warning(fields.place("State"), "State", text);
+        }
+        state.unwrap_or_else(|| {
             let names: Vec<&str> = NodeState::NAMES.iter().map(|(name, _)| *name).collect();
             let wrong = format!("`{text}` is not one of {}", names.join(", "));
             self.report.error(fields.place("State"), Some("State"), wrong);

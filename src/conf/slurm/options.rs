@@ -10,9 +10,13 @@ use crate::{Parameters, Setting};
 /// Longest lifetime of a credential (`AuthInfo=ttl`), in seconds.
 const TTL_MAX_S: u64 = 3_600;
 
+/// Size of the largest request that a controller reads.
+const REQUEST_BYTES_MAX: u64 = 64 << 20;
+
 /// Options that take a whole number, by key.
-const NUMBERS: [(&str, &[&str]); 2] = [
+const NUMBERS: [(&str, &[&str]); 3] = [
     ("AuthAltParameters", &["max_token_lifespan"]),
+    ("PreemptParameters", &["min_exempt_priority", "reorder_count"]),
     (
         "SchedulerParameters",
         &[
@@ -23,10 +27,13 @@ const NUMBERS: [(&str, &[&str]); 2] = [
             "bf_max_job_test",
             "bf_max_job_user",
             "bf_max_job_user_part",
+            "bf_min_age_reserve",
+            "bf_min_prio_reserve",
             "max_array_tasks",
             "max_script_size",
             "max_submit_line_size",
             "max_switch_wait",
+            "preempt_reorder_count",
             "requeue_delay",
         ],
     ),
@@ -43,6 +50,14 @@ pub(super) fn problems(
         for name in names.iter().filter(|name| given.has(name) && given.number(name).is_none()) {
             let text = format!("`{name}` is not enforced: expected a whole number");
             found.push((Severity::Warning, key, text));
+        }
+    }
+    for name in ["max_script_size", "max_submit_line_size"] {
+        if options("SchedulerParameters").number(name) > Some(REQUEST_BYTES_MAX) {
+            let text = format!(
+                "`{name}` is out of range; a request has at most {REQUEST_BYTES_MAX} bytes"
+            );
+            found.push((Severity::Warning, "SchedulerParameters", text));
         }
     }
     let controller = options("SlurmctldParameters");

@@ -17,7 +17,7 @@ use crate::slurm::partition_lines;
 use crate::syntax::fields;
 use crate::syntax::source::{self, Loader, Source};
 use crate::syntax::value;
-use crate::{Limit, Memory, Parameters};
+use crate::{Limit, Memory, Parameters, Sharing};
 
 /// Parses slurm.conf at `root` and its includes. Returns all diagnostics if any is an error;
 /// otherwise warnings are in [`Conf::warnings`].
@@ -27,8 +27,11 @@ pub fn parse(load: Loader<'_>, root: &str) -> Result<Conf, Vec<Diagnostic>> {
     let mut resolver = Resolver { settings: settings(&source), source: &source, root, report };
     resolver.rename();
     resolver.derive();
+    resolver.imply_flags();
     resolver.check();
     let conf = resolver.conf();
+    resolver.check_account_lists(&conf);
+    resolver.check_linear_sharing(&conf);
     let warnings = resolver.report.into_result()?;
     Ok(Conf { warnings, ..conf })
 }
@@ -126,6 +129,22 @@ impl Resolver<'_> {
         }
         let task_plugins = fields::list(self.text("TaskPlugin")).join(",");
         self.put("TaskPlugin", &task_plugins, None);
+    }
+
+    /// Adds the flags without which others would have no effect, as Slurm does.
+    fn imply_flags(&mut self) {
+        let mut imply = |key: &str, bits: u64, applies: fn(&[String]) -> bool| {
+            let setting = self.settings.get_mut(key).expect("every key of the table has a setting");
+            if applies(&fields::list(&setting.text)) {
+                setting.number = setting.number.map(|number| number | bits);
+            }
+        };
+        const ANY_STATE: u64 = 0xff;
+        imply("HealthCheckNodeState", ANY_STATE, |words| words.iter().all(|word| word == "CYCLE"));
+        const ALLOC: u64 = 1;
+        imply("PrologFlags", ALLOC, |words| {
+            words.iter().any(|word| word == "NoHold" || word == "ForceRequeueOnFail")
+        });
     }
 
     /// Rejects the values that Slurm rejects, and corrects those that it corrects.
@@ -238,11 +257,40 @@ impl Resolver<'_> {
         self.check_site_factor();
     }
 
+    /// With select/linear a job has its nodes to itself.
+    fn check_linear_sharing(&mut self, conf: &Conf) {
+        for partition in conf.partitions.iter().filter(|_| conf.select_type.ends_with("linear")) {
+            if matches!(partition.sharing, Sharing::Yes(2..) | Sharing::Force(2..)) {
+                let (place, name) = (self.place("SelectType"), &partition.name);
+                let text = format!("is not enforced for partition {name}; use select/cons_tres");
+                self.report.warning(&place, "OverSubscribe", text);
+            }
+        }
+    }
+
     fn check_site_factor(&mut self) {
         const KEY: &str = "PrioritySiteFactorPlugin";
         if is_site_factor_lua(self.text(KEY)) && self.text("PriorityType").ends_with("basic") {
             let text = "is not enforced with PriorityType=priority/basic; use priority/multifactor";
             self.warning(KEY, text);
+        }
+    }
+
+    fn check_account_lists(&mut self, conf: &Conf) {
+        const KEY: &str = "AccountingStorageEnforce";
+        let words = conf.text(KEY).to_ascii_lowercase();
+        let is_enforced =
+            words.split(',').any(|word| !matches!(word, "" | "0" | "none" | "nojobs" | "nosteps"));
+        let mut partitions = conf.partitions.iter();
+        let listing = partitions.find(|it| it.allow_accounts.len() + it.deny_accounts.len() > 0);
+        if let Some(partition) = listing.filter(|_| !is_enforced) {
+            let name = &partition.name;
+            self.warning(
+                KEY,
+                &format!(
+                    "lacks associations, so the account lists of partition {name} have no effect"
+                ),
+            );
         }
     }
 

@@ -2,6 +2,8 @@
 
 pub(crate) mod encoding;
 pub(crate) mod fields;
+#[cfg(debug_assertions)]
+mod ignored;
 pub(crate) mod lines;
 pub(crate) mod parameters;
 pub(crate) mod source;

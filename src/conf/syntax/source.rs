@@ -113,7 +113,11 @@ impl Reader<'_> {
             summed = line.bytes_end;
             match line.content() {
                 Content::Include(name) => self.include(path, &name, depth),
-                Content::Pairs(pairs, rest) => self.line(path, &pairs, rest.as_ref()),
+                Content::Pairs(pairs, rest) => {
+                    #[cfg(debug_assertions)]
+                    let pairs = super::ignored::filter(self.table, pairs);
+                    self.line(path, &pairs, rest.as_ref());
+                }
             }
         }
     }

@@ -7,7 +7,6 @@ use flurm_model::{Cluster, Settings};
 use flurm_wire::{Errno, Message};
 
 use crate::access::identity::Identity;
-use crate::access::job::modifiable_target;
 use crate::job::update;
 use crate::refused::Refused;
 
@@ -24,7 +23,7 @@ pub fn authorize(caller: Identity, message: &Message, cluster: &Cluster) -> Resu
     check_level(caller, caller.level(cluster.settings()), message)?;
     // Job submit plugins run next and skip a job that does not exist, so it must exist already.
     if let Message::RequestUpdateJob(desc) = message {
-        modifiable_target(caller, cluster, &update::target_of(desc, cluster)?)?;
+        update::updatable_target(caller, desc, cluster)?;
     }
     Ok(())
 }

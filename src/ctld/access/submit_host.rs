@@ -41,10 +41,11 @@ pub fn is_needed(message: &Message, cluster: &Cluster) -> bool {
     is_judged(message) && cluster.partitions().any(|one| !one.conf.alloc_nodes.is_empty())
 }
 
-/// Whether the request is for an allocation and names no submit host, as from salloc and srun.
+/// Whether the request names no submit host, as from salloc, srun and slurmrestd.
 pub fn is_missing(message: &Message) -> bool {
     let first = match message {
         Message::RequestResourceAllocation(desc) => Some(&**desc),
+        Message::RequestSubmitBatchJob(desc) => Some(&**desc),
         Message::RequestHetJobAllocation(list) => list.components.first(),
         _ => None,
     };

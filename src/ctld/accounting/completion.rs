@@ -2,12 +2,15 @@
 
 use flurm_base::{Time, Zone, calendar};
 use flurm_conf::Conf;
-use flurm_model::{JobEnd, JobFlags, JobRecord, Limit};
+use flurm_model::{JobBase, JobEnd, JobFlags, JobRecord, Limit};
+use flurm_wire::token::sluid_text;
 
 use super::messages::node_lists;
 
 /// The default `JobCompLoc` of `jobcomp/filetxt`.
 const FILE_DEFAULT: &str = "/var/log/slurm_jobcomp.log";
+/// Parts of the names of the pending reasons that Slurm finds before it selects nodes.
+const BEFORE_SELECTION: [&str; 5] = ["Held", "Jobs", "Licenses", "Partition", "Wall"];
 /// Names of the base states, by number.
 const STATES: [&str; 12] = [
     "PENDING",
@@ -75,14 +78,19 @@ impl Completion<'_> {
         STATES.get(number as usize).copied().unwrap_or("UNKNOWN")
     }
 
+    /// A job that never started has a count only if the scheduler got as far as to select its nodes.
     fn cpus(&self) -> u64 {
+        let job = self.job;
+        let was_tested = job.eligible.is_some_and(|since| since <= self.end.at)
+            && self.end.state != JobBase::Failed.number()
+            && !BEFORE_SELECTION.iter().any(|part| job.reason.text().contains(part));
         let counts =
-            if self.job.start.is_some() { &self.job.allocated } else { &self.job.requested };
+            if job.start.is_none() && was_tested { &job.requested } else { &job.allocated };
         counts.iter().find(|(name, _)| name == "cpu").map_or(0, |(_, count)| *count)
     }
 
-    fn partitions(&self) -> String {
-        self.job.partitions.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(",")
+    fn partition(&self) -> String {
+        self.job.partitions.first().map(|name| name.as_str().to_owned()).unwrap_or_default()
     }
 
     fn requested(&self) -> String {
@@ -99,15 +107,18 @@ impl Completion<'_> {
     /// cannot forge a line.
     pub fn line(&self, zone: &Zone) -> String {
         let (job, request) = (self.job, &self.job.request);
-        let local = |time: Time| calendar::text(Time::from_secs(zone.local(time)));
+        let local = |time: Time| {
+            let text = calendar::text(Time::from_secs(zone.local(time)));
+            text.trim_end_matches(".000000").to_owned()
+        };
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
         let mut fields = vec![
             ("JobId", job.key.job.to_string()),
             ("UserId", format!("{}({})", self.user, request.uid)),
             ("GroupId", format!("{}({})", self.group, request.gid)),
-            ("Name", request.name.clone()),
+            ("Name", if request.name.is_empty() { "(null)".into() } else { request.name.clone() }),
             ("JobState", self.state().to_owned()),
-            ("Partition", self.partitions()),
+            ("Partition", self.partition()),
             ("TimeLimit", limit_text(job.time_limit, |minutes| minutes.to_string())),
             ("StartTime", local(job.start.unwrap_or(self.end.at))),
             ("EndTime", local(self.end.at)),
@@ -143,6 +154,8 @@ impl Completion<'_> {
         let seconds = |time: Option<Time>| time.map_or(0, Time::secs).to_string();
         let mut all = vec![
             ("JOBID", job.key.job.to_string()),
+            ("SLUID", sluid_text(job.key.index)),
+            ("ORIGINAL_SLUID", sluid_text(job.key.index)),
             ("EXITCODE", exit_code(self.end.exit_status)),
             ("DERIVED_EC", exit_code(self.end.derived_exit_status)),
             ("ARRAYJOBID", array.map_or(0, |array| array.job.0).to_string()),
@@ -155,7 +168,11 @@ impl Completion<'_> {
             ("ELIGIBLE", seconds(job.eligible)),
             ("PROCS", self.cpus().to_string()),
             ("NODECNT", job.nodes.len().to_string()),
-            ("DB_FLAGS", if job.start.is_some() { "SchedMain" } else { "SchedNotSet" }.to_owned()),
+            (
+                "DB_FLAGS",
+                if job.start.is_some() { "SchedMain,StartReceived" } else { "StartReceived" }
+                    .to_owned(),
+            ),
             ("BATCH", if request.is_batch { "yes" } else { "no" }.to_owned()),
             ("CLUSTER", self.cluster.unwrap_or_default().to_owned()),
             ("CONSTRAINTS", text(&request.features)),
@@ -163,7 +180,7 @@ impl Completion<'_> {
             ("ACCOUNT", text(&request.account)),
             ("JOBNAME", request.name.clone()),
             ("JOBSTATE", self.state().to_owned()),
-            ("PARTITION", self.partitions()),
+            ("PARTITION", self.partition()),
             ("QOS", text(&request.qos)),
             ("DEPENDENCY", text(&request.dependency)),
             ("WORK_DIR", request.work_dir.clone()),

@@ -2,19 +2,21 @@
 
 use flurm_base::{Time, hex};
 use flurm_model::{
-    Batch, Digests, JobBase, JobEnd, JobKey, JobRecord, Limit, Memory, Sharing, StepEnd, StepStart,
-    store_flags,
+    Batch, Digests, JobBase, JobDetails, JobEnd, JobKey, JobRecord, Limit, Memory, Sharing,
+    StepEnd, StepStart, store_flags,
 };
 use flurm_wire::dbd::{JobComplete, JobHeavy, JobStart, JobSuspend, StepCompleted, StepStarted};
 use flurm_wire::{DbdMessage, INFINITE, INTERACTIVE_STEP, NO_VAL, NO_VAL64, StepId, UnixTime};
 
 use super::messages::{Target, node_lists};
 use super::usage;
+use crate::view::job_derived::with_counts;
 
 /// slurm.h, `JOB_RESIZING`.
 const RESIZING: u32 = 1 << 13;
-/// slurmdb.h, `SLURMDB_JOB_FLAG_NOTSET` and `SLURMDB_JOB_FLAG_SCHED`.
+/// slurmdb.h, `SLURMDB_JOB_FLAG_NOTSET`, `SLURMDB_JOB_FLAG_SUBMIT` and `SLURMDB_JOB_FLAG_SCHED`.
 const NOT_STARTED: u32 = 1 << 0;
+const STARTED_ON_SUBMIT: u32 = 1 << 1;
 const STARTED_BY_SCHEDULER: u32 = 1 << 2;
 /// The uid of nobody, in `req_uid`.
 const NO_USER: u32 = u32::MAX;
@@ -57,13 +59,20 @@ fn measured(allocated: &[(String, u64)], target: &Target<'_>) -> Option<String> 
     }
 }
 
-pub(super) fn job(job: &JobRecord, target: &Target<'_>) -> Vec<DbdMessage> {
-    let start = DbdMessage::DbdJobStart(Box::new(start(job, target)));
+pub(super) fn job(
+    job: &JobRecord,
+    details: Option<&JobDetails>,
+    target: &Target<'_>,
+) -> Vec<DbdMessage> {
+    let mut start = Box::new(start(job, target));
+    if let Some(details) = details {
+        add_details(&mut start, job, details);
+    }
     let end = job
         .end
         .as_ref()
         .map(|end| DbdMessage::DbdJobComplete(Box::new(complete(job, end, target))));
-    [start].into_iter().chain(end).collect()
+    [DbdMessage::DbdJobStart(start)].into_iter().chain(end).collect()
 }
 
 fn start(job: &JobRecord, target: &Target<'_>) -> JobStart {
@@ -128,6 +137,26 @@ fn start(job: &JobRecord, target: &Target<'_>) -> JobStart {
         work_dir: Some(request.work_dir.clone()),
         env_hash: digest_text(job.digests.environment),
         script_hash: digest_text(job.digests.script),
+    }
+}
+
+fn add_details(start: &mut JobStart, job: &JobRecord, details: &JobDetails) {
+    start.qos_req.clone_from(&details.requested_qos);
+    start.resv_req.clone_from(&details.requested_reservation);
+    (start.exclusive, start.oversubscribe) = details.sharing;
+    start.db_flags = match job.start {
+        None => 0,
+        Some(_) if details.started_on_submit => STARTED_ON_SUBMIT,
+        Some(_) => STARTED_BY_SCHEDULER,
+    };
+    if job.restarts > 0 {
+        start.licenses = start.licenses.as_deref().map(with_counts);
+    }
+    if details.has_partition_limit {
+        start.timelimit = NO_VAL;
+    }
+    if details.is_throttled {
+        start.eligible_time = UnixTime(INFINITE.into());
     }
 }
 
@@ -224,12 +253,18 @@ fn step_id(key: &JobKey, step: u32) -> StepId {
     StepId::numbered(key.job.0, step).with_sluid(key.index)
 }
 
-pub(super) fn step_start(step: &StepStart, target: &Target<'_>) -> DbdMessage {
+pub(super) fn step_start(
+    step: &StepStart,
+    frequency: [Option<u32>; 3],
+    target: &Target<'_>,
+) -> DbdMessage {
     let (nodes, node_inx) = node_lists(&step.nodes);
     let stored = |path: Option<String>| path.filter(|_| target.flags & store_flags::NO_STDIO == 0);
     let [std_in, std_out, std_err] = step.streams.clone().map(stored);
     // Only steps of srun can request a frequency, and show it as unknown.
-    let frequency = if step.step < INTERACTIVE_STEP { NO_VAL } else { 0 };
+    let unset = if step.step < INTERACTIVE_STEP { NO_VAL } else { 0 };
+    let [req_cpufreq_min, req_cpufreq_max, req_cpufreq_gov] =
+        frequency.map(|it| it.unwrap_or(unset));
     DbdMessage::DbdStepStart(Box::new(StepStarted {
         assoc_id: 0,
         db_index: index(&step.key, target),
@@ -240,9 +275,9 @@ pub(super) fn step_start(step: &StepStart, target: &Target<'_>) -> DbdMessage {
         node_cnt: u32::try_from(step.nodes.len()).unwrap_or(u32::MAX),
         start_time: step.start.into(),
         job_submit_time: UnixTime(step.key.submit_s),
-        req_cpufreq_min: frequency,
-        req_cpufreq_max: frequency,
-        req_cpufreq_gov: frequency,
+        req_cpufreq_min,
+        req_cpufreq_max,
+        req_cpufreq_gov,
         step_id: step_id(&step.key, step.step),
         cwd: stored(step.work_dir.clone()),
         state: JobBase::Running.number(),

@@ -41,7 +41,8 @@ pub fn messages(record: &Record, target: &Target<'_>) -> Vec<DbdMessage> {
         })],
         Record::Node(node) => vec![node_state(node, target)],
         Record::Reservation(record) => vec![reservation(record, target)],
-        Record::Job(job) => job_messages::job(job, target),
+        Record::Job(job) => job_messages::job(job, None, target),
+        Record::DetailedJob(job, details) => job_messages::job(job, Some(details), target),
         Record::Script { digests, batch } => vec![job_messages::script(digests, batch)],
         Record::Suspension { key, at, suspended } => {
             vec![job_messages::suspension(key, *at, *suspended, target)]
@@ -49,7 +50,10 @@ pub fn messages(record: &Record, target: &Target<'_>) -> Vec<DbdMessage> {
         Record::Resized { key, start, end } => {
             vec![job_messages::resized(key, *start, *end, target)]
         }
-        Record::StepStart(step) => vec![job_messages::step_start(step, target)],
+        Record::StepStart(step) => vec![job_messages::step_start(step, [None; 3], target)],
+        Record::StepStartWithFrequency(step, frequency) => {
+            vec![job_messages::step_start(step, *frequency, target)]
+        }
         Record::StepEnd(step) => vec![job_messages::step_end(step, target)],
     }
 }

@@ -60,7 +60,11 @@ impl Tables {
     /// The storage refused the query. Using part of the tables would drop limits.
     pub fn absorb(&mut self, reply: DbdMessage) -> Result<(), String> {
         match reply {
-            DbdMessage::DbdGotTres(list) => self.tres = list.records.unwrap_or_default(),
+            DbdMessage::DbdGotTres(list) => {
+                self.tres = list.records.unwrap_or_default();
+                // A placeholder that reserves the IDs of built-in TRES.
+                self.tres.retain(|it| it.r#type.as_deref() != Some("dynamic_offset"));
+            }
             DbdMessage::DbdGotQos(list) => self.qos = list.records.unwrap_or_default(),
             DbdMessage::DbdGotUsers(list) => self.users = list.records.unwrap_or_default(),
             DbdMessage::DbdGotAssocs(list) => self.associations = list.records.unwrap_or_default(),

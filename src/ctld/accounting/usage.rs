@@ -12,6 +12,9 @@ const MICROS: u64 = 1_000_000;
 /// The highest ID of a built-in TRES. Nodes measure no others.
 const BUILT_IN_MAX: u32 = 8;
 
+/// The ID of the TRES `energy`.
+const ENERGY: u32 = 3;
+
 /// Adds the usage of a completion report to its command, if it will be recorded.
 pub(crate) fn with_usage(report: Command, usage: Option<&JobAcct>, cluster: &Cluster) -> Command {
     match usage.filter(|_| cluster.settings().recording.storage != Storage::None) {
@@ -61,7 +64,13 @@ fn read_columns(ids: &[u32], columns: [&Vec<u64>; 7]) -> BTreeMap<u32, TresUsage
         let min = TaskUsage { value: min, node: min_node, task: min_task };
         (total != INFINITE64 && *id <= BUILT_IN_MAX).then_some((*id, TresUsage { max, min, total }))
     };
-    ids.iter().enumerate().filter_map(one).collect()
+    let mut all: BTreeMap<u32, TresUsage> = ids.iter().enumerate().filter_map(one).collect();
+    if !all.is_empty() {
+        // Each sample of slurmstepd has energy, even without an energy plugin.
+        let none = TaskUsage { value: 0, node: 0, task: INFINITE64 };
+        all.entry(ENERGY).or_insert(TresUsage { max: none, min: none, total: 0 });
+    }
+    all
 }
 
 pub(super) fn write(usage: &StepUsage) -> JobAcct {

@@ -22,6 +22,8 @@ const FLAG_ROOT_ONLY: (u32, u32) = (1 << 3, 1 << 11);
 const FLAG_REQ_RESV: (u32, u32) = (1 << 4, 1 << 12);
 const FLAG_LLN: (u32, u32) = (1 << 5, 1 << 13);
 const FLAG_EXCLUSIVE_USER: (u32, u32) = (1 << 6, 1 << 14);
+const FLAG_POWER_DOWN_ON_IDLE: (u32, u32) = (1 << 7, 1 << 15);
+const FLAG_EXCLUSIVE_TOPO: (u32, u32) = (1 << 16, 1 << 17);
 const SHARED_FORCE: u16 = 0x8000;
 
 /// Handles `scontrol create partition` and `scontrol update partition`.
@@ -41,7 +43,7 @@ pub(crate) fn answer(
         }
         (None, false) => return Err(Errno::InvalidPartitionName.into()),
         (Some(partition), false) => (*partition.conf).clone(),
-        (None, true) => PartitionConf { name, ..PartitionConf::default() },
+        (None, true) => PartitionConf { name, nodes_min: 1, ..PartitionConf::default() },
     };
     apply(change, &mut conf, cluster)?;
     let by = caller.actor(cluster.settings());
@@ -74,6 +76,7 @@ fn apply(
     cluster: &Cluster,
 ) -> Result<(), Refused> {
     refuse_unsupported(change)?;
+    check_qos(change, cluster)?;
     if change.nodes.is_some() {
         put_nodes(change, conf, cluster)?;
     }
@@ -86,7 +89,10 @@ fn apply(
     };
     put_flags(change.flags, conf);
     conf.time_max = limit(change.max_time).unwrap_or(conf.time_max);
-    conf.time_default = limit(change.default_time).or(conf.time_default);
+    // As in Slurm, a `DefaultTime` above `MaxTime` is ignored.
+    if change.default_time <= conf.time_max.or(flurm_wire::INFINITE) {
+        conf.time_default = limit(change.default_time).or(conf.time_default);
+    }
     conf.nodes_max = limit(change.max_nodes).unwrap_or(conf.nodes_max);
     conf.cpus_per_node_max = limit(change.max_cpus_per_node).unwrap_or(conf.cpus_per_node_max);
     let per_socket = limit(change.max_cpus_per_socket);
@@ -129,9 +135,26 @@ fn apply(
     put_lists(change, conf)
 }
 
+/// Refuses an update that names an unknown QOS.
+fn check_qos(change: &UpdatePartition, cluster: &Cluster) -> Result<(), Refused> {
+    let lists = [&change.allow_qos, &change.deny_qos].into_iter().flatten();
+    let names =
+        lists.filter(|list| !list.eq_ignore_ascii_case("ALL")).flat_map(|list| list.split(','));
+    let exists = |name: &str| {
+        name.is_empty() || cluster.qos(name).or_else(|| cluster.qos(&name.to_lowercase())).is_some()
+    };
+    match names.chain(change.qos_char.as_deref()).all(exists) {
+        true => Ok(()),
+        false => Err(Refused::plain(flurm_wire::Errno::ESLURM_INVALID_QOS.0)),
+    }
+}
+
 fn refuse_unsupported(change: &UpdatePartition) -> Result<(), Refused> {
     let asked = |value: &Option<String>| value.as_ref().is_some_and(|text| !text.is_empty());
-    let unsupported = [(asked(&change.topology_name), "Topology")];
+    let unsupported = [
+        (asked(&change.topology_name), "Topology"),
+        (change.flags & FLAG_EXCLUSIVE_TOPO.0 != 0, "Exclusive=TOPO"),
+    ];
     for (asked, key) in unsupported {
         if asked {
             let text = format!("{key} is not supported by this controller");
@@ -177,6 +200,13 @@ fn put_flags(flags: u32, conf: &mut PartitionConf) {
     put(FLAG_REQ_RESV, |conf| &mut conf.reservation_required);
     put(FLAG_LLN, |conf| &mut conf.least_loaded);
     put(FLAG_EXCLUSIVE_USER, |conf| &mut conf.exclusive_user);
+    put(FLAG_POWER_DOWN_ON_IDLE, |conf| &mut conf.power_down_on_idle);
+    // `Exclusive=USER` and `Exclusive=NO` replace `Exclusive=NODE`.
+    let neither = FLAG_EXCLUSIVE_USER.1 | FLAG_EXCLUSIVE_TOPO.1;
+    let replaces = flags & FLAG_EXCLUSIVE_USER.0 != 0 || flags & neither == neither;
+    if replaces && conf.over_subscribe == OverSubscribe::Exclusive {
+        conf.over_subscribe = OverSubscribe::No;
+    }
 }
 
 fn put_lists(change: &UpdatePartition, conf: &mut PartitionConf) -> Result<(), Refused> {
@@ -202,7 +232,8 @@ fn put_lists(change: &UpdatePartition, conf: &mut PartitionConf) -> Result<(), R
         };
     }
     if let Some(name) = &change.alternate {
-        conf.alternate = (!name.is_empty()).then(|| PartitionName::from(name.as_str()));
+        conf.alternate = (!name.is_empty() && !name.eq_ignore_ascii_case("NONE"))
+            .then(|| PartitionName::from(name.as_str()));
     }
     if change.qos_char.is_some() {
         conf.qos = text(&change.qos_char);
@@ -226,5 +257,7 @@ fn put_lists(change: &UpdatePartition, conf: &mut PartitionConf) -> Result<(), R
 fn is_weight(part: &str) -> bool {
     let Some((name, weight)) = part.split_once('=') else { return false };
     let number = weight.trim_end_matches(['K', 'M', 'G', 'T', 'P', 'k', 'm', 'g', 't', 'p']);
-    !name.is_empty() && number.parse::<f64>().is_ok_and(f64::is_finite)
+    let is_tres = name.contains('/')
+        || flurm_model::BUILT_IN_TRES.iter().any(|tres| tres.eq_ignore_ascii_case(name));
+    is_tres && number.parse::<f64>().is_ok_and(f64::is_finite)
 }

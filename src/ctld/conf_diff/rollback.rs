@@ -123,7 +123,7 @@ pub fn check_files(
         ("the accounting storage", own.recording.storage != recording.storage),
         ("JobCompType", own.recording.completions && !recording.completions),
         ("BurstBufferType", own.burst.is_some() != other.burst.is_some()),
-        ("PrologFlags", flags & !prolog_flags::RETRY_ELSEWHERE != 0),
+        ("PrologFlags", flags & !prolog_flags::SCHEDULER_PARAMETERS != 0),
         ("PrologSlurmctld", own.programs.prolog && !other.programs.prolog),
         ("EpilogSlurmctld", own.programs.epilog && !other.programs.epilog),
         ("the power saving programs", own.power.saves && !other.power.saves),

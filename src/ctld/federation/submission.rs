@@ -39,6 +39,7 @@ pub fn submission(spec: &JobSpec, client: Option<&AllocClient>, origin: &str) ->
     desc.origin_cluster = Some(origin.into());
     desc.spank_job_env = spec.spank_variables().map(|entry| entry.as_str().into()).collect();
     desc.argv = spec.requests.annotation(Annotation::Command).map(Text::from).into_iter().collect();
+    desc.job_size_str = spec.requests.annotation(Annotation::NodeCounts).map(Text::from);
     if let Some(hosts) = spec.requests.annotation(Annotation::TaskHosts) {
         desc.req_nodes = Some(hosts.into());
     }
@@ -63,7 +64,7 @@ fn job(spec: &JobSpec) -> JobDesc {
         group_id: spec.gid,
         account: text(&spec.account),
         partition: joined(spec.partitions.iter().map(|name| name.as_str())),
-        qos: text(&spec.qos),
+        qos: spec.qos_list().map(Into::into).or_else(|| text(&spec.qos)),
         comment: text(&spec.comment),
         work_dir: Some(spec.work_dir.as_str().into()),
         std_in: text(&spec.streams.std_in),

@@ -2,8 +2,8 @@
 
 use flurm_base::JobId;
 use flurm_model::{Cluster, Job, JobBase, Step};
-use flurm_wire::Text;
 use flurm_wire::records::StepInfo;
+use flurm_wire::{NO_VAL, Text};
 
 use super::query::{CountQuery, ErrorKind, ListQuery, PAGE_MAX, QueryError, Selection};
 use super::reply::{Attribute, JobDetail};
@@ -147,13 +147,40 @@ fn attributes(viewer: &Viewer<'_>, job: &Job) -> Vec<Attribute> {
         ("MCS_label", &info.mcs_label),
         ("Command", &info.command),
         ("WorkDir", &info.work_dir),
-        ("StdIn", &info.std_in),
-        ("StdOut", &info.std_out),
-        ("StdErr", &info.std_err),
+        ("StdIn", &info.std_in.as_deref().map(|name| file_path(job, name))),
+        ("StdOut", &info.std_out.as_deref().map(|name| file_path(job, name))),
+        ("StdErr", &info.std_err.as_deref().map(|name| file_path(job, name))),
         ("Comment", &info.comment),
         ("AdminComment", &info.admin_comment),
         ("SystemComment", &info.system_comment),
     ])
+}
+
+/// Returns the path of a standard stream. Symbols whose value is not known yet stay.
+fn file_path(job: &Job, pattern: &str) -> Text {
+    let (array, task) = crate::view::array::numbers(job).unwrap_or((job.id.0, NO_VAL));
+    let name = flurm_base::file_pattern::expand(pattern, |letter, width| {
+        let number = |value: u32| Some(format!("{value:0width$}"));
+        match letter {
+            '%' => Some("%".to_owned()),
+            'j' | 'J' => number(job.id.0),
+            'A' => number(array),
+            'a' | 'b' if job.array.is_some() && task == NO_VAL => None,
+            'a' => number(task),
+            'b' => number(task % 10),
+            'n' | 't' => number(0),
+            'r' => number(job.restarts.into()),
+            's' => Some("batch".to_owned()),
+            'S' => Some(flurm_wire::token::sluid_text(job.attempt.0)),
+            'N' => Some(job.allocation.as_ref()?.batch_host().to_string()),
+            'u' => job.spec.user_name.clone(),
+            'x' => Some(job.spec.name.clone()),
+            _ => None,
+        }
+    });
+    let dir = job.spec.work_dir.trim_end_matches('/');
+    let path = if pattern.starts_with('/') { name } else { format!("{dir}/{name}") };
+    Text::from(&*crate::view::context::clipped(&path))
 }
 
 /// Keeps the fields that have a value.

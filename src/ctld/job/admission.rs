@@ -1,9 +1,10 @@
 //! Admission: the checks that a new job passes before it is proposed.
 
 use flurm_base::{AttemptId, RequestKey, Time};
+use flurm_model::shape::request::flags;
 use flurm_model::{
     Annotation, CLUSTER_VERSION_SHAPES, Cluster, Command, EnforcePartLimits, Errno, JobSpec, Limit,
-    Refusal, Reply,
+    NodeConf, Refusal, Reply,
 };
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno as WireErrno, Message};
@@ -44,6 +45,15 @@ pub(crate) fn admit(
     spec: &mut JobSpec,
     cluster: &Cluster,
 ) -> Result<(), Refused> {
+    crate::job::constraint::check(cluster, spec.features.as_deref(), Errno::InvalidFeature)?;
+    crate::job::constraint::check(cluster, spec.requests.prefer.as_deref(), Errno::InvalidPrefer)?;
+    crate::options::values::refuse_on_cluster(spec, cluster)?;
+    // A leading `*` marks a default.
+    if desc.wckey.as_deref().is_some_and(|name| name.starts_with('*')) {
+        return Err(Errno::InvalidWcKey.into());
+    }
+    mark_defaults(spec, cluster);
+    super::choices::resolve(spec, cluster)?;
     check_access(request, spec, cluster)?;
     // `--hint=multithread` sends an infinite count, which overrides `CR_ONE_TASK_PER_CORE`.
     if cluster.settings().one_task_per_core && desc.ntasks_per_core != u16::MAX {
@@ -52,29 +62,35 @@ pub(crate) fn admit(
     Ok(cluster.complete_request(spec)?)
 }
 
+/// Sets the flags by which clients tell a default from a request.
+fn mark_defaults(spec: &mut JobSpec, cluster: &Cluster) {
+    let reservation =
+        spec.requests.reservation.as_deref().and_then(|name| cluster.reservation(name));
+    if spec.partitions.is_empty() && reservation.is_none_or(|own| own.partition.is_none()) {
+        spec.requests.bitflags |= flags::PARTITION_ASSIGNED;
+    }
+    let spreads = spec.requests.bitflags & flags::SPREAD_JOB != 0;
+    if spec.size.tasks.is_some() && spec.size.nodes_max.is_none() && !spreads {
+        spec.requests.bitflags |= flags::IMPLICIT_MAX_NODES;
+    }
+}
+
 /// Checks partition access, and that the nodes, licenses and features exist. The order of the
 /// checks matches Slurm's, so a job with several faults gets the same error.
-fn check_access(request: &Request<'_>, spec: &JobSpec, cluster: &Cluster) -> Result<(), Refused> {
-    let (account, qos) = cluster.account_and_qos(spec);
-    let applicant = Applicant {
-        caller: request.identity,
-        owner_uid: spec.uid,
-        groups: &request.group_names,
-        account: account.as_deref(),
-        qos: qos.as_deref(),
-        host: spec.submit_host.as_deref(),
-    };
+fn check_access(
+    request: &Request<'_>,
+    spec: &mut JobSpec,
+    cluster: &Cluster,
+) -> Result<(), Refused> {
+    let host = spec.submit_host.clone();
+    let applicant =
+        Applicant { caller: request.identity, groups: &request.group_names, host: host.as_deref() };
     cluster.check_nodes_exist(spec.nodes_required.iter().chain(&spec.nodes_excluded))?;
-    if !spec.partitions.is_empty() {
-        cluster.known_partitions(&spec.partitions)?;
-    }
-    access::check(cluster, &spec.partitions, &applicant)?;
+    access::admit(cluster, spec, &applicant)?;
     cluster.check_licenses(spec)?;
     crate::launch::prepare::check_x11(spec, cluster.settings())?;
     check_frequency(spec, cluster, request.gather_s)?;
-    crate::job::constraint::check(cluster, spec.features.as_deref(), Errno::InvalidFeature)?;
-    crate::job::constraint::check_batch(spec)?;
-    crate::job::constraint::check(cluster, spec.requests.prefer.as_deref(), Errno::InvalidPrefer)
+    crate::job::constraint::check_batch(spec)
 }
 
 /// A job with a memory limit may not be sampled less often than `JobAcctGatherFrequency`
@@ -99,8 +115,12 @@ pub fn is_accepted(key: Option<RequestKey>, cluster: &Cluster) -> bool {
 
 /// Returns the refusal for a command that submits a job which even an idle cluster could not run.
 /// A retry of an accepted submission is not checked again. A job that passes keeps the node count
-/// of the test, which is its `NumNodes` while it is pending.
+/// of the test, which is its `NumNodes` while it is pending. A job whose refusal leaves a record is
+/// [marked](JobSpec::reject) instead, and `apply` refuses it.
 pub(crate) fn refuse_infeasible(command: &mut Command, cluster: &Cluster) -> Option<Message> {
+    let leaves_record = !matches!(command, Command::SubmitHet { .. })
+        && cluster.federation().is_none()
+        && cluster.version() >= flurm_model::CLUSTER_VERSION_LIMITS;
     let (at, key, specs): (_, _, &mut [JobSpec]) = match command {
         Command::Submit { at, key, spec, .. } | Command::Allocate { at, key, spec, .. } => {
             (at, key, std::slice::from_mut(&mut **spec))
@@ -118,13 +138,84 @@ pub(crate) fn refuse_infeasible(command: &mut Command, cluster: &Cluster) -> Opt
         return None;
     }
     for spec in specs.iter_mut().filter(|spec| !waits_for_larger_partition(cluster, spec)) {
-        match idle_node_count(cluster, spec, *at) {
+        let count =
+            idle_node_count(cluster, &crate::job::constraint::as_validated(cluster, spec), *at);
+        match count {
+            Ok(Some(_)) if skips_selection(cluster, spec, *at) => {
+                spec.requests.annotate(Annotation::NodeEstimate, Some("0"));
+            }
             Ok(Some(nodes)) => note_node_count(cluster, spec, nodes),
             Ok(None) => {}
-            Err(refusal) => return Some(Refused::from(refusal).message()),
+            Err(refusal) => match cluster.would_accept(*at, spec) {
+                Ok(resolved) if waits_before_selection(cluster, &resolved, *at) => {
+                    if leaves_record {
+                        note_node_count(cluster, spec, 0);
+                    }
+                }
+                Ok(resolved) => {
+                    let refusal = with_missing_resource(cluster, &resolved, refusal);
+                    if !(leaves_record && spec.reject(&refusal)) {
+                        return Some(Refused::from(refusal).message());
+                    }
+                }
+                Err(earlier) => return Some(Refused::from(earlier).message()),
+            },
         }
     }
     None
+}
+
+/// Returns whether a hold, an access rule or a limit on jobs or wall time keeps the job pending, in
+/// which case slurmctld tests no nodes for it.
+fn waits_before_selection(cluster: &Cluster, spec: &JobSpec, at: Time) -> bool {
+    let usage = flurm_model::LimitUsage::new(cluster, at);
+    let mut partitions = spec.partitions.iter().filter_map(|name| cluster.partition(name));
+    let under = |qos: &str| JobSpec { qos: Some(qos.to_owned()), ..spec.clone() };
+    let others: Vec<JobSpec> = spec.qos_choices().skip(1).map(under).collect();
+    let is_limited = |name| {
+        let mut choices = std::iter::once(spec).chain(&others);
+        choices.any(|it| usage.of_job(it, name, it.time_limit).before_selection(false).is_some())
+    };
+    !spec.immediate
+        && (spec.priority == Some(0)
+            || spec.partitions.iter().any(is_limited)
+            || partitions.all(|one| cluster.access_error(spec, &one.conf, spec.uid).is_some()))
+}
+
+/// Returns whether a limit keeps slurmctld from counting a feasible job's nodes, so that it shows a
+/// range as `NumNodes`. This sums the usage of all running jobs, so a large cluster skips it.
+fn skips_selection(cluster: &Cluster, spec: &JobSpec, at: Time) -> bool {
+    const RECORDS_MAX: usize = 64;
+    cluster.settings().accounting.enforce & flurm_model::enforce::LIMITS != 0
+        && spec.size.nodes_max.is_none()
+        && cluster.associations().len() <= RECORDS_MAX
+        && cluster.holding().nth(RECORDS_MAX).is_none()
+        && cluster.version() >= flurm_model::CLUSTER_VERSION_LIMITS
+        && cluster.would_accept(at, spec).is_ok_and(|spec| {
+            waits_before_selection(cluster, &JobSpec { immediate: false, ..spec }, at)
+        })
+}
+
+/// Adds Slurm's line for a count per node that no node of the job's partitions has.
+fn with_missing_resource(cluster: &Cluster, spec: &JobSpec, mut refusal: Refusal) -> Refusal {
+    let partitions = spec.partitions.iter().filter_map(|name| cluster.partition(name));
+    let nodes = partitions.flat_map(|it| &it.conf.nodes).filter_map(|name| cluster.node(name));
+    let lacks = |has: &dyn Fn(&NodeConf) -> bool| !nodes.clone().any(|node| has(&node.conf));
+    let size = &spec.size;
+    let memory = size.memory.map_or(0, |memory| memory.on_node(1, 0));
+    let resource = if refusal.errno != Errno::RequestedNodeConfigUnavailable || lacks(&|_| true) {
+        return refusal;
+    } else if lacks(&|node| node.cpus >= size.cpus_on_each_node()) {
+        "CPU count per node"
+    } else if lacks(&|node| node.real_memory_mb >= memory) {
+        "Memory specification"
+    } else if lacks(&|node| node.tmp_disk_mb >= size.tmp_disk_mb) {
+        "Temporary disk specification"
+    } else {
+        return refusal;
+    };
+    refusal.text = format!("{}\n{resource} can not be satisfied", refusal.text);
+    refusal
 }
 
 fn note_node_count(cluster: &Cluster, spec: &mut JobSpec, nodes: usize) {

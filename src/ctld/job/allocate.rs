@@ -178,11 +178,35 @@ fn pending_errno(reason: Reason) -> WireErrno {
         Reason::HeldUser | Reason::HeldAdmin => WireErrno::ESLURM_JOB_HELD,
         Reason::RequiredNodeNotAvailable => WireErrno::ESLURM_NODE_NOT_AVAIL,
         Reason::PartitionDown | Reason::PartitionInactive => WireErrno::ESLURM_PARTITION_DOWN,
-        Reason::PartitionNodeLimit | Reason::PartitionTimeLimit | Reason::PartitionConfig => {
-            WireErrno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE
-        }
+        Reason::QosNotAllowed
+        | Reason::AccountNotAllowed
+        | Reason::PartitionNodeLimit
+        | Reason::PartitionTimeLimit
+        | Reason::PartitionConfig => WireErrno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE,
         _ => WireErrno::SLURM_SUCCESS,
     }
+}
+
+/// The reply to an `--immediate` allocation that is pending for `reason`.
+pub fn immediate_refusal(reason: Reason) -> Message {
+    let errno = match reason {
+        Reason::Priority => WireErrno::ESLURM_NOT_TOP_PRIORITY,
+        Reason::HeldUser
+        | Reason::HeldAdmin
+        | Reason::BeginTime
+        | Reason::Dependency
+        | Reason::DependencyNeverSatisfied
+        | Reason::Reservation => WireErrno::ESLURM_DEPENDENCY,
+        Reason::PartitionConfig | Reason::PartitionNodeLimit => {
+            WireErrno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE
+        }
+        Reason::PartitionDown => WireErrno::ESLURM_PARTITION_DOWN,
+        Reason::RequiredNodeNotAvailable => WireErrno::ESLURM_NODE_NOT_AVAIL,
+        Reason::Licenses => WireErrno::ESLURM_LICENSES_UNAVAILABLE,
+        _ if reason.is_limit() => WireErrno::ESLURM_ACCOUNTING_POLICY,
+        _ => return not_now(),
+    };
+    Refused::plain(errno.0).message()
 }
 
 /// The reply to an `--immediate` allocation that cannot start.

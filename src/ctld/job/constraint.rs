@@ -1,6 +1,8 @@
 //! Validation of `--constraint`, `--prefer` and `--batch`.
 
-use flurm_model::{Cluster, Constraint, Errno, JobSpec};
+use std::borrow::Cow;
+
+use flurm_model::{Cluster, Constraint, Errno, JobSpec, prolog_flags};
 
 use crate::refused::Refused;
 
@@ -27,6 +29,9 @@ pub(crate) fn check(cluster: &Cluster, text: Option<&str>, errno: Errno) -> Resu
             format!("{text}: invalid feature expression"),
         ));
     };
+    if errno == Errno::InvalidPrefer && !validates_prefer(cluster) {
+        return Ok(());
+    }
     let available = |name: &&str| {
         cluster.nodes().any(|node| node.conf.features.iter().any(|feature| feature == name))
     };
@@ -37,4 +42,16 @@ pub(crate) fn check(cluster: &Cluster, text: Option<&str>, errno: Errno) -> Resu
             Err(Refused::because(errno.number(), text))
         }
     }
+}
+
+/// The request that must fit on an idle cluster: there, `--prefer` counts as the constraint.
+pub(crate) fn as_validated<'s>(cluster: &Cluster, spec: &'s JobSpec) -> Cow<'s, JobSpec> {
+    match spec.requests.prefer.as_ref().filter(|_| validates_prefer(cluster)) {
+        Some(prefer) => Cow::Owned(JobSpec { features: Some(prefer.clone()), ..spec.clone() }),
+        None => Cow::Borrowed(spec),
+    }
+}
+
+fn validates_prefer(cluster: &Cluster) -> bool {
+    !cluster.settings().programs.has(prolog_flags::IGNORE_PREFER_VALIDATION)
 }

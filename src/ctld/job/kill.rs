@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use flurm_base::{JobId, Time};
 use flurm_model::{Cluster, Command, Errno, Job, JobBase, Reply, TaskAct};
-use flurm_wire::messages::{JobStepKill, KillJobs, KillJobsResponse, KilledJob, SelectedStep};
+use flurm_wire::messages::{
+    JobStepKill, KillJobs, KillJobsResponse, KilledJob, SelectedStep, kill_flags,
+};
 use flurm_wire::{Errno as WireErrno, Message, StepId};
 
 use crate::access::identity::Identity;
@@ -98,12 +100,11 @@ pub(crate) fn kill_jobs(
         let target = Target::parse(text, settings.array_size_max())?;
         let found = match modifiable_target(caller, cluster, &target) {
             Ok((found, _)) => found,
-            // One job that is gone must not spare the others.
-            Err(refusal) if refusal.errno == Errno::InvalidJobId.number() => {
+            // A job that is gone, or another user's, must not spare the others.
+            Err(refusal) => {
                 refused.push((target.job(), refusal.errno));
                 continue;
             }
-            Err(refusal) => return Err(refusal),
         };
         match found {
             Found::Job(id) | Found::Het(id) | Found::First(id) => _ = records.insert(id),
@@ -126,6 +127,8 @@ pub(crate) fn kill_jobs(
         (true, Some(uid)) => Box::new(cluster.jobs_of_user(uid)),
         (true, None) => Box::new(cluster.jobs()),
     };
+    let named_jobs = records.iter().filter_map(|id| cluster.job(*id));
+    refused.extend(named_jobs.filter(|job| !filter.matches(job)).map(mismatch));
     let mine = candidates.filter(|job| filter.matches(job));
     // Signalling a hetjob leader reaches components that may have other accounts.
     let whole = |job: &Job| modifiable_target(caller, cluster, &Target::number(job.id.0)).is_ok();
@@ -138,11 +141,49 @@ pub(crate) fn kill_jobs(
         ids.push(id);
         commands.push(Box::new(found.command(now, by, act()).0));
     }
-    let gather = match refused.is_empty() {
-        true => Gather::Killed(ids),
-        false => Gather::PartlyKilled { jobs: ids, refused },
-    };
-    Ok(Decision::ProposeMany(commands, gather))
+    Ok(Decision::ProposeMany(commands, gather(kill, ids, refused, cluster)))
+}
+
+/// The error for a named job that the filters exclude.
+fn mismatch(job: &Job) -> (JobId, u32) {
+    match job.base.is_terminal() {
+        true => (job.id, Errno::AlreadyDone.number()),
+        false => (job.id, WireErrno::ESLURM_JOB_SIGNAL_FAILED.0),
+    }
+}
+
+fn gather(
+    kill: &KillJobs,
+    jobs: Vec<JobId>,
+    refused: Vec<(JobId, u32)>,
+    cluster: &Cluster,
+) -> Gather {
+    let is_quiet = kill.flags & kill_flags::VERBOSE == 0;
+    if is_quiet && cluster.version() >= flurm_model::CLUSTER_VERSION_LIMITS {
+        Gather::KillErrors { jobs, refused }
+    } else if refused.is_empty() {
+        Gather::Killed(jobs)
+    } else {
+        Gather::PartlyKilled { jobs, refused }
+    }
+}
+
+/// The text of a job's error, which clients print as it is.
+fn error_text(errno: u32) -> Option<&'static str> {
+    Some(match WireErrno(errno) {
+        WireErrno::SLURM_SUCCESS => return None,
+        WireErrno::ESLURM_ACCESS_DENIED => "Access/permission denied",
+        WireErrno::ESLURM_INVALID_JOB_ID => "Invalid job id specified",
+        WireErrno::ESLURM_ALREADY_DONE => "Job/step already completing or completed",
+        WireErrno::ESLURM_TRANSITION_STATE_NO_UPDATE => {
+            "Job can not be altered now, try again later"
+        }
+        WireErrno::ESLURM_JOB_SCRIPT_MISSING => "Job script not specified",
+        WireErrno::ESLURM_CANNOT_CANCEL_CRON_JOB => {
+            "Cannot cancel scrontab jobs without --cron flag."
+        }
+        _ => "Cannot signal job",
+    })
 }
 
 /// The target for each job, except for hetjob components that signalling their leader covers.
@@ -179,16 +220,24 @@ pub fn committed_many(gather: &Gather, replies: &[Reply]) -> Message {
         }
         Gather::Again => return code(crate::dispatch::AGAIN),
         Gather::Killed(jobs) => (jobs, &[][..]),
-        Gather::PartlyKilled { jobs, refused } => (jobs, &refused[..]),
+        Gather::PartlyKilled { jobs, refused } | Gather::KillErrors { jobs, refused } => {
+            (jobs, &refused[..])
+        }
     };
     let outcome = |(job, error_code): (JobId, u32)| KilledJob {
         error_code,
-        error_msg: None,
+        error_msg: error_text(error_code).map(str::to_owned),
         id: SelectedStep { step_id: StepId::job(job.0), ..SelectedStep::default() },
-        real_job_id: job.0,
+        real_job_id: if error_code == Errno::InvalidJobId.number() {
+            flurm_wire::NO_VAL
+        } else {
+            job.0
+        },
         sibling_name: None,
     };
     let results = jobs.iter().copied().zip(replies.iter().map(errno));
+    let is_quiet = matches!(gather, Gather::KillErrors { .. });
+    let results = results.filter(|(_, errno)| *errno != 0 || !is_quiet);
     let jobs = results.chain(refused.iter().copied()).map(outcome).collect();
     Message::ResponseKillJobs(KillJobsResponse { jobs })
 }

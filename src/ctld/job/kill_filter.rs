@@ -7,7 +7,7 @@ use flurm_model::{Cluster, Errno, Job, JobBase, NodeName, TaskSet};
 use flurm_wire::NO_VAL;
 use flurm_wire::messages::KillJobs;
 
-use crate::job::submit::nodes;
+use crate::job::submit::{named_id, nodes};
 use crate::refused::Refused;
 
 /// The state that scancel sends without `--state` (slurm.h, `JOB_END`).
@@ -51,13 +51,32 @@ pub(super) struct KillFilter<'a> {
 
 impl<'a> KillFilter<'a> {
     pub(super) fn new(kill: &'a KillJobs) -> Result<Self, Refused> {
-        Ok(Self { kill, nodes: nodes(&kill.nodelist, "--nodelist")?.into_iter().collect() })
+        let filter =
+            Self { kill, nodes: nodes(&kill.nodelist, "--nodelist")?.into_iter().collect() };
+        let texts = [
+            &kill.job_name,
+            &kill.account,
+            &kill.qos,
+            &kill.partition,
+            &kill.reservation,
+            &kill.wckey,
+            &kill.nodelist,
+        ];
+        let selects_all = kill.jobs.is_empty()
+            && filter.user().is_none()
+            && matches!(kill.state, ANY_STATE | NO_VAL)
+            && texts.into_iter().flatten().all(String::is_empty);
+        if selects_all {
+            return Err(Refused::plain(flurm_wire::Errno::ESLURM_SIGNAL_JOBS_INVALID.0));
+        }
+        Ok(filter)
     }
 
     /// The UID of `--user`.
     pub(super) fn user(&self) -> Option<u32> {
-        // scancel leaves the ID at 0 without `--user`.
-        let any_user = self.kill.user_name.is_none() && matches!(self.kill.user_id, 0 | NO_VAL);
+        // Without a user, scancel leaves the ID at 0 and slurmrestd at `SLURM_AUTH_NOBODY`.
+        let any_user =
+            self.kill.user_name.is_none() && named_id(self.kill.user_id).is_none_or(|uid| uid == 0);
         (!any_user).then_some(self.kill.user_id)
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod allocate;
+pub(crate) mod choices;
 pub(crate) mod constraint;
 pub(crate) mod cron;
 pub(crate) mod data_budget;
@@ -16,6 +17,7 @@ pub(crate) mod steps;
 pub(crate) mod submit;
 pub(crate) mod suspend;
 pub(crate) mod target;
+pub(crate) mod task_errors;
 pub(crate) mod top;
 mod tres_bind;
 pub(crate) mod update;

@@ -21,6 +21,7 @@ use flurm_wire::{Errno as WireErrno, INFINITE, NO_VAL, NO_VAL16, NO_VAL64, Text,
 use crate::access::identity::{Identity, Level};
 use crate::job::remote::REMOTE_CLIENT;
 use crate::options::refuse_unsupported;
+use crate::options::values::node_counts;
 use crate::refused::Refused;
 use crate::view::context::clipped;
 
@@ -100,10 +101,10 @@ fn job(
     if batch.is_none() {
         requests.spank_environment = strings(&desc.spank_job_env);
         requests.clear_annotations();
-        let command = desc.argv.first().map(|program| clipped(program));
-        requests.annotate(Annotation::Command, command.as_deref());
+        requests.annotate(Annotation::Command, desc.argv.first().map(|it| clipped(it)).as_deref());
     }
     requests.annotate(Annotation::TaskHosts, task_hosts(desc, submitter, &nodes_required)?);
+    requests.annotate(Annotation::NodeCounts, node_counts(desc)?.as_deref());
     super::tres_bind::check(desc.tres_bind.as_deref(), submitter.client_release)?;
     let mut size = size(desc, &nodes_required)?;
     requests.bitflags |= nodelist_flag(desc, submitter, &nodes_required);
@@ -128,7 +129,7 @@ fn job(
         size,
         time_limit: limit(desc.time_limit),
         time_min: number(desc.time_min),
-        priority: priority(desc, submitter)?,
+        priority: priority(desc, submitter),
         nice: nice(desc, submitter)?,
         begin: time(desc.begin_time),
         deadline: time(desc.deadline),
@@ -259,7 +260,7 @@ fn array(desc: &JobDesc, size_max: u32) -> Result<Option<ArrayRequest>, Refused>
     let (mut ranges, mut most) = (Vec::new(), None);
     for range in text.split(',') {
         let (range, throttle) = range.split_once('%').map_or((range, None), |(r, t)| (r, Some(t)));
-        ranges.push(range);
+        ranges.push(range.replace(['[', ']'], ""));
         if let Some(throttle) = throttle.map(|text| text.trim_end_matches(']')) {
             let number = if throttle.is_empty() { Ok(0) } else { throttle.parse::<u32>() };
             let number =
@@ -387,15 +388,10 @@ fn partitions(desc: &JobDesc) -> Vec<PartitionName> {
     names.map(PartitionName::from).collect()
 }
 
-/// Any user may submit with priority 0 (hold); other values need an operator.
-fn priority(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<Option<u32>, Refused> {
-    match number(desc.priority) {
-        None => Ok(None),
-        Some(0) => Ok(Some(0)),
-        Some(_) if desc.priority == INFINITE => Ok(None),
-        Some(value) if submitter.level >= Level::Operator => Ok(Some(value)),
-        Some(_) => Err(Errno::AccessDenied.into()),
-    }
+/// Any user may submit with priority 0 (hold). As in Slurm, other values count only for operators.
+fn priority(desc: &JobDesc, submitter: &Submitter<'_>) -> Option<u32> {
+    let is_operator = submitter.level >= Level::Operator;
+    number(desc.priority).filter(|value| *value == 0 || *value != INFINITE && is_operator)
 }
 
 fn nice(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<i32, Refused> {
@@ -449,7 +445,7 @@ fn warning(desc: &JobDesc) -> Option<Warning> {
 fn requests(desc: &JobDesc) -> Requests {
     Requests {
         licenses: text(&desc.licenses),
-        wckey: text(&desc.wckey),
+        wckey: text(&desc.wckey).map(|name| name.to_lowercase()),
         prefer: text(&desc.prefer),
         mcs_label: text(&desc.mcs_label),
         batch_features: text(&desc.batch_features),

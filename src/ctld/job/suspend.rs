@@ -19,7 +19,7 @@ const SUSPEND_JOB: u16 = 0;
 /// Operation code to resume.
 const RESUME_JOB: u16 = 1;
 
-/// Handles a suspend or resume request. Only operators and coordinators may send it (scontrol(1)).
+/// Handles a suspend or resume request. Since Slurm 26.05, the owner may send it too.
 pub(crate) fn answer(
     caller: Identity,
     msg: &Suspend,
@@ -32,10 +32,7 @@ pub(crate) fn answer(
         Some(text) => Target::parse(text, settings.array_size_max())?,
         None => Target::of(msg.job.0),
     };
-    let (found, job) = modifiable_target(caller, cluster, &target)?;
-    if !caller.is_operator(settings) && !caller.coordinates(job, settings) {
-        return Err(Errno::AccessDenied.into());
-    }
+    let (found, _) = modifiable_target(caller, cluster, &target)?;
     let resume = match msg.op {
         SUSPEND_JOB => false,
         RESUME_JOB => true,

@@ -193,38 +193,47 @@ pub(crate) fn tasks_reply(kind: &ReplyKind, reply: &Reply) -> Option<Message> {
         ReplyKind::ArrayKilled => numbers.filter(|number| *number != done).max().unwrap_or(0),
         ReplyKind::TasksKilled => numbers.max().unwrap_or(0),
         _ => {
-            let outcomes = group_by_result(*array, outcomes);
-            return Some(Message::ResponseJobArrayErrors(JobArrayErrors { outcomes }));
+            let warning = if let ReplyKind::But(errno) = kind { *errno } else { 0 };
+            let result = |outcome: &TaskOutcome| {
+                (
+                    outcome.tasks.clone(),
+                    outcome.refusal.clone().map_or(Refused::plain(warning), Refused::from),
+                )
+            };
+            return Some(array_errors(*array, outcomes.iter().map(result).collect()));
         }
     };
     Some(Message::ResponseSlurmRc(ReturnCode { return_code }))
 }
 
-/// Groups the tasks by result.
-fn group_by_result(array: JobId, outcomes: &[TaskOutcome]) -> Vec<JobArrayError> {
-    let mut kinds: Vec<(u32, String, Vec<u32>)> = Vec::new();
-    for outcome in outcomes {
-        let (errno, text) = match &outcome.refusal {
-            None => (0, String::new()),
-            Some(refusal) => (refusal.errno.number(), refusal.text.clone()),
-        };
-        let tasks = outcome.tasks.iter();
-        match kinds
-            .iter_mut()
-            .find(|(known, words, _)| (*known, words.as_str()) == (errno, text.as_str()))
-        {
-            Some((_, _, list)) => list.extend(tasks),
-            None => kinds.push((errno, text, tasks.collect())),
+/// Builds the reply that groups an array's tasks by error.
+pub(super) fn array_errors(array: JobId, results: Vec<(TaskSet, Refused)>) -> Message {
+    let mut groups: Vec<(Refused, Vec<u32>)> = Vec::new();
+    for (tasks, result) in results {
+        match groups.iter_mut().find(|(known, _)| known.errno == result.errno) {
+            Some((_, list)) => list.extend(tasks.iter()),
+            None => groups.push((result, tasks.iter().collect())),
         }
     }
-    kinds.iter_mut().for_each(|(_, _, tasks)| tasks.sort_unstable());
-    kinds.sort_by_key(|(_, _, tasks)| tasks.first().copied());
-    let entry = |(error_code, text, tasks): (u32, String, Vec<u32>)| {
-        let tasks: TaskSet = tasks.into_iter().collect();
-        let err_msg = (!text.is_empty()).then_some(text);
-        JobArrayError { error_code, job_array_id: Some(format!("{array}_{tasks}")), err_msg }
+    groups.iter_mut().for_each(|(_, tasks)| tasks.sort_unstable());
+    groups.sort_by_key(|(_, tasks)| tasks.first().copied());
+    let entry = |(Refused { errno, text }, tasks): (Refused, Vec<u32>)| {
+        let range = |run: &[u32]| match run {
+            [first, .., last] => format!("{first}-{last}"),
+            _ => run[0].to_string(),
+        };
+        let ranges: Vec<String> = tasks.chunk_by(|one, next| one + 1 == *next).map(range).collect();
+        // scontrol appends the text to the line that scripts match, so only this error has one.
+        let err_msg = (errno == Errno::NotSupported.number() && !text.is_empty()).then_some(text);
+        JobArrayError {
+            error_code: errno,
+            job_array_id: Some(format!("{array}_[{}]", ranges.join(","))),
+            err_msg,
+        }
     };
-    kinds.into_iter().map(entry).collect()
+    Message::ResponseJobArrayErrors(JobArrayErrors {
+        outcomes: groups.into_iter().map(entry).collect(),
+    })
 }
 
 #[cfg(test)]
@@ -258,9 +267,14 @@ mod tests {
         };
         let gone = Some(Errno::InvalidJobId);
         let outcomes = [outcome("4-5", None), outcome("9", gone), outcome("1", None)];
-        let groups = group_by_result(JobId(7), &outcomes);
+        let reply = Reply::Tasks { array: JobId(7), outcomes: outcomes.into() };
+        let Some(Message::ResponseJobArrayErrors(JobArrayErrors { outcomes: groups })) =
+            tasks_reply(&ReplyKind::Tasks, &reply)
+        else {
+            panic!("not a reply by task")
+        };
         let text: Vec<_> =
             groups.iter().map(|one| (one.error_code, one.job_array_id.clone())).collect();
-        assert_eq!(text, [(0, Some("7_1,4-5".to_owned())), (2017, Some("7_9".to_owned()))]);
+        assert_eq!(text, [(0, Some("7_[1,4-5]".to_owned())), (2017, Some("7_[9]".to_owned()))]);
     }
 }

@@ -2,23 +2,26 @@
 
 use flurm_base::Time;
 use flurm_model::{
-    Cluster, Command, Errno, JobChanges, PartitionName, PriorityChange, TaskAct, TresChanges,
+    Cluster, Command, Errno, Job, JobChanges, PartitionName, PriorityChange, TaskAct, TresChanges,
 };
 use flurm_wire::messages::kill_flags;
 use flurm_wire::records::JobDesc;
-use flurm_wire::{Errno as WireErrno, INFINITE, NO_VAL, NO_VAL16, Text};
+use flurm_wire::{INFINITE, NO_VAL, NO_VAL16, Text};
 
 use crate::access::identity::{Identity, Level};
 use crate::access::job::modifiable_target;
 use crate::job::submit::{
     NICE_OFFSET, count, flag, limit, memory, nodes, number, owner_uid, sharing, time,
 };
-use crate::job::target::Target;
+use crate::job::target::{Found, Target};
+use crate::job::task_errors::invalid_update;
 use crate::job::{constraint, update_admission};
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
 
 const SIGKILL: u16 = 9;
+/// `ResetAccrueTime` among the `bitflags` (slurm.h).
+const RESET_ACCRUE_TIME: u64 = 1 << 21;
 /// `alloc_sid` that makes a hold the user's (slurm.h, `ALLOC_SID_USER_HOLD`).
 const ALLOC_SID_USER_HOLD: u32 = 2;
 
@@ -30,7 +33,60 @@ pub(crate) fn answer(
     now: Time,
 ) -> Result<Decision, Refused> {
     let caller = acting_user(desc, request.identity);
-    let (found, job) = modifiable_target(caller, cluster, &target_of(desc, cluster)?)?;
+    let (found, job) = updatable_target(caller, desc, cluster)?;
+    // A numeric ID, as slurmrestd sends it, names only the array's own record.
+    let own = match found {
+        Found::Tasks(id, None) if desc.job_id_str.is_none() && desc.array_inx.is_none() => {
+            cluster.job(id)
+        }
+        _ => None,
+    };
+    let (found, job) = own.map_or((found, job), |own| (Found::Job(own.id), own));
+    propose(request, desc, (found.clone(), job), cluster, now).or_else(|refused| {
+        if splits_despite(&refused, &found, cluster) {
+            let nothing = TaskAct::Update(Box::default());
+            let (command, _) = found.command(now, caller.actor(cluster.settings()), nothing);
+            return Ok(Decision::Propose(Box::new(command), ReplyKind::But(refused.errno)));
+        }
+        Ok(Decision::Reply(invalid_update((caller, desc), (&found, job), &refused, cluster, now)))
+    })
+}
+
+/// Returns whether the named tasks get their own records although the update is invalid, as they do
+/// when `apply` refuses it.
+fn splits_despite(refused: &Refused, found: &Found, cluster: &Cluster) -> bool {
+    let is_part =
+        matches!(found.records(cluster)[..], [(job, named)] if named < job.tasks_waiting());
+    is_part && refused.errno != Errno::NotSupported.number()
+}
+
+/// Resolves the jobs of an update if `caller` may modify them.
+pub(crate) fn updatable_target<'a>(
+    caller: Identity,
+    desc: &JobDesc,
+    cluster: &'a Cluster,
+) -> Result<(Found, &'a Job), Refused> {
+    modifiable_target(caller, cluster, &target_of(desc, cluster)?).map_err(|refused| {
+        if refused == Errno::AccessDenied.into() { Errno::UserIdMissing.into() } else { refused }
+    })
+}
+
+fn propose(
+    request: &Request<'_>,
+    desc: &JobDesc,
+    (found, job): (Found, &Job),
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Decision, Refused> {
+    let caller = acting_user(desc, request.identity);
+    if crate::options::values::node_counts(desc)?.is_some() {
+        let text = "NumNodes: a list of counts can only be set at submission".to_owned();
+        return Err(Refused::because(Errno::NotSupported.number(), text));
+    }
+    if desc.array_inx.is_some() && !matches!(found, Found::Tasks(_, None) | Found::Het(_)) {
+        let text = "Update of ArrayTaskThrottle is only allowed on ArrayJobId";
+        return Err(Refused::because(Errno::NotSupported.number(), text));
+    }
     let settings = cluster.settings();
     let clears = desc.burst_buffer.as_deref().is_some_and(str::is_empty);
     if clears && job.base.is_terminal() && caller.is_operator(settings) {
@@ -43,6 +99,19 @@ pub(crate) fn answer(
         return Err(Errno::JobNotFederated.into());
     }
     let mut changes = Box::new(changes(desc, caller.level(settings))?);
+    if desc.bitflags & RESET_ACCRUE_TIME != 0 {
+        cluster.require_version(flurm_model::CLUSTER_VERSION_LIMITS, "ResetAccrueTime")?;
+        changes.reset_accrual();
+    }
+    if let Some(names) = &mut changes.partitions {
+        if *names != job.partitions {
+            cluster.known_partitions(names)?;
+            super::choices::drop_closed(names, cluster);
+            names.iter_mut().try_for_each(|name| follow_alternate(name, cluster))?;
+        }
+        super::choices::sort_by_tier(names, cluster);
+    }
+    check_tres_names(&changes.tres, request.release)?;
     let account = changes.account.as_deref().filter(|_| !caller.owns(job, settings));
     if account.is_some_and(|account| !settings.accounting.coordinates(caller.uid, account)) {
         return Err(Errno::UserIdMissing.into());
@@ -54,16 +123,31 @@ pub(crate) fn answer(
     }
     super::tres_bind::check(desc.tres_bind.as_deref(), request.release)?;
     update_admission::validate(request, caller, &found, &mut changes, cluster, now)?;
-    // A priority set by an unprivileged user is only temporary (`ESLURM_PRIO_RESET_FAIL`).
-    let temporary = matches!(changes.priority, Some(PriorityChange::Set(_)));
-    let temporary = temporary && !caller.is_operator(settings);
-    let act = TaskAct::Update(changes);
-    let (command, kind) = found.command(now, caller.actor(settings), act);
-    let kind = match kind {
-        ReplyKind::Code if temporary => ReplyKind::But(WireErrno::ESLURM_PRIO_RESET_FAIL.0),
-        kind => kind,
-    };
-    Ok(Decision::Propose(Box::new(command), kind))
+    let by = caller.actor(settings);
+    let warning = update_admission::warning(by, &found, &changes, cluster, now);
+    let (command, kind) = found.command(now, by, TaskAct::Update(changes));
+    Ok(Decision::Propose(Box::new(command), warning.map_or(kind, ReplyKind::But)))
+}
+
+/// Replaces a partition that accepts no jobs with its first `Alternate` that does.
+fn follow_alternate(name: &mut PartitionName, cluster: &Cluster) -> Result<(), Refused> {
+    let chain = std::iter::successors(cluster.partition(name), |it| {
+        cluster.partition(it.conf.alternate.as_ref()?)
+    });
+    let open = chain.take(cluster.partitions().count()).find(|it| it.conf.state.takes());
+    *name = open.ok_or(Errno::PartitionNotAvail)?.conf.name.clone();
+    Ok(())
+}
+
+/// `Gres=` adds the type to each name; in `TresPerNode=` and the like, the user must.
+fn check_tres_names(tres: &TresChanges, release: u16) -> Result<(), Refused> {
+    let lists = [&tres.per_job, &tres.per_node, &tres.per_socket, &tres.per_task];
+    let mut entries = lists.into_iter().flatten().flat_map(|list| list.split_terminator(','));
+    let is_typed = |entry: &str| ["gres", "cpu", "license"].iter().any(|it| entry.starts_with(it));
+    match release < flurm_wire::Release::V23_02.version() || entries.all(is_typed) {
+        true => Ok(()),
+        false => Err(Errno::InvalidTres.into()),
+    }
 }
 
 /// Returns the user whose rights apply: the caller, or the one that `scontrol --uid` names.
@@ -108,7 +192,8 @@ pub(crate) fn changes(desc: &JobDesc, level: Level) -> Result<JobChanges, Refuse
         features: given(&desc.features),
         nodes_required: node_list(&desc.req_nodes, "NodeList")?,
         nodes_excluded: node_list(&desc.exc_nodes, "ExcNodeList")?,
-        nodes: range(desc.min_nodes, desc.max_nodes),
+        // `NumNodes=ALL` only makes scontrol write the scripts for a resized job.
+        nodes: range(desc.min_nodes, desc.max_nodes).filter(|(least, _)| *least != INFINITE),
         cpus: range(desc.min_cpus, desc.max_cpus),
         tasks: number(desc.num_tasks),
         cpus_per_task: count(desc.cpus_per_task),
@@ -122,7 +207,7 @@ pub(crate) fn changes(desc: &JobDesc, level: Level) -> Result<JobChanges, Refuse
         licenses: given(&desc.licenses),
         dependency: given(&desc.dependency),
         reservation: given(&desc.reservation),
-        wckey: given(&desc.wckey),
+        wckey: given(&desc.wckey).map(|name| name.to_lowercase()),
         mail_types: (desc.mail_type != NO_VAL16).then_some(desc.mail_type),
         mail_user: given(&desc.mail_user),
         array_running_max: throttle(desc)?,
@@ -210,7 +295,7 @@ fn node_list(
 fn throttle(desc: &JobDesc) -> Result<Option<u32>, Refused> {
     let Some(text) = desc.array_inx.as_deref() else { return Ok(None) };
     let number = text.trim_start_matches('%').parse().ok();
-    number.map(Some).ok_or_else(|| Errno::InvalidArray.into())
+    number.map(Some).ok_or_else(|| Errno::BadTaskCount.into())
 }
 
 fn range(min: u32, max: u32) -> Option<(u32, Option<u32>)> {

@@ -1,9 +1,15 @@
-//! Admission of `scontrol update job`: the updated job passes the checks of a submission.
+//! Admission of `scontrol update job`.
+//!
+//! A move to another account, QOS or partition is validated here. A job that exceeds a limit after
+//! any other update stays pending. Below cluster version 22 it must pass the checks of a submission.
 
 use std::collections::BTreeMap;
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Errno, Job, JobBase, JobChanges, JobSpec, McsLabels};
+use flurm_model::{
+    Actor, Cluster, Errno, Job, JobBase, JobChanges, JobSpec, McsLabels, PriorityCalculator,
+    PriorityChange, Reason,
+};
 use flurm_wire::Message;
 
 use crate::access::identity::{Identity, Level};
@@ -35,7 +41,8 @@ pub(crate) fn validate(
 ) -> Result<(), Refused> {
     let selected = found.records(cluster);
     let by = caller.actor(cluster.settings());
-    for (job, _) in selected.iter().filter(|_| !by.privileged) {
+    let is_older = cluster.version() < flurm_model::CLUSTER_VERSION_LIMITS;
+    for (job, _) in selected.iter().filter(|_| is_older && !by.privileged) {
         check_operator_fields(job, changes)?;
     }
     if !changes.needs_admission() {
@@ -43,6 +50,12 @@ pub(crate) fn validate(
     }
     if changes.moves_job() {
         validate_association(request, caller, &selected, changes, cluster)?;
+    }
+    if !is_older {
+        let is_checked = changes.features.is_some() || changes.memory.is_some();
+        return selected.iter().filter(|_| is_checked).try_for_each(|(job, _)| {
+            check_request(request, &job.updated_spec(changes), true, changes, cluster, now)
+        });
     }
     let mut previous = None;
     for (job, _) in selected {
@@ -64,6 +77,33 @@ pub(crate) fn validate(
     Ok(())
 }
 
+/// Returns the error that Slurm reports for an update that nevertheless takes effect.
+pub(crate) fn warning(
+    by: Actor,
+    found: &Found,
+    changes: &JobChanges,
+    cluster: &Cluster,
+    now: Time,
+) -> Option<u32> {
+    let (job, _) = found.records(cluster).into_iter().find(|(job, _)| !job.base.is_terminal())?;
+    if let Some(PriorityChange::Set(priority)) = changes.priority
+        && !by.privileged
+        && priority != PriorityCalculator::new(cluster, now).priority(job)
+    {
+        return Some(flurm_wire::Errno::ESLURM_PRIO_RESET_FAIL.0);
+    }
+    let spec = cluster.updated_request(job, changes).ok()?;
+    let partition = changes.partitions.iter().flatten().next().unwrap_or(&job.partition).clone();
+    let time_limit = changes.time_limit.unwrap_or(job.time_limit);
+    let partitions = spec.partitions.clone();
+    let updated = Job { spec: spec.into(), partition, partitions, time_limit, ..job.clone() };
+    let is_unavailable = matches!(
+        cluster.partition_reason(&updated)?,
+        Reason::PartitionConfig | Reason::PartitionInactive | Reason::MaxMemPerLimit
+    );
+    is_unavailable.then_some(Errno::RequestedPartConfigUnavailable.number())
+}
+
 /// Refuses the changes that Slurm reserves for operators, although a user may submit such a job.
 fn check_operator_fields(job: &Job, changes: &JobChanges) -> Result<(), Refused> {
     let reserved = changes.sharing.is_some()
@@ -80,7 +120,7 @@ fn check_operator_fields(job: &Job, changes: &JobChanges) -> Result<(), Refused>
 fn check_request(
     request: &Request<'_>,
     spec: &JobSpec,
-    privileged: bool,
+    may_be_infeasible: bool,
     changes: &JobChanges,
     cluster: &Cluster,
     now: Time,
@@ -91,7 +131,7 @@ fn check_request(
     if changes.memory.is_some() {
         check_frequency(spec, cluster, request.gather_s)?;
     }
-    if changes.changes_resources() && !privileged {
+    if changes.changes_resources() && !may_be_infeasible {
         infeasible(cluster, spec, now).map_or(Ok(()), Err)?;
     }
     Ok(())
@@ -114,17 +154,15 @@ fn validate_association(
     for spec in specs.iter().filter(|_| !by.privileged || changes.partitions.is_some()) {
         let applicant = Applicant {
             caller,
-            owner_uid: spec.uid,
             groups: &request.group_names,
-            account: spec.account.as_deref(),
-            qos: spec.qos.as_deref(),
             host: match request.message {
                 Message::RequestUpdateJob(desc) => desc.alloc_node.as_deref(),
                 _ => None,
             },
         };
-        access::check(cluster, &spec.partitions, &applicant)?;
+        access::check(cluster, spec, &applicant)?;
     }
+    specs.iter().try_for_each(|spec| super::choices::check_associations(spec, cluster))?;
     let Some(first) = specs.first() else { return Err(Errno::InvalidJobId.into()) };
     if let Some(account) = &mut changes.account {
         *account = first.account.clone().unwrap_or_default();
@@ -139,7 +177,9 @@ fn validate_association(
             let text = "the selected jobs have different default QOS; name one";
             return Err(Refused::because(Errno::InvalidQos.number(), text));
         }
-        *qos = first.qos.clone().unwrap_or_default();
+        if first.qos_list().is_none() {
+            *qos = first.qos.clone().unwrap_or_default();
+        }
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! `--test-only`: estimates when a job would start.
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Errno, JobBase, PartitionName, Placement};
+use flurm_model::{Cluster, Errno, JobBase, JobSpec, PartitionName, Placement};
 use flurm_sched::{Forecast, ForecastTarget};
 use flurm_wire::records::{JobDesc, WillRun};
 use flurm_wire::{JobRef, Message, UnixTime};
@@ -79,15 +79,35 @@ pub(crate) fn forecast(view: &ViewContext<'_>, query: &WillRunQuery) -> Message 
             (None, ForecastTarget::New(spec, &spec.partitions))
         }
     };
-    // Like Slurm, estimate a held or dependent job as if it were eligible.
-    let as_new = || {
-        let job = cluster.job(job?)?;
-        flurm_sched::forecast(cluster, now, ForecastTarget::New(&job.spec, &job.spec.partitions))
-    };
-    match flurm_sched::forecast(cluster, now, asked).or_else(as_new) {
-        Some(Forecast { start, partition, placements }) => {
-            view.will_run(job, start, &partition, &placements)
+    let estimate =
+        |asked: ForecastTarget<'_>| flurm_sched::forecast_preempting(cluster, now, asked);
+    let as_new = |spec: &JobSpec| estimate(ForecastTarget::New(spec, &spec.partitions));
+    let found = match asked {
+        ForecastTarget::New(spec, _) => {
+            with_node_range(spec).and_then(|spread| as_new(&spread)).or_else(|| estimate(asked))
         }
-        None => Refused::from(Errno::NodeNotAvail).message(),
+        // Like Slurm, estimate a held or dependent job as if it were eligible.
+        ForecastTarget::Waiting(id) => estimate(asked).or_else(|| as_new(&cluster.job(id)?.spec)),
+    };
+    let Some((Forecast { start, partition, placements }, preemptees)) = found else {
+        return Refused::from(Errno::RequestedNodeConfigUnavailable).message();
+    };
+    let mut reply = view.will_run(job, start, &partition, &placements);
+    if let Message::ResponseJobWillRun(reply) = &mut reply
+        && !preemptees.is_empty()
+    {
+        reply.preemptee_job_id = Some(preemptees.iter().map(|id| id.0).collect());
     }
+    reply
+}
+
+/// Slurm's estimate reads `--ntasks` without `--nodes` as a range of up to one node per task.
+fn with_node_range(spec: &JobSpec) -> Option<JobSpec> {
+    let size = &spec.size;
+    let is_open =
+        size.nodes_max.is_none() && size.tasks_per_node.is_none() && spec.nodes_required.is_empty();
+    let tasks = size.tasks.filter(|tasks| is_open && *tasks > size.nodes_min.max(1))?;
+    let mut spread = spec.clone();
+    spread.size.nodes_max = Some(tasks);
+    Some(spread)
 }

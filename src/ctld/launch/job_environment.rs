@@ -2,8 +2,13 @@
 
 use flurm_base::{AttemptId, JobId};
 use flurm_model::{Job, JobProgram};
+use flurm_wire::launch_fields::{job_control_variables, sharing_names};
+use flurm_wire::token::sluid_text;
 
-use crate::view::context::ViewContext;
+use crate::view::context::{ViewContext, unix};
+
+/// Slurm's value for a missing account or node list.
+const NULL: &str = "(null)";
 
 impl ViewContext<'_> {
     /// The environment of `PrologSlurmctld` or `EpilogSlurmctld`; `None` where it is not to be run.
@@ -32,11 +37,21 @@ impl ViewContext<'_> {
         let array = job.array.as_ref().filter(|array| array.task.is_some());
         let het = job.het.as_ref();
         let offset = het.map(|het| het.members.iter().take_while(|id| **id != job.id).count());
-        let licenses = job.licenses.iter().map(|(name, count)| format!("{name}:{count}"));
-        let licenses: Vec<String> = licenses.collect();
+        let [exclusive, oversubscribe] = sharing_names(self.split_sharing(job));
+        let nodes = shares.map(|all| self.host_list(all.iter().map(|share| &share.node)));
+        let cpus = shares.map(|all| crate::job::het::compressed(all.iter().map(|it| it.cpus)));
         let streams = &spec.streams;
         let variables = [
-            ("SLURM_JOB_ACCOUNT", spec.account.clone()),
+            ("SLURM_JOB_ACCOUNT", spec.account.clone().or(Some(NULL.to_owned()))),
+            ("SLURM_JOB_QOS", spec.qos.clone()),
+            ("SLURM_WCKEY", spec.requests.wckey.clone()),
+            ("SLURM_JOB_EXTRA", spec.requests.extra.clone()),
+            ("SLURM_JOB_SELINUX_CONTEXT", spec.requests.selinux_context.clone()),
+            ("SLURM_JOB_SLUID", Some(sluid_text(job.attempt.0))),
+            ("SLURM_JOB_START_TIME", Some(unix(job.start.or(job.end)).0.to_string())),
+            ("SLURM_JOB_END_TIME", Some(unix(super::exported_end_time(job)).0.to_string())),
+            ("SLURM_JOB_EXCLUSIVE", Some(exclusive.to_owned())),
+            ("SLURM_JOB_OVERSUBSCRIBE", Some(oversubscribe.to_owned())),
             ("SLURM_JOB_DERIVED_EC", ended.map(|_| job.derived_exit_status.to_string())),
             ("SLURM_JOB_EXIT_CODE2", over(|s| format!("{}:{}", (s >> 8) & 0xff, s & 0x7f))),
             ("SLURM_JOB_EXIT_CODE", over(|status| status.to_string())),
@@ -51,16 +66,10 @@ impl ViewContext<'_> {
             ("SLURM_JOB_GID", Some(spec.gid.to_string())),
             ("SLURM_JOBID", Some(job.id.to_string())),
             ("SLURM_JOB_ID", Some(job.id.to_string())),
-            ("SLURM_JOB_LICENSES", (!licenses.is_empty()).then(|| licenses.join(","))),
+            ("SLURM_JOB_LICENSES", spec.requests.licenses.clone()),
             ("SLURM_JOB_NAME", Some(spec.name.clone())),
-            (
-                "SLURM_JOB_NODELIST",
-                shares.map(|all| self.host_list(all.iter().map(|share| &share.node))),
-            ),
-            (
-                "SLURM_JOB_CPUS_PER_NODE",
-                shares.map(|all| crate::job::het::compressed(all.iter().map(|share| share.cpus))),
-            ),
+            ("SLURM_JOB_NODELIST", nodes.or(Some(NULL.to_owned()))),
+            ("SLURM_JOB_CPUS_PER_NODE", cpus),
             ("SLURM_JOB_NUM_NODES", shares.map(|all| all.len().to_string())),
             ("SLURM_JOB_PARTITION", Some(job.partition.to_string())),
             ("SLURM_JOB_RESERVATION", spec.requests.reservation_text()),
@@ -70,7 +79,7 @@ impl ViewContext<'_> {
             ("SLURM_JOB_CONSTRAINTS", spec.features.clone()),
             ("SLURM_JOB_STDERR", streams.std_err.clone()),
             ("SLURM_JOB_STDIN", streams.std_in.clone()),
-            ("SLURM_JOB_STDOUT", streams.std_out.clone()),
+            ("SLURM_JOB_STDOUT", self.output_pattern(job)),
             ("SLURM_JOB_WORK_DIR", Some(spec.work_dir.clone())),
         ];
         let variables =
@@ -80,7 +89,12 @@ impl ViewContext<'_> {
             ["PACK", "HET"].map(|word| format!("SLURM_{word}_JOB_NODELIST={nodes}"))
         });
         let tasks = spec.array.as_deref().into_iter().flat_map(crate::view::array::environment);
-        variables.chain(nodes).chain(tasks).collect()
+        let spank = job_control_variables(spec.spank_variables());
+        variables
+            .chain(nodes)
+            .chain(tasks)
+            .chain(spank.map(|(name, value)| name + "=" + &value))
+            .collect()
     }
 
     /// All nodes of a heterogeneous job, for its first component.

@@ -13,7 +13,7 @@ use flurm_model::shape::task;
 use flurm_model::{Job, JobBase, JobFlags, Limit, NodeAllocation, NodeName, OpenMode};
 use flurm_wire::launch_fields::{CLIENT_ENTRY, RUN_ENTRY, TERM_ENTRY};
 use flurm_wire::records::{
-    BatchJobLaunch, CredentialBody, Identity, KillJob, PartitionAndSwitch, Runs,
+    BatchJobLaunch, CredentialBody, Identity, KillJob, PartitionAndSwitch, Runs, SignedCredential,
 };
 use flurm_wire::{BATCH_STEP, NO_VAL, NO_VAL16, StepId, UnixTime};
 
@@ -126,6 +126,7 @@ impl ViewContext<'_> {
         let cores = self.job_cores(shares);
         let count = u32::try_from(shares.len()).unwrap_or(u32::MAX);
         let bitmap = Some(cores.bits(shares.iter().map(|share| Some(&share.cores))));
+        let (job_exclusive, job_oversubscribe) = self.split_sharing(job);
         CredentialBody {
             job_gres_list: crate::node::gres::job_states(self.cluster, shares),
             step_id: StepId::step(job.id.0, BATCH_STEP).with_sluid(job.attempt.0),
@@ -140,7 +141,10 @@ impl ViewContext<'_> {
             job_account: spec.account.clone(),
             job_comment: spec.comment.clone(),
             job_constraints: spec.features.clone(),
-            job_end_time: unix(end_time(job)),
+            job_end_time: unix(exported_end_time(job)),
+            job_extra: spec.requests.extra.clone(),
+            job_exclusive,
+            job_oversubscribe,
             job_partition: PartitionAndSwitch::from(job.partition.as_str()),
             job_qos: spec.qos.clone(),
             job_licenses: spec.requests.licenses.clone(),
@@ -149,7 +153,7 @@ impl ViewContext<'_> {
             job_start_time: unix(job.start),
             job_std_err: spec.streams.std_err.clone(),
             job_std_in: spec.streams.std_in.clone(),
-            job_std_out: spec.streams.std_out.clone(),
+            job_std_out: self.output_pattern(job),
             job_x11: spec.requests.x11,
             step_hostlist: Some(nodes.clone()),
             ctime: UnixTime(self.now.secs()),
@@ -159,12 +163,31 @@ impl ViewContext<'_> {
             cores: cores.runs(),
             cpu_array: self.cpu_runs(job, shares),
             job_nhosts: count,
-            job_ntasks: spec.size.tasks_or_default(),
+            job_ntasks: spec.size.tasks.unwrap_or(0),
             job_hostlist: Some(nodes),
             job_mem_alloc: Runs::of(shares.iter().map(|share| share.memory_mb)),
             step_mem_alloc: Runs::of(shares.iter().map(|share| share.memory_mb)),
             ..CredentialBody::default()
         }
+    }
+
+    /// Returns `--output`, or the default of a batch job.
+    pub(crate) fn output_pattern(&self, job: &Job) -> Option<String> {
+        let leader = job.het.as_ref().and_then(|het| self.cluster.job(het.leader));
+        let default = leader.unwrap_or(job).spec.batch.as_ref().map(|_| default_output(job));
+        job.spec.streams.std_out.as_deref().or(default).map(str::to_owned)
+    }
+
+    /// Like [`Self::terminate`], with the job's attributes for `Epilog`. Their credential is
+    /// unsigned, so it authorizes nothing.
+    pub fn terminate_with_epilog(&self, job: &Job, term: u64) -> KillJob {
+        let (mut kill, mut body) = self.slurmd_terminate(job);
+        (body.job_core_bitmap, body.step_core_bitmap) = (None, None);
+        // A requeue has already counted the next attempt.
+        body.job_restart_cnt = job.restarts.saturating_sub((job.base == JobBase::Pending).into());
+        kill.cred = Some(Box::new(SignedCredential { body, ..Default::default() }.into()));
+        kill.spank_job_env.push(format!("{TERM_ENTRY}{term}"));
+        kill
     }
 
     /// Builds the termination message for an attempt. The message type conveys a timeout or
@@ -205,6 +228,16 @@ pub fn terminate_orphan(job: u32, attempt: u64, node: &NodeName, term: u64, now:
         time: UnixTime(now.secs()),
         ..KillJob::default()
     }
+}
+
+/// Returns the pattern of a batch job's output file without `--output`.
+pub(crate) const fn default_output(job: &Job) -> &'static str {
+    if job.array.is_some() { "slurm-%A_%a.out" } else { "slurm-%j.out" }
+}
+
+/// Returns `SLURM_JOB_END_TIME`, which is a year after the start of a job without a time limit.
+fn exported_end_time(job: &Job) -> Option<Time> {
+    job.end.or_else(|| end_time(job)).or_else(|| Some(job.start? + Span::secs(365 * 24 * 3600)))
 }
 
 /// Returns the start time plus the time limit, if the job has both.

@@ -2,6 +2,7 @@
 //! then the controller does (`_set_job_env`).
 
 use flurm_model::{Job, OpenMode};
+use flurm_wire::launch_fields::sharing_names;
 use flurm_wire::{NO_VAL, Release};
 
 use crate::view::context::ViewContext;
@@ -36,9 +37,7 @@ impl ViewContext<'_> {
             OpenMode::Truncate => "t",
         });
         let newest = spec.client_release >= Release::V26_05.version();
-        let (exclusive, oversubscribe) = self.split_sharing(job);
-        let exclusive = ["NO", "NODE", "USER", "MCS", "TOPO"][usize::from(exclusive.min(4))];
-        let oversubscribe = ["NO", "YES", "OK"][usize::from(oversubscribe.min(2))];
+        let [exclusive, oversubscribe] = sharing_names(self.split_sharing(job));
         let segment = (requests.segment != 0).then(|| requests.segment.to_string());
         let options = [
             ("SLURM_JOB_NAME", Some(spec.name.clone())),

@@ -36,11 +36,16 @@ pub fn fences_needed(cluster: &Cluster) -> BTreeSet<(NodeName, Time)> {
 /// Returns the job state that clients see. A requeued job that waits only for fences is PENDING, as
 /// in Slurm; squeue would hide the reason of a COMPLETING job.
 pub(crate) fn shown_state(cluster: &Cluster, job: &Job) -> u32 {
+    /// slurm.h, `JOB_RESV_DEL_HOLD`.
+    const RESV_DEL_HOLD: u32 = 1 << 21;
     let awaited = cluster.fences_awaited(job).count();
     let shares = job.allocation.iter().flat_map(|all| all.all());
     let only_fences = awaited > 0 && awaited == shares.filter(|share| share.is_open()).count();
     match job.base {
         JobBase::Pending if only_fences => job.state_number() & !JobFlags::COMPLETING,
+        JobBase::Pending if job.reason == flurm_model::Reason::ReservationDeleted => {
+            job.state_number() | RESV_DEL_HOLD
+        }
         _ => job.state_number(),
     }
 }

@@ -81,9 +81,15 @@ fn described(cluster: &Cluster, conf: &NodeConf, text: &str) -> String {
             none if none.is_empty() => String::new(),
             some => format!("(S:{})", ranges(some)),
         };
-        format!("{label}:{}{near}", part.count)
+        format!("{label}:{}{near}", with_suffix(part.count))
     };
     parts.iter().map(one).collect::<Vec<_>>().join(",")
+}
+
+/// Formats a count with the largest binary suffix that represents it exactly.
+fn with_suffix(count: u64) -> String {
+    let power = if count == 0 { 0 } else { (count.trailing_zeros() / 10).min(4) };
+    format!("{}{}", count >> (10 * power), ["", "K", "M", "G", "T"][power as usize])
 }
 
 /// `GresUsed=` of a node; `None` where it has none.
@@ -93,15 +99,27 @@ fn used(cluster: &Cluster, node: &NodeName) -> Option<String> {
     let one = |part: &GresPart| {
         let used = in_use.and_then(|used| used.get(&part.key()));
         let count = used.map_or(0, |used| used.count);
-        if part.devices.is_empty() {
-            return format!("{}:{count}", label(&part.name, part.kind.as_deref()));
+        let label = label(&part.name, part.kind.as_deref());
+        // Slurm lists devices only if they have a type or cores, or can be shared.
+        let is_shareable = part.name == "gpu" && parts.iter().any(|it| is_shared_gres(&it.name));
+        let is_listed = |device: &GresDevice| {
+            part.kind.is_some()
+                || !device.near.is_empty()
+                || is_shareable
+                || is_shared_gres(&part.name)
+        };
+        if !part.devices.iter().any(is_listed) {
+            return format!("{label}:{count}");
         }
-        // Slurm prints `(null)` for an untyped GRES.
-        let label = label(&part.name, Some(part.kind.as_deref().unwrap_or("(null)")));
         if is_shared_gres(&part.name) {
             let of = |device: &GresDevice| {
-                let used = used.and_then(|used| used.devices.get(&device.number));
-                format!("{}/{}", used.copied().unwrap_or(0), device.amount)
+                let gpus = parts.iter().filter(|part| part.name == "gpu");
+                let mut gpus = gpus.filter_map(|part| in_use?.get(&part.key()));
+                let is_whole = gpus.any(|gpus| gpus.devices.contains_key(&device.number));
+                match used.and_then(|used| used.devices.get(&device.number)) {
+                    None if is_whole => format!("-/{}", device.amount),
+                    units => format!("{}/{}", units.copied().unwrap_or(0), device.amount),
+                }
             };
             let each: Vec<String> = part.devices.iter().map(of).collect();
             return format!("{label}:{count}({})", each.join(","));

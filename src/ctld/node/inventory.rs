@@ -173,6 +173,7 @@ impl<'c> Demand<'c> {
             && exemptions.nodes_max(conf).allows(Limit::Max(spec.size.nodes_min))
             && spec.size.nodes_max.is_none_or(|most| exemptions.nodes_min(conf) <= most)
             && self.cluster.association_reason(spec, &conf.name).is_none()
+            && self.cluster.access_reason(spec, conf).is_none()
     }
 
     /// Charges as many of `tasks` as the association and QOS limits allow, and returns their number.

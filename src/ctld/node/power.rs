@@ -91,7 +91,7 @@ pub(crate) fn rules(conf: &Conf) -> PowerRules {
         resume_timeout: conf.times.resume_timeout,
         suspend_rate: rate("SuspendRate"),
         resume_rate: rate("ResumeRate"),
-        spared: excluded_nodes(conf.text("SuspendExcNodes")),
+        spared: excluded_nodes(conf.text("SuspendExcNodes"), &conf.node_set_lists),
         spared_partitions: parts.map(|name| name.trim().into()).collect(),
         spared_flags,
         spares_down,
@@ -100,8 +100,8 @@ pub(crate) fn rules(conf: &Conf) -> PowerRules {
 }
 
 /// Parses `SuspendExcNodes`, e.g. `n[1-4]:2,m1`: node sets, each with the number to keep up
-/// (default: all).
-fn excluded_nodes(text: &str) -> Vec<(Vec<NodeName>, u32)> {
+/// (default: all). `sets` has the host list of each `NodeSet`.
+fn excluded_nodes(text: &str, sets: &[(String, String)]) -> Vec<(Vec<NodeName>, u32)> {
     let mut depth = 0;
     let parts = text.split(|letter: char| {
         depth += i32::from(letter == '[') - i32::from(letter == ']');
@@ -109,7 +109,8 @@ fn excluded_nodes(text: &str) -> Vec<(Vec<NodeName>, u32)> {
     });
     let group = |part: &str| {
         let (list, count) = part.split_once(':').unwrap_or((part, ""));
-        let hosts = Hostlist::parse(list.trim()).ok()?;
+        let set = sets.iter().find(|(name, _)| name == list.trim());
+        let hosts = Hostlist::parse(set.map_or(list.trim(), |(_, hosts)| hosts.as_str())).ok()?;
         let names: Vec<NodeName> =
             hosts.iter().map(|host| NodeName::from(host.to_string())).collect();
         let all = u32::try_from(names.len()).unwrap_or(u32::MAX);
@@ -123,6 +124,7 @@ fn excluded_states(text: &str) -> (u32, bool) {
     let known = [
         ("CLOUD", NodeFlags::CLOUD),
         ("DRAIN", NodeFlags::DRAIN),
+        ("DYNAMIC_NORM", NodeFlags::DYNAMIC_NORM),
         ("FAIL", NodeFlags::FAIL),
         ("INVALID_REG", NodeFlags::INVALID_REG),
         ("MAINTENANCE", NodeFlags::MAINT),
@@ -221,7 +223,7 @@ mod tests {
 
     #[test]
     fn nodes_that_stay_up_are_listed_with_counts() {
-        let found = excluded_nodes("n[1-2,5]:2,m1");
+        let found = excluded_nodes("n[1-2,5]:2,m1", &[]);
         let names = |list: &[&str]| list.iter().map(|name| NodeName::from(*name)).collect();
         assert_eq!(found, [(names(&["n1", "n2", "n5"]), 2), (names(&["m1"]), 1)]);
         assert_eq!(excluded_states("DOWN,drain"), (NodeFlags::DRAIN, true));

@@ -44,6 +44,7 @@ pub(crate) fn answer(
         return Err(Errno::InvalidNodeName.into());
     }
     let common = changes(change)?;
+    check_state(change.node_state, &names, cluster)?;
     let paired = |list: &Option<String>, key, shared| per_node(list, names.len(), key, shared);
     let addresses = paired(&change.node_addr, "NodeAddr", false)?;
     let hostnames = paired(&change.node_hostname, "NodeHostname", false)?;
@@ -62,6 +63,20 @@ pub(crate) fn answer(
     };
     let commands = names.into_iter().enumerate().map(command).collect();
     Ok(Decision::ProposeMany(commands, Gather::FirstRefusal))
+}
+
+/// Refuses power states without power saving, and `ALLOCATED` for a node without jobs.
+fn check_state(state: u32, names: &[NodeName], cluster: &Cluster) -> Result<(), Refused> {
+    let is_power = state != NO_VAL && state & (FLAG_POWER_UP | FLAG_POWER_DOWN) != 0;
+    if is_power && !cluster.settings().power.saves {
+        let text = "power saving needs SuspendProgram and ResumeProgram".to_owned();
+        return Err(Refused::because(flurm_wire::Errno::ESLURM_INVALID_POWER_ACTION.0, text));
+    }
+    let is_idle = |name: &NodeName| cluster.jobs_on(name).next().is_none();
+    if state == STATE_MIXED || state == STATE_ALLOCATED && names.iter().any(is_idle) {
+        return Err(Errno::InvalidNodeState.into());
+    }
+    Ok(())
 }
 
 /// Expands a list that has one value for each of `count` nodes or, if `shared`, one for all.
@@ -157,9 +172,8 @@ fn state(value: u32) -> Result<Option<NodeStateChange>, Refused> {
     }
     match value & BASE_MASK {
         STATE_DOWN if value == STATE_DOWN => Ok(Some(NodeStateChange::Down)),
-        STATE_IDLE | STATE_ALLOCATED | STATE_MIXED if value <= BASE_MASK => {
-            Ok(Some(NodeStateChange::Idle))
-        }
+        STATE_IDLE if value == STATE_IDLE => Ok(Some(NodeStateChange::Idle)),
+        STATE_ALLOCATED | STATE_MIXED if value <= BASE_MASK => Ok(None),
         STATE_FUTURE if value == STATE_FUTURE => Ok(Some(NodeStateChange::Future)),
         _ => {
             let text = format!("node state {value:#x} cannot be set on this controller");

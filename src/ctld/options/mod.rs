@@ -6,7 +6,7 @@
 pub(crate) mod table;
 #[cfg(test)]
 mod tests;
-mod values;
+pub(crate) mod values;
 #[cfg(test)]
 pub(crate) mod variables;
 

@@ -29,9 +29,6 @@ macro_rules! rows {
 
 use Effect::{Client, Honoured, Recorded, Step};
 
-/// slurm.h, `SPREAD_SEGMENTS` and `CONSOLIDATE_SEGMENTS`.
-const SEGMENT_PLACEMENT: u64 = 1 << 43 | 1 << 44;
-
 #[cfg(test)]
 /// Submission fields that correspond to no option, each with its purpose.
 pub(crate) const OTHER_FIELDS: &[(&str, &str)] = &[
@@ -88,9 +85,8 @@ pub(crate) const ROWS: &[Row] = rows! {
         "clients without SELinux refuse it themselves";
     "segment" ["segment_size"] Honoured, "with `TopologyPlugin=topology/block`",
         "topology::segments_of_a_job_stay_within_blocks";
-    "spread-segments" "consolidate-segments" ["bitflags"]
-        refused!(ESLURM_NOT_SUPPORTED, desc: desc.bitflags & SEGMENT_PLACEMENT != 0, ""),
-        "a job always uses as few blocks as possible";
+    "spread-segments" "consolidate-segments" ["bitflags"] Recorded,
+        "refused with `topology/block`, where a job always uses as few blocks as possible";
     "resv-ports" ["resv_port_cnt"]
         refused!(ESLURM_PORTS_INVALID, desc: is_nonzero(desc.resv_port_cnt), "--stepmgr --resv-ports=2"),
         "for jobs, as without `SlurmctldParameters=enable_stepmgr`; supported for steps with \
@@ -273,8 +269,9 @@ pub(crate) const ROWS: &[Row] = rows! {
     "no-kill" ["kill_on_node_fail"] Honoured, "", "model: a_job_may_go_on_without_a_failed_node";
     "nodes" "use-min-nodes" ["min_nodes" "max_nodes" "job_size_str" "bitflags"] Honoured,
         "0 is refused: Node count specification invalid; \
-         a range gets as many nodes as are available at once; a list of counts with gaps, such as \
-         `1,4` or `2-8:2`, is refused: Requested operation not supported on this system",
+         a range gets as many nodes as are available at once; a list, such as `1,4` or `2-8:2`, \
+         gets its largest count that fits",
+        "requests::a_node_count_list_gets_its_largest_count_that_fits",
         "control::a_held_job_waits_until_it_is_released",
         "shapes::a_job_gets_the_cpus_and_tasks_it_asks_for";
     "ntasks" "ntasks-per-node" "tasks-per-node" "ntasks-per-core" "ntasks-per-socket"
@@ -287,7 +284,7 @@ pub(crate) const ROWS: &[Row] = rows! {
     "prefer" ["prefer"] Honoured, "",
         "constraints::preferred_features_are_taken_where_there_is_room";
     "priority" ["priority"] Honoured,
-        "for operators; others are refused: Access/permission denied",
+        "for operators; ignored for other users, as in Slurm",
         "ownership::an_ordinary_user_cannot_submit_for_another_or_raise_a_priority";
     "profile" ["profile"] Recorded,
         "as in Slurm without an `AcctGatherProfileType`",
@@ -310,8 +307,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "backfill::a_job_that_needs_less_time_takes_what_the_gap_has";
     "tmp" ["pn_min_tmp_disk"] Honoured, "", "shapes::sizes_that_no_node_has_are_refused";
     "wait-all-nodes" ["wait_all_nodes"] Recorded,
-        "a job always waits until all its nodes have booted, as with `=1`; with `=0`, Slurm may \
-         start it earlier",
+        "as in Slurm, a job waits until all its nodes have booted, even with `=0`",
         "options::recorded_options_are_shown_and_passed_on";
     "wckey" ["wckey"] Honoured,
         "accounted with `TrackWCKey`, and validated with `AccountingStorageEnforce=wckeys`; \

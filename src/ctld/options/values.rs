@@ -1,6 +1,8 @@
 //! Unsupported values of supported options.
 
+use flurm_base::BitSet;
 use flurm_model::shape::request::flags::ONE_TASK_PER_SHARING;
+use flurm_model::{CLUSTER_VERSION_LIMITS, Cluster, JobSpec};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno, NO_VAL};
 
@@ -9,6 +11,10 @@ use crate::refused::Refused;
 
 /// `--requeue=expedite` (slurm.h).
 const EXPEDITED_REQUEUE: u64 = 1 << 45;
+/// slurm.h, `SPREAD_SEGMENTS` and `CONSOLIDATE_SEGMENTS`.
+const SEGMENT_PLACEMENT: u64 = 1 << 43 | 1 << 44;
+/// Longest list of node counts.
+const NODE_COUNTS_BYTES_MAX: usize = 4 << 10;
 
 /// Refuses a value with the error of a Slurm that is not configured for it, if there is one.
 pub(super) fn refuse_unsupported(desc: &JobDesc) -> Result<(), Refused> {
@@ -16,8 +22,6 @@ pub(super) fn refuse_unsupported(desc: &JobDesc) -> Result<(), Refused> {
         (Errno::ESLURM_NOT_SUPPORTED, "--requeue=expedite")
     } else if desc.bitflags & ONE_TASK_PER_SHARING != 0 {
         (Errno::ESLURM_INVALID_GRES, "--gres-flags=one-task-per-sharing")
-    } else if desc.job_size_str.as_deref().is_some_and(has_gaps) {
-        (Errno::ESLURM_NOT_SUPPORTED, "--nodes with a list of counts")
     } else if lacks_nodes(desc) {
         (Errno::ESLURM_INVALID_NODE_COUNT, "--nodes=0")
     } else {
@@ -32,7 +36,31 @@ fn lacks_nodes(desc: &JobDesc) -> bool {
     desc.min_nodes == 0 && (!is_range || desc.script.is_none() || is_set(&desc.array_inx))
 }
 
-/// Whether a list of node counts is more than one range. Clients merge adjacent counts.
-fn has_gaps(counts: &str) -> bool {
-    counts.contains([',', ':'])
+/// Returns the normalized list of `--nodes`, if it is more than one range. Clients merge adjacent
+/// counts.
+pub(crate) fn node_counts(desc: &JobDesc) -> Result<Option<String>, Refused> {
+    let Some(list) = desc.job_size_str.as_deref().filter(|list| list.contains([',', ':'])) else {
+        return Ok(None);
+    };
+    let most = JobSpec::LISTED_NODES_MAX;
+    let counts = (list.len() <= NODE_COUNTS_BYTES_MAX).then(|| BitSet::parse(list, most)).flatten();
+    let counts = counts.filter(|counts| !counts.is_empty()).ok_or_else(|| {
+        let text =
+            format!("--nodes: expected counts up to {most}, in {NODE_COUNTS_BYTES_MAX} bytes");
+        Refused::because(Errno::ESLURM_INVALID_NODE_COUNT.0, text)
+    })?;
+    Ok(Some(counts.to_string()))
+}
+
+/// Refuses the options whose support depends on the cluster.
+pub(crate) fn refuse_on_cluster(spec: &JobSpec, cluster: &Cluster) -> Result<(), Refused> {
+    if spec.node_counts().is_some() {
+        cluster.require_version(CLUSTER_VERSION_LIMITS, "--nodes with a list of counts")?;
+    }
+    if spec.requests.bitflags & SEGMENT_PLACEMENT != 0 && cluster.settings().topology.block_size > 0
+    {
+        let text = "--spread-segments, --consolidate-segments: not supported by this controller";
+        return Err(Refused::because(Errno::ESLURM_NOT_SUPPORTED.0, text.to_owned()));
+    }
+    Ok(())
 }

@@ -42,9 +42,13 @@ impl ViewContext<'_> {
     pub fn envelope(&self, job: JobId, kind: u16, written: Time) -> Option<MailProgCall> {
         let job = self.cluster.job(job)?;
         let event = job.letters.first()?;
-        if (event.kind, event.at) != (kind, written) {
+        let is_later_component = job.het.as_ref().is_some_and(|het| het.leader != job.id);
+        if (event.kind, event.at) != (kind, written) || is_later_component {
             return None;
         }
+        // A summary describes the record that has the array's job ID.
+        let array = job.array.as_ref().filter(|_| event.of_array.is_some());
+        let job = array.and_then(|array| self.cluster.job(array.job)).unwrap_or(job);
         let to = Some(self.mail_user(job)).filter(|to| !to.starts_with('-'))?;
         Some(MailProgCall {
             to,
@@ -55,15 +59,52 @@ impl ViewContext<'_> {
 
     fn mail_environment(&self, job: &Job, event: &MailEvent) -> Vec<String> {
         let ended = event.kind & (mail_types::END | mail_types::FAIL) != 0;
-        let status = ended.then_some(event.exit_status);
-        let took = if event.kind == mail_types::BEGIN { "QUEUED" } else { "RUN" };
+        let status = ended.then_some(event.of_array.map_or(event.exit_status, |_| job.exit_status));
         let mut environment = self.job_environment(job, status);
-        let highest = status.map(|status| (status >> 8) & 0xff);
-        environment.extend(highest.map(|code| format!("SLURM_JOB_EXIT_CODE_MAX={code}")));
+        let outcome = outcome(event).1.into_iter();
+        environment.extend(outcome.map(|(name, value)| format!("SLURM_JOB_{name}={value}")));
         environment.push(format!("SLURM_JOB_MAIL_TYPE={}", label(event.kind)));
         environment.push(format!("SLURM_JOB_STATE={}", state(event.base)));
-        environment.push(format!("SLURM_JOB_{took}_TIME={}", clock(event.took)));
+        if let Some((_, name, took)) = duration(job, event) {
+            environment.push(format!("SLURM_JOB_{name}_TIME={took}"));
+        }
         environment
+    }
+}
+
+/// Returns the duration that a mail reports: its words in the subject, its variable and its value.
+fn duration(job: &Job, event: &MailEvent) -> Option<(&'static str, &'static str, String)> {
+    Some(match event.kind {
+        mail_types::INVALID_DEPEND => return None,
+        mail_types::BEGIN => (", Queued time", "QUEUED", clock(event.took)),
+        mail_types::STAGE_OUT => (" time", "STAGE_OUT", clock(event.at.since(job.end?))),
+        _ => (", Run time", "RUN", clock(event.took)),
+    })
+}
+
+/// Returns the end of the subject and the variables that report how a job or an array ended.
+fn outcome(event: &MailEvent) -> (String, Vec<(&'static str, u32)>) {
+    if event.kind & (mail_types::END | mail_types::FAIL) == 0 {
+        return Default::default();
+    }
+    let state = state(event.base);
+    let split = |status: u32| ((status >> 8) & 0xff, status & 0x7f);
+    let Some((lowest, highest)) = event.of_array else {
+        return match split(event.exit_status) {
+            (code, 0) => (format!(", {state}, ExitCode {code}"), vec![("EXIT_CODE_MAX", code)]),
+            _ => (format!(", {state}"), vec![("EXIT_CODE_MAX", 0)]),
+        };
+    };
+    match (split(lowest), split(highest)) {
+        ((low, 0), (high, 0)) => {
+            let state = if low == 0 && high > 0 { "Mixed" } else { state };
+            let variables = vec![("EXIT_CODE_MIN", low), ("EXIT_CODE_MAX", high)];
+            (format!(", {state}, ExitCode [{low}-{high}]"), variables)
+        }
+        (_, (high, 0)) => (format!(", Mixed, MaxExitCode [{high}]"), vec![("EXIT_CODE_MAX", high)]),
+        (_, (_, signal)) => {
+            (format!(", Mixed, MaxSignal [{signal}]"), vec![("TERM_SIGNAL_MAX", signal)])
+        }
     }
 }
 
@@ -79,7 +120,7 @@ fn label(kind: u16) -> &'static str {
         mail_types::TIME_80 => "Reached 80% of time limit",
         mail_types::TIME_50 => "Reached 50% of time limit",
         mail_types::INVALID_DEPEND => "Invalid dependency",
-        mail_types::STAGE_OUT => "Staged Out",
+        mail_types::STAGE_OUT => "StageOut/Teardown",
         _ => "unknown",
     }
 }
@@ -104,26 +145,13 @@ pub(crate) fn state(base: JobBase) -> &'static str {
 
 fn subject(job: &Job, event: &MailEvent) -> String {
     let (id, name, label) = (job.id, &job.spec.name, label(event.kind));
-    let ended = event.kind & (mail_types::END | mail_types::FAIL) != 0;
-    let state = state(event.base);
-    let code = |status: u32| (status >> 8) & 0xff;
+    let (end, _) = outcome(event);
     let array = job.array.as_ref().map_or(id, |array| array.job);
-    if let Some((low, high)) = event.of_array {
-        let state = if code(low) == 0 && code(high) > 0 { "Mixed" } else { state };
-        let end = format!(", {state}, ExitCode [{}-{}]", code(low), code(high));
-        let end = if ended { end } else { String::new() };
+    if event.of_array.is_some() {
         return format!("Slurm Array Summary Job_id={array}_* ({id}) Name={name} {label}{end}");
     }
-    let took = match event.kind {
-        mail_types::INVALID_DEPEND => String::new(),
-        mail_types::BEGIN => format!(", Queued time {}", clock(event.took)),
-        _ => format!(", Run time {}", clock(event.took)),
-    };
-    let end = match (ended, event.exit_status & 0x7f) {
-        (false, _) => String::new(),
-        (true, 0) => format!(", {state}, ExitCode {}", code(event.exit_status)),
-        (true, _) => format!(", {state}"),
-    };
+    let took = duration(job, event).map(|(words, _, took)| format!("{words} {took}"));
+    let took = took.unwrap_or_default();
     match job.array.as_ref().and_then(|array| array.task) {
         Some(task) => {
             format!("Slurm Array Task Job_id={array}_{task} ({id}) Name={name} {label}{took}{end}")

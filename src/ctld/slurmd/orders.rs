@@ -38,8 +38,7 @@ impl ViewContext<'_> {
         launch.spank_job_env = user_spank_environment(&job.spec).collect();
         launch.job_mem = launch.pn_min_memory;
         // Recent releases leave the default output file to the controller.
-        let output = if job.array.is_some() { "slurm-%A_%a.out" } else { "slurm-%j.out" };
-        launch.std_out.get_or_insert_with(|| output.to_owned());
+        launch.std_out = self.output_pattern(job);
         Some(LaunchGate::Open(unsigned))
     }
 

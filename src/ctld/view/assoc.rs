@@ -151,7 +151,14 @@ impl ViewContext<'_> {
         visibility: Visibility<'_>,
     ) -> Message {
         let (list, all_qos) = (self.cluster.associations(), self.cluster.qos_all());
-        let (held, qos_held) = self.cluster.in_use(self.now);
+        let (mut held, mut qos_held) = self.cluster.in_use(self.now);
+        // slurmctld counts jobs only while it enforces limits.
+        if self.cluster.settings().accounting.enforce & flurm_model::enforce::LIMITS == 0 {
+            held.fill(InUse::default());
+            for one in &mut qos_held {
+                *one = QosInUse { used: one.used.clone(), ..QosInUse::default() };
+            }
+        }
         let own: Vec<&Limits> = list.iter().map(|one| &one.limits).collect();
         let of_qos: Vec<&Limits> = all_qos.iter().map(|one| &one.limits).collect();
         let all = held.iter().chain(qos_held.iter().map(|one| &one.all));
@@ -201,7 +208,7 @@ impl ViewContext<'_> {
                 level_shares,
                 shares_norm: row.shares_norm,
                 usage_efctv: LongDouble::from(row.usage_effective),
-                usage_norm: LongDouble::from(row.usage_norm),
+                usage_norm: LongDouble::from(if at == 0 { 1.0 } else { row.usage_norm }),
                 usage_raw: LongDouble::from(row.usage.raw_s()),
                 usage_tres_raw: names.used(&row.usage),
                 used_jobs: held.running,
@@ -390,8 +397,8 @@ fn with_usage(
             norm_priority: 0.0,
             usage_raw: LongDouble::from(held.used.raw_s()),
             usage_tres_raw: names.used(&held.used),
-            user_limit_list: List::from(users.collect::<Vec<UsedLimits>>()),
-            acct_limit_list: List::from(accounts.collect::<Vec<UsedLimits>>()),
+            user_limit_list: (!held.users.is_empty()).then(|| users.collect()),
+            acct_limit_list: (!held.accounts.is_empty()).then(|| accounts.collect()),
         },
     }
 }

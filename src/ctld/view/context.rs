@@ -24,11 +24,13 @@ pub struct ViewContext<'a> {
     pub(crate) release: Release,
     /// Nodes on which a start is planned.
     planned: OnceCell<BTreeSet<&'a str>>,
-    /// The state flags of the nodes in active reservations.
-    reserved: OnceCell<BTreeMap<&'a str, u32>>,
+    /// The state flags and the reservation of the nodes in active reservations.
+    reserved: OnceCell<BTreeMap<&'a str, (u32, &'a str)>>,
     calculator: OnceCell<PriorityCalculator<'a>>,
-    /// The unusable nodes of each partition.
-    unusable: RefCell<BTreeMap<&'a str, Option<String>>>,
+    /// Whether a reservation has all nodes of a partition, by their names.
+    covered: RefCell<BTreeMap<(String, flurm_model::PartitionName), bool>>,
+    /// The DOWN nodes of each partition.
+    down: RefCell<BTreeMap<&'a str, Option<String>>>,
 }
 
 impl<'a> ViewContext<'a> {
@@ -42,7 +44,8 @@ impl<'a> ViewContext<'a> {
             planned: OnceCell::new(),
             reserved: OnceCell::new(),
             calculator: OnceCell::new(),
-            unusable: RefCell::default(),
+            covered: RefCell::default(),
+            down: RefCell::default(),
         }
     }
 
@@ -69,18 +72,24 @@ impl<'a> ViewContext<'a> {
 
     /// Like [`Cluster::reserved_state`], without searching each reservation for each node.
     pub(crate) fn reserved_state(&self, node: &NodeName) -> u32 {
+        self.reservation_of(node).map_or(0, |(state, _)| state)
+    }
+
+    /// Returns a reserved node's state flags, and the name of its last active reservation.
+    pub(crate) fn reservation_of(&self, node: &NodeName) -> Option<(u32, &'a str)> {
         let reserved = || {
             let mut states = BTreeMap::new();
             for one in self.cluster.reservations().filter(|one| one.is_active(self.now)) {
                 let is_maintenance = one.flags & reservation_flags::MAINT != 0;
                 let state = NodeFlags::RESERVED | if is_maintenance { NodeFlags::MAINT } else { 0 };
                 for node in &one.nodes {
-                    *states.entry(node.as_str()).or_default() |= state;
+                    let entry: &mut (u32, &str) = states.entry(node.as_str()).or_default();
+                    *entry = (entry.0 | state, one.name.as_str());
                 }
             }
             states
         };
-        self.reserved.get_or_init(reserved).get(node.as_str()).copied().unwrap_or(0)
+        self.reserved.get_or_init(reserved).get(node.as_str()).copied()
     }
 
     /// Returns the priority calculator.
@@ -88,21 +97,35 @@ impl<'a> ViewContext<'a> {
         self.calculator.get_or_init(|| PriorityCalculator::new(self.cluster, self.now))
     }
 
-    /// The unusable nodes of a partition as a host list; `None` if it has none.
-    pub(crate) fn unusable_in(&self, partition: &'a PartitionConf) -> Option<String> {
-        let mut known = self.unusable.borrow_mut();
-        let list = known.entry(partition.name.as_str());
-        list.or_insert_with(|| self.unusable_among(partition.nodes.iter())).clone()
+    /// Whether a reservation has all nodes of a partition.
+    pub(crate) fn covers(
+        &self,
+        reservation: &flurm_model::Reservation,
+        partition: &PartitionConf,
+    ) -> bool {
+        let key = (reservation.name.clone(), partition.name.clone());
+        *self.covered.borrow_mut().entry(key).or_insert_with(|| {
+            let reserved: std::collections::BTreeSet<_> = reservation.nodes.iter().collect();
+            partition.nodes.iter().all(|name| reserved.contains(name))
+        })
     }
 
-    /// The unusable nodes among `names` as a host list; `None` if there are none.
-    pub(crate) fn unusable_among<'n>(
+    /// The DOWN nodes of a partition as a host list; `None` if it has none.
+    pub(crate) fn down_in(&self, partition: &'a PartitionConf) -> Option<String> {
+        let mut known = self.down.borrow_mut();
+        let list = known.entry(partition.name.as_str());
+        list.or_insert_with(|| self.down_among(partition.nodes.iter())).clone()
+    }
+
+    /// The DOWN nodes among `names` as a host list; `None` if there are none.
+    pub(crate) fn down_among<'n>(
         &self,
         names: impl Iterator<Item = &'n NodeName>,
     ) -> Option<String> {
-        let is_unusable =
-            |name: &&NodeName| self.cluster.node(name).is_some_and(|n| !n.is_usable());
-        let nodes: Vec<&NodeName> = names.filter(is_unusable).collect();
+        let is_down = |name: &&NodeName| {
+            self.cluster.node(name).is_some_and(|n| n.base == flurm_model::NodeBase::Down)
+        };
+        let nodes: Vec<&NodeName> = names.filter(is_down).collect();
         (!nodes.is_empty()).then(|| self.host_list(nodes))
     }
 

@@ -71,7 +71,9 @@ impl ViewContext<'_> {
 
     /// Fills in the per-node CPUs, memory and devices of a detailed listing.
     pub(crate) fn put_details(&self, job: &Job, info: &mut JobInfo) {
-        info.gres_detail_str = self.gres_details(job);
+        if !job.base.is_terminal() {
+            info.gres_detail_str = self.gres_details(job);
+        }
         info.job_resrcs = self.resources(job);
     }
 

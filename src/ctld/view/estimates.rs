@@ -21,6 +21,17 @@ pub struct StartEstimates {
     pub made: Option<Time>,
     /// The jobs for which a start is planned.
     pub jobs: BTreeMap<JobId, Expected>,
-    /// Detailed pending reasons, as `Reason: explanation`. Empty unless `ExplainInQueue` is set.
+    /// Detailed pending reasons: Slurm's, and with `ExplainInQueue` also `Reason: explanation`.
     pub sentences: BTreeMap<JobId, String>,
+}
+
+impl StartEstimates {
+    /// Gives Slurm's description, which tools match, to [`flurm_sched::FullPass::short_of_nodes`].
+    pub fn describe_node_shortage(&mut self, jobs: &[JobId]) {
+        const TEXT: &str = "Nodes required for job are DOWN, DRAINED or reserved for jobs in \
+                            higher priority partitions";
+        for job in jobs {
+            self.sentences.entry(*job).or_insert_with(|| TEXT.to_owned());
+        }
+    }
 }

@@ -1,12 +1,10 @@
 //! Jobs as squeue and `scontrol show job` show them.
 
-use std::collections::BTreeSet;
-
 use flurm_base::Span;
 use flurm_base::panics::{Place, fault_point};
 use flurm_model::{Annotation, Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason, Requests};
 use flurm_wire::records::JobInfo;
-use flurm_wire::{NO_VAL, NO_VAL16, Release, StepId, Text, UnixTime};
+use flurm_wire::{NO_VAL16, Release, StepId, Text, UnixTime};
 
 use crate::job::submit::NICE_OFFSET;
 use crate::view::context::{SHOWN_BYTES_MAX, ViewContext, clipped, given, limit, seconds, unix};
@@ -30,7 +28,7 @@ pub(crate) enum Stability {
     Volatile,
 }
 
-fn shown(text: &str) -> Text {
+pub(super) fn shown(text: &str) -> Text {
     Text::from(&*clipped(text))
 }
 
@@ -83,7 +81,9 @@ impl ViewContext<'_> {
         let request = self.cluster.effective_request(job);
         let mut info = self.identity(job, &request);
         self.put_times(job, &mut info);
+        self.put_derived(job, &mut info);
         self.put_placement(job, &mut info);
+        self.put_choices(job, &mut info);
         self.put_shape(job, &request, &mut info);
         put_files(job, self.script_spec(job), self.release, &mut info);
         crate::view::array::put_array(job, &mut info);
@@ -112,6 +112,13 @@ impl ViewContext<'_> {
             || self.detailed_reason(job).is_some()
             || job.reason == Reason::RequiredNodeNotAvailable
             || job.is_led()
+            || job
+                .depends
+                .iter()
+                .flat_map(|all| &all.list)
+                .any(|one| matches!(one.state, flurm_model::DependencyState::Due(_)))
+            || job.spec.requests.prefer.is_some() && job.allocation.is_some()
+            || self.has_priority_array(job)
             || self.cluster.fences_awaited(job).next().is_some()
             || show_flags & SHOW_DETAIL != 0 && job.allocation.is_some() && has_steps();
         match is_volatile {
@@ -154,7 +161,8 @@ impl ViewContext<'_> {
             licenses: requests.licenses.as_deref().map(shown),
             licenses_allocated: licenses_of(job).as_deref().map(shown),
             mail_user: Some(shown(&self.mail_user(job))),
-            name: Some(shown(&spec.name)),
+            name: Some(shown(&spec.name))
+                .filter(|name| !name.is_empty() || self.release < Release::V26_05),
             priority: self.priority(job),
             qos: spec.qos.as_deref().map(shown),
             req_switch: requests.switches.map_or(0, |(count, _)| count),
@@ -163,7 +171,7 @@ impl ViewContext<'_> {
             site_factor: NICE_OFFSET.wrapping_add_signed(requests.site_factor),
             start_protocol_ver: spec.client_release,
             state_desc: desc.map(Text::from),
-            state_reason: job.reason.number(),
+            state_reason: job.shown_reason().number(),
             user_id: spec.uid,
             user_name: spec.user_name.as_deref().map(shown),
             nice: NICE_OFFSET.wrapping_add_signed(spec.nice),
@@ -183,7 +191,9 @@ impl ViewContext<'_> {
     /// Returns the text that clients show instead of the name of the job's reason.
     pub(crate) fn reason_description(&self, job: &Job) -> Option<String> {
         let stored = (!job.reason_text.is_empty()).then(|| job.reason_text.clone());
-        let desc = stored.or_else(|| self.detailed_reason(job).cloned());
+        let desc = stored
+            .or_else(|| self.cluster.access_text(job))
+            .or_else(|| self.detailed_reason(job).cloned());
         desc.or_else(|| self.nodes_lacking(job))
     }
 
@@ -192,51 +202,34 @@ impl ViewContext<'_> {
             // Slurm gives a manually suspended job priority 0, so that it does not resume by
             // itself.
             (Hold::None, _) if job.gives_cpus_away() => 0,
-            (Hold::None, _) => self.calculator().priority(job),
+            (Hold::None, _) if super::unavailable_nodes::is_unsatisfiable(job) => 0,
+            (Hold::None, _) => self.listed_priority(job),
             (Hold::User | Hold::Admin, _) => 0,
         }
-    }
-
-    /// Lists the job's unavailable nodes in Slurm's exact format, which tools parse
-    /// (`select_nodes`).
-    fn nodes_lacking(&self, job: &Job) -> Option<String> {
-        if job.reason != Reason::RequiredNodeNotAvailable {
-            return None;
-        }
-        let partition = self.cluster.partition(&job.partition)?;
-        let is_member = |name: &&NodeName| {
-            let node = self.cluster.node(name);
-            node.is_some_and(|node| self.cluster.has_member(&job.partition, node))
-        };
-        let named: BTreeSet<&NodeName> = job.spec.nodes_required.iter().collect();
-        let list = match named.is_empty() {
-            true => self.unusable_in(&partition.conf)?,
-            false => self.unusable_among(named.into_iter().filter(is_member))?,
-        };
-        Some(format!("ReqNodeNotAvail, UnavailableNodes:{list}"))
     }
 
     fn put_times(&self, job: &Job, info: &mut JobInfo) {
         let spec = &job.spec;
         info.submit_time = unix(Some(job.submit));
-        info.eligible_time = unix(job.eligible);
-        info.accrue_time = unix(job.accrues_since());
+        // A begin time that passes while the job waits for another is void.
+        let is_void = job.base == JobBase::Pending
+            && job.reason == Reason::Dependency
+            && spec.begin <= Some(self.now);
+        info.eligible_time = unix(job.eligible.filter(|_| !is_void));
+        info.accrue_time = unix(self.cluster.accrue_time(job, self.now));
         info.start_time = unix(job.start.or_else(|| self.expected_start(job)));
         info.suspend_time = unix(job.suspend);
         info.resize_time = unix(job.resized);
         info.pre_sus_time = UnixTime(seconds(job.ran_before()));
         info.preempt_time = unix(job.preempt);
-        info.last_sched_eval = unix(job.last_sched);
+        info.last_sched_eval = unix(job.last_sched.or(Some(job.submit)));
         info.deadline = unix(spec.deadline);
-        info.time_limit = limit(job.time_limit);
+        info.time_limit = limit(self.listed_time_limit(job));
         info.time_min = spec.time_min.unwrap_or(0);
-        let end = match (job.end, job.start, job.time_limit) {
+        let end = match (job.end, job.start.or_else(|| self.expected_start(job)), job.time_limit) {
             (Some(end), _, _) => Some(end),
             (None, Some(start), Limit::Unlimited) => Some(start + UNLIMITED_RUN),
-            (None, Some(start), Limit::Max(minutes)) => {
-                let counted = job.suspend.map_or(start, |last| last - job.ran_before());
-                Some(counted + Span::secs(u64::from(minutes) * 60))
-            }
+            (None, Some(start), Limit::Max(minutes)) => Some(job.end_after(start, minutes)),
             (None, None, _) => None,
         };
         let grace = job.making_room.map(|grace| grace.until);
@@ -305,61 +298,26 @@ impl ViewContext<'_> {
     }
 }
 
-/// Formats the licenses that the job currently holds.
+/// Formats the licenses of the current attempt, also after its end.
 fn licenses_of(job: &Job) -> Option<String> {
-    let open = job.allocation.as_deref().is_some_and(flurm_model::Allocation::is_open);
-    let held = job.licenses.iter().filter(|_| open);
+    let held = job.licenses.iter();
     let texts: Vec<String> = held.map(|(name, count)| format!("{name}:{count}")).collect();
-    (!texts.is_empty()).then(|| texts.join(","))
+    (!texts.is_empty()).then(|| texts.join(";"))
 }
 
 fn info_is_completing(job: &Job) -> bool {
     job.flags.has(flurm_model::JobFlags::COMPLETING)
 }
 
-/// The output files, as Slurm shows them: absolute, with the patterns that the controller can
-/// expand, and `slurm-<id>.out` where none was named.
-fn put_files(job: &Job, spec: &JobSpec, reader: Release, info: &mut JobInfo) {
-    if spec.batch.is_none() {
-        return;
-    }
-    let streams = &spec.streams;
-    let absolute = |path: &str| {
-        let (path, dir) = (clipped(path), clipped(&spec.work_dir));
-        if path.starts_with('/') { path.into_owned() } else { [&dir, "/", &path].concat() }
-    };
-    let numbers = crate::view::array::numbers(job);
-    let default = if numbers.is_some() { "slurm-%A_%a.out" } else { "slurm-%j.out" };
-    let out = streams.std_out.as_deref().unwrap_or(default);
-    let input = streams.std_in.as_deref().unwrap_or("/dev/null");
-    // From 24.11 on clients expand the patterns themselves; what is shown is the same.
-    let expand = |path: &str| {
-        if !path.contains('%') {
-            return absolute(path);
-        }
-        let (array, task) = numbers.unwrap_or((job.id.0, NO_VAL));
-        b"jAaxu".iter().fold(absolute(path), |path, letter| {
-            if !path.as_bytes().windows(2).any(|pair| pair == [b'%', *letter]) {
-                return path;
-            }
-            let (pattern, text) = match letter {
-                b'j' => ("%j", job.id.0.to_string()),
-                b'A' => ("%A", array.to_string()),
-                b'a' => ("%a", task.to_string()),
-                b'x' => ("%x", spec.name.clone()),
-                _ => ("%u", spec.user_name.clone().unwrap_or_else(|| spec.uid.to_string())),
-            };
-            // A pattern stays unexpanded if its repetitions would multiply the size.
-            let added = path.matches(pattern).count().saturating_mul(text.len());
-            if added <= SHOWN_BYTES_MAX { path.replace(pattern, &text) } else { path }
-        })
-    };
-    let shown = Text::from(expand(out));
-    // Clients of 26.05 show what the user gave.
-    let usual = (reader < Release::V26_05).then(|| shown.clone());
-    info.std_err = streams.std_err.as_deref().map(expand).map(Text::from).or(usual);
-    info.std_out = Some(shown);
-    info.std_in = Some(expand(input).into());
+/// Fills in the standard streams as submitted. Clients expand the patterns, and before 25.05 also
+/// supply the default output file.
+fn put_files(job: &Job, script: &JobSpec, reader: Release, info: &mut JobInfo) {
+    let streams = &job.spec.streams;
+    let has_default = script.batch.is_some() && reader >= Release::V25_05;
+    let default = has_default.then(|| crate::launch::default_output(job));
+    info.std_in = streams.std_in.as_deref().map(shown);
+    info.std_out = streams.std_out.as_deref().or(default).map(shown);
+    info.std_err = streams.std_err.as_deref().map(shown);
 }
 
 /// Returns the `Command` field: with arguments for 22.05, only the script's name for later

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use flurm_model::shape::request::{gres_requests, nodes_max};
+use flurm_model::shape::request::{flags::IMPLICIT_MAX_NODES, gres_requests, nodes_max};
 use flurm_model::{
-    Amounts, Annotation, CoreMap, GresRequest, Hold, Job, JobBase, JobSpec, NodeAllocation,
-    NodeName, OverSubscribe, Reason, SelectUnit, Sharing, Size,
+    Amounts, Annotation, CoreMap, GresRequest, Job, JobBase, JobSpec, NodeAllocation, NodeName,
+    OverSubscribe, Reason, SelectUnit, Sharing, Size,
 };
 use flurm_wire::records::{JobInfo, MultiCore};
 use flurm_wire::{NO_VAL, NO_VAL16, Release};
@@ -34,12 +34,28 @@ impl ViewContext<'_> {
         } else {
             (info.num_cpus, info.max_cpus) = (size.cpus_min, size.cpus_max.unwrap_or(0));
             (info.num_nodes, info.max_nodes) = self.node_range(job, spec);
-            info.num_tasks = size.tasks_or_default();
+            info.job_size_str = spec.node_counts().map(|counts| {
+                let counts: Vec<u32> = counts.iter().flat_map(u32::try_from).collect();
+                flurm_wire::Bits::from_indices(counts.last().map_or(1, |last| last + 1), counts)
+            });
+            let is_unknown = size.tasks.is_none()
+                && job.base.is_terminal()
+                && job.restarts == 0
+                && self.release >= Release::V26_05;
+            info.num_tasks = if is_unknown { NO_VAL } else { size.tasks_or_default() };
         }
         info.cpus_per_task = size.cpus_per_task.unwrap_or(1);
         info.ntasks_per_node = size.tasks_per_node.unwrap_or(0);
         info.ntasks_per_tres = size.tasks_per_tres.unwrap_or(0);
         info.pn_min_cpus = size.cpus_per_node_min.unwrap_or(1);
+        if let Some([cpus, ..]) = spec.recorded_tres()
+            && job.allocation.is_none()
+            && size.memory == job.spec.size.memory
+            && size.cpus_per_task == job.spec.size.cpus_per_task
+        {
+            info.num_cpus = u32::try_from(cpus).unwrap_or(size.cpus_min);
+            info.pn_min_cpus = job.spec.size.cpus_per_node_min.unwrap_or(1);
+        }
         info.pn_min_memory = memory(size.memory);
         info.pn_min_tmp_disk = size.tmp_disk_mb;
         info.core_spec = size.core_spec.unwrap_or(NO_VAL16);
@@ -69,9 +85,19 @@ impl ViewContext<'_> {
     /// `NumNodes` of a job without an allocation; the maximum is 0 if there is none.
     fn node_range(&self, job: &Job, spec: &JobSpec) -> (u32, u32) {
         let size = &spec.size;
-        let max = if self.release >= Release::V26_05 { nodes_max(size) } else { size.nodes_max };
+        let is_implicit =
+            spec.recorded_tres().is_none() || spec.requests.bitflags & IMPLICIT_MAX_NODES != 0;
+        let max = if is_implicit && self.release >= Release::V26_05 {
+            nodes_max(size)
+        } else {
+            size.nodes_max
+        };
         let max = max.unwrap_or(0);
-        let is_unplaced = job.hold != Hold::None
+        let is_outdated = spec.requests.annotation(Annotation::NodeEstimate) == Some("0");
+        let is_unplaced = (spec.priority == Some(0) || is_outdated)
+            && job.restarts == 0
+            && !job.reason.follows_selection()
+            || spec.rejection().is_some()
             || matches!(job.reason, Reason::PartitionConfig | Reason::PartitionNodeLimit);
         if !is_unplaced {
             return (self.estimate_nodes(job, spec), max);
@@ -111,7 +137,7 @@ impl ViewContext<'_> {
     fn estimate_nodes(&self, job: &Job, spec: &JobSpec) -> u32 {
         let size = &spec.size;
         let tested = spec.requests.annotation(Annotation::NodeEstimate);
-        if let Some(nodes) = tested.and_then(|text| text.parse().ok()) {
+        if let Some(nodes) = tested.and_then(|text| text.parse().ok()).filter(|nodes| *nodes > 0) {
             return nodes;
         }
         if let Some(expected) = self.expected(job) {
@@ -141,33 +167,9 @@ impl ViewContext<'_> {
         u32::try_from(request.per_job.div_ceil(units.max().filter(|units| *units > 0)?)).ok()
     }
 
-    /// The job's own sharing mode, which its partition overrides once it has started.
-    fn sharing(&self, job: &Job, partition: OverSubscribe) -> Option<Sharing> {
-        let is_linear = self.cluster.settings().select.unit == SelectUnit::Node;
-        match (job.allocation.as_ref().map(|_| partition), job.spec.sharing) {
-            (Some(OverSubscribe::Exclusive), _) => Some(Sharing::Exclusive),
-            (Some(OverSubscribe::Force(2..)), _)
-            | (Some(OverSubscribe::Yes(2..)), Some(Sharing::Oversubscribe)) => {
-                Some(Sharing::Oversubscribe)
-            }
-            (Some(_), _) if is_linear => Some(Sharing::Exclusive),
-            _ if job.spec.size.core_spec.is_some() => Some(Sharing::Exclusive),
-            (_, own) => own,
-        }
-    }
-
-    /// The sharing mode to show, and the partition's `OverSubscribe`.
-    fn shown_sharing(&self, job: &Job) -> (Option<Sharing>, OverSubscribe) {
-        let conf = self.cluster.partition(&job.partition).map(|partition| &partition.conf);
-        let mode = conf.map_or(OverSubscribe::No, |conf| conf.over_subscribe);
-        let by_user = conf.is_some_and(|conf| conf.exclusive_user).then_some(Sharing::User);
-        let by_node = (mode == OverSubscribe::Exclusive).then_some(Sharing::Exclusive);
-        (self.sharing(job, mode).or(by_user).or(by_node), mode)
-    }
-
     /// The single sharing value of releases before 26.05 (slurm.h, `JOB_SHARED_*`).
     fn legacy_sharing(&self, job: &Job) -> u16 {
-        match self.shown_sharing(job) {
+        match self.cluster.shown_sharing(job) {
             (Some(Sharing::Exclusive), _) => 0,
             (Some(Sharing::Oversubscribe), _) | (None, OverSubscribe::Force(2..)) => 1,
             (Some(Sharing::User), _) => 2,
@@ -179,24 +181,18 @@ impl ViewContext<'_> {
 
     /// The separate values of 26.05 (slurm.h, `JOB_EXCLUSIVE_*` and `JOB_OVERSUBSCRIBE_*`).
     pub(crate) fn split_sharing(&self, job: &Job) -> (u16, u16) {
-        let (sharing, mode) = self.shown_sharing(job);
-        let may = matches!(mode, OverSubscribe::Force(_) | OverSubscribe::Yes(2..));
-        let usual = if may { 2 } else { 0 };
-        match sharing {
-            None => (0, usual),
-            Some(Sharing::Exclusive) => (1, 0),
-            Some(Sharing::Oversubscribe) => (0, 1),
-            Some(Sharing::User) => (2, usual),
-            Some(Sharing::Mcs) => (3, usual),
-            Some(Sharing::Topology) => (4, usual),
-        }
+        let (exclusive, oversubscribe) = self.cluster.sharing_codes(job);
+        (exclusive.into(), oversubscribe.into())
     }
 
     fn put_tres(&self, job: &Job, info: &mut JobInfo) {
-        let mut requested = self.cluster.requested_tres(job);
-        requested.billing = self.cluster.billing(&job.partition, &requested);
+        let requested = self.cluster.billed_request(job);
         info.tres_req_str = Some(self.tres_text(&requested).into());
-        info.billable_tres = f64::from(NO_VAL);
+        info.billable_tres = job.last_billing().unwrap_or(f64::from(NO_VAL));
+        if let Some(mut last) = job.last_tres() {
+            last.billing = (info.billable_tres * 1_000.0) as u64;
+            info.tres_alloc_str = Some(self.tres_text(&last).into());
+        }
         let Some(allocation) = &job.allocation else { return };
         let counts_all = self.counts_all_tres(&job.partition);
         let mut held = Amounts {
@@ -207,7 +203,8 @@ impl ViewContext<'_> {
         };
         held.billing = self.cluster.billing(&job.partition, &held);
         info.tres_alloc_str = Some(self.tres_text(&held).into());
-        info.billable_tres = held.billing as f64 / 1_000.0;
+        info.billable_tres =
+            self.cluster.weighted_billing(&job.partition, &held).unwrap_or(held.cpus as f64);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Licences as `scontrol show licenses` shows them.
 
+use flurm_model::reservation_flags::FLEX;
 use flurm_wire::records::{LicenseInfo, LicenseInfoMsg};
 use flurm_wire::{Message, UnixTime};
 
@@ -8,7 +9,8 @@ use crate::view::context::ViewContext;
 impl ViewContext<'_> {
     /// Lists all licenses.
     pub(crate) fn licenses(&self) -> Message {
-        let active = || self.cluster.reservations().filter(|one| one.is_active(self.now));
+        let active =
+            || self.cluster.reservations().filter(|one| one.has(FLEX) || one.is_active(self.now));
         let reserved = |name: &str| {
             let kept = active().flat_map(|one| &one.licenses).filter(|(kept, _)| kept == name);
             kept.map(|(_, count)| *count).fold(0, u32::saturating_add)

@@ -1,11 +1,7 @@
 //! Nodes as sinfo and `scontrol show node` show them.
 
-use std::sync::Arc;
-
 use flurm_base::{BitSet, Time};
-use flurm_model::{
-    Amounts, CoreMap, JobSpec, Node, NodeConf, NodeFacts, NodeUse, PowerUse, Sharing,
-};
+use flurm_model::{Amounts, CoreMap, Job, Node, NodeConf, NodeFacts, NodeUse, PowerUse, Sharing};
 use flurm_wire::records::{Energy, ExtSensors, NodeInfo, PowerCap, SelectNodeInfo};
 use flurm_wire::{NO_VAL, NO_VAL64, Text, UnixTime};
 
@@ -26,20 +22,27 @@ impl ViewContext<'_> {
     }
 
     /// Reports a DOWN node as unused, as slurmctld does. Otherwise clients would show it as MIXED
-    /// while its jobs are being terminated.
+    /// while its jobs are being terminated. CPUs count by whole cores, and once if jobs share them.
     pub(crate) fn shown_use(&self, node: &Node) -> NodeUse {
-        match node.is_down() {
-            true => NodeUse::default(),
-            false => self.cluster.node_use(&node.conf.name),
+        if node.is_down() {
+            return NodeUse::default();
         }
+        let used = self.cluster.node_use(&node.conf.name);
+        let cpus = match used.cores {
+            // Allocations of the oldest state formats name no cores.
+            0 => used.cpus,
+            cores => cores.saturating_mul(CoreMap::of(&node.conf).cpus_per_core.into()),
+        };
+        NodeUse { cpus: cpus.min(node.conf.usable_cpus()), ..used }
     }
 
     /// Formats the node's allocated TRES, without billing.
     fn alloc_tres(&self, node: &Node, used: &NodeUse) -> Option<String> {
-        (used.cpus > 0).then(|| {
-            let gres = self.cluster.allocated_gres(&node.conf.name);
-            self.tres_text(&Amounts { cpus: used.cpus.into(), memory_mb: used.memory_mb, ..gres })
-        })
+        // A suspended job keeps its memory and GRES.
+        self.cluster.jobs_on(&node.conf.name).next().filter(|_| !node.is_down())?;
+        let gres = self.cluster.allocated_gres(&node.conf.name);
+        let amounts = Amounts { cpus: used.cpus.into(), memory_mb: used.memory_mb, ..gres };
+        Some(self.tres_text(&amounts)).filter(|text| !text.is_empty())
     }
 
     /// Builds the record of one node.
@@ -49,7 +52,6 @@ impl ViewContext<'_> {
         let none = NodeFacts::default();
         let facts = node.facts.as_ref().unwrap_or(&none);
         let (owner, label) = self.tenant(node);
-        let list = |features: &[String]| (!features.is_empty()).then(|| features.join(","));
         let extra = node.extra.clone().or_else(|| facts.extra.clone());
         let alloc_tres = self.alloc_tres(node, &used);
         NodeInfo {
@@ -85,24 +87,25 @@ impl ViewContext<'_> {
             reason_time: unix(node.reason_at),
             slurmd_start_time: unix(facts.daemon_start),
             select_nodeinfo: SelectNodeInfo {
-                alloc_cpus: narrow(used.cpus.min(conf.cpus)),
+                alloc_cpus: narrow(used.cpus),
                 alloc_memory: used.memory_mb,
                 tres_alloc_fmt_str: alloc_tres.as_deref().map(Text::from),
                 tres_alloc_weighted: f64::from(used.cpus),
                 ..SelectNodeInfo::default()
             },
-            alloc_cpus: narrow(used.cpus.min(conf.cpus)),
+            alloc_cpus: narrow(used.cpus),
             alloc_memory: used.memory_mb,
             alloc_tres_fmt_str: alloc_tres.map(Text::from),
             arch: facts.arch.as_deref().map(Text::from),
-            features: list(&conf.features).map(Text::from),
-            features_act: list(node.features_active()).map(Text::from),
+            features: non_empty(&conf.features.join(",")),
+            features_act: non_empty(&node.features_active().join(",")),
             os: facts.os.as_deref().map(Text::from),
             comment: non_empty(&node.comment),
             instance_id: non_empty(&node.instance[0]),
             instance_type: non_empty(&node.instance[1]),
             extra: extra.filter(|text| !text.is_empty()).map(Text::from),
             reason: non_empty(&node.reason),
+            resv_name: self.reservation_of(&conf.name).map(|(_, name)| name.into()),
             topology_str: non_empty(&conf.topology),
             energy: node.energy.as_ref().map(energy).unwrap_or_default(),
             ext_sensors: no_sensors(),
@@ -117,11 +120,15 @@ impl ViewContext<'_> {
     /// Returns the user and the MCS label that hold the node exclusively, if any
     /// (`make_node_alloc`).
     fn tenant(&self, node: &Node) -> (Option<u32>, Option<&str>) {
-        let jobs = || self.cluster.jobs_on(&node.conf.name).map(|job| &job.spec);
-        let owner = jobs().find(|spec| spec.sharing == Some(Sharing::User)).map(|spec| spec.uid);
+        let jobs = || self.cluster.jobs_on(&node.conf.name).filter(|_| !node.is_down());
+        let owns = |job: &&Job| {
+            job.spec.sharing == Some(Sharing::User)
+                || self.cluster.partition(&job.partition).is_some_and(|it| it.conf.exclusive_user)
+        };
         let apart =
-            |spec: &&Arc<JobSpec>| spec.sharing == Some(Sharing::Mcs) && spec.keeps_others_off();
-        (owner, jobs().find(apart).and_then(|spec| spec.requests.mcs_label.as_deref()))
+            |job: &&Job| job.spec.sharing == Some(Sharing::Mcs) && job.spec.keeps_others_off();
+        let label = jobs().find(apart).and_then(|job| job.spec.requests.mcs_label.as_deref());
+        (jobs().find(owns).map(|job| job.spec.uid), label)
     }
 }
 

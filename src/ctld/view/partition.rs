@@ -14,6 +14,7 @@ const FLAG_ROOT_ONLY: u32 = 1 << 3;
 const FLAG_REQ_RESV: u32 = 1 << 4;
 const FLAG_LLN: u32 = 1 << 5;
 const FLAG_EXCLUSIVE_USER: u32 = 1 << 6;
+const FLAG_POWER_DOWN_ON_IDLE: u32 = 1 << 7;
 // Kinds of defaults for jobs (slurm.h).
 pub(crate) const JOB_DEF_CPU_PER_GPU: u16 = 1;
 pub(crate) const JOB_DEF_MEM_PER_GPU: u16 = 2;
@@ -30,7 +31,6 @@ impl ViewContext<'_> {
             cpus = cpus.saturating_add(node.conf.cpus);
             count += 1;
         }
-        let all = self.release >= Release::V26_05 && conf.nodes_text.eq_ignore_ascii_case("ALL");
         let flags = [
             (conf.is_default, FLAG_DEFAULT),
             (conf.hidden, FLAG_HIDDEN),
@@ -39,6 +39,7 @@ impl ViewContext<'_> {
             (conf.reservation_required, FLAG_REQ_RESV),
             (conf.least_loaded, FLAG_LLN),
             (conf.exclusive_user, FLAG_EXCLUSIVE_USER),
+            (conf.power_down_on_idle, FLAG_POWER_DOWN_ON_IDLE),
         ];
         let flags = flags.iter().filter(|(on, _)| *on).map(|(_, bit)| bit).sum();
         PartitionInfo {
@@ -82,13 +83,26 @@ impl ViewContext<'_> {
             deny_accounts: list(&conf.deny_accounts),
             deny_qos: list(&conf.deny_qos),
             nodes: (count > 0).then(|| self.host_list(&conf.nodes)),
-            nodesets: all.then(|| "ALL".into()),
+            nodesets: self.node_sets(conf),
             node_inx: self.bits(conf.nodes.iter().map(|name| name.as_str())),
             billing_weights_str: conf.billing_weights.clone(),
-            tres_fmt_str: Some(self.tres_text(&self.cluster.partition_tres(conf))),
+            tres_fmt_str: Some(self.tres_text(&self.cluster.partition_tres(conf)))
+                .filter(|text| !text.is_empty()),
             job_defaults_list: job_defaults(conf),
             ..PartitionInfo::default()
         }
+    }
+
+    /// Lists the `NodeSet`s that `Nodes` names.
+    fn node_sets(&self, conf: &PartitionConf) -> Option<String> {
+        if conf.nodes_text.eq_ignore_ascii_case("ALL") {
+            return (self.release >= Release::V26_05).then(|| "ALL".to_owned());
+        }
+        let settings = self.cluster.settings();
+        let is_set = |word: &&str| {
+            settings.node_set_lists.iter().chain(&settings.node_sets).any(|(name, _)| name == word)
+        };
+        list(&conf.nodes_text.split(',').filter(is_set).map(str::to_owned).collect::<Vec<_>>())
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use flurm_model::{Factors, Hold, Job, JobBase, Multifactor, PartitionName, priority_flags};
 use flurm_wire::messages::{JobPriority, PriorityFactorsRequest, PriorityFactorsResponse};
+use flurm_wire::records::JobInfo;
 use flurm_wire::{List, Message, StepId};
 
 use crate::access::visibility::Visibility;
@@ -11,8 +12,11 @@ use crate::job::submit::NICE_OFFSET;
 use crate::listing::select::{Records, Scope};
 use crate::view::context::ViewContext;
 
+/// A partition, and an entry of the job's QOS list if it has one.
+type Choice<'j> = (PartitionName, Option<&'j str>);
+
 impl ViewContext<'_> {
-    /// Lists the factors of each eligible job in each of its partitions
+    /// Lists the factors of each eligible job in each of its partitions and QOS
     /// (`priority_p_get_priority_factors_list`). Empty with `priority/basic`.
     pub(crate) fn priorities(
         &self,
@@ -39,17 +43,130 @@ impl ViewContext<'_> {
                 && visibility.job(job)
         });
         Box::new(jobs.flat_map(move |job| {
-            let partitions = job.partitions.iter().filter(|name| is_named(msg, name));
-            partitions.map(move |name| self.priority_of(job, name, rules))
+            let choices = self.choices(job).into_iter().filter(|(name, _)| is_named(msg, name));
+            choices.map(move |(name, qos)| self.priority_of(&job.under_qos(qos), &name, rules))
         }))
+    }
+
+    /// The job's partitions by tier, each with every entry of its QOS list.
+    fn choices<'j>(&self, job: &'j Job) -> Vec<Choice<'j>> {
+        let qos: Vec<_> = match job.spec.qos_list() {
+            Some(_) => job.spec.qos_choices().map(Some).collect(),
+            None => vec![None],
+        };
+        let with_each = |name: PartitionName| qos.iter().map(move |qos| (name.clone(), *qos));
+        self.partitions_by_tier(job).into_iter().flat_map(with_each).collect()
+    }
+
+    /// The priority in listings.
+    pub(super) fn listed_priority(&self, job: &Job) -> u32 {
+        let is_weighted = self.calculator().rules().is_some_and(Multifactor::has_weights);
+        let last = is_weighted.then(|| self.last_choice(job)).flatten();
+        last.map_or_else(|| self.calculator().priority(job), |(_, priority)| priority)
+    }
+
+    /// The entry that the scheduler tries last, with its priority. Slurm shows it for a job with
+    /// several partitions or QOS that was queued and has not started.
+    fn last_choice<'j>(&self, job: &'j Job) -> Option<(Choice<'j>, u32)> {
+        let has_choices = job.partitions.len() > 1 || job.spec.qos_list().is_some();
+        let is_queued = |since| since <= job.end.unwrap_or(self.now);
+        // With `ALL` the submission tries every entry, which shows after the next calculation.
+        let was_tested = || {
+            self.cluster.settings().enforce_part_limits == flurm_model::EnforcePartLimits::All
+                && self
+                    .calculator()
+                    .rules()
+                    .is_some_and(|rules| is_queued(job.submit + rules.period))
+        };
+        if !has_choices
+            || job.allocation.is_some()
+            || !(job.eligible.is_some_and(is_queued) || was_tested())
+        {
+            return None;
+        }
+        let place = |(partition, qos): Choice<'j>| {
+            let tier = self.cluster.partition(&partition)?.conf.priority_tier;
+            let priority = self.calculator().priority_as_choice(job, &partition, qos);
+            Some(((tier, priority), (partition, qos)))
+        };
+        let mut entries: Vec<_> = self.choices(job).into_iter().rev().filter_map(place).collect();
+        entries.sort_by_key(|(place, _)| *place);
+        entries.into_iter().find_map(|((_, priority), (partition, qos))| {
+            let there = Job { partition, ..job.under_qos(qos).into_owned() };
+            let is_tried = self.cluster.partition_reason(&there).is_none();
+            is_tried.then_some(((there.partition, qos), priority))
+        })
+    }
+
+    fn partitions_by_tier(&self, job: &Job) -> Vec<PartitionName> {
+        let mut names = job.partitions.clone();
+        crate::job::choices::sort_by_tier(&mut names, self.cluster);
+        names
+    }
+
+    /// Whether the job's priorities by partition change with time.
+    pub(crate) fn has_priority_array(&self, job: &Job) -> bool {
+        let rules = self.cluster.settings().priority.as_ref();
+        job.partitions.len() > 1
+            && job.base == JobBase::Pending
+            && rules.is_some_and(|rules| rules.age > 0 || rules.fairshare > 0)
+    }
+
+    /// Fills in the QOS, partitions and reservation of a pending job.
+    fn put_requested(&self, job: &Job, info: &mut JobInfo) {
+        let spec = &job.spec;
+        if let Some(text) = spec.qos_request() {
+            info.qos = Some(super::job::shown(text));
+        }
+        if job.reason == flurm_model::Reason::ReservationDeleted {
+            info.job_state = crate::node::fence::shown_state(self.cluster, job);
+        }
+        if spec.requests.is_attracted() {
+            // It is left from an earlier attempt or array task.
+            info.resv_name = None;
+        }
+        // Slurm sorts the list once it has found nodes for the job (`rebuild_job_part_list`).
+        let was_deferred = spec.begin.is_some() || spec.requests.dependency.is_some();
+        let is_sorted = job.restarts > 0 || was_deferred && spec.priority != Some(0);
+        if is_sorted && job.partitions.len() > 1 {
+            let mut names = self.partitions_by_tier(job);
+            names.sort_by_key(|name| job.restarts > 0 && *name != job.partition);
+            info.partition = Some(joined(&names).into());
+        }
+    }
+
+    /// Fills in the fields that depend on a job's lists of partitions and QOS.
+    pub(crate) fn put_choices(&self, job: &Job, info: &mut JobInfo) {
+        let is_unknown =
+            |name| !self.cluster.qos_all().is_empty() && self.cluster.qos(name).is_none();
+        if job.base == JobBase::Pending {
+            self.put_requested(job, info);
+        } else if let Some(((partition, qos), _)) = self.last_choice(job) {
+            info.partition = Some(partition.as_str().into());
+            info.qos = qos.map(super::job::shown).or(info.qos.take());
+        } else if job.spec.qos.as_deref().is_some_and(is_unknown) {
+            info.qos = Some("".into());
+        }
+        let was_never_computed = job.spec.priority == Some(job.priority);
+        if job.partitions.len() < 2 || was_never_computed || self.calculator().rules().is_none() {
+            return;
+        }
+        // Slurm sends one value per partition, even if a QOS list multiplies their number.
+        let choices = self.choices(job).into_iter().take(job.partitions.len());
+        let priority = |(name, qos)| self.calculator().priority_as_choice(job, &name, qos);
+        info.priority_array = choices.map(priority).collect();
+        info.priority_array_names = Some(joined(&self.partitions_by_tier(job)).into());
     }
 
     fn has_priority(&self, job: &Job, rules: &Multifactor) -> bool {
         let waits = job.base == JobBase::Pending;
-        let runs = rules.has(priority_flags::CALCULATE_RUNNING) && !job.base.is_terminal();
+        let runs = rules.has(priority_flags::CALCULATE_RUNNING) && !job.gives_cpus_away();
         let always = rules.has(priority_flags::ACCRUE_ALWAYS);
         let is_eligible = job.eligible.is_some_and(|since| since <= self.now);
-        (waits || runs) && job.hold == Hold::None && (always || is_eligible)
+        (waits || runs)
+            && job.hold == Hold::None
+            && !super::unavailable_nodes::is_unsatisfiable(job)
+            && (always || is_eligible)
     }
 
     fn priority_of(
@@ -89,6 +206,10 @@ impl ViewContext<'_> {
             user_id: job.spec.uid,
         }
     }
+}
+
+fn joined(names: &[PartitionName]) -> String {
+    names.iter().map(PartitionName::as_str).collect::<Vec<_>>().join(",")
 }
 
 fn is_named(msg: &PriorityFactorsRequest, partition: &PartitionName) -> bool {

@@ -7,8 +7,8 @@ use flurm_wire::{INFINITE, NO_VAL, dbd as wire};
 use serde::{Deserialize, Serialize};
 
 use super::entities::{
-    Account, Association, Cluster, Count, Level, Limits, Qos, QosAccess, Resource, Tres, User,
-    WcKey,
+    Account, Association, Cluster, Count, Level, Lifetime, Limits, Qos, QosAccess, Resource, Tres,
+    User, WcKey,
 };
 use super::records::{MILLION, USERS_ARE_COORDINATORS};
 use super::rights::Reason;
@@ -114,6 +114,7 @@ impl Catalog {
         }
         for (it, deleted) in source.accounts.entries(|it| it.name.clone()) {
             let account = Account {
+                lifetime: Lifetime::default(),
                 deleted,
                 description: text(&it.description),
                 organization: text(&it.organization),
@@ -166,6 +167,7 @@ impl Catalog {
         for (it, deleted) in associations.entries(|it| (it.cluster.clone(), it.id)) {
             let parent = if it.user.is_some() { &it.acct } else { &it.parent_acct };
             let association = Association {
+                lifetime: Lifetime::default(),
                 deleted,
                 account: text(&it.acct),
                 user: text(&it.user),
@@ -211,6 +213,7 @@ fn qos(it: &wire::Qos, deleted: bool) -> Qos {
         .counts
         .retain(|limit, n| *n != 0 || ![Count::Priority, Count::GraceTime].contains(limit));
     Qos {
+        lifetime: Lifetime::default(),
         deleted,
         name: text(&it.name),
         description: text(&it.description),
@@ -228,6 +231,7 @@ fn user(it: &wire::User, deleted: bool) -> User {
     let levels = [Level::Operator, Level::Administrator];
     let direct = it.coord_accts.iter().flatten().filter(|it| it.direct == Reason::Direct as u16);
     User {
+        lifetime: Lifetime::default(),
         deleted,
         level: levels.into_iter().find(|level| *level as u16 == it.admin_level).unwrap_or_default(),
         coordinates: direct.map(|account| text(&account.name)).collect(),

@@ -116,9 +116,20 @@ stored! {
 }
 
 stored! {
+    /// Decides whether an entity is still listed after its removal.
+    Lifetime {
+        /// Unix time at which sacctmgr added it; 0 if unknown, or if it was revived.
+        created: i64,
+        /// Whether it was removed while it was new and unused. No query lists it then.
+        erased: bool,
+    }
+}
+
+stored! {
     /// An account.
     Account {
         deleted: bool,
+        lifetime: Lifetime,
         description: String,
         organization: String,
         users_are_coordinators: bool,
@@ -139,6 +150,7 @@ stored! {
     /// A user.
     User {
         deleted: bool,
+        lifetime: Lifetime,
         level: Level,
         /// The accounts of which the user was made a coordinator.
         coordinates: BTreeSet<String>,
@@ -152,6 +164,8 @@ stored! {
         list: BTreeSet<u32>,
         added: BTreeSet<u32>,
         removed: BTreeSet<u32>,
+        /// The order in which the IDs were given; empty if it is ascending.
+        order: Vec<u32>,
     }
 }
 
@@ -159,6 +173,7 @@ stored! {
     /// An account on a cluster, or a user in such an account.
     Association {
         deleted: bool,
+        lifetime: Lifetime,
         account: String,
         /// Empty for the account itself.
         user: String,
@@ -180,6 +195,7 @@ stored! {
     /// A quality of service. Factors are in millionths.
     Qos {
         deleted: bool,
+        lifetime: Lifetime,
         name: String,
         description: String,
         flags: u32,

@@ -174,6 +174,7 @@ impl AssocFilter {
             allowed.into_iter().any(|qos| self.qos.has_number(qos))
         };
         (!it.deleted || self.has(assoc_flags::WITH_DELETED))
+            && !it.lifetime.erased
             && (it.is_default || !self.has(assoc_flags::ONLY_DEFS))
             && self.users.has_exactly(&it.user)
             && !(self.has_user_list && self.users.is_all() && it.user.is_empty())
@@ -228,6 +229,7 @@ impl Catalog {
         let mut accounts = names.entries(&self.accounts);
         accounts.retain(|(_, it)| {
             (!it.deleted || cond.with_deleted != 0 || account_flags(cond) & DELETED != 0)
+                && !it.lifetime.erased
                 && descriptions.has(&it.description)
                 && organizations.has(&it.organization)
                 && users_are_coordinators(account_flags(cond))
@@ -252,6 +254,7 @@ impl Catalog {
         let mut users = filter.users.entries(&self.users);
         users.retain(|(name, it)| {
             (!it.deleted || cond.with_deleted != 0)
+                && !it.lifetime.erased
                 && (cond.admin_level == 0 || cond.admin_level == it.level as u16)
                 && (accounts.is_all() || has_account(name))
                 && (wckeys.is_all() || has_wckey(name))
@@ -267,12 +270,22 @@ impl Catalog {
         let selected = self.qos.iter().filter(|(id, it)| {
             let mode = if it.preempt_mode == 0 { PREEMPT_MODE_COND_OFF } else { it.preempt_mode };
             (!it.deleted || cond.with_deleted != 0 || u32::from(cond.flags) & DELETED != 0)
+                && !it.lifetime.erased
                 && names.has(&it.name)
                 && ids.has_number(**id)
                 && descriptions.has(&it.description)
                 && (matches!(cond.preempt_mode, 0 | NO_VAL16) || cond.preempt_mode & mode != 0)
         });
         selected.map(|(id, qos)| (*id, qos)).collect()
+    }
+
+    /// Like [`Self::select_qos`], in slurmdbd's order: by name if the condition has names.
+    pub(super) fn list_qos(&self, cond: Option<&QosCond>) -> Vec<(u32, &Qos)> {
+        let mut selected = self.select_qos(cond);
+        if cond.and_then(|it| it.name_list.as_ref()).is_some_and(|names| !names.is_empty()) {
+            selected.sort_by_cached_key(|(_, it)| collated(&it.name));
+        }
+        selected
     }
 
     /// Returns each selected resource with the selected clusters among its own.

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use flurm_conf::associations::{self as file, AdminLevel, Associations, qos_flags};
 
 use super::entities::{
-    ABSOLUTE, Account, Association, Count, LICENSE, Level, Limits, PerTres, Qos, ROOT, Resource,
-    User,
+    ABSOLUTE, Account, Association, Count, LICENSE, Level, Lifetime, Limits, PerTres, Qos, ROOT,
+    Resource, User,
 };
 use super::{Catalog, NORMAL, present};
 use crate::Context;
@@ -75,6 +75,7 @@ impl Catalog {
                 .iter()
                 .filter(|mode| it.preempt_mode.split(',').any(|it| it == mode.0));
             let qos = Qos {
+                lifetime: Lifetime::default(),
                 deleted: false,
                 name: it.name.clone(),
                 description: present(&it.description).unwrap_or_else(|| it.name.clone()),
@@ -221,7 +222,12 @@ impl Catalog {
             };
             self.users.insert(
                 name,
-                User { deleted: !is_used, level, coordinates: described.coordinates },
+                User {
+                    lifetime: Lifetime::default(),
+                    deleted: !is_used,
+                    level,
+                    coordinates: described.coordinates,
+                },
             );
         }
     }

@@ -266,6 +266,8 @@ pub(super) struct QosChange {
     pub replacement: Option<BTreeSet<u32>>,
     /// Whether each QOS is added or removed, for `+=` and `-=`.
     pub changes: BTreeMap<u32, bool>,
+    /// The IDs in the order of the request.
+    pub order: Vec<u32>,
 }
 
 impl QosChange {
@@ -280,6 +282,7 @@ impl QosChange {
             let (sign, name) = split_sign(item.strip_prefix('=').unwrap_or(item));
             let id = name.parse().ok().or_else(|| Some(catalog.find_qos(name)?.0));
             let id = catalog.live_qos(id.unwrap_or(0))?;
+            change.order.push(id);
             match sign {
                 Some(is_added) => drop(change.changes.insert(id, is_added)),
                 None => drop(change.replacement.get_or_insert_default().insert(id)),
@@ -310,9 +313,9 @@ impl QosChange {
     /// the changes relative to the parent.
     pub(super) fn apply(&self, access: &mut QosAccess) {
         if self.replacement.is_some() || !access.list.is_empty() {
-            let mut list = std::mem::take(access).list;
-            self.apply_to_set(&mut list);
-            access.list = list;
+            access.added.clear();
+            access.removed.clear();
+            self.apply_to_set(&mut access.list);
         }
         if access.list.is_empty() {
             for (id, is_added) in &self.changes {

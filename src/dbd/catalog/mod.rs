@@ -9,6 +9,7 @@ mod filter;
 mod import;
 mod limits;
 mod map;
+mod qos_order;
 mod query;
 mod records;
 mod rights;
@@ -264,7 +265,10 @@ impl Catalog {
     }
 
     fn find_qos(&self, name: &str) -> Option<(u32, &Qos)> {
-        let found = self.qos.iter().find(|(_, it)| it.name.eq_ignore_ascii_case(name));
+        let found = self
+            .qos
+            .iter()
+            .find(|(_, it)| !it.lifetime.erased && it.name.eq_ignore_ascii_case(name));
         found.map(|(id, qos)| (*id, qos))
     }
 

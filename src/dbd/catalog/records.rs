@@ -5,7 +5,7 @@ use flurm_wire::{Bits, INFINITE, Release, UnixTime, dbd as wire};
 use super::entities::{Count, Qos, Resource, User, WcKey};
 use super::limits::Effective;
 use super::tree::Tree;
-use super::{Catalog, present};
+use super::{Catalog, present, qos_order};
 
 /// The flag of a deleted account, association, user or wckey.
 pub(super) const DELETED: u32 = 1 << 0;
@@ -49,14 +49,15 @@ impl View {
     ) -> Option<wire::Association> {
         let own = tree.get(id)?;
         let inherits = !self.without_parent && !self.without_parent_limits;
-        let effective =
-            Effective::of(tree.ancestry(id).take(if inherits { usize::MAX } else { 1 }));
+        let ancestry = || tree.ancestry(id).take(if inherits { usize::MAX } else { 1 });
+        let effective = Effective::of(ancestry());
         let qos_list = if self.raw_qos {
             let sign = |is_added: &bool| if *is_added { '+' } else { '-' };
             let changes = effective.qos.changes.iter().map(|(id, it)| format!("{}{id}", sign(it)));
             effective.qos.replacement.iter().flatten().map(u32::to_string).chain(changes).collect()
         } else {
-            effective.allowed_qos().iter().map(u32::to_string).collect()
+            let ids = qos_order::ordered(ancestry(), effective.allowed_qos());
+            ids.iter().map(u32::to_string).collect()
         };
         let parent = tree.get(own.parent).filter(|_| own.user.is_empty() && !self.without_parent);
         let has_lineage = self.release >= Release::V23_11;
@@ -127,7 +128,7 @@ impl Catalog {
             admin_level: user.level as u16,
             flags: flag(user.deleted, DELETED),
             coord_accts: with_coords
-                .then(|| self.coordinated_by(name).into_iter().map(coordinator).collect()),
+                .then(|| self.coordinated_in_order(name).into_iter().map(coordinator).collect()),
             uid: 0,
             ..wire::User::default()
         }

@@ -40,6 +40,16 @@ impl Catalog {
         self.coordinated_by(&caller.name).into_keys().map(str::to_owned).collect()
     }
 
+    /// Like [`Self::coordinated_by`], in slurmdbd's order: appointments by name, then the others by age.
+    pub(super) fn coordinated_in_order<'a>(&'a self, name: &'a str) -> Vec<(&'a str, Reason)> {
+        let mut accounts = Vec::from_iter(self.coordinated_by(name));
+        accounts.sort_by_cached_key(|(account, reason)| {
+            let id = || self.trees.iter().find_map(|(_, tree)| tree.account(account));
+            (*reason != Reason::Direct).then(id)
+        });
+        accounts
+    }
+
     pub(super) fn coordinated_by<'a>(&'a self, name: &'a str) -> BTreeMap<&'a str, Reason> {
         let Some(user) = self.users.get(name).filter(|user| !user.deleted) else {
             return BTreeMap::new();

@@ -64,6 +64,7 @@ impl Tree {
     /// Stores an association under the ID that its names had before, or a new one.
     pub(super) fn add(&mut self, new: Association) -> u32 {
         let former = self.find(&new.account, &new.user, &new.partition);
+        let former = former.filter(|(_, it)| !it.lifetime.erased);
         let id = former.map_or_else(|| self.associations.next_id(), |(id, _)| id);
         self.put(id, new);
         id
@@ -111,6 +112,17 @@ impl Tree {
         }
     }
 
+    /// Marks a user's association as a default, in place of those in other accounts.
+    pub(super) fn set_default_association(&mut self, id: u32) {
+        let Some(chosen) = self.get(id) else { return };
+        let former = self.of_user(&chosen.user);
+        let former = former.filter(|(_, it)| it.is_default && it.account != chosen.account);
+        for other in former.map(|(other, _)| other).collect::<Vec<_>>() {
+            self.update(other, |it| it.is_default = false);
+        }
+        self.update(id, |it| it.is_default = true);
+    }
+
     /// Returns the association with these names; a deleted one only if none is live.
     pub(super) fn find(
         &self,
@@ -120,7 +132,8 @@ impl Tree {
     ) -> Option<(u32, &Association)> {
         let keys = self.by_account.keys_from(&(account.into(), user.into(), partition.into(), 0));
         let keys = keys.take_while(|key| (&*key.0, &*key.1, &*key.2) == (account, user, partition));
-        keys.filter_map(|key| self.entry(key.3)).min_by_key(|(_, it)| it.deleted)
+        keys.filter_map(|key| self.entry(key.3))
+            .min_by_key(|(_, it)| (it.deleted, it.lifetime.erased))
     }
 
     /// Returns the ID of the live association with these names.

@@ -10,6 +10,7 @@ pub mod copy;
 mod ingest;
 mod listing;
 mod period;
+pub(crate) mod references;
 mod reports;
 mod rollup;
 mod rows;
@@ -48,14 +49,10 @@ pub struct ActiveJob {
 
 /// Returns the pending, running and suspended jobs of `cluster`.
 pub fn active_jobs(tx: &mut dyn Tx, cluster: &str) -> Result<Vec<ActiveJob>, StoreError> {
-    let mut active = Vec::new();
-    rows::each(tx, [rows::Job::unfinished(cluster)], |job: rows::Job| {
-        if job.state < codes::state::COMPLETED {
-            let rows::Job { job_id, assoc_id, qos_id, .. } = job;
-            active.push(ActiveJob { job_id, assoc_id, qos_id });
-        }
-    })?;
-    Ok(active)
+    let active = references::of_active_jobs(tx, cluster)?.into_iter();
+    Ok(active
+        .map(|it| ActiveJob { job_id: it.job, assoc_id: it.association, qos_id: it.qos })
+        .collect())
 }
 
 /// Returns the nodes and the TRES that `cluster` last reported.

@@ -58,6 +58,11 @@ pub(crate) trait Backend<E: Env>: Clone + Send + Sync + 'static {
         true
     }
 
+    /// The newest rules that every store can apply.
+    fn rules(&self) -> flurm_dbd::Rules {
+        flurm_dbd::Rules::Revised
+    }
+
     /// Refuses a query or change that this daemon does not serve.
     fn admit(&self, _request: &DbdMessage) -> Result<(), Refusal> {
         Ok(())

@@ -8,7 +8,7 @@ use std::time::Duration;
 use flurm_base::Time;
 use flurm_dbd::catalog::FEDERATING_CONTROLLER;
 use flurm_dbd::write::{self, Messages, Operation, Outcome, Write};
-use flurm_dbd::{Caller, Catalog, Context, Draft, Refusal, history};
+use flurm_dbd::{Caller, Catalog, Context, Draft, Refusal, Rules, history};
 use flurm_rt::{Clock, Env, Net};
 use flurm_store::Tx;
 use flurm_wire::dbd::RegisterController;
@@ -303,8 +303,9 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
             DbdMessage::DbdGetProbs(_) => self.unknown_users(&store).await?,
             _ => BTreeSet::new(),
         };
-        let (view, mut draft) =
-            (store.view().await?, std::mem::take(&mut self.draft).among(&self.server.transactions));
+        let (view, rules) = (store.view().await?, self.backend.rules());
+        let mut draft =
+            std::mem::take(&mut self.draft).among(&self.server.transactions).with_rules(rules);
         let was_open = draft.is_open();
         let work = move |committed: &Catalog, tx: &mut dyn Tx| {
             let (cx, catalog) = (&request.context(), draft.catalog(committed));
@@ -342,9 +343,11 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
     }
 
     async fn commit(&mut self) -> Result<(), Refusal> {
-        let requests = self.draft.take()?;
+        let (rules, requests) = (self.draft.rules(), self.draft.take()?);
         if !requests.is_empty() {
-            let commit = if self.backend.meters_commits() {
+            let commit = if rules == Rules::Revised {
+                Operation::RevisedCommit
+            } else if self.backend.meters_commits() {
                 Operation::MeteredCommit
             } else {
                 Operation::Commit

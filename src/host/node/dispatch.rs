@@ -13,7 +13,6 @@ use flurm_node::batch::BatchOrder;
 use flurm_node::launch::{LaunchError, SpankOrder, batch_order, job_facts};
 use flurm_node::ledger::{LaunchVerdict, TerminateVerdict};
 use flurm_node::machine;
-use flurm_node::programs::JobExit;
 use flurm_node::termination::{self, signals};
 use flurm_node::trial::{adapt_returned, adapt_signal};
 use flurm_rt::{Addr, AsyncRuntime, Clock, Container, Env, Net, Peer, Proc};
@@ -507,7 +506,7 @@ async fn launch_batch<E: Env>(
         return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
     }
     let facts = daemon.with_local(|local| job_facts(local, &credential, attempt, &order.work_dir));
-    let facts = facts.with_job_control(&launch.spank_job_env);
+    let facts = facts.with_job_control(&launch.spank_job_env).with_het_job(launch.het_job_id);
     if prolog::is_unprepared(daemon, job, attempt).await
         && let Err(text) = prolog::prepare(daemon, &facts).await
     {
@@ -614,7 +613,11 @@ async fn terminate_attempt<E: Env>(
 ) -> Errno {
     let (job, attempt) = (JobId(kill.step_id.job_id), AttemptId(kill.step_id.sluid));
     let term = term_of(&kill.spank_job_env);
-    let verdict = daemon.ledger().on_terminate(now, term, job, attempt);
+    let ended = prolog::JobEnd::of(daemon, kill);
+    let verdict = match ended.has_facts() {
+        true => daemon.ledger().on_terminate_with_epilog(now, term, job, attempt),
+        false => daemon.ledger().on_terminate(now, term, job, attempt),
+    };
     if verdict == TerminateVerdict::Stale {
         return Errno::ESLURMD_CREDENTIAL_REVOKED;
     }
@@ -639,7 +642,6 @@ async fn terminate_attempt<E: Env>(
         TerminateVerdict::AlreadyEnding => Errno::SLURM_SUCCESS,
         TerminateVerdict::End => {
             tracing::info!(target: NODE_RPC, job = job.0, "terminating attempt {attempt}");
-            let ended = JobExit { status: kill.exit_code, derived: kill.derived_ec };
             match attempts::end_soon(daemon, job, Some(ended), signal).await {
                 true => Errno::ESLURMD_KILL_JOB_ALREADY_COMPLETE,
                 false => Errno::SLURM_SUCCESS,

@@ -25,7 +25,8 @@ pub(crate) async fn stat<E: Env>(
         Err(errno) => return refused(errno),
     };
     let tasks = tasks(daemon, &part, &pids).await;
-    let (uses, _) = procfs::sample(daemon.env(), &tasks, &pids).await;
+    let measure = flurm_node::usage::MemoryMeasure::of(&daemon.setup().conf());
+    let (uses, _) = procfs::sample(daemon.env(), &tasks, &pids, measure).await;
     let node_id = steps::node_id(daemon, &part.dir).await;
     let joules = energy::since(daemon, &part.dir).await;
     let usage = account(&tasks, node_id, &uses, cpu_ms, joules);

@@ -454,6 +454,7 @@ impl<E: Env> NodeDaemon<E> {
     pub(crate) fn reset_log_levels(&self) {
         let tuning = Tuning::default();
         *self.inner.tuning.lock().unwrap_or_else(PoisonError::into_inner) = tuning;
+        self.inner.dial.set_syslog_level(self.setup().conf().number("SlurmdSyslogDebug"));
         self.inner.dial.turn(LogLevels::of(&self.setup().conf(), "SlurmdDebug", &tuning));
     }
 

@@ -37,7 +37,7 @@ pub(crate) async fn apply<E: Env>(
     for text in problems.unwrap_or_else(|error| BTreeSet::from([error.to_string()])) {
         tracing::warn!("CPU frequency: {text}");
         if is_explicit {
-            lines.extend(["slurmstepd: error: --cpu-freq: ", text.as_str(), "\n"]);
+            lines.push_str(&super::user_message::error(env, &format!("--cpu-freq: {text}")).await);
         }
     }
     lines

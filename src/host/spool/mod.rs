@@ -14,6 +14,7 @@ pub(crate) mod report;
 pub(crate) mod slots;
 pub(crate) mod stepd_client;
 pub(crate) mod tree;
+pub(crate) mod user_message;
 
 use std::path::{Path, PathBuf};
 

@@ -381,7 +381,7 @@ impl<E: Env> Session<E> {
         }
         self.put(&[1]).await?;
         self.put_text(&user.name).await?;
-        self.put_text("x").await?;
+        self.put_text("*").await?;
         self.put(&[own_uid.cast_signed(), gid.cast_signed()]).await?;
         self.put_text(&user.gecos).await?;
         self.put_text(&user.home).await?;
@@ -403,7 +403,7 @@ impl<E: Env> Session<E> {
         self.put(&[signed(groups.len())]).await?;
         for (name, gid) in groups {
             self.put_text(&name).await?;
-            self.put_text("x").await?;
+            self.put_text("*").await?;
             self.put(&[gid.cast_signed()]).await?;
             self.put_text(&user.name).await?;
         }

@@ -16,7 +16,7 @@ use flurm_wire::{BATCH_STEP, Errno};
 use crate::setup::Setup;
 use crate::spool::report::{gathers, report_end};
 use crate::spool::{
-    AttemptDir, RECORD_MAX, batch_container, container_name, cpu_frequency, limits,
+    AttemptDir, RECORD_MAX, batch_container, container_name, cpu_frequency, limits, user_message,
 };
 use crate::stepd::api::Facts;
 use crate::stepd::directories::{file_in, settle_tmpdir, settle_work_dir};
@@ -122,12 +122,12 @@ async fn run_and_record<E: Env>(
             if let Some(text) = watch.oom_message(env, &format!("{}.batch", order.job)).await {
                 tracing::info!(job = order.job.0, "{text}");
                 wait_status = OUT_OF_MEMORY;
-                task_programs::write_last(env, &format!("{text}\n"), &spawn).await;
+                show_error(env, &text, &spawn).await;
             }
             let conf = setup.conf();
             let programs = Programs { site: &conf.paths.task_epilog, user: None };
             for text in task_programs::epilogs(env, programs, &spawn).await {
-                tracing::error!(job = order.job.0, "{text}");
+                show_error(env, &text, &spawn).await;
             }
             show_last(env, spank.call(Callback::TaskExit(0, wait_status)).await, Some(&spawn))
                 .await;
@@ -173,6 +173,11 @@ async fn show_first<E: Env>(env: &E, lines: &str, spawn: &mut Spawn) {
     if !lines.is_empty() {
         task_programs::write_first(env, lines, spawn).await;
     }
+}
+
+/// Appends an error to the output of a script that has ended.
+async fn show_error<E: Env>(env: &E, text: &str, task: &Spawn) {
+    task_programs::write_last(env, &user_message::error(env, text).await, task).await;
 }
 
 /// Appends the plugins' messages to the output of a script that has ended.
@@ -225,6 +230,11 @@ struct Failure {
     text: String,
 }
 
+fn login_failure() -> Failure {
+    let (errno, status) = flurm_model::LOGIN_FAILURE;
+    Failure { errno: Errno(errno), status, text: "it has no login environment".to_owned() }
+}
+
 async fn start<E: Env>(
     setup: &Setup<E>,
     dir: &AttemptDir,
@@ -251,7 +261,7 @@ async fn start<E: Env>(
         script_path: &script_path,
     };
     let frequency = Request::of_batch(&setup.conf(), order);
-    let environment = login::environment(setup, order).await;
+    let environment = login::environment(setup, order).await.ok_or_else(login_failure)?;
     let order = &BatchOrder { environment, ..order.clone() };
     let start = order.start(&facts);
     let mut spawn = spawn_of(&start, order, user.clone(), &script, container);
@@ -268,15 +278,14 @@ async fn start<E: Env>(
         enter_work_dir(env, order, &mut spawn).await;
     }
     match task_programs::prologs(env, programs, &mut spawn).await {
-        Ok(text) if text.is_empty() => {}
-        Ok(text) => task_programs::write_first(env, &text, &mut spawn).await,
+        Ok(text) => show_first(env, &text, &mut spawn).await,
         Err(Failed { text, code }) => {
             return Err(user_error(env, &mut spawn, text, code).await);
         }
     }
     let problems = if defers { Vec::new() } else { settle_tmpdir(env, &mut spawn).await };
     for text in problems {
-        task_programs::write_first(env, &format!("slurmstepd: error: {text}\n"), &mut spawn).await;
+        task_programs::write_first(env, &user_message::error(env, &text).await, &mut spawn).await;
     }
     let asked = (order.container.as_deref(), order.work_dir.as_str());
     let oci = match Oci::of(setup, asked, &user, dir.path()).await {
@@ -332,7 +341,7 @@ async fn launch_with_plugins<E: Env>(
 async fn enter_work_dir<E: Env>(env: &E, order: &BatchOrder, spawn: &mut Spawn) {
     if let Some(text) = settle_work_dir(env, spawn).await {
         tracing::warn!(job = order.job.0, "{text}");
-        task_programs::write_first(env, &format!("slurmstepd: error: {text}\n"), spawn).await;
+        task_programs::write_first(env, &user_message::error(env, &text).await, spawn).await;
     }
 }
 
@@ -359,7 +368,7 @@ async fn launch<E: Env>(
 
 /// Writes an error to the job's output and returns it as a failure of the job.
 async fn user_error<E: Env>(env: &E, spawn: &mut Spawn, text: String, code: u8) -> Failure {
-    task_programs::write_first(env, &format!("slurmstepd: error: {text}\n"), spawn).await;
+    task_programs::write_first(env, &user_message::error(env, &text).await, spawn).await;
     Failure { errno: Errno::SLURM_SUCCESS, status: ExitStatus::exited(code).0, text }
 }
 

@@ -45,10 +45,18 @@ pub(crate) async fn settle_work_dir<E: Env>(env: &E, task: &mut Spawn) -> Option
     Some(chdir_message(&requested.to_string_lossy(), &source))
 }
 
-/// Creates the task's `TMPDIR`. If that is unusable, sets it to /tmp and returns messages for the user.
+/// Creates the task's `TMPDIR`, or sets it to /tmp if it is unset or unusable. Returns messages for
+/// the user.
 pub(crate) async fn settle_tmpdir<E: Env>(env: &E, task: &mut Spawn) -> Vec<String> {
     let dir = task.environment.iter().find_map(|entry| entry.strip_prefix("TMPDIR="));
-    let Some(dir) = dir.filter(|dir| *dir != FALLBACK_DIR) else { return Vec::new() };
+    let dir = match dir {
+        None => {
+            task.environment.push(format!("TMPDIR={FALLBACK_DIR}"));
+            return Vec::new();
+        }
+        Some(FALLBACK_DIR) => return Vec::new(),
+        Some(dir) => dir,
+    };
     let mut maker = Spawn { stdout: Output::Pipe, ..shell(task, MAKE_TMPDIR, dir) };
     if dir.starts_with('/') {
         // The working directory may be missing.

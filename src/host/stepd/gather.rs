@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use flurm_base::Span;
 use flurm_node::attach::RunningTask;
-use flurm_node::usage::{Final, Tally, faults_of_children, step_interval_s, transferred};
+use flurm_node::usage::{
+    Final, MemoryMeasure, Tally, faults_of_children, step_interval_s, transferred,
+};
 use flurm_rt::{AsyncRuntime, Clock, Container, Env, Fs, Proc, Usage};
 
 use crate::setup::Setup;
@@ -72,7 +74,14 @@ impl<E: Env> Gather<E> {
             self.peak_until = Some(env.clock().monotonic() + SHORT_STEP);
         }
         let (samples, every) = (Arc::downgrade(&self.samples), Duration::from_secs(every_s));
-        detach::<E>(sample(env, container.to_owned(), tasks, samples, every));
+        detach::<E>(sample(
+            env,
+            container.to_owned(),
+            tasks,
+            samples,
+            every,
+            MemoryMeasure::of(&conf),
+        ));
     }
 
     /// Writes the usage record, once the tasks have exited. `used` is the container's usage.
@@ -85,7 +94,8 @@ impl<E: Env> Gather<E> {
         let major_faults = faults_of_children(&procfs::text(env, "self/stat").await);
         let joules = energy::of_step(&self.setup, dir).await;
         let is_long = self.peak_until.is_some_and(|until| until < env.clock().monotonic());
-        let peak_kib = if is_long { 0 } else { used.max_rss_kib };
+        let is_resident = MemoryMeasure::of(&self.setup.conf()) == MemoryMeasure::Resident;
+        let peak_kib = if is_long || !is_resident { 0 } else { used.max_rss_kib };
         let bytes = {
             let mut samples = lock(&self.samples);
             let last = Final {
@@ -115,6 +125,7 @@ async fn sample<E: Env>(
     tasks: Vec<RunningTask>,
     samples: Weak<Mutex<Samples>>,
     every: Duration,
+    measure: MemoryMeasure,
 ) {
     let container = match env.proc().container(&container).await {
         Ok(container) => container,
@@ -122,8 +133,8 @@ async fn sample<E: Env>(
     };
     let mut pause = FIRST_PAUSE;
     while let Some(samples) = samples.upgrade() {
-        let (uses, read) =
-            procfs::sample(&env, &tasks, &container.pids().await.unwrap_or_default()).await;
+        let pids = container.pids().await.unwrap_or_default();
+        let (uses, read) = procfs::sample(&env, &tasks, &pids, measure).await;
         {
             let mut samples = lock(&samples);
             samples.tally.sample(&tasks, &uses);

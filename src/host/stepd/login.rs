@@ -17,22 +17,25 @@ const PRINTED_MAX: u64 = 4 << 20;
 /// Timeout for the rest of its output after it has exited.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 
-/// Returns the job's environment, merged with the login environment if that is requested and
-/// available.
-pub(crate) async fn environment<E: Env>(setup: &Setup<E>, order: &BatchOrder) -> Vec<String> {
+/// Returns the job's environment, merged with the login environment if that is requested; `None` if
+/// a required login fails. None is required of a daemon without root's rights.
+pub(crate) async fn environment<E: Env>(
+    setup: &Setup<E>,
+    order: &BatchOrder,
+) -> Option<Vec<String>> {
     let passed = &order.environment;
     if !login::is_wanted(passed) {
-        return passed.clone();
+        return Some(passed.clone());
     }
     match capture(setup, order).await {
-        Ok(found) => login::merged(found, passed),
+        Ok(found) => Some(login::merged(found, passed)),
         Err(text) => {
+            let user = &order.user_name;
             tracing::error!(
                 job = order.job.0,
-                "could not get the login environment of {}: {text}; using only the submitted environment",
-                order.user_name
+                "could not get the login environment of {user}: {text}"
             );
-            passed.clone()
+            (setup.own_uid() != 0 || !login::is_required(order)).then(|| passed.clone())
         }
     }
 }

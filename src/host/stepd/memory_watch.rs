@@ -1,15 +1,15 @@
 //! Detects batch scripts and steps that exceed their memory limit. The kernel kills them under
 //! cgroup limits; the step daemon does with `JobAcctGatherParams=OverMemoryKill` (slurm.conf(5)).
 
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use flurm_conf::Conf;
-use flurm_node::usage::{gather_interval_s, resident};
-use flurm_rt::{AsyncRuntime, Container, Env, Fs, Proc};
+use flurm_node::usage::{MemoryMeasure, gather_interval_s};
+use flurm_rt::{AsyncRuntime, Container, Env, Proc};
 
+use crate::spool::procfs;
 use crate::spool::report::gathers;
 use crate::task::detach;
 
@@ -17,8 +17,6 @@ use crate::task::detach;
 pub(crate) const OUT_OF_MEMORY: u32 = 253;
 /// Polling interval for `--oom-kill-step`.
 const OOM_POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Largest file of `/proc` that is read, bytes.
-const TEXT_MAX: usize = 64 * 1024;
 /// Maximum number of processes sampled.
 const PROCESSES_MAX: usize = 4_096;
 /// Bytes per megabyte.
@@ -55,7 +53,7 @@ impl MemoryWatch {
         let every_s = gather_interval_s(conf.text("JobAcctGatherFrequency"));
         if gathers(conf) && kills && limit_mb > 0 && every_s > 0 {
             let every = Duration::from_secs(every_s);
-            detach::<E>(watch.clone().enforce_limit(env.clone(), every));
+            detach::<E>(watch.clone().enforce_limit(env.clone(), every, MemoryMeasure::of(conf)));
         }
         if oom_kill_step && limit_mb > 0 {
             detach::<E>(watch.clone().kill_on_oom(env.clone()));
@@ -69,7 +67,7 @@ impl MemoryWatch {
         if let Some(used) = over {
             let limit = self.limit;
             return Some(format!(
-                "slurmstepd: error: StepId={step_id} exceeded memory limit ({used} > {limit}), being killed"
+                "StepId={step_id} exceeded memory limit ({used} > {limit}), being killed"
             ));
         }
         let container = env.proc().container(&self.container).await.ok()?;
@@ -77,7 +75,7 @@ impl MemoryWatch {
         let events = if kills == 1 { "event" } else { "events" };
         (kills > 0).then(|| {
             format!(
-                "slurmstepd: error: Detected {kills} oom_kill {events} in StepId={step_id}. Some of the \
+                "Detected {kills} oom_kill {events} in StepId={step_id}. Some of the \
                  step tasks have been OOM Killed."
             )
         })
@@ -98,7 +96,7 @@ impl MemoryWatch {
         }
     }
 
-    async fn enforce_limit<E: Env>(self, env: E, every: Duration) {
+    async fn enforce_limit<E: Env>(self, env: E, every: Duration, measure: MemoryMeasure) {
         let container = match env.proc().container(&self.container).await {
             Ok(container) => container,
             Err(error) => {
@@ -110,9 +108,8 @@ impl MemoryWatch {
             E::Rt::sleep(every).await;
             let mut used = 0_u64;
             for pid in container.pids().await.unwrap_or_default().into_iter().take(PROCESSES_MAX) {
-                let path = PathBuf::from(format!("/proc/{pid}/status"));
-                let text = env.fs().read(&path, TEXT_MAX).await.unwrap_or_default();
-                used = used.saturating_add(resident(&String::from_utf8_lossy(&text)));
+                let [status, rollup] = procfs::memory_files(&env, pid, measure).await;
+                used = used.saturating_add(measure.bytes(&status, &rollup));
             }
             if used > self.limit {
                 *self.over.lock().unwrap_or_else(PoisonError::into_inner) = Some(used);

@@ -81,6 +81,7 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
         pmi: Pmi::of(&setup, order),
         pmix: Pmix::of(&setup, order),
         spank: Spank::new(&setup, &dir),
+        termination: termination.clone(),
     });
     let writer = step.as_ref().and_then(|order| TerminationWriter::of(&setup, order));
     let script = Script::default();

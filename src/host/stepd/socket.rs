@@ -18,8 +18,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::net::frame_io::FRAME_MAX;
 use crate::notify::Notify;
 use crate::setup::Setup;
-use crate::spool::AttemptDir;
 use crate::spool::stepd_client::{receive, send};
+use crate::spool::{AttemptDir, user_message};
 use crate::stepd::io::hub::{Hub, Source};
 use crate::stepd::step::Links;
 use crate::stepd::task_programs;
@@ -58,7 +58,7 @@ impl Script {
     async fn write_text<E: Env>(&self, env: &E, text: &[u8]) {
         let spawn = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let Some(spawn) = spawn {
-            let line = format!("slurmstepd: error: {}\n", String::from_utf8_lossy(text));
+            let line = user_message::error(env, &String::from_utf8_lossy(text)).await;
             task_programs::write_last(env, &line, &spawn).await;
         }
     }
@@ -74,12 +74,13 @@ pub(crate) struct TerminationWriter<E: Env> {
 }
 
 impl<E: Env> TerminationWriter<E> {
-    /// Returns `None` except on the step's first node.
+    /// Returns `None` except on the step's first node, and if the message goes to a file.
     pub(crate) fn of(setup: &Setup<E>, order: &StepOrder) -> Option<Self> {
         let gtaskid = u16::try_from(*order.tasks.first()?).ok()?;
         let source = Source { stream: Stream::Stderr, gtaskid, ltaskid: 0, buffered: false };
         let (entity, node) = (order.entity(), order.node_name.clone());
-        (order.node_id == 0).then(|| Self { setup: setup.clone(), entity, node, source })
+        (order.node_id == 0 && (order.carries_errors(0) || order.terminal(0).is_some()))
+            .then(|| Self { setup: setup.clone(), entity, node, source })
     }
 }
 
@@ -118,7 +119,7 @@ impl Termination {
             *state = TerminationState::Reported;
             (signal, at)
         };
-        let local = Time::from_secs(setup.zone().await.local(at));
+        let local = user_message::local(setup.env(), at).await;
         Some(termination::line(entity, node, local, signal))
     }
 }

@@ -75,7 +75,7 @@ impl<E: Env> Spank<E> {
         let SpankOrder { plugins, items, options } = match self.order().await {
             Ok(Some(order)) => order,
             Ok(None) => return CallbackOutcome::default(),
-            Err(text) => return self.failed(text),
+            Err(text) => return self.failed(text).await,
         };
         self.state().given = environment.iter().cloned().collect();
         let (user, argv, environment) = (user.clone(), argv.to_vec(), environment.to_vec());
@@ -87,7 +87,7 @@ impl<E: Env> Spank<E> {
             context: PluginContext::Remote(Box::new(step)),
         };
         if let Err(text) = self.guarded(|plugins| plugins.load(stack)).await.flatten() {
-            return self.failed(text);
+            return self.failed(text).await;
         }
         self.state().is_active = true;
         for callback in [Callback::Init, Callback::InitPostOpt] {
@@ -128,7 +128,10 @@ impl<E: Env> Spank<E> {
             return CallbackOutcome::default();
         }
         let called = Box::pin(self.guarded(|plugins| plugins.call(callback))).await;
-        let outcome = called.unwrap_or_else(|text| self.failed(text));
+        let outcome = match called {
+            Ok(outcome) => outcome,
+            Err(text) => self.failed(text).await,
+        };
         self.state().has_failed |= outcome.failure.is_some();
         outcome
     }
@@ -141,10 +144,10 @@ impl<E: Env> Spank<E> {
     }
 
     /// Returns the outcome of a failure that no plugin has reported.
-    fn failed(&self, text: String) -> CallbackOutcome {
+    async fn failed(&self, text: String) -> CallbackOutcome {
         tracing::error!("{text}");
         self.state().has_failed = true;
-        let messages = format!("slurmstepd: error: {text}\n");
+        let messages = crate::spool::user_message::error(self.0.setup.env(), &text).await;
         CallbackOutcome { messages, failure: Some(PluginFailure { text, blames_job: false }) }
     }
 

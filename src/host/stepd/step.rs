@@ -23,7 +23,9 @@ use flurm_wire::io_channel::Stream;
 use crate::setup::Setup;
 use crate::spool::plugins::fail_tasks;
 use crate::spool::report::report_step;
-use crate::spool::{AttemptDir, container_name, cpu_frequency, limits, step_container};
+use crate::spool::{
+    AttemptDir, container_name, cpu_frequency, limits, step_container, user_message,
+};
 use crate::stepd::directories::{file_in, settle_tmpdir, settle_work_dir};
 use crate::stepd::exec_error::{self, plain};
 use crate::stepd::gather::Gather;
@@ -32,12 +34,14 @@ use crate::stepd::io::hub::{Hub, Source};
 use crate::stepd::io::label::Labels;
 use crate::stepd::io::log::StepLog;
 use crate::stepd::io::task_exits::TaskExits;
+use crate::stepd::io::task_stderr::TaskStderr;
 use crate::stepd::memory_binding::MemoryBinder;
 use crate::stepd::memory_watch::{MemoryWatch, OUT_OF_MEMORY};
 use crate::stepd::mpi::pmi::{self, Pmi};
 use crate::stepd::mpi::pmix::Pmix;
 use crate::stepd::oci::Oci;
 use crate::stepd::process::{kill_remaining, wait};
+use crate::stepd::socket::Termination;
 use crate::stepd::spank::Spank;
 use crate::stepd::srun::Srun;
 use crate::stepd::task_programs::{self, Failed, Programs};
@@ -68,6 +72,8 @@ pub(crate) struct Links<E: Env> {
     pub pmix: Option<Pmix<E>>,
     /// SPANK plugins.
     pub spank: Spank<E>,
+    /// The reason for termination.
+    pub termination: Termination,
 }
 
 impl<E: Env> Links<E> {
@@ -194,6 +200,7 @@ struct Launcher<'a, E: Env> {
     log: StepLog<E>,
     ends: TaskExits,
     memory: Option<MemoryBinder>,
+    user: User,
 }
 
 impl<'a, E: Env> Step<'a, E> {
@@ -212,12 +219,12 @@ impl<'a, E: Env> Step<'a, E> {
         dir: &AttemptDir,
         downlink: &mut Option<Downlink<E>>,
     ) -> Result<Self, (Errno, String)> {
-        let (launcher, user) = Launcher::prepare(setup, order, links, container, dir).await?;
+        let launcher = Launcher::prepare(setup, order, links, container, dir).await?;
         let mut step = Self::new(launcher);
         let mut inputs = BTreeMap::new();
         let mut children = Vec::new();
         for local_id in 0..order.tasks.len() {
-            let started = step.launcher.start_bound(env, local_id, &user, container).await;
+            let started = step.launcher.start_bound(env, local_id, container).await;
             let mut child = match started {
                 Ok((child, writers)) => {
                     step.pumps.extend(writers);
@@ -255,7 +262,7 @@ impl<'a, E: Env> Step<'a, E> {
         step.launcher.log.started(order, &pids).await;
         step.launcher.srun.launched(Errno::SLURM_SUCCESS, &pids).await;
         for (local_id, child, status) in children {
-            let spawn = step.launcher.spawn_of(local_id, order.argv.clone(), &user, container);
+            let spawn = step.launcher.spawn_of(local_id, order.argv.clone(), container);
             step.await_end(env, (local_id, child, status), spawn);
         }
         Ok(step)
@@ -289,7 +296,8 @@ impl<'a, E: Env> Step<'a, E> {
         let srun = &self.launcher.srun;
         let (setup, order) = (srun.setup.clone(), srun.order.clone());
         let (hub, env) = (self.launcher.links.hub.clone(), env.clone());
-        let (watch, stderr) =
+        let termination = self.launcher.links.termination.clone();
+        let (watch, source) =
             (self.launcher.watch.clone(), self.launcher.source(Stream::Stderr, local_id));
         let (oci, spank) = (self.launcher.oci.clone(), self.launcher.links.spank.clone());
         let (log, ends) = (self.launcher.log.clone(), self.launcher.ends.clone());
@@ -312,16 +320,24 @@ impl<'a, E: Env> Step<'a, E> {
                     )
                 }
             };
+            let stderr = TaskStderr { env: &env, hub: &hub, source, task: &spawn };
+            if (order.node_id, local_id) == (0, 0)
+                && stderr.is_file()
+                && let Some(line) =
+                    termination.line(&setup, &order.entity(), &order.node_name).await
+            {
+                stderr.write(&line).await;
+            }
             let over = watch.oom_message(&env, &format!("{}.{}", order.job, order.step)).await;
             let status = if over.is_some() { OUT_OF_MEMORY } else { status };
             if let Some(text) = over.filter(|_| watch.claim_report()) {
-                stderr.write_text(&hub, &format!("{text}\n")).await;
+                stderr.error(&text).await;
             }
             let conf = setup.conf();
             let programs =
                 Programs { site: &conf.paths.task_epilog, user: order.task_epilog.as_deref() };
             for text in task_programs::epilogs(&env, programs, &spawn).await {
-                stderr.write_text(&hub, &format!("slurmstepd: error: {text}\n")).await;
+                stderr.error(&text).await;
             }
             if has_started {
                 let outcome = spank.call(Callback::TaskExit(local_id, status)).await;
@@ -364,14 +380,14 @@ impl<'a, E: Env> Step<'a, E> {
 }
 
 impl<'a, E: Env> Launcher<'a, E> {
-    /// Sets up everything that precedes the first task. Returns the step's user too.
+    /// Sets up everything that precedes the first task.
     async fn prepare(
         setup: &'a Setup<E>,
         order: &'a StepOrder,
         links: &Links<E>,
         container: &str,
         dir: &AttemptDir,
-    ) -> Result<(Self, User), (Errno, String)> {
+    ) -> Result<Self, (Errno, String)> {
         let env = setup.env();
         let srun = Srun { setup, order };
         let user = job_user::find(env, (order.uid, order.gid), &order.groups).await;
@@ -394,15 +410,15 @@ impl<'a, E: Env> Launcher<'a, E> {
         let oci = Oci::of(setup, asked, &user, dir.path()).await;
         let oci = oci.map_err(|text| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text))?;
         let (oci, log, ends) =
-            (oci.map(Arc::new), StepLog::of(order, &links.hub), TaskExits::default());
+            (oci.map(Arc::new), StepLog::of(env, order, &links.hub), TaskExits::default());
         let frequency = Request::of_step(&setup.conf(), order);
         show(order, &links.hub, 0, &cpu_frequency::apply(env, dir, frequency).await).await;
         let memory = MemoryBinder::of(setup, order).await;
         let launcher =
-            Launcher { srun, links: links.clone(), watch, variables, oci, log, ends, memory };
+            Launcher { srun, links: links.clone(), watch, variables, oci, log, ends, memory, user };
         let outcome = links.spank.user_init(&order.work_dir).await;
         settle(order, links, outcome, Errno::ESLURMD_EXECVE_FAILED).await?;
-        Ok((launcher, user))
+        Ok(launcher)
     }
 
     /// Returns whether a standard stream is connected to srun.
@@ -440,7 +456,6 @@ impl<'a, E: Env> Launcher<'a, E> {
         &self,
         env: &E,
         local_id: usize,
-        user: &User,
         container: &str,
     ) -> Result<(<E::Proc as Proc>::Child, Vec<Join<E, ()>>), StartError> {
         if let Some(memory) = &self.memory
@@ -448,7 +463,7 @@ impl<'a, E: Env> Launcher<'a, E> {
         {
             return Err(self.failed(local_id, &text, 1).await);
         }
-        let started = self.start(env, local_id, user, container).await;
+        let started = self.start(env, local_id, container).await;
         if self.memory.is_some() {
             MemoryBinder::unbind(env).await;
         }
@@ -459,7 +474,6 @@ impl<'a, E: Env> Launcher<'a, E> {
         &self,
         env: &E,
         local_id: usize,
-        user: &User,
         container: &str,
     ) -> Result<(<E::Proc as Proc>::Child, Vec<Join<E, ()>>), StartError> {
         let order = self.srun.order;
@@ -471,7 +485,7 @@ impl<'a, E: Env> Launcher<'a, E> {
             Ok(_) => return Err(self.failed(local_id, "no command given", 1).await),
             Err(text) => return Err(self.failed(local_id, &text, 1).await),
         };
-        let mut spawn = self.spawn_of(local_id, argv, user, container);
+        let mut spawn = self.spawn_of(local_id, argv, container);
         let conf = self.srun.setup.conf();
         let programs =
             Programs { site: &conf.paths.task_prolog, user: order.task_prolog.as_deref() };
@@ -618,22 +632,25 @@ impl<'a, E: Env> Launcher<'a, E> {
     }
 
     async fn write_error(&self, local_id: usize, text: &str) {
-        self.write_text(local_id, &format!("slurmstepd: error: {text}")).await;
+        let line = user_message::error(self.srun.setup.env(), text).await;
+        self.write_text(local_id, line.trim_end()).await;
     }
 
     async fn write_text(&self, local_id: usize, text: &str) {
-        let (stream, end) = match self.srun.order.terminal(local_id) {
-            Some(_) => (Stream::Stdout, "\r\n"),
-            None => (Stream::Stderr, "\n"),
-        };
-        self.source(stream, local_id).write_text(&self.links.hub, &format!("{text}{end}")).await;
+        let (env, task) = (self.srun.setup.env(), self.spawn_of(local_id, Vec::new(), ""));
+        let (hub, source) = (&self.links.hub, self.source(Stream::Stderr, local_id));
+        TaskStderr { env, hub, source, task: &task }.write(&format!("{text}\n")).await;
     }
 
     /// Writes the verbose `--gpu-bind`, `--mem-bind` and `--cpu-bind` lines, if requested.
     async fn report_binding(&self, local_id: usize, pid: u32) {
         let order = self.srun.order;
-        if let Some(text) = order.devices.get(local_id).and_then(|devices| devices.said.as_ref()) {
-            self.write_text(local_id, text).await;
+        let report = order.devices.get(local_id).and_then(|devices| devices.said.as_deref());
+        for line in report.unwrap_or_default().lines() {
+            match line.strip_prefix("error: ") {
+                Some(text) => self.write_error(local_id, text).await,
+                None => self.write_text(local_id, line).await,
+            }
         }
         if let Some(text) = self.memory.as_ref().and_then(|it| it.report(order, local_id, pid)) {
             self.write_text(local_id, &text).await;
@@ -647,7 +664,7 @@ impl<'a, E: Env> Launcher<'a, E> {
         }
     }
 
-    fn spawn_of(&self, local_id: usize, argv: Vec<String>, user: &User, container: &str) -> Spawn {
+    fn spawn_of(&self, local_id: usize, argv: Vec<String>, container: &str) -> Spawn {
         let (order, setup) = (self.srun.order, self.srun.setup);
         let conf_path = setup.conf_path().to_string_lossy().into_owned();
         let cluster_name = setup.cluster_name();
@@ -675,7 +692,7 @@ impl<'a, E: Env> Launcher<'a, E> {
             environment: self.links.spank.edit(environment),
             own_pid_variable: Some("SLURM_TASK_PID".to_owned()),
             work_dir: PathBuf::from(&order.work_dir),
-            user: Some(user.clone()),
+            user: Some(self.user.clone()),
             umask: order.umask(),
             limits: limits.map(|(name, soft)| Limit { name, soft }).collect(),
             cpus: order.cpus.get(local_id).cloned().unwrap_or_default(),

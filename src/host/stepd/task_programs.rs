@@ -9,7 +9,8 @@ use flurm_node::binding::mask_of;
 use flurm_node::programs::{TaskPrologOutput, task_prolog_said};
 use flurm_node::step::StepOrder;
 use flurm_rt::{
-    AsyncRuntime, Child, Env, ExitStatus, Output, PluginTask, Proc, PrologEffect, Spawn, Standard,
+    AsyncRuntime, Child, Env, ExitStatus, Limit, Output, PluginTask, Proc, PrologEffect, Spawn,
+    Standard,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -25,6 +26,8 @@ const WRITE_LAST_MAX: Duration = Duration::from_secs(5);
 const KILLED: ExitStatus = ExitStatus(9);
 /// Variable by which a prolog sets its task's CPU affinity.
 const PROLOG_MASK: &str = "SLURM_PROLOG_CPU_MASK=";
+/// Prefix of the variables that hold propagated limits.
+const LIMIT_PREFIX: &str = "SLURM_RLIMIT_";
 /// Writes text to a task's output file as the task's user.
 const COPIER: &str = "/bin/cat";
 
@@ -92,7 +95,11 @@ pub(crate) async fn prologs<E: Env>(
         }
         let PrologEffect { print, environment, cpus } = effect_of(&output, &spawn.environment);
         printed.push_str(&print);
+        // As in Slurm, a prolog can change the limits that are propagated.
+        let limits = flurm_node::rlimits::soft_limits(&environment, 0).into_iter();
+        task.limits = limits.map(|(name, soft)| Limit { name, soft }).collect();
         task.environment = environment;
+        task.environment.retain(|entry| !entry.starts_with(LIMIT_PREFIX));
         // The mask is ignored if tasks are not bound.
         if let Some(cpus) = cpus.filter(|_| !task.cpus.is_empty()) {
             task.cpus = cpus;
@@ -131,7 +138,10 @@ pub(crate) async fn epilogs<E: Env>(env: &E, programs: Programs<'_>, task: &Spaw
         };
         let status = ended.map_or(KILLED, |(status, _)| status);
         if status != ExitStatus(0) {
-            failures.push(format!("{name} failed status={}", status.0));
+            failures.push(format!(
+                "{name} failed status={}",
+                status.code().map_or(status.0, u32::from)
+            ));
         }
     }
     failures
@@ -196,6 +206,8 @@ pub(crate) fn helper_of(task: &Spawn, path: &str, context: &str) -> Spawn {
     let mut environment = task.environment.clone();
     environment.retain(|entry| !entry.starts_with("SLURM_SCRIPT_CONTEXT="));
     environment.push(format!("SLURM_SCRIPT_CONTEXT={context}"));
+    environment
+        .extend(task.limits.iter().map(|it| format!("{LIMIT_PREFIX}{}={}", it.name, it.soft)));
     Spawn {
         program: PathBuf::from(path),
         argv: vec![path.to_owned()],

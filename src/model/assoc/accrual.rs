@@ -1,14 +1,18 @@
 //! Limits on the number of pending jobs whose age priority grows (`GrpJobsAccrue`, `MaxJobsAccrue`).
 //!
 //! A job beyond a limit has the accrue time [`NOT_ACCRUING`]. Its age counts from the moment that it
-//! gets a place, in order of submission.
+//! gets a place, in order of submission. An array task with a place has a record of its own.
 
 use std::collections::BTreeMap;
 
 use flurm_base::{JobId, Time};
 use flurm_conf::associations::Limits;
 
-use crate::{Cluster, Hold, Job, enforce};
+use crate::cluster::apply::Events;
+use crate::{CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, Start, enforce, priority_flags};
+
+/// Array tasks that one command gives a place and a record of their own; the rest follow later.
+const SPLITS_MAX: u32 = 1_000;
 
 /// The accrue time of a job that waits for a place.
 pub(crate) const NOT_ACCRUING: Time = Time(i64::MAX);
@@ -22,6 +26,17 @@ enum Group<'a> {
     Association(usize),
 }
 
+/// Free places for the tasks of array records.
+type Places = BTreeMap<JobId, u32>;
+
+/// A change that the limits require of a job record.
+pub(crate) enum Change {
+    /// It gains or loses its place.
+    Since(Time),
+    /// This many of its array tasks get a place.
+    Split(u32),
+}
+
 pub(crate) fn limits_accrual(limits: &Limits) -> bool {
     limits
         .grp_jobs_accrue
@@ -31,6 +46,14 @@ pub(crate) fn limits_accrual(limits: &Limits) -> bool {
 }
 
 impl Job {
+    /// The submit time that orders the queue. The record with an array's own ID has its last tasks,
+    /// so it follows the tasks that were split off, although their IDs are higher.
+    pub fn queued_at(&self) -> Time {
+        let own = self.array.as_ref().filter(|array| array.job == self.id);
+        let is_last = own.is_some_and(|it| it.task.is_some() || self.accrue == Some(NOT_ACCRUING));
+        Time(self.submit.0.saturating_add(is_last.into()))
+    }
+
     /// The time from which the job's age counts; `None` while a limit keeps it from accruing.
     pub fn accrues_since(&self) -> Option<Time> {
         self.accrue.or(self.eligible).filter(|since| *since != NOT_ACCRUING)
@@ -40,7 +63,10 @@ impl Job {
 impl Cluster {
     /// Whether any enforced limit concerns accrual.
     pub(crate) fn limits_accrual(&self) -> bool {
+        let rules = self.settings.priority.as_ref();
+        let always = rules.is_some_and(|rules| rules.has(priority_flags::ACCRUE_ALWAYS));
         self.index.directory.limits_accrual
+            && (self.version() < CLUSTER_VERSION_LIMITS || !always)
             && self.settings.accounting.enforce & enforce::LIMITS != 0
     }
 
@@ -48,6 +74,10 @@ impl Cluster {
     fn accrual_groups<'a>(&self, job: &'a Job) -> Vec<(Group<'a>, Option<u32>)> {
         let mut groups = Vec::new();
         for at in self.applicable_qos(&job.spec, &job.partition) {
+            let is_own = job.spec.qos.as_ref() == Some(&self.qos_all()[at].name);
+            if !is_own && self.version() >= CLUSTER_VERSION_LIMITS {
+                continue;
+            }
             let limits = &self.qos_all()[at].limits;
             let applies = groups.iter().all(|(_, most): &(_, Option<u32>)| most.is_none());
             let own = [
@@ -71,42 +101,108 @@ impl Cluster {
         groups
     }
 
-    /// The jobs that gain or lose their place at `now`, each with its new accrue time.
-    pub(crate) fn accrual_changes(&self, now: Time) -> Vec<(JobId, Time)> {
+    /// The changes that the limits require at `now`.
+    pub(crate) fn accrual_plan(&self, now: Time) -> Vec<(JobId, Change)> {
         let is_eligible = |job: &&Job| {
             let is_due = job.eligible.is_some_and(|since| since <= now);
             is_due && job.hold == Hold::None && job.dependency_reason(now).is_none()
         };
         let waits = |job: &Job| job.accrue == Some(NOT_ACCRUING);
         if !self.limits_accrual() {
-            return self.pending().filter(|job| waits(job)).map(|job| (job.id, now)).collect();
+            let waiting = self.pending().filter(|job| waits(job));
+            return waiting.map(|job| (job.id, Change::Since(now))).collect();
         }
+        let is_current = self.version() >= CLUSTER_VERSION_LIMITS;
+        // A place that has outlasted a pass is kept, even if the limit is lowered.
+        let keeps =
+            |job: &Job| is_current && !waits(job) && job.last_sched > job.accrue.max(job.eligible);
         let mut jobs: Vec<&Job> = self.pending().filter(is_eligible).collect();
         // A job that has just become eligible does not overtake those that wait for a place.
-        jobs.sort_by_key(|job| (job.eligible, job.id));
+        jobs.sort_by_key(|job| (!keeps(job), job.eligible, is_current && waits(job), job.id));
         let mut counts: BTreeMap<Group<'_>, u32> = BTreeMap::new();
         let mut changes = Vec::new();
         for job in jobs {
-            let groups = self.accrual_groups(job);
-            let has_room = |(group, most): &(Group<'_>, Option<u32>)| {
-                most.is_none_or(|most| counts.get(group).copied().unwrap_or(0) < most)
-            };
-            let accrues = groups.iter().all(has_room);
+            let (groups, tasks) = (self.accrual_groups(job), job.tasks_waiting().max(1));
+            let room = free_places(&groups, &counts, is_current).filter(|_| !keeps(job));
+            let splits = room.filter(|_| is_current).map(|room| room.min(job.tasks_waiting()));
+            let splits = splits.unwrap_or(0);
+            let accrues = room != Some(0) && splits == 0;
             if accrues == waits(job) {
-                changes.push((job.id, if accrues { now } else { NOT_ACCRUING }));
+                changes.push((job.id, Change::Since(if accrues { now } else { NOT_ACCRUING })));
             }
-            for (group, _) in groups.into_iter().filter(|_| accrues) {
+            changes.extend((splits > 0).then_some((job.id, Change::Split(splits))));
+            for (group, _) in groups {
                 let count = counts.entry(group).or_default();
-                *count = count.saturating_add(job.tasks_waiting().max(1));
+                *count = count.saturating_add(if accrues { tasks } else { splits });
             }
         }
         changes
     }
 
-    /// Gives free places to waiting jobs and takes them from jobs beyond a limit.
-    pub(crate) fn settle_accrual(&mut self, at: Time) {
-        for (id, since) in self.accrual_changes(at) {
-            self.change_job(at, id, |job, _| job.accrue = Some(since));
+    /// Gives free places to waiting jobs and takes them from jobs beyond a limit. Without `events`,
+    /// no array is split, and the result has the number of places for the tasks of each.
+    pub(crate) fn settle_accrual(&mut self, at: Time, mut events: Option<&mut Events>) -> Places {
+        let (mut splits_left, mut places) = (SPLITS_MAX, Places::new());
+        for (id, change) in self.accrual_plan(at) {
+            match (change, &mut events) {
+                (Change::Since(since), _) => {
+                    self.change_job(at, id, |job, _| job.accrue = Some(since))
+                }
+                (Change::Split(count), Some(events)) => {
+                    let count = count.min(splits_left);
+                    splits_left -= count;
+                    (0..count).for_each(|_| self.split_accruing_task(at, id, events));
+                }
+                (Change::Split(count), None) => _ = places.insert(id, count),
+            }
+        }
+        places
+    }
+
+    /// Settles accrual before jobs start, so that one which has never had a place shows that.
+    pub(crate) fn accrue_before_starts(&mut self, at: Time, starts: &[Start]) -> Places {
+        let applies = self.version() >= CLUSTER_VERSION_LIMITS && self.limits_accrual();
+        if applies && !starts.is_empty() { self.settle_accrual(at, None) } else { Places::new() }
+    }
+
+    /// Gives a task that starts one of the places of its array's record, if any is left.
+    pub(crate) fn take_place(&mut self, at: Time, task: JobId, places: Option<&mut u32>) {
+        if let Some(left) = places.filter(|left| **left > 0) {
+            *left -= 1;
+            self.change_job(at, task, |job, _| job.accrue = Some(at));
         }
     }
+
+    fn split_accruing_task(&mut self, at: Time, id: JobId, events: &mut Events) {
+        let task = self.jobs[&id].array.as_ref().and_then(|array| array.undivided.first());
+        if let Some(own) = task.and_then(|task| self.split_task(at, id, task, events).ok()) {
+            self.change_job(at, own, |job, _| job.accrue = Some(at));
+        }
+    }
+
+    /// Makes a job that has moved to another account, QOS or partition apply for a place again.
+    pub(crate) fn restart_accrual(&mut self, at: Time, id: JobId) {
+        let job = &self.jobs[&id];
+        if self.limits_accrual() && self.accrual_groups(job).iter().any(|(_, most)| most.is_some())
+        {
+            self.change_job(at, id, |job, _| job.accrue = Some(NOT_ACCRUING));
+        }
+    }
+}
+
+/// The places that are left for a job; `None` if it has no limit. With `is_single`, only one limit
+/// counts, as in Slurm: the lowest of the QOS, or else that of the nearest association.
+fn free_places<'a>(
+    groups: &[(Group<'a>, Option<u32>)],
+    counts: &BTreeMap<Group<'a>, u32>,
+    is_single: bool,
+) -> Option<u32> {
+    let limited = groups.iter().filter_map(|(group, most)| Some((group, (*most)?)));
+    let room = |(group, most): (&Group<'a>, u32)| {
+        most.saturating_sub(counts.get(group).copied().unwrap_or(0))
+    };
+    let rank = |(group, most): &(&Group<'a>, u32)| {
+        if matches!(group, Group::Association(_)) { 0 } else { *most }
+    };
+    if is_single { limited.min_by_key(rank).map(room) } else { limited.map(room).min() }
 }

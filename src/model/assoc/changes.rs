@@ -250,7 +250,7 @@ impl Cluster {
             AssociationAct::Change(changes) => self.change_associations(at, changes),
             AssociationAct::Review { exhausted } => {
                 self.end_exhausted(at, exhausted, events);
-                self.settle_accrual(at);
+                self.settle_accrual(at, Some(events));
                 return Ok(Reply::Done);
             }
             AssociationAct::ResetUsage { associations, qos } => {
@@ -272,10 +272,11 @@ impl Cluster {
         self.follow_associations(at, &earlier);
     }
 
-    /// Adjusts usage, licenses and accrual after the associations changed from `earlier`.
+    /// Adjusts usage, licenses, time limits and accrual after the associations changed from `earlier`.
     pub(crate) fn follow_associations(&mut self, at: Time, earlier: &Associations) {
         self.move_usage(at, earlier);
         self.measure_license_deficits(&earlier.remote);
-        self.settle_accrual(at);
+        self.follow_limits(at, earlier);
+        self.settle_accrual(at, None);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{Span, Time};
 
-use crate::{Amounts, Cluster, Hold, Job, JobBase, NodeName, Usage};
+use crate::{Amounts, Cluster, Hold, Job, JobBase, Limit, NodeName, Usage};
 
 /// Job counts and total resources of a group of jobs.
 #[derive(Clone, Debug, Default)]
@@ -64,12 +64,20 @@ impl Cluster {
         let mut qos: Vec<QosInUse> =
             used.map(|used| QosInUse { used, ..QosInUse::default() }).collect();
         for job in self.jobs() {
-            let Some(part) = self.part_of(job, now) else { continue };
+            let Some(mut part) = self.part_of(job, now) else { continue };
+            let accruing = part.accruing;
             for at in self.association_of(job).into_iter().flat_map(|at| self.associations_up(at)) {
                 associations[at].add(&part);
             }
             let account = job.spec.account.clone().unwrap_or_default();
-            for at in self.applicable_qos(&job.spec, &job.partition) {
+            let is_pending = job.base == JobBase::Pending;
+            let partitions =
+                if is_pending { &job.partitions[..] } else { std::slice::from_ref(&job.partition) };
+            let all = partitions.iter().flat_map(|name| self.applicable_qos(&job.spec, name));
+            for at in all.collect::<BTreeSet<usize>>() {
+                // Only the job's own QOS limits accrual.
+                let is_own = job.spec.qos.as_ref() == Some(&self.qos_all()[at].name);
+                part.accruing = if is_own { accruing } else { 0 };
                 qos[at].all.add(&part);
                 qos[at].users.entry(job.spec.uid).or_default().add(&part);
                 qos[at].accounts.entry(account.clone()).or_default().add(&part);
@@ -91,7 +99,8 @@ impl Cluster {
             JobBase::Running | JobBase::Suspended => {
                 let rates = self.rates(job);
                 let places = rates.amounts.places.iter().cloned().collect();
-                let end = job.time_limit_end().unwrap_or(now).max(now);
+                let left = (job.time_limit != Limit::Unlimited).then(|| self.remaining(job, now));
+                let end = now + Span::secs(left.map_or(0, |left| left.periodic));
                 let to_come = Usage::of_run(now, end, &rates, Span(0));
                 let held = rates.amounts;
                 Some(InUse { running: 1, submitted: 1, accruing: 0, to_come, held, places })

@@ -310,7 +310,11 @@ fn differences(table: &str, flags: u16) -> Vec<String> {
         text += &format!("{line}:Fairshare={}\n", row[2]);
     }
     let mut kit = accounted(&text, flags);
-    let rates = Rates { amounts: Amounts { billing: 1_000, ..Amounts::default() }, factor: 1_000 };
+    let rates = Rates {
+        amounts: Amounts { billing: 1_000, ..Amounts::default() },
+        factor: 1_000,
+        ..Rates::default()
+    };
     for row in &rows {
         let (account, used) = (row[0].split('<').next().unwrap(), row[4].parse().unwrap());
         let used = Usage::of_run(kit.now - Span::secs(used), kit.now, &rates, Span(0));

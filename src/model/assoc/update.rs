@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::JobId;
 
-use crate::assoc::limits::Incoming;
-use crate::{Actor, Cluster, JobChanges, JobSpec, Refusal};
+use crate::assoc::limits::Occasion;
+use crate::{Actor, Cluster, Errno, Job, JobChanges, JobSpec, Refusal};
 
 impl Cluster {
-    /// Validates an update against associations, QOS and their limits, as a submission is
+    /// Validates an update against associations, QOS and their limits
     /// (`_update_job`). Operators may assign any existing QOS and exceed limits.
     ///
     /// `moved` maps each affected job record to the number of its tasks that are updated. Returns
@@ -27,31 +27,54 @@ impl Cluster {
     ) -> Result<Vec<JobSpec>, Refusal> {
         let mut seen = BTreeSet::new();
         let mut specs = Vec::new();
+        let tasks = moved.values().copied().fold(0, u32::saturating_add);
         for job in moved.keys().filter_map(|id| self.job(*id)) {
             let mut spec = job.updated_spec(changes);
             let partitions = match &changes.partitions {
                 Some(names) => self.known_partitions(names)?,
                 None => job.partitions.clone(),
             };
-            // A QOS that an operator granted stays valid while the association does not change.
-            let same_association = |partition| {
-                self.association_for(spec.uid, spec.account.as_deref(), partition)
-                    == self.association_of(job)
-            };
-            let keeps_qos = spec.qos == job.spec.qos && partitions.iter().all(same_association);
-            self.resolve_association(&mut spec, &partitions, by.privileged || keeps_qos)?;
+            // If a new association does not allow the job's QOS, the job waits with `InvalidQOS`.
+            self.resolve_association(
+                &mut spec,
+                &partitions,
+                by.privileged || changes.qos.is_none(),
+            )?;
+            let spec = JobSpec { partitions, ..spec };
             if !by.privileged {
                 self.check_reservation(&spec)?;
             }
-            let is_new = seen.insert((spec.account.clone(), spec.qos.clone(), partitions.clone()));
-            if let Some(first) = partitions.first().filter(|_| is_new && !by.privileged) {
-                self.check_submit_limits(&spec, first, Incoming::Moved(moved))?;
-                self.check_limits_alone(&spec, first)?;
-            }
-            if is_new {
-                specs.push(JobSpec { partitions, ..spec });
+            if seen.insert((spec.account.clone(), spec.qos.clone(), spec.partitions.clone())) {
+                self.check_move(by, job, &spec, changes, tasks)?;
+                specs.push(spec);
             }
         }
         Ok(specs)
+    }
+
+    /// Checks the limits at the destination. A job that already violates one may move anyway.
+    fn check_move(
+        &self,
+        by: Actor,
+        job: &Job,
+        spec: &JobSpec,
+        changes: &JobChanges,
+        tasks: u32,
+    ) -> Result<(), Refusal> {
+        let stays = (&spec.account, &spec.qos, &spec.partitions)
+            == (&job.spec.account, &job.spec.qos, &job.partitions);
+        if stays || by.privileged || !self.enforces_limits() {
+            return Ok(());
+        }
+        let violates =
+            |spec| self.validate_limits(spec, changes.time_limit, Occasion::Update(tasks)).is_err();
+        if violates(spec) && !violates(&job.spec) {
+            return Err(Errno::AccountingPolicy.into());
+        }
+        // Slurm checks the CPU count only if the update has one.
+        let mut spec = spec.clone();
+        spec.size.cpus_min = if changes.cpus.is_some() { spec.size.cpus_min } else { 1 };
+        spec.size.nodes_max.get_or_insert(spec.size.nodes_min);
+        self.check_partitions(&spec, by.uid)
     }
 }

@@ -70,12 +70,29 @@ pub(crate) fn power_of_half(exponent: f64) -> f64 {
     power
 }
 
+/// The bits of a finite `f64`. Its basic operations give the same result on every replica.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Real(u64);
+
+impl Real {
+    /// Negative values and NaN become zero.
+    pub(crate) fn new(value: f64) -> Self {
+        Self(if value > 0.0 { value.min(f64::MAX).to_bits() } else { 0 })
+    }
+
+    fn get(self) -> f64 {
+        f64::from_bits(self.0)
+    }
+}
+
 /// TRES usage per second.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rates {
     pub(crate) amounts: Amounts,
     /// `UsageFactor` of the QOS, in thousandths.
     pub(crate) factor: u64,
+    /// The part of the billing below one, which counts for fair share but not as a TRES.
+    pub(crate) fraction: Real,
 }
 
 /// Usage in TRES-milliseconds, decayed up to a timestamp.
@@ -93,6 +110,10 @@ pub struct Usage {
     /// The last reset by an administrator; running jobs count from then.
     #[serde(deserialize_with = "flurm_base::codec::since::<14, _, _>")]
     reset: Time,
+    /// Billing seconds from [`Rates::fraction`].
+    #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
+    fraction: Real,
 }
 
 impl Usage {
@@ -133,6 +154,7 @@ impl Usage {
         }
         Self {
             billing: one.billing.saturating_sub(other.billing),
+            fraction: Real::new(one.fraction.get() - other.fraction.get()),
             cpus: one.cpus.saturating_sub(other.cpus),
             memory_mb: one.memory_mb.saturating_sub(other.memory_mb),
             nodes: one.nodes.saturating_sub(other.nodes),
@@ -155,6 +177,7 @@ impl Usage {
             at,
             reset: self.reset,
             billing: fade(self.billing),
+            fraction: Real::new(self.fraction.get() * (left as f64 / ONE as f64)),
             cpus: fade(self.cpus),
             memory_mb: fade(self.memory_mb),
             nodes: fade(self.nodes),
@@ -177,6 +200,7 @@ impl Usage {
             at: end,
             reset: Time::default(),
             billing: millis(amounts.billing) / 1_000,
+            fraction: Real::new(rates.fraction.get() * (millis(1) as f64 / 1_000.0)),
             cpus: millis(amounts.cpus),
             memory_mb: millis(amounts.memory_mb),
             nodes: millis(amounts.nodes),
@@ -199,6 +223,7 @@ impl Usage {
             at,
             reset: self.reset,
             billing: one.billing.saturating_add(other.billing),
+            fraction: Real::new(one.fraction.get() + other.fraction.get()),
             cpus: one.cpus.saturating_add(other.cpus),
             memory_mb: one.memory_mb.saturating_add(other.memory_mb),
             nodes: one.nodes.saturating_add(other.nodes),
@@ -218,7 +243,7 @@ impl Usage {
 
     /// Billing units times seconds, as sshare shows it.
     pub fn raw_s(&self) -> f64 {
-        self.billing as f64 / 1_000.0
+        self.billing as f64 / 1_000.0 + self.fraction.get()
     }
 
     /// TRES-seconds of `name`; zero for an untracked TRES.
@@ -247,7 +272,7 @@ mod tests {
 
     fn one_cpu() -> Rates {
         let amounts = Amounts { billing: 1_000, cpus: 1, nodes: 1, ..Amounts::default() };
-        Rates { amounts, factor: 1_000 }
+        Rates { amounts, factor: 1_000, ..Rates::default() }
     }
 
     fn at(seconds: i64) -> Time {

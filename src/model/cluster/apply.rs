@@ -1,6 +1,7 @@
 //! The state machine's `apply`: command dispatch and the primitives that mutate the state.
 //!
-//! `apply` is total: an invalid command gets a refusal and changes nothing but timestamps. Late or
+//! `apply` is total: an invalid command gets a refusal and changes nothing but timestamps, except
+//! for the record of a [rejected job](crate::JobSpec::reject). Late or
 //! duplicate node reports get [`Reply::Stale`].
 
 use std::collections::BTreeSet;
@@ -38,6 +39,7 @@ impl Cluster {
         self.touched.0.clear();
         let (command, usage) = command.split_usage();
         self.record_report(command, usage);
+        let stored_priorities = self.stores_priorities();
         let outcome = self.dispatch(command, &mut events);
         let reply = outcome.unwrap_or_else(Reply::Refused);
         // Re-evaluate the dependents of each job that started or ended. This can append events, so
@@ -55,6 +57,9 @@ impl Cluster {
             }
         }
         self.settle_federation(&mut events);
+        if !matches!(reply, Reply::Refused(_) | Reply::Stale) {
+            self.settle_priorities(command, stored_priorities);
+        }
         self.note_nodes(&events);
         self.update_awaited(command, &events);
         let mut seen = BTreeSet::new();
@@ -448,7 +453,11 @@ impl Cluster {
     }
 
     /// The FIFO priority of a newly queued job: one less than the previous job's, minus `nice`.
+    /// Under `priority/multifactor` it is the least one, until [`Self::settle_priorities`] runs.
     pub(crate) fn next_priority(&mut self, nice: i32) -> u32 {
+        if self.stores_priorities() {
+            return 1;
+        }
         self.priority_next = self.priority_next.saturating_sub(1).max(1);
         let wanted = i64::from(self.priority_next) - i64::from(nice);
         let priority = wanted.clamp(1, i64::from(PRIORITY_MAX));

@@ -119,6 +119,12 @@ pub struct Cluster {
     #[serde(deserialize_with = "crate::codec::since::<21, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<21, _>")]
     pub(crate) receipts: receipts::Receipts,
+    #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
+    pub(crate) priority_inputs: Option<Shared<crate::priority::multifactor::inputs::Inputs>>,
+    #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
+    pub(crate) reservation_order: Shared<crate::reservation::order::Order>,
     #[serde(skip)]
     pub(crate) index: Index,
     #[serde(skip)]

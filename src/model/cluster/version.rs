@@ -19,6 +19,8 @@ pub const CLUSTER_VERSION_POLICY: u8 = 18;
 pub const CLUSTER_VERSION_SHAPES: u8 = 20;
 /// The version from which every request takes effect once, and replicas survive a panic in `apply`.
 pub const CLUSTER_VERSION_FAULTS: u8 = 21;
+/// The version from which limits, job control and accounting follow Slurm 26.05.
+pub const CLUSTER_VERSION_LIMITS: u8 = 22;
 
 /// A change of the cluster as a whole. Stored: append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +47,8 @@ pub enum ClusterAct {
     PurgeJob(JobId),
     /// The part of [`Command::EvaluateDependencies`] that concerns one job.
     EvaluateJob(JobId),
+    /// Recomputes priorities under `PriorityFlags=INCR_ONLY`, and stores those that rose.
+    RaisePriorities(Vec<JobId>),
 }
 
 impl Cluster {
@@ -61,6 +65,7 @@ impl Cluster {
     ) -> Outcome {
         match act {
             ClusterAct::Checkpoint | ClusterAct::Confirm | ClusterAct::Discard { .. } => {}
+            ClusterAct::RaisePriorities(jobs) => self.raise_priorities(at, jobs, events),
             ClusterAct::PurgeExpired => self.purge_expired(at),
             ClusterAct::PurgeJob(id) => return Ok(self.purge_job(at, *id, events)),
             ClusterAct::EvaluateJob(id) => return Ok(self.evaluate_deferred_job(at, *id, events)),
@@ -112,6 +117,7 @@ impl Command {
             Self::Once { command, .. } => {
                 command.as_deref().map_or(0, Self::version_needed).max(CLUSTER_VERSION_FAULTS)
             }
+            Self::OfCluster { act: ClusterAct::RaisePriorities(_), .. } => CLUSTER_VERSION_LIMITS,
             Self::OfSiteFactor { .. } => CLUSTER_VERSION_POLICY,
             Self::OfFederation { .. } => crate::CLUSTER_VERSION_FEDERATION,
             _ => CLUSTER_VERSION_OLDEST,

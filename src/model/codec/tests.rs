@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Golden files, oldest first; the last is the current format.
-const GOLDEN: [&str; 21] = [
+const GOLDEN: [&str; 22] = [
     include_str!("../golden/v1.txt"),
     include_str!("../golden/v2.txt"),
     include_str!("../golden/v3.txt"),
@@ -39,6 +39,7 @@ const GOLDEN: [&str; 21] = [
     include_str!("../golden/v19.txt"),
     include_str!("../golden/v20.txt"),
     include_str!("../golden/v21.txt"),
+    include_str!("../golden/v22.txt"),
 ];
 
 fn golden(version: usize) -> BTreeMap<&'static str, Vec<u8>> {
@@ -347,6 +348,10 @@ fn whole_cluster(at: Time, job: JobId) -> Vec<(&'static str, Command)> {
         ("purge_expired", Command::OfCluster { at, act: ClusterAct::PurgeExpired }),
         ("purge_job", Command::OfCluster { at, act: ClusterAct::PurgeJob(JobId(7)) }),
         ("evaluate_job", Command::OfCluster { at, act: ClusterAct::EvaluateJob(JobId(7)) }),
+        (
+            "raise_priorities",
+            Command::OfCluster { at, act: ClusterAct::RaisePriorities(vec![job]) },
+        ),
         ("begin_epoch", Command::OfCluster { at, act: ClusterAct::BeginEpoch(epoch) }),
         ("site_script", Command::OfSiteFactor { at, act: SiteFactorAct::Script(script) }),
         ("site_factors", Command::OfSiteFactor { at, act: SiteFactorAct::Set(factors) }),

@@ -40,6 +40,9 @@ impl Cluster {
                 let due = self.deferred_jobs().take(PARTS_MAX);
                 due.map(ClusterAct::EvaluateJob).map(of_cluster).collect()
             }
+            Command::OfCluster { act: ClusterAct::RaisePriorities(jobs), .. } => {
+                each(jobs, |one| of_cluster(ClusterAct::RaisePriorities(one)))
+            }
             Command::Power { step, nodes, .. } => {
                 each(nodes, |nodes| Command::Power { at, step: *step, nodes })
             }

@@ -30,6 +30,7 @@ impl Cluster {
         }
         self.record_config(at, config);
         let before = (self.settings.clone(), self.nodes.clone(), self.partitions.clone());
+        let max_times = self.max_times();
         self.settings = config.settings.clone().into();
         self.settings.keep_stored_associations(&before.0);
         if config.by_order {
@@ -44,6 +45,8 @@ impl Cluster {
         if self.settings.accounting.is_current() {
             self.follow_associations(at, &before.0.accounting.associations);
         }
+        self.reset_usage_now(at, &before.0, config.by_order);
+        self.follow_max_times(at, &max_times);
         self.end_on_removed_nodes(at, events);
         self.hold_unrunnable(at, events);
         if before != (self.settings.clone(), self.nodes.clone(), self.partitions.clone()) {
@@ -232,6 +235,7 @@ impl Cluster {
             }
         }
         let last = self.partitions.values().map(|partition| partition.index).max();
+        let max_times = self.max_times();
         match self.partitions.get_mut(&conf.name) {
             Some(partition) => partition.conf = Arc::new(conf.clone()),
             None => {
@@ -244,6 +248,7 @@ impl Cluster {
         }
         self.reindex_tables();
         self.updated.partitions = self.updated.partitions.max(at);
+        self.follow_max_times(at, &max_times);
         events.push(Event::PartitionChanged(conf.name.clone()));
         Ok(Reply::Done)
     }

@@ -15,16 +15,56 @@ pub enum Annotation {
     Command,
     /// The hostlist of `--distribution=arbitrary`, which names a node once for each of its tasks.
     TaskHosts,
-    /// The number of nodes that the job would get on an idle cluster.
+    /// The node counts that `--nodes` lists, if they are not one range.
+    NodeCounts,
+    /// The number of nodes that the job would get on an idle cluster; 0 if Slurm would not know it.
     NodeEstimate,
+    /// Microseconds from the end of the time limit to the `EndTime` of an update.
+    EndOffset,
+    /// The CPUs, memory and billing in `ReqTRES` of an updated job.
+    RecordedTres,
+    /// Present on an array's own record if tasks were cancelled before they had a record. Its value
+    /// is `all` if the request named every remaining task.
+    CancelledTasks,
+    /// The errno and text with which the submission was refused.
+    Rejection,
+    /// The billing of the previous attempt.
+    LastBilling,
+    /// The restart count and the TRES of an attempt that finished or lost a node, and was requeued.
+    LastTres,
+    /// The `--qos` value as it was written.
+    QosRequest,
+    /// The entries of a QOS list, by descending priority.
+    QosList,
+    /// The scheduler has tried to place the job, which changes its size factor. It has no value.
+    PlacementTried,
+    /// Present if an association or QOS limit, and not the user, has set the time limit.
+    ImposedTime,
+    /// The TRES whose counts an operator has set, separated by commas.
+    GrantedTres,
+    /// The owner's groups at submission, separated by commas, if a partition has `AllowGroups`.
+    Groups,
 }
 
 impl Annotation {
     const fn prefix(self) -> &'static str {
         match self {
             Self::Command => "=command=",
+            Self::NodeCounts => "=node_counts=",
             Self::TaskHosts => "=task_hosts=",
+            Self::ImposedTime => "=imposed_time=",
+            Self::GrantedTres => "=granted_tres=",
+            Self::Groups => "=groups=",
             Self::NodeEstimate => "=node_estimate=",
+            Self::EndOffset => "=end_offset=",
+            Self::RecordedTres => "=tres=",
+            Self::CancelledTasks => "=cancelled_tasks=",
+            Self::Rejection => "=rejection=",
+            Self::LastBilling => "=last_billing=",
+            Self::LastTres => "=last_tres=",
+            Self::QosRequest => "=qos=",
+            Self::QosList => "=qos_list=",
+            Self::PlacementTried => "=placement_tried=",
         }
     }
 }
@@ -52,6 +92,17 @@ impl Requests {
 }
 
 impl JobSpec {
+    /// The highest count in a `--nodes` list, as in Slurm.
+    pub const LISTED_NODES_MAX: usize = 16_383;
+
+    /// The only node counts that the job accepts, if `--nodes` lists them.
+    pub fn node_counts(&self) -> Option<flurm_base::BitSet> {
+        flurm_base::BitSet::parse(
+            self.requests.annotation(Annotation::NodeCounts)?,
+            Self::LISTED_NODES_MAX,
+        )
+    }
+
     /// The `NAME=value` entries that the client's SPANK plugins have added.
     pub fn spank_variables(&self) -> impl Iterator<Item = &String> {
         let of_batch = self.batch.iter().flat_map(|batch| &batch.spank_environment);

@@ -101,7 +101,11 @@ impl Cluster {
     /// Ends a pending job that can no longer finish before its deadline.
     pub(crate) fn miss_deadline(&mut self, at: Time, id: JobId, events: &mut Events) -> Reply {
         let reply = self.cancel_pending(at, id, JobBase::Deadline, events);
-        self.change_job(at, id, |job, _| job.reason = Reason::Deadline);
+        let status = u32::from(self.version() >= crate::CLUSTER_VERSION_LIMITS);
+        self.change_job(at, id, |job, _| {
+            job.reason = Reason::Deadline;
+            job.exit_status = job.exit_status.max(status);
+        });
         reply
     }
 
@@ -220,9 +224,11 @@ impl Cluster {
         if held {
             self.change_job(at, id, |job, _| mark_requeue_hold(job, flags));
         }
+
         if runs {
             self.requeue_attempt(at, id, Reason::Cleaning, events);
         } else {
+            self.remember_tres(at, id);
             self.change_job(at, id, |job, _| {
                 job.restarts = job.restarts.saturating_add(1);
                 job.base = JobBase::Pending;

@@ -20,6 +20,9 @@ const ERRNOS_OF_RACES: [u32; 4] = [2021, 4002, 4008, 4027];
 const ERRNOS_OF_REQUESTS: [u32; 4] = [2010, 4003, 4007, 6001];
 /// ESLURMD_PROLOG_FAILED.
 const ERRNO_PROLOG_FAILED: u32 = 4022;
+/// The errno and status with which a node reports that `--get-user-env` failed. The errno,
+/// ESLURM_USER_ID_MISSING, drains the node in no release.
+pub const LOGIN_FAILURE: (u32, u32) = (2010, 1 << 8);
 /// Low byte of the wait status after an OOM kill.
 const SIG_OOM: u32 = 253;
 
@@ -131,6 +134,7 @@ impl Cluster {
             }
             JobBase::Cancelled | JobBase::Deadline => self.finish_job(at, id, events),
             _ if job.is_cron() => {
+                self.record_automatic_requeue(at, id);
                 self.change_job(at, id, |job, _| job.restarts = job.restarts.saturating_add(1));
                 self.end_burst(at, id, true, events);
                 self.clear_steps(at, id);
@@ -149,12 +153,23 @@ impl Cluster {
     /// Queues a new attempt after the previous one is cleaned up on all nodes.
     pub(crate) fn queue_new_attempt(&mut self, at: Time, id: JobId, events: &mut Events) {
         self.record_last(at, id, false);
+        self.remember_billing(at, id);
         self.restore_request(at, id);
+        let job = &self.jobs[&id];
+        let is_automatic = job.failed_node.is_some() || self.is_requeued_by_exit(job);
         let attempt = self.next_attempt(at);
         let job = &self.jobs[&id];
         let lost = !job.partitions.iter().any(|name| self.partitions.contains_key(name));
         let (nice, keeps) = (job.spec.nice, job.hold != Hold::None || job.priority_fixed);
-        let begins = self.begin_again(at, job).max(self.settings.requeue_delay.after_cleanup(at));
+        // Slurm adds a second to `requeue_delay`.
+        let from =
+            at + flurm_base::Span::secs(u64::from(self.version() >= crate::CLUSTER_VERSION_LIMITS));
+        let begins = self.begin_again(at, job).max(self.settings.requeue_delay.after_cleanup(from));
+        // The exit code of the last attempt stays until a release or the next start.
+        let keeps_status = self.version() >= crate::CLUSTER_VERSION_LIMITS;
+        let keeps_partition = keeps_status
+            && job.partitions.contains(&job.partition)
+            && self.partitions.contains_key(&job.partition);
         let priority = if keeps || lost { job.priority } else { self.next_priority(nice) };
         self.change_job(at, id, |job, _| {
             assert!(attempt > job.attempt, "attempt IDs must increase");
@@ -167,9 +182,12 @@ impl Cluster {
             job.start = None;
             job.end = None;
             job.end_cause = None;
-            job.exit_status = 0;
+            job.exit_status = if keeps_status { job.exit_status } else { 0 };
+            job.clear_end_offset();
             job.derived_exit_status = 0;
-            job.partition = job.partitions[0].clone();
+            if !keeps_partition {
+                job.partition = job.partitions[0].clone();
+            }
             job.ended_by = None;
             job.suspend = None;
             job.suspension = None;
@@ -193,6 +211,13 @@ impl Cluster {
                 hold_for(job, Reason::FailDownPartition, "its partition was removed");
             }
         });
+        if is_automatic {
+            self.keep_time_limit(at, id)
+        } else {
+            self.refresh_time_limit(at, id)
+        }
+        self.update_eligibility(at, id);
+        self.defer_dependencies(id);
         events.push(Event::JobRequeued(id, attempt));
     }
 
@@ -249,6 +274,13 @@ impl Cluster {
         let forced = self.settings.programs.has(crate::prolog_flags::FORCE_REQUEUE)
             && errno == ERRNO_PROLOG_FAILED
             && job.is_batch();
+        let lacks_login = (errno, status) == LOGIN_FAILURE
+            && self.version() >= crate::CLUSTER_VERSION_LIMITS
+            && !flurm_base::planted::is("model_retries_failed_logins");
+        if lacks_login && !self.may_requeue(job) {
+            let ending = Ending::new(JobBase::Cancelled, EndCause::Killed, Reason::None);
+            return self.end_attempt(at, id, ending, events);
+        }
         if !self.may_requeue(job) && !forced {
             let mut ending = Ending::new(JobBase::Failed, EndCause::Killed, Reason::Launch);
             ending.exit_status = if status == 0 { 1 << 8 } else { status };
@@ -268,6 +300,8 @@ impl Cluster {
         );
         let (reason, text) = if failures > failures_max {
             (Reason::MaxRequeue, "launch failure limit exceeded requeued held")
+        } else if lacks_login {
+            (Reason::HeldUser, "user env retrieval failed requeued held")
         } else if errno == ERRNO_PROLOG_FAILED
             && !self.settings.programs.has(crate::prolog_flags::RETRY_ELSEWHERE)
         {
@@ -347,9 +381,19 @@ impl Cluster {
         }
         let ending = ending_of(end);
         self.change_job(at, end.job, |job, _| job.launch_failures = 0);
+        if self.exits_as_preempted(end.job) {
+            self.finish_preemption(at, end.job, events);
+            return Reply::Done;
+        }
         self.end_attempt(at, end.job, ending, events);
         self.requeue_by_exit(at, end, events);
         Reply::Done
+    }
+
+    fn is_requeued_by_exit(&self, job: &Job) -> bool {
+        let (settings, code) = (&self.settings, (job.exit_status >> 8 & 0xff) as usize);
+        job.end_cause == Some(EndCause::Finished)
+            && (settings.requeue_exit.contains(code) || settings.requeue_exit_hold.contains(code))
     }
 
     /// Applies `RequeueExit` and `RequeueExitHold` (`_set_job_requeue_exit_value`).
@@ -363,6 +407,7 @@ impl Cluster {
         if !may || !(again || special_exit) {
             return;
         }
+        self.record_automatic_requeue(at, end.job);
         let flags = crate::RequeueFlags { special_exit, ..crate::RequeueFlags::default() };
         _ = self.requeue_job_from(at, end.job, flags, None, events);
     }
@@ -437,8 +482,10 @@ impl Cluster {
             let partition = self.partitions.get(&self.jobs[&id].partition);
             let off = partition.is_some_and(|partition| partition.conf.power_down_on_idle)
                 && self.settings.power.saves;
+            self.stamp_if_idle(at, node, events);
+            let stamp = self.stamps_busy_nodes().then_some(at);
             self.change_node(at, node, events, |node| {
-                node.last_busy = Some(at);
+                node.last_busy = stamp.or(node.last_busy);
                 if off {
                     node.flags.set(NodeFlags::POWER_DOWN, true);
                 }
@@ -473,6 +520,7 @@ impl Cluster {
         self.change_job(at, id, |job, _| job.failed_node = Some(node.clone()));
         if again {
             flurm_base::sometimes!("a job was requeued because its node failed");
+            self.remember_tres(at, id);
             self.requeue_attempt(at, id, Reason::NodeDown, events);
         } else {
             let mut ending = Ending::new(JobBase::NodeFail, EndCause::Killed, Reason::NodeDown);

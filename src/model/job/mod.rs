@@ -4,10 +4,15 @@ pub(crate) mod annotations;
 pub(crate) mod array;
 pub(crate) mod control;
 pub(crate) mod dependency;
+mod eligibility;
+mod end_time;
 pub(crate) mod het;
+mod last_attempt;
 pub(crate) mod lifecycle;
+mod limit_reasons;
 pub(crate) mod prolog;
 mod quarantine;
+mod rejected;
 pub(crate) mod requeue_delay;
 pub(crate) mod resize;
 pub(crate) mod spec;
@@ -18,6 +23,8 @@ pub(crate) mod suspend;
 mod tests;
 pub(crate) mod update;
 pub(crate) mod update_admission;
+mod update_effects;
+mod update_rules;
 
 use std::sync::Arc;
 
@@ -427,7 +434,7 @@ impl Job {
                 Some(start + limit(minutes))
             }
             (JobBase::Running, Some(start), Limit::Max(minutes)) => {
-                Some(self.counts_from(start) + limit(minutes))
+                Some(self.end_after(start, minutes))
             }
             (_, _, Limit::Max(_) | Limit::Unlimited) => None,
         }

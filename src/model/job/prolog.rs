@@ -30,6 +30,10 @@ pub mod prolog_flags {
     /// A job whose prolog failed may try other nodes at once. Not one of Slurm's `PrologFlags`, but
     /// `SchedulerParameters=nohold_on_prolog_fail`.
     pub const RETRY_ELSEWHERE: u16 = 1 << 15;
+    /// `SchedulerParameters=ignore_prefer_validation`, which likewise uses a spare bit.
+    pub const IGNORE_PREFER_VALIDATION: u16 = 1 << 14;
+    /// The bits that come from `SchedulerParameters`.
+    pub const SCHEDULER_PARAMETERS: u16 = RETRY_ELSEWHERE | IGNORE_PREFER_VALIDATION;
 }
 use prolog_flags as flags;
 

@@ -35,7 +35,8 @@ fn released_nodes(job: &Job, changes: &JobChanges) -> Result<Vec<NodeName>, Refu
 }
 
 impl Cluster {
-    pub(crate) fn update_job(
+    /// Applies an update, including the nodes and licenses of a running job.
+    pub(super) fn update_and_resize(
         &mut self,
         at: Time,
         id: JobId,
@@ -49,7 +50,9 @@ impl Cluster {
         }
         let gone = released_nodes(job, changes)?;
         let mut others = JobChanges { nodes: None, nodes_required: None, ..changes.clone() };
-        let may_change = self.settings.revised_job_control && job.base == JobBase::Running;
+        let may_change = (self.settings.revised_job_control
+            || self.version() >= crate::CLUSTER_VERSION_LIMITS)
+            && job.base == JobBase::Running;
         let licenses = others.licenses.take_if(|_| may_change);
         let licenses = licenses.map(|text| self.running_licenses(job, by, text)).transpose()?;
         let reply = self.update_fields(at, id, by, &others, events)?;

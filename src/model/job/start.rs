@@ -53,11 +53,13 @@ impl Cluster {
         let mut started = Vec::new();
         let mut refused = Vec::new();
         let mut rest = starts;
+        let mut places = self.accrue_before_starts(at, starts);
         while let Some(start) = rest.first() {
             let selected = selected.get(starts.len() - rest.len()..).unwrap_or_default();
             let (group, later) = rest.split_at(self.starts_together(rest));
             rest = later;
             if self.jobs.get(&start.job).is_some_and(|job| job.het.is_some()) {
+                group.iter().for_each(|start| self.take_partition_time_limit(at, start));
                 match self.start_all(at, group, selected, events) {
                     Ok(()) => started.extend(group.iter().map(|start| start.job)),
                     Err(refusal) => {
@@ -68,15 +70,24 @@ impl Cluster {
                 continue;
             }
             let selected = selected.first().map_or(&[][..], Vec::as_slice);
+            let start = &*self.enter_qos(at, start);
+            if self.settings.preemption.kind != crate::PreemptType::None
+                && !self.priorities_only_rise()
+            {
+                // The priority can decide whose suspended CPUs the job may use.
+                self.store_start_priority(at, start.job, &start.partition);
+            }
+            self.take_partition_time_limit(at, start);
             self.enter_reservation(at, start, selected);
             match self.check_start(at, start, selected) {
                 Ok(()) if !self.claim(at, start.job) => {
                     refused.push((start.job, StartRefusal::NotPending));
                 }
                 Ok(()) => match self.take_task(at, start, events) {
-                    Ok(start) => {
-                        self.start(at, &start, selected, events);
-                        started.push(start.job);
+                    Ok(task) => {
+                        self.take_place(at, task.job, places.get_mut(&start.job));
+                        self.start(at, &task, selected, events);
+                        started.push(task.job);
                     }
                     Err(refusal) => refused.push((start.job, refusal)),
                 },
@@ -86,12 +97,13 @@ impl Cluster {
                     refused.push((start.job, refusal));
                 }
             }
+            self.leave_qos(at, start.job);
+        }
+        if self.limits_accrual() {
+            self.settle_accrual(at, Some(events));
         }
         for (id, reason) in reasons {
             self.set_pending_reason(at, *id, *reason, events);
-        }
-        if self.limits_accrual() {
-            self.settle_accrual(at);
         }
         Reply::Scheduled { started, refused }
     }
@@ -106,6 +118,8 @@ impl Cluster {
             job.reason_text.clear();
             job.last_sched = Some(at);
         });
+        self.note_placement_tried(at, id);
+        self.update_eligibility(at, id);
         events.push(Event::JobChanged(id));
     }
 
@@ -126,12 +140,18 @@ impl Cluster {
         let partition = self.partitions.get(&start.partition).ok_or(StartRefusal::Partition)?;
         let allowed = job.partitions.contains(&start.partition) && partition.conf.state.starts();
         let allowed = allowed && self.association_reason(&job.spec, &start.partition).is_none();
-        if !allowed || self.start_over_limits(job, start) {
+        let is_excluded = self.version() >= crate::CLUSTER_VERSION_LIMITS
+            && self.access_error(&job.spec, &partition.conf, job.spec.uid).is_some();
+        if !allowed || is_excluded || self.start_over_limits(job, start) {
             return Err(StartRefusal::Partition);
         }
         let spec = self.request_in(&job.spec, &partition.conf).ok_or(StartRefusal::Partition)?;
         check_placements(&spec, &start.placements, self.version())?;
-        if start.time_limit.is_some_and(|minutes| !may_run(job, minutes)) {
+        let is_open = job.spec.time_min.is_none()
+            && job.time_limit == Limit::Unlimited
+            && !job.spec.has_own_time_limit()
+            && self.version() >= crate::CLUSTER_VERSION_LIMITS;
+        if !is_open && start.time_limit.is_some_and(|minutes| !may_run(job, minutes)) {
             return Err(StartRefusal::Shape);
         }
         let closed = keeps_others_off(job, &partition.conf);
@@ -471,6 +491,7 @@ impl Cluster {
         selected: &[Chosen],
         events: &mut Events,
     ) {
+        self.store_start_priority(at, start.job, &start.partition);
         self.fix_request(at, start.job, &start.partition);
         let conf = &self.partitions[&start.partition].conf;
         let job = &self.jobs[&start.job];
@@ -485,7 +506,8 @@ impl Cluster {
         let restarts = job.spec.reboot && self.settings.power.reboots;
         let boots = restarts || start.placements.iter().any(boots);
         let programs = self.settings.programs;
-        let prolog = programs.prolog;
+        let (prolog, kept_status) =
+            (programs.prolog, self.version() >= crate::CLUSTER_VERSION_LIMITS);
         self.change_job(at, start.job, |job, _| {
             assert!(job.is_startable(), "a start was validated");
             job.base = JobBase::Running;
@@ -501,6 +523,9 @@ impl Cluster {
             job.start = Some(at);
             job.last_sched = Some(at);
             job.eligible = job.eligible.or(Some(at));
+            if kept_status {
+                job.exit_status = 0;
+            }
             job.allocation = Some(Box::new(Allocation { shares, left: Vec::new(), batch_on }));
             job.licenses = licenses;
             if !job.time_limit_fixed && job.spec.time_min.is_some() {
@@ -523,16 +548,26 @@ impl Cluster {
             self.start_suspended(at, start.job, events);
         }
         self.queue_mail(at, start.job, crate::mail_types::BEGIN);
-        for placement in &start.placements {
-            self.change_node(at, &placement.node, events, |node| {
-                node.last_busy = Some(at);
-                if restarts && !node.boots_for_jobs() {
-                    node.restart_for_job(at);
-                }
-            });
-            self.touch_node(at, &placement.node, events);
-        }
+        start.placements.iter().for_each(|it| self.occupy_node(at, &it.node, restarts, events));
         events.push(Event::JobStarted(start.job, start.attempt));
+    }
+
+    /// Updates a node on which a job starts, and reboots it if the job `restarts` its nodes.
+    fn occupy_node(
+        &mut self,
+        at: Time,
+        name: &crate::NodeName,
+        restarts: bool,
+        events: &mut Events,
+    ) {
+        let stamp = self.stamps_busy_nodes().then_some(at);
+        self.change_node(at, name, events, |node| {
+            node.last_busy = stamp.or(node.last_busy);
+            if restarts && !node.boots_for_jobs() {
+                node.restart_for_job(at);
+            }
+        });
+        self.touch_node(at, name, events);
     }
 }
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use flurm_base::{JobId, RequestKey, Span, Time};
 
-use crate::assoc::limits::Incoming;
 use crate::cluster::Accepted;
 use crate::cluster::apply::{Events, Outcome, PRIORITY_MAX};
 use crate::federation::membership::{LOCAL_ID_MAX, job_ids_of};
@@ -62,10 +61,16 @@ impl Cluster {
         let mut job = self.new_job(at, id, by, spec, partitions);
         job.depends = depends.map(Box::new);
         let attempt = job.attempt;
+        self.set_first_priority(at, &mut job);
         self.add_job(at, job);
         origin.into_iter().for_each(|origin| self.add_origin(id, origin));
         events.push(Event::JobSubmitted(id));
+        if let Some(refusal) = self.jobs[&id].spec.rejection() {
+            self.reject_job(at, id, events);
+            return Err(refusal);
+        }
         self.evaluate_dependencies(at, id, events);
+        self.update_eligibility(at, id);
         if self.jobs[&id].burst.is_some() {
             self.split_all_tasks(at, id, events);
         }
@@ -159,7 +164,7 @@ impl Cluster {
             hold: if held { Hold::User } else { Hold::None },
             partition: partitions[0].clone(),
             partitions,
-            time_limit: spec.time_limit.unwrap_or(Limit::Unlimited),
+            time_limit: self.pending_time_limit(&spec),
             time_limit_fixed: false,
             submit: at,
             eligible,
@@ -261,6 +266,9 @@ impl Cluster {
         self.check_submittable(&spec, &partitions)?;
         spec.partitions = names.to_vec();
         self.resolve_association(&mut spec, names, false)?;
+        if self.version() >= crate::CLUSTER_VERSION_LIMITS {
+            return self.resolve_request(at, spec, &partitions);
+        }
         self.resolve_wckey(&mut spec)?;
         self.resolve_mcs_label(&mut spec)?;
         spec.requeue = Some(spec.requeue.unwrap_or(self.settings.requeue_default));
@@ -282,8 +290,50 @@ impl Cluster {
         self.check_reservation(&spec)?;
         self.check_limits(&spec, &partitions)?;
         let tasks = spec.array.as_ref().map_or(1, |array| array.tasks.count());
-        self.check_submit_limits(&spec, &names[0], Incoming::Submitted(tasks))?;
+        self.check_submit_limits(&spec, &names[0], tasks)?;
         self.check_limits_alone(&spec, &names[0])?;
+        Ok(spec)
+    }
+
+    /// Continues [`Self::resolve_spec`] from cluster version 22, in the order of `_job_create`.
+    fn resolve_request(
+        &self,
+        at: Time,
+        mut spec: JobSpec,
+        partitions: &[&Partition],
+    ) -> Result<JobSpec, Refusal> {
+        let first = &partitions[0].conf;
+        // The leader has checked the sender.
+        self.check_partitions(&spec, 0)?;
+        spec.requeue = Some(spec.requeue.unwrap_or(self.settings.requeue_default));
+        spec.time_limit = spec.time_limit.or(first.time_default);
+        self.apply_site_rules(&mut spec, partitions);
+        self.resolve_memory(&mut spec, first);
+        self.check_array(&spec)?;
+        check_times(at, &spec)?;
+        self.check_partition_memory(&spec)?;
+        self.check_licenses(&spec)?;
+        self.apply_limits(&mut spec)?;
+        check_shape(&spec)?;
+        self.resolve_wckey(&mut spec)?;
+        self.resolve_mcs_label(&mut spec)?;
+        self.check_reservation(&spec)?;
+        self.check_defaults(&spec)?;
+        Ok(spec)
+    }
+
+    /// Validates the association, QOS and partitions of a job that `sender` submits. Returns the
+    /// request with those resolved.
+    ///
+    /// # Errors
+    /// The refusal of the first of them that does not admit the job.
+    pub fn check_admission(&self, spec: &JobSpec, sender: u32) -> Result<JobSpec, Refusal> {
+        let names = self.partitions_for(spec)?;
+        let partitions: Vec<&Partition> = names.iter().map(|name| &self.partitions[name]).collect();
+        self.check_submittable(spec, &partitions)?;
+        let mut spec = JobSpec { partitions: names.clone(), ..spec.clone() };
+        self.resolve_association(&mut spec, &names, false)?;
+        self.check_partitions(&spec, sender)?;
         Ok(spec)
     }
 

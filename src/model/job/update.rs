@@ -26,17 +26,16 @@ impl Cluster {
         events: &mut Events,
     ) -> Outcome {
         let job = self.find_job(id)?;
-        self.check_changes(at, job, by, changes)?;
-        let mut spec = self.checked_spec(job, changes)?;
-        if changes.qos.is_some() && self.settings.accounting.is_current() {
-            let keeps = spec.qos == job.spec.qos && spec.requests.bitflags & QOS_GRANTED != 0;
-            spec.requests.bitflags &= !QOS_GRANTED;
-            spec.requests.bitflags |= if by.privileged || keeps { QOS_GRANTED } else { 0 };
+        // Later versions have passed `check_update`.
+        let is_checked = self.version() >= crate::CLUSTER_VERSION_LIMITS;
+        if !is_checked {
+            self.check_changes(at, job, by, changes)?;
         }
+        let spec = self.checked_spec(job, by, changes)?;
         let timed = changes.time_limit.is_some() || changes.end.is_some();
         let time_limit = spec.time_limit.filter(|limit| timed && *limit != job.time_limit);
         if let Some(limit) = time_limit
-            && !by.privileged
+            && !(by.privileged || is_checked)
             && !self.may_set_time_limit(job, limit)
         {
             return Err(Refusal::from(Errno::AccessDenied));
@@ -50,7 +49,7 @@ impl Cluster {
             Some(text) => Some(self.read_dependencies(Some(id), job.spec.client_release, text)?),
             None => None,
         };
-        let redepends = depends.is_some();
+        let before = Arc::clone(&job.spec);
         if job.base == JobBase::Pending {
             // The update of a job that is being requeued applied to its submitted request.
             self.submitted_requests.remove(&id);
@@ -77,7 +76,8 @@ impl Cluster {
             }
             reset_pending_reason(job, at);
         });
-        if redepends {
+        self.follow_update(at, id, by, changes, &before);
+        if changes.dependency.is_some() {
             self.evaluate_dependencies(at, id, events);
         }
         if let Some(priority) = changes.priority {
@@ -88,8 +88,19 @@ impl Cluster {
     }
 
     /// Builds and validates the updated spec.
-    fn checked_spec(&self, job: &Job, changes: &JobChanges) -> Result<JobSpec, Refusal> {
+    fn checked_spec(&self, job: &Job, by: Actor, changes: &JobChanges) -> Result<JobSpec, Refusal> {
         let mut spec = self.resolve_update(job, changes)?;
+        if self.version() >= crate::CLUSTER_VERSION_LIMITS {
+            if changes.sharing == Some(crate::Sharing::Exclusive) {
+                // `OverSubscribe=no` has the value of `--exclusive`, but only undoes `=yes`.
+                spec.sharing = job.spec.sharing.filter(|own| *own != crate::Sharing::Oversubscribe);
+            }
+            self.record_request(job, &mut spec, changes);
+            if changes.time_limit == Some(Limit::Unlimited) {
+                spec.requests.annotate(crate::Annotation::EndOffset, None);
+            }
+            changes.end.into_iter().for_each(|end| job.move_end(&mut spec, end));
+        }
         if changes.core_spec.is_some() && !self.settings.core_spec_by_jobs {
             return Err(Refusal::from(Errno::AccessDenied));
         }
@@ -110,6 +121,11 @@ impl Cluster {
         }
         if changes.tres != TresChanges::default() {
             self.check_gres_types(&spec)?;
+        }
+        if changes.qos.is_some() && self.settings.accounting.is_current() {
+            let keeps = spec.qos == job.spec.qos && spec.requests.bitflags & QOS_GRANTED != 0;
+            spec.requests.bitflags &= !QOS_GRANTED;
+            spec.requests.bitflags |= if by.privileged || keeps { QOS_GRANTED } else { 0 };
         }
         Ok(spec)
     }
@@ -213,7 +229,13 @@ impl Cluster {
         }
     }
 
-    fn change_priority(&mut self, at: Time, id: JobId, by: Actor, change: PriorityChange) {
+    pub(super) fn change_priority(
+        &mut self,
+        at: Time,
+        id: JobId,
+        by: Actor,
+        change: PriorityChange,
+    ) {
         let job = &self.jobs[&id];
         let (hold, nice) = (job.hold, job.spec.nice);
         match change {
@@ -377,6 +399,9 @@ pub(crate) fn changed_request(job: &Job, mut spec: JobSpec, changes: &JobChanges
     value(&mut spec.name, &changes.name);
     text(&mut spec.account, &changes.account);
     text(&mut spec.qos, &changes.qos);
+    if changes.qos.is_some() {
+        spec.clear_qos_request();
+    }
     text(&mut spec.comment, &changes.comment);
     text(&mut spec.admin_comment, &changes.admin_comment);
     text(&mut spec.requests.extra, &changes.extra);

@@ -377,6 +377,17 @@ impl Cluster {
                 node.clear_reason();
             }
         });
+        let returns = [
+            NodeStateChange::Resume,
+            NodeStateChange::ResumeDue,
+            NodeStateChange::Idle,
+            NodeStateChange::Undrain,
+        ];
+        if changes.state.is_some_and(|state| returns.contains(&state))
+            && !self.nodes[name].is_down()
+        {
+            self.stamp_if_idle(at, name, events);
+        }
         let ends =
             [NodeStateChange::Down, NodeStateChange::Future, NodeStateChange::PowerDownForce];
         if changes.state.is_some_and(|state| ends.contains(&state)) {

@@ -2,6 +2,7 @@
 
 pub(crate) mod dynamic;
 pub(crate) mod fence;
+mod last_busy;
 pub(crate) mod lifecycle;
 pub(crate) mod power;
 pub(crate) mod resume;
@@ -296,7 +297,7 @@ pub struct Node {
     pub facts: Option<NodeFacts>,
     /// When it last registered.
     pub registered: Option<Time>,
-    /// `LastBusyTime`: when a job last started or ended here, or the node entered service.
+    /// `LastBusyTime`: when the node last became idle or entered service.
     pub last_busy: Option<Time>,
     /// `ActiveFeatures`, set with `scontrol update`; `None` if all available features are active.
     #[serde(deserialize_with = "crate::codec::since::<5, _, _>")]

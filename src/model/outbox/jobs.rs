@@ -7,6 +7,7 @@ use flurm_base::kangaroo_twelve;
 use flurm_base::{AttemptId, JobId, Time};
 use serde::{Deserialize, Serialize};
 
+use super::reported::{Reported, is_recorded};
 use super::steps::OpenStep;
 use super::tracker::{counts, fingerprint};
 use crate::{
@@ -28,8 +29,9 @@ pub(crate) struct TrackedJob {
     pub(super) key: JobKey,
     digests: Digests,
     /// Of the last record; `None` if there is none yet.
-    content: Option<u64>,
-    reason: Reason,
+    pub(super) content: Option<u64>,
+    /// The last reason for waiting other than `Priority` and `Resources`.
+    pub(super) reason: Reason,
     restarts: u16,
     resized: Option<Time>,
     suspended: bool,
@@ -39,6 +41,13 @@ pub(crate) struct TrackedJob {
     pub(super) steps: BTreeMap<u32, OpenStep>,
     /// Joules used by its finished steps.
     pub(super) energy: u64,
+    #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
+    pub(super) reported: Option<Reported>,
+    /// See [`Cluster::stale_tres`].
+    #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
+    pub(super) stale_tres: TresCounts,
 }
 
 impl TrackedJob {
@@ -90,10 +99,14 @@ fn request(job: &Job) -> JobRequest {
     }
 }
 
-/// The fields whose change is worth a new record: those that sacct shows for an unfinished job.
+/// The part of a text by which a change of it is detected.
+pub(super) fn head(text: &str) -> (usize, &str) {
+    (text.len(), &text[..text.floor_char_boundary(256)])
+}
+
+/// The fields whose change is worth a new record before cluster version 22.
 fn content(job: &Job) -> u64 {
     let spec = &job.spec;
-    let head = |text: &str| (text.len(), cut(text, 256));
     let texts = [&spec.account, &spec.qos, &spec.requests.wckey, &spec.requests.reservation];
     let texts = texts.map(|text| text.as_deref().map(head));
     let size = (spec.size.cpus_min, spec.size.nodes_min, spec.size.memory);
@@ -141,15 +154,16 @@ impl Cluster {
         }
         let script = self.track(id);
         self.record_resize(id);
-        let job = &self.jobs[&id];
-        let (end, content) = (end_of(job, at), Some(content(job)));
-        let tracked = self.tracker.jobs.get_mut(&id).expect("tracked above");
-        let waits = job.base == JobBase::Pending && job.start.is_none();
-        if waits && !matches!(job.reason, Reason::None | Reason::Priority | Reason::Resources) {
-            tracked.reason = job.reason;
-        }
-        if !tracked.ended && (end.is_some() || tracked.content != content) {
-            tracked.content = content;
+        let (end, is_open) = (end_of(&self.jobs[&id], at), !self.tracker.jobs[&id].ended);
+        let is_due = if self.reports_as_slurmctld() {
+            is_open && self.update_report(at, id, end.is_some())
+        } else {
+            self.track_reason(id);
+            let content = content(&self.jobs[&id]);
+            let tracked = self.tracker.jobs.get_mut(&id).expect("tracked above");
+            is_open && (tracked.content.replace(content) != Some(content) || end.is_some())
+        };
+        if is_due {
             self.write_job(id, end);
         }
         self.record_cancelled_requeue(id, at);
@@ -158,6 +172,29 @@ impl Cluster {
         }
         self.record_suspension(id, at);
         self.record_own_steps(at, id);
+    }
+
+    /// Keeps the reason of a pending job for its later records.
+    pub(super) fn track_reason(&mut self, id: JobId) {
+        if let Some(job) = self.jobs.get(&id)
+            && job.base == JobBase::Pending
+            && job.start.is_none()
+            && is_recorded(job.reason)
+            && let Some(tracked) = self.tracker.jobs.get_mut(&id)
+        {
+            tracked.reason = job.reason;
+        }
+    }
+
+    /// Changes the state of an ended attempt to REQUEUED, for `RequeueExit` and scrontab
+    /// (`job_hold_requeue`). The completion log keeps its outcome.
+    pub(crate) fn record_automatic_requeue(&mut self, at: Time, id: JobId) {
+        let tracked = self.tracker.jobs.get(&id).filter(|it| it.ended && it.reported.is_some());
+        let Some(tracked) = tracked else { return };
+        let job = &self.jobs[&id];
+        let end = ended(job, JobFlags::REQUEUE, job.end.unwrap_or(at));
+        let record = self.build_record(id, start_of(job, tracked), Some(end));
+        self.store_job_record(record);
     }
 
     /// Ends the records of an attempt that is about to be replaced or removed.
@@ -183,6 +220,9 @@ impl Cluster {
         self.close_steps(at, id);
         if removed {
             self.tracker.jobs.remove(&id);
+        } else {
+            let tres = self.stale_tres(id);
+            self.tracker.jobs.get_mut(&id).expect("looked up above").stale_tres = tres;
         }
     }
 
@@ -220,6 +260,8 @@ impl Cluster {
             launched: false,
             steps: BTreeMap::new(),
             energy: 0,
+            reported: None,
+            stale_tres: earlier.map(|earlier| earlier.stale_tres.clone()).unwrap_or_default(),
         };
         self.tracker.jobs.insert(id, tracked);
         batch.map(|batch| Record::Script { digests, batch })
@@ -247,6 +289,7 @@ impl Cluster {
         let tracked = self.tracker.jobs.get_mut(&id).expect("looked up above");
         tracked.key = JobKey { job: id, index, submit_s: end.secs().max(key.submit_s + 1) };
         (tracked.resized, tracked.content, tracked.suspended) = (resized, None, false);
+        tracked.reported = None;
     }
 
     /// Records a job that was cancelled after its requeue but before its next attempt was queued.
@@ -286,7 +329,14 @@ impl Cluster {
         counts(&amounts)
     }
 
-    fn write_job(&mut self, id: JobId, end: Option<JobEnd>) {
+    fn write_job(&mut self, id: JobId, mut end: Option<JobEnd>) {
+        if let Some(end) = end.as_mut().filter(|_| self.reports_as_slurmctld())
+            && self.jobs[&id].reason == Reason::NodeDown
+            && end.state == JobBase::NodeFail.number()
+        {
+            // A requeued attempt fails with its node, like one that is not requeued.
+            end.exit_status = 1;
+        }
         self.write_record(id, start_of(&self.jobs[&id], &self.tracker.jobs[&id]), end);
     }
 
@@ -297,13 +347,32 @@ impl Cluster {
             // The storage takes the state of a resumption, so it must precede the end.
             self.record_suspension(id, end.at);
         }
+        let record = self.build_record(id, start, end);
+        self.tracker.jobs.get_mut(&id).expect("the job is tracked").ended = is_last;
+        if is_last && self.settings.recording.completions && !is_revoked {
+            let backlog_max = self.settings.recording.backlog_max;
+            self.tracker.completions.push(Arc::new(Record::Job(record.clone())), backlog_max);
+        }
+        self.store_job_record(record);
+    }
+
+    fn store_job_record(&mut self, mut record: Box<JobRecord>) {
+        let id = record.key.job;
+        let is_first = is_first_record(&self.jobs[&id], &self.tracker.jobs[&id]);
+        let record = match self.complete_record(&mut record, is_first) {
+            Some(details) => Record::DetailedJob(record, details),
+            None => Record::Job(record),
+        };
+        self.record_of_job(record);
+    }
+
+    fn build_record(&self, id: JobId, start: Option<Time>, end: Option<JobEnd>) -> Box<JobRecord> {
         let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
-        let mut requested = self.requested_tres(job);
-        requested.billing = self.billing(&job.partition, &requested);
+        let requested = self.billed_request(job);
         let shares = job.allocation.iter().filter(|_| start.is_some()).flat_map(|all| &all.shares);
         let reservation = job.spec.requests.reservation.as_ref();
         let reservation = reservation.and_then(|name| self.tracker.reservations.get(name));
-        let record = Record::Job(Box::new(JobRecord {
+        Box::new(JobRecord {
             key: tracked.key,
             request: request(job),
             digests: tracked.digests,
@@ -335,13 +404,7 @@ impl Cluster {
             requested: counts(&requested),
             allocated: start.map(|_| self.allocated(job)).unwrap_or_default(),
             end,
-        }));
-        self.tracker.jobs.get_mut(&id).expect("looked up above").ended = is_last;
-        if is_last && self.settings.recording.completions && !is_revoked {
-            let backlog_max = self.settings.recording.backlog_max;
-            self.tracker.completions.push(Arc::new(record.clone()), backlog_max);
-        }
-        self.record_of_job(record);
+        })
     }
 }
 

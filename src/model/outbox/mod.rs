@@ -9,6 +9,7 @@ mod cost;
 mod import;
 mod jobs;
 pub(crate) mod record;
+mod reported;
 mod steps;
 #[cfg(test)]
 mod tests;

@@ -69,9 +69,18 @@ pub enum Record {
     Import(Time, Option<Box<(Associations, Rights)>>),
     /// A write for the embedded stores, such as a commit of sacctmgr. Opaque to the model.
     Write(#[serde(with = "codec::bytes")] Vec<u8>),
+    /// Replaces [`Self::Job`] for the accounting storage from cluster version 22 on.
+    DetailedJob(Box<JobRecord>, JobDetails),
+    /// A step started with `--cpu-freq`: minimum, maximum and governor. From cluster version 22 on.
+    StepStartWithFrequency(Box<StepStart>, [Option<u32>; 3]),
 }
 
 impl Record {
+    /// The state of an attempt, if this is a record of one.
+    pub fn job(&self) -> Option<&JobRecord> {
+        if let Self::Job(job) | Self::DetailedJob(job, _) = self { Some(job) } else { None }
+    }
+
     /// The stored size.
     pub fn bytes(&self) -> u64 {
         codec::encoded_len(self) as u64
@@ -80,9 +89,9 @@ impl Record {
     /// The order in which a full outbox discards records, lowest first; `None` for never.
     pub(crate) fn discard_rank(&self) -> Option<u8> {
         match self {
-            Self::StepStart(_) | Self::StepEnd(_) => Some(0),
+            Self::StepStart(_) | Self::StepStartWithFrequency(..) | Self::StepEnd(_) => Some(0),
             Self::Script { .. } => Some(1),
-            Self::Job(job) if job.end.is_none() => Some(2),
+            Self::Job(job) | Self::DetailedJob(job, _) if job.end.is_none() => Some(2),
             _ => None,
         }
     }
@@ -192,6 +201,24 @@ pub struct JobRecord {
     pub allocated: TresCounts,
     /// How it ended.
     pub end: Option<JobEnd>,
+}
+
+/// The fields of an attempt that complete its [`JobRecord`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct JobDetails {
+    /// `--qos`.
+    pub requested_qos: Option<String>,
+    /// `--reservation`.
+    pub requested_reservation: Option<String>,
+    /// `JOB_EXCLUSIVE_*` and `JOB_OVERSUBSCRIBE_*`, after the partition's settings.
+    pub sharing: (u8, u8),
+    /// Whether it has no time limit until it starts.
+    pub has_partition_limit: bool,
+    /// Whether it waits for the throttle of its array.
+    pub is_throttled: bool,
+    /// Whether srun or salloc got the allocation without waiting.
+    pub started_on_submit: bool,
 }
 
 /// The end of an attempt.

@@ -56,7 +56,12 @@ impl Cluster {
         self.has_storage() && self.settings.accounting.enforce & NO_STEPS == 0
     }
 
-    fn open_step(&mut self, start: StepStart) {
+    fn open_step(&mut self, mut start: StepStart) {
+        // Unlike a job, a step lists its memory even if that is not allocated.
+        let lacks_memory = start.allocated.iter().all(|(name, _)| name != "mem");
+        if lacks_memory && start.step != EXTERN_STEP && self.reports_as_slurmctld() {
+            start.allocated.push(("mem".into(), 0));
+        }
         let nodes = u32::try_from(start.nodes.len()).unwrap_or(u32::MAX);
         let (key, tasks, reported) = (start.key, start.tasks, BitSet::new());
         let open = OpenStep {
@@ -70,7 +75,12 @@ impl Cluster {
         };
         let tracked = self.tracker.jobs.get_mut(&key.job).expect("the job is tracked");
         tracked.steps.insert(start.step, open);
-        self.record_of_job(Record::StepStart(Box::new(start)));
+        let frequency = self.step_details(key.job, start.step).map(|details| details.cpu_freq);
+        let record = match frequency.filter(|it| *it != [None; 3] && self.reports_as_slurmctld()) {
+            Some(frequency) => Record::StepStartWithFrequency(Box::new(start), frequency),
+            None => Record::StepStart(Box::new(start)),
+        };
+        self.record_of_job(record);
     }
 
     /// Opens the batch and extern steps of a job that has started, and closes the steps that are

@@ -6,9 +6,9 @@ use flurm_base::{JobId, Span};
 
 use crate::test_support::{ALICE, Kit, ROOT, config, spec};
 use crate::{
-    ArrayRequest, Cluster, Command, JobBase, JobFlags, JobRecord, JobSpec, NodeStateChange,
-    OutboxAct, Queue, Record, Recording, Reply, Reservation, ReservationChange, StepUsage, Storage,
-    TaskSet, store_flags,
+    ArrayRequest, CLUSTER_VERSION_LIMITS, Cluster, ClusterAct, Command, JobBase, JobChanges,
+    JobFlags, JobRecord, JobSpec, NodeStateChange, OutboxAct, Queue, Reason, Record, Recording,
+    Reply, Reservation, ReservationChange, StepUsage, Storage, TaskSet, store_flags,
 };
 
 fn configure(kit: &mut Kit, change: impl FnOnce(&mut Recording)) {
@@ -42,10 +42,7 @@ fn take(kit: &mut Kit) -> Vec<Arc<Record>> {
 }
 
 fn jobs(records: &[Arc<Record>]) -> Vec<&JobRecord> {
-    records
-        .iter()
-        .filter_map(|it| if let Record::Job(job) = &**it { Some(&**job) } else { None })
-        .collect()
+    records.iter().filter_map(|it| it.job()).collect()
 }
 
 fn ends(records: &[Arc<Record>]) -> Vec<u32> {
@@ -226,4 +223,39 @@ fn a_change_of_an_active_reservation_begins_a_new_record() {
         (ReservationChange::Deleted(kit.now), 1, changed),
     ];
     assert_eq!(take(&mut kit).iter().filter_map(change).collect::<Vec<_>>(), expected);
+}
+
+fn finalize(kit: &mut Kit) {
+    let act = ClusterAct::Finalize(CLUSTER_VERSION_LIMITS);
+    kit.apply(&Command::OfCluster { at: kit.now, act });
+}
+
+#[test]
+fn a_record_keeps_its_first_priority_and_the_reason_from_before_its_last_report() {
+    let mut kit = kit_with(|_| {});
+    finalize(&mut kit);
+    let id = kit.submits();
+    let first = kit.job(id).priority;
+    kit.passes(5);
+    kit.holds(id, ALICE);
+    kit.releases(id, ALICE);
+    kit.holds(id, ROOT);
+    kit.cancels(id, ROOT);
+    let records = take(&mut kit);
+    let shown = jobs(&records).into_iter().map(|job| (job.priority, job.reason.text()));
+    let reasons = ["None", "None", "JobHeldUser", "JobHeldUser", "JobHeldUser"];
+    assert_eq!(Vec::from_iter(shown), reasons.map(|reason| (first, reason)));
+}
+
+#[test]
+fn a_job_from_before_the_upgrade_that_starts_early_is_eligible_by_then() {
+    let mut kit = kit_with(|_| {});
+    let begin = Some(kit.now + Span::secs(86_400));
+    let id = kit.try_submit(JobSpec { begin, ..spec() }).unwrap();
+    kit.updates(id, ROOT, JobChanges { begin: Some(kit.now), ..JobChanges::default() });
+    finalize(&mut kit);
+    kit.starts(id, &["n1"]);
+    let records = take(&mut kit);
+    let started = jobs(&records).pop().unwrap();
+    assert_eq!((started.eligible, started.reason), (Some(kit.now), Reason::BeginTime));
 }

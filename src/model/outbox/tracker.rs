@@ -108,7 +108,12 @@ impl Cluster {
         let mut touched = self.touched().to_vec();
         touched.sort_unstable();
         touched.dedup();
-        touched.into_iter().for_each(|id| self.record_job(at, id));
+        self.report_priority_update(command, &touched);
+        touched.iter().for_each(|id| self.record_job(at, *id));
+        if self.reports_as_slurmctld() {
+            // A record has the reason from before the command, and so has a new task of an array.
+            touched.into_iter().for_each(|id| self.track_state(id));
+        }
         if !self.has_storage() {
             return;
         }

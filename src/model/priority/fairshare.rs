@@ -6,6 +6,7 @@
 use flurm_base::Time;
 use flurm_conf::associations::{Association, USE_PARENT};
 
+use super::logarithm::{exp, ln};
 use crate::assoc::usage::{Usage, power_of_half};
 use crate::{Cluster, Multifactor, priority_flags};
 
@@ -87,7 +88,8 @@ impl<'a> Tree<'a> {
                 children[*fair].push(at);
             }
         }
-        let mut level_shares = vec![0; list.len()];
+        // The root has no siblings, and keeps Slurm's `NO_VAL`.
+        let mut level_shares = vec![0xffff_fffe; list.len()];
         for level in &children {
             let shares = level.iter().map(|at| list[*at].shares);
             let sum = shares.filter(|shares| *shares != USE_PARENT).map(u64::from).sum();
@@ -180,11 +182,12 @@ impl<'a> Tree<'a> {
         let level = self.children[fair].iter().filter(|at| self.list[**at].shares != USE_PARENT);
         let used: f64 = level.map(|at| self.rows[*at].usage_norm).sum();
         let ratio = (row.usage_norm / row.shares_norm) / (used / parent.shares_norm);
-        let power = match parent_ratio.ln() * ratio.ln() >= 0.0 {
-            true => 1.0,
-            false => 1.0 / (1.0 + (IMPACT * parent_ratio.ln()).powi(2)),
+        let deviation = IMPACT * ln(parent_ratio);
+        let damped = match deviation * ln(ratio) >= 0.0 {
+            true => ratio,
+            false => exp(ln(ratio) / (1.0 + deviation * deviation)),
         };
-        parent_ratio * ratio.powf(power) * row.shares_norm
+        parent_ratio * damped * row.shares_norm
     }
 
     /// Fair Tree (`_calc_tree_fs`): visits siblings by descending `LevelFS` and gives users

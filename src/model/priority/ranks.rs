@@ -204,6 +204,21 @@ impl Cluster {
         rank
     }
 
+    /// The rank of a pending job, with its current priority instead of the stored one.
+    pub(crate) fn preemptor_rank(
+        &self,
+        at: flurm_base::Time,
+        ranks: &Ranks,
+        job: &Job,
+        partition: &PartitionName,
+    ) -> Rank {
+        let mut rank = self.rank(ranks, job, partition);
+        if rank.priority > 0 && self.stores_priorities() {
+            rank.priority = crate::PriorityCalculator::new(self, at).priority(job);
+        }
+        rank
+    }
+
     /// The reservations whose nodes a job borrows.
     fn borrowed_from(&self, job: &Job) -> BTreeSet<String> {
         if job.spec.borrows().is_none() {

@@ -21,20 +21,25 @@ impl Cluster {
         let Some(first) = jobs.first().map(|id| &self.jobs[id]) else {
             return Err(Refusal::from(skipped.unwrap_or(Errno::InvalidJobId)));
         };
+        let is_revised = self.version() >= crate::CLUSTER_VERSION_LIMITS;
         let beside = |job: &&Job| {
             let spec = &job.spec;
             let mine = spec.uid == first.spec.uid
                 && spec.account == first.spec.account
                 && spec.qos == first.spec.qos
                 && job.partitions == first.partitions;
-            mine && job.base == JobBase::Pending && job.priority > 1 && !jobs.contains(&job.id)
+            let is_movable = is_revised || job.priority > 1;
+            mine && job.base == JobBase::Pending && is_movable && !jobs.contains(&job.id)
         };
         let mut others: Vec<&Job> = self.jobs.values().filter(beside).collect();
         let calculator = crate::PriorityCalculator::new(self, at);
         let named = jobs.iter().map(|id| &self.jobs[id]).chain(others.iter().copied());
         let before: BTreeMap<JobId, u32> =
             named.map(|job| (job.id, calculator.priority(job))).collect();
-        others.sort_by_key(|job| (std::cmp::Reverse(before[&job.id]), job.submit));
+        match is_revised {
+            true => others.retain(|job| before[&job.id] > 1),
+            false => others.sort_by_key(|job| (std::cmp::Reverse(before[&job.id]), job.submit)),
+        }
         let others: Vec<JobId> = others.into_iter().map(|job| job.id).collect();
         let all = jobs.iter().chain(&others);
         let mut priorities: Vec<u32> = all.map(|id| before[id]).collect();
@@ -46,7 +51,8 @@ impl Cluster {
             let next = again.map_or(highest, |last| last - 1);
             last = Some(next);
             let job = &self.jobs[id];
-            let nice = i64::from(job.spec.nice).min(i64::from(next) - i64::from(before[id]));
+            let gain = i64::from(next) - i64::from(before[id]);
+            let nice = if is_revised { gain } else { gain.min(job.spec.nice.into()) };
             owed += nice;
             self.move_in_queue(at, *id, next, -nice, events);
         }
@@ -55,8 +61,8 @@ impl Cluster {
             let left = i64::try_from(others.len() - nth).unwrap_or(i64::MAX);
             let priority = i64::from(before[id]);
             let next = (priority - owed / left).min(last - 1).max(1);
-            // Slurm lets these jobs share a priority; distinct ones preserve their order.
-            last = next;
+            // As in Slurm, these jobs may share a priority.
+            last = if is_revised { last } else { next };
             owed -= priority - next;
             let next = u32::try_from(next).unwrap_or(1);
             self.move_in_queue(at, *id, next, priority - i64::from(next), events);

@@ -3,7 +3,7 @@
 use std::slice;
 
 use super::listed;
-use crate::{Cluster, JobSpec, PartitionName, Reservation, enforce};
+use crate::{CLUSTER_VERSION_LIMITS, Cluster, JobSpec, PartitionName, Reservation, enforce};
 
 /// Protocol version of Slurm 23.11, from which root and `SlurmUser` may use any reservation.
 const RELEASE_23_11: u16 = 40 << 8;
@@ -39,22 +39,31 @@ impl Cluster {
         spec: &JobSpec,
         partition: &PartitionName,
     ) -> bool {
-        self.admits_in_any(one, spec, slice::from_ref(partition))
+        self.admits_in_any(one, spec, slice::from_ref(partition), true)
     }
 
-    /// Whether a job may use a reservation in at least one of `partitions`
-    /// (`_valid_job_access_resv`).
-    pub(super) fn admits_in_any(
+    /// Whether a job may request a reservation. Its `QOS` and `AllowedPartitions` matter only when
+    /// nodes are selected (`_valid_job_access_resv`).
+    pub fn reservation_accepts(&self, one: &Reservation, spec: &JobSpec) -> bool {
+        self.admits_in_any(one, spec, &spec.partitions, self.version() < CLUSTER_VERSION_LIMITS)
+    }
+
+    /// Whether a job may use a reservation in at least one of `partitions`. `at_start` includes
+    /// `QOS` and `AllowedPartitions`.
+    fn admits_in_any(
         &self,
         one: &Reservation,
         spec: &JobSpec,
         partitions: &[PartitionName],
+        at_start: bool,
     ) -> bool {
         if !one.is_revised() || one.floats.is_some() {
             return one.lets_in(spec);
         }
         let is_slurm_user = spec.uid == 0 || spec.uid == self.settings.slurm_uid;
-        if is_slurm_user && spec.client_release >= RELEASE_23_11 {
+        if is_slurm_user
+            && (spec.client_release >= RELEASE_23_11 || self.version() >= CLUSTER_VERSION_LIMITS)
+        {
             return true;
         }
         let permits = |names: &[String], name| names.is_empty() || listed(names, name);
@@ -67,9 +76,9 @@ impl Cluster {
             }
         };
         one.permits_user(spec.user_name.as_deref(), &spec.groups)
-            && permits(&one.qos, spec.qos.as_deref())
+            && (!at_start || permits(&one.qos, spec.qos.as_deref()))
             && partitions.iter().any(|partition| {
-                permits(&one.partitions_allowed, Some(partition.as_str()))
+                (!at_start || permits(&one.partitions_allowed, Some(partition.as_str())))
                     && (one.accounts.is_empty() || permits_account(partition))
             })
     }

@@ -59,7 +59,7 @@ impl Requests {
 
 impl Job {
     /// All requested reservations while pending; afterwards, the chosen one.
-    pub(crate) fn reservations(&self) -> impl Iterator<Item = &String> {
+    pub fn reservations(&self) -> impl Iterator<Item = &String> {
         let requests = &self.spec.requests;
         let waits = self.base == JobBase::Pending;
         let all = requests.reservations().filter(move |_| waits && !requests.is_attracted());

@@ -8,7 +8,9 @@ pub(crate) mod availability;
 pub(crate) mod choice;
 mod features;
 pub(crate) mod lifecycle;
+pub(crate) mod order;
 pub(crate) mod partial_nodes;
+mod selection;
 #[cfg(test)]
 mod tests;
 mod transitions;
@@ -78,6 +80,14 @@ pub mod reservation_flags {
     /// proposes. A reservation without it comes from a log of 0.1.0, and `apply` keeps that
     /// release's rules of access, overlap and attraction for it.
     pub const REVISED: u64 = 1 << 62;
+    /// Not a flag of Slurm, and not stored: the update adds or removes nodes until there are
+    /// `nodes_wanted`. Since cluster version 22.
+    pub const RESIZE: u64 = 1 << 61;
+    /// Not a flag of Slurm, and never shown: the end was given as `EndTime` and not as `Duration`,
+    /// so it stays when the start moves. Since cluster version 22.
+    pub const FIXED_END: u64 = 1 << 60;
+    /// The flags that Slurm does not have.
+    pub const INTERNAL: u64 = REVISED | RESIZE | FIXED_END;
     /// All recurrence flags.
     pub const COMES_AGAIN: u64 = DAILY | WEEKLY | WEEKDAY | WEEKEND | HOURLY;
 }

@@ -7,7 +7,8 @@ use flurm_base::Time;
 use super::{PERIODS_MAX, Reservation, reservation_flags as flags};
 use crate::cluster::apply::{Events, Outcome};
 use crate::{
-    Cluster, Errno, Event, Hold, Job, JobBase, JobFlags, JobSpec, NodeName, Reason, Refusal, Reply,
+    CLUSTER_VERSION_LIMITS, Cluster, Errno, Event, Hold, Job, JobBase, JobFlags, JobSpec, NodeName,
+    Reason, Refusal, Reply,
 };
 
 /// Maximum number of reservations.
@@ -46,7 +47,7 @@ impl Cluster {
                 let text = format!("unknown reservation {name}");
                 Err(Refusal::new(Errno::ReservationInvalid, text))
             }
-            Some(own) if !self.admits_in_any(own, spec, &spec.partitions) => {
+            Some(own) if !self.reservation_accepts(own, spec) => {
                 let text = format!("the job has no access to reservation {name}");
                 Err(Refusal::new(Errno::ReservationAccess, text))
             }
@@ -89,19 +90,9 @@ impl Cluster {
             wanted.flags &= !flags::SKIP;
             return self.skip_reservation(at, wanted, events);
         }
-        let has_nodes = !wanted.nodes.is_empty() || wanted.nodes_wanted > 0 || wanted.is_partial();
-        if !has_nodes && wanted.has(flags::ANY_NODES) {
-            if wanted.licenses.is_empty() {
-                return Err(Refusal::from(Errno::ReservationInvalid));
-            }
-        } else if wanted.is_partial() {
-            self.pick_parts(&mut wanted)?;
-        } else if wanted.nodes.is_empty() {
-            let default = || self.partition_default().map(|partition| partition.conf.name.clone());
-            wanted.partition = wanted.partition.take().or_else(default);
-            wanted.nodes = self.pick_nodes(&wanted)?;
-        } else {
-            self.check_reserved_nodes(&wanted)?;
+        self.place_reservation(&mut wanted)?;
+        if create {
+            self.number_reservation(&wanted.name);
         }
         for name in &wanted.nodes {
             self.touch_node(at, name, events);
@@ -110,6 +101,46 @@ impl Cluster {
         self.updated.config = self.updated.config.max(at);
         events.push(Event::Configured);
         Ok(Reply::Done)
+    }
+
+    /// Dry run of the selection for [`crate::Command::PutReservation`].
+    ///
+    /// # Errors
+    /// If the nodes, cores or devices are not free at the reservation's time.
+    pub fn test_reservation(&self, wanted: &Reservation) -> Result<(), Refusal> {
+        self.place_reservation(&mut Reservation {
+            weekday: self.weekday(wanted.start),
+            ..wanted.clone()
+        })
+    }
+
+    /// Whether a job that has not finished requests a reservation or runs in it.
+    pub fn is_reservation_used(&self, name: &str) -> bool {
+        self.index.reserved_jobs.contains_key(name)
+    }
+
+    /// Selects a reservation's nodes, cores and devices, or validates those that it has.
+    fn place_reservation(&self, wanted: &mut Reservation) -> Result<(), Refusal> {
+        let is_revised = self.version() >= CLUSTER_VERSION_LIMITS;
+        if is_revised && wanted.has(flags::RESIZE) {
+            wanted.flags &= !flags::RESIZE;
+            self.resize_reservation(wanted)?;
+        }
+        let has_nodes = !wanted.nodes.is_empty() || wanted.nodes_wanted > 0 || wanted.is_partial();
+        if !has_nodes && wanted.has(flags::ANY_NODES) {
+            if wanted.licenses.is_empty() && !(is_revised && wanted.burst_buffer.is_some()) {
+                return Err(Refusal::from(Errno::ReservationInvalid));
+            }
+        } else if wanted.is_partial() {
+            self.pick_parts(wanted)?;
+        } else if wanted.nodes.is_empty() {
+            let default = || self.partition_default().map(|partition| partition.conf.name.clone());
+            wanted.partition = wanted.partition.take().or_else(default);
+            wanted.nodes = self.pick_nodes(wanted)?;
+        } else {
+            self.check_reserved_nodes(wanted)?;
+        }
+        Ok(())
     }
 
     fn check_reserved_nodes(&self, wanted: &Reservation) -> Result<(), Refusal> {
@@ -125,10 +156,17 @@ impl Cluster {
                 let text = format!("node {name} is in reservation {} at that time", other.name);
                 return Err(Refusal::new(Errno::ReservationOverlap, text));
             }
-            if self.is_taken(wanted, name) {
-                let text = format!("node {name} has running jobs at that time");
-                return Err(Refusal::new(Errno::NodesBusy, text));
+            if self.version() < CLUSTER_VERSION_LIMITS {
+                self.check_not_taken(wanted, name)?;
             }
+        }
+        wanted.nodes.iter().try_for_each(|name| self.check_not_taken(wanted, name))
+    }
+
+    fn check_not_taken(&self, wanted: &Reservation, name: &NodeName) -> Result<(), Refusal> {
+        if self.is_taken(wanted, name) {
+            let text = format!("node {name} has running jobs at that time");
+            return Err(Refusal::new(Errno::NodesBusy, text));
         }
         Ok(())
     }
@@ -141,7 +179,11 @@ impl Cluster {
     }
 
     /// The other reservations that hold all of `node` at an overlapping time.
-    fn holders(&self, wanted: &Reservation, node: &NodeName) -> impl Iterator<Item = &Reservation> {
+    pub(super) fn holders(
+        &self,
+        wanted: &Reservation,
+        node: &NodeName,
+    ) -> impl Iterator<Item = &Reservation> {
         let others = self.reservations.values().filter(|other| other.name != wanted.name);
         others.filter(|other| {
             let has_it = other.parts.is_empty() && other.nodes.contains(node);
@@ -168,7 +210,7 @@ impl Cluster {
     }
 
     /// Whether an outside job may still be running on `node` when the reservation starts.
-    fn is_taken(&self, wanted: &Reservation, node: &NodeName) -> bool {
+    pub(super) fn is_taken(&self, wanted: &Reservation, node: &NodeName) -> bool {
         let blind = flurm_base::planted::is("model_reserves_what_is_taken");
         if wanted.has(flags::IGNORE_JOBS) || blind {
             return false;
@@ -227,6 +269,15 @@ impl Cluster {
 
     /// Usable nodes that match the reservation's partition and features, whether free or not.
     pub(crate) fn candidate_nodes(&self, wanted: &Reservation) -> Result<Vec<NodeName>, Refusal> {
+        let usable = self.matching_nodes(wanted)?.into_iter().filter(|node| node.is_usable());
+        Ok(usable.map(|node| node.conf.name.clone()).collect())
+    }
+
+    /// The nodes of the reservation's partition that have its features.
+    pub(super) fn matching_nodes(
+        &self,
+        wanted: &Reservation,
+    ) -> Result<Vec<&crate::Node>, Refusal> {
         let partition = match &wanted.partition {
             Some(name) => self.partitions.get(name),
             None => self.partition_default(),
@@ -241,9 +292,9 @@ impl Cluster {
         let suits = |node: &&crate::Node| {
             let each = constraint.each.as_ref();
             let features = each.is_none_or(|each| each.met_by(node.features_active()));
-            members.contains(&node.conf.name) && features && node.is_usable()
+            members.contains(&node.conf.name) && features
         };
-        Ok(self.nodes().filter(suits).map(|node| node.conf.name.clone()).collect())
+        Ok(self.nodes().filter(suits).collect())
     }
 
     pub(crate) fn delete_reservation(
@@ -327,14 +378,18 @@ impl Cluster {
         let waiting: Vec<_> = self.jobs.values().filter(waits).map(|job| job.id).collect();
         let holds = !gone.has(flags::NO_HOLD_JOBS)
             && !flurm_base::planted::is("model_starts_what_lost_its_reservation");
+        let is_revised = self.version() >= CLUSTER_VERSION_LIMITS;
+        let text =
+            if is_revised { format!("Reservation {name} was deleted") } else { String::new() };
         for id in waiting {
             self.change_job(at, id, |job, _| {
                 let requested = !job.spec.requests.is_attracted();
                 let has_other = Arc::make_mut(&mut job.spec).requests.leave_reservation(name);
-                let waits = job.base == JobBase::Pending && job.hold == Hold::None && !has_other;
+                let replaces_hold = job.hold == Hold::None || is_revised && job.hold == Hold::User;
+                let waits = job.base == JobBase::Pending && replaces_hold && !has_other;
                 if holds && waits && requested {
                     flurm_base::sometimes!("a job was held because its reservation is over");
-                    crate::job::lifecycle::hold_for(job, Reason::ReservationDeleted, "");
+                    crate::job::lifecycle::hold_for(job, Reason::ReservationDeleted, &text);
                 }
             });
             events.push(Event::JobChanged(id));

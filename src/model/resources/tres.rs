@@ -184,10 +184,16 @@ impl Cluster {
     /// TRES weighted by the partition's `TRESBillingWeights`. `MAX_TRES` takes the highest node
     /// TRES plus the global ones. Without weights it is the CPU count.
     pub fn billing(&self, partition: &PartitionName, amounts: &Amounts) -> u64 {
+        let weighted = self.weighted_billing(partition, amounts);
+        weighted.map_or(amounts.cpus.saturating_mul(1_000), |sum| (sum * 1_000.0).round() as u64)
+    }
+
+    /// The billing without rounding; `None` if the partition has no weights.
+    pub fn weighted_billing(&self, partition: &PartitionName, amounts: &Amounts) -> Option<f64> {
         let conf = self.partition(partition).map(|partition| &*partition.conf);
         let text = conf.and_then(|conf| conf.billing_weights.as_deref()).unwrap_or_default();
         if text.is_empty() {
-            return amounts.cpus.saturating_mul(1_000);
+            return None;
         }
         let flags = self.settings().priority.as_ref().map_or(0, |rules| rules.flags);
         let of_node = |name: &str| match flags {
@@ -210,6 +216,6 @@ impl Cluster {
                 false => of_all += part,
             }
         }
-        ((of_nodes + of_all) * 1_000.0).round() as u64
+        Some(of_nodes + of_all)
     }
 }

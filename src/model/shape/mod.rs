@@ -12,5 +12,6 @@
 pub mod allocation;
 pub mod layout;
 pub mod request;
+mod sharing_mode;
 pub mod step;
 pub mod task;

@@ -207,7 +207,19 @@ impl Cluster {
     ) -> Outcome {
         let job = self.find_job(id)?;
         match job.base {
+            JobBase::Pending
+                if job.spec.immediate
+                    && job.het.is_none()
+                    && self.version() >= crate::CLUSTER_VERSION_LIMITS =>
+            {
+                self.reject_job(at, id, events);
+                Ok(Reply::Done)
+            }
             JobBase::Pending => self.kill(at, id, by, SIGKILL, 0, events),
+            JobBase::Running | JobBase::Suspended if self.exits_as_preempted(id) => {
+                self.finish_preemption(at, id, events);
+                Ok(Reply::Done)
+            }
             JobBase::Running | JobBase::Suspended => {
                 self.end_attempt(at, id, ending_of_status(status, false), events);
                 Ok(Reply::Done)

@@ -193,7 +193,7 @@ pub(super) fn of_step(
             if devices.is_empty() {
                 devices = share.fallback();
                 lines.push(format!(
-                    "slurmstepd: error: the binding selects no {name} of the step for this task, \
+                    "error: the binding selects no {name} of the step for this task, \
                      which gets the first one"
                 ));
             }

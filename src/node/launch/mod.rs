@@ -87,6 +87,7 @@ impl LaunchError {
     pub const fn errno(&self) -> Errno {
         const TOO_FEW_CPUS: &[u8] = BindError::TOO_FEW_CPUS.as_bytes();
         match self {
+            Self::Credential(CredentialError::Expired) => Errno::ESLURMD_CREDENTIAL_EXPIRED,
             Self::Credential(_) | Self::NoTasks => Errno::ESLURMD_INVALID_JOB_CREDENTIAL,
             Self::Unsupported(_) => Errno::ESLURM_NOT_SUPPORTED,
             Self::MpiPlugin(_) => Errno::SLURM_MPI_PLUGIN_NAME_INVALID,

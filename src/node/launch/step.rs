@@ -11,7 +11,7 @@ use flurm_wire::{INTERACTIVE_STEP, NO_VAL, Release};
 
 use super::devices::{self, Grant};
 use super::{LaunchError, LocalNode, cgroup, cpus, environment};
-use crate::access::{Caller, check_step_credential, index_in};
+use crate::access::{Caller, check_step_credential, credential_lifetime, index_in};
 use crate::batch::OPEN_MODE_APPEND;
 use crate::step::{HetOffsets, Mpi, StepOrder, launch_flags};
 
@@ -57,7 +57,7 @@ pub fn step_order(
     now: Time,
 ) -> Result<StepOrder, LaunchError> {
     let StepRequest { launch, credential: body, release, caller, srun } = request;
-    check_step_credential(body, launch.step_id, caller, now)?;
+    check_step_credential(body, launch.step_id, caller, now, credential_lifetime(local.conf))?;
     if launch.flags & launch_flags::WAIT_FOR_CHILDREN != 0 {
         return Err(LaunchError::Unsupported("--wait-for-children"));
     }

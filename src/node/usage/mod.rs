@@ -2,6 +2,7 @@
 //!
 //! Source of fields and units: `plugins/jobacct_gather/common/common_jag.c`.
 
+mod measure;
 mod tally;
 
 use flurm_wire::List;
@@ -9,6 +10,7 @@ use flurm_wire::messages::JobAcct;
 use flurm_wire::records::TresRecord;
 use serde::{Deserialize, Serialize};
 
+pub use self::measure::MemoryMeasure;
 pub use self::tally::{Final, Tally};
 use crate::attach::RunningTask;
 

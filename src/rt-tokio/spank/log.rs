@@ -9,6 +9,8 @@ use std::os::unix::net::UnixDatagram;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use flurm_base::text::{from_bytes, to_bytes};
+use flurm_base::{Time, calendar};
+use flurm_rt::Clock;
 use rustix::net::SendFlags;
 
 use crate::spank::strings;
@@ -26,11 +28,17 @@ const COLLECTED_MAX: usize = 1 << 20;
 /// The step daemon's PID, and the socket on which its children send it their messages. A forked
 /// child cannot use the logger, whose lock another thread may have held.
 static PARENT: OnceLock<(u32, UnixDatagram)> = OnceLock::new();
+/// The time zone's offset in microseconds. A forked child cannot take the C library's zone lock.
+static ZONE_OFFSET: OnceLock<i64> = OnceLock::new();
 /// The text for the user from the running callback.
 static COLLECTED: Mutex<Option<String>> = Mutex::new(None);
 
 /// Starts logging the messages of forked children.
 pub(super) fn serve_children() -> io::Result<()> {
+    ZONE_OFFSET.get_or_init(|| {
+        let now = Time::from_secs(crate::SystemClock.wall().secs());
+        calendar::parse(&crate::local_time::local_time(now)).map_or(0, |local| local.0 - now.0)
+    });
     let (sender, receiver) = UnixDatagram::pair()?;
     std::thread::Builder::new().name("flurm-spank-log".to_owned()).spawn(move || {
         let mut buffer = vec![0; MESSAGE_MAX];
@@ -58,10 +66,14 @@ pub(super) fn error(text: &str) {
     write(ERROR, text);
 }
 
+fn timestamp() -> String {
+    calendar::text_millis(Time(crate::SystemClock.wall().0 + ZONE_OFFSET.get().unwrap_or(&0)))
+}
+
 fn write(level: u8, text: &str) {
     let line = match level {
-        ERROR => format!("slurmstepd: error: {text}\n"),
-        USER => format!("slurmstepd: {text}\n"),
+        ERROR => format!("[{}] error: {text}\n", timestamp()),
+        USER => format!("{text}\n"),
         _ => String::new(),
     };
     if let Some((_, socket)) = PARENT.get().filter(|(pid, _)| *pid != std::process::id()) {

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use flurm_base::Time;
 use flurm_model::reservation_flags::{ANY_NODES, FLEX};
 use flurm_model::shape::allocation::request_in;
-use flurm_model::{Cluster, Errno, JobSpec, Limit, Node, NodeName, PartitionName, Refusal};
+use flurm_model::{
+    Cluster, Errno, JobSpec, Limit, Node, NodeName, PartitionName, Refusal, Reservation,
+};
 
 use crate::select::demand::Demand;
 use crate::select::place::place;
@@ -54,12 +56,42 @@ fn could_run_as(
 ) -> Result<usize, Refusal> {
     let count = could_run_anywhere(cluster, now, spec, partitions)?;
     let Some(names) = spec.requests.reservation_text() else { return Ok(count) };
-    let fits = |name: &str| could_run_in(cluster, now, spec, partitions, name);
-    if spec.requests.is_attracted() || names.split(',').any(fits) {
+    let (account, qos) = cluster.account_and_qos(spec);
+    let qos = qos.map(|qos| qos.to_ascii_lowercase());
+    let spec = &JobSpec { account, qos, partitions: partitions.to_vec(), ..spec.clone() };
+    let accepting =
+        |name| cluster.reservation(name).filter(|own| cluster.reservation_accepts(own, spec));
+    // `apply` refuses a job without access with the proper error.
+    let all: Option<Vec<&Reservation>> = names.split(',').map(accepting).collect();
+    let Some(mut all) = all.filter(|_| !spec.requests.is_attracted()) else { return Ok(count) };
+    all.retain(|own| may_use(cluster, now, spec, own));
+    if all.is_empty() {
+        return Err(Refusal::new(
+            Errno::RequestedNodeConfigUnavailable,
+            "Problem using reservation",
+        ));
+    }
+    if all.iter().any(|own| could_run_in(cluster, now, spec, partitions, &own.name)) {
         return Ok(count);
     }
     let text = format!("the job does not fit on the nodes of reservation {names}");
     Err(Refusal::new(Errno::RequestedNodeConfigUnavailable, text))
+}
+
+/// Whether a reservation allows one of the job's QOS and partitions, and has its required nodes
+/// (`job_test_resv`).
+fn may_use(cluster: &Cluster, now: Time, spec: &JobSpec, own: &Reservation) -> bool {
+    let admits = |spec: &JobSpec| {
+        spec.partitions.iter().any(|name| cluster.reservation_admits(own, spec, name))
+    };
+    let admits_under = |qos: &str| admits(&JobSpec { qos: Some(qos.into()), ..spec.clone() });
+    let confines =
+        !spec.nodes_required.is_empty() && own.is_active(now) && !own.has(FLEX | ANY_NODES);
+    let has_required = || {
+        let nodes: std::collections::BTreeSet<&NodeName> = own.nodes.iter().collect();
+        spec.nodes_required.iter().all(|name| nodes.contains(name))
+    };
+    (admits(spec) || spec.qos_choices().skip(1).any(admits_under)) && (!confines || has_required())
 }
 
 /// Whether a job fits on a reservation's nodes. As in Slurm, only an active reservation is checked,
@@ -76,12 +108,7 @@ fn could_run_in(
     let nodes = own.nodes.iter().filter_map(|name| cluster.node(name));
     let mut nodes: Vec<&Node> = nodes.filter(|node| !node.removed).collect();
     nodes.sort_by_key(|node| node.index);
-    let has = |name: &NodeName| {
-        let find = |node: &Node| nodes.binary_search_by_key(&node.index, |it| it.index).is_ok();
-        cluster.node(name).is_some_and(find)
-    };
-    spec.nodes_required.iter().all(has)
-        && feasible(&Snapshot::idle_of(cluster, now, &nodes), spec, partitions).is_ok()
+    feasible(&Snapshot::idle_of(cluster, now, &nodes), spec, partitions).is_ok()
 }
 
 /// This is on the submit path and nearly every job fits on a small sample of nodes, so all nodes

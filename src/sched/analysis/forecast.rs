@@ -2,7 +2,7 @@
 //!
 //! Runs a pass at each job end and begin time, applying the starts to a copy of the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{
@@ -58,6 +58,50 @@ pub enum ForecastTarget<'a> {
 /// Estimates when and where a job starts. Returns `None` if that is unpredictable because of
 /// unavailable nodes, a hold or a dependency.
 pub fn forecast(cluster: &Cluster, now: Time, asked: ForecastTarget<'_>) -> Option<Forecast> {
+    let (snapshot, job) = snapshot_for(cluster, now, asked)?;
+    let until = occupants(cluster, &snapshot);
+    forecast_in(snapshot, until, job)
+}
+
+/// Like [`forecast`], but a job that has to wait may preempt others. Also returns the jobs on its
+/// nodes that it could preempt.
+pub fn forecast_preempting(
+    cluster: &Cluster,
+    now: Time,
+    asked: ForecastTarget<'_>,
+) -> Option<(Forecast, Vec<JobId>)> {
+    let (mut snapshot, job) = snapshot_for(cluster, now, asked)?;
+    let mut until = occupants(cluster, &snapshot);
+    let mut victims = std::mem::take(&mut snapshot.room.victims);
+    let (view, ranks) =
+        (snapshot.pending.iter().find(|view| view.id == job)?, &snapshot.room.ranks);
+    let partitions = view.partitions.iter().filter_map(|name| snapshot.partition(name));
+    let rank =
+        partitions.map(|one| ranks.rank(&view.spec, view.priority, &one.conf, false)).max()?;
+    victims.retain(|one| ranks.yields(&one.rank, &rank));
+    if victims.is_empty() {
+        return Some((forecast_in(snapshot, until, job)?, Vec::new()));
+    }
+    let present = Projection { snapshot: snapshot.clone(), until: until.clone() };
+    if let Some(found) = present.start_of(job, 1) {
+        return Some((found, Vec::new()));
+    }
+    let ids: BTreeSet<JobId> = victims.iter().map(|one| one.job).collect();
+    for occupant in until.values_mut().filter(|occupant| ids.contains(&occupant.job)) {
+        occupant.parts.drain(..).for_each(|(at, part)| leave(&mut snapshot.nodes[at], &part));
+    }
+    let found = forecast_in(snapshot, until, job)?;
+    let there = found.placements.iter().flat_map(|part| cluster.jobs_on(&part.node));
+    let there: BTreeSet<JobId> = there.map(|running| running.id).collect();
+    Some((found, victims.iter().map(|one| one.job).filter(|id| there.contains(id)).collect()))
+}
+
+/// The snapshot in which to estimate a job, and its ID there.
+fn snapshot_for(
+    cluster: &Cluster,
+    now: Time,
+    asked: ForecastTarget<'_>,
+) -> Option<(Snapshot, JobId)> {
     // A queue that is too long to simulate is not copied.
     let is_short = cluster.pending_count() <= LOOKS_MAX / TIMES_MIN;
     let mut snapshot =
@@ -77,8 +121,7 @@ pub fn forecast(cluster: &Cluster, now: Time, asked: ForecastTarget<'_>) -> Opti
             NOT_YET
         }
     };
-    let until = occupants(cluster, &snapshot);
-    forecast_in(snapshot, until, job)
+    Some((snapshot, job))
 }
 
 /// Estimates the start of a pending job of `snapshot`.
@@ -107,7 +150,7 @@ fn view_of(cluster: &Cluster, spec: &JobSpec, partitions: &[PartitionName], now:
         submit: now,
         hold: flurm_model::Hold::None,
         partitions: partitions.to_vec(),
-        time_limit: spec.time_limit.unwrap_or(Limit::Unlimited),
+        time_limit: cluster.pending_time_limit(spec),
         time_limit_fixed: false,
         reason: flurm_model::Reason::None,
         depends: None,
@@ -221,7 +264,10 @@ impl Projection {
         let end = end_of(self.snapshot.now, limit);
         let who = job.spec.tenant();
         let closed = job.spec.keeps_others_off()
-            || self.snapshot.partition(&start.partition).is_some_and(|one| one.conf.exclusive_user);
+            || self
+                .snapshot
+                .partition(job.spec.split_target(&start.partition).0)
+                .is_some_and(|one| one.conf.exclusive_user);
         let job = &mut self.snapshot.pending[at];
         let licenses = self.snapshot.licenses.choose(&job.spec).unwrap_or_default();
         self.snapshot.licenses.take(&licenses);
@@ -245,11 +291,12 @@ impl Projection {
         self.until.insert((end, nth), Occupant { job: start.job, parts, licenses });
     }
 
-    /// Advances to the next job end or begin time; `None` if there is none.
+    /// Advances to the next job end, begin time or reservation boundary; `None` if there is none.
     fn advance(&mut self) -> Option<()> {
         let now = self.snapshot.now;
         let begins = self.snapshot.pending.iter().filter_map(|job| job.spec.begin);
-        let begin = begins.filter(|begin| *begin > now).min();
+        let boundaries = self.snapshot.reservations.iter().flat_map(|one| [one.start, one.end]);
+        let begin = begins.chain(boundaries).filter(|begin| *begin > now).min();
         let end = self.until.first_key_value().map(|((at, _), _)| *at);
         let next = begin.into_iter().chain(end).min()?;
         self.snapshot.now = next;

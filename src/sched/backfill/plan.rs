@@ -3,13 +3,18 @@
 use std::collections::BTreeMap;
 
 use flurm_base::{JobId, Span, Time};
+use flurm_model::JobSpec;
 
+use crate::backfill::licenses::{LicenseCounts, LicenseTimeline};
 use crate::backfill::start_bounds::StartBounds;
 use crate::backfill::timeline::{Booking, Placed, Timeline, User};
 use crate::select::demand::Demand;
 use crate::select::place::place;
 use crate::select::reservations::ReservationFilter;
-use crate::{NodeView, PlannedStart, Snapshot};
+use crate::{NodeView, PlannedStart, Policy, Snapshot};
+
+/// With `bf_busy_nodes`, jobs that end within the same interval of this length end together.
+const BUSY_RESOLUTION: Span = Span::secs(60);
 
 /// Placeholder user for future bookings, which do not affect current node ownership.
 const NOBODY: User = (u64::MAX, false);
@@ -28,6 +33,7 @@ struct DemandCache {
 #[derive(Clone, Copy)]
 pub(crate) struct BackfillRequest<'a, 'd> {
     pub(crate) job: JobId,
+    pub(crate) spec: &'d JobSpec,
     pub(crate) partition: &'a str,
     pub(crate) demand: &'d Demand,
     pub(crate) length: Span,
@@ -39,12 +45,26 @@ pub(crate) struct BackfillRequest<'a, 'd> {
     pub(crate) from: Time,
     /// No nodes are excluded for other hetjob components.
     pub(crate) alone: bool,
+    /// The first waiting job of its partition, which is booked even beyond `bf_max_job_test`.
+    pub(crate) is_first: bool,
+}
+
+/// When a job can start, and with what.
+struct Slot {
+    from: Time,
+    placed: Placed,
+    licenses: LicenseCounts,
 }
 
 /// Backfill state of one pass.
 #[derive(Clone)]
 pub(crate) struct Backfill<'a> {
     snapshot: &'a Snapshot,
+    policy: &'a Policy,
+    /// Built for the first job with licenses, under `bf_licenses`.
+    licenses: Option<LicenseTimeline<'a>>,
+    /// The licenses and length of each entry of `bookings`, for jobs that have licenses.
+    booked_licenses: BTreeMap<JobId, Vec<(LicenseCounts, Span)>>,
     /// Built lazily when the first job does not fit; until then `started` buffers the starts.
     timeline: Option<Timeline>,
     started: Vec<(Placed, Span, User)>,
@@ -57,9 +77,12 @@ pub(crate) struct Backfill<'a> {
 
 impl<'a> Backfill<'a> {
     /// Creates the state without bookings.
-    pub(crate) fn new(snapshot: &'a Snapshot) -> Self {
+    pub(crate) fn new(snapshot: &'a Snapshot, policy: &'a Policy) -> Self {
         Self {
             snapshot,
+            policy,
+            licenses: None,
+            booked_licenses: BTreeMap::new(),
             timeline: None,
             started: Vec::new(),
             bookings: BTreeMap::new(),
@@ -68,6 +91,13 @@ impl<'a> Backfill<'a> {
             learnt: BTreeMap::new(),
             floors: BTreeMap::new(),
         }
+    }
+
+    /// The timeline of licenses, if they are booked and the job has any.
+    pub(crate) fn licenses(&mut self, spec: &JobSpec) -> Option<&mut LicenseTimeline<'a>> {
+        let applies = self.policy.booking.includes_licenses && spec.requests.licenses.is_some();
+        let cluster = self.policy.cluster().filter(|_| applies)?;
+        Some(self.licenses.get_or_insert_with(|| LicenseTimeline::new(self.snapshot, cluster)))
     }
 
     fn learnt(&mut self, partition: &'a str, demand: &Demand) -> &mut DemandCache {
@@ -154,6 +184,10 @@ impl<'a> Backfill<'a> {
         }
         if let (Some(booking), Some(timeline)) = (booking, timeline) {
             timeline.unbook(&booking);
+            let booked = self.booked_licenses.get_mut(&job).and_then(Vec::pop);
+            if let (Some((counts, length)), Some(licenses)) = (booked, &mut self.licenses) {
+                licenses.unbook(&counts, booking.from, length);
+            }
         }
         self.planned -= 1;
         for learnt in self.learnt.values_mut().flat_map(BTreeMap::values_mut) {
@@ -179,11 +213,11 @@ impl<'a> Backfill<'a> {
         }
         let mut is_planned = false;
         for _ in 0..request.tasks {
-            if self.planned >= self.snapshot.planned_max {
+            if self.planned >= self.snapshot.planned_max && (is_planned || !request.is_first) {
                 break;
             }
-            let Some((from, placed)) = self.earliest(request, gate, usable) else { break };
-            self.book(request, from, placed);
+            let Some(slot) = self.find_slot(request, gate, usable) else { break };
+            self.book(request, slot);
             is_planned = true;
         }
         is_planned
@@ -197,17 +231,71 @@ impl<'a> Backfill<'a> {
         usable: &[usize],
         before: Option<Time>,
     ) {
-        let found = self.earliest(request, gate, usable);
-        let Some((from, placed)) = found.filter(|(from, _)| Some(*from) < before) else { return };
+        let found = self.find_slot(request, gate, usable);
+        let Some(slot) = found.filter(|slot| Some(slot.from) < before) else { return };
         self.give_back(request.job);
-        self.book(request, from, placed);
+        self.book(request, slot);
     }
 
-    fn book(&mut self, request: &BackfillRequest<'a, '_>, from: Time, mut placed: Placed) {
-        // The other users at that time are unknown, so a user-exclusive job books whole nodes.
-        placed
-            .iter_mut()
-            .for_each(|(_, part)| part.placement.whole_node |= request.demand.user_only);
+    /// Finds the earliest start with both nodes and licenses.
+    fn find_slot(
+        &mut self,
+        request: &BackfillRequest<'a, '_>,
+        gate: &ReservationFilter<'_>,
+        usable: &[usize],
+    ) -> Option<Slot> {
+        let mut request = *request;
+        loop {
+            let (from, placed) = self.earliest(&request, gate, usable)?;
+            let (licensed, licenses) = match self.licenses(request.spec) {
+                Some(timeline) => timeline.earliest(request.spec, from, request.length)?,
+                None => (from, Vec::new()),
+            };
+            if licensed == from {
+                let mut slot = Slot { from, placed, licenses };
+                if self.policy.booking.prefers_busy_nodes {
+                    self.move_to_busy_nodes(&mut slot, &request, gate, usable);
+                }
+                return Some(slot);
+            }
+            request.from = licensed;
+        }
+    }
+
+    /// Applies `bf_busy_nodes`. The intervals are fixed, so that the start cannot slide from one
+    /// pass to the next.
+    fn move_to_busy_nodes(
+        &mut self,
+        slot: &mut Slot,
+        request: &BackfillRequest<'a, '_>,
+        gate: &ReservationFilter<'_>,
+        usable: &[usize],
+    ) {
+        let is_imminent = slot.from < self.snapshot.now + BUSY_RESOLUTION;
+        let timeline = self.timeline();
+        let idle = timeline.idle_count(&slot.placed);
+        if idle == 0 || request.demand.contiguous {
+            return;
+        }
+        let rounded = Span(slot.from.since(Time(0)).0.next_multiple_of(BUSY_RESOLUTION.0));
+        let from = if is_imminent { slot.from } else { Time(0) + rounded };
+        let busy = timeline.place_on_busy_nodes(request.demand, usable, request.length, from, gate);
+        if let Some(busy) = busy.filter(|busy| timeline.idle_count(busy) < idle) {
+            slot.placed = busy;
+        }
+    }
+
+    fn book(&mut self, request: &BackfillRequest<'a, '_>, slot: Slot) {
+        let Slot { from, mut placed, licenses } = slot;
+        if let Some(timeline) = self.licenses(request.spec) {
+            timeline.book(&licenses, from, request.length);
+            self.booked_licenses.entry(request.job).or_default().push((licenses, request.length));
+        }
+        // Counts do not show the sockets, devices or users with which a later job could obstruct
+        // this one. Whole nodes rule that out.
+        let is_first = request.is_first && !self.bookings.contains_key(&request.job);
+        let is_whole = is_first || request.demand.user_only;
+        placed.iter_mut().for_each(|(_, part)| part.placement.whole_node |= is_whole);
         let booking = self.timeline().book(from, request.length, placed, NOBODY);
         self.bookings.entry(request.job).or_default().push(booking);
         self.planned += 1;

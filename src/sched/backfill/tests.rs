@@ -109,7 +109,7 @@ fn jobs_may_run_over_their_limit_where_the_site_says_so() {
     add_job(&mut s, 1, limit(8));
     assert_eq!(line(&s), "1=Resources, 2=Priority, 3=n1:1");
     s.over_time_limit = Limit::Unlimited;
-    assert_eq!(line(&s), "1=Resources, 2=Priority, 3=Priority");
+    assert_eq!(line(&s), "1=Resources, 2=n1:1, 3=n1:1", "as in Slurm, the time limits count");
 }
 
 #[test]
@@ -238,6 +238,30 @@ fn backfill_depth_is_limited() {
     }
     assert_eq!(forecasts(&plan(&s)), "1@10:n1 2@20:n1");
     assert_eq!(line(&s), "1=Resources, 2=Priority, 3=Priority, 4=Priority");
+}
+
+#[test]
+fn first_job_of_a_partition_is_booked_beyond_the_backfill_depth() {
+    let mut s = Snapshot { planned_max: 1, ..cluster(&[1, 2]) };
+    add_partition(&mut s, "side", [1], |_| {});
+    s.partitions[0].nodes = vec![0];
+    occupy(&mut s, 0, 1, 5);
+    occupy(&mut s, 1, 1, 5);
+    add_job(&mut s, 1, limit(10));
+    for tasks in [2, 1] {
+        add_job(&mut s, tasks, |job, _| job.partitions = vec!["side".into()]);
+    }
+    assert_eq!(line(&s), "1=Resources, 2=Resources, 3=Priority");
+}
+
+#[test]
+fn first_job_of_a_partition_books_whole_nodes() {
+    let mut s = backfilled(&[4, 4]);
+    occupy(&mut s, 0, 3, 5);
+    occupy(&mut s, 1, 3, 8);
+    add_job(&mut s, 3, |_, spec| spec.size.nodes_max = Some(1));
+    add_job(&mut s, 1, limit(60));
+    assert_eq!(line(&s), "1=Resources, 2=n2:1");
 }
 
 #[test]

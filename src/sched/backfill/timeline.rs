@@ -16,18 +16,16 @@ use crate::select::reservations::ReservationFilter;
 use crate::{NodeView, Snapshot};
 
 /// Assumed duration of an unlimited job; beyond every booking.
-const UNLIMITED: Span = Span::secs(100 * 365 * 24 * 3600);
+pub(super) const UNLIMITED: Span = Span::secs(100 * 365 * 24 * 3600);
 
 /// Per-node placements with their node indices.
 pub(crate) type Placed = Vec<(usize, Share)>;
 
-/// Assumed duration of a job: its time limit plus `OverTimeLimit`.
+/// Assumed duration of a job: its time limit plus a finite `OverTimeLimit`.
 pub(crate) fn length(limit: Limit, over: Limit) -> Span {
-    match (limit, over) {
-        (Limit::Max(minutes), Limit::Max(over)) => {
-            Span::secs((u64::from(minutes) + u64::from(over)) * 60)
-        }
-        (Limit::Unlimited, _) | (_, Limit::Unlimited) => UNLIMITED,
+    match limit {
+        Limit::Max(minutes) => Span::secs((u64::from(minutes) + u64::from(over.or(0))) * 60),
+        Limit::Unlimited => UNLIMITED,
     }
 }
 
@@ -211,6 +209,31 @@ impl Timeline {
         for at in nodes {
             show(&mut self.present[*at], self.profiles[*at].over(self.now, self.now));
         }
+    }
+
+    /// Finds a placement at `from` that takes, among equal weights, nodes that are in use now.
+    pub(crate) fn place_on_busy_nodes(
+        &mut self,
+        demand: &Demand,
+        members: &[usize],
+        length: Span,
+        from: Time,
+        gate: &ReservationFilter<'_>,
+    ) -> Option<Placed> {
+        let preference = |at: &usize| (self.present[*at].weight, self.present[*at].jobs == 0);
+        let mut ordered = members.to_vec();
+        ordered.sort_by_key(preference);
+        for (weight, equal) in (0..).zip(ordered.chunk_by(|a, b| preference(a) == preference(b))) {
+            equal.iter().for_each(|at| self.window[*at].weight = weight);
+        }
+        let found = self.earliest(demand, &ordered, length, from, gate);
+        members.iter().for_each(|at| self.window[*at].weight = self.present[*at].weight);
+        found.filter(|(start, _)| *start == from).map(|(_, placed)| placed)
+    }
+
+    /// Number of nodes in `placed` that have no job now.
+    pub(crate) fn idle_count(&self, placed: &Placed) -> usize {
+        placed.iter().filter(|(at, _)| self.present[*at].jobs == 0).count()
     }
 
     /// When something changes next.

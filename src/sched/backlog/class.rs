@@ -19,7 +19,10 @@ pub(super) struct ClassKey {
 impl ClassKey {
     pub(super) fn of(job: &Job) -> Self {
         let mut bytes = Vec::with_capacity(256);
-        encode_into(&(&job.partition, &job.partitions, &job.spec.qos), &mut bytes);
+        let requests = &job.spec.requests;
+        let is_reserved = requests.reservation.is_some() && !requests.is_attracted();
+        let qos = job.spec.qos_list().or(job.spec.qos.as_deref());
+        encode_into(&(&job.partition, &job.partitions, qos, is_reserved), &mut bytes);
         let lane = bytes.len();
         let array = job.array.as_ref().map(|array| array.job);
         let earlier_cpus = job.allocation.as_ref().map(|allocation| allocation.cpus());
@@ -31,8 +34,8 @@ impl ClassKey {
         Self { bytes: bytes.into(), lane }
     }
 
-    /// The partitions and the QOS. Within a lane, priority alone orders the queue. Keys of one lane
-    /// sort next to each other.
+    /// The partitions, the QOS, and whether there is a reservation. Within a lane, priority alone
+    /// orders the queue. Keys of one lane sort next to each other.
     pub(super) fn lane(&self) -> &[u8] {
         &self.bytes[..self.lane]
     }
@@ -100,7 +103,7 @@ impl Position {
 /// the order does not change with time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
-    /// `priority/basic`.
+    /// `priority/basic`, or `PriorityFlags=INCR_ONLY`.
     Priority,
     /// `priority/multifactor`, if age has no weight or counts from submission.
     Submission,
@@ -112,6 +115,7 @@ impl Order {
     pub(super) fn of(cluster: &Cluster) -> Self {
         match &cluster.settings().priority {
             None => Self::Priority,
+            Some(_) if cluster.priorities_only_rise() => Self::Priority,
             Some(rules) if rules.age == 0 || rules.has(priority_flags::ACCRUE_ALWAYS) => {
                 Self::Submission
             }
@@ -126,6 +130,6 @@ impl Order {
             Self::Accrual if is_computed => job.accrues_since().map_or(i64::MAX, |since| since.0),
             Self::Priority | Self::Submission | Self::Accrual => -i64::from(job.priority),
         };
-        Position { rank, submit: job.submit, job: job.id }
+        Position { rank, submit: job.queued_at(), job: job.id }
     }
 }

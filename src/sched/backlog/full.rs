@@ -34,6 +34,9 @@ pub struct FullPass {
     pub hints: HeadHints,
     /// The cores and devices of the first starts, for [`crate::schedule_command`].
     pub selected: Vec<Vec<flurm_model::Chosen>>,
+    /// Jobs with the reason `Resources` for which too few nodes are in service, or left by the jobs
+    /// of other partitions.
+    pub short_of_nodes: Vec<JobId>,
 }
 
 impl Backlog {
@@ -98,12 +101,12 @@ fn conclude(
     sampled: SampledPlan,
     head: usize,
 ) -> FullPass {
-    let SampledPlan { plan, infeasible, selected, .. } = sampled;
+    let SampledPlan { plan, infeasible, selected, short_of_nodes, .. } = sampled;
     let news = || plan.waiting.iter().filter(|why| why.is_news);
     let read = news().map(|why| (why.job, why.reason));
     let unread = news().flat_map(|why| sample.behind(why.job).map(|job| (job, why.reason)));
     let reasons = read.chain(unread).take(REASONS_MAX).collect();
     let first = crate::first_in_line(snapshot, head);
     let hints = HeadHints::new(snapshot, &plan, &first, infeasible);
-    FullPass { plan, reasons, first, hints, selected }
+    FullPass { plan, reasons, first, hints, selected, short_of_nodes }
 }

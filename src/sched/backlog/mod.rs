@@ -60,7 +60,7 @@ impl Backlog {
     /// finding them requires reading all jobs. The result must not be [advanced](Self::advance).
     pub fn of_head(cluster: Arc<Cluster>, most: usize) -> Option<Self> {
         let tiers = || cluster.partitions().map(|partition| partition.conf.priority_tier);
-        let is_stored_order = Order::of(&cluster) == Order::Priority
+        let is_stored_order = cluster.stored_priorities_are_current()
             && tiers().min() == tiers().max()
             && !cluster.ranks().are_by_qos();
         (is_stored_order || cluster.pending_count() <= most).then(|| Self::of_first(cluster, most))

@@ -1,9 +1,11 @@
 //! The decision for one queue entry: start it, shorten it, preempt for it or leave it pending.
 
 use flurm_base::Span;
-use flurm_model::{Amounts, Limit, NodeBounds, Reason};
+use flurm_base::license::LicenseList;
+use flurm_model::{Limit, NodeBounds, Reason};
 
 use crate::backfill::timeline::{Placed, length};
+use crate::pass::blocking::Lack;
 use crate::pass::placement::within;
 use crate::pass::plan::STARTS_MAX;
 use crate::pass::state::Pass;
@@ -34,14 +36,14 @@ impl<'a> Pass<'a> {
         if started >= job.tasks_startable {
             return self.explain(job, Reason::ArrayTaskLimit, String::new());
         }
-        if let Some(reason) = self.waits_for(job, partition) {
-            return self.explain(job, reason, String::new());
+        if self.waits_by_policy(job, partition) {
+            return;
         }
         if self.is_paused(partition) {
             return self.explain_pause(job);
         }
         if self.is_out_of_reach(job, partition) || self.quotas.is_spent(partition) {
-            return self.explain(job, Reason::Priority, String::new());
+            return self.explain_behind(job);
         }
         let bounds = match self.bounds(job, partition) {
             Ok(bounds) => bounds,
@@ -51,27 +53,27 @@ impl<'a> Pass<'a> {
         if demands.is_empty() {
             return self.explain(job, Reason::BadConstraints, "invalid feature constraint".into());
         }
-        let length = length(job.time_limit, self.over(partition));
+        let length = self.gap_needed(job, partition);
         for nth in started..job.tasks_startable {
             if self.starts.len() >= STARTS_MAX {
                 self.is_cut = true;
                 return;
             }
-            if nth > started && self.is_out_of_reach(job, partition) {
-                return self.explain(job, Reason::Priority, String::new());
+            if nth > started && self.waits_by_policy(job, partition) {
+                return;
             }
-            let Some(licenses) = self.licenses.choose(&job.spec) else {
-                return self.explain(job, Reason::Licenses, String::new());
+            if nth > started && self.is_out_of_reach(job, partition) {
+                return self.explain_behind(job);
+            }
+            let Some(licenses) = self.choose_licenses(job, length) else {
+                return self.wait_for_licenses(job, partition, &demands, &bounds, nth);
             };
-            match self.place_now(partition, &demands, length, &bounds) {
+            match self.place_job(job, partition, &demands, length, &bounds) {
                 Some(placed) => {
-                    let amounts = Amounts::placed(&job.spec, placed.iter().map(|(_, it)| &**it));
-                    if let Some(reason) = self.limited(job, partition, amounts) {
-                        return self.explain(job, reason, String::new());
+                    if let Some(reason) = self.limited(job, partition, &placed) {
+                        return self.explain_limit(job, reason);
                     }
-                    self.licenses.take(&licenses);
-                    self.count_start(job, partition);
-                    self.start(job, partition, placed, length);
+                    self.start_placed(job, partition, placed, length, &licenses);
                 }
                 None if job.spec.requests.is_attracted() => return,
                 None if self.waits_for_quota(partition, &demands, length, &bounds) => {
@@ -95,6 +97,33 @@ impl<'a> Pass<'a> {
         if job.tasks_startable < job.tasks {
             self.explain(job, Reason::ArrayTaskLimit, String::new());
         }
+    }
+
+    fn start_placed(
+        &mut self,
+        job: &'a JobView,
+        partition: &'a PartitionView,
+        placed: Placed,
+        length: Span,
+        licenses: &[(String, u32)],
+    ) {
+        self.take_licenses(job, licenses, length);
+        self.count_start(job, partition);
+        let time_limit = self.backfill_time_limit(job, partition);
+        self.start(job, partition, placed, length);
+        self.starts.last_mut().expect("a start was just recorded").time_limit = time_limit;
+    }
+
+    /// As in Slurm, backfill gives a year to a job for which nothing sets a time limit.
+    fn backfill_time_limit(&mut self, job: &JobView, partition: &'a PartitionView) -> Option<u32> {
+        let is_open = job.spec.time_limit.is_none()
+            && job.time_limit == Limit::Unlimited
+            && self
+                .policy
+                .cluster()
+                .is_some_and(|it| it.version() >= flurm_model::CLUSTER_VERSION_LIMITS);
+        let is_backfilled = is_open && self.hints.is_none() && !self.is_tried(job, partition);
+        is_backfilled.then_some(MINUTES_MAX)
     }
 
     /// Whether only `MaxCPUsPerNode` prevents the start.
@@ -144,16 +173,63 @@ impl<'a> Pass<'a> {
         if let Some(hints) = self.hints {
             return self.wait_in_head(hints, (job, partition), demand, bounds, (nth, licenses));
         }
-        match self.request_preemption(job, partition, demands, bounds, nth) {
+        if self.preempts(job, partition, demands, bounds, (nth, licenses)) {
+            return;
+        }
+        let is_tried = self.is_tried(job, partition) && !self.awaited.contains(&job.id);
+        match is_tried.then(|| self.expected_limit(job, partition, demand)).flatten() {
+            Some(reason) => self.explain_limit(job, reason),
+            None => self.book_or_block(job, partition, demand, bounds, nth),
+        }
+    }
+
+    /// Handles a job that lacks licenses. It delays no other job, except with `reclaim_licenses`
+    /// or `bf_licenses`.
+    fn wait_for_licenses(
+        &mut self,
+        job: &'a JobView,
+        partition: &'a PartitionView,
+        demands: &[Demand],
+        bounds: &NodeBounds,
+        nth: u32,
+    ) {
+        let demand = demands.last().expect("the caller checked that there is a demand");
+        if job.spec.requests.is_attracted() {
+            return;
+        }
+        if self.policy.preemption.reclaims_licenses
+            && let Some(list) = job.spec.requests.licenses.as_deref().and_then(LicenseList::parse)
+            && !list.any
+            && self.licenses.choose(&job.spec).is_none()
+            && self.preempts(job, partition, demands, bounds, (nth, &list.items))
+        {
+            return;
+        }
+        let is_booked = self.policy.booking.includes_licenses && self.backfill.is_some();
+        match is_booked || self.awaited.contains(&job.id) {
+            true => self.book_or_block(job, partition, demand, bounds, nth),
+            false => self.leave_pending(job, partition, demand, bounds, Lack::Licenses),
+        }
+    }
+
+    /// Tries preemption. Returns whether that has decided the job, which ends the pass.
+    fn preempts(
+        &mut self,
+        job: &'a JobView,
+        partition: &'a PartitionView,
+        demands: &[Demand],
+        bounds: &NodeBounds,
+        (nth, licenses): (u32, &[(String, u32)]),
+    ) -> bool {
+        match self.request_preemption(job, partition, demands, bounds, (nth, licenses)) {
             PreemptOutcome::Preempt(preempt) => {
                 self.preempt = Some(preempt);
                 let text = String::from("waiting for preempted jobs to release resources");
-                return self.explain(job, Reason::Resources, text);
+                self.set_reason(job, Reason::Resources, text);
             }
             PreemptOutcome::Starts(start) => {
                 self.starts.push(start);
                 self.starts_on_suspended = true;
-                return;
             }
             // Hold its licenses until the nodes are released.
             PreemptOutcome::Promised => {
@@ -162,6 +238,17 @@ impl<'a> Pass<'a> {
             }
             PreemptOutcome::Nobody => {}
         }
+        self.preempt.is_some() || self.starts_on_suspended
+    }
+
+    fn book_or_block(
+        &mut self,
+        job: &'a JobView,
+        partition: &'a PartitionView,
+        demand: &Demand,
+        bounds: &NodeBounds,
+        nth: u32,
+    ) {
         match self.backfill.is_some() {
             true => {
                 let tasks = job.tasks_startable - nth;
@@ -179,7 +266,7 @@ impl<'a> Pass<'a> {
         partition: &'a PartitionView,
         demands: &[Demand],
         bounds: &NodeBounds,
-        started: u32,
+        (started, licenses): (u32, &[(String, u32)]),
     ) -> PreemptOutcome {
         if self.preemption.is_idle() {
             return PreemptOutcome::Nobody;
@@ -201,6 +288,7 @@ impl<'a> Pass<'a> {
             unbooked: &unbooked,
             bounded: !bounds.is_open(),
             started,
+            missing: &self.licenses.missing(&job.spec, licenses),
         };
         self.preemption.ask(&request, &self.nodes)
     }
@@ -220,7 +308,10 @@ impl<'a> Pass<'a> {
         let Some((placed, minutes)) = self.shorten(job, partition, demands, over) else {
             return false;
         };
-        self.licenses.take(licenses);
+        if self.limited(job, partition, &placed).is_some() {
+            return false;
+        }
+        self.take_licenses(job, licenses, length(Limit::Max(minutes), over));
         self.count_start(job, partition);
         self.start(job, partition, placed, length(Limit::Max(minutes), over));
         let start = self.starts.last_mut().expect("a start was just recorded");

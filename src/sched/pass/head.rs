@@ -92,6 +92,7 @@ pub(crate) fn plan_head(
     let mut pass = Pass::new(snapshot, ledger, policy);
     pass.hints = Some(hints);
     let (mut open, mut reached, mut is_over) = (Vec::new(), BTreeSet::new(), false);
+    let tracks_licenses = policy.booking.includes_licenses || policy.preemption.reclaims_licenses;
     pass.walk(|pass, job, partition| {
         // The other components of a hetjob may be anywhere in the queue.
         is_over |= job.het.is_some();
@@ -103,6 +104,9 @@ pub(crate) fn plan_head(
             pass.halt(partition);
         } else if job.spec.contiguous {
             // Nodes that are adjacent in the snapshot need not be contiguous.
+            pass.halt(partition);
+        } else if tracks_licenses && job.spec.requests.licenses.is_some() {
+            // Its licenses may be booked for a job that was not read, or held by its victims.
             pass.halt(partition);
         } else if pass.has_effect(job, partition)
             && (horizon.is_last)(job.id)
@@ -131,6 +135,8 @@ impl<'a> Pass<'a> {
         if !self.snapshot.room.ranks.is_off() {
             // Victims may be releasing nodes for it.
             self.licenses.take(licenses);
+        } else if self.backfill.is_some() && !self.may_delay(job, partition) {
+            return;
         } else if self.backfill.is_some() && hints.is_booked(job) {
             let tasks = job.tasks_startable - nth;
             let booked = self.depth.book(job, partition, tasks);

@@ -23,7 +23,7 @@ impl Licenses {
         flurm_model::choose_licenses(spec, |name| self.free_for(spec, name))
     }
 
-    fn free_for(&self, spec: &JobSpec, name: &str) -> Option<u32> {
+    pub(crate) fn free_for(&self, spec: &JobSpec, name: &str) -> Option<u32> {
         let kept = flurm_model::licenses_kept_from(&self.1, spec, self.2, name);
         self.0.get(name).map(|free| free.saturating_sub(kept))
     }
@@ -36,6 +36,15 @@ impl Licenses {
             (name, needed, free)
         });
         counts.filter(|(_, needed, free)| free < needed).collect()
+    }
+
+    /// How many of `licenses` are not free.
+    pub(crate) fn missing(&self, spec: &JobSpec, licenses: &[(String, u32)]) -> Vec<(String, u32)> {
+        let missing = |(name, count): &(String, u32)| {
+            let missing = count.saturating_sub(self.free_for(spec, name).unwrap_or(0));
+            (missing > 0).then(|| (name.clone(), missing))
+        };
+        licenses.iter().filter_map(missing).collect()
     }
 
     /// Marks licenses as used.

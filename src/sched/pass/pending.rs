@@ -3,10 +3,11 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use flurm_model::{Amounts, Hold, Limit, NodeBounds, PartitionState, Reason};
+use flurm_model::{Hold, Limit, NodeBounds, PartitionState, Reason};
 
 use crate::backfill::plan::BackfillRequest;
 use crate::backfill::timeline::length;
+use crate::pass::blocking::Lack;
 use crate::pass::placement::{VACANT, within};
 use crate::pass::state::Pass;
 use crate::select::demand::Demand;
@@ -14,49 +15,60 @@ use crate::select::place::place;
 use crate::select::shortage::{Supply, summary};
 use crate::{JobView, PartitionView};
 
+/// Most jobs per pass whose shortage is described; each costs a search of its partition.
+const DESCRIBED_MAX: usize = 200;
+
 impl<'a> Pass<'a> {
     /// Returns a pending reason unrelated to free resources, if one applies.
     pub(crate) fn waits_for(&self, job: &JobView, partition: &PartitionView) -> Option<Reason> {
-        let conf = &partition.conf;
-        match job.hold {
-            Hold::None => {}
+        self.ineligible(job)
+            .or_else(|| self.partition_limit(job, partition))
+            .or_else(|| self.limit_before_selection(job, partition))
+            .or_else(|| self.limit_on_any_nodes(job, partition))
+    }
+
+    /// The hold, dependency, begin time or access rule that keeps a job out of all its partitions.
+    pub(super) fn ineligible(&self, job: &JobView) -> Option<Reason> {
+        let is_early = job.spec.begin.is_some_and(|begin| begin > self.snapshot.now);
+        match (job.hold, job.depends) {
             // The reason recorded with the hold is the most specific.
-            Hold::User | Hold::Admin => return Some(job.reason),
+            (Hold::User | Hold::Admin, _) => Some(job.reason),
+            (
+                _,
+                Some(
+                    Reason::Dependency | Reason::DependencyNeverSatisfied | Reason::InvalidAccount,
+                ),
+            ) => job.depends,
+            _ if is_early => Some(Reason::BeginTime),
+            _ => job.depends,
         }
-        if job.depends.is_some() {
-            return job.depends;
-        }
-        if job.spec.begin.is_some_and(|begin| begin > self.snapshot.now) {
-            return Some(Reason::BeginTime);
-        }
+    }
+
+    /// The state or limit of a partition that keeps a job from starting there.
+    pub(super) fn partition_limit(
+        &self,
+        job: &JobView,
+        partition: &PartitionView,
+    ) -> Option<Reason> {
+        let (conf, size) = (&partition.conf, &job.spec.size);
         match conf.state {
             PartitionState::Up | PartitionState::Drain => {}
             PartitionState::Down => return Some(Reason::PartitionDown),
             PartitionState::Inactive => return Some(Reason::PartitionInactive),
         }
-        let shortest = job.spec.time_min.map_or(job.time_limit, Limit::Max);
-        if !job.time_limit_fixed && !job.exemptions.time_max(conf).allows(shortest) {
-            return Some(Reason::PartitionTimeLimit);
-        }
-        // The whole range of node counts must be within `MaxNodes`.
-        let range_end = job.spec.size.nodes_max.filter(|_| !self.snapshot.rules().is_legacy);
-        let asked = Limit::Max(range_end.unwrap_or(job.spec.size.nodes_min));
-        let most = job.spec.size.nodes_max.unwrap_or(u32::MAX);
-        if !job.exemptions.nodes_max(conf).allows(asked) || most < job.exemptions.nodes_min(conf) {
+        // The whole range of node counts must be within the limits.
+        let (least, most) = match self.snapshot.rules().is_legacy {
+            true => (size.nodes_max.unwrap_or(u32::MAX), size.nodes_min),
+            false => (size.nodes_min.max(1), size.nodes_max.unwrap_or(size.nodes_min)),
+        };
+        if least < job.exemptions.nodes_min(conf)
+            || Limit::Max(most) > job.exemptions.nodes_max(conf)
+        {
             return Some(Reason::PartitionNodeLimit);
         }
-        self.limited(job, partition, Amounts::asked(&job.spec))
-    }
-
-    /// Returns the association or QOS limit that `amounts` would exceed.
-    pub(crate) fn limited(
-        &self,
-        job: &JobView,
-        partition: &PartitionView,
-        amounts: Amounts,
-    ) -> Option<Reason> {
-        let ledger = self.ledger.as_ref()?;
-        ledger.refuses(&job.spec, &partition.conf.name, amounts, job.time_limit)
+        let shortest = job.spec.time_min.map_or(job.time_limit, Limit::Max);
+        let is_too_long = !job.time_limit_fixed && shortest > job.exemptions.time_max(conf);
+        is_too_long.then_some(Reason::PartitionTimeLimit)
     }
 
     /// Whether an earlier job of the partition waits for resources.
@@ -66,8 +78,10 @@ impl<'a> Pass<'a> {
 
     /// Whether only backfill could start the job, and it is off or has reached a limit.
     pub(crate) fn is_out_of_reach(&self, job: &'a JobView, partition: &'a PartitionView) -> bool {
-        self.is_behind(job, partition)
-            && (self.backfill.is_none() || self.depth.left(job, partition) == 0)
+        match self.backfill {
+            Some(_) => self.is_behind(job, partition) && self.depth.left(job, partition) == 0,
+            None => self.blocking.blocks(job, partition),
+        }
     }
 
     /// Counts a start against the limits of backfill, if it is one by backfill.
@@ -82,16 +96,10 @@ impl<'a> Pass<'a> {
         self.policy.paused.contains_key(&partition.conf.name)
     }
 
-    /// Records that `CompleteWait` delays a job. One that already waits its turn keeps its reason,
+    /// Records that `CompleteWait` delays a job. One that has a reason keeps it, as in Slurm,
     /// so that the end of a job does not rewrite the whole queue.
     pub(crate) fn explain_pause(&mut self, job: &JobView) {
-        let reason = match job.reason {
-            Reason::Priority
-            | Reason::RequiredNodeNotAvailable
-            | Reason::BadConstraints
-            | Reason::Licenses => job.reason,
-            _ => Reason::Resources,
-        };
+        let reason = if job.reason == Reason::None { Reason::Resources } else { job.reason };
         self.explain(job, reason, String::from("waiting for completing jobs (CompleteWait)"));
     }
 
@@ -112,8 +120,12 @@ impl<'a> Pass<'a> {
         let from = self.planned_from;
         let alone = self.apart.is_empty();
         let within_limit = demand.fenced(&Arc::new(partition.closed.clone()));
+        let may_reserve = job.may_reserve && self.may_delay(job, partition);
+        let is_first = job.spec.requests.reservation.is_none() && !self.is_behind(job, partition);
         let wish = BackfillRequest {
             job: job.id,
+            spec: &job.spec,
+            is_first,
             partition: name,
             demand: &within_limit,
             length,
@@ -124,7 +136,7 @@ impl<'a> Pass<'a> {
         };
         let gate = self.gate(job, partition);
         let backfill = self.backfill.as_mut().expect("backfill is enabled");
-        let planned = job.may_reserve && backfill.plan(&wish, &gate, &open);
+        let planned = may_reserve && backfill.plan(&wish, &gate, &open);
         let allowed = within(&self.nodes, bounds, &usable);
         let fenced = self.fenced(std::slice::from_ref(demand), partition, bounds, Some(VACANT));
         let look = || place(&fenced[0], self.vacant.of(self.snapshot), &allowed).is_some();
@@ -136,70 +148,61 @@ impl<'a> Pass<'a> {
         if !waits_for_others {
             return self.explain_shortfall(job, partition, demand, bounds);
         }
-        if *self.blocked.entry(name).or_insert(job.id) == job.id {
-            let text = self.shortage(demand, partition, &allowed);
-            self.explain(job, Reason::Resources, text);
-        } else {
-            self.explain(job, Reason::Priority, String::new());
+        let lacks_licenses = self.policy.booking.includes_licenses
+            && !self.awaited.contains(&job.id)
+            && self.choose_licenses(job, length).is_none();
+        if is_first && may_reserve && (planned || !lacks_licenses) {
+            self.blocked.insert(name, job.id);
+            if !planned {
+                self.keep_freed_nodes(job, &fenced[0], &allowed);
+            }
+        }
+        match lacks_licenses {
+            true => self.set_reason(job, Reason::Licenses, String::new()),
+            false => self.leave_pending(job, partition, demand, bounds, Lack::FreeResources),
         }
     }
 
-    /// Without backfill: blocks the partition and reserves suitable nodes, unless the job needs
-    /// unavailable nodes.
+    /// Without backfill: handles a job that does not fit.
     pub(crate) fn find_blocked(
         &mut self,
-        job: &JobView,
+        job: &'a JobView,
         partition: &'a PartitionView,
         demand: &Demand,
         bounds: &NodeBounds,
     ) {
-        let allowed = within(&self.nodes, bounds, &partition.nodes);
-        let usable: Vec<usize> =
-            allowed.iter().filter(|at| self.nodes[**at].usable).copied().collect();
+        let usable = self.usable(partition);
+        let allowed = within(&self.nodes, bounds, &usable);
         let fenced = self.fenced(std::slice::from_ref(demand), partition, bounds, Some(VACANT));
-        if place(&fenced[0], self.vacant.of(self.snapshot), &usable).is_some() {
-            // If it fits on the free resources, only a higher-priority job blocks it.
-            let behind = place(&fenced[0], &self.nodes, &usable).is_some();
-            let name = partition.conf.name.as_str();
-            self.blocked.entry(name).or_insert(job.id);
-            let suits = usable.iter().filter(|at| demand.suits(&self.nodes[**at]));
-            let reserved: Vec<usize> = suits.copied().collect();
-            self.reserved.extend(reserved);
-            self.candidates.clear();
-            let (reason, text) = match behind {
-                true => (Reason::Priority, String::new()),
-                false => (Reason::Resources, self.shortage(demand, partition, &usable)),
-            };
-            self.explain(job, reason, text);
-            return;
+        match place(&fenced[0], self.vacant.of(self.snapshot), &allowed) {
+            Some(_) => self.leave_pending(job, partition, demand, bounds, Lack::FreeResources),
+            None => self.explain_shortfall(job, partition, demand, bounds),
         }
-        self.explain_shortfall(job, partition, demand, bounds);
     }
 
     /// Records why a job would not fit even if all usable nodes were idle.
     fn explain_shortfall(
         &mut self,
-        job: &JobView,
-        partition: &PartitionView,
+        job: &'a JobView,
+        partition: &'a PartitionView,
         demand: &Demand,
         bounds: &NodeBounds,
     ) {
-        self.infeasible.insert((job.id, partition.conf.name.clone()), Arc::clone(&job.spec));
+        let effects = self.reserved.len();
         let allowed = within(&self.nodes, bounds, &partition.nodes);
         let required = demand.required.iter().any(|name| {
             let node = self.nodes.iter().find(|node| node.name == *name);
             node.is_none_or(|node| !node.usable)
         });
-        let reserved = allowed.len() < partition.nodes.len() || bounds.has_parts();
-        if reserved && place(demand, self.vacant.of(self.snapshot), &partition.nodes).is_some() {
-            let text = String::from("required nodes are reserved");
-            self.explain(job, Reason::RequiredNodeNotAvailable, text);
-        } else if required {
-            let text = String::from("a required node is out of service");
-            self.explain(job, Reason::RequiredNodeNotAvailable, text);
-        } else if place(demand, self.vacant.of(self.snapshot), &partition.nodes).is_some() {
-            let text = String::from("required nodes are DOWN, drained or not responding");
-            self.explain(job, Reason::Resources, text);
+        if required || place(demand, self.vacant.of(self.snapshot), &partition.nodes).is_some() {
+            let text = if required {
+                "a required node is out of service"
+            } else if allowed.len() < partition.nodes.len() || bounds.has_parts() {
+                "required nodes are reserved"
+            } else {
+                "required nodes are DOWN, drained or not responding"
+            };
+            self.leave_pending(job, partition, demand, bounds, Lack::Nodes(text));
         } else if u64::from(job.spec.size.cpus_min)
             > partition
                 .nodes
@@ -226,13 +229,49 @@ impl<'a> Pass<'a> {
             let text = "its tasks, memory or GRES cannot be divided even among idle nodes";
             self.explain(job, Reason::Resources, text.into());
         } else {
-            let text = String::from("no nodes in the partition can ever satisfy the request");
-            self.explain(job, Reason::BadConstraints, text);
+            self.explain_unsatisfiable(job, partition, demand, bounds);
+        }
+        // Head passes may skip a job that keeps no nodes from the others.
+        if self.reserved.len() == effects {
+            self.infeasible.insert((job.id, partition.conf.name.clone()), Arc::clone(&job.spec));
+        }
+    }
+
+    /// Handles a job that never fits in the partition. Slurm notices that only when it tries the
+    /// job, and gives it up only if it has no other partition and no reservation.
+    fn explain_unsatisfiable(
+        &mut self,
+        job: &'a JobView,
+        partition: &'a PartitionView,
+        demand: &Demand,
+        bounds: &NodeBounds,
+    ) {
+        let text = String::from("no nodes in the partition can ever satisfy the request");
+        let has_others = self.policy.job(job.id).is_some_and(|record| record.partitions.len() > 1);
+        let has_suitable_node = || partition.nodes.iter().any(|at| demand.suits(&self.nodes[*at]));
+        let waits = (has_others || job.spec.requests.reservation.is_some()) && has_suitable_node();
+        if job.reason != Reason::BadConstraints && !self.is_tried(job, partition) {
+            self.leave_pending(job, partition, demand, bounds, Lack::FreeResources);
+        } else {
+            self.set_reason(
+                job,
+                if waits { Reason::Resources } else { Reason::BadConstraints },
+                text,
+            );
         }
     }
 
     /// Describes what the job lacks. Every user can read the text, so it names no other nodes.
-    fn shortage(&self, demand: &Demand, partition: &PartitionView, usable: &[usize]) -> String {
+    pub(super) fn shortage(
+        &mut self,
+        demand: &Demand,
+        partition: &PartitionView,
+        usable: &[usize],
+    ) -> String {
+        self.described += 1;
+        if self.described > DESCRIBED_MAX {
+            return String::new();
+        }
         let shortages = demand.shortages(&self.nodes, usable);
         if shortages.is_empty() {
             return String::from("the free resources are reserved, or planned for other jobs");

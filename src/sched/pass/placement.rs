@@ -60,6 +60,9 @@ impl<'a> Pass<'a> {
             demand.spread_limit = demand.spread_limit.min(most);
             demand.nodes_wanted = demand.nodes_wanted.min(most).max(demand.nodes_min);
         }
+        if self.policy.packs_serial_at_end {
+            demands.iter_mut().for_each(Demand::pack_serial_at_end);
+        }
         match self.is_closed {
             true => demands.into_iter().map(|demand| demand.of_user(job.spec.tenant())).collect(),
             false => demands,

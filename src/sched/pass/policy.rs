@@ -1,9 +1,9 @@
-//! Scheduling rules that the leader takes from its own slurm.conf. They only withhold starts, so the
-//! replicated state need not know them.
+//! Scheduling rules that the leader takes from its own slurm.conf. They only choose among valid
+//! decisions, so the replicated state need not know them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flurm_base::{Span, Time};
+use flurm_base::{JobId, Span, Time};
 use flurm_model::{Cluster, Job, JobFlags, NodeAllocationState, PartitionName};
 
 /// Rules of a scheduling pass. The default restricts nothing.
@@ -14,6 +14,50 @@ pub struct Policy {
     pub backfill: BackfillLimits,
     /// Partitions that start no job before the given time; see [`Policy::await_completing`].
     pub(crate) paused: BTreeMap<PartitionName, Time>,
+    /// Which jobs get a booking, and of what.
+    pub booking: BookingRules,
+    /// Victim selection.
+    pub preemption: VictimRules,
+    /// `pack_serial_at_end`: a job with one CPU takes the last node that fits.
+    pub packs_serial_at_end: bool,
+    /// See [`Policy::with_state`].
+    pub(crate) state: Option<State>,
+}
+
+/// The version of the cluster that a pass schedules.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct State(Cluster);
+
+impl Eq for State {}
+
+/// Options of `SchedulerParameters` for jobs that cannot start yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BookingRules {
+    /// `bf_busy_nodes`: prefer nodes that are in use.
+    pub prefers_busy_nodes: bool,
+    /// `bf_licenses`: book licenses too.
+    pub includes_licenses: bool,
+    /// `bf_min_age_reserve`: a job delays no other until it has been eligible for this long.
+    pub age_min: Span,
+    /// `bf_min_prio_reserve`: a job of lower priority delays no other.
+    pub priority_min: u32,
+    /// `bf_interval`: how long freed nodes wait for a job whose start cannot be planned.
+    pub interval: Span,
+}
+
+/// Options of `PreemptParameters`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct VictimRules {
+    /// `reclaim_licenses`: preempt jobs for their licenses.
+    pub reclaims_licenses: bool,
+    /// `strict_order`: keep the order of the candidates, rather than minimize their number.
+    pub is_strict: bool,
+    /// `reorder_count`; 1 if `None`.
+    pub reorder_count: Option<u32>,
+    /// `min_exempt_priority`: jobs of higher priority are not preempted.
+    pub priority_max: Option<u32>,
 }
 
 /// How many jobs backfill tries in one pass (slurm.conf(5), `SchedulerParameters`). `None` is
@@ -37,7 +81,22 @@ pub struct BackfillLimits {
 impl Policy {
     /// Creates a policy with these limits.
     pub fn new(backfill: BackfillLimits) -> Self {
-        Self { backfill, paused: BTreeMap::new() }
+        Self { backfill, ..Self::default() }
+    }
+
+    /// Attaches the cluster, in constant time. Rules that need more of a job than a
+    /// [`crate::Snapshot`] copies, such as its age or its licenses, apply only with it.
+    #[must_use]
+    pub fn with_state(self, cluster: &Cluster) -> Self {
+        Self { state: Some(State(cluster.clone())), ..self }
+    }
+
+    pub(crate) fn cluster(&self) -> Option<&Cluster> {
+        self.state.as_ref().map(|state| &state.0)
+    }
+
+    pub(crate) fn job(&self, id: JobId) -> Option<&Job> {
+        self.cluster()?.job(id)
     }
 
     /// Applies `CompleteWait`: nothing starts while a job has been completing for less than `wait`.
@@ -55,8 +114,12 @@ impl Policy {
             return self;
         }
         let mut ends: BTreeMap<&PartitionName, Time> = BTreeMap::new();
-        for job in cluster.holding().filter(|job| job.flags.has(JobFlags::COMPLETING)) {
-            let until = completing_since(job).map(|since| since + wait);
+        let completing = cluster.holding().filter(|job| job.flags.has(JobFlags::COMPLETING));
+        let completing = completing.map(|job| (job, completing_since(job)));
+        // Slurm enforces time limits before it schedules, so these jobs would be completing.
+        let overdue = cluster.time_limits_reached(now).filter_map(|(id, _)| cluster.job(id));
+        for (job, since) in completing.chain(overdue.map(|job| (job, Some(now)))) {
+            let until = since.map(|since| since + wait);
             let Some(until) = until.filter(|until| *until > now) else { continue };
             let latest = ends.entry(&job.partition).or_insert(until);
             *latest = until.max(*latest);

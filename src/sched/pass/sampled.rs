@@ -16,6 +16,7 @@ pub(crate) struct SampledPlan {
     pub(crate) open: Vec<JobId>,
     pub(crate) infeasible: Infeasible,
     pub(crate) selected: Vec<Vec<flurm_model::Chosen>>,
+    pub(crate) short_of_nodes: Vec<JobId>,
 }
 
 /// Runs one pass. `is_last` tells the jobs that stand for further ones with the same request.
@@ -34,7 +35,8 @@ pub(crate) fn plan_sampled(
     });
     let infeasible = std::mem::take(&mut pass.infeasible);
     let selected = std::mem::take(&mut pass.selected);
-    SampledPlan { plan: pass.finish(), open, infeasible, selected }
+    let short_of_nodes = pass.blocking.short_of_nodes.iter().copied().collect();
+    SampledPlan { plan: pass.finish(), open, infeasible, selected, short_of_nodes }
 }
 
 impl<'a> Pass<'a> {
@@ -51,7 +53,7 @@ impl<'a> Pass<'a> {
             self.backfill.as_ref().map_or(0, Backfill::bookings_made),
             self.depth.counted(),
             self.blocked.len(),
-            self.reserved.len(),
+            self.reserved.len() + self.blocking.count(),
             self.quotas.spent_count(),
             self.awaited.len(),
             usize::from(self.preempt.is_some()),

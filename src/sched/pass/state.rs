@@ -8,8 +8,10 @@ use flurm_base::{JobId, Span, Time};
 use flurm_model::{Amounts, Chosen, Hold, LimitUsage, Reason, Start, Tenants};
 
 use crate::backfill::depth::Depth;
+use crate::backfill::licenses::LicenseCounts;
 use crate::backfill::plan::Backfill;
 use crate::backfill::timeline::Placed;
+use crate::pass::blocking::Blocking;
 use crate::pass::head::{HeadHints, Infeasible};
 use crate::pass::placement::Candidates;
 use crate::pass::plan::{Explanation, Plan};
@@ -63,6 +65,12 @@ pub(crate) struct Pass<'a> {
     pub(crate) started: BTreeMap<JobId, u32>,
     /// The first job pending for resources in each partition.
     pub(crate) blocked: BTreeMap<&'a str, JobId>,
+    pub(super) blocking: Blocking<'a>,
+    /// Number of jobs whose shortage has been described.
+    pub(super) described: usize,
+    /// When the result changes without a change of state.
+    pub(super) again_at: Option<Time>,
+    /// Nodes on which no later job starts.
     pub(super) reserved: BTreeSet<usize>,
     pub(crate) candidates: BTreeMap<&'a str, Candidates>,
     /// How many times a node became full in this pass.
@@ -115,6 +123,9 @@ impl<'a> Pass<'a> {
             vacant: Vacant::default(),
             started: BTreeMap::new(),
             blocked: BTreeMap::new(),
+            blocking: Blocking::default(),
+            described: 0,
+            again_at: None,
             reserved: BTreeSet::new(),
             candidates: BTreeMap::new(),
             filled: 0,
@@ -123,7 +134,7 @@ impl<'a> Pass<'a> {
             is_cut: false,
             reasons: BTreeMap::new(),
             usable: BTreeMap::new(),
-            backfill: (snapshot.planned_max > 0).then(|| Backfill::new(snapshot)),
+            backfill: (snapshot.planned_max > 0).then(|| Backfill::new(snapshot, policy)),
             preempt: None,
             awaited: BTreeSet::new(),
             starts_on_suspended: false,
@@ -180,13 +191,35 @@ impl<'a> Pass<'a> {
         self.starts.push(Start {
             job: job.id,
             attempt: job.attempt,
-            partition: partition.conf.name.clone(),
+            partition: job.target(&partition.conf.name),
             placements,
             time_limit: None,
         });
     }
 
-    /// Records a pending reason. The first one wins, so a job's best partition determines it.
+    /// The licenses with which the job can start now and run for `length`.
+    pub(super) fn choose_licenses(&mut self, job: &JobView, length: Span) -> Option<LicenseCounts> {
+        let licenses = self.licenses.choose(&job.spec)?;
+        let booked = self.backfill.as_mut().and_then(|backfill| backfill.licenses(&job.spec));
+        booked.is_none_or(|booked| booked.allows(&job.spec, &licenses, length)).then_some(licenses)
+    }
+
+    /// Allocates the licenses of a job that starts.
+    pub(super) fn take_licenses(
+        &mut self,
+        job: &JobView,
+        licenses: &[(String, u32)],
+        length: Span,
+    ) {
+        self.licenses.take(licenses);
+        if let Some(booked) =
+            self.backfill.as_mut().and_then(|backfill| backfill.licenses(&job.spec))
+        {
+            booked.book(licenses, self.snapshot.now, length);
+        }
+    }
+
+    /// Records a pending reason, unless the job has one from a better partition.
     pub(crate) fn explain(&mut self, job: &JobView, reason: Reason, text: String) {
         self.reasons.entry(job.id).or_insert((reason, text));
     }
@@ -209,7 +242,7 @@ impl<'a> Pass<'a> {
         let planned =
             self.backfill.map(|backfill| backfill.planned(&self.nodes)).unwrap_or_default();
         let room = self.snapshot.room.again_at.filter(|_| !waiting.is_empty());
-        let pauses = self.policy.paused.values().copied();
+        let pauses = self.policy.paused.values().copied().chain(self.again_at);
         let again_at = room.into_iter().chain(self.snapshot.switch_waits()).chain(pauses).min();
         let (starts, preempt, awaited) = (self.starts, self.preempt, self.awaited);
         Plan { starts, waiting, planned, preempt, again_at, awaited }

@@ -54,7 +54,9 @@ fn a_blocked_job_keeps_its_nodes_from_other_partitions_too() {
         job.partitions = here("side");
         spec.nodes_required = vec![NodeName::from("n2")];
     });
-    assert_eq!(line(&s), "1=Resources, 2=Priority");
+    assert_eq!(line(&s), "1=Resources, 2=Resources");
+    s.partitions[0].nodes = vec![0, 1];
+    assert_eq!(line(&s), "1=Resources, 2=ReqNodeNotAvail");
     s.pending[1].spec = std::sync::Arc::new(JobSpec::default());
     assert_eq!(line(&s), "1=Resources, 2=n3:1");
 }
@@ -106,7 +108,7 @@ fn a_job_that_only_lacks_nodes_in_service_blocks_nobody() {
     add_job(&mut s, 6, |_, _| {});
     add_job(&mut s, 1, |_, spec| spec.nodes_required = vec![NodeName::from("n2")]);
     add_job(&mut s, 1, |_, _| {});
-    assert_eq!(line(&s), "1=Resources, 2=ReqNodeNotAvail, 3=n1:1");
+    assert_eq!(line(&s), "1=ReqNodeNotAvail, 2=ReqNodeNotAvail, 3=n1:1");
     let waiting = plan(&s).waiting;
     assert_eq!(waiting[0].text, "required nodes are DOWN, drained or not responding");
 }
@@ -479,5 +481,5 @@ fn contiguous_range_takes_the_smallest_sufficient_run() {
     assert_eq!(asks(&[2, 2, 1, 2, 2, 2], (3, 9)), "1=n4:1 n5:1 n6:1");
     assert_eq!(asks(&[2, 2, 1, 2, 2, 2], (1, 9)), "1=n1:1 n2:1");
     assert_eq!(asks(&[2, 2, 1, 2, 2, 2], (1, 2)), "1=n1:1 n2:1");
-    assert_eq!(asks(&[2, 2, 1, 2, 2, 2], (4, 5)), "1=Resources");
+    assert_eq!(asks(&[2, 2, 1, 2, 2, 2], (4, 5)), "1=ReqNodeNotAvail");
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod gang;
 pub(crate) mod requests;
+mod selection;
 pub(crate) mod suspended;
 #[cfg(test)]
 mod tests;

@@ -4,13 +4,15 @@
 //! suffice, victims are chosen and a dry run of the pass without them must confirm that the job
 //! starts. If the victims are already suspended, the dry run supplies the placement.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::JobId;
-use flurm_model::{Limit, LimitUsage, PartitionName, Rank, Start};
+use flurm_model::{JobBase, Limit, LimitUsage, PartitionName, Rank, Start};
 
+use crate::backfill::licenses::LicenseCounts;
 use crate::backfill::timeline::Placed;
 use crate::pass::queue::queue;
+use crate::preempt::selection::{Selection, released_licenses};
 use crate::preempt::victims::{Preempt, PreemptCandidates, ProjectedNodes, Victim};
 use crate::select::demand::Demand;
 use crate::{JobView, NodeView, PartitionView, Policy, Snapshot};
@@ -31,6 +33,8 @@ pub(crate) struct PreemptRequest<'p> {
     pub(crate) bounded: bool,
     /// Tasks of it that start in this pass.
     pub(crate) started: u32,
+    /// Licenses that the next task needs beyond the free ones (`reclaim_licenses`).
+    pub(crate) missing: &'p [(String, u32)],
 }
 
 impl PreemptRequest<'_> {
@@ -58,7 +62,7 @@ pub(crate) enum PreemptOutcome {
 }
 
 /// Cache key of a request that no set of victims satisfies.
-type FailedRequest = (PartitionName, Rank, Demand, Limit);
+type FailedRequest = (PartitionName, Rank, Demand, Limit, LicenseCounts);
 
 /// Preemption state of one pass.
 pub(crate) struct PreemptPlanner<'a> {
@@ -67,6 +71,8 @@ pub(crate) struct PreemptPlanner<'a> {
     /// Limit usage at the start of the pass.
     ledger: Option<LimitUsage<'a>>,
     later: Option<ProjectedNodes>,
+    /// Licenses that are being released and are not promised yet.
+    returning: BTreeMap<&'a str, u32>,
     dry_runs: u32,
     vain: BTreeSet<FailedRequest>,
 }
@@ -78,7 +84,20 @@ impl<'a> PreemptPlanner<'a> {
         policy: &'a Policy,
     ) -> Self {
         let ledger = ledger.as_ref().filter(|_| !snapshot.room.ranks.is_off()).cloned();
-        Self { snapshot, policy, ledger, later: None, dry_runs: 0, vain: BTreeSet::new() }
+        let mut returning = BTreeMap::<&str, u32>::new();
+        for (name, count) in returning_licenses(snapshot, policy).flatten() {
+            let sum = returning.entry(name).or_default();
+            *sum = sum.saturating_add(*count);
+        }
+        Self {
+            snapshot,
+            policy,
+            ledger,
+            later: None,
+            returning,
+            dry_runs: 0,
+            vain: BTreeSet::new(),
+        }
     }
 
     /// Whether preemption is off or no resources can be released.
@@ -103,6 +122,12 @@ impl<'a> PreemptPlanner<'a> {
         let room = &self.snapshot.room;
         self.later.get_or_insert_with(|| ProjectedNodes::new(nodes, room));
         let aside = self.suspended_for(request);
+        let missing = self.still_missing(request.missing);
+        if !missing.is_empty() {
+            let request = PreemptRequest { missing: &missing, ..*request };
+            let chosen = self.choose_victims(&request, request.started);
+            return chosen.map_or(PreemptOutcome::Nobody, PreemptOutcome::Preempt);
+        }
         for nth in request.started..request.job.tasks_startable {
             let later = self.later.as_mut().expect("initialized above");
             let placed = later.place_without(request.demands, request.allowed, &aside);
@@ -114,7 +139,8 @@ impl<'a> PreemptPlanner<'a> {
                 return PreemptOutcome::Starts(start);
             }
             let Some(placed) = placed else {
-                let summary = self.choose_victims(request, nth);
+                let summary =
+                    self.choose_victims(&PreemptRequest { missing: &[], ..*request }, nth);
                 let promised = if nth > request.started {
                     PreemptOutcome::Promised
                 } else {
@@ -124,8 +150,48 @@ impl<'a> PreemptPlanner<'a> {
             };
             let later = self.later.as_mut().expect("initialized above");
             later.promise(&placed);
+            if !request.missing.is_empty() {
+                break;
+            }
+        }
+        for (name, count) in request.missing {
+            if let Some(returning) = self.returning.get_mut(name.as_str()) {
+                *returning = returning.saturating_sub(*count);
+            }
         }
         PreemptOutcome::Promised
+    }
+
+    /// The part of `missing` that ending jobs do not release.
+    fn still_missing(&self, missing: &[(String, u32)]) -> LicenseCounts {
+        let returning = |name: &str| self.returning.get(name).copied().unwrap_or(0);
+        let left = missing
+            .iter()
+            .map(|(name, count)| (name.clone(), count.saturating_sub(returning(name))));
+        left.filter(|(_, count)| *count > 0).collect()
+    }
+
+    /// The running jobs that a job of `rank` may preempt. One exempt component protects a hetjob.
+    fn candidates(&self, rank: &Rank) -> Vec<&'a Victim> {
+        let (room, policy) = (&self.snapshot.room, self.policy);
+        let is_exempt = |one: &Victim| {
+            let exceeds = |most| policy.job(one.job).is_some_and(|job| job.priority > most);
+            policy.preemption.priority_max.is_some_and(exceeds)
+        };
+        let yields =
+            |one: &&Victim| !one.is_aside && room.ranks.yields(&one.rank, rank) && !is_exempt(one);
+        let mut candidates: Vec<&Victim> = room.victims.iter().filter(yields).collect();
+        let all: BTreeSet<JobId> = candidates.iter().map(|one| one.job).collect();
+        candidates.retain(|one| self.components(one.job).all(|id| all.contains(&id)));
+        candidates
+    }
+
+    /// The running components of the hetjob that `job` belongs to, if any.
+    fn components(&self, job: JobId) -> impl Iterator<Item = JobId> {
+        let het = self.policy.job(job).and_then(|job| job.het.as_ref());
+        let runs =
+            |id: &JobId| self.policy.job(*id).is_some_and(|job| job.base == JobBase::Running);
+        het.into_iter().flat_map(|het| het.members.iter().copied()).filter(runs)
     }
 
     /// Suspended jobs that this job may preempt.
@@ -137,32 +203,34 @@ impl<'a> PreemptPlanner<'a> {
 
     /// Chooses victims so that one more task starts after the first `before`.
     fn choose_victims(&mut self, request: &PreemptRequest<'_>, before: u32) -> Option<Preempt> {
-        let PreemptRequest { job, partition, demands, .. } = *request;
-        let later = self.later.as_mut()?;
+        let PreemptRequest { job, partition, demands, missing, .. } = *request;
         let rank = request.rank(self.snapshot);
         let last = demands.last()?.clone();
-        let vain = (partition.conf.name.clone(), rank.clone(), last, job.time_limit);
+        let vain =
+            (partition.conf.name.clone(), rank.clone(), last, job.time_limit, missing.to_vec());
         if !request.bounded && self.vain.contains(&vain) {
             return None;
         }
-        let room = &self.snapshot.room;
+        let (candidates, suspended) = (self.candidates(&rank), &self.suspended_for(request));
         // Prefer unbooked nodes: a booked one may not stay free long enough.
-        let some = later.victims(demands, request.unbooked, room, &rank);
-        let all = match request.unbooked.len() < request.allowed.len() {
-            true => later.victims(demands, request.allowed, room, &rank),
-            false => None,
-        };
-        for victims in [some, all].into_iter().flatten() {
+        let all = Some(request.allowed).filter(|all| all.len() > request.unbooked.len());
+        for allowed in std::iter::once(request.unbooked).chain(all) {
+            let (policy, nodes) = (self.policy, self.later.as_mut()?);
+            let selection = Selection { policy, nodes, demands, allowed, suspended, missing };
+            let Some(mut victims) = selection.choose(&candidates) else { continue };
+            let components: BTreeSet<JobId> =
+                victims.iter().flat_map(|one| self.components(one.job)).collect();
+            victims.retain(|one| !components.contains(&one.job));
+            victims.extend(candidates.iter().filter(|one| components.contains(&one.job)));
             if self.dry_runs >= DRY_RUNS_MAX {
                 return None;
             }
             self.dry_runs += 1;
-            let gone: Vec<&Victim> =
-                victims.iter().copied().chain(self.suspended_for(request)).collect();
+            let gone: Vec<&Victim> = victims.iter().chain(suspended).copied().collect();
             if self.dry_run(request, &gone, before, true).is_some() {
                 flurm_base::sometimes!("the planner asked jobs to make room");
                 let victims = victims.into_iter().map(|one| (one.job, one.attempt)).collect();
-                let partition = partition.conf.name.clone();
+                let partition = job.target(&partition.conf.name);
                 return Some(Preempt { job: job.id, attempt: job.attempt, partition, victims });
             }
         }
@@ -192,11 +260,18 @@ impl<'a> PreemptPlanner<'a> {
         }
         let (id, name) = (request.job.id, &request.partition.conf.name);
         let is_it = |(job, partition): &(&JobView, &PartitionView)| {
-            job.id == id && partition.conf.name == *name
+            job.id == id && partition.conf.name == *name && job.spec.qos == request.job.spec.qos
         };
         let earlier = queue(snapshot).into_iter().take_while(|entry| !is_it(entry));
         let earlier: BTreeSet<JobId> = earlier.map(|(job, _)| job.id).collect();
         let served = |job: &&JobView| job.id == id || earlier.contains(&job.id);
+        let mut licenses = snapshot.licenses.clone();
+        if later && self.policy.preemption.reclaims_licenses {
+            let released = victims.iter().map(|one| released_licenses(self.policy, one));
+            released
+                .chain(returning_licenses(snapshot, self.policy))
+                .for_each(|held| licenses.give_back(held));
+        }
         let rehearsal = Snapshot {
             now: snapshot.now,
             select: snapshot.select,
@@ -206,7 +281,7 @@ impl<'a> PreemptPlanner<'a> {
             nodes,
             partitions: snapshot.partitions.clone(),
             pending: snapshot.pending.iter().filter(served).cloned().collect(),
-            licenses: snapshot.licenses.clone(),
+            licenses,
             reservations: snapshot.reservations.clone(),
             parts: snapshot.parts.clone(),
             room: PreemptCandidates {
@@ -216,7 +291,18 @@ impl<'a> PreemptPlanner<'a> {
             near: snapshot.near,
         };
         let plan = crate::plan_under(&rehearsal, self.ledger.clone(), self.policy);
-        let is_its = |start: &Start| start.job == id && start.partition == *name;
+        let is_its = |start: &Start| start.job == id && start.partition == request.job.target(name);
         plan.starts.into_iter().filter(is_its).nth(before as usize)
     }
+}
+
+/// With `reclaim_licenses`, the licenses of each job that is ending or being preempted.
+fn returning_licenses<'a>(
+    snapshot: &Snapshot,
+    policy: &'a Policy,
+) -> impl Iterator<Item = &'a [(String, u32)]> + use<'a> {
+    let parts = snapshot.room.going.iter().filter(|_| policy.preemption.reclaims_licenses);
+    let ids: BTreeSet<JobId> = parts.map(|part| part.job).collect();
+    let jobs = ids.into_iter().filter_map(|id| policy.job(id));
+    jobs.filter(|job| job.end.is_some() || job.making_room.is_some()).map(|job| &job.licenses[..])
 }

@@ -1,4 +1,4 @@
-//! Preemption examples, and a property test that victim sets are sufficient and minimal.
+//! Preemption examples, and a property test that victim sets are sufficient.
 
 use std::sync::Arc;
 
@@ -104,17 +104,20 @@ fn no_preemption_with_free_resources_or_equal_rank() {
 }
 
 #[test]
-fn one_that_suffices_goes_alone_the_lowest_and_youngest_first() {
+fn lowest_tier_and_oldest_job_are_preempted_first() {
     let mut s = cluster_with_ranks(&[4, 4]);
     runs(&mut s, &[(0, 2)], 1, 5);
     runs(&mut s, &[(0, 2)], 1, 1);
-    let big = runs(&mut s, &[(1, 4)], 2, 3);
+    runs(&mut s, &[(1, 4)], 2, 3);
     asks(&mut s, 4);
-    assert_eq!(summary(&s), format!("1: {big}"));
+    assert_eq!(summary(&s), "1: 100 101");
     let mut s = cluster_with_ranks(&[4, 4]);
     runs(&mut s, &[(0, 4)], 1, 5);
     let young = runs(&mut s, &[(1, 4)], 1, 1);
     asks(&mut s, 3);
+    assert_eq!(summary(&s), "1: 100");
+    s.room.youngest_first = true;
+    s.room.sort();
     assert_eq!(summary(&s), format!("1: {young}"));
 }
 
@@ -238,9 +241,9 @@ fn qos_preemption_follows_preempt_lists() {
 
 proptest! {
     /// Preemption happens exactly when lower-ranked jobs suffice. The victims are sufficient,
-    /// minimal and of lower rank, and a single victim is chosen if one suffices.
+    /// and none has a higher tier than necessary.
     #[test]
-    fn victims_suffice_and_none_of_them_could_stay(
+    fn victims_suffice_and_have_the_lowest_tiers(
         jobs in prop::collection::vec((0usize..3, 1u32..4, 1u16..11), 1..7),
         tasks in 1u32..9,
     ) {
@@ -270,12 +273,8 @@ proptest! {
         let gone: Vec<&Victim> = lower.iter().filter(chosen).copied().collect();
         prop_assert_eq!(gone.len(), preempt.victims.len());
         prop_assert!(suffices(&gone));
-        for stays in 0..gone.len() {
-            let mut fewer = gone.clone();
-            fewer.remove(stays);
-            prop_assert!(!suffices(&fewer));
-        }
-        let alone = lower.iter().any(|one| suffices(&[*one]));
-        prop_assert_eq!(alone, gone.len() == 1);
+        let highest = gone.iter().map(|one| one.rank.tier).max();
+        let below = lower.iter().filter(|one| Some(one.rank.tier) < highest);
+        prop_assert!(!suffices(&below.copied().collect::<Vec<_>>()));
     }
 }

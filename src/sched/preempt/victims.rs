@@ -1,10 +1,7 @@
-//! Victim selection for preemption.
-//!
-//! Prefers few, low-ranked and young victims: a single job if one suffices, otherwise a minimal
-//! set. `requests.rs` decides when to preempt.
+//! The jobs that can be preempted, and the state of the nodes without them.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use flurm_base::{AttemptId, JobId, Time};
@@ -18,9 +15,6 @@ use crate::preempt::suspended::cpus_blocked;
 use crate::select::demand::Demand;
 use crate::select::place::place;
 use crate::{ExpectedRelease, NodeView};
-
-/// Maximum candidates tried as the sole victim.
-const ALONE_MAX: usize = 1_000;
 
 /// Resources that a preemptable or ending job holds on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -188,13 +182,15 @@ impl PreemptCandidates {
         room
     }
 
-    /// Sorts the victims by preference.
+    /// Sorts the victims as Slurm does: by tier or QOS priority, of which 16 bits count, and node
+    /// count; or by the second of their start.
     pub(crate) fn sort(&mut self) {
-        let youngest_first = self.youngest_first;
-        self.victims.sort_by_key(|one| {
-            let worth = if youngest_first { 0 } else { one.worth };
-            (worth, Reverse(one.start), Reverse(one.job))
-        });
+        match self.youngest_first {
+            true => self.victims.sort_by_key(|one| (Reverse(one.start.secs()), one.job)),
+            false => {
+                self.victims.sort_by_key(|one| (one.worth.min(0xffff), one.parts.len(), one.job))
+            }
+        }
     }
 }
 
@@ -257,56 +253,5 @@ impl ProjectedNodes {
             self.nodes[at] = node;
         }
         placed
-    }
-
-    /// Returns a minimal set of victims that lets the job fit.
-    pub(crate) fn victims<'r>(
-        &mut self,
-        demands: &[Demand],
-        allowed: &[usize],
-        room: &'r PreemptCandidates,
-        rank: &Rank,
-    ) -> Option<Vec<&'r Victim>> {
-        let places: BTreeSet<usize> = allowed.iter().copied().collect();
-        let lower = |one: &&Victim| {
-            let there = one.parts.iter().any(|part| places.contains(&part.node));
-            there && room.ranks.yields(&one.rank, rank)
-        };
-        let lower: Vec<&Victim> = room.victims.iter().filter(lower).collect();
-        // Jobs that are already suspended cost nothing to preempt.
-        let (aside, lower): (Vec<&Victim>, Vec<&Victim>) =
-            lower.into_iter().partition(|one| one.is_aside);
-        let mut suffices = |gone: &[&Victim]| {
-            let gone: Vec<&Victim> = aside.iter().chain(gone).copied().collect();
-            self.place_without(demands, allowed, &gone).is_some()
-        };
-        if lower.is_empty() || !suffices(&lower) {
-            return None;
-        }
-        if let Some(alone) = lower.iter().take(ALONE_MAX).find(|one| suffices(&[**one])) {
-            return Some(vec![alone]);
-        }
-        // Binary search for the shortest sufficient prefix.
-        let (mut least, mut most) = (1, lower.len());
-        while least < most {
-            let middle = least + (most - least) / 2;
-            match suffices(&lower[..middle]) {
-                true => most = middle,
-                false => least = middle + 1,
-            }
-        }
-        let mut gone: Vec<&Victim> = lower[..most].to_vec();
-        if !suffices(&gone) {
-            gone = lower;
-        }
-        // Spare unnecessary victims, most valuable first.
-        for nth in (0..gone.len()).rev() {
-            let mut fewer = gone.clone();
-            fewer.remove(nth);
-            if suffices(&fewer) {
-                gone = fewer;
-            }
-        }
-        Some(gone)
     }
 }

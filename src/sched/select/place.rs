@@ -32,10 +32,42 @@ impl Deref for Share {
 /// Places a job on a subset of `candidates`, which are sorted by weight. Returns placements with
 /// their node indices, or `None` if it does not fit.
 pub(crate) fn place(demand: &Demand, nodes: &[NodeView], candidates: &[usize]) -> Option<Placed> {
+    if !demand.node_counts.is_empty() {
+        return place_listed(demand, nodes, candidates);
+    }
+    if demand.from_end
+        && let Some(placed) = place_on_last(demand, nodes, candidates)
+    {
+        return Some(placed);
+    }
     match demand.near && !demand.contiguous {
         true => crate::select::switches::place(demand, nodes, candidates),
         false => place_anywhere(demand, nodes, candidates),
     }
+}
+
+/// Places a job on the largest of its listed node counts that fits.
+fn place_listed(demand: &Demand, nodes: &[NodeView], candidates: &[usize]) -> Option<Placed> {
+    /// Bounds the cost. Below the most nodes available, fewer nodes rarely fit where more did not.
+    const ATTEMPTS_MAX: usize = 8;
+    let mut plain = demand.clone();
+    let counts = std::mem::take(&mut plain.node_counts);
+    plain.nodes_wanted = plain.nodes_max.max(plain.nodes_min);
+    let most = u32::try_from(place(&plain, nodes, candidates)?.len()).ok()?;
+    let counts = counts.into_iter().rev().filter(|count| (demand.nodes_min..=most).contains(count));
+    counts.take(ATTEMPTS_MAX).find_map(|count| {
+        (plain.nodes_min, plain.nodes_wanted, plain.nodes_max) = (count, count, count);
+        place(&plain, nodes, candidates).filter(|placed| placed.len() == count as usize)
+    })
+}
+
+/// Places a job on the last node that fits it among those of the lowest weight.
+fn place_on_last(demand: &Demand, nodes: &[NodeView], candidates: &[usize]) -> Option<Placed> {
+    let by_weight = candidates.chunk_by(|a, b| nodes[*a].weight == nodes[*b].weight);
+    let reversed: Vec<usize> = by_weight.flat_map(|equal| equal.iter().rev()).copied().collect();
+    let mut single = demand.clone();
+    single.nodes_max = 1;
+    place_anywhere(&single, nodes, &reversed)
 }
 
 /// Tasks that fit on node `at`; 0 if it is unsuitable.

@@ -208,8 +208,9 @@ fn gres_used(cluster: &Cluster, name: &NodeName) -> Vec<u64> {
     cluster.gres_of(name).iter().map(of).collect()
 }
 
-/// Assumed remaining time of a job that is completing or past its limit.
-const ENDING: Span = Span::secs(60);
+/// Assumed remaining time of a job that is completing or past its limit. It is shorter than any
+/// time limit: otherwise every job that ends would open a gap for the next, and wide jobs starve.
+const ENDING: Span = Span::secs(1);
 
 /// Expected releases of `jobs` on `nodes`.
 fn leaves(cluster: &Cluster, now: Time, nodes: &[&Node], jobs: &[&Job]) -> Vec<ExpectedRelease> {
@@ -255,8 +256,15 @@ pub(crate) fn leaves_at(
         NodeAllocationState::Ending { .. } => now,
         // The resume time is unknown, so this is a lower bound.
         NodeAllocationState::Held if job.stands_aside() => now + time_left(job)?,
-        NodeAllocationState::Held | NodeAllocationState::Freed => cluster.ends_by(job)?,
+        // No limit is enforced while nodes boot or with `OverTimeLimit=UNLIMITED`, but the jobs
+        // that wait for this one still need a booking.
+        NodeAllocationState::Held | NodeAllocationState::Freed => {
+            cluster.ends_by(job).or_else(|| job.time_limit_end())?
+        }
     };
+    if ends <= now && flurm_base::planted::is("sched_backfills_behind_completing_jobs") {
+        return Some(now + Span::secs(60));
+    }
     Some(if ends <= now { now + ENDING } else { ends })
 }
 
@@ -278,15 +286,32 @@ pub(crate) fn schedulable(cluster: &Cluster) -> impl Iterator<Item = &Job> {
     cluster.pending().filter(|job| !job.is_quarantined())
 }
 
+/// The view of a job, with copies for the other entries of its QOS list.
 pub(crate) fn job_view(
     cluster: &Cluster,
     calculator: &PriorityCalculator<'_>,
     job: &Job,
     now: Time,
 ) -> JobView {
+    let mut view = view_under_qos(cluster, calculator, job, now);
+    for qos in job.spec.qos_choices().skip(1).filter(|_| job.het.is_none()) {
+        let mut other = view_under_qos(cluster, calculator, &job.under_qos(Some(qos)), now);
+        let more = std::mem::take(&mut other.elsewhere);
+        view.elsewhere.extend(std::iter::once(other).chain(more));
+    }
+    view
+}
+
+fn view_under_qos(
+    cluster: &Cluster,
+    calculator: &PriorityCalculator<'_>,
+    job: &Job,
+    now: Time,
+) -> JobView {
     fault_point(Place::Snapshot, &job.spec.name);
-    let invalid = |partition: &_| {
-        let reason = cluster.association_reason(&job.spec, partition);
+    let invalid = |partition: &flurm_model::PartitionName| {
+        let excluded = || cluster.access_reason(&job.spec, &cluster.partition(partition)?.conf);
+        let reason = cluster.association_reason(&job.spec, partition).or_else(excluded);
         reason.or_else(|| {
             calculator.is_below_threshold(job, partition).then_some(Reason::QosUsageThreshold)
         })
@@ -299,7 +324,7 @@ pub(crate) fn job_view(
         depends = depends.or_else(|| partitions.iter().find_map(invalid));
     }
     let each = || partitions.iter().map(|partition| calculator.priority_in(job, partition));
-    let differ = partitions.len() > 1 && calculator.rules().is_some();
+    let differ = job.partitions.len() > 1 && calculator.rules().is_some();
     let priority = calculator.priority(job);
     JobView {
         id: job.id,
@@ -309,7 +334,7 @@ pub(crate) fn job_view(
         exemptions: cluster.exemptions(&job.spec),
         may_reserve: cluster.may_reserve(&job.spec, &job.partition, priority),
         priorities: if differ { each().collect() } else { Vec::new() },
-        submit: job.submit,
+        submit: job.queued_at(),
         hold: job.hold,
         partitions,
         time_limit: job.time_limit_from(now),

@@ -225,8 +225,8 @@ pub struct JobView {
     pub tasks_startable: u32,
     /// Hetjob membership; all components start together.
     pub het: Option<Box<flurm_model::Het>>,
-    /// Copies of the job for its alternative reservations, for those that attract it, and for the
-    /// partitions in which it has another request.
+    /// Copies of the job for its alternative QOS and reservations, for those that attract it, and
+    /// for the partitions in which it has another request.
     pub elsewhere: Vec<JobView>,
     /// The partition limits from which its QOS exempts it.
     pub exemptions: flurm_model::Exemptions,
@@ -235,6 +235,11 @@ pub struct JobView {
 }
 
 impl JobView {
+    /// The `partition` of a start or preemption for this view; see [`JobSpec::target`].
+    pub(crate) fn target(&self, partition: &PartitionName) -> PartitionName {
+        if self.het.is_some() { partition.clone() } else { self.spec.target(partition) }
+    }
+
     /// Fills `elsewhere` with one copy per alternative or `MAGNETIC` reservation.
     pub(crate) fn in_each_reservation(mut self, cluster: &Cluster) -> Self {
         if self.spec.requests.is_attracted() {
@@ -282,19 +287,34 @@ impl JobView {
             Some(partition) => request_in(cluster, &self.spec, &partition.conf),
             None => Some(Cow::Borrowed(&*self.spec)),
         };
-        if self.partitions.iter().all(|name| matches!(request(name), Some(Cow::Borrowed(_)))) {
+        let time_limit = |name: &PartitionName| {
+            let conf = cluster.partition(name).map(|partition| &*partition.conf);
+            match conf.and_then(|conf| cluster.partition_time_limit(&self.spec, conf)) {
+                Some(limit) if self.spec.deadline.is_some() => limit.min(self.time_limit),
+                limit => limit.unwrap_or(self.time_limit),
+            }
+        };
+        let is_unchanged = |name| {
+            matches!(request(name), Some(Cow::Borrowed(_))) && time_limit(name) == self.time_limit
+        };
+        if self.partitions.iter().all(is_unchanged) {
             return Vec::new();
         }
         let mut views: Vec<Self> = Vec::new();
         for (nth, name) in self.partitions.iter().enumerate() {
             let Some(spec) = request(name) else { continue };
-            let is_same =
-                |view: &Self| view.spec.size == spec.size && view.spec.requests == spec.requests;
+            let time_limit = time_limit(name);
+            let is_same = |view: &Self| {
+                view.spec.size == spec.size
+                    && view.spec.requests == spec.requests
+                    && view.time_limit == time_limit
+            };
             let at = views.iter().position(is_same).unwrap_or(views.len());
             if at == views.len() {
                 let spec = Arc::new(spec.into_owned());
                 views.push(Self {
                     spec,
+                    time_limit,
                     partitions: Vec::new(),
                     priorities: Vec::new(),
                     ..self.clone()

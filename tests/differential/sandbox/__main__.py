@@ -26,7 +26,8 @@ def main() -> None:
     cluster, side, side_root, shared = pickle.load(sys.stdin.buffer)
     resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, OPEN_FILES))
     os.setpriority(os.PRIO_PROCESS, 0, NICENESS)
-    root.enter(side_root, cluster, shared)
+    root.prepare(side_root, cluster, shared)
+    root.enter(side_root)
     capture = None if side.flurm else Capture(len(cluster.nodes))
     try:
         check_alive = daemons.start(cluster, side)

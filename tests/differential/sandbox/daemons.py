@@ -26,7 +26,7 @@ def start(cluster: Cluster, side: Side) -> Callable[[], None]:
     for index in range(max(len(node.gpus) for node in cluster.nodes)):
         os.mknod(DIRECTORY / f"gpu{index}", stat.S_IFCHR | 0o600, os.makedev(GPU_MAJOR, index))
     program = f"{DIRECTORY}/flurm/flurmctld" if side.flurm else "slurmctld"
-    daemons = [_spawn("controller", [program, "-D"], {})]
+    daemons = [spawn("controller", [program, "-D"], {})]
 
     def check_alive() -> None:
         for daemon in daemons:
@@ -74,17 +74,17 @@ def _start_node(name: str, node: Node, side: Side) -> subprocess.Popen[bytes]:
     }
     if not side.flurm:
         variables = {**affinity, "HWLOC_SYNTHETIC": hardware.hwloc_topology(node)}
-        return _spawn(name, ["slurmd", "-D", "-N", name], variables, prepare)
+        return spawn(name, ["slurmd", "-D", "-N", name], variables, prepare)
     # flurmd does not pass its environment on to step daemons.
     stepd = DIRECTORY / f"flurmstepd-{name}"
     assignments = " ".join(f"{key}={value}" for key, value in affinity.items())
     stepd.write_text(f'#!/bin/sh\nexport {assignments}\nexec {DIRECTORY}/flurm/flurmstepd "$@"\n')
     stepd.chmod(0o755)
     arguments = [f"{DIRECTORY}/flurm/flurmd", "-D", "-N", name, "-d", str(stepd)]
-    return _spawn(name, arguments, {}, prepare)
+    return spawn(name, arguments, {}, prepare)
 
 
-def _spawn(
+def spawn(
     name: str,
     arguments: list[str],
     variables: dict[str, str],

@@ -33,8 +33,10 @@ def become_host(name: str) -> None:
     socket.sethostname(name)
 
 
-def enter(root: Path, cluster: Cluster, shared: dict[str, Path]) -> None:
-    """Changes the root directory to `root`, with an empty /run that holds `shared`."""
+def prepare(
+    root: Path, cluster: Cluster, shared: dict[str, Path], users: dict[str, int] = USERS
+) -> Path:
+    """Gives `root` an empty /run that holds `shared`. Returns the path of `DIRECTORY` in it."""
     become_host(HOST)
     # getaddrinfo(AI_ADDRCONFIG) wants an IPv4 address other than 127.0.0.1.
     commands = b"link set lo up\naddress add 127.0.0.2/8 dev lo\n"
@@ -49,14 +51,19 @@ def enter(root: Path, cluster: Cluster, shared: dict[str, Path]) -> None:
     for name, source in shared.items():
         bind(source, directory / name)
     databases = {
-        "passwd": [f"{name}:x:{n}:{n}::{DIRECTORY}/work:/bin/sh" for name, n in USERS.items()],
-        "group": [f"{name}:x:{n}:" for name, n in USERS.items()],
+        "passwd": [f"{name}:x:{n}:{n}::{DIRECTORY}/work:/bin/sh" for name, n in users.items()],
+        "group": [f"{name}:x:{n}:" for name, n in users.items()],
         "hosts": [f"127.0.0.1 {name}" for name in (HOST, "localhost", *cluster.named_nodes)],
     }
     for name, lines in databases.items():
         (directory / name).write_text("\n".join(lines) + "\n")
         bind(directory / name, root / "etc" / name)
     bind(directory / "tmp", root / "tmp")
+    return directory
+
+
+def enter(root: Path) -> None:
+    """Changes the root directory to `root`, which has been prepared."""
     if root != Path("/"):
         for name in ("proc", "dev", "sys"):
             bind(Path("/", name), root / name)

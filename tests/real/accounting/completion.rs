@@ -46,6 +46,8 @@ fn filetxt_has_one_line_per_job() {
     );
     assert!(line.contains(" NodeList=n1 NodeCnt=1 ProcCnt=1 WorkDir=/"), "{line}");
     assert!(line.ends_with(" DerivedExitCode=0:0 ExitCode=3:0 "), "{line}");
+    let times = line.split(' ').filter_map(|field| field.split_once("Time="));
+    assert!(times.map(|(_, time)| time.len()).eq(["2026-01-05T12:00:00".len(); 4]), "{line}");
     if !against_slurm() {
         client.run("srun", &["-J", "two\nJobId=9", "true"]).ok();
         assert!(lines(&path, 2)[1].contains(" Name=two?JobId=9 JobState=COMPLETED "));

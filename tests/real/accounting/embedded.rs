@@ -115,7 +115,7 @@ fn associations_conf_is_authoritative_until_it_is_removed() {
     ended(&user, user.sbatch(&["-n1"], steps));
     assert_eq!(sacctmgr(&user, "show account art format=description").ok(), "a # b\n");
     let refused = sacctmgr(&root, "add account music");
-    assert!(refused.status != 0 && refused.err.contains("disabled"), "{refused:?}");
+    assert!(refused.status != 0 && refused.err.contains("associations.conf"), "{refused:?}");
     assert!(cluster.tail("c1").contains("are defined by associations.conf"));
 
     fs::remove_file(cluster.folder.join("associations.conf")).unwrap();

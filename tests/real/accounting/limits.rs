@@ -132,3 +132,72 @@ fn tracked_resources_are_billed_until_usage_is_reset() {
     usage_is("the usage is reset", |usage| usage == 0);
     cluster.assert_healthy();
 }
+
+/// A cluster in which Alice is in the account `lab` below `science`, with a QOS for each of `qos`.
+fn with_qos(shape: Shape, qos: &[&str]) -> Cluster {
+    let cluster = Cluster::start(&shape.accounting(Accounting::Embedded));
+    qos.iter().for_each(|words| sacctmgr(&cluster, &format!("add qos {words}")));
+    sacctmgr(&cluster, "add account science");
+    sacctmgr(&cluster, "add account lab Parent=science");
+    sacctmgr(&cluster, "add user backup Account=lab");
+    cluster
+}
+
+#[test]
+fn limits_apply_to_the_resources_that_a_job_gets() {
+    let shape = Shape::small()
+        .node_words("Gres=widget:2")
+        .line("GresTypes=widget")
+        .line("AccountingStorageEnforce=limits")
+        .line("AccountingStorageTRES=gres/widget");
+    let qos = [
+        "budget GrpTRESMins=cpu=1000,gres/widget=0",
+        "small MaxTRESPerJob=mem=100",
+        "single MaxSubmitJobsPerUser=1 MaxWall=7",
+        "narrow GrpTRES=node=1",
+    ];
+    let cluster = with_qos(shape, &qos);
+    let alice = cluster.client().user(ALICE);
+    shows(&alice, submit(&alice, "-q small --mem=0"), "Reason", "QOSMaxMemoryPerJob");
+    shows(&alice, submit(&alice, "-q budget --gres=widget:1"), "Reason", "QOSGrpGRESMinutes");
+    reaches(&alice, submit(&alice, "-q budget -w n1 --mem=10"), "RUNNING");
+    reaches(&alice, submit(&alice, "-q budget -w n1 --mem=10 -t2000"), "RUNNING");
+    shows(&alice, submit(&alice, "-q single -H"), "TimeLimit", "00:07:00");
+    refused(&alice, "-q single", "sbatch: error: QOSMaxSubmitJobPerUserLimit\n");
+    for options in ["-q narrow --mem=10 -w n2", "-q narrow --mem=10"] {
+        assert_eq!(reaches(&alice, submit(&alice, options), "RUNNING").get("NodeList"), "n2");
+    }
+    cluster.assert_healthy();
+}
+
+#[test]
+fn a_job_waits_until_its_partition_admits_it() {
+    let rules = [
+        ("AllowAccounts=arts", "PartitionConfig", "AllowAccounts=science"),
+        ("DenyAccounts=science", "PartitionConfig", "DenyAccounts="),
+        ("DenyQos=normal", "Job's QOS not permitted to use this partition", "DenyQos="),
+        (
+            "AllowGroups=daemon",
+            "not in group permitted to use this partition",
+            "AllowGroups=backup",
+        ),
+    ];
+    let shape = Shape::small().line("AccountingStorageEnforce=associations");
+    let cluster = with_qos(shape.partition("PartitionName=side Nodes=ALL"), &[]);
+    sacctmgr(&cluster, "add account arts");
+    let alice = cluster.client().user(ALICE);
+    let update =
+        |rule| cluster.client().run("scontrol", &["update", "PartitionName=side", rule]).ok();
+    for (closed, reason, open) in rules {
+        update(closed);
+        let job = submit(&alice, "-p side --mem=10");
+        eventually(closed, || match alice.run("squeue", &["-ah", "-tPD", "-o%r"]).ok() {
+            shown if shown.contains(reason) => Ok(()),
+            shown => Err(shown),
+        });
+        update(open);
+        reaches(&alice, job, "RUNNING");
+        update("AllowAccounts=ALL");
+    }
+    cluster.assert_healthy();
+}

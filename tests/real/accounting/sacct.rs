@@ -158,3 +158,26 @@ fn energy_is_unknown_until_it_is_measured_or_set() {
         prints(&client, &energy, "COMPLETED|123");
     }
 }
+
+#[test]
+fn a_record_follows_an_early_start_and_an_automatic_requeue() {
+    let lines = ["PriorityWeightQOS=1000", "RequeueExitHold=7", "AccountingStorageEnforce=qos"];
+    let cluster = Cluster::start(&lines.into_iter().fold(embedded().nodes(1), Shape::line));
+    let (root, user) = (cluster.client(), alice(&cluster).release(Release::V26_05));
+    run(&root, "sacctmgr -i add qos high priority=10");
+    run(&root, &format!("sacctmgr -i add user {ALICE} account=root qos+=high"));
+    let id = eventually("the controller knows the user", || {
+        let ran =
+            user.try_sbatch(&["-qhigh", "--begin=now+2days"], "srun --cpu-freq=low true; exit 7");
+        flurm_tests::client::submitted(&ran.out).ok_or(ran.err)
+    });
+    let pending = format!("sacct -nP -j {id} -o Priority,QOSReq,Timelimit,Reason,Flags,StdOut");
+    prints(&user, &pending, "1000|high|Partition_Limit|None|StartReceived|slurm-%j.out");
+    run(&user, &format!("scontrol update JobId={id} StartTime=now"));
+    // Without --jobs, sacct lists only the jobs that have been eligible.
+    eventually("the first attempt is listed", || {
+        let listed = run(&user, "sacct -nPXD -S now-1hour -o State,ExitCode,Priority,Timelimit");
+        if listed.starts_with("REQUEUED|7:0|1000|UNLIMITED\n") { Ok(()) } else { Err(listed) }
+    });
+    prints(&user, &format!("sacct -nPD -j {id}.0 -o ReqCPUFreqMax"), "Low");
+}

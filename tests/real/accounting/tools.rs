@@ -191,8 +191,8 @@ fn slurmrestd_serves_jobs_and_accounts_to_a_token() {
         fs::write(dir.join("jwt.key"), "a key of thirty-two bytes, or more").unwrap();
         fs::set_permissions(dir.join("jwt.key"), fs::Permissions::from_mode(0o600)).unwrap();
     });
-    run(&cluster.client(), "sacctmgr -i add account lab");
-    run(&cluster.client(), &format!("sacctmgr -i add user {ALICE} account=lab"));
+    run(&cluster.client(), "sacctmgr -i add account lab,two");
+    run(&cluster.client(), &format!("sacctmgr -i add user {ALICE} account=lab,two"));
     for release in releases(&Release::ALL) {
         let client = alice(&cluster).release(release);
         let mut rest = Rest::start(&cluster, &client);
@@ -213,6 +213,19 @@ fn slurmrestd_serves_jobs_and_accounts_to_a_token() {
             ("slurmdb", "tres", r#""type":"billing""#),
         ] {
             rest.shows(api, path, part);
+        }
+        if release == Release::V26_05 {
+            for account in ["two", "lab"] {
+                let user = format!(r#"{{"name":"{ALICE}","default":{{"account":"{account}"}}}}"#);
+                let response =
+                    rest.request("slurmdb", "users", &format!(r#"{{"users":[{user}]}}"#));
+                assert!(response.starts_with("HTTP/1.1200"), "{response}");
+                prints(
+                    &client,
+                    &format!("sacctmgr -nP show user {ALICE} format=defaultaccount"),
+                    account,
+                );
+            }
         }
         rest.token = flurm_tests::token::signed(b"another key", ALICE, 0, u32::MAX.into());
         let response = rest.request("slurmdb", "accounts", "");

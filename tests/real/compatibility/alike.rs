@@ -156,9 +156,9 @@ fn masked(cluster: &Cluster, varying: &[&str], line: &str) -> String {
         return "TIME".to_owned();
     }
     let line = line.replace(&cluster.folder.display().to_string(), "FOLDER");
-    // With several slurmd per host, slurmstepd adds its node name.
-    let line =
-        line.replace("slurmstepd-n1:", "slurmstepd:").replace("slurmstepd-n2:", "slurmstepd:");
+    // A step daemon's message starts with the time, or in older releases with the daemon's name.
+    let has_prefix = line.starts_with("[20") || line.starts_with("slurmstepd");
+    let line = line.split_once(' ').filter(|_| has_prefix).map_or(line.as_str(), |(_, rest)| rest);
     let mut words: Vec<String> = Vec::new();
     for word in line.split_whitespace() {
         if let Some(key) = varying.iter().find(|key| word.starts_with(**key)) {

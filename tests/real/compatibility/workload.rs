@@ -222,7 +222,7 @@ fn parse_allocation(job: &flurm_tests::Record, text: &str) -> Allocation {
     for key in ["NumNodes", "NumTasks", "CPUs/Task"] {
         write!(allocation.shape, "{key}={} ", job.get(key)).unwrap();
     }
-    job.get("TRES").clone_into(&mut allocation.tres);
+    job.find("AllocTRES").unwrap_or_else(|| job.get("TRES")).clone_into(&mut allocation.tres);
     for line in text.lines().filter(|line| line.contains(" CPU_IDs=")) {
         let part = flurm_tests::Record::parse(line);
         let (nodes, gres) = (part.get("Nodes"), part.find("GRES").unwrap_or_default());

@@ -103,9 +103,9 @@ fn step_daemons_answer_listpids_and_getent() {
             assert!(rows.iter().any(|(_, found, _)| found == step), "{rows:?}");
         }
         let users = root.run("scontrol", &["getent", "n1"]).ok();
-        let line = users.lines().find(|line| line.starts_with("backup:x:34:"));
+        let line = users.lines().find(|line| line.starts_with("backup:*:34:"));
         assert!(line.is_some_and(|line| line.ends_with("/usr/sbin/nologin")), "{users}");
-        assert!(users.contains("backup:x:34:"), "{users}");
+        assert!(users.contains("backup:*:34:"), "{users}");
         client.run("scancel", &[&id.to_string()]).ok();
         cluster.wait_idle();
         fs::remove_file(cluster.work().join("up")).unwrap();

@@ -122,5 +122,5 @@ fn missing_bundle_is_reported() {
     let id = client.sbatch(&["-o", "out", "--container=/nowhere"], "true");
     assert_eq!(ended(&client, id).get("JobState"), "FAILED");
     let text = first_text(&cluster.work().join("out"));
-    assert_eq!(text, "slurmstepd: error: could not read /nowhere/config.json\n");
+    assert!(text.ends_with("] error: could not read /nowhere/config.json\n"), "{text}");
 }

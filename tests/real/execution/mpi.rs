@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape};
+use flurm_tests::{Client, Cluster, Release, Shape};
 
 use crate::{alice, ended};
 
@@ -154,7 +154,8 @@ fn pmi2_works_beyond_tree_width() {
 #[test]
 fn srun_starts_programs_of_openmpi_and_ends_with_the_code_of_an_abort() {
     let cluster = Cluster::start(&Shape::small().line("MpiDefault=pmix"));
-    let client = alice(&cluster).with("OMPI_MCA_btl", NO_SHARED_MEMORY);
+    // The side roots have no PMIx plugin.
+    let client = alice(&cluster).release(Release::V22_05).with("OMPI_MCA_btl", NO_SHARED_MEMORY);
     build(&cluster, "mpicc.openmpi", SUM, "sum", &[]);
     // Slurm's own servers of PMIx get into each other's way where nodes share a machine.
     let [nodes, tasks] = if against_slurm() { ["-N1", "-n4"] } else { FOUR };

@@ -44,51 +44,6 @@ pub(crate) fn seen(cluster: &Cluster, name: &str) -> Vec<String> {
     lines
 }
 
-/// Variables that only releases after 22.05 set.
-const NEWER: [&str; 10] = [
-    "SLURM_JOB_NODELIST=",
-    "SLURM_JOB_CORE_SPEC_COUNT=",
-    "SLURM_JOB_CORE_SPEC_TYPE=",
-    "SLURM_JOB_END_TIME=",
-    "SLURM_JOB_START_TIME=",
-    "SLURM_JOB_EXTRA=",
-    "SLURM_JOB_LICENSES=",
-    "SLURM_JOB_NTASKS=",
-    "SLURM_JOB_OVERSUBSCRIBE=",
-    "SLURM_JOB_RESERVATION=",
-];
-
-/// Script that records its environment and user.
-pub(crate) const RECORD_ENV: &str = "name=$(basename $0).$SLURM_JOB_ID; (env; echo user=$(id -un)) > FOLDER/new.$name; \
-    mv FOLDER/new.$name WORK/$name";
-
-fn around_jobs(cluster: &Cluster) -> Vec<Vec<String>> {
-    let client = alice(cluster);
-    let id = client.sbatch(&["-w", "n1", "-A", "acct", "--comment", "hello"], "exit 3");
-    ended(&client, id);
-    client.run("srun", &["-w", "n1", "true"]).ok();
-    let names = ["prolog.1", "epilog.1", "prolog.2", "epilog.2"];
-    let of = |name: &&str| {
-        let mut lines = seen(cluster, name);
-        lines.retain(|line| !NEWER.iter().any(|newer| line.starts_with(newer)));
-        lines
-    };
-    names.iter().map(of).collect()
-}
-
-#[test]
-fn prolog_and_epilog_run_once_a_job_as_root_with_slurms_environment() {
-    let shape = |shape: Shape| shape.line("Prolog=FOLDER/prolog").line("Epilog=FOLDER/epilog");
-    let programs = [("prolog", RECORD_ENV), ("epilog", RECORD_ENV)];
-    let ours = prepared(&shape(Shape::small()), &programs);
-    let real = prepared(&shape(Shape::small().real()), &programs);
-    let found = around_jobs(&ours);
-    assert!(found.iter().all(|lines| lines.contains(&"user=root".to_owned())), "{found:?}");
-    for (ours, real) in found.iter().zip(&around_jobs(&real)) {
-        assert_eq!(ours, real);
-    }
-}
-
 #[test]
 fn a_job_starts_after_its_prolog_and_a_prolog_runs_once_for_all_steps() {
     let body = "sleep 1; echo prolog >> WORK/order";

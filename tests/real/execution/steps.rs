@@ -433,8 +433,11 @@ fn scontrol_notify_reaches_salloc() {
 
 /// Variables whose values differ between any two runs or clusters. BUG(steps): srun also sets
 /// SLURM_DISTRIBUTION with FLURM where it sets none with slurmctld and a default memory.
-const RUN_DEPENDENT: [&str; 9] = [
+const RUN_DEPENDENT: [&str; 12] = [
     "PMI_FD",
+    "SLURM_JOB_START_TIME",
+    "SLURM_JOB_END_TIME",
+    "SLURM_JOB_SLUID",
     "SLURM_DISTRIBUTION",
     "PWD",
     "SLURM_CONF",

@@ -284,7 +284,7 @@ fn a_running_job_gives_nodes_back_that_others_get() {
         assert_eq!(lines[..4], ["2 n[1-2]", "n1", "n2", "n3"], "{out}");
         if !against_slurm() {
             assert_eq!(lines[4], "1 n1", "{out}");
-            assert!(out.contains("Node count specification invalid"), "{out}");
+            assert!(out.contains("Requested operation not supported"), "{out}");
             cluster.wait_idle();
         }
     });
@@ -380,9 +380,10 @@ fn scontrol_notify_reaches_batch_output() {
             let text = fs::read_to_string(cluster.work().join("out")).unwrap();
             if text.lines().count() > 1 { Ok(text) } else { Err(text) }
         });
-        // slurmstepd adds its node name when nodes share a host.
-        let daemon = if against_slurm() { "slurmstepd-n1" } else { "slurmstepd" };
-        assert_eq!(text, format!("up\n{daemon}: error: the disk is full\n"));
+        assert!(
+            text.starts_with("up\n[20") && text.ends_with("] error: the disk is full\n"),
+            "{text}"
+        );
         fs::write(cluster.work().join("go"), "").unwrap();
         assert_eq!(ended(client, id).get("JobState"), "COMPLETED");
         for name in ["go", "out"] {

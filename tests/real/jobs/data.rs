@@ -38,7 +38,7 @@ fn job_data_is_limited_for_each_user_and_for_the_cluster() {
 
     // As at MaxJobCount, sbatch reports the refusal and then retries for two minutes.
     fs::write(cluster.work().join("third"), format!("#!/bin/sh\n{}", script("c"))).unwrap();
-    let mut third = cluster.client().user("nobody").command("sbatch", &["-H", "third"]);
+    let mut third = cluster.client().user("games").command("sbatch", &["-H", "third"]);
     let mut third = third.stderr(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
     let mut lines = BufReader::new(third.stderr.take().unwrap()).lines();
     let refusal = lines.next().unwrap().unwrap();
@@ -46,7 +46,7 @@ fn job_data_is_limited_for_each_user_and_for_the_cluster() {
 
     client.run("scancel", &[&first.to_string(), &equal.to_string()]).ok();
     assert!(third.wait().unwrap().success(), "a retry fits once the jobs are purged");
-    assert_eq!(client.run("squeue", &["-h", "-u", "nobody", "-o", "%j"]).ok().trim(), "third");
+    assert_eq!(client.run("squeue", &["-h", "-u", "games", "-o", "%j"]).ok().trim(), "third");
     cluster.assert_healthy();
 }
 

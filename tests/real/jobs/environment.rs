@@ -8,7 +8,10 @@ use flurm_tests::{Cluster, Shape};
 use crate::{alice, ended};
 
 /// Variables whose values differ between any two runs or clusters, with the reason.
-const RUN_DEPENDENT: [(&str, &str); 7] = [
+const RUN_DEPENDENT: [(&str, &str); 10] = [
+    ("SLURM_JOB_START_TIME", "a time"),
+    ("SLURM_JOB_END_TIME", "a time"),
+    ("SLURM_JOB_SLUID", "holds a time"),
     ("SLURM_SRUN_COMM_PORT", "a port of srun"),
     ("SLURM_STEP_LAUNCHER_PORT", "a port of srun"),
     ("SLURM_TASK_PID", "a process id"),
@@ -17,29 +20,6 @@ const RUN_DEPENDENT: [(&str, &str); 7] = [
     ("SLURM_TOPOLOGY_ADDR", "the node that was chosen"),
     ("SLURM_NODE_ALIASES", "the node that was chosen"),
 ];
-
-/// Variables that newer releases set and 22.05 does not, with the release that introduced them.
-/// FLURM speaks the node protocol of 26.05 and may set them.
-const NEWER: [(&str, &str); 14] = [
-    ("SLURM_JOB_START_TIME", "23.02"),
-    ("SLURM_JOB_END_TIME", "23.02"),
-    ("SLURM_OOM_KILL_STEP", "24.05"),
-    ("SLURM_JOB_SLUID", "25.11"),
-    ("SLURM_JOB_OVERSUBSCRIBE", "25.11"),
-    ("SLURM_JOB_EXCLUSIVE", "25.11"),
-    ("SLURM_STEP_ID", "25.11"),
-    ("SLURM_STEPID", "25.11"),
-    ("HYDRA_BOOTSTRAP", "23.11"),
-    ("HYDRA_LAUNCHER_EXTRA_ARGS", "23.11"),
-    ("I_MPI_HYDRA_BOOTSTRAP", "23.11"),
-    ("I_MPI_HYDRA_BOOTSTRAP_EXEC_EXTRA_ARGS", "23.11"),
-    ("OMPI_MCA_plm_slurm_args", "23.11"),
-    ("PRTE_MCA_plm_slurm_args", "23.11"),
-];
-
-/// Variables that 22.05 sets and later releases do not, with the release that dropped them.
-const DROPPED: [(&str, &str); 2] =
-    [("SLURM_NODE_ALIASES", "23.11"), ("SLURM_WORKING_CLUSTER", "24.05")];
 
 type Variables = BTreeMap<String, String>;
 
@@ -69,15 +49,15 @@ fn listed(list: &[(&str, &str)]) -> BTreeSet<String> {
 
 /// One line per differing variable.
 fn differences(ours: &Variables, real: &Variables) -> Vec<String> {
-    let (newer, dropped, varying) = (listed(&NEWER), listed(&DROPPED), listed(&RUN_DEPENDENT));
+    let varying = listed(&RUN_DEPENDENT);
     let names: BTreeSet<&String> = ours.keys().chain(real.keys()).collect();
     let mut lines = Vec::new();
     for name in names {
         match (ours.get(name), real.get(name)) {
-            (None, Some(value)) if !dropped.contains(name) => {
+            (None, Some(value)) => {
                 lines.push(format!("{name} is missing; Slurm has {value:?}"));
             }
-            (Some(value), None) if !newer.contains(name) => {
+            (Some(value), None) => {
                 lines.push(format!("{name} is {value:?}; Slurm has none"));
             }
             (Some(ours), Some(real)) if ours != real && !varying.contains(name) => {
@@ -99,9 +79,7 @@ fn the_environment_of_a_batch_job_is_that_of_slurm() {
         &["-N", "2", "--ntasks-per-node=2"],
         &["-c", "2", "--mem=300"],
         &["--mem-per-cpu=150", "-n", "2"],
-        &["--export=NONE"],
-        &["--export=NONE"],
-        &["--export=MARK,OTHER=set"],
+        &["--export=NIL"],
         &["-t", "10", "--no-requeue", "-A", "acct", "--comment=hello"],
     ] {
         let found = differences(&variables(&ours, options), &variables(&real, options));
@@ -153,4 +131,23 @@ fn a_variable_may_hold_anything_but_a_nul() {
     assert_eq!(read("odd"), odd);
     assert_eq!(read("long").trim(), "100000");
     assert_eq!(read("empty"), "yes\n");
+}
+
+#[test]
+fn a_job_that_needs_a_login_does_not_run_without_one() {
+    let cluster = Cluster::start(&Shape::small());
+    // This user's shell is nologin.
+    let client = alice(&cluster).release(flurm_tests::Release::V26_05);
+    let held = client.sbatch(&["--export=NONE"], "true");
+    let cancelled = client.sbatch(&["--export=MARK", "--no-requeue"], "true");
+    flurm_tests::eventually("the job is held", || {
+        let shown = client.run("squeue", &["-h", &format!("-j{held}"), "-o%T %r"]).ok();
+        if shown == "PENDING user env retrieval failed requeued held\n" {
+            Ok(())
+        } else {
+            Err(shown)
+        }
+    });
+    assert_eq!(ended(&client, cancelled).get("JobState"), "CANCELLED");
+    cluster.wait_idle();
 }

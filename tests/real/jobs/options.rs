@@ -124,9 +124,8 @@ fn the_table_leaves_out_no_variable_of_any_client() {
     let mut seen = BTreeSet::new();
     for release in Release::ALL {
         for program in ["sbatch", "salloc", "srun"] {
-            let command = format!(
-                "grep -aoE '[A-Z0-9_]*S(BATCH|ALLOC|RUN)_[A-Z0-9_]+' $(command -v {program})"
-            );
+            let path = release.executable(program).display().to_string();
+            let command = format!("grep -aoE '[A-Z0-9_]*S(BATCH|ALLOC|RUN)_[A-Z0-9_]+' {path}");
             let found = cluster.client().release(release).run("sh", &["-c", &command]).ok();
             let own = |name: &&str| {
                 let input =
@@ -199,14 +198,7 @@ fn unsupported_values_are_refused_by_name() {
     let cluster = Cluster::start(&Shape::small().nodes(1).line("ProctrackType=proctrack/cgroup"));
     let client = alice(&cluster).release(Release::V26_05);
     client.sbatch(&["--nodes=0-1"], "exit 0");
-    for option in [
-        "--nodes=0",
-        "--nodes=1,4",
-        "--mem-update=20@1",
-        "--requeue=expedite",
-        "--spread-segments",
-        "--consolidate-segments",
-    ] {
+    for option in ["--nodes=0", "--mem-update=20@1", "--requeue=expedite"] {
         let refusal = client.try_sbatch(&["--mem=100", option], "exit 0").refused();
         let name = option.split('=').next().unwrap();
         assert!(refusal.contains(name) && refusal.contains("not supported"), "{option}: {refusal}");

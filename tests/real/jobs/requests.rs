@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::Path;
 
-use flurm_tests::conf::against_slurm;
 use flurm_tests::{Client, Cluster, Release, Shape, eventually};
 
 use crate::scheduling::gres::{prepare, with_devices};
@@ -90,12 +89,24 @@ fn shards_are_requested_by_gpu_type_or_per_task() {
 #[test]
 fn unimplemented_option_values_are_refused() {
     with_releases(&[Release::V26_05], Cluster::start(&Shape::small()), |cluster, client| {
-        let all = ["--requeue=expedite", "--nodes=1,3", "--spread-segments"];
-        // Slurm implements the others without configuration.
-        for option in if against_slurm() { &all[..1] } else { &all[..] } {
-            let refusal = client.try_sbatch(&[option], "true").refused();
-            assert!(refusal.contains("Requested operation not supported"), "{option}: {refusal}");
-        }
+        let refusal = client.try_sbatch(&["--requeue=expedite"], "true").refused();
+        assert!(refusal.contains("Requested operation not supported"), "{refusal}");
+        assert_runs_with(cluster, client, "--spread-segments", "NumNodes=1");
         assert_runs_with(cluster, client, "--nodes=1,2", "NumNodes=2");
     });
+}
+
+#[test]
+fn a_node_count_list_gets_its_largest_count_that_fits() {
+    with_releases(
+        &[Release::V26_05],
+        Cluster::start(&Shape::small().nodes(3)),
+        |cluster, client| {
+            for (list, count) in [("-N1,3", "3\n"), ("-N1,4", "1\n"), ("-N2-8:2", "2\n")] {
+                assert_eq!(client.run("salloc", &[list, "printenv", "SLURM_NNODES"]).ok(), count);
+                cluster.wait_idle();
+            }
+            client.try_sbatch(&["-N1,4", "-n5"], "true").refused();
+        },
+    );
 }

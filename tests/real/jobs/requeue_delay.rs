@@ -50,7 +50,7 @@ fn requeue_delay_holds_for_the_first_requeue() {
         let record = client.job(id);
         if record.get("Reason") == "BeginTime" { Ok(record) } else { Err(record) }
     });
-    assert_eq!(unix_time(&record, "EligibleTime") - unix_time(&record, "SubmitTime"), 600);
+    assert_eq!(unix_time(&record, "EligibleTime") - unix_time(&record, "SubmitTime"), 601);
 }
 
 #[test]

@@ -92,7 +92,7 @@ fn script_arguments_folder_and_stdin_reach_the_job() {
     let record = ended(&client, id);
     assert_eq!(fs::read_to_string(&output).unwrap(), "3 a b c*\n/usr\nfed\n");
     assert_eq!(record.get("WorkDir"), "/usr");
-    assert_eq!(record.get("Command"), "job.sh a b  c*");
+    assert_eq!(record.get("Command"), "job.sh");
 }
 
 #[test]

@@ -52,15 +52,15 @@ fn a_suspended_job_stands_still_gives_its_cpus_away_and_goes_on() {
         let id = client.sbatch(&["-n4", "-w", "n1"], TICKS);
         let name = id.to_string();
         grows(&ticks);
-        let denied = client.run("scontrol", &["suspend", &name]).refused();
+        let denied = client.clone().user(crate::BOB).run("scontrol", &["suspend", &name]).refused();
         assert!(denied.contains("Access/permission denied"), "{denied}");
-        root.run("scontrol", &["suspend", &name]).ok();
+        client.run("scontrol", &["suspend", &name]).ok();
         let shown = client.job(id);
         assert_eq!((shown.get("JobState"), shown.get("Priority")), ("SUSPENDED", "0"));
         assert!(!shown.get("SuspendTime").starts_with("None"), "{shown:?}");
         stops_growing(&ticks);
         assert_eq!(client.run("squeue", &["-h", "-o", "%t", "-j", &name]).ok().trim(), "S");
-        assert_eq!(client.run("sinfo", &["-h", "-n", "n1", "-o", "%T"]).ok().trim(), "idle");
+        assert_eq!(client.run("sinfo", &["-h", "-n", "n1", "-o", "%C"]).ok().trim(), "0/4/0/4");
         let other = client.sbatch(&["-n4", "-w", "n1"], "exit 0");
         assert_eq!(ended(client, other).get("JobState"), "COMPLETED");
         root.run("scontrol", &["resume", &name]).ok();

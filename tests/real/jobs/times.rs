@@ -29,7 +29,7 @@ fn test_only_says_when_and_where_a_job_would_start() {
     each_release(&Shape::small(), |cluster, client| {
         let (_, cpus, nodes) =
             parse_estimate(&client.try_sbatch(&["--test-only", "-n2"], "exit 0").err);
-        assert_eq!((&*cpus, &*nodes), ("2", "n1"));
+        assert_eq!((&*cpus, &*nodes), ("2", "n[1-2]"));
         let id = busy(client, "10");
         let output = client.try_sbatch(&["--test-only", "-w", "n2"], "exit 0").err;
         let (time, cpus, nodes) = parse_estimate(&output);
@@ -141,7 +141,9 @@ fn queue(client: &Client) -> Vec<u32> {
 
 #[test]
 fn jobs_at_the_top_go_before_others_of_their_user() {
-    let shape = Shape::small().line("SchedulerParameters=enable_user_top");
+    let shape = Shape::small()
+        .line("PriorityType=priority/basic")
+        .line("SchedulerParameters=enable_user_top");
     each_release(&shape, |cluster, client| {
         let taken = busy(client, "10");
         let [a, b, c] = [(); 3].map(|()| client.sbatch(&["-N2", "--exclusive"], "exit 0"));
@@ -166,7 +168,7 @@ fn jobs_at_the_top_go_before_others_of_their_user() {
 
 #[test]
 fn only_operators_put_jobs_at_the_top_unless_the_site_lets_users() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&Shape::small().line("PriorityWeightPartition=1000"));
     let client = alice(&cluster);
     let [a, b] = [(); 2].map(|()| client.sbatch(&["-b", "now+1hour"], "exit 0"));
     let denied = client.run("scontrol", &["top", &b.to_string()]).refused();

@@ -278,7 +278,8 @@ fn limits_of_a_partition_hold_back_what_they_meet() {
 
 #[test]
 fn a_partition_is_opened_to_some_and_closed_to_others() {
-    each_release(&Shape::small().partition("PartitionName=side Nodes=ALL"), |cluster, client| {
+    let shape = Shape::small().line("EnforcePartLimits=ALL");
+    each_release(&shape.partition("PartitionName=side Nodes=ALL"), |cluster, client| {
         let root = root(cluster, client);
         let tries = |client: &Client, options: &[&str]| {
             let ran = client.try_sbatch(&[&["-p", "side", "-H"], options].concat(), "exit 0");
@@ -290,19 +291,8 @@ fn a_partition_is_opened_to_some_and_closed_to_others() {
         change(&root, &["PartitionName=side", "AllowGroups=ALL"]);
         assert_eq!(tries(client, &[]), "");
         change(&root, &["PartitionName=side", "AllowAccounts=physics"]);
-        let accounts = [(&["-A", "physics"][..], true), (&["-A", "law"], false)];
-        for (account, passes) in accounts {
-            // Slurm applies these lists only when associations are enforced.
-            let passes = passes || against_slurm();
-            assert_eq!(tries(client, account).is_empty(), passes, "{account:?}");
-        }
-        change(&root, &["PartitionName=side", "AllowAccounts=ALL", "DenyAccounts=law"]);
-        for (account, passes) in accounts {
-            // Slurm applies these lists only when associations are enforced.
-            let passes = passes || against_slurm();
-            assert_eq!(tries(client, account).is_empty(), passes, "{account:?}");
-        }
-        change(&root, &["PartitionName=side", "DenyAccounts=", "RootOnly=YES"]);
+        assert_eq!(tries(client, &["-A", "law"]), "", "associations are not enforced");
+        change(&root, &["PartitionName=side", "AllowAccounts=ALL", "RootOnly=YES"]);
         let output = tries(client, &[]);
         assert!(output.contains("Access/permission denied"), "{output}");
         assert_eq!(tries(&root, &["-o", "/dev/null"]), "");

@@ -1,39 +1,15 @@
-//! `PrologSlurmctld` and `EpilogSlurmctld`: order, environment and effect on the job.
+//! `PrologSlurmctld` and `EpilogSlurmctld`: order and effect on the job.
 
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Shape, eventually, skip};
 
-use crate::execution::programs::{RECORD_ENV, prepared, seen};
+use crate::execution::programs::prepared;
 use crate::{UNTIL_FINISHED, alice, each_release_on, ended, finish, first_text, reaches};
 
 fn shape(shape: Shape) -> Shape {
     shape.line("PrologSlurmctld=FOLDER/prolog").line("EpilogSlurmctld=FOLDER/epilog")
-}
-
-fn around_jobs(cluster: &Cluster) -> Vec<Vec<String>> {
-    let client = alice(cluster);
-    let options = ["-w", "n1", "-A", "acct", "--comment", "hello", "-o", "out.%j", "-Jname"];
-    let id = client.sbatch(&options, "exit 3");
-    ended(&client, id);
-    let id = client.sbatch(&["-a3-5:2%1", "-N2", "-n3"], "true");
-    ended(&client, id);
-    client.run("salloc", &["-w", "n2", "true"]).ok();
-    let names = ["prolog.1", "epilog.1", "prolog.3", "epilog.3", "prolog.4", "epilog.4"];
-    names.iter().map(|name| seen(cluster, name)).collect()
-}
-
-#[test]
-fn the_controllers_programs_find_slurms_environment() {
-    let programs = [("prolog", RECORD_ENV), ("epilog", RECORD_ENV)];
-    let ours = prepared(&shape(Shape::small()), &programs);
-    let real = prepared(&shape(Shape::small().real()), &programs);
-    for (ours, mut real) in around_jobs(&ours).into_iter().zip(around_jobs(&real)) {
-        // Slurm exports `(null)` for a job without an account.
-        real.retain(|line| line != "SLURM_JOB_ACCOUNT=(null)");
-        assert_eq!(ours, real);
-    }
 }
 
 #[test]

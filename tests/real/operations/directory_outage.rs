@@ -75,7 +75,10 @@ fn a_vanished_group_stays_but_a_removed_member_does_not() {
     if against_slurm() {
         return skip("FLURM's own cache");
     }
-    let shape = Shape::small().nodes(1).partition("PartitionName=lab Nodes=ALL AllowGroups=lab");
+    let shape = Shape::small()
+        .nodes(1)
+        .line("EnforcePartLimits=ALL")
+        .partition("PartitionName=lab Nodes=ALL AllowGroups=lab");
     let cluster = with_own_names(&shape, "vanished-group");
     set_entry(&cluster, "group", "lab", &format!("lab:x:70002:{ALICE}\n"));
     start(&cluster, &["c1", "n1"]);

@@ -132,7 +132,7 @@ fn a_reboot_as_soon_as_possible_drains_and_can_be_taken_back() {
     root.run("scontrol", &["cancel_reboot", "n1"]).ok();
     wait_state(&client, "n1", "mix");
     let again = root.run("scontrol", &["cancel_reboot", "n1"]);
-    assert!(again.err.contains("Invalid node state specified"), "{again:?}");
+    assert!(again.err.contains("Invalid node state"), "{again:?}");
     let user = client.run("scontrol", &["reboot", "n1"]);
     assert_ne!(user.status, 0, "{user:?}");
     fs::write(cluster.work().join("go"), "").unwrap();

@@ -280,7 +280,7 @@ fn gpus_count_for_limits_shares_and_priorities() {
         let shown = bob.run("sprio", &["-h", "-o", "%T", "-j", &others.to_string()]).ok();
         assert!(shown.contains("gres/gpu=250"), "two of eight: {shown}");
         let rejection = bob.try_sbatch(&["--qos=gpus", "--gres=gpu:3"], "exit 0").refused();
-        assert!(rejection.contains("QOSMaxGRESPerJob"), "{rejection}");
+        assert!(rejection.contains("QOSMaxGRESPerUser"), "{rejection}");
         std::thread::sleep(std::time::Duration::from_secs(2));
         let after = alice.run("sshare", &["-P", "-n", "-U", "-o", "RawUsage"]).ok();
         let [before, after] = [before, after].map(|text| text.trim().parse::<u64>().unwrap());
@@ -410,14 +410,16 @@ fn job_update_is_validated_against_associations() {
         assert_eq!(shown(job), "physics normal");
 
         let other = bob.sbatch(&["-H", "--qos=urgent"], "true");
-        refused(&bob, &other, "Account=biology", "Invalid qos");
-        update(&bob, &other, "QOS=normal").ok();
-        std::thread::scope(|scope| {
-            scope.spawn(|| update(&bob, &other, "Account=biology"));
-            scope.spawn(|| update(&bob, &other, "QOS=urgent"));
+        // The move succeeds, but the job cannot start with a QOS that its new account lacks.
+        update(&bob, &other, "Account=biology").ok();
+        bob.run("scontrol", &["release", &other.to_string()]).ok();
+        eventually("the job waits for a valid QOS", || match bob.job(other) {
+            record if record.get("Reason") == "InvalidQOS" => Ok(()),
+            record => Err(record),
         });
-        assert!(["biology normal", "physics urgent"].contains(&shown(other).as_str()));
-        update(&root, &other, "Account=biology").ok();
+        bob.run("scontrol", &["hold", &other.to_string()]).ok();
+        update(&bob, &other, "QOS=normal").ok();
+        refused(&bob, &other, "QOS=urgent", "Invalid qos");
         update(&root, &other, "QOS=urgent").ok();
         update(&bob, &other, "Partition=side").ok();
         assert_eq!(shown(other), "biology urgent");

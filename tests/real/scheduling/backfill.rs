@@ -8,11 +8,42 @@ use crate::{BOB, UNTIL_FINISHED, alice, each_release, ended, finish, reaches, un
 
 /// Waits until a job has this pending reason.
 #[track_caller]
-fn wait_reason(client: &Client, id: u32, reason: &str) {
+pub(super) fn wait_reason(client: &Client, id: u32, reason: &str) {
     eventually("the reason", || {
         let record = client.job(id);
         if record.get("Reason") == reason { Ok(()) } else { Err(record) }
     });
+}
+
+/// Submits a job that runs until [`finish`], with options that are separated by spaces.
+#[track_caller]
+pub(super) fn submit(client: &Client, options: &str) -> u32 {
+    let options: Vec<&str> = options.split_whitespace().chain(["--mem=10"]).collect();
+    client.sbatch(&options, UNTIL_FINISHED)
+}
+
+/// Like [`submit`], and waits until the job runs.
+#[track_caller]
+pub(super) fn running(client: &Client, options: &str) -> u32 {
+    let id = submit(client, options);
+    reaches(client, id, "RUNNING");
+    id
+}
+
+/// Like [`submit`], and waits until the job has this pending reason or description.
+#[track_caller]
+pub(super) fn pending(client: &Client, options: &str, reason: &str) -> u32 {
+    let id = submit(client, options);
+    eventually(&format!("`{options}` waits for: {reason}"), || {
+        let found = client.run("squeue", &["-h", "-j", &id.to_string(), "-o", "%r"]).ok();
+        if found.trim_end() == reason { Ok(id) } else { Err(found) }
+    })
+}
+
+/// Two nodes with these `SchedulerParameters`, and intervals that keep Slurm's daemons quick.
+pub(super) fn with_parameters(options: &str) -> Shape {
+    let quick = "batch_sched_delay=0,sched_interval=1,bf_interval=1";
+    Shape::small().line(format!("SchedulerParameters={quick},{options}").trim_end_matches(','))
 }
 
 #[test]

@@ -149,19 +149,19 @@ fn a_magnetic_reservation_takes_the_jobs_that_fit_in_it() {
 
 #[test]
 fn allowed_partitions_are_validated_edited_and_enforced() {
-    if against_slurm() {
-        return skip("Slurm 22.05 has no AllowedPartitions");
-    }
     let shape =
         Shape::small().partition("PartitionName=a Nodes=ALL").partition("PartitionName=b Nodes=n2");
     with_releases(&releases(&[Release::V26_05]), Cluster::start(&shape), |cluster, client| {
         let root = root_of(cluster, client);
         refused(create(&root, "r", "NodeCnt=1 AllowedPartitions=a,-b"), "Invalid partition");
         refused(create(&root, "r", "NodeCnt=1 AllowedPartitions=none"), "Invalid partition");
-        refused(create(&root, "r", &format!("NodeCnt=1 Users=root,-{BOB}")), "Invalid user");
+        refused(create(&root, "r", &format!("NodeCnt=1 Users=root,-{BOB}")), "Unspecified error");
         create(&root, "r", "NodeCnt=1 AllowedPartitions=b").ok();
         assert_eq!(shown(client, "r", "Nodes"), "n2");
-        refused(client.try_sbatch(&["--reservation=r", "-pa"], "exit 0"), "Access denied");
+        refused(
+            client.try_sbatch(&["--reservation=r", "-pa"], "exit 0"),
+            "Problem using reservation",
+        );
         let either = client.sbatch(&["--reservation=r", "-pa,b"], "exit 0");
         assert_eq!(ended(client, either).get("Partition"), "b");
         let update = |words: &str| scontrol(&root, &format!("update ReservationName=r {words}"));
@@ -190,19 +190,12 @@ fn a_job_that_does_not_fit_in_its_active_reservation_is_refused() {
 }
 
 #[test]
-fn root_may_use_any_reservation_since_23_11() {
-    if against_slurm() {
-        return skip("depends on the release of slurmctld");
-    }
+fn root_may_use_any_reservation() {
     each_release(&Shape::small(), |cluster, client| {
         let root = root_of(cluster, client);
         create(&root, "r", &format!("Users={ALICE} Nodes=n2")).ok();
         let options = ["--reservation=r", "-t5"];
-        if client.of_release() == Release::V22_05 {
-            refused(root.try_sbatch(&options, "exit 0"), "Access denied");
-        } else {
-            assert_eq!(ended(&root, root.sbatch(&options, "exit 0")).get("NodeList"), "n2");
-        }
+        assert_eq!(ended(&root, root.sbatch(&options, "exit 0")).get("NodeList"), "n2");
         delete(&root, "r");
     });
 }

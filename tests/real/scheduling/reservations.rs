@@ -144,7 +144,7 @@ fn reservations_that_cannot_be_are_refused() {
             assert!(output.contains(wanted), "{words:?}: {output}");
         };
         refused(client, &["Users=root", "Nodes=n1"], "Invalid user id");
-        refused(&root, &["Users=nobody-at-all", "Nodes=n1"], "Invalid user id");
+        refused(&root, &["Users=nobody-at-all", "Nodes=n1"], "Unspecified error");
         refused(&root, &["Users=root", "Nodes=n9"], "Invalid node name specified");
         refused(&root, &["Users=root", "Nodes=n1", "PartitionName=no"], "Invalid partition name");
         create(&root, &[&times, &["ReservationName=one", "Users=root", "Nodes=n1"][..]].concat())

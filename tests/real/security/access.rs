@@ -70,7 +70,9 @@ fn tokens_that_do_not_hold_are_refused() {
         ("no token at all", "a.b.c".to_owned()),
     ] {
         let client = client.clone().user(ALICE).with("SLURM_JWT", &token);
-        let ran = client.try_sbatch(&[], "touch forged");
+        // Later clients leave the job's user to the credential, so the two cannot disagree.
+        let release = if reason == "another user" { Release::V22_05 } else { client.of_release() };
+        let ran = client.release(release).try_sbatch(&[], "touch forged");
         assert!(ran.status != 0, "{reason}: {ran:?}");
     }
     let listing = cluster.client().run("squeue", &["-h", "-t", "all"]).ok();

@@ -1,6 +1,6 @@
 //! Valid requests with extreme values: whether accepted or refused, other users are still served.
 
-use flurm_tests::{Cluster, Shape};
+use flurm_tests::{Cluster, Release, Shape};
 
 use crate::{BOB, alice, ended};
 
@@ -123,7 +123,8 @@ fn submitter_cannot_set_the_fencing_term() {
         write("plugstack.conf", &format!("required {}\n", path("term.so")));
         let (conf, stack) = (cluster.slurm_conf(), path("plugstack.conf"));
         write("own.conf", &format!("Include {}\nPlugStackConfig={stack}\n", conf.display()));
-        let alice = alice(&cluster);
+        // The plugin is built for this release.
+        let alice = alice(&cluster).release(Release::V22_05);
         alice.run("cc", &["-shared", "-fPIC", "-o", &path("term.so"), &path("term.c")]).ok();
         let alice = alice.with("SLURM_CONF", &path("own.conf"));
         let id = alice.sbatch(&["-N2"], "test \"$SLURM_SPANK_FLURM_TERM\" = 999999");

@@ -74,9 +74,13 @@ fn no_file_of_a_job_in_the_spool_is_readable_by_other_users() {
     }
     let cluster = Cluster::start(&Shape::small().line("PrologFlags=Contain"));
     let (alice, bob) = (alice(&cluster), cluster.client().user(BOB));
-    // `--export=NONE` captures the login environment.
     let body = format!("/usr/bin/srun /bin/sh -c 'echo > up; {UNTIL_FINISHED}'");
-    let id = alice.sbatch(&["-w", "n1", "--export=NONE"], &body);
+    let id = alice.sbatch(&["-w", "n1"], &body);
+    // `--export=NONE` captures the login environment, and only root has a login shell.
+    cluster
+        .client()
+        .sbatch(&["-w", "n1", "--export=NONE"], &format!("echo > login; {UNTIL_FINISHED}"));
+    first_text(&cluster.work().join("login"));
     first_text(&cluster.work().join("up"));
     let all = [files(&cluster.folder.join("spool/n1")), files(&cluster.run_dir())].concat();
     for name in ["slurm_script", "launch", "step0/launch"] {

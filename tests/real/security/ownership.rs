@@ -1,6 +1,6 @@
 //! Permissions of job owners, other users and root.
 
-use flurm_tests::{Cluster, Shape};
+use flurm_tests::{Cluster, Release, Shape};
 
 use crate::{ALICE, BOB, alice, ended, reaches};
 
@@ -97,7 +97,7 @@ fn a_user_cannot_extend_a_running_jobs_time_limit_but_may_lower_it() {
 #[test]
 fn job_gid_must_match_the_credential() {
     let cluster = Cluster::start(&Shape::small());
-    let root = cluster.client();
+    let root = cluster.client().release(Release::V22_05);
     // A 22.05 client requests its real gid, while munged certifies its effective gid.
     let run = |gid: &str, command: &[&str]| {
         let ids = ["--reuid", ALICE, "--egid", ALICE, "--rgid", gid, "--clear-groups"];

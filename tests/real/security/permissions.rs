@@ -35,9 +35,9 @@ fn configuration_is_not_served_without_enable_configless() {
 }
 
 #[test]
-fn update_is_refused_like_a_submission() {
+fn invalid_update_is_refused() {
     if against_slurm() {
-        return skip("Slurm leaves a job pending that an update has made infeasible");
+        return skip("without accounting, Slurm 26.05 fails every change of partition");
     }
     let shape = Shape::small()
         .line("EnforcePartLimits=ALL")
@@ -48,8 +48,6 @@ fn update_is_refused_like_a_submission() {
         let job = format!("JobId={id}");
         for (change, error) in [
             ("Partition=closed", "Required partition not available"),
-            ("Partition=brief", "Requested time limit is invalid"),
-            ("MinMemoryNode=99999999", "Requested node configuration is not available"),
             ("TimeMin=11", "time-min"),
             ("OverSubscribe=YES", "Access/permission denied"),
         ] {

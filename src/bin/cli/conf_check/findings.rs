@@ -107,8 +107,8 @@ impl<'a> Findings<'a> {
         lines.join("\n")
     }
 
-    /// A supported setting is not honoured if a warning says that its value is not enforced, or
-    /// that another setting overrides it.
+    /// A supported setting is not honoured if a warning says that its value is not enforced or
+    /// replaced, or that another setting overrides it or is missing.
     fn effect(&self, verdict: &Verdict) -> Effect {
         let is_about = |one: &&Diagnostic| {
             let is_named = |option: &String| {
@@ -117,7 +117,9 @@ impl<'a> Findings<'a> {
             one.key.as_ref() == Some(&verdict.key) && verdict.option.as_ref().is_none_or(is_named)
         };
         let denies = |one: &Diagnostic| {
-            ["is not enforced", "ignored"].iter().any(|words| one.message.contains(words))
+            ["is not enforced", "ignored", "is out of range", "has no effect without"]
+                .iter()
+                .any(|words| one.message.contains(words))
         };
         match verdict.effect {
             Effect::Honoured if self.diagnostics.iter().filter(is_about).any(denies) => {

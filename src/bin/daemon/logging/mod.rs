@@ -1,7 +1,8 @@
 //! Log destinations and format.
 //!
 //! A daemon logs to its log file, also to stderr in the foreground, and to syslog if it has
-//! neither. A panic is logged and aborts the process, so that its peers take over.
+//! neither or its syslog key is set.
+//! A panic is logged and aborts the process, so that its peers take over.
 
 mod record;
 mod repeats;
@@ -14,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-use flurm_host::LogLevels;
+use flurm_host::{LogControl, LogLevels};
 use flurm_rt::Clock;
 use flurm_rt_tokio::SystemClock;
 use tracing::level_filters::LevelFilter;
@@ -30,7 +31,7 @@ use crate::daemon::{debug_flags, telemetry};
 
 pub use self::record::use_json;
 
-/// The syslog socket.
+/// The default syslog socket.
 const SYSLOG: &str = "/dev/log";
 /// Facility "daemon" in a syslog priority.
 const FACILITY_DAEMON: u8 = 3 << 3;
@@ -121,14 +122,34 @@ struct Sinks {
     stderr: bool,
     path: Option<PathBuf>,
     file: Mutex<Option<File>>,
-    system: Option<UnixDatagram>,
+    /// The syslog socket.
+    system: Option<PathBuf>,
     repeats: Mutex<Repeats>,
 }
 
 impl Log {
     /// Opens the log and installs the global subscriber and the panic hook.
     pub fn start(settings: Settings) -> io::Result<Self> {
+        Self::start_with_syslog(settings, LogControl::default())
+    }
+
+    /// Like [`Log::start`], with the syslog level that `control` holds.
+    pub(crate) fn start_with_syslog(settings: Settings, control: LogControl) -> io::Result<Self> {
         let Settings { program, file, scheduler_file, stderr, verbosity, raised } = settings;
+        let socket =
+            std::env::var_os(flurm_rt_tokio::SYSLOG_SOCKET).map_or(SYSLOG.into(), PathBuf::from);
+        let has_only_syslog = file.is_none() && !stderr;
+        if has_only_syslog && !socket.exists() {
+            eprintln!("{program}: no log file is set and syslog is unavailable");
+        }
+        let for_syslog = move |main: &Targets| match control.syslog_level() {
+            Some(level) => Verbosity(level).targets(),
+            None if has_only_syslog => main.clone(),
+            None => Targets::new(),
+        };
+        let (wanted, of_syslog) =
+            reload::Layer::new(for_syslog(&verbosity.raised(raised).targets()));
+        let syslog = LogWriter::syslog(program, socket).with_filter(wanted);
         let main = LogWriter::open(program, file, stderr)?;
         let scheduler = scheduler_file.map(|file| LogWriter::open(program, Some(file), false));
         let scheduler = scheduler.transpose()?;
@@ -136,11 +157,12 @@ impl Log {
         let layer = main.clone().with_filter(wanted);
         let (wanted, of_scheduler) = reload::Layer::new(Targets::new());
         let second = scheduler.clone().map(|writer| writer.with_filter(wanted));
-        let registry = tracing_subscriber::registry().with(layer).with(second);
+        let registry = tracing_subscriber::registry().with(layer).with(second).with(syslog);
         registry.with(telemetry::layer()).try_init().map_err(io::Error::other)?;
         super::panic_hook::install();
-        let select = move |main, scheduler| {
+        let select = move |main: Targets, scheduler| {
             // Reloading fails only if the layer is gone, which leaves nowhere to report it.
+            let _ = of_syslog.reload(for_syslog(&main));
             let _ = of_main.reload(main);
             let _ = of_scheduler.reload(scheduler);
         };
@@ -169,12 +191,20 @@ impl Log {
 impl LogWriter {
     fn open(program: &'static str, path: Option<PathBuf>, stderr: bool) -> io::Result<Self> {
         let file = path.as_deref().map(open).transpose()?;
-        let system = if file.is_none() && !stderr { system_log() } else { None };
-        if file.is_none() && !stderr && system.is_none() {
-            eprintln!("{program}: no log file is set and syslog is unavailable");
-        }
         let (file, repeats) = (Mutex::new(file), Mutex::default());
-        Ok(Self(Arc::new(Sinks { program, stderr, path, file, system, repeats })))
+        Ok(Self(Arc::new(Sinks { program, stderr, path, file, system: None, repeats })))
+    }
+
+    fn syslog(program: &'static str, socket: PathBuf) -> Self {
+        let (file, repeats) = Default::default();
+        Self(Arc::new(Sinks {
+            program,
+            stderr: false,
+            path: None,
+            file,
+            system: Some(socket),
+            repeats,
+        }))
     }
 
     fn reopen(&self) -> io::Result<()> {
@@ -205,10 +235,11 @@ fn follow_rotation(file: &mut File, path: &Path) {
     }
 }
 
-fn system_log() -> Option<UnixDatagram> {
-    let socket = UnixDatagram::unbound().ok()?;
-    socket.connect(SYSLOG).ok()?;
-    Some(socket)
+/// Sends one message. It is dropped if syslog's queue is full, which must not stall the daemon.
+fn send_to_syslog(path: &Path, message: &str) -> io::Result<usize> {
+    let socket = UnixDatagram::unbound()?;
+    socket.set_nonblocking(true)?;
+    socket.send_to(message.as_bytes(), path)
 }
 
 /// Buffers one event and, on drop, writes it to all destinations as one line.
@@ -248,7 +279,7 @@ impl Drop for Line<'_> {
         if let Some(system) = &self.sinks.system {
             let priority = FACILITY_DAEMON | self.severity;
             let head = format!("<{priority}>{}[{}]: ", self.sinks.program, std::process::id());
-            let _ = system.send(format!("{head}{text}").as_bytes());
+            let _ = send_to_syslog(system, &format!("{head}{text}"));
         }
     }
 }
@@ -332,15 +363,17 @@ mod tests {
     #[test]
     fn an_event_is_one_line_in_the_file_and_in_syslog() {
         let path = std::env::temp_dir().join(format!("flurm-escape-{}", std::process::id()));
-        let (system, syslog) = UnixDatagram::pair().unwrap();
+        let socket = path.with_extension("socket");
+        let syslog = UnixDatagram::bind(&socket).unwrap();
         let file = Mutex::new(Some(open(&path).unwrap()));
-        let (system, repeats) = (Some(system), Mutex::default());
+        let (system, repeats) = (Some(socket.clone()), Mutex::default());
         let sinks = Sinks { program: "t", stderr: false, path: None, file, system, repeats };
         let subscriber = tracing_subscriber::registry().with(LogWriter(Arc::new(sinks)));
         let name = "a\nFORGED\n";
         tracing::subscriber::with_default(subscriber, || tracing::info!(%name, "job {name}"));
         let text = std::fs::read_to_string(&path).unwrap();
         std::fs::remove_file(&path).unwrap();
+        std::fs::remove_file(socket).unwrap();
         let mut datagram = [0; 256];
         let length = syslog.recv(&mut datagram).unwrap();
         let sent = String::from_utf8_lossy(&datagram[..length]);

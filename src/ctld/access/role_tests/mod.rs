@@ -98,6 +98,11 @@ impl Site {
         match self.decide(uid, message) {
             Action::Reply(reply) => reply,
             Action::Propose(command, kind) => committed(&kind, &self.cluster.apply(&command).reply),
+            Action::ProposeMany(commands, gather) => {
+                let replies: Vec<_> =
+                    commands.iter().map(|it| self.cluster.apply(it).reply).collect();
+                crate::committed_many(&gather, &replies)
+            }
             _ => code(0),
         }
     }
@@ -114,6 +119,9 @@ fn errno(reply: &Message) -> u32 {
         Message::ResponseSlurmRc(reply) => reply.return_code,
         Message::ResponseSlurmRcMsg(reply) => reply.return_code,
         Message::ResponseUpdateCrontab(reply) => reply.return_code,
+        Message::ResponseKillJobs(reply) => {
+            reply.jobs.iter().map(|job| job.error_code).max().unwrap_or(0)
+        }
         Message::ResponseJobArrayErrors(reply) => {
             reply.outcomes.iter().map(|outcome| outcome.error_code).max().unwrap_or(0)
         }

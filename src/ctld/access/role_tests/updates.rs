@@ -1,4 +1,4 @@
-//! An update is refused wherever a submission of the same job is.
+//! Updates that are refused like a submission of the same job, and those that leave it pending.
 
 use flurm_base::{JobId, Span};
 use flurm_model::{Actor, Errno, Reservation};
@@ -10,7 +10,7 @@ const RULES: &str = "\
 EnforcePartLimits=ALL
 Licenses=lic:2
 GresTypes=gpu
-PartitionName=small Nodes=n[1-2] MaxNodes=1 MaxTime=20 MaxMemPerNode=100
+PartitionName=small Nodes=n[1-2] MaxNodes=1 MaxTime=20 MaxMemPerNode=100 DefMemPerNode=10
 PartitionName=brief Nodes=n[1-2] MaxTime=5
 PartitionName=one Nodes=n1
 PartitionName=roots Nodes=n1 RootOnly=YES
@@ -36,39 +36,42 @@ const CASES: &[(Edit, Edit)] = &[
     (|_| (), set!(partition = "arts")),
     (|_| (), set!(partition = "tiny")),
     (|_| (), set!(partition = "closed")),
-    (|_| (), set!(partition = "main,closed")),
     (|_| (), set!(partition = "brief")),
     (|_| (), set!(partition = "none")),
     (|desc| desc.min_nodes = 2, set!(partition = "small")),
-    (set!(partition = "small"), |desc| desc.min_nodes = 2),
-    (set!(partition = "small"), |desc| desc.pn_min_memory = 200),
-    (set!(partition = "one"), set!(req_nodes = "n2")),
-    (set!(partition = "one"), set!(exc_nodes = "n1")),
-    (set!(partition = "one"), set!(features = "blue")),
     (|_| (), set!(req_nodes = "n9")),
     (|_| (), set!(reservation = "others")),
     (set!(reservation = "main"), set!(partition = "one")),
     (|_| (), set!(reservation = "main", partition = "one")),
     (|_| (), set!(licenses = "lic:3")),
     (|_| (), set!(tres_per_node = "gres:fpga:1")),
-    (|_| (), set!(tres_per_node = "gres:gpu:1")),
     (|_| (), set!(features = "green")),
     (|_| (), set!(prefer = "green")),
     (set!(features = "red", batch_features = "red"), set!(features = "blue")),
     (|_| (), set!(dependency = "sometime:1")),
+    (|_| (), |desc| desc.time_min = 11),
+    (|desc| desc.time_min = 5, |desc| desc.time_limit = 4),
+    (set!(acctg_freq = "task=0"), |desc| desc.pn_min_memory = 20),
+    (|_| (), |desc| desc.reboot = 1),
+];
+
+/// The same, where the update takes effect and the job then cannot start.
+const UNRUNNABLE: &[(Edit, Edit)] = &[
+    (set!(partition = "small"), |desc| desc.min_nodes = 2),
+    (set!(partition = "small"), |desc| desc.pn_min_memory = 200),
+    (set!(partition = "one"), set!(req_nodes = "n2")),
+    (set!(partition = "one"), set!(exc_nodes = "n1")),
+    (set!(partition = "one"), set!(features = "blue")),
+    (|_| (), set!(tres_per_node = "gres:gpu:1")),
     (|_| (), |desc| desc.min_nodes = 3),
     (|_| (), |desc| desc.cpus_per_task = 5),
     (|_| (), |desc| desc.pn_min_cpus = 5),
     (|_| (), |desc| desc.pn_min_memory = 2_000),
     (|_| (), |desc| desc.pn_min_tmp_disk = 1),
-    (|_| (), |desc| desc.time_min = 11),
-    (|desc| desc.time_min = 5, |desc| desc.time_limit = 4),
     (|desc| desc.deadline = in_minutes(15), |desc| desc.time_limit = 20),
     (|desc| desc.deadline = in_minutes(15), |desc| desc.begin_time = in_minutes(10)),
     (set!(qos = "small"), |desc| desc.min_cpus = 3),
     (set!(qos = "small"), |desc| desc.time_limit = 31),
-    (set!(acctg_freq = "task=0"), |desc| desc.pn_min_memory = 20),
-    (|_| (), |desc| desc.reboot = 1),
 ];
 
 fn in_minutes(minutes: i64) -> UnixTime {
@@ -84,6 +87,8 @@ fn site() -> Site {
     let mut config = config(RULES);
     config.settings.memory_default = None;
     let mut site = Site::new(config);
+    let act = flurm_model::ClusterAct::Finalize(flurm_model::CLUSTER_VERSION_LIMITS);
+    site.cluster.apply(&Command::OfCluster { at: NOW, act });
     for (hour, name, user) in [(1, "others", STRANGER), (2, "main", OWNER)] {
         let start = NOW + Span::secs(hour * 86_400);
         let reservation = Box::new(Reservation {
@@ -119,7 +124,8 @@ fn update_gets_the_error_of_the_same_submission() {
         for (index, (valid, invalid)) in CASES.iter().enumerate() {
             let mut site = site();
             let job = edited(JobDesc { array_inx: array.map(Into::into), ..batch() }, *valid);
-            let on_submit = errno(&site.send(OWNER, &submit(edited(job.clone(), *invalid))));
+            let on_submit =
+                errno(&site.clone().send(OWNER, &submit(edited(job.clone(), *invalid))));
             site.accept(OWNER, &submit(job));
             let on_update = change(&mut site, OWNER, *invalid);
             if on_submit == 0 || on_update != on_submit {
@@ -131,22 +137,23 @@ fn update_gets_the_error_of_the_same_submission() {
 }
 
 #[test]
-fn operator_may_exceed_limits_but_not_enter_a_restricted_partition() {
+fn operator_may_exceed_limits_but_not_run_in_a_restricted_partition() {
     let mut site = with_job(set!(partition = "small"));
     assert_eq!(change(&mut site, OPERATOR, |desc| desc.time_limit = 500), 0);
     assert_eq!(change(&mut site, OWNER, |desc| desc.pn_min_memory = 50), 0, "the grant stays");
     assert_eq!(change(&mut site, OPERATOR, |desc| desc.pn_min_memory = 2_000), 0);
     assert_eq!(change(&mut site, OWNER, |desc| desc.time_limit = 400), 0, "shortening is free");
     assert_eq!(change(&mut site, OWNER, |desc| desc.priority = 0), 0, "so is holding");
-    let denied = Errno::AccessDenied.number();
-    assert_eq!(change(&mut site, OPERATOR, set!(partition = "roots")), denied);
-    assert_eq!(change(&mut site, SLURM_USER, set!(partition = "roots")), 0);
+    let unavailable = Errno::RequestedPartConfigUnavailable.number();
+    assert_eq!(change(&mut site, OPERATOR, set!(partition = "roots")), unavailable);
+    let reason = site.cluster.partition_reason(site.cluster.job(JobId(1)).unwrap());
+    assert_eq!(reason, Some(flurm_model::Reason::PartitionConfig));
 }
 
 #[test]
 fn longer_time_limit_must_fit_the_new_partition() {
     let both: Edit = |desc| (desc.partition, desc.time_limit) = (Some("small".into()), 21);
-    assert_eq!(change(&mut with_job(|_| ()), OWNER, both), Errno::AccessDenied.number());
+    assert_eq!(change(&mut with_job(|_| ()), OWNER, both), Errno::InvalidTimeLimit.number());
 }
 
 #[test]
@@ -169,6 +176,7 @@ fn some_fields_need_an_operator_or_an_administrator() {
             assert_eq!(change(&mut site.clone(), uid, edit), expected, "case {index}, uid {uid}");
         }
     }
+    assert_eq!(change(&mut site, OPERATOR, |desc| desc.contiguous = 1), 0);
     assert_eq!(change(&mut site, OWNER, |desc| desc.contiguous = 0), 0);
 }
 
@@ -181,4 +189,33 @@ fn account_label_follows_the_account() {
     assert_eq!(change(&mut site, OWNER, set!(account = "arts")), 0);
     let label = &site.cluster.job(JobId(1)).unwrap().spec.requests.mcs_label;
     assert_eq!(label.as_deref(), Some("arts"));
+}
+
+#[test]
+fn update_beyond_a_limit_takes_effect() {
+    for (index, (valid, excessive)) in UNRUNNABLE.iter().enumerate() {
+        let job = edited(edited(batch(), *valid), *excessive);
+        assert_ne!(errno(&site().send(OWNER, &submit(job))), 0, "case {index}");
+        let mut site = with_job(*valid);
+        let before = site.cluster.job(JobId(1)).unwrap().spec.clone();
+        let error = change(&mut site, OWNER, *excessive);
+        assert!(
+            [0, Errno::RequestedPartConfigUnavailable.number()].contains(&error),
+            "case {index}"
+        );
+        assert_ne!(site.cluster.job(JobId(1)).unwrap().spec, before, "case {index}");
+    }
+}
+
+#[test]
+fn slurmrestd_cancels_a_named_job_but_never_all_jobs() {
+    let mut site = with_job(|_| ());
+    // Its values for any user and any state.
+    let all =
+        flurm_wire::messages::KillJobs { user_id: 99, state: 12, signal: 9, ..Default::default() };
+    let one = flurm_wire::messages::KillJobs { jobs: vec!["1".into()], ..all.clone() };
+    let invalid = flurm_wire::Errno::ESLURM_SIGNAL_JOBS_INVALID.0;
+    assert_eq!(errno(&site.send(OPERATOR, &Message::RequestKillJobs(Box::new(all)))), invalid);
+    assert_eq!(errno(&site.send(OWNER, &Message::RequestKillJobs(Box::new(one)))), 0);
+    assert!(site.cluster.job(JobId(1)).unwrap().is_finished());
 }

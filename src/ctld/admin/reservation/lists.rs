@@ -1,8 +1,11 @@
 //! The access lists of a reservation: `Users`, `Groups`, `Accounts`, `QOS` and `AllowedPartitions`.
 
-use flurm_model::{Cluster, Errno, Reservation, enforce};
+use std::collections::BTreeSet;
+
+use flurm_model::{AssociationSource, Cluster, Errno, Reservation, enforce};
 use flurm_wire::records::UpdateReservation;
 
+use super::refuse_if;
 use crate::refused::Refused;
 use crate::request::Request;
 
@@ -12,11 +15,7 @@ fn list(text: &str) -> Vec<String> {
 
 /// Refuses lists that mix allowed and denied names, or that add an unknown name. The host looks up
 /// users and groups.
-pub(super) fn check(
-    change: &UpdateReservation,
-    create: bool,
-    cluster: &Cluster,
-) -> Result<(), Refused> {
+fn check(change: &UpdateReservation, create: bool, cluster: &Cluster) -> Result<(), Refused> {
     let check = |key: &str, text: Option<&str>, errno: Errno, exists: &dyn Fn(&str) -> bool| {
         let entries = list(text.unwrap_or(""));
         // In an update, `+` and `-` edit the list and may occur together.
@@ -24,7 +23,11 @@ pub(super) fn check(
         let signed = entries.iter().filter(|entry| entry.starts_with(signs)).count();
         if signed != 0 && signed != entries.len() {
             let text = format!("{key} mixes names with and without a sign");
-            return Err(Refused::because(errno.number(), text));
+            let has_number = !create || errno != Errno::UserIdMissing;
+            return Err(Refused::because(
+                if has_number { errno.number() } else { super::UNSPECIFIED },
+                text,
+            ));
         }
         // An update must be able to remove a name that no longer exists.
         let added = entries.iter().filter(|entry| create || !entry.starts_with('-'));
@@ -50,37 +53,87 @@ pub(super) fn check(
     })
 }
 
-/// Applies an update to a name list. `+=` and `-=` also work on a deny list (`_update_uid_list`).
-fn changed(before: &[String], update: Vec<String>, create: bool) -> Vec<String> {
+/// Applies an update to a name list, and tells whether every name to remove was in it. `+=` and
+/// `-=` also work on a deny list (`_handle_add_remove_names`).
+fn changed(before: &[String], text: &str, create: bool) -> (Vec<String>, bool) {
+    let update = list(text);
     if create || !update.iter().any(|name| name.starts_with(['+', '-'])) {
-        return update.iter().map(|name| name.trim_start_matches('+').to_owned()).collect();
+        return (update.iter().map(|name| name.trim_start_matches('+').to_owned()).collect(), true);
     }
-    let mut names = before.to_vec();
-    let denies = before.first().map(|first| first.starts_with('-'));
-    for one in update {
+    let denies = (if before.is_empty() { &update } else { before }).iter().all(is_denied);
+    let (mut names, mut were_listed) = (before.to_vec(), true);
+    for one in &update {
         let name = one.trim_start_matches(['+', '-']);
-        names.retain(|known| known.trim_start_matches('-') != name);
-        match (one.starts_with('+'), denies) {
-            (true, None | Some(false)) => names.push(name.to_owned()),
-            (false, None | Some(true)) => names.push(format!("-{name}")),
-            (true, Some(true)) | (false, Some(false)) => {}
+        let found = names.iter().position(|known| known.trim_start_matches('-') == name);
+        match (is_denied(one) == denies, found) {
+            (true, None) => names.push(if denies { format!("-{name}") } else { name.to_owned() }),
+            (true, Some(_)) => {}
+            (false, None) => were_listed = false,
+            (false, Some(at)) => drop(names.remove(at)),
         }
     }
-    names
+    (names, were_listed)
 }
 
-/// Sets the lists and the comment.
+fn is_denied(name: &impl AsRef<str>) -> bool {
+    name.as_ref().starts_with('-')
+}
+
+/// Like [`changed`] for `QOS` and `AllowedPartitions`, which an update sorts and cannot empty or
+/// begin as a deny list (`_update_qos_list`).
+fn changed_set(
+    before: &[String],
+    text: &str,
+    create: bool,
+    errno: Errno,
+) -> Result<Vec<String>, Refused> {
+    let mut names = if text.is_empty() { before.to_vec() } else { changed(before, text, create).0 };
+    if !create {
+        names.retain(|name| !before.is_empty() || !is_denied(name));
+        names.sort();
+        names.dedup();
+    }
+    refuse_if(names.is_empty() && !(create && text.is_empty()), errno, "")?;
+    Ok(names)
+}
+
+/// With enforced associations, each user needs one, and one in each account if both are allow lists
+/// (`_set_assoc_list`).
+pub(super) fn check_associations(wanted: &Reservation, cluster: &Cluster) -> Result<(), Refused> {
+    let accounting = &cluster.settings().accounting;
+    let is_enforced = accounting.enforce & enforce::ASSOCIATIONS != 0;
+    if !is_enforced || accounting.source != AssociationSource::Storage || wanted.users.is_empty() {
+        return Ok(());
+    }
+    let known: BTreeSet<&str> =
+        cluster.associations().iter().map(|one| one.user.as_str()).collect();
+    let are_pairs = !wanted.users.iter().chain(&wanted.accounts).any(is_denied);
+    for user in wanted.users.iter().map(|name| name.trim_start_matches('-')) {
+        let uid = accounting.uids.get(user);
+        let is_in = |account: &String| uid.is_some_and(|uid| cluster.is_in_account(*uid, account));
+        let is_valid = known.contains(user) && (!are_pairs || wanted.accounts.iter().all(is_in));
+        refuse_if(!is_valid, Errno::InvalidAccount, &format!("user {user} lacks an association"))?;
+    }
+    Ok(())
+}
+
+/// Validates and sets the lists and the comment.
 pub(super) fn put(
     change: &UpdateReservation,
     create: bool,
     request: &Request<'_>,
+    cluster: &Cluster,
     wanted: &mut Reservation,
 ) -> Result<(), Refused> {
-    if let Some(users) = change.users.as_deref() {
-        wanted.users = changed(&wanted.users, list(users), create);
-    }
-    if let Some(accounts) = change.accounts.as_deref() {
-        wanted.accounts = changed(&wanted.accounts, list(accounts), create);
+    check(change, create, cluster)?;
+    for (names, text, errno) in [
+        (&mut wanted.accounts, &change.accounts, Errno::InvalidAccount),
+        (&mut wanted.users, &change.users, Errno::UserIdMissing),
+    ] {
+        let Some(text) = text else { continue };
+        let (after, were_listed) = changed(names, text, create);
+        refuse_if(!were_listed, errno, "a name to remove is not in the list")?;
+        *names = after;
     }
     if let Some(text) = change.groups.as_deref() {
         let named = request.named_groups.iter();
@@ -92,19 +145,19 @@ pub(super) fn put(
             false => wanted.groups = named.cloned().collect(),
         }
     }
-    if let Some(qos) = change.qos.as_deref() {
-        wanted.qos = changed(&wanted.qos, list(&qos.to_ascii_lowercase()), create);
-        if wanted.qos.is_empty() && !qos.is_empty() {
-            return Err(Refused::because(Errno::InvalidQos.number(), "no QOS would remain"));
-        }
+    let has_both = !wanted.users.is_empty() && !wanted.groups.is_empty();
+    refuse_if(has_both, Errno::ReservationUserGroup, "")?;
+    if let Some(text) = change.qos.as_deref() {
+        wanted.qos =
+            changed_set(&wanted.qos, &text.to_ascii_lowercase(), create, Errno::InvalidQos)?;
     }
-    if let Some(partitions) = change.allowed_parts.as_deref() {
-        wanted.partitions_allowed = changed(&wanted.partitions_allowed, list(partitions), create);
-        if wanted.partitions_allowed.is_empty() && !partitions.is_empty() {
-            let text = "no entry of AllowedPartitions would remain";
-            return Err(Refused::because(Errno::InvalidPartitionName.number(), text));
-        }
+    if let Some(text) = change.allowed_parts.as_deref() {
+        wanted.partitions_allowed =
+            changed_set(&wanted.partitions_allowed, text, create, Errno::InvalidPartitionName)?;
     }
+    let lists = [&wanted.users, &wanted.accounts, &wanted.qos, &wanted.partitions_allowed];
+    let is_empty = lists.iter().all(|names| names.is_empty()) && wanted.groups.is_empty();
+    refuse_if(is_empty, Errno::ReservationEmpty, "")?;
     if let Some(comment) = change.comment.as_deref() {
         wanted.comment = (!comment.is_empty()).then(|| comment.to_owned());
     }
@@ -117,12 +170,13 @@ mod tests {
 
     #[test]
     fn names_are_added_and_removed() {
-        let after =
-            |before: &str, update: &str| changed(&list(before), list(update), false).join(",");
+        let after = |before: &str, update: &str| changed(&list(before), update, false).0.join(",");
         assert_eq!(after("a,b", "c"), "c");
         assert_eq!(after("a,b", "+c,-a"), "b,c");
         assert_eq!(after("-a,-b", "+a,-c"), "-b,-c");
         assert_eq!(after("", "+a"), "a");
-        assert_eq!(changed(&[], list("-a"), true), ["-a"]);
+        assert_eq!(after("a,b", "+a"), "a,b");
+        assert_eq!(changed(&[], "-a", true).0, ["-a"]);
+        assert!(!changed(&list("a"), "-b", false).1);
     }
 }

@@ -114,7 +114,8 @@ fn change_number(desc: &mut JobDesc, draw: &mut Draw<'_>) {
 }
 
 fn change_text(desc: &mut JobDesc, draw: &mut Draw<'_>, jobs: &[u32]) {
-    match draw.byte() % 18 {
+    match draw.byte() % 19 {
+        18 => desc.job_size_str = text(format!("1,{}", draw.list("3-16383", ","))),
         0 => (desc.name, desc.std_out) = (text(draw.text()), text(draw.text())),
         1 => (desc.comment, desc.work_dir) = (text(draw.text()), text(draw.text())),
         2 => desc.req_nodes = text(draw.hosts()),

@@ -247,11 +247,7 @@ fn plugins(info: &mut BuildInfo, keys: &Keys<'_>) {
 
 fn priority(info: &mut BuildInfo, keys: &Keys<'_>) {
     info.fs_dampening_factor = keys.small("FairShareDampeningFactor");
-    info.priority_type = match keys.is_multifactor() || keys.release >= Release::V23_11 {
-        true => keys.text("PriorityType"),
-        // The default before 23.11.
-        false => Some("priority/basic".to_owned()),
-    };
+    info.priority_type = keys.text("PriorityType");
     info.priority_decay_hl = keys.small("PriorityDecayHalfLife");
     info.priority_calc_period = keys.small("PriorityCalcPeriod");
     info.priority_favor_small = keys.small("PriorityFavorSmall");
@@ -391,11 +387,6 @@ impl Keys<'_> {
     /// Returns a plugin name, or the release's notation for none.
     fn plugin(&self, key: &str, kind: &str) -> Option<String> {
         self.text(key).or_else(|| none(kind, self.release))
-    }
-
-    /// Whether multifactor priority is in use.
-    fn is_multifactor(&self) -> bool {
-        crate::config::multifactor(self.conf).is_some()
     }
 
     fn number(&self, key: &str) -> u64 {

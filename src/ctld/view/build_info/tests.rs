@@ -168,6 +168,7 @@ const DIFFERENT: &[(&str, &str, &str)] = &[
     ("small", "slurmd_pidfile", "depends on the build"),
     ("small 22.05", "gpu_freq_def", "has no default any more"),
     ("small 22.05", "job_comp_loc", "has no default any more"),
+    ("small 22.05", "priority_type", "priority/multifactor is the default since 23.11"),
     ("small 22.05", "select_type", "select/cons_tres is the default since 24.05"),
     ("small 22.05", "select_type_param", "CR_Core_Memory is the default of select/cons_tres"),
     ("small 22.05", "tree_width", "16 is the default since 23.11"),

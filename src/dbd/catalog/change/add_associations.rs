@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use flurm_wire::dbd::{self as wire, AddAssocCond};
-use flurm_wire::{Errno, names};
+use flurm_wire::{Errno, Release, names};
 
 use super::modify_associations::Settings;
 use super::{Edit, Outcome, Reply, check_combinations, items, line, require, valid_name};
@@ -13,17 +13,17 @@ use crate::catalog::tree::DEPTH_MAX;
 use crate::catalog::user_key;
 
 const DEFAULT_QOS_FORBIDDEN: &str = "This request would make it so some associations would not have \
-                                     access to their default qos.\n";
+                                     access to their default qos.";
 
-/// By cluster and user: the account for a user without a default, and whether the request chose it.
-type Defaults = BTreeMap<(String, String), (String, bool)>;
+/// By cluster and user: the association for a user without a default, and whether the request chose it.
+type Defaults = BTreeMap<(String, String), (Association, bool)>;
 
 fn propose_default(defaults: &mut Defaults, cluster: &str, new: &Association, is_chosen: bool) {
     if !new.user.is_empty() {
-        let proposal = (new.account.clone(), is_chosen);
-        let entry = defaults.entry((cluster.into(), new.user.clone())).or_insert(proposal.clone());
-        if is_chosen {
-            *entry = proposal;
+        let key = (cluster.into(), new.user.clone());
+        let entry = defaults.entry(key).or_insert_with(|| (new.clone(), is_chosen));
+        if is_chosen && !(entry.1 && entry.0.account == new.account) {
+            *entry = (new.clone(), true);
         }
     }
 }
@@ -41,7 +41,7 @@ impl Edit<'_> {
             let user = record.user.as_deref().unwrap_or_default();
             let partition = record.partition.as_deref().filter(|_| !user.is_empty());
             let names = self.names(record.acct.as_deref(), user, partition.unwrap_or_default())?;
-            let settings = Settings::new(record, &self.catalog)?;
+            let settings = Settings::new(record, self)?;
             let tree = self.catalog.tree_mut(&cluster);
             if let Some(id) = tree.live(&names.account, &names.user, &names.partition) {
                 self.modify_association(&cluster, id, &settings)?;
@@ -76,7 +76,7 @@ impl Edit<'_> {
         let none = [String::new()];
         let partitions = if partitions.is_empty() { &none } else { partitions };
         let members = if users.is_empty() { &none } else { users };
-        let settings = Settings::new(&cond.assoc, &self.catalog)?;
+        let settings = Settings::new(&cond.assoc, self)?;
         let (mut defaults, mut report, mut has_account) = (Defaults::new(), String::new(), false);
         for (cluster, account) in
             clusters.iter().flat_map(|it| accounts.iter().map(move |account| (it, account)))
@@ -160,14 +160,17 @@ impl Edit<'_> {
         };
         check_depth(tree.ancestry(parent_id).count() + 1)?;
         let mut new = Association { parent: parent_id, ..names.clone() };
+        // Clients of slurmrestd may post an association before its user or account.
+        let may_precede = self.is_revised() && self.is_operator;
         if new.user.is_empty() {
             self.check_former_owner(&new.account)?;
             let account = self.catalog.accounts.get(&new.account).filter(|it| !it.deleted);
-            let missing = || {
-                Refusal::new(Errno::ESLURM_INVALID_ACCOUNT, format!("No account '{}'", new.account))
-            };
-            new.users_are_coordinators = account.ok_or_else(missing)?.users_are_coordinators;
-        } else if self.catalog.users.get(&new.user).is_none_or(|it| it.deleted) {
+            if account.is_none() && !may_precede {
+                let text = format!("No account '{}'", new.account);
+                return Err(Refusal::new(Errno::ESLURM_INVALID_ACCOUNT, text));
+            }
+            new.users_are_coordinators = account.is_some_and(|it| it.users_are_coordinators);
+        } else if !may_precede && self.catalog.users.get(&new.user).is_none_or(|it| it.deleted) {
             return Err(Refusal::new(
                 Errno::ESLURM_USER_ID_MISSING,
                 format!("No user '{}'", new.user),
@@ -179,6 +182,9 @@ impl Edit<'_> {
         let id = self.catalog.tree_mut(cluster).add(new);
         if !names.user.is_empty() {
             self.check_default_qos(cluster, &[id]).map_err(|refusal| match refusal {
+                Refusal::Request { errno, .. } if self.release() <= Release::V24_11 => {
+                    Refusal::new(errno, format!("{DEFAULT_QOS_FORBIDDEN}\n"))
+                }
                 Refusal::Request { errno, .. } => Refusal::new(errno, DEFAULT_QOS_FORBIDDEN),
                 other => other,
             })?;
@@ -196,10 +202,17 @@ impl Edit<'_> {
 
     /// Gives each user one default account. A coordinator cannot replace an existing default.
     fn settle_defaults(&mut self, defaults: Defaults) {
-        for ((cluster, user), (account, is_chosen)) in defaults {
+        let marks_one_partition = self.follows_26_05();
+        for ((cluster, user), (new, is_chosen)) in defaults {
             let tree = self.catalog.tree_mut(&cluster);
             let current = tree.default_account(&user).filter(|_| !(is_chosen && self.is_operator));
-            tree.set_default_account(&user, &current.unwrap_or(account));
+            if !marks_one_partition {
+                tree.set_default_account(&user, &current.unwrap_or(new.account));
+            } else if current.is_none()
+                && let Some(id) = tree.live(&new.account, &user, &new.partition)
+            {
+                tree.set_default_association(id);
+            }
         }
     }
 }

@@ -20,7 +20,7 @@ impl Edit<'_> {
         require(self.is_administrator)?;
         for record in records {
             let name = valid_name("cluster", record.name.as_deref())?.to_ascii_lowercase();
-            let mut settings = Settings::new(&record.root_assoc, &self.catalog)?;
+            let mut settings = Settings::new(&record.root_assoc, self)?;
             if let Some(Some(id)) = settings.default_qos {
                 settings.qos.changes.insert(id, true);
             }

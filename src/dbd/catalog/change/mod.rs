@@ -3,10 +3,13 @@
 mod accounts;
 mod add_associations;
 mod clusters;
+mod erasure;
 mod federations;
 mod modify_associations;
+mod moves;
 mod qos;
 mod removal;
+mod reply;
 mod resources;
 mod users;
 mod wckeys;
@@ -14,15 +17,14 @@ mod wckeys;
 use std::collections::BTreeSet;
 
 use flurm_store::Tx;
-use flurm_wire::dbd::{Listing, Transaction};
-use flurm_wire::persist::PersistRc;
-use flurm_wire::{DbdMessage, Errno, List, Registry as _, Release, UnixTime};
+use flurm_wire::dbd::Transaction;
+use flurm_wire::{DbdMessage, Errno, List, Release, UnixTime};
 
 use super::entities::Association;
 use super::filter::Wanted;
 use super::{Catalog, Changed, present};
 use crate::cost::{Meter, ROW_BYTES};
-use crate::{Context, Refusal};
+use crate::{Context, Refusal, Rules};
 
 /// Maximum length in bytes of a name. slurmdbd's columns hold 255.
 pub(super) const NAME_MAX: usize = 255;
@@ -37,6 +39,7 @@ struct Edit<'a> {
     cx: &'a Context<'a>,
     tx: &'a mut dyn Tx,
     meter: &'a mut Meter,
+    rules: Rules,
     /// The caller's rights before the request.
     is_operator: bool,
     is_administrator: bool,
@@ -69,7 +72,7 @@ impl Catalog {
         tx: &mut dyn Tx,
         request: &DbdMessage,
     ) -> Option<Result<Changed, Refusal>> {
-        self.change_metered(cx, tx, request, &mut Meter::unlimited())
+        self.change_metered(cx, tx, request, &mut Meter::unlimited(), Rules::Original)
     }
 
     /// Like [`Self::change`], but stops as soon as the request has cost more than `meter` allows.
@@ -79,6 +82,7 @@ impl Catalog {
         tx: &mut dyn Tx,
         request: &DbdMessage,
         meter: &mut Meter,
+        rules: Rules,
     ) -> Option<Result<Changed, Refusal>> {
         let apply = handler(request)?;
         let free = &mut Meter::unlimited();
@@ -93,6 +97,7 @@ impl Catalog {
             } else {
                 meter
             },
+            rules,
             is_operator,
             is_administrator: self.is_administrator(cx.caller),
             coordinated: if coordinates {
@@ -103,35 +108,17 @@ impl Catalog {
             report: String::new(),
             log: Vec::new(),
         };
-        let list = |errno: Errno, lines| {
-            DbdMessage::DbdGotList(Listing { records: Some(lines), return_code: errno.0 })
-        };
-        let reply = match self.check_file(request).and_then(|()| apply(&mut edit)) {
-            // Before 23.11 sacctmgr would print this as an error.
-            Err(Refusal::Request { errno: errno @ Errno::SLURM_NO_CHANGE_IN_DATA, .. })
-                if cx.caller.release() < Release::V23_11 =>
-            {
-                edit.log.clear();
-                list(errno, Vec::new())
+        let outcome = self.check_file(request).and_then(|()| apply(&mut edit));
+        Some(edit.reply(request, outcome).and_then(|reply| {
+            if !edit.log.is_empty() {
+                // A renamed user is not a new one.
+                if edit.is_revised() && !matches!(request, DbdMessage::DbdModifyUsers(_)) {
+                    edit.update_lifetimes(self)?;
+                }
+                *self = edit.catalog;
             }
-            Err(refusal) => return Some(Err(refusal)),
-            Ok(Reply::Done) => {
-                let (comment, ret_info) = (present(&edit.report), request.msg_type());
-                DbdMessage::PersistRc(PersistRc { comment, ret_info, ..PersistRc::default() })
-            }
-            Ok(Reply::List(lines)) if lines.is_empty() => {
-                list(Errno::SLURM_NO_CHANGE_IN_DATA, lines)
-            }
-            Ok(Reply::List(lines)) => list(Errno::SLURM_SUCCESS, lines),
-            Ok(Reply::Blocked(errno, lines)) => {
-                edit.log.clear();
-                list(errno, lines)
-            }
-        };
-        if !edit.log.is_empty() {
-            *self = edit.catalog;
-        }
-        Some(Ok(Changed { reply, transactions: edit.log }))
+            Ok(Changed { reply, transactions: edit.log })
+        }))
     }
 
     fn check_file(&self, request: &DbdMessage) -> Result<(), Refusal> {
@@ -267,6 +254,15 @@ fn selection<T: std::fmt::Display>(field: &str, values: impl IntoIterator<Item =
 impl Edit<'_> {
     fn release(&self) -> Release {
         self.cx.caller.release()
+    }
+
+    fn is_revised(&self) -> bool {
+        self.rules == Rules::Revised
+    }
+
+    /// Whether to answer as slurmdbd 26.05 where the clients up to 24.11 expect otherwise.
+    fn follows_26_05(&self) -> bool {
+        self.is_revised() && self.release() > Release::V24_11
     }
 
     fn manages(&self, account: &str) -> bool {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use flurm_wire::dbd::{self as wire, AssocCond, assoc_flags};
 use flurm_wire::{Errno, INFINITE, NO_VAL, Release, names};
 
-use super::add_associations::check_depth;
+use super::moves::Move;
 use super::{Edit, Outcome, Reply, line, no_change, require, set_text};
 use crate::Refusal;
 use crate::catalog::Catalog;
@@ -25,8 +25,12 @@ pub(super) struct Settings<'r> {
 }
 
 impl<'r> Settings<'r> {
-    pub(super) fn new(record: &'r wire::Association, catalog: &Catalog) -> Result<Self, Refusal> {
-        let qos = QosChange::parse(record.qos_list.as_deref(), catalog)?;
+    pub(super) fn new(record: &'r wire::Association, edit: &Edit<'_>) -> Result<Self, Refusal> {
+        let catalog = &edit.catalog;
+        let mut qos = QosChange::parse(record.qos_list.as_deref(), catalog)?;
+        if !edit.is_revised() {
+            qos.order.clear();
+        }
         let default_qos = match record.def_qos_id {
             0 | NO_VAL => None,
             INFINITE => Some(None),
@@ -59,6 +63,9 @@ impl<'r> Settings<'r> {
             shares => it.shares = Some(shares),
         }
         self.qos.apply(&mut it.qos);
+        if !self.qos.order.is_empty() {
+            it.qos.append_to_order(&self.qos.order);
+        }
         it.default_qos = self.default_qos.unwrap_or(it.default_qos);
         if let Some(comment) = &self.record.comment {
             it.comment.clone_from(comment);
@@ -77,6 +84,8 @@ impl<'r> Settings<'r> {
 struct Reach {
     counts: Vec<Count>,
     qos: bool,
+    /// The `+=` and `-=` of QOS. A child's opposite one overrides each.
+    qos_changes: BTreeMap<u32, bool>,
     default_qos: bool,
     /// TRES limits are merged, and a move concerns all descendants.
     everything: bool,
@@ -89,9 +98,21 @@ impl Reach {
                 .filter(|it| it.is_inherited())
                 .collect(),
             qos: !settings.qos.is_empty(),
+            qos_changes: BTreeMap::new(),
             default_qos: settings.default_qos.is_some(),
             everything: is_move
                 || limits::requested_tres(settings.record).any(PerTres::is_inherited),
+        }
+    }
+
+    /// Like [`Self::of`], as slurmdbd 26.05 lists it: without the values that change nothing.
+    fn effective(settings: &Settings<'_>, is_move: bool, old: &Limits, new: &Limits) -> Self {
+        let mut inherited = limits::requested_tres(settings.record).filter(|it| it.is_inherited());
+        Self {
+            qos: settings.qos.replacement.is_some(),
+            qos_changes: settings.qos.changes.clone(),
+            everything: is_move || inherited.any(|it| old.tres.get(&it) != new.tres.get(&it)),
+            ..Self::of(settings, is_move)
         }
     }
 
@@ -101,7 +122,12 @@ impl Reach {
         rest.counts.retain(|limit| !child.limits.counts.contains_key(limit));
         rest.qos &= child.qos.list.is_empty();
         rest.default_qos &= child.default_qos.is_none();
-        let is_left = rest.everything || rest.qos || rest.default_qos || !rest.counts.is_empty();
+        rest.qos_changes.retain(|id, is_added| {
+            let opposite = if *is_added { &child.qos.removed } else { &child.qos.added };
+            child.qos.list.is_empty() && !opposite.contains(id)
+        });
+        let has_qos = rest.qos || !rest.qos_changes.is_empty();
+        let is_left = rest.everything || has_qos || rest.default_qos || !rest.counts.is_empty();
         (is_left && !child.deleted).then_some(rest)
     }
 
@@ -139,7 +165,7 @@ impl Edit<'_> {
         let (is_def, def_qos_id) = (record.is_def, record.def_qos_id);
         let defaults = wire::Association { is_def, def_qos_id, ..wire::Association::default() };
         let record = if self.manages_any() { record } else { &defaults };
-        let mut settings = Settings::new(record, &self.catalog)?;
+        let mut settings = Settings::new(record, self)?;
         let parent = record.parent_acct.as_deref().map(str::to_ascii_lowercase);
         let has_values = !settings.info.is_empty() || is_def == 1;
         if !has_values && parent.is_none() {
@@ -151,25 +177,26 @@ impl Edit<'_> {
         for cluster in self.cluster_names(&filter.clusters) {
             let (mut changed, mut default_accounts) = (Vec::new(), BTreeMap::new());
             for id in filter.select(self.catalog.tree_mut(&cluster)) {
-                let place = self.place(&cluster, id, 20);
-                let it = self.modify_association(&cluster, id, &settings)?;
-                let is_move = match &parent {
-                    Some(parent) if it.user.is_empty() => {
-                        self.move_account(&cluster, id, parent)?
+                match self.check_move(&cluster, id, parent.as_deref())? {
+                    Move::Proceeds => {}
+                    Move::Skips => continue,
+                    Move::Stops(line) => {
+                        lines.push(line);
+                        break;
                     }
-                    _ => false,
-                };
-                if !has_values && !is_move {
+                }
+                let (it, listed) =
+                    self.modify_and_list(&cluster, id, &settings, parent.as_deref(), has_values)?;
+                if listed.is_empty() {
                     continue;
                 }
                 changed.push(id);
-                let (release, listed) = (self.release(), lines.len());
-                lines.push(place);
-                let reach = Reach::of(&settings, is_move && release >= Release::V23_11);
-                reach.list(&cluster, self.catalog.tree_mut(&cluster), id, release, &mut lines);
-                reply_bytes += lines[listed..].iter().map(String::len).sum::<usize>();
+                reply_bytes += listed.iter().map(String::len).sum::<usize>();
                 self.meter.check_reply(reply_bytes)?;
-                if is_def == 1 && !it.user.is_empty() {
+                lines.extend(listed);
+                if is_def == 1 && !it.user.is_empty() && self.follows_26_05() {
+                    self.catalog.tree_mut(&cluster).set_default_association(id);
+                } else if is_def == 1 && !it.user.is_empty() {
                     default_accounts.insert(it.user, it.account);
                 }
             }
@@ -191,6 +218,35 @@ impl Edit<'_> {
             }
         }
         if lines.is_empty() { Err(no_change()) } else { Ok(Reply::List(lines)) }
+    }
+
+    /// Changes and moves one association. Returns it with the lines for it and the descendants that
+    /// are affected; there are none if it had no values and did not move.
+    fn modify_and_list(
+        &mut self,
+        cluster: &str,
+        id: u32,
+        settings: &Settings<'_>,
+        parent: Option<&str>,
+        has_values: bool,
+    ) -> Result<(Association, Vec<String>), Refusal> {
+        let (release, mut lines) = (self.release(), vec![self.place(cluster, id, 20)]);
+        let old = self.catalog.tree_mut(cluster).get(id).ok_or_else(no_change)?.limits.clone();
+        let it = self.modify_association(cluster, id, settings)?;
+        let is_move = match parent {
+            Some(parent) if it.user.is_empty() => self.move_account(cluster, id, parent)?,
+            _ => false,
+        };
+        if !has_values && !is_move {
+            return Ok((it, Vec::new()));
+        }
+        let reach = if self.follows_26_05() {
+            Reach::effective(settings, is_move, &old, &it.limits)
+        } else {
+            Reach::of(settings, is_move && release >= Release::V23_11)
+        };
+        reach.list(cluster, self.catalog.tree_mut(cluster), id, release, &mut lines);
+        Ok((it, lines))
     }
 
     /// Applies settings to one association and returns it. That takes a coordinator of its parent,
@@ -216,41 +272,6 @@ impl Edit<'_> {
         Ok(new)
     }
 
-    /// Returns whether the account moved.
-    fn move_account(&mut self, cluster: &str, id: u32, parent: &str) -> Result<bool, Refusal> {
-        require(self.manages(parent))?;
-        let refused = |text| Err(Refusal::new(Errno::ESLURM_INVALID_PARENT_ACCOUNT, text));
-        let release = self.release();
-        let tree = self.catalog.tree_mut(cluster);
-        let Some(target) = tree.account(parent) else {
-            return refused(format!("Parent account {parent} doesn't exist on cluster {cluster}"));
-        };
-        let Some(it) =
-            tree.get(id).filter(|it| it.parent != 0 && it.parent != target && id != target)
-        else {
-            return Ok(false);
-        };
-        let (former, account) = (it.parent, &it.account);
-        if tree.ancestry(target).any(|(ancestor, _)| ancestor == id) {
-            if release >= Release::V24_11 {
-                return refused(format!(
-                    "Requested parent account {parent} is a child of {account} on cluster {cluster}. \
-                     Please re-parent {parent} before using it as a parent."
-                ));
-            }
-            // Earlier releases first give the descendant the account's place.
-            tree.update(target, |it| it.parent = former);
-        }
-        let depth = |id| tree.ancestry(id).count();
-        let moved = tree.subtree(id, true);
-        let height = moved.last().map_or(0, |deepest| depth(*deepest).saturating_sub(depth(id)));
-        // The reply sorts them by their new lineage.
-        self.meter.charge(moved.len() * tree.lineage(target).len())?;
-        check_depth(depth(target) + 1 + height)?;
-        tree.update(id, |it| it.parent = target);
-        Ok(true)
-    }
-
     /// Refuses a coordinator who grants a QOS that the parent lacks, or raises a limit above the
     /// parent's or above its current value. `id` is `None` for a new association.
     pub(super) fn check_coordinator(
@@ -264,12 +285,21 @@ impl Edit<'_> {
             return Ok(());
         };
         let above = if new.parent == 0 { id.unwrap_or(0) } else { new.parent };
-        let allowed = Effective::of(tree.ancestry(above)).allowed_qos();
+        let inherited = Effective::of(tree.ancestry(above));
+        if self.follows_26_05() && !settings.qos.is_empty() {
+            // slurmdbd looks for each item with its sign in the list of an account that exists.
+            let mut changes = settings.qos.changes.iter();
+            require(changes.all(|(qos, sign)| inherited.qos.changes.get(qos) == Some(sign)))?;
+            require(!settings.qos.order.is_empty() && (id.is_some() || !new.user.is_empty()))?;
+        }
+        let allowed = inherited.allowed_qos();
         require(settings.qos.granted().all(|qos| allowed.contains(&qos)))?;
         let before = Effective::of(tree.ancestry(id.unwrap_or(0))).limits;
         let after = Effective::of([(0, new)].into_iter().chain(tree.ancestry(new.parent))).limits;
         let mut parents = Limits::default();
-        tree.ancestry(new.parent).for_each(|(_, it)| parents.inherit(&it.limits, true));
+        // A `Grp` limit above the parent's is harmless, because that one still applies.
+        let with_groups = !self.is_revised();
+        tree.ancestry(new.parent).for_each(|(_, it)| parents.inherit(&it.limits, with_groups));
         if after.rises_above(&before, &before) || after.rises_above(&before, &parents) {
             let errno = match self.release() >= Release::V23_11 {
                 true => Errno::ESLURM_COORD_NO_INCREASE_JOB_LIMIT,

@@ -116,7 +116,8 @@ impl Edit<'_> {
     }
 
     fn live_qos(&self, cond: &QosCond) -> (BTreeSet<u32>, Vec<String>) {
-        let live = self.catalog.select_qos(Some(cond)).into_iter().filter(|(_, it)| !it.deleted);
+        let select = if self.is_revised() { Catalog::list_qos } else { Catalog::select_qos };
+        let live = select(&self.catalog, Some(cond)).into_iter().filter(|(_, it)| !it.deleted);
         live.map(|(id, it)| (id, it.name.clone())).unzip()
     }
 
@@ -141,7 +142,7 @@ impl Edit<'_> {
         let (ids, names) = self.live_qos(cond);
         let mut jobs = Vec::new();
         for cluster in self.catalog.cluster_names() {
-            jobs.extend(self.active_jobs(&cluster, |job| ids.contains(&job.qos_id))?);
+            jobs.extend(self.active_jobs(&cluster, |job| ids.contains(&job.qos))?);
         }
         if !jobs.is_empty() {
             return Ok(Reply::Blocked(Errno::ESLURM_JOBS_RUNNING_ON_ASSOC, jobs));

@@ -9,7 +9,7 @@ use super::{Edit, Outcome, Reply, require};
 use crate::Refusal;
 use crate::catalog::filter::{AssocFilter, Wanted, sort_associations};
 use crate::catalog::tree::Tree;
-use crate::history::{self, ActiveJob};
+use crate::history::references::{self, References};
 
 /// The live associations that a request removes, by cluster.
 pub(super) type Doomed = Vec<(String, BTreeSet<u32>)>;
@@ -73,7 +73,7 @@ impl Edit<'_> {
         }
         let mut jobs = Vec::new();
         for (cluster, ids) in doomed {
-            jobs.extend(self.active_jobs(cluster, |job| ids.contains(&job.assoc_id))?);
+            jobs.extend(self.active_jobs(cluster, |job| ids.contains(&job.association))?);
             let tree = self.catalog.tree_mut(cluster);
             ids.iter().for_each(|id| tree.delete(*id));
         }
@@ -102,24 +102,29 @@ impl Edit<'_> {
         lines
     }
 
-    /// Lists the pending, running and suspended jobs that `is_affected` accepts.
+    /// Lists the pending, running and suspended jobs that `is_affected` accepts. slurmdbd 26.05
+    /// names only the first.
     pub(super) fn active_jobs(
         &mut self,
         cluster: &str,
-        is_affected: impl Fn(&ActiveJob) -> bool,
+        is_affected: impl Fn(&References) -> bool,
     ) -> Result<Vec<String>, Refusal> {
-        let jobs = history::active_jobs(self.tx, cluster)?;
+        let jobs = references::of_active_jobs(self.tx, cluster)?;
         let tree = self.catalog.trees.get(cluster);
-        let lines = jobs.iter().filter(|job| is_affected(job)).map(|job| {
-            let it = tree.and_then(|tree| tree.get(job.assoc_id)).cloned().unwrap_or_default();
-            let mut line = format!("JobID = {:<10} {}", job.job_id, super::line(cluster, &it, 10));
-            if let Some(qos) =
-                self.catalog.qos.get(&job.qos_id).filter(|_| self.release() >= Release::V25_05)
-            {
+        let is_recent = self.release() >= Release::V25_05;
+        let lines = jobs.into_iter().filter(is_affected).map(|job| {
+            let it = tree.and_then(|tree| tree.get(job.association)).cloned().unwrap_or_default();
+            let mut line = format!("JobID = {:<10} {}", job.job, super::line(cluster, &it, 10));
+            if let Some(qos) = self.catalog.qos.get(&job.qos).filter(|_| is_recent) {
                 line += &format!(" Q = {:<9}", qos.name);
+            }
+            if let Some(wckey) =
+                tree.filter(|_| is_recent).and_then(|it| it.wckeys().get(&job.wckey))
+            {
+                line += &format!(" W = {:<9}", wckey.name);
             }
             line
         });
-        Ok(lines.collect())
+        Ok(lines.take(if is_recent { 1 } else { usize::MAX }).collect())
     }
 }

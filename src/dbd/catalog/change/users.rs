@@ -7,7 +7,10 @@ use super::{Edit, Outcome, Reply, items, no_change, require, selection, valid_na
 use crate::Refusal;
 use crate::catalog::entities::{Level, User, WcKey};
 use crate::catalog::filter::{AssocFilter, Wanted};
+use crate::catalog::tree::Tree;
 use crate::catalog::{present, user_key};
+
+const LEVEL_DENIED: &str = "Only admins/operators can add an admin/operator";
 
 fn refused<T>(text: &str) -> Result<T, Refusal> {
     Err(Refusal::new(Errno::ESLURM_ACCESS_DENIED, text))
@@ -36,6 +39,9 @@ impl Edit<'_> {
     }
 
     pub(super) fn add_users_cond(&mut self, cond: &AddAssocCond, record: &wire::User) -> Outcome {
+        if self.is_revised() && !self.is_operator && record.admin_level != 0 {
+            return refused(LEVEL_DENIED);
+        }
         if !self.manages_any() {
             return refused("Only admins/operators/coordinators can add accounts");
         }
@@ -48,11 +54,13 @@ impl Edit<'_> {
                 added += &format!("  {name}\n");
             }
         }
-        if !items(&cond.acct_list).is_empty()
-            && !self.add_combinations(cond, record.default_acct.as_deref())?
-        {
-            self.log.clear();
-            return self.finish_report();
+        if !items(&cond.acct_list).is_empty() {
+            let logged = self.log.len();
+            let has_account = self.add_combinations(cond, record.default_acct.as_deref())?;
+            if !has_account || self.follows_26_05() && self.log.len() == logged {
+                self.log.clear();
+                return self.finish_report();
+            }
         }
         if !added.is_empty() {
             let level = level(record)?.map(|level| format!("{level:?}"));
@@ -81,7 +89,7 @@ impl Edit<'_> {
             return refused("You must be a super user to add an administrator");
         }
         if level != Level::None && !self.is_operator {
-            return refused("Only admins/operators can add an admin/operator");
+            return refused(LEVEL_DENIED);
         }
         let is_new = self.catalog.users.get(&name).is_none_or(|it| it.deleted);
         if is_new {
@@ -113,7 +121,11 @@ impl Edit<'_> {
         let filter = AssocFilter::new(self.cx, cond.assoc_cond.as_ref());
         require(self.is_operator || filter.users.0.iter().eq([&self.cx.caller.name]))?;
         let level = level(record)?;
-        if !self.is_operator && (level.is_some() || record.name.is_some()) {
+        // slurmrestd repeats the user's name in every update.
+        let new_name = record.name.as_ref().filter(|name| {
+            !self.is_revised() || filter.users.0.iter().ne([&user_key(self.cx, name)])
+        });
+        if !self.is_operator && (level.is_some() || new_name.is_some()) {
             return refused(
                 "You can only change your own default account, default wckey nothing else",
             );
@@ -142,7 +154,7 @@ impl Edit<'_> {
         if !users.is_empty() {
             self.set_defaults(&users, &filter.clusters, record)?;
         }
-        match (&record.name, &users[..]) {
+        match (new_name, &users[..]) {
             (None, _) | (_, []) => {}
             (Some(new), [old]) => self.rename(old, new)?,
             _ => {
@@ -196,7 +208,10 @@ impl Edit<'_> {
         let user = self.catalog.users.get(old).cloned().ok_or_else(no_change)?;
         // Otherwise an operator could pass an administrator's level to any login.
         require(self.is_administrator || user.level != Level::Administrator)?;
-        if self.catalog.users.get(&new).is_some_and(|it| !it.deleted) {
+        let is_member = |tree: &Tree| tree.of_user(&new).any(|(_, it)| !it.deleted);
+        if self.catalog.users.get(&new).is_some_and(|it| !it.deleted)
+            || self.is_revised() && self.catalog.trees.iter().any(|(_, tree)| is_member(tree))
+        {
             return Err(Refusal::new(
                 Errno::ESLURM_BAD_NAME,
                 format!("User '{new}' exists already"),

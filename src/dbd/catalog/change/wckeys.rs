@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use flurm_wire::dbd::{self as wire, AddAssocCond, WcKeyCond};
-use flurm_wire::names;
+use flurm_wire::{Errno, names};
 
 use super::{Edit, Outcome, Reply, check_combinations, items, require, selection, valid_name};
 use crate::Refusal;
@@ -108,6 +108,13 @@ impl Edit<'_> {
                 ids.push(id);
             }
             ids.iter().for_each(|id| tree.delete_wckey(*id));
+            if !ids.is_empty() && self.follows_26_05() {
+                let removed = BTreeSet::from_iter(&ids);
+                let jobs = self.active_jobs(&cluster, |job| removed.contains(&job.wckey))?;
+                if !jobs.is_empty() {
+                    return Ok(Reply::Blocked(Errno::ESLURM_JOBS_RUNNING_ON_ASSOC, jobs));
+                }
+            }
             if !ids.is_empty() {
                 self.record(names::DBD_REMOVE_WCKEYS, selection("id_wckey", &ids), &[])?.clusters =
                     Some(cluster);

@@ -15,7 +15,7 @@ use flurm_wire::{DbdMessage, Release};
 use super::entities::ROOT;
 use super::filter::{AssocFilter, Wanted, select_wckeys};
 use super::records::{self, flag};
-use super::{Catalog, present};
+use super::{Catalog, TRES_ID_FIRST, present};
 use crate::{Context, Refusal, history, private};
 
 /// The flag of a deleted cluster.
@@ -66,7 +66,7 @@ impl Catalog {
                 query.problems(&filter(cond), unknown_users).map(listing).map(M::DbdGotProbs)
             }
             M::DbdGetQos(cond) => {
-                let selected = self.select_qos((**cond).as_ref()).into_iter();
+                let selected = self.list_qos((**cond).as_ref()).into_iter();
                 let records =
                     selected.map(|(id, qos)| self.qos_record(id, qos, cx.caller.release()));
                 Ok(M::DbdGotQos(listing(records.collect())))
@@ -181,6 +181,14 @@ impl Query<'_> {
                 has_kind && ids.has_number(record.id) && names.has(&it.name)
             })
         });
+        if cond.with_deleted != 0 && [ids, names, kinds].iter().all(Wanted::is_all) {
+            // slurmdbd separates the added TRES with a deleted one, which slurmrestd lists.
+            let id = TRES_ID_FIRST - 1;
+            if let Err(at) = records.binary_search_by_key(&id, |it| it.id) {
+                let r#type = present("dynamic_offset");
+                records.insert(at, wire::Tres { id, r#type, ..wire::Tres::default() });
+            }
+        }
         records
     }
 }

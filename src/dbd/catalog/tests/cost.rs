@@ -32,7 +32,7 @@ fn costing(mib: usize, prefix: &str) -> M {
 impl Site {
     /// The caller is `ann`, who coordinates `sci`.
     fn coordinated() -> Self {
-        let mut site = Self::new();
+        let mut site = Self::with_rules(Rules::Original);
         site.ok(&add_coordinator("ann", "sci"));
         site.become_user("ann");
         site

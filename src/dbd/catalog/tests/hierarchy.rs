@@ -22,6 +22,7 @@ fn limits_and_relative_qos_follow_the_parent() {
     let ann = site.association("phys", "ann");
     assert_eq!((ann.max_jobs, ann.qos_list), (INFINITE, names("3")));
     assert_eq!(ann.lineage.as_deref(), Some("/art/phys/0-ann/"));
+    site.speak(Release::V24_11);
     assert_eq!(site.send(&modify("art", "", parent("phys"))), Errno::ESLURM_INVALID_PARENT_ACCOUNT);
     assert_eq!(site.send(&modify("art", "", tres("77=1"))), Errno::ESLURM_INVALID_TRES);
 }
@@ -50,6 +51,7 @@ fn removed_association_keeps_its_id_and_loses_its_limits() {
     let mut site = Site::new();
     site.ok(&modify("phys", "bob", max_jobs(3)));
     let id = site.association("phys", "bob").id;
+    site.now = Time::from_secs(100_000);
     site.ok(&remove_user("bob"));
     assert_eq!(site.associations(cond("", "bob")), []);
     assert_eq!(site.catalog.association(CLUSTER, id).unwrap().user.as_deref(), Some("bob"));

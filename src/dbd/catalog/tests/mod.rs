@@ -4,6 +4,7 @@ mod cost;
 mod federations;
 mod hierarchy;
 mod mirror;
+mod revised;
 mod rights;
 mod storage;
 mod updates;
@@ -15,7 +16,8 @@ use flurm_store::Memory;
 use flurm_wire::dbd::{self as wire, AddAssocCond, AssocCond, Listing, Modify, UserCond};
 use flurm_wire::{DbdMessage as M, Errno, List, Release};
 
-use crate::{Caller, Catalog, Context, Refusal, Settings};
+use crate::cost::Meter;
+use crate::{Caller, Catalog, Context, Refusal, Rules, Settings};
 
 const CLUSTER: &str = "alpha";
 
@@ -25,6 +27,8 @@ struct Site {
     store: Memory,
     settings: Settings,
     caller: Caller,
+    rules: Rules,
+    now: Time,
 }
 
 fn names(list: &str) -> List<String> {
@@ -108,8 +112,14 @@ impl Site {
     fn registered() -> Self {
         let mut store = Memory::default();
         let catalog = Catalog::load(&mut store).unwrap();
-        let mut site =
-            Self { catalog, store, settings: Settings::default(), caller: Caller::daemon(CLUSTER) };
+        let mut site = Self {
+            catalog,
+            store,
+            settings: Settings::default(),
+            caller: Caller::daemon(CLUSTER),
+            rules: Rules::Revised,
+            now: Time::from_secs(1000),
+        };
         let request = wire::RegisterController { port: 6817, dimensions: 1, ..Default::default() };
         site.write(|catalog, cx, _| catalog.register(cx, "c1", &request));
         site
@@ -118,7 +128,11 @@ impl Site {
     /// The QOS `high` (2) and `low` (3), and the accounts `sci` with `phys` and `chem`, and `art`.
     /// `ann` is in `phys` and `chem`, `bob` in `phys`, and `cat` in `art`.
     fn new() -> Self {
-        let mut site = Self::registered();
+        Self::with_rules(Rules::Revised)
+    }
+
+    fn with_rules(rules: Rules) -> Self {
+        let mut site = Self { rules, ..Self::registered() };
         site.ok(&add_qos("high,low"));
         site.ok(&add_accounts("sci,art", "root"));
         site.ok(&add_accounts("phys,chem", "sci"));
@@ -139,8 +153,7 @@ impl Site {
 
     /// Changes the catalog and saves it.
     fn write<T>(&mut self, work: impl FnOnce(&mut Catalog, &Context<'_>, &mut Memory) -> T) -> T {
-        let cx =
-            Context { caller: &self.caller, settings: &self.settings, now: Time::from_secs(1000) };
+        let cx = Context { caller: &self.caller, settings: &self.settings, now: self.now };
         let before = self.catalog.clone();
         let result = work(&mut self.catalog, &cx, &mut self.store);
         self.catalog.save(&before, &mut self.store).unwrap();
@@ -149,16 +162,19 @@ impl Site {
 
     /// Returns the code that the client sees. A request that fails must change nothing.
     fn send(&mut self, request: &M) -> Errno {
-        let version = self.catalog.version();
-        let errno =
-            match self.write(|catalog, cx, store| catalog.change(cx, store, request)).unwrap() {
-                Ok(changed) => match changed.reply {
-                    M::DbdGotList(list) => Errno(list.return_code),
-                    _ => Errno::SLURM_SUCCESS,
-                },
-                Err(Refusal::Request { errno, .. }) => errno,
-                Err(error) => panic!("{error}"),
-            };
+        let (version, rules) = (self.catalog.version(), self.rules);
+        let result = self.write(|catalog, cx, store| {
+            catalog.change_metered(cx, store, request, &mut Meter::unlimited(), rules)
+        });
+        let errno = match result.unwrap() {
+            Ok(changed) => match changed.reply {
+                M::DbdGotList(list) => Errno(list.return_code),
+                M::PersistRc(code) => Errno(code.rc),
+                other => panic!("{other:?}"),
+            },
+            Err(Refusal::Request { errno, .. }) => errno,
+            Err(error) => panic!("{error}"),
+        };
         assert!(errno == Errno::SLURM_SUCCESS || self.catalog.version() == version);
         errno
     }

@@ -50,7 +50,7 @@ fn qos_with_every_limit() -> wire::Qos {
 
 /// Returns a site in which each stored field and each kind of limit has a value.
 fn furnished() -> Site {
-    let mut site = Site::new();
+    let mut site = Site::with_rules(Rules::Original);
     let mut own = wire::Association {
         shares_raw: 3,
         def_qos_id: 2,

@@ -57,8 +57,13 @@ async fn log_some<E: Env>(controller: &Controller<E>) -> Result<bool, String> {
     };
     let Some(&(through, _)) = entries.last() else { return Ok(false) };
     let (cluster, mut lines) = (super::cluster_name(controller), String::new());
+    let tracked = controller.replica().cluster().settings().accounting.tres.clone();
     for (_, record) in &entries {
         let Record::Job(job) = &**record else { continue };
+        let mut job = job.clone();
+        // GRES and licenses count only if AccountingStorageTRES names them.
+        job.requested.retain(|(name, _)| !name.contains('/') || tracked.contains(name));
+        let job = &*job;
         let Some(end) = &job.end else { continue };
         let (user, group) = names(controller, job).await;
         let cluster = job.request.account.as_ref().map(|_| cluster.as_str());

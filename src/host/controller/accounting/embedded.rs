@@ -251,7 +251,7 @@ impl<E: Env> Backend<E> for Embedded<E> {
         let (end, refusal) = self.append(applier::pack(&write)).await?;
         let store = caught_up(controller, end).await?;
         let mut outcome = controller.accounting().lock().outcomes.remove(&key).flatten();
-        if outcome.is_none() && matches!(write.operation, Operation::MeteredCommit(_)) {
+        if outcome.is_none() && write.operation.is_metered() {
             let view = store.view().await?;
             let took_effect = view.read(move |_, tx| journal::took_effect(tx, key)).await?;
             let refused = || Refusal::new(Errno::SLURM_ERROR, "the transaction was refused");
@@ -267,6 +267,14 @@ impl<E: Env> Backend<E> for Embedded<E> {
 
     fn meters_commits(&self) -> bool {
         self.0.replica().cluster().version() >= flurm_model::CLUSTER_VERSION_FAULTS
+    }
+
+    fn rules(&self) -> flurm_dbd::Rules {
+        if self.0.replica().cluster().version() >= flurm_model::CLUSTER_VERSION_LIMITS {
+            flurm_dbd::Rules::Revised
+        } else {
+            flurm_dbd::Rules::Original
+        }
     }
 
     fn admit(&self, request: &DbdMessage) -> Result<(), Refusal> {

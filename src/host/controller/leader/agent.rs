@@ -294,8 +294,13 @@ async fn terminate<E: Env>(
     if is_first && cause != flurm_model::EndCause::Finished {
         allocations::notify_steps(controller, term, job, attempt, node);
     }
+    let has_epilog = !controller.setup().conf().paths.epilog.is_empty();
     let kill = current(controller, term, job, attempt, |view, job| {
-        Box::new(view.terminate(job, view.cluster.order_term(term)))
+        let term = view.cluster.order_term(term);
+        Box::new(match has_epilog {
+            true => view.terminate_with_epilog(job, term),
+            false => view.terminate(job, term),
+        })
     })?;
     let Some(kill) = kill else { return Ok(()) };
     let message = match cause {

@@ -29,6 +29,7 @@ async fn call<E: Env>(
     about: &[String],
     wait: Duration,
 ) -> Result<String, String> {
+    tracing::debug!(target: BURST_BUFFER, "calling {function}");
     let file = controller.setup().conf_path().with_file_name("burst_buffer.lua");
     let proc = controller.env().proc();
     let mut random = [0; 8];

@@ -35,9 +35,7 @@ pub(crate) async fn run<E: Env>(
     let Some((mut environment, gid)) = context() else {
         return Err(OrderError::Obsolete);
     };
-    if let Ok(Some(group)) = controller.setup().users().group_name(gid).await {
-        environment.push(format!("SLURM_JOB_GROUP={group}"));
-    }
+    environment.push(group_variable(controller, gid).await);
     let conf = controller.setup().conf();
     let (commands, limit, key) = match program {
         JobProgram::Prolog => {
@@ -68,4 +66,12 @@ pub(crate) async fn run<E: Env>(
     }
     let at = controller.env().clock().wall();
     commit(controller, &Command::ProgramRan { at, job, attempt, program, failed }).await
+}
+
+/// Returns the entry `SLURM_JOB_GROUP`, with the ID of a group that has no name.
+pub(super) async fn group_variable<E: Env>(controller: &Controller<E>, gid: u32) -> String {
+    match controller.setup().users().group_name(gid).await {
+        Ok(Some(name)) => format!("SLURM_JOB_GROUP={name}"),
+        Ok(None) | Err(_) => format!("SLURM_JOB_GROUP={gid}"),
+    }
 }

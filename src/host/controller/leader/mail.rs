@@ -9,6 +9,7 @@ use flurm_base::{JobId, Time};
 use flurm_model::Command;
 use flurm_rt::{Clock, Env};
 
+use crate::controller::leader::job_programs::group_variable;
 use crate::controller::orders::{OrderError, commit};
 use crate::controller::state::Controller;
 use crate::site_program::{self, SiteProgram};
@@ -26,8 +27,11 @@ pub(crate) async fn send<E: Env>(
     if controller.leading() != Some(term) {
         return Err(OrderError::NotLeader);
     }
-    let envelope = controller.with_tables(|view| view.envelope(job, kind, written));
-    if let Some(envelope) = envelope {
+    let envelope = controller.with_tables(|view| {
+        Some((view.envelope(job, kind, written)?, view.cluster.job(job)?.spec.gid))
+    });
+    if let Some((mut envelope, gid)) = envelope {
+        envelope.environment.push(group_variable(controller, gid).await);
         let conf = controller.setup().conf();
         let program = SiteProgram {
             container: controller.container_name(format_args!("mail_{job}_{}", written.0)),

@@ -15,6 +15,7 @@ pub(crate) mod mail;
 pub(crate) mod node_ping;
 pub(crate) mod peer_liveness;
 pub(crate) mod power;
+mod priorities;
 pub(crate) mod scheduler;
 mod signals;
 pub(crate) mod site_factor;
@@ -121,6 +122,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
     health_check::begin(controller, term);
     srun_ping::begin(controller, term);
     site_factor::begin(controller, term);
+    priorities::begin(controller, term);
     digest::begin(controller, term);
     handover::hand_back(controller, term);
     scheduler::begin(controller, term);

@@ -7,7 +7,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use flurm_base::{Time, hostlist};
+use flurm_base::{Span, Time, hostlist};
+use flurm_conf::Conf;
 use flurm_model::{Command, FenceKind, NodeName, PowerProgram};
 use flurm_rt::{Clock, Env, Fs};
 use flurm_wire::{Errno, Message};
@@ -56,7 +57,8 @@ pub(crate) async fn run<E: Env>(
         _ => None,
     };
     environment.extend(file.iter().map(|path| format!("SLURM_RESUME_FILE={}", path.display())));
-    let longest = conf.times.suspend_timeout.max(conf.times.resume_timeout);
+    tracing::debug!(target: POWER, "running {key} for {} nodes", nodes.len());
+    let longest = longest_timeout(&conf);
     let site = SiteProgram {
         container: controller.container_name(format_args!("{program:?}_{}", since.0)),
         command: conf.text(key).to_owned(),
@@ -93,6 +95,13 @@ pub(crate) async fn run<E: Env>(
         tracing::debug!(target: POWER, "{}: {error}", path.display());
     }
     commit_done(controller, program, since, nodes).await
+}
+
+/// Returns the time that a program may take: the longest timeout of the cluster or a partition.
+fn longest_timeout(conf: &Conf) -> Span {
+    let own = conf.partitions.iter().filter_map(|it| it.suspend_timeout_s.max(it.resume_timeout_s));
+    let own = Span::secs(own.max().unwrap_or(0).into());
+    own.max(conf.times.suspend_timeout).max(conf.times.resume_timeout)
 }
 
 async fn commit_done<E: Env>(

@@ -23,6 +23,8 @@ use crate::task::detach;
 /// Maximum time that an allocation reply waits for the scheduler. Most allocations start at once.
 static SCHEDULER_WAIT_MAX: Knob<Span> =
     Knob::new("host.allocations.planner_max", Span::millis(800), Span::millis(100), Span::secs(2));
+/// The same with `--immediate`, where the job fails afterwards and its reason decides the error.
+const IMMEDIATE_WAIT_MAX: Span = Span::secs(4);
 /// Maximum time that a step request waits for busy CPUs before the client must retry.
 static STEP_WAIT_MAX: Knob<Span> =
     Knob::new("host.allocations.step_room_max", Span::millis(300), Span(0), Span::secs(1));
@@ -84,22 +86,22 @@ pub(crate) async fn allocated<E: Env>(
         return Ok(Message::ResponseResourceAllocation(Box::new(queued)));
     }
     controller.answers().begin(job);
-    wait_for_scheduler(controller, job).await;
+    wait_for_scheduler(controller, job, immediate).await;
     let found = controller.with_tables(|view| {
         // A retry finds the job that the first attempt has ended for not starting at once.
         let is_live =
             |base| matches!(base, JobBase::Pending | JobBase::Running | JobBase::Suspended);
         let job = view.cluster.job(job).filter(|job| !immediate || is_live(job.base))?;
-        Some((job.base == JobBase::Pending, Box::new(view.allocation(job))))
+        Some((job.base == JobBase::Pending, job.reason, Box::new(view.allocation(job))))
     });
-    controller.answers().end(job, found.as_ref().is_some_and(|(waits, _)| !waits));
-    let Some((waits, allocation)) = found else { return Ok(flurm_ctld::not_now()) };
+    controller.answers().end(job, found.as_ref().is_some_and(|(waits, ..)| !waits));
+    let Some((waits, reason, allocation)) = found else { return Ok(flurm_ctld::not_now()) };
     if waits && immediate {
         let (at, by) =
             (controller.env().clock().wall(), flurm_model::Actor { uid: 0, privileged: true });
         let over = Command::AllocationOver { at, job, by, status: 0 };
         controller.propose(&over).await?;
-        return Ok(flurm_ctld::not_now());
+        return Ok(flurm_ctld::immediate_refusal(reason));
     }
     Ok(Message::ResponseResourceAllocation(allocation))
 }
@@ -125,12 +127,13 @@ pub(crate) async fn het_allocated<E: Env>(
 }
 
 /// Waits, with a timeout, until the job has started or has a pending reason.
-async fn wait_for_scheduler<E: Env>(controller: &Controller<E>, job: JobId) {
+async fn wait_for_scheduler<E: Env>(controller: &Controller<E>, job: JobId, immediate: bool) {
     let evaluated = |cluster: &Cluster| {
         let job = cluster.job(job);
         job.is_none_or(|job| !job.is_startable() || job.reason != Reason::None)
     };
-    holds_within(controller, SCHEDULER_WAIT_MAX.get(), evaluated).await;
+    let timeout = if immediate { IMMEDIATE_WAIT_MAX } else { SCHEDULER_WAIT_MAX.get() };
+    holds_within(controller, timeout, evaluated).await;
 }
 
 /// Waits until `holds` is true. Returns false on timeout.
@@ -214,6 +217,7 @@ pub(crate) async fn step_created<E: Env>(
     });
     let gone = || Refused::plain(Errno::ESLURM_ALREADY_DONE.0).message();
     let Some(mut body) = body else { return gone() };
+    tracing::debug!(target: ALLOCATION, job = job.0, "created step {step}");
     crate::controller::passwd::complete(controller.setup(), &mut body.id).await;
     let reader = controller.setup().slurmd_uid();
     let signed = controller.setup().auth().sign_credential(body, release, reader).await;

@@ -225,7 +225,8 @@ pub(super) fn admit(
     };
     let refusal = flurm_ctld::exceeded_limit(message, sender.key(), cluster);
     let refusal = refusal.or_else(elsewhere).or_else(|| {
-        Some(flurm_ctld::authorize(sender.identity(), message, cluster).err()?.message())
+        let refused = flurm_ctld::authorize(sender.identity(), message, cluster).err()?;
+        Some(flurm_ctld::refusal_reply(message, &refused, cluster))
     });
     refusal.map_or(Ok(()), |refusal| Err(Box::new(refusal)))
 }

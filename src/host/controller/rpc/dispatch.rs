@@ -9,7 +9,7 @@ use std::pin::pin;
 use flurm_base::panics::contain;
 use flurm_base::{Span, Time};
 use flurm_ctld::overload::RecordCharge;
-use flurm_ctld::{Action, Refused, topology_names};
+use flurm_ctld::{Action, topology_names};
 use flurm_model::Cluster;
 use flurm_rt::{Clock, Env};
 use flurm_wire::{Errno, Message, Release};
@@ -149,7 +149,10 @@ async fn answer<E: Env>(
     if let Some((kind, first)) = has_failed.then(accepted).flatten() {
         let reply = Box::pin(reply_for(controller, &kind, &first)).await;
         let reply = reply.or(Err(ProposeFailure::Unknown))?;
-        return Ok(allocations::with_lookups(controller, request.release, reply).await);
+        // An `--immediate` job that did not start has ended, and the first refusal says why.
+        if result.is_err() || !matches!(reply, Message::ResponseSlurmRc(_)) {
+            return Ok(allocations::with_lookups(controller, request.release, reply).await);
+        }
     }
     attempt.finish(result)
 }
@@ -245,7 +248,7 @@ pub(super) async fn prepare<'a, E: Env>(
     // `decide` checks the limits again, on what the plugins have made of the request.
     decide::admit(request, message, controller.replica().cluster()).map_err(|refusal| *refusal)?;
     let resolved = lookup::resolve(controller, request, message).await;
-    let resolved = resolved.map_err(|failure| Refused::from(failure).message())?;
+    let resolved = resolved.map_err(|failure| failure.refusal_of(message).message())?;
     let renamed = topology_names::to_stored(message, &controller.setup().files().topologies);
     let message = match renamed.map_err(|refused| refused.message())? {
         Some(renamed) => Cow::Owned(renamed),

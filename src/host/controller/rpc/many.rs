@@ -125,7 +125,10 @@ fn canceller(command: &Command, gather: &Gather) -> Option<u32> {
         return None;
     };
     let ends = *signal == SIGKILL && flags & (kill_flags::BATCH | kill_flags::STEPS_ONLY) == 0;
-    let is_filter = matches!(gather, Gather::Killed(_) | Gather::PartlyKilled { .. });
+    let is_filter = matches!(
+        gather,
+        Gather::Killed(_) | Gather::PartlyKilled { .. } | Gather::KillErrors { .. }
+    );
     (ends && is_filter).then_some(by.uid)
 }
 

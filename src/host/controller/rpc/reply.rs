@@ -57,6 +57,17 @@ impl Response {
         Self::encoded(message.msg_type(), message.to_bytes(release))
     }
 
+    /// Replaces a plain return code with another.
+    pub(super) fn replace_code(self, from: Errno, to: Errno, release: Release) -> Self {
+        let from = code(from);
+        let has_body = matches!(&self.body, Body::Whole(body) if *body == from.to_bytes(release));
+        if has_body && self.msg_type == from.msg_type() {
+            Self::of(&code(to), release)
+        } else {
+            self
+        }
+    }
+
     pub(super) fn listing(listing: Listing, turn: Option<Turn>) -> Self {
         let msg_type = listing.msg_type();
         let body = match listing.is_short() {

@@ -2,7 +2,7 @@
 
 use flurm_ctld::Refused;
 use flurm_rt::{Env, Net, Peer};
-use flurm_wire::{Errno, Frame, Message};
+use flurm_wire::{Errno, Frame, Message, Release};
 
 use crate::auth::Verified;
 use crate::controller::once::fresh_key;
@@ -80,7 +80,17 @@ pub(super) async fn respond<E: Env>(
         msg_type: frame.header.msg_type,
         body: Vec::new(),
     };
-    route(controller, stream, Call { sender, release, message: &message, body: frame.body }).await
+    let call = Call { sender, release, message: &message, body: frame.body };
+    Some(for_release(route(controller, stream, call).await?, &message, release))
+}
+
+/// Gives a refused change of a node's state the errno that only recent clients can print.
+fn for_release(response: Response, request: &Message, release: Release) -> Response {
+    if release < Release::V25_11 || !matches!(request, Message::RequestUpdateNode(_)) {
+        return response;
+    }
+    let specific = Errno::ESLURM_INVALID_NODE_STATE_TRANSITION;
+    response.replace_code(Errno::ESLURM_INVALID_NODE_STATE, specific, release)
 }
 
 fn unreadable_body(error: &flurm_wire::DecodeError) -> Errno {

@@ -394,6 +394,7 @@ impl<E: Env> Controller<E> {
     pub(crate) fn update_log_levels(&self) {
         let tuning = *self.replica().cluster().tuning();
         let conf = self.setup().conf();
+        self.inner.log_control.set_syslog_level(conf.number("SlurmctldSyslogDebug"));
         self.inner.log_control.turn(LogLevels::of(&conf, "SlurmctldDebug", &tuning));
     }
 

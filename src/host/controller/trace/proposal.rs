@@ -60,7 +60,7 @@ fn accounting_spans(sampler: Sampler, cluster: &Cluster, through: u64) -> Vec<Sp
     let outbox = cluster.outbox(Queue::Accounting);
     let records = outbox.after(outbox.trimmed()).take_while(|(number, _)| *number <= through);
     let span = |record: &Record| {
-        let Record::Job(job) = record else { return None };
+        let job = record.job()?;
         let (ended, attempt) = (job.end.as_ref()?.at, flurm_base::AttemptId(job.key.index));
         let trace = sampler.sampled(&cluster.settings().cluster_name, attempt)?;
         Some(Span::new(trace, job.key.job, Phase::Accounting, ended, ended))

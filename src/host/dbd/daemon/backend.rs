@@ -121,6 +121,7 @@ impl<E: Env> Daemon<E> {
             tracing::warn!("a changed {key} takes effect after a restart");
         }
         let level = u8::try_from(file.number("DebugLevel")).unwrap_or(u8::MAX);
+        self.log.set_syslog_level(file.syslog_level());
         self.log.turn(LogLevels { level, by_hand: false, flags: 0, scheduler: false });
         let conf = server_conf(&self.env, file, before.started).await;
         *self.conf.write().unwrap_or_else(PoisonError::into_inner) = conf;

@@ -11,7 +11,6 @@ use flurm_base::{AttemptId, JobId, Span};
 use flurm_node::batch::{BatchEnd, BatchOrder};
 use flurm_node::launch::{SpankOrder, is_unallocated};
 use flurm_node::ledger::Phase;
-use flurm_node::programs::JobExit;
 use flurm_node::termination::{self, signals};
 use flurm_rt::{
     Addr, AsyncRuntime, Clock, Container, Env, ForkServer, Fs, Handed, Net, Output, Proc, Spawn,
@@ -563,7 +562,7 @@ pub(crate) struct CleanedUp {
 pub(crate) async fn end<E: Env>(
     daemon: NodeDaemon<E>,
     job: JobId,
-    ended: Option<JobExit>,
+    ended: Option<prolog::JobEnd>,
     signal: u16,
 ) {
     if let Some(gone) = daemon.counted(clean_up(daemon.clone(), job, ended, signal)).await {
@@ -576,7 +575,7 @@ pub(crate) async fn end<E: Env>(
 pub(crate) async fn end_soon<E: Env>(
     daemon: &NodeDaemon<E>,
     job: JobId,
-    ended: Option<JobExit>,
+    ended: Option<prolog::JobEnd>,
     signal: u16,
 ) -> bool {
     let mut ending =
@@ -605,7 +604,7 @@ pub(crate) async fn end_soon<E: Env>(
 async fn clean_up<E: Env>(
     daemon: NodeDaemon<E>,
     job: JobId,
-    ended: Option<JobExit>,
+    ended: Option<prolog::JobEnd>,
     signal: u16,
 ) -> Option<CleanedUp> {
     let found = daemon.ledger().live().find(|(id, ..)| *id == job);
@@ -621,7 +620,10 @@ async fn clean_up<E: Env>(
     for part in &parts {
         stepd_client::announce_termination(daemon.env(), &part.dir.socket(), signal).await;
     }
-    terminate_gracefully(&daemon, job, &parts, signal).await;
+    // As in Slurm, a suspended job is killed at once: other jobs may have its CPUs.
+    if !ended.as_ref().is_some_and(|ended| ended.is_suspended) {
+        terminate_gracefully(&daemon, job, &parts, signal).await;
+    }
     // Step daemons write their exit records here; remove the directories only afterwards.
     for part in &parts {
         destroy_part(&daemon, (job, attempt), part).await;
@@ -633,6 +635,13 @@ async fn clean_up<E: Env>(
         span.end(&daemon, trace::Phase::Terminate, None);
     }
     let return_code = prolog::epilog(&daemon, job, attempt, ended).await;
+    if return_code != 0 {
+        // Once the attempt has ended, the reply to a repeated order counts as a successful epilog.
+        // The caller reports again, without a time limit.
+        let report = report_epilog_complete(&daemon, CleanedUp { job, attempt, return_code });
+        let limit = daemon.setup().conf().times.message_timeout.duration();
+        let _late = E::Rt::timeout(limit, Box::pin(report)).await;
+    }
     daemon.note_ended(job, attempt).await;
     remove_dirs(&daemon, job, attempt).await;
     tracing::info!(target: ATTEMPT, job = job.0, "attempt {attempt} is cleaned up");

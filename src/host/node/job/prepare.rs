@@ -45,7 +45,7 @@ pub(crate) async fn launch_prolog<E: Env>(
     let (job, attempt) = (JobId(body.step_id.job_id), AttemptId(body.step_id.sluid));
     let work_dir = launch.work_dir.as_deref().unwrap_or("/");
     let facts = daemon.with_local(|local| job_facts(local, &body, attempt, work_dir));
-    let facts = facts.with_job_control(&launch.spank_job_env);
+    let facts = facts.with_job_control(&launch.spank_job_env).with_het_job(launch.het_job_id);
     if prolog::is_unprepared(daemon, job, attempt).await
         && let Err(text) = prolog::prepare(daemon, &facts).await
     {

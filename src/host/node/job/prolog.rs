@@ -9,11 +9,13 @@ use std::sync::Arc;
 
 use flurm_base::{AttemptId, JobId};
 use flurm_node::batch::{BatchEnd, BatchOrder};
+use flurm_node::launch::job_facts;
 use flurm_node::ledger::Phase;
 use flurm_node::programs::{JobExit, JobFacts, ScriptContext};
 use flurm_rt::{Clock, Env, Fs, Mutex as AsyncMutex};
-use flurm_wire::records::UpdateNode;
-use flurm_wire::{Errno, Message, NO_VAL};
+use flurm_wire::launch_fields::term_of;
+use flurm_wire::records::{KillJob, UpdateNode};
+use flurm_wire::{Errno, Message, NO_VAL, Release};
 
 use crate::node::job::{attempts, namespace, programs};
 use crate::node::state::NodeDaemon;
@@ -310,25 +312,62 @@ pub(crate) async fn wait_until_finished<E: Env>(
     prolog_state(daemon, job, attempt).await == PrologState::Clear
 }
 
+/// The state of a job when its termination order arrives.
+pub(crate) struct JobEnd {
+    /// Its processes are stopped.
+    pub is_suspended: bool,
+    exit: JobExit,
+    /// The job's current attributes, if a FLURM controller has sent them.
+    facts: Option<Box<JobFacts>>,
+}
+
+impl JobEnd {
+    pub(crate) fn of<E: Env>(daemon: &NodeDaemon<E>, kill: &KillJob) -> Self {
+        let (job, attempt) = (JobId(kill.step_id.job_id), AttemptId(kill.step_id.sluid));
+        let is_suspended = daemon.ledger().pause(job, attempt).is_some_and(|pause| pause.stops);
+        let credential = kill.cred.as_ref().filter(|_| term_of(&kill.spank_job_env) != 0);
+        let facts = credential.and_then(|it| it.body(Release::NEWEST)).map(|body| {
+            let dir = kill.work_dir.as_deref().unwrap_or("/");
+            let facts = daemon.with_local(|local| job_facts(local, &body, attempt, dir));
+            Box::new(facts.with_job_control(&kill.spank_job_env).with_het_job(kill.het_job_id))
+        });
+        Self {
+            is_suspended,
+            exit: JobExit { status: kill.exit_code, derived: kill.derived_ec },
+            facts,
+        }
+    }
+
+    /// Whether the epilog can run even if the job has launched nothing on this node.
+    pub(crate) const fn has_facts(&self) -> bool {
+        self.facts.is_some()
+    }
+}
+
 /// Runs the epilog. Returns 0, or the wait status of the program that failed.
 pub(crate) async fn epilog<E: Env>(
     daemon: &NodeDaemon<E>,
     job: JobId,
     attempt: AttemptId,
-    ended: Option<JobExit>,
+    ended: Option<JobEnd>,
 ) -> u32 {
     daemon.drop_prolog_lock(job, attempt);
     if !programs::has_epilog(daemon) {
         return 0;
     }
-    match facts(daemon, job, attempt).await {
-        Ok(facts) => programs::run_all(daemon, &facts, ScriptContext::Epilog(ended)).await,
-        Err(text) => {
+    let context = ScriptContext::Epilog(ended.as_ref().map(|ended| ended.exit));
+    let current = ended.and_then(|ended| ended.facts).filter(|facts| facts.attempt == attempt);
+    let facts = match (facts(daemon, job, attempt).await, current) {
+        (Ok(stored), Some(current)) => stored.updated(*current),
+        (Ok(stored), None) => stored,
+        (Err(_), Some(current)) => *current,
+        (Err(text), None) => {
             tracing::warn!(
                 job = job.0,
                 "skipping the epilog: could not read the job record: {text}"
             );
-            0
+            return 0;
         }
-    }
+    };
+    programs::run_all(daemon, &facts, context).await
 }

@@ -96,18 +96,19 @@ pub(crate) async fn launch<E: Env>(
         StepRequest { launch: &launch, credential: &body, release: message_release, caller, srun };
     let now = daemon.env().clock().wall();
     let mut order = daemon.with_local(|local| step_order(local, request, now)).inspect_err(log)?;
+    if let Err(errno) = Box::pin(confirm_old_credential(daemon, &order, body.ctime)).await {
+        return Ok(errno);
+    }
     while flurm_base::planted::is("host_waits_for_broadcasts") && daemon.broadcasts().is_busy() {
         <E::Rt as flurm_rt::AsyncRuntime>::sleep(Span::millis(100).duration()).await;
     }
     bcast::apply_to_step(daemon, launch.step_id, &mut order);
     trace::export_to_tasks(daemon, &mut order);
     if body.job_x11 != 0 {
-        let path = daemon.spool().attempt(order.job, order.attempt).step(EXTERN_STEP).display();
-        let record = daemon.env().fs().read(&path, RECORD_MAX).await.unwrap_or_default();
-        order.environment = with_overrides(&order.environment, x11::environment(&record));
+        export_display(daemon, &mut order).await;
     }
     let facts = daemon.with_local(|local| job_facts(local, &body, order.attempt, &order.work_dir));
-    let facts = facts.with_job_control(&launch.spank_job_env);
+    let facts = facts.with_job_control(&launch.spank_job_env).with_het_job(launch.het_job_id);
     let plugins = |plugins| SpankOrder::of_step(plugins, &order, &launch, &body);
     match spank::order(daemon, plugins).await {
         Ok(plugins) => {
@@ -119,6 +120,28 @@ pub(crate) async fn launch<E: Env>(
             Ok(Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR)
         }
     }
+}
+
+/// Gives a step the X11 display that the extern step forwards.
+async fn export_display<E: Env>(daemon: &NodeDaemon<E>, order: &mut StepOrder) {
+    let path = daemon.spool().attempt(order.job, order.attempt).step(EXTERN_STEP).display();
+    let record = daemon.env().fs().read(&path, RECORD_MAX).await.unwrap_or_default();
+    order.environment = with_overrides(&order.environment, x11::environment(&record));
+}
+
+/// Asks the controllers about an unknown attempt whose credential only a raised `cred_expire` admits.
+/// The ledger may have forgotten its end by then.
+async fn confirm_old_credential<E: Env>(
+    daemon: &NodeDaemon<E>,
+    order: &StepOrder,
+    issued: flurm_wire::UnixTime,
+) -> Result<(), Errno> {
+    let age = daemon.env().clock().wall().since(flurm_base::Time::from_secs(issued.0));
+    if age <= CREDENTIAL_AGE_MAX || daemon.ledger().phase(order.job, order.attempt).is_some() {
+        return Ok(());
+    }
+    let runs = is_allocated(daemon, order.job, order.attempt).await.ok_or(TRY_AGAIN)?;
+    if runs { Ok(()) } else { Err(Errno::ESLURMD_CREDENTIAL_REVOKED) }
 }
 
 /// Shortly after boot, asks the controllers whether an unknown attempt is still running.

@@ -4,6 +4,7 @@ use flurm_node::step::StepOrder;
 use flurm_rt::{Env, ExitStatus};
 use flurm_wire::io_channel::Stream;
 
+use crate::spool::user_message;
 use crate::stepd::io::hub::{Hub, Source};
 
 /// Names of the log levels that srun can request.
@@ -20,13 +21,13 @@ const DEBUG2: u16 = 6;
 pub(crate) struct StepLog<E: Env> {
     hub: Hub<E>,
     source: Source,
-    node: String,
+    env: E,
     level: u16,
 }
 
 impl<E: Env> StepLog<E> {
     /// Creates a logger at the requested level, on the first local task's stderr.
-    pub(crate) fn of(order: &StepOrder, hub: &Hub<E>) -> Self {
+    pub(crate) fn of(env: &E, order: &StepOrder, hub: &Hub<E>) -> Self {
         let first = order.tasks.first().and_then(|task| u16::try_from(*task).ok());
         let source = Source {
             stream: Stream::Stderr,
@@ -34,7 +35,7 @@ impl<E: Env> StepLog<E> {
             ltaskid: 0,
             buffered: false,
         };
-        Self { hub: hub.clone(), source, node: order.node_name.clone(), level: order.log_level }
+        Self { hub: hub.clone(), source, env: env.clone(), level: order.log_level }
     }
 
     async fn write_text(&self, level: u16, text: &str) {
@@ -46,7 +47,7 @@ impl<E: Env> StepLog<E> {
             DEBUG2 => "debug2: ",
             _ => "",
         };
-        let line = format!("slurmstepd-{}: {word}{text}\n", self.node);
+        let line = user_message::line(&self.env, &format!("{word}{text}")).await;
         self.source.write_text(&self.hub, &line).await;
     }
 

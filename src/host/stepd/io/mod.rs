@@ -6,5 +6,6 @@ pub(crate) mod input;
 pub(crate) mod label;
 pub(crate) mod log;
 pub(crate) mod task_exits;
+pub(crate) mod task_stderr;
 pub(crate) mod x11;
 pub(crate) mod xauthority;

@@ -264,7 +264,7 @@ fn placement(release: Release, saved: Saved<'_>) -> JobDesc {
         desc.cpu_freq_min = unless_zero(details.cpu_freq_min);
         desc.cpu_freq_max = unless_zero(details.cpu_freq_max);
         desc.cpu_freq_gov = unless_zero(details.cpu_freq_gov);
-        // FLURM refuses a list of counts, which only matters until the job starts.
+        // A list of counts only matters until the job starts.
         let sizes = details.job_size_bitmap.as_ref().filter(|sizes| {
             !has_started(job) && sizes.iter().zip(sizes.iter().skip(1)).any(|(a, b)| b - a > 1)
         });

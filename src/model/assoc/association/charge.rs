@@ -6,7 +6,7 @@ use flurm_base::{JobId, Span, Time};
 use flurm_conf::associations::{Qos, qos_flags};
 
 use super::{Key, key_of};
-use crate::assoc::usage::{Rates, Usage};
+use crate::assoc::usage::{Rates, Real, Usage};
 use crate::{Amounts, Cluster, Job, JobBase, JobSpec};
 
 fn last_reset(usage: Option<&Usage>) -> Time {
@@ -18,7 +18,14 @@ impl Cluster {
     pub(crate) fn rates(&self, job: &Job) -> Rates {
         let mut amounts = Amounts::held(job);
         amounts.billing = self.billing(&job.partition, &amounts);
-        Rates { amounts, factor: self.usage_factor(&job.spec) }
+        let mut fraction = Real::default();
+        if self.version() >= crate::CLUSTER_VERSION_LIMITS
+            && let Some(exact) = self.weighted_billing(&job.partition, &amounts)
+        {
+            let whole = amounts.of("billing");
+            (amounts.billing, fraction) = (whole * 1_000, Real::new(exact - whole as f64));
+        }
+        Rates { amounts, factor: self.usage_factor(&job.spec), fraction }
     }
 
     /// The `UsageFactor` of a job's QOS, in thousandths.
@@ -27,10 +34,12 @@ impl Cluster {
         qos.map_or(1_000, |qos| u64::from(qos.usage_thousandths))
     }
 
-    /// The interval for which a job is charged up to `now`, shortened by its suspensions.
+    /// The interval for which a job is charged up to `now`. From cluster version 22 it includes
+    /// suspensions, as in Slurm.
     fn charged_run(&self, job: &Job, now: Time) -> Option<(Time, Time)> {
         let start = job.start?;
-        if !self.settings.accounting.is_current() {
+        if !self.settings.accounting.is_current() || self.version() >= crate::CLUSTER_VERSION_LIMITS
+        {
             return Some((start, now));
         }
         let stopped = job.suspend.filter(|_| job.base == JobBase::Suspended);
@@ -142,6 +151,26 @@ impl Cluster {
             let to_come = Usage::of_run(now, end.max(now), &self.rates(job), Span(0));
             for at in self.associations_up(at) {
                 all[at] = all[at].plus(&to_come, Span(0));
+            }
+        }
+        all
+    }
+
+    /// `TRESRunMins` of sshare in seconds, for each association and each of `names`. As in Slurm,
+    /// it falls once per `PriorityCalcPeriod`, and no time limit counts as `INFINITE` minutes.
+    pub fn run_seconds(&self, now: Time, names: &[&str]) -> Vec<Vec<u64>> {
+        let period = self.settings.priority.as_ref().map(|rules| rules.period.as_secs().max(1));
+        let mut all = vec![vec![0_u64; names.len()]; self.associations().len()];
+        for job in self.holding().filter(|job| job.end.is_none()) {
+            let Some((start, own)) = job.start.zip(self.association_of(job)) else { continue };
+            let ran = period.map_or(0, |period| now.since(start).as_secs() / period * period);
+            let left = (u64::from(job.time_limit.or(u32::MAX)) * 60).saturating_sub(ran);
+            let rates = self.rates(job);
+            let left = left.saturating_mul(rates.factor) / 1_000;
+            for at in self.associations_up(own) {
+                for (sum, name) in all[at].iter_mut().zip(names) {
+                    *sum = sum.saturating_add(rates.amounts.of(name).saturating_mul(left));
+                }
             }
         }
         all

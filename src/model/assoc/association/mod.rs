@@ -101,7 +101,7 @@ pub(crate) struct Directory {
     names: BTreeMap<u32, String>,
     /// Whether any association or QOS limits the number of accruing jobs.
     pub(crate) limits_accrual: bool,
-    /// Whether any has `GrpTRESMins` or `GrpWall`.
+    /// Whether any has `GrpTRESMins`, `GrpWall` or `MaxTRESMinsPerJob`.
     pub(crate) limits_usage: bool,
     /// Whether any has a `MinPrioThreshold`.
     pub(crate) has_priority_thresholds: bool,
@@ -126,9 +126,11 @@ impl Directory {
             parents,
             names,
             limits_accrual: all.clone().any(crate::assoc::accrual::limits_accrual),
-            limits_usage: all
-                .clone()
-                .any(|one| one.grp_wall_min.is_some() || !one.grp_tres_mins.is_empty()),
+            limits_usage: all.clone().any(|one| {
+                one.grp_wall_min.is_some()
+                    || !one.grp_tres_mins.is_empty()
+                    || !one.max_tres_mins_per_job.is_empty()
+            }),
             has_priority_thresholds: all.clone().any(|one| one.min_priority.is_some()),
         }
     }

@@ -7,7 +7,7 @@ use flurm_conf::associations::{Association, Associations};
 
 use super::resolve::DEPTH_MAX;
 use super::{Key, key_of};
-use crate::{AssociationSource, Cluster, Usage};
+use crate::{AssociationSource, CLUSTER_VERSION_LIMITS, Cluster, Settings, Usage, priority_flags};
 
 fn account_key(name: &str) -> Key {
     (name.to_owned(), String::new(), String::new())
@@ -20,6 +20,20 @@ fn parents(list: &[Association]) -> BTreeMap<&str, &str> {
 }
 
 impl Cluster {
+    /// Clears all usage when `PriorityUsageResetPeriod=NOW` is configured, and at every
+    /// `scontrol reconfigure` while it stays.
+    pub(crate) fn reset_usage_now(&mut self, at: Time, before: &Settings, by_order: bool) {
+        let is_set = |settings: &Settings| {
+            settings.priority.as_ref().is_some_and(|rules| rules.has(priority_flags::RESET_NOW))
+        };
+        let is_due = is_set(&self.settings) && (by_order || !is_set(before));
+        if is_due && self.version() >= CLUSTER_VERSION_LIMITS {
+            let root: Vec<Key> = self.associations().iter().take(1).map(key_of).collect();
+            let qos: Vec<_> = self.qos_all().iter().map(|qos| (qos.name.clone(), 0)).collect();
+            self.reset_usage(at, &root, &qos);
+        }
+    }
+
     /// Clears the usage of the subtrees of `associations`, and sets that of `qos`. Running jobs
     /// count from `at`.
     pub(crate) fn reset_usage(&mut self, at: Time, associations: &[Key], qos: &[(String, u64)]) {

@@ -105,6 +105,7 @@ impl Cluster {
         if self.settings.accounting.associations.list.is_empty() {
             return self.check_unenforced();
         }
+        self.drop_unknown_account(spec, partitions);
         let account = spec.account.as_deref();
         let find = |partition| self.association_for(spec.uid, account, partition);
         let found: Vec<Option<usize>> = partitions.iter().map(find).collect();
@@ -119,7 +120,32 @@ impl Cluster {
         if let Some(at) = found.first().copied().flatten() {
             spec.account = Some(self.settings.accounting.associations.list[at].account.clone());
         }
-        self.resolve_qos(spec, found.first().copied().flatten(), any_qos)
+        let association = found.first().copied().flatten();
+        let is_list = spec.qos.as_ref().is_some_and(|text| text.contains(','));
+        if is_list && self.version() >= crate::CLUSTER_VERSION_LIMITS {
+            self.expand_qos(spec)?;
+        }
+        let own = spec.qos.take();
+        for name in spec.qos_choices().map(str::to_owned).collect::<Vec<_>>() {
+            spec.qos = Some(name);
+            self.resolve_qos(spec, association, any_qos)?;
+        }
+        spec.qos = own;
+        self.resolve_qos(spec, association, any_qos)
+    }
+
+    /// Without enforcement, the default account replaces one that the storage does not give the user.
+    fn drop_unknown_account(&self, spec: &mut JobSpec, partitions: &[PartitionName]) {
+        let accounting = &self.settings.accounting;
+        let find = |account| self.association_for(spec.uid, account, partitions.first()?);
+        if self.version() >= crate::CLUSTER_VERSION_LIMITS
+            && accounting.source == AssociationSource::Storage
+            && accounting.enforce & enforce::ASSOCIATIONS == 0
+            && find(spec.account.as_deref()).is_none()
+            && find(None).is_some()
+        {
+            spec.account = None;
+        }
     }
 
     /// The account and QOS that a submission gets, for checks that precede it.

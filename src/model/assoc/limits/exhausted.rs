@@ -1,48 +1,40 @@
-//! Running jobs whose association or QOS has used up `GrpTRESMins` or `GrpWall`.
+//! Running jobs that have used up `GrpTRESMins`, `GrpWall` or `MaxTRESMinsPerJob`.
 //!
 //! They time out, unless `AccountingStorageEnforce=safe` admitted them to run to their end
 //! (`acct_policy_job_time_out`).
 
 use flurm_base::{AttemptId, JobId, Time};
-use flurm_conf::associations::Limits;
 
-use super::{CheckedLimits, LimitUsage};
+use super::bounds::Kind::{GrpMins, GrpWall, MinsPerJob};
+use super::bounds::Stage;
+use super::{LimitOwner, LimitUsage};
 use crate::cluster::apply::Events;
 use crate::job::lifecycle::Ending;
-use crate::{Amounts, AssociationAct, Cluster, EndCause, Job, JobBase, Reason, Usage, enforce};
+use crate::{AssociationAct, Cluster, EndCause, Job, JobBase, Reason, enforce};
 
-/// Whether a limit for which `applies` holds is used up, among those on TRES that a job has.
-fn is_used_up(
-    limits: &Limits,
-    used: &Usage,
-    held: &Amounts,
-    mut applies: impl FnMut(&'static str, &str) -> bool,
-) -> bool {
-    let wall = limits.grp_wall_min.filter(|_| applies("grp_wall", ""));
-    let reached = |(name, most): &(String, u64)| {
-        applies("grp_mins", name) && held.of(name) > 0 && used.seconds(name) / 60.0 >= *most as f64
-    };
-    wall.is_some_and(|most| used.wall_s() / 60.0 >= f64::from(most))
-        || limits.grp_tres_mins.iter().any(reached)
-}
+const RUNNING: Stage = Stage {
+    of_qos: &[GrpMins, GrpWall, MinsPerJob],
+    of_association: &[GrpMins, GrpWall, MinsPerJob],
+};
 
 impl LimitUsage<'_> {
-    fn is_exhausted(&self, job: &Job) -> bool {
-        let scope = self.scope(&job.spec, &job.partition);
+    fn is_exhausted(&self, job: &Job, now: Time) -> bool {
         let held = self.cluster.rates(job).amounts;
-        let mut checked = CheckedLimits::default();
-        for at in scope.qos {
-            let Some(used) = self.qos_used.get(at) else { continue };
-            if is_used_up(self.qos_limits(at), used, &held, |kind, name| checked.first(kind, name))
-            {
-                return true;
-            }
-        }
-        let mut up =
-            scope.association.into_iter().flat_map(|own| self.cluster.associations_up(own));
-        up.any(|at| {
-            let limits = &self.cluster.associations()[at].limits;
-            is_used_up(limits, &self.used[at], &held, |kind, name| !checked.has(kind, name))
+        let minutes = job.time_used(now).as_secs() / 60;
+        self.scope(&job.spec, &job.partition).bounds_by_owner(&RUNNING).iter().any(|bound| {
+            let count = if bound.kind == GrpWall { 1 } else { held.of(bound.tres) };
+            let used = match (bound.kind, bound.owner) {
+                // Slurm ends no job for these.
+                (MinsPerJob, LimitOwner::Association(_)) if bound.tres == "node" => return false,
+                (GrpMins | GrpWall, LimitOwner::Association(at))
+                    if self.cluster.association_above(at).is_none() =>
+                {
+                    return false;
+                }
+                (MinsPerJob, _) => minutes.saturating_mul(count),
+                _ => self.used_s(bound) / 60,
+            };
+            count > 0 && used >= bound.limit
         })
     }
 }
@@ -58,10 +50,10 @@ impl Cluster {
         {
             let usage = LimitUsage::new(self, now);
             let running = self.holding().filter(|job| job.base == JobBase::Running);
-            let over = running.filter(|job| usage.is_enforced && usage.is_exhausted(job));
+            let over = running.filter(|job| usage.is_exhausted(job, now));
             exhausted.extend(over.map(|job| (job.id, job.attempt)));
         }
-        let accrual_changes = self.limits_accrual() && !self.accrual_changes(now).is_empty();
+        let accrual_changes = self.limits_accrual() && !self.accrual_plan(now).is_empty();
         (accrual_changes || !exhausted.is_empty()).then_some(AssociationAct::Review { exhausted })
     }
 

@@ -1,156 +1,250 @@
-//! The limits that refuse a submission.
+//! The limits that refuse a submission or an update, and the time limit that they impose on a job
+//! without one (`acct_policy_validate`).
 
-use std::collections::BTreeMap;
+use flurm_base::work;
+use flurm_conf::associations::qos_flags;
 
-use flurm_base::{JobId, Time, work};
+use super::bounds::Kind::{
+    Grp, GrpJobs, GrpMins, GrpRunMins, GrpSubmit, GrpWall, Jobs, JobsPerAccount, MinPerJob,
+    MinsPerJob, PerAccount, PerJob, PerNode, PerUser, RunMinsPerAccount, RunMinsPerUser, Submit,
+    SubmitPerAccount, Wall,
+};
+use super::bounds::{Bound, Scope, Stage};
+use super::{LimitOwner, LimitUsage};
+use crate::{
+    Amounts, CLUSTER_VERSION_LIMITS, Cluster, Errno, Job, JobBase, JobSpec, Limit, PartitionName,
+    Reason, Refusal,
+};
 
-use super::{CheckedLimits, LimitUsage};
-use crate::{Cluster, Errno, Job, JobSpec, Limit, PartitionName, Refusal, enforce};
+const SUBMISSION: Stage = Stage {
+    of_qos: &[
+        PerAccount,
+        PerUser,
+        Grp,
+        GrpSubmit,
+        MinsPerJob,
+        GrpMins,
+        GrpRunMins,
+        RunMinsPerAccount,
+        RunMinsPerUser,
+        Wall,
+        GrpWall,
+        PerJob,
+        PerNode,
+        SubmitPerAccount,
+        Submit,
+        MinPerJob,
+    ],
+    of_association: &[
+        Grp, GrpSubmit, GrpMins, GrpRunMins, GrpWall, PerJob, PerNode, Submit, MinsPerJob, Wall,
+    ],
+};
 
-/// Jobs about to count against the submit limits of an association or QOS.
-#[derive(Clone, Copy)]
-pub(crate) enum Incoming<'a> {
-    /// This many new jobs or array tasks.
-    Submitted(u32),
-    /// Existing jobs, with the number of tasks moved from each record.
-    Moved(&'a BTreeMap<JobId, u32>),
+/// The occasion of a validation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    /// This many jobs or array tasks are submitted.
+    Submission(u32),
+    /// A user moves this many to another account, QOS or partition.
+    Update(u32),
+    /// The time limit of a queued job is derived again.
+    Refresh,
 }
 
-impl Incoming<'_> {
-    fn count(self) -> u32 {
-        match self {
-            Self::Submitted(count) => count,
-            Self::Moved(records) => records.values().sum(),
-        }
-    }
-
-    fn taken_from(self, job: JobId) -> u32 {
-        match self {
-            Self::Submitted(_) => 0,
-            Self::Moved(records) => records.get(&job).copied().unwrap_or(0),
-        }
-    }
+/// The state of one validation, across the job's partitions.
+struct Validation<'v> {
+    spec: &'v JobSpec,
+    occasion: Occasion,
+    /// Computed when a limit needs it.
+    asked: Option<Amounts>,
+    time_limit: Option<Limit>,
+    /// Whether the limits choose the time limit.
+    is_open: bool,
 }
 
 impl Cluster {
-    /// The longest time limit that `MaxTRESMinsPerJob` allows a job, if at least a minute
-    /// (`_validate_time_limit`).
-    pub(crate) fn minutes_max(&self, spec: &JobSpec, partition: &PartitionName) -> Option<u32> {
-        let accounting = &self.settings.accounting;
-        if !accounting.is_current() || accounting.enforce & enforce::LIMITS == 0 {
-            return None;
-        }
-        let of_qos = self.applicable_qos(spec, partition).into_iter();
-        let of_qos = of_qos
-            .flat_map(|at| self.absolute_limits(&self.qos_all()[at]).max_tres_mins_per_job.clone());
-        let own = self.association_for(spec.uid, spec.account.as_deref(), partition).into_iter();
-        let up = own.flat_map(|own| self.associations_up(own));
-        let all = of_qos
-            .chain(up.flat_map(|at| self.associations()[at].limits.max_tres_mins_per_job.clone()));
-        let mut asked = self.minimum_tres(spec);
-        asked.billing = self.billing(partition, &asked);
-        let mut checked = CheckedLimits::default();
-        let nearest = all.filter(|(name, _)| checked.first("mins_per_job", name));
-        let minutes = nearest.filter_map(|(name, most)| most.checked_div(asked.of(&name))).min()?;
-        u32::try_from(minutes).ok().filter(|minutes| *minutes > 0)
-    }
-
-    /// Checks the submit limits, which also count pending jobs (`_acct_policy_validate`).
-    pub(crate) fn check_submit_limits(
+    /// Validates a job in each of its partitions, and returns its time limit: `time_limit`, or
+    /// without one whatever the limits impose.
+    pub(crate) fn validate_limits(
         &self,
         spec: &JobSpec,
-        partition: &PartitionName,
-        new: Incoming<'_>,
+        time_limit: Option<Limit>,
+        occasion: Occasion,
+    ) -> Result<Option<Limit>, Reason> {
+        let is_open = time_limit.is_none();
+        let mut validation = Validation { spec, occasion, asked: None, time_limit, is_open };
+        let mut seen = Vec::new();
+        for name in spec.partitions.iter().filter(|_| self.enforces_limits()) {
+            let time_max = self.partition(name).map_or(Limit::Unlimited, |it| it.conf.time_max);
+            let association = self.association_for(spec.uid, spec.account.as_deref(), name);
+            let key = (association, self.applicable_qos(spec, name));
+            if seen.contains(&key) {
+                continue;
+            }
+            let absolute = |at: &usize| (*at, self.absolute_limits(&self.qos_all()[*at]));
+            let qos: Vec<_> = key.1.iter().map(absolute).collect();
+            let qos = qos.iter().map(|(at, limits)| (*at, &**limits)).collect();
+            validation.run(&Scope { cluster: self, qos, association }, time_max)?;
+            seen.push(key);
+        }
+        Ok(validation.time_limit)
+    }
+
+    /// Refuses a hetjob whose components together exceed a limit even without other jobs. As in
+    /// Slurm, the limits of accounts see each component alone.
+    pub(crate) fn check_component_limits<'s>(
+        &self,
+        specs: impl Iterator<Item = &'s JobSpec>,
     ) -> Result<(), Refusal> {
-        let is_enforced = self.settings.accounting.enforce & enforce::LIMITS != 0;
-        if !is_enforced || self.associations().is_empty() {
+        if self.version() < CLUSTER_VERSION_LIMITS || !self.enforces_limits() {
             return Ok(());
         }
-        let mut checked = CheckedLimits::default();
-        for at in self.applicable_qos(spec, partition) {
-            let (qos, name) = (&self.qos_all()[at], &self.qos_all()[at].name);
-            let of_qos = |job: &Job| self.applicable_qos(&job.spec, &job.partition).contains(&at);
-            let limits = &qos.limits;
-            let account = |job: &Job| of_qos(job) && job.spec.account == spec.account;
-            let first = |limit: Option<u32>, kind, checked: &mut CheckedLimits| {
-                limit.filter(|_| checked.first(kind, ""))
-            };
-            let most = first(limits.grp_submit, "grp", &mut checked);
-            self.check_submit_limit(most, new, name, None, of_qos)?;
-            let most = first(limits.max_submit_per_account, "account", &mut checked);
-            self.check_submit_limit(most, new, name, None, account)?;
-            let most = first(limits.max_submit, "own", &mut checked);
-            self.check_submit_limit(most, new, name, Some(spec.uid), of_qos)?;
-        }
-        let found = self.association_for(spec.uid, spec.account.as_deref(), partition);
-        let Some(own) = found else { return Ok(()) };
-        let grp_checked = checked.has("grp", "");
-        for at in self.associations_up(own) {
-            let one = &self.associations()[at];
-            let below = |job: &Job| {
-                let found = self.association_of(job);
-                found.is_some_and(|found| self.associations_up(found).any(|up| up == at))
-            };
-            if !grp_checked {
-                self.check_submit_limit(one.limits.grp_submit, new, &one.account, None, below)?;
+        let mut usage = LimitUsage::idle(self);
+        for (offset, spec) in specs.enumerate() {
+            let (partition, mut asked) = (&spec.partitions[0], self.estimated_tres(spec));
+            let limits = usage.of_job(spec, partition, spec.time_limit);
+            let after = || limits.with(|| asked.clone(), |_| true, false);
+            if limits.before_selection(false).or_else(after).is_some() {
+                return Err(Errno::AccountingPolicy.into());
             }
-            if !checked.has("account", "") {
-                let mine = |job: &Job| self.association_of(job) == Some(own);
-                let most = one.limits.max_submit.filter(|_| checked.first("own", ""));
-                self.check_submit_limit(most, new, &one.account, Some(spec.uid), mine)?;
-            }
+            // Components share no nodes, so any distinct names serve.
+            let nodes = 0..asked.nodes.min(self.nodes_listed() as u64);
+            asked.places = nodes.map(|nth| format!("{offset}.{nth}").as_str().into()).collect();
+            usage.start(spec, partition, asked, spec.time_limit.unwrap_or(Limit::Unlimited));
+            usage.forget_accounts();
         }
         Ok(())
     }
 
-    /// With a `DenyOnLimit` QOS, refuses a job that exceeds a limit on its own.
-    pub(crate) fn check_limits_alone(
-        &self,
-        spec: &JobSpec,
-        partition: &PartitionName,
-    ) -> Result<(), Refusal> {
-        let denies = |at: usize| self.qos_all()[at].flags.iter().any(|flag| flag == "denyonlimit");
-        if !self.applicable_qos(spec, partition).into_iter().any(denies) {
-            return Ok(());
-        }
-        let limit = spec.time_limit.unwrap_or(Limit::Unlimited);
-        let alone = LimitUsage::idle(self, Time::default());
-        match alone.refuses(spec, partition, self.minimum_tres(spec), limit) {
-            Some(reason) => Err(Refusal::new(Errno::AccountingPolicy, reason.text())),
-            None => Ok(()),
-        }
-    }
-
-    /// Checks one limit on the jobs that `counts` selects among those of `owner`, or of everybody.
-    fn check_submit_limit(
-        &self,
-        limit: Option<u32>,
-        new: Incoming<'_>,
-        name: &str,
-        owner: Option<u32>,
-        counts: impl Fn(&Job) -> bool,
-    ) -> Result<(), Refusal> {
-        let Some(most) = limit else { return Ok(()) };
-        let candidates = match owner {
-            Some(uid) => self.index.users.get(&uid).map_or(0, |user| user.tasks),
-            None => self.index.jobs_with_tasks,
+    /// Whether a job counts against the submit limits of the QOS with index `at`. While it is
+    /// pending, it counts in all of its partitions. Of a list of QOS, the highest counts.
+    pub(crate) fn is_submitted_to(&self, job: &Job, at: usize) -> bool {
+        let name = self.qos_all()[at].name.as_str();
+        let has_it = |partition: &PartitionName| {
+            let own = self.partition(partition).and_then(|it| it.conf.qos.as_deref());
+            own.is_some_and(|own| own.eq_ignore_ascii_case(name))
         };
-        if candidates + u64::from(new.count()) <= u64::from(most) {
-            return Ok(());
+        job.spec.qos_choices().next() == Some(name)
+            || match job.base == JobBase::Pending && self.version() >= CLUSTER_VERSION_LIMITS {
+                true => job.partitions.iter().any(has_it),
+                false => has_it(&job.partition),
+            }
+    }
+}
+
+impl Scope<'_> {
+    /// Whether `more` jobs like `spec` would exceed a limit on pending and running jobs.
+    pub(super) fn exceeds_submit_limit(
+        &self,
+        bound: &Bound<'_>,
+        spec: &JobSpec,
+        more: u32,
+    ) -> bool {
+        let (cluster, is_per_user) = (self.cluster, bound.kind == Submit);
+        let candidates = match is_per_user {
+            true => cluster.index.users.get(&spec.uid).map_or(0, |user| user.tasks),
+            false => cluster.index.jobs_with_tasks,
+        };
+        if candidates + u64::from(more) <= bound.limit {
+            return false;
         }
-        let live = |job: &&Job| {
+        let shares_limit = |job: &Job| match bound.owner {
+            LimitOwner::Qos(at) => {
+                (bound.kind != SubmitPerAccount || job.spec.account == spec.account)
+                    && cluster.is_submitted_to(job, at)
+            }
+            LimitOwner::Association(_) if is_per_user => {
+                cluster.association_of(job) == self.association
+            }
+            LimitOwner::Association(at) => cluster
+                .association_of(job)
+                .is_some_and(|own| cluster.associations_up(own).any(|up| up == at)),
+        };
+        let tasks = |job: &Job| {
             work::tick();
-            !job.base.is_terminal() && counts(job)
+            let counts = !job.base.is_terminal() && shares_limit(job);
+            if counts { u64::from(job.tasks_waiting().max(1)) } else { 0 }
         };
-        let staying = |job: &Job| job.tasks_waiting().max(1).saturating_sub(new.taken_from(job.id));
-        let jobs: u32 = match owner {
-            Some(uid) => self.jobs_of_user(uid).filter(live).map(staying).sum(),
-            None => self.jobs.values().filter(live).map(staying).sum(),
+        let jobs: u64 = match is_per_user {
+            true => cluster.jobs_of_user(spec.uid).map(tasks).sum(),
+            false => cluster.jobs.values().map(tasks).sum(),
         };
-        if jobs.saturating_add(new.count()) > most {
-            let text = format!("{name} is limited to {most} pending and running jobs");
-            return Err(Refusal::new(Errno::AccountingPolicy, text));
+        jobs + u64::from(more) > bound.limit
+    }
+}
+
+impl Validation<'_> {
+    fn run(&mut self, scope: &Scope<'_>, time_max: Limit) -> Result<(), Reason> {
+        let is_strict = scope.qos.is_empty() || scope.has_flag(qos_flags::DENY_ON_LIMIT);
+        let mut bounds = scope.bounds(&SUBMISSION);
+        // Slurm checks these two of a QOS together, one TRES after the other.
+        let is_paired = |bound: &Bound<'_>| matches!(bound.kind, PerUser | Grp);
+        for pair in bounds.chunk_by_mut(|a, b| a.owner == b.owner && is_paired(a) && is_paired(b)) {
+            pair.sort_by_key(|bound| scope.rank(bound.tres));
+        }
+        for (nth, bound) in bounds.iter().enumerate() {
+            // Of the ancestors' budgets, only the nearest is checked here.
+            let is_shadowed = matches!(bound.kind, GrpMins | GrpRunMins | GrpWall)
+                && bounds[..nth].iter().any(|it| (it.kind, it.tres) == (bound.kind, bound.tres));
+            if !is_shadowed && self.violates(scope, bound, is_strict, time_max) {
+                return Err(bound.reason());
+            }
         }
         Ok(())
+    }
+
+    fn violates(
+        &mut self,
+        scope: &Scope<'_>,
+        bound: &Bound<'_>,
+        is_strict: bool,
+        time_max: Limit,
+    ) -> bool {
+        let (cluster, spec) = (scope.cluster, self.spec);
+        let mut count =
+            |tres| self.asked.get_or_insert_with(|| cluster.estimated_tres(spec)).of(tres);
+        let is_update = matches!(self.occasion, Occasion::Update(_));
+        let checks_size = is_strict && (is_update || !spec.is_granted(bound.tres));
+        match bound.kind {
+            GrpJobs | Jobs | JobsPerAccount => false,
+            GrpSubmit | Submit | SubmitPerAccount => match self.occasion {
+                Occasion::Submission(tasks) | Occasion::Update(tasks) => {
+                    scope.exceeds_submit_limit(bound, spec, tasks)
+                }
+                Occasion::Refresh => false,
+            },
+            Grp | PerAccount | PerUser | PerJob => checks_size && count(bound.tres) > bound.limit,
+            PerNode => checks_size && count(bound.tres) / count("node").max(1) > bound.limit,
+            MinPerJob => checks_size && count(bound.tres) < bound.limit,
+            MinsPerJob | GrpMins | GrpRunMins | RunMinsPerAccount | RunMinsPerUser => {
+                if !is_strict || is_update && !bound.is_of_qos() {
+                    return false;
+                }
+                let minutes = bound.limit.checked_div(count(bound.tres));
+                minutes.is_some_and(|minutes| self.exceeds_time(minutes, time_max))
+            }
+            Wall | GrpWall if bound.is_of_qos() => {
+                let applies = !is_update || self.time_limit.is_some();
+                applies && self.exceeds_time(bound.limit, time_max) && is_strict
+            }
+            Wall | GrpWall => {
+                let applies = !is_update && (is_strict || self.time_limit.is_none());
+                applies && self.exceeds_time(bound.limit, time_max)
+            }
+        }
+    }
+
+    /// Imposes `minutes` on a job without a time limit of its own, and returns whether its time
+    /// limit is then longer. No job gets zero minutes.
+    fn exceeds_time(&mut self, minutes: u64, time_max: Limit) -> bool {
+        let most = u32::try_from(minutes).map_or(Limit::Unlimited, Limit::Max);
+        let limit = match (self.time_limit, minutes) {
+            (None, 0) => time_max,
+            (None, _) => most,
+            (Some(limit), 1..) if self.is_open => limit.min(most),
+            (Some(limit), _) => limit,
+        };
+        self.time_limit = Some(limit);
+        limit > most
     }
 }

@@ -71,6 +71,8 @@ impl SnapshotEncoder {
             job_id_next: cluster.job_id_next,
             attempt_last: cluster.attempt_last,
             priority_next: cluster.priority_next,
+            priority_inputs: cluster.priority_inputs.clone(),
+            reservation_order: cluster.reservation_order.clone(),
             updated: cluster.updated,
             starts_refused: cluster.starts_refused,
             steps: Table::default(),

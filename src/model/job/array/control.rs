@@ -33,12 +33,14 @@ impl Cluster {
             }
             return Ok(Reply::Tasks { array, outcomes });
         };
-        let undivided = known.undivided.iter().copied().find(|id| self.is_meta_record(*id));
+        let is_current = self.version() >= crate::CLUSTER_VERSION_LIMITS;
+        let undivided =
+            known.undivided.iter().copied().find(|id| is_current || self.is_meta_record(*id));
         let mut left = tasks.clone();
         if let Some(id) = undivided {
             let done = self.act_on_meta_record(at, by, id, tasks, act, events);
-            for task in done.iter().flat_map(|outcome| outcome.tasks.iter()) {
-                left.remove(task);
+            for outcome in &done {
+                outcome.tasks.common(tasks).iter().for_each(|task| _ = left.remove(task));
             }
             outcomes.extend(done);
         }
@@ -80,9 +82,20 @@ impl Cluster {
         if selected.is_empty() {
             return Vec::new();
         }
-        if selected.count() == all.count() {
+        // Only pending tasks can be split off, and only an update or a cancellation needs that.
+        let divides =
+            self.is_meta_record(id) && matches!(act, TaskAct::Update(_) | TaskAct::Kill { .. });
+        if selected.count() == all.count()
+            || !divides && self.version() >= crate::CLUSTER_VERSION_LIMITS
+        {
             let refusal = self.act_on(at, by, id, act, events).err();
-            return vec![TaskOutcome { tasks: selected, refusal }];
+            if refusal.is_none()
+                && matches!(act, TaskAct::Kill { .. })
+                && self.version() >= crate::CLUSTER_VERSION_LIMITS
+            {
+                self.annotate(at, id, crate::Annotation::CancelledTasks, "all");
+            }
+            return vec![TaskOutcome { tasks: all, refusal }];
         }
         if let TaskAct::Kill { signal, .. } = act {
             let refusal = match *signal == SIGKILL {
@@ -113,7 +126,13 @@ impl Cluster {
         tasks: &TaskSet,
         events: &mut Events,
     ) -> Option<Refusal> {
+        let fails_array = self.version() >= crate::CLUSTER_VERSION_LIMITS
+            && !flurm_base::planted::is("model_forgets_cancelled_tasks");
         self.change_job(at, id, |job, _| {
+            if fails_array {
+                let requests = &mut std::sync::Arc::make_mut(&mut job.spec).requests;
+                requests.annotate(crate::Annotation::CancelledTasks, Some(""));
+            }
             let array = job.array.as_mut().expect("a meta record belongs to an array");
             for task in tasks.iter() {
                 array.undivided.remove(task);

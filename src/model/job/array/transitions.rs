@@ -61,6 +61,7 @@ impl Cluster {
         let Some(task) = array.and_then(|array| array.undivided.first()) else {
             return Ok(start.clone());
         };
+        self.keep_time_limit(at, start.job);
         let job = self.split_task(at, start.job, task, events);
         let job = job.map_err(|_| StartRefusal::NotPending)?;
         let attempt = self.jobs[&job].attempt;

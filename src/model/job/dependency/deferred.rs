@@ -51,6 +51,13 @@ impl Cluster {
         reply
     }
 
+    /// Has the dependencies of a requeued job evaluated: they were not tracked after its end.
+    pub(crate) fn defer_dependencies(&mut self, id: JobId) {
+        if self.version() >= crate::CLUSTER_VERSION_LIMITS && self.jobs[&id].depends.is_some() {
+            self.deferred.jobs.insert(id);
+        }
+    }
+
     pub(crate) fn deferred_jobs(&self) -> impl Iterator<Item = JobId> {
         self.deferred.jobs.iter().copied()
     }

@@ -16,6 +16,8 @@ use crate::{
 
 /// Maximum search depth for circular dependencies (`max_depend_depth`).
 const DEPTH_MAX: u32 = 10;
+/// Pending tasks of an `aftercorr` array that get a record in advance, as in Slurm.
+const CORRESPONDING_TASKS: u32 = 10;
 /// The protocol version of Slurm 23.02, which refuses `afterok` and `afternotok` on an unknown job.
 const NEEDS_OUTCOME_SINCE: u16 = 39 << 8;
 
@@ -98,12 +100,18 @@ impl Cluster {
     ) -> Result<Option<Dependencies>, Refusal> {
         let parsed = Dependencies::parse(text, self.settings.array_size_max())?;
         let Some(mut depends) = parsed else { return Ok(None) };
+        if depends.any
+            && self.version() >= crate::CLUSTER_VERSION_LIMITS
+            && super::split(text).len() > text.split('?').count()
+        {
+            return Err(Refusal::new(Errno::Dependency, "`,` and `?` cannot be combined"));
+        }
         for one in &mut depends.list {
             // A bare array ID means the whole array; a task's own job ID means that task.
             if one.tasks == DependencyTasks::None && self.index.arrays.contains_key(&one.job) {
                 one.tasks = DependencyTasks::All;
             }
-            if id.is_some_and(|id| self.is_of(id, one.job)) {
+            if id.is_some_and(|id| self.is_of(id, self.target_of(one))) {
                 return Err(Refusal::new(Errno::Dependency, "a job cannot depend on itself"));
             }
             if release >= NEEDS_OUTCOME_SINCE && self.lacks_outcome(one) {
@@ -122,14 +130,31 @@ impl Cluster {
         matches!(one.kind, DependencyKind::AfterOk | DependencyKind::AfterNotOk)
             && self.version() >= crate::CLUSTER_VERSION_FEDERATION
             && !self.is_remote(one.job)
-            && !self.jobs.contains_key(&one.job)
-            && !self.index.arrays.contains_key(&one.job)
+            && match self.version() >= crate::CLUSTER_VERSION_LIMITS {
+                true => self.progress(one).is_none(),
+                false => {
+                    !self.jobs.contains_key(&one.job) && !self.index.arrays.contains_key(&one.job)
+                }
+            }
     }
 
-    /// Whether `named` is the ID of job `id` or of its array.
-    fn is_of(&self, id: JobId, named: JobId) -> bool {
+    /// The record that a condition names, and whether it stands for its whole array.
+    fn target_of(&self, one: &Dependency) -> (JobId, bool) {
+        match one.tasks {
+            DependencyTasks::One(task) if self.version() >= crate::CLUSTER_VERSION_LIMITS => {
+                let own = self.index.arrays.get(&one.job).and_then(|array| array.tasks.get(&task));
+                (own.copied().unwrap_or(one.job), false)
+            }
+            DependencyTasks::None | DependencyTasks::All | DependencyTasks::One(_) => {
+                (one.job, true)
+            }
+        }
+    }
+
+    /// Whether a [target](Self::target_of) includes job `id`.
+    fn is_of(&self, id: JobId, (named, is_whole): (JobId, bool)) -> bool {
         let array = self.jobs.get(&id).and_then(|job| job.array.as_ref());
-        id == named || array.is_some_and(|array| array.job == named)
+        id == named || is_whole && array.is_some_and(|array| array.job == named)
     }
 
     /// Returns whether a job named in `from` depends on `target` within [`DEPTH_MAX`] steps.
@@ -142,16 +167,21 @@ impl Cluster {
     ///
     /// Visits each job once: this runs inside [`Cluster::apply`], where slow work stalls every
     /// replica. Breadth-first, so that a job is visited at its smallest depth.
-    fn reached(&self, from: &Dependencies) -> (BTreeSet<JobId>, u64) {
-        let mut visited: BTreeSet<JobId> = from.list.iter().map(|one| one.job).collect();
-        let mut level: Vec<JobId> = visited.iter().copied().collect();
+    fn reached(&self, from: &Dependencies) -> (BTreeSet<(JobId, bool)>, u64) {
+        let counts = |job: &&Job| {
+            !(job.base.is_terminal() && self.version() >= crate::CLUSTER_VERSION_LIMITS)
+        };
+        let mut visited: BTreeSet<_> = from.list.iter().map(|one| self.target_of(one)).collect();
+        let mut level: Vec<_> = visited.iter().copied().collect();
         let mut examined = 0;
         for _ in 0..DEPTH_MAX {
-            let lists = level.iter().filter_map(|id| self.jobs.get(id)?.depends.as_ref());
+            let lists = level
+                .iter()
+                .filter_map(|(id, _)| self.jobs.get(id).filter(counts)?.depends.as_ref());
             let named = lists.flat_map(|depends| &depends.list).map(|one| {
                 work::tick();
                 examined += 1;
-                one.job
+                self.target_of(one)
             });
             level = named.filter(|id| visited.insert(*id)).collect();
         }
@@ -184,12 +214,13 @@ impl Cluster {
         let newly_failed = never && job.reason != Reason::DependencyNeverSatisfied;
         let kills = job.spec.kill_on_invalid_dependency;
         let kills = kills.unwrap_or(self.settings.kill_invalid_dependency);
+        let accrued = job.accrue.filter(|_| self.version() >= crate::CLUSTER_VERSION_LIMITS);
         self.change_job(at, id, |job, _| {
             job.depends = reason.is_some().then_some(next);
             if job.hold == Hold::None && job.is_startable() {
                 let begin = job.spec.begin.map_or(at, |begin| begin.max(at));
                 job.eligible = reason.is_none().then_some(begin);
-                job.accrue = job.eligible;
+                job.accrue = accrued.or(job.eligible);
                 let waits = job.spec.begin.is_some_and(|begin| begin > at);
                 let free = if waits { Reason::BeginTime } else { Reason::None };
                 job.reason = reason.unwrap_or(free);
@@ -197,6 +228,7 @@ impl Cluster {
             }
         });
         events.push(Event::JobChanged(id));
+        self.update_eligibility(at, id);
         if newly_failed {
             self.queue_mail(at, id, crate::mail_types::INVALID_DEPEND);
         }
@@ -228,13 +260,20 @@ impl Cluster {
             _ => None,
         };
         let tasks = corresponding.map_or(one.tasks, DependencyTasks::One);
-        let Some(mut progress) = self.progress(&Dependency { tasks, ..one.clone() }) else {
+        // A task without a counterpart depends on the whole array.
+        let of_array =
+            || self.progress(one).filter(|_| self.version() >= crate::CLUSTER_VERSION_LIMITS);
+        let Some(mut progress) =
+            self.progress(&Dependency { tasks, ..one.clone() }).or_else(of_array)
+        else {
             return (
                 if one.saw_failure { DependencyState::Failed } else { DependencyState::Met },
                 false,
             );
         };
-        let saw_failure = one.saw_failure || !progress.succeeded;
+        // The failures that the meta record has seen do not concern a task's own counterpart.
+        let is_own = corresponding.is_some() && self.version() >= crate::CLUSTER_VERSION_LIMITS;
+        let saw_failure = one.saw_failure && !is_own || !progress.succeeded;
         progress.succeeded = !saw_failure;
         (evaluate(one.kind, progress), saw_failure && tasks == DependencyTasks::All)
     }
@@ -246,7 +285,13 @@ impl Cluster {
             DependencyTasks::None => self.jobs.get(&one.job).into_iter().collect(),
             DependencyTasks::All => {
                 if let Some(progress) = tallied(array?.tally, one.kind) {
-                    return Some(progress);
+                    let own = self.jobs.get(&one.job).map(|job| &job.spec.requests);
+                    let cancelled =
+                        own.and_then(|own| own.annotation(crate::Annotation::CancelledTasks));
+                    return Some(Progress {
+                        succeeded: progress.succeeded && cancelled.is_none(),
+                        ..progress
+                    });
                 }
                 array?.records.iter().filter_map(|id| self.jobs.get(id)).collect()
             }
@@ -312,10 +357,18 @@ impl Cluster {
         let over = divided.filter(|(task, id)| {
             array.undivided.contains(**task) && self.jobs.get(id).is_some_and(Job::is_finished)
         });
-        let due: Vec<u32> = over.map(|(task, _)| *task).collect();
+        let mut due: BTreeSet<u32> = over.map(|(task, _)| *task).collect();
+        let splits_all =
+            self.version() >= crate::CLUSTER_VERSION_LIMITS && job.base == JobBase::Pending;
+        if splits_all {
+            let split = self.index.arrays[&array.job].tally.pending.saturating_sub(1);
+            due.extend(
+                array.undivided.iter().take(CORRESPONDING_TASKS.saturating_sub(split) as usize),
+            );
+        }
         let all = array.undivided.count() as usize;
         for (nth, task) in due.into_iter().enumerate() {
-            if nth + 1 == all {
+            if nth + 1 == all && !splits_all {
                 break;
             }
             // Without a free job ID the task falls back to waiting for the whole array.

@@ -56,10 +56,17 @@ impl Cluster {
         self.check_max_job_count(more)?;
         let mut settled = Vec::with_capacity(specs.len());
         for (offset, spec) in specs.iter().enumerate() {
-            let of_component = |refusal: Refusal| name_component(offset, refusal);
+            let of_component = |refusal: Refusal| match refusal.errno {
+                // Tools match the name of the limit.
+                Errno::AccountingPolicy if self.version() >= crate::CLUSTER_VERSION_LIMITS => {
+                    refusal
+                }
+                _ => name_component(offset, refusal),
+            };
             let component = self.resolve_component(at, spec).map_err(of_component)?;
             settled.push(component);
         }
+        self.check_component_limits(settled.iter().map(|(spec, ..)| spec))?;
         // The leader's requeue setting applies to all components.
         let requeue = settled[0].0.requeue;
         settled.iter_mut().for_each(|(spec, ..)| spec.requeue = requeue);

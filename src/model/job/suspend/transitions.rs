@@ -58,6 +58,7 @@ impl Cluster {
             job.queue_suspend_orders(at, ran, cause);
         });
         self.pause_steps(at, id, false);
+        self.stamp_idle_nodes_of(at, id, events);
         self.touch_nodes_of(at, id, events);
         events.push(Event::JobSuspended(id, self.jobs[&id].attempt));
         events.push(Event::JobChanged(id));
@@ -67,6 +68,7 @@ impl Cluster {
     pub(crate) fn resume_attempt(&mut self, at: Time, id: JobId, events: &mut Events) {
         self.change_job(at, id, |job, _| {
             job.base = JobBase::Running;
+            job.clear_end_offset();
             let begins = job.waits_to_begin();
             job.queue_suspend_orders(at, job.ran_before(), StopCause::Asked);
             if !begins {

@@ -70,8 +70,15 @@ impl Cluster {
         let mut found: Vec<NodeName> =
             self.nodes().filter(long).map(|node| node.conf.name.clone()).collect();
         let members = |name: &PartitionName| self.index.members.get(name);
-        let kept: BTreeSet<&NodeName> =
+        let mut kept: BTreeSet<&NodeName> =
             rules.spared_partitions.iter().filter_map(members).flatten().collect();
+        // RESERVED and MAINT follow from the reservations; they are not among a node's own flags.
+        for one in self.reservations().filter(|one| one.is_active(now)) {
+            let maint = if one.has(crate::reservation_flags::MAINT) { NodeFlags::MAINT } else { 0 };
+            if rules.spared_flags & (NodeFlags::RESERVED | maint) != 0 {
+                kept.extend(&one.nodes);
+            }
+        }
         found.retain(|name| !kept.contains(name));
         for (group, count) in &rules.spared {
             let count = usize::try_from(*count).unwrap_or(usize::MAX);

@@ -1,13 +1,17 @@
 //! Computation of priority factors from the cluster state.
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
 
 use flurm_base::{Span, Time};
 use flurm_conf::associations::{Qos, qos_flags};
 
+use super::inputs::Inputs;
 use super::{Multifactor, priority_flags};
 use crate::cluster::apply::PRIORITY_MAX;
-use crate::{Amounts, Cluster, FairShare, Hold, Job, Limit, PartitionConf, PartitionName};
+use crate::{
+    Amounts, CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, JobBase, Limit, PartitionConf,
+    PartitionName,
+};
 
 /// The weighted factors of a job's priority.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -49,53 +53,20 @@ pub struct PriorityCalculator<'a> {
     cluster: &'a Cluster,
     now: Time,
     rules: Option<&'a Multifactor>,
-    total: Amounts,
-    parts: BTreeMap<&'a PartitionName, Amounts>,
-    job_factor_max: u16,
-    qos_max: u32,
-    assoc_max: u32,
-    standings: Vec<FairShare>,
+    inputs: Cow<'a, Inputs>,
 }
 
 impl<'a> PriorityCalculator<'a> {
     /// Computes the cluster-wide inputs at `now`.
     pub fn new(cluster: &'a Cluster, now: Time) -> Self {
-        let rules = cluster.settings().priority.as_ref();
-        let mut calculator = Self {
-            cluster,
-            now,
-            rules,
-            total: Amounts::default(),
-            parts: BTreeMap::new(),
-            job_factor_max: 0,
-            qos_max: 0,
-            assoc_max: 0,
-            standings: Vec::new(),
-        };
-        let Some(rules) = rules else {
-            if cluster.qos_all().iter().any(|qos| threshold(qos).is_some()) {
-                calculator.standings = crate::standings(cluster, &Multifactor::default(), now);
-            }
-            return calculator;
-        };
-        calculator.total = Amounts::of_nodes(cluster, cluster.nodes(), false);
-        let factors = cluster.partitions().map(|one| one.conf.priority_job_factor);
-        calculator.job_factor_max = factors.max().unwrap_or(0);
-        let qos = cluster.qos_all().iter().map(|qos| qos.priority);
-        calculator.qos_max = qos.max().unwrap_or(0);
-        let assoc = cluster.associations().iter().map(|one| one.priority);
-        calculator.assoc_max = assoc.max().unwrap_or(0);
-        if rules.fairshare > 0 || cluster.qos_all().iter().any(|qos| threshold(qos).is_some()) {
-            calculator.standings = crate::standings(cluster, rules, now);
-        }
-        if !rules.tres.is_empty() {
-            for partition in cluster.partitions() {
-                let members = partition.conf.nodes.iter().filter_map(|name| cluster.node(name));
-                let sum = Amounts::of_nodes(cluster, members, true);
-                calculator.parts.insert(&partition.conf.name, sum);
-            }
-        }
-        calculator
+        let inputs = Cow::Owned(Inputs::of(cluster, now));
+        Self { cluster, now, rules: cluster.settings().priority.as_ref(), inputs }
+    }
+
+    /// Uses the inputs that `apply` keeps.
+    pub(super) fn cached(cluster: &'a Cluster, now: Time) -> Self {
+        let inputs = cluster.priority_inputs.as_deref().map(Cow::Borrowed).unwrap_or_default();
+        Self { cluster, now, rules: cluster.settings().priority.as_ref(), inputs }
     }
 
     /// The settings; `None` with `priority/basic`.
@@ -103,19 +74,58 @@ impl<'a> PriorityCalculator<'a> {
         self.rules
     }
 
-    /// A job's priority: zero if held, the value that an operator set, or else the sum of its
-    /// factors in its current partition.
+    /// A job's priority: zero if held, the value that an operator set or with which it started, or
+    /// else the sum of its factors in its current partition.
     pub fn priority(&self, job: &Job) -> u32 {
         self.priority_in(job, &job.partition)
     }
 
     /// Like [`Self::priority`], for one of the job's partitions.
     pub fn priority_in(&self, job: &Job, partition: &PartitionName) -> u32 {
-        let is_computed = job.hold == Hold::None && !job.priority_fixed;
-        match self.rules.filter(|_| is_computed) {
-            Some(rules) => self.compute_factors(job, partition, rules).sum(),
-            None => job.priority,
+        if !self.follows_factors(job) {
+            return job.priority;
         }
+        let sum = self.sum(job, partition);
+        if !self.cluster.priorities_only_rise() {
+            return sum;
+        }
+        // The stored priority is that in the current partition, under the highest QOS.
+        let first = self.sum(&job.under_qos(job.spec.qos_choices().next()), &job.partition);
+        shifted(job.priority, first, sum)
+    }
+
+    /// The priority in one of a job's partitions and QOS. For a started job, it is the one that the
+    /// job had there at its start.
+    pub fn priority_as_choice(
+        &self,
+        job: &Job,
+        partition: &PartitionName,
+        qos: Option<&str>,
+    ) -> u32 {
+        if job.base == JobBase::Pending || !job.has_computed_priority() {
+            return self.priority_in(&job.under_qos(qos), partition);
+        }
+        let pending = Job { base: JobBase::Pending, accrue: None, ..job.clone() };
+        let start = job.start.unwrap_or(job.submit);
+        let then = PriorityCalculator { now: start, inputs: Cow::Borrowed(&*self.inputs), ..*self };
+        let sum = then.sum(&pending.under_qos(qos), partition);
+        match self.cluster.stores_priorities() {
+            true => shifted(job.priority, then.sum(&pending, &job.partition), sum),
+            false => sum,
+        }
+    }
+
+    /// Whether the job's priority still changes with its factors.
+    pub(super) fn follows_factors(&self, job: &Job) -> bool {
+        let Some(rules) = self.rules.filter(|_| job.has_computed_priority()) else { return false };
+        job.base == JobBase::Pending
+            || rules.has(priority_flags::CALCULATE_RUNNING) && !job.base.is_terminal()
+            || !self.cluster.stores_priorities()
+    }
+
+    /// The sum of a job's factors in a partition.
+    pub(super) fn sum(&self, job: &Job, partition: &PartitionName) -> u32 {
+        self.rules.map_or(job.priority, |rules| self.compute_factors(job, partition, rules).sum())
     }
 
     /// A job's priority factors in a partition; `None` if its priority is not computed.
@@ -129,8 +139,7 @@ impl<'a> PriorityCalculator<'a> {
         let Some(least) = self.cluster.flagged_qos(&job.spec).and_then(threshold) else {
             return false;
         };
-        let share = self.association(job, partition).and_then(|at| self.standings.get(at));
-        share.is_some_and(|share| share.factor < least)
+        self.fairshare(job, partition).is_some_and(|factor| factor < least)
     }
 
     fn compute_factors(
@@ -139,17 +148,21 @@ impl<'a> PriorityCalculator<'a> {
         partition: &PartitionName,
         rules: &Multifactor,
     ) -> Factors {
+        let (nice, site) = (job.spec.nice, job.spec.requests.site_factor);
+        if !rules.has_weights() {
+            return Factors { nice, site, ..Factors::default() };
+        }
         let conf = self.cluster.partition(partition).map(|one| &*one.conf);
         Factors {
             age: self.age(job, rules) * f64::from(rules.age),
             assoc: self.assoc(job, partition, rules) * f64::from(rules.assoc),
-            fairshare: self.fairshare(job, partition) * f64::from(rules.fairshare),
+            fairshare: self.fairshare(job, partition).unwrap_or(0.0) * f64::from(rules.fairshare),
             size: self.size(job, conf, rules) * f64::from(rules.size),
             partition: self.partition_factor(conf, rules) * f64::from(rules.partition),
             qos: self.qos(job, rules) * f64::from(rules.qos),
             tres: self.tres(job, partition, rules),
-            nice: job.spec.nice,
-            site: job.spec.requests.site_factor,
+            nice,
+            site,
         }
     }
 
@@ -167,7 +180,9 @@ impl<'a> PriorityCalculator<'a> {
     }
 
     fn waits_since(&self, job: &Job) -> Option<Time> {
-        if job.hold != Hold::None || job.dependency_reason(self.now).is_some() {
+        // A dependency that is added later need not clear `AccrueTime`.
+        let accrues = job.accrue.is_some() && self.cluster.version() >= CLUSTER_VERSION_LIMITS;
+        if job.hold != Hold::None || !accrues && job.dependency_reason(self.now).is_some() {
             return None;
         }
         job.accrues_since().filter(|since| *since <= self.now)
@@ -175,12 +190,16 @@ impl<'a> PriorityCalculator<'a> {
 
     /// The job size factor (`set_priority_factors`).
     fn size(&self, job: &Job, conf: Option<&PartitionConf>, rules: &Multifactor) -> f64 {
-        let (nodes_all, cpus_all) = (self.total.nodes as f64, self.total.cpus as f64);
+        let (nodes_all, cpus_all) = (self.inputs.nodes as f64, self.inputs.cpus as f64);
         if rules.size == 0 || nodes_all == 0.0 || cpus_all == 0.0 {
             return 0.0;
         }
+        let is_revised = self.cluster.version() >= CLUSTER_VERSION_LIMITS;
         let size = &job.spec.size;
-        let held = job.allocation.as_ref().map(|all| all.cpus());
+        let held = job.allocation.as_ref().filter(|_| !is_revised || job.base != JobBase::Pending);
+        let placed =
+            || self.cluster.placed_cpus(job).filter(|_| job.submit + rules.period <= self.now);
+        let held = held.map(|all| all.cpus()).or_else(placed);
         let cpus = f64::from(held.or(size.cpus_max).unwrap_or(size.cpus_min));
         let nodes = f64::from(size.nodes_min);
         let share = if rules.has(priority_flags::SIZE_RELATIVE) {
@@ -191,7 +210,11 @@ impl<'a> PriorityCalculator<'a> {
             };
             let share = by_nodes.max(cpus) / f64::from(limit.or(u32::MAX).max(1)) / cpus_all;
             if rules.favors_small { 1.0 - share } else { share }
+        } else if rules.favors_small && is_revised && cpus > cpus_all {
+            // Slurm's unsigned difference wraps. Such a job cannot start.
+            1.0
         } else if rules.favors_small {
+            let nodes = if is_revised { nodes.min(nodes_all) } else { nodes };
             ((nodes_all - nodes) / nodes_all + (cpus_all - cpus) / cpus_all) / 2.0
         } else {
             (nodes / nodes_all + cpus / cpus_all) / 2.0
@@ -205,51 +228,85 @@ impl<'a> PriorityCalculator<'a> {
         if rules.has(priority_flags::NO_NORMAL_PART) || own == 0.0 {
             return own;
         }
-        own / f64::from(self.job_factor_max)
+        own / f64::from(self.inputs.job_factor_max)
     }
 
     fn association(&self, job: &Job, partition: &PartitionName) -> Option<usize> {
         self.cluster.association_for(job.spec.uid, job.spec.account.as_deref(), partition)
     }
 
-    fn fairshare(&self, job: &Job, partition: &PartitionName) -> f64 {
-        let at = self.association(job, partition).filter(|_| !self.standings.is_empty());
-        at.and_then(|at| self.standings.get(at)).map_or(0.0, |share| share.factor)
+    fn fairshare(&self, job: &Job, partition: &PartitionName) -> Option<f64> {
+        let factors = Some(&self.inputs.fairshare).filter(|factors| !factors.is_empty())?;
+        factors.get(self.association(job, partition)?).copied().map(f64::from_bits)
     }
 
     fn assoc(&self, job: &Job, partition: &PartitionName, rules: &Multifactor) -> f64 {
-        let at = self.association(job, partition);
+        let at = (rules.assoc > 0).then(|| self.association(job, partition)).flatten();
         let own = at.map_or(0, |at| self.cluster.associations()[at].priority);
-        normalize(own, self.assoc_max, rules.has(priority_flags::NO_NORMAL_ASSOC))
+        normalize(own, self.inputs.assoc_max, rules.has(priority_flags::NO_NORMAL_ASSOC))
     }
 
     fn qos(&self, job: &Job, rules: &Multifactor) -> f64 {
-        let qos = job.spec.qos.as_deref().and_then(|name| self.cluster.qos(name));
-        let own = qos.map_or(0, |qos| qos.priority);
-        normalize(own, self.qos_max, rules.has(priority_flags::NO_NORMAL_QOS))
+        let of = |name: Option<&str>| self.cluster.qos(name?).map(|qos| qos.priority);
+        let own = match of(job.spec.qos.as_deref()).unwrap_or(0) {
+            // Until Slurm recomputes it, such an entry has the factor of the list's highest QOS.
+            0 if job.spec.qos_list().is_some() && self.now < job.submit + rules.period => {
+                of(job.spec.qos_choices().next()).unwrap_or(0)
+            }
+            own => own,
+        };
+        normalize(own, self.inputs.qos_max, rules.has(priority_flags::NO_NORMAL_QOS))
     }
 
     fn tres(&self, job: &Job, partition: &PartitionName, rules: &Multifactor) -> Vec<f64> {
         if rules.tres.is_empty() {
             return Vec::new();
         }
-        let asked = self.cluster.minimum_tres(&job.spec);
-        let none = Amounts::default();
-        let all = self.parts.get(partition).unwrap_or(&none);
-        let part = |(name, weight): &(String, u64)| {
-            let (asked, all) = (asked.of(name) as f64, all.of(name) as f64);
+        let asked = self.weighted_amounts(job, rules);
+        let all = self.inputs.tres.get(partition);
+        let part = |(nth, (name, weight)): (usize, &(String, u64))| {
+            let all = all.and_then(|all| all.get(nth)).map_or(0.0, |all| *all as f64);
+            let asked = asked.of(name) as f64;
             let share = match (rules.has(priority_flags::NO_NORMAL_TRES), all > 0.0) {
                 (true, _) => asked,
                 (false, true) => asked / all,
                 (false, false) => 0.0,
             };
-            share * *weight as f64 / 1_000.0
+            match self.cluster.version() >= CLUSTER_VERSION_LIMITS {
+                // The sum is truncated, so the rounding must be Slurm's.
+                true => share * (*weight as f64 / 1_000.0),
+                false => share * *weight as f64 / 1_000.0,
+            }
         };
-        rules.tres.iter().map(part).collect()
+        rules.tres.iter().enumerate().map(part).collect()
+    }
+
+    /// `AllocTRES` of a started job, or else `ReqTRES` (`_get_tres_factors`).
+    fn weighted_amounts(&self, job: &Job, rules: &Multifactor) -> Amounts {
+        if self.cluster.version() < CLUSTER_VERSION_LIMITS {
+            return self.cluster.minimum_tres(&job.spec);
+        }
+        let bills = rules.tres.iter().any(|(name, _)| name == "billing");
+        if job.base == JobBase::Pending || job.allocation.is_none() {
+            return if bills {
+                self.cluster.billed_request(job)
+            } else {
+                self.cluster.requested_tres(job)
+            };
+        }
+        let mut all = Amounts::held(job);
+        all.billing = self.cluster.billing(&job.partition, &all);
+        all
     }
 }
 
-fn threshold(qos: &Qos) -> Option<f64> {
+/// Moves `priority` by as much as `to` differs from `from`.
+fn shifted(priority: u32, from: u32, to: u32) -> u32 {
+    let moved = i64::from(priority) + i64::from(to) - i64::from(from);
+    u32::try_from(moved.max(1)).unwrap_or(u32::MAX).min(PRIORITY_MAX)
+}
+
+pub(super) fn threshold(qos: &Qos) -> Option<f64> {
     let millionths = qos.usage_threshold_millionths?;
     qos.has(qos_flags::ENFORCE_USAGE_THRESHOLD).then(|| millionths as f64 / 1e6)
 }

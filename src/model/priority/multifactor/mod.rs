@@ -1,9 +1,12 @@
 //! Job priority with `PriorityType=priority/multifactor`.
 //!
-//! A priority is a function of the state and the time: it is computed on demand and never stored. A
-//! priority that an operator set is kept.
+//! A pending job's priority is a function of the state and the time, and is computed on demand. A
+//! started job keeps its last one, and so does a job whose priority an operator set.
 
 pub(crate) mod calculator;
+pub(crate) mod inputs;
+mod size;
+mod stored;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +27,8 @@ pub mod priority_flags {
     pub const CALCULATE_RUNNING: u16 = 1 << 4;
     /// The Fair Tree algorithm.
     pub const FAIR_TREE: u16 = 1 << 5;
+    /// Only an update of the job lowers its priority.
+    pub const INCR_ONLY: u16 = 1 << 6;
     /// Association priorities are not normalized.
     pub const NO_NORMAL_ASSOC: u16 = 1 << 7;
     /// Partition factors are not normalized.
@@ -34,6 +39,8 @@ pub mod priority_flags {
     pub const NO_NORMAL_TRES: u16 = 1 << 10;
     /// Like `MAX_TRES`, but GRES are summed.
     pub const MAX_TRES_GRES: u16 = 1 << 11;
+    /// Not a flag of Slurm: `PriorityUsageResetPeriod=NOW`.
+    pub const RESET_NOW: u16 = 1 << 15;
 }
 
 /// The `Priority*` settings of slurm.conf(5).
@@ -71,6 +78,12 @@ pub struct Multifactor {
 }
 
 impl Multifactor {
+    /// Whether any factor has a weight.
+    pub fn has_weights(&self) -> bool {
+        let weights = [self.age, self.assoc, self.fairshare, self.size, self.partition, self.qos];
+        weights != [0; 6] || !self.tres.is_empty()
+    }
+
     /// Whether a flag is set.
     pub fn has(&self, flag: u16) -> bool {
         self.flags & flag != 0

@@ -115,3 +115,60 @@ fn nice_and_explicit_priority_apply() {
     // Setting the priority reset the nice value.
     assert_eq!(priority(&kit, job), 5_000);
 }
+
+fn act(kit: &mut Kit, act: crate::ClusterAct) {
+    kit.apply(&Command::OfCluster { at: kit.now, act });
+}
+
+fn finalize(kit: &mut Kit) {
+    act(kit, crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_LIMITS));
+}
+
+#[test]
+fn a_started_job_keeps_its_priority_also_across_the_upgrade() {
+    let mut kit = with_multifactor(|rules| rules.age = 1_000);
+    let (older, newer) = (kit.runs("n1"), kit.submits());
+    kit.passes(100);
+    finalize(&mut kit);
+    kit.passes(200);
+    kit.starts(newer, &["n2"]);
+    kit.passes(400);
+    assert_eq!([older, newer].map(|job| priority(&kit, job)), [100, 300]);
+}
+
+#[test]
+fn incr_only_raises_priorities_in_rounds_and_never_lowers_them() {
+    let mut kit =
+        with_multifactor(|rules| (rules.age, rules.flags) = (1_000, priority_flags::INCR_ONLY));
+    finalize(&mut kit);
+    let job = kit.submits();
+    kit.passes(300);
+    assert_eq!((priority(&kit, job), kit.cluster.priorities_to_raise(kit.now)), (1, vec![job]));
+    act(&mut kit, crate::ClusterAct::RaisePriorities(vec![job]));
+    kit.apply(&Command::OfSiteFactor {
+        at: kit.now,
+        act: crate::SiteFactorAct::Set(vec![(job, -200)]),
+    });
+    act(&mut kit, crate::ClusterAct::RaisePriorities(vec![job]));
+    assert_eq!(priority(&kit, job), 300);
+}
+
+#[test]
+fn top_moves_priority_between_jobs_through_their_nice_values() {
+    let mut kit = with_multifactor(|rules| rules.partition = 1_000);
+    finalize(&mut kit);
+    let jobs = [27, 27, 0].map(|nice| submits(&mut kit, |spec| spec.nice = nice));
+    kit.tops(ALICE, &jobs[1..2]);
+    assert_eq!(jobs.map(|job| priority(&kit, job)), [960, 1_000, 986]);
+}
+
+#[test]
+fn queued_jobs_stay_ahead_after_a_change_to_basic() {
+    let mut kit = with_multifactor(|_| {});
+    finalize(&mut kit);
+    let first = kit.submits();
+    assert_eq!(kit.job(first).priority, 1);
+    kit.configure(config(2));
+    let second = kit.submits();
+    assert!(priority(&kit, first) > priority(&kit, second));
+}

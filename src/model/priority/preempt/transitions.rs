@@ -18,6 +18,7 @@ impl Cluster {
     pub fn preempt_mode(&self, job: &Job) -> Option<PreemptMode> {
         // A job that may overlap reservations (`--signal=R:`) is preemptable in any configuration.
         let mode = match job.spec.borrows() {
+            Some(_) if self.cancels_borrower(job) => Some(PreemptMode::Cancel),
             Some(_) => Some(PreemptMode::Requeue),
             None => self.configured_preempt_mode(job),
         };
@@ -26,6 +27,13 @@ impl Cluster {
             PreemptMode::Requeue if once => PreemptMode::Cancel,
             PreemptMode::Requeue | PreemptMode::Cancel | PreemptMode::Suspend => mode,
         })
+    }
+
+    /// Whether a `--signal=R:` job is cancelled, because preemption has another mode than REQUEUE.
+    fn cancels_borrower(&self, job: &Job) -> bool {
+        self.version() >= crate::CLUSTER_VERSION_LIMITS
+            && self.settings().preemption.kind != PreemptType::None
+            && self.configured_preempt_mode(job) != Some(PreemptMode::Requeue)
     }
 
     /// The `PreemptMode` configured for a job's partition or QOS, or else the cluster's.
@@ -110,6 +118,8 @@ impl Cluster {
         let Some(job) = self.jobs.get(&id).filter(|job| job.attempt == attempt) else {
             return Reply::Stale;
         };
+        let (partition, qos) = job.spec.split_target(partition);
+        let partition = &PartitionName::from(partition);
         let held =
             job.hold != Hold::None && !flurm_base::planted::is("model_makes_room_for_what_is_held");
         let waits = job.is_startable() && !held && !self.is_inactive();
@@ -118,7 +128,7 @@ impl Cluster {
         }
         let job = &self.jobs[&id];
         let ranks = self.ranks();
-        let rank = self.rank(&ranks, job, partition);
+        let rank = self.preemptor_rank(at, &ranks, &job.under_qos(qos), partition);
         let all: BTreeMap<JobId, AttemptId> = victims.iter().copied().collect();
         let yields = |(id, attempt): (&JobId, &AttemptId)| {
             self.is_preemptable(at, *id, *attempt, &ranks, &rank)
@@ -173,11 +183,23 @@ impl Cluster {
         }
     }
 
-    /// Cancels or requeues a job whose grace time has expired.
+    /// Whether the exit of a job completes its preemption. Its exit status then does not count: it
+    /// may only have saved its work (preempt.html, `GraceTime`).
+    pub(crate) fn exits_as_preempted(&self, id: JobId) -> bool {
+        self.version() >= crate::CLUSTER_VERSION_LIMITS
+            && self.jobs[&id].making_room.is_some()
+            && !flurm_base::planted::is("model_completes_jobs_in_their_grace_time")
+    }
+
+    /// Cancels or requeues a job that has exited in its grace time, or outlasted it.
     pub(crate) fn finish_preemption(&mut self, at: Time, id: JobId, events: &mut Events) {
         let Some(grace) = self.jobs[&id].making_room else { return };
         flurm_base::sometimes!("a job made room for another");
-        match grace.mode {
+        // `scontrol update Requeue=` is possible during the grace time.
+        let current = self.preempt_mode(&self.jobs[&id]).filter(|mode| {
+            *mode != PreemptMode::Suspend && self.version() >= crate::CLUSTER_VERSION_LIMITS
+        });
+        match current.unwrap_or(grace.mode) {
             PreemptMode::Cancel => {
                 let ending = Ending::new(JobBase::Preempted, EndCause::Preempted, Reason::None);
                 self.end_attempt(at, id, ending, events);

@@ -73,6 +73,9 @@ impl Cluster {
         let Some(list) = LicenseList::parse(text) else {
             return refuse(format!("{text} is not a list of licenses"));
         };
+        if text.contains('=') && self.version() < crate::CLUSTER_VERSION_LIMITS {
+            return refuse(format!("unknown license {text}"));
+        }
         for (name, count) in &list.items {
             match self.settings.licenses.iter().find(|(known, _)| known == name) {
                 None => return refuse(format!("unknown license {name}")),

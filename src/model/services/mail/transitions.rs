@@ -4,7 +4,7 @@ use flurm_base::{AttemptId, JobId, Span, Time, work};
 
 use super::{MAIL_QUEUE_MAX, MailEvent, mail_types};
 use crate::cluster::apply::Events;
-use crate::{Cluster, Event, Job, JobBase, Order, Reply};
+use crate::{CLUSTER_VERSION_LIMITS, Cluster, EndCause, Event, Job, JobBase, Order, Reason, Reply};
 
 impl Cluster {
     /// Attempts that passed a time limit threshold, for `Command::MarkPassed`.
@@ -29,6 +29,10 @@ impl Cluster {
 
     /// Queues mail if the job's `--mail-type` includes `kind`.
     pub(crate) fn queue_mail(&mut self, at: Time, id: JobId, kind: u16) {
+        self.queue_mail_with_state(at, id, kind, self.jobs[&id].base);
+    }
+
+    fn queue_mail_with_state(&mut self, at: Time, id: JobId, kind: u16, base: JobBase) {
         let job = &self.jobs[&id];
         let types = job.spec.mail.types;
         let alone = job.array.is_none() || types & mail_types::ARRAY_TASKS != 0;
@@ -45,7 +49,7 @@ impl Cluster {
             (_, Some(start), end) => end.unwrap_or(at).since(job.counts_from(start)),
             (_, None, _) => Span(0),
         };
-        let (base, exit_status) = (job.base, job.exit_status);
+        let exit_status = job.exit_status;
         let event = MailEvent { kind, at, took, base, exit_status, of_array };
         self.change_job(at, id, |job, _| job.letters.push(event));
     }
@@ -68,12 +72,46 @@ impl Cluster {
 
     /// Queues the `END`, `FAIL` or `REQUEUE` mail that matches the job's state.
     pub(crate) fn queue_end_mail(&mut self, at: Time, id: JobId) {
+        if self.version() >= CLUSTER_VERSION_LIMITS
+            && !flurm_base::planted::is("model_omits_end_mail_of_failed_jobs")
+        {
+            return self.queue_outcome_mail(at, id);
+        }
         let kind = match self.jobs[&id].base {
             JobBase::Pending => mail_types::REQUEUE,
             JobBase::Completed | JobBase::Cancelled => mail_types::END,
             _ => mail_types::FAIL,
         };
         self.queue_mail(at, id, kind);
+    }
+
+    /// Queues `FAIL` for a failure if it is requested, or else `END` (`job_completion_logger`). An
+    /// attempt that is requeued after a node failure or a preemption ends too.
+    fn queue_outcome_mail(&mut self, at: Time, id: JobId) {
+        let job = &self.jobs[&id];
+        let (types, is_requeued) = (job.spec.mail.types, job.base == JobBase::Pending);
+        let is_summary = job.array.is_some() && types & mail_types::ARRAY_TASKS == 0;
+        let (base, has_failed) = match job.base {
+            _ if types == 0 => return,
+            JobBase::Pending if is_summary => (job.base, false),
+            _ if is_summary => {
+                let statuses = self.statuses_of_array(job, mail_types::END);
+                (job.base, statuses.is_some_and(|(_, highest)| highest >> 8 != 0))
+            }
+            JobBase::Pending if job.end_cause == Some(EndCause::Preempted) => {
+                (JobBase::Preempted, false)
+            }
+            JobBase::Pending if job.reason == Reason::NodeDown => (JobBase::NodeFail, true),
+            base => (base, !matches!(base, JobBase::Completed | JobBase::Cancelled)),
+        };
+        if base != JobBase::Pending {
+            let reports_failure = has_failed && types & mail_types::FAIL != 0;
+            let kind = if reports_failure { mail_types::FAIL } else { mail_types::END };
+            self.queue_mail_with_state(at, id, kind, base);
+        }
+        if is_requeued {
+            self.queue_mail_with_state(at, id, mail_types::REQUEUE, base);
+        }
     }
 
     /// The order for a job's oldest mail; one at a time preserves their sequence.

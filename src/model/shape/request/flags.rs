@@ -16,3 +16,7 @@ pub const GRES_DISABLE_BIND: u64 = 1 << 19;
 pub const ONE_TASK_PER_SHARING: u64 = 1 << 38;
 /// `--gres-flags=allow-task-sharing`.
 pub const ALLOW_TASK_SHARING: u64 = 1 << 40;
+/// The job has the default partition.
+pub const PARTITION_ASSIGNED: u64 = 1 << 31;
+/// The job was submitted with a task count and no maximum node count.
+pub const IMPLICIT_MAX_NODES: u64 = 1 << 47;

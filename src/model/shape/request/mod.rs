@@ -14,6 +14,7 @@ mod gpu_defaults;
 mod gres;
 mod gres_counts;
 mod memory;
+mod recorded;
 mod started;
 #[cfg(test)]
 mod tests;

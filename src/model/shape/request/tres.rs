@@ -20,11 +20,24 @@ impl Cluster {
         }
         let first = job.spec.partitions.first().and_then(|name| self.partition(name));
         let node_mb = first.map_or(0, |first| self.first_node_memory_mb(&first.conf));
-        self.tres_with(&self.submitted_request(job), node_mb)
+        let derived = self.tres_with(&self.submitted_request(job), node_mb);
+        match job.spec.recorded_tres() {
+            Some([cpus, memory_mb, _]) => Amounts { cpus, memory_mb, ..derived },
+            None => derived,
+        }
+    }
+
+    /// The TRES of a request that limits see at submission, estimated for its first partition.
+    pub(crate) fn estimated_tres(&self, spec: &JobSpec) -> Amounts {
+        let first = spec.partitions.first().and_then(|name| self.partition(name));
+        let node_mb = first.map_or(0, |first| self.first_node_memory_mb(&first.conf));
+        let mut all = self.tres_with(spec, node_mb);
+        all.billing = first.map_or(0, |first| self.billing(&first.conf.name, &all));
+        all
     }
 
     /// A request for all memory of a node counts as `node_mb`.
-    fn tres_with(&self, spec: &JobSpec, node_mb: u64) -> Amounts {
+    pub(crate) fn tres_with(&self, spec: &JobSpec, node_mb: u64) -> Amounts {
         let gres = gres_requests(spec);
         let mut all = Amounts::asked_without_gres(spec);
         if nonzero(spec.size.memory).is_none() {

@@ -29,6 +29,9 @@ impl Cluster {
             return Ok(changed_spec(job, changes));
         }
         let mut spec = changed_request(job, self.submitted_request(job).into_owned(), changes);
+        if changes.qos.is_some() && self.version() >= crate::CLUSTER_VERSION_LIMITS {
+            self.expand_qos(&mut spec)?;
+        }
         if changes.nodes.is_some() || changes.tasks_per_node.is_some() {
             follow_nodes(&mut spec.size, changes);
         }
@@ -49,6 +52,9 @@ impl Cluster {
         }
         if changes.nodes_required.is_some() || changes_counts {
             spec.requests.annotate(Annotation::TaskHosts, None);
+        }
+        if changes.nodes.is_some() {
+            spec.requests.annotate(Annotation::NodeCounts, None);
         }
         if changes.changes_resources() {
             spec.requests.annotate(Annotation::NodeEstimate, None);

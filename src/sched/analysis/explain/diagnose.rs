@@ -148,13 +148,21 @@ impl<'a> Diagnoser<'a> {
     /// The limit that the job's request violates, or else its allocation.
     fn limit(&self, alone: &Snapshot, partition: &PartitionName) -> Option<Cause> {
         let (ledger, job) = (self.ledger.as_ref()?, alone.pending.first()?);
-        let check = |amounts| ledger.violation(&job.spec, partition, amounts, job.time_limit);
+        let limits = ledger.of_job(&job.spec, partition, job.requested_time());
         let allocated = || {
-            let start = plan_within(alone, None).starts.into_iter().next()?;
-            check(Amounts::placed(&job.spec, &start.placements))
+            let mut idle = alone.clone();
+            idle.nodes.iter_mut().for_each(crate::NodeView::vacate);
+            idle.leaves.clear();
+            let start = |snapshot| plan_within(snapshot, None).starts.into_iter().next();
+            limits.on_placements(&start(alone).or_else(|| start(&idle))?.placements)
         };
-        let found =
-            job.depends.is_none().then(|| check(Amounts::asked(&job.spec)).or_else(allocated));
+        let found = job.depends.is_none().then(|| {
+            let before = limits.before_selection(job.time_limit_fixed);
+            before
+                .or_else(|| limits.on_node_count())
+                .or_else(|| limits.on_any_nodes())
+                .or_else(allocated)
+        });
         found.flatten().map(Cause::Limit)
     }
 

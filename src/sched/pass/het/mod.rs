@@ -6,7 +6,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Amounts, Reason, Start};
+use flurm_model::{Reason, Start};
 
 use crate::backfill::plan::Backfill;
 use crate::backfill::timeline::length;
@@ -106,7 +106,7 @@ impl<'a> Pass<'a> {
     }
 
     fn start_in(&mut self, job: &'a JobView, partition: &'a PartitionView) -> bool {
-        let blocked = self.blocked.contains_key(partition.conf.name.as_str());
+        let blocked = self.blocking.blocks(job, partition);
         let waits = self.waits_for(job, partition).is_some() || self.is_paused(partition);
         if waits || (self.backfill.is_none() && blocked) {
             return false;
@@ -114,15 +114,14 @@ impl<'a> Pass<'a> {
         let Ok(bounds) = self.bounds(job, partition) else { return false };
         let demands = self.demands(job, partition);
         let length = length(job.time_limit, self.over(partition));
-        let Some(licenses) = self.licenses.choose(&job.spec) else { return false };
+        let Some(licenses) = self.choose_licenses(job, length) else { return false };
         let Some(placed) = self.place_now(partition, &demands, length, &bounds) else {
             return false;
         };
-        let amounts = Amounts::placed(&job.spec, placed.iter().map(|(_, part)| &part.placement));
-        if self.limited(job, partition, amounts).is_some() {
+        if self.limited(job, partition, &placed).is_some() {
             return false;
         }
-        self.licenses.take(&licenses);
+        self.take_licenses(job, &licenses, length);
         self.apart.extend(placed.iter().map(|(at, _)| *at));
         self.start(job, partition, placed, length);
         true
@@ -161,7 +160,8 @@ impl<'a> Pass<'a> {
             let Some(last) = demands.last() else {
                 return self.explain(job, Reason::BadConstraints, String::new());
             };
-            if self.licenses.choose(&job.spec).is_none() {
+            let is_booked = self.policy.booking.includes_licenses && self.backfill.is_some();
+            if !is_booked && self.licenses.choose(&job.spec).is_none() {
                 return self.explain(job, Reason::Licenses, String::new());
             }
             match self.backfill.is_some() {

@@ -15,19 +15,14 @@ use crate::{JobView, PartitionView, Snapshot};
 
 type Entry<'s> = (&'s JobView, &'s PartitionView);
 
-/// Returns (job, partition) pairs by tier, then priority, then age. QOS preemption order takes
-/// precedence over tier and priority.
+/// Returns (job, partition) pairs: those in a reservation first, then by tier, priority and age.
+/// QOS preemption order takes precedence over these (`sort_job_queue2`).
 pub(crate) fn queue(snapshot: &Snapshot) -> Vec<Entry<'_>> {
     let by_name: BTreeMap<&str, &PartitionView> =
         snapshot.partitions.iter().map(|view| (view.conf.name.as_str(), view)).collect();
     let mut entries: Vec<(u32, &JobView, &PartitionView)> =
         Vec::with_capacity(snapshot.pending.len());
-    let views = snapshot.pending.iter().flat_map(|job| {
-        // A job is tried in the `MAGNETIC` reservations that attract it before it is tried outside.
-        let attracted = job.elsewhere.partition_point(|view| view.spec.requests.is_attracted());
-        let (before, after) = job.elsewhere.split_at(attracted);
-        before.iter().chain(iter::once(job)).chain(after)
-    });
+    let views = snapshot.pending.iter().flat_map(|job| iter::once(job).chain(&job.elsewhere));
     for job in views {
         fault_point(Place::Queue, &job.spec.name);
         for (nth, name) in job.partitions.iter().enumerate() {
@@ -38,7 +33,16 @@ pub(crate) fn queue(snapshot: &Snapshot) -> Vec<Entry<'_>> {
     }
     entries.sort_by_key(|(priority, job, partition)| {
         let tier = Reverse(partition.conf.priority_tier);
-        (tier, Reverse(*priority), job.submit, job.id)
+        // A requeued victim in a reservation must not get ahead of its preemptor.
+        let rank = snapshot.room.ranks.are_tiers().then_some(tier);
+        (
+            rank,
+            job.spec.requests.reservation.is_none(),
+            tier,
+            Reverse(*priority),
+            job.submit,
+            job.id,
+        )
     });
     if flurm_base::planted::is("sched_serves_the_newest_first") {
         entries.reverse();
@@ -68,7 +72,12 @@ pub fn first_in_line(snapshot: &Snapshot, most: usize) -> Vec<JobId> {
 /// Moves each job ahead of all jobs it can preempt, otherwise preserving order. Without this a
 /// requeued victim could restart and be preempted again indefinitely.
 fn by_rank<'s>(entries: Vec<Entry<'s>>, ranks: &Ranks) -> Vec<Entry<'s>> {
-    let qos = |entry: &Entry<'s>| entry.0.spec.qos.as_deref().unwrap_or_default().to_owned();
+    // All entries of a QOS list move together, so that they keep their order.
+    let qos = |entry: &Entry<'s>| {
+        let height = |name: &str| ranks.below(name).map(|below| below.len());
+        let higher = |one, other| if height(other) > height(one) { other } else { one };
+        entry.0.spec.qos_choices().reduce(higher).unwrap_or_default().to_owned()
+    };
     let mut first: BTreeMap<String, usize> = BTreeMap::new();
     if ranks.are_by_qos() {
         for (at, entry) in entries.iter().enumerate() {

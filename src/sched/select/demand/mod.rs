@@ -47,6 +47,8 @@ pub(crate) struct Demand {
     pub(crate) spread_limit: u32,
     /// Preferred node count if immediately available: the top of a requested range, as in Slurm.
     pub(crate) nodes_wanted: u32,
+    /// The counts of a `--nodes` list, ascending; empty if any count will do.
+    pub(crate) node_counts: Vec<u32>,
     /// Required nodes (`--nodelist`).
     pub(crate) required: BTreeSet<NodeName>,
     /// The tasks of each node (`--distribution=arbitrary`).
@@ -55,7 +57,7 @@ pub(crate) struct Demand {
     pub(crate) contiguous: bool,
     excluded: BTreeSet<NodeName>,
     /// The nodes to choose from; empty for all.
-    candidates: BTreeSet<NodeName>,
+    pub(crate) candidates: BTreeSet<NodeName>,
     /// Feature constraint.
     pub(crate) constraint: Constraint,
     cpus_per_node_max: Limit,
@@ -78,6 +80,8 @@ pub(crate) struct Demand {
     pub(crate) segment: u32,
     /// Among equal weights, prefer the nodes with the most idle CPUs (`LLN`).
     pub(crate) least_loaded: bool,
+    /// Among equal weights, prefer the last node (`pack_serial_at_end`).
+    pub(crate) from_end: bool,
     /// Whether fitting depends on specific cores and devices rather than counts.
     pub(crate) is_particular: bool,
     /// Only selects nodes, as admission does; the placements have no resources.
@@ -172,6 +176,11 @@ impl Demand {
             nodes_max,
             spread_limit: if spreads { conf.nodes_max.or(u32::MAX) } else { 0 },
             nodes_wanted: nodes_wanted(spec, nodes_min, nodes_max),
+            node_counts: spec
+                .node_counts()
+                .iter()
+                .flat_map(|all| all.iter().flat_map(u32::try_from))
+                .collect(),
             required: named_if(spec, !spec.chooses_among_nodes()),
             candidates: named_if(spec, spec.chooses_among_nodes()),
             tasks_on: tasks_on(spec),
@@ -190,6 +199,7 @@ impl Demand {
             segment: 0,
             least_loaded: conf.least_loaded,
             is_particular: needs.depends_on_sockets() || Layout::of(spec).is_strict(&needs.gres),
+            from_end: false,
             is_test: false,
             needs,
             cores_kept: size.cores_kept(),
@@ -223,6 +233,7 @@ impl Demand {
     /// monotonic, that is, if a smaller demand can fail where a larger one fits.
     pub(crate) fn measured(&self) -> (Self, Amount) {
         let picks = self.contiguous
+            || !self.node_counts.is_empty()
             || self.spreads
             || self.needs.overcommit
             || self.switches_max.is_some()
@@ -243,6 +254,13 @@ impl Demand {
         let nodes_max = if self.nodes_max >= self.units { u32::MAX } else { self.nodes_max };
         let amount = Amount { units: self.units, memory_mb };
         (Self { units: 0, needs, nodes_max, ..self.clone() }, amount)
+    }
+
+    /// Applies `pack_serial_at_end`, unless another rule orders the nodes.
+    pub(crate) fn pack_serial_at_end(&mut self) {
+        let is_ordered =
+            self.spreads || self.least_loaded || self.blocks_max.is_some() || self.segment > 0;
+        self.from_end = self.needs.cpus == 1 && self.nodes_wanted == 1 && !is_ordered;
     }
 
     /// Sets the user, for clusters with user-exclusive nodes.

@@ -148,7 +148,7 @@ fn conclude(
     published: &StartEstimates,
     explains: bool,
 ) -> Decisions {
-    let FullPass { mut plan, reasons, first, hints, selected, .. } = pass;
+    let FullPass { mut plan, reasons, first, hints, selected, short_of_nodes, .. } = pass;
     for why in &plan.waiting {
         tracing::trace!(target: SCHEDULER, job = why.job.0, "pending: {}", why.text);
     }
@@ -170,7 +170,9 @@ fn conclude(
             || new.jobs != published.jobs
             || new.sentences != published.sentences
     };
-    let estimates = Some(estimates(now, plan, explains)).filter(is_news);
+    let mut estimates = estimates(now, plan, explains);
+    estimates.describe_node_shortage(&short_of_nodes);
+    let estimates = Some(estimates).filter(is_news);
     let again_at = times.into_iter().flatten().min();
     Decisions {
         starts,

@@ -1,0 +1,70 @@
+//! Refusals of updates and requeues, which Slurm reports for each record of an array.
+
+use flurm_base::Time;
+use flurm_model::{Cluster, Errno, Job, JobBase, TaskSet};
+use flurm_wire::Message;
+
+use crate::access::identity::{Identity, Level};
+use crate::job::target::{Found, Target, array_errors};
+use crate::job::update;
+use crate::refused::Refused;
+
+/// Builds the reply to a request that is refused as a whole.
+pub fn refusal_reply(message: &Message, refused: &Refused, cluster: &Cluster) -> Message {
+    let size_max = cluster.settings().array_size_max();
+    let named = match message {
+        Message::RequestUpdateJob(desc) => desc.job_id_str.as_deref(),
+        Message::RequestJobRequeue(requeue) => requeue.job_id_str.as_deref(),
+        _ => None,
+    };
+    let found = named.and_then(|text| Target::parse(text, size_max).ok()?.find(cluster).ok());
+    found.map_or_else(
+        || refused.message(),
+        |(found, job)| reply(&found, job, cluster, |_| refused.clone()),
+    )
+}
+
+/// Builds the reply to an invalid update. Where a job's state rules the update out, that is its error.
+pub(super) fn invalid_update(
+    (caller, desc): (Identity, &flurm_wire::records::JobDesc),
+    (found, job): (&Found, &Job),
+    refused: &Refused,
+    cluster: &Cluster,
+    now: Time,
+) -> Message {
+    let (by, changes) = (caller.actor(cluster.settings()), update::changes(desc, Level::SlurmUser));
+    let precedes_state = refused.errno == Errno::InvalidQos.number()
+        && desc.account.is_none()
+        && desc.partition.is_none();
+    reply(found, job, cluster, |job| match (&changes, job.base) {
+        _ if [Errno::UserIdMissing, Errno::NotSupported]
+            .map(Errno::number)
+            .contains(&refused.errno) =>
+        {
+            refused.clone()
+        }
+        (_, base) if base.is_terminal() => Errno::JobFinished.into(),
+        (Ok(changes), JobBase::Running | JobBase::Suspended) if !precedes_state => cluster
+            .check_update(now, by, job, changes)
+            .map_or_else(Refused::from, |()| refused.clone()),
+        _ => refused.clone(),
+    })
+}
+
+fn reply(found: &Found, job: &Job, cluster: &Cluster, error: impl Fn(&Job) -> Refused) -> Message {
+    let Found::Tasks(array, named) = found else { return error(job).message() };
+    let of_record = |(job, _): (&Job, u32)| {
+        let own = job.array.as_ref()?;
+        let tasks = match (own.task, named) {
+            (Some(task), _) => TaskSet::from_iter([task]),
+            (None, Some(named)) => own.undivided.common(named),
+            (None, None) => own.undivided.clone(),
+        };
+        Some((tasks, error(job)))
+    };
+    let mut results: Vec<_> = found.records(cluster).into_iter().filter_map(of_record).collect();
+    if results.is_empty() {
+        results.push((named.clone().unwrap_or_default(), Errno::InvalidJobId.into()));
+    }
+    array_errors(*array, results)
+}

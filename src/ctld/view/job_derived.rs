@@ -1,0 +1,60 @@
+//! Fields of a job's record that slurmctld stores, and that here follow from the job's state.
+
+use flurm_model::{Constraint, Job, JobBase};
+use flurm_wire::records::JobInfo;
+
+use crate::view::assoc::id_of;
+use crate::view::context::ViewContext;
+
+// The `flags` of `--json` (slurm.h).
+const JOB_ACCRUE_OVER: u64 = 1 << 18;
+const JOB_WAS_RUNNING: u64 = 1 << 20;
+const JOB_DEPENDENT: u64 = 1 << 29;
+
+impl ViewContext<'_> {
+    /// Fills in the association, the flags and the features in use. Needs the record's times.
+    pub(super) fn put_derived(&self, job: &Job, info: &mut JobInfo) {
+        let cluster = self.cluster;
+        let association = cluster.association_of(job);
+        info.assoc_id = association.map_or(0, |at| id_of(cluster.associations()[at].id, at));
+        let now = job.end.filter(|_| job.base.is_terminal()).unwrap_or(self.now);
+        info.dependency.take_if(|_| job.dependency_reason(now).is_none());
+        let has_accrued = cluster.resets_age() && info.accrue_time.0 != 0;
+        let flags = [
+            (JOB_ACCRUE_OVER, has_accrued && job.base != JobBase::Pending),
+            (JOB_WAS_RUNNING, matches!(job.base, JobBase::Running | JobBase::Suspended)),
+            (
+                JOB_DEPENDENT,
+                info.dependency.is_some() || job.spec.rejection().is_some() && job.array.is_some(),
+            ),
+        ];
+        for (flag, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
+            info.bitflags |= flag;
+        }
+        info.failed_node.take_if(|_| job.allocation.is_none());
+        if job.restarts > 0 {
+            info.licenses = info.licenses.as_deref().map(|text| with_counts(text).into());
+        }
+        info.features.take_if(|_| job.base.is_terminal() && job.spec.rejection().is_some());
+        let preferred = info.prefer.take_if(|_| job.base != JobBase::Pending);
+        if preferred.as_deref().is_some_and(|text| self.has_features(job, text)) {
+            info.features = preferred;
+        }
+    }
+
+    fn has_features(&self, job: &Job, constraint: &str) -> bool {
+        let shares = job.allocation.iter().flat_map(|all| &all.shares);
+        let nodes = shares.filter_map(|share| self.cluster.node(&share.node));
+        let features: Vec<&[String]> = nodes.map(|node| node.features_active()).collect();
+        !features.is_empty() && Constraint::parse(constraint).is_some_and(|it| it.met_by(&features))
+    }
+}
+
+/// A license request as slurmctld rewrites it at a requeue.
+pub(crate) fn with_counts(request: &str) -> String {
+    let entry = |text: &str| {
+        if text.contains([':', '=']) { text.replace('=', ":") } else { format!("{text}:1") }
+    };
+    let entries: Vec<String> = request.split([',', ';', '|']).map(entry).collect();
+    entries.join(if request.contains('|') { "|" } else { ";" })
+}

@@ -1,0 +1,56 @@
+//! Jobs that lack nodes. Descriptions have Slurm's exact words, which tools parse.
+
+use std::collections::BTreeSet;
+
+use flurm_base::Span;
+use flurm_model::reservation_flags::{ALL_NODES, MAINT, PART_NODES};
+use flurm_model::{Job, NodeName, PartitionConf, Reason, Reservation};
+
+use crate::view::context::ViewContext;
+
+/// Assumed time limit of an unlimited job, in minutes.
+const YEAR_MINUTES: u32 = 365 * 24 * 60;
+
+impl ViewContext<'_> {
+    /// Says why the job's nodes are unavailable (`select_nodes`).
+    pub(crate) fn nodes_lacking(&self, job: &Job) -> Option<String> {
+        if job.reason != Reason::RequiredNodeNotAvailable {
+            return None;
+        }
+        let partition = &self.cluster.partition(job.partitions.last()?)?.conf;
+        if self.awaits_maintenance(job, partition) {
+            return Some(String::from("ReqNodeNotAvail, Reserved for maintenance"));
+        }
+        let named: BTreeSet<&NodeName> = job.spec.nodes_required.iter().collect();
+        let down = match named.is_empty() {
+            true => self.down_in(partition),
+            false => self.down_among(named.into_iter()),
+        };
+        Some(match down {
+            Some(list) => format!("ReqNodeNotAvail, UnavailableNodes:{list}"),
+            None => String::from("ReqNodeNotAvail, May be reserved for other job"),
+        })
+    }
+
+    /// Whether a reservation takes the whole partition within the job's time limit.
+    fn awaits_maintenance(&self, job: &Job, partition: &PartitionConf) -> bool {
+        let end = self.now + Span::secs(u64::from(job.time_limit.or(YEAR_MINUTES)) * 60);
+        let takes_all = |one: &Reservation| {
+            one.has(ALL_NODES)
+                || one.has(PART_NODES) && one.partition.as_ref() == Some(&partition.name)
+                || one.has(MAINT) && self.covers(one, partition)
+        };
+        let mut overlapping =
+            self.cluster.reservations().filter(|one| one.start < end && self.now < one.end);
+        job.spec.requests.reservation.is_none() && overlapping.any(takes_all)
+    }
+}
+
+/// Whether Slurm would have held the job, because it fits nowhere. It is listed with priority 0,
+/// but needs no release once it fits.
+pub(super) fn is_unsatisfiable(job: &Job) -> bool {
+    job.reason == Reason::BadConstraints
+        && job.is_startable()
+        && job.partitions.len() == 1
+        && job.spec.requests.reservation.is_none()
+}

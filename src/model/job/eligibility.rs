@@ -1,0 +1,84 @@
+//! `EligibleTime` and `AccrueTime` of a pending job, from cluster version 22.
+//!
+//! A job is eligible from its begin time while that is in the future, and otherwise from the moment
+//! at which nothing but the scheduler keeps it pending (`job_independent`). Its age counts from the
+//! first such time. If limits are enforced, a hold or a dependency resets the age.
+
+use flurm_base::{JobId, Time};
+
+use crate::{CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, Reason, enforce, priority_flags};
+
+impl Job {
+    /// Whether a hold or a dependency keeps the job pending.
+    pub(crate) fn is_blocked(&self, at: Time) -> bool {
+        self.hold != Hold::None || self.dependency_reason(at).is_some()
+    }
+
+    /// The reason that clients show. A hold stays visible while the job runs and after its end.
+    pub fn shown_reason(&self) -> Reason {
+        match (self.reason, self.hold) {
+            (Reason::None | Reason::Cleaning, Hold::User) => Reason::HeldUser,
+            (Reason::None | Reason::Cleaning, Hold::Admin) => Reason::HeldAdmin,
+            (reason, _) => reason,
+        }
+    }
+}
+
+impl Cluster {
+    /// Whether a job loses its age when it ceases to be eligible.
+    pub fn resets_age(&self) -> bool {
+        self.settings.accounting.enforce & enforce::LIMITS != 0 && !self.accrues_always()
+    }
+
+    fn accrues_always(&self) -> bool {
+        let rules = self.settings.priority.as_ref();
+        rules.is_some_and(|rules| rules.has(priority_flags::ACCRUE_ALWAYS))
+    }
+
+    /// `AccrueTime` as clients show it at `now`.
+    pub fn accrue_time(&self, job: &Job, now: Time) -> Option<Time> {
+        if self.accrues_always() {
+            return Some(job.submit);
+        }
+        // The scheduler sets it, and Slurm starts an allocation, or refuses a job, without that.
+        let is_prompt = job.start.is_some_and(|start| start.since(job.submit).as_secs() == 0);
+        if is_prompt && (!job.is_batch() || job.spec.rejection().is_some()) {
+            return None;
+        }
+        let is_deferred = job.spec.begin.is_some_and(|begin| begin > job.start.unwrap_or(now));
+        let is_blocked = job.accrue.is_none() && (job.hold != Hold::None || job.depends.is_some());
+        job.accrues_since().filter(|_| !(self.resets_age() && (is_deferred || is_blocked)))
+    }
+
+    /// Brings a pending job's eligible and accrue times up to date.
+    pub(crate) fn update_eligibility(&mut self, at: Time, id: JobId) {
+        let job = &self.jobs[&id];
+        if self.version() < CLUSTER_VERSION_LIMITS || !job.is_startable() {
+            return;
+        }
+        let is_invalid = matches!(job.reason, Reason::InvalidAccount | Reason::InvalidQos);
+        let is_blocked = is_invalid || job.is_blocked(at);
+        let eligible = match job.spec.begin.filter(|begin| *begin > at) {
+            Some(begin) => Some(begin),
+            None if is_blocked || self.array_is_full(job) => None,
+            None if self.awaits_reservation(at, job) => job.eligible.filter(|since| *since < at),
+            None => Some(job.eligible.map_or(at, |since| since.min(at))),
+        };
+        let accrue = match job.accrue {
+            _ if is_blocked && self.resets_age() => None,
+            // The job has not been eligible at any time since its submission.
+            Some(since) if since == at && job.submit == at && !self.array_is_full(job) => eligible,
+            since => since.or(eligible),
+        };
+        if (eligible, accrue) != (job.eligible, job.accrue) {
+            self.change_job(at, id, |job, _| (job.eligible, job.accrue) = (eligible, accrue));
+        }
+    }
+
+    fn awaits_reservation(&self, at: Time, job: &Job) -> bool {
+        let requests = &job.spec.requests;
+        let name = requests.reservation.as_ref().filter(|_| requests.reservations_any.is_empty());
+        name.and_then(|name| self.reservations.get(name))
+            .is_some_and(|own| own.start > at && own.flags & crate::reservation_flags::FLEX == 0)
+    }
+}

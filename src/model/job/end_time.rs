@@ -1,0 +1,33 @@
+//! `scontrol update EndTime=`. A time limit has whole minutes, so the rest is kept beside it.
+
+use flurm_base::{Span, Time};
+
+use crate::{Annotation, Job, JobSpec, Limit};
+
+impl Job {
+    /// The end of a run of `minutes` from `start`, with suspensions and `EndTime` updates.
+    pub fn end_after(&self, start: Time, minutes: u32) -> Time {
+        let end = self.counts_from(start) + Span::secs(u64::from(minutes) * 60);
+        let offset = self.spec.requests.annotation(Annotation::EndOffset);
+        Time(end.0.saturating_add(offset.and_then(|text| text.parse().ok()).unwrap_or(0)))
+    }
+
+    /// Makes the running job end at `end` once it has `spec`.
+    pub(super) fn move_end(&self, spec: &mut JobSpec, end: Time) {
+        let Some(start) = self.start.map(|start| self.counts_from(start)) else { return };
+        let old = self.time_limit_end().unwrap_or(start);
+        // As in Slurm, the division truncates, so a shorter limit is rounded up.
+        let minutes = i64::from(self.time_limit.or(0)) + (end.secs() - old.secs() + 30) / 60;
+        let minutes = u32::try_from(minutes.max(1)).unwrap_or(u32::MAX).min(u32::MAX - 2);
+        spec.time_limit = Some(Limit::Max(minutes));
+        let offset = end.0.saturating_sub((start + Span::secs(u64::from(minutes) * 60)).0);
+        spec.requests.annotate(Annotation::EndOffset, Some(&offset.to_string()));
+    }
+
+    /// Lets the time limit alone decide the end again.
+    pub(crate) fn clear_end_offset(&mut self) {
+        if self.spec.requests.annotation(Annotation::EndOffset).is_some() {
+            std::sync::Arc::make_mut(&mut self.spec).requests.annotate(Annotation::EndOffset, None);
+        }
+    }
+}

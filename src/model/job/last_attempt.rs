@@ -1,0 +1,63 @@
+//! The billing and `AllocTRES` that a requeued job shows until its next start, from cluster version 22.
+
+use std::sync::Arc;
+
+use flurm_base::{JobId, Time};
+
+use crate::{Amounts, Annotation, CLUSTER_VERSION_LIMITS, Cluster, Job};
+
+impl Job {
+    /// The billing of the previous attempt.
+    pub fn last_billing(&self) -> Option<f64> {
+        self.spec.requests.annotation(Annotation::LastBilling)?.parse().ok()
+    }
+
+    /// The TRES of the previous attempt without billing, if it had finished or lost its only node.
+    pub fn last_tres(&self) -> Option<Amounts> {
+        let mut fields = self.spec.requests.annotation(Annotation::LastTres)?.split(',');
+        let mut next = || fields.next()?.parse::<u64>().ok();
+        let [restarts, cpus, memory_mb, nodes] = [next()?, next()?, next()?, next()?];
+        let others = fields.filter_map(|field| {
+            let (name, count) = field.rsplit_once('=')?;
+            Some((name.to_owned(), count.parse().ok()?))
+        });
+        let amounts =
+            Amounts { cpus, memory_mb, nodes, others: others.collect(), ..Amounts::default() };
+        (restarts + 1 == u64::from(self.restarts)).then_some(amounts)
+    }
+}
+
+impl Cluster {
+    pub(super) fn remember_billing(&mut self, at: Time, id: JobId) {
+        let Some(held) = self.held_by(id) else { return };
+        let billing = self.weighted_billing(&self.jobs[&id].partition, &held);
+        self.annotate(
+            at,
+            id,
+            Annotation::LastBilling,
+            &billing.unwrap_or(held.cpus as f64).to_string(),
+        );
+    }
+
+    pub(super) fn remember_tres(&mut self, at: Time, id: JobId) {
+        let job = &self.jobs[&id];
+        let is_kept = |held: &Amounts| job.base.is_terminal() || held.nodes == 1;
+        let Some(held) = self.held_by(id).filter(is_kept) else { return };
+        let counts = [job.restarts.into(), held.cpus, held.memory_mb, held.nodes];
+        let mut fields = counts.map(|count| count.to_string()).to_vec();
+        fields.extend(held.others.iter().map(|(name, count)| format!("{name}={count}")));
+        self.annotate(at, id, Annotation::LastTres, &fields.join(","));
+    }
+
+    fn held_by(&self, id: JobId) -> Option<Amounts> {
+        let job = &self.jobs[&id];
+        (job.allocation.is_some() && self.version() >= CLUSTER_VERSION_LIMITS)
+            .then(|| Amounts::held(job))
+    }
+
+    pub(super) fn annotate(&mut self, at: Time, id: JobId, kind: Annotation, value: &str) {
+        self.change_job(at, id, |job, _| {
+            Arc::make_mut(&mut job.spec).requests.annotate(kind, Some(value))
+        });
+    }
+}

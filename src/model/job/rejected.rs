@@ -1,0 +1,52 @@
+//! Jobs that are refused because no nodes can be selected for them, from cluster version 22.
+//!
+//! As in Slurm, such a job gets an ID and a FAILED record, so that `sacct` shows the attempt.
+
+use flurm_base::{JobId, Time};
+
+use crate::cluster::apply::Events;
+use crate::{Annotation, Cluster, Errno, JobBase, JobSpec, Reason, Refusal};
+
+/// The errors of node selection. Any other refusal precedes the job's record.
+const ERRNOS: [Errno; 3] = [
+    Errno::RequestedNodeConfigUnavailable,
+    Errno::RequestedPartConfigUnavailable,
+    Errno::RequestedTopoConfigUnavailable,
+];
+
+impl JobSpec {
+    /// Makes the submission of this job leave a record and return `refusal`, and returns whether
+    /// that refusal is one that does.
+    pub fn reject(&mut self, refusal: &Refusal) -> bool {
+        let text = format!("{} {}", refusal.errno.number(), refusal.text);
+        let is_recorded = ERRNOS.contains(&refusal.errno);
+        self.requests.annotate(Annotation::Rejection, is_recorded.then_some(&text));
+        is_recorded
+    }
+
+    /// The refusal given to [`Self::reject`].
+    pub fn rejection(&self) -> Option<Refusal> {
+        let (number, text) = self.requests.annotation(Annotation::Rejection)?.split_once(' ')?;
+        let errno = ERRNOS.into_iter().find(|errno| number.parse() == Ok(errno.number()))?;
+        Some(Refusal::new(errno, text))
+    }
+}
+
+impl Cluster {
+    /// Ends a pending job whose client gets a refusal.
+    pub(crate) fn reject_job(&mut self, at: Time, id: JobId, events: &mut Events) {
+        self.change_job(at, id, |job, _| {
+            (job.reason, job.exit_status, job.accrue) = (Reason::BadConstraints, 1, None);
+            job.reason_text.clear();
+            if job.spec.rejection().is_some() {
+                // The record names the last partition and QOS that were tried.
+                let qos = job.spec.qos_choices().last().map(str::to_owned);
+                std::sync::Arc::make_mut(&mut job.spec).qos = qos;
+                job.partition = job.partitions[job.partitions.len() - 1].clone();
+            }
+            job.eligible
+                .take_if(|since| *since <= at && (job.array.is_some() || job.depends.is_some()));
+        });
+        self.cancel_pending(at, id, JobBase::Failed, events);
+    }
+}

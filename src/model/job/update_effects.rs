@@ -1,0 +1,139 @@
+//! Effects of an update on a job's hold, priority and times, from cluster version 22.
+
+use std::sync::Arc;
+
+use flurm_base::{JobId, Time};
+
+use crate::cluster::apply::{Events, Outcome};
+use crate::{
+    Actor, Cluster, Errno, Event, Hold, JobBase, JobChanges, PriorityCalculator, PriorityChange,
+    Reason, Reply,
+};
+
+/// The value of [`JobChanges::end`] that stands for `ResetAccrueTime`. No job accepts both fields,
+/// and callers build [`JobChanges`] with struct literals, so it cannot gain another.
+const RESET_ACCRUAL: Time = Time(0);
+
+impl JobChanges {
+    /// Adds `ResetAccrueTime`, unless the update has an `EndTime`.
+    pub fn reset_accrual(&mut self) {
+        self.end.get_or_insert(RESET_ACCRUAL);
+    }
+
+    pub(super) fn resets_accrual(&self) -> bool {
+        self.end == Some(RESET_ACCRUAL)
+    }
+}
+
+impl Cluster {
+    /// Validates and applies an update.
+    pub(crate) fn update_job(
+        &mut self,
+        at: Time,
+        id: JobId,
+        by: Actor,
+        changes: &JobChanges,
+        events: &mut Events,
+    ) -> Outcome {
+        if self.version() < crate::CLUSTER_VERSION_LIMITS {
+            return self.update_and_resize(at, id, by, changes, events);
+        }
+        let job = self.find_job(id)?;
+        if let (Some(most), true) = (changes.array_running_max, job.base.is_terminal()) {
+            return self.throttle_finished(at, id, most, events);
+        }
+        self.check_update(at, by, job, changes)?;
+        let mut effective = job.effective_changes(changes);
+        effective.end.take_if(|_| changes.resets_accrual());
+        effective.begin = effective.begin.map(|begin| begin.max(at));
+        effective.mcs_label.take_if(|_| self.settings.mcs.labels == crate::McsLabels::None);
+        // A held job keeps a begin time that has passed.
+        let while_held = effective.begin.or(job.eligible).filter(|_| job.hold != Hold::None);
+        let priority = effective.priority.take().filter(|change| match change {
+            PriorityChange::Set(new) => *new != PriorityCalculator::new(self, at).priority(job),
+            PriorityChange::Hold { .. } => by.privileged || !job.gives_cpus_away(),
+            PriorityChange::Release => true,
+        });
+        let (eligible, mut accrue) = (job.eligible.filter(|_| !job.is_blocked(at)), job.accrue);
+        self.update_and_resize(at, id, by, &effective, events)?;
+        if let Some(change) = priority.filter(|_| !self.jobs[&id].base.is_terminal()) {
+            self.update_priority(at, id, by, change, effective.nice.is_some());
+        }
+        if changes.resets_accrual() && self.accrue_time(&self.jobs[&id], at).is_some() {
+            accrue = Some(at);
+        }
+        accrue
+            .take_if(|_| self.resets_age() && (effective.begin.is_some() || effective.moves_job()));
+        if self.jobs[&id].is_startable() {
+            let eligible = effective.begin.or(eligible);
+            self.change_job(at, id, |job, _| (job.eligible, job.accrue) = (eligible, accrue));
+            self.update_eligibility(at, id);
+            if while_held.is_some() && self.jobs[&id].hold != Hold::None {
+                self.change_job(at, id, |job, _| job.eligible = while_held);
+            }
+            if accrue.is_none() && !self.jobs[&id].is_blocked(at) {
+                self.restart_accrual(at, id);
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    /// A finished task follows `ArrayTaskThrottle`, because it may be requeued. As in Slurm, only
+    /// the record with the array's ID reports success.
+    fn throttle_finished(
+        &mut self,
+        at: Time,
+        id: JobId,
+        most: u32,
+        events: &mut Events,
+    ) -> Outcome {
+        let array =
+            self.jobs[&id].array.as_ref().map(|array| array.job).ok_or(Errno::JobFinished)?;
+        self.change_job(at, id, |job, _| {
+            job.array.iter_mut().for_each(|array| array.running_max = (most > 0).then_some(most));
+        });
+        events.push(Event::JobChanged(id));
+        if array == id { Ok(Reply::Done) } else { Err(Errno::JobFinished.into()) }
+    }
+
+    fn update_priority(
+        &mut self,
+        at: Time,
+        id: JobId,
+        by: Actor,
+        change: PriorityChange,
+        sets_nice: bool,
+    ) {
+        let job = &self.jobs[&id];
+        let (was_held, text) = (job.hold != Hold::None, job.reason_text.clone());
+        match change {
+            PriorityChange::Hold { .. } if was_held && !by.privileged => {}
+            PriorityChange::Hold { .. } if was_held => {
+                self.change_priority(at, id, by, change);
+                self.change_job(at, id, |job, _| job.reason_text = text);
+            }
+            PriorityChange::Release if was_held => {
+                self.change_priority(at, id, by, change);
+                self.change_job(at, id, |job, _| {
+                    if job.base == JobBase::Pending && job.allocation.is_none() {
+                        job.exit_status = 0;
+                    }
+                    if job.reason == Reason::None && job.spec.begin > Some(at) {
+                        job.reason = Reason::BeginTime;
+                    }
+                });
+            }
+            // An operator's release of a job that is not held undoes `Priority` and `Nice`.
+            PriorityChange::Release if by.privileged && !sets_nice && !job.gives_cpus_away() => {
+                let priority = self.next_priority(0);
+                self.change_job(at, id, |job, _| {
+                    (job.priority, job.priority_fixed) = (priority, false);
+                    Arc::make_mut(&mut job.spec).nice = 0;
+                });
+            }
+            PriorityChange::Hold { .. } | PriorityChange::Release | PriorityChange::Set(_) => {
+                self.change_priority(at, id, by, change);
+            }
+        }
+    }
+}

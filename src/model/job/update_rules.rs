@@ -1,0 +1,212 @@
+//! The permissions and job states that each field of an update needs, from cluster version 22.
+//!
+//! The checks have the order of slurmctld's `_update_job`, so an update with several faults gets
+//! the same error. Limits are not checked: a job that exceeds one stays pending.
+
+use flurm_base::Time;
+
+use crate::{
+    Actor, Cluster, Errno, Hold, Job, JobBase, JobChanges, Limit, PriorityCalculator,
+    PriorityChange, Reason, Refusal, TresChanges, prolog_flags,
+};
+
+/// Returns the first error whose condition holds.
+fn first_error<const N: usize>(rules: [(bool, Errno); N]) -> Result<(), Refusal> {
+    rules.into_iter().find(|(holds, _)| *holds).map_or(Ok(()), |(_, errno)| Err(errno.into()))
+}
+
+impl Job {
+    /// The part of an update that has an effect. The rest is accepted in any state.
+    pub(crate) fn effective_changes(&self, changes: &JobChanges) -> JobChanges {
+        let (mut changes, spec) = (changes.clone(), &*self.spec);
+        let is_fixed = match changes.priority {
+            None => self.priority_fixed,
+            Some(change) => matches!(change, PriorityChange::Set(_)),
+        };
+        changes.nice.take_if(|_| is_fixed);
+        changes.tasks.take_if(|tasks| spec.size.tasks == Some(*tasks));
+        changes.partitions.take_if(|names| *names == self.partitions);
+        if self.base == JobBase::Pending {
+            return changes;
+        }
+        changes.deadline.take_if(|_| self.base == JobBase::Running);
+        changes.work_dir.take_if(|path| *path == spec.work_dir);
+        changes.nodes_excluded.take_if(|names| !names.is_empty() && *names == spec.nodes_excluded);
+        changes
+            .reservation
+            .take_if(|name| spec.requests.reservation.as_deref().unwrap_or("") == name);
+        changes.time_min = None;
+        let texts = [
+            (&mut changes.qos, &spec.qos),
+            (&mut changes.features, &spec.features),
+            (&mut changes.prefer, &spec.requests.prefer),
+            (&mut changes.wckey, &spec.requests.wckey),
+            (&mut changes.licenses, &spec.requests.licenses),
+            (&mut changes.std_in, &spec.streams.std_in),
+            (&mut changes.std_out, &spec.streams.std_out),
+            (&mut changes.std_err, &spec.streams.std_err),
+        ];
+        for (change, current) in texts {
+            change.take_if(|text| current.as_ref() == Some(&*text));
+        }
+        changes
+    }
+}
+
+impl Cluster {
+    /// Checks that the job's state and the actor's privileges allow an update.
+    ///
+    /// # Errors
+    /// The refusal of the first field that may not change.
+    pub fn check_update(
+        &self,
+        at: Time,
+        by: Actor,
+        job: &Job,
+        changes: &JobChanges,
+    ) -> Result<(), Refusal> {
+        let changes = &job.effective_changes(changes);
+        let runs = job.base != JobBase::Pending;
+        let moves = changes.moves_job() || changes.mcs_label.is_some();
+        let is_suspended = job.base == JobBase::Suspended;
+        first_error([
+            (job.is_cron(), Errno::CannotModifyCronJob),
+            (job.base.is_terminal(), Errno::JobFinished),
+            (changes.admin_comment.is_some() && !by.privileged, Errno::AccessDenied),
+            (runs && (moves || changes.resets_accrual()), Errno::JobNotPending),
+            (runs && changes.nodes_excluded.is_some(), Errno::JobNotPending),
+            (is_suspended && changes.reservation.is_some(), Errno::JobNotPendingNorRunning),
+        ])?;
+        self.check_nodes_exist(
+            changes.nodes_required.iter().chain(&changes.nodes_excluded).flatten(),
+        )?;
+        check_counts(job, changes)?;
+        self.check_new_times(at, by, job, changes)?;
+        self.check_new_priority(at, by, job, changes)?;
+        self.check_placement_fields(by, job, changes)
+    }
+
+    fn check_new_times(
+        &self,
+        at: Time,
+        by: Actor,
+        job: &Job,
+        changes: &JobChanges,
+    ) -> Result<(), Refusal> {
+        let (is_pending, is_preempted) = (job.base == JobBase::Pending, job.making_room.is_some());
+        let limit = changes.time_limit.unwrap_or(job.time_limit);
+        let partition = changes.partitions.iter().flatten().next().unwrap_or(&job.partition);
+        let fits = self.partition(partition).is_some_and(|it| it.conf.time_max.allows(limit));
+        let is_unset = is_pending && job.spec.time_limit.is_none();
+        let may_raise =
+            by.privileged || is_pending && fits || is_unset && limit != Limit::Unlimited;
+        let minimum = changes.time_min.or(job.spec.time_min.filter(|_| limit != job.time_limit));
+        let minimum = minimum.filter(|_| !is_unset || changes.time_limit.is_some());
+        let end = changes.end.filter(|_| !changes.resets_accrual());
+        let extends =
+            end.zip(job.time_limit_end()).is_some_and(|(new, old)| new.secs() >= old.secs());
+        let is_past = |time: Option<Time>| time.is_some_and(|time| time.secs() < at.secs());
+        first_error([
+            (is_preempted && changes.time_limit.is_some(), Errno::JobFinished),
+            (limit > job.time_limit && !may_raise, Errno::AccessDenied),
+            (minimum.is_some_and(|it| Limit::Max(it) > limit), Errno::InvalidTimeMinLimit),
+            (end.is_some() && (job.base != JobBase::Running || is_preempted), Errno::JobNotRunning),
+            (is_past(end) || is_past(changes.deadline), Errno::InvalidTimeValue),
+            ((extends || changes.deadline.is_some()) && !by.privileged, Errno::AccessDenied),
+        ])
+    }
+
+    fn check_new_priority(
+        &self,
+        at: Time,
+        by: Actor,
+        job: &Job,
+        changes: &JobChanges,
+    ) -> Result<(), Refusal> {
+        // `scontrol suspend` gives a job priority 0, like a hold.
+        let is_held = job.hold != Hold::None || job.gives_cpus_away();
+        match changes.priority {
+            None | Some(PriorityChange::Hold { .. }) => {}
+            Some(PriorityChange::Release) => {
+                let is_own = job.hold == Hold::User || job.reason == Reason::ReservationDeleted;
+                first_error([(is_held && !is_own && !by.privileged, Errno::AccessDenied)])?;
+                self.known_partitions(changes.partitions.as_ref().unwrap_or(&job.partitions))?;
+            }
+            Some(PriorityChange::Set(priority)) => {
+                let rises = || priority > PriorityCalculator::new(self, at).priority(job);
+                first_error([
+                    (is_held, Errno::JobHeld),
+                    (!by.privileged && rises(), Errno::AccessDenied),
+                ])?;
+            }
+        }
+        let is_negative = changes.nice.is_some_and(|nice| nice < 0 && nice != job.spec.nice);
+        first_error([(is_negative && !by.privileged, Errno::AccessDenied)])
+    }
+
+    fn check_placement_fields(
+        &self,
+        by: Actor,
+        job: &Job,
+        changes: &JobChanges,
+    ) -> Result<(), Refusal> {
+        if changes.memory.is_some() && job.base == JobBase::Running {
+            let text = "the memory of a running job cannot be changed";
+            return Err(match self.settings.programs.has(prolog_flags::CONTAIN) {
+                true => Refusal::new(Errno::NotSupported, text),
+                false => Errno::ExternOnly.into(),
+            });
+        }
+        let texts = [
+            &changes.features,
+            &changes.prefer,
+            &changes.cluster_features,
+            &changes.work_dir,
+            &changes.std_in,
+            &changes.std_out,
+            &changes.std_err,
+            &changes.wckey,
+            &changes.dependency,
+        ];
+        let needs_operator = changes.sharing.is_some()
+            || changes.contiguous.is_some_and(|wanted| wanted || !job.spec.contiguous)
+            || changes.core_spec.is_some()
+            || changes.tasks_per_node.is_some()
+            || changes.reboot.is_some();
+        let needs_pending = needs_operator
+            || texts.into_iter().any(Option::is_some)
+            || changes.shape.iter().any(Option::is_some)
+            || changes.memory.is_some()
+            || changes.tmp_disk_mb.is_some()
+            || changes.contiguous.is_some()
+            || changes.begin.is_some();
+        let is_suspended = job.base == JobBase::Suspended;
+        first_error([
+            (needs_pending && job.base != JobBase::Pending, Errno::JobNotPending),
+            (needs_operator && !by.privileged, Errno::AccessDenied),
+            (changes.licenses.is_some() && is_suspended, Errno::JobNotPendingNorRunning),
+            (changes.site_factor.is_some() && !by.privileged, Errno::AccessDenied),
+        ])
+    }
+}
+
+fn check_counts(job: &Job, changes: &JobChanges) -> Result<(), Refusal> {
+    let runs = job.base != JobBase::Pending;
+    let counted = TresChanges { bind: None, freq: None, ..changes.tres.clone() };
+    let allocated = job.allocation.as_ref().map_or(0, |all| all.shares.len());
+    let grows = changes.nodes.is_some_and(|(least, _)| least as usize > allocated);
+    let is_range = changes.nodes.is_some_and(|(least, most)| most.is_some_and(|it| it != least));
+    let sets_cpus =
+        changes.cpus.is_some() || changes.cpus_per_task.or(changes.cpus_per_node_min).is_some();
+    first_error([
+        (
+            runs && (changes.tasks.is_some() || counted != TresChanges::default()),
+            Errno::JobNotPending,
+        ),
+        (runs && grows, Errno::NotSupported),
+        (runs && (sets_cpus || is_range), Errno::JobNotPending),
+        (changes.cpus.is_some_and(|(least, _)| least == 0), Errno::InvalidCpuCount),
+        (changes.nodes.is_some_and(|(least, _)| least == 0), Errno::InvalidNodeCount),
+        (changes.tasks == Some(0), Errno::BadTaskCount),
+    ])
+}

@@ -1,0 +1,69 @@
+//! `ReqTRES` after an update, from cluster version 22.
+//!
+//! slurmctld does not derive it again: it replaces the counts that the update names, and keeps the
+//! others. Clients, accounting and the TRES priority see those counts. The scheduler and the limits
+//! use the real request.
+
+use super::flags::{IMPLICIT_MAX_NODES, PARTITION_ASSIGNED};
+use crate::{Amounts, Annotation, Cluster, Job, JobBase, JobChanges, JobSpec, Memory};
+
+impl JobSpec {
+    /// The CPUs, memory and billing that an update has recorded.
+    pub fn recorded_tres(&self) -> Option<[u64; 3]> {
+        let mut counts = self.requests.annotation(Annotation::RecordedTres)?.split(',');
+        let mut next = || counts.next()?.parse().ok();
+        Some([next()?, next()?, next()?])
+    }
+}
+
+impl Cluster {
+    /// `ReqTRES` with billing.
+    pub fn billed_request(&self, job: &Job) -> Amounts {
+        let mut requested = self.requested_tres(job);
+        let first =
+            job.spec.partitions.first().filter(|_| self.version() >= crate::CLUSTER_VERSION_LIMITS);
+        requested.billing = match job.spec.recorded_tres() {
+            Some([.., billing]) => billing,
+            None => self.billing(first.unwrap_or(&job.partition), &requested),
+        };
+        requested
+    }
+
+    /// Records `ReqTRES` in `spec`, the request of `job` after `changes`.
+    pub(crate) fn record_request(&self, job: &Job, spec: &mut JobSpec, changes: &JobChanges) {
+        if job.base != JobBase::Pending || !changes.changes_resources() {
+            return;
+        }
+        let partition = changes.partitions.iter().flatten().next().unwrap_or(&job.partition);
+        let node_mb = self.partition(partition).map_or(0, |it| self.first_node_memory_mb(&it.conf));
+        let (old, mut new) = (self.billed_request(job), self.tres_with(spec, node_mb));
+        let grows = changes.nodes.is_some() && new.cpus > old.cpus;
+        let tasks = spec.size.tasks.filter(|tasks| job.spec.size.tasks != Some(*tasks));
+        new.cpus = match (changes.cpus_per_node_min, tasks) {
+            _ if grows || changes.cpus.is_some() || spec.requests.cpus_per_tres.is_some() => {
+                new.cpus
+            }
+            (Some(each), _) => u64::from(each) * new.nodes,
+            (None, tasks) => tasks.map_or(old.cpus, u64::from),
+        };
+        new.memory_mb = match spec.size.memory {
+            _ if !grows && changes.memory.is_none() => old.memory_mb,
+            Some(Memory::PerCpu(each @ 1..)) => each.saturating_mul(new.cpus),
+            _ => new.memory_mb,
+        };
+        new.billing = old.billing;
+        let mut estimate = job.spec.requests.annotation(Annotation::NodeEstimate);
+        if new != old {
+            (new.billing, estimate) = (self.billing(partition, &new), Some("0"));
+        }
+        let counts = format!("{},{},{}", new.cpus, new.memory_mb, new.billing);
+        spec.requests.annotate(Annotation::RecordedTres, Some(&counts));
+        spec.requests.annotate(Annotation::NodeEstimate, estimate);
+        if changes.partitions.is_some() {
+            spec.requests.bitflags &= !PARTITION_ASSIGNED;
+        }
+        if spec.size.nodes_max.is_some() {
+            spec.requests.bitflags &= !IMPLICIT_MAX_NODES;
+        }
+    }
+}

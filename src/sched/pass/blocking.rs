@@ -1,0 +1,207 @@
+//! How a job that cannot start affects those behind it, and the pending reasons that follow.
+//!
+//! These are the rules of Slurm's main scheduler (`_schedule`, `_pick_best_nodes`): a job that waits
+//! for resources blocks its partition or reservation, and withholds the partition's nodes from the
+//! others. With backfill they decide only the reasons; without it, also which jobs start.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use flurm_base::JobId;
+use flurm_model::reservation_flags::{ANY_NODES, FLEX};
+use flurm_model::{NodeBounds, Reason};
+
+use crate::pass::placement::within;
+use crate::pass::state::Pass;
+use crate::select::demand::Demand;
+use crate::select::place::place;
+use crate::{JobView, NodeView, PartitionView};
+
+/// The cause for which a job does not start.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lack {
+    Licenses,
+    /// It would fit if the nodes that it may use were idle.
+    FreeResources,
+    /// It needs nodes that are out of service or reserved, as the text says.
+    Nodes(&'static str),
+}
+
+/// The effects of the waiting jobs so far.
+#[derive(Default)]
+pub(super) struct Blocking<'a> {
+    partitions: BTreeSet<&'a str>,
+    reservations: BTreeSet<&'a str>,
+    withheld: BTreeSet<usize>,
+    /// Cache of each partition's nodes that are in service and not withheld.
+    remaining: BTreeMap<&'a str, Rc<Vec<usize>>>,
+    /// Jobs for which fewer nodes remain than they ask for.
+    pub(super) short_of_nodes: BTreeSet<JobId>,
+}
+
+impl Blocking<'_> {
+    /// Whether an earlier job blocks the job's reservation, or without one, its partition.
+    pub(super) fn blocks(&self, job: &JobView, partition: &PartitionView) -> bool {
+        match job.spec.requests.reservation.as_deref() {
+            Some(name) => self.reservations.contains(name),
+            None => self.partitions.contains(partition.conf.name.as_str()),
+        }
+    }
+
+    /// Grows with every effect.
+    pub(super) fn count(&self) -> usize {
+        self.partitions.len() + self.reservations.len() + self.withheld.len()
+    }
+}
+
+impl<'a> Pass<'a> {
+    /// Records the reason of a job that does not start, and blocks what it waits for.
+    pub(super) fn leave_pending(
+        &mut self,
+        job: &'a JobView,
+        partition: &'a PartitionView,
+        demand: &Demand,
+        bounds: &NodeBounds,
+        lack: Lack,
+    ) {
+        if self.hints.is_some() || job.spec.requests.is_attracted() {
+            return;
+        }
+        let text = || match lack {
+            Lack::Nodes(text) => String::from(text),
+            Lack::Licenses | Lack::FreeResources => String::new(),
+        };
+        // Slurm tests a job at its submission, regardless of the queue.
+        let was_unavailable = match self.reason_so_far(job) {
+            Reason::None if matches!(lack, Lack::Nodes(_)) => {
+                let usable = self.usable(partition);
+                self.lacks_nodes(job, demand, &within(&self.nodes, bounds, &usable))
+            }
+            reason => reason == Reason::RequiredNodeNotAvailable,
+        };
+        if self.blocking.blocks(job, partition) {
+            if was_unavailable {
+                self.set_reason(job, Reason::RequiredNodeNotAvailable, text());
+            }
+            return self.explain_behind(job);
+        }
+        let remaining = self.remaining(partition);
+        if was_unavailable && self.required(demand, &remaining).len() < demand.required.len() {
+            return self.set_reason(job, Reason::RequiredNodeNotAvailable, text());
+        }
+        if remaining.len() < demand.required.len().max(job.spec.size.nodes_min as usize) {
+            self.set_reason(job, Reason::Resources, text());
+            self.blocking.short_of_nodes.insert(job.id);
+            return self.block_partition(partition, &partition.nodes);
+        }
+        let allowed = within(&self.nodes, bounds, &remaining);
+        let is_unavailable = match lack {
+            Lack::Licenses => self.required(demand, &allowed).len() < demand.required.len(),
+            Lack::FreeResources if remaining.len() == self.usable(partition).len() => false,
+            Lack::FreeResources | Lack::Nodes(_) => self.lacks_nodes(job, demand, &allowed),
+        };
+        let (reason, text) = match lack {
+            _ if is_unavailable => (Reason::RequiredNodeNotAvailable, text()),
+            Lack::Licenses => (Reason::Licenses, text()),
+            Lack::Nodes(_) => (Reason::Resources, text()),
+            Lack::FreeResources => (Reason::Resources, self.shortage(demand, partition, &allowed)),
+        };
+        self.set_reason(job, reason, text);
+        if demand.required.len() >= job.spec.size.nodes_min.max(1) as usize {
+            self.withhold(&self.required(demand, &remaining));
+        } else if reason == Reason::Resources {
+            self.block(job, partition);
+        }
+    }
+
+    /// Records that an earlier job goes first. As in Slurm, a more specific reason stays.
+    pub(super) fn explain_behind(&mut self, job: &JobView) {
+        let reason = match self.reason_so_far(job) {
+            _ if job.spec.requests.is_attracted() => return,
+            _ if job.het.is_some() => Reason::Resources,
+            _ if job.spec.requests.reservation.is_some() => Reason::Priority,
+            kept @ (Reason::Licenses | Reason::RequiredNodeNotAvailable) => {
+                return self.explain(job, kept, String::new());
+            }
+            _ => Reason::Priority,
+        };
+        self.set_reason(job, reason, String::new());
+    }
+
+    fn reason_so_far(&self, job: &JobView) -> Reason {
+        self.reasons.get(&job.id).map_or(job.reason, |(reason, _)| *reason)
+    }
+
+    /// Of the partitions in which a job competes for resources, the last gives the reason.
+    pub(super) fn set_reason(&mut self, job: &JobView, reason: Reason, text: String) {
+        self.blocking.short_of_nodes.remove(&job.id);
+        self.reasons.insert(job.id, (reason, text));
+    }
+
+    /// The nodes of `--nodelist` among `nodes`.
+    fn required(&self, demand: &Demand, nodes: &[usize]) -> Vec<usize> {
+        let named = nodes.iter().filter(|at| demand.required.contains(&self.nodes[**at].name));
+        named.take(demand.required.len()).copied().collect()
+    }
+
+    /// Whether the job is `ReqNodeNotAvail` on `allowed`. An exclusive allocation on one of those
+    /// nodes makes Slurm report busy nodes instead, as does a reservation that is too small.
+    fn lacks_nodes(&self, job: &JobView, demand: &Demand, allowed: &[usize]) -> bool {
+        if self.required(demand, allowed).len() < demand.required.len() {
+            return true;
+        }
+        let is_busy = |node: &NodeView| {
+            (node.whole_node_taken || demand.needs.whole_node && node.jobs > 0)
+                && demand.suits(node)
+        };
+        let has_busy_node =
+            self.snapshot.room.ranks.is_off() && allowed.iter().any(|at| is_busy(&self.nodes[*at]));
+        let has_whole_reservation =
+            self.reservation(job).is_some_and(|own| own.nodes.len() == allowed.len());
+        !has_busy_node
+            && !has_whole_reservation
+            && place(demand, self.vacant.of(self.snapshot), allowed).is_none()
+    }
+
+    fn reservation(&self, job: &JobView) -> Option<&'a flurm_model::Reservation> {
+        let name = job.spec.requests.reservation.as_ref()?;
+        self.snapshot.reservations.iter().find(|one| one.name == *name)
+    }
+
+    pub(super) fn remaining(&mut self, partition: &'a PartitionView) -> Rc<Vec<usize>> {
+        let usable = self.usable(partition);
+        let Blocking { remaining, withheld, .. } = &mut self.blocking;
+        let list = || Rc::new(usable.iter().copied().filter(|at| !withheld.contains(at)).collect());
+        Rc::clone(remaining.entry(partition.conf.name.as_str()).or_insert_with(list))
+    }
+
+    fn block(&mut self, job: &JobView, partition: &'a PartitionView) {
+        let own = self.reservation(job);
+        self.blocking.reservations.extend(own.map(|own| own.name.as_str()));
+        if own.is_some_and(|own| !own.has(FLEX | ANY_NODES)) || !self.may_delay(job, partition) {
+            return;
+        }
+        // Jobs of other reservations may still follow.
+        let spared = self.snapshot.reservations.iter().filter(|_| own.is_some());
+        let spared: BTreeSet<_> = spared.flat_map(|one| &one.nodes).collect();
+        let nodes = partition.nodes.iter().filter(|at| !spared.contains(&self.nodes[**at].name));
+        self.block_partition(partition, &nodes.copied().collect::<Vec<_>>());
+    }
+
+    fn block_partition(&mut self, partition: &'a PartitionView, nodes: &[usize]) {
+        self.blocking.partitions.insert(partition.conf.name.as_str());
+        self.withhold(nodes);
+    }
+
+    fn withhold(&mut self, nodes: &[usize]) {
+        if nodes.is_empty() {
+            return;
+        }
+        self.blocking.withheld.extend(nodes);
+        self.blocking.remaining.clear();
+        if self.backfill.is_none() {
+            self.reserved.extend(nodes);
+            self.candidates.clear();
+        }
+    }
+}

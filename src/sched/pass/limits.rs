@@ -1,0 +1,241 @@
+//! Partition, association and QOS limits in a pass.
+//!
+//! Limits on jobs and wall time apply before nodes are selected, and those on TRES to the selected
+//! nodes. A job that waits for a limit blocks no other.
+
+use std::sync::Arc;
+
+use flurm_base::Span;
+use flurm_model::{JobLimits, Limit, NodeBounds, Reason};
+
+use crate::backfill::timeline::{Placed, length};
+use crate::pass::blocking::Lack;
+use crate::pass::state::Pass;
+use crate::select::demand::Demand;
+use crate::select::place::{place, units_at};
+use crate::{JobView, PartitionView};
+
+impl JobView {
+    /// The time limit that association and QOS limits see; `None` if the partition will choose it.
+    pub(crate) fn requested_time(&self) -> Option<Limit> {
+        let is_known = self.spec.time_limit.is_some() || self.spec.deadline.is_some();
+        is_known.then_some(self.time_limit)
+    }
+}
+
+impl<'a> Pass<'a> {
+    /// Records why a job waits regardless of free resources, and returns whether it does.
+    pub(super) fn waits_by_policy(
+        &mut self,
+        job: &'a JobView,
+        partition: &'a PartitionView,
+    ) -> bool {
+        let own = job.spec.requests.reservation.as_ref();
+        let before_reservation = || own.and_then(|_| self.bounds(job, partition).err());
+        if let Some(reason) = self.ineligible(job).or_else(before_reservation) {
+            self.explain_ineligible(job, partition, reason);
+        } else if let Some((reason, text)) = self.exceeds_partition(job, partition) {
+            self.infeasible.insert((job.id, partition.conf.name.clone()), Arc::clone(&job.spec));
+            self.explain(job, reason, text.into());
+        } else if let Some(reason) = self.partition_limit(job, partition) {
+            self.explain(job, reason, String::new());
+        } else if let Some(reason) = self.limit_before_selection(job, partition) {
+            self.explain_limit(job, reason);
+        } else if let Some(reason) = self.limit_on_any_nodes(job, partition) {
+            self.wait_for_tres(job, partition, reason);
+        } else {
+            return false;
+        }
+        true
+    }
+
+    /// Access lists are checked when a job is tried, after its limits on jobs and wall time.
+    fn explain_ineligible(&mut self, job: &JobView, partition: &PartitionView, reason: Reason) {
+        let is_behind = || self.blocking.blocks(job, partition);
+        let limit = || {
+            let limits =
+                self.ledger.as_ref()?.of_job(&job.spec, &partition.conf.name, job.requested_time());
+            limits.before_access_lists(job.time_limit_fixed).map(|violation| violation.reason)
+        };
+        let tried = match reason {
+            Reason::QosNotAllowed => limit().filter(|_| !is_behind()).or(Some(reason)),
+            Reason::AccountNotAllowed => limit().or(Some(reason).filter(|_| !is_behind())),
+            Reason::PartitionConfig => limit(),
+            _ => None,
+        };
+        match tried {
+            Some(reason) => self.explain_limit(job, reason),
+            None => self.explain(job, reason, String::new()),
+        }
+    }
+
+    /// Of the partitions and QOS in which a job is tried, the last gives the reason.
+    pub(super) fn explain_limit(&mut self, job: &JobView, reason: Reason) {
+        if !job.spec.requests.is_attracted() {
+            self.set_reason(job, reason, String::new());
+        }
+    }
+
+    /// The reason of a job with more CPUs or nodes than its partition has.
+    fn exceeds_partition(
+        &self,
+        job: &JobView,
+        partition: &PartitionView,
+    ) -> Option<(Reason, &'static str)> {
+        let (size, conf, nodes) = (&job.spec.size, &partition.conf, &partition.nodes);
+        // The snapshot of a head pass omits full nodes.
+        if nodes.len() < conf.nodes.len() || !conf.state.starts() {
+            return None;
+        }
+        let mut sums = nodes.iter().map(|at| &self.nodes[*at]).scan(0, |sum, node| {
+            *sum +=
+                u64::from((node.cpus + node.cpus_kept).min(conf.cpus_per_node_max.or(u32::MAX)));
+            Some(*sum)
+        });
+        let has_cpus = size.cpus_min as usize <= nodes.len() || size.overcommit;
+        if !has_cpus && !sums.any(|sum| sum >= size.cpus_min.into()) {
+            return Some((Reason::PartitionConfig, "the partition has too few CPUs"));
+        }
+        let reason = (Reason::PartitionNodeLimit, "the partition has too few nodes");
+        (size.nodes_min as usize > nodes.len()).then_some(reason)
+    }
+
+    /// The limits on TRES. Backfill checks them with `--time-min`.
+    fn tres_limits<'l>(
+        &'l self,
+        job: &'l JobView,
+        partition: &'l PartitionView,
+    ) -> Option<JobLimits<'l>> {
+        let shortest =
+            job.spec.time_min.filter(|_| self.backfill.is_some() && job.spec.deadline.is_none());
+        let time_limit = shortest.map(Limit::Max).or(job.requested_time());
+        Some(self.ledger.as_ref()?.of_job(&job.spec, &partition.conf.name, time_limit))
+    }
+
+    /// The violated limit on jobs, wall time or the node count.
+    pub(crate) fn limit_before_selection(
+        &self,
+        job: &JobView,
+        partition: &PartitionView,
+    ) -> Option<Reason> {
+        let ledger = self.ledger.as_ref()?;
+        let limits = ledger.of_job(&job.spec, &partition.conf.name, job.requested_time());
+        let found =
+            limits.before_selection(job.time_limit_fixed).or_else(|| limits.on_node_count());
+        found.map(|violation| violation.reason)
+    }
+
+    /// The TRES limit that the job violates on any nodes.
+    pub(crate) fn limit_on_any_nodes(
+        &self,
+        job: &JobView,
+        partition: &PartitionView,
+    ) -> Option<Reason> {
+        self.tres_limits(job, partition)?.on_any_nodes().map(|violation| violation.reason)
+    }
+
+    /// The limit that starting the job on `placed` would violate.
+    pub(crate) fn limited(
+        &self,
+        job: &JobView,
+        partition: &PartitionView,
+        placed: &Placed,
+    ) -> Option<Reason> {
+        let parts = placed.iter().map(|(_, part)| &part.placement);
+        self.tres_limits(job, partition)?.on_placements(parts).map(|violation| violation.reason)
+    }
+
+    /// Handles a job that the limit `certain` keeps from starting on any nodes.
+    ///
+    /// Behind a job that waits for resources, Slurm notices such a limit only once the job fits. In
+    /// a queue that is longer than backfill reaches, a recorded limit stays, so that a busy node
+    /// does not rewrite the whole queue.
+    fn wait_for_tres(&mut self, job: &'a JobView, partition: &'a PartitionView, certain: Reason) {
+        let reach = self.snapshot.planned_max as usize;
+        let is_reached = self.policy.cluster().is_some_and(|it| it.pending_count() <= reach);
+        if self.hints.is_some()
+            || job.spec.requests.is_attracted()
+            || certain == job.reason && !is_reached
+        {
+            return self.explain_limit(job, certain);
+        }
+        if self.is_out_of_reach(job, partition) {
+            return self.explain_behind(job);
+        }
+        let demands = self.demands(job, partition);
+        let (Some(demand), Ok(bounds)) = (demands.last(), self.bounds(job, partition)) else {
+            return self.explain_limit(job, certain);
+        };
+        let is_behind = self.blocking.blocks(job, partition);
+        if !is_behind && !self.is_tried(job, partition) {
+            return self.leave_pending(job, partition, demand, &bounds, Lack::FreeResources);
+        }
+        let length = length(job.time_limit, self.over(partition));
+        let shown = match self.place_job(job, partition, &demands, length, &bounds) {
+            Some(placed) => self.limited(job, partition, &placed),
+            None if is_behind => Some(Reason::Priority),
+            None => self.expected_limit(job, partition, demand),
+        };
+        self.explain_limit(job, shown.unwrap_or(certain));
+    }
+
+    /// Whether Slurm's main scheduler would try to select nodes for the job.
+    pub(super) fn is_tried(&mut self, job: &JobView, partition: &'a PartitionView) -> bool {
+        !self.blocking.blocks(job, partition)
+            && self.remaining(partition).len() >= job.spec.size.nodes_min as usize
+    }
+
+    /// The TRES limit that a job which does not fit now would violate on idle nodes.
+    pub(crate) fn expected_limit(
+        &self,
+        job: &JobView,
+        partition: &PartitionView,
+        demand: &Demand,
+    ) -> Option<Reason> {
+        let estimate = || {
+            let placed = place(demand, self.vacant.of(self.snapshot), &partition.nodes);
+            let cpus =
+                placed.iter().flatten().map(|(_, part)| part.cpus).reduce(u32::saturating_add);
+            let nodes = placed.and_then(|placed| u32::try_from(placed.len()).ok());
+            let node_mb = partition.nodes.iter().min().map_or(0, |at| self.nodes[*at].memory_mb);
+            (cpus.unwrap_or(job.spec.size.cpus_min), nodes.unwrap_or(demand.nodes_min), node_mb)
+        };
+        self.tres_limits(job, partition)?.on_estimate(estimate).map(|violation| violation.reason)
+    }
+
+    /// Like [`Self::place_now`], but prefers nodes that already count against the job's limits.
+    pub(crate) fn place_job(
+        &mut self,
+        job: &JobView,
+        partition: &'a PartitionView,
+        demands: &[Demand],
+        length: Span,
+        bounds: &NodeBounds,
+    ) -> Option<Placed> {
+        let placed = self.place_now(partition, demands, length, bounds)?;
+        let counted = self.tres_limits(job, partition).map(|limits| limits.counted_nodes());
+        let counted = counted.unwrap_or_default();
+        if counted.is_empty() || placed.iter().all(|(_, part)| counted.contains(&part.node)) {
+            return Some(placed);
+        }
+        let mut preferred = Vec::new();
+        for demand in demands {
+            let has_room = |at: &&usize| {
+                let node = &self.nodes[**at];
+                counted.contains(&node.name)
+                    && node.usable
+                    && units_at(demand, &self.nodes, **at) > 0
+            };
+            let open = partition.nodes.iter().filter(has_room);
+            let open: Vec<_> = open.map(|at| self.nodes[*at].name.clone()).collect();
+            let mut demand = demand.clone();
+            match open.len() {
+                0 => {}
+                count if count < placed.len() => demand.required.extend(open),
+                _ => demand.candidates = open.into_iter().collect(),
+            }
+            preferred.push(demand);
+        }
+        self.place_now(partition, &preferred, length, bounds).or(Some(placed))
+    }
+}

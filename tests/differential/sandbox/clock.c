@@ -1,0 +1,218 @@
+/* Preloaded into the daemons and clients of a sequence: a wall clock that only the sandbox moves.
+ *
+ * In slurmctld, timed waits never expire. The sandbox ends them by writing a letter to a FIFO, and
+ * so runs the periodic threads one at a time. In flurmctld, the monotonic clock stands still too,
+ * and the FIFO announces that it has moved. */
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/time.h>
+#include <time.h>
+#include <unistd.h>
+
+#define WAKE_FIFO "/run/differential/wake"
+#define NEXT(name) ((__typeof__(name) *)dlsym(RTLD_NEXT, #name))
+/* The default bf_interval. */
+#define BACKFILL_SECONDS 30
+/* Other threads that wait at most this long are periodic. Longer waits are timeouts. */
+#define PERIOD_SECONDS_MAX 2
+
+enum role { TIMEOUT, BACKFILL = 'b', DECAY = 'd', PERIODIC = 'p', SCHEDULER = 's' };
+
+struct waiter {
+    enum role role;
+    pthread_cond_t *condition;
+    struct waiter *next;
+};
+
+static const volatile struct { int64_t wall, monotonic_ms; } *shared;
+static int (*real_clock)(clockid_t, struct timespec *);
+static int in_slurmctld, in_flurmctld;
+static pthread_mutex_t waiters_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct waiter *waiters;
+static _Atomic int scheduler_passes, skipped_ms;
+static __thread double next_interval_min;
+
+/* Constructors of other libraries may read the clock before this one has run. */
+__attribute__((constructor)) static void attach(void)
+{
+    if (shared)
+        return;
+    int fd = open("/run/differential/clock", O_RDONLY | O_CLOEXEC);
+    shared = mmap(NULL, sizeof *shared, PROT_READ, MAP_SHARED, fd, 0);
+    if (shared == MAP_FAILED)
+        abort();
+    close(fd);
+    real_clock = NEXT(clock_gettime);
+    in_slurmctld = !strcmp(program_invocation_short_name, "slurmctld");
+    in_flurmctld = !strcmp(program_invocation_short_name, "flurmctld");
+}
+
+static enum role thread_role(void)
+{
+    char name[16];
+    prctl(PR_GET_NAME, name);
+    if (!strcmp(name, "bckfl"))
+        return BACKFILL;
+    if (!strcmp(name, "decay"))
+        return DECAY;
+    return strcmp(name, "sched_agent") ? PERIODIC : SCHEDULER;
+}
+
+time_t time(time_t *out)
+{
+    attach();
+    return out ? (*out = shared->wall) : shared->wall;
+}
+
+int clock_gettime(clockid_t clock, struct timespec *out)
+{
+    attach();
+    if (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE) {
+        *out = (struct timespec){.tv_sec = shared->wall};
+        return 0;
+    }
+    if (!in_flurmctld || (clock != CLOCK_MONOTONIC && clock != CLOCK_BOOTTIME))
+        return real_clock(clock, out);
+    int64_t now = shared->monotonic_ms + skipped_ms;
+    *out = (struct timespec){now / 1000, now % 1000 * 1000000};
+    return 0;
+}
+
+/* To tokio, an event with the token 0 is a plain wake-up. */
+int epoll_create1(int flags)
+{
+    int fd = NEXT(epoll_create1)(flags);
+    struct epoll_event event = {.events = EPOLLIN | EPOLLET};
+    if (in_flurmctld && epoll_ctl(fd, EPOLL_CTL_ADD, open(WAKE_FIFO, O_RDWR | O_CLOEXEC), &event))
+        abort();
+    return fd;
+}
+
+int epoll_wait(int fd, struct epoll_event *events, int count, int timeout)
+{
+    /* tokio rounds every deadline up to the next millisecond, and each commit has one. */
+    if (in_flurmctld && timeout == 1) {
+        skipped_ms++;
+        timeout = 0;
+    }
+    return epoll_pwait(fd, events, count, in_flurmctld && timeout ? -1 : timeout, NULL);
+}
+
+/* The main scheduler measures sched_min_interval with this, so it runs once per wake-up. */
+int gettimeofday(struct timeval *out, void *zone)
+{
+    *out = (struct timeval){.tv_sec = time(NULL)};
+    if (in_slurmctld && thread_role() == SCHEDULER)
+        out->tv_sec = scheduler_passes;
+    return 0;
+}
+
+/* After a wake-up, the backfill and decay threads first check that time has passed. */
+double difftime(time_t end, time_t start)
+{
+    double interval = end - start, least = next_interval_min;
+    next_interval_min = 0;
+    return least > 0 && interval < least ? least : interval;
+}
+
+static void *wake_on_request(void *unused)
+{
+    sigset_t all;
+    sigfillset(&all);
+    pthread_sigmask(SIG_BLOCK, &all, NULL);
+    int fd = open(WAKE_FIFO, O_RDWR | O_CLOEXEC);
+    for (unsigned char role; read(fd, &role, 1) == 1;) {
+        scheduler_passes += role == SCHEDULER;
+        pthread_mutex_lock(&waiters_lock);
+        for (struct waiter *waiter = waiters; waiter; waiter = waiter->next)
+            if (waiter->role == role)
+                pthread_cond_broadcast(waiter->condition);
+        pthread_mutex_unlock(&waiters_lock);
+    }
+    abort();
+}
+
+static void start_waker(void)
+{
+    pthread_t thread;
+    if (pthread_create(&thread, NULL, wake_on_request, NULL))
+        abort();
+}
+
+static struct timespec real_deadline(struct timespec deadline)
+{
+    struct timespec now;
+    time_t remaining = deadline.tv_sec - time(NULL);
+    real_clock(CLOCK_REALTIME, &now);
+    long nanoseconds = now.tv_nsec + deadline.tv_nsec;
+    return (struct timespec){now.tv_sec + remaining + nanoseconds / 1000000000, nanoseconds % 1000000000};
+}
+
+int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, const struct timespec *deadline)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    /* sacctmgr would print a warning about a slow reply. */
+    if (!strcmp(program_invocation_short_name, "sacctmgr"))
+        return pthread_cond_wait(condition, mutex);
+    if (!in_slurmctld) {
+        struct timespec real = real_deadline(*deadline);
+        return pthread_cond_clockwait(condition, mutex, CLOCK_REALTIME, &real);
+    }
+    struct waiter self = {thread_role(), condition, NULL}, **link = &waiters;
+    if (self.role == PERIODIC && deadline->tv_sec > time(NULL) + PERIOD_SECONDS_MAX)
+        self.role = TIMEOUT;
+    /* slurmscriptd has the same program name, but no scheduler. */
+    if (self.role == BACKFILL || self.role == DECAY)
+        pthread_once(&once, start_waker);
+    pthread_mutex_lock(&waiters_lock);
+    self.next = waiters;
+    waiters = &self;
+    pthread_mutex_unlock(&waiters_lock);
+    int result = pthread_cond_wait(condition, mutex);
+    pthread_mutex_lock(&waiters_lock);
+    while (*link != &self)
+        link = &(*link)->next;
+    *link = self.next;
+    pthread_mutex_unlock(&waiters_lock);
+    next_interval_min = self.role == BACKFILL ? BACKFILL_SECONDS : self.role == DECAY ? 1e-300 : 0;
+    return result;
+}
+
+int timer_settime(timer_t timer, int flags, const struct itimerspec *value, struct itimerspec *old)
+{
+    struct itimerspec real = *value;
+    if ((flags & TIMER_ABSTIME) && value->it_value.tv_sec) {
+        real.it_value = real_deadline(value->it_value);
+        real.it_value.tv_sec++; /* Slurm rearms its timer until the clock is past the deadline. */
+    }
+    return NEXT(timer_settime)(timer, flags, &real, old);
+}
+
+/* A thread that pauses has work left, which idle.c sees by its name. slurmdbd pauses when idle. */
+int usleep(useconds_t microseconds)
+{
+    char name[16];
+    prctl(PR_GET_NAME, name);
+    if (strcmp(program_invocation_short_name, "slurmdbd"))
+        prctl(PR_SET_NAME, "pausing");
+    int result = nanosleep(&(struct timespec){microseconds / 1000000, microseconds % 1000000 * 1000}, NULL);
+    prctl(PR_SET_NAME, name);
+    return result;
+}
+
+unsigned sleep(unsigned seconds)
+{
+    while (seconds && !usleep(1000000))
+        seconds--;
+    return seconds;
+}

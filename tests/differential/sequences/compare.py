@@ -1,0 +1,115 @@
+"""Compares two transcripts of a sequence."""
+
+import re
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from . import parse
+from .model import Step, Transcript
+from .normalize import normalize
+
+ABSENT = "(absent)"
+# After a difference in one of these, the two sites are in different states. Causes come first.
+_DIVERGENCES = (
+    r"fault",
+    r"(?!GET)[\w-]+\.status",
+    r"(assoc|qos)\.exists",
+    r"job\.(exists|JobState)",
+    r"job\.NodeList",
+)
+
+
+class Difference(NamedTuple):
+    """One field of one record, after the command with the number `step`."""
+
+    step: int
+    field: str
+    record: str
+    expected: str
+    actual: str
+
+
+def compare(expected: Transcript, actual: Transcript) -> list[Difference]:
+    """Returns each field's first difference, up to the command at which the sites diverge."""
+    first: dict[str, Difference] = {}
+    for number, steps in enumerate(zip(expected, actual, strict=True), 1):
+        found = list(differences(number, *steps))
+        for pattern in _DIVERGENCES:
+            if causes := [one for one in found if re.fullmatch(pattern, one.field)]:
+                return [*first.values(), causes[0]]
+        for difference in found:
+            first.setdefault(difference.field, difference)
+    return list(first.values())
+
+
+def is_divergence(field: str) -> bool:
+    return any(re.fullmatch(pattern, field) for pattern in _DIVERGENCES)
+
+
+def differences(number: int, expected: Step, actual: Step) -> Iterator[Difference]:
+    """Returns all differences after one command."""
+    faults = [step["views"].get("fault", "") for step in (expected, actual)]
+    if any(faults):
+        yield Difference(number, "fault", "", *faults)
+        return
+    for view, text in expected["views"].items():
+        if text == actual["views"][view]:
+            continue
+        if view == "stderr" and _explains(text, actual["views"][view]):
+            continue
+        if view == "status":
+            yield Difference(
+                number,
+                f"{parse.program(expected['command'])}.status",
+                "",
+                _outcome(expected),
+                _outcome(actual),
+            )
+            continue
+        left, right = (
+            parse.records(view, step["views"][view], step["command"]) for step in (expected, actual)
+        )
+        for kind, name in left | right:
+            for key, *values in _fields(kind, left.get((kind, name)), right.get((kind, name))):
+                # No submission returned the ID of such a record.
+                prefix = "refused-" if "J0" in name else ""
+                yield Difference(number, f"{prefix}{kind}.{key}", name, *values)
+
+
+def _explains(expected: str, actual: str) -> bool:
+    """Whether `actual` has each line of Slurm's error, in order, and ends with the same one."""
+    # slurmdbd disconnects after some refusals, which a client notices when it signs off.
+    wanted, lines = (
+        [line for line in text.splitlines() if "DBD_FINI" not in line]
+        for text in (expected, actual)
+    )
+    remaining = iter(lines)
+    return wanted[-1:] == lines[-1:] and all(line in remaining for line in wanted)
+
+
+def _outcome(step: Step) -> str:
+    views = step["views"]
+    output = views.get("stdout", "").rpartition('"errors":')[2]
+    return f"{views['status']} {views.get('stderr') or output}".strip()
+
+
+def _fields(
+    kind: str, left: parse.Record | None, right: parse.Record | None
+) -> Iterator[tuple[str, str, str]]:
+    if left is None or right is None:
+        yield "exists", _state(left), _state(right)
+    elif left != right:
+        left, right = normalize(kind, left), normalize(kind, right)
+        for key in left | right:
+            if left.get(key) == right.get(key):
+                continue
+            if key == "JobState":
+                yield key, _state(left), _state(right)
+            else:
+                yield re.sub(r"\[\d+\]", "[]", key), left.get(key, ABSENT), right.get(key, ABSENT)
+
+
+def _state(record: parse.Record | None) -> str:
+    if record is None:
+        return ABSENT
+    return " ".join(filter(None, map(record.get, ("JobState", "State", "Reason")))) or "present"

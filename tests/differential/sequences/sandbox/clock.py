@@ -1,0 +1,80 @@
+"""The sandbox's side of clock.c and idle.c."""
+
+import ctypes
+import mmap
+import os
+import socket
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from ...model import Side
+from ..model import START
+
+DEADLINE_SECONDS = 120
+# Decay runs twice, because without Fair Tree it derives the factors before it adds new usage.
+_SLURM_PRIORITIES = "dd"
+# The periodic checks and the main scheduler, backfill, and the first two again.
+_SLURM_PASSES = "psbps"
+# The longest interval of flurmctld's timers that act on jobs.
+_FLURM_MINUTE_MS = 10_000
+_FLURM_ROUND_MS = 1_100
+# Deadlines that flurmctld gives to the kernel must lie in the real future.
+_FLURM_AHEAD_SECONDS = 86_400
+
+
+def wait_until(subject: str, condition: Callable[[], object], pause: float = 0.001) -> None:
+    deadline = time.monotonic() + DEADLINE_SECONDS
+    while not condition():
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"timed out waiting until {subject}")
+        time.sleep(pause)
+        pause = min(pause * 1.5, 0.5)
+
+
+def listens(port: int) -> bool:
+    with socket.socket() as connection:
+        return connection.connect_ex(("127.0.0.1", port)) == 0
+
+
+class Clock:
+    """The wall clock of the daemons and clients, and the controller's periodic work."""
+
+    def __init__(self, directory: Path, side: Side) -> None:
+        self._side = side
+        (directory / "clock").write_bytes(bytes(16))
+        with (directory / "clock").open("r+b") as file:
+            self._shared = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
+        self._shared[0] = START
+        self._shared[1] = 1000 * int(time.monotonic() + _FLURM_AHEAD_SECONDS)
+        os.mkfifo(directory / "wake")
+        self._wake = os.open(directory / "wake", os.O_RDWR)
+        self._is_idle = ctypes.CDLL(str(directory / "programs/idle.so")).is_idle
+
+    def wait_until_idle(self) -> None:
+        time.sleep(0.001)
+        wait_until("the daemons are idle", self._is_idle)
+
+    def advance_minute(self) -> None:
+        self._shared[0] += 60
+        self._shared[1] += _FLURM_MINUTE_MS
+
+    def unblock(self) -> None:
+        """Lets time pass for flurmctld if nothing else can happen, to end a pause in a request."""
+        if self._side.flurm and self._is_idle():
+            self._tick()
+
+    def _tick(self) -> None:
+        self._shared[1] += _FLURM_ROUND_MS
+        os.write(self._wake, b"t")
+
+    def run_timers(self) -> None:
+        """Makes the controller do all of its periodic work once."""
+        self.wait_until_idle()
+        if self._side.flurm:
+            self._tick()
+            self.wait_until_idle()
+            return
+        for thread in _SLURM_PRIORITIES + _SLURM_PASSES:
+            os.write(self._wake, thread.encode())
+            self.wait_until_idle()

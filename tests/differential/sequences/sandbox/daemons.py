@@ -1,0 +1,117 @@
+"""Starts a site's daemons. They end with the sandbox's PID namespace."""
+
+import os
+import stat
+import subprocess
+from functools import partial
+from pathlib import Path
+
+from ...conf import CONTROLLER_PORT, DIRECTORY
+from ...model import Cluster, Node, Side
+from ...sandbox import hardware
+from ...sandbox.daemons import GPU_MAJOR, spawn
+from .. import conf
+from .clients import CLOCK_LIBRARY, ENVIRONMENT, run
+from .clock import Clock, listens, wait_until
+
+_MARIADB_OPTIONS = (
+    "--user=root",
+    "--innodb-buffer-pool-size=16M",
+    "--innodb-data-file-path=ibdata1:4M:autoextend",
+    "--innodb-file-per-table=0",
+    "--innodb-log-file-size=4M",
+    "--innodb-log-buffer-size=2M",
+    "--innodb-doublewrite=0",
+    "--innodb-use-native-aio=0",
+    "--innodb-stats-persistent=0",
+    "--innodb-purge-threads=1",
+    "--aria-pagecache-buffer-size=1M",
+    "--key-buffer-size=1M",
+)
+
+
+class Daemons:
+    """The processes of one side."""
+
+    def __init__(self, side: Side, clock: Clock) -> None:
+        self._side, self._clock = side, clock
+        self._processes: list[subprocess.Popen[bytes]] = []
+
+    def start_database(self, data: Path, log: Path) -> subprocess.Popen[bytes]:
+        """Starts the machine's MariaDB, so this comes before the change of the root directory."""
+        options = ["--no-defaults", f"--datadir={data}", f"--tmpdir={data}", *_MARIADB_OPTIONS]
+        with log.open("ab") as file:
+            if not (data / "mysql").exists():
+                subprocess.run(
+                    ["mariadb-install-db", *options], stdout=file, stderr=file, check=True
+                )
+            else:
+                # Each start of slurmdbd uses up a QOS ID, unless the table is new.
+                (data / "init.sql").write_text("TRUNCATE slurm_acct_db.qos_table;\n")
+                options.append(f"--init-file={data}/init.sql")
+            options += ["--skip-grant-tables", "--socket=socket", f"--port={conf.DATABASE_PORT}"]
+            process = subprocess.Popen(["/usr/sbin/mariadbd", *options], stdout=file, stderr=file)
+        self._serve(process, conf.DATABASE_PORT)
+        return process
+
+    def start_storage(self, cluster: Cluster) -> None:
+        """Writes the configuration, and starts slurmdbd on Slurm's side."""
+        for name, text in conf.files(cluster, self._side).items():
+            (DIRECTORY / name).touch(0o600 if name in ("jwt.key", "slurmdbd.conf") else 0o644)
+            (DIRECTORY / name).write_text(text)
+        for index in range(max(len(node.gpus) for node in cluster.nodes)):
+            os.mknod(DIRECTORY / f"gpu{index}", stat.S_IFCHR | 0o600, os.makedev(GPU_MAJOR, index))
+        if not self._side.flurm:
+            self._serve(spawn("slurmdbd", ["slurmdbd", "-D"], ENVIRONMENT), conf.STORAGE_PORT)
+
+    def start(self, cluster: Cluster) -> None:
+        """Returns once every node is idle and the cluster is in the database."""
+        self.start_storage(cluster)
+        program = f"{DIRECTORY}/flurm/flurmctld" if self._side.flurm else "slurmctld"
+        self._serve(spawn("controller", [program, "-D"], ENVIRONMENT), CONTROLLER_PORT)
+        self._processes += [self._start_node(*node) for node in cluster.named_nodes.items()]
+        wait_until("the site is ready", self._is_ready, pause=0.1)
+
+    def check_alive(self) -> None:
+        for process in self._processes:
+            if process.poll() is not None:
+                raise ChildProcessError(f"{process.args!r} ended with status {process.returncode}")
+
+    def _is_ready(self) -> bool:
+        self.check_alive()
+        self._clock.run_timers()
+        states = set(
+            run(self._clock, ["sinfo", "--all", "--noheader", "--format=%T"]).stdout.split()
+        )
+        ports = ["sacctmgr", "-nP", "show", "cluster", "format=ControlPort"]
+        return states == {"idle"} and run(self._clock, ports).stdout.strip() == str(CONTROLLER_PORT)
+
+    def _serve(self, process: subprocess.Popen[bytes], port: int) -> None:
+        self._processes.append(process)
+
+        def is_open() -> bool:
+            self.check_alive()
+            self._clock.unblock()
+            return listens(port)
+
+        wait_until(f"port {port} is open", is_open)
+        self._clock.wait_until_idle()
+        self.check_alive()
+
+    def _start_node(self, name: str, node: Node) -> subprocess.Popen[bytes]:
+        (DIRECTORY / "spool" / name).mkdir()
+        prepare = partial(hardware.become_node, name, node)
+        if not self._side.flurm:
+            variables = ENVIRONMENT | {
+                "HWLOC_SYNTHETIC": hardware.hwloc_topology(node),
+                "HWLOC_PLUGINS_PATH": "/nonexistent",
+            }
+            return spawn(name, ["slurmd", "-D", "-N", name], variables, prepare)
+        # flurmd does not pass its environment on to step daemons.
+        stepd = DIRECTORY / f"flurmstepd-{name}"
+        stepd.write_text(
+            f'#!/bin/sh\nLD_PRELOAD={CLOCK_LIBRARY} exec {DIRECTORY}/flurm/flurmstepd "$@"\n'
+        )
+        stepd.chmod(0o755)
+        arguments = [f"{DIRECTORY}/flurm/flurmd", "-D", "-N", name, "-d", str(stepd)]
+        return spawn(name, arguments, ENVIRONMENT, prepare)

@@ -1,0 +1,63 @@
+"""Drawing, parsing and comparing sequences."""
+
+import unittest
+
+from ..sequences.compare import compare
+from ..sequences.draw import draw_sequence
+from ..sequences.model import Sequence, Step, Transcript
+
+_JOB = "JobId=J1 JobName=a b\n   SLUID=s1 Priority=5 JobState=RUNNING Reason=None StartTime=08:01\n"
+
+
+def _transcript(view: str, *texts: str) -> Transcript:
+    return [Step(command="alice: sbatch", views={view: text}) for text in texts]
+
+
+def _fields(view: str, expected: str, actual: str) -> list[str]:
+    return [one.field for one in compare(_transcript(view, expected), _transcript(view, actual))]
+
+
+class Text(unittest.TestCase):
+    def test_drawn_sequences_parse_back(self) -> None:
+        for number in range(50):
+            drawn = draw_sequence(1, number)
+            self.assertEqual(Sequence.parse(drawn.name, str(drawn)), draw_sequence(1, number))
+            self.assertGreaterEqual(len(drawn.cluster.nodes), 2)
+
+    def test_malformed_text_is_refused(self) -> None:
+        for text in ("", "mallory: sbatch", "alice: sbatch\nsqueue"):
+            self.assertRaises(ValueError, Sequence.parse, "file", text)
+
+
+class Compare(unittest.TestCase):
+    def test_a_variable_field_may_differ_but_not_be_missing(self) -> None:
+        self.assertEqual(_fields("scontrol", _JOB, _JOB.replace("s1", "s2")), [])
+        self.assertEqual(_fields("scontrol", _JOB, _JOB.replace("SLUID=s1", "")), ["job.SLUID"])
+
+    def test_only_a_planned_start_may_differ(self) -> None:
+        for job, fields in ((_JOB, ["job.StartTime"]), (_JOB.replace("RUNNING", "PENDING"), [])):
+            self.assertEqual(_fields("scontrol", job, job.replace("08:01", "08:02")), fields)
+
+    def test_an_error_may_gain_lines_but_not_lose_them(self) -> None:
+        self.assertEqual(_fields("stderr", "limit\nfailed", "limit\nwhy\nfailed"), [])
+        for expected, actual in (("limit\nfailed", "why\nfailed"), ("", "why"), ("a", "a\nb")):
+            self.assertEqual(_fields("stderr", expected, actual), ["sbatch.stderr"])
+
+    def test_each_run_of_a_requeued_job_is_a_record(self) -> None:
+        once = "JobID|State\nJ1|REQUEUED\n"
+        self.assertEqual(_fields("sacct", once + "J1|REQUEUED\n", once), ["sacct.exists"])
+
+    def test_json_is_compared_by_path(self) -> None:
+        text = '{"jobs":[{"job_id":id(J1_2),"name":"J1","steps":[{"tasks":{"count":3}}]}]}'
+        found = _fields("sacct-json", text, text.replace("3", "4"))
+        self.assertEqual(found, ["dbjson-jobs.steps[].tasks.count"])
+
+    def test_the_consequences_of_a_divergence_are_left_out(self) -> None:
+        raised = _JOB.replace("5", "6")
+        failed = raised.replace("RUNNING", "FAILED").replace("None", "TimeLimit")
+        expected = _transcript("scontrol", *[_JOB] * 4)
+        found = compare(expected, _transcript("scontrol", raised, raised, failed, ""))
+        self.assertEqual([one[:2] for one in found], [(1, "job.Priority"), (3, "job.JobState")])
+
+    def test_equal_faults_do_not_agree(self) -> None:
+        self.assertEqual(_fields("fault", "timed out", "timed out"), ["fault"])

@@ -2,15 +2,13 @@
 
 use flurm_base::{Time, Zone, calendar};
 use flurm_conf::Conf;
-use flurm_model::{JobBase, JobEnd, JobFlags, JobRecord, Limit};
+use flurm_model::{JobEnd, JobFlags, JobRecord, Limit};
 use flurm_wire::token::sluid_text;
 
 use super::messages::node_lists;
 
 /// The default `JobCompLoc` of `jobcomp/filetxt`.
 const FILE_DEFAULT: &str = "/var/log/slurm_jobcomp.log";
-/// Parts of the names of the pending reasons that Slurm finds before it selects nodes.
-const BEFORE_SELECTION: [&str; 5] = ["Held", "Jobs", "Licenses", "Partition", "Wall"];
 /// Names of the base states, by number.
 const STATES: [&str; 12] = [
     "PENDING",
@@ -78,15 +76,8 @@ impl Completion<'_> {
         STATES.get(number as usize).copied().unwrap_or("UNKNOWN")
     }
 
-    /// A job that never started has a count only if the scheduler got as far as to select its nodes.
     fn cpus(&self) -> u64 {
-        let job = self.job;
-        let was_tested = job.eligible.is_some_and(|since| since <= self.end.at)
-            && self.end.state != JobBase::Failed.number()
-            && !BEFORE_SELECTION.iter().any(|part| job.reason.text().contains(part));
-        let counts =
-            if job.start.is_none() && was_tested { &job.requested } else { &job.allocated };
-        counts.iter().find(|(name, _)| name == "cpu").map_or(0, |(_, count)| *count)
+        self.job.allocated.iter().find(|(name, _)| name == "cpu").map_or(0, |(_, count)| *count)
     }
 
     fn partition(&self) -> String {

@@ -145,9 +145,9 @@ fn add_details(start: &mut JobStart, job: &JobRecord, details: &JobDetails) {
     start.resv_req.clone_from(&details.requested_reservation);
     (start.exclusive, start.oversubscribe) = details.sharing;
     start.db_flags = match job.start {
-        None => 0,
         Some(_) if details.started_on_submit => STARTED_ON_SUBMIT,
-        Some(_) => STARTED_BY_SCHEDULER,
+        _ if details.was_scheduled => STARTED_BY_SCHEDULER,
+        _ => 0,
     };
     if job.restarts > 0 {
         start.licenses = start.licenses.as_deref().map(with_counts);

@@ -17,7 +17,8 @@ impl Cluster {
         let has_ended = self.jobs[&id].end.is_some();
         self.record_unless(has_ended || self.has_former_records(), |cluster| {
             let script = cluster.track(id);
-            cluster.tracker.jobs.get_mut(&id).expect("tracked above").key = key;
+            let tracked = cluster.tracker.jobs.get_mut(&id).expect("tracked above");
+            (tracked.key, tracked.content) = (key, None);
             cluster.record_job(at, id);
             script.into_iter().for_each(|script| cluster.record_of_job(script));
             let steps = cluster.steps.get(&id).into_iter().flat_map(|it| it.running.keys());

@@ -7,9 +7,11 @@ use flurm_base::kangaroo_twelve;
 use flurm_base::{AttemptId, JobId, Time};
 use serde::{Deserialize, Serialize};
 
-use super::reported::{Reported, is_recorded};
+use super::reported::{Inherited, Report};
+use super::seen::{Seen, is_recorded};
 use super::steps::OpenStep;
 use super::tracker::{counts, fingerprint};
+use super::triggers::Update;
 use crate::{
     Amounts, ArrayPart, Cluster, Digests, EndCause, Job, JobBase, JobEnd, JobFlags, JobKey,
     JobRecord, JobRequest, JobSpec, Reason, Record, TresCounts, store_flags,
@@ -28,7 +30,7 @@ pub(crate) struct TrackedJob {
     pub(super) attempt: AttemptId,
     pub(super) key: JobKey,
     digests: Digests,
-    /// Of the last record; `None` if there is none yet.
+    /// Of the last record; `None` if one is due.
     pub(super) content: Option<u64>,
     /// The last reason for waiting other than `Priority` and `Resources`.
     pub(super) reason: Reason,
@@ -43,11 +45,13 @@ pub(crate) struct TrackedJob {
     pub(super) energy: u64,
     #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
-    pub(super) reported: Option<Reported>,
-    /// See [`Cluster::stale_tres`].
+    pub(super) seen: Option<Seen>,
     #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
-    pub(super) stale_tres: TresCounts,
+    pub(super) report: Option<Report>,
+    #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
+    pub(super) inherited: Option<Box<Inherited>>,
 }
 
 impl TrackedJob {
@@ -149,6 +153,10 @@ fn ended(job: &Job, state: u32, at: Time) -> JobEnd {
 impl Cluster {
     /// Brings the records of a job up to date.
     pub(crate) fn record_job(&mut self, at: Time, id: JobId) {
+        self.record_job_after(at, id, None);
+    }
+
+    pub(super) fn record_job_after(&mut self, at: Time, id: JobId, update: Option<Update<'_>>) {
         if !self.is_recording() || !self.jobs.contains_key(&id) {
             return;
         }
@@ -156,7 +164,7 @@ impl Cluster {
         self.record_resize(id);
         let (end, is_open) = (end_of(&self.jobs[&id], at), !self.tracker.jobs[&id].ended);
         let is_due = if self.reports_as_slurmctld() {
-            is_open && self.update_report(at, id, end.is_some())
+            is_open && (end.is_some() || self.report_changes(at, id, update))
         } else {
             self.track_reason(id);
             let content = content(&self.jobs[&id]);
@@ -174,8 +182,8 @@ impl Cluster {
         self.record_own_steps(at, id);
     }
 
-    /// Keeps the reason of a pending job for its later records.
-    pub(super) fn track_reason(&mut self, id: JobId) {
+    /// Keeps the reason of a pending job for its later records, before cluster version 22.
+    fn track_reason(&mut self, id: JobId) {
         if let Some(job) = self.jobs.get(&id)
             && job.base == JobBase::Pending
             && job.start.is_none()
@@ -189,7 +197,7 @@ impl Cluster {
     /// Changes the state of an ended attempt to REQUEUED, for `RequeueExit` and scrontab
     /// (`job_hold_requeue`). The completion log keeps its outcome.
     pub(crate) fn record_automatic_requeue(&mut self, at: Time, id: JobId) {
-        let tracked = self.tracker.jobs.get(&id).filter(|it| it.ended && it.reported.is_some());
+        let tracked = self.tracker.jobs.get(&id).filter(|it| it.ended && it.report.is_some());
         let Some(tracked) = tracked else { return };
         let job = &self.jobs[&id];
         let end = ended(job, JobFlags::REQUEUE, job.end.unwrap_or(at));
@@ -221,8 +229,8 @@ impl Cluster {
         if removed {
             self.tracker.jobs.remove(&id);
         } else {
-            let tres = self.stale_tres(id);
-            self.tracker.jobs.get_mut(&id).expect("looked up above").stale_tres = tres;
+            let inherited = self.inheritance(id);
+            self.tracker.jobs.get_mut(&id).expect("looked up above").inherited = inherited;
         }
     }
 
@@ -245,14 +253,17 @@ impl Cluster {
         let batch =
             job.spec.batch.clone().filter(|_| related.is_none() && digests != Digests::default());
         let submit_s = job.submit.secs().max(earlier.map_or(1, |earlier| earlier.key.submit_s + 1));
+        let array = related.filter(|_| earlier.is_none());
+        let seen = array.and_then(|it| it.seen).map(Seen::of_task);
+        // Slurm splits off only a few tasks for burst buffers, so most stay listed.
+        let is_deferred = seen.is_some() && job.allocation.is_none() && job.burst.is_none();
+        let started_from = array.filter(|_| job.allocation.is_some()).map(|it| it.key.job);
         let tracked = TrackedJob {
             attempt: job.attempt,
             key: JobKey { job: id, index: job.attempt.0, submit_s },
             digests,
-            content: None,
-            reason: related
-                .filter(|_| earlier.is_none())
-                .map_or(Reason::None, |array| array.reason),
+            content: array.filter(|_| is_deferred).and_then(|it| it.content),
+            reason: array.map_or(Reason::None, |it| it.reason),
             restarts: job.restarts,
             resized: job.resized,
             suspended: false,
@@ -260,10 +271,16 @@ impl Cluster {
             launched: false,
             steps: BTreeMap::new(),
             energy: 0,
-            reported: None,
-            stale_tres: earlier.map(|earlier| earlier.stale_tres.clone()).unwrap_or_default(),
+            seen,
+            report: None,
+            inherited: earlier.and_then(|earlier| earlier.inherited.clone()),
         };
         self.tracker.jobs.insert(id, tracked);
+        if let Some(rest) =
+            started_from.and_then(|id| self.tracker.jobs.get_mut(&id)?.seen.as_mut())
+        {
+            rest.was_placed = true;
+        }
         batch.map(|batch| Record::Script { digests, batch })
     }
 
@@ -289,7 +306,7 @@ impl Cluster {
         let tracked = self.tracker.jobs.get_mut(&id).expect("looked up above");
         tracked.key = JobKey { job: id, index, submit_s: end.secs().max(key.submit_s + 1) };
         (tracked.resized, tracked.content, tracked.suspended) = (resized, None, false);
-        tracked.reported = None;
+        tracked.report = None;
     }
 
     /// Records a job that was cancelled after its requeue but before its next attempt was queued.
@@ -330,12 +347,9 @@ impl Cluster {
     }
 
     fn write_job(&mut self, id: JobId, mut end: Option<JobEnd>) {
-        if let Some(end) = end.as_mut().filter(|_| self.reports_as_slurmctld())
-            && self.jobs[&id].reason == Reason::NodeDown
-            && end.state == JobBase::NodeFail.number()
-        {
-            // A requeued attempt fails with its node, like one that is not requeued.
-            end.exit_status = 1;
+        if let Some(end) = end.as_mut().filter(|_| self.reports_as_slurmctld()) {
+            self.report_end(id);
+            self.complete_end(id, end);
         }
         self.write_record(id, start_of(&self.jobs[&id], &self.tracker.jobs[&id]), end);
     }
@@ -351,7 +365,9 @@ impl Cluster {
         self.tracker.jobs.get_mut(&id).expect("the job is tracked").ended = is_last;
         if is_last && self.settings.recording.completions && !is_revoked {
             let backlog_max = self.settings.recording.backlog_max;
-            self.tracker.completions.push(Arc::new(Record::Job(record.clone())), backlog_max);
+            let is_first = is_first_record(&self.jobs[&id], &self.tracker.jobs[&id]);
+            let entry = Record::Job(self.completion_record(&record, is_first));
+            self.tracker.completions.push(Arc::new(entry), backlog_max);
         }
         self.store_job_record(record);
     }
@@ -366,12 +382,16 @@ impl Cluster {
         self.record_of_job(record);
     }
 
+    /// The ID of the record of the job's reservation; 0 if it has none.
+    pub(super) fn reservation_id(&self, job: &Job) -> u32 {
+        let name = job.spec.requests.reservation.as_ref();
+        name.and_then(|name| self.tracker.reservations.get(name)).map_or(0, |it| it.id)
+    }
+
     fn build_record(&self, id: JobId, start: Option<Time>, end: Option<JobEnd>) -> Box<JobRecord> {
         let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
         let requested = self.billed_request(job);
         let shares = job.allocation.iter().filter(|_| start.is_some()).flat_map(|all| &all.shares);
-        let reservation = job.spec.requests.reservation.as_ref();
-        let reservation = reservation.and_then(|name| self.tracker.reservations.get(name));
         Box::new(JobRecord {
             key: tracked.key,
             request: request(job),
@@ -388,7 +408,7 @@ impl Cluster {
             } else {
                 job.partitions.clone()
             },
-            reservation_id: reservation.map_or(0, |reservation| reservation.id),
+            reservation_id: self.reservation_id(job),
             priority: job.priority,
             time_limit: job.time_limit,
             reason: tracked.reason,

@@ -10,10 +10,12 @@ mod import;
 mod jobs;
 pub(crate) mod record;
 mod reported;
+mod seen;
 mod steps;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tracker;
+mod triggers;
 pub(crate) mod usage;
 
 use std::sync::Arc;

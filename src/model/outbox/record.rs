@@ -219,6 +219,8 @@ pub struct JobDetails {
     pub is_throttled: bool,
     /// Whether srun or salloc got the allocation without waiting.
     pub started_on_submit: bool,
+    /// Whether it has started, or was requeued because its script exited or its node failed.
+    pub was_scheduled: bool,
 }
 
 /// The end of an attempt.

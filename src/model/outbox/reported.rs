@@ -1,72 +1,56 @@
 //! The values that slurmdbd 26.05 would hold for an attempt, from cluster version 22 on.
 //!
-//! slurmctld reports a job at its submission, at its start, and after certain updates; the report of
-//! its end carries only the outcome. slurmdbd takes the priority and the requested CPUs from the first
-//! report alone. Our records are complete, so the values of earlier reports are kept here.
+//! slurmctld's report of a job's end carries only the outcome, and slurmdbd takes the priority and
+//! the requested CPUs from the first report alone. Our records are complete, so that a full outbox may
+//! discard all but the last. The values of earlier reports are therefore kept here.
 
-use flurm_base::{JobId, Span, Time};
+use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
-use super::jobs::{TEXT_BYTES_MAX, cut, head};
-use super::tracker::fingerprint;
+use super::jobs::{TEXT_BYTES_MAX, cut};
 use crate::{
-    CLUSTER_VERSION_LIMITS, Cluster, Command, Hold, Job, JobBase, JobDetails, JobFlags, JobRecord,
-    Limit, PriorityChange, Reason, TaskAct, TresCounts,
+    CLUSTER_VERSION_LIMITS, Cluster, Job, JobBase, JobDetails, JobEnd, JobRecord, Reason, Storage,
+    TresCounts,
 };
 
-/// slurmctld reports the rest of an array when it next saves its state, which takes up to this long.
-const ARRAY_REPORT_DELAY: Span = Span::secs(5);
-
-/// The reported state of a job record.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Reported {
-    priority: u32,
-    cpus: u32,
-    reason: Reason,
-    eligible: Option<Time>,
-    is_throttled: bool,
-    /// Whether the job was held after the previous command.
-    was_held: bool,
-    /// Whether it has had a pending reason.
-    has_waited: bool,
-    /// Whether the scheduler had gone through the job's QOS list, which leaves the last one selected.
-    has_last_qos: bool,
-    /// The pending tasks of an array, and when that number last changed.
-    tasks: (u32, Option<Time>),
-    /// Whether the attempt has ended and been cleaned up without a requeue.
-    is_finished: bool,
+/// The columns of the last report that can lag behind the job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Report {
+    pub(super) priority: u32,
+    pub(super) cpus: u32,
+    pub(super) reason: Reason,
+    pub(super) eligible: Option<Time>,
+    /// Position in the job's QOS list.
+    pub(super) qos: u8,
+    pub(super) reservation_id: u32,
+    pub(super) has_started: bool,
+    pub(super) is_throttled: bool,
+    /// Whether the job's features have been updated since.
+    pub(super) has_old_features: bool,
 }
 
-/// Whether sacct shows a pending reason.
-pub(super) fn is_recorded(reason: Reason) -> bool {
-    !matches!(reason, Reason::None | Reason::Priority | Reason::Resources)
+/// The fields that slurmctld does not clear when it requeues a job.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Inherited {
+    /// Shown until the next start.
+    allocated: TresCounts,
+    was_scheduled: bool,
+    ended_by: Option<u32>,
+    /// Position in the job's QOS list.
+    pub(super) qos: u8,
 }
 
-/// Whether it is the record of an array's pending tasks, and they wait for the throttle.
-fn is_throttled(job: &Job) -> bool {
-    job.reason == Reason::ArrayTaskLimit && job.array.as_ref().is_some_and(|it| it.task.is_none())
+/// The position of the job's current QOS in its list.
+pub(super) fn qos_position(job: &Job) -> u8 {
+    let position = job.spec.qos_choices().position(|qos| Some(qos) == job.spec.qos.as_deref());
+    position.and_then(|nth| nth.try_into().ok()).unwrap_or(0)
 }
 
-/// The fields whose update slurmctld reports (`update_accounting` in `_update_job`).
-fn content(job: &Job) -> u64 {
-    let (spec, requests) = (&job.spec, &job.spec.requests);
-    let texts = [
-        &spec.account,
-        &spec.qos,
-        &requests.wckey,
-        &requests.reservation,
-        &requests.licenses,
-        &requests.tres_per_job,
-        &requests.tres_per_node,
-        &requests.tres_per_task,
-    ];
-    let texts = texts.map(|text| text.as_deref().map(head));
-    let names = (head(&spec.name), head(&spec.work_dir), spec.qos_request().map(head));
-    let run = job.start.map(|start| (start, job.time_limit));
-    let times = (run, spec.time_limit, spec.begin, spec.deadline);
-    let array = job.array.as_ref().map(|array| (array.task, &array.undivided));
-    let priority = (spec.nice, (job.priority_fixed && job.priority != 0).then_some(job.priority));
-    fingerprint(&(texts, names, &spec.size, times, priority, &job.partitions, array))
+/// Whether the attempt has ended because its only node failed, which skips slurmctld's cleanup.
+pub(super) fn lost_only_node(job: &Job) -> bool {
+    job.reason == Reason::NodeDown
+        && job.end.is_some()
+        && job.allocation.as_ref().is_some_and(|all| all.shares.len() == 1)
 }
 
 impl Cluster {
@@ -74,109 +58,46 @@ impl Cluster {
         self.version() >= CLUSTER_VERSION_LIMITS
     }
 
-    /// The reason that slurmctld gives a new job only until its schedulers have seen it.
-    fn transient_reason(&self, job: &Job) -> Option<Reason> {
-        let is_due = job.start.is_none() && job.eligible.is_some_and(|since| since <= job.submit);
-        if !is_due || job.array.is_none() && job.spec.time_min.is_none() {
-            return None;
-        }
-        if job.array.is_some() {
-            let exceeds = job.partitions.len() == 1
-                && self.partition_reason(job) == Some(Reason::PartitionNodeLimit);
-            return exceeds.then_some(Reason::PartitionConfig);
-        }
-        // Only backfill lowers the time limit.
-        let Some(Limit::Max(minutes)) = job.spec.time_limit else { return None };
-        let mut partitions = job.partitions.iter().filter_map(|name| self.partitions.get(name));
-        let exceeds =
-            partitions.all(|it| matches!(it.conf.time_max, Limit::Max(max) if max < minutes));
-        exceeds.then_some(Reason::PartitionTimeLimit)
+    /// The fields that the next attempt takes from the current one; `None` before version 22.
+    pub(super) fn inheritance(&self, id: JobId) -> Option<Box<Inherited>> {
+        let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
+        let seen = tracked.seen.as_ref()?;
+        let keeps_tres = seen.is_finished || lost_only_node(job);
+        Some(Box::new(Inherited {
+            allocated: if keeps_tres { self.allocated(job) } else { TresCounts::new() },
+            was_scheduled: !seen.is_finished && (seen.has_exited || job.reason == Reason::NodeDown),
+            ended_by: job.ended_by.or(tracked.inherited.as_ref().and_then(|it| it.ended_by)),
+            qos: qos_position(job),
+        }))
     }
 
-    /// Brings the reported state of an open record up to date. Returns whether it has changed.
-    pub(super) fn update_report(&mut self, at: Time, id: JobId, has_ended: bool) -> bool {
-        let job = &self.jobs[&id];
-        let is_new = self.tracker.jobs[&id].reported.is_none();
-        let transient = if is_new { self.transient_reason(job) } else { None };
-        let tracked = self.tracker.jobs.get_mut(&id).expect("the job is tracked");
-        let (is_held, is_throttled) = (job.hold != Hold::None, is_throttled(job));
-        let tasks = job.array.as_ref().map_or(0, |array| array.undivided.count());
-        let reported = tracked.reported.get_or_insert(Reported {
-            priority: job.priority,
-            cpus: job.spec.size.cpus_min,
-            reason: tracked.reason,
-            eligible: job.eligible,
-            is_throttled,
-            was_held: is_held,
-            has_waited: false,
-            has_last_qos: false,
-            tasks: (tasks, None),
-            is_finished: false,
-        });
-        if has_ended {
-            return true;
+    /// Adds the parts of an outcome that the job does not keep.
+    pub(super) fn complete_end(&self, id: JobId, end: &mut JobEnd) {
+        let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
+        let Some(seen) = &tracked.seen else { return };
+        if job.reason == Reason::NodeDown && end.state == JobBase::NodeFail.number() {
+            // A requeued attempt fails with its node, like one that is not requeued.
+            end.exit_status = 1;
         }
-        let was_held = std::mem::replace(&mut reported.was_held, is_held);
-        reported.has_waited |= job.base == JobBase::Pending && job.reason != Reason::None;
-        if reported.tasks.0 != tasks {
-            reported.tasks = (tasks, (tasks != 0).then_some(at));
-        }
-        let is_delayed = reported.tasks.1.is_some_and(|since| at <= since + ARRAY_REPORT_DELAY);
-        let current = (is_throttled || is_delayed && is_recorded(job.reason)).then_some(job.reason);
-        let content = content(job);
-        let is_due = tracked.content.replace(content) != Some(content)
-            || is_held && !was_held
-            || is_throttled && !reported.is_throttled
-            || current.is_some_and(|reason| reason != reported.reason)
-            || job.eligible.is_some() && job.eligible != reported.eligible;
-        if is_due {
-            // An array becomes eligible, and is reported again, in its first scheduling pass.
-            reported.reason =
-                current.or(transient.filter(|_| tasks != 0)).unwrap_or(tracked.reason);
-            reported.has_last_qos |= !is_new && reported.eligible.is_some_and(|since| since <= at);
-            (reported.eligible, reported.is_throttled) = (job.eligible, is_throttled);
-        }
-        tracked.reason = transient.unwrap_or(tracked.reason);
-        is_due
+        // slurmctld cancels a preempted job as root.
+        let preemptor = (job.base == JobBase::Preempted && !seen.has_exited).then_some(0);
+        let earlier = tracked.inherited.as_ref().and_then(|it| it.ended_by);
+        end.ended_by = end.ended_by.or(preemptor).or(earlier);
     }
 
-    /// Makes a report due after an update of the priority that leaves it as it was.
-    pub(super) fn report_priority_update(&mut self, command: &Command, touched: &[JobId]) {
-        let (by, priority) = match command {
-            Command::Update { by, changes, .. } => (by, &changes.priority),
-            Command::OfTasks { by, act: TaskAct::Update(changes), .. } => (by, &changes.priority),
-            _ => return,
-        };
-        // slurmctld ignores an owner's release of a job that is not held.
-        let is_reported =
-            matches!(priority, Some(PriorityChange::Set(_))) || by.privileged && priority.is_some();
-        for id in touched.iter().filter(|_| is_reported) {
-            if let Some(tracked) = self.tracker.jobs.get_mut(id)
-                && tracked.reported.as_ref().is_some_and(|it| !it.was_held)
-            {
-                tracked.content = None;
-            }
+    /// The entry of the completion log, which shows the job's latest values.
+    pub(super) fn completion_record(&self, record: &JobRecord, is_first: bool) -> Box<JobRecord> {
+        let (job, tracked) = (&self.jobs[&record.key.job], &self.tracker.jobs[&record.key.job]);
+        let mut record = Box::new(record.clone());
+        let (Some(seen), Some(report)) = (&tracked.seen, &tracked.report) else { return record };
+        if record.start.is_none() {
+            record.partitions = vec![job.partition.clone()];
+            let cpus = seen.was_placed.then(|| self.estimated_cpus(job)).flatten();
+            record.allocated.extend(cpus.map(|cpus| ("cpu".to_owned(), cpus.into())));
+        } else if is_first {
+            record.eligible = report.eligible;
         }
-    }
-
-    /// Keeps the state after a command for the job's later records.
-    pub(super) fn track_state(&mut self, id: JobId) {
-        self.track_reason(id);
-        if self
-            .job(id)
-            .is_some_and(|job| job.base.is_terminal() && !job.flags.has(JobFlags::COMPLETING))
-            && let Some(reported) =
-                self.tracker.jobs.get_mut(&id).and_then(|it| it.reported.as_mut())
-        {
-            reported.is_finished = true;
-        }
-    }
-
-    /// The allocated TRES that the next attempt shows until it starts. slurmctld clears them only
-    /// during the cleanup of a requeued job.
-    pub(super) fn stale_tres(&self, id: JobId) -> TresCounts {
-        let finished = self.tracker.jobs[&id].reported.as_ref().filter(|it| it.is_finished);
-        finished.map(|_| self.allocated(&self.jobs[&id])).unwrap_or_default()
+        record
     }
 
     /// Puts the reported values into a record and returns its details; `None` before version 22.
@@ -185,21 +106,28 @@ impl Cluster {
         record: &mut JobRecord,
         is_first: bool,
     ) -> Option<JobDetails> {
-        let job = &self.jobs[&record.key.job];
-        let reported = self.tracker.jobs[&job.id].reported.as_ref()?;
-        (record.priority, record.request.cpus) = (reported.priority, reported.cpus);
+        let (job, tracked) = (&self.jobs[&record.key.job], &self.tracker.jobs[&record.key.job]);
+        let (seen, report) = (tracked.seen.as_ref()?, tracked.report.as_ref()?);
+        (record.priority, record.request.cpus) = (report.priority, report.cpus);
         if flurm_base::planted::is("model_records_the_latest_priority") {
             record.priority = job.priority;
         }
-        record.reason = reported.reason;
+        (record.reason, record.reservation_id) = (report.reason, report.reservation_id);
         if is_first {
-            // Listings and rollups omit a job that ran before it was eligible.
-            record.eligible = reported.eligible.into_iter().chain(record.start).min();
+            // slurmdbd's rollup omits the usage of a job without an eligible time.
+            let is_external = self.settings.recording.storage == Storage::External;
+            record.eligible = report.eligible.or(record.start.filter(|_| is_external));
         }
+        let inherited = tracked.inherited.as_deref();
         if record.start.is_none() {
-            record.allocated.clone_from(&self.tracker.jobs[&job.id].stale_tres);
-            if reported.has_last_qos && job.spec.qos_list().is_some() {
-                record.request.qos = job.spec.qos_choices().last().map(str::to_owned);
+            record.allocated = inherited.map(|it| it.allocated.clone()).unwrap_or_default();
+            record.request.memory = self.reported_size(job).1;
+            // The storage keeps a text that a record omits.
+            record.request.features.take_if(|_| report.has_old_features);
+            if let Some(qos) =
+                job.spec.qos_list().and(job.spec.qos_choices().nth(report.qos.into()))
+            {
+                record.request.qos = Some(qos.to_owned());
             }
         }
         // Only the first component of a hetjob has the script.
@@ -217,8 +145,9 @@ impl Cluster {
             requested_reservation: reservation.as_deref().map(short),
             sharing: self.sharing_codes(job),
             has_partition_limit: record.start.is_none() && job.spec.time_limit.is_none(),
-            is_throttled: reported.is_throttled && record.start.is_none(),
-            started_on_submit: !job.is_batch() && job.het.is_none() && !reported.has_waited,
+            is_throttled: report.is_throttled,
+            started_on_submit: !job.is_batch() && job.het.is_none() && !seen.has_waited,
+            was_scheduled: record.start.is_some() || inherited.is_some_and(|it| it.was_scheduled),
         })
     }
 }

@@ -4,6 +4,7 @@ use flurm_base::{AttemptId, BitSet, JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use super::jobs::{TEXT_BYTES_MAX, cut};
+use super::reported::lost_only_node;
 use super::tracker::counts;
 use crate::{
     Amounts, Cluster, Command, GresHeld, JobBase, JobKey, Launch, NodeAllocation, Record, StepEnd,
@@ -18,6 +19,8 @@ const EXTERN_STEP: u32 = 0xffff_fffc;
 const NO_STEPS: u16 = 1 << 6;
 /// The wait status of a step that the OOM killer ended.
 const SIG_OOM: u32 = 253;
+/// slurm.h, `NO_VAL`: the status of a step that has not reported one.
+const NO_STATUS: u32 = 0xffff_fffe;
 
 /// A step whose start was recorded and whose end was not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,6 +89,9 @@ impl Cluster {
     /// Opens the batch and extern steps of a job that has started, and closes the steps that are
     /// left once its nodes are free.
     pub(super) fn record_own_steps(&mut self, at: Time, id: JobId) {
+        if self.reports_as_slurmctld() && lost_only_node(&self.jobs[&id]) {
+            self.close_step(at, id, BATCH_STEP, Some(JobBase::Cancelled), NO_STATUS);
+        }
         let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
         let (Some(allocation), Some(start)) = (job.allocation.as_deref(), job.start) else {
             return;
@@ -175,6 +181,12 @@ impl Cluster {
     pub(crate) fn record_report(&mut self, report: &Command, usage: Option<&StepUsage>) {
         match report {
             Command::BatchComplete { at, end } if !end.node_restarted => {
+                if self.job(end.job).is_some_and(|it| it.attempt == end.attempt && it.end.is_none())
+                    && let Some(seen) =
+                        self.tracker.jobs.get_mut(&end.job).and_then(|it| it.seen.as_mut())
+                {
+                    seen.has_exited = true;
+                }
                 let is_whole = self.add_usage((end.job, end.attempt), BATCH_STEP, (0, 0), usage);
                 let status = if end.out_of_memory { SIG_OOM } else { end.status };
                 if is_whole {

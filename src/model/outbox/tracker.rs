@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster_records::TrackedReservation;
 use super::jobs::TrackedJob;
+use super::triggers::Update;
 use crate::cluster::apply::Outcome;
 use crate::{
     Amounts, Cluster, Command, Errno, Event, NodeName, Outbox, OutboxAct, Queue, Record, Refusal,
@@ -108,11 +109,11 @@ impl Cluster {
         let mut touched = self.touched().to_vec();
         touched.sort_unstable();
         touched.dedup();
-        self.report_priority_update(command, &touched);
-        touched.iter().for_each(|id| self.record_job(at, *id));
+        let update = Update::of(command);
+        touched.iter().for_each(|id| self.record_job_after(at, *id, update));
         if self.reports_as_slurmctld() {
             // A record has the reason from before the command, and so has a new task of an array.
-            touched.into_iter().for_each(|id| self.track_state(id));
+            touched.into_iter().for_each(|id| self.track_state(at, id));
         }
         if !self.has_storage() {
             return;

@@ -66,7 +66,7 @@ async fn log_some<E: Env>(controller: &Controller<E>) -> Result<bool, String> {
         let job = &*job;
         let Some(end) = &job.end else { continue };
         let (user, group) = names(controller, job).await;
-        let cluster = job.request.account.as_ref().map(|_| cluster.as_str());
+        let cluster = has_association(controller, job).then_some(cluster.as_str());
         let completion = Completion { job, end, user: &user, group: &group, cluster };
         match &sink {
             Sink::File(_) => lines.push_str(&completion.line(&zone)),
@@ -81,6 +81,13 @@ async fn log_some<E: Env>(controller: &Controller<E>) -> Result<bool, String> {
     let trim = OutboxAct::Trim { queue: Queue::Completions, epoch, through };
     propose(controller, trim).await.map_err(|failure| failure.to_string())?;
     Ok(true)
+}
+
+fn has_association<E: Env>(controller: &Controller<E>, job: &JobRecord) -> bool {
+    let (replica, request) = (controller.replica(), &job.request);
+    job.partitions.first().zip(request.account.as_deref()).is_some_and(|(partition, account)| {
+        replica.cluster().association_for(request.uid, Some(account), partition).is_some()
+    })
 }
 
 /// The names of a job's user and group; `nobody` where the lookup fails, as in Slurm.

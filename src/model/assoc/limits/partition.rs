@@ -209,7 +209,7 @@ impl Cluster {
         })
     }
 
-    fn reason_in(&self, spec: &JobSpec, conf: &PartitionConf) -> Option<Reason> {
+    pub(crate) fn reason_in(&self, spec: &JobSpec, conf: &PartitionConf) -> Option<Reason> {
         match (self.partition_error(spec, conf, spec.uid, false), conf.state) {
             (Some(Errno::InvalidTimeLimit), _) => Some(Reason::PartitionTimeLimit),
             (Some(Errno::InvalidNodeCount), _) => Some(Reason::PartitionNodeLimit),

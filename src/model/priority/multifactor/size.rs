@@ -45,7 +45,7 @@ impl Cluster {
     }
 
     /// Rounds the request up to whole nodes or cores, of the kind of the job's first possible node.
-    fn estimated_cpus(&self, job: &Job) -> Option<u32> {
+    pub(crate) fn estimated_cpus(&self, job: &Job) -> Option<u32> {
         let (spec, conf) = (self.effective_request(job), &self.partition(&job.partition)?.conf);
         let node = &self.node(spec.nodes_required.first().or(conf.nodes.first())?)?.conf;
         let is_whole = spec.sharing == Some(Sharing::Exclusive)

@@ -1,0 +1,181 @@
+//! The traces that slurmctld's schedulers leave in a pending job, from cluster version 22 on.
+//!
+//! They show only in accounting: reasons that last for less than a pass, the entry of a QOS list that
+//! was tried last, and whether nodes were ever selected.
+
+use flurm_base::{JobId, Time};
+use serde::{Deserialize, Serialize};
+
+use super::reported::qos_position;
+use crate::reservation_flags::{ALL_NODES, MAINT};
+use crate::{Cluster, EnforcePartLimits, Hold, Job, JobBase, Memory, PartitionConf, Reason};
+
+/// The state of an attempt after the previous command.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Seen {
+    pub(super) reason: Reason,
+    pub(super) eligible: Option<Time>,
+    pub(super) is_held: bool,
+    pub(super) reservation_id: u32,
+    /// The pending tasks of an array's record.
+    pub(super) tasks: u32,
+    /// When a task left that record, until the others have a new reason.
+    pub(super) split: Option<Time>,
+    /// The position in the job's QOS list that was tried last.
+    pub(super) qos: u8,
+    /// The reason that the test at submission has left, until that command is over.
+    trial: Reason,
+    /// Whether it has had a pending reason.
+    pub(super) has_waited: bool,
+    /// Whether nodes were selected for it, or for a task of its array.
+    pub(super) was_placed: bool,
+    /// Whether its batch script has ended by itself.
+    pub(super) has_exited: bool,
+    /// Whether it has ended and been cleaned up without a requeue.
+    pub(super) is_finished: bool,
+}
+
+impl Seen {
+    /// The state of a task that is split off this record.
+    pub(super) fn of_task(self) -> Self {
+        Self { tasks: 0, split: None, ..self }
+    }
+}
+
+/// Whether sacct shows a pending reason.
+pub(super) fn is_recorded(reason: Reason) -> bool {
+    !matches!(reason, Reason::None | Reason::Priority | Reason::Resources)
+}
+
+impl Cluster {
+    /// The state of a tracked job after the previous command, or else its first state.
+    pub(super) fn seen_or_first(&mut self, id: JobId) -> Seen {
+        let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
+        if let Some(seen) = tracked.seen {
+            return seen;
+        }
+        let (qos, trial) = match &tracked.inherited {
+            Some(inherited) => (inherited.qos, Reason::None),
+            None if job.base == JobBase::Pending => self.trial_at_submission(job),
+            None => (qos_position(job), Reason::None),
+        };
+        let seen = Seen {
+            reason: job.reason,
+            is_held: job.hold != Hold::None,
+            tasks: job.tasks_waiting(),
+            qos,
+            trial,
+            ..Seen::default()
+        };
+        self.tracker.jobs.get_mut(&id).expect("the job is tracked").seen = Some(seen);
+        seen
+    }
+
+    /// Keeps the state after a command for the job's later records.
+    pub(super) fn track_state(&mut self, at: Time, id: JobId) {
+        let (Some(job), Some(tracked)) = (self.job(id), self.tracker.jobs.get(&id)) else { return };
+        let Some(mut seen) = tracked.seen else { return };
+        let mut reasons = [job.shown_reason(), Reason::None, std::mem::take(&mut seen.trial)];
+        let is_pending = job.is_pending_without_nodes();
+        if is_pending && job.eligible.is_some_and(|since| since <= at) && !job.is_blocked(at) {
+            let last = job.spec.qos_choices().skip(1).count();
+            seen.qos = last.try_into().unwrap_or(u8::MAX);
+            seen.was_placed |= self.is_placed(job);
+            reasons[1] = self.reason_between_passes(job).unwrap_or_default();
+        }
+        seen.has_waited |= is_pending && job.reason != Reason::None;
+        (seen.reason, seen.is_finished) = (job.reason, seen.is_finished || job.is_finished());
+        let reason = reasons.into_iter().find(|reason| is_pending && is_recorded(*reason));
+        let tracked = self.tracker.jobs.get_mut(&id).expect("looked up above");
+        (tracked.seen, tracked.reason) = (Some(seen), reason.unwrap_or(tracked.reason));
+    }
+
+    /// Whether a job with its present reason has been through node selection. One that has to wait
+    /// for nodes gets that far only in backfill.
+    fn is_placed(&self, job: &Job) -> bool {
+        match job.reason {
+            Reason::Resources | Reason::Priority | Reason::RequiredNodeNotAvailable => {
+                self.settings.jobs_planned_max > 0 && !job.spec.immediate
+            }
+            Reason::AssocMaxNodePerJob | Reason::QosMaxNodePerJob => false,
+            reason => reason.follows_selection(),
+        }
+    }
+
+    /// The reason that each pass gives a job while it builds its queue: that of the last partition.
+    /// The main scheduler ignores `--time-min`, so such a job has it until backfill starts it.
+    fn reason_between_passes(&self, job: &Job) -> Option<Reason> {
+        let has_waited = job.reason != Reason::None && job.partitions.len() > 1;
+        if !has_waited && job.spec.time_min.is_none() || job.time_limit_fixed {
+            return None;
+        }
+        let partitions = self.partitions_by_tier(job);
+        let reasons = partitions.iter().map(|conf| self.reason_in(&job.spec, conf));
+        reasons.reduce(|earlier, last| if has_waited { last } else { earlier.and(last) })?
+    }
+
+    fn partitions_by_tier(&self, job: &Job) -> Vec<&PartitionConf> {
+        let all = job.partitions.iter().filter_map(|name| Some(&*self.partition(name)?.conf));
+        let mut all = Vec::from_iter(all);
+        all.sort_by_key(|conf| std::cmp::Reverse(conf.priority_tier));
+        all
+    }
+
+    /// The QOS and the reason that the test of a new job's choices leaves (`_select_nodes_parts`).
+    fn trial_at_submission(&self, job: &Job) -> (u8, Reason) {
+        if job.array.is_none() && job.partitions.len() == 1 && job.spec.qos_list().is_none() {
+            return (0, Reason::None);
+        }
+        let mode = self.settings.enforce_part_limits;
+        let (mut last, mut reason, mut is_accepted) = (0, Reason::None, false);
+        'partitions: for conf in self.partitions_by_tier(job) {
+            for (position, qos) in (0..=u8::MAX).zip(job.spec.qos_choices()) {
+                let spec = &job.under_qos(Some(qos)).spec;
+                last = position;
+                match self.reason_in(spec, conf) {
+                    Some(Reason::PartitionConfig | Reason::PartitionNodeLimit) => continue,
+                    Some(_) if mode == EnforcePartLimits::Any => continue,
+                    _ => {}
+                }
+                let excluded = self.access_reason(spec, conf);
+                reason = excluded.unwrap_or(reason);
+                is_accepted |= excluded.is_none();
+                if is_accepted && mode != EnforcePartLimits::All {
+                    break 'partitions;
+                }
+            }
+        }
+        (last, if is_accepted || job.spec.qos.is_none() { reason } else { Reason::PartitionConfig })
+    }
+
+    /// The reason in a new report, if `earlier` is the last one that the job has shown.
+    pub(super) fn reported_reason(&self, job: &Job, earlier: Reason, seen: &Seen) -> Reason {
+        // An array over a partition's limit becomes eligible only in the scheduler, after the latter
+        // has stored the reason of its submission (`set_job_elig_time`).
+        let is_over_limit = || {
+            let reason = self.partition_reason(job);
+            matches!(reason, Some(Reason::PartitionTimeLimit | Reason::PartitionNodeLimit))
+        };
+        if seen.trial != Reason::None
+            && seen.tasks > 0
+            && job.spec.begin.is_none()
+            && is_over_limit()
+        {
+            return seen.trial;
+        }
+        // A job is tried in a magnetic reservation before that begins, and outside it first.
+        let requests = &job.spec.requests;
+        let magnet = requests.reservation.as_ref().filter(|_| requests.is_attracted());
+        let has_waited = magnet.and_then(|name| self.reservations.get(name)).is_some_and(|it| {
+            it.start > job.submit || it.flags & (MAINT | ALL_NODES) == MAINT | ALL_NODES
+        });
+        if has_waited && earlier == Reason::None { Reason::Reservation } else { earlier }
+    }
+
+    /// The CPUs and memory of a job after its partition's `MaxMemPerCPU` (`job_limits_check`).
+    pub(super) fn reported_size(&self, job: &Job) -> (u32, Option<Memory>) {
+        let size = &self.effective_request(job).size;
+        let [own, adjusted] = [&job.spec.size, size].map(|size| (size.cpus_min, size.memory));
+        if own == adjusted || self.partition_reason(job).is_none() { adjusted } else { own }
+    }
+}

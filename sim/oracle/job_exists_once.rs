@@ -1,17 +1,36 @@
 //! Durability: checks that an acknowledged submission becomes exactly one job.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Oracle, Purgeable, last_listing};
+use flurm_wire::Errno;
+
+use super::{Oracle, Purgeable, last_listing, state};
 use crate::workload::RECOVERED;
 use crate::world::Nanos;
-use crate::world::history::{Answer, Effect, History};
+use crate::world::history::{Answer, Effect, History, SeenJob};
 
 /// Submissions and job IDs map one to one despite retries. An acknowledged job still exists after
 /// healing, and a refused submission creates no job. Source: the semantics of `sbatch`.
 ///
+/// As in Slurm 26.05 (`job_allocate`), a refusal by node selection may leave one FAILED record,
+/// which never runs.
+///
 /// A recovery loses the jobs that are newer than its state. Their IDs must still not be reused.
 pub(super) struct JobExistsOnce;
+
+/// The errors of node selection.
+const SELECTION_ERRORS: [Errno; 3] = [
+    Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE,
+    Errno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE,
+    Errno::ESLURM_REQUESTED_TOPO_CONFIG_UNAVAILABLE,
+];
+
+/// Whether a listed job is the record that a refusal with `error` leaves.
+fn is_record_of_refusal(job: &SeenJob, error: u32) -> bool {
+    SELECTION_ERRORS.contains(&Errno(error))
+        && (job.state, job.restarts, job.lasts_s) == (state::FAILED, 0, 0)
+        && job.nodes.is_empty()
+}
 
 #[derive(Default)]
 struct Known<'h> {
@@ -40,6 +59,7 @@ impl Oracle for JobExistsOnce {
         let mut known = Known::default();
         let mut acknowledged = BTreeMap::new();
         let mut refused: BTreeMap<&str, u32> = BTreeMap::new();
+        let mut started = BTreeSet::new();
         let mut purgeable = Purgeable::new(history);
         for (at, effect) in history.effects() {
             purgeable.learn(effect);
@@ -53,7 +73,11 @@ impl Oracle for JobExistsOnce {
                     Ok(())
                 }
                 Effect::Listed { jobs, .. } => jobs.iter().try_for_each(|job| {
-                    if let Some(error) = refused.get(job.name.as_str()) {
+                    if let Some(error) = refused.get(job.name.as_str())
+                        && (started.contains(&job.job)
+                            || acknowledged.contains_key(&job.job)
+                            || !is_record_of_refusal(job, *error))
+                    {
                         let (key, id) = (&job.name, job.job);
                         return Err(format!(
                             "submission {key} was refused ({error}) and is job {id}"
@@ -67,7 +91,10 @@ impl Oracle for JobExistsOnce {
                     Ok(())
                 }
                 Effect::Started(process) => match (&process.key, process.job) {
-                    (Some(key), Some(id)) => known.learn(key, id),
+                    (Some(key), Some(id)) => {
+                        started.insert(id);
+                        known.learn(key, id)
+                    }
                     _ => Ok(()),
                 },
                 _ => Ok(()),
@@ -124,6 +151,21 @@ mod tests {
             HistoryBuilder::new().submitted("k1", Answer::Refused(2015)).listed(0, &[seen(1, 0)]);
         let text = "submission k1 was refused (2015) and is job 1";
         assert_eq!(history.verdict::<JobExistsOnce>(), text);
+    }
+
+    #[test]
+    fn a_refusal_by_node_selection_leaves_one_record_that_never_runs() {
+        let refused = |error| HistoryBuilder::new().submitted("k1", Answer::Refused(error));
+        let verdict = |history: HistoryBuilder, ids: &[u32]| {
+            let record = |id: &u32| SeenJob { name: "k1".into(), ..seen(*id, state::FAILED) };
+            history.listed(0, &Vec::from_iter(ids.iter().map(record))).verdict::<JobExistsOnce>()
+        };
+        assert_eq!(verdict(refused(2014), &[1]), "fine");
+        assert_eq!(verdict(refused(2014), &[1, 2]), "submission k1 is job 1 and job 2");
+        assert_eq!(verdict(refused(2002), &[1]), "submission k1 was refused (2002) and is job 1");
+        let text = "submission k1 was refused (2014) and is job 1";
+        assert_eq!(verdict(refused(2014).starts(&on(1, 1, "a")), &[1]), text);
+        assert_eq!(verdict(refused(2014).submitted("k1", Answer::Accepted(1)), &[1]), text);
     }
 
     #[test]

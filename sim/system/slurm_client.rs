@@ -370,9 +370,9 @@ impl<E: Env> SlurmClient<E> {
         let request =
             JobInfoRequest { last_update: UnixTime(0), show_flags: 1, job_ids: List::default() };
         match self.ask(&Message::RequestJobInfo(request)).await {
-            Some(Message::ResponseJobInfo(listing)) => Response::Answer(
-                listing.jobs.iter().filter(|job| !is_rejected(job)).map(seen).collect(),
-            ),
+            Some(Message::ResponseJobInfo(listing)) => {
+                Response::Answer(listing.jobs.iter().map(seen).collect())
+            }
             Some(reply) => error_of(&reply).map_or(Response::Nothing, Response::Refused),
             None => Response::Nothing,
         }
@@ -530,14 +530,6 @@ impl<E: Env> ClientApi for SlurmClient<E> {
     fn nap(&self, span: Nanos) -> ClientFuture<'static, ()> {
         Box::pin(E::Rt::sleep(Duration::from_nanos(span)))
     }
-}
-
-/// Whether this is the record that a refused submission leaves, as in Slurm, and not a job.
-fn is_rejected(job: &flurm_wire::records::JobInfo) -> bool {
-    job.job_state == flurm_model::JobBase::Failed.number()
-        && job.state_reason == flurm_model::Reason::BadConstraints.number()
-        && job.nodes.is_none()
-        && job.restart_cnt == 0
 }
 
 fn seen(job: &flurm_wire::records::JobInfo) -> SeenJob {

@@ -2,11 +2,14 @@
 
 use serde::Deserialize;
 
-use super::{ClientContext, JobRequest, Response, Workload, one_client, pause};
+use super::{ClientContext, JobRequest, Response, Workload, one_client, pause, percent};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::{Answer, Effect};
 use crate::world::script::Plan;
+
+/// More memory than any simulated node has.
+const INFEASIBLE_MIB: u64 = 1 << 30;
 
 /// Submits every job twice at once, to different controllers, byte for byte.
 #[derive(Clone, Debug, Deserialize)]
@@ -17,6 +20,9 @@ pub(super) struct SubmitTwice {
     clients: u8,
     /// Total number of jobs.
     jobs: CountRange,
+    /// Percent of jobs that fit no node.
+    #[serde(default)]
+    infeasible_percent: u8,
     /// Pause between submissions of one client.
     #[serde(default = "pause")]
     pause: SpanRange,
@@ -34,7 +40,10 @@ impl Workload for SubmitTwice {
                 ctx.pause(what.pause).await;
                 let key = format!("d{}-{number}", ctx.client);
                 let plan = Plan { key: Some(key.clone()), ..Plan::default() };
-                let wanted = JobRequest { key: key.clone(), plan, ..JobRequest::default() };
+                let mut wanted = JobRequest { key: key.clone(), plan, ..JobRequest::default() };
+                if percent(&mut ctx.rng, what.infeasible_percent) {
+                    wanted.plan.memory_mib = INFEASIBLE_MIB;
+                }
                 let prepared = ctx.prepare(&wanted).await;
                 ctx.tell(Effect::Submitting { key: key.clone(), tries: 0 });
                 let heard = ctx.api.submit_twice(&prepared).await;

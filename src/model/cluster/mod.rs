@@ -47,12 +47,16 @@ pub struct Updated {
     pub config: Time,
 }
 
-/// The result of an accepted submission, kept to deduplicate retries.
+/// The result of a submission that created a job record, kept to deduplicate retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Accepted {
     pub(crate) job: JobId,
     pub(crate) attempt: AttemptId,
     pub(crate) at: Time,
+    /// The error of a [rejected job](crate::JobSpec::reject). It outlasts the job's record.
+    #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
+    pub(crate) rejection: Option<crate::Errno>,
 }
 
 /// The whole replicated state. Changed by `apply` only.
@@ -245,9 +249,9 @@ impl Cluster {
         self.job_id_next
     }
 
-    /// The job created by an earlier submission with this key.
+    /// The job created by an earlier submission with this key, unless that was refused.
     pub fn submitted(&self, key: &RequestKey) -> Option<JobId> {
-        self.requests.get(key).map(|accepted| accepted.job)
+        self.requests.get(key).filter(|it| it.rejection.is_none()).map(|it| it.job)
     }
 
     /// All nodes, in the configuration's order.

@@ -49,8 +49,7 @@ impl Cluster {
         let repeats = !flurm_base::planted::is("model_forgets_request_keys");
         if let Some(earlier) = key.and_then(|key| self.requests.get(&key)).filter(|_| repeats) {
             flurm_base::sometimes!("a submission was repeated and answered with the same job");
-            let (job, attempt) = (earlier.job, earlier.attempt);
-            return Ok(Reply::Submitted { job, attempt, repeated: true });
+            return self.repeat_outcome(earlier);
         }
         self.check_job_count(spec)?;
         let origin = self.federate(spec, clusters)?;
@@ -67,6 +66,12 @@ impl Cluster {
         events.push(Event::JobSubmitted(id));
         if let Some(refusal) = self.jobs[&id].spec.rejection() {
             self.reject_job(at, id, events);
+            if let Some(key) = key
+                && !flurm_base::planted::is("model_forgets_rejections")
+            {
+                let rejection = Some(refusal.errno);
+                self.remember(key, Accepted { job: id, attempt, at, rejection });
+            }
             return Err(refusal);
         }
         self.evaluate_dependencies(at, id, events);
@@ -75,7 +80,7 @@ impl Cluster {
             self.split_all_tasks(at, id, events);
         }
         if let Some(key) = key.filter(|_| repeats) {
-            self.remember(key, Accepted { job: id, attempt, at });
+            self.remember(key, Accepted { job: id, attempt, at, rejection: None });
         }
         Ok(Reply::Submitted { job: id, attempt, repeated: false })
     }
@@ -543,6 +548,18 @@ impl Cluster {
             candidate = candidate.saturating_add(1);
         }
         Err(Refusal::new(Errno::MaxJobCount, "no free job ID"))
+    }
+
+    /// The outcome of a submission for its retry.
+    pub(crate) fn repeat_outcome(&self, earlier: &Accepted) -> Outcome {
+        let Accepted { job, attempt, rejection, .. } = *earlier;
+        match rejection {
+            None => Ok(Reply::Submitted { job, attempt, repeated: true }),
+            Some(errno) => {
+                let recorded = self.job(job).and_then(|job| job.spec.rejection());
+                Err(recorded.unwrap_or_else(|| errno.into()))
+            }
+        }
     }
 
     pub(crate) fn remember(&mut self, key: RequestKey, accepted: Accepted) {

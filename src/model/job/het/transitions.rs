@@ -45,8 +45,7 @@ impl Cluster {
         events: &mut Events,
     ) -> Outcome {
         if let Some(earlier) = key.and_then(|key| self.requests.get(&key)) {
-            let (job, attempt) = (earlier.job, earlier.attempt);
-            return Ok(Reply::Submitted { job, attempt, repeated: true });
+            return self.repeat_outcome(earlier);
         }
         if specs.is_empty() || specs.len() > COMPONENTS_MAX {
             let text = format!("a hetjob must have 1 to {COMPONENTS_MAX} components");
@@ -81,7 +80,7 @@ impl Cluster {
         }
         let attempt = self.jobs[&leader].attempt;
         if let Some(key) = key {
-            self.remember(key, Accepted { job: leader, attempt, at });
+            self.remember(key, Accepted { job: leader, attempt, at, rejection: None });
         }
         if let Some(client) = client {
             self.change_steps(at, leader, |steps| {

@@ -532,6 +532,9 @@ fn ends_of(end: &flurm_model::BatchEnd) -> Vec<&'static str> {
     if end.errno != 0 {
         marks.push("refused");
     }
+    if (end.errno, end.status) == flurm_model::LOGIN_FAILURE {
+        marks.push("nologin");
+    }
     match end.status {
         _ if end.out_of_memory => marks.push("oom"),
         0 => marks.push("well"),

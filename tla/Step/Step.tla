@@ -40,6 +40,7 @@ Marks == {
     "down",        \* the node is DOWN now
     "fenced",      \* the lost node is fenced, or RequeueOnTimeout is set
     "grace",       \* the job is in the grace time of a preemption
+    "nologin",     \* --get-user-env failed
     "well",        \* the script exited with status 0
     "badly",       \* the script exited with another status, or on a signal
     "oom",
@@ -186,6 +187,7 @@ LaunchFailed(c) ==
     LET failed == FailedLaunch(job, c.answered) IN
     \/ Becomes(c, failed)
     \/ failed.base = "pending" /\ job' = [failed EXCEPT !.held = TRUE]
+    \/ failed.base = "failed" /\ Has(c, "nologin") /\ job' = Cancelled(job, c.answered)
 
 \* Command::LaunchFailed, or Command::NodePrepared with a failure. Cluster::launch_failed,
 \* Cluster::node_prepared
@@ -348,7 +350,7 @@ Plain(kinds, marks) ==
 Reports(kind, marks) ==
     {Cmd(kind, TRUE, n, {}, answered, ms) : n \in Machines, answered \in Words, ms \in marks}
 Late(kind, marks) == {Cmd(kind, FALSE, n, {}, {}, ms) : n \in Machines, ms \in marks}
-Ends == {{"well"}, {"well", "grace"}, {"badly"}, {"oom"}, {"restarted"}, {"refused"}}
+Ends == {{"well"}, {"well", "grace"}, {"badly"}, {"oom"}, {"restarted"}, {"refused", "nologin"}}
 
 Init == job = Absent
 Bounded == job'.att <= MaxAttempts

@@ -21,7 +21,8 @@ impl Script for FailJobs {
     async fn run(&self, client: &mut Client) -> Result<(), String> {
         fail_script(client, END, "Ended").await?;
         fail_script(client, END | FAIL, "Failed").await?;
-        fail_login(client).await
+        fail_login(client, true).await?;
+        fail_login(client, false).await
     }
 }
 
@@ -42,12 +43,13 @@ async fn fail_script(client: &mut Client, mail_type: u16, expected: &str) -> Res
     })
 }
 
-/// Simulated nodes have no `su`, so every login fails.
-async fn fail_login(client: &mut Client) -> Result<(), String> {
+/// Simulated nodes have no `su`, so every login fails. A job that cannot be requeued is cancelled.
+async fn fail_login(client: &mut Client, may_requeue: bool) -> Result<(), String> {
     // Only the newest clients require the login.
     client.session = Session::new(flurm_wire::Release::ALL.len() as u32 - 1, USER);
     let environment = vec!["SLURM_GET_USER_ENV=1".into()];
-    let desc = JobDesc { environment, ..client.job("login", SECOND) };
+    let name = if may_requeue { "login" } else { "login-once" };
+    let desc = JobDesc { environment, requeue: may_requeue.into(), ..client.job(name, SECOND) };
     let Answer::Accepted(id) = client.submit(desc).await else { return Ok(()) };
     let job = loop {
         let job = client.queue().await.into_iter().find(|job| job.job == id);
@@ -58,6 +60,10 @@ async fn fail_login(client: &mut Client) -> Result<(), String> {
             break job;
         }
     };
+    if !may_requeue {
+        let is_cancelled = job.state & 0xff == flurm_model::JobBase::Cancelled.number();
+        return require(is_cancelled, || format!("not cancelled after its login: {job:?}"));
+    }
     while client.queue().await.iter().any(|job| job.job == id && !is_finished(job)) {
         client.ctx.cancel(id).await;
     }

@@ -96,10 +96,12 @@ fn check_listings(records: &[&SeenAttempt], job: &Evidence<'_>) -> Result<(), St
         });
         let timed = ran.unwrap_or(record);
         let lasts_s = if timed.start == 0 { 0 } else { timed.end - timed.start };
+        // slurmdbd stores the controller's status 1 as exit code 1 (`as_mysql_job_complete`).
+        let status = if seen.exit == 1 { 1 << 8 } else { seen.exit };
         // As in Slurm, the record of a killed job ends before its script has exited.
-        let exit = if record.state == state::FAILED { record.exit } else { seen.exit };
+        let exit = if record.state == state::FAILED { record.exit } else { status };
         let recorded = (record.state, exit, lasts_s.unsigned_abs());
-        if state::is_over(seen.state) && recorded != (state::base(seen.state), seen.exit, seen.lasts_s) {
+        if state::is_over(seen.state) && recorded != (state::base(seen.state), status, seen.lasts_s) {
             return Err(format!("listed as {seen:?} and recorded as {record:?}"));
         }
     }

@@ -152,6 +152,10 @@ fn add_details(start: &mut JobStart, job: &JobRecord, details: &JobDetails) {
     if job.restarts > 0 {
         start.licenses = start.licenses.as_deref().map(with_counts);
     }
+    if let Some((mask, last)) = start.array_task_str.as_mut().zip(details.last_task) {
+        let length = "0x".len() + last as usize / 4 + 1;
+        mask.insert_str("0x".len(), &"0".repeat(length.saturating_sub(mask.len())));
+    }
     if details.has_partition_limit {
         start.timelimit = NO_VAL;
     }

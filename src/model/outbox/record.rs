@@ -221,6 +221,8 @@ pub struct JobDetails {
     pub started_on_submit: bool,
     /// Whether it has started, or was requeued because its script exited or its node failed.
     pub was_scheduled: bool,
+    /// The highest task ID of its array at submission, which sets the width of the task mask.
+    pub last_task: Option<u32>,
 }
 
 /// The end of an attempt.

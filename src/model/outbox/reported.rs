@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::jobs::{TEXT_BYTES_MAX, cut};
 use crate::{
-    CLUSTER_VERSION_LIMITS, Cluster, Job, JobBase, JobDetails, JobEnd, JobRecord, Reason, Storage,
-    TresCounts,
+    CLUSTER_VERSION_LIMITS, Cluster, Job, JobBase, JobDetails, JobEnd, JobRecord, PartitionName,
+    Reason, Storage, TresCounts,
 };
 
 /// The columns of the last report that can lag behind the job.
@@ -25,6 +25,8 @@ pub(super) struct Report {
     pub(super) reservation_id: u32,
     pub(super) has_started: bool,
     pub(super) is_throttled: bool,
+    /// The report of a submission has the partitions as written, and later ones by tier.
+    pub(super) has_sorted_partitions: bool,
     /// Whether the job's features have been updated since.
     pub(super) has_old_features: bool,
 }
@@ -44,6 +46,11 @@ pub(super) struct Inherited {
 pub(super) fn qos_position(job: &Job) -> u8 {
     let position = job.spec.qos_choices().position(|qos| Some(qos) == job.spec.qos.as_deref());
     position.and_then(|nth| nth.try_into().ok()).unwrap_or(0)
+}
+
+/// An entry of the job's QOS list, if it has one.
+fn listed_qos(job: &Job, position: u8) -> Option<String> {
+    job.spec.qos_list()?.split(',').nth(position.into()).map(str::to_owned)
 }
 
 /// Whether the attempt has ended because its only node failed, which skips slurmctld's cleanup.
@@ -91,12 +98,19 @@ impl Cluster {
         let mut record = Box::new(record.clone());
         let (Some(seen), Some(report)) = (&tracked.seen, &tracked.report) else { return record };
         if record.start.is_none() {
-            record.partitions = vec![job.partition.clone()];
+            let partitions = self.partitions_by_tier(job);
+            let tried = match seen.was_queued || job.spec.rejection().is_some() {
+                true => partitions.last(),
+                false => partitions.first(),
+            };
+            record.partitions = vec![tried.map_or(&job.partition, |conf| &conf.name).clone()];
+            record.request.qos = listed_qos(job, seen.qos).or(record.request.qos.take());
             let cpus = seen.was_placed.then(|| self.estimated_cpus(job)).flatten();
             record.allocated.extend(cpus.map(|cpus| ("cpu".to_owned(), cpus.into())));
         } else if is_first {
             record.eligible = report.eligible;
         }
+        record.request.qos.take_if(|name| self.has_storage() && self.qos(name).is_none());
         record
     }
 
@@ -124,10 +138,10 @@ impl Cluster {
             record.request.memory = self.reported_size(job).1;
             // The storage keeps a text that a record omits.
             record.request.features.take_if(|_| report.has_old_features);
-            if let Some(qos) =
-                job.spec.qos_list().and(job.spec.qos_choices().nth(report.qos.into()))
-            {
-                record.request.qos = Some(qos.to_owned());
+            record.request.qos = listed_qos(job, report.qos).or(record.request.qos.take());
+            if report.has_sorted_partitions {
+                let tier = |name: &PartitionName| Some(self.partition(name)?.conf.priority_tier);
+                record.partitions.sort_by_key(|name| std::cmp::Reverse(tier(name)));
             }
         }
         // Only the first component of a hetjob has the script.
@@ -146,6 +160,7 @@ impl Cluster {
             sharing: self.sharing_codes(job),
             has_partition_limit: record.start.is_none() && job.spec.time_limit.is_none(),
             is_throttled: report.is_throttled,
+            last_task: job.spec.array.as_ref().and_then(|array| array.tasks.last()),
             started_on_submit: !job.is_batch() && job.het.is_none() && !seen.has_waited,
             was_scheduled: record.start.is_some() || inherited.is_some_and(|it| it.was_scheduled),
         })

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::reported::qos_position;
 use crate::reservation_flags::{ALL_NODES, MAINT};
-use crate::{Cluster, EnforcePartLimits, Hold, Job, JobBase, Memory, PartitionConf, Reason};
+use crate::{Cluster, EnforcePartLimits, Hold, Job, JobBase, Limit, Memory, PartitionConf, Reason};
 
 /// The state of an attempt after the previous command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +27,8 @@ pub(super) struct Seen {
     trial: Reason,
     /// Whether it has had a pending reason.
     pub(super) has_waited: bool,
+    /// Whether it has been eligible, so that the schedulers went through its lists.
+    pub(super) was_queued: bool,
     /// Whether nodes were selected for it, or for a task of its array.
     pub(super) was_placed: bool,
     /// Whether its batch script has ended by itself.
@@ -79,7 +81,7 @@ impl Cluster {
         let is_pending = job.is_pending_without_nodes();
         if is_pending && job.eligible.is_some_and(|since| since <= at) && !job.is_blocked(at) {
             let last = job.spec.qos_choices().skip(1).count();
-            seen.qos = last.try_into().unwrap_or(u8::MAX);
+            (seen.qos, seen.was_queued) = (last.try_into().unwrap_or(u8::MAX), true);
             seen.was_placed |= self.is_placed(job);
             reasons[1] = self.reason_between_passes(job).unwrap_or_default();
         }
@@ -114,7 +116,7 @@ impl Cluster {
         reasons.reduce(|earlier, last| if has_waited { last } else { earlier.and(last) })?
     }
 
-    fn partitions_by_tier(&self, job: &Job) -> Vec<&PartitionConf> {
+    pub(super) fn partitions_by_tier(&self, job: &Job) -> Vec<&PartitionConf> {
         let all = job.partitions.iter().filter_map(|name| Some(&*self.partition(name)?.conf));
         let mut all = Vec::from_iter(all);
         all.sort_by_key(|conf| std::cmp::Reverse(conf.priority_tier));
@@ -153,8 +155,13 @@ impl Cluster {
         // An array over a partition's limit becomes eligible only in the scheduler, after the latter
         // has stored the reason of its submission (`set_job_elig_time`).
         let is_over_limit = || {
-            let reason = self.partition_reason(job);
-            matches!(reason, Some(Reason::PartitionTimeLimit | Reason::PartitionNodeLimit))
+            self.partition(&job.partition).is_some_and(|partition| {
+                let (conf, size) = (&partition.conf, &job.spec.size);
+                let misses =
+                    |max| max < conf.nodes_min || Limit::Max(size.nodes_min) > conf.nodes_max;
+                job.spec.time_limit > Some(conf.time_max)
+                    || size.nodes_max.or(size.tasks).is_some_and(misses)
+            })
         };
         if seen.trial != Reason::None
             && seen.tasks > 0

@@ -8,7 +8,7 @@ use crate::test_support::{ALICE, Kit, ROOT, config, spec};
 use crate::{
     ArrayRequest, CLUSTER_VERSION_LIMITS, Cluster, ClusterAct, Command, JobBase, JobChanges,
     JobFlags, JobRecord, JobSpec, NodeStateChange, OutboxAct, Queue, Reason, Record, Recording,
-    Reply, Reservation, ReservationChange, StepUsage, Storage, TaskSet, store_flags,
+    Reply, Reservation, ReservationChange, StepUsage, Storage, TaskAct, TaskSet, store_flags,
 };
 
 fn configure(kit: &mut Kit, change: impl FnOnce(&mut Recording)) {
@@ -258,4 +258,40 @@ fn a_job_from_before_the_upgrade_that_starts_early_is_eligible_by_then() {
     let records = take(&mut kit);
     let started = jobs(&records).pop().unwrap();
     assert_eq!((started.eligible, started.reason), (Some(kit.now), Reason::BeginTime));
+}
+
+#[test]
+fn a_hold_clears_the_eligible_time_of_a_running_job_unless_slurmdbd_could_lose_its_usage() {
+    for (storage, is_eligible) in [(Storage::Embedded, false), (Storage::External, true)] {
+        let mut kit = kit_with(|recording| recording.storage = storage);
+        finalize(&mut kit);
+        let id = kit.runs("n1");
+        kit.passes(5);
+        kit.holds(id, ALICE);
+        kit.releases(id, ALICE);
+        kit.ends(id, "n1", 0);
+        let records = take(&mut kit);
+        let last = jobs(&records).pop().unwrap();
+        assert!(last.start.is_some() && last.end.is_some() && !last.allocated.is_empty());
+        assert_eq!(last.eligible.is_some(), is_eligible);
+    }
+}
+
+#[test]
+fn a_task_that_is_split_off_has_no_record_until_a_reported_update() {
+    let mut kit = kit_with(|_| {});
+    finalize(&mut kit);
+    let tasks = TaskSet::parse("0-2", 100).unwrap();
+    let request = Some(Box::new(ArrayRequest { tasks, running_max: None, step: 1 }));
+    let array = kit.try_submit(JobSpec { array: request, ..spec() }).unwrap();
+    take(&mut kit);
+    let comment = JobChanges { comment: Some("new".into()), ..JobChanges::default() };
+    let name = JobChanges { name: Some("new".into()), ..JobChanges::default() };
+    for (changes, expected) in [(comment, None), (name, Some(1))] {
+        let (tasks, act) = (TaskSet::parse("1", 100).ok(), TaskAct::Update(Box::new(changes)));
+        kit.apply(&Command::OfTasks { at: kit.now, by: ALICE, array, tasks, act });
+        let records = take(&mut kit);
+        let tasks = jobs(&records).into_iter().map(|job| job.array.as_ref().unwrap().task);
+        assert_eq!(Vec::from_iter(tasks), [expected]);
+    }
 }

@@ -121,10 +121,15 @@ impl Cluster {
         let mut report = if is_due { Some(self.next_report(id, &seen)) } else { last };
         if let Some(report) = report.as_mut().filter(|_| is_due) {
             report.reason = if is_delayed { job.reason } else { report.reason };
+            if let Some(update) = update.filter(|_| job.base == JobBase::Pending) {
+                self.report_update(report, job, update, last.is_none());
+            } else if has_lost_tasks && job.tasks_waiting() == 0 {
+                report.eligible = report.eligible.or(seen.eligible);
+            }
             report.eligible.take_if(|since| is_new_hold && since.secs() < at.secs());
             report.is_throttled = job.start.is_none()
                 && match has_lost_tasks || is_delayed || seen.split.is_some() {
-                    true => self.array_is_full(job) && !job.is_blocked(at),
+                    true => job.tasks_waiting() > 0 && self.array_is_full(job),
                     // The job still has this reason when it becomes eligible.
                     false => update.is_none() && seen.reason == Reason::ArrayTaskLimit,
                 };
@@ -136,6 +141,20 @@ impl Cluster {
         let tracked = self.tracker.jobs.get_mut(&id).expect("the job is tracked");
         (tracked.content, tracked.report, tracked.seen) = (Some(content), report, Some(seen));
         is_due
+    }
+
+    /// Undoes what slurmctld does only after its report of a pending job's update: clearing the new
+    /// begin time of a blocked job, and computing the priority.
+    fn report_update(&self, report: &mut Report, job: &Job, update: Update<'_>, is_first: bool) {
+        report.eligible = report.eligible.or(update.changes.begin.and(job.spec.begin));
+        let is_computed = is_first && self.settings.priority.is_some() && job.priority > 1;
+        if let Some(array) = job.array.as_ref().and_then(|array| self.job(array.job))
+            && is_computed
+            && update.changes.nice.is_some()
+        {
+            let added = job.spec.nice.saturating_sub(array.spec.nice);
+            report.priority = report.priority.saturating_add_signed(added);
+        }
     }
 
     /// Makes sure that an attempt which has ended has a report.
@@ -175,6 +194,9 @@ impl Cluster {
             reservation_id: self.reservation_id(job),
             has_started: start.is_some(),
             is_throttled: false,
+            // A job that is submitted held keeps its order.
+            has_sorted_partitions: job.restarts > 0
+                || (last.is_some() || job.array.is_some()) && job.spec.priority != Some(0),
             has_old_features: false,
         }
     }

@@ -93,6 +93,7 @@ const GROUPS: &[Group] = &[
         reason: "it is the default",
         words: &["enable_hetjob_steps"],
     },
+    Group { key: "SlurmctldParameters", reason: "it is the default", words: &["cloud_reg_addrs"] },
     Group { key: "SlurmctldParameters", reason: NO_CONNECTION_MANAGER, words: CONNECTION_MANAGER },
     Group {
         key: "SlurmctldParameters",

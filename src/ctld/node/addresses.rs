@@ -1,7 +1,7 @@
 //! Addresses of nodes that a client's slurm.conf does not have: dynamic and cloud nodes, and those
 //! that `scontrol update` moved.
 
-use flurm_model::{Cluster, Node, NodeFlags, NodeName};
+use flurm_model::{Cluster, InitialState, Node, NodeChanges, NodeFlags, NodeName};
 use flurm_wire::Errno;
 use flurm_wire::messages::NodeAddrs;
 
@@ -22,6 +22,24 @@ pub(crate) fn endpoints(
         true => Err(Refused::plain(Errno::SLURM_NO_CHANGE_IN_DATA.0)),
         false => Ok(found),
     }
+}
+
+/// Returns the change that moves a cloud node without a configured address to `peer`, from which it
+/// registers. Each power-up can bring another machine.
+pub(super) fn of_cloud_node(
+    node: &Node,
+    peer: &str,
+    hostname: Option<&str>,
+) -> Option<NodeChanges> {
+    let name = node.conf.name.as_str();
+    let is_floating =
+        node.configured.initial == InitialState::Cloud && node.configured.address == name;
+    let is_new = node.is_away() || node.conf.address == name;
+    (is_floating && is_new && !peer.is_empty() && node.conf.address != peer).then(|| NodeChanges {
+        address: Some(peer.to_owned()),
+        hostname: hostname.map(str::to_owned),
+        ..NodeChanges::default()
+    })
 }
 
 /// Returns a node's entry in the alias list that clients before 23.11 read from a step credential,

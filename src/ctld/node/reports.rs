@@ -59,6 +59,11 @@ pub(crate) fn register(
             return Ok(Decision::Propose(Box::new(down), ReplyKind::Again));
         }
     }
+    let hostname = registration.hostname.as_deref();
+    if let Some(changes) = super::addresses::of_cloud_node(node, peer, hostname) {
+        let update = super::control::update(node, changes, cluster.settings().slurm_uid, now);
+        return Ok(Decision::Propose(Box::new(update), ReplyKind::Again));
+    }
     let node = node.conf.name.clone();
     let running = registration.step_id.iter().filter(|step| !lacks_script(step, &node, cluster));
     let running = running.map(|step| (JobId(step.job_id), AttemptId(step.sluid)));

@@ -64,3 +64,19 @@ fn scontrol_creates_cloud_nodes() {
     root.run("scontrol", &["delete", "NodeName=f1"]).ok();
     assert_ne!(root.run("scontrol", &["show", "node", "f1"]).status, 0);
 }
+
+#[test]
+fn cloud_node_takes_the_address_from_which_it_registers() {
+    if against_slurm() {
+        return skip("slurmd takes no port for a dynamic node, and all nodes share one host");
+    }
+    let cluster = cluster();
+    let (client, root) = (alice(&cluster), cluster.client());
+    root.run("scontrol", &["create", "NodeName=f1", "State=CLOUD"]).ok();
+    assert_eq!(client.node("f1").get("NodeAddr"), "f1");
+    let _port = cluster.join("f1", "");
+    eventually("f1 has an address", || match client.node("f1").get("NodeAddr") {
+        address if address.starts_with("127.") => Ok(()),
+        other => Err(other.to_owned()),
+    });
+}

@@ -162,7 +162,7 @@ impl Builder<'_> {
             tmp_disk_mib: fields.small("TmpDisk", 0),
             weight: weight.min(INFINITE - 1),
             features,
-            gres: fields.some_text("Gres"),
+            gres: self.gres(fields),
             state: self.state(fields),
             reason: fields.some_text("Reason"),
             core_spec_count: fields.small("CoreSpecCount", 0),
@@ -254,6 +254,21 @@ impl Builder<'_> {
             self.report.warning(fields.place(key), key, "must be at least 1; 1 is used");
         }
         number.max(1)
+    }
+
+    /// Reads `Gres=` without `no_consume`, which may follow a name or a type.
+    fn gres(&mut self, fields: &Fields<'_>) -> Option<String> {
+        let text = fields.some_text("Gres")?;
+        let consumable = |item: &str| {
+            let words = item.split(':').filter(|word| !word.eq_ignore_ascii_case("no_consume"));
+            words.collect::<Vec<_>>().join(":")
+        };
+        let plain = text.split(',').map(consumable).collect::<Vec<_>>().join(",");
+        if plain != text {
+            let warning = "`no_consume` is not enforced: jobs use up the count";
+            self.report.warning(fields.place("Gres"), "Gres", warning);
+        }
+        Some(plain)
     }
 
     fn state(&mut self, fields: &Fields<'_>) -> NodeState {

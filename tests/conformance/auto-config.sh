@@ -4,20 +4,21 @@
 
 write_base_configuration() { # directory
     mkdir -p "$1/etc" "$1/log"
-    head -c 32 /dev/urandom > "$1/jwt.key"
+    head -c 32 /dev/urandom > "$1/etc/jwt_hs256.key"
     head -c 1024 /dev/urandom > "$1/etc/slurm.key"
-    local shared=(SlurmUser=slurm AuthType=auth/munge "AuthAltParameters=jwt_key=$1/jwt.key")
+    local shared=(SlurmUser=slurm AuthType=auth/munge "AuthAltParameters=jwt_key=$1/etc/jwt_hs256.key")
+    # Further nodes get the ports after that of node0, which must not include the Raft port.
     printf '%s\n' "${shared[@]}" ClusterName=cluster SlurmctldHost=c1 "StateSaveLocation=$1/state" \
         "SlurmdSpoolDir=$1/spool/%n" "TmpFS=$1/tmp/%n" "SlurmctldPidFile=$1/slurmctld.pid" \
         "SlurmdPidFile=$1/slurmd.%n.pid" "SlurmctldLogFile=$1/log/slurmctld.log" \
         "SlurmdLogFile=$1/log/slurmd.%n.log" ProctrackType=proctrack/linuxproc \
         SlurmdParameters=config_overrides ReturnToService=2 \
-        'NodeName=node0 NodeHostname=c1 Port=6821' 'PartitionName=primary Nodes=ALL Default=YES' \
+        'NodeName=node0 NodeHostname=c1 Port=7000' 'PartitionName=primary Nodes=ALL Default=YES' \
         > "$1/etc/slurm.conf"
     printf '%s\n' "${shared[@]}" DbdHost=c1 "PidFile=$1/slurmdbd.pid" "LogFile=$1/log/slurmdbd.log" \
         > "$1/etc/slurmdbd.conf"
     echo CgroupPlugin=disabled > "$1/etc/cgroup.conf"
-    chmod 600 "$1"/{jwt.key,etc/slurm.key,etc/slurmdbd.conf}
+    chmod 600 "$1"/etc/{jwt_hs256.key,slurm.key,slurmdbd.conf}
     chmod 777 "$1/log"
 }
 

@@ -50,7 +50,7 @@ two unmodified suites:
 
 - Slurm 22.05.9's Expect and Python tests, with Debian's 22.05 clients.
 - The Python tests of Slurm's master branch (August 2026), with Debian's 26.05 clients, as an unprivileged user. Those that
-  start Slurm's daemons themselves (\`--auto-config\`) cannot run against another controller, and are skipped.
+  need other settings or nodes run with \`--auto-config\`, where the suite configures and starts the daemons itself.
 
 Each test runs once, on a new cluster on loopback that [tests/conformance](../../tests/conformance) describes: by default one
 controller and four nodes of four CPUs. A Python file counts as one test, which fails if any of its cases does. Each test

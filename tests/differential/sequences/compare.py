@@ -103,10 +103,18 @@ def _fields(
         for key in left | right:
             if left.get(key) == right.get(key):
                 continue
+            if right.get(key) and _lacks_reservation_name(left, key):
+                continue
             if key == "JobState":
                 yield key, _state(left), _state(right)
             else:
                 yield re.sub(r"\[\d+\]", "[]", key), left.get(key, ABSENT), right.get(key, ABSENT)
+
+
+def _lacks_reservation_name(expected: parse.Record, key: str) -> bool:
+    """slurmdbd finds no name if the job started in the first second of the reservation's record."""
+    number = {"Reservation": "ReservationId", "reservation.name": "reservation.id"}.get(key, "")
+    return expected.get(key) == "" and expected.get(number, "") not in ("", "0")
 
 
 def _state(record: parse.Record | None) -> str:

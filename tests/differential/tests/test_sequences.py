@@ -47,6 +47,13 @@ class Compare(unittest.TestCase):
         once = "JobID|State\nJ1|REQUEUED\n"
         self.assertEqual(_fields("sacct", once + "J1|REQUEUED\n", once), ["sacct.exists"])
 
+    def test_only_slurm_may_lack_the_name_of_a_reservation_with_an_id(self) -> None:
+        head = "JobID|Reservation|ReservationId\nJ1|"
+        self.assertEqual(_fields("sacct", head + "|1", head + "r1|1"), [])
+        for expected, actual in (("r1|1", "|1"), ("|", "r1|"), ("r1|1", "r2|1")):
+            found = _fields("sacct", head + expected, head + actual)
+            self.assertEqual(found, ["sacct.Reservation"])
+
     def test_json_is_compared_by_path(self) -> None:
         text = '{"jobs":[{"job_id":id(J1_2),"name":"J1","steps":[{"tasks":{"count":3}}]}]}'
         found = _fields("sacct-json", text, text.replace("3", "4"))

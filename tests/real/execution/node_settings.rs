@@ -27,11 +27,11 @@ fn cred_expire_limits_the_age_of_a_step_credential() {
 #[test]
 fn max_tasks_per_node_can_be_raised() {
     let shape = Shape::small().nodes(1).line("MaxTasksPerNode=1024");
-    let cluster = prepared(&shape, &[("stop", "kill -9 $PPID")]);
+    let cluster = prepared(&shape, &[("stop", "squeue -hs -o %A > tasks; kill -9 $PPID")]);
     // The prolog ends srun once the step exists, which saves starting the tasks.
     let prolog = cluster.folder.join("stop");
     let script = format!(
-        "srun -O -n1025 true; srun -O -n1024 --prolog={} true; squeue -hs -o %A",
+        "srun -O -n1025 true; srun -O -n1024 --prolog={} true; cat tasks",
         prolog.display()
     );
     let ran = alice(&cluster).run("salloc", &["sh", "-c", &script]);

@@ -320,8 +320,8 @@ fn termination_message_goes_to_stderr() {
         ended(client, id);
         cluster.wait_idle();
         let output = termination_messages(&fs::read_to_string(&errors).unwrap());
-        let job = format!("JOB {id} ON n1 CANCELLED ***");
-        assert_eq!(output, [job, format!("STEP {id}.1 ON n1 CANCELLED ***")]);
+        let end = "ON n1 CANCELLED DUE to SIGNAL Terminated ***";
+        assert_eq!(output, [format!("JOB {id} {end}"), format!("STEP {id}.1 {end}")]);
         fs::remove_file(&errors).unwrap();
         let id = client.sbatch(&options, "echo yes > runs; sleep 600");
         first_text(&runs);

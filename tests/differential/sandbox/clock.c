@@ -25,6 +25,7 @@
 #define BACKFILL_SECONDS 30
 /* Other threads that wait at most this long are periodic. Longer waits are timeouts. */
 #define PERIOD_SECONDS_MAX 2
+#define SKIPS_PER_TICK_MAX 1000
 
 enum role { TIMEOUT, BACKFILL = 'b', DECAY = 'd', PERIODIC = 'p', SCHEDULER = 's' };
 
@@ -98,10 +99,21 @@ int epoll_create1(int flags)
     return fd;
 }
 
+/* A timer for the wall clock's next microsecond would otherwise fire without end. */
+static int may_skip(void)
+{
+    static _Atomic int64_t tick, skips;
+    if (tick != shared->monotonic_ms) {
+        tick = shared->monotonic_ms;
+        skips = 0;
+    }
+    return ++skips <= SKIPS_PER_TICK_MAX;
+}
+
 int epoll_wait(int fd, struct epoll_event *events, int count, int timeout)
 {
     /* tokio rounds every deadline up to the next millisecond, and each commit has one. */
-    if (in_flurmctld && timeout == 1) {
+    if (in_flurmctld && timeout == 1 && may_skip()) {
         skipped_ms++;
         timeout = 0;
     }

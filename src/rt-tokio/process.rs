@@ -108,10 +108,12 @@ impl Processes {
             // A step daemon outlives the node daemon, so it leaves that daemon's cgroup.
             let mut spawn = spawn.clone();
             spawn.environment.extend(placement.variable());
+            #[expect(clippy::disallowed_methods, reason = "the runtime's own variable")]
             let syslog = std::env::var(SYSLOG_SOCKET);
             spawn.environment.extend(syslog.map(|path| format!("{SYSLOG_SOCKET}={path}")));
             // The setting that a test of `ci/honoured` drops.
             #[cfg(debug_assertions)]
+            #[expect(clippy::disallowed_methods, reason = "only passed on to the step daemon")]
             if let Ok(item) = std::env::var("FLURM_IGNORE") {
                 spawn.environment.push(format!("FLURM_IGNORE={item}"));
             }

@@ -55,7 +55,7 @@ impl Release {
     }
 
     /// The side root that holds this release; `None` for the host's own.
-    pub(crate) fn root(self) -> Option<PathBuf> {
+    pub fn root(self) -> Option<PathBuf> {
         match self {
             Self::V22_05 => None,
             _ => Some(cache().join(format!("side-{}", self.number()))),

@@ -78,7 +78,14 @@ impl Leader {
             (Release::NEWEST.version(), self.site.conf.times.batch_start_timeout);
         let completed =
             flurm_ctld::slurmd::with_attempts(&message, release, &self.cluster, self.now, timeout);
-        self.request("root", &completed.unwrap_or(message));
+        let message = completed.unwrap_or(message);
+        let address = |cluster: &Cluster| cluster.node(name).map(|node| node.conf.address.clone());
+        let before = address(&self.cluster);
+        self.request("root", &message);
+        // A daemon is told to register again once its cloud node has its address.
+        if address(&self.cluster) != before {
+            self.request("root", &message);
+        }
     }
 
     pub(super) fn view(&self) -> ViewContext<'_> {

@@ -9,6 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use flurm_tests::client::repository;
 use flurm_tests::cluster::SLURM_KEY;
 use flurm_tests::conf::{against_slurm, hostname};
 use flurm_tests::process::Daemon;
@@ -354,7 +355,10 @@ fn tokens_of_flurm_are_taken_by_slurms_own_controller() {
         let theirs = cluster.client().release(release).with("SLURM_CONF", &conf);
         let log = cluster.log("slurmctld");
         let slurmctld = theirs.clone().sack_at_default(&dir);
-        let _slurmctld = Foreign::start(&slurmctld, "slurmctld", &["-D"], &log);
+        // slurmctld executes itself as slurmscriptd, which works only inside its side root.
+        let (enter, root) = (repository().join("ci/side-root"), release.root().unwrap());
+        let arguments = ["--run", root.to_str().unwrap(), "/usr/sbin/slurmctld", "-D"];
+        let _slurmctld = Foreign::start(&slurmctld, enter.to_str().unwrap(), &arguments, &log);
         // FLURM's socket is the only one that these clients see.
         let client = theirs.user(ALICE);
         eventually("Slurm's own controller answers", || {

@@ -117,6 +117,21 @@ fn spreads(spec: &JobSpec, nodes: &[&NodeView], tasks: u32) -> bool {
     }
 }
 
+/// Whether a job that needs a node which is out of service blocks its partition. In Slurm it does if
+/// too few nodes are in service (`_schedule`), or if one is not to be shared (`_pick_best_nodes`).
+fn blocks_for_nodes(spec: &JobSpec, nodes: &[NodeView]) -> bool {
+    let mut repaired = nodes.to_vec();
+    for node in &mut repaired {
+        node.vacate();
+        node.usable = true;
+    }
+    let mut usable = nodes.iter().filter(|node| node.usable);
+    let is_short = usable.clone().count() < spec.size.nodes_min as usize;
+    let is_busy =
+        usable.any(|node| node.whole_node_taken || spec.sharing.is_some() && node.jobs > 0);
+    could_start(spec, &repaired) && (is_short || is_busy)
+}
+
 /// Asserts what best fit guarantees: a job of one node gets the first that fits, and one without a
 /// node limit gets no needless weight. tests/corpus checks the exact choice.
 fn assert_best_choice(nodes: &[NodeView], plan: &Plan, job: &JobView) {
@@ -187,7 +202,7 @@ proptest! {
                 assert_best_choice(&nodes, &plan, job);
                 occupy(&mut nodes, &plan, job);
             } else {
-                blocked |= could_start(&job.spec, &empty);
+                blocked |= could_start(&job.spec, &empty) || blocks_for_nodes(&job.spec, &nodes);
             }
         }
     }

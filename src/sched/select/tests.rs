@@ -129,7 +129,10 @@ fn blocks_for_nodes(spec: &JobSpec, nodes: &[NodeView]) -> bool {
     let is_short = usable.clone().count() < spec.size.nodes_min as usize;
     let is_busy =
         usable.any(|node| node.whole_node_taken || spec.sharing.is_some() && node.jobs > 0);
-    could_start(spec, &repaired) && (is_short || is_busy)
+    // The count is checked after the partition's limits, but before node selection.
+    let is_queued = spec.size.nodes_min as usize <= nodes.len()
+        && spec.size.cpus_min <= nodes.iter().map(|node| node.cpus).sum();
+    is_queued && is_short || is_busy && could_start(spec, &repaired)
 }
 
 /// Asserts what best fit guarantees: a job of one node gets the first that fits, and one without a

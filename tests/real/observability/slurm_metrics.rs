@@ -310,9 +310,14 @@ fn metrics_follow_the_configuration_and_the_leader() {
     assert!(off.head.status == 404 && off.body.contains(ENABLED), "{off:?}");
 
     configure(&cluster, &[ENABLED]);
-    let config = alice.run("scontrol", &["show", "config"]).ok();
-    let shown = config.lines().find(|line| line.starts_with("MetricsType"));
-    assert!(shown.is_some_and(|line| line.ends_with("= metrics/openmetrics")), "{config}");
+    // A follower answers from its own files, which it reads after the commit.
+    eventually("the setting is shown", || {
+        let config = alice.run("scontrol", &["show", "config"]).ok();
+        match config.lines().find(|line| line.starts_with("MetricsType")) {
+            Some(line) if line.ends_with("= metrics/openmetrics") => Ok(()),
+            other => Err(other.map(str::to_owned)),
+        }
+    });
     let mut running = cluster.controller_names();
     check_roles(&cluster, &running, 3);
     assert_eq!(status(leader(), "/metrics/jobs?standby=no", None), 400);

@@ -23,6 +23,8 @@
 #define NEXT(name) ((__typeof__(name) *)dlsym(RTLD_NEXT, #name))
 /* The default bf_interval. */
 #define BACKFILL_SECONDS 30
+/* The longest interval of the checks of time limits, reservations and dependencies. */
+#define CHECK_SECONDS 60
 /* Other threads that wait at most this long are periodic. Longer waits are timeouts. */
 #define PERIOD_SECONDS_MAX 2
 #define SKIPS_PER_TICK_MAX 1000
@@ -42,6 +44,7 @@ static pthread_mutex_t waiters_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct waiter *waiters;
 static _Atomic int scheduler_passes, skipped_ms;
 static __thread double next_interval_min;
+static __thread void *checks_frame;
 
 /* Constructors of other libraries may read the clock before this one has run. */
 __attribute__((constructor)) static void attach(void)
@@ -129,11 +132,16 @@ int gettimeofday(struct timeval *out, void *zone)
     return 0;
 }
 
-/* After a wake-up, the backfill and decay threads first check that time has passed. */
+/* After a wake-up, the backfill and decay threads first check that time has passed. The main
+ * thread does so for each of its periodic checks, all from one stack frame. */
 double difftime(time_t end, time_t start)
 {
     double interval = end - start, least = next_interval_min;
     next_interval_min = 0;
+    if (least == CHECK_SECONDS && !checks_frame)
+        checks_frame = __builtin_frame_address(0);
+    if (checks_frame == __builtin_frame_address(0))
+        least = CHECK_SECONDS;
     return least > 0 && interval < least ? least : interval;
 }
 
@@ -144,11 +152,13 @@ static void *wake_on_request(void *unused)
     pthread_sigmask(SIG_BLOCK, &all, NULL);
     int fd = open(WAKE_FIFO, O_RDWR | O_CLOEXEC);
     for (unsigned char role; read(fd, &role, 1) == 1;) {
-        scheduler_passes += role == SCHEDULER;
         pthread_mutex_lock(&waiters_lock);
         for (struct waiter *waiter = waiters; waiter; waiter = waiter->next)
-            if (waiter->role == role)
+            if (waiter->role == role) {
+                /* An unused pass would later race with the thread that requests it. */
+                scheduler_passes += role == SCHEDULER;
                 pthread_cond_broadcast(waiter->condition);
+            }
         pthread_mutex_unlock(&waiters_lock);
     }
     abort();
@@ -197,6 +207,8 @@ int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, co
     *link = self.next;
     pthread_mutex_unlock(&waiters_lock);
     next_interval_min = self.role == BACKFILL ? BACKFILL_SECONDS : self.role == DECAY ? 1e-300 : 0;
+    if (self.role == PERIODIC && gettid() == getpid() && scheduler_passes)
+        next_interval_min = CHECK_SECONDS;
     return result;
 }
 

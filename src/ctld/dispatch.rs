@@ -52,10 +52,10 @@ pub fn committed(kind: &ReplyKind, reply: &Reply) -> Message {
         (_, Reply::Refused(refusal) | Reply::StepFailed(refusal)) => {
             Refused::from(refusal.clone()).message()
         }
-        (ReplyKind::Submitted, Reply::Submitted { job, attempt, .. }) => {
+        (ReplyKind::Submitted | ReplyKind::But(_), Reply::Submitted { job, attempt, .. }) => {
+            let error_code = if let ReplyKind::But(errno) = kind { *errno } else { 0 };
             let step = StepId::step(job.0, BATCH_STEP).with_sluid(attempt.0);
-            let response =
-                SubmitResponse { step_id: step, error_code: 0, job_submit_user_msg: None };
+            let response = SubmitResponse { step_id: step, error_code, job_submit_user_msg: None };
             Message::ResponseSubmitBatchJob(response)
         }
         (ReplyKind::Registered { node, wants_tres: true }, _) => {

@@ -87,6 +87,7 @@ pub use job::spec::{
     Size, Streams, Warning, cpus_with_memory,
 };
 pub use job::suspend::{StopCause, Suspension};
+pub use job::trial::Trial;
 pub use job::{
     Allocation, EndCause, Hold, Job, JobBase, JobFlags, Launch, NodeAllocation,
     NodeAllocationState, SignalRequest,

@@ -224,7 +224,7 @@ pub const GLOBAL: &[Key] = &[
     key("SchedulerAuth", Text).until(V23_11).defunct(REMOVED),
     key("SchedulerParameters", Text).partly(&[
         "bf_busy_nodes",
-        "bf_interval=-1",
+        "bf_interval",
         "bf_licenses",
         "bf_max_job_array_resv",
         "bf_max_job_assoc",

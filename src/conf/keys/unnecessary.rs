@@ -53,7 +53,6 @@ const GROUPS: &[Group] = &[
         words: &[
             "batch_sched_delay",
             "bf_hetjob_immediate",
-            "bf_interval",
             "default_queue_depth",
             "partition_job_depth",
             "sched_interval",

@@ -75,8 +75,8 @@ fn admit(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
                 None => Action::Reply(reply),
             }
         }
-        Decision::Propose(mut command, kind) => {
-            match admission::refuse_infeasible(&mut command, cluster) {
+        Decision::Propose(mut command, mut kind) => {
+            match crate::job::feasibility::refuse_infeasible(&mut command, &mut kind, cluster) {
                 Some(refusal) => Action::Reply(refusal),
                 None => Action::Propose(command, kind),
             }

@@ -102,7 +102,11 @@ fn infeasible_crontab_job_gets_a_crontab_reply() {
     let by = Actor { uid: ALICE, privileged: false };
     let mut command =
         Command::SetCrontab { at: NOW, by, uid: ALICE, text: None, specs: vec![spec] };
-    let reply = admission::refuse_infeasible(&mut command, &cluster());
+    let reply = crate::job::feasibility::refuse_infeasible(
+        &mut command,
+        &mut crate::ReplyKind::Crontab,
+        &cluster(),
+    );
     assert!(matches!(reply, Some(Message::ResponseUpdateCrontab(it)) if it.return_code != 0));
 }
 

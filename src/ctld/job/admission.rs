@@ -1,11 +1,8 @@
 //! Admission: the checks that a new job passes before it is proposed.
 
-use flurm_base::{AttemptId, RequestKey, Time};
+use flurm_base::{AttemptId, RequestKey};
 use flurm_model::shape::request::flags;
-use flurm_model::{
-    Annotation, CLUSTER_VERSION_SHAPES, Cluster, Command, EnforcePartLimits, Errno, JobSpec, Limit,
-    NodeConf, Refusal, Reply,
-};
+use flurm_model::{Cluster, Errno, JobSpec, Reply};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno as WireErrno, Message};
 
@@ -54,6 +51,7 @@ pub(crate) fn admit(
     }
     mark_defaults(spec, cluster);
     super::choices::resolve(spec, cluster)?;
+    cluster.add_task_licenses(spec, None)?;
     check_access(request, spec, cluster)?;
     // `--hint=multithread` sends an infinite count, which overrides `CR_ONE_TASK_PER_CORE`.
     if cluster.settings().one_task_per_core && desc.ntasks_per_core != u16::MAX {
@@ -111,171 +109,6 @@ pub(crate) fn check_frequency(
 /// Returns whether `key` belongs to a submission that was already accepted.
 pub fn is_accepted(key: Option<RequestKey>, cluster: &Cluster) -> bool {
     key.is_some_and(|key| cluster.submitted(&key).is_some())
-}
-
-/// Returns the refusal for a command that submits a job which even an idle cluster could not run.
-/// A retry of an accepted submission is not checked again. A job that passes keeps the node count
-/// of the test, which is its `NumNodes` while it is pending. A job whose refusal leaves a record is
-/// [marked](JobSpec::reject) instead, and `apply` refuses it.
-pub(crate) fn refuse_infeasible(command: &mut Command, cluster: &Cluster) -> Option<Message> {
-    let leaves_record = !matches!(command, Command::SubmitHet { .. })
-        && cluster.federation().is_none()
-        && cluster.version() >= flurm_model::CLUSTER_VERSION_LIMITS;
-    let (at, key, specs): (_, _, &mut [JobSpec]) = match command {
-        Command::Submit { at, key, spec, .. } | Command::Allocate { at, key, spec, .. } => {
-            (at, key, std::slice::from_mut(&mut **spec))
-        }
-        Command::SubmitHet { at, key, specs, .. } => (at, key, specs),
-        Command::SetCrontab { at, specs, .. } => {
-            return specs.iter().find_map(|spec| {
-                let lines = spec.cron.as_ref().map_or((0, 0), |cron| cron.lines);
-                Some(crate::job::cron::refused(lines, &infeasible(cluster, spec, *at)?.into()))
-            });
-        }
-        _ => return None,
-    };
-    if is_accepted(*key, cluster) {
-        return None;
-    }
-    for spec in specs.iter_mut().filter(|spec| !waits_for_larger_partition(cluster, spec)) {
-        let count =
-            idle_node_count(cluster, &crate::job::constraint::as_validated(cluster, spec), *at);
-        match count {
-            Ok(Some(_)) if skips_selection(cluster, spec, *at) => {
-                spec.requests.annotate(Annotation::NodeEstimate, Some("0"));
-            }
-            Ok(Some(nodes)) => note_node_count(cluster, spec, nodes),
-            Ok(None) => {}
-            Err(refusal) => match cluster.would_accept(*at, spec) {
-                Ok(resolved) if waits_before_selection(cluster, &resolved, *at) => {
-                    if leaves_record {
-                        note_node_count(cluster, spec, 0);
-                    }
-                }
-                Ok(resolved) => {
-                    let refusal = with_missing_resource(cluster, &resolved, refusal);
-                    if !(leaves_record && spec.reject(&refusal)) {
-                        return Some(Refused::from(refusal).message());
-                    }
-                }
-                Err(earlier) => return Some(Refused::from(earlier).message()),
-            },
-        }
-    }
-    None
-}
-
-/// Returns whether a hold, an access rule or a limit on jobs or wall time keeps the job pending, in
-/// which case slurmctld tests no nodes for it.
-fn waits_before_selection(cluster: &Cluster, spec: &JobSpec, at: Time) -> bool {
-    let usage = flurm_model::LimitUsage::new(cluster, at);
-    let mut partitions = spec.partitions.iter().filter_map(|name| cluster.partition(name));
-    let under = |qos: &str| JobSpec { qos: Some(qos.to_owned()), ..spec.clone() };
-    let others: Vec<JobSpec> = spec.qos_choices().skip(1).map(under).collect();
-    let is_limited = |name| {
-        let mut choices = std::iter::once(spec).chain(&others);
-        choices.any(|it| usage.of_job(it, name, it.time_limit).before_selection(false).is_some())
-    };
-    !spec.immediate
-        && (spec.priority == Some(0)
-            || spec.partitions.iter().any(is_limited)
-            || partitions.all(|one| cluster.access_error(spec, &one.conf, spec.uid).is_some()))
-}
-
-/// Returns whether a limit keeps slurmctld from counting a feasible job's nodes, so that it shows a
-/// range as `NumNodes`. This sums the usage of all running jobs, so a large cluster skips it.
-fn skips_selection(cluster: &Cluster, spec: &JobSpec, at: Time) -> bool {
-    const RECORDS_MAX: usize = 64;
-    cluster.settings().accounting.enforce & flurm_model::enforce::LIMITS != 0
-        && spec.size.nodes_max.is_none()
-        && cluster.associations().len() <= RECORDS_MAX
-        && cluster.holding().nth(RECORDS_MAX).is_none()
-        && cluster.version() >= flurm_model::CLUSTER_VERSION_LIMITS
-        && cluster.would_accept(at, spec).is_ok_and(|spec| {
-            waits_before_selection(cluster, &JobSpec { immediate: false, ..spec }, at)
-        })
-}
-
-/// Adds Slurm's line for a count per node that no node of the job's partitions has.
-fn with_missing_resource(cluster: &Cluster, spec: &JobSpec, mut refusal: Refusal) -> Refusal {
-    let partitions = spec.partitions.iter().filter_map(|name| cluster.partition(name));
-    let nodes = partitions.flat_map(|it| &it.conf.nodes).filter_map(|name| cluster.node(name));
-    let lacks = |has: &dyn Fn(&NodeConf) -> bool| !nodes.clone().any(|node| has(&node.conf));
-    let size = &spec.size;
-    let memory = size.memory.map_or(0, |memory| memory.on_node(1, 0));
-    let resource = if refusal.errno != Errno::RequestedNodeConfigUnavailable || lacks(&|_| true) {
-        return refusal;
-    } else if lacks(&|node| node.cpus >= size.cpus_on_each_node()) {
-        "CPU count per node"
-    } else if lacks(&|node| node.real_memory_mb >= memory) {
-        "Memory specification"
-    } else if lacks(&|node| node.tmp_disk_mb >= size.tmp_disk_mb) {
-        "Temporary disk specification"
-    } else {
-        return refusal;
-    };
-    refusal.text = format!("{}\n{resource} can not be satisfied", refusal.text);
-    refusal
-}
-
-fn note_node_count(cluster: &Cluster, spec: &mut JobSpec, nodes: usize) {
-    let size = &spec.size;
-    let is_obvious = size.nodes_max == Some(size.nodes_min)
-        || nodes == 1 && size.cpus_min == 1 && spec.requests.tres_per_job.is_none();
-    if !is_obvious && cluster.version() >= CLUSTER_VERSION_SHAPES {
-        spec.requests.annotate(Annotation::NodeEstimate, Some(&nodes.to_string()));
-    }
-}
-
-/// Returns whether the job has a node or CPU count that none of its partitions allows. It stays
-/// pending: with `EnforcePartLimits=NO`, slurmctld examines such a job no further.
-fn waits_for_larger_partition(cluster: &Cluster, spec: &JobSpec) -> bool {
-    if cluster.settings().enforce_part_limits != EnforcePartLimits::No || spec.immediate {
-        return false;
-    }
-    let named = spec.partitions.iter().filter_map(|name| cluster.partition(name));
-    let default = cluster.partition_default().filter(|_| spec.partitions.is_empty());
-    let (size, exempt) = (&spec.size, cluster.exemptions(spec));
-    named.chain(default).all(|partition| {
-        let is_outside_limits = size.nodes_max.is_some_and(|max| {
-            max < exempt.nodes_min(&partition.conf)
-                || !exempt.nodes_max(&partition.conf).allows(Limit::Max(max))
-        });
-        let nodes = partition.conf.nodes.iter().filter_map(|name| cluster.node(name));
-        // Stops at the first nodes that suffice, because this is on the submit path.
-        let mut sums = nodes.scan(0u32, |sum, node| {
-            *sum = sum.saturating_add(node.conf.cpus);
-            Some(*sum)
-        });
-        is_outside_limits
-            || spec.size.nodes_min as usize > partition.conf.nodes.len()
-            || u64::from(spec.size.cpus_min)
-                > u64::from(partition.conf.cpus_per_node_max.or(u32::MAX))
-                    * partition.conf.nodes.len() as u64
-            || !sums.any(|cpus| cpus >= spec.size.cpus_min)
-    })
-}
-
-/// Returns the reason a job could not run even on an idle cluster, if there is one.
-pub(crate) fn infeasible(cluster: &Cluster, spec: &JobSpec, at: Time) -> Option<Refusal> {
-    idle_node_count(cluster, spec, at).err()
-}
-
-/// Returns how many nodes the job would get on an idle cluster, unless it names unknown ones.
-fn idle_node_count(cluster: &Cluster, spec: &JobSpec, at: Time) -> Result<Option<usize>, Refusal> {
-    let partitions = match spec.partitions.is_empty() {
-        false => spec.partitions.clone(),
-        true => cluster.partition_default().map(|it| it.conf.name.clone()).into_iter().collect(),
-    };
-    let known_partitions = partitions.iter().all(|name| cluster.partition(name).is_some());
-    let known_nodes = spec.nodes_required.iter().all(|name| cluster.node(name).is_some());
-    if partitions.is_empty() || !known_partitions || !known_nodes {
-        // Applying the command refuses these with the proper error.
-        return Ok(None);
-    }
-    let exceeded = || partitions.first().and_then(|name| cluster.exceeds_partition(spec, name));
-    let tested = flurm_sched::idle_node_count(cluster, at, spec, &partitions);
-    tested.map(Some).map_err(|refusal| exceeded().unwrap_or(refusal))
 }
 
 /// Returns the original result of a retried submission. It overrides a refusal, e.g. for a node or

@@ -173,8 +173,9 @@ impl ViewContext<'_> {
 }
 
 /// Maps a pending reason to the error that clients print while they wait (`job_allocate`).
-fn pending_errno(reason: Reason) -> WireErrno {
+pub(super) fn pending_errno(reason: Reason) -> WireErrno {
     match reason {
+        Reason::Reservation => WireErrno::ESLURM_RESERVATION_NOT_USABLE,
         Reason::HeldUser | Reason::HeldAdmin => WireErrno::ESLURM_JOB_HELD,
         Reason::RequiredNodeNotAvailable => WireErrno::ESLURM_NODE_NOT_AVAIL,
         Reason::PartitionDown | Reason::PartitionInactive => WireErrno::ESLURM_PARTITION_DOWN,

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Command, Errno, Job, JobBase, Reply, TaskAct};
+use flurm_model::{Cluster, Command, Errno, Job, JobBase, JobChanges, Reply, TaskAct};
 use flurm_wire::messages::{
     JobStepKill, KillJobs, KillJobsResponse, KilledJob, SelectedStep, kill_flags,
 };
 use flurm_wire::{Errno as WireErrno, Message, StepId};
 
-use crate::access::identity::Identity;
+use crate::access::identity::{Identity, Level};
 use crate::access::job::{modifiable_job, modifiable_target};
 use crate::job::kill_filter::{KillFilter, NamedTasks};
 use crate::job::target::{Found, Target};
@@ -18,6 +18,8 @@ use crate::request::{Decision, Gather, ReplyKind, code};
 
 /// The largest signal number.
 const SIGNAL_MAX: u16 = 64;
+/// Longest `--admin-comment`. Each signalled job gets a copy.
+const ADMIN_COMMENT_BYTES_MAX: usize = 1_024;
 
 pub(crate) fn kill_job(
     caller: Identity,
@@ -141,7 +143,42 @@ pub(crate) fn kill_jobs(
         ids.push(id);
         commands.push(Box::new(found.command(now, by, act()).0));
     }
-    Ok(Decision::ProposeMany(commands, gather(kill, ids, refused, cluster)))
+    let mut all = comment_updates(caller, kill, &commands, cluster)?;
+    all.extend(commands);
+    Ok(Decision::ProposeMany(all, gather(kill, ids, refused, cluster)))
+}
+
+/// The updates for `--admin-comment`. They precede `kills`, because a finished job accepts none.
+#[expect(clippy::vec_box, reason = "the type of `Decision::ProposeMany`")]
+fn comment_updates(
+    caller: Identity,
+    kill: &KillJobs,
+    kills: &[Box<Command>],
+    cluster: &Cluster,
+) -> Result<Vec<Box<Command>>, Refused> {
+    let Some(text) = &kill.admin_comment else { return Ok(Vec::new()) };
+    if caller.level(cluster.settings()) < Level::Administrator {
+        return Err(Errno::UserIdMissing.into());
+    }
+    cluster.require_version(flurm_model::CLUSTER_VERSION_LIMITS, "--admin-comment")?;
+    if text.len() > ADMIN_COMMENT_BYTES_MAX {
+        let text = format!("--admin-comment may have at most {ADMIN_COMMENT_BYTES_MAX} bytes");
+        return Err(Refused::because(Errno::NotSupported.number(), text));
+    }
+    let changes =
+        Box::new(JobChanges { admin_comment: Some(text.clone()), ..JobChanges::default() });
+    let updates = kills.iter().filter_map(|kill| {
+        let (found, at, by) = match &**kill {
+            Command::Kill { at, job, by, .. } => (Found::Job(*job), at, by),
+            Command::OfHet { at, leader, by, .. } => (Found::Het(*leader), at, by),
+            Command::OfTasks { at, array, tasks, by, .. } => {
+                (Found::Tasks(*array, tasks.clone()), at, by)
+            }
+            _ => return None,
+        };
+        Some(Box::new(found.command(*at, *by, TaskAct::Update(changes.clone())).0))
+    });
+    Ok(updates.collect())
 }
 
 /// The error for a named job that the filters exclude.
@@ -235,7 +272,8 @@ pub fn committed_many(gather: &Gather, replies: &[Reply]) -> Message {
         },
         sibling_name: None,
     };
-    let results = jobs.iter().copied().zip(replies.iter().map(errno));
+    let updates = replies.len().saturating_sub(jobs.len());
+    let results = jobs.iter().copied().zip(replies[updates..].iter().map(errno));
     let is_quiet = matches!(gather, Gather::KillErrors { .. });
     let results = results.filter(|(_, errno)| *errno != 0 || !is_quiet);
     let jobs = results.chain(refused.iter().copied()).map(outcome).collect();

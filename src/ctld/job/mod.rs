@@ -6,6 +6,7 @@ pub(crate) mod choices;
 pub(crate) mod constraint;
 pub(crate) mod cron;
 pub(crate) mod data_budget;
+pub(crate) mod feasibility;
 pub(crate) mod het;
 pub(crate) mod kill;
 mod kill_filter;

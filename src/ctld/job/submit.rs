@@ -175,15 +175,7 @@ fn bound_nodes_by_tasks(desc: &JobDesc, submitter: &Submitter<'_>, size: &mut Si
 fn with_known_gres(spec: JobSpec, types: &[String]) -> Result<JobSpec, Refused> {
     let mut names = request::gres_requests(&spec).into_iter().map(|request| request.name);
     let Some(name) = names.find(|name| !types.contains(name)) else { return Ok(spec) };
-    Err(match name.starts_with("license/") {
-        true => Refused::because(
-            Errno::NotSupported.number(),
-            "licenses per task are not supported; use --licenses",
-        ),
-        false => {
-            Refused::because(Errno::InvalidGres.number(), format!("{name} is not among GresTypes"))
-        }
-    })
+    Err(Refused::because(Errno::InvalidGres.number(), format!("{name} is not among GresTypes")))
 }
 
 /// The required and the excluded nodes.

@@ -24,7 +24,7 @@ pub fn refusal_reply(message: &Message, refused: &Refused, cluster: &Cluster) ->
     )
 }
 
-/// Builds the reply to an invalid update. Where a job's state rules the update out, that is its error.
+/// Builds the reply to an invalid update.
 pub(super) fn invalid_update(
     (caller, desc): (Identity, &flurm_wire::records::JobDesc),
     (found, job): (&Found, &Job),
@@ -32,11 +32,22 @@ pub(super) fn invalid_update(
     cluster: &Cluster,
     now: Time,
 ) -> Message {
+    reply(found, job, cluster, |job| update_error((caller, desc), job, refused, cluster, now))
+}
+
+/// Returns one job's error. Where its state rules the update out, that is the error.
+pub(super) fn update_error(
+    (caller, desc): (Identity, &flurm_wire::records::JobDesc),
+    job: &Job,
+    refused: &Refused,
+    cluster: &Cluster,
+    now: Time,
+) -> Refused {
     let (by, changes) = (caller.actor(cluster.settings()), update::changes(desc, Level::SlurmUser));
     let precedes_state = refused.errno == Errno::InvalidQos.number()
         && desc.account.is_none()
         && desc.partition.is_none();
-    reply(found, job, cluster, |job| match (&changes, job.base) {
+    match (&changes, job.base) {
         _ if [Errno::UserIdMissing, Errno::NotSupported]
             .map(Errno::number)
             .contains(&refused.errno) =>
@@ -48,7 +59,7 @@ pub(super) fn invalid_update(
             .check_update(now, by, job, changes)
             .map_or_else(Refused::from, |()| refused.clone()),
         _ => refused.clone(),
-    })
+    }
 }
 
 fn reply(found: &Found, job: &Job, cluster: &Cluster, error: impl Fn(&Job) -> Refused) -> Message {

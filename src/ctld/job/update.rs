@@ -14,7 +14,7 @@ use crate::job::submit::{
     NICE_OFFSET, count, flag, limit, memory, nodes, number, owner_uid, sharing, time,
 };
 use crate::job::target::{Found, Target};
-use crate::job::task_errors::invalid_update;
+use crate::job::task_errors::{invalid_update, update_error};
 use crate::job::{constraint, update_admission};
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
@@ -42,14 +42,29 @@ pub(crate) fn answer(
         _ => None,
     };
     let (found, job) = own.map_or((found, job), |own| (Found::Job(own.id), own));
-    propose(request, desc, (found.clone(), job), cluster, now).or_else(|refused| {
-        if splits_despite(&refused, &found, cluster) {
+    propose(request, desc, (found.clone(), job), cluster, now).or_else(|mut refused| {
+        let reprioritized = reprioritized(&found, cluster).filter(|_| {
+            ![Errno::UserIdMissing, Errno::NotSupported].map(Errno::number).contains(&refused.errno)
+        });
+        if let Some(job) = reprioritized {
+            refused = update_error((caller, desc), job, &refused, cluster, now);
+        }
+        if reprioritized.is_some() || splits_despite(&refused, &found, cluster) {
             let nothing = TaskAct::Update(Box::default());
             let (command, _) = found.command(now, caller.actor(cluster.settings()), nothing);
             return Ok(Decision::Propose(Box::new(command), ReplyKind::But(refused.errno)));
         }
         Ok(Decision::Reply(invalid_update((caller, desc), (&found, job), &refused, cluster, now)))
     })
+}
+
+/// Returns the one running job of an update, if even a refused update changes its priority.
+fn reprioritized<'a>(found: &Found, cluster: &'a Cluster) -> Option<&'a Job> {
+    let rules = cluster.settings().priority.as_ref();
+    let is_stored = cluster.version() >= flurm_model::CLUSTER_VERSION_LIMITS;
+    rules.filter(|rules| is_stored && rules.has_weights())?;
+    let [(job, _)] = found.records(cluster)[..] else { return None };
+    (job.base == flurm_model::JobBase::Running).then_some(job)
 }
 
 /// Returns whether the named tasks get their own records although the update is invalid, as they do
@@ -79,10 +94,6 @@ fn propose(
     now: Time,
 ) -> Result<Decision, Refused> {
     let caller = acting_user(desc, request.identity);
-    if crate::options::values::node_counts(desc)?.is_some() {
-        let text = "NumNodes: a list of counts can only be set at submission".to_owned();
-        return Err(Refused::because(Errno::NotSupported.number(), text));
-    }
     if desc.array_inx.is_some() && !matches!(found, Found::Tasks(_, None) | Found::Het(_)) {
         let text = "Update of ArrayTaskThrottle is only allowed on ArrayJobId";
         return Err(Refused::because(Errno::NotSupported.number(), text));
@@ -99,6 +110,7 @@ fn propose(
         return Err(Errno::JobNotFederated.into());
     }
     let mut changes = Box::new(changes(desc, caller.level(settings))?);
+    add_node_counts(desc, &mut changes, cluster)?;
     if desc.bitflags & RESET_ACCRUE_TIME != 0 {
         cluster.require_version(flurm_model::CLUSTER_VERSION_LIMITS, "ResetAccrueTime")?;
         changes.reset_accrual();
@@ -124,9 +136,31 @@ fn propose(
     super::tres_bind::check(desc.tres_bind.as_deref(), request.release)?;
     update_admission::validate(request, caller, &found, &mut changes, cluster, now)?;
     let by = caller.actor(settings);
+    if let Some(job) = reprioritized(&found, cluster) {
+        cluster.check_update(now, by, job, &changes)?;
+    }
     let warning = update_admission::warning(by, &found, &changes, cluster, now);
     let (command, kind) = found.command(now, by, TaskAct::Update(changes));
     Ok(Decision::Propose(Box::new(command), warning.map_or(kind, ReplyKind::But)))
+}
+
+fn add_node_counts(
+    desc: &JobDesc,
+    changes: &mut JobChanges,
+    cluster: &Cluster,
+) -> Result<(), Refused> {
+    if changes.node_counts().is_some() {
+        return Err(Errno::InvalidTres.into());
+    }
+    let Some(counts) = crate::options::values::node_counts(desc)? else { return Ok(()) };
+    cluster
+        .require_version(flurm_model::CLUSTER_VERSION_LIMITS, "NumNodes with a list of counts")?;
+    if changes.tres.freq.is_some() || changes.nodes.is_none_or(|(min, max)| max <= Some(min)) {
+        let text = "a list of node counts needs their range, and an update without TresFreq";
+        return Err(Refused::because(Errno::InvalidNodeCount.number(), text));
+    }
+    changes.set_node_counts(&counts);
+    Ok(())
 }
 
 /// Replaces a partition that accepts no jobs with its first `Alternate` that does.
@@ -172,7 +206,8 @@ pub(crate) fn changes(desc: &JobDesc, level: Level) -> Result<JobChanges, Refuse
     let given = |value: &Option<Text>| value.as_deref().map(str::to_owned);
     Ok(JobChanges {
         priority: priority(desc),
-        nice: nice(desc, level)?,
+        nice: number(desc.nice)
+            .map(|value| i32::try_from(i64::from(value) - i64::from(NICE_OFFSET)).unwrap_or(0)),
         time_limit: limit(desc.time_limit),
         time_min: number(desc.time_min),
         end: time(desc.end_time),
@@ -249,15 +284,6 @@ fn priority(desc: &JobDesc) -> Option<PriorityChange> {
         INFINITE => Some(PriorityChange::Release),
         value => Some(PriorityChange::Set(value)),
     }
-}
-
-fn nice(desc: &JobDesc, level: Level) -> Result<Option<i32>, Refused> {
-    let Some(value) = number(desc.nice) else { return Ok(None) };
-    let nice = i32::try_from(i64::from(value) - i64::from(NICE_OFFSET)).unwrap_or(0);
-    if nice < 0 && level < Level::Operator {
-        return Err(Errno::AccessDenied.into());
-    }
-    Ok(Some(nice))
 }
 
 fn admin_comment(desc: &JobDesc, level: Level) -> Result<Option<String>, Refused> {

@@ -14,7 +14,8 @@ use flurm_wire::Message;
 
 use crate::access::identity::{Identity, Level};
 use crate::access::{self, Applicant};
-use crate::job::admission::{check_frequency, infeasible};
+use crate::job::admission::check_frequency;
+use crate::job::feasibility::infeasible;
 use crate::job::target::Found;
 use crate::job::{constraint, update};
 use crate::refused::Refused;

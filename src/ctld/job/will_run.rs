@@ -8,7 +8,8 @@ use flurm_wire::{JobRef, Message, UnixTime};
 
 use crate::access::job::visible_job;
 use crate::access::visibility::Visibility;
-use crate::job::admission::{admit, infeasible, submitter_of};
+use crate::job::admission::{admit, submitter_of};
+use crate::job::feasibility::infeasible;
 use crate::job::submit::{allocation_job, batch_job};
 use crate::refused::Refused;
 use crate::request::{Decision, Request, WillRunQuery};

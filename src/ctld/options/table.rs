@@ -85,8 +85,9 @@ pub(crate) const ROWS: &[Row] = rows! {
         "clients without SELinux refuse it themselves";
     "segment" ["segment_size"] Honoured, "with `TopologyPlugin=topology/block`",
         "topology::segments_of_a_job_stay_within_blocks";
-    "spread-segments" "consolidate-segments" ["bitflags"] Recorded,
-        "refused with `topology/block`, where a job always uses as few blocks as possible";
+    "spread-segments" "consolidate-segments" ["bitflags"] Honoured,
+        "with `--segment` and `TopologyPlugin=topology/block`",
+        "topology::segments_are_spread_or_consolidated";
     "resv-ports" ["resv_port_cnt"]
         refused!(ESLURM_PORTS_INVALID, desc: is_nonzero(desc.resv_port_cnt), "--stepmgr --resv-ports=2"),
         "for jobs, as without `SlurmctldParameters=enable_stepmgr`; supported for steps with \
@@ -235,8 +236,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "gres::jobs_have_devices_of_their_own", "gres::what_cannot_be_had_is_refused",
         "gres::devices_stay_with_their_job_through_failover";
     "gpus-per-task" "tres-per-task" ["tres_per_task"] Honoured,
-        "`--tres-per-task=cpu:N` is `--cpus-per-task`; `license/` is refused: Requested operation not \
-         supported on this system",
+        "`--tres-per-task=cpu:N` is `--cpus-per-task`; `license/` adds to `--licenses`",
         "gres::totals_and_counts_for_tasks_choose_nodes";
     "cpus-per-gpu" "mem-per-gpu" ["cpus_per_tres" "mem_per_tres"] Honoured, "",
         "gres::totals_and_counts_for_tasks_choose_nodes";

@@ -11,8 +11,6 @@ use crate::refused::Refused;
 
 /// `--requeue=expedite` (slurm.h).
 const EXPEDITED_REQUEUE: u64 = 1 << 45;
-/// slurm.h, `SPREAD_SEGMENTS` and `CONSOLIDATE_SEGMENTS`.
-const SEGMENT_PLACEMENT: u64 = 1 << 43 | 1 << 44;
 /// Longest list of node counts.
 const NODE_COUNTS_BYTES_MAX: usize = 4 << 10;
 
@@ -56,11 +54,6 @@ pub(crate) fn node_counts(desc: &JobDesc) -> Result<Option<String>, Refused> {
 pub(crate) fn refuse_on_cluster(spec: &JobSpec, cluster: &Cluster) -> Result<(), Refused> {
     if spec.node_counts().is_some() {
         cluster.require_version(CLUSTER_VERSION_LIMITS, "--nodes with a list of counts")?;
-    }
-    if spec.requests.bitflags & SEGMENT_PLACEMENT != 0 && cluster.settings().topology.block_size > 0
-    {
-        let text = "--spread-segments, --consolidate-segments: not supported by this controller";
-        return Err(Refused::because(Errno::ESLURM_NOT_SUPPORTED.0, text.to_owned()));
     }
     Ok(())
 }

@@ -13,6 +13,8 @@ use crate::view::estimates::Expected;
 /// Slurm shows an unlimited job's end one year after its start.
 const UNLIMITED_RUN: Span = Span::secs(365 * 24 * 3600);
 
+/// For a pending job it multiplies `INFINITE` by 60, in 32 bits.
+const UNLIMITED_PENDING: Span = Span::secs(u32::MAX.wrapping_mul(60) as u64);
 /// Request flag that adds per-node details (slurm.h).
 pub(crate) const SHOW_DETAIL: u16 = 2;
 
@@ -124,6 +126,9 @@ impl ViewContext<'_> {
         match is_volatile {
             true => Stability::Volatile,
             false if job.spec.begin.is_some_and(|begin| begin > self.now) => Stability::BeforeBegin,
+            false if job.spec.begin.is_some_and(|begin| begin.secs() == self.now.secs()) => {
+                Stability::Volatile
+            }
             false => Stability::Stable,
         }
     }
@@ -211,11 +216,7 @@ impl ViewContext<'_> {
     fn put_times(&self, job: &Job, info: &mut JobInfo) {
         let spec = &job.spec;
         info.submit_time = unix(Some(job.submit));
-        // A begin time that passes while the job waits for another is void.
-        let is_void = job.base == JobBase::Pending
-            && job.reason == Reason::Dependency
-            && spec.begin <= Some(self.now);
-        info.eligible_time = unix(job.eligible.filter(|_| !is_void));
+        info.eligible_time = unix(self.cluster.eligible_time(job, self.now));
         info.accrue_time = unix(self.cluster.accrue_time(job, self.now));
         info.start_time = unix(job.start.or_else(|| self.expected_start(job)));
         info.suspend_time = unix(job.suspend);
@@ -226,8 +227,15 @@ impl ViewContext<'_> {
         info.deadline = unix(spec.deadline);
         info.time_limit = limit(self.listed_time_limit(job));
         info.time_min = spec.time_min.unwrap_or(0);
-        let end = match (job.end, job.start.or_else(|| self.expected_start(job)), job.time_limit) {
+        let end = match (
+            job.end,
+            job.start.or_else(|| self.expected_start(job)),
+            self.listed_time_limit(job),
+        ) {
             (Some(end), _, _) => Some(end),
+            (None, Some(start), Limit::Unlimited) if job.start.is_none() => {
+                Some(start + UNLIMITED_PENDING)
+            }
             (None, Some(start), Limit::Unlimited) => Some(start + UNLIMITED_RUN),
             (None, Some(start), Limit::Max(minutes)) => Some(job.end_after(start, minutes)),
             (None, None, _) => None,

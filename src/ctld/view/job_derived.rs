@@ -10,6 +10,7 @@ use crate::view::context::ViewContext;
 const JOB_ACCRUE_OVER: u64 = 1 << 18;
 const JOB_WAS_RUNNING: u64 = 1 << 20;
 const JOB_DEPENDENT: u64 = 1 << 29;
+const JOB_MAGNETIC: u64 = 1 << 30;
 
 impl ViewContext<'_> {
     /// Fills in the association, the flags and the features in use. Needs the record's times.
@@ -21,6 +22,7 @@ impl ViewContext<'_> {
         info.dependency.take_if(|_| job.dependency_reason(now).is_none());
         let has_accrued = cluster.resets_age() && info.accrue_time.0 != 0;
         let flags = [
+            (JOB_MAGNETIC, job.spec.requests.is_attracted() && job.allocation.is_some()),
             (JOB_ACCRUE_OVER, has_accrued && job.base != JobBase::Pending),
             (JOB_WAS_RUNNING, matches!(job.base, JobBase::Running | JobBase::Suspended)),
             (

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use flurm_model::shape::request::{flags::IMPLICIT_MAX_NODES, gres_requests, nodes_max};
 use flurm_model::{
     Amounts, Annotation, CoreMap, GresRequest, Job, JobBase, JobSpec, NodeAllocation, NodeName,
-    OverSubscribe, Reason, SelectUnit, Sharing, Size,
+    OverSubscribe, SelectUnit, Sharing, Size,
 };
 use flurm_wire::records::{JobInfo, MultiCore};
 use flurm_wire::{NO_VAL, NO_VAL16, Release};
@@ -34,16 +34,16 @@ impl ViewContext<'_> {
         } else {
             (info.num_cpus, info.max_cpus) = (size.cpus_min, size.cpus_max.unwrap_or(0));
             (info.num_nodes, info.max_nodes) = self.node_range(job, spec);
-            info.job_size_str = spec.node_counts().map(|counts| {
-                let counts: Vec<u32> = counts.iter().flat_map(u32::try_from).collect();
-                flurm_wire::Bits::from_indices(counts.last().map_or(1, |last| last + 1), counts)
-            });
             let is_unknown = size.tasks.is_none()
                 && job.base.is_terminal()
                 && job.restarts == 0
                 && self.release >= Release::V26_05;
             info.num_tasks = if is_unknown { NO_VAL } else { size.tasks_or_default() };
         }
+        info.job_size_str = spec.node_counts().map(|counts| {
+            let counts: Vec<u32> = counts.iter().flat_map(u32::try_from).collect();
+            flurm_wire::Bits::from_indices(counts.last().map_or(1, |last| last + 1), counts)
+        });
         info.cpus_per_task = size.cpus_per_task.unwrap_or(1);
         info.ntasks_per_node = size.tasks_per_node.unwrap_or(0);
         info.ntasks_per_tres = size.tasks_per_tres.unwrap_or(0);
@@ -55,6 +55,12 @@ impl ViewContext<'_> {
         {
             info.num_cpus = u32::try_from(cpus).unwrap_or(size.cpus_min);
             info.pn_min_cpus = job.spec.size.cpus_per_node_min.unwrap_or(1);
+        }
+        if job.allocation.is_none()
+            && job.base.is_terminal()
+            && let Some(cpus) = self.cluster.placed_cpus(job)
+        {
+            (info.num_cpus, info.max_cpus) = (cpus, 0);
         }
         info.pn_min_memory = memory(size.memory);
         info.pn_min_tmp_disk = size.tmp_disk_mb;
@@ -93,12 +99,12 @@ impl ViewContext<'_> {
             size.nodes_max
         };
         let max = max.unwrap_or(0);
-        let is_outdated = spec.requests.annotation(Annotation::NodeEstimate) == Some("0");
-        let is_unplaced = (spec.priority == Some(0) || is_outdated)
-            && job.restarts == 0
-            && !job.reason.follows_selection()
-            || spec.rejection().is_some()
-            || matches!(job.reason, Reason::PartitionConfig | Reason::PartitionNodeLimit);
+        let is_unplaced = match self.cluster.version() >= flurm_model::CLUSTER_VERSION_LIMITS {
+            true => spec.requests.annotation(Annotation::Unselected).is_some(),
+            false => {
+                spec.priority == Some(0) && job.restarts == 0 && !job.reason.follows_selection()
+            }
+        };
         if !is_unplaced {
             return (self.estimate_nodes(job, spec), max);
         }
@@ -137,7 +143,7 @@ impl ViewContext<'_> {
     fn estimate_nodes(&self, job: &Job, spec: &JobSpec) -> u32 {
         let size = &spec.size;
         let tested = spec.requests.annotation(Annotation::NodeEstimate);
-        if let Some(nodes) = tested.and_then(|text| text.parse().ok()).filter(|nodes| *nodes > 0) {
+        if let Some(nodes) = tested.and_then(|text| text.parse().ok()) {
             return nodes;
         }
         if let Some(expected) = self.expected(job) {

@@ -9,8 +9,11 @@ use crate::view::context::ViewContext;
 impl ViewContext<'_> {
     /// Lists all licenses.
     pub(crate) fn licenses(&self) -> Message {
-        let active =
-            || self.cluster.reservations().filter(|one| one.has(FLEX) || one.is_active(self.now));
+        let active = || {
+            self.cluster.reservations().filter(|one| {
+                one.has(FLEX) || one.is_active(self.now) || one.end.secs() == self.now.secs()
+            })
+        };
         let reserved = |name: &str| {
             let kept = active().flat_map(|one| &one.licenses).filter(|(kept, _)| kept == name);
             kept.map(|(_, count)| *count).fold(0, u32::saturating_add)

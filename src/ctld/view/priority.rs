@@ -61,41 +61,15 @@ impl ViewContext<'_> {
     /// The priority in listings.
     pub(super) fn listed_priority(&self, job: &Job) -> u32 {
         let is_weighted = self.calculator().rules().is_some_and(Multifactor::has_weights);
-        let last = is_weighted.then(|| self.last_choice(job)).flatten();
-        last.map_or_else(|| self.calculator().priority(job), |(_, priority)| priority)
-    }
-
-    /// The entry that the scheduler tries last, with its priority. Slurm shows it for a job with
-    /// several partitions or QOS that was queued and has not started.
-    fn last_choice<'j>(&self, job: &'j Job) -> Option<(Choice<'j>, u32)> {
-        let has_choices = job.partitions.len() > 1 || job.spec.qos_list().is_some();
-        let is_queued = |since| since <= job.end.unwrap_or(self.now);
-        // With `ALL` the submission tries every entry, which shows after the next calculation.
-        let was_tested = || {
-            self.cluster.settings().enforce_part_limits == flurm_model::EnforcePartLimits::All
-                && self
-                    .calculator()
-                    .rules()
-                    .is_some_and(|rules| is_queued(job.submit + rules.period))
-        };
-        if !has_choices
-            || job.allocation.is_some()
-            || !(job.eligible.is_some_and(is_queued) || was_tested())
+        let (partition, qos) = job.last_tried();
+        match is_weighted
+            && job.has_choices()
+            && job.allocation.is_none()
+            && job.spec.rejection().is_none()
         {
-            return None;
+            true => self.calculator().priority_as_choice(job, partition, qos),
+            false => self.calculator().priority(job),
         }
-        let place = |(partition, qos): Choice<'j>| {
-            let tier = self.cluster.partition(&partition)?.conf.priority_tier;
-            let priority = self.calculator().priority_as_choice(job, &partition, qos);
-            Some(((tier, priority), (partition, qos)))
-        };
-        let mut entries: Vec<_> = self.choices(job).into_iter().rev().filter_map(place).collect();
-        entries.sort_by_key(|(place, _)| *place);
-        entries.into_iter().find_map(|((_, priority), (partition, qos))| {
-            let there = Job { partition, ..job.under_qos(qos).into_owned() };
-            let is_tried = self.cluster.partition_reason(&there).is_none();
-            is_tried.then_some(((there.partition, qos), priority))
-        })
     }
 
     fn partitions_by_tier(&self, job: &Job) -> Vec<PartitionName> {
@@ -126,8 +100,8 @@ impl ViewContext<'_> {
             info.resv_name = None;
         }
         // Slurm sorts the list once it has found nodes for the job (`rebuild_job_part_list`).
-        let was_deferred = spec.begin.is_some() || spec.requests.dependency.is_some();
-        let is_sorted = job.restarts > 0 || was_deferred && spec.priority != Some(0);
+        let is_sorted = job.restarts > 0
+            || spec.requests.annotation(flurm_model::Annotation::SortedPartitions).is_some();
         if is_sorted && job.partitions.len() > 1 {
             let mut names = self.partitions_by_tier(job);
             names.sort_by_key(|name| job.restarts > 0 && *name != job.partition);
@@ -141,7 +115,8 @@ impl ViewContext<'_> {
             |name| !self.cluster.qos_all().is_empty() && self.cluster.qos(name).is_none();
         if job.base == JobBase::Pending {
             self.put_requested(job, info);
-        } else if let Some(((partition, qos), _)) = self.last_choice(job) {
+        } else if job.has_choices() && job.allocation.is_none() {
+            let (partition, qos) = job.last_tried();
             info.partition = Some(partition.as_str().into());
             info.qos = qos.map(super::job::shown).or(info.qos.take());
         } else if job.spec.qos.as_deref().is_some_and(is_unknown) {
@@ -162,7 +137,8 @@ impl ViewContext<'_> {
         let waits = job.base == JobBase::Pending;
         let runs = rules.has(priority_flags::CALCULATE_RUNNING) && !job.gives_cpus_away();
         let always = rules.has(priority_flags::ACCRUE_ALWAYS);
-        let is_eligible = job.eligible.is_some_and(|since| since <= self.now);
+        let is_eligible =
+            self.cluster.eligible_time(job, self.now).is_some_and(|since| since <= self.now);
         (waits || runs)
             && job.hold == Hold::None
             && !super::unavailable_nodes::is_unsatisfiable(job)
@@ -202,7 +178,9 @@ impl ViewContext<'_> {
             tres_names: tres.iter().map(|(name, ..)| name.clone()).collect(),
             tres_weights: tres.iter().map(|(_, _, weight)| *weight).collect(),
             nice: NICE_OFFSET.wrapping_add_signed(nice),
-            qos: job.spec.qos.clone(),
+            qos: job.spec.qos.clone().filter(|name| {
+                self.cluster.qos_all().is_empty() || self.cluster.qos(name).is_some()
+            }),
             user_id: job.spec.uid,
         }
     }

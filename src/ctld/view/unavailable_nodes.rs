@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use flurm_base::Span;
 use flurm_model::reservation_flags::{ALL_NODES, MAINT, PART_NODES};
 use flurm_model::{Job, NodeName, PartitionConf, Reason, Reservation};
+use flurm_wire::{Errno, Message};
 
 use crate::view::context::ViewContext;
 
@@ -17,7 +18,7 @@ impl ViewContext<'_> {
         if job.reason != Reason::RequiredNodeNotAvailable {
             return None;
         }
-        let partition = &self.cluster.partition(job.partitions.last()?)?.conf;
+        let partition = &self.cluster.partition(job.last_tried().0)?.conf;
         if self.awaits_maintenance(job, partition) {
             return Some(String::from("ReqNodeNotAvail, Reserved for maintenance"));
         }
@@ -30,6 +31,18 @@ impl ViewContext<'_> {
             Some(list) => format!("ReqNodeNotAvail, UnavailableNodes:{list}"),
             None => String::from("ReqNodeNotAvail, May be reserved for other job"),
         })
+    }
+
+    /// The reply to an `--immediate` allocation that is still pending.
+    pub fn immediate_refusal(&self, job: &Job) -> Message {
+        let partition = self
+            .cluster
+            .partition(job.last_tried().0)
+            .filter(|_| job.reason == Reason::RequiredNodeNotAvailable);
+        match partition.is_some_and(|partition| self.awaits_maintenance(job, &partition.conf)) {
+            true => crate::Refused::plain(Errno::ESLURM_RESERVATION_BUSY.0).message(),
+            false => crate::immediate_refusal(job.reason),
+        }
     }
 
     /// Whether a reservation takes the whole partition within the job's time limit.

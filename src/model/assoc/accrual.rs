@@ -51,7 +51,8 @@ impl Job {
     pub fn queued_at(&self) -> Time {
         let own = self.array.as_ref().filter(|array| array.job == self.id);
         let is_last = own.is_some_and(|it| it.task.is_some() || self.accrue == Some(NOT_ACCRUING));
-        Time(self.submit.0.saturating_add(is_last.into()))
+        let is_split = own.is_none() && self.array.is_some() && self.restarts == 0;
+        Time(self.submit.0.saturating_add(i64::from(is_last) - i64::from(is_split)))
     }
 
     /// The time from which the job's age counts; `None` while a limit keeps it from accruing.

@@ -17,8 +17,18 @@ pub enum Annotation {
     TaskHosts,
     /// The node counts that `--nodes` lists, if they are not one range.
     NodeCounts,
-    /// The number of nodes that the job would get on an idle cluster; 0 if Slurm would not know it.
+    /// The number of nodes that the job would get on an idle cluster.
     NodeEstimate,
+    /// Present until nodes have been selected for the job's current request.
+    Unselected,
+    /// The [target](JobSpec::target) that was tried last, for a job with a list of partitions or QOS.
+    LastTried,
+    /// Present if clients see the job's partitions by tier, and not as they were written.
+    SortedPartitions,
+    /// The bits of the fair-share factor with which a job ended under `CALCULATE_RUNNING`.
+    FinalFairShare,
+    /// The level of the aggregated block for `--consolidate-segments`. Only the scheduler sets it.
+    BlockLevel,
     /// Microseconds from the end of the time limit to the `EndTime` of an update.
     EndOffset,
     /// The CPUs, memory and billing in `ReqTRES` of an updated job.
@@ -56,6 +66,11 @@ impl Annotation {
             Self::GrantedTres => "=granted_tres=",
             Self::Groups => "=groups=",
             Self::NodeEstimate => "=node_estimate=",
+            Self::Unselected => "=unselected=",
+            Self::LastTried => "=last_tried=",
+            Self::SortedPartitions => "=sorted_partitions=",
+            Self::FinalFairShare => "=final_fair_share=",
+            Self::BlockLevel => "=block_level=",
             Self::EndOffset => "=end_offset=",
             Self::RecordedTres => "=tres=",
             Self::CancelledTasks => "=cancelled_tasks=",

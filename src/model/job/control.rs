@@ -80,6 +80,7 @@ impl Cluster {
         if self.cancel_remotely(at, id, events) {
             return Reply::Done;
         }
+        self.store_final_priority(at, id);
         let cleaned = self.jobs[&id].allocation.is_some();
         flurm_base::sometimes!(cleaned, "a job was cancelled while its nodes cleaned up");
         self.change_job(at, id, |job, _| {
@@ -238,6 +239,7 @@ impl Cluster {
         }
         if held {
             self.change_job(at, id, |job, _| mark_requeue_hold(job, flags));
+            self.update_eligibility(at, id);
         }
         events.push(Event::JobChanged(id));
         Ok(Reply::Done)

@@ -14,6 +14,10 @@ impl Job {
         self.hold != Hold::None || self.dependency_reason(at).is_some()
     }
 
+    pub(crate) fn has_void_begin(&self, now: Time) -> bool {
+        self.reason == Reason::ArrayTaskLimit && self.eligible.is_some_and(|since| since <= now)
+    }
+
     /// The reason that clients show. A hold stays visible while the job runs and after its end.
     pub fn shown_reason(&self) -> Reason {
         match (self.reason, self.hold) {
@@ -35,6 +39,28 @@ impl Cluster {
         rules.is_some_and(|rules| rules.has(priority_flags::ACCRUE_ALWAYS))
     }
 
+    /// `EligibleTime` as clients show it at `now`. A begin time is void if it passes while the job
+    /// waits for another.
+    pub fn eligible_time(&self, job: &Job, now: Time) -> Option<Time> {
+        let now = job.end.unwrap_or(now);
+        job.eligible.filter(|since| match job.reason {
+            Reason::Dependency => job.spec.begin.is_some() && since.secs() >= now.secs(),
+            Reason::ArrayTaskLimit => *since > now,
+            _ => true,
+        })
+    }
+
+    /// Forgets a begin time that has passed while the job's array was at its throttle.
+    pub(super) fn leave_throttle(&mut self, at: Time, id: JobId) {
+        if self.version() >= CLUSTER_VERSION_LIMITS && self.jobs[&id].has_void_begin(at) {
+            let resets_age = self.resets_age();
+            self.change_job(at, id, |job, _| {
+                job.eligible = None;
+                job.accrue.take_if(|_| resets_age);
+            });
+        }
+    }
+
     /// `AccrueTime` as clients show it at `now`.
     pub fn accrue_time(&self, job: &Job, now: Time) -> Option<Time> {
         if self.accrues_always() {
@@ -45,7 +71,8 @@ impl Cluster {
         if is_prompt && (!job.is_batch() || job.spec.rejection().is_some()) {
             return None;
         }
-        let is_deferred = job.spec.begin.is_some_and(|begin| begin > job.start.unwrap_or(now));
+        let is_deferred = job.spec.begin.is_some_and(|begin| begin > job.start.unwrap_or(now))
+            || job.has_void_begin(now);
         let is_blocked = job.accrue.is_none() && (job.hold != Hold::None || job.depends.is_some());
         job.accrues_since().filter(|_| !(self.resets_age() && (is_deferred || is_blocked)))
     }

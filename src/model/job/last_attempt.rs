@@ -39,6 +39,20 @@ impl Cluster {
         );
     }
 
+    /// Keeps the partition, QOS and node count of the attempt, which a requeued job still shows.
+    pub(super) fn remember_selection(&mut self, at: Time, id: JobId) {
+        let Some(held) = self.held_by(id) else { return };
+        let job = &self.jobs[&id];
+        let target = job.spec.target(&job.partition);
+        self.set_last_tried(at, id, &target);
+        self.change_job(at, id, |job, _| {
+            let requests = &mut Arc::make_mut(&mut job.spec).requests;
+            requests.annotate(Annotation::NodeEstimate, Some(&held.nodes.to_string()));
+            requests.annotate(Annotation::Unselected, None);
+            requests.annotate(Annotation::PlacementTried, None);
+        });
+    }
+
     pub(super) fn remember_tres(&mut self, at: Time, id: JobId) {
         let job = &self.jobs[&id];
         let is_kept = |held: &Amounts| job.base.is_terminal() || held.nodes == 1;
@@ -55,7 +69,7 @@ impl Cluster {
             .then(|| Amounts::held(job))
     }
 
-    pub(super) fn annotate(&mut self, at: Time, id: JobId, kind: Annotation, value: &str) {
+    pub(crate) fn annotate(&mut self, at: Time, id: JobId, kind: Annotation, value: &str) {
         self.change_job(at, id, |job, _| {
             Arc::make_mut(&mut job.spec).requests.annotate(kind, Some(value))
         });

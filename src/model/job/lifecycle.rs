@@ -51,6 +51,8 @@ impl Cluster {
 
     /// Ends the attempt of a job that holds resources, and starts termination on its nodes.
     pub(crate) fn end_attempt(&mut self, at: Time, id: JobId, ending: Ending, events: &mut Events) {
+        self.store_final_priority(at, id);
+        let is_revised = self.version() >= crate::CLUSTER_VERSION_LIMITS;
         let open = open_nodes(&self.jobs[&id]);
         let epilog = self.settings.programs.epilog;
         self.change_job(at, id, |job, nodes| {
@@ -65,6 +67,10 @@ impl Cluster {
             job.end = Some(job.start.map_or(last, |start| start.max(last)));
             if let Some(suspension) = &mut job.suspension {
                 suspension.untold.clear();
+            }
+            if is_revised && job.gives_cpus_away() && ending.base.is_terminal() {
+                // `scontrol suspend` has given it this priority.
+                job.priority = 0;
             }
             job.base = ending.base;
             job.end_cause = Some(ending.cause);
@@ -84,7 +90,7 @@ impl Cluster {
         });
         self.record_job(at, id);
         self.orphan_unconfirmed(at, id, &open, events);
-        self.charge_usage(id);
+        self.charge_usage(id, is_revised.then_some(at));
         self.queue_end_mail(at, id);
         self.end_steps(at, id);
         self.complete_freed_steps(at, id, events);
@@ -154,6 +160,7 @@ impl Cluster {
     pub(crate) fn queue_new_attempt(&mut self, at: Time, id: JobId, events: &mut Events) {
         self.record_last(at, id, false);
         self.remember_billing(at, id);
+        self.remember_selection(at, id);
         self.restore_request(at, id);
         let job = &self.jobs[&id];
         let is_automatic = job.failed_node.is_some() || self.is_requeued_by_exit(job);

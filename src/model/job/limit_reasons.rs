@@ -6,7 +6,7 @@ impl Reason {
     /// Whether an association or QOS limit causes it.
     pub fn is_limit(self) -> bool {
         ["Assoc", "QOSGrp", "QOSMax", "QOSMin"].iter().any(|prefix| self.text().starts_with(prefix))
-            || self.text().ends_with("PerAccount")
+            || ["PerAccount", "RunMinsPerUser"].iter().any(|suffix| self.text().ends_with(suffix))
     }
 
     /// Whether it is a limit that is checked after nodes are selected.

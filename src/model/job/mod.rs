@@ -8,6 +8,7 @@ mod eligibility;
 mod end_time;
 pub(crate) mod het;
 mod last_attempt;
+mod last_tried;
 pub(crate) mod lifecycle;
 mod limit_reasons;
 pub(crate) mod prolog;
@@ -21,6 +22,7 @@ pub(crate) mod submit;
 pub(crate) mod suspend;
 #[cfg(test)]
 mod tests;
+pub(crate) mod trial;
 pub(crate) mod update;
 pub(crate) mod update_admission;
 mod update_effects;

@@ -40,9 +40,9 @@ impl Cluster {
             job.reason_text.clear();
             if job.spec.rejection().is_some() {
                 // The record names the last partition and QOS that were tried.
-                let qos = job.spec.qos_choices().last().map(str::to_owned);
-                std::sync::Arc::make_mut(&mut job.spec).qos = qos;
-                job.partition = job.partitions[job.partitions.len() - 1].clone();
+                let (partition, qos) = job.last_tried();
+                let (partition, qos) = (partition.clone(), qos.map(str::to_owned));
+                (job.partition, std::sync::Arc::make_mut(&mut job.spec).qos) = (partition, qos);
             }
             job.eligible
                 .take_if(|since| *since <= at && (job.array.is_some() || job.depends.is_some()));

@@ -88,6 +88,10 @@ impl Cluster {
                         self.take_place(at, task.job, places.get_mut(&start.job));
                         self.start(at, &task, selected, events);
                         started.push(task.job);
+                        if task.job != start.job {
+                            self.note_queued(at, start.job);
+                            self.note_placement_tried(at, start.job, Reason::None);
+                        }
                     }
                     Err(refusal) => refused.push((start.job, refusal)),
                 },
@@ -113,13 +117,17 @@ impl Cluster {
         if !job.is_startable() || job.hold != Hold::None || job.reason == reason {
             return;
         }
+        self.leave_throttle(at, id);
         self.change_job(at, id, |job, _| {
             job.reason = reason;
             job.reason_text.clear();
             job.last_sched = Some(at);
         });
-        self.note_placement_tried(at, id);
         self.update_eligibility(at, id);
+        if self.jobs[&id].eligible.is_some_and(|since| since <= at) && reason != Reason::None {
+            self.note_queued(at, id);
+            self.note_placement_tried(at, id, reason);
+        }
         events.push(Event::JobChanged(id));
     }
 
@@ -491,6 +499,7 @@ impl Cluster {
         selected: &[Chosen],
         events: &mut Events,
     ) {
+        self.leave_throttle(at, start.job);
         self.store_start_priority(at, start.job, &start.partition);
         self.fix_request(at, start.job, &start.partition);
         let conf = &self.partitions[&start.partition].conf;
@@ -525,6 +534,7 @@ impl Cluster {
             job.eligible = job.eligible.or(Some(at));
             if kept_status {
                 job.exit_status = 0;
+                job.accrue = job.accrue.or(job.eligible);
             }
             job.allocation = Some(Box::new(Allocation { shares, left: Vec::new(), batch_on }));
             job.licenses = licenses;

@@ -14,7 +14,20 @@ use crate::{
 /// and callers build [`JobChanges`] with struct literals, so it cannot gain another.
 const RESET_ACCRUAL: Time = Time(0);
 
+/// Marks a [`crate::TresChanges::freq`] that carries the list of `NumNodes`. No frequency starts so.
+const NODE_COUNTS: char = '=';
+
 impl JobChanges {
+    /// Adds the only node counts that the job accepts, in place of a `TresFreq`.
+    pub fn set_node_counts(&mut self, counts: &str) {
+        self.tres.freq = Some(format!("{NODE_COUNTS}{counts}"));
+    }
+
+    /// The list given to [`Self::set_node_counts`].
+    pub fn node_counts(&self) -> Option<&str> {
+        self.tres.freq.as_deref()?.strip_prefix(NODE_COUNTS)
+    }
+
     /// Adds `ResetAccrueTime`, unless the update has an `EndTime`.
     pub fn reset_accrual(&mut self) {
         self.end.get_or_insert(RESET_ACCRUAL);
@@ -47,14 +60,18 @@ impl Cluster {
         effective.end.take_if(|_| changes.resets_accrual());
         effective.begin = effective.begin.map(|begin| begin.max(at));
         effective.mcs_label.take_if(|_| self.settings.mcs.labels == crate::McsLabels::None);
-        // A held job keeps a begin time that has passed.
-        let while_held = effective.begin.or(job.eligible).filter(|_| job.hold != Hold::None);
+        // Only a new hold clears the begin time, and only one that has passed.
+        let while_held = effective
+            .begin
+            .or(job.eligible)
+            .filter(|since| job.hold != Hold::None || *since == at && job.submit < at);
         let priority = effective.priority.take().filter(|change| match change {
             PriorityChange::Set(new) => *new != PriorityCalculator::new(self, at).priority(job),
             PriorityChange::Hold { .. } => by.privileged || !job.gives_cpus_away(),
             PriorityChange::Release => true,
         });
         let (eligible, mut accrue) = (job.eligible.filter(|_| !job.is_blocked(at)), job.accrue);
+        let before = job.clone();
         self.update_and_resize(at, id, by, &effective, events)?;
         if let Some(change) = priority.filter(|_| !self.jobs[&id].base.is_terminal()) {
             self.update_priority(at, id, by, change, effective.nice.is_some());
@@ -65,6 +82,7 @@ impl Cluster {
         accrue
             .take_if(|_| self.resets_age() && (effective.begin.is_some() || effective.moves_job()));
         if self.jobs[&id].is_startable() {
+            self.note_updated(at, &before, changes);
             let eligible = effective.begin.or(eligible);
             self.change_job(at, id, |job, _| (job.eligible, job.accrue) = (eligible, accrue));
             self.update_eligibility(at, id);
@@ -74,6 +92,8 @@ impl Cluster {
             if accrue.is_none() && !self.jobs[&id].is_blocked(at) {
                 self.restart_accrual(at, id);
             }
+        } else if while_held.is_some() && self.jobs[&id].hold != Hold::None {
+            self.change_job(at, id, |job, _| job.eligible = while_held);
         }
         Ok(Reply::Done)
     }

@@ -185,6 +185,12 @@ impl Cluster {
             (needs_pending && job.base != JobBase::Pending, Errno::JobNotPending),
             (needs_operator && !by.privileged, Errno::AccessDenied),
             (changes.licenses.is_some() && is_suspended, Errno::JobNotPendingNorRunning),
+            (
+                changes.licenses.as_ref().is_some_and(|list| !list.is_empty())
+                    && job.base == JobBase::Running
+                    && !by.privileged,
+                Errno::AccessDenied,
+            ),
             (changes.site_factor.is_some() && !by.privileged, Errno::AccessDenied),
         ])
     }

@@ -44,7 +44,7 @@ pub(super) struct Inherited {
 
 /// The position of the job's current QOS in its list.
 pub(super) fn qos_position(job: &Job) -> u8 {
-    let position = job.spec.qos_choices().position(|qos| Some(qos) == job.spec.qos.as_deref());
+    let position = job.spec.qos_choices().position(|qos| Some(qos) == job.last_tried().1);
     position.and_then(|nth| nth.try_into().ok()).unwrap_or(0)
 }
 
@@ -98,13 +98,13 @@ impl Cluster {
         let mut record = Box::new(record.clone());
         let (Some(seen), Some(report)) = (&tracked.seen, &tracked.report) else { return record };
         if record.start.is_none() {
-            let partitions = self.partitions_by_tier(job);
-            let tried = match seen.was_queued || job.spec.rejection().is_some() {
-                true => partitions.last(),
-                false => partitions.first(),
-            };
-            record.partitions = vec![tried.map_or(&job.partition, |conf| &conf.name).clone()];
-            record.request.qos = listed_qos(job, seen.qos).or(record.request.qos.take());
+            let (partition, qos) = job.last_tried();
+            record.partitions = vec![partition.clone()];
+            if let Some(last) = self.partition(partition).filter(|_| job.spec.time_limit.is_none())
+            {
+                record.time_limit = last.conf.time_max;
+            }
+            record.request.qos = qos.map(|name| cut(name, TEXT_BYTES_MAX));
             let cpus = seen.was_placed.then(|| self.estimated_cpus(job)).flatten();
             record.allocated.extend(cpus.map(|cpus| ("cpu".to_owned(), cpus.into())));
         } else if is_first {
@@ -141,7 +141,9 @@ impl Cluster {
             record.request.qos = listed_qos(job, report.qos).or(record.request.qos.take());
             if report.has_sorted_partitions {
                 let tier = |name: &PartitionName| Some(self.partition(name)?.conf.priority_tier);
-                record.partitions.sort_by_key(|name| std::cmp::Reverse(tier(name)));
+                record.partitions.sort_by_key(|name| {
+                    (job.restarts > 0 && *name != job.partition, std::cmp::Reverse(tier(name)))
+                });
             }
         }
         // Only the first component of a hetjob has the script.

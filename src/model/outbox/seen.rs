@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::reported::qos_position;
 use crate::reservation_flags::{ALL_NODES, MAINT};
-use crate::{Cluster, EnforcePartLimits, Hold, Job, JobBase, Limit, Memory, PartitionConf, Reason};
+use crate::{Cluster, Hold, Job, JobBase, Limit, LimitUsage, Memory, Reason};
 
 /// The state of an attempt after the previous command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +58,9 @@ impl Cluster {
         }
         let (qos, trial) = match &tracked.inherited {
             Some(inherited) => (inherited.qos, Reason::None),
-            None if job.base == JobBase::Pending => self.trial_at_submission(job),
+            None if job.base == JobBase::Pending => {
+                (qos_position(job), self.reason_at_submission(job))
+            }
             None => (qos_position(job), Reason::None),
         };
         let seen = Seen {
@@ -80,8 +82,7 @@ impl Cluster {
         let mut reasons = [job.shown_reason(), Reason::None, std::mem::take(&mut seen.trial)];
         let is_pending = job.is_pending_without_nodes();
         if is_pending && job.eligible.is_some_and(|since| since <= at) && !job.is_blocked(at) {
-            let last = job.spec.qos_choices().skip(1).count();
-            (seen.qos, seen.was_queued) = (last.try_into().unwrap_or(u8::MAX), true);
+            (seen.qos, seen.was_queued) = (qos_position(job), true);
             seen.was_placed |= self.is_placed(job);
             reasons[1] = self.reason_between_passes(job).unwrap_or_default();
         }
@@ -111,43 +112,20 @@ impl Cluster {
         if !has_waited && job.spec.time_min.is_none() || job.time_limit_fixed {
             return None;
         }
-        let partitions = self.partitions_by_tier(job);
+        let partitions = self.by_tier(&job.partitions);
         let reasons = partitions.iter().map(|conf| self.reason_in(&job.spec, conf));
         reasons.reduce(|earlier, last| if has_waited { last } else { earlier.and(last) })?
     }
 
-    pub(super) fn partitions_by_tier(&self, job: &Job) -> Vec<&PartitionConf> {
-        let all = job.partitions.iter().filter_map(|name| Some(&*self.partition(name)?.conf));
-        let mut all = Vec::from_iter(all);
-        all.sort_by_key(|conf| std::cmp::Reverse(conf.priority_tier));
-        all
-    }
-
-    /// The QOS and the reason that the test of a new job's choices leaves (`_select_nodes_parts`).
-    fn trial_at_submission(&self, job: &Job) -> (u8, Reason) {
-        if job.array.is_none() && job.partitions.len() == 1 && job.spec.qos_list().is_none() {
-            return (0, Reason::None);
+    /// The reason that the test of a new job's choices leaves.
+    fn reason_at_submission(&self, job: &Job) -> Reason {
+        if job.array.is_none() && !job.has_choices() {
+            return Reason::None;
         }
-        let mode = self.settings.enforce_part_limits;
-        let (mut last, mut reason, mut is_accepted) = (0, Reason::None, false);
-        'partitions: for conf in self.partitions_by_tier(job) {
-            for (position, qos) in (0..=u8::MAX).zip(job.spec.qos_choices()) {
-                let spec = &job.under_qos(Some(qos)).spec;
-                last = position;
-                match self.reason_in(spec, conf) {
-                    Some(Reason::PartitionConfig | Reason::PartitionNodeLimit) => continue,
-                    Some(_) if mode == EnforcePartLimits::Any => continue,
-                    _ => {}
-                }
-                let excluded = self.access_reason(spec, conf);
-                reason = excluded.unwrap_or(reason);
-                is_accepted |= excluded.is_none();
-                if is_accepted && mode != EnforcePartLimits::All {
-                    break 'partitions;
-                }
-            }
-        }
-        (last, if is_accepted || job.spec.qos.is_none() { reason } else { Reason::PartitionConfig })
+        self.test_submission(job.submit, &job.spec, &LimitUsage::idle(self), &|spec, _| {
+            Ok(spec.size.nodes_min as usize)
+        })
+        .reason
     }
 
     /// The reason in a new report, if `earlier` is the last one that the job has shown.
@@ -159,7 +137,8 @@ impl Cluster {
                 let (conf, size) = (&partition.conf, &job.spec.size);
                 let misses =
                     |max| max < conf.nodes_min || Limit::Max(size.nodes_min) > conf.nodes_max;
-                job.spec.time_limit > Some(conf.time_max)
+                !conf.state.starts()
+                    || job.spec.time_limit > Some(conf.time_max)
                     || size.nodes_max.or(size.tasks).is_some_and(misses)
             })
         };

@@ -115,9 +115,7 @@ impl Cluster {
             || has_new_reservation
             || has_new_reason && matches!(job.reason, Reason::InvalidAccount | Reason::InvalidQos);
         let is_new_hold = update.is_some() && !seen.is_held && job.hold != Hold::None;
-        if update.is_some_and(|it| is_updated && self.selects_first_qos(&seen, it, is_new_hold)) {
-            seen.qos = 0;
-        }
+        seen.qos = super::reported::qos_position(job);
         let mut report = if is_due { Some(self.next_report(id, &seen)) } else { last };
         if let Some(report) = report.as_mut().filter(|_| is_due) {
             report.reason = if is_delayed { job.reason } else { report.reason };
@@ -171,13 +169,6 @@ impl Cluster {
         self.tracker.jobs.get_mut(&id).expect("the job is tracked").report = Some(report);
     }
 
-    /// Whether an update returns a job to the head of its QOS list, as a reset of its age does.
-    fn selects_first_qos(&self, seen: &Seen, update: Update<'_>, is_new_hold: bool) -> bool {
-        let changes = update.changes;
-        let loses_age = is_new_hold || changes.moves_job() || changes.begin.is_some();
-        changes.qos.is_some() || loses_age && !seen.is_held && self.resets_age()
-    }
-
     fn next_report(&self, id: JobId, seen: &Seen) -> Report {
         let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
         let (last, start) = (tracked.report, job.start.filter(|_| job.allocation.is_some()));
@@ -194,9 +185,9 @@ impl Cluster {
             reservation_id: self.reservation_id(job),
             has_started: start.is_some(),
             is_throttled: false,
-            // A job that is submitted held keeps its order.
             has_sorted_partitions: job.restarts > 0
-                || (last.is_some() || job.array.is_some()) && job.spec.priority != Some(0),
+                || (last.is_some() || job.array.is_some() && job.eligible == Some(job.submit))
+                    && job.spec.requests.annotation(crate::Annotation::SortedPartitions).is_some(),
             has_old_features: false,
         }
     }

@@ -4,6 +4,8 @@
 //! level; the classic algorithm computes `2^(-usage / shares)`.
 
 use flurm_base::Time;
+
+use super::extended::Extended;
 use flurm_conf::associations::{Association, USE_PARENT};
 
 use super::logarithm::{exp, ln};
@@ -67,6 +69,8 @@ struct Tree<'a> {
     children: Vec<Vec<usize>>,
     level_shares: Vec<u64>,
     rows: Vec<FairShare>,
+    /// `LevelFS` in Slurm's precision, where it is a quotient. Empty before cluster version 22.
+    levels: Vec<Option<Extended>>,
 }
 
 struct Ranks {
@@ -105,7 +109,9 @@ impl<'a> Tree<'a> {
         if let Some(top) = rows.first_mut() {
             top.usage_norm = 0.0;
         }
-        Self { list, parent, fair_parent, children, level_shares, rows }
+        let is_revised = cluster.version() >= crate::CLUSTER_VERSION_LIMITS;
+        let levels = vec![None; if is_revised { list.len() } else { 0 }];
+        Self { list, parent, fair_parent, children, level_shares, rows, levels }
     }
 
     /// The association whose shares apply: `at` itself, or an ancestor with `Fairshare=parent`.
@@ -203,13 +209,13 @@ impl<'a> Tree<'a> {
         let mut order = level.to_vec();
         let is_account = |at: usize| self.list[at].user.is_empty();
         order.sort_by(|one, other| {
-            let (first, second) = (self.rows[*one].level, self.rows[*other].level);
+            let (first, second) = (self.level(*one), self.level(*other));
             let by_level = second.partial_cmp(&first).unwrap_or(std::cmp::Ordering::Equal);
             by_level.then(is_account(*one).cmp(&is_account(*other)))
         });
         let mut before = None;
         for (nth, at) in order.into_iter().enumerate() {
-            let own = self.rows[at].level;
+            let own = self.level(at);
             let tied = if nth == 0 && begins_tied { true } else { before == Some(own) };
             if self.list[at].user.is_empty() {
                 let below = self.children[at].clone();
@@ -225,6 +231,10 @@ impl<'a> Tree<'a> {
         }
     }
 
+    fn level(&self, at: usize) -> (f64, Option<Extended>) {
+        (self.rows[at].level, self.levels.get(at).copied().flatten())
+    }
+
     fn set_level(&mut self, at: usize) {
         let fair = self.fair_parent[at].map_or(0.0, |fair| self.rows[fair].usage.raw_s());
         let row = &mut self.rows[at];
@@ -237,5 +247,12 @@ impl<'a> Tree<'a> {
             _ if row.shares_norm == 0.0 => 0.0,
             _ => row.shares_norm / row.usage_effective,
         };
+        if let [Some(shares), Some(own), Some(all)] =
+            [row.shares_norm, row.usage.raw_s(), fair].map(Extended::new)
+            && let Some(level) =
+                self.levels.get_mut(at).filter(|_| self.list[at].shares != USE_PARENT)
+        {
+            row.level = level.insert(shares.divided_by(own.divided_by(all))).to_f64();
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Job priority, fair share, preemption and gang scheduling.
 
+mod extended;
 pub(crate) mod fairshare;
 pub(crate) mod gang;
 mod logarithm;

@@ -14,6 +14,13 @@ use crate::{
 /// Maximum number of reservations.
 pub(crate) const RESERVATIONS_MAX: usize = 1_000;
 
+impl Reservation {
+    /// When it is deleted or advanced. As in Slurm, its jobs keep the second of its `EndTime`.
+    fn expiry(&self) -> Time {
+        self.end + flurm_base::Span::secs((!self.has(flags::COMES_AGAIN)).into())
+    }
+}
+
 impl Cluster {
     /// All reservations, by name.
     pub fn reservations(&self) -> impl Iterator<Item = &Reservation> + Clone {
@@ -29,14 +36,16 @@ impl Cluster {
     pub fn reservation_next(&self, now: Time) -> Option<Time> {
         let purge = |one: &Reservation| one.idle_since.map(|since| since + one.purge_after);
         let all = self.reservations.values();
-        let times = all.flat_map(|one| [Some(one.start), Some(one.end), purge(one)]).flatten();
+        let times = all
+            .flat_map(|one| [Some(one.start), Some(one.end), Some(one.expiry()), purge(one)])
+            .flatten();
         times.filter(|at| *at > now).min()
     }
 
     /// Reservations past their end time, for `Command::ReservationOver`.
     pub fn reservations_over(&self, now: Time) -> Vec<String> {
         let ends = |one: &&Reservation| one.floats.is_none_or(|(_, lasts)| lasts.is_none());
-        let over = self.reservations.values().filter(ends).filter(|one| one.end <= now);
+        let over = self.reservations.values().filter(ends).filter(|one| one.expiry() <= now);
         over.map(|one| one.name.clone()).collect()
     }
 

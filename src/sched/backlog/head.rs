@@ -99,7 +99,7 @@ impl Backlog {
             let mut position = class.front;
             if calculator.rules().is_some() {
                 let job = self.cluster.job(position.job).expect("indexed jobs exist");
-                position.rank = -i64::from(calculator.priority(job));
+                position.rank = -i64::from(calculator.queue_priority(job));
             }
             match lanes.last_mut().filter(|_| key.lane() == current) {
                 Some(lane) => lane.classes.push((position, class)),

@@ -33,6 +33,10 @@ pub(super) struct Blocking<'a> {
     partitions: BTreeSet<&'a str>,
     reservations: BTreeSet<&'a str>,
     withheld: BTreeSet<usize>,
+    /// The arrays of the jobs that block. Their other tasks share the reason (`fill_array_reasons`).
+    arrays: BTreeSet<JobId>,
+    /// Nodes that are booked beyond Slurm's backfill window.
+    pub(super) long_bookings: usize,
     /// Cache of each partition's nodes that are in service and not withheld.
     remaining: BTreeMap<&'a str, Rc<Vec<usize>>>,
     /// Jobs for which fewer nodes remain than they ask for.
@@ -50,7 +54,7 @@ impl Blocking<'_> {
 
     /// Grows with every effect.
     pub(super) fn count(&self) -> usize {
-        self.partitions.len() + self.reservations.len() + self.withheld.len()
+        self.partitions.len() + self.reservations.len() + self.withheld.len() + self.arrays.len()
     }
 }
 
@@ -73,7 +77,10 @@ impl<'a> Pass<'a> {
         };
         // Slurm tests a job at its submission, regardless of the queue.
         let was_unavailable = match self.reason_so_far(job) {
-            Reason::None if matches!(lack, Lack::Nodes(_)) => {
+            Reason::None
+                if matches!(lack, Lack::Nodes(_))
+                    && self.policy.job(job.id).is_none_or(|it| it.last_sched.is_none()) =>
+            {
                 let usable = self.usable(partition);
                 self.lacks_nodes(job, demand, &within(&self.nodes, bounds, &usable))
             }
@@ -90,9 +97,7 @@ impl<'a> Pass<'a> {
             return self.set_reason(job, Reason::RequiredNodeNotAvailable, text());
         }
         if remaining.len() < demand.required.len().max(job.spec.size.nodes_min as usize) {
-            self.set_reason(job, Reason::Resources, text());
-            self.blocking.short_of_nodes.insert(job.id);
-            return self.block_partition(partition, &partition.nodes);
+            return self.wait_for_nodes(job, partition, text());
         }
         let allowed = within(&self.nodes, bounds, &remaining);
         let is_unavailable = match lack {
@@ -119,13 +124,41 @@ impl<'a> Pass<'a> {
         let reason = match self.reason_so_far(job) {
             _ if job.spec.requests.is_attracted() => return,
             _ if job.het.is_some() => Reason::Resources,
+            _ if self.array_of(job).is_some_and(|array| self.blocking.arrays.contains(&array)) => {
+                Reason::Resources
+            }
             _ if job.spec.requests.reservation.is_some() => Reason::Priority,
             kept @ (Reason::Licenses | Reason::RequiredNodeNotAvailable) => {
                 return self.explain(job, kept, String::new());
             }
-            _ => Reason::Priority,
+            Reason::Resources | Reason::Priority if self.reasons.contains_key(&job.id) => {
+                Reason::Priority
+            }
+            _ => self.last_partition_reason(job).unwrap_or(Reason::Priority),
         };
         self.set_reason(job, reason, String::new());
+    }
+
+    pub(super) fn last_partition_reason(&self, job: &JobView) -> Option<Reason> {
+        self.policy.cluster()?.last_partition_reason(self.policy.job(job.id)?)
+    }
+
+    fn array_of(&self, job: &JobView) -> Option<JobId> {
+        let record = self.policy.job(job.id).filter(|_| job.partitions.len() == 1)?;
+        Some(record.array.as_ref()?.job)
+    }
+
+    /// Blocks the partition for a job that asks for more nodes than it has left.
+    pub(super) fn wait_for_nodes(
+        &mut self,
+        job: &JobView,
+        partition: &'a PartitionView,
+        text: String,
+    ) {
+        self.set_reason(job, Reason::Resources, text);
+        self.blocking.short_of_nodes.insert(job.id);
+        self.blocking.arrays.extend(self.array_of(job));
+        self.block_partition(partition, &partition.nodes);
     }
 
     fn reason_so_far(&self, job: &JobView) -> Reason {
@@ -163,7 +196,7 @@ impl<'a> Pass<'a> {
             && place(demand, self.vacant.of(self.snapshot), allowed).is_none()
     }
 
-    fn reservation(&self, job: &JobView) -> Option<&'a flurm_model::Reservation> {
+    pub(super) fn reservation(&self, job: &JobView) -> Option<&'a flurm_model::Reservation> {
         let name = job.spec.requests.reservation.as_ref()?;
         self.snapshot.reservations.iter().find(|one| one.name == *name)
     }
@@ -176,6 +209,7 @@ impl<'a> Pass<'a> {
     }
 
     fn block(&mut self, job: &JobView, partition: &'a PartitionView) {
+        self.blocking.arrays.extend(self.array_of(job));
         let own = self.reservation(job);
         self.blocking.reservations.extend(own.map(|own| own.name.as_str()));
         if own.is_some_and(|own| !own.has(FLEX | ANY_NODES)) || !self.may_delay(job, partition) {

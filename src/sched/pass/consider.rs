@@ -36,7 +36,11 @@ impl<'a> Pass<'a> {
         if started >= job.tasks_startable {
             return self.explain(job, Reason::ArrayTaskLimit, String::new());
         }
-        if self.waits_by_policy(job, partition) {
+        // Slurm's scheduler does not run during a pause, so it finds no new limit.
+        let is_unread = job.reason != Reason::None
+            && self.is_paused(partition)
+            && self.ineligible(job).is_none();
+        if !is_unread && self.waits_by_policy(job, partition) {
             return;
         }
         if self.is_paused(partition) {
@@ -173,10 +177,16 @@ impl<'a> Pass<'a> {
         if let Some(hints) = self.hints {
             return self.wait_in_head(hints, (job, partition), demand, bounds, (nth, licenses));
         }
-        if self.preempts(job, partition, demands, bounds, (nth, licenses)) {
+        // No job is preempted for one that a limit would then keep from starting.
+        let is_limited =
+            !self.preemption.is_idle() && self.expected_limit(job, partition, demand).is_some();
+        if !is_limited && self.preempts(job, partition, demands, bounds, (nth, licenses)) {
             return;
         }
-        let is_tried = self.is_tried(job, partition) && !self.awaited.contains(&job.id);
+        let is_planned =
+            self.blocking.blocks(job, partition) && self.is_within_window(job, partition);
+        let is_tried =
+            (is_planned || self.is_tried(job, partition)) && !self.awaited.contains(&job.id);
         match is_tried.then(|| self.expected_limit(job, partition, demand)).flatten() {
             Some(reason) => self.explain_limit(job, reason),
             None => self.book_or_block(job, partition, demand, bounds, nth),
@@ -204,6 +214,13 @@ impl<'a> Pass<'a> {
             && self.preempts(job, partition, demands, bounds, (nth, &list.items))
         {
             return;
+        }
+        if self.hints.is_none()
+            && !self.awaited.contains(&job.id)
+            && self.is_tried(job, partition)
+            && let Some(reason) = self.expected_limit(job, partition, demand)
+        {
+            return self.explain_limit(job, reason);
         }
         let is_booked = self.policy.booking.includes_licenses && self.backfill.is_some();
         match is_booked || self.awaited.contains(&job.id) {

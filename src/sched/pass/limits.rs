@@ -15,6 +15,9 @@ use crate::select::demand::Demand;
 use crate::select::place::{place, units_at};
 use crate::{JobView, PartitionView};
 
+/// The default of `bf_window`. It affects only pending reasons.
+pub(super) const BACKFILL_WINDOW: Span = Span::secs(24 * 3_600);
+
 impl JobView {
     /// The time limit that association and QOS limits see; `None` if the partition will choose it.
     pub(crate) fn requested_time(&self) -> Option<Limit> {
@@ -36,11 +39,22 @@ impl<'a> Pass<'a> {
             self.explain_ineligible(job, partition, reason);
         } else if let Some((reason, text)) = self.exceeds_partition(job, partition) {
             self.infeasible.insert((job.id, partition.conf.name.clone()), Arc::clone(&job.spec));
-            self.explain(job, reason, text.into());
+            let last = self.last_partition_reason(job).filter(|last| *last != reason);
+            self.explain(job, last.unwrap_or(reason), last.map_or(text, |_| "").into());
         } else if let Some(reason) = self.partition_limit(job, partition) {
-            self.explain(job, reason, String::new());
+            self.explain(job, self.last_partition_reason(job).unwrap_or(reason), String::new());
         } else if let Some(reason) = self.limit_before_selection(job, partition) {
-            self.explain_limit(job, reason);
+            // Slurm counts the remaining nodes before it applies a limit on the node count.
+            let is_short = reason.follows_selection()
+                && self.hints.is_none()
+                && self.backfill.is_some()
+                && !job.spec.requests.is_attracted()
+                && !self.blocking.blocks(job, partition)
+                && !self.is_tried(job, partition);
+            match is_short {
+                true => self.wait_for_nodes(job, partition, String::new()),
+                false => self.explain_limit(job, reason),
+            }
         } else if let Some(reason) = self.limit_on_any_nodes(job, partition) {
             self.wait_for_tres(job, partition, reason);
         } else {
@@ -147,7 +161,7 @@ impl<'a> Pass<'a> {
 
     /// Handles a job that the limit `certain` keeps from starting on any nodes.
     ///
-    /// Behind a job that waits for resources, Slurm notices such a limit only once the job fits. In
+    /// Behind a job that waits for resources, Slurm notices such a limit only if backfill plans it. In
     /// a queue that is longer than backfill reaches, a recorded limit stays, so that a busy node
     /// does not rewrite the whole queue.
     fn wait_for_tres(&mut self, job: &'a JobView, partition: &'a PartitionView, certain: Reason) {
@@ -170,13 +184,38 @@ impl<'a> Pass<'a> {
         if !is_behind && !self.is_tried(job, partition) {
             return self.leave_pending(job, partition, demand, &bounds, Lack::FreeResources);
         }
+        if is_behind && self.licenses.choose(&job.spec).is_none() {
+            return self.explain_behind(job);
+        }
         let length = length(job.time_limit, self.over(partition));
         let shown = match self.place_job(job, partition, &demands, length, &bounds) {
             Some(placed) => self.limited(job, partition, &placed),
-            None if is_behind => Some(Reason::Priority),
+            None if is_behind && !self.is_within_window(job, partition) => Some(Reason::Priority),
             None => self.expected_limit(job, partition, demand),
         };
         self.explain_limit(job, shown.unwrap_or(certain));
+    }
+
+    /// Whether Slurm's backfill would plan a start for the job within its window.
+    pub(super) fn is_within_window(&mut self, job: &JobView, partition: &'a PartitionView) -> bool {
+        if self.ledger.is_none() || self.backfill.is_none() || !self.may_delay(job, partition) {
+            return false;
+        }
+        let snapshot = self.snapshot;
+        let released = self.released.entry(partition.conf.name.as_str()).or_insert_with(|| {
+            let mut jobs: Vec<_> = snapshot.nodes.iter().map(|node| node.jobs).collect();
+            for release in
+                snapshot.leaves.iter().filter(|it| it.at <= snapshot.now + BACKFILL_WINDOW)
+            {
+                jobs[release.node] = jobs[release.node].saturating_sub(1);
+            }
+            partition
+                .nodes
+                .iter()
+                .filter(|at| snapshot.nodes[**at].usable && jobs[**at] == 0)
+                .count()
+        });
+        *released >= self.blocking.long_bookings + job.spec.size.nodes_min as usize
     }
 
     /// Whether Slurm's main scheduler would try to select nodes for the job.
@@ -200,10 +239,19 @@ impl<'a> Pass<'a> {
             let node_mb = partition.nodes.iter().min().map_or(0, |at| self.nodes[*at].memory_mb);
             (cpus.unwrap_or(job.spec.size.cpus_min), nodes.unwrap_or(demand.nodes_min), node_mb)
         };
-        self.tres_limits(job, partition)?.on_estimate(estimate).map(|violation| violation.reason)
+        // An exclusive job also gets the GRES that it has not requested.
+        let with_all_gres = || {
+            let has_gres = || partition.nodes.iter().any(|at| self.nodes[*at].gres.is_some());
+            let placed = (demand.needs.whole_node && has_gres())
+                .then(|| place(demand, self.vacant.of(self.snapshot), &partition.nodes))??;
+            self.limited(job, partition, &placed)
+        };
+        let found = self.tres_limits(job, partition)?.on_estimate(estimate);
+        found.map(|violation| violation.reason).or_else(with_all_gres)
     }
 
-    /// Like [`Self::place_now`], but prefers nodes that already count against the job's limits.
+    /// Like [`Self::place_now`], but prefers the nodes of a `FLEX` reservation, or else those that
+    /// already count against the job's limits.
     pub(crate) fn place_job(
         &mut self,
         job: &JobView,
@@ -214,7 +262,10 @@ impl<'a> Pass<'a> {
     ) -> Option<Placed> {
         let placed = self.place_now(partition, demands, length, bounds)?;
         let counted = self.tres_limits(job, partition).map(|limits| limits.counted_nodes());
-        let counted = counted.unwrap_or_default();
+        let flexible =
+            self.reservation(job).filter(|own| own.has(flurm_model::reservation_flags::FLEX));
+        let counted =
+            flexible.map(|own| own.nodes.iter().cloned().collect()).or(counted).unwrap_or_default();
         if counted.is_empty() || placed.iter().all(|(_, part)| counted.contains(&part.node)) {
             return Some(placed);
         }

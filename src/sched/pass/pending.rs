@@ -137,6 +137,9 @@ impl<'a> Pass<'a> {
         let gate = self.gate(job, partition);
         let backfill = self.backfill.as_mut().expect("backfill is enabled");
         let planned = may_reserve && backfill.plan(&wish, &gate, &open);
+        if planned && length >= super::limits::BACKFILL_WINDOW {
+            self.blocking.long_bookings += demand.nodes_min as usize;
+        }
         let allowed = within(&self.nodes, bounds, &usable);
         let fenced = self.fenced(std::slice::from_ref(demand), partition, bounds, Some(VACANT));
         let look = || place(&fenced[0], self.vacant.of(self.snapshot), &allowed).is_some();
@@ -193,9 +196,10 @@ impl<'a> Pass<'a> {
         let required = demand.required.iter().any(|name| {
             let node = self.nodes.iter().find(|node| node.name == *name);
             node.is_none_or(|node| !node.usable)
+                || job.spec.requests.reservation.is_none() && !bounds.allow(name)
         });
         if required || place(demand, self.vacant.of(self.snapshot), &partition.nodes).is_some() {
-            let text = if required {
+            let text = if required && demand.required.iter().all(|name| bounds.allow(name)) {
                 "a required node is out of service"
             } else if allowed.len() < partition.nodes.len() || bounds.has_parts() {
                 "required nodes are reserved"

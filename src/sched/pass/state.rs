@@ -66,6 +66,8 @@ pub(crate) struct Pass<'a> {
     /// The first job pending for resources in each partition.
     pub(crate) blocked: BTreeMap<&'a str, JobId>,
     pub(super) blocking: Blocking<'a>,
+    /// Cache of how many nodes of each partition become idle within Slurm's backfill window.
+    pub(super) released: BTreeMap<&'a str, usize>,
     /// Number of jobs whose shortage has been described.
     pub(super) described: usize,
     /// When the result changes without a change of state.
@@ -124,6 +126,7 @@ impl<'a> Pass<'a> {
             started: BTreeMap::new(),
             blocked: BTreeMap::new(),
             blocking: Blocking::default(),
+            released: BTreeMap::new(),
             described: 0,
             again_at: None,
             reserved: BTreeSet::new(),

@@ -7,6 +7,10 @@
 use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use flurm_model::shape::request::flags::{CONSOLIDATE_SEGMENTS, SPREAD_SEGMENTS};
+use flurm_model::{Annotation, Cluster, JobSpec};
 
 use crate::NodeView;
 use crate::backfill::timeline::Placed;
@@ -21,7 +25,12 @@ pub(crate) fn place(demand: &Demand, nodes: &[NodeView], candidates: &[usize]) -
     let has_room = |at: &usize| units_at(demand, nodes, *at) > 0;
     let open: Vec<usize> = candidates.iter().copied().filter(has_room).collect();
     if demand.segment > 0 {
-        return place_segments(demand, nodes, &open);
+        let Some(level) = demand.segments_level else {
+            return place_segments(demand, nodes, &open);
+        };
+        let mut blocks: Vec<Vec<usize>> = groups(nodes, &open, level).into_values().collect();
+        blocks.sort_by_key(Vec::len);
+        return blocks.iter().find_map(|block| place_segments(demand, nodes, block));
     }
     let levels = open.iter().map(|at| nodes[*at].way_up.len()).max().unwrap_or(0).max(1);
     for level in 0..levels {
@@ -49,13 +58,17 @@ pub(crate) fn place(demand: &Demand, nodes: &[NodeView], candidates: &[usize]) -
 /// tightest that fits the remainder.
 fn place_segments(demand: &Demand, nodes: &[NodeView], open: &[usize]) -> Option<Placed> {
     let size = demand.segment as usize;
+    let per_block = if demand.spreads_segments { 1 } else { usize::MAX };
     let mut blocks: Vec<Vec<usize>> = groups(nodes, open, 0).into_values().collect();
     blocks.iter_mut().for_each(|block| {
         block.sort_by_key(|at| (Reverse(units_at(demand, nodes, *at)), nodes[*at].weight, *at));
     });
     let (mut left, mut taken) = (demand.nodes_min as usize / size, Vec::new());
     while left > 0 {
-        let sizes = blocks.iter().enumerate().map(|(at, one)| (one.len() / size, one.len(), at));
+        let sizes = blocks
+            .iter()
+            .enumerate()
+            .map(|(at, one)| ((one.len() / size).min(per_block), one.len(), at));
         let tightest = sizes.clone().filter(|(segments, ..)| *segments >= left).min();
         let largest = || sizes.max_by_key(|(segments, len, at)| (*segments, Reverse((*len, *at))));
         let (segments, _, at) = tightest.or_else(largest).filter(|found| found.0 > 0)?;
@@ -65,6 +78,32 @@ fn place_segments(demand: &Demand, nodes: &[NodeView], open: &[usize]) -> Option
     }
     taken.sort_by_key(|at| (nodes[*at].weight, *at));
     place_anywhere(demand, nodes, &taken)
+}
+
+/// Adds the lowest level whose blocks are large enough to a request with `--consolidate-segments`.
+pub(crate) fn with_block_level(cluster: &Cluster, spec: &Arc<JobSpec>) -> Arc<JobSpec> {
+    let (topology, requests, mut spec) =
+        (&cluster.settings().topology, &spec.requests, Arc::clone(spec));
+    if requests.bitflags & CONSOLIDATE_SEGMENTS == 0
+        || requests.segment == 0
+        || topology.block_size == 0
+    {
+        return spec;
+    }
+    let nodes = match requests.bitflags & SPREAD_SEGMENTS {
+        0 => spec.size.nodes_min,
+        _ => {
+            (spec.size.nodes_min / u32::from(requests.segment)).saturating_mul(topology.block_size)
+        }
+    };
+    let mut sizes = BTreeMap::new();
+    for way in topology.ways_up_where(|_| true).values() {
+        way.iter().copied().enumerate().for_each(|block| *sizes.entry(block).or_insert(0) += 1);
+    }
+    let level =
+        sizes.iter().find(|(_, size)| **size >= nodes).map(|((level, _), _)| level.to_string());
+    Arc::make_mut(&mut spec).requests.annotate(Annotation::BlockLevel, level.as_deref());
+    spec
 }
 
 /// Returns `demands` without the `--switches` limit.

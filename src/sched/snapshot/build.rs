@@ -325,11 +325,11 @@ fn view_under_qos(
     }
     let each = || partitions.iter().map(|partition| calculator.priority_in(job, partition));
     let differ = job.partitions.len() > 1 && calculator.rules().is_some();
-    let priority = calculator.priority(job);
+    let priority = calculator.queue_priority(job);
     JobView {
         id: job.id,
         attempt: job.attempt,
-        spec: Arc::clone(&job.spec),
+        spec: crate::select::switches::with_block_level(cluster, &job.spec),
         priority,
         exemptions: cluster.exemptions(&job.spec),
         may_reserve: cluster.may_reserve(&job.spec, &job.partition, priority),

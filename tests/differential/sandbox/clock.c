@@ -193,8 +193,8 @@ int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, co
     struct waiter self = {thread_role(), condition, NULL}, **link = &waiters;
     if (self.role == PERIODIC && deadline->tv_sec > time(NULL) + PERIOD_SECONDS_MAX)
         self.role = TIMEOUT;
-    /* slurmscriptd has the same program name, but no scheduler. */
-    if (self.role == BACKFILL || self.role == DECAY)
+    /* slurmscriptd has the same program name, but none of these threads. */
+    if (self.role == BACKFILL || self.role == DECAY || (self.role == PERIODIC && gettid() == getpid()))
         pthread_once(&once, start_waker);
     pthread_mutex_lock(&waiters_lock);
     self.next = waiters;

@@ -133,6 +133,8 @@ fn set_other(desc: &mut JobDesc, option: (&str, &str), now_s: i64) {
         ("--reboot", "") => desc.reboot = 1,
         ("--requeue", "") => desc.requeue = 1,
         ("--signal", signal) => (desc.warn_signal, desc.warn_time) = (number(signal), 60),
+        ("--spread-segments", "") => desc.bitflags |= flags::SPREAD_SEGMENTS,
+        ("--consolidate-segments", "") => desc.bitflags |= flags::CONSOLIDATE_SEGMENTS,
         ("--spread-job", "") => desc.bitflags |= flags::SPREAD_JOB,
         ("--time", minutes) => desc.time_limit = number(minutes),
         ("--time-min", minutes) => desc.time_min = number(minutes),

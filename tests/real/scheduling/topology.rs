@@ -122,6 +122,25 @@ fn segments_of_a_job_stay_within_blocks() {
     }
 }
 
+#[test]
+fn segments_are_spread_or_consolidated() {
+    if against_slurm() && slurm_release() != Release::V26_05 {
+        return skip("needs a newer release of Slurm");
+    }
+    let cluster = blocks();
+    let client = alice(&cluster).release(Release::V26_05);
+    let spread = ["-N3", "--segment=1", "--spread-segments"];
+    assert_eq!(nodes_of(&client, &spread), "n[1,3,5]");
+    let waiting =
+        client.sbatch(&["-N2", "--exclusive", "--segment=1", "--consolidate-segments"], "true");
+    flurm_tests::eventually("the job waits for a whole block", || {
+        let reason = client.run("squeue", &["-ho%r", "-j", &waiting.to_string()]).ok();
+        if reason == "None\n" { Err(reason) } else { Ok(()) }
+    });
+    client.run("scancel", &[&waiting.to_string()]).ok();
+    assert_eq!(nodes_of(&client, &["-N3", "--segment=1"]), "n[2,4,6]");
+}
+
 /// Requires 23.11 or later.
 #[test]
 fn jobs_stay_within_blocks() {

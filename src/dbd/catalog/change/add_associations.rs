@@ -73,6 +73,9 @@ impl Edit<'_> {
         let (accounts, users) = (items(&cond.acct_list), items(&cond.user_list));
         let partitions = if users.is_empty() { &[] } else { items(&cond.partition_list) };
         check_combinations(&[clusters.len(), accounts.len(), users.len(), partitions.len()])?;
+        if self.follows_26_05() && !users.is_empty() {
+            require(accounts.iter().all(|account| self.manages(&account.to_ascii_lowercase())))?;
+        }
         let none = [String::new()];
         let partitions = if partitions.is_empty() { &none } else { partitions };
         let members = if users.is_empty() { &none } else { users };

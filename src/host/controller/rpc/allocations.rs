@@ -92,16 +92,20 @@ pub(crate) async fn allocated<E: Env>(
         let is_live =
             |base| matches!(base, JobBase::Pending | JobBase::Running | JobBase::Suspended);
         let job = view.cluster.job(job).filter(|job| !immediate || is_live(job.base))?;
-        Some((job.base == JobBase::Pending, job.reason, Box::new(view.allocation(job))))
+        Some((
+            job.base == JobBase::Pending,
+            view.immediate_refusal(job),
+            Box::new(view.allocation(job)),
+        ))
     });
     controller.answers().end(job, found.as_ref().is_some_and(|(waits, ..)| !waits));
-    let Some((waits, reason, allocation)) = found else { return Ok(flurm_ctld::not_now()) };
+    let Some((waits, refusal, allocation)) = found else { return Ok(flurm_ctld::not_now()) };
     if waits && immediate {
         let (at, by) =
             (controller.env().clock().wall(), flurm_model::Actor { uid: 0, privileged: true });
         let over = Command::AllocationOver { at, job, by, status: 0 };
         controller.propose(&over).await?;
-        return Ok(flurm_ctld::immediate_refusal(reason));
+        return Ok(refusal);
     }
     Ok(Message::ResponseResourceAllocation(allocation))
 }

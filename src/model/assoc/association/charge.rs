@@ -57,9 +57,13 @@ impl Cluster {
     }
 
     /// Charges a finished attempt to its association, that association's ancestors and its QOS.
-    pub(crate) fn charge_usage(&mut self, id: JobId) {
+    /// `until` includes a last suspension, which lies after the job's end time.
+    pub(crate) fn charge_usage(&mut self, id: JobId, until: Option<Time>) {
         let job = &self.jobs[&id];
-        let Some((start, end)) = job.end.and_then(|end| self.charged_run(job, end)) else { return };
+        let Some((start, end)) = job.end.max(until).and_then(|end| self.charged_run(job, end))
+        else {
+            return;
+        };
         let rates = self.rates(job);
         let names = self.applicable_qos(&job.spec, &job.partition).into_iter();
         let names: Vec<String> = names.map(|at| self.qos_all()[at].name.clone()).collect();

@@ -119,6 +119,8 @@ impl Cluster {
         }
         if let Some(at) = found.first().copied().flatten() {
             spec.account = Some(self.settings.accounting.associations.list[at].account.clone());
+        } else if self.version() >= crate::CLUSTER_VERSION_LIMITS && spec.account.is_none() {
+            spec.account = self.default_account(spec.uid).map(str::to_owned);
         }
         let association = found.first().copied().flatten();
         let is_list = spec.qos.as_ref().is_some_and(|text| text.contains(','));

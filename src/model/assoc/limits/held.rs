@@ -123,7 +123,8 @@ impl<'a> LimitUsage<'a> {
     }
 
     /// Zero usage, for checking jobs in isolation.
-    pub(super) fn idle(cluster: &'a Cluster) -> Self {
+    /// No usage, so that only the limits on a single job can apply.
+    pub fn idle(cluster: &'a Cluster) -> Self {
         let limits = cluster.associations().iter().map(|one| &one.limits);
         let limits = limits.chain(cluster.qos_all().iter().map(|qos| &qos.limits));
         let counted = limits

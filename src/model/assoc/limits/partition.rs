@@ -123,8 +123,7 @@ impl Cluster {
         {
             return Some(Errno::RequestedNodesNotInPartition);
         }
-        let has_count = !is_new || size.nodes_max.is_some();
-        let too_few = has_count && size.nodes_min < exempt.nodes_min(conf);
+        let too_few = size.nodes_min < exempt.nodes_min(conf);
         let too_many =
             Limit::Max(size.nodes_max.unwrap_or(size.nodes_min)) > exempt.nodes_max(conf);
         if is_up && (too_few || too_many) {
@@ -246,10 +245,8 @@ impl Cluster {
     /// [`Reason::AccountNotAllowed`].
     pub fn access_text(&self, job: &Job) -> Option<String> {
         // A job that is submitted held keeps the text of its test at submission.
-        let at_submission = || {
-            let reasons = self.partitions_of(&job.spec).map(|it| self.access_reason(&job.spec, it));
-            reasons.reduce(Option::and).flatten()
-        };
+        let at_submission =
+            || self.access_reason(&job.spec, self.by_tier(&job.partitions).first()?);
         let is_untried = job.reason == Reason::HeldUser && job.spec.priority == Some(0);
         let list = match if is_untried { at_submission()? } else { job.reason } {
             Reason::QosNotAllowed => Exclusion::Qos,

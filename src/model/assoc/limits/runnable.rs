@@ -118,7 +118,15 @@ impl<'l> JobLimits<'l> {
         // A larger allocation may reach a minimum, and more nodes may meet a limit per node.
         let applies =
             |it: &Bound<'_>| it.kind != MinPerJob && (it.kind != PerNode || has_node_count);
-        self.with(|| self.scope.cluster.tres_with(self.spec, 0), applies, true)
+        let amounts = || {
+            let (cluster, all) = (self.scope.cluster, self.scope.cluster.tres_with(self.spec, 0));
+            // Memory that is not consumable is not allocated.
+            Amounts {
+                memory_mb: if cluster.settings.select.memory { all.memory_mb } else { 0 },
+                ..all
+            }
+        };
+        self.with(amounts, applies, true)
     }
 
     /// The first TRES limit that an allocation violates.

@@ -153,7 +153,9 @@ impl Cluster {
         events: &mut Events,
     ) -> Outcome {
         match act {
-            TaskAct::Update(changes) => self.update_job(at, id, by, changes, events),
+            TaskAct::Update(changes) => self
+                .update_job(at, id, by, changes, events)
+                .inspect_err(|_| self.recompute_priority(at, id)),
             TaskAct::Requeue(flags) => self.requeue_job(at, id, *flags, events),
             TaskAct::Kill { signal, flags } => self.kill(at, id, by, *signal, *flags, events),
             TaskAct::Suspend { resume } => self.suspend(at, id, *resume, events),

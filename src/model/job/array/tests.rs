@@ -243,3 +243,19 @@ fn the_end_of_a_task_costs_the_same_in_any_array() {
     };
     assert_eq!(work(10), work(1_000));
 }
+
+#[test]
+fn requeue_mail_of_an_array_is_sent_at_its_end() {
+    let mut kit = Kit::new(2);
+    let mail = crate::Mail { types: crate::mail_types::REQUEUE, user: None }.into();
+    let last = kit.try_submit(JobSpec { mail, ..array("1-2", None) }).unwrap();
+    let first = kit.starts_one(last, "n1").unwrap();
+    kit.launches(first, "n1");
+    kit.requeues(first);
+    kit.epilog(first, "n1");
+    kit.cancels(first, ALICE);
+    assert!(kit.job(first).letters.is_empty());
+    kit.cancels(last, ALICE);
+    let kinds: Vec<_> = kit.job(last).letters.iter().map(|event| event.kind).collect();
+    assert_eq!(kinds, [crate::mail_types::REQUEUE]);
+}

@@ -64,7 +64,7 @@ impl<'a> PriorityCalculator<'a> {
     }
 
     /// Uses the inputs that `apply` keeps.
-    pub(super) fn cached(cluster: &'a Cluster, now: Time) -> Self {
+    pub(crate) fn cached(cluster: &'a Cluster, now: Time) -> Self {
         let inputs = cluster.priority_inputs.as_deref().map(Cow::Borrowed).unwrap_or_default();
         Self { cluster, now, rules: cluster.settings().priority.as_ref(), inputs }
     }
@@ -78,6 +78,12 @@ impl<'a> PriorityCalculator<'a> {
     /// else the sum of its factors in its current partition.
     pub fn priority(&self, job: &Job) -> u32 {
         self.priority_in(job, &job.partition)
+    }
+
+    /// The priority that orders the queue. In a single partition, all entries of a QOS list have that
+    /// of the one that was tried last (`sort_job_queue2`).
+    pub fn queue_priority(&self, job: &Job) -> u32 {
+        self.priority(&job.under_qos(job.last_tried().1.filter(|_| job.partitions.len() == 1)))
     }
 
     /// Like [`Self::priority`], for one of the job's partitions.
@@ -119,7 +125,9 @@ impl<'a> PriorityCalculator<'a> {
     pub(super) fn follows_factors(&self, job: &Job) -> bool {
         let Some(rules) = self.rules.filter(|_| job.has_computed_priority()) else { return false };
         job.base == JobBase::Pending
-            || rules.has(priority_flags::CALCULATE_RUNNING) && !job.base.is_terminal()
+            || rules.has(priority_flags::CALCULATE_RUNNING)
+                && (!job.base.is_terminal()
+                    || rules.has(priority_flags::FAIR_TREE) && job.priority > 0)
             || !self.cluster.stores_priorities()
     }
 
@@ -172,7 +180,9 @@ impl<'a> PriorityCalculator<'a> {
             true => Some(job.submit),
             false => self.waits_since(job),
         };
-        let waited = since.map_or(Span(0), |since| self.now.since(since));
+        let has_ended = job.base.is_terminal() && !self.follows_factors(job);
+        let until = job.end.filter(|_| has_ended).unwrap_or(self.now);
+        let waited = since.map_or(Span(0), |since| until.since(since));
         if waited >= rules.age_max {
             return if since.is_some() { 1.0 } else { 0.0 };
         }
@@ -185,7 +195,11 @@ impl<'a> PriorityCalculator<'a> {
         if job.hold != Hold::None || !accrues && job.dependency_reason(self.now).is_some() {
             return None;
         }
-        job.accrues_since().filter(|since| *since <= self.now)
+        let is_void = accrues && self.cluster.resets_age() && job.has_void_begin(self.now);
+        let is_stored = self.cluster.stores_priorities() && job.base != JobBase::Pending;
+        let since =
+            if is_stored { self.cluster.accrue_time(job, self.now) } else { job.accrues_since() };
+        since.filter(|since| *since <= self.now && !is_void)
     }
 
     /// The job size factor (`set_priority_factors`).
@@ -200,7 +214,11 @@ impl<'a> PriorityCalculator<'a> {
         let placed =
             || self.cluster.placed_cpus(job).filter(|_| job.submit + rules.period <= self.now);
         let held = held.map(|all| all.cpus()).or_else(placed);
-        let cpus = f64::from(held.or(size.cpus_max).unwrap_or(size.cpus_min));
+        let adjusted = || {
+            (is_revised && job.submit + rules.period <= self.now)
+                .then(|| self.cluster.requested_cpus(job))
+        };
+        let cpus = f64::from(held.or(size.cpus_max).or_else(adjusted).unwrap_or(size.cpus_min));
         let nodes = f64::from(size.nodes_min);
         let share = if rules.has(priority_flags::SIZE_RELATIVE) {
             let by_nodes = nodes * cpus_all / nodes_all;
@@ -235,7 +253,15 @@ impl<'a> PriorityCalculator<'a> {
         self.cluster.association_for(job.spec.uid, job.spec.account.as_deref(), partition)
     }
 
-    fn fairshare(&self, job: &Job, partition: &PartitionName) -> Option<f64> {
+    pub(super) fn fairshare(&self, job: &Job, partition: &PartitionName) -> Option<f64> {
+        let last = job
+            .spec
+            .requests
+            .annotation(crate::Annotation::FinalFairShare)
+            .filter(|_| job.base.is_terminal());
+        if let Some(bits) = last.and_then(|text| text.parse().ok()) {
+            return Some(f64::from_bits(bits));
+        }
         let factors = Some(&self.inputs.fairshare).filter(|factors| !factors.is_empty())?;
         factors.get(self.association(job, partition)?).copied().map(f64::from_bits)
     }
@@ -249,10 +275,8 @@ impl<'a> PriorityCalculator<'a> {
     fn qos(&self, job: &Job, rules: &Multifactor) -> f64 {
         let of = |name: Option<&str>| self.cluster.qos(name?).map(|qos| qos.priority);
         let own = match of(job.spec.qos.as_deref()).unwrap_or(0) {
-            // Until Slurm recomputes it, such an entry has the factor of the list's highest QOS.
-            0 if job.spec.qos_list().is_some() && self.now < job.submit + rules.period => {
-                of(job.spec.qos_choices().next()).unwrap_or(0)
-            }
+            // Such an entry of a list has the factor of the job's current QOS (`_priority_each_qos`).
+            0 => of(job.last_tried().1).unwrap_or(0),
             own => own,
         };
         normalize(own, self.inputs.qos_max, rules.has(priority_flags::NO_NORMAL_QOS))
@@ -285,6 +309,9 @@ impl<'a> PriorityCalculator<'a> {
     fn weighted_amounts(&self, job: &Job, rules: &Multifactor) -> Amounts {
         if self.cluster.version() < CLUSTER_VERSION_LIMITS {
             return self.cluster.minimum_tres(&job.spec);
+        }
+        if let Some(last) = job.last_tres().filter(|_| job.allocation.is_none()) {
+            return Amounts { billing: self.cluster.billing(&job.partition, &last), ..last };
         }
         let bills = rules.tres.iter().any(|(name, _)| name == "billing");
         if job.base == JobBase::Pending || job.allocation.is_none() {

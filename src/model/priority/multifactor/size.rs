@@ -9,37 +9,53 @@ use flurm_base::{JobId, Time};
 
 use crate::{Annotation, Cluster, CoreMap, Job, OverSubscribe, Reason, SelectUnit, Sharing};
 
-/// Whether Slurm selects nodes before it gives this reason. It checks TRES limits afterwards.
-fn follows_placement(reason: Reason) -> bool {
-    let name = reason.text();
-    let is_limit = ["Assoc", "QOSGrp", "QOSM", "Max"].iter().any(|scope| name.starts_with(scope));
-    let is_earlier =
-        name.contains("Jobs") || name.contains("Wall") || reason == Reason::MaxMemPerLimit;
-    is_limit && !is_earlier
-        || matches!(reason, Reason::Resources | Reason::Priority | Reason::RequiredNodeNotAvailable)
-}
-
 impl Cluster {
-    /// Notes that a job was tried on nodes. The note outlasts the pending reason, which itself
-    /// depends on the priority.
-    pub(crate) fn note_placement_tried(&mut self, at: Time, id: JobId) {
+    /// Notes how far the scheduler got with a job that it has left pending for `reason`. The notes
+    /// outlast that reason, which itself depends on the priority.
+    pub(crate) fn note_placement_tried(&mut self, at: Time, id: JobId, reason: Reason) {
+        if self.version() < crate::CLUSTER_VERSION_LIMITS {
+            return;
+        }
         let job = &self.jobs[&id];
-        let is_news = self.stores_priorities()
-            && self.settings.priority.as_ref().is_some_and(|rules| rules.size > 0)
-            && follows_placement(job.reason)
-            && self.placed_cpus(job).is_none()
-            && self.estimated_cpus(job).is_some_and(|cpus| cpus != job.spec.size.cpus_min);
-        if is_news {
+        let is_limited = || {
+            let usage = crate::LimitUsage::idle(self);
+            reason.follows_selection()
+                && usage.of_job(&job.spec, job.last_tried().0, None).on_node_count().is_none()
+        };
+        let is_selected = job.spec.requests.annotation(Annotation::Unselected).is_some()
+            && match reason {
+                Reason::None | Reason::Resources | Reason::Licenses => true,
+                Reason::RequiredNodeNotAvailable => job.spec.nodes_required.is_empty(),
+                _ => is_limited(),
+            };
+        let is_placed = self.placed_cpus(job).is_none()
+            && self.estimated_cpus(job).is_some_and(|cpus| cpus != job.spec.size.cpus_min)
+            && match reason {
+                Reason::None => true,
+                // Only backfill places a job that has to wait for nodes.
+                Reason::Resources | Reason::Priority | Reason::RequiredNodeNotAvailable => {
+                    self.settings.jobs_planned_max > 0 && !job.spec.immediate
+                }
+                _ => is_limited(),
+            };
+        if is_selected {
             self.change_job(at, id, |job, _| {
-                Arc::make_mut(&mut job.spec)
-                    .requests
-                    .annotate(Annotation::PlacementTried, Some(""));
+                Arc::make_mut(&mut job.spec).requests.annotate(Annotation::Unselected, None)
             });
+        }
+        if is_placed {
+            self.annotate(at, id, Annotation::PlacementTried, "");
         }
     }
 
+    /// The CPUs of a request after its updates and its partition's `MaxMemPerCPU`.
+    pub(super) fn requested_cpus(&self, job: &Job) -> u32 {
+        let recorded = job.spec.recorded_tres().and_then(|[cpus, ..]| u32::try_from(cpus).ok());
+        recorded.unwrap_or_else(|| self.effective_request(job).size.cpus_min)
+    }
+
     /// The CPUs that a job would be allocated, if the scheduler has tried to place it.
-    pub(super) fn placed_cpus(&self, job: &Job) -> Option<u32> {
+    pub fn placed_cpus(&self, job: &Job) -> Option<u32> {
         job.spec.requests.annotation(Annotation::PlacementTried)?;
         self.estimated_cpus(job)
     }

@@ -67,7 +67,7 @@ impl Cluster {
         }
     }
 
-    fn refresh_priority_inputs(&mut self, at: Time) {
+    pub(crate) fn refresh_priority_inputs(&mut self, at: Time) {
         let Some(rules) = &self.settings.priority else { return };
         if !rules.has_weights() {
             return;
@@ -88,6 +88,29 @@ impl Cluster {
     /// Stores the priority that a pending job has in the partition in which it starts.
     pub(crate) fn store_start_priority(&mut self, at: Time, id: JobId, partition: &PartitionName) {
         self.store_priority(at, id, |calculator, job| calculator.priority_in(job, partition));
+    }
+
+    /// Recomputes the priority of a running job, as any update does, even one that is refused.
+    pub(crate) fn recompute_priority(&mut self, at: Time, id: JobId) {
+        if self.jobs[&id].base == JobBase::Running {
+            self.store_priority(at, id, |calculator, job| calculator.sum(job, &job.partition));
+        }
+    }
+
+    /// With `CALCULATE_RUNNING`, keeps the priority and fair-share factor of a job that is about to end.
+    /// Only Fair Tree goes on computing them.
+    pub(crate) fn store_final_priority(&mut self, at: Time, id: JobId) {
+        let rules = self.settings.priority.as_ref().filter(|_| self.stores_priorities());
+        if !rules.is_some_and(|rules| {
+            rules.has(priority_flags::CALCULATE_RUNNING) && !rules.has(priority_flags::FAIR_TREE)
+        }) {
+            return;
+        }
+        self.store_priority(at, id, |calculator, job| calculator.priority(job));
+        let job = &self.jobs[&id];
+        if let Some(factor) = PriorityCalculator::cached(self, at).fairshare(job, &job.partition) {
+            self.annotate(at, id, crate::Annotation::FinalFairShare, &factor.to_bits().to_string());
+        }
     }
 
     fn store_priority(

@@ -93,7 +93,7 @@ impl Cluster {
         let is_summary = job.array.is_some() && types & mail_types::ARRAY_TASKS == 0;
         let (base, has_failed) = match job.base {
             _ if types == 0 => return,
-            JobBase::Pending if is_summary => (job.base, false),
+            JobBase::Pending if is_summary => return,
             _ if is_summary => {
                 let statuses = self.statuses_of_array(job, mail_types::END);
                 (job.base, statuses.is_some_and(|(_, highest)| highest >> 8 != 0))
@@ -104,6 +104,9 @@ impl Cluster {
             JobBase::Pending if job.reason == Reason::NodeDown => (JobBase::NodeFail, true),
             base => (base, !matches!(base, JobBase::Completed | JobBase::Cancelled)),
         };
+        if is_summary && types & mail_types::REQUEUE != 0 && self.ends_requeued_array(job) {
+            self.queue_mail_with_state(at, id, mail_types::REQUEUE, base);
+        }
         if base != JobBase::Pending {
             let reports_failure = has_failed && types & mail_types::FAIL != 0;
             let kind = if reports_failure { mail_types::FAIL } else { mail_types::END };
@@ -112,6 +115,13 @@ impl Cluster {
         if is_requeued {
             self.queue_mail_with_state(at, id, mail_types::REQUEUE, base);
         }
+    }
+
+    /// Whether a task is the last to end in an array of which any task has been requeued.
+    fn ends_requeued_array(&self, job: &Job) -> bool {
+        let array = job.array.as_ref().and_then(|array| self.index.arrays.get(&array.job));
+        self.statuses_of_array(job, mail_types::END).is_some()
+            && array.is_some_and(|array| array.records.iter().any(|id| self.jobs[id].restarts > 0))
     }
 
     /// The order for a job's oldest mail; one at a time preserves their sequence.

@@ -20,3 +20,7 @@ pub const ALLOW_TASK_SHARING: u64 = 1 << 40;
 pub const PARTITION_ASSIGNED: u64 = 1 << 31;
 /// The job was submitted with a task count and no maximum node count.
 pub const IMPLICIT_MAX_NODES: u64 = 1 << 47;
+/// `--spread-segments`.
+pub const SPREAD_SEGMENTS: u64 = 1 << 43;
+/// `--consolidate-segments`.
+pub const CONSOLIDATE_SEGMENTS: u64 = 1 << 44;

@@ -60,9 +60,11 @@ pub(super) fn parse(requests: &Requests, size: &Size) -> Result<Vec<GresRequest>
     ];
     let mut list = Vec::new();
     for (text, set) in options {
+        let is_per_task = std::ptr::eq(text, &raw const requests.tres_per_task);
         let Some(text) = text else { continue };
         for (name, kind, count) in items(text)? {
-            if count > 0 && !NOT_GRES.contains(&name.as_str()) {
+            let is_license = is_per_task && name.starts_with(super::licenses::PREFIX);
+            if count > 0 && !is_license && !NOT_GRES.contains(&name.as_str()) {
                 set(entry(&mut list, name, kind), count);
             }
         }

@@ -13,6 +13,7 @@ pub mod flags;
 mod gpu_defaults;
 mod gres;
 mod gres_counts;
+mod licenses;
 mod memory;
 mod recorded;
 mod started;

@@ -54,7 +54,8 @@ impl Cluster {
         new.billing = old.billing;
         let mut estimate = job.spec.requests.annotation(Annotation::NodeEstimate);
         if new != old {
-            (new.billing, estimate) = (self.billing(partition, &new), Some("0"));
+            (new.billing, estimate) = (self.billing(partition, &new), None);
+            spec.requests.annotate(Annotation::Unselected, Some(""));
         }
         let counts = format!("{},{},{}", new.cpus, new.memory_mb, new.billing);
         spec.requests.annotate(Annotation::RecordedTres, Some(&counts));

@@ -79,7 +79,7 @@ impl Cluster {
         );
         let waits =
             job.allocation.is_none() && !is_over_limit && self.version() >= CLUSTER_VERSION_SHAPES;
-        let partition = waits.then(|| self.partition(&job.partition)).flatten();
+        let partition = waits.then(|| self.partition(job.last_tried().0)).flatten();
         let rules = partition.map(|partition| PartitionMemory::of(self, &partition.conf));
         let request = rules.and_then(|rules| match job.hold {
             Hold::None => rules.with_defaults(&job.spec),

@@ -53,9 +53,15 @@ impl Cluster {
         if changes.nodes_required.is_some() || changes_counts {
             spec.requests.annotate(Annotation::TaskHosts, None);
         }
+        let counts =
+            changes.node_counts().filter(|_| self.version() >= crate::CLUSTER_VERSION_LIMITS);
         if changes.nodes.is_some() {
-            spec.requests.annotate(Annotation::NodeCounts, None);
+            spec.requests.annotate(Annotation::NodeCounts, counts);
         }
+        if counts.is_some() {
+            spec.requests.tres_freq.clone_from(&job.spec.requests.tres_freq);
+        }
+        self.add_task_licenses(&mut spec, changes.licenses.is_none().then_some(&job.spec))?;
         if changes.changes_resources() {
             spec.requests.annotate(Annotation::NodeEstimate, None);
         }

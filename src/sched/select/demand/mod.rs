@@ -78,6 +78,10 @@ pub(crate) struct Demand {
     pub(crate) blocks_max: Option<u32>,
     /// Nodes per segment, each within one block (`--segment`); 0 for none.
     pub(crate) segment: u32,
+    /// No two segments share a base block (`--spread-segments`).
+    pub(crate) spreads_segments: bool,
+    /// The level of the one block that holds all segments (`--consolidate-segments`).
+    pub(crate) segments_level: Option<usize>,
     /// Among equal weights, prefer the nodes with the most idle CPUs (`LLN`).
     pub(crate) least_loaded: bool,
     /// Among equal weights, prefer the last node (`pack_serial_at_end`).
@@ -197,6 +201,13 @@ impl Demand {
             switches_max: None,
             blocks_max: None,
             segment: 0,
+            spreads_segments: spec.requests.bitflags
+                & flurm_model::shape::request::flags::SPREAD_SEGMENTS
+                != 0,
+            segments_level: spec
+                .requests
+                .annotation(flurm_model::Annotation::BlockLevel)
+                .and_then(|level| level.parse().ok()),
             least_loaded: conf.least_loaded,
             is_particular: needs.depends_on_sockets() || Layout::of(spec).is_strict(&needs.gres),
             from_end: false,

@@ -14,8 +14,9 @@ from ..model import START
 DEADLINE_SECONDS = 120
 # Decay runs twice, because without Fair Tree it derives the factors before it adds new usage.
 _SLURM_PRIORITIES = "dd"
-# The periodic checks and the main scheduler, backfill, and the first two again.
-_SLURM_PASSES = "psbps"
+# The periodic checks and the main scheduler, backfill, and the first two again. The checks run
+# twice at first, so that they see the jobs that they have ended.
+_SLURM_PASSES = "ppsbps"
 # The longest interval of flurmctld's timers that act on jobs.
 _FLURM_MINUTE_MS = 10_000
 _FLURM_ROUND_MS = 1_100

@@ -1,5 +1,8 @@
 //! The last step of admission: whether a new job fits its partitions' nodes.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
 use flurm_base::Time;
 use flurm_model::{
     Annotation, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_SHAPES, Cluster, Command, Errno, JobSpec,
@@ -8,6 +11,7 @@ use flurm_model::{
 use flurm_wire::{Errno as WireErrno, Message};
 
 use crate::job::admission::is_accepted;
+use crate::job::constraint::as_validated;
 use crate::refused::Refused;
 use crate::request::ReplyKind;
 
@@ -64,7 +68,7 @@ fn warning(reason: Reason) -> Option<WireErrno> {
 
 /// Tests a new job, notes the results in its request, and returns why it has to wait.
 fn test(cluster: &Cluster, spec: &mut JobSpec, at: Time) -> Result<Reason, Refusal> {
-    let count = idle_node_count(cluster, &crate::job::constraint::as_validated(cluster, spec), at);
+    let count = idle_node_count(cluster, &as_validated(cluster, spec), at);
     let is_small = cluster.associations().len() <= SUMMED_RECORDS_MAX
         && cluster.holding().nth(SUMMED_RECORDS_MAX).is_none();
     let has_choices = spec.partitions.len() > 1 || spec.qos_list().is_some();
@@ -85,19 +89,26 @@ fn test(cluster: &Cluster, spec: &mut JobSpec, at: Time) -> Result<Reason, Refus
     } else {
         LimitUsage::idle(cluster)
     };
+    // The entries of a QOS list share their selections.
+    let selections = RefCell::new(BTreeMap::new());
     let select = |tried: &JobSpec, conf: &PartitionConf| {
-        let selected = match count
-            .clone()
-            .transpose()
-            .filter(|_| spec.partitions.len() < 2 && tried.size == resolved.size)
-        {
-            Some(known) => known,
-            None => {
-                let tried = crate::job::constraint::as_validated(cluster, tried);
-                flurm_sched::idle_node_count(cluster, at, &tried, std::slice::from_ref(&conf.name))
-            }
+        let is_known = spec.partitions.len() < 2 && tried.size == resolved.size;
+        let compute = || {
+            let selected = count.clone().transpose().filter(|_| is_known).unwrap_or_else(|| {
+                flurm_sched::idle_node_count(
+                    cluster,
+                    at,
+                    &as_validated(cluster, tried),
+                    std::slice::from_ref(&conf.name),
+                )
+            });
+            selected.map_err(|refusal| with_missing_resource(cluster, tried, conf, refusal))
         };
-        selected.map_err(|refusal| with_missing_resource(cluster, tried, conf, refusal))
+        selections
+            .borrow_mut()
+            .entry((conf.name.clone(), tried.size.nodes_max))
+            .or_insert_with(compute)
+            .clone()
     };
     let trial = cluster.test_submission(at, &resolved, &usage, &select);
     if let Some(nodes) = trial.nodes.or(count.ok().flatten()) {

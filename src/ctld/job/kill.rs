@@ -9,7 +9,7 @@ use flurm_wire::messages::{
 };
 use flurm_wire::{Errno as WireErrno, Message, StepId};
 
-use crate::access::identity::{Identity, Level};
+use crate::access::identity::Identity;
 use crate::access::job::{modifiable_job, modifiable_target};
 use crate::job::kill_filter::{KillFilter, NamedTasks};
 use crate::job::target::{Found, Target};
@@ -143,7 +143,7 @@ pub(crate) fn kill_jobs(
         ids.push(id);
         commands.push(Box::new(found.command(now, by, act()).0));
     }
-    let mut all = comment_updates(caller, kill, &commands, cluster)?;
+    let mut all = comment_updates(kill, &commands, cluster)?;
     all.extend(commands);
     Ok(Decision::ProposeMany(all, gather(kill, ids, refused, cluster)))
 }
@@ -151,15 +151,11 @@ pub(crate) fn kill_jobs(
 /// The updates for `--admin-comment`. They precede `kills`, because a finished job accepts none.
 #[expect(clippy::vec_box, reason = "the type of `Decision::ProposeMany`")]
 fn comment_updates(
-    caller: Identity,
     kill: &KillJobs,
     kills: &[Box<Command>],
     cluster: &Cluster,
 ) -> Result<Vec<Box<Command>>, Refused> {
     let Some(text) = &kill.admin_comment else { return Ok(Vec::new()) };
-    if caller.level(cluster.settings()) < Level::Administrator {
-        return Err(Errno::UserIdMissing.into());
-    }
     cluster.require_version(flurm_model::CLUSTER_VERSION_LIMITS, "--admin-comment")?;
     if text.len() > ADMIN_COMMENT_BYTES_MAX {
         let text = format!("--admin-comment may have at most {ADMIN_COMMENT_BYTES_MAX} bytes");

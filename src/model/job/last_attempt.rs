@@ -55,7 +55,7 @@ impl Cluster {
 
     pub(super) fn remember_tres(&mut self, at: Time, id: JobId) {
         let job = &self.jobs[&id];
-        let is_kept = |held: &Amounts| job.base.is_terminal() || held.nodes == 1;
+        let is_kept = |held: &Amounts| job.is_finished() || held.nodes == 1;
         let Some(held) = self.held_by(id).filter(is_kept) else { return };
         let counts = [job.restarts.into(), held.cpus, held.memory_mb, held.nodes];
         let mut fields = counts.map(|count| count.to_string()).to_vec();

@@ -367,7 +367,12 @@ impl Cluster {
                     && flurm_base::planted::is("model_spares_attracted_jobs"))
         };
         let running: Vec<_> = self.jobs.values().filter(runs).map(|job| job.id).collect();
-        let leaves_by = Some(at + self.settings.reservation_over_run);
+        let end = if self.version() >= CLUSTER_VERSION_LIMITS {
+            self.reservations[name].end.min(at)
+        } else {
+            at
+        };
+        let leaves_by = Some(at.max(end + self.settings.reservation_over_run));
         for id in running {
             flurm_base::sometimes!("a job ran when its reservation ended");
             self.change_job(at, id, |job, _| job.leaves_by = leaves_by);

@@ -71,6 +71,13 @@ impl<'a> Pass<'a> {
         if self.hints.is_some() || job.spec.requests.is_attracted() {
             return;
         }
+        if self.backfill.is_some()
+            && !job.time_limit_fixed
+            && job.time_limit > job.exemptions.time_max(&partition.conf)
+        {
+            // Only backfill considers `--time-min`.
+            return self.explain(job, Reason::PartitionTimeLimit, String::new());
+        }
         let text = || match lack {
             Lack::Nodes(text) => String::from(text),
             Lack::Licenses | Lack::FreeResources => String::new(),

@@ -36,11 +36,7 @@ impl<'a> Pass<'a> {
         if started >= job.tasks_startable {
             return self.explain(job, Reason::ArrayTaskLimit, String::new());
         }
-        // Slurm's scheduler does not run during a pause, so it finds no new limit.
-        let is_unread = job.reason != Reason::None
-            && self.is_paused(partition)
-            && self.ineligible(job).is_none();
-        if !is_unread && self.waits_by_policy(job, partition) {
+        if !self.keeps_reason(job, partition) && self.waits_by_policy(job, partition) {
             return;
         }
         if self.is_paused(partition) {

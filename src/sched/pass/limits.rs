@@ -231,23 +231,20 @@ impl<'a> Pass<'a> {
         partition: &PartitionView,
         demand: &Demand,
     ) -> Option<Reason> {
+        let mut placed = None;
         let estimate = || {
-            let placed = place(demand, self.vacant.of(self.snapshot), &partition.nodes);
+            placed = place(demand, self.vacant.of(self.snapshot), &partition.nodes);
             let cpus =
                 placed.iter().flatten().map(|(_, part)| part.cpus).reduce(u32::saturating_add);
-            let nodes = placed.and_then(|placed| u32::try_from(placed.len()).ok());
+            let nodes = placed.as_ref().and_then(|placed| u32::try_from(placed.len()).ok());
             let node_mb = partition.nodes.iter().min().map_or(0, |at| self.nodes[*at].memory_mb);
             (cpus.unwrap_or(job.spec.size.cpus_min), nodes.unwrap_or(demand.nodes_min), node_mb)
         };
-        // An exclusive job also gets the GRES that it has not requested.
-        let with_all_gres = || {
-            let has_gres = || partition.nodes.iter().any(|at| self.nodes[*at].gres.is_some());
-            let placed = (demand.needs.whole_node && has_gres())
-                .then(|| place(demand, self.vacant.of(self.snapshot), &partition.nodes))??;
-            self.limited(job, partition, &placed)
-        };
         let found = self.tres_limits(job, partition)?.on_estimate(estimate);
-        found.map(|violation| violation.reason).or_else(with_all_gres)
+        // An exclusive job also gets the GRES that it has not requested.
+        let whole =
+            placed.filter(|all| all.iter().any(|(_, it)| it.whole_node && !it.gres.is_empty()));
+        found.map(|violation| violation.reason).or_else(|| self.limited(job, partition, &whole?))
     }
 
     /// Like [`Self::place_now`], but prefers the nodes of a `FLEX` reservation, or else those that

@@ -96,6 +96,12 @@ impl<'a> Pass<'a> {
         self.policy.paused.contains_key(&partition.conf.name)
     }
 
+    /// Whether a pause leaves an eligible job its reason. Slurm's scheduler does not run then, so it
+    /// finds no new limit.
+    pub(super) fn keeps_reason(&self, job: &JobView, partition: &PartitionView) -> bool {
+        job.reason != Reason::None && self.is_paused(partition) && self.ineligible(job).is_none()
+    }
+
     /// Records that `CompleteWait` delays a job. One that has a reason keeps it, as in Slurm,
     /// so that the end of a job does not rewrite the whole queue.
     pub(crate) fn explain_pause(&mut self, job: &JobView) {

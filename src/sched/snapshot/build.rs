@@ -178,7 +178,9 @@ fn node_view(cluster: &Cluster, node: &Node) -> NodeView {
         name: node.conf.name.clone(),
         index: node.index,
         weight: if node.boots_for_jobs() { ASLEEP } else { 0 } | node.conf.weight,
-        usable: node.is_usable(),
+        // An idle node is about to reboot, which a start would postpone.
+        usable: node.is_usable()
+            && !(used.jobs == 0 && node.flags.has(flurm_model::NodeFlags::REBOOT_REQUESTED)),
         cpus: node.conf.usable_cpus(),
         cpus_kept: node.conf.cpus - node.conf.usable_cpus(),
         sockets: u32::from(node.conf.sockets.max(1)),

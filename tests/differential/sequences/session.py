@@ -16,7 +16,7 @@ from .model import Sequence, Transcript
 SLURM = Side(REFERENCE)
 FLURM = Side(REFERENCE, flurm=True)
 # Raise this when a change in the sandbox changes transcripts.
-VERSION = 2
+VERSION = 3
 
 _DIRECTORY = store.DIRECTORY / "sequences"
 _CREATING_TEMPLATE = threading.Lock()

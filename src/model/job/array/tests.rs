@@ -247,6 +247,8 @@ fn the_end_of_a_task_costs_the_same_in_any_array() {
 #[test]
 fn requeue_mail_of_an_array_is_sent_at_its_end() {
     let mut kit = Kit::new(2);
+    let act = crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_LIMITS);
+    kit.apply(&Command::OfCluster { at: kit.now, act });
     let mail = crate::Mail { types: crate::mail_types::REQUEUE, user: None }.into();
     let last = kit.try_submit(JobSpec { mail, ..array("1-2", None) }).unwrap();
     let first = kit.starts_one(last, "n1").unwrap();

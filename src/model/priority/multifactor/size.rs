@@ -28,7 +28,10 @@ impl Cluster {
                 Reason::RequiredNodeNotAvailable => job.spec.nodes_required.is_empty(),
                 _ => is_limited(),
             };
-        let is_placed = self.placed_cpus(job).is_none()
+        // Rounding to cores alone is not worth a note on every job, unless priorities depend on it.
+        let is_weighted = self.settings.priority.as_ref().is_some_and(|rules| rules.size > 0);
+        let is_placed = (is_weighted || job.spec.sharing == Some(Sharing::Exclusive))
+            && self.placed_cpus(job).is_none()
             && self.estimated_cpus(job).is_some_and(|cpus| cpus != job.spec.size.cpus_min)
             && match reason {
                 Reason::None => true,

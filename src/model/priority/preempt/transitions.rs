@@ -199,9 +199,6 @@ impl Cluster {
         let current = self.preempt_mode(&self.jobs[&id]).filter(|mode| {
             *mode != PreemptMode::Suspend && self.version() >= crate::CLUSTER_VERSION_LIMITS
         });
-        if grace.until <= at && self.version() >= crate::CLUSTER_VERSION_LIMITS {
-            self.change_job(at, id, |job, _| job.preempt = Some(at));
-        }
         match current.unwrap_or(grace.mode) {
             PreemptMode::Cancel => {
                 let ending = Ending::new(JobBase::Preempted, EndCause::Preempted, Reason::None);

@@ -55,10 +55,10 @@ impl Digests {
 
 /// Hashes and compares each checkpoint. Never returns.
 pub(crate) async fn run<E: Env>(controller: Controller<E>) {
-    let checkpoints = controller.replica().subscribe_to_checkpoints();
+    let checkpoints = controller.locked().subscribe_to_checkpoints();
     loop {
         checkpoints.heard().await;
-        let Some((index, chunks)) = controller.replica().take_checkpoint() else { continue };
+        let Some((index, chunks)) = controller.locked().take_checkpoint() else { continue };
         let hash = move || chunks.fold(Sha256::new(), Sha256::chain_update).finalize().into();
         let Ok(digest) = E::Rt::spawn_blocking(hash).await else { continue };
         {
@@ -137,7 +137,7 @@ async fn compare<E: Env>(controller: Controller<E>, index: u64, own: Digest) {
 /// Commits a checkpoint and returns its index.
 async fn checkpoint<E: Env>(controller: &Controller<E>) -> Option<u64> {
     let (at, act) = (controller.env().clock().wall(), ClusterAct::Checkpoint);
-    let bytes = Command::OfCluster { at, act }.encode_for(controller.replica().cluster()).ok()?;
+    let bytes = Command::OfCluster { at, act }.encode_for(controller.locked().cluster()).ok()?;
     controller.raft().propose(bytes).await.ok().map(|reply| reply.index)
 }
 
@@ -152,7 +152,7 @@ pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
     detach::<E>(async move {
         let mut last = None;
         loop {
-            let jobs = controller.replica().cluster().jobs_count();
+            let jobs = controller.locked().cluster().jobs_count();
             E::Rt::sleep(interval(jobs)).await;
             let status = controller.raft().status();
             if status.leading() != Some(term) {

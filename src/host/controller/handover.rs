@@ -30,7 +30,7 @@ const HAND_BACK_PAUSE: Duration = Duration::from_secs(2);
 /// requests, or stands aside because of its accounting store.
 pub(crate) async fn candidacy<E: Env>(controller: &Controller<E>) -> Option<u64> {
     let is_fit = !controller.is_stopping()
-        && controller.replica().stall().is_none()
+        && controller.locked().stall().is_none()
         && !controller.accounting().stands_aside()
         && fitness::check(controller, &[]).await.is_ok();
     controller.raft().status().last_log.filter(|_| is_fit)

@@ -42,11 +42,11 @@ pub(crate) fn poll<E: Env>(controller: &Controller<E>) {
     if !MetricsAccess::of(&conf).is_enabled(&controller.setup().flurm())
         || controller.leading().is_none()
     {
-        let unwanted = controller.replica().observers().job_counters.lock().take();
+        let unwanted = controller.locked().observers().job_counters.lock().take();
         // Freeing them takes time in proportion to the jobs, so it follows the release of the lock.
         return drop(unwanted);
     }
-    let replica = controller.replica();
+    let replica = controller.locked();
     let mut cell = replica.observers().job_counters.lock();
     if cell.is_none() {
         *cell = Some(Box::default());
@@ -63,7 +63,7 @@ pub(crate) async fn read<E: Env, T>(
 ) -> Option<T> {
     loop {
         {
-            let replica = controller.replica();
+            let replica = controller.locked();
             let mut cell = replica.observers().job_counters.lock();
             let counters = cell.as_mut()?;
             if counters.count_more(replica.cluster(), SLICE_JOBS) {

@@ -11,7 +11,7 @@ impl<E: Env> Liveness for Controller<E> {
         Box::pin(async {
             self.raft().check_liveness().await;
             // Every request needs this lock.
-            drop(self.replica());
+            drop(self.locked());
         })
     }
 

@@ -50,7 +50,7 @@ pub(crate) fn wanted<E: Env>(
     occasion: ReloadCause,
 ) -> Result<Vec<ControllerConf>, String> {
     let (known, is_configured) = {
-        let replica = controller.replica();
+        let replica = controller.locked();
         let cluster = replica.cluster();
         (cluster.settings().controllers.clone(), cluster.is_configured())
     };
@@ -107,7 +107,7 @@ pub(crate) struct MembershipReconciler {
 impl MembershipReconciler {
     /// Starts reconciling if the configuration has changed.
     pub(crate) fn poll<E: Env>(&mut self, controller: &Controller<E>, term: u64) {
-        let configured = controller.replica().configured();
+        let configured = controller.locked().configured();
         if self.seen == Some(configured) || self.busy.load(Ordering::Acquire) {
             return;
         }
@@ -125,7 +125,7 @@ impl MembershipReconciler {
 async fn steer<E: Env>(controller: &Controller<E>, term: u64) {
     let mut logged = String::new();
     while controller.leading() == Some(term) {
-        let members = present(&controller.replica().cluster().settings().controllers);
+        let members = present(&controller.locked().cluster().settings().controllers);
         // State written by an older release has no controller list.
         if members.is_empty() {
             return;

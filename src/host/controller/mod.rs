@@ -132,7 +132,7 @@ pub async fn run_as<E: Env>(
     let controller =
         Controller::new(setup, raft, replica.clone(), folder, options, executable, start_files);
     let now = controller.env().clock().wall();
-    controller.replica().diagnostics().lock().begin(now);
+    controller.locked().diagnostics().lock().begin(now);
     detach::<E>(Supervisor { controller: controller.clone(), log, replica }.run());
     metrics::observe_log(&controller);
     rpc::forward::serve_forwarded(&controller);
@@ -211,7 +211,7 @@ async fn run_until<E: Env>(
         Select2::Second(status) => {
             let halted =
                 flurm_raft::halt_reason(controller.env().fs(), controller.data_dir()).await;
-            let reason = halted.ok().flatten().or_else(|| controller.replica().failure());
+            let reason = halted.ok().flatten().or_else(|| controller.locked().failure());
             let reason = reason.or(status.and_then(|status| status.stopped));
             Err(format!("replication stopped: {}", reason.unwrap_or("the Raft task exited".into())))
         }

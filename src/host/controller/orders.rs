@@ -110,7 +110,7 @@ pub(crate) async fn call_node_with<E: Env>(
     node: &NodeName,
     message: &Message,
 ) -> Result<Message, OrderError> {
-    let slurmd = flurm_ctld::slurmd::release_on(controller.replica().cluster(), node);
+    let slurmd = flurm_ctld::slurmd::release_on(controller.locked().cluster(), node);
     match slurmd {
         Some(release) => {
             Box::pin(super::slurmd::call(release, rpc, controller, node, message)).await
@@ -128,7 +128,7 @@ pub(crate) async fn call_node_in<E: Env>(
     message: &Message,
 ) -> Result<Message, OrderError> {
     let endpoint = {
-        let replica = controller.replica();
+        let replica = controller.locked();
         let found = replica.cluster().node(node).map(|node| &node.conf);
         found.map(|conf| (conf.address.clone(), conf.port))
     };

@@ -83,7 +83,7 @@ async fn reconfigure_node<E: Env>(controller: Controller<E>, before: AuthCell<E>
 
 /// Reloads a follower's files if it has applied a configuration since version `seen`.
 pub(crate) async fn follow<E: Env>(controller: &Controller<E>, seen: &mut u64) {
-    let configured = controller.replica().configured();
+    let configured = controller.locked().configured();
     if *seen == configured {
         return;
     }
@@ -99,7 +99,7 @@ async fn resolve_groups<E: Env>(
     controller: &Controller<E>,
     groups: &mut Vec<(String, u32)>,
 ) -> Result<(), String> {
-    let before = match &controller.replica().cluster().settings().mcs.labels {
+    let before = match &controller.locked().cluster().settings().mcs.labels {
         McsLabels::Group(groups) => groups.clone(),
         _ => Vec::new(),
     };
@@ -150,7 +150,7 @@ pub(crate) async fn prepare<E: Env>(
     if let McsLabels::Group(groups) = &mut settings.mcs.labels {
         resolve_groups(controller, groups).await?;
     }
-    let serial = controller.replica().cluster().settings().files.serial;
+    let serial = controller.locked().cluster().settings().files.serial;
     if let ReloadCause::Restart { replaces, digest } = occasion
         && (replaces, digest) != (serial, settings.files.digest)
     {

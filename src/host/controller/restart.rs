@@ -82,7 +82,7 @@ pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
 
 /// Applies this controller's files if the others agree. Returns whether they may do so later.
 async fn poll<E: Env>(controller: &Controller<E>, term: u64) -> bool {
-    let in_force = controller.replica().cluster().settings().files;
+    let in_force = controller.locked().cluster().settings().files;
     let offer = controller.start_files().offer(in_force.serial);
     let Some(digest) = offer.filter(|digest| *digest != in_force.digest) else { return false };
     let voters = controller.raft().status().voters;
@@ -94,7 +94,7 @@ async fn poll<E: Env>(controller: &Controller<E>, term: u64) -> bool {
     flurm_base::sometimes!("restarted controllers applied their edited files");
     let cause = ReloadCause::Restart { replaces: in_force.serial, digest };
     let is_known = {
-        let replica = controller.replica();
+        let replica = controller.locked();
         replica
             .cluster()
             .config_history()
@@ -125,7 +125,7 @@ async fn warn_of_other_files<E: Env>(controller: &Controller<E>) {
         Ok(read) => setup.cluster_config(&read).await.map(|config| config.settings.files.digest),
         Err(text) => Err(text),
     };
-    let in_force = controller.replica().cluster().settings().files;
+    let in_force = controller.locked().cluster().settings().files;
     match digest {
         // State of an older format has no digest.
         Ok(digest) if digest == in_force.digest || in_force.serial == 0 => {}

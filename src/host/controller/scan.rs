@@ -51,7 +51,7 @@ impl Pace {
     ) -> Option<T> {
         let clock = controller.env().clock();
         let cluster = {
-            let replica = controller.replica();
+            let replica = controller.locked();
             if size(replica.cluster()) <= INLINE_MAX.get() {
                 let began = clock.monotonic();
                 let found = read(replica.cluster());

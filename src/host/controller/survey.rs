@@ -112,7 +112,7 @@ async fn answer<E: Env>(controller: &Controller<E>, question: &Question) -> Opti
     match question {
         Question::FilesInForce => {
             controller.leading()?;
-            let replica = controller.replica();
+            let replica = controller.locked();
             let cluster = replica.cluster();
             cluster.is_configured().then(|| Answer::FilesInForce(cluster.settings().files))
         }

@@ -129,12 +129,12 @@ impl<E: Env> Agent<'_, E> {
     /// Serves one connection, until it fails or the configuration changes.
     async fn serve(&mut self) -> Result<(), String> {
         let (controller, clock) = (self.controller, self.controller.env().clock());
-        let configured = controller.replica().configured();
+        let configured = controller.locked().configured();
         let mut client = self.connect().await?;
         let mut registration = self.register(&mut client).await?;
         self.delivery.reconnected();
         let (mut served, mut refresh_due) = (None, Span(0));
-        while self.is_wanted() && controller.replica().configured() == configured {
+        while self.is_wanted() && controller.locked().configured() == configured {
             let wanted = controller.accounting().lock().refreshes_wanted;
             if served != Some(wanted) || clock.monotonic() >= refresh_due {
                 self.refresh(&mut client).await?;
@@ -167,7 +167,7 @@ impl<E: Env> Agent<'_, E> {
         // IDs of another database would be wrong here, and this may be one.
         self.ids = Ids::default();
         self.ids.update(&self.read_tables(client, true).await?);
-        let names = self.controller.replica().cluster().settings().accounting.tres.clone();
+        let names = self.controller.locked().cluster().settings().accounting.tres.clone();
         if let Some(add) = tres_to_add(&names, &self.ids) {
             command(client, add).await?;
             commit(client).await?;

@@ -237,7 +237,7 @@ impl<E: Env> Applier<'_, E> {
         self.cursor = Some(cursor);
         let read = StateRead::begin(controller);
         let (window, entries) = {
-            let replica = controller.replica();
+            let replica = controller.locked();
             let window = window(replica.cluster());
             let changes_ids = |record: &Record| {
                 matches!(record, Record::Registered { .. } | Record::Import(..) | Record::Write(_))

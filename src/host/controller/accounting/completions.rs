@@ -27,7 +27,7 @@ const SCRIPT_MAX: Duration = Duration::from_secs(60);
 pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64) {
     let mut outage = Outage::default();
     while controller.leading() == Some(term)
-        && controller.replica().cluster().settings().recording.completions
+        && controller.locked().cluster().settings().recording.completions
     {
         match log_some(controller).await {
             Ok(true) => outage.end(SUBJECT),
@@ -45,7 +45,7 @@ async fn log_some<E: Env>(controller: &Controller<E>) -> Result<bool, String> {
     let sink = Sink::of(&controller.setup().conf())
         .ok_or("this controller's slurm.conf has no JobCompType")?;
     let (epoch, entries, zone) = {
-        let replica = controller.replica();
+        let replica = controller.locked();
         let outbox = replica.cluster().outbox(Queue::Completions);
         let most = if matches!(sink, Sink::File(_)) { LINES_MAX } else { 1 };
         let entries = outbox.after(0).take(most).map(|(number, record)| (number, record.clone()));
@@ -57,7 +57,7 @@ async fn log_some<E: Env>(controller: &Controller<E>) -> Result<bool, String> {
     };
     let Some(&(through, _)) = entries.last() else { return Ok(false) };
     let (cluster, mut lines) = (super::cluster_name(controller), String::new());
-    let tracked = controller.replica().cluster().settings().accounting.tres.clone();
+    let tracked = controller.locked().cluster().settings().accounting.tres.clone();
     for (_, record) in &entries {
         let Record::Job(job) = &**record else { continue };
         let mut job = job.clone();
@@ -84,7 +84,7 @@ async fn log_some<E: Env>(controller: &Controller<E>) -> Result<bool, String> {
 }
 
 fn has_association<E: Env>(controller: &Controller<E>, job: &JobRecord) -> bool {
-    let (replica, request) = (controller.replica(), &job.request);
+    let (replica, request) = (controller.locked(), &job.request);
     job.partitions.first().zip(request.account.as_deref()).is_some_and(|(partition, account)| {
         replica.cluster().association_for(request.uid, Some(account), partition).is_some()
     })

@@ -52,7 +52,7 @@ impl Delivery {
     ) -> Result<bool, String> {
         let (cluster, is_flurmdbd) = (cluster_name(controller), client.is_flurmdbd);
         let (window, entries) = {
-            let replica = controller.replica();
+            let replica = controller.locked();
             let (state, window) = (replica.cluster(), window(replica.cluster()));
             let is_alone =
                 |record: &Record| !is_flurmdbd && matches!(record, Record::Suspension { .. });

@@ -43,8 +43,7 @@ fn unavailable(text: &str) -> Refusal {
 /// The settings of slurmdbd.conf, if there is one. `PrivateData` and `TrackWCKey` of slurm.conf
 /// apply too.
 pub(super) fn server_conf<E: Env>(controller: &Controller<E>) -> ServerConf {
-    let (setup, zone) =
-        (controller.setup(), controller.replica().cluster().settings().zone.clone());
+    let (setup, zone) = (controller.setup(), controller.locked().cluster().settings().zone.clone());
     let (file, conf) = (setup.files().dbd.clone(), setup.conf());
     let mut settings = daemon::settings(&file, zone);
     settings.private_data |= conf.private_data;
@@ -131,7 +130,7 @@ pub(super) async fn caught_up<E: Env>(
     if !has(progress.borrow_watched().cursor) {
         let wait = async {
             let mut watch = controller.raft().watch();
-            watch.until(|_| window(controller.replica().cluster()).end() >= end).await;
+            watch.until(|_| window(controller.locked().cluster()).end() >= end).await;
             accounting.urgent.ring();
             let settled =
                 progress.wait_until(|progress| has(progress.cursor) || progress.is_failing);
@@ -173,7 +172,7 @@ impl<E: Env> Embedded<E> {
             }
             let since = *controller.accounting().lock().leaderless_since.get_or_insert(asked);
             if controller.env().clock().monotonic() > since + LEADERLESS_MAX {
-                return window(controller.replica().cluster()).end();
+                return window(controller.locked().cluster()).end();
             }
             E::Rt::sleep(LEADER_RETRY).await;
         }
@@ -266,11 +265,11 @@ impl<E: Env> Backend<E> for Embedded<E> {
     }
 
     fn meters_commits(&self) -> bool {
-        self.0.replica().cluster().version() >= flurm_model::CLUSTER_VERSION_FAULTS
+        self.0.locked().cluster().version() >= flurm_model::CLUSTER_VERSION_FAULTS
     }
 
     fn rules(&self) -> flurm_dbd::Rules {
-        if self.0.replica().cluster().version() >= flurm_model::CLUSTER_VERSION_LIMITS {
+        if self.0.locked().cluster().version() >= flurm_model::CLUSTER_VERSION_LIMITS {
             flurm_dbd::Rules::Revised
         } else {
             flurm_dbd::Rules::Original

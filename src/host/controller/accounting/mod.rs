@@ -165,17 +165,17 @@ pub(crate) fn store_path(directory: &Path) -> PathBuf {
 }
 
 fn storage<E: Env>(controller: &Controller<E>) -> Storage {
-    controller.replica().cluster().settings().recording.storage
+    controller.locked().cluster().settings().recording.storage
 }
 
 fn cluster_name<E: Env>(controller: &Controller<E>) -> String {
-    controller.replica().cluster().settings().cluster_name.to_lowercase()
+    controller.locked().cluster().settings().cluster_name.to_lowercase()
 }
 
 /// The value of [`Target::flags`].
 fn target_flags<E: Env>(controller: &Controller<E>) -> u32 {
     let usage = if gathers(&controller.setup().conf()) { 0 } else { Target::NO_USAGE };
-    controller.replica().cluster().settings().recording.flags | usage
+    controller.locked().cluster().settings().recording.flags | usage
 }
 
 fn window(cluster: &Cluster) -> Window {
@@ -223,7 +223,7 @@ pub(crate) struct LeaderTasks {
 
 impl LeaderTasks {
     pub(crate) fn poll<E: Env>(&mut self, controller: &Controller<E>, term: u64) {
-        let recording = controller.replica().cluster().settings().recording.clone();
+        let recording = controller.locked().cluster().settings().recording.clone();
         poll(controller);
         if recording.storage != Storage::None && Arc::strong_count(&self.storage) == 1 {
             let (controller, token) = (controller.clone(), self.storage.clone());
@@ -242,7 +242,7 @@ impl LeaderTasks {
                 drop(token);
             });
         }
-        self.report_backlog(controller.replica().cluster(), recording.backlog_max);
+        self.report_backlog(controller.locked().cluster(), recording.backlog_max);
     }
 
     /// Logs when an outbox is half full, and as it discards records.

@@ -111,7 +111,7 @@ async fn answer<E: Env>(
     peer: u64,
     question: Question,
 ) -> Option<Answer> {
-    let end = || Some(Answer::Cursor(window(controller.replica().cluster()).end()));
+    let end = || Some(Answer::Cursor(window(controller.locked().cluster()).end()));
     let accounting = controller.accounting();
     match question {
         // A damaged store is the last resort for a copy.

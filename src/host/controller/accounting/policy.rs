@@ -25,7 +25,7 @@ const FIRST_WAIT_PAUSE: Duration = Duration::from_millis(10);
 pub(crate) async fn await_first_associations<E: Env>(controller: &Controller<E>) {
     let is_loading = || {
         let are_missing = {
-            let replica = controller.replica();
+            let replica = controller.locked();
             let (cluster, accounting) =
                 (replica.cluster(), &replica.cluster().settings().accounting);
             // The agent reads the tables of a new storage before it delivers anything there.
@@ -53,8 +53,10 @@ pub(super) async fn enforce_embedded<E: Env>(controller: &Controller<E>) -> Resu
     let accounting = controller.accounting();
     let _serialized = accounting.policy.lock().await;
     let term = controller.leading().ok_or("this controller does not lead")?;
-    let (end, cluster) = (window(controller.replica().cluster()).end(), cluster_name(controller));
-    let (configured, enforced) = (controller.replica().configured(), accounting.lock().enforced);
+    let end = window(controller.locked().cluster()).end();
+    let cluster = cluster_name(controller);
+    let configured = controller.locked().configured();
+    let enforced = accounting.lock().enforced;
     let store =
         embedded::caught_up(controller, end).await.map_err(|refusal| refusal.to_string())?;
     let view = store.view().await.map_err(|error| error.to_string())?;
@@ -84,7 +86,7 @@ pub(super) async fn enforce<E: Env>(
     controller.accounting().lock().tables = Arc::new(tables);
     let mut users = policy::user_names(&wanted);
     {
-        let replica = controller.replica();
+        let replica = controller.locked();
         let accounting = &replica.cluster().settings().accounting;
         // The background lookups take care of users who were not found before.
         let known = policy::user_names(&accounting.associations);
@@ -96,7 +98,7 @@ pub(super) async fn enforce<E: Env>(
         if controller.leading() != Some(term) {
             return Err("leadership was lost".into());
         }
-        let act = policy::changes(controller.replica().cluster(), &wanted, &uids);
+        let act = policy::changes(controller.locked().cluster(), &wanted, &uids);
         let Some(act) = act else { return Ok(()) };
         if part == 0 {
             policy::unenforced(&wanted).iter().for_each(|text| tracing::warn!("{text}"));

@@ -31,12 +31,12 @@ async fn trim<E: Env>(controller: &Controller<E>, term: u64) {
     // Trimming lags by a round, so that a healthy follower need not recover from a peer.
     let (mut stored_before, mut is_first) = (0, true);
     while controller.leading() == Some(term) && storage(controller) == Storage::Embedded {
-        let before = window(controller.replica().cluster());
+        let before = window(controller.locked().cluster());
         let is_busy =
-            controller.replica().cluster().outbox(Queue::Accounting).backlog() > BUSY_BACKLOG;
+            controller.locked().cluster().outbox(Queue::Accounting).backlog() > BUSY_BACKLOG;
         if std::mem::take(&mut is_first) || before.trimmed < before.last {
             let cursors = peer::cursors(controller, &controller.raft().status().voters).await;
-            let window = window(controller.replica().cluster());
+            let window = window(controller.locked().cluster());
             let stored = replication::stored_by_majority(window, &cursors);
             let through = std::mem::replace(&mut stored_before, stored).min(stored);
             let act = match cursors

@@ -32,7 +32,7 @@ pub(crate) async fn apply<E: Env>(attempt: &Attempt<'_, E>, updates: &[Update]) 
     let controller = attempt.controller();
     let accounting = controller.accounting();
     let tables = accounting.lock().tables.clone();
-    let resets = usage_resets(controller.replica().cluster(), &tables, updates);
+    let resets = usage_resets(controller.locked().cluster(), &tables, updates);
     if let Some(resets) = resets {
         let (at, act) = (controller.env().clock().wall(), Box::new(resets));
         let failed = |text| Refused::because(Errno::SLURM_ERROR.0, text).message();

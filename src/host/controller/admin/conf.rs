@@ -30,7 +30,7 @@ pub(super) async fn diff<E: Env>(controller: &Controller<E>) -> Json {
     let (read, mut config) = prepared?;
     if let Some(rules) = &mut config.settings.burst {
         // Only the site's script knows the new pools, and a diff runs no script.
-        let replica = controller.replica();
+        let replica = controller.locked();
         let current = replica.cluster().settings().burst.as_ref();
         rules.pools = current.map(|it| it.pools.clone()).unwrap_or_default();
     }
@@ -59,7 +59,7 @@ pub(super) async fn rollback<E: Env>(
     }
     let controller = attempt.controller();
     let _lock = ConfigLock::take(controller).await;
-    let replaces = controller.replica().cluster().settings().files.serial;
+    let replaces = controller.locked().cluster().settings().files.serial;
     if confirmed.is_some_and(|serial| serial != replaces) {
         return Err("the configuration has changed meanwhile; run the command again".to_owned());
     }

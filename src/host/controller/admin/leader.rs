@@ -114,7 +114,7 @@ async fn answer<E: Env>(
         Request::Verify => json(digest::verify(controller).await?),
         Request::Finalize => version::finalize(controller, uid).await.and_then(json),
         Request::Nodes | Request::ChangeNodes { .. }
-            if !controller.replica().cluster().is_configured() =>
+            if !controller.locked().cluster().is_configured() =>
         {
             return None;
         }

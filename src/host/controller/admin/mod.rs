@@ -46,7 +46,7 @@ pub(crate) async fn serve<E: Env>(
 }
 
 async fn reload<E: Env>(controller: &Controller<E>, stream: &mut <E::Net as Net>::Stream) {
-    let (executable, version) = (controller.executable(), controller.replica().cluster().version());
+    let (executable, version) = (controller.executable(), controller.locked().cluster().version());
     let checked = admin::check_installed(executable, version).await;
     let prepared = checked.and_then(|build| executable.prepare_exec().map(|()| build));
     admin::send_reply::<E>(stream, &prepared.as_ref().map_err(String::clone).and_then(json)).await;

@@ -138,7 +138,7 @@ async fn commit<E: Env>(
     for (name, reply) in subjects.iter().zip(replies) {
         let Reply::Refused(refusal) = reply else { continue };
         // A fence ends the jobs that kept a removed node.
-        if controller.replica().cluster().node(name).is_some() {
+        if controller.locked().cluster().node(name).is_some() {
             let code = || Errno(refusal.errno.number()).to_string();
             let text = Some(refusal.text.clone()).filter(|text| !text.is_empty());
             failures.insert((*name).clone(), text.unwrap_or_else(code));
@@ -180,7 +180,7 @@ async fn ping<E: Env>(controller: Controller<E>, node: NodeName) -> (NodeName, R
     let call = Box::pin(call_node(&controller, &node, &Message::RequestDaemonStatus));
     let reply = E::Rt::timeout(PING_WAIT, call).await;
     let is_other = |name: &str| {
-        let replica = controller.replica();
+        let replica = controller.locked();
         // slurmd reports its host name instead.
         let is_slurmd = flurm_ctld::slurmd::release_on(replica.cluster(), &node).is_some();
         !is_slurmd && name != node.as_str()

@@ -39,7 +39,7 @@ pub(crate) fn role_name(raft: &Status) -> &'static str {
 
 pub(super) async fn own<E: Env>(controller: &Controller<E>, uid: u32) -> Report {
     let status = status(controller, uid).await;
-    let stalled_at = controller.replica().stall().map(|(index, _)| index);
+    let stalled_at = controller.locked().stall().map(|(index, _)| index);
     Report { status, store_fault: store_fault(controller, uid), stalled_at }
 }
 
@@ -69,7 +69,7 @@ async fn status<E: Env>(controller: &Controller<E>, uid: u32) -> ControllerStatu
     voter_names.sort();
     let role = role_name(&raft);
     let names_max = if may_see_nodes(controller, uid) { NAMES_MAX } else { 0 };
-    let replica = controller.replica();
+    let replica = controller.locked();
     let cluster = replica.cluster();
     // State written by an older release has no controller list, which counts as settled.
     let is_due = |one: &ControllerConf| one.left == raft.voters.contains(&one.id);

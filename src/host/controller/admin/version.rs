@@ -21,14 +21,14 @@ async fn propose<E: Env>(
 pub(crate) async fn begin_new_cluster<E: Env>(
     controller: &Controller<E>,
 ) -> Result<(), ProposeFailure> {
-    if controller.replica().cluster().is_configured() {
+    if controller.locked().cluster().is_configured() {
         return Ok(());
     }
-    if controller.replica().cluster().epoch() == 0 {
+    if controller.locked().cluster().epoch() == 0 {
         propose(controller, ClusterAct::BeginEpoch(NewEpoch::default())).await?;
     }
     let own = controller.executable().running().cluster_version_max;
-    if controller.replica().cluster().version() < own {
+    if controller.locked().cluster().version() < own {
         propose(controller, ClusterAct::Finalize(own)).await?;
     }
     Ok(())
@@ -39,7 +39,7 @@ pub(super) async fn finalize<E: Env>(controller: &Controller<E>, uid: u32) -> Re
     let target = controller.executable().running().cluster_version_max;
     let mut members: BTreeSet<u64> = controller.raft().status().voters.into_iter().collect();
     {
-        let replica = controller.replica();
+        let replica = controller.locked();
         let cluster = replica.cluster();
         if target <= cluster.version() {
             return Ok(cluster.version());

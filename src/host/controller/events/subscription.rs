@@ -52,7 +52,7 @@ impl<E: Env> Subscription<E> {
     ) -> Result<Self, EventsError> {
         let identity = caller.identity;
         let is_privileged = controller.setup().auth().is_slurm_user(identity.uid);
-        let readers = controller.replica().observers().event_readers().clone();
+        let readers = controller.locked().observers().event_readers().clone();
         let _permit = readers.admit(identity.uid, is_privileged)?;
         let (controller, selection) = (controller.clone(), filter.validate()?);
         let mut subscription = Self { controller, identity, user: None, selection, since, _permit };
@@ -73,7 +73,7 @@ impl<E: Env> Subscription<E> {
         let caught_up = E::Rt::timeout(CATCH_UP_MAX, caught_up).await.ok().flatten();
         caught_up.ok_or_else(|| unavailable("this controller is behind the leader"))?;
         let needs_groups = {
-            let replica = controller.replica();
+            let replica = controller.locked();
             let settings = replica.cluster().settings();
             settings.mcs.shown && !self.identity.is_operator(settings)
         };
@@ -137,7 +137,7 @@ impl<E: Env> Subscription<E> {
         let private_data = self.controller.setup().conf().private_data;
         let reader = Reader { identity: self.identity, user: self.user.as_ref(), private_data };
         let applied = self.controller.raft().status().applied.unwrap_or(0);
-        let replica = self.controller.replica();
+        let replica = self.controller.locked();
         replica.observers().events().read(self.since, limit, applied, reader, replica.cluster())
     }
 }

@@ -45,7 +45,7 @@ fn name_of(cluster: &Cluster, peer: u8) -> Option<&str> {
 /// Runs until `term` ends or the peer leaves.
 pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64, peer: u8) {
     let clock = controller.env().clock();
-    let name = name_of(controller.replica().cluster(), peer).map(str::to_owned);
+    let name = name_of(controller.locked().cluster(), peer).map(str::to_owned);
     let Some(name) = name else { return };
     controller.contacts().lock().insert(peer, clock.monotonic());
     let mut link = Link {
@@ -85,11 +85,11 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64, peer: u8)
 
 impl<E: Env> Link<'_, E> {
     fn is_member(&self) -> bool {
-        name_of(self.controller.replica().cluster(), self.peer) == Some(&self.name)
+        name_of(self.controller.locked().cluster(), self.peer) == Some(&self.name)
     }
 
     fn received(&self) -> Position {
-        let replica = self.controller.replica();
+        let replica = self.controller.locked();
         replica.cluster().peer(self.peer).map(|peer| peer.position).unwrap_or_default()
     }
 
@@ -98,7 +98,7 @@ impl<E: Env> Link<'_, E> {
     }
 
     fn has_news(&self) -> bool {
-        let clock = self.controller.replica().cluster().federation_clock();
+        let clock = self.controller.locked().cluster().federation_clock();
         self.must_follow_up || self.position != Some(clock)
     }
 
@@ -132,7 +132,7 @@ impl<E: Env> Link<'_, E> {
         let (endpoint, mut request) = endpoint.zip(request).ok_or("it has not registered")?;
         request.questions = questions;
         let reply = transport::call(controller, &endpoint, &request).await?;
-        if sender_of(controller.replica().cluster(), &reply)? != peer {
+        if sender_of(controller.locked().cluster(), &reply)? != peer {
             return Err(format!("cluster {} answered instead", reply.from.1));
         }
         controller.contacts().lock().insert(peer, controller.env().clock().monotonic());
@@ -165,7 +165,7 @@ impl<E: Env> Link<'_, E> {
 
     /// Commits where the peer answers, or that it does not, if that is news.
     async fn record(&self, controllers: Option<Vec<Endpoint>>, cause: &str) {
-        let known = self.controller.replica().cluster().peer(self.peer).cloned();
+        let known = self.controller.locked().cluster().peer(self.peer).cloned();
         let Some(known) = known else { return };
         match &controllers {
             None if known.is_down => return,

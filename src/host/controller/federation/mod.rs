@@ -45,7 +45,7 @@ pub(crate) struct FederationTasks {
 impl FederationTasks {
     /// Starts missing links, and returns grants that have stayed unused.
     pub(crate) fn poll<E: Env>(&mut self, controller: &Controller<E>, term: u64) {
-        let replica = controller.replica();
+        let replica = controller.locked();
         let cluster = replica.cluster();
         let Some(federation) = cluster.federation() else { return };
         if cluster.settings().recording.storage != Storage::External {

@@ -81,9 +81,9 @@ async fn answer<E: Env>(controller: &Controller<E>, body: &[u8]) -> Result<Excha
     if controller.raft().read_barrier().await.is_err() || controller.leading().is_none() {
         return Err(NO_LEADER.into());
     }
-    let peer = sender_of(controller.replica().cluster(), &request)?;
+    let peer = sender_of(controller.locked().cluster(), &request)?;
     controller.contacts().lock().insert(peer, controller.env().clock().monotonic());
-    let known = controller.replica().cluster().peer(peer).cloned().unwrap_or_default();
+    let known = controller.locked().cluster().peer(peer).cloned().unwrap_or_default();
     if known.is_down {
         request.controllers.truncate(CONTROLLERS_MAX);
         let is_first = known.controllers.is_empty();

@@ -27,13 +27,13 @@ impl Membership {
         controller: &Controller<E>,
         client: &mut Client<E>,
     ) -> Result<(), String> {
-        let name = controller.replica().cluster().settings().cluster_name.clone();
-        self.version = controller.replica().cluster().version();
+        let name = controller.locked().cluster().settings().cluster_name.clone();
+        self.version = controller.locked().cluster().version();
         let is_local =
             controller.setup().conf().dependency_parameters.has("disable_remote_singleton");
         let reply = client.call(&membership_query(&name)).await?;
         let next = membership_of(reply, &name, !is_local)?;
-        if controller.replica().cluster().federation() == next.as_ref() {
+        if controller.locked().cluster().federation() == next.as_ref() {
             return Ok(());
         }
         match super::commit(controller, FederationAct::Membership(next)).await {
@@ -56,7 +56,7 @@ impl Membership {
         client: &mut Client<E>,
     ) -> Result<(), String> {
         let (version, is_member) = {
-            let replica = controller.replica();
+            let replica = controller.locked();
             (replica.cluster().version(), replica.cluster().federation().is_some())
         };
         if version != self.version {

@@ -63,8 +63,8 @@ fn checks<E: Env>(controller: Controller<E>) -> BoxFuture<'static, Checks> {
     Box::pin(async move {
         let (index, auth) =
             join(quorum::confirm(&controller), probe::check_auth(controller.setup())).await;
-        let is_configured = controller.replica().cluster().is_configured();
-        let is_stalled = controller.replica().stall().is_some();
+        let is_configured = controller.locked().cluster().is_configured();
+        let is_stalled = controller.locked().stall().is_some();
         let state = require(is_configured, "the cluster's state has not been received yet")
             .and(require(!is_stalled, "apply has panicked on a log entry; run `flurm status`"));
         let mut checks = vec![

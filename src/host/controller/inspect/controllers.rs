@@ -19,12 +19,12 @@ const ANSWER_MAX: Span = Span::secs(1);
 pub(super) async fn survey<E: Env>(controller: &Controller<E>) -> Controllers {
     let before = controller.raft().status();
     let configured: Vec<u64> =
-        controller.replica().cluster().settings().controllers.iter().map(|it| it.id).collect();
+        controller.locked().cluster().settings().controllers.iter().map(|it| it.id).collect();
     let ids: BTreeSet<u64> =
         configured.into_iter().chain(before.voters).chain([before.id]).collect();
     let asked: Vec<_> = ids.into_iter().map(|id| row(controller, id)).collect();
     let (commit, rows) = join(quorum::confirm(controller), join_all(asked)).await;
-    let cluster_version = controller.replica().cluster().version();
+    let cluster_version = controller.locked().cluster().version();
     Controllers { cluster_version, ..summarize(&controller.raft().status(), commit, rows) }
 }
 

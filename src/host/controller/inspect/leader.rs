@@ -55,7 +55,7 @@ pub(super) async fn answer<E: Env>(
         // The query counts until it ends, even if its client has left.
         let _admitted = admitted;
         let (cluster, events) = {
-            let replica = controller.replica();
+            let replica = controller.locked();
             (replica.frozen(), replica.observers().events().frozen())
         };
         let state = &Version { controller, cluster, events, timer };

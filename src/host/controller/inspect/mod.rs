@@ -115,7 +115,7 @@ async fn user_of<E: Env>(
 /// Whether the jobs and partitions that `uid` may list depend on the name service.
 fn needs_groups<E: Env>(controller: &Controller<E>, uid: u32) -> bool {
     !controller.setup().auth().is_slurm_user(uid)
-        && Caller::needs_groups(controller.replica().cluster())
+        && Caller::needs_groups(controller.locked().cluster())
 }
 
 fn lookup_failed(kind: &str, id: u32, error: &std::io::Error) -> QueryError {

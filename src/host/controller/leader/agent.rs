@@ -120,7 +120,7 @@ impl<E: Env> Agent<E> {
         let env = self.controller.env();
         let (now, pool) = (env.clock().monotonic(), env.net().connections_max());
         let applies =
-            |order: &Order| Signals::is_outstanding(order, self.controller.replica().cluster());
+            |order: &Order| Signals::is_outstanding(order, self.controller.locked().cluster());
         let started = lock(&self.deliveries).start(now, pool, &applies);
         for (order, failures) in started {
             let agent = self.clone();
@@ -363,7 +363,7 @@ async fn end_orphan<E: Env>(
         return Err(OrderError::NotLeader);
     }
     let now = controller.env().clock().wall();
-    let term = controller.replica().cluster().order_term(term);
+    let term = controller.locked().cluster().order_term(term);
     let kill = flurm_ctld::terminate_orphan(job.0, attempt.0, node, term, now);
     end(controller, job, attempt, node, &Message::RequestTerminateJob(Box::new(kill))).await
 }

@@ -139,7 +139,7 @@ async fn fence<E: Env>(
 
 /// Returns the current outage of a node, if it is lost.
 pub(crate) fn outage_of<E: Env>(controller: &Controller<E>, node: &NodeName) -> Option<Outage> {
-    let loss = controller.replica().cluster().node(node)?.loss?;
+    let loss = controller.locked().cluster().node(node)?.loss?;
     Some((node.clone(), loss.since))
 }
 

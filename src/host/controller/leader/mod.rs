@@ -57,7 +57,7 @@ const PRIMARY_PROGRAM_MAX: Duration = Duration::from_secs(60);
 /// Runs the leader's loop whenever this replica is elected. Returns when Raft stops.
 pub(crate) async fn run<E: Env>(controller: Controller<E>) {
     let mut watch = controller.raft().watch();
-    let mut configured = controller.replica().configured();
+    let mut configured = controller.locked().configured();
     loop {
         let status = watch.current();
         controller.update_log_levels();
@@ -77,7 +77,7 @@ pub(crate) async fn run<E: Env>(controller: Controller<E>) {
         let follower = controller.clone();
         detach::<E>(async move { reconfigure::follow(&follower, &mut configured).await });
         lead(&controller, term).await;
-        configured = controller.replica().configured();
+        configured = controller.locked().configured();
         tracing::info!(term, "this controller no longer leads");
         run_primary_program(&controller, "SlurmctldPrimaryOffProg", term);
         controller.set_estimates(StartEstimates::default());
@@ -156,7 +156,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
 /// in an existing cluster changes nothing. Returns false if `term` ended first.
 async fn configure_first<E: Env>(controller: &Controller<E>, term: u64) -> bool {
     let mut is_due = flurm_base::planted::is("host_reconfigures_at_elections");
-    while std::mem::take(&mut is_due) || !controller.replica().cluster().is_configured() {
+    while std::mem::take(&mut is_due) || !controller.locked().cluster().is_configured() {
         if controller.leading() != Some(term) {
             return false;
         }

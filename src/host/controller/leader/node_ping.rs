@@ -156,7 +156,7 @@ impl<E: Env> Pinger<E> {
             let round = Span(timeout.0 / 3).clamp(ROUND_MIN.get(), ROUND_MAX.get());
             let interval =
                 if lane == Lane::Suspect { Span(round.0 / SUSPECT_PINGS) } else { round };
-            let is_waiting = self.controller.replica().cluster().awaited_nodes().len() > 0;
+            let is_waiting = self.controller.locked().cluster().awaited_nodes().len() > 0;
             if interval <= slept || is_waiting && SLEEP_MAX <= slept {
                 return;
             }
@@ -194,7 +194,7 @@ impl<E: Env> Pinger<E> {
     }
 
     fn note_resolution(&self, name: &NodeName, is_resolved: bool) {
-        let replica = self.controller.replica();
+        let replica = self.controller.locked();
         if replica.cluster().node(name).is_some_and(|node| !is_literal(&node.conf.address)) {
             let mut resolutions = lock(&self.resolutions);
             let Resolutions { resolved, unresolved } = &mut *resolutions;
@@ -214,7 +214,7 @@ impl<E: Env> Pinger<E> {
 
     /// Returns the command that records a ping reply. An unchanged node costs no commit.
     fn change(&self, node: NodeName, ping: &PingSlurmd) -> Option<Command> {
-        let replica = self.controller.replica();
+        let replica = self.controller.locked();
         let known = replica.cluster().node(&node)?;
         let before = known.facts.as_ref().map(|facts| (facts.cpu_load, facts.free_memory_mb));
         let (cpu_load, free_memory_mb) = (Some(ping.cpu_load), Some(ping.free_mem));
@@ -237,7 +237,7 @@ impl<E: Env> Pinger<E> {
         let controller = &self.controller;
         let (now, at) = (clock_now(controller), controller.env().clock().wall());
         let timeout = controller.setup().slurmd_timeout();
-        let replica = controller.replica();
+        let replica = controller.locked();
         let mut liveness = lock(controller.health());
         if liveness.term() != self.term {
             return None;
@@ -260,7 +260,7 @@ impl<E: Env> Pinger<E> {
         let (now, at) = (clock_now(controller), controller.env().clock().wall());
         let timeout = controller.setup().slurmd_timeout();
         let verdicts = {
-            let replica = controller.replica();
+            let replica = controller.locked();
             lock(controller.health()).judge(replica.cluster(), now, timeout, at)
         };
         for command in verdicts {

@@ -24,7 +24,7 @@ impl PeerLiveness {
     pub(crate) fn unreachable<E: Env>(&mut self, controller: &Controller<E>) -> BTreeSet<u64> {
         let (own, now) = (controller.raft().status().id, controller.env().clock().monotonic());
         let others: Vec<u64> = {
-            let replica = controller.replica();
+            let replica = controller.locked();
             let all = &replica.cluster().settings().controllers;
             all.iter().filter(|one| !one.left && one.id != own).map(|one| one.id).collect()
         };

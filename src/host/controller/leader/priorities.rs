@@ -20,7 +20,7 @@ pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
     detach::<E>(async move {
         let mut last: Option<Span> = None;
         while controller.leading() == Some(term) {
-            let period = period(controller.replica().cluster());
+            let period = period(controller.locked().cluster());
             let now = controller.env().clock().monotonic();
             if period.is_some_and(|period| last.is_none_or(|last| last + period <= now)) {
                 last = Box::pin(raise(&controller, term)).await.map(|()| now);

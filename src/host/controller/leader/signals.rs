@@ -160,7 +160,7 @@ async fn send<E: Env>(
     signal: Signal,
     node: &NodeName,
 ) -> Result<(), OrderError> {
-    let message = signal.message(controller.replica().cluster(), node);
+    let message = signal.message(controller.locked().cluster(), node);
     let reply = call_node(controller, node, &Message::RequestSignalTasks(message)).await?;
     let Signal { job, attempt, step, number, .. } = signal;
     match (return_code(&reply)?, step) {

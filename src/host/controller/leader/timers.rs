@@ -60,7 +60,7 @@ impl Timers {
         controller: &Controller<E>,
     ) -> Result<(), ProposeFailure> {
         let clock = controller.env().clock();
-        let due = due_by_index(controller.replica().cluster(), clock.wall(), self.began);
+        let due = due_by_index(controller.locked().cluster(), clock.wall(), self.began);
         propose_all(controller, self.term, due).await?;
         self.report_controllers(controller).await?;
         self.owes_scan = self.pace.wait(clock.monotonic()) > Span(0);
@@ -81,7 +81,7 @@ impl Timers {
     pub(super) fn wait<E: Env>(&self, controller: &Controller<E>) -> Option<Span> {
         let clock = controller.env().clock();
         let (wall, now) = (clock.wall(), clock.monotonic());
-        let replica = controller.replica();
+        let replica = controller.locked();
         let cluster = replica.cluster();
         let times = [
             cluster.time_limit_next(),
@@ -101,14 +101,14 @@ impl Timers {
         &mut self,
         controller: &Controller<E>,
     ) -> Result<(), ProposeFailure> {
-        if !controller.replica().cluster().is_watched_by_triggers() {
+        if !controller.locked().cluster().is_watched_by_triggers() {
             return Ok(());
         }
         let at = controller.env().clock().wall();
         let leader = u32::try_from(controller.position()).unwrap_or(u32::MAX);
         let silent = self.peers.unreachable(controller);
         let acts = {
-            let replica = controller.replica();
+            let replica = controller.locked();
             let cluster = replica.cluster();
             [
                 cluster.triggers_miss_leader(leader).then_some(TriggerAct::Leads(leader)),
@@ -126,7 +126,7 @@ impl Timers {
         if clock.monotonic() < self.purge_due {
             return Ok(());
         }
-        let (at, next) = (clock.wall(), controller.replica().cluster().purge_next());
+        let (at, next) = (clock.wall(), controller.locked().cluster().purge_next());
         if next.is_some_and(|next| next <= at) {
             controller.propose(&Command::Purge { at }).await?;
         }

@@ -74,7 +74,7 @@ async fn uid_of<E: Env>(controller: &Controller<E>, name: &str) -> Option<Option
     if let Some((uid, _)) = users.user_ids(name).await.ok()? {
         return Some(Some(uid));
     }
-    let known = controller.replica().cluster().settings().accounting.uids.get(name).copied();
+    let known = controller.locked().cluster().settings().accounting.uids.get(name).copied();
     let Some(uid) = known else { return Some(None) };
     let owner = users.user_by_id(uid).await.ok()??;
     (owner.name != name).then_some(None)
@@ -105,18 +105,18 @@ pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
     let controller = controller.clone();
     detach::<E>(async move {
         let (mut seen, mut changes_seen) = {
-            let replica = controller.replica();
+            let replica = controller.locked();
             (replica.configured(), replica.associations_changed())
         };
         let mut pending = missing(&controller.cluster().settings().accounting);
         let (mut pause, mut due) = (RETRY.0, Span(0));
         while controller.leading() == Some(term) {
-            let configured = controller.replica().configured();
+            let configured = controller.locked().configured();
             if std::mem::replace(&mut seen, configured) != configured {
                 pending = names(&controller.cluster().settings().accounting);
                 (pause, due) = (RETRY.0, Span(0));
             }
-            let changes = controller.replica().associations_changed();
+            let changes = controller.locked().associations_changed();
             if std::mem::replace(&mut changes_seen, changes) != changes {
                 pending.extend(missing(&controller.cluster().settings().accounting));
                 (pause, due) = (RETRY.0, Span(0));
@@ -138,7 +138,7 @@ async fn retry<E: Env>(controller: &Controller<E>, pending: &mut BTreeSet<String
         found.into_iter().filter_map(|(name, uid)| Some((name, uid?))).collect();
     let mut uids = found.clone();
     {
-        let replica = controller.replica();
+        let replica = controller.locked();
         let known = &replica.cluster().settings().accounting.uids;
         uids.retain(|name, uid| known.get(name) != Some(&*uid));
     }

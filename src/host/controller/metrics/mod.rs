@@ -50,8 +50,8 @@ pub(super) async fn page<E: Env>(controller: &Controller<E>, checks: &Checks) ->
     controller.admission().add_to(&mut page);
     controller.reads().add_to(&mut page);
     metrics.scheduler.add_to(&mut page);
-    controller.replica().observers().job_metrics.add_to(&mut page);
-    controller.replica().add_panics_to(&mut page);
+    controller.locked().observers().job_metrics.add_to(&mut page);
+    controller.locked().add_panics_to(&mut page);
     state::add_to(&mut page, &controller.cluster());
     page
 }

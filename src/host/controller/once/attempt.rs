@@ -71,7 +71,7 @@ impl<'a, E: Env> Attempt<'a, E> {
 
     fn receipt(&self) -> Option<Arc<Receipt>> {
         let request = self.request?;
-        self.controller.replica().cluster().receipt(request).cloned()
+        self.controller.locked().cluster().receipt(request).cloned()
     }
 
     /// Commits the plan, together with command 0 if that is given.
@@ -85,7 +85,7 @@ impl<'a, E: Env> Attempt<'a, E> {
             (None, None) => Ok(Reply::Done),
             (None, Some(command)) => controller.propose(command).await,
             (Some(request), _) => {
-                let version = controller.replica().cluster().version();
+                let version = controller.locked().cluster().version();
                 let at = controller.env().clock().wall();
                 let opening = request.opening(at, plan.encode(version), command.cloned());
                 match controller.propose(&opening).await {

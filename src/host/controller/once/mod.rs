@@ -33,7 +33,7 @@ pub(crate) fn fresh_key<E: Env>(controller: &Controller<E>) -> RequestKey {
 
 /// Whether the cluster version has receipts.
 pub(crate) fn is_enabled<E: Env>(controller: &Controller<E>) -> bool {
-    controller.replica().cluster().version() >= CLUSTER_VERSION_FAULTS
+    controller.locked().cluster().version() >= CLUSTER_VERSION_FAULTS
 }
 
 /// [`IN_DOUBT`] as a reply. A controller that gets it from the leader retries with the same key.

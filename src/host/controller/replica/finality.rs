@@ -18,13 +18,13 @@ pub(crate) struct StateRead {
 impl StateRead {
     /// Must precede the read.
     pub(crate) fn begin<E: Env>(controller: &Controller<E>) -> Self {
-        Self { generation: controller.replica().containment.position.generation }
+        Self { generation: controller.locked().containment.position.generation }
     }
 
     /// Returns whether everything that was read is final. This takes a round trip to the leader only
     /// if that runs another build, or right after a restore.
     pub(crate) async fn is_final<E: Env>(&self, controller: &Controller<E>) -> bool {
-        let position = controller.replica().containment.position;
+        let position = controller.locked().containment.position;
         if !position.is_final() {
             let index = quorum::confirm(controller).await;
             let mut watch = controller.raft().watch();
@@ -34,6 +34,6 @@ impl StateRead {
                 return false;
             }
         }
-        controller.replica().containment.position.generation == self.generation
+        controller.locked().containment.position.generation == self.generation
     }
 }

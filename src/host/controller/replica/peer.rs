@@ -129,12 +129,12 @@ pub(crate) async fn serve<E: Env>(
 async fn respond<E: Env>(controller: &Controller<E>, peer: u64, body: &[u8]) -> Option<Response> {
     match codec::decode(body).ok()? {
         Request::Report => {
-            let own = controller.replica().containment.position;
+            let own = controller.locked().containment.position;
             Some(Response::Report(Report { applied: own.clamp(own.applied), stall: own.stall }))
         }
         Request::Begin => {
             controller.leading()?;
-            let replica = Some(controller.replica()).filter(|replica| replica.is_final())?;
+            let replica = Some(controller.locked()).filter(|replica| replica.is_final())?;
             let id = ChunkId { index: replica.containment.position.applied, number: 0 };
             keep(controller, peer, id, SnapshotEncoder::new(replica.cluster()));
             Some(Response::Begun(id))

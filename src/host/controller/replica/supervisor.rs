@@ -53,12 +53,12 @@ pub(crate) struct Supervisor<E: Env> {
 impl<E: Env> Supervisor<E> {
     /// Runs until Raft stops. It sleeps while the state is final.
     pub(crate) async fn run(self) {
-        let wake = self.controller.replica().containment.supervisor.clone();
+        let wake = self.controller.locked().containment.supervisor.clone();
         let (mut watch, mut repairs, mut logged) = (self.log.watch(), 0, None);
         loop {
             // In this order, the position covers every entry that the status counts as applied.
             let (status, position) = (watch.current(), self.position());
-            let now_repairs = self.controller.replica().containment.repairs;
+            let now_repairs = self.controller.locked().containment.repairs;
             if status.stopped.is_some() {
                 return;
             } else if let Some(stall) = position.stall {
@@ -79,7 +79,7 @@ impl<E: Env> Supervisor<E> {
     }
 
     fn position(&self) -> Position {
-        self.controller.replica().containment.position
+        self.controller.locked().containment.position
     }
 
     /// Logs a stall that lasts. `logged` is its index, and when it was first seen or last logged.
@@ -143,7 +143,7 @@ impl<E: Env> Supervisor<E> {
     async fn commit(&self, position: Position, act: ClusterAct) {
         let command = Command::OfCluster { at: self.controller.env().clock().wall(), act };
         let entry = {
-            let replica = self.controller.replica();
+            let replica = self.controller.locked();
             let bytes = command.encode_for(replica.cluster()).expect("the cluster has stamps");
             Stamp::new(position.applied, replica.containment.build).attach(&bytes)
         };

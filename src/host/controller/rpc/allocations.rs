@@ -151,7 +151,7 @@ pub(super) async fn holds_within<E: Env>(
     let mut watch = controller.raft().watch();
     loop {
         let _ = watch.current();
-        if holds(controller.replica().cluster()) {
+        if holds(controller.locked().cluster()) {
             return true;
         }
         if clock.monotonic() >= deadline {
@@ -322,7 +322,7 @@ pub(crate) fn on_answer<E: Env>(
         {
             controller.waiters().add(*job, spec);
             // The blocking step may have ended since the refusal; avoid a lost wakeup.
-            if has_room(controller.replica().cluster(), command) {
+            if has_room(controller.locked().cluster(), command) {
                 flurm_base::sometimes!("a step found room just after it was refused");
                 wake(controller, *job);
             }
@@ -472,7 +472,7 @@ pub(crate) async fn complete_on_node<E: Env>(
     node: &NodeName,
 ) -> Result<(), OrderError> {
     let index = {
-        let replica = controller.replica();
+        let replica = controller.locked();
         let found = replica.cluster().step(job, step);
         found.and_then(|found| found.parts.iter().position(|part| part.node == *node))
     };

@@ -164,9 +164,9 @@ pub(super) async fn with_state<E: Env, T: Send + 'static>(
 ) -> Result<T, Panic> {
     if class::is_cheap(message) {
         // A panic does not poison a read lock.
-        return contain(|| work(message, controller.replica().cluster()));
+        return contain(|| work(message, controller.locked().cluster()));
     }
-    if !is_large(controller.replica().cluster()) {
+    if !is_large(controller.locked().cluster()) {
         return contain(|| work(message, &controller.cluster()));
     }
     let is_query = class::is_read(message) || matches!(message, Message::RequestJobWillRun(_));

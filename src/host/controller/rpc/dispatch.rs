@@ -48,7 +48,7 @@ pub(super) async fn as_leader<E: Env>(
     };
     let Some(response) = response else { return ForwardedAnswer::NotLeader };
     // A streamed listing is assembled here.
-    let is_long = is_listing && decide::is_large(controller.replica().cluster());
+    let is_long = is_listing && decide::is_large(controller.locked().cluster());
     let parts = decide::run::<E, _>(is_long, move || response.into_parts()).await;
     let (msg_type, body) =
         parts.unwrap_or_else(|panic| Response::of(&internal_error(panic), release).into_parts());
@@ -75,7 +75,7 @@ pub(super) async fn serve<E: Env>(
     release: Release,
 ) -> Option<Response> {
     let begun = controller.env().clock().monotonic();
-    let counters = controller.replica().diagnostics().clone();
+    let counters = controller.locked().diagnostics().clone();
     let _in_progress = InProgress::begin(&counters);
     let response = if class::is_read(message) {
         Box::pin(read::as_leader(controller, request, message, release)).await?
@@ -145,7 +145,7 @@ async fn answer<E: Env>(
     let has_failed =
         matches!(result, Err(_) | Ok(Message::ResponseSlurmRc(_) | Message::ResponseSlurmRcMsg(_)));
     let accepted =
-        || flurm_ctld::accepted_before(message, request.key(), controller.replica().cluster());
+        || flurm_ctld::accepted_before(message, request.key(), controller.locked().cluster());
     if let Some((kind, first)) = has_failed.then(accepted).flatten() {
         let reply = Box::pin(reply_for(controller, &kind, &first)).await;
         let reply = reply.or(Err(ProposeFailure::Unknown))?;
@@ -176,7 +176,7 @@ async fn answer_new<E: Env>(
     }
     slurmd::await_confirmation(controller, message).await;
     let is_settled = |cluster: &Cluster| !flurm_ctld::federation::is_in_transit(message, cluster);
-    if !is_settled(controller.replica().cluster()) {
+    if !is_settled(controller.locked().cluster()) {
         Box::pin(allocations::holds_within(controller, TRANSIT_WAIT_MAX, is_settled)).await;
     }
     let prepared = contain_future(pin!(prepare(controller, request, message))).await;
@@ -198,11 +198,7 @@ async fn answer_new<E: Env>(
     let second = match &mut action {
         Action::Propose(command, _) => {
             let second = flurm_ctld::PrivilegedFields::apply(&privileged, command);
-            flurm_ctld::federation::with_clusters(
-                &message,
-                command,
-                controller.replica().cluster(),
-            );
+            flurm_ctld::federation::with_clusters(&message, command, controller.locked().cluster());
             second
         }
         _ => None,
@@ -246,7 +242,7 @@ pub(super) async fn prepare<'a, E: Env>(
     message: &'a Message,
 ) -> Result<(Resolved, Filtered<'a>), Message> {
     // `decide` checks the limits again, on what the plugins have made of the request.
-    decide::admit(request, message, controller.replica().cluster()).map_err(|refusal| *refusal)?;
+    decide::admit(request, message, controller.locked().cluster()).map_err(|refusal| *refusal)?;
     let resolved = lookup::resolve(controller, request, message).await;
     let resolved = resolved.map_err(|failure| failure.refusal_of(message).message())?;
     let renamed = topology_names::to_stored(message, &controller.setup().files().topologies);

@@ -120,7 +120,7 @@ async fn propose<E: Env>(
     let controller = attempt.controller();
     let reply = attempt.open(plan, Some(command)).await?;
     let is_refused = matches!(reply, Reply::Refused(_));
-    if is_refused && command.encode_for(controller.replica().cluster()).is_err() {
+    if is_refused && command.encode_for(controller.locked().cluster()).is_err() {
         leadership.confirm(controller).await?;
     }
     Ok(reply)
@@ -164,7 +164,7 @@ async fn build_reply<E: Env>(
 fn planted_answer<E: Env>(controller: &Controller<E>, command: &Command) -> Option<Reply> {
     let early = match command {
         Command::Submit { .. } if flurm_base::planted::is("host_accepts_before_commit") => {
-            let job = flurm_base::JobId(controller.replica().cluster().job_id_next());
+            let job = flurm_base::JobId(controller.locked().cluster().job_id_next());
             let attempt = flurm_base::AttemptId(0);
             Reply::Submitted { job, attempt, repeated: false }
         }
@@ -184,7 +184,7 @@ fn planted_answer<E: Env>(controller: &Controller<E>, command: &Command) -> Opti
 /// Returns the sdiag statistics, optionally resetting them first.
 async fn statistics<E: Env>(controller: &Controller<E>, reset: bool) -> Message {
     let (now, cluster) = (controller.env().clock().wall(), controller.cluster());
-    let counters = controller.replica().diagnostics().clone();
+    let counters = controller.locked().diagnostics().clone();
     let is_long = decide::is_many(cluster.holding_count());
     let work = move || {
         let mut counts = counters.lock();

@@ -32,7 +32,7 @@ pub(crate) async fn run_plugins<'a, E: Env>(
     message: &'a Message,
 ) -> Result<Filtered<'a>, Message> {
     let plugins = SubmitPlugin::of(&controller.setup().conf().job_submit_plugins);
-    let is_retry = || flurm_ctld::is_accepted(request.key(), controller.replica().cluster());
+    let is_retry = || flurm_ctld::is_accepted(request.key(), controller.locked().cluster());
     let mut filtered =
         Filtered { message: Cow::Borrowed(message), user_message: None, privileged: Vec::new() };
     if plugins.is_empty() || !flurm_ctld::is_judged(message) || is_retry() {

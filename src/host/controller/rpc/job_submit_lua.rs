@@ -58,7 +58,7 @@ async fn call_current<E: Env>(
     mut loaded: Option<Running<E>>,
     request: &[u8],
 ) -> Result<(Running<E>, ScriptResult), String> {
-    let configured = controller.replica().configured();
+    let configured = controller.locked().configured();
     loop {
         if let Some(mut running) = loaded.take_if(|running| running.configured == configured) {
             match exchange(controller, &mut running, request).await {

@@ -74,7 +74,7 @@ impl Leadership {
 
 /// Fails until the cluster's first leader has committed its configuration.
 pub(super) fn require_configured<E: Env>(controller: &Controller<E>) -> Result<(), ProposeFailure> {
-    if controller.replica().cluster().is_configured() {
+    if controller.locked().cluster().is_configured() {
         return Ok(());
     }
     flurm_base::sometimes!("a request came before the cluster was configured");

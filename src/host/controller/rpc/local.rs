@@ -36,7 +36,7 @@ pub(super) async fn answer<E: Env>(
     let authorized = flurm_ctld::authorize_local(
         caller,
         message,
-        controller.replica().cluster().settings(),
+        controller.locked().cluster().settings(),
         setup.slurm_uid(),
         &setup.conf().slurmctld_parameters,
     );
@@ -71,7 +71,7 @@ async fn take_over<E: Env>(controller: &Controller<E>) -> Message {
 /// Builds the `scontrol show config` reply. The next job ID may be stale on a follower.
 fn build_info<E: Env>(controller: &Controller<E>, release: Release) -> Message {
     let (job_id_next, tuning) = {
-        let replica = controller.replica();
+        let replica = controller.locked();
         (replica.cluster().job_id_next(), *replica.cluster().tuning())
     };
     controller.setup().build_info(job_id_next, tuning, release)

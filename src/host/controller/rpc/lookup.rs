@@ -29,7 +29,7 @@ pub(super) async fn user_of<E: Env>(
     sender: &Verified,
 ) -> Result<Option<(String, Vec<u32>)>, String> {
     let caller = sender.identity.uid;
-    let uid = flurm_ctld::lookups(message, caller, controller.replica().cluster()).uid;
+    let uid = flurm_ctld::lookups(message, caller, controller.locked().cluster()).uid;
     let Some(uid) = uid else { return Ok(None) };
     if let Some(user) = sender.user.as_ref().filter(|_| uid == caller) {
         return Ok(Some((user.name.clone(), user.groups.clone())));
@@ -60,7 +60,7 @@ async fn recorded_user<E: Env>(
 /// SlurmUser, as which nodes report, and the retry of an accepted submission is not checked again.
 fn needs_no_lookup<E: Env>(controller: &Controller<E>, uid: u32, key: Option<RequestKey>) -> bool {
     controller.setup().auth().is_slurm_user(uid)
-        || flurm_ctld::is_accepted(key, controller.replica().cluster())
+        || flurm_ctld::is_accepted(key, controller.locked().cluster())
 }
 
 /// Performs the remaining lookups, on the leader.
@@ -70,7 +70,7 @@ pub(super) async fn resolve<'a, E: Env>(
     message: &'a Message,
 ) -> Result<Resolved, LookupFailure<'a>> {
     let (env, users) = (controller.env(), controller.setup().users());
-    let lookups = flurm_ctld::lookups(message, request.uid, controller.replica().cluster());
+    let lookups = flurm_ctld::lookups(message, request.uid, controller.locked().cluster());
     for name in lookups.users {
         match users.user_ids(name).await {
             Ok(Some(_)) => {}
@@ -111,7 +111,7 @@ async fn group_names<E: Env>(
     message: &Message,
 ) -> Result<Vec<String>, LookupFailure<'static>> {
     let groups = {
-        let replica = controller.replica();
+        let replica = controller.locked();
         flurm_ctld::groups_to_name(message, request.user.as_ref(), replica.cluster())
     };
     let users = controller.setup().users();

@@ -26,7 +26,7 @@ pub(super) fn end_earlier_try<E: Env>(controller: &Controller<E>, command: &Comm
         Command::PlaceStep { job, spec, .. } => (*job, spec),
         _ => return,
     };
-    let earlier = earlier_try(controller.replica().cluster(), job, spec)
+    let earlier = earlier_try(controller.locked().cluster(), job, spec)
         .map(|step| (step.number, step.spec.clone()));
     let Some((step, spec)) = earlier else { return };
     let controller = controller.clone();

@@ -46,7 +46,7 @@ pub(super) async fn add_addresses<E: Env>(
     if client > Release::V24_11.version() {
         return;
     }
-    let endpoints = flurm_ctld::node_endpoints(allocation, controller.replica().cluster());
+    let endpoints = flurm_ctld::node_endpoints(allocation, controller.locked().cluster());
     let mut addrs = Vec::with_capacity(endpoints.len());
     for endpoint in endpoints {
         let resolved = match endpoint {

@@ -103,5 +103,5 @@ fn unreadable_body(error: &flurm_wire::DecodeError) -> Errno {
 /// Returns whether a replayed credential is the retry of an accepted submission, the only replay
 /// that is allowed.
 fn is_retry<E: Env>(controller: &Controller<E>, verified: &Verified) -> bool {
-    flurm_ctld::is_accepted(verified.key, controller.replica().cluster())
+    flurm_ctld::is_accepted(verified.key, controller.locked().cluster())
 }

@@ -34,7 +34,7 @@ pub(super) async fn verified<'a, E: Env>(
     peer: &str,
     message: &'a Message,
 ) -> Cow<'a, Message> {
-    if !submit_host::is_needed(message, controller.replica().cluster()) {
+    if !submit_host::is_needed(message, controller.locked().cluster()) {
         return named(controller, peer, message).await;
     }
     let mut message = message.clone();
@@ -44,11 +44,10 @@ pub(super) async fn verified<'a, E: Env>(
         host => controller.setup().resolver().resolve(host, 0).await.ok().map(|addr| addr.ip()),
     };
     if let Some(addr) = addr {
-        let candidates =
-            submit_host::candidates(&mut message, addr, controller.replica().cluster());
+        let candidates = submit_host::candidates(&mut message, addr, controller.locked().cluster());
         found = first_at(controller, candidates, addr).await;
     }
-    submit_host::set(&mut message, found.as_deref(), peer, controller.replica().cluster());
+    submit_host::set(&mut message, found.as_deref(), peer, controller.locked().cluster());
     Cow::Owned(message)
 }
 
@@ -66,7 +65,7 @@ async fn named<'a, E: Env>(
         Err(_) => peer.to_owned(),
     };
     let mut message = message.clone();
-    submit_host::set(&mut message, None, &name, controller.replica().cluster());
+    submit_host::set(&mut message, None, &name, controller.locked().cluster());
     Cow::Owned(message)
 }
 

@@ -32,7 +32,7 @@ pub(crate) async fn await_confirmation<E: Env>(controller: &Controller<E>, messa
     let clock = controller.env().clock();
     // The launch may bear the time of an earlier leader whose clock was ahead.
     let deadline = clock.monotonic() + CONFIRMATION_MAX + CONFIRMATION_MAX;
-    while awaits_confirmation(message, controller.replica().cluster(), clock.wall())
+    while awaits_confirmation(message, controller.locked().cluster(), clock.wall())
         && clock.monotonic() < deadline
     {
         E::Rt::sleep(CONFIRMATION_POLL.duration()).await;
@@ -79,7 +79,7 @@ pub(crate) async fn probe_if_dropped<E: Env>(
     mut began: Span,
     mut result: Result<Message, OrderError>,
 ) -> Result<Message, OrderError> {
-    let tried = release_on(controller.replica().cluster(), node).unwrap_or(Release::NEWEST);
+    let tried = release_on(controller.locked().cluster(), node).unwrap_or(Release::NEWEST);
     for release in PROBES.into_iter().filter(|release| *release != tried) {
         let now = controller.env().clock().monotonic();
         let dropped = match &result {

@@ -90,7 +90,7 @@ impl<'a, E: Env> Try<'a, E> {
         else {
             return None;
         };
-        let release = release_on(controller.replica().cluster(), node)?;
+        let release = release_on(controller.locked().cluster(), node)?;
         Some(Self { controller, term, sent, order, job: *job, attempt: *attempt, node, release })
     }
 
@@ -164,7 +164,7 @@ impl<'a, E: Env> Try<'a, E> {
     async fn await_registration(&self, sent_at: Time) -> Result<(), OrderError> {
         let due = sent_at + self.controller.setup().conf().times.batch_start_timeout;
         let registered =
-            self.controller.replica().cluster().node(self.node).and_then(|node| node.registered);
+            self.controller.locked().cluster().node(self.node).and_then(|node| node.registered);
         if registered.is_some_and(|at| due < at) {
             return Ok(());
         }
@@ -200,8 +200,7 @@ impl<'a, E: Env> Try<'a, E> {
         let request = Message::RequestLaunchProlog(Box::new(launch));
         let errno = return_code(&call_node(controller, node, &request).await?)?;
         // With `NoHold`, slurmd reports no completion.
-        let reports =
-            !controller.replica().cluster().settings().programs.has(prolog_flags::NO_HOLD);
+        let reports = !controller.locked().cluster().settings().programs.has(prolog_flags::NO_HOLD);
         if errno == Errno::SLURM_SUCCESS && reports {
             self.mark_sent();
             return Err(OrderError::InProgress);

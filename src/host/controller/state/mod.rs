@@ -1,6 +1,7 @@
 //! The state that all tasks of a controller share.
 
 pub(crate) mod clients;
+mod guard;
 pub(crate) mod node_lock;
 pub(crate) mod script;
 
@@ -33,6 +34,7 @@ use crate::controller::rpc::admission::Admission;
 use crate::controller::rpc::many::Cancellations;
 use crate::controller::rpc::read::Reads;
 use crate::controller::state::clients::{AllocationReplies, Waiters};
+use crate::controller::state::guard::ReplicaGuard;
 use crate::controller::state::node_lock::NodeLock;
 use crate::controller::state::script::Script;
 use crate::drain::Drain;
@@ -289,7 +291,7 @@ impl<E: Env> Controller<E> {
 
     /// The name of a Raft member, for messages.
     pub(crate) fn name_of(&self, id: u64) -> String {
-        let replica = self.replica();
+        let replica = self.locked();
         let known = replica.cluster().settings().controllers.iter().find(|one| one.id == id);
         known.map_or_else(|| format!("Id {id}"), |one| one.name.clone())
     }
@@ -392,7 +394,7 @@ impl<E: Env> Controller<E> {
 
     /// Applies the log levels from slurm.conf and the overrides set with scontrol.
     pub(crate) fn update_log_levels(&self) {
-        let tuning = *self.replica().cluster().tuning();
+        let tuning = *self.locked().cluster().tuning();
         let conf = self.setup().conf();
         self.inner.log_control.set_syslog_level(conf.number("SlurmctldSyslogDebug"));
         self.inner.log_control.turn(LogLevels::of(&conf, "SlurmctldDebug", &tuning));
@@ -418,19 +420,25 @@ impl<E: Env> Controller<E> {
     /// An immutable version of the replicated state. Holding it does not delay `apply`, which then
     /// copies the parts that it changes.
     pub fn cluster(&self) -> Arc<Cluster> {
-        self.replica().frozen()
+        self.locked().frozen()
     }
 
     /// The replica's lock, for lookups that take logarithmic time. It blocks `apply`, and must not be
-    /// held across an await. Longer reads use [`Self::cluster`].
+    /// held across an await or taken twice. Longer reads use [`Self::cluster`].
     pub fn replica(&self) -> RwLockReadGuard<'_, Replica> {
         // A poisoned lock means that applying panicked, which stops this replica anyway.
         self.inner.replica.read().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Like [`Self::replica`], but detects a thread that holds the lock twice.
+    #[track_caller]
+    pub(crate) fn locked(&self) -> ReplicaGuard<'_> {
+        ReplicaGuard::new(&self.inner.replica)
+    }
+
     /// Calls `read` with a view of the current state.
     pub fn with_tables<T>(&self, read: impl FnOnce(&ViewContext<'_>) -> T) -> T {
-        let replica = self.replica();
+        let replica = self.locked();
         let view = ViewContext::new(replica.cluster(), self.env().clock().wall());
         read(&view)
     }
@@ -449,7 +457,7 @@ impl<E: Env> Controller<E> {
 
     /// Commits exactly this command.
     pub(super) async fn append(&self, command: &Command) -> Result<Reply, ProposeFailure> {
-        let encoded = command.encode_for(self.replica().cluster());
+        let encoded = command.encode_for(self.locked().cluster());
         let bytes = match encoded {
             Ok(bytes) => bytes,
             Err(refusal) => return Ok(Reply::Refused(refusal)),
@@ -459,7 +467,7 @@ impl<E: Env> Controller<E> {
             Ok(reply) => {
                 let reply = Replica::reply(&reply.bytes).expect("this process encoded the reply");
                 if let Some(traced) = traced {
-                    traced.committed(self.replica().cluster(), &reply, self.env().clock().wall());
+                    traced.committed(self.locked().cluster(), &reply, self.env().clock().wall());
                 }
                 Ok(reply)
             }

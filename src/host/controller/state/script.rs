@@ -87,7 +87,7 @@ pub(crate) async fn spawn<E: Env>(
     let (Some(input), Some(output)) = (input, output) else {
         return Err("could not open pipes to the script".into());
     };
-    Ok(Running { _child: child, input, output, configured: controller.replica().configured() })
+    Ok(Running { _child: child, input, output, configured: controller.locked().configured() })
 }
 
 /// Kills the script's process and removes its container.

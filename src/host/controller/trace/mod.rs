@@ -22,19 +22,19 @@ pub(crate) fn begin<E: Env>(controller: &Controller<E>) -> Option<Time> {
 
 fn trace_of<E: Env>(controller: &Controller<E>, attempt: AttemptId) -> Option<Trace> {
     let sampler = controller.executable().trace_sampler()?;
-    Some(sampler.trace(&controller.replica().cluster().settings().cluster_name, attempt))
+    Some(sampler.trace(&controller.locked().cluster().settings().cluster_name, attempt))
 }
 
 fn sampled<E: Env>(controller: &Controller<E>, attempt: AttemptId) -> Option<Trace> {
     let sampler = controller.executable().trace_sampler()?;
-    sampler.sampled(&controller.replica().cluster().settings().cluster_name, attempt)
+    sampler.sampled(&controller.locked().cluster().settings().cluster_name, attempt)
 }
 
 /// Call it before proposing `command`.
 pub(crate) fn propose<E: Env>(controller: &Controller<E>, command: &Command) -> Option<Proposal> {
     let sampler = controller.executable().trace_sampler()?;
     let (term, now) = (controller.leading()?, controller.env().clock().wall());
-    Some(Proposal::new(sampler, &controller.replica(), term, command, now))
+    Some(Proposal::new(sampler, &controller.locked(), term, command, now))
 }
 
 /// Reports the `submit` span of a request that has created a job.

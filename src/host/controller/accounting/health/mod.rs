@@ -53,8 +53,8 @@ pub(super) async fn healthy_peers<E: Env>(controller: &Controller<E>) -> Vec<(u6
 }
 
 async fn ask<E: Env>(controller: &Controller<E>, id: u64) -> Option<(u64, Cursor)> {
-    let window = window(controller.replica().cluster());
-    let may_be_older = controller.replica().cluster().version() < CLUSTER_VERSION_FAULTS;
+    let window = window(controller.locked().cluster());
+    let may_be_older = controller.locked().cluster().version() < CLUSTER_VERSION_FAULTS;
     let cursor = match peer::ask(controller, id, Question::Health, CURSOR_WAIT).await {
         Some(Answer::Cursor(cursor)) => cursor,
         // An older release does not know the question.

@@ -88,7 +88,7 @@ impl<E: Env> Task<E> {
     /// Runs the passes that are due. Returns how long to sleep if the state does not change.
     async fn step(&mut self) -> Result<Span, ProposeFailure> {
         let wall = self.controller.env().clock().wall();
-        if must_wait(self.controller.replica().cluster(), wall) {
+        if must_wait(self.controller.locked().cluster(), wall) {
             return Ok(SLEEP_MAX);
         }
         if self.pace.head_wait(&self.now()) == Some(Span(0)) {
@@ -114,7 +114,7 @@ impl<E: Env> Task<E> {
     }
 
     fn now(&self) -> Moment {
-        self.moment(&self.controller.replica())
+        self.moment(&self.controller.locked())
     }
 
     fn moment(&self, replica: &crate::Replica) -> Moment {
@@ -130,7 +130,7 @@ impl<E: Env> Task<E> {
     /// Takes the current version, and the index, for a pass.
     fn input(&mut self) -> (Moment, Input) {
         let (begun, cluster) = {
-            let replica = self.controller.replica();
+            let replica = self.controller.locked();
             (self.moment(&replica), replica.frozen())
         };
         let cluster =
@@ -151,7 +151,7 @@ impl<E: Env> Task<E> {
         let counted = self.statistics(&begun, ended, outcome.backfilled, false);
         self.controller.metrics().scheduler.head_pass(&counted);
         if counted.backfilled > 0 {
-            self.controller.replica().diagnostics().lock().pass(counted);
+            self.controller.locked().diagnostics().lock().pass(counted);
         }
         if starts {
             flurm_base::sometimes!("the first in line got at once what another job left");
@@ -255,7 +255,7 @@ impl<E: Env> Task<E> {
             counted.took.0
         );
         self.controller.metrics().scheduler.full_pass(&counted);
-        self.controller.replica().diagnostics().lock().pass(counted);
+        self.controller.locked().diagnostics().lock().pass(counted);
         let backfills = backfilled > 0;
         let again_at = if is_lost { Some(begun.wall) } else { again_at };
         let progress =
@@ -281,7 +281,7 @@ impl<E: Env> Task<E> {
         backfilled: usize,
         is_cut: bool,
     ) -> SchedulerPass {
-        let plans_ahead = self.controller.replica().cluster().settings().jobs_planned_max > 0;
+        let plans_ahead = self.controller.locked().cluster().settings().jobs_planned_max > 0;
         let (at, took, queue) = (begun.wall, ended - begun.monotonic, begun.pending);
         SchedulerPass { at, took, queue, backfilled, plans_ahead, is_cut }
     }

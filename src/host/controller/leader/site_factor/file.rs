@@ -43,7 +43,7 @@ impl ScriptFile {
         let content = read(controller).await;
         let before = self.last.replace((content.clone(), now)).map(|(content, _)| content);
         let (in_force, has_jobs) = {
-            let replica = controller.replica();
+            let replica = controller.locked();
             (replica.cluster().site_factor_script().cloned(), replica.cluster().pending_count() > 0)
         };
         if content.as_deref().is_ok_and(|text| in_force.as_deref() == Some(text)) {

@@ -85,7 +85,7 @@ struct Task<E: Env> {
 
 impl<E: Env> Task<E> {
     fn new(controller: &Controller<E>, term: u64) -> Self {
-        let replica = controller.replica();
+        let replica = controller.locked();
         let settings = replica.cluster().settings();
         Self {
             controller: controller.clone(),
@@ -107,7 +107,7 @@ impl<E: Env> Task<E> {
 
     async fn step(&mut self) -> Next {
         let (serial, period, has_script, allowed) = {
-            let replica = self.controller.replica();
+            let replica = self.controller.locked();
             let cluster = replica.cluster();
             let settings = cluster.settings();
             let period = settings.priority.as_ref().map(|rules| rules.period);
@@ -162,7 +162,7 @@ impl<E: Env> Task<E> {
 
     /// Calls the script in force for one batch, if any job is due.
     async fn update_factors(&mut self, period: Span) -> Next {
-        let script = self.controller.replica().cluster().site_factor_script().cloned();
+        let script = self.controller.locked().cluster().site_factor_script().cloned();
         let Some(script) = script else { return Next::After(PAUSE) };
         let now = self.controller.env().clock().monotonic();
         if !self.script.as_ref().is_some_and(|known| Arc::ptr_eq(known, &script)) {
@@ -199,7 +199,7 @@ impl<E: Env> Task<E> {
     /// Looks for new and changed jobs. Returns when to look again.
     async fn scan(&mut self) -> Next {
         let began = self.controller.env().clock().monotonic();
-        let version = self.controller.replica().queue_version();
+        let version = self.controller.locked().queue_version();
         if self.scanned == Some(version) {
             return Next::OnChange;
         }
@@ -236,7 +236,7 @@ impl<E: Env> Task<E> {
             }
         }
         let changed: Vec<(JobId, i32)> = {
-            let replica = self.controller.replica();
+            let replica = self.controller.locked();
             let current = |id| replica.cluster().job(id).map(|job| job.spec.requests.site_factor);
             let factors =
                 returned.iter().filter_map(|(id, one)| Some((*id, (*one.as_ref().ok()?)?)));

@@ -196,7 +196,7 @@ fn level<E: Env>(controller: &Controller<E>, sender: Identity) -> Level {
     if sender.uid == 0 || sender.uid == controller.setup().slurm_uid() {
         return Level::SlurmUser;
     }
-    sender.level(controller.replica().cluster().settings())
+    sender.level(controller.locked().cluster().settings())
 }
 
 /// Takes a slot. `wait_max` is called with `MessageTimeout`, and only if the request is queued.

@@ -70,7 +70,7 @@ async fn report<E: Env>(controller: Controller<E>) {
 }
 
 pub(super) fn add_to_sdiag<E: Env>(controller: &Controller<E>, reads: &[Served]) {
-    let diagnostics = controller.replica().diagnostics().clone();
+    let diagnostics = controller.locked().diagnostics().clone();
     let mut diagnostics = diagnostics.lock();
     for (msg_type, uid, took) in reads {
         diagnostics.message(*msg_type, *uid, *took);

@@ -198,7 +198,7 @@ async fn grant<E: Env>(
         true => Some(estimates::publish(controller, term, known).await?),
         false => None,
     };
-    let is_large = decide::is_large(controller.replica().cluster());
+    let is_large = decide::is_large(controller.locked().cluster());
     let files = FilesKey::of(&controller.setup().files());
     Some(ReadIndex { index, now, is_large, files, estimates })
 }

@@ -140,7 +140,7 @@ async fn catch_up<E: Env>(
     }
     require_configured(controller).or(Err(Unserved::NoLeader))?;
     let files = controller.setup().files();
-    if FilesKey::of(&files) != grant.files || !controller.replica().is_final() {
+    if FilesKey::of(&files) != grant.files || !controller.locked().is_final() {
         return Err(Unserved::Forward);
     }
     Ok(LeaderView { now: grant.now, estimates: grant.estimates, files })
@@ -158,7 +158,7 @@ async fn answer<E: Env>(
     view: LeaderView,
 ) -> Result<Response, Message> {
     let work = async {
-        let admitted = decide::admit(sender, message, controller.replica().cluster());
+        let admitted = decide::admit(sender, message, controller.locked().cluster());
         if let Err(refusal) = admitted {
             return Ok(refuse(sender.identity(), message, &refusal, release));
         }

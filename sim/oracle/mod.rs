@@ -82,6 +82,7 @@ oracles! {
     drains_are_kept::DrainsAreKept,
     features_are_met::FeaturesAreMet,
     limits_hold::LimitsHold,
+    estimates_are_kept::EstimatesAreKept,
     components_start_together::ComponentsStartTogether,
     reservations_are_kept::ReservationsAreKept,
     suspended_jobs_rest::SuspendedJobsRest,

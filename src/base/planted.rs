@@ -115,6 +115,7 @@ pub const KNOWN: &[(&str, &str)] = &[
         "jobs suspended by preemption or gang scheduling never resume",
     ),
     ("model_lets_equals_make_room", "jobs preempt others of equal rank"),
+    ("model_drops_estimates", "a pending job lacks the counts that the scheduler found for it"),
     ("model_forgets_rejections", "each retry of a refused submission leaves another record"),
     ("model_forgets_reservations", "jobs start on nodes that are reserved for others"),
     ("model_starts_under_the_first_qos", "a job ignores the QOS that the scheduler chose for it"),

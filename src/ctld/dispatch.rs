@@ -179,7 +179,7 @@ fn route_other(
             crate::node::power::reboot(caller, msg, request.release, cluster, now)?
         }
         Message::RequestTopJob(msg) => crate::job::top::answer(caller, msg, cluster, now)?,
-        Message::RequestSuspend(msg) => crate::job::suspend::answer(caller, msg, cluster, now)?,
+        Message::RequestSuspend(msg) => crate::job::suspend::answer(request, msg, cluster, now)?,
         Message::RequestReservationInfo(_) => {
             Decision::Reply(view().reservations(|one| visibility.reservation(one)))
         }

@@ -5,6 +5,8 @@ use flurm_conf::{Conf, Parameters};
 use flurm_model::Cluster;
 use flurm_sched::{BackfillLimits, BookingRules, Policy, VictimRules};
 
+/// Default of Slurm's `default_queue_depth`.
+const EVALUATION_DEPTH: usize = 100;
 /// Default of `bf_interval`, in seconds.
 const BACKFILL_INTERVAL_S: u32 = 30;
 
@@ -25,6 +27,7 @@ pub fn scheduling_policy(conf: &Conf, cluster: &Cluster, now: Time) -> Policy {
     let mut policy = Policy::new(limits).with_state(cluster);
     policy.booking = booking_rules(options);
     policy.preemption = victim_rules(conf);
+    policy.evaluation_depth = EVALUATION_DEPTH;
     policy.packs_serial_at_end = options.has("pack_serial_at_end");
     policy.await_completing(cluster, now, conf.times.complete_wait, nearby_only)
 }

@@ -78,6 +78,7 @@ pub use job::dependency::remote::Question;
 pub use job::dependency::{
     Dependencies, Dependency, DependencyKind, DependencyState, DependencyTasks,
 };
+pub use job::evaluation::Evaluation;
 pub use job::het::{COMPONENTS_MAX, Het};
 pub use job::lifecycle::LOGIN_FAILURE;
 pub use job::prolog::prolog_flags;

@@ -4,6 +4,7 @@
 
 mod accounts;
 mod cancel_tasks;
+mod cancel_waiting;
 mod compete_for_shares;
 mod job_options;
 mod submit_across_switches;
@@ -12,10 +13,14 @@ mod submit_qos_lists;
 mod submit_varied;
 mod submit_wide;
 
-use flurm_wire::records::JobDesc;
+use flurm_wire::messages::JobQuery;
+use flurm_wire::records::{JobDesc, JobInfo};
+use flurm_wire::{JobRef, Message, StepId};
 
 pub(crate) use cancel_tasks::AFTER_CANCELLED_TASK_OF;
 pub(super) use cancel_tasks::CancelTasks;
+pub(super) use cancel_waiting::CancelWaiting;
+pub(crate) use cancel_waiting::{CPUS_PLACED, CPUS_SHOWN};
 pub(super) use compete_for_shares::CompeteForShares;
 pub(super) use submit_across_switches::SubmitAcrossSwitches;
 pub(super) use submit_limited::SubmitLimited;
@@ -46,6 +51,14 @@ impl ClientContext {
         let run = run.draw(&mut self.rng);
         let plan = Plan { run, cpus, key: Some(key.clone()), ..Plan::default() };
         JobRequest { key, plan, ..JobRequest::default() }
+    }
+
+    /// Reads a job as `scontrol show job` does.
+    async fn job_info(&mut self, job: u32) -> Option<JobInfo> {
+        let query = JobQuery { job: JobRef(StepId::job(job)), show_flags: 1 };
+        let reply = self.api.request(&Message::RequestJobInfoSingle(query)).await?;
+        let Message::ResponseJobInfo(listing) = reply else { return None };
+        listing.jobs.first().cloned()
     }
 
     fn declare(&self, key: &str, what: &str, value: u64) {

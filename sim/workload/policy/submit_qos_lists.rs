@@ -1,8 +1,6 @@
 //! Submits jobs with `--qos=short,normal` of which only some fit the limits of `short`.
 
-use flurm_wire::messages::JobQuery;
 use flurm_wire::records::JobDesc;
-use flurm_wire::{JobRef, Message, StepId};
 use serde::Deserialize;
 
 use super::accounts::{Accounts, JOB_CPUS_MAX, LEAVES, SHORT};
@@ -43,10 +41,7 @@ async fn submit(ctx: &mut ClientContext, key: &str) -> Option<u32> {
 
 /// The QOS of a job, if it is running.
 async fn running_qos(ctx: &mut ClientContext, job: u32) -> Option<String> {
-    let query = JobQuery { job: JobRef(StepId::job(job)), show_flags: 1 };
-    let reply = ctx.api.request(&Message::RequestJobInfoSingle(query)).await?;
-    let Message::ResponseJobInfo(listing) = reply else { return None };
-    let job = listing.jobs.first().filter(|job| job.job_state == RUNNING)?;
+    let job = ctx.job_info(job).await.filter(|job| job.job_state == RUNNING)?;
     job.qos.as_deref().map(str::to_owned)
 }
 

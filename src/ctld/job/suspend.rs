@@ -8,7 +8,6 @@ use flurm_model::{Cluster, Errno, TaskAct};
 use flurm_wire::StepId;
 use flurm_wire::messages::{Suspend, SuspendProcesses};
 
-use crate::access::identity::Identity;
 use crate::access::job::modifiable_target;
 use crate::job::target::Target;
 use crate::refused::Refused;
@@ -21,18 +20,19 @@ const RESUME_JOB: u16 = 1;
 
 /// Handles a suspend or resume request. Since Slurm 26.05, the owner may send it too.
 pub(crate) fn answer(
-    caller: Identity,
+    request: &crate::Request<'_>,
     msg: &Suspend,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    let settings = cluster.settings();
+    let (caller, settings) = (request.identity, cluster.settings());
     let named = msg.job_id_str.as_deref().filter(|text| !text.is_empty());
     let target = match named {
         Some(text) => Target::parse(text, settings.array_size_max())?,
         None => Target::of(msg.job.0),
     };
-    let (found, _) = modifiable_target(caller, cluster, &target)?;
+    let (found, _) = modifiable_target(caller, cluster, &target)
+        .map_err(|refused| for_release(refused, request.release))?;
     let resume = match msg.op {
         SUSPEND_JOB => false,
         RESUME_JOB => true,
@@ -40,6 +40,19 @@ pub(crate) fn answer(
     };
     let (command, kind) = found.command(now, caller.actor(settings), TaskAct::Suspend { resume });
     Ok(Decision::Propose(Box::new(command), kind))
+}
+
+/// slurmctld 26.05 does not answer for an unknown job. Its clients get the same error, and the cause.
+fn for_release(refused: Refused, release: u16) -> Refused {
+    match refused.errno == Errno::InvalidJobId.number()
+        && release >= flurm_wire::Release::V26_05.version()
+    {
+        true => Refused::because(
+            flurm_wire::Errno::SLURM_UNEXPECTED_MSG_ERROR.0,
+            "Invalid job id specified",
+        ),
+        false => refused,
+    }
 }
 
 /// An order to a node to suspend or resume all processes of an attempt.

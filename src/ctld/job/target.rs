@@ -209,7 +209,7 @@ pub(crate) fn tasks_reply(kind: &ReplyKind, reply: &Reply) -> Option<Message> {
 /// Builds the reply that groups an array's tasks by error.
 pub(super) fn array_errors(array: JobId, results: Vec<(TaskSet, Refused)>) -> Message {
     let mut groups: Vec<(Refused, Vec<u32>)> = Vec::new();
-    for (tasks, result) in results {
+    for (tasks, result) in results.into_iter().filter(|(tasks, _)| !tasks.is_empty()) {
         match groups.iter_mut().find(|(known, _)| known.errno == result.errno) {
             Some((_, list)) => list.extend(tasks.iter()),
             None => groups.push((result, tasks.iter().collect())),

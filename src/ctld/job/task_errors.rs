@@ -68,6 +68,7 @@ fn reply(found: &Found, job: &Job, cluster: &Cluster, error: impl Fn(&Job) -> Re
         let own = job.array.as_ref()?;
         let tasks = match (own.task, named) {
             (Some(task), _) => TaskSet::from_iter([task]),
+            (None, _) if job.has_lost_all_tasks() => TaskSet::default(),
             (None, Some(named)) => own.undivided.common(named),
             (None, None) => own.undivided.clone(),
         };

@@ -94,7 +94,13 @@ pub(crate) fn warning(
         return Some(flurm_wire::Errno::ESLURM_PRIO_RESET_FAIL.0);
     }
     let spec = cluster.updated_request(job, changes).ok()?;
-    let partition = changes.partitions.iter().flatten().next().unwrap_or(&job.partition).clone();
+
+    // Sorting a new list leaves the job in its last partition.
+    let tier = |name: &&flurm_model::PartitionName| {
+        std::cmp::Reverse(cluster.partition(name).map(|it| it.conf.priority_tier))
+    };
+    let partition =
+        changes.partitions.iter().flatten().max_by_key(tier).unwrap_or(job.last_tried().0).clone();
     let time_limit = changes.time_limit.unwrap_or(job.time_limit);
     let partitions = spec.partitions.clone();
     let updated = Job { spec: spec.into(), partition, partitions, time_limit, ..job.clone() };

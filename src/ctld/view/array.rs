@@ -13,9 +13,7 @@ pub(crate) fn put_array(job: &Job, info: &mut JobInfo) {
     info.array_task_id = array.task.unwrap_or(NO_VAL);
     info.array_task_str = array.task.is_none().then(|| array.undivided.hex_mask()).map(Into::into);
     info.array_max_tasks = array.running_max.unwrap_or(0);
-    // Slurm removes the tasks that scancel names from the record, even the last ones.
-    let cancelled = job.spec.requests.annotation(flurm_model::Annotation::CancelledTasks);
-    info.array_task_str.take_if(|_| cancelled == Some("all") && job.base.is_terminal());
+    info.array_task_str.take_if(|_| job.has_lost_all_tasks());
 }
 
 /// Builds a job's entry in a `REQUEST_JOB_STATE` reply.

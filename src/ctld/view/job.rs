@@ -176,7 +176,7 @@ impl ViewContext<'_> {
             site_factor: NICE_OFFSET.wrapping_add_signed(requests.site_factor),
             start_protocol_ver: spec.client_release,
             state_desc: desc.map(Text::from),
-            state_reason: job.shown_reason().number(),
+            state_reason: self.listed_reason(job).number(),
             user_id: spec.uid,
             user_name: spec.user_name.as_deref().map(shown),
             nice: NICE_OFFSET.wrapping_add_signed(spec.nice),
@@ -190,6 +190,18 @@ impl ViewContext<'_> {
             burst_buffer_state: crate::plugins::burst_buffer::shown(job).map(Text::from),
             reboot: spec.reboot.into(),
             ..asked(requests)
+        }
+    }
+
+    /// Slurm shows any hold as an administrator's once a dependency has failed.
+    fn listed_reason(&self, job: &Job) -> Reason {
+        match job.shown_reason() {
+            Reason::HeldUser
+                if job.dependency_reason(self.now) == Some(Reason::DependencyNeverSatisfied) =>
+            {
+                Reason::HeldAdmin
+            }
+            reason => reason,
         }
     }
 
@@ -222,7 +234,9 @@ impl ViewContext<'_> {
         info.suspend_time = unix(job.suspend);
         info.resize_time = unix(job.resized);
         info.pre_sus_time = UnixTime(seconds(job.ran_before()));
-        info.preempt_time = unix(job.preempt);
+        let has_expired = job.base == JobBase::Preempted
+            && spec.requests.annotation(Annotation::GraceExpired).is_some();
+        info.preempt_time = unix(if has_expired { job.end } else { job.preempt });
         info.last_sched_eval = unix(job.last_sched.or(Some(job.submit)));
         info.deadline = unix(spec.deadline);
         info.time_limit = limit(self.listed_time_limit(job));

@@ -7,6 +7,7 @@ use crate::view::assoc::id_of;
 use crate::view::context::ViewContext;
 
 // The `flags` of `--json` (slurm.h).
+const TRES_STR_CALC: u64 = 1 << 11;
 const JOB_ACCRUE_OVER: u64 = 1 << 18;
 const JOB_WAS_RUNNING: u64 = 1 << 20;
 const JOB_DEPENDENT: u64 = 1 << 29;
@@ -22,6 +23,10 @@ impl ViewContext<'_> {
         info.dependency.take_if(|_| job.dependency_reason(now).is_none());
         let has_accrued = cluster.resets_age() && info.accrue_time.0 != 0;
         let flags = [
+            (
+                TRES_STR_CALC,
+                job.spec.requests.annotation(flurm_model::Annotation::LostNode).is_some(),
+            ),
             (JOB_MAGNETIC, job.spec.requests.is_attracted() && job.allocation.is_some()),
             (JOB_ACCRUE_OVER, has_accrued && job.base != JobBase::Pending),
             (JOB_WAS_RUNNING, matches!(job.base, JobBase::Running | JobBase::Suspended)),
@@ -33,11 +38,15 @@ impl ViewContext<'_> {
         for (flag, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
             info.bitflags |= flag;
         }
+        info.resv_name.take_if(|name| {
+            job.base.is_terminal()
+                && name.split(',').all(|name| cluster.reservation(name).is_none())
+        });
         info.failed_node.take_if(|_| job.allocation.is_none());
         if job.restarts > 0 {
             info.licenses = info.licenses.as_deref().map(|text| with_counts(text).into());
         }
-        info.features.take_if(|_| job.base.is_terminal() && job.spec.rejection().is_some());
+        info.features.take_if(|_| job.was_rejected());
         let preferred = info.prefer.take_if(|_| job.base != JobBase::Pending);
         if preferred.as_deref().is_some_and(|text| self.has_features(job, text)) {
             info.features = preferred;

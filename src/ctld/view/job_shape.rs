@@ -58,7 +58,7 @@ impl ViewContext<'_> {
         }
         if job.allocation.is_none()
             && job.base.is_terminal()
-            && let Some(cpus) = self.cluster.placed_cpus(job)
+            && let Some(cpus) = job.spec.placed_cpus()
         {
             (info.num_cpus, info.max_cpus) = (cpus, 0);
         }

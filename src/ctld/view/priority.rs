@@ -119,7 +119,7 @@ impl ViewContext<'_> {
             let (partition, qos) = job.last_tried();
             info.partition = Some(partition.as_str().into());
             info.qos = qos.map(super::job::shown).or(info.qos.take());
-        } else if job.spec.qos.as_deref().is_some_and(is_unknown) {
+        } else if job.spec.qos_choices().any(is_unknown) {
             info.qos = Some("".into());
         }
         let was_never_computed = job.spec.priority == Some(job.priority);
@@ -129,7 +129,26 @@ impl ViewContext<'_> {
         // Slurm sends one value per partition, even if a QOS list multiplies their number.
         let choices = self.choices(job).into_iter().take(job.partitions.len());
         let priority = |(name, qos)| self.calculator().priority_as_choice(job, &name, qos);
-        info.priority_array = choices.map(priority).collect();
+        let is_stored = match job.base {
+            JobBase::Pending => {
+                job.hold != Hold::None && job.restarts > 0 && !job.reason_text.is_empty()
+            }
+            _ => {
+                job.hold == Hold::None
+                    && !job.priority_fixed
+                    && !self
+                        .calculator()
+                        .rules()
+                        .is_some_and(|it| it.has(priority_flags::CALCULATE_RUNNING))
+            }
+        };
+        let stored = job.spec.requests.annotation(flurm_model::Annotation::ChoicePriorities);
+        info.priority_array = match stored
+            .filter(|text| is_stored && text.split(',').count() == job.partitions.len())
+        {
+            Some(text) => text.split(',').flat_map(str::parse::<u32>).collect(),
+            None => choices.map(priority).collect(),
+        };
         info.priority_array_names = Some(joined(&self.partitions_by_tier(job)).into());
     }
 

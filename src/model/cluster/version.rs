@@ -49,6 +49,8 @@ pub enum ClusterAct {
     EvaluateJob(JobId),
     /// Recomputes priorities under `PriorityFlags=INCR_ONLY`, and stores those that rose.
     RaisePriorities(Vec<JobId>),
+    /// Stores the scheduler's estimates for pending jobs.
+    StoreEvaluations(Vec<crate::Evaluation>),
 }
 
 impl Cluster {
@@ -66,6 +68,7 @@ impl Cluster {
         match act {
             ClusterAct::Checkpoint | ClusterAct::Confirm | ClusterAct::Discard { .. } => {}
             ClusterAct::RaisePriorities(jobs) => self.raise_priorities(at, jobs, events),
+            ClusterAct::StoreEvaluations(all) => self.store_evaluations(at, all, events),
             ClusterAct::PurgeExpired => self.purge_expired(at),
             ClusterAct::PurgeJob(id) => return Ok(self.purge_job(at, *id, events)),
             ClusterAct::EvaluateJob(id) => return Ok(self.evaluate_deferred_job(at, *id, events)),
@@ -117,7 +120,10 @@ impl Command {
             Self::Once { command, .. } => {
                 command.as_deref().map_or(0, Self::version_needed).max(CLUSTER_VERSION_FAULTS)
             }
-            Self::OfCluster { act: ClusterAct::RaisePriorities(_), .. } => CLUSTER_VERSION_LIMITS,
+            Self::OfCluster {
+                act: ClusterAct::RaisePriorities(_) | ClusterAct::StoreEvaluations(_),
+                ..
+            } => CLUSTER_VERSION_LIMITS,
             Self::OfSiteFactor { .. } => CLUSTER_VERSION_POLICY,
             Self::OfFederation { .. } => crate::CLUSTER_VERSION_FEDERATION,
             _ => CLUSTER_VERSION_OLDEST,

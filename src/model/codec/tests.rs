@@ -339,6 +339,13 @@ fn recovery(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Comm
 fn whole_cluster(at: Time, job: JobId) -> Vec<(&'static str, Command)> {
     let controller = crate::ControllerConf { id: 2, name: "c2".into(), ..Default::default() };
     let epoch = crate::NewEpoch { job_id_next: Some(9), controllers: vec![controller] };
+    let evaluation = crate::Evaluation {
+        job,
+        attempt: AttemptId(9),
+        target: "main".into(),
+        nodes: Some(2),
+        cpus: Some(8),
+    };
     let (script, factors) = (Some("return 1".into()), vec![(job, -3)]);
     vec![
         ("checkpoint", Command::OfCluster { at, act: ClusterAct::Checkpoint }),
@@ -351,6 +358,10 @@ fn whole_cluster(at: Time, job: JobId) -> Vec<(&'static str, Command)> {
         (
             "raise_priorities",
             Command::OfCluster { at, act: ClusterAct::RaisePriorities(vec![job]) },
+        ),
+        (
+            "store_evaluations",
+            Command::OfCluster { at, act: ClusterAct::StoreEvaluations(vec![evaluation]) },
         ),
         ("begin_epoch", Command::OfCluster { at, act: ClusterAct::BeginEpoch(epoch) }),
         ("site_script", Command::OfSiteFactor { at, act: SiteFactorAct::Script(script) }),

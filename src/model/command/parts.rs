@@ -43,6 +43,9 @@ impl Cluster {
             Command::OfCluster { act: ClusterAct::RaisePriorities(jobs), .. } => {
                 each(jobs, |one| of_cluster(ClusterAct::RaisePriorities(one)))
             }
+            Command::OfCluster { act: ClusterAct::StoreEvaluations(all), .. } => {
+                each(all, |one| of_cluster(ClusterAct::StoreEvaluations(one)))
+            }
             Command::Power { step, nodes, .. } => {
                 each(nodes, |nodes| Command::Power { at, step: *step, nodes })
             }

@@ -38,6 +38,12 @@ pub enum Annotation {
     CancelledTasks,
     /// The errno and text with which the submission was refused.
     Rejection,
+    /// The priorities of a job in each of its partitions, once it has left the queue.
+    ChoicePriorities,
+    /// Present if an earlier attempt has lost its only node.
+    LostNode,
+    /// Present if a preempted job has outlasted its grace time.
+    GraceExpired,
     /// The billing of the previous attempt.
     LastBilling,
     /// The restart count and the TRES of an attempt that finished or lost a node, and was requeued.
@@ -46,7 +52,7 @@ pub enum Annotation {
     QosRequest,
     /// The entries of a QOS list, by descending priority.
     QosList,
-    /// The scheduler has tried to place the job, which changes its size factor. It has no value.
+    /// The CPUs with which the scheduler has last placed the pending job.
     PlacementTried,
     /// Present if an association or QOS limit, and not the user, has set the time limit.
     ImposedTime,
@@ -75,6 +81,9 @@ impl Annotation {
             Self::RecordedTres => "=tres=",
             Self::CancelledTasks => "=cancelled_tasks=",
             Self::Rejection => "=rejection=",
+            Self::ChoicePriorities => "=priorities=",
+            Self::LostNode => "=lost_node=",
+            Self::GraceExpired => "=grace_expired=",
             Self::LastBilling => "=last_billing=",
             Self::LastTres => "=last_tres=",
             Self::QosRequest => "=qos=",

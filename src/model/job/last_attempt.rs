@@ -60,6 +60,9 @@ impl Cluster {
         let counts = [job.restarts.into(), held.cpus, held.memory_mb, held.nodes];
         let mut fields = counts.map(|count| count.to_string()).to_vec();
         fields.extend(held.others.iter().map(|(name, count)| format!("{name}={count}")));
+        if !job.is_finished() {
+            self.annotate(at, id, Annotation::LostNode, "");
+        }
         self.annotate(at, id, Annotation::LastTres, &fields.join(","));
     }
 

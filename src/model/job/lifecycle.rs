@@ -161,6 +161,7 @@ impl Cluster {
         self.record_last(at, id, false);
         self.remember_billing(at, id);
         self.remember_selection(at, id);
+        self.forget_deleted_reservations(at, id);
         self.restore_request(at, id);
         let job = &self.jobs[&id];
         let is_automatic = job.failed_node.is_some() || self.is_requeued_by_exit(job);

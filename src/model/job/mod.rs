@@ -6,6 +6,7 @@ pub(crate) mod control;
 pub(crate) mod dependency;
 mod eligibility;
 mod end_time;
+pub(crate) mod evaluation;
 pub(crate) mod het;
 mod last_attempt;
 mod last_tried;

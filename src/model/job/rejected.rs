@@ -32,9 +32,20 @@ impl JobSpec {
     }
 }
 
+impl crate::Job {
+    /// Whether its client got a refusal.
+    pub fn was_rejected(&self) -> bool {
+        self.base.is_terminal()
+            && self.allocation.is_none()
+            && (self.spec.rejection().is_some()
+                || self.spec.immediate && self.base == JobBase::Failed)
+    }
+}
+
 impl Cluster {
     /// Ends a pending job whose client gets a refusal.
     pub(crate) fn reject_job(&mut self, at: Time, id: JobId, events: &mut Events) {
+        self.store_choice_priorities(at, id);
         self.change_job(at, id, |job, _| {
             (job.reason, job.exit_status, job.accrue) = (Reason::BadConstraints, 1, None);
             job.reason_text.clear();

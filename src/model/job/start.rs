@@ -90,7 +90,7 @@ impl Cluster {
                         started.push(task.job);
                         if task.job != start.job {
                             self.note_queued(at, start.job);
-                            self.note_placement_tried(at, start.job, Reason::None);
+                            self.estimate_from_task(at, start);
                         }
                     }
                     Err(refusal) => refused.push((start.job, refusal)),
@@ -126,7 +126,6 @@ impl Cluster {
         self.update_eligibility(at, id);
         if self.jobs[&id].eligible.is_some_and(|since| since <= at) && reason != Reason::None {
             self.note_queued(at, id);
-            self.note_placement_tried(at, id, reason);
         }
         events.push(Event::JobChanged(id));
     }
@@ -501,6 +500,8 @@ impl Cluster {
     ) {
         self.leave_throttle(at, start.job);
         self.store_start_priority(at, start.job, &start.partition);
+        self.store_choice_priorities(at, start.job);
+        self.set_last_tried(at, start.job, &self.jobs[&start.job].spec.target(&start.partition));
         self.fix_request(at, start.job, &start.partition);
         let conf = &self.partitions[&start.partition].conf;
         let job = &self.jobs[&start.job];

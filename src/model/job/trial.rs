@@ -27,7 +27,7 @@ pub struct Trial {
     /// The [target](JobSpec::target) that was tried last.
     pub target: PartitionName,
     /// The last reason that any partition or QOS gave.
-    pub(crate) reason: Reason,
+    pub reason: Reason,
 }
 
 impl Cluster {

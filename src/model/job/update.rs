@@ -68,6 +68,11 @@ impl Cluster {
                 job.time_limit = limit;
                 job.time_limit_fixed = by.privileged;
             }
+            // An operator's deadline exempts the time limit as well.
+            job.time_limit_fixed |= is_checked
+                && changes.deadline.is_some()
+                && job.spec.has_own_time_limit()
+                && job.spec.time_min.is_none();
             if let Some((before, nice)) = nice {
                 change_nice(job, before, nice);
             }
@@ -77,8 +82,12 @@ impl Cluster {
             reset_pending_reason(job, at);
         });
         self.follow_update(at, id, by, changes, &before);
+        let is_renamed = is_checked && self.jobs[&id].spec.name != before.name;
         if changes.dependency.is_some() {
             self.evaluate_dependencies(at, id, events);
+        }
+        if is_renamed {
+            self.defer_singletons(id, &before);
         }
         if let Some(priority) = changes.priority {
             self.change_priority(at, id, by, priority);

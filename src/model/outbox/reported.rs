@@ -105,7 +105,7 @@ impl Cluster {
                 record.time_limit = last.conf.time_max;
             }
             record.request.qos = qos.map(|name| cut(name, TEXT_BYTES_MAX));
-            let cpus = seen.was_placed.then(|| self.estimated_cpus(job)).flatten();
+            let cpus = job.spec.placed_cpus().filter(|_| seen.was_placed);
             record.allocated.extend(cpus.map(|cpus| ("cpu".to_owned(), cpus.into())));
         } else if is_first {
             record.eligible = report.eligible;

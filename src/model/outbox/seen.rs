@@ -83,7 +83,7 @@ impl Cluster {
         let is_pending = job.is_pending_without_nodes();
         if is_pending && job.eligible.is_some_and(|since| since <= at) && !job.is_blocked(at) {
             (seen.qos, seen.was_queued) = (qos_position(job), true);
-            seen.was_placed |= self.is_placed(job);
+            seen.was_placed |= job.spec.placed_cpus().is_some();
             reasons[1] = self.reason_between_passes(job).unwrap_or_default();
         }
         seen.has_waited |= is_pending && job.reason != Reason::None;
@@ -91,18 +91,6 @@ impl Cluster {
         let reason = reasons.into_iter().find(|reason| is_pending && is_recorded(*reason));
         let tracked = self.tracker.jobs.get_mut(&id).expect("looked up above");
         (tracked.seen, tracked.reason) = (Some(seen), reason.unwrap_or(tracked.reason));
-    }
-
-    /// Whether a job with its present reason has been through node selection. One that has to wait
-    /// for nodes gets that far only in backfill.
-    fn is_placed(&self, job: &Job) -> bool {
-        match job.reason {
-            Reason::Resources | Reason::Priority | Reason::RequiredNodeNotAvailable => {
-                self.settings.jobs_planned_max > 0 && !job.spec.immediate
-            }
-            Reason::AssocMaxNodePerJob | Reason::QosMaxNodePerJob => false,
-            reason => reason.follows_selection(),
-        }
     }
 
     /// The reason that each pass gives a job while it builds its queue: that of the last partition.

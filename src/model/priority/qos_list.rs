@@ -53,6 +53,12 @@ impl JobSpec {
         listed.map_or((target, None), |(partition, qos)| (partition, Some(qos)))
     }
 
+    /// The QOS under which the job runs or was tried last, also in a copy from [`Job::under_qos`].
+    pub(crate) fn current_qos(&self) -> Option<&str> {
+        let target = self.requests.annotation(Annotation::LastTried);
+        target.and_then(|target| self.split_target(target).1).or(self.qos.as_deref())
+    }
+
     /// Forgets the earlier `--qos` value, after [`Self::qos`] was replaced.
     pub(crate) fn clear_qos_request(&mut self) {
         self.requests.annotate(Annotation::QosRequest, None);

@@ -17,7 +17,7 @@ pub(crate) const RESERVATIONS_MAX: usize = 1_000;
 impl Reservation {
     /// When it is deleted or advanced. As in Slurm, its jobs keep the second of its `EndTime`.
     fn expiry(&self) -> Time {
-        self.end + flurm_base::Span::secs((!self.has(flags::COMES_AGAIN)).into())
+        self.end + flurm_base::Span::secs(1)
     }
 }
 
@@ -45,7 +45,17 @@ impl Cluster {
     /// Reservations past their end time, for `Command::ReservationOver`.
     pub fn reservations_over(&self, now: Time) -> Vec<String> {
         let ends = |one: &&Reservation| one.floats.is_none_or(|(_, lasts)| lasts.is_none());
-        let over = self.reservations.values().filter(ends).filter(|one| one.expiry() <= now);
+        // Testing a job advances a recurring one within that second.
+        let is_tested = |one: &Reservation| {
+            one.end <= now
+                && one.has(flags::COMES_AGAIN)
+                && self.pending().next().is_some_and(|job| !job.is_blocked(now))
+        };
+        let over = self
+            .reservations
+            .values()
+            .filter(ends)
+            .filter(|one| one.expiry() <= now || is_tested(one));
         over.map(|one| one.name.clone()).collect()
     }
 
@@ -387,7 +397,11 @@ impl Cluster {
         }
         // Running jobs also lose the reservation, so that a requeue does not request it.
         let waits = |job: &&Job| {
-            !job.base.is_terminal() && job.spec.requests.reservations().any(|own| own == name)
+            let ends_now = job.leaves_by.is_some_and(|end| end <= at)
+                && self.version() >= CLUSTER_VERSION_LIMITS;
+            !ends_now
+                && !job.base.is_terminal()
+                && job.spec.requests.reservations().any(|own| own == name)
         };
         let waiting: Vec<_> = self.jobs.values().filter(waits).map(|job| job.id).collect();
         let holds = !gone.has(flags::NO_HOLD_JOBS)
@@ -410,6 +424,20 @@ impl Cluster {
         }
         self.updated.config = self.updated.config.max(at);
         events.push(Event::Configured);
+    }
+
+    /// Removes the reservations that no longer exist from a job that returns to the queue.
+    pub(crate) fn forget_deleted_reservations(&mut self, at: Time, id: flurm_base::JobId) {
+        let is_deleted = |name: &&String| {
+            !self.reservations.contains_key(*name) && self.version() >= CLUSTER_VERSION_LIMITS
+        };
+        for name in
+            Vec::from_iter(self.jobs[&id].spec.requests.reservations().filter(is_deleted).cloned())
+        {
+            self.change_job(at, id, |job, _| {
+                _ = Arc::make_mut(&mut job.spec).requests.leave_reservation(&name)
+            });
+        }
     }
 
     /// The bits that reservations set in a node's state at a time (slurm.h, `NODE_STATE_RES` and

@@ -2,6 +2,7 @@
 
 mod blocking;
 mod consider;
+mod evaluation;
 pub(crate) mod head;
 pub(crate) mod het;
 pub(crate) mod isolate;

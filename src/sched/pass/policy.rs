@@ -20,6 +20,8 @@ pub struct Policy {
     pub preemption: VictimRules,
     /// `pack_serial_at_end`: a job with one CPU takes the last node that fits.
     pub packs_serial_at_end: bool,
+    /// The number of queue entries that get exactly Slurm's pending reasons and estimates.
+    pub evaluation_depth: usize,
     /// See [`Policy::with_state`].
     pub(crate) state: Option<State>,
 }

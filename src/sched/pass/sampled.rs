@@ -17,6 +17,7 @@ pub(crate) struct SampledPlan {
     pub(crate) infeasible: Infeasible,
     pub(crate) selected: Vec<Vec<flurm_model::Chosen>>,
     pub(crate) short_of_nodes: Vec<JobId>,
+    pub(crate) evaluations: Vec<flurm_model::Evaluation>,
 }
 
 /// Runs one pass. `is_last` tells the jobs that stand for further ones with the same request.
@@ -33,10 +34,11 @@ pub(crate) fn plan_sampled(
             open.push(job.id);
         }
     });
+    let evaluations = if open.is_empty() { pass.evaluate(is_last) } else { Vec::new() };
     let infeasible = std::mem::take(&mut pass.infeasible);
     let selected = std::mem::take(&mut pass.selected);
     let short_of_nodes = pass.blocking.short_of_nodes.iter().copied().collect();
-    SampledPlan { plan: pass.finish(), open, infeasible, selected, short_of_nodes }
+    SampledPlan { plan: pass.finish(), open, infeasible, selected, short_of_nodes, evaluations }
 }
 
 impl<'a> Pass<'a> {

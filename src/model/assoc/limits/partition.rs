@@ -208,7 +208,8 @@ impl Cluster {
         })
     }
 
-    pub(crate) fn reason_in(&self, spec: &JobSpec, conf: &PartitionConf) -> Option<Reason> {
+    /// The limit or state of a partition that keeps a request from starting there.
+    pub fn reason_in(&self, spec: &JobSpec, conf: &PartitionConf) -> Option<Reason> {
         match (self.partition_error(spec, conf, spec.uid, false), conf.state) {
             (Some(Errno::InvalidTimeLimit), _) => Some(Reason::PartitionTimeLimit),
             (Some(Errno::InvalidNodeCount), _) => Some(Reason::PartitionNodeLimit),

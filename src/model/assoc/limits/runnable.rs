@@ -150,10 +150,22 @@ impl<'l> JobLimits<'l> {
         &self,
         estimate: impl FnOnce() -> (u32, u32, u64),
     ) -> Option<LimitViolation> {
+        self.on_estimate_with(estimate, &[])
+    }
+
+    /// Like [`Self::on_estimate`], for a job that gets `gres` with its exclusive nodes.
+    pub fn on_estimate_with(
+        &self,
+        estimate: impl FnOnce() -> (u32, u32, u64),
+        gres: &[&crate::GresPart],
+    ) -> Option<LimitViolation> {
         let amounts = || {
             let (mut spec, (cpus, nodes, node_mb)) = (self.spec.clone(), estimate());
             (spec.size.cpus_min, spec.size.nodes_min) = (cpus, nodes);
-            let amounts = self.scope.cluster.tres_with(&spec, node_mb);
+            let mut amounts = self.scope.cluster.tres_with(&spec, node_mb);
+            amounts.others.retain(|tres, _| gres.is_empty() || !tres.starts_with("gres/"));
+            gres.iter()
+                .for_each(|part| amounts.add_gres(&part.name, part.kind.as_deref(), part.count));
             let is_required = !spec.chooses_among_nodes();
             Amounts {
                 places: if is_required { spec.nodes_required } else { Vec::new() },

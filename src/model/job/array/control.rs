@@ -163,12 +163,22 @@ impl Cluster {
     }
 }
 
+impl Job {
+    /// Whether scancel has named all tasks of an array's own record. Slurm removes even the last
+    /// ones from it.
+    pub fn has_lost_all_tasks(&self) -> bool {
+        self.base.is_terminal()
+            && self.spec.requests.annotation(crate::Annotation::CancelledTasks) == Some("all")
+    }
+}
+
 /// The task IDs that a record represents.
 fn task_ids_of(job: &Job) -> TaskSet {
     match &job.array {
         None => TaskSet::default(),
         Some(array) => match array.task {
             Some(task) => [task].into_iter().collect(),
+            None if job.has_lost_all_tasks() => TaskSet::default(),
             None => array.undivided.clone(),
         },
     }

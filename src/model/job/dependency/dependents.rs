@@ -339,6 +339,19 @@ impl Cluster {
         holding || self.pending().filter(same).any(earlier)
     }
 
+    /// Schedules an evaluation of the `singleton` jobs that a new name may have released: the job
+    /// itself, and the first other one with its former name.
+    pub(crate) fn defer_singletons(&mut self, id: JobId, before: &crate::JobSpec) {
+        let first = self
+            .index
+            .dependents
+            .by_name
+            .get(&(before.uid, before.name.clone()))
+            .and_then(OrdSet::get_min);
+        let own = self.jobs[&id].depends.is_some().then_some(id);
+        self.deferred.jobs.extend(first.copied().into_iter().chain(own));
+    }
+
     /// For `aftercorr`: splits off the tasks whose counterparts have finished.
     fn split_corresponding(&mut self, at: Time, id: JobId, events: &mut Events) {
         let job = &self.jobs[&id];

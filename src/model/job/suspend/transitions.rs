@@ -28,7 +28,10 @@ impl Cluster {
             {
                 self.set_stop_cause(at, id, StopCause::Turn, events);
             }
-            (JobBase::Suspended, true) => self.resume_attempt(at, id, events),
+            (JobBase::Suspended, true) => {
+                self.resume_attempt(at, id, events);
+                self.recompute_priority(at, id);
+            }
             (JobBase::Suspended, false) if by_scheduler => {
                 self.set_stop_cause(at, id, StopCause::Asked, events);
             }

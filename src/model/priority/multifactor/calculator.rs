@@ -211,12 +211,11 @@ impl<'a> PriorityCalculator<'a> {
         let is_revised = self.cluster.version() >= CLUSTER_VERSION_LIMITS;
         let size = &job.spec.size;
         let held = job.allocation.as_ref().filter(|_| !is_revised || job.base != JobBase::Pending);
-        let placed =
-            || self.cluster.placed_cpus(job).filter(|_| job.submit + rules.period <= self.now);
+        // The placed CPUs count from the next `PriorityCalcPeriod`.
+        let placed = || job.spec.placed_cpus().filter(|_| job.submit + rules.period <= self.now);
         let held = held.map(|all| all.cpus()).or_else(placed);
         let adjusted = || {
-            (is_revised && job.submit + rules.period <= self.now)
-                .then(|| self.cluster.requested_cpus(job))
+            (is_revised && job.submit + rules.period <= self.now).then(|| self.requested_cpus(job))
         };
         let cpus = f64::from(held.or(size.cpus_max).or_else(adjusted).unwrap_or(size.cpus_min));
         let nodes = f64::from(size.nodes_min);
@@ -238,6 +237,12 @@ impl<'a> PriorityCalculator<'a> {
             (nodes / nodes_all + cpus / cpus_all) / 2.0
         };
         share.clamp(0.0, 1.0)
+    }
+
+    /// The CPUs of a request after its updates and its partition's `MaxMemPerCPU`.
+    fn requested_cpus(&self, job: &Job) -> u32 {
+        let recorded = job.spec.recorded_tres().and_then(|[cpus, ..]| u32::try_from(cpus).ok());
+        recorded.unwrap_or_else(|| self.cluster.effective_request(job).size.cpus_min)
     }
 
     /// A partition's `PriorityJobFactor`, normalized to the highest.
@@ -276,7 +281,7 @@ impl<'a> PriorityCalculator<'a> {
         let of = |name: Option<&str>| self.cluster.qos(name?).map(|qos| qos.priority);
         let own = match of(job.spec.qos.as_deref()).unwrap_or(0) {
             // Such an entry of a list has the factor of the job's current QOS (`_priority_each_qos`).
-            0 => of(job.last_tried().1).unwrap_or(0),
+            0 => of(job.spec.current_qos()).unwrap_or(0),
             own => own,
         };
         normalize(own, self.inputs.qos_max, rules.has(priority_flags::NO_NORMAL_QOS))

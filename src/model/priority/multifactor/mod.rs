@@ -5,7 +5,7 @@
 
 pub(crate) mod calculator;
 pub(crate) mod inputs;
-mod size;
+
 mod stored;
 #[cfg(test)]
 mod tests;

@@ -92,7 +92,7 @@ impl Cluster {
 
     /// Recomputes the priority of a running job, as any update does, even one that is refused.
     pub(crate) fn recompute_priority(&mut self, at: Time, id: JobId) {
-        if self.jobs[&id].base == JobBase::Running {
+        if self.job(id).is_some_and(|job| job.base == JobBase::Running) {
             self.store_priority(at, id, |calculator, job| calculator.sum(job, &job.partition));
         }
     }
@@ -126,9 +126,31 @@ impl Cluster {
         self.refresh_priority_inputs(at);
         let job = &self.jobs[&id];
         let priority = compute(&PriorityCalculator::cached(self, at), job);
+        let has_left_queue = job.base != JobBase::Pending;
         if priority != job.priority {
             self.change_job(at, id, |job, _| job.priority = priority);
         }
+        if has_left_queue {
+            self.store_choice_priorities(at, id);
+        }
+    }
+
+    /// Keeps the priorities by partition of a job that is leaving the queue.
+    pub(crate) fn store_choice_priorities(&mut self, at: Time, id: JobId) {
+        let job = &self.jobs[&id];
+        if job.partitions.len() < 2 || !self.stores_priorities() || !job.has_computed_priority() {
+            return;
+        }
+        let calculator = &PriorityCalculator::cached(self, at);
+        let qos = std::iter::once(job.spec.qos_choices().next())
+            .chain(job.spec.qos_choices().skip(1).map(Some));
+        let under_each =
+            &Vec::from_iter(qos.take(job.partitions.len()).map(|qos| job.under_qos(qos)));
+        let each = self.by_tier(&job.partitions).into_iter().flat_map(|conf| {
+            under_each.iter().map(|job| calculator.sum(job, &conf.name).to_string())
+        });
+        let text = Vec::from_iter(each.take(job.partitions.len())).join(",");
+        self.annotate(at, id, crate::Annotation::ChoicePriorities, &text);
     }
 
     /// Recomputes the priorities of the jobs that a successful command changed. `stored` is

@@ -70,6 +70,16 @@ impl Cluster {
         spec
     }
 
+    /// The partition that was tried last, among those whose limits the job meets.
+    fn adjusting_partition(&self, job: &Job) -> Option<&crate::PartitionConf> {
+        let last = &*self.partition(job.last_tried().0)?.conf;
+        if job.partitions.len() < 2 || job.time_limit_fixed {
+            return Some(last);
+        }
+        let mut all = std::iter::once(last).chain(self.by_tier(&job.partitions).into_iter().rev());
+        all.find(|conf| self.reason_in(&job.spec, conf).is_none())
+    }
+
     /// The request with which a job runs, or would run in its first partition. As in Slurm, a held
     /// job has no defaults per GPU yet, and one over a partition limit has no adjustment at all.
     pub fn effective_request<'j>(&self, job: &'j Job) -> Cow<'j, JobSpec> {
@@ -79,8 +89,10 @@ impl Cluster {
         );
         let waits =
             job.allocation.is_none() && !is_over_limit && self.version() >= CLUSTER_VERSION_SHAPES;
-        let partition = waits.then(|| self.partition(job.last_tried().0)).flatten();
-        let rules = partition.map(|partition| PartitionMemory::of(self, &partition.conf));
+        let rules = waits
+            .then(|| self.adjusting_partition(job))
+            .flatten()
+            .map(|conf| PartitionMemory::of(self, conf));
         let request = rules.and_then(|rules| match job.hold {
             Hold::None => rules.with_defaults(&job.spec),
             Hold::User | Hold::Admin => rules.with_memory(&job.spec),

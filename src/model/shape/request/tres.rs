@@ -18,6 +18,13 @@ impl Cluster {
         if self.version() < CLUSTER_VERSION_SHAPES {
             return Amounts::asked(&job.spec);
         }
+        // A job that has shrunk requests what it has kept (`job_post_resize_acctg`).
+        if job.resized.is_some()
+            && job.allocation.is_some()
+            && self.version() >= crate::CLUSTER_VERSION_LIMITS
+        {
+            return Amounts::held(job);
+        }
         let first = job.spec.partitions.first().and_then(|name| self.partition(name));
         let node_mb = first.map_or(0, |first| self.first_node_memory_mb(&first.conf));
         let derived = self.tres_with(&self.submitted_request(job), node_mb);

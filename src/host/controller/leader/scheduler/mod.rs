@@ -235,6 +235,12 @@ impl<E: Env> Task<E> {
         mut decisions: Decisions,
         is_overtaken: bool,
     ) -> Result<(), ProposeFailure> {
+        let only_revises =
+            decisions.starts.is_empty() && !decisions.is_unfinished() && !is_overtaken;
+        if only_revises && let Some(until) = self.pace.revision_pause(begun) {
+            (decisions.reasons, decisions.evaluations) = (Vec::new(), Vec::new());
+            decisions.again_at = Some(decisions.again_at.map_or(until, |at| at.min(until)));
+        }
         let (is_unfinished, again_at) = (decisions.is_unfinished(), decisions.again_at);
         let mut is_lost = false;
         if is_overtaken {
@@ -268,6 +274,12 @@ impl<E: Env> Task<E> {
         }
         let mut commands = work::commands(begun.wall, starts, decisions.selected, &reasons);
         commands.extend(evictions);
+        // Estimates never delay a start: a later pass finds them again.
+        if only_revises && !decisions.evaluations.is_empty() {
+            let act = flurm_model::ClusterAct::StoreEvaluations(decisions.evaluations);
+            commands.insert(0, Command::OfCluster { at: begun.wall, act });
+        }
+        self.pace.count_revision(begun, if only_revises { commands.len() } else { 0 });
         if commands.is_empty() && flurm_base::planted::is("host_planner_stops_when_idle") {
             self.pace.stop();
         }

@@ -30,6 +30,11 @@ const IDLE_FACTOR: u64 = 19;
 /// Pause after a panic that no job explains. It doubles with each further one.
 const PANIC_PAUSE: (Span, Span) = (Span::secs(1), Span::secs(30));
 
+/// Reasons and estimates affect the next pass. After this many passes in a row that change only
+/// those, and have no other cause, they are taken to oscillate.
+const REVISIONS_MAX: u32 = 6;
+/// How long they then stay as they are, unless the state changes.
+const REVISION_PAUSE: Span = Span::secs(30);
 /// Version that stops the scheduler. Used only by a planted bug.
 const NEVER: u64 = u64::MAX;
 
@@ -114,6 +119,8 @@ pub(super) struct Pace {
     is_exclusive: bool,
     /// The last pause after a panic; zero once a pass succeeds.
     panic_pause: Span,
+    /// The number of passes towards [`REVISIONS_MAX`], and the version that the last one has produced.
+    revisions: (u32, u64),
 }
 
 impl Pace {
@@ -186,6 +193,20 @@ impl Pace {
         self.head_starts |= starts;
     }
 
+    /// Records the number of commands of a pass that changes only reasons and estimates, or else 0.
+    pub(super) fn count_revision(&mut self, begun: &Moment, commands: usize) {
+        let (count, version) = self.revisions;
+        let earlier = if version == begun.version { count } else { 0 };
+        self.revisions =
+            (if commands > 0 { earlier + 1 } else { 0 }, begun.version + commands as u64);
+    }
+
+    /// Returns until when reasons and estimates must stay, if they oscillate.
+    pub(super) fn revision_pause(&self, begun: &Moment) -> Option<Time> {
+        let (count, version) = self.revisions;
+        (count >= REVISIONS_MAX && version == begun.version).then(|| begun.wall + REVISION_PAUSE)
+    }
+
     /// Makes both passes due, because their decisions may not have been committed.
     pub(super) fn repeat(&mut self) {
         (self.planned, self.seen) = (None, None);
@@ -237,6 +258,19 @@ mod tests {
         pace.begin_full(&begun(pending));
         pace.end_full(&begun(pending), Span::millis(took), progress);
         pace
+    }
+
+    #[test]
+    fn revisions_pause_until_another_command_applies() {
+        let (mut pace, mut now) = (Pace::default(), begun(1));
+        for _ in 0..REVISIONS_MAX {
+            assert_eq!(pace.revision_pause(&now), None);
+            pace.count_revision(&now, 2);
+            now.version += 2;
+        }
+        assert_eq!(pace.revision_pause(&now), Some(now.wall + REVISION_PAUSE));
+        now.version += 1;
+        assert_eq!(pace.revision_pause(&now), None);
     }
 
     #[test]

@@ -65,6 +65,7 @@ pub(super) struct Decisions {
     pub(super) starts: Batches,
     pub(super) selected: Selected,
     pub(super) reasons: Vec<(JobId, Reason)>,
+    pub(super) evaluations: Vec<flurm_model::Evaluation>,
     /// Preemption, or the end of time slices.
     pub(super) evictions: Option<Command>,
     pub(super) hints: HeadHints,
@@ -148,7 +149,8 @@ fn conclude(
     published: &StartEstimates,
     explains: bool,
 ) -> Decisions {
-    let FullPass { mut plan, reasons, first, hints, selected, short_of_nodes, .. } = pass;
+    let FullPass { mut plan, reasons, first, hints, selected, short_of_nodes, evaluations, .. } =
+        pass;
     for why in &plan.waiting {
         tracing::trace!(target: SCHEDULER, job = why.job.0, "pending: {}", why.text);
     }
@@ -178,6 +180,7 @@ fn conclude(
         starts,
         selected,
         reasons,
+        evaluations,
         evictions,
         hints,
         estimates,

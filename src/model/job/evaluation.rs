@@ -1,0 +1,108 @@
+//! The estimates that the scheduler leaves in a pending job, from cluster version 22.
+//!
+//! They give its `NumNodes`, its size factor, and the CPU count that it shows if it is cancelled.
+
+use std::sync::Arc;
+
+use flurm_base::{AttemptId, JobId, Time};
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::apply::Events;
+use crate::{
+    Annotation, CLUSTER_VERSION_LIMITS, Cluster, Event, Job, JobSpec, PartitionName, Start,
+};
+
+/// The result of trying a job that stays pending. Stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Evaluation {
+    /// The job.
+    pub job: JobId,
+    /// Its pending attempt.
+    pub attempt: AttemptId,
+    /// The [target](JobSpec::target) that was tried last.
+    pub target: PartitionName,
+    /// The number of selected nodes; `None` keeps the earlier one.
+    pub nodes: Option<u32>,
+    /// The CPUs that it would be allocated; `None` keeps the earlier count.
+    pub cpus: Option<u32>,
+}
+
+impl Evaluation {
+    /// Returns the evaluation, unless the job has these values already.
+    pub fn if_changed(
+        job: &Job,
+        target: PartitionName,
+        nodes: Option<u32>,
+        cpus: Option<u32>,
+    ) -> Option<Self> {
+        let annotation = |kind| job.spec.requests.annotation(kind);
+        let is_changed = job.has_choices() && annotation(Annotation::LastTried) != Some(&target)
+            || nodes.is_some_and(|nodes| {
+                nodes != job.spec.node_estimate() || annotation(Annotation::Unselected).is_some()
+            })
+            || cpus.is_some() && cpus != job.spec.placed_cpus();
+        is_changed.then_some(Self { job: job.id, attempt: job.attempt, target, nodes, cpus })
+    }
+}
+
+impl JobSpec {
+    /// The node count of the last selection, or else the minimum.
+    pub fn node_estimate(&self) -> u32 {
+        let estimate = self.requests.annotation(Annotation::NodeEstimate);
+        estimate.and_then(|text| text.parse().ok()).unwrap_or(self.size.nodes_min)
+    }
+
+    /// The CPUs that the job would be allocated, once the scheduler has placed it (`total_cpus`).
+    pub fn placed_cpus(&self) -> Option<u32> {
+        self.requests.annotation(Annotation::PlacementTried)?.parse().ok()
+    }
+}
+
+impl Cluster {
+    /// Skips the jobs that have started or ended since their evaluation.
+    pub(crate) fn store_evaluations(
+        &mut self,
+        at: Time,
+        evaluations: &[Evaluation],
+        events: &mut Events,
+    ) {
+        if flurm_base::planted::is("model_drops_estimates") { return; }
+for one in evaluations {
+            if self.job(one.job).is_some_and(|job| job.attempt == one.attempt && job.is_startable())
+            {
+                self.set_last_tried(at, one.job, &one.target);
+                self.set_estimates(at, one.job, one.nodes, one.cpus);
+                events.push(Event::JobChanged(one.job));
+            }
+        }
+    }
+
+    /// The rest of an array has the counts of the task that has just started.
+    pub(super) fn estimate_from_task(&mut self, at: Time, start: &Start) {
+        if self.version() >= CLUSTER_VERSION_LIMITS {
+            let cpus = start.placements.iter().map(|part| part.cpus).reduce(u32::saturating_add);
+            let nodes = u32::try_from(start.placements.len()).ok();
+            let spec = &self.jobs[&start.job].spec;
+            // Tasks share the request until it changes.
+            if (nodes, cpus) != (Some(spec.node_estimate()), spec.placed_cpus())
+                || spec.requests.annotation(Annotation::Unselected).is_some()
+            {
+                self.set_estimates(at, start.job, nodes, cpus);
+            }
+        }
+    }
+
+    fn set_estimates(&mut self, at: Time, id: JobId, nodes: Option<u32>, cpus: Option<u32>) {
+        self.change_job(at, id, |job, _| {
+            let requests = &mut Arc::make_mut(&mut job.spec).requests;
+            if let Some(nodes) = nodes {
+                requests.annotate(Annotation::NodeEstimate, Some(&nodes.to_string()));
+                requests.annotate(Annotation::Unselected, None);
+            }
+            if let Some(cpus) = cpus {
+                requests.annotate(Annotation::PlacementTried, Some(&cpus.to_string()));
+            }
+        });
+    }
+}

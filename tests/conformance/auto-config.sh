@@ -51,4 +51,9 @@ prepare_auto_config() { # directory, root, flurm|slurm, file of the test
         ! grep -qE 'require_accounting|slurmdbd' "$4" || start_mariadb "$1/db" >&2
         printf 'Storage%s\n' Type=accounting_storage/mysql Host=127.0.0.1 User=slurm
     fi >> "$1/etc/slurmdbd.conf"
+    # As at a site, the controller and the accounting daemon do not run as root.
+    sed 's/^slurm:[*]:0:0:/slurm:*:60002:60002:/' /etc/passwd > /run/passwd
+    { grep -v '^slurm:' /etc/group && echo 'slurm:*:60002:'; } > /run/group
+    for name in passwd group; do mount --bind "/run/$name" "/etc/$name"; done
+    chown slurm: "$1" "$1/etc" "$1"/etc/*
 }

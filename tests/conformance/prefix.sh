@@ -41,7 +41,7 @@ printf '%s::/tmp/home:/bin/bash\n' 'tester:*:60001:60001' 'slurm:*:0:0' >> passw
 echo '127.0.0.1 localhost c1' > hosts
 cat > sudoers <<'RULES'
 Defaults !env_reset, !syslog, !use_pty
-root, tester ALL=(ALL:ALL) NOPASSWD: ALL
+root, slurm, tester ALL=(ALL:ALL) NOPASSWD: ALL
 RULES
 chmod 440 sudoers
 # A side root has no PAM configuration.

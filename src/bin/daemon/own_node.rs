@@ -95,7 +95,16 @@ pub fn make(
         !(overrides(key) || sized && sizes.contains(&key))
     });
     let line = format!("NodeName={name} {} {own}", kept.collect::<Vec<_>>().join(" "));
-    let text = format!("Include {}\n{line}\n", slurm_conf.display());
+    // The clients in a job read this file too, and ask the controller only for nodes that it lacks.
+    let resolves = |host: &str| std::net::ToSocketAddrs::to_socket_addrs(&(host, 0)).is_ok();
+    let has_address = overrides("NodeAddr") || overrides("NodeHostname") || resolves(&name);
+    let address = if has_address {
+        String::new()
+    } else {
+        let host = Some(Tokio::new().hostname()).filter(|host| resolves(host));
+        format!(" NodeAddr={}", host.as_deref().unwrap_or("localhost"))
+    };
+    let text = format!("Include {}\n{line}{address}\n", slurm_conf.display());
     let load =
         |file: &str| if file == DYNAMIC_CONF { Ok(text.clone()) } else { conf_files::load(file) };
     let conf =

@@ -80,3 +80,21 @@ fn cloud_node_takes_the_address_from_which_it_registers() {
         other => Err(other.to_owned()),
     });
 }
+
+#[test]
+fn srun_reaches_its_own_dynamic_node_whose_name_does_not_resolve() {
+    if against_slurm() {
+        return skip("slurmd takes no port for a dynamic node, and all nodes share one host");
+    }
+    let cluster = cluster();
+    let client = alice(&cluster);
+    let port = flurm_tests::ports::hold(flurm_tests::ports::NODES, 1);
+    cluster
+        .start_with("d1.invalid", &["-Z", "--conf", &format!("Feature=big Port={}", port.first)]);
+    eventually("the node is idle", || {
+        let state = client.run("sinfo", &["-hN", "-pbig", "-nd1.invalid", "-o%T"]).ok();
+        if state.trim() == "idle" { Ok(()) } else { Err(state) }
+    });
+    let id = client.sbatch(&["-wd1.invalid"], "srun true");
+    assert_eq!(ended(&client, id).get("JobState"), "COMPLETED");
+}

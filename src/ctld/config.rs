@@ -195,10 +195,12 @@ fn number(conf: &Conf, key: &str) -> Option<u32> {
 fn programs(conf: &Conf) -> ProgramRules {
     let parameters = conf.text("SchedulerParameters");
     let bit = |word, bit| if has_word(parameters, word) { bit } else { 0 };
+    let is_fuzzy = has_word(conf.text("LicenseParameters"), "RemoteFuzzyMatch");
     ProgramRules {
         prolog: !conf.paths.prolog_slurmctld.is_empty(),
         epilog: !conf.paths.epilog_slurmctld.is_empty(),
         node_flags: conf.prolog_flags
+            | if is_fuzzy { prolog_flags::REMOTE_FUZZY_MATCH } else { 0 }
             | bit("nohold_on_prolog_fail", prolog_flags::RETRY_ELSEWHERE)
             | bit("ignore_prefer_validation", prolog_flags::IGNORE_PREFER_VALIDATION),
     }

@@ -124,6 +124,7 @@ pub use resources::gres::{
     GresDevice, GresFault, GresFound, GresGrant, GresHeld, GresPart, GresRequest, GresUse,
     GresUses, found_counts, held_of, is_shared_gres, list_found,
 };
+pub use resources::gres_flags::mark_explicit;
 pub use resources::gres_select::{Chosen, Cores, Layout, NodeRoom};
 pub use resources::license::{License, choose as choose_licenses};
 pub use resources::mcs::{McsLabels, McsRules, McsSelect};

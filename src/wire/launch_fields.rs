@@ -72,6 +72,8 @@ pub const GRES_CONF_SHARED: u32 = 1 << 9;
 
 /// Only one device can be shared at a time (`gres.h`).
 pub const GRES_CONF_ONE_SHARING: u32 = 1 << 10;
+/// An exclusive job gets the GRES only on request.
+pub const GRES_CONF_EXPLICIT: u32 = 1 << 12;
 
 /// Prefix of job-control variables. It keeps a user from setting any other in a privileged program.
 const JOB_CONTROL: &str = "SPANK_";

@@ -48,6 +48,7 @@ pub(super) const DETECTORS: &[&str] = &["nvidia", "nvml", "off", "rsmi"];
 pub(super) const GRES_FLAGS: &[&str] = &[
     "all_sharing",
     "amd_gpu_env",
+    "explicit",
     "intel_gpu_env",
     "no_gpu_env",
     "nvidia_gpu_env",

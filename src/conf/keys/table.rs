@@ -129,7 +129,7 @@ pub const GLOBAL: &[Key] = &[
     key("KillWait", U16).default("30").honoured(),
     key("LaunchParameters", Text).partly(supported::LAUNCH_PARAMETERS),
     key("LaunchType", Text).defunct(REMOVED),
-    key("LicenseParameters", Text).since(V26_05),
+    key("LicenseParameters", Text).since(V26_05).partly(&["RemoteFuzzyMatch"]),
     key("Licenses", Text).honoured(),
     key("LogTimeFormat", LooseFlags(words::LOG_TIME_FORMATS)).default("iso8601_ms"),
     key("MCSParameters", Text).honoured(),

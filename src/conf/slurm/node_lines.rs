@@ -256,19 +256,23 @@ impl Builder<'_> {
         number.max(1)
     }
 
-    /// Reads `Gres=` without `no_consume`, which may follow a name or a type.
+    /// Reads `Gres=`. `no_consume`, which may follow a name or a type, moves to the end of its item.
     fn gres(&mut self, fields: &Fields<'_>) -> Option<String> {
         let text = fields.some_text("Gres")?;
-        let consumable = |item: &str| {
+        let stored = |item: &str| {
             let words = item.split(':').filter(|word| !word.eq_ignore_ascii_case("no_consume"));
-            words.collect::<Vec<_>>().join(":")
+            let plain = words.collect::<Vec<_>>().join(":");
+            if plain == item {
+                return plain;
+            }
+            if matches!(item.split(':').next(), Some("gpu" | "mps" | "shard")) {
+                let warning = "`no_consume` is not enforced for GPUs: jobs use up the count";
+                self.report.warning(fields.place("Gres"), "Gres", warning);
+                return plain;
+            }
+            format!("{plain}(no_consume)")
         };
-        let plain = text.split(',').map(consumable).collect::<Vec<_>>().join(",");
-        if plain != text {
-            let warning = "`no_consume` is not enforced: jobs use up the count";
-            self.report.warning(fields.place("Gres"), "Gres", warning);
-        }
-        Some(plain)
+        Some(text.split(',').map(stored).collect::<Vec<_>>().join(","))
     }
 
     fn state(&mut self, fields: &Fields<'_>) -> NodeState {

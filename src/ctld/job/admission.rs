@@ -51,6 +51,7 @@ pub(crate) fn admit(
     }
     mark_defaults(spec, cluster);
     super::choices::resolve(spec, cluster)?;
+    cluster.complete_license_names(&mut spec.requests.licenses);
     cluster.add_task_licenses(spec, None)?;
     check_access(request, spec, cluster)?;
     // `--hint=multithread` sends an infinite count, which overrides `CR_ONE_TASK_PER_CORE`.

@@ -84,14 +84,15 @@ fn check(offset: usize, spec: &JobSpec) -> Result<(), Refused> {
 
 /// Excludes each component's required nodes from all others (`_exclude_het_job_nodes`).
 fn exclude_required_nodes(specs: &mut [JobSpec]) {
-    let required_by = |spec: &JobSpec| match spec.chooses_among_nodes() {
-        true => BTreeSet::new(),
-        false => spec.nodes_required.iter().cloned().collect(),
-    };
-    let required: Vec<BTreeSet<NodeName>> = specs.iter().map(required_by).collect();
+    let lists = Vec::from_iter(
+        specs.iter().map(|it| (it.chooses_among_nodes(), it.nodes_required.clone())),
+    );
     for (offset, spec) in specs.iter_mut().enumerate() {
-        let others = required.iter().enumerate().filter(|(other, _)| *other != offset);
-        let mut added: BTreeSet<&NodeName> = others.flat_map(|(_, names)| names).collect();
+        // Components may choose from the same list.
+        let others = lists.iter().enumerate().filter(|(other, (is_choice, _))| {
+            *other != offset && (!is_choice || spec.nodes_required.is_empty())
+        });
+        let mut added: BTreeSet<&NodeName> = others.flat_map(|(_, (_, names))| names).collect();
         spec.nodes_excluded.iter().for_each(|name| _ = added.remove(name));
         spec.nodes_excluded.extend(added.into_iter().cloned());
     }

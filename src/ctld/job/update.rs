@@ -111,6 +111,7 @@ fn propose(
     }
     let mut changes = Box::new(changes(desc, caller.level(settings))?);
     add_node_counts(desc, &mut changes, cluster)?;
+    cluster.complete_license_names(&mut changes.licenses);
     if desc.bitflags & RESET_ACCRUE_TIME != 0 {
         cluster.require_version(flurm_model::CLUSTER_VERSION_LIMITS, "ResetAccrueTime")?;
         changes.reset_accrual();

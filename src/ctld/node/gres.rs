@@ -6,7 +6,9 @@ use flurm_model::{
     Cluster, CoreMap, GresDevice, GresFound, GresHeld, GresPart, NodeAllocation, NodeConf,
     NodeName, Step, is_shared_gres,
 };
-use flurm_wire::launch_fields::{GRES_CONF_HAS_FILE, GRES_CONF_ONE_SHARING, gres_plugin_id};
+use flurm_wire::launch_fields::{
+    GRES_CONF_EXPLICIT, GRES_CONF_HAS_FILE, GRES_CONF_ONE_SHARING, gres_plugin_id,
+};
 use flurm_wire::records::{
     GresJobNodes, GresJobState, GresNodeConfig, GresNodeRecord, GresStepNodes, GresStepState,
     NodeInfo,
@@ -20,7 +22,13 @@ pub(crate) fn found(info: &Mem) -> Option<String> {
     let mut reader = flurm_wire::Reader::new(release, &info.0);
     let config = GresNodeConfig::decode(&mut reader).ok()?;
     let found: Vec<GresFound> = config.records.iter().filter_map(found_in).collect();
-    flurm_model::list_found(&found)
+    let mut list = flurm_model::list_found(&found)?;
+    let explicit = config.records.iter().filter(|it| it.config_flags & GRES_CONF_EXPLICIT != 0);
+    let names: BTreeSet<String> = explicit.filter_map(found_in).map(|it| it.name).collect();
+    for name in names.iter().filter(|name| !is_shared_gres(name)) {
+        flurm_model::mark_explicit(&mut list, name);
+    }
+    Some(list)
 }
 
 /// Converts one GRES record of a registration; `None` if its name is invalid.
@@ -72,7 +80,9 @@ fn described(cluster: &Cluster, conf: &NodeConf, text: &str) -> String {
         sockets.into_iter().filter_map(|socket| u32::try_from(socket).ok()).collect()
     };
     let is_typed_shard = |part: &GresPart| is_shared_gres(&part.name) && part.kind.is_some();
-    if parts.iter().all(|part| sockets(part).is_empty() && !is_typed_shard(part)) {
+    if parts.iter().all(|part| {
+        sockets(part).is_empty() && !is_typed_shard(part) && conf.is_consumable(&part.name)
+    }) {
         return text.to_owned();
     }
     let one = |part: &GresPart| {
@@ -81,7 +91,8 @@ fn described(cluster: &Cluster, conf: &NodeConf, text: &str) -> String {
             none if none.is_empty() => String::new(),
             some => format!("(S:{})", ranges(some)),
         };
-        format!("{label}:{}{near}", with_suffix(part.count))
+        let flag = if conf.is_consumable(&part.name) { "" } else { ":no_consume" };
+        format!("{label}{flag}:{}{near}", with_suffix(part.count))
     };
     parts.iter().map(one).collect::<Vec<_>>().join(",")
 }

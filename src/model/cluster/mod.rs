@@ -355,6 +355,7 @@ impl Cluster {
         let name = &node.conf.name;
         let uses = self.index.gres_use.get(name).cloned().unwrap_or_default();
         let mut room = self.vacant_room(&node.conf, parts, uses);
+        room.explicit = crate::resources::gres_flags::explicit_parts(node, room.parts());
         self.index.core_use.get(name).iter().for_each(|used| room.take_cores(&used.taken));
         room
     }

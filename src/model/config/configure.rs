@@ -49,6 +49,12 @@ impl Cluster {
         self.follow_max_times(at, &max_times);
         self.end_on_removed_nodes(at, events);
         self.hold_unrunnable(at, events);
+        if before.0.licenses != self.settings.licenses {
+            let licensed = self.pending().filter(|job| job.spec.requests.licenses.is_some());
+            for id in Vec::from_iter(licensed.map(|job| job.id)) {
+                self.hold_for_invalid_licenses(at, id, events);
+            }
+        }
         if before != (self.settings.clone(), self.nodes.clone(), self.partitions.clone()) {
             self.updated.config = self.updated.config.max(at);
             self.updated.nodes = self.updated.nodes.max(at);

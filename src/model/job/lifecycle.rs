@@ -169,10 +169,11 @@ impl Cluster {
         let job = &self.jobs[&id];
         let lost = !job.partitions.iter().any(|name| self.partitions.contains_key(name));
         let (nice, keeps) = (job.spec.nice, job.hold != Hold::None || job.priority_fixed);
-        // Slurm adds a second to `requeue_delay`.
-        let from =
-            at + flurm_base::Span::secs(u64::from(self.version() >= crate::CLUSTER_VERSION_LIMITS));
-        let begins = self.begin_again(at, job).max(self.settings.requeue_delay.after_cleanup(from));
+        // Slurm adds a second to `requeue_delay`, so attempts never start in the same second.
+        let extra =
+            flurm_base::Span::secs(u64::from(self.version() >= crate::CLUSTER_VERSION_LIMITS));
+        let begins =
+            self.begin_again(at, job).max(self.settings.requeue_delay.after_cleanup(at, extra));
         // The exit code of the last attempt stays until a release or the next start.
         let keeps_status = self.version() >= crate::CLUSTER_VERSION_LIMITS;
         let keeps_partition = keeps_status
@@ -224,6 +225,7 @@ impl Cluster {
         } else {
             self.refresh_time_limit(at, id)
         }
+        self.hold_for_invalid_licenses(at, id, events);
         self.update_eligibility(at, id);
         self.defer_dependencies(id);
         events.push(Event::JobRequeued(id, attempt));

@@ -32,8 +32,11 @@ pub mod prolog_flags {
     pub const RETRY_ELSEWHERE: u16 = 1 << 15;
     /// `SchedulerParameters=ignore_prefer_validation`, which likewise uses a spare bit.
     pub const IGNORE_PREFER_VALIDATION: u16 = 1 << 14;
-    /// The bits that come from `SchedulerParameters`.
-    pub const SCHEDULER_PARAMETERS: u16 = RETRY_ELSEWHERE | IGNORE_PREFER_VALIDATION;
+    /// `LicenseParameters=RemoteFuzzyMatch`, likewise.
+    pub const REMOTE_FUZZY_MATCH: u16 = 1 << 13;
+    /// The bits that come from other keys than `PrologFlags`.
+    pub const SCHEDULER_PARAMETERS: u16 =
+        RETRY_ELSEWHERE | IGNORE_PREFER_VALIDATION | REMOTE_FUZZY_MATCH;
 }
 use prolog_flags as flags;
 

@@ -47,6 +47,12 @@ impl Cluster {
     pub(crate) fn reject_job(&mut self, at: Time, id: JobId, events: &mut Events) {
         self.store_choice_priorities(at, id);
         self.change_job(at, id, |job, _| {
+            // Slurm selects no nodes for an immediate job that is not the first.
+            if job.spec.immediate && job.reason == Reason::Priority {
+                std::sync::Arc::make_mut(&mut job.spec)
+                    .requests
+                    .annotate(crate::Annotation::Unselected, Some(""));
+            }
             (job.reason, job.exit_status, job.accrue) = (Reason::BadConstraints, 1, None);
             job.reason_text.clear();
             if job.spec.rejection().is_some() {

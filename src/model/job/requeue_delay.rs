@@ -44,9 +44,9 @@ impl RequeueDelay {
     }
 
     /// Returns the earliest next start of a job whose previous attempt is cleaned up at `at`.
-    pub(crate) fn after_cleanup(self, at: Time) -> Option<Time> {
+    pub(crate) fn after_cleanup(self, at: Time, extra: Span) -> Option<Time> {
         match self {
-            Self::Fixed(delay) => Some(at + delay).filter(|begin| *begin > at),
+            Self::Fixed(delay) => Some(at + delay + extra).filter(|begin| *begin > at),
             Self::None | Self::BackOff => None,
         }
     }

@@ -483,7 +483,7 @@ impl Cluster {
             whole_node: part.whole_node,
             state: NodeAllocationState::Held,
             user_only: keeps_others_off(job, conf),
-            gres: chosen.gres,
+            gres: self.consumed(&part.node, chosen.gres),
             cores: chosen.cores,
             rows: if part.shared { rows } else { 0 },
             unfenced: false,

@@ -123,7 +123,7 @@ impl GresHeld {
     /// Units allocated on each device.
     pub(crate) fn amounts(&self) -> impl Iterator<Item = (u32, u64)> + '_ {
         // Only a shared GRES has several units per device, and it uses a single device.
-        let each = if self.devices.len() == 1 { self.count } else { 1 };
+        let each = if self.devices.len() == 1 { self.count } else { self.count.min(1) };
         self.devices.iter().map(move |device| (*device, each))
     }
 }

@@ -107,6 +107,8 @@ pub struct NodeRoom {
     pub(super) parts: Arc<[GresPart]>,
     uses: GresUses,
     pub(super) rules: CoreRules,
+    /// The positions in `parts` with `Flags=Explicit`.
+    pub(crate) explicit: BitSet,
 }
 
 /// A device that could satisfy a request.
@@ -140,7 +142,7 @@ impl NodeRoom {
         uses: GresUses,
         rules: CoreRules,
     ) -> Self {
-        Self { map, free: usable.clone(), usable, parts, uses, rules }
+        Self { map, free: usable.clone(), usable, parts, uses, rules, explicit: BitSet::new() }
     }
 
     /// Frees all cores and devices.

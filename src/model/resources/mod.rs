@@ -3,6 +3,7 @@
 pub(crate) mod constraint;
 pub(crate) mod cores;
 pub(crate) mod gres;
+pub(crate) mod gres_flags;
 pub(crate) mod gres_select;
 pub(crate) mod license;
 pub(crate) mod mcs;

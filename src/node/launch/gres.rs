@@ -4,7 +4,7 @@ use flurm_conf::{Detect, GresLine, NodeConf};
 use flurm_model::shape::task::{Device, DeviceKind, DeviceShare, NodeCpus};
 use flurm_model::{GresFound, GresPart, is_shared_gres};
 use flurm_wire::launch_fields::{
-    GRES_CONF_HAS_FILE, GRES_CONF_ONE_SHARING, GRES_CONF_SHARED, gres_plugin_id,
+    GRES_CONF_EXPLICIT, GRES_CONF_HAS_FILE, GRES_CONF_ONE_SHARING, GRES_CONF_SHARED, gres_plugin_id,
 };
 use flurm_wire::records::{GresNodeConfig, GresNodeRecord};
 use flurm_wire::{Mem, Release, Wire};
@@ -126,7 +126,8 @@ impl NodeGres {
             all.variables = variables_of(&lines);
         }
         for line in lines.iter().filter(|line| !is_shared_gres(&line.name)) {
-            all.records.push(record(line, node, line.count, 0));
+            let flags = if line.has("explicit") { GRES_CONF_EXPLICIT } else { 0 };
+            all.records.push(record(line, node, line.count, flags));
             all.add_files(line);
         }
         for part in &configured {

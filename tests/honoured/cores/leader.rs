@@ -153,6 +153,10 @@ impl Leader {
             evictions = flurm_sched::turns(cluster, now, &plan.awaited).command(now);
         }
         let starts = plan.starts.clone();
+        if starts.is_empty() && !pass.evaluations.is_empty() {
+            let act = flurm_model::ClusterAct::StoreEvaluations(pass.evaluations);
+            self.commit(&Command::OfCluster { at: now, act });
+        }
         self.commit(&flurm_sched::schedule_command(now, starts, pass.selected, pass.reasons));
         evictions.iter().for_each(|command| _ = self.commit(command));
         !plan.starts.is_empty() || evictions.is_some()

@@ -52,6 +52,7 @@ impl Site {
         settings.recording = flurm_ctld::accounting::recording(&conf, &flurm);
         if !case.file("associations.conf").is_empty() {
             let parsed = associations::parse(&load, "associations.conf").expect("associations");
+            settings.licenses.extend(parsed.associations.resources.iter().cloned());
             settings.accounting.associations = parsed.associations;
             settings.accounting.uids = USERS.iter().map(|it| (it.0.to_owned(), it.1)).collect();
         }

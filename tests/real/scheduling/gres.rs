@@ -431,3 +431,17 @@ fn steps_show_what_they_asked_for_and_memory_goes_with_every_device() {
         cancel(client, &[all]);
     });
 }
+
+#[test]
+fn jobs_and_steps_do_not_use_up_a_no_consume_resource() {
+    let shape = Shape::small().line("GresTypes=disk").node_words("Gres=disk:ssd:no_consume:2");
+    let cluster = Cluster::start(&shape);
+    let client = alice(&cluster);
+    let options = ["-wn1", "--gres=disk:2", "--mem=10"];
+    let first = client.sbatch(&options, "sleep 600");
+    reaches(&client, first, "RUNNING");
+    assert_eq!(client.node("n1").get("Gres"), "disk:ssd:no_consume:2");
+    assert_eq!(used(&client, "n1"), "disk:ssd:0");
+    let second = client.sbatch(&options, "srun true && srun --gres=disk:1 true");
+    assert_eq!(ended(&client, second).get("JobState"), "COMPLETED");
+}

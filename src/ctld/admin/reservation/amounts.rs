@@ -92,6 +92,11 @@ impl Amounts {
                 list.ok_or(Errno::InvalidLicenses)?.items
             }
         };
+        for (name, _) in &mut wanted.licenses {
+            if let Some(full) = cluster.remote_license(name) {
+                *name = full;
+            }
+        }
         let overlaps = |other: &&Reservation| {
             let meets = other.start < wanted.end && wanted.start < other.end;
             is_timed && meets && other.name != wanted.name

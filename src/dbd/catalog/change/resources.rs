@@ -34,7 +34,8 @@ fn check_division(resource: &Resource) -> Result<(), Refusal> {
     let mut parts = resource.allowed.values();
     if resource.flags & SHARED_POOL != 0 {
         if parts.any(|part| ![0, whole].contains(part)) {
-            let text = format!("With the SharedPool flag, Allowed must be 0 or {whole}");
+            let text = "Invalid value for Allowed field when SharedPool enabled, must be 0 or 100% \
+                        (without Absolute) or Count (with Absolute).";
             return Err(Refusal::new(Errno::ESLURM_INVALID_SHARED_POOL_ALLOWED, text));
         }
     } else if parts.map(|part| u64::from(*part)).sum::<u64>() > whole.into() {

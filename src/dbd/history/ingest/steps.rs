@@ -48,7 +48,9 @@ impl Batch<'_> {
         let Some(submit) = self.find(id.job_id, report.db_index, submit)? else { return Ok(()) };
         let job = self.job(id.job_id, submit);
         update(&mut job.tres_allocated, report.job_tres_alloc_str.as_ref());
-        if id.step_id != BATCH_STEP && id.step_id != EXTERN_STEP {
+        // A script that was lost with its node leaves the derived exit code unknown.
+        let is_lost = id.step_id == BATCH_STEP && report.exit_code == flurm_wire::NO_VAL;
+        if is_lost || id.step_id != BATCH_STEP && id.step_id != EXTERN_STEP {
             derive_exit_code(job, report.exit_code);
         }
         // The step may have started before a resize.

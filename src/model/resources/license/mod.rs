@@ -3,6 +3,7 @@
 //! A job keeps its licenses until all its nodes are freed, even while suspended or after the
 //! configured count is reduced.
 
+mod names;
 #[cfg(test)]
 mod tests;
 

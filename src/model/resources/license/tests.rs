@@ -96,3 +96,15 @@ fn jobs_keep_licenses_when_the_count_is_reduced() {
         Reply::Refused(Refusal::new(Errno::InvalidLicenses, "unknown license a",))
     );
 }
+
+#[test]
+fn reduced_count_holds_the_jobs_that_exceed_it() {
+    let mut kit = kit();
+    let act = crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_LIMITS);
+    kit.cluster.apply(&crate::Command::OfCluster { at: kit.now, act });
+    let jobs = ["a:2", "a:3", "b"].map(|text| asks(&mut kit, text).unwrap());
+    kit.configure(with_licenses(&[("a", 2)]));
+    let jobs = jobs.map(|id| kit.cluster.job(id).unwrap());
+    assert_eq!(jobs.map(|job| job.hold == crate::Hold::Admin), [false, true, true]);
+    assert_eq!(jobs[1].reason_text, "License request 'a:3' is no longer valid, holding job");
+}

@@ -153,16 +153,19 @@ fn tasks_by_socket(
 }
 
 /// An exclusive job gets all GRES of a node: its GPUs, or their shards if it has `picked` any.
+/// Of an explicit GRES it gets only what it has picked.
 pub(super) fn of_whole_node(needs: &Needs, room: &NodeRoom, picked: &[GresHeld]) -> Vec<GresHeld> {
     let shared = || picked.iter().filter(|held| is_shared_gres(&held.name));
     let is_included = |name: &str| match is_shared_gres(name) {
         true => !needs.rules.is_legacy && shared().any(|held| held.name == name),
         false => name != "gpu" || shared().next().is_none(),
     };
-    let parts = room.parts().iter().enumerate();
+    let is_explicit = |name: &str| room.explicit.iter().any(|at| room.parts()[at].name == name);
+    let requested = picked.iter().filter(|held| is_explicit(&held.name));
+    let parts = room.parts().iter().enumerate().filter(|(at, _)| !room.explicit.contains(*at));
     let all =
         parts.filter(|(_, part)| part.count > 0 && is_included(&part.name)).map(|(at, part)| {
             room.held(at, part.count, part.devices.iter().map(|device| device.number).collect())
         });
-    shared().filter(|_| needs.rules.is_legacy).cloned().chain(all).collect()
+    shared().filter(|_| needs.rules.is_legacy).chain(requested).cloned().chain(all).collect()
 }

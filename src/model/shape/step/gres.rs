@@ -30,8 +30,24 @@ pub(super) fn affinity<'a>(node: &JobNode<'a>, name: &str, number: u32) -> Optio
     device(node.gres, name, number).map(|it| &it.near).filter(|cores| !cores.is_empty())
 }
 
+/// The job's `no_consume` GRES that match a request.
+fn unconsumed<'a>(
+    node: &'a JobNode<'_>,
+    request: &'a GresRequest,
+) -> impl Iterator<Item = &'a GresHeld> {
+    node.share.gres.iter().filter(|it| {
+        it.count == 0
+            && !is_shared_gres(&it.name)
+            && request.is_met_by(&it.name, it.kind.as_deref())
+    })
+}
+
 /// The job's units that match a request; with `overlap` also those of other steps.
 pub(super) fn available(node: &JobNode<'_>, request: &GresRequest, overlap: bool) -> u64 {
+    if unconsumed(node, request).next().is_some() {
+        let parts = node.gres.iter().filter(|it| request.is_met_by(&it.name, it.kind.as_deref()));
+        return parts.map(|part| part.count).fold(0, u64::saturating_add);
+    }
     let used = node.used.gres.iter().filter(|_| !overlap);
     let used = used.filter(|((name, kind), _)| request.is_met_by(name, kind.as_deref()));
     used.map(|(_, used)| used.count).fold(held_of(&node.share.gres, request), u64::saturating_sub)
@@ -143,7 +159,7 @@ fn select(
         let near = number.and_then(|number| affinity(node, &of.name, number));
         near.is_some_and(|near| step.job.nodes.len() > 1 || !near.intersects(&unused))
     });
-    let mut taken: Vec<GresHeld> = Vec::new();
+    let mut taken: Vec<GresHeld> = unconsumed(node, request).cloned().collect();
     for (of, number, units) in free {
         let count = units.min(missing);
         missing -= count;

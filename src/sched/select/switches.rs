@@ -64,6 +64,20 @@ fn place_segments(demand: &Demand, nodes: &[NodeView], open: &[usize]) -> Option
         block.sort_by_key(|at| (Reverse(units_at(demand, nodes, *at)), nodes[*at].weight, *at));
     });
     let (mut left, mut taken) = (demand.nodes_min as usize / size, Vec::new());
+    // Required nodes decide the first segments.
+    let is_required = |at: &usize| demand.required.contains(&nodes[*at].name);
+    for block in &mut blocks {
+        let segments = block.iter().copied().filter(is_required).count().div_ceil(size);
+        if segments > per_block.min(block.len() / size) {
+            return None;
+        }
+        left = left.checked_sub(segments)?;
+        block.sort_by_key(|at| !is_required(at));
+        taken.extend(block.drain(..segments * size));
+        if segments == per_block {
+            block.clear();
+        }
+    }
     while left > 0 {
         let sizes = blocks
             .iter()

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Prints docs/reference/conformance.md from the verdicts of one `ci/conformance --update`.
+# Prints the page of one suite from the verdicts of one `ci/conformance --update`.
 #
-#   report.sh WORK
+#   report.sh WORK RELEASE
 #
 # WORK/flurm has a line `RELEASE TEST VERDICT` for every test, and WORK/slurm for those that did not pass.
 # WORK/commit names the commit that was tested.
 set -euo pipefail
-work="$1" here="$(dirname "$0")"
+work="$1" release="$2" here="$(dirname "$0")"
 
 # Prints `TEST<TAB>FLURM'S VERDICT<TAB>SLURM'S VERDICT<TAB>REASON` for each test of a release.
 joined() { # release
@@ -42,33 +42,37 @@ rows() { # release, whether Slurm passes them (1 or 0)
         END { for (at = 1; at <= keys; at++) printf "|%s | %s |\n", tests[order[at]], order[at] }'
 }
 
-cat <<HEAD
-# Slurm's own testsuite against FLURM
+if [ "$release" = 22.05 ]; then
+    option=suite other='[current suite](conformance.md)'
+    suite="Slurm 22.05.9's Expect and Python tests, with Debian's 22.05 clients."
+else
+    option=current other='[suite of 22.05](conformance-22.05.md)'
+    suite="the Python tests of Slurm's master branch (August 2026), with Debian's 26.05 clients, as an unprivileged user. Those that
+need other settings or nodes run with \`--auto-config\`, where the suite configures and starts the daemons itself."
+fi
 
-\`ci/conformance --suite PATH --current PATH --update\` writes this page from one run, here at commit $(cat "$work/commit"), of
-two unmodified suites:
+cat <<PAGE
+# Slurm's own testsuite against FLURM, with clients of $release
 
-- Slurm 22.05.9's Expect and Python tests, with Debian's 22.05 clients.
-- The Python tests of Slurm's master branch (August 2026), with Debian's 26.05 clients, as an unprivileged user. Those that
-  need other settings or nodes run with \`--auto-config\`, where the suite configures and starts the daemons itself.
+\`ci/conformance --$option PATH --update\` writes this page from one run, here at commit $(cat "$work/commit"), of an unmodified suite:
+$suite
+The $other has its own page.
 
 Each test runs once, on a new cluster on loopback that [tests/conformance](../../tests/conformance) describes: by default one
 controller and four nodes of four CPUs. A Python file counts as one test, which fails if any of its cases does. Each test
 that FLURM does not pass is repeated with Slurm's daemons of the clients' release on the same set-up.
 
-| Suite | Tests | Passed | Failed | Skipped | Passed by Slurm only | Share |
+| Clients | Tests | Passed | Failed | Skipped | Passed by Slurm only | Share |
 |---|---|---|---|---|---|---|
-$(joined 22.05 | totals 22.05)
-$(joined 26.05 | totals 'Current, 26.05 clients')
-$({ joined 22.05 && joined 26.05; } | totals Both)
+$(joined "$release" | totals "$release")
 
 The share is the tests that FLURM passes, divided by those that either system passes.
-HEAD
-for release in 22.05 26.05; do
-    printf '\n## Passed by Slurm %s only\n\n' "$release"
-    rows "$release" 1
-done
-for release in 22.05 26.05; do
-    printf '\n## Passed by neither FLURM nor Slurm %s\n\n' "$release"
-    rows "$release" 0
-done
+
+## Passed by Slurm only
+
+$(rows "$release" 1)
+
+## Passed by neither
+
+$(rows "$release" 0)
+PAGE

@@ -14,6 +14,7 @@ mod systemd;
 mod telemetry;
 
 use std::io;
+use std::io::Write;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::process::ExitCode;
@@ -216,22 +217,30 @@ impl Daemon {
             let _ = stopped.await;
         });
         let env = if self.files_in_place { Tokio::with_files_in_place() } else { Tokio::new() };
+        // A step daemon that inherited the caller's output would keep `ssh NODE flurmd` from returning.
+        let errors = std::os::fd::AsFd::as_fd(&std::io::stderr())
+            .try_clone_to_owned()
+            .map(std::fs::File::from);
+        if readiness.is_some() {
+            silence().map_err(|error| error.to_string())?;
+        }
         let mut running = tokio::spawn(component(env, stopped));
         tokio::select! {
             ended = &mut running => {
                 let ended = ended.map_err(|error| error.to_string())?;
-                if let (Err(text), Mode::Background) = (&ended, self.mode) {
-                    eprintln!("{}: fatal: {text}", self.program);
+                if let (Err(text), Mode::Background, Ok(mut errors)) = (&ended, self.mode, errors) {
+                    // The log gets the message too.
+                    let _ = writeln!(errors, "{}: fatal: {text}", self.program);
                 }
                 return ended;
             }
-            () = tokio::time::sleep(START_WATCH) => {}
+            () = tokio::time::sleep(START_WATCH) => drop(errors),
         }
         if ready == Ready::Started {
             systemd::ready(None);
         }
         if let Some(readiness) = readiness {
-            readiness.announce().and_then(|()| silence()).map_err(|error| error.to_string())?;
+            readiness.announce().map_err(|error| error.to_string())?;
         }
         tokio::spawn(async {
             tokio::time::sleep(INHERITED_MAX).await;

@@ -21,6 +21,7 @@ pub(crate) mod target;
 pub(crate) mod task_errors;
 pub(crate) mod top;
 mod tres_bind;
+mod tres_per_task;
 pub(crate) mod update;
 pub(crate) mod update_admission;
 pub(crate) mod will_run;

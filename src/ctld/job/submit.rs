@@ -105,6 +105,7 @@ fn job(
     }
     requests.annotate(Annotation::TaskHosts, task_hosts(desc, submitter, &nodes_required)?);
     requests.annotate(Annotation::NodeCounts, node_counts(desc)?.as_deref());
+    super::tres_per_task::check(desc.tres_per_task.as_deref())?;
     super::tres_bind::check(desc.tres_bind.as_deref(), submitter.client_release)?;
     let mut size = size(desc, &nodes_required)?;
     requests.bitflags |= nodelist_flag(desc, submitter, &nodes_required);

@@ -134,6 +134,7 @@ fn propose(
     {
         constraint::check(cluster, text.as_deref().filter(|text| !text.is_empty()), errno)?;
     }
+    super::tres_per_task::check(desc.tres_per_task.as_deref())?;
     super::tres_bind::check(desc.tres_bind.as_deref(), request.release)?;
     update_admission::validate(request, caller, &found, &mut changes, cluster, now)?;
     let by = caller.actor(settings);

@@ -35,6 +35,7 @@ pub(super) fn create(
     let job = job_to_run_in(request.identity, cluster, msg.step_id.job_id)?;
     refuse_unsupported(msg)?;
     crate::slurmd::check_client(cluster, job, release)?;
+    crate::job::tres_per_task::check(msg.tres_per_task.as_deref())?;
     crate::job::tres_bind::check(msg.tres_bind.as_deref(), release)?;
     if msg.num_tasks == 0 {
         return Err(Errno::BadTaskCount.into());

@@ -14,7 +14,8 @@
 #   long                            waits for minutes: starts early, so that it does not end the run
 #   slow                            waits for many minutes: is long, and gets three times the time limit
 #   same-version                    `scontrol -V` prints the controller's version, whose micro number is 0
-#   stress                          saturates the machine: runs last, four tests at a time
+#   stress                          saturates the machine: runs late, four tests at a time
+#   alone                           starts over a hundred daemons: runs last, by itself
 #   FILE.conf=                      a line of that file, beside slurm.conf
 #   Key=                            a line of slurm.conf
 

@@ -63,7 +63,7 @@ oracles! {
     changes_apply_once::ChangesApplyOnce,
     no_double_launch::NoDoubleLaunch,
     resources::WithinCapacity + LicensesSuffice + CoresAreExclusive + DevicesAreExclusive
-        + BookingsHold,
+        + BookingsHold + UsageIsKept,
     every_job_ends::EveryJobEnds,
     reads_never_go_back::ReadsNeverGoBack,
     cancel_is_final::CancelIsFinal,

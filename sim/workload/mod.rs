@@ -44,7 +44,9 @@ use serde::{Deserialize, Deserializer};
 pub(crate) use federation::{LOCAL_WORK, VIABLE_SITES};
 pub(crate) use follow_events::{EVENTS_READ, Reading};
 pub(crate) use lifecycle::{RECOVERED, UNFINISHED, check_ownership, note_refusal};
-pub(crate) use policy::{AFTER_CANCELLED_TASK_OF, BEHIND_WIDE, CPUS_PLACED, CPUS_SHOWN, WIDE};
+pub(crate) use policy::{
+    AFTER_CANCELLED_TASK_OF, BEHIND_WIDE, CPUS_PLACED, CPUS_SHOWN, RAW_USAGE, WIDE,
+};
 pub(crate) use submit_for_devices::DEVICES;
 pub(crate) use submit_licensed::{LICENSES, LICENSES_IN_ALL};
 pub(crate) use submit_related::{
@@ -165,6 +167,7 @@ kinds! {
     "submit_limited" => policy::SubmitLimited,
     "submit_qos_lists" => policy::SubmitQosLists,
     "cancel_waiting" => policy::CancelWaiting,
+    "shrink_job" => policy::ShrinkJob,
     "submit_wide" => policy::SubmitWide,
     "cancel_tasks" => policy::CancelTasks,
     "submit_varied" => policy::SubmitVaried,

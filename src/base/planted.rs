@@ -87,6 +87,7 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("model_counts_the_time_of_suspended_jobs", "suspended time counts against the time limit"),
     ("model_forgets_array_limits", "more tasks of an array run at once than its % allows"),
     ("model_forgets_cancelled_tasks", "an array succeeds although a pending task was cancelled"),
+    ("model_forgets_usage_at_a_resize", "a job that shrinks is not charged for its earlier time"),
     ("model_requeues_unfenced_jobs", "a job that may be alive on a lost node can be requeued"),
     ("model_requeues_without_a_fence", "the jobs of a lost node are requeued on timeout"),
     ("model_omits_requeued_attempts", "the end of a requeued attempt is not recorded"),

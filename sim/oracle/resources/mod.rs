@@ -4,10 +4,12 @@ mod bookings_hold;
 mod cores_are_exclusive;
 mod devices_are_exclusive;
 mod licenses_suffice;
+mod usage_is_kept;
 mod within_capacity;
 
 pub(super) use bookings_hold::BookingsHold;
 pub(super) use cores_are_exclusive::CoresAreExclusive;
 pub(super) use devices_are_exclusive::DevicesAreExclusive;
 pub(super) use licenses_suffice::LicensesSuffice;
+pub(super) use usage_is_kept::UsageIsKept;
 pub(super) use within_capacity::WithinCapacity;

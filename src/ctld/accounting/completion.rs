@@ -72,6 +72,9 @@ fn exit_code(status: u32) -> String {
 impl Completion<'_> {
     /// A requeued attempt is logged as pending, as in Slurm.
     fn state(&self) -> &'static str {
+        if self.end.state == JobFlags::RESIZING {
+            return "RESIZING";
+        }
         let number = if self.end.state == JobFlags::REQUEUE { 0 } else { self.end.state };
         STATES.get(number as usize).copied().unwrap_or("UNKNOWN")
     }

@@ -81,7 +81,11 @@ fn test(cluster: &Cluster, spec: &mut JobSpec, at: Time) -> Result<Reason, Refus
     }
     let resolved = match cluster.would_accept(at, spec) {
         Ok(resolved) => resolved,
-        Err(earlier) if count.is_err() => return Err(earlier),
+        Err(earlier)
+            if count.is_err() || earlier.errno == Errno::RequestedPartConfigUnavailable =>
+        {
+            return Err(earlier);
+        }
         Err(_) => return Ok(Reason::None),
     };
     let usage = if is_small || count.is_err() {

@@ -96,13 +96,8 @@ fn job(
 ) -> Result<JobSpec, Refused> {
     let (uid, gid) = owner(desc, submitter)?;
     let (nodes_required, nodes_excluded) = named_nodes(desc)?;
-    let mut requests = requests(desc);
+    let mut requests = if batch.is_some() { requests(desc) } else { allocation_requests(desc) };
     requests.reserve(desc.reservation.as_deref());
-    if batch.is_none() {
-        requests.spank_environment = strings(&desc.spank_job_env);
-        requests.clear_annotations();
-        requests.annotate(Annotation::Command, desc.argv.first().map(|it| clipped(it)).as_deref());
-    }
     requests.annotate(Annotation::TaskHosts, task_hosts(desc, submitter, &nodes_required)?);
     requests.annotate(Annotation::NodeCounts, node_counts(desc)?.as_deref());
     super::tres_per_task::check(desc.tres_per_task.as_deref())?;
@@ -159,6 +154,15 @@ fn job(
         cron: None,
     };
     with_known_gres(spec, submitter.gres_types)
+}
+
+/// The requests of srun or salloc, which have no [`Batch`] for their command and SPANK variables.
+fn allocation_requests(desc: &JobDesc) -> Requests {
+    let mut requests =
+        Requests { spank_environment: strings(&desc.spank_job_env), ..requests(desc) };
+    requests.clear_annotations();
+    requests.annotate(Annotation::Command, desc.argv.first().map(|it| clipped(it)).as_deref());
+    requests
 }
 
 /// The clients of 22.05 leave it to the controller to derive node counts from the task count, and

@@ -157,8 +157,8 @@ fn add_node_counts(
     let Some(counts) = crate::options::values::node_counts(desc)? else { return Ok(()) };
     cluster
         .require_version(flurm_model::CLUSTER_VERSION_LIMITS, "NumNodes with a list of counts")?;
-    if changes.tres.freq.is_some() || changes.nodes.is_none_or(|(min, max)| max <= Some(min)) {
-        let text = "a list of node counts needs their range, and an update without TresFreq";
+    if changes.nodes.is_none_or(|(min, max)| max <= Some(min)) {
+        let text = "a list of node counts needs their range";
         return Err(Refused::because(Errno::InvalidNodeCount.number(), text));
     }
     changes.set_node_counts(&counts);

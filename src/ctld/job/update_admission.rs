@@ -157,6 +157,9 @@ fn validate_association(
         (job.id, if job.base == JobBase::Pending { *tasks } else { 0 })
     };
     let moved: BTreeMap<JobId, u32> = selected.iter().map(pending).collect();
+    if let Some((job, _)) = selected.first().filter(|_| changes.partitions.is_some()) {
+        super::choices::check_associations(&job.updated_spec(changes), cluster)?;
+    }
     let specs = cluster.validate_association_update(by, &moved, changes)?;
     for spec in specs.iter().filter(|_| !by.privileged || changes.partitions.is_some()) {
         let applicant = Applicant {
@@ -179,6 +182,9 @@ fn validate_association(
             changes.mcs_label.get_or_insert_with(|| account.clone());
         }
     }
+    // Unless QOS are enforced, an unknown name passes. As in Slurm, the job then keeps its QOS and limits.
+    let is_unknown = |name| !cluster.qos_all().is_empty() && cluster.qos(name).is_none();
+    changes.qos.take_if(|_| first.qos.as_deref().is_some_and(is_unknown));
     if let Some(qos) = &mut changes.qos {
         if specs.iter().any(|spec| spec.qos != first.qos) {
             let text = "the selected jobs have different default QOS; name one";

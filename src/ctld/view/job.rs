@@ -121,6 +121,7 @@ impl ViewContext<'_> {
                 .any(|one| matches!(one.state, flurm_model::DependencyState::Due(_)))
             || job.spec.requests.prefer.is_some() && job.allocation.is_some()
             || self.has_priority_array(job)
+            || self.has_lost_reservation(job)
             || self.cluster.fences_awaited(job).next().is_some()
             || show_flags & SHOW_DETAIL != 0 && job.allocation.is_some() && has_steps();
         match is_volatile {

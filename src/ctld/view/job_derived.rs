@@ -25,7 +25,9 @@ impl ViewContext<'_> {
         let flags = [
             (
                 TRES_STR_CALC,
-                job.spec.requests.annotation(flurm_model::Annotation::LostNode).is_some(),
+                job.spec.requests.annotation(flurm_model::Annotation::LostNode).is_some()
+                    || job.base == JobBase::NodeFail
+                        && job.allocation.as_ref().is_some_and(|all| all.shares.len() == 1),
             ),
             (JOB_MAGNETIC, job.spec.requests.is_attracted() && job.allocation.is_some()),
             (JOB_ACCRUE_OVER, has_accrued && job.base != JobBase::Pending),
@@ -38,10 +40,7 @@ impl ViewContext<'_> {
         for (flag, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
             info.bitflags |= flag;
         }
-        info.resv_name.take_if(|name| {
-            job.base.is_terminal()
-                && name.split(',').all(|name| cluster.reservation(name).is_none())
-        });
+        info.resv_name.take_if(|_| self.has_lost_reservation(job));
         info.failed_node.take_if(|_| job.allocation.is_none());
         if job.restarts > 0 {
             info.licenses = info.licenses.as_deref().map(|text| with_counts(text).into());
@@ -51,6 +50,14 @@ impl ViewContext<'_> {
         if preferred.as_deref().is_some_and(|text| self.has_features(job, text)) {
             info.features = preferred;
         }
+    }
+
+    /// Whether the job has ended, and its reservations no longer exist.
+    pub(super) fn has_lost_reservation(&self, job: &Job) -> bool {
+        let mut names = job.spec.requests.reservations().peekable();
+        job.base.is_terminal()
+            && names.peek().is_some()
+            && names.all(|name| self.cluster.reservation(name).is_none())
     }
 
     fn has_features(&self, job: &Job, constraint: &str) -> bool {

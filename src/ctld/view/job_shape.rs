@@ -1,11 +1,9 @@
 //! The counts, sharing and TRES in a job's record.
 
-use std::collections::BTreeSet;
-
 use flurm_model::shape::request::{flags::IMPLICIT_MAX_NODES, gres_requests, nodes_max};
 use flurm_model::{
-    Amounts, Annotation, CoreMap, GresRequest, Job, JobBase, JobSpec, NodeAllocation, NodeName,
-    OverSubscribe, SelectUnit, Sharing, Size,
+    Amounts, Annotation, CoreMap, GresRequest, Job, JobBase, JobSpec, NodeName, OverSubscribe,
+    Sharing, Size,
 };
 use flurm_wire::records::{JobInfo, MultiCore};
 use flurm_wire::{NO_VAL, NO_VAL16, Release};
@@ -22,7 +20,7 @@ impl ViewContext<'_> {
     pub(super) fn put_shape(&self, job: &Job, spec: &JobSpec, info: &mut JobInfo) {
         let size = &spec.size;
         if let Some(allocation) = &job.allocation {
-            let cpus = allocation.shares.iter().map(|share| self.charged_cpus(share));
+            let cpus = allocation.shares.iter().map(|share| self.cluster.charged_cpus(share));
             info.num_cpus = cpus.fold(0, u32::saturating_add);
             info.num_nodes = u32::try_from(allocation.shares.len()).unwrap_or(u32::MAX);
             (info.max_cpus, info.max_nodes) = (0, 0);
@@ -36,7 +34,7 @@ impl ViewContext<'_> {
             (info.num_nodes, info.max_nodes) = self.node_range(job, spec);
             let is_unknown = size.tasks.is_none()
                 && job.base.is_terminal()
-                && job.restarts == 0
+                && job.last_tres().is_none()
                 && self.release >= Release::V26_05;
             info.num_tasks = if is_unknown { NO_VAL } else { size.tasks_or_default() };
         }
@@ -70,22 +68,6 @@ impl ViewContext<'_> {
         (info.exclusive, info.oversubscribe) = self.split_sharing(job);
         info.mc = Some(multi_core(size, spec.requests.plane_size));
         self.put_tres(job, info);
-    }
-
-    /// The CPUs of a node that count for a job: all of a whole node or socket, even if the job may
-    /// use fewer.
-    fn charged_cpus(&self, share: &NodeAllocation) -> u32 {
-        let by_socket = self.cluster.settings().select.unit == SelectUnit::Socket;
-        let node = (share.whole_node || by_socket).then(|| self.cluster.node(&share.node));
-        let Some(node) = node.flatten() else { return share.cpus };
-        if share.whole_node {
-            return node.conf.usable_cpus().max(share.cpus);
-        }
-        let map = CoreMap::of(&node.conf);
-        let sockets: BTreeSet<usize> =
-            share.cores.iter().map(|core| core / usize::from(map.per_socket.max(1))).collect();
-        let each = u32::from(map.per_socket) * u32::from(map.cpus_per_core);
-        u32::try_from(sockets.len()).unwrap_or(u32::MAX).saturating_mul(each).max(share.cpus)
     }
 
     /// `NumNodes` of a job without an allocation; the maximum is 0 if there is none.
@@ -207,10 +189,9 @@ impl ViewContext<'_> {
             nodes: info.num_nodes.into(),
             ..if counts_all { Amounts::held(job) } else { Amounts::default() }
         };
-        held.billing = self.cluster.billing(&job.partition, &held);
+        held.billing = self.cluster.job_billing(&job.spec, &job.partition, &held);
         info.tres_alloc_str = Some(self.tres_text(&held).into());
-        info.billable_tres =
-            self.cluster.weighted_billing(&job.partition, &held).unwrap_or(held.cpus as f64);
+        info.billable_tres = self.cluster.exact_job_billing(&job.spec, &job.partition, &held);
     }
 }
 

@@ -29,6 +29,8 @@ impl ViewContext<'_> {
         }
         let used = self.cluster.node_use(&node.conf.name);
         let cpus = match used.cores {
+            // The cores of `--core-spec` count as allocated.
+            1.. if used.whole_node_jobs > 0 => u32::MAX,
             // Allocations of the oldest state formats name no cores.
             0 => used.cpus,
             cores => cores.saturating_mul(CoreMap::of(&node.conf).cpus_per_core.into()),

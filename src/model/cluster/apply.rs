@@ -40,7 +40,11 @@ impl Cluster {
         let (command, usage) = command.split_usage();
         self.record_report(command, usage);
         let stored_priorities = self.stores_priorities();
+        let prices = self.prices_before(command);
         let outcome = self.dispatch(command, &mut events);
+        if let Some((at, earlier)) = command.at().zip(prices) {
+            self.keep_earlier_prices(at, &earlier, &mut events);
+        }
         let reply = outcome.unwrap_or_else(Reply::Refused);
         // Re-evaluate the dependents of each job that started or ended. This can append events, so
         // the effect propagates along dependency chains.

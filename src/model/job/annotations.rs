@@ -44,6 +44,18 @@ pub enum Annotation {
     LostNode,
     /// Present if a preempted job has outlasted its grace time.
     GraceExpired,
+    /// Present if the deadline does not apply while the job has an allocation.
+    PendingDeadline,
+    /// Present if a job has kept its `ReqTRES` when it shrank.
+    KeptRequest,
+    /// The CPUs per node that a job is charged for but cannot use: a count, then `,NODE=COUNT` for
+    /// the nodes that have another.
+    UnusedCpus,
+    /// The time up to which a running job has been charged, in microseconds.
+    ChargedUntil,
+    /// The billing of a running job's allocation and, in thousandths, of its request, if the weights
+    /// have changed since its start.
+    FixedBilling,
     /// The billing of the previous attempt.
     LastBilling,
     /// The restart count and the TRES of an attempt that finished or lost a node, and was requeued.
@@ -84,6 +96,11 @@ impl Annotation {
             Self::ChoicePriorities => "=priorities=",
             Self::LostNode => "=lost_node=",
             Self::GraceExpired => "=grace_expired=",
+            Self::PendingDeadline => "=pending_deadline=",
+            Self::KeptRequest => "=kept_request=",
+            Self::UnusedCpus => "=unused_cpus=",
+            Self::ChargedUntil => "=charged_until=",
+            Self::FixedBilling => "=fixed_billing=",
             Self::LastBilling => "=last_billing=",
             Self::LastTres => "=last_tres=",
             Self::QosRequest => "=qos=",

@@ -68,7 +68,7 @@ impl Cluster {
         }
         // The scheduler sets it, and Slurm starts an allocation, or refuses a job, without that.
         let is_prompt = job.start.is_some_and(|start| start.since(job.submit).as_secs() == 0);
-        if is_prompt && (!job.is_batch() || job.spec.rejection().is_some()) {
+        if is_prompt && (!job.is_batch() && job.het.is_none() || job.spec.rejection().is_some()) {
             return None;
         }
         let is_deferred = job.spec.begin.is_some_and(|begin| begin > job.start.unwrap_or(now))

@@ -67,8 +67,10 @@ impl Cluster {
         evaluations: &[Evaluation],
         events: &mut Events,
     ) {
-        if flurm_base::planted::is("model_drops_estimates") { return; }
-for one in evaluations {
+        if flurm_base::planted::is("model_drops_estimates") {
+            return;
+        }
+        for one in evaluations {
             if self.job(one.job).is_some_and(|job| job.attempt == one.attempt && job.is_startable())
             {
                 self.set_last_tried(at, one.job, &one.target);

@@ -30,13 +30,9 @@ impl Job {
 impl Cluster {
     pub(super) fn remember_billing(&mut self, at: Time, id: JobId) {
         let Some(held) = self.held_by(id) else { return };
-        let billing = self.weighted_billing(&self.jobs[&id].partition, &held);
-        self.annotate(
-            at,
-            id,
-            Annotation::LastBilling,
-            &billing.unwrap_or(held.cpus as f64).to_string(),
-        );
+        let job = &self.jobs[&id];
+        let billing = self.exact_job_billing(&job.spec, &job.partition, &held);
+        self.annotate(at, id, Annotation::LastBilling, &billing.to_string());
     }
 
     /// Keeps the partition, QOS and node count of the attempt, which a requeued job still shows.
@@ -44,12 +40,14 @@ impl Cluster {
         let Some(held) = self.held_by(id) else { return };
         let job = &self.jobs[&id];
         let target = job.spec.target(&job.partition);
+        let nodes = held.nodes.max(job.spec.size.nodes_min.into());
         self.set_last_tried(at, id, &target);
         self.change_job(at, id, |job, _| {
             let requests = &mut Arc::make_mut(&mut job.spec).requests;
-            requests.annotate(Annotation::NodeEstimate, Some(&held.nodes.to_string()));
+            requests.annotate(Annotation::NodeEstimate, Some(&nodes.to_string()));
             requests.annotate(Annotation::Unselected, None);
             requests.annotate(Annotation::PlacementTried, None);
+            requests.annotate(Annotation::FixedBilling, None);
         });
     }
 

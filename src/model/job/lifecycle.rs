@@ -187,22 +187,15 @@ impl Cluster {
             job.flags.set(JobFlags::LAUNCH_FAILED | JobFlags::REVOKED, false);
             job.submit = at;
             job.priority = priority;
-            job.allocation = None;
-            job.start = None;
-            job.end = None;
-            job.end_cause = None;
+            clear_run(job);
             job.exit_status = if keeps_status { job.exit_status } else { 0 };
             job.clear_end_offset();
+            job.resized.take_if(|_| keeps_status);
             job.derived_exit_status = 0;
             if !keeps_partition {
                 job.partition = job.partitions[0].clone();
             }
-            job.ended_by = None;
-            job.suspend = None;
-            job.suspension = None;
-            job.preempt = None;
-            job.licenses.clear();
-            job.warned = false;
+
             if !job.time_limit_fixed {
                 job.time_limit = job.spec.time_limit.unwrap_or(job.time_limit);
             }
@@ -576,6 +569,20 @@ impl Cluster {
         self.end_attempt(at, id, ending, events);
         Reply::Done
     }
+}
+
+/// Removes the resources and times of an attempt from a job that returns to the queue.
+fn clear_run(job: &mut Job) {
+    job.allocation = None;
+    job.start = None;
+    job.end = None;
+    job.end_cause = None;
+    job.ended_by = None;
+    job.suspend = None;
+    job.suspension = None;
+    job.preempt = None;
+    job.licenses.clear();
+    job.warned = false;
 }
 
 /// The node that runs a job's batch script.

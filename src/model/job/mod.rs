@@ -94,6 +94,8 @@ impl JobFlags {
     pub const LAUNCH_FAILED: u32 = 1 << 8;
     /// To be requeued once its nodes are free.
     pub const REQUEUE: u32 = 1 << 10;
+    /// The state of a record that ends because its job has shrunk.
+    pub const RESIZING: u32 = 1 << 13;
     /// Requeued and held.
     pub const REQUEUE_HOLD: u32 = 1 << 11;
     /// Requeued in special exit state.
@@ -467,6 +469,11 @@ impl Job {
     /// When the deadline ends the job. A pending job ends as soon as it cannot finish in time.
     pub fn deadline_due(&self) -> Option<Time> {
         let deadline = self.spec.deadline.filter(|_| !self.flags.has(JobFlags::REVOKED))?;
+        if self.allocation.is_some()
+            && self.spec.requests.annotation(crate::Annotation::PendingDeadline).is_some()
+        {
+            return None;
+        }
         match self.base {
             JobBase::Pending => {
                 let shortest = self.spec.time_min.map_or(self.time_limit, Limit::Max);

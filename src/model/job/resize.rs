@@ -34,6 +34,16 @@ fn released_nodes(job: &Job, changes: &JobChanges) -> Result<Vec<NodeName>, Refu
     Ok(names.into_iter().filter(|name| !stay.contains(name)).cloned().collect())
 }
 
+impl Job {
+    /// A job that has shrunk requests what it has kept (`job_post_resize_acctg`), except after
+    /// `NodeList=`.
+    pub(crate) fn requests_its_allocation(&self) -> bool {
+        self.resized.is_some()
+            && self.allocation.is_some()
+            && self.spec.requests.annotation(crate::Annotation::KeptRequest).is_none()
+    }
+}
+
 impl Cluster {
     /// Applies an update, including the nodes and licenses of a running job.
     pub(super) fn update_and_resize(
@@ -64,7 +74,14 @@ impl Cluster {
         }
         if !gone.is_empty() {
             flurm_base::sometimes!("a running job gave nodes back");
+            let has_shrunk = self.jobs[&id].requests_its_allocation();
             self.shrink_job(at, id, &gone, events);
+            if changes.nodes.is_none()
+                && !has_shrunk
+                && self.version() >= crate::CLUSTER_VERSION_LIMITS
+            {
+                self.annotate(at, id, crate::Annotation::KeptRequest, "");
+            }
         }
         Ok(reply)
     }
@@ -77,6 +94,12 @@ impl Cluster {
         nodes: &[NodeName],
         events: &mut Events,
     ) {
+        if self.version() >= crate::CLUSTER_VERSION_LIMITS {
+            if !flurm_base::planted::is("model_forgets_usage_at_a_resize") {
+                self.charge_usage(id, Some(at));
+            }
+            self.log_resize(at, id);
+        }
         let open = open_nodes(&self.jobs[&id]);
         let rules = self.settings.programs;
         self.change_job(at, id, |job, known| {
@@ -90,6 +113,11 @@ impl Cluster {
             job.unready.retain(|unready| !nodes.contains(unready));
             job.update_prolog_reason(rules);
             job.resized = Some(at);
+            for kind in [crate::Annotation::KeptRequest, crate::Annotation::FixedBilling] {
+                if job.spec.requests.annotation(kind).is_some() {
+                    Arc::make_mut(&mut job.spec).requests.annotate(kind, None);
+                }
+            }
         });
         self.orphan_unconfirmed(at, id, &open, events);
         self.complete_freed_steps(at, id, events);

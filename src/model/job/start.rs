@@ -490,6 +490,24 @@ impl Cluster {
         }
     }
 
+    /// Fixes the priority and the request with which a job starts.
+    fn leave_queue(&mut self, at: Time, start: &Start) {
+        self.leave_throttle(at, start.job);
+        self.store_start_priority(at, start.job, &start.partition);
+        self.store_choice_priorities(at, start.job);
+        self.set_last_tried(at, start.job, &self.jobs[&start.job].spec.target(&start.partition));
+        self.fix_request(at, start.job, &start.partition);
+        self.limit_deadline_to_queue(at, start.job);
+    }
+
+    /// As in Slurm, a deadline ends only a job that has no allocation.
+    pub(super) fn limit_deadline_to_queue(&mut self, at: Time, id: JobId) {
+        if self.jobs[&id].spec.deadline.is_some() && self.version() >= crate::CLUSTER_VERSION_LIMITS
+        {
+            self.annotate(at, id, crate::Annotation::PendingDeadline, "");
+        }
+    }
+
     /// Allocates resources to a job. The start must have passed `check_start`.
     pub(crate) fn start(
         &mut self,
@@ -498,11 +516,7 @@ impl Cluster {
         selected: &[Chosen],
         events: &mut Events,
     ) {
-        self.leave_throttle(at, start.job);
-        self.store_start_priority(at, start.job, &start.partition);
-        self.store_choice_priorities(at, start.job);
-        self.set_last_tried(at, start.job, &self.jobs[&start.job].spec.target(&start.partition));
-        self.fix_request(at, start.job, &start.partition);
+        self.leave_queue(at, start);
         let conf = &self.partitions[&start.partition].conf;
         let job = &self.jobs[&start.job];
         let time_max = self.exemptions(&job.spec).time_max(conf);
@@ -554,6 +568,7 @@ impl Cluster {
             job.launch = if job.is_batch() { Launch::Needed { since: at } } else { Launch::None };
             job.queue_node_prologs(programs);
         });
+        self.store_unused_cpus(at, start.job);
         self.begin_steps(at, start.job);
         if self.needs_time_slice(&self.jobs[&start.job]) {
             self.start_suspended(at, start.job, events);

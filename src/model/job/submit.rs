@@ -323,7 +323,9 @@ impl Cluster {
         self.resolve_wckey(&mut spec)?;
         self.resolve_mcs_label(&mut spec)?;
         self.check_reservation(&spec)?;
-        self.check_defaults(&spec)?;
+        if spec.rejection().is_none() {
+            self.check_defaults(&spec)?;
+        }
         Ok(spec)
     }
 

@@ -41,14 +41,10 @@ impl Cluster {
             return Err(Refusal::from(Errno::AccessDenied));
         }
         let nice = changes.nice.map(|nice| (job.spec.nice, nice));
-        let partitions = match &changes.partitions {
-            Some(wanted) => Some(self.known_partitions(wanted)?),
-            None => None,
-        };
-        let depends = match &changes.dependency {
-            Some(text) => Some(self.read_dependencies(Some(id), job.spec.client_release, text)?),
-            None => None,
-        };
+        let partitions =
+            changes.partitions.as_ref().map(|it| self.known_partitions(it)).transpose()?;
+        let read = |text| self.read_dependencies(Some(id), job.spec.client_release, text);
+        let depends = changes.dependency.as_deref().map(read).transpose()?;
         let before = Arc::clone(&job.spec);
         if job.base == JobBase::Pending {
             // The update of a job that is being requeued applied to its submitted request.
@@ -68,11 +64,6 @@ impl Cluster {
                 job.time_limit = limit;
                 job.time_limit_fixed = by.privileged;
             }
-            // An operator's deadline exempts the time limit as well.
-            job.time_limit_fixed |= is_checked
-                && changes.deadline.is_some()
-                && job.spec.has_own_time_limit()
-                && job.spec.time_min.is_none();
             if let Some((before, nice)) = nice {
                 change_nice(job, before, nice);
             }
@@ -82,13 +73,11 @@ impl Cluster {
             reset_pending_reason(job, at);
         });
         self.follow_update(at, id, by, changes, &before);
-        let is_renamed = is_checked && self.jobs[&id].spec.name != before.name;
+
         if changes.dependency.is_some() {
             self.evaluate_dependencies(at, id, events);
         }
-        if is_renamed {
-            self.defer_singletons(id, &before);
-        }
+
         if let Some(priority) = changes.priority {
             self.change_priority(at, id, by, priority);
         }

@@ -18,14 +18,20 @@ const RESET_ACCRUAL: Time = Time(0);
 const NODE_COUNTS: char = '=';
 
 impl JobChanges {
-    /// Adds the only node counts that the job accepts, in place of a `TresFreq`.
+    /// Adds the only node counts that the job accepts, in front of any `TresFreq`.
     pub fn set_node_counts(&mut self, counts: &str) {
-        self.tres.freq = Some(format!("{NODE_COUNTS}{counts}"));
+        let frequency = self.tres.freq.take().map(|text| format!(" {text}")).unwrap_or_default();
+        self.tres.freq = Some(format!("{NODE_COUNTS}{counts}{frequency}"));
     }
 
     /// The list given to [`Self::set_node_counts`].
     pub fn node_counts(&self) -> Option<&str> {
-        self.tres.freq.as_deref()?.strip_prefix(NODE_COUNTS)
+        self.tres.freq.as_deref()?.strip_prefix(NODE_COUNTS)?.split(' ').next()
+    }
+
+    /// The `TresFreq` of an update that has [`Self::node_counts`].
+    pub(crate) fn frequency_after_counts(&self) -> Option<&str> {
+        Some(self.tres.freq.as_deref()?.split_once(' ')?.1)
     }
 
     /// Adds `ResetAccrueTime`, unless the update has an `EndTime`.
@@ -73,6 +79,12 @@ impl Cluster {
         let (eligible, mut accrue) = (job.eligible.filter(|_| !job.is_blocked(at)), job.accrue);
         let before = job.clone();
         self.update_and_resize(at, id, by, &effective, events)?;
+        if self.jobs[&id].spec.name != before.spec.name {
+            self.defer_singletons(id, &before.spec);
+        }
+        if effective.deadline.is_some() {
+            self.follow_deadline(at, id);
+        }
         if let Some(change) = priority.filter(|_| !self.jobs[&id].base.is_terminal()) {
             self.update_priority(at, id, by, change, effective.nice.is_some());
         }
@@ -81,6 +93,7 @@ impl Cluster {
         }
         accrue
             .take_if(|_| self.resets_age() && (effective.begin.is_some() || effective.moves_job()));
+        accrue = accrue.or(effective.begin.filter(|_| !self.resets_age()));
         if self.jobs[&id].is_startable() {
             self.note_updated(at, &before, changes);
             let eligible = effective.begin.or(eligible);
@@ -96,6 +109,14 @@ impl Cluster {
             self.change_job(at, id, |job, _| job.eligible = while_held);
         }
         Ok(Reply::Done)
+    }
+
+    /// An operator's deadline exempts the time limit as well.
+    fn follow_deadline(&mut self, at: Time, id: JobId) {
+        self.limit_deadline_to_queue(at, id);
+        self.change_job(at, id, |job, _| {
+            job.time_limit_fixed |= job.spec.has_own_time_limit() && job.spec.time_min.is_none();
+        });
     }
 
     /// A finished task follows `ArrayTaskThrottle`, because it may be requeued. As in Slurm, only
@@ -135,6 +156,9 @@ impl Cluster {
             PriorityChange::Release if was_held => {
                 self.change_priority(at, id, by, change);
                 self.change_job(at, id, |job, _| {
+                    if job.base != JobBase::Pending {
+                        job.eligible.take_if(|since| since.secs() < at.secs());
+                    }
                     if job.base == JobBase::Pending && job.allocation.is_none() {
                         job.exit_status = 0;
                     }

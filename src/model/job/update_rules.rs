@@ -27,6 +27,10 @@ impl Job {
         changes.tasks.take_if(|tasks| spec.size.tasks == Some(*tasks));
         changes.partitions.take_if(|names| *names == self.partitions);
         if self.base == JobBase::Pending {
+            changes.account.take_if(|name| spec.account.as_ref() == Some(&*name));
+            changes
+                .qos
+                .take_if(|name| spec.qos.as_ref() == Some(&*name) && spec.qos_list().is_none());
             return changes;
         }
         changes.deadline.take_if(|_| self.base == JobBase::Running);

@@ -352,6 +352,8 @@ impl Cluster {
             self.check_state_change(at, node, state)?;
         }
         check_features(node, changes)?;
+        let is_repeated =
+            self.version() >= crate::CLUSTER_VERSION_LIMITS && repeats_reason(node, changes);
         if let Some(gres) = &changes.gres {
             self.check_gres_change(node, gres)?;
         }
@@ -360,9 +362,10 @@ impl Cluster {
             put.map_err(|text| Refusal::new(Errno::RequestedTopoConfigUnavailable, text))?;
         }
         let idle = self.is_vacant(name);
+
         self.change_node(at, name, events, |node| {
             change_fields(node, changes);
-            if let Some(reason) = &changes.reason {
+            if let Some(reason) = changes.reason.as_ref().filter(|_| !is_repeated) {
                 match reason.as_str() {
                     "" => node.clear_reason(),
                     text => node.set_reason(at, by.uid, text),
@@ -619,4 +622,17 @@ fn change_state(at: Time, node: &mut Node, by: u32, state: NodeStateChange, idle
             node.flags = NodeFlags(node.flags.0 & NodeFlags::DYNAMIC_NORM);
         }
     }
+}
+
+/// Whether the node has this state and reason already, as when a health check drains it again. The
+/// reason then keeps its time and user.
+fn repeats_reason(node: &Node, changes: &NodeChanges) -> bool {
+    let has_state = match changes.state {
+        None => true,
+        Some(NodeStateChange::Down) => node.is_down(),
+        Some(NodeStateChange::Drain) => node.flags.has(NodeFlags::DRAIN),
+        Some(NodeStateChange::Fail) => node.flags.has(NodeFlags::FAIL),
+        Some(_) => false,
+    };
+    has_state && changes.reason.as_ref() == Some(&node.reason)
 }

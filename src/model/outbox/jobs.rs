@@ -295,6 +295,19 @@ impl Cluster {
         }
     }
 
+    /// Adds a job that is about to shrink to the completion log.
+    pub(crate) fn log_resize(&mut self, at: Time, id: JobId) {
+        let (job, rules) = (&self.jobs[&id], &self.settings.recording);
+        let tracked = self.tracker.jobs.get(&id).filter(|it| it.attempt == job.attempt);
+        let Some(tracked) = tracked.filter(|_| rules.completions && job.resized != Some(at)) else {
+            return;
+        };
+        let end = ended(job, JobFlags::RESIZING, at);
+        let record = self.build_record(id, start_of(job, tracked), Some(end));
+        let entry = Record::Job(self.completion_record(&record, is_first_record(job, tracked)));
+        self.tracker.completions.push(Arc::new(entry), rules.backlog_max);
+    }
+
     /// Ends the record of a job that has shrunk and begins another, as Slurm does.
     fn record_resize(&mut self, id: JobId) {
         let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
@@ -341,7 +354,7 @@ impl Cluster {
             return TresCounts::new();
         }
         let mut amounts = Amounts::held(job);
-        amounts.billing = self.billing(&job.partition, &amounts);
+        amounts.billing = self.job_billing(&job.spec, &job.partition, &amounts);
         amounts.others.insert("energy".into(), self.tracker.jobs[&job.id].energy);
         counts(&amounts)
     }

@@ -110,6 +110,9 @@ impl Cluster {
         } else if is_first {
             record.eligible = report.eligible;
         }
+        if !is_first && record.start.is_some() {
+            (record.key.submit_s, record.eligible) = (job.submit.secs(), job.eligible);
+        }
         record.request.qos.take_if(|name| self.has_storage() && self.qos(name).is_none());
         record
     }

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use flurm_base::{JobId, Time};
+use flurm_conf::associations::{Qos, qos_flags};
 
 use crate::{
     Annotation, CLUSTER_VERSION_LIMITS, Cluster, Errno, Job, JobSpec, PartitionName, Refusal, Start,
@@ -79,7 +80,7 @@ impl Job {
 
 impl Cluster {
     /// Records the `--qos` value in [`JobSpec::qos`], and replaces a list with its highest QOS. As
-    /// in Slurm, a list with an unknown QOS or only one counts as one name (`_get_qos_info`).
+    /// in Slurm, a list with an invalid QOS or only one counts as one name (`_get_qos_info`).
     ///
     /// # Errors
     /// If the list is too long, or the cluster version has no QOS lists.
@@ -98,7 +99,14 @@ impl Cluster {
         }
         let (text, mut seen) = (text.to_ascii_lowercase(), BTreeSet::new());
         let names = text.split(',').filter(|name| !name.is_empty() && seen.insert(*name));
-        let list: Option<Vec<_>> = names.map(|name| self.qos(name)).collect();
+        let accounting = &self.settings.accounting;
+        let accepts_unknown = accounting.source == crate::AssociationSource::Storage
+            && accounting.enforce & crate::enforce::QOS == 0;
+        let lacks_reservation = |qos: &Qos| {
+            qos.has(qos_flags::REQUIRES_RESERVATION) && spec.requests.reservation.is_none()
+        };
+        let find = |name| self.qos(name).filter(|qos| !(accepts_unknown && lacks_reservation(qos)));
+        let list: Option<Vec<_>> = names.map(find).collect();
         let Some(mut list) = list.filter(|list| list.len() > 1) else { return Ok(()) };
         list.sort_by_key(|qos| Reverse(qos.priority));
         let names: Vec<&str> = list.iter().map(|qos| qos.name.as_str()).collect();

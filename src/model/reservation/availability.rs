@@ -23,6 +23,34 @@ pub struct ReservedParts {
 }
 
 impl ReservedParts {
+    /// Returns the cores and devices of a job that leaves `node` to the reservations that have them.
+    pub fn release(&mut self, node: &NodeName, freed: &Chosen) {
+        for (all, spare) in self.all.values().zip(self.spare.values_mut()) {
+            let Some((all, spare)) = all.get(node).zip(spare.get_mut(node)) else { continue };
+            let mut cores = freed.cores.clone();
+            cores.intersect_with(&all.cores);
+            spare.cores.union_with(&cores);
+            for reserved in &all.gres {
+                let is_like =
+                    |held: &GresHeld| held.name == reserved.name && held.kind == reserved.kind;
+                // A GRES without devices is the reservation's if the job has run on its cores.
+                let freed =
+                    freed.gres.iter().filter(|_| !cores.is_empty() || !reserved.devices.is_empty());
+                let unused = spare.gres.iter().chain(freed).filter(|held| is_like(held));
+                let mut held = reserved.clone();
+                held.devices.retain(|device| unused.clone().any(|it| it.devices.contains(device)));
+                held.count = match reserved.devices.is_empty() {
+                    true => {
+                        unused.map(|it| it.count).fold(0, u64::saturating_add).min(reserved.count)
+                    }
+                    false => held.devices.len() as u64,
+                };
+                spare.gres.retain(|held| !is_like(held));
+                spare.gres.extend(Some(held).filter(|held| held.count > 0));
+            }
+        }
+    }
+
     /// A reservation's unused resources, currently (`None`) or at `at`. All count as unused once
     /// the first of its jobs is expected to have ended.
     fn left(&self, name: &str, at: Option<Time>) -> Option<&BTreeMap<NodeName, Chosen>> {

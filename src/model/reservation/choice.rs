@@ -39,7 +39,7 @@ impl Requests {
     }
 
     /// All requested reservations.
-    pub(crate) fn reservations(&self) -> impl Iterator<Item = &String> {
+    pub fn reservations(&self) -> impl Iterator<Item = &String> {
         let one = self.reservation.iter().filter(|_| self.reservations_any.is_empty());
         self.reservations_any.iter().chain(one)
     }

@@ -150,7 +150,9 @@ impl Cluster {
                 own.for_each(|(_, part)| room.take(part));
             }
         }
-        if !wanted.has(flags::IGNORE_JOBS) {
+        // Slurm selects new cores as for a job, even with `IGNORE_JOBS`.
+        let is_new = wanted.parts.is_empty() && self.version() >= crate::CLUSTER_VERSION_LIMITS;
+        if is_new || !wanted.has(flags::IGNORE_JOBS) {
             for job in self.jobs_on(name).filter(|job| wanted.conflicts_with(job)) {
                 let share = job.allocation.as_ref().and_then(|all| all.share(name));
                 for share in share.into_iter().filter(|share| share.is_open()) {

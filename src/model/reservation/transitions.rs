@@ -378,7 +378,7 @@ impl Cluster {
         };
         let running: Vec<_> = self.jobs.values().filter(runs).map(|job| job.id).collect();
         let end = if self.version() >= CLUSTER_VERSION_LIMITS {
-            self.reservations[name].end.min(at)
+            self.reservations[name].expiry().min(at)
         } else {
             at
         };
@@ -417,7 +417,9 @@ impl Cluster {
                 let waits = job.base == JobBase::Pending && replaces_hold && !has_other;
                 if holds && waits && requested {
                     flurm_base::sometimes!("a job was held because its reservation is over");
+                    let eligible = job.eligible.filter(|_| is_revised);
                     crate::job::lifecycle::hold_for(job, Reason::ReservationDeleted, &text);
+                    job.eligible = eligible;
                 }
             });
             events.push(Event::JobChanged(id));

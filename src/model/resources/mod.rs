@@ -1,5 +1,6 @@
 //! Consumable resources, and the rules for selecting and sharing them.
 
+mod charged_cpus;
 pub(crate) mod constraint;
 pub(crate) mod cores;
 pub(crate) mod gres;

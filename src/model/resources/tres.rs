@@ -77,6 +77,7 @@ impl Amounts {
                 all.add_gres(&held.name, held.kind.as_deref(), held.count);
             }
         }
+        all.cpus += job.unused_cpus();
         for (name, count) in &job.licenses {
             all.add(format!("license/{name}"), u64::from(*count));
         }

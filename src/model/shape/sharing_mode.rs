@@ -5,11 +5,15 @@ use crate::{Cluster, Job, OverSubscribe, SelectUnit, Sharing};
 impl Cluster {
     /// The job's own sharing mode, which its partition overrides once it has started.
     fn own_sharing(&self, job: &Job, partition: OverSubscribe) -> Option<Sharing> {
+        let is_selected = job.spec.placed_cpus().is_some();
         let is_linear = self.settings().select.unit == SelectUnit::Node;
         match (job.allocation.as_ref().map(|_| partition), job.spec.sharing) {
             (Some(OverSubscribe::Exclusive), _) => Some(Sharing::Exclusive),
             (Some(OverSubscribe::Force(2..)), _)
             | (Some(OverSubscribe::Yes(2..)), Some(Sharing::Oversubscribe)) => {
+                Some(Sharing::Oversubscribe)
+            }
+            (None, None) if matches!(partition, OverSubscribe::Force(2..)) && is_selected => {
                 Some(Sharing::Oversubscribe)
             }
             (Some(_), _) if is_linear => Some(Sharing::Exclusive),

@@ -299,7 +299,7 @@ impl<'a> Pass<'a> {
             demands,
             allowed: &allowed,
             unbooked: &unbooked,
-            bounded: !bounds.is_open(),
+            bounds,
             started,
             missing: &self.licenses.missing(&job.spec, licenses),
         };

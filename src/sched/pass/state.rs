@@ -158,8 +158,11 @@ impl<'a> Pass<'a> {
         length: Span,
     ) {
         if let Some(ledger) = &mut self.ledger {
-            let amounts =
-                Amounts::placed(&job.spec, placed.iter().map(|(_, part)| &part.placement));
+            let parts = placed.iter().map(|(_, part)| &part.placement);
+            let amounts = match self.policy.cluster() {
+                Some(cluster) => cluster.charged_tres(&job.spec, parts),
+                None => Amounts::placed(&job.spec, parts),
+            };
             ledger.start(&job.spec, &partition.conf.name, amounts, job.time_limit);
         }
         self.quotas.start(partition, &placed);
@@ -167,7 +170,7 @@ impl<'a> Pass<'a> {
         if let Some(backfill) = &mut self.backfill {
             backfill.start(job.id, &placed, length, user);
         }
-        self.preemption.start(&placed);
+        self.preemption.start(job, &placed);
         for (at, part) in &placed {
             let node = &mut self.nodes[*at];
             node.take(part);

@@ -4,6 +4,7 @@
 //! suffice, victims are chosen and a dry run of the pass without them must confirm that the job
 //! starts. If the victims are already suspended, the dry run supplies the placement.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::JobId;
@@ -29,15 +30,29 @@ pub(crate) struct PreemptRequest<'p> {
     pub(crate) allowed: &'p [usize],
     /// Allowed nodes without a backfill booking.
     pub(crate) unbooked: &'p [usize],
-    /// Reservations exclude some nodes.
-    pub(crate) bounded: bool,
+    /// The nodes, cores and devices that reservations leave to it.
+    pub(crate) bounds: &'p flurm_model::NodeBounds,
     /// Tasks of it that start in this pass.
     pub(crate) started: u32,
     /// Licenses that the next task needs beyond the free ones (`reclaim_licenses`).
     pub(crate) missing: &'p [(String, u32)],
 }
 
-impl PreemptRequest<'_> {
+impl<'p> PreemptRequest<'p> {
+    /// The demands once `victims` and the ending jobs have left their reserved cores and devices.
+    pub(super) fn demands_without(
+        &self,
+        snapshot: &Snapshot,
+        victims: &[&Victim],
+    ) -> Cow<'p, [Demand]> {
+        if !self.bounds.has_parts() {
+            return Cow::Borrowed(self.demands);
+        }
+        let gone = victims.iter().flat_map(|one| &one.parts).chain(&snapshot.room.going);
+        let fences = self.bounds.fences(&reserved_parts_without(snapshot, gone), None).into();
+        self.demands.iter().map(|demand| demand.fenced(&fences)).collect()
+    }
+
     /// The job's preemption rank.
     fn rank(&self, snapshot: &Snapshot) -> Rank {
         let (job, conf) = (self.job, &self.partition.conf);
@@ -75,6 +90,9 @@ pub(crate) struct PreemptPlanner<'a> {
     returning: BTreeMap<&'a str, u32>,
     dry_runs: u32,
     vain: BTreeSet<FailedRequest>,
+    /// The partial-node reservations of which this pass has allocated or promised something. Only the
+    /// next snapshot tells which of their cores are left.
+    claimed: BTreeSet<&'a str>,
 }
 
 impl<'a> PreemptPlanner<'a> {
@@ -97,6 +115,7 @@ impl<'a> PreemptPlanner<'a> {
             returning,
             dry_runs: 0,
             vain: BTreeSet::new(),
+            claimed: BTreeSet::new(),
         }
     }
 
@@ -106,8 +125,21 @@ impl<'a> PreemptPlanner<'a> {
         room.ranks.is_off() || room.victims.is_empty() && room.going.is_empty()
     }
 
+    fn partial_reservation(&self, job: &JobView) -> Option<&'a str> {
+        let name = job.spec.requests.reservation.as_ref()?;
+        Some(
+            &self
+                .snapshot
+                .reservations
+                .iter()
+                .find(|one| one.name == *name && one.is_partial())?
+                .name,
+        )
+    }
+
     /// Records a start.
-    pub(crate) fn start(&mut self, placed: &Placed) {
+    pub(crate) fn start(&mut self, job: &JobView, placed: &Placed) {
+        self.claimed.extend(self.partial_reservation(job));
         if let Some(later) = &mut self.later {
             later.promise(placed);
         }
@@ -119,6 +151,11 @@ impl<'a> PreemptPlanner<'a> {
         request: &PreemptRequest<'_>,
         nodes: &[NodeView],
     ) -> PreemptOutcome {
+        let reservation = self.partial_reservation(request.job);
+        if reservation.is_some_and(|name| self.claimed.contains(name)) {
+            return PreemptOutcome::Nobody;
+        }
+        let demands = request.demands_without(self.snapshot, &[]);
         let room = &self.snapshot.room;
         self.later.get_or_insert_with(|| ProjectedNodes::new(nodes, room));
         let aside = self.suspended_for(request);
@@ -130,7 +167,7 @@ impl<'a> PreemptPlanner<'a> {
         }
         for nth in request.started..request.job.tasks_startable {
             let later = self.later.as_mut().expect("initialized above");
-            let placed = later.place_without(request.demands, request.allowed, &aside);
+            let placed = later.place_without(&demands, request.allowed, &aside);
             if placed.is_some()
                 && !aside.is_empty()
                 && let Some(start) = self.dry_run(request, &aside, nth, false)
@@ -150,7 +187,8 @@ impl<'a> PreemptPlanner<'a> {
             };
             let later = self.later.as_mut().expect("initialized above");
             later.promise(&placed);
-            if !request.missing.is_empty() {
+            self.claimed.extend(reservation);
+            if !request.missing.is_empty() || reservation.is_some() {
                 break;
             }
         }
@@ -208,7 +246,7 @@ impl<'a> PreemptPlanner<'a> {
         let last = demands.last()?.clone();
         let vain =
             (partition.conf.name.clone(), rank.clone(), last, job.time_limit, missing.to_vec());
-        if !request.bounded && self.vain.contains(&vain) {
+        if request.bounds.is_open() && self.vain.contains(&vain) {
             return None;
         }
         let (candidates, suspended) = (self.candidates(&rank), &self.suspended_for(request));
@@ -216,7 +254,15 @@ impl<'a> PreemptPlanner<'a> {
         let all = Some(request.allowed).filter(|all| all.len() > request.unbooked.len());
         for allowed in std::iter::once(request.unbooked).chain(all) {
             let (policy, nodes) = (self.policy, self.later.as_mut()?);
-            let selection = Selection { policy, nodes, demands, allowed, suspended, missing };
+            let selection = Selection {
+                policy,
+                nodes,
+                snapshot: self.snapshot,
+                request,
+                allowed,
+                suspended,
+                missing,
+            };
             let Some(mut victims) = selection.choose(&candidates) else { continue };
             let components: BTreeSet<JobId> =
                 victims.iter().flat_map(|one| self.components(one.job)).collect();
@@ -235,7 +281,7 @@ impl<'a> PreemptPlanner<'a> {
             }
         }
         flurm_base::sometimes!("no victims would help a job");
-        if !request.bounded {
+        if request.bounds.is_open() {
             self.vain.insert(vain);
         }
         None
@@ -254,7 +300,8 @@ impl<'a> PreemptPlanner<'a> {
         let snapshot = self.snapshot;
         let going = snapshot.room.going.iter().filter(|_| later);
         let (mut nodes, mut leaves) = (snapshot.nodes.clone(), snapshot.leaves.clone());
-        for part in victims.iter().flat_map(|one| &one.parts).chain(going) {
+        let gone = victims.iter().flat_map(|one| &one.parts).chain(going);
+        for part in gone.clone() {
             part.give_back(&mut nodes);
             part.forget(&mut leaves);
         }
@@ -283,7 +330,7 @@ impl<'a> PreemptPlanner<'a> {
             pending: snapshot.pending.iter().filter(served).cloned().collect(),
             licenses,
             reservations: snapshot.reservations.clone(),
-            parts: snapshot.parts.clone(),
+            parts: reserved_parts_without(snapshot, gone),
             room: PreemptCandidates {
                 ranks: snapshot.room.ranks.clone(),
                 ..PreemptCandidates::default()
@@ -294,6 +341,20 @@ impl<'a> PreemptPlanner<'a> {
         let is_its = |start: &Start| start.job == id && start.partition == request.job.target(name);
         plan.starts.into_iter().filter(is_its).nth(before as usize)
     }
+}
+
+/// The partial-node reservations after some releases. A suspended job stays on its cores.
+fn reserved_parts_without<'v>(
+    snapshot: &Snapshot,
+    gone: impl Iterator<Item = &'v super::victims::VictimAllocation>,
+) -> flurm_model::ReservedParts {
+    let mut parts = snapshot.parts.clone();
+    for one in gone.filter(|one| !one.stays) {
+        if let Some(places) = &one.places {
+            parts.release(&snapshot.nodes[one.node].name, places);
+        }
+    }
+    parts
 }
 
 /// With `reclaim_licenses`, the licenses of each job that is ending or being preempted.

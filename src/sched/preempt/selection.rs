@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 
 use crate::Policy;
 use crate::preempt::victims::{ProjectedNodes, Victim};
-use crate::select::demand::Demand;
 
 /// Largest effective `reorder_count`.
 const REORDERS_MAX: u32 = 100;
@@ -17,7 +16,8 @@ const REORDERS_MAX: u32 = 100;
 pub(super) struct Selection<'s> {
     pub(super) policy: &'s Policy,
     pub(super) nodes: &'s mut ProjectedNodes,
-    pub(super) demands: &'s [Demand],
+    pub(super) snapshot: &'s crate::Snapshot,
+    pub(super) request: &'s super::requests::PreemptRequest<'s>,
     pub(super) allowed: &'s [usize],
     /// Jobs that are already suspended, and cost nothing to preempt.
     pub(super) suspended: &'s [&'s Victim],
@@ -80,7 +80,8 @@ impl Selection<'_> {
             return None;
         }
         let gone: Vec<&Victim> = self.suspended.iter().chain(victims).copied().collect();
-        let placed = self.nodes.place_without(self.demands, self.allowed, &gone)?;
+        let demands = self.request.demands_without(self.snapshot, victims);
+        let placed = self.nodes.place_without(&demands, self.allowed, &gone)?;
         Some(placed.into_iter().map(|(at, _)| at).collect())
     }
 

@@ -57,6 +57,8 @@ def differences(number: int, expected: Step, actual: Step) -> Iterator[Differenc
             continue
         if view == "stderr" and _explains(text, actual["views"][view]):
             continue
+        if view == "stderr" and _is_reordered(expected, actual):
+            continue
         if view == "status":
             yield Difference(
                 number,
@@ -85,6 +87,12 @@ def _explains(expected: str, actual: str) -> bool:
     )
     remaining = iter(lines)
     return wanted[-1:] == lines[-1:] and all(line in remaining for line in wanted)
+
+
+def _is_reordered(expected: Step, actual: Step) -> bool:
+    """scancel signals each job from a thread of its own, so its errors come in any order."""
+    left, right = (sorted(step["views"]["stderr"].splitlines()) for step in (expected, actual))
+    return parse.program(expected["command"]) == "scancel" and left == right
 
 
 def _outcome(step: Step) -> str:

@@ -36,6 +36,7 @@ pub(super) fn create(
     refuse_unsupported(msg)?;
     crate::slurmd::check_client(cluster, job, release)?;
     crate::job::tres_per_task::check(msg.tres_per_task.as_deref())?;
+    cluster.check_task_licenses(msg.tres_per_task.as_deref())?;
     crate::job::tres_bind::check(msg.tres_bind.as_deref(), release)?;
     if msg.num_tasks == 0 {
         return Err(Errno::BadTaskCount.into());

@@ -17,11 +17,10 @@ impl Cluster {
     /// Usage per second of a job's allocation.
     pub(crate) fn rates(&self, job: &Job) -> Rates {
         let mut amounts = Amounts::held(job);
-        amounts.billing = self.billing(&job.partition, &amounts);
+        amounts.billing = self.job_billing(&job.spec, &job.partition, &amounts);
         let mut fraction = Real::default();
-        if self.version() >= crate::CLUSTER_VERSION_LIMITS
-            && let Some(exact) = self.weighted_billing(&job.partition, &amounts)
-        {
+        if self.version() >= crate::CLUSTER_VERSION_LIMITS {
+            let exact = self.exact_job_billing(&job.spec, &job.partition, &amounts);
             let whole = amounts.of("billing");
             (amounts.billing, fraction) = (whole * 1_000, Real::new(exact - whole as f64));
         }
@@ -35,9 +34,11 @@ impl Cluster {
     }
 
     /// The interval for which a job is charged up to `now`. From cluster version 22 it includes
-    /// suspensions, as in Slurm.
+    /// suspensions, as in Slurm, and starts after the time that has been charged already.
     fn charged_run(&self, job: &Job, now: Time) -> Option<(Time, Time)> {
-        let start = job.start?;
+        let charged =
+            job.charged_until().filter(|_| self.version() >= crate::CLUSTER_VERSION_LIMITS);
+        let start = job.start?.max(charged.unwrap_or_default());
         if !self.settings.accounting.is_current() || self.version() >= crate::CLUSTER_VERSION_LIMITS
         {
             return Some((start, now));
@@ -57,31 +58,45 @@ impl Cluster {
     }
 
     /// Charges a finished attempt to its association, that association's ancestors and its QOS.
-    /// `until` includes a last suspension, which lies after the job's end time.
+    /// `until` is the time of a resize, or includes a last suspension, which follows the end time.
     pub(crate) fn charge_usage(&mut self, id: JobId, until: Option<Time>) {
+        let job = &self.jobs[&id];
+        self.charge_at_rates(id, until, &self.rates(job), self.charged_qos(job));
+    }
+
+    /// The names of the job's QOS and of its partition's.
+    pub(super) fn charged_qos(&self, job: &Job) -> Vec<String> {
+        let all = self.applicable_qos(&job.spec, &job.partition).into_iter();
+        all.map(|at| self.qos_all()[at].name.clone()).collect()
+    }
+
+    pub(super) fn charge_at_rates(
+        &mut self,
+        id: JobId,
+        until: Option<Time>,
+        rates: &Rates,
+        qos: Vec<String>,
+    ) {
         let job = &self.jobs[&id];
         let Some((start, end)) = job.end.max(until).and_then(|end| self.charged_run(job, end))
         else {
             return;
         };
-        let rates = self.rates(job);
-        let names = self.applicable_qos(&job.spec, &job.partition).into_iter();
-        let names: Vec<String> = names.map(|at| self.qos_all()[at].name.clone()).collect();
         let up = self.association_of(job).into_iter().flat_map(|at| self.associations_up(at));
         let keys: Vec<Key> = up.map(|at| key_of(&self.associations()[at])).collect();
         let (since, half_life) = (self.use_counts_since(end), self.half_life());
         let from =
             start.max(since).max(last_reset(keys.first().and_then(|key| self.usage.get(key))));
-        let used = Usage::of_run(from.min(end), end, &rates, half_life);
+        let used = Usage::of_run(from.min(end), end, rates, half_life);
         for key in keys {
             let sum = self.usage.entry(key).or_default();
             *sum = sum.since(since).plus(&used, half_life);
         }
-        for name in names {
+        for name in qos {
             let half_life = self.half_life_of(&name);
             let since = self.qos_counts_since(&name, end);
             let from = start.max(since).max(last_reset(self.qos_usage.get(&name))).min(end);
-            let used = Usage::of_run(from, end, &rates, half_life);
+            let used = Usage::of_run(from, end, rates, half_life);
             let sum = self.qos_usage.entry(name).or_default();
             *sum = sum.since(since).plus(&used, half_life);
         }

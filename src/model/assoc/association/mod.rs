@@ -1,6 +1,7 @@
 //! The accounting configuration and its lookup tables.
 
 mod charge;
+mod repricing;
 mod reset;
 mod resolve;
 

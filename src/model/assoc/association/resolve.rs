@@ -19,12 +19,14 @@ impl Cluster {
         &self.settings.accounting.associations.list
     }
 
-    /// A copy that supports only association and QOS lookups: it has no jobs or nodes.
+    /// A copy that supports only lookups of associations, QOS and nodes: it has no jobs.
     pub(crate) fn rules_only(&self) -> Cluster {
         let directory = self.index.directory.clone();
         Cluster {
             settings: self.settings.clone(),
             partitions: self.partitions.clone(),
+            nodes: self.nodes.clone(),
+            version: self.version,
             index: Index { directory, ..Index::default() },
             ..Cluster::default()
         }

@@ -172,7 +172,7 @@ impl<'a> LimitUsage<'a> {
 
     fn add(&mut self, spec: &JobSpec, name: &PartitionName, mut amounts: Amounts, left: Remaining) {
         let (cluster, totals) = (&*self.cluster, &mut self.totals);
-        amounts.billing = cluster.billing(name, &amounts) / 1_000 * 1_000;
+        amounts.billing = cluster.job_billing(spec, name, &amounts) / 1_000 * 1_000;
         if !totals.counts_nodes {
             amounts.places.clear();
         }

@@ -135,7 +135,7 @@ impl<'l> JobLimits<'l> {
         parts: impl IntoIterator<Item = &'p Placement> + Clone,
     ) -> Option<LimitViolation> {
         let amounts = || {
-            let mut amounts = Amounts::placed(self.spec, parts.clone());
+            let mut amounts = self.usage.cluster.charged_tres(self.spec, parts.clone());
             if !parts.into_iter().any(|part| part.whole_node) {
                 amounts.others.retain(|tres, _| !self.is_unrequested_type(tres));
             }

@@ -327,7 +327,7 @@ impl<'a> PriorityCalculator<'a> {
             };
         }
         let mut all = Amounts::held(job);
-        all.billing = self.cluster.billing(&job.partition, &all);
+        all.billing = self.cluster.job_billing(&job.spec, &job.partition, &all);
         all
     }
 }

@@ -38,8 +38,15 @@ impl Cluster {
         spec.requests.licenses =
             Some(all.trim_matches(',').to_owned()).filter(|all| !all.is_empty());
         self.check_licenses(spec)?;
-        let named =
-            items(spec.requests.tres_per_task.as_deref().unwrap_or_default()).unwrap_or_default();
+        self.check_task_licenses(spec.requests.tres_per_task.as_deref())
+    }
+
+    /// Validates the `--tres-per-task` of a job or step.
+    ///
+    /// # Errors
+    /// If it names a license that is not tracked.
+    pub fn check_task_licenses(&self, list: Option<&str>) -> Result<(), Refusal> {
+        let named = items(list.unwrap_or_default()).unwrap_or_default();
         let is_tracked = |name: &String| {
             self.settings.accounting.tres.iter().any(|tres| tres.eq_ignore_ascii_case(name))
         };

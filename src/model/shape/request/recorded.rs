@@ -22,9 +22,9 @@ impl Cluster {
         let mut requested = self.requested_tres(job);
         let first =
             job.spec.partitions.first().filter(|_| self.version() >= crate::CLUSTER_VERSION_LIMITS);
-        requested.billing = match job.spec.recorded_tres() {
-            Some([.., billing]) => billing,
-            None => self.billing(first.unwrap_or(&job.partition), &requested),
+        requested.billing = match (job.spec.recorded_tres(), job.spec.fixed_billing()) {
+            (Some([.., billing]), _) | (None, Some((_, billing))) => billing,
+            (None, None) => self.billing(first.unwrap_or(&job.partition), &requested),
         };
         requested
     }

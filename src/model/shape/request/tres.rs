@@ -18,11 +18,7 @@ impl Cluster {
         if self.version() < CLUSTER_VERSION_SHAPES {
             return Amounts::asked(&job.spec);
         }
-        // A job that has shrunk requests what it has kept (`job_post_resize_acctg`).
-        if job.resized.is_some()
-            && job.allocation.is_some()
-            && self.version() >= crate::CLUSTER_VERSION_LIMITS
-        {
+        if job.requests_its_allocation() && self.version() >= crate::CLUSTER_VERSION_LIMITS {
             return Amounts::held(job);
         }
         let first = job.spec.partitions.first().and_then(|name| self.partition(name));

@@ -59,7 +59,9 @@ impl Cluster {
             spec.requests.annotate(Annotation::NodeCounts, counts);
         }
         if counts.is_some() {
-            spec.requests.tres_freq.clone_from(&job.spec.requests.tres_freq);
+            let frequency =
+                changes.frequency_after_counts().or(job.spec.requests.tres_freq.as_deref());
+            spec.requests.tres_freq = frequency.filter(|text| !text.is_empty()).map(str::to_owned);
         }
         self.add_task_licenses(&mut spec, changes.licenses.is_none().then_some(&job.spec))?;
         if changes.changes_resources() {

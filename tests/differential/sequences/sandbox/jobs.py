@@ -78,11 +78,12 @@ class Jobs:
         """Whether no job is completing, and the script of every running one awaits its status."""
         running = (job for job in self.listed if job.state == "RUNNING" and job.is_batch == "1")
         is_completing = any(job.state == "COMPLETING" for job in self.listed)
-        return not is_completing and all(_send(job, "") for job in running)
+        scripts = (job for job in running if not re.search(r"\+[1-9]", job.name))
+        return not is_completing and all(_send(job, "") for job in scripts)
 
     def exit(self, name: str, status: str) -> bool:
         """Ends the script of a job, or of an array's first running task, if there is one."""
-        jobs = (job for job in self.listed if name in (job.name, job.name.partition("_")[0]))
+        jobs = (job for job in self.listed if name in (job.name, re.split("[_+]", job.name)[0]))
         running = (job for job in sorted(jobs, key=lambda job: job.name) if job.state == "RUNNING")
         return any(_send(job, f"{status}\n") for job in running)
 

@@ -1,0 +1,113 @@
+//! Changes of prices while jobs run, from cluster version 22.
+//!
+//! A running job's usage is derived from its start time, so a new price would apply to its past. As
+//! in Slurm, the job keeps its billing, and a new `UsageFactor` or partition QOS counts from then on.
+
+use flurm_base::{JobId, Time};
+
+use crate::cluster::apply::Events;
+use crate::{
+    Amounts, Annotation, CLUSTER_VERSION_LIMITS, Cluster, Command, Event, Job, JobSpec,
+    PartitionName,
+};
+
+impl JobSpec {
+    /// The values of [`Annotation::FixedBilling`].
+    pub(crate) fn fixed_billing(&self) -> Option<(f64, u64)> {
+        let (allocated, requested) =
+            self.requests.annotation(Annotation::FixedBilling)?.split_once(',')?;
+        allocated.parse().ok().zip(requested.parse().ok())
+    }
+}
+
+impl Job {
+    /// The end of the time for which the job has been charged, if that precedes its own.
+    pub(super) fn charged_until(&self) -> Option<Time> {
+        let stored = self.spec.requests.annotation(Annotation::ChargedUntil);
+        stored.and_then(|text| text.parse().ok()).map(Time).max(self.resized)
+    }
+}
+
+impl Cluster {
+    /// The billing of a job that is allocated `held`, without rounding.
+    pub fn exact_job_billing(
+        &self,
+        spec: &JobSpec,
+        partition: &PartitionName,
+        held: &Amounts,
+    ) -> f64 {
+        let fixed = spec.fixed_billing().map(|(allocated, _)| allocated);
+        fixed.or_else(|| self.weighted_billing(partition, held)).unwrap_or(held.cpus as f64)
+    }
+
+    /// [`Self::exact_job_billing`] in thousandths.
+    pub fn job_billing(&self, spec: &JobSpec, partition: &PartitionName, held: &Amounts) -> u64 {
+        (self.exact_job_billing(spec, partition, held) * 1_000.0).round() as u64
+    }
+
+    /// The rules for [`Self::keep_earlier_prices`], if `command` may change a price.
+    pub(crate) fn prices_before(&self, command: &Command) -> Option<Box<Self>> {
+        let sets_prices = matches!(
+            command,
+            Command::Configure { .. }
+                | Command::OfAssociations { .. }
+                | Command::UpdatePartition { .. }
+        );
+        (sets_prices && self.version() >= CLUSTER_VERSION_LIMITS && self.holding().next().is_some())
+            .then(|| Box::new(self.rules_only()))
+    }
+
+    fn prices(&self) -> impl PartialEq {
+        let factors = self.qos_all().iter().map(|qos| (&qos.name, qos.usage_thousandths));
+        let partitions =
+            self.partitions().map(|it| (&it.conf.name, &it.conf.billing_weights, &it.conf.qos));
+        (
+            Vec::from_iter(factors),
+            Vec::from_iter(partitions),
+            self.settings.priority.as_ref().map(|rules| rules.flags),
+        )
+    }
+
+    /// Keeps the running jobs' usage up to `at` as the `earlier` rules have counted it.
+    pub(crate) fn keep_earlier_prices(&mut self, at: Time, earlier: &Self, events: &mut Events) {
+        if earlier.prices() == self.prices() {
+            return;
+        }
+        for id in Vec::from_iter(self.holding().filter(|job| job.end.is_none()).map(|job| job.id)) {
+            if self.fix_billing(at, id, earlier) | self.charge_past(at, id, earlier) {
+                events.push(Event::JobChanged(id));
+            }
+        }
+    }
+
+    /// Returns whether the job's billing would have changed.
+    fn fix_billing(&mut self, at: Time, id: JobId, earlier: &Self) -> bool {
+        let job = &self.jobs[&id];
+        let held = Amounts::held(job);
+        let [old, new] =
+            [earlier, self].map(|it| it.exact_job_billing(&job.spec, &job.partition, &held));
+        let is_changed = old.to_bits() != new.to_bits();
+        if is_changed {
+            let requested = earlier.billing(
+                job.spec.partitions.first().unwrap_or(&job.partition),
+                &self.requested_tres(job),
+            );
+            self.annotate(at, id, Annotation::FixedBilling, &format!("{old},{requested}"));
+        }
+        is_changed
+    }
+
+    /// Returns whether the job has another `UsageFactor` or is charged to other QOS.
+    fn charge_past(&mut self, at: Time, id: JobId, earlier: &Self) -> bool {
+        let job = &self.jobs[&id];
+        let [old, new] =
+            [earlier, self].map(|it| (it.usage_factor(&job.spec), it.charged_qos(job)));
+        let is_changed = old != new;
+        if is_changed {
+            let until = job.charged_until().map_or(at, |until| until.max(at));
+            self.charge_at_rates(id, Some(until), &earlier.rates(job), old.1);
+            self.annotate(at, id, Annotation::ChargedUntil, &until.0.to_string());
+        }
+        is_changed
+    }
+}

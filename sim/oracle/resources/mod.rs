@@ -1,4 +1,5 @@
-//! Oracles of resources: no CPU, memory, device or license is given out twice.
+//! Oracles of resources: no CPU, memory, device or license is given out twice, and their use is
+//! charged.
 
 mod bookings_hold;
 mod cores_are_exclusive;

@@ -81,9 +81,11 @@ fn test(cluster: &Cluster, spec: &mut JobSpec, at: Time) -> Result<Reason, Refus
     }
     let resolved = match cluster.would_accept(at, spec) {
         Ok(resolved) => resolved,
-        Err(earlier)
-            if count.is_err() || earlier.errno == Errno::RequestedPartConfigUnavailable =>
-        {
+        Err(earlier) if count.is_err() => {
+            return Err(earlier);
+        }
+        Err(earlier) if earlier.errno == Errno::RequestedPartConfigUnavailable => {
+            spec.requests.annotate(Annotation::Unselected, Some(""));
             return Err(earlier);
         }
         Err(_) => return Ok(Reason::None),

@@ -11,6 +11,9 @@ use crate::view::node::narrow;
 
 /// The job may share its nodes (job_resources.h, `NODE_CR_ONE_ROW`).
 const ONE_ROW: u32 = 1;
+/// `NODE_CR_AVAILABLE` and `NODE_CR_RESERVED`.
+const AVAILABLE: u32 = 0;
+const RESERVED: u32 = 64_000;
 
 /// The socket and core layout of each of a job's nodes.
 pub(crate) struct JobCores(Vec<CoreMap>);
@@ -91,7 +94,12 @@ impl ViewContext<'_> {
             nhosts: u32::try_from(shares.len()).unwrap_or(u32::MAX),
             ncpus: cpus_needed(&job.spec, shares.len(), allocation.cpus()),
             next_step_node_inx: 0,
-            node_req: ONE_ROW,
+            node_req: match self.cluster.shown_sharing(job).1 {
+                flurm_model::OverSubscribe::Exclusive => RESERVED,
+                flurm_model::OverSubscribe::Force(_) => AVAILABLE,
+                _ if shares.iter().any(flurm_model::NodeAllocation::is_shared) => AVAILABLE,
+                _ => ONE_ROW,
+            },
             nodes: Some(self.host_list(shares.iter().map(|share| &share.node)).into()),
             whole_node: u8::from(shares.iter().all(|share| share.whole_node)),
             threads_per_core: job.spec.size.threads_per_core.unwrap_or(NO_VAL16),

@@ -235,9 +235,7 @@ impl ViewContext<'_> {
         info.suspend_time = unix(job.suspend);
         info.resize_time = unix(job.resized);
         info.pre_sus_time = UnixTime(seconds(job.ran_before()));
-        let has_expired = job.base == JobBase::Preempted
-            && spec.requests.annotation(Annotation::GraceExpired).is_some();
-        info.preempt_time = unix(if has_expired { job.end } else { job.preempt });
+        info.preempt_time = unix(job.preempt);
         info.last_sched_eval = unix(job.last_sched.or(Some(job.submit)));
         info.deadline = unix(spec.deadline);
         info.time_limit = limit(self.listed_time_limit(job));

@@ -42,8 +42,7 @@ pub enum Annotation {
     ChoicePriorities,
     /// Present if an earlier attempt has lost its only node.
     LostNode,
-    /// Present if a preempted job has outlasted its grace time.
-    GraceExpired,
+
     /// Present if the deadline does not apply while the job has an allocation.
     PendingDeadline,
     /// Present if a job has kept its `ReqTRES` when it shrank.
@@ -95,7 +94,7 @@ impl Annotation {
             Self::Rejection => "=rejection=",
             Self::ChoicePriorities => "=priorities=",
             Self::LostNode => "=lost_node=",
-            Self::GraceExpired => "=grace_expired=",
+
             Self::PendingDeadline => "=pending_deadline=",
             Self::KeptRequest => "=kept_request=",
             Self::UnusedCpus => "=unused_cpus=",

@@ -178,7 +178,7 @@ impl Cluster {
             }
             let context =
                 self.context(&placement.node, job, &start.partition, &fences, selected.get(nth));
-            self.check_free_resources(job, &spec, node, placement, rows, &context)?;
+            self.check_free_resources(job, &spec, node, placement, &partition.conf, &context)?;
             let tenants = self.tenants_except(&placement.node, &context.preempted);
             if !tenants.admit(job.spec.tenant(), closed) {
                 return Err(StartRefusal::Resources);
@@ -270,7 +270,7 @@ impl Cluster {
         spec: &JobSpec,
         node: &Node,
         part: &Placement,
-        rows: u16,
+        conf: &PartitionConf,
         context: &NodeContext<'_>,
     ) -> Result<(), StartRefusal> {
         if planted::is("model_grants_more_than_a_node_has") {
@@ -280,7 +280,10 @@ impl Cluster {
         let memory = self.settings.select.memory;
         let cpus_used = used.cpus_of(&node.conf);
         let cpus = node.conf.cpus_beside(node.conf.kept_cores(&job.spec.size));
-        let free = context.cpus(&node.conf, NodeUse::free(cpus, cpus_used, used.shared, rows));
+        let (rows, others) =
+            (conf.rows(&job.spec), self.cpus_shared_by_others(conf, &node.conf.name));
+        let free = context
+            .cpus(&node.conf, NodeUse::free_beside(cpus, cpus_used, used.shared, rows, others));
         let fits_cpus = part.cpus <= free;
         let free_mb = node.conf.usable_memory_mb().saturating_sub(used.memory_mb);
         let fits_memory = !memory

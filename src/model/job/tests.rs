@@ -635,7 +635,7 @@ fn a_job_that_cannot_end_before_its_deadline_is_ended() {
 }
 
 #[test]
-fn a_running_job_ends_at_its_deadline() {
+fn a_running_job_ends_at_its_deadline_before_version_22() {
     let mut kit = Kit::new(1);
     let deadline = Some(kit.now + flurm_base::Span::secs(3_700));
     let job = kit.try_submit(JobSpec { deadline, ..spec() }).expect("accepted");

@@ -427,6 +427,12 @@ impl NodeUse {
         open.min(open.saturating_mul(u32::from(rows)).saturating_sub(shared))
     }
 
+    /// Like [`Self::free`], if `others` of the shared CPUs are in the rows of other partitions.
+    pub fn free_beside(total: u32, used: u32, shared: u32, rows: u16, others: u32) -> u32 {
+        let others = if rows < 2 { 0 } else { others.min(shared) };
+        Self::free(total, used.saturating_sub(others), shared - others, rows)
+    }
+
     /// CPUs unavailable to other jobs, counting all threads of partly allocated cores.
     pub fn cpus_of(&self, conf: &NodeConf) -> u32 {
         let each = u32::from(crate::CoreMap::of(conf).cpus_per_core);

@@ -5,7 +5,8 @@ use crate::{Cluster, Job, OverSubscribe, SelectUnit, Sharing};
 impl Cluster {
     /// The job's own sharing mode, which its partition overrides once it has started.
     fn own_sharing(&self, job: &Job, partition: OverSubscribe) -> Option<Sharing> {
-        let is_selected = job.spec.placed_cpus().is_some();
+        let is_selected =
+            job.spec.placed_cpus().is_some() && (job.array.is_some() || job.reason.is_limit());
         let is_linear = self.settings().select.unit == SelectUnit::Node;
         match (job.allocation.as_ref().map(|_| partition), job.spec.sharing) {
             (Some(OverSubscribe::Exclusive), _) => Some(Sharing::Exclusive),

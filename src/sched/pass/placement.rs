@@ -1,12 +1,13 @@
 //! Restricts a job to the nodes it may use in this pass and runs node selection on them.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use flurm_base::panics::{Place, fault_point};
 use flurm_base::{Span, Time};
-use flurm_model::{Limit, NodeBounds, Reason};
+use flurm_model::{Limit, NodeBounds, NodeName, Reason};
 
 use crate::backfill::timeline::Placed;
 use crate::pass::state::Pass;
@@ -34,6 +35,7 @@ const CANDIDATES_REFRESH: usize = 16;
 /// Cached nodes with free CPUs; valid until `lasts` more nodes have filled up.
 pub(crate) struct Candidates {
     nodes: Vec<usize>,
+    shared_by_others: Option<Arc<BTreeMap<NodeName, u32>>>,
     made_at: usize,
     lasts: usize,
 }
@@ -134,9 +136,17 @@ impl<'a> Pass<'a> {
     ) -> Option<Placed> {
         let candidates = self.candidates(partition);
         let name = partition.conf.name.as_str();
-        let demands = self.quotas.beside(partition, self.fenced(demands, partition, bounds, None));
+        let mut demands =
+            self.quotas.beside(partition, self.fenced(demands, partition, bounds, None));
+        if let Some(others) = &candidates.shared_by_others {
+            demands
+                .to_mut()
+                .iter_mut()
+                .for_each(|demand| demand.shared_by_others = Some(Arc::clone(others)));
+        }
         let allowed = self.beside(within(&self.nodes, bounds, &candidates.nodes));
-        let known = bounds.is_open() && self.apart.is_empty();
+        let known =
+            bounds.is_open() && self.apart.is_empty() && candidates.shared_by_others.is_none();
         let placed = demands.iter().find_map(|demand| match &mut self.backfill {
             Some(backfill) if known => {
                 backfill.place_known(name, demand, &self.nodes, &allowed, length)
@@ -164,13 +174,26 @@ impl<'a> Pass<'a> {
         if let Some(known) = known.filter(|known| known.made_at + known.lasts > self.filled) {
             return known;
         }
-        let rows = partition.conf.rows_max();
+        let (rows, shared_by_others) =
+            (partition.conf.rows_max(), self.shared_by_others(partition));
         let open = |at: &&usize| {
             let node = &self.nodes[**at];
-            node.usable && !node.is_full(rows) && !self.reserved.contains(*at)
+            node.usable
+                && (shared_by_others.is_some() || !node.is_full(rows))
+                && !self.reserved.contains(*at)
         };
         let nodes: Vec<usize> = partition.nodes.iter().filter(open).copied().collect();
         let lasts = nodes.len() / CANDIDATES_REFRESH + 1;
-        Candidates { nodes, made_at: self.filled, lasts }
+        Candidates { nodes, shared_by_others, made_at: self.filled, lasts }
+    }
+
+    /// The value of [`Demand::shared_by_others`]. The starts of this pass count in every partition.
+    fn shared_by_others(&self, partition: &PartitionView) -> Option<Arc<BTreeMap<NodeName, u32>>> {
+        let cluster = self.policy.cluster().filter(|_| partition.conf.rows_max() > 1)?;
+        let names = partition.nodes.iter().map(|at| &self.nodes[*at].name);
+        let counts =
+            names.map(|name| (name.clone(), cluster.cpus_shared_by_others(&partition.conf, name)));
+        let all = BTreeMap::from_iter(counts.filter(|(_, cpus)| *cpus > 0));
+        (!all.is_empty()).then(|| Arc::new(all))
     }
 }

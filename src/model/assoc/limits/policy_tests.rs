@@ -241,3 +241,46 @@ fn array_tasks_that_accrue_age_get_their_own_records() {
         assert_eq!(jobs.collect::<Vec<_>>(), [(3, false), (0, true), (0, true)]);
     }
 }
+
+/// The `RawUsage` of the root account, in seconds.
+fn raw_usage(kit: &Kit) -> u64 {
+    kit.cluster.usage_at(kit.now)[0].raw_s().round() as u64
+}
+
+/// Runs a job on one CPU of each node for a minute.
+fn run_on_two_nodes(kit: &mut Kit) -> JobId {
+    let mut spec = job(Some(30));
+    (spec.size.nodes_min, spec.size.nodes_max) = (2, Some(2));
+    let id = kit.try_submit(spec).unwrap();
+    kit.starts(id, &["n1", "n2"]);
+    kit.passes(60);
+    assert_eq!(raw_usage(kit), 120);
+    id
+}
+
+#[test]
+fn a_job_that_shrinks_keeps_its_usage() {
+    let mut kit = site("", "");
+    let id = run_on_two_nodes(&mut kit);
+    kit.updates(id, ALICE, JobChanges { nodes: Some((1, Some(1))), ..JobChanges::default() });
+    kit.passes(60);
+    assert_eq!(raw_usage(&kit), 180);
+}
+
+#[test]
+fn new_prices_do_not_apply_to_the_past() {
+    let mut kit = site("", "");
+    run_on_two_nodes(&mut kit);
+    for (qos, weights, usage) in [
+        ("UsageFactor=0", None, 120),
+        ("UsageFactor=2", None, 360),
+        ("UsageFactor=2", Some("CPU=10"), 600),
+        ("", Some("CPU=3"), 720),
+    ] {
+        let mut config = site_config("", qos);
+        config.partitions[0].billing_weights = weights.map(Into::into);
+        kit.configure(config);
+        kit.passes(60);
+        assert_eq!(raw_usage(&kit), usage, "{qos} {weights:?}");
+    }
+}

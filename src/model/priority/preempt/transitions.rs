@@ -201,9 +201,6 @@ impl Cluster {
         });
         match current.unwrap_or(grace.mode) {
             PreemptMode::Cancel => {
-                if grace.until <= at && self.version() >= crate::CLUSTER_VERSION_LIMITS {
-                    self.annotate(at, id, crate::Annotation::GraceExpired, "");
-                }
                 let ending = Ending::new(JobBase::Preempted, EndCause::Preempted, Reason::None);
                 self.end_attempt(at, id, ending, events);
             }

@@ -64,6 +64,8 @@ pub(crate) struct Demand {
     tmp_disk_mb: u32,
     /// Maximum jobs per CPU, including this one.
     pub(crate) rows: u16,
+    /// The shared CPUs of each node that are in the rows of other partitions, if there are any.
+    pub(crate) shared_by_others: Option<Arc<BTreeMap<NodeName, u32>>>,
     /// Excludes other users' jobs from its nodes.
     pub(crate) user_only: bool,
     /// The job's user, if placement depends on it.
@@ -160,6 +162,7 @@ impl Demand {
         if flurm_base::planted::is("model_ignores_constraints") {
             constraint = Constraint::default();
         }
+        let listed = spec.node_counts();
         let spreads = spec.requests.bitflags & SPREAD_JOB != 0;
         let user_only = spec.keeps_others_off() || conf.exclusive_user;
         if conf.rows(spec) > 1 && select.unit == SelectUnit::Cpu {
@@ -180,11 +183,7 @@ impl Demand {
             nodes_max,
             spread_limit: if spreads { conf.nodes_max.or(u32::MAX) } else { 0 },
             nodes_wanted: nodes_wanted(spec, nodes_min, nodes_max),
-            node_counts: spec
-                .node_counts()
-                .iter()
-                .flat_map(|all| all.iter().flat_map(u32::try_from))
-                .collect(),
+            node_counts: listed.iter().flat_map(|all| all.iter().flat_map(u32::try_from)).collect(),
             required: named_if(spec, !spec.chooses_among_nodes()),
             candidates: named_if(spec, spec.chooses_among_nodes()),
             tasks_on: tasks_on(spec),
@@ -194,6 +193,7 @@ impl Demand {
             cpus_per_node_max: conf.cpus_per_node_max,
             tmp_disk_mb: size.tmp_disk_mb,
             rows: conf.rows(spec),
+            shared_by_others: None,
             user_only,
             user: user_only.then(|| spec.tenant()),
             spreads,

@@ -15,9 +15,6 @@ use crate::job::constraint::as_validated;
 use crate::refused::Refused;
 use crate::request::ReplyKind;
 
-/// Running jobs and associations up to which the test of a feasible job sums their usage.
-const SUMMED_RECORDS_MAX: usize = 64;
-
 /// Returns the refusal for a command that submits a job which even an idle cluster could not run.
 /// A retry of an accepted submission is not checked again. A job that passes keeps the node count
 /// of the test, which is its `NumNodes` while it is pending. A job whose refusal leaves a record is
@@ -69,8 +66,7 @@ fn warning(reason: Reason) -> Option<WireErrno> {
 /// Tests a new job, notes the results in its request, and returns why it has to wait.
 fn test(cluster: &Cluster, spec: &mut JobSpec, at: Time) -> Result<Reason, Refusal> {
     let count = idle_node_count(cluster, &as_validated(cluster, spec), at);
-    let is_small = cluster.associations().len() <= SUMMED_RECORDS_MAX
-        && cluster.holding().nth(SUMMED_RECORDS_MAX).is_none();
+    let is_small = cluster.sums_usage_at_submission();
     let has_choices = spec.partitions.len() > 1 || spec.qos_list().is_some();
     let is_plain = !has_choices && spec.priority != Some(0) && spec.requests.reservation.is_none();
     if matches!(count, Ok(Some(1))) && is_plain && (!is_small || cluster.associations().is_empty())

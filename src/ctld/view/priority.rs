@@ -111,8 +111,9 @@ impl ViewContext<'_> {
 
     /// Fills in the fields that depend on a job's lists of partitions and QOS.
     pub(crate) fn put_choices(&self, job: &Job, info: &mut JobInfo) {
-        let is_unknown =
-            |name| !self.cluster.qos_all().is_empty() && self.cluster.qos(name).is_none();
+        let has_qos = !self.cluster.qos_all().is_empty()
+            || self.cluster.settings().accounting.source == flurm_model::AssociationSource::Storage;
+        let is_unknown = |name| has_qos && self.cluster.qos(name).is_none();
         if job.base == JobBase::Pending {
             self.put_requested(job, info);
         } else if job.has_choices() && job.allocation.is_none() {

@@ -109,11 +109,13 @@ impl Cluster {
             is_due && job.hold == Hold::None && job.dependency_reason(now).is_none()
         };
         let waits = |job: &Job| job.accrue == Some(NOT_ACCRUING);
+        let is_current = self.version() >= CLUSTER_VERSION_LIMITS;
+        // Without any limit, the time that a job has waited for a place counts too.
+        let unlimited_since = |job: &Job| job.eligible.filter(|_| is_current).unwrap_or(now);
         if !self.limits_accrual() {
             let waiting = self.pending().filter(|job| waits(job));
-            return waiting.map(|job| (job.id, Change::Since(now))).collect();
+            return waiting.map(|job| (job.id, Change::Since(unlimited_since(job)))).collect();
         }
-        let is_current = self.version() >= CLUSTER_VERSION_LIMITS;
         // A place that has outlasted a pass is kept, even if the limit is lowered.
         let keeps =
             |job: &Job| is_current && !waits(job) && job.last_sched > job.accrue.max(job.eligible);
@@ -129,7 +131,8 @@ impl Cluster {
             let splits = splits.unwrap_or(0);
             let accrues = room != Some(0) && splits == 0;
             if accrues == waits(job) {
-                changes.push((job.id, Change::Since(if accrues { now } else { NOT_ACCRUING })));
+                let since = if room.is_none() { unlimited_since(job) } else { now };
+                changes.push((job.id, Change::Since(if accrues { since } else { NOT_ACCRUING })));
             }
             changes.extend((splits > 0).then_some((job.id, Change::Split(splits))));
             for (group, _) in groups {

@@ -229,7 +229,9 @@ impl Cluster {
         if runs {
             self.requeue_attempt(at, id, Reason::Cleaning, events);
         } else {
-            self.remember_tres(at, id);
+            if self.jobs[&id].is_finished() {
+                self.remember_tres(at, id);
+            }
             self.change_job(at, id, |job, _| {
                 job.restarts = job.restarts.saturating_add(1);
                 job.base = JobBase::Pending;

@@ -24,6 +24,18 @@ impl Job {
         spec.requests.annotate(Annotation::EndOffset, Some(&offset.to_string()));
     }
 
+    /// Moves an end that a shorter time limit has put before `now`. `OverTimeLimit` counts from there.
+    pub(super) fn end_no_sooner(&mut self, now: Time) {
+        if self.time_limit_end().is_none_or(|end| end >= now) {
+            return;
+        }
+        self.clear_end_offset();
+        let offset = self.time_limit_end().map(|end| now.0.saturating_sub(end.0).to_string());
+        std::sync::Arc::make_mut(&mut self.spec)
+            .requests
+            .annotate(Annotation::EndOffset, offset.as_deref());
+    }
+
     /// Lets the time limit alone decide the end again.
     pub(crate) fn clear_end_offset(&mut self) {
         if self.spec.requests.annotation(Annotation::EndOffset).is_some() {

@@ -413,6 +413,10 @@ impl Cluster {
         self.record_automatic_requeue(at, end.job);
         let flags = crate::RequeueFlags { special_exit, ..crate::RequeueFlags::default() };
         _ = self.requeue_job_from(at, end.job, flags, None, events);
+        if special_exit && self.version() >= crate::CLUSTER_VERSION_LIMITS {
+            // Only `scontrol requeuehold` describes the hold.
+            self.change_job(at, end.job, |job, _| job.reason_text.clear());
+        }
     }
 
     /// Records the script's exit status for an attempt that is already being terminated.

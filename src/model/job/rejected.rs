@@ -46,6 +46,14 @@ impl Cluster {
     /// Ends a pending job whose client gets a refusal.
     pub(crate) fn reject_job(&mut self, at: Time, id: JobId, events: &mut Events) {
         self.store_choice_priorities(at, id);
+        let job = &self.jobs[&id];
+        if let Some(depends) =
+            job.depends.as_ref().filter(|_| job.array.is_none() && job.hold == crate::Hold::None)
+        {
+            let open =
+                Some(self.current_conditions(job, depends)).filter(|it| it.reason(at).is_some());
+            self.change_job(at, id, |job, _| job.depends = open);
+        }
         self.change_job(at, id, |job, _| {
             // Slurm selects no nodes for an immediate job that is not the first.
             if job.spec.immediate && job.reason == Reason::Priority {

@@ -322,7 +322,8 @@ impl Cluster {
         check_shape(&spec)?;
         self.resolve_wckey(&mut spec)?;
         self.resolve_mcs_label(&mut spec)?;
-        self.check_reservation(&spec)?;
+        self.check_reservation(&spec)
+            .map_err(|refusal| self.dependencies_of(&spec).err().unwrap_or(refusal))?;
         if spec.rejection().is_none() {
             self.check_defaults(&spec)?;
         }

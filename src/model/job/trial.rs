@@ -13,6 +13,9 @@ use crate::{
     PartitionName, Reason, Refusal, Sharing,
 };
 
+/// Running jobs and associations up to which the test of a feasible job sums their usage.
+const SUMMED_RECORDS_MAX: usize = 64;
+
 /// Returns the number of nodes that a request gets in a partition if all of them are idle.
 pub(crate) type Select<'s> = &'s dyn Fn(&JobSpec, &PartitionConf) -> Result<usize, Refusal>;
 
@@ -31,6 +34,19 @@ pub struct Trial {
 }
 
 impl Cluster {
+    /// Whether the test of a new job can afford to sum the usage of all running jobs.
+    pub fn sums_usage_at_submission(&self) -> bool {
+        self.associations().len() <= SUMMED_RECORDS_MAX
+            && self.holding().nth(SUMMED_RECORDS_MAX).is_none()
+    }
+
+    pub(crate) fn usage_at_submission(&self, at: Time) -> LimitUsage<'_> {
+        match self.enforces_limits() && self.sums_usage_at_submission() {
+            true => LimitUsage::new(self, at),
+            false => LimitUsage::idle(self),
+        }
+    }
+
     /// Tests a request that [`Self::would_accept`] has returned.
     pub fn test_submission(
         &self,
@@ -112,9 +128,8 @@ impl Cluster {
         if let Some(violation) = limits.as_ref().and_then(|limits| limits.before_selection(false)) {
             return Some(violation.reason);
         }
-        if let Some(reason) = self.access_reason(spec, conf) {
-            let is_list = matches!(reason, Reason::QosNotAllowed | Reason::AccountNotAllowed);
-            return Some(if is_list { reason } else { Reason::PartitionConfig });
+        if let Some(reason) = self.list_reason(spec, conf) {
+            return Some(reason);
         }
         if spec.priority == Some(0) {
             return Some(Reason::HeldUser);
@@ -210,7 +225,9 @@ impl Cluster {
         conf: &PartitionConf,
     ) -> impl Fn(&Node) -> bool + use<> {
         let limit = spec.time_limit.unwrap_or(conf.time_max);
-        let bounds = crate::node_bounds(self.reservations(), spec, limit, at).unwrap_or_default();
+        let mut bounds =
+            crate::node_bounds(self.reservations(), spec, limit, at).unwrap_or_default();
+        bounds.exclude_magnetic(self.reservations(), spec, at);
         move |node| node.is_usable() && bounds.allow(&node.conf.name)
     }
 

@@ -82,6 +82,10 @@ impl Cluster {
         if self.jobs[&id].spec.name != before.spec.name {
             self.defer_singletons(id, &before.spec);
         }
+        if self.jobs[&id].time_limit < before.time_limit {
+            self.change_job(at, id, |job, _| job.end_no_sooner(at));
+        }
+
         if effective.deadline.is_some() {
             self.follow_deadline(at, id);
         }

@@ -99,7 +99,7 @@ impl Cluster {
     ) -> Result<(), Refusal> {
         let (is_pending, is_preempted) = (job.base == JobBase::Pending, job.making_room.is_some());
         let limit = changes.time_limit.unwrap_or(job.time_limit);
-        let partition = changes.partitions.iter().flatten().next().unwrap_or(&job.partition);
+        let partition = changes.partitions.iter().flatten().last().unwrap_or(job.last_tried().0);
         let fits = self.partition(partition).is_some_and(|it| it.conf.time_max.allows(limit));
         let is_unset = is_pending && job.spec.time_limit.is_none();
         let may_raise =

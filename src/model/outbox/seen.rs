@@ -7,8 +7,8 @@ use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use super::reported::qos_position;
-use crate::reservation_flags::{ALL_NODES, MAINT};
-use crate::{Cluster, Hold, Job, JobBase, Limit, LimitUsage, Memory, Reason};
+use crate::reservation_flags::ALL_NODES;
+use crate::{Cluster, Hold, Job, JobBase, Limit, Memory, Reason};
 
 /// The state of an attempt after the previous command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,7 +95,7 @@ impl Cluster {
 
     /// The reason that each pass gives a job while it builds its queue: that of the last partition.
     /// The main scheduler ignores `--time-min`, so such a job has it until backfill starts it.
-    fn reason_between_passes(&self, job: &Job) -> Option<Reason> {
+    pub(super) fn reason_between_passes(&self, job: &Job) -> Option<Reason> {
         let has_waited = job.reason != Reason::None && job.partitions.len() > 1;
         if !has_waited && job.spec.time_min.is_none() || job.time_limit_fixed {
             return None;
@@ -110,9 +110,12 @@ impl Cluster {
         if job.array.is_none() && !job.has_choices() {
             return Reason::None;
         }
-        self.test_submission(job.submit, &job.spec, &LimitUsage::idle(self), &|spec, _| {
-            Ok(spec.size.nodes_min as usize)
-        })
+        self.test_submission(
+            job.submit,
+            &job.spec,
+            &self.usage_at_submission(job.submit),
+            &|spec, _| Ok(spec.size.nodes_min as usize),
+        )
         .reason
     }
 
@@ -140,9 +143,9 @@ impl Cluster {
         // A job is tried in a magnetic reservation before that begins, and outside it first.
         let requests = &job.spec.requests;
         let magnet = requests.reservation.as_ref().filter(|_| requests.is_attracted());
-        let has_waited = magnet.and_then(|name| self.reservations.get(name)).is_some_and(|it| {
-            it.start > job.submit || it.flags & (MAINT | ALL_NODES) == MAINT | ALL_NODES
-        });
+        let has_waited = magnet
+            .and_then(|name| self.reservations.get(name))
+            .is_some_and(|it| it.start > job.submit || it.has(ALL_NODES));
         if has_waited && earlier == Reason::None { Reason::Reservation } else { earlier }
     }
 

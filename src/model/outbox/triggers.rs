@@ -55,7 +55,7 @@ impl<'c> Update<'c> {
 }
 
 /// The fields whose change is reported (`update_accounting` in `_update_job`).
-fn content(job: &Job) -> u64 {
+fn content(cluster: &Cluster, job: &Job) -> u64 {
     let (spec, size, requests) = (&job.spec, &job.spec.size, &job.spec.requests);
     let texts = [
         spec.account.as_deref(),
@@ -69,7 +69,8 @@ fn content(job: &Job) -> u64 {
     ];
     let cpus = spec.recorded_tres().map_or(size.cpus_min.into(), |[cpus, ..]| cpus);
     let nodes = (size.nodes_min, size.nodes_max.or(size.tasks).unwrap_or(size.nodes_min));
-    let counts = (cpus, size.cpus_max, nodes, size.memory);
+    let memory_mb = job.start.is_none().then(|| cluster.requested_tres(job).memory_mb);
+    let counts = (cpus, size.cpus_max, nodes, memory_mb);
     let run = job.start.map(|start| (start, job.time_limit));
     let times = (run, spec.time_limit, spec.begin, spec.deadline);
     let priority = (spec.nice, (job.priority_fixed && job.priority != 0).then_some(job.priority));
@@ -86,7 +87,7 @@ impl Cluster {
     ) -> bool {
         let mut seen = self.seen_or_first(id);
         let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
-        let (last, content) = (tracked.report, content(job));
+        let (last, content) = (tracked.report, content(self, job));
         let has_lost_tasks = seen.tasks != job.tasks_waiting();
         let update = update.filter(|_| !has_lost_tasks);
         if has_lost_tasks || update.is_some() {
@@ -95,8 +96,14 @@ impl Cluster {
             seen.split = (has_lost_tasks && !is_timed && job.tasks_waiting() > 0).then_some(at);
         }
         let has_new_reason = job.reason != seen.reason;
-        let is_delayed = (seen.split.take_if(|_| has_new_reason && job.reason != Reason::None))
-            .is_some_and(|since| at <= since + ARRAY_REPORT_DELAY && is_recorded(job.reason));
+        let reason = || {
+            Some(job.reason)
+                .filter(|it| is_recorded(*it))
+                .or_else(|| self.reason_between_passes(job))
+        };
+        let delayed = (seen.split.take_if(|_| has_new_reason && job.reason != Reason::None))
+            .filter(|since| at <= *since + ARRAY_REPORT_DELAY)
+            .and_then(|_| reason());
         let is_updated =
             tracked.content != Some(content) || update.is_some_and(|it| it.is_reported(job, &seen));
         let has_become_eligible = last.is_some()
@@ -110,7 +117,7 @@ impl Cluster {
         };
         let is_due = is_updated
             || has_lost_tasks
-            || is_delayed
+            || delayed.is_some()
             || has_become_eligible
             || has_new_reservation
             || has_new_reason && matches!(job.reason, Reason::InvalidAccount | Reason::InvalidQos);
@@ -118,7 +125,7 @@ impl Cluster {
         seen.qos = super::reported::qos_position(job);
         let mut report = if is_due { Some(self.next_report(id, &seen)) } else { last };
         if let Some(report) = report.as_mut().filter(|_| is_due) {
-            report.reason = if is_delayed { job.reason } else { report.reason };
+            report.reason = delayed.unwrap_or(report.reason);
             if let Some(update) = update.filter(|_| job.base == JobBase::Pending) {
                 self.report_update(report, job, update, last.is_none());
             } else if has_lost_tasks && job.tasks_waiting() == 0 {
@@ -126,7 +133,7 @@ impl Cluster {
             }
             report.eligible.take_if(|since| is_new_hold && since.secs() < at.secs());
             report.is_throttled = job.start.is_none()
-                && match has_lost_tasks || is_delayed || seen.split.is_some() {
+                && match has_lost_tasks || delayed.is_some() || seen.split.is_some() {
                     true => job.tasks_waiting() > 0 && self.array_is_full(job),
                     // The job still has this reason when it becomes eligible.
                     false => update.is_none() && seen.reason == Reason::ArrayTaskLimit,
@@ -145,13 +152,14 @@ impl Cluster {
     /// begin time of a blocked job, and computing the priority.
     fn report_update(&self, report: &mut Report, job: &Job, update: Update<'_>, is_first: bool) {
         report.eligible = report.eligible.or(update.changes.begin.and(job.spec.begin));
-        let is_computed = is_first && self.settings.priority.is_some() && job.priority > 1;
-        if let Some(array) = job.array.as_ref().and_then(|array| self.job(array.job))
-            && is_computed
-            && update.changes.nice.is_some()
+        // The record from which the task was split has its priority before the update.
+        let array = job.array.as_ref().and_then(|array| self.job(array.job));
+        if let Some(array) = array.filter(|it| it.base == JobBase::Pending && it.hold == job.hold)
+            && is_first
+            && self.settings.priority.is_some()
+            && update.changes.priority.is_none()
         {
-            let added = job.spec.nice.saturating_sub(array.spec.nice);
-            report.priority = report.priority.saturating_add_signed(added);
+            report.priority = array.priority;
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use flurm_base::Time;
 
-use crate::{Cluster, Job, JobBase, JobSpec, NodeBounds, Requests, Start};
+use crate::{Cluster, Job, JobBase, JobSpec, NodeBounds, Requests, Reservation, Start};
 
 impl Requests {
     /// Sets the reservations from a `--reservation` value: `a`, or `a,b` for either.
@@ -54,6 +54,31 @@ impl Requests {
             self.reservations_any.clear();
         }
         self.reservation.is_some()
+    }
+}
+
+impl NodeBounds {
+    /// Removes the `MAGNETIC` reservations from the nodes of a job without a reservation. A job runs
+    /// either within one of them or outside all.
+    pub fn exclude_magnetic<'r>(
+        &mut self,
+        reservations: impl Iterator<Item = &'r Reservation>,
+        spec: &JobSpec,
+        at: Time,
+    ) {
+        let applies = |one: &&Reservation| {
+            spec.requests.reservation.is_none()
+                && one.is_magnetic()
+                && one.is_active(at)
+                && !one.lends_to(spec)
+        };
+        for one in reservations.filter(applies) {
+            if one.parts.is_empty() {
+                self.barred.extend(one.nodes.iter().cloned());
+            } else if !self.parts_kept.contains(&one.name) {
+                self.parts_kept.push(one.name.clone());
+            }
+        }
     }
 }
 

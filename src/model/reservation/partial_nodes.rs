@@ -152,6 +152,9 @@ impl Cluster {
         }
         // Slurm selects new cores as for a job, even with `IGNORE_JOBS`.
         let is_new = wanted.parts.is_empty() && self.version() >= crate::CLUSTER_VERSION_LIMITS;
+        if is_new && node.base == crate::NodeBase::Down {
+            room.take(&Chosen { cores: room.free().clone(), gres: Vec::new() });
+        }
         if is_new || !wanted.has(flags::IGNORE_JOBS) {
             for job in self.jobs_on(name).filter(|job| wanted.conflicts_with(job)) {
                 let share = job.allocation.as_ref().and_then(|all| all.share(name));

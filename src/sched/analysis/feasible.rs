@@ -54,8 +54,8 @@ fn could_run_as(
     spec: &JobSpec,
     partitions: &[PartitionName],
 ) -> Result<usize, Refusal> {
-    let count = could_run_anywhere(cluster, now, spec, partitions)?;
-    let Some(names) = spec.requests.reservation_text() else { return Ok(count) };
+    let count = could_run_anywhere(cluster, now, spec, partitions);
+    let Some(names) = spec.requests.reservation_text() else { return count };
     let (account, qos) = cluster.account_and_qos(spec);
     let qos = qos.map(|qos| qos.to_ascii_lowercase());
     let spec = &JobSpec { account, qos, partitions: partitions.to_vec(), ..spec.clone() };
@@ -63,7 +63,7 @@ fn could_run_as(
         |name| cluster.reservation(name).filter(|own| cluster.reservation_accepts(own, spec));
     // `apply` refuses a job without access with the proper error.
     let all: Option<Vec<&Reservation>> = names.split(',').map(accepting).collect();
-    let Some(mut all) = all.filter(|_| !spec.requests.is_attracted()) else { return Ok(count) };
+    let Some(mut all) = all.filter(|_| !spec.requests.is_attracted()) else { return count };
     all.retain(|own| may_use(cluster, now, spec, own));
     if all.is_empty() {
         return Err(Refusal::new(
@@ -71,6 +71,7 @@ fn could_run_as(
             "Problem using reservation",
         ));
     }
+    let count = count?;
     if all.iter().any(|own| could_run_in(cluster, now, spec, partitions, &own.name)) {
         return Ok(count);
     }
@@ -103,7 +104,7 @@ fn could_run_in(
     partitions: &[PartitionName],
     name: &str,
 ) -> bool {
-    let own = cluster.reservation(name).filter(|own| own.is_active(now));
+    let own = cluster.reservation(name).filter(|own| own.is_active(now) || own.end == now);
     let Some(own) = own.filter(|own| !own.has(FLEX | ANY_NODES)) else { return true };
     let nodes = own.nodes.iter().filter_map(|name| cluster.node(name));
     let mut nodes: Vec<&Node> = nodes.filter(|node| !node.removed).collect();

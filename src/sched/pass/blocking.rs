@@ -32,7 +32,9 @@ pub(super) enum Lack {
 pub(super) struct Blocking<'a> {
     partitions: BTreeSet<&'a str>,
     reservations: BTreeSet<&'a str>,
-    withheld: BTreeSet<usize>,
+    pub(super) withheld: BTreeSet<usize>,
+    /// The partitions and reservations in which a job waits for resources or licenses.
+    contended: BTreeSet<(&'a str, Option<&'a str>)>,
     /// The arrays of the jobs that block. Their other tasks share the reason (`fill_array_reasons`).
     arrays: BTreeSet<JobId>,
     /// Nodes that are booked beyond Slurm's backfill window.
@@ -54,7 +56,11 @@ impl Blocking<'_> {
 
     /// Grows with every effect.
     pub(super) fn count(&self) -> usize {
-        self.partitions.len() + self.reservations.len() + self.withheld.len() + self.arrays.len()
+        self.partitions.len()
+            + self.reservations.len()
+            + self.withheld.len()
+            + self.arrays.len()
+            + self.contended.len()
     }
 }
 
@@ -119,11 +125,39 @@ impl<'a> Pass<'a> {
             Lack::FreeResources => (Reason::Resources, self.shortage(demand, partition, &allowed)),
         };
         self.set_reason(job, reason, text);
-        if demand.required.len() >= job.spec.size.nodes_min.max(1) as usize {
-            self.withhold(&self.required(demand, &remaining));
-        } else if reason == Reason::Resources {
+        if !is_unavailable && !job.spec.immediate {
+            self.blocking
+                .contended
+                .insert((partition.conf.name.as_str(), job.spec.requests.reservation.as_deref()));
+        }
+        if !self.withhold_required(job, partition, demand) && reason == Reason::Resources {
             self.block(job, partition);
         }
+    }
+
+    /// Withholds the nodes of a job that names all of them, and returns whether it does.
+    pub(super) fn withhold_required(
+        &mut self,
+        job: &JobView,
+        partition: &'a PartitionView,
+        demand: &Demand,
+    ) -> bool {
+        let names_all = demand.required.len() >= job.spec.size.nodes_min.max(1) as usize;
+        if names_all {
+            let remaining = self.remaining(partition);
+            self.withhold(&self.required(demand, &remaining));
+        }
+        names_all
+    }
+
+    /// Whether an earlier job waits for some of the partition's nodes (`_top_priority`).
+    pub(super) fn is_contended(&self, job: &JobView, partition: &PartitionView) -> bool {
+        let own = job.spec.requests.reservation.as_deref();
+        let nodes = std::cell::LazyCell::new(|| BTreeSet::from_iter(&partition.nodes));
+        let names = self.blocking.contended.iter().filter(|(_, reservation)| *reservation == own);
+        names
+            .filter_map(|(name, _)| self.snapshot.partition(name))
+            .any(|other| other.nodes.iter().any(|at| nodes.contains(at)))
     }
 
     /// Records that an earlier job goes first. As in Slurm, a more specific reason stays.
@@ -186,7 +220,7 @@ impl<'a> Pass<'a> {
 
     /// Whether the job is `ReqNodeNotAvail` on `allowed`. An exclusive allocation on one of those
     /// nodes makes Slurm report busy nodes instead, as does a reservation that is too small.
-    fn lacks_nodes(&self, job: &JobView, demand: &Demand, allowed: &[usize]) -> bool {
+    pub(super) fn lacks_nodes(&self, job: &JobView, demand: &Demand, allowed: &[usize]) -> bool {
         if self.required(demand, allowed).len() < demand.required.len() {
             return true;
         }

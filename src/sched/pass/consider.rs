@@ -30,7 +30,7 @@ impl<'a> Pass<'a> {
 
     fn start_or_explain(&mut self, job: &'a JobView, partition: &'a PartitionView) {
         let started = self.started.get(&job.id).copied().unwrap_or(0);
-        if started >= job.tasks {
+        if started >= job.tasks || self.refuses_immediate(job) {
             return;
         }
         if started >= job.tasks_startable {
@@ -42,7 +42,7 @@ impl<'a> Pass<'a> {
         if self.is_paused(partition) {
             return self.explain_pause(job);
         }
-        if self.is_out_of_reach(job, partition) || self.quotas.is_spent(partition) {
+        if self.must_follow(job, partition) {
             return self.explain_behind(job);
         }
         let bounds = match self.bounds(job, partition) {
@@ -97,6 +97,18 @@ impl<'a> Pass<'a> {
         if job.tasks_startable < job.tasks {
             self.explain(job, Reason::ArrayTaskLimit, String::new());
         }
+    }
+
+    /// The first limit that an `--immediate` job meets refuses it, whatever its other choices.
+    fn refuses_immediate(&self, job: &JobView) -> bool {
+        job.spec.immediate && self.reasons.get(&job.id).is_some_and(|(reason, _)| reason.is_limit())
+    }
+
+    /// Whether the job may not start ahead of an earlier one, even if it fits.
+    fn must_follow(&self, job: &'a JobView, partition: &'a PartitionView) -> bool {
+        self.is_out_of_reach(job, partition)
+            || self.quotas.is_spent(partition)
+            || job.spec.immediate && self.is_contended(job, partition)
     }
 
     fn start_placed(

@@ -35,7 +35,14 @@ impl<'a> Pass<'a> {
     ) -> bool {
         let own = job.spec.requests.reservation.as_ref();
         let before_reservation = || own.and_then(|_| self.bounds(job, partition).err());
-        if let Some(reason) = self.ineligible(job).or_else(before_reservation) {
+        let reason = match self.ineligible(job) {
+            // Slurm checks the QOS only when it tries the job.
+            found @ (None | Some(Reason::InvalidQos)) if job.reason != Reason::InvalidQos => {
+                before_reservation().or(found)
+            }
+            found => found.or_else(before_reservation),
+        };
+        if let Some(reason) = reason {
             self.explain_ineligible(job, partition, reason);
         } else if let Some((reason, text)) = self.exceeds_partition(job, partition) {
             self.infeasible.insert((job.id, partition.conf.name.clone()), Arc::clone(&job.spec));
@@ -194,6 +201,9 @@ impl<'a> Pass<'a> {
             None => self.expected_limit(job, partition, demand),
         };
         self.explain_limit(job, shown.unwrap_or(certain));
+        if !is_behind {
+            self.withhold_required(job, partition, demand);
+        }
     }
 
     /// Whether Slurm's backfill would plan a start for the job within its window.
@@ -257,7 +267,8 @@ impl<'a> Pass<'a> {
         length: Span,
         bounds: &NodeBounds,
     ) -> Option<Placed> {
-        let placed = self.place_now(partition, demands, length, bounds)?;
+        let length = self.reserved_for(job).map_or(length, |left| length.min(left));
+        let placed = self.place_on_remaining(job, partition, demands, length, bounds)?;
         let counted = self.tres_limits(job, partition).map(|limits| limits.counted_nodes());
         let flexible =
             self.reservation(job).filter(|own| own.has(flurm_model::reservation_flags::FLEX));

@@ -1,6 +1,7 @@
 //! One scheduling pass over the pending jobs.
 
 mod blocking;
+mod booking;
 mod consider;
 mod evaluation;
 pub(crate) mod head;

@@ -1,13 +1,12 @@
 //! Jobs that cannot start: their pending reasons and the resources set aside for them.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use flurm_model::{Hold, Limit, NodeBounds, PartitionState, Reason};
 
-use crate::backfill::plan::BackfillRequest;
 use crate::backfill::timeline::length;
 use crate::pass::blocking::Lack;
+use crate::pass::booking::Booking;
 use crate::pass::placement::{VACANT, within};
 use crate::pass::state::Pass;
 use crate::select::demand::Demand;
@@ -122,30 +121,10 @@ impl<'a> Pass<'a> {
         let name = partition.conf.name.as_str();
         let length = length(job.time_limit, self.over(partition));
         let usable = self.usable(partition);
-        let open = self.beside(Cow::Borrowed(&usable));
-        let from = self.planned_from;
-        let alone = self.apart.is_empty();
-        let within_limit = demand.fenced(&Arc::new(partition.closed.clone()));
         let may_reserve = job.may_reserve && self.may_delay(job, partition);
         let is_first = job.spec.requests.reservation.is_none() && !self.is_behind(job, partition);
-        let wish = BackfillRequest {
-            job: job.id,
-            spec: &job.spec,
-            is_first,
-            partition: name,
-            demand: &within_limit,
-            length,
-            tasks,
-            is_single: waiting == 1,
-            from,
-            alone,
-        };
-        let gate = self.gate(job, partition);
-        let backfill = self.backfill.as_mut().expect("backfill is enabled");
-        let planned = may_reserve && backfill.plan(&wish, &gate, &open);
-        if planned && length >= super::limits::BACKFILL_WINDOW {
-            self.blocking.long_bookings += demand.nodes_min as usize;
-        }
+        let booking = Booking { job, partition, tasks, waiting, is_first };
+        let planned = may_reserve && self.book_or_defer(booking, demand, bounds);
         let allowed = within(&self.nodes, bounds, &usable);
         let fenced = self.fenced(std::slice::from_ref(demand), partition, bounds, Some(VACANT));
         let look = || place(&fenced[0], self.vacant.of(self.snapshot), &allowed).is_some();

@@ -94,7 +94,9 @@ impl<'a> Pass<'a> {
             true => job.time_limit,
             false => job.time_limit.min(job.exemptions.time_max(&partition.conf)),
         };
-        ReservationFilter::new(self.snapshot, &job.spec, limit)
+        let mut filter = ReservationFilter::new(self.snapshot, &job.spec, limit);
+        filter.enters_magnetic = job.het.is_some();
+        filter
     }
 
     /// Restricts `demands` by partial-node reservations and `MaxCPUsPerSocket`, now or at `at`.
@@ -156,6 +158,28 @@ impl<'a> Pass<'a> {
         });
         self.candidates.insert(name, candidates);
         placed
+    }
+
+    /// Like [`Self::place_now`], but avoids the nodes that earlier jobs wait for if Slurm's main
+    /// scheduler would start the job without them.
+    pub(super) fn place_on_remaining(
+        &mut self,
+        job: &JobView,
+        partition: &'a PartitionView,
+        demands: &[Demand],
+        length: Span,
+        bounds: &NodeBounds,
+    ) -> Option<Placed> {
+        let placed = self.place_now(partition, demands, length, bounds)?;
+        if !placed.iter().any(|(at, _)| self.blocking.withheld.contains(at))
+            || !self.is_tried(job, partition)
+        {
+            return Some(placed);
+        }
+        std::mem::swap(&mut self.apart, &mut self.blocking.withheld);
+        let elsewhere = self.place_now(partition, demands, length, bounds);
+        std::mem::swap(&mut self.apart, &mut self.blocking.withheld);
+        elsewhere.or(Some(placed))
     }
 
     /// The nodes of a partition that are in service.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use flurm_base::{Span, Time};
+use flurm_model::reservation_flags::{ANY_NODES, FLEX};
 use flurm_model::{Cluster, Job, Limit, NodeName};
 
 use crate::backfill::timeline::length;
@@ -49,6 +50,13 @@ impl Pass<'_> {
             true => Span::secs(60),
             false => length(job.time_limit, self.over(partition)),
         }
+    }
+
+    /// The time that a job's reservation has left, if it confines the job. Later bookings of its
+    /// nodes must not keep the job out.
+    pub(super) fn reserved_for(&self, job: &JobView) -> Option<Span> {
+        let own = self.reservation(job).filter(|own| !own.has(FLEX | ANY_NODES))?;
+        Some(own.end.since(self.snapshot.now)).filter(|left| left.0 > 0)
     }
 
     /// Protects a partition's first job from a stream of later jobs without a time limit.

@@ -53,7 +53,7 @@ impl<'a> Pass<'a> {
         [
             self.starts.len(),
             self.backfill.as_ref().map_or(0, Backfill::bookings_made),
-            self.depth.counted(),
+            self.depth.counted() + self.deferred.count,
             self.blocked.len(),
             self.reserved.len() + self.blocking.count(),
             self.quotas.spent_count(),

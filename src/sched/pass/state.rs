@@ -12,6 +12,7 @@ use crate::backfill::licenses::LicenseCounts;
 use crate::backfill::plan::Backfill;
 use crate::backfill::timeline::Placed;
 use crate::pass::blocking::Blocking;
+use crate::pass::booking::Deferred;
 use crate::pass::head::{HeadHints, Infeasible};
 use crate::pass::placement::Candidates;
 use crate::pass::plan::{Explanation, Plan};
@@ -66,6 +67,7 @@ pub(crate) struct Pass<'a> {
     /// The first job pending for resources in each partition.
     pub(crate) blocked: BTreeMap<&'a str, JobId>,
     pub(super) blocking: Blocking<'a>,
+    pub(super) deferred: Deferred<'a>,
     /// Cache of how many nodes of each partition become idle within Slurm's backfill window.
     pub(super) released: BTreeMap<&'a str, usize>,
     /// Number of jobs whose shortage has been described.
@@ -126,6 +128,7 @@ impl<'a> Pass<'a> {
             started: BTreeMap::new(),
             blocked: BTreeMap::new(),
             blocking: Blocking::default(),
+            deferred: Deferred::default(),
             released: BTreeMap::new(),
             described: 0,
             again_at: None,
@@ -231,6 +234,7 @@ impl<'a> Pass<'a> {
     }
 
     pub(super) fn finish(mut self) -> Plan {
+        self.book_deferred();
         let mut waiting = Vec::with_capacity(self.snapshot.pending.len());
         let waits = |job: &&JobView| self.started.get(&job.id).is_none_or(|one| *one < job.tasks);
         let waiting_jobs: Vec<&JobView> = self.snapshot.pending.iter().filter(waits).collect();

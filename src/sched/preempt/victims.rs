@@ -178,18 +178,21 @@ impl PreemptCandidates {
             let (job, attempt) = (job.id, job.attempt);
             room.victims.push(Victim { job, attempt, rank, worth, start, is_aside, parts });
         }
+        // An array's last task has its lowest job ID.
+        room.victims.sort_by_cached_key(|one| {
+            let array = cluster.job(one.job).and_then(|job| job.array.as_ref());
+            array.map_or((one.job, None), |array| (array.job, array.task))
+        });
         room.sort();
         room
     }
 
     /// Sorts the victims as Slurm does: by tier or QOS priority, of which 16 bits count, and node
-    /// count; or by the second of their start.
+    /// count; or by the second of their start. Ties keep their order.
     pub(crate) fn sort(&mut self) {
         match self.youngest_first {
-            true => self.victims.sort_by_key(|one| (Reverse(one.start.secs()), one.job)),
-            false => {
-                self.victims.sort_by_key(|one| (one.worth.min(0xffff), one.parts.len(), one.job))
-            }
+            true => self.victims.sort_by_key(|one| Reverse(one.start.secs())),
+            false => self.victims.sort_by_key(|one| (one.worth.min(0xffff), one.parts.len())),
         }
     }
 }

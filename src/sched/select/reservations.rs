@@ -12,12 +12,20 @@ pub(crate) struct ReservationFilter<'a> {
     parts: &'a ReservedParts,
     spec: &'a JobSpec,
     limit: Limit,
+    /// Whether the job may use a magnetic reservation without a queue entry in it.
+    pub(crate) enters_magnetic: bool,
 }
 
 impl<'a> ReservationFilter<'a> {
     /// For a job that runs no longer than `limit`.
     pub(crate) fn new(snapshot: &'a Snapshot, spec: &'a JobSpec, limit: Limit) -> Self {
-        Self { reservations: &snapshot.reservations, parts: &snapshot.parts, spec, limit }
+        Self {
+            reservations: &snapshot.reservations,
+            parts: &snapshot.parts,
+            spec,
+            limit,
+            enters_magnetic: false,
+        }
     }
 
     /// Whether reservations never restrict the job.
@@ -35,7 +43,12 @@ impl<'a> ReservationFilter<'a> {
         if self.is_open() {
             return Ok(NodeBounds::default());
         }
-        flurm_model::node_bounds(self.reservations.iter(), self.spec, self.limit, at)
+        let mut bounds =
+            flurm_model::node_bounds(self.reservations.iter(), self.spec, self.limit, at)?;
+        if !self.enters_magnetic {
+            bounds.exclude_magnetic(self.reservations.iter(), self.spec, at);
+        }
+        Ok(bounds)
     }
 
     /// Returns the availability of partially reserved nodes at `at`.

@@ -29,8 +29,15 @@ impl Cluster {
         }
         let job = &self.jobs[&id];
         let (spec, old, new) = (&job.spec, &before.size, &job.spec.size);
+        // `CPUsPerTask` alone names no total.
+        let sets_cpus =
+            changes.cpus_per_task.is_none() || changes.cpus.is_some() || changes.tasks.is_some();
         let changed = [
-            ("cpu", (old.cpus_min, old.cpus_max) != (new.cpus_min, new.cpus_max)),
+            (
+                "cpu",
+                (sets_cpus || !by.privileged)
+                    && (old.cpus_min, old.cpus_max) != (new.cpus_min, new.cpus_max),
+            ),
             ("mem", changes.memory.is_some() && old.memory != new.memory),
             ("node", (old.nodes_min, old.nodes_max) != (new.nodes_min, new.nodes_max)),
         ];
@@ -50,7 +57,9 @@ impl Cluster {
             self.change_job(at, id, |job, _| Arc::make_mut(&mut job.spec).requests = requests);
         }
         if has_moved {
-            self.refresh_time_limit(at, id);
+            if self.enforces_limits() || before.time_limit.is_none() {
+                self.refresh_time_limit(at, id);
+            }
             self.restart_accrual(at, id);
         }
     }

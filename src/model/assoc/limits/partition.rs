@@ -230,16 +230,22 @@ impl Cluster {
 
     /// The pending reason of a job that a partition's access rules exclude.
     pub fn access_reason(&self, spec: &JobSpec, conf: &PartitionConf) -> Option<Reason> {
+        let reason = self.list_reason(spec, conf)?;
+        self.reason_in(spec, conf).or(Some(reason))
+    }
+
+    /// Like [`Self::access_reason`], but regardless of the partition's limits and state.
+    pub(crate) fn list_reason(&self, spec: &JobSpec, conf: &PartitionConf) -> Option<Reason> {
         let errno = self.access_error(spec, conf, spec.uid)?;
         // Older replicas know neither reason.
         let is_known = self.version() >= crate::CLUSTER_VERSION_LIMITS;
-        self.reason_in(spec, conf).or(Some(match errno {
+        Some(match errno {
             Errno::InvalidQos if is_known => Reason::QosNotAllowed,
             _ if is_known && !self.excludes(Exclusion::Account, spec, conf) => {
                 Reason::AccountNotAllowed
             }
             _ => Reason::PartitionConfig,
-        }))
+        })
     }
 
     /// The text that Slurm shows in place of [`Reason::QosNotAllowed`] and

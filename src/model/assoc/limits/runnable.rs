@@ -257,6 +257,10 @@ impl<'l> JobLimits<'l> {
                 (Some(self.held(bound).map_or(0, |held| held.jobs.into())), 1)
             }
             GrpSubmit | Submit | SubmitPerAccount => return None,
+            // A time limit that another limit has imposed counts only up to this one.
+            GrpWall if self.spec.requests.annotation(crate::Annotation::ImposedTime).is_some() => {
+                (Some(usage.used_s(bound) / 60), wall().min(bound.limit))
+            }
             GrpWall => (Some(usage.used_s(bound) / 60), wall()),
             Wall => (None, wall()),
             GrpMins | GrpRunMins | RunMinsPerAccount if is_free() => (Some(0), tres_minutes()),

@@ -201,11 +201,10 @@ impl Cluster {
         let Some(depends) = job.depends.clone().filter(|_| job.base == JobBase::Pending) else {
             return;
         };
-        let mut next = depends.clone();
-        for one in next.list.iter_mut().filter(|one| one.state == DependencyState::Waits) {
-            let (state, saw_failure) = self.state_of(job, one);
-            (one.state, one.saw_failure) = (state, saw_failure);
-        }
+        let next = match self.has_failed_dependency(at, job) {
+            true => depends.clone(),
+            false => self.current_conditions(job, &depends),
+        };
         if next == depends && job.reason != Reason::None {
             return;
         }
@@ -236,6 +235,26 @@ impl Cluster {
             flurm_base::sometimes!("a job was cancelled because its dependency cannot be met");
             self.cancel_pending(at, id, JobBase::Cancelled, events);
         }
+    }
+
+    /// A job's conditions in their current states.
+    pub(crate) fn current_conditions(
+        &self,
+        job: &Job,
+        depends: &Dependencies,
+    ) -> Box<Dependencies> {
+        let mut next = Box::new(depends.clone());
+        for one in next.list.iter_mut().filter(|one| one.state == DependencyState::Waits) {
+            (one.state, one.saw_failure) = self.state_of(job, one);
+        }
+        next
+    }
+
+    /// Whether a job's dependency is known to have failed. As in Slurm, its conditions then stay.
+    fn has_failed_dependency(&self, at: Time, job: &Job) -> bool {
+        self.version() >= crate::CLUSTER_VERSION_LIMITS
+            && job.reason == Reason::DependencyNeverSatisfied
+            && job.dependency_reason(at) == Some(job.reason)
     }
 
     /// The state of a condition, and whether a task of the target array has been seen to fail.

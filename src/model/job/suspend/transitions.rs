@@ -61,7 +61,10 @@ impl Cluster {
             job.queue_suspend_orders(at, ran, cause);
         });
         self.pause_steps(at, id, false);
-        self.stamp_idle_nodes_of(at, id, events);
+        // A job that the scheduler suspends leaves its CPUs to another.
+        if cause == StopCause::Asked {
+            self.stamp_idle_nodes_of(at, id, events);
+        }
         self.touch_nodes_of(at, id, events);
         events.push(Event::JobSuspended(id, self.jobs[&id].attempt));
         events.push(Event::JobChanged(id));

@@ -242,7 +242,10 @@ impl<'a> PriorityCalculator<'a> {
     /// The CPUs of a request after its updates and its partition's `MaxMemPerCPU`.
     fn requested_cpus(&self, job: &Job) -> u32 {
         let recorded = job.spec.recorded_tres().and_then(|[cpus, ..]| u32::try_from(cpus).ok());
-        recorded.unwrap_or_else(|| self.cluster.effective_request(job).size.cpus_min)
+        let (own, size) = (&job.spec.size, &self.cluster.effective_request(job).size);
+        recorded
+            .filter(|_| (own.memory, own.cpus_per_task) == (size.memory, size.cpus_per_task))
+            .unwrap_or(size.cpus_min)
     }
 
     /// A partition's `PriorityJobFactor`, normalized to the highest.
@@ -278,6 +281,9 @@ impl<'a> PriorityCalculator<'a> {
     }
 
     fn qos(&self, job: &Job, rules: &Multifactor) -> f64 {
+        if job.reason == crate::Reason::InvalidQos && self.cluster.stores_priorities() {
+            return 0.0;
+        }
         let of = |name: Option<&str>| self.cluster.qos(name?).map(|qos| qos.priority);
         let own = match of(job.spec.qos.as_deref()).unwrap_or(0) {
             // Such an entry of a list has the factor of the job's current QOS (`_priority_each_qos`).

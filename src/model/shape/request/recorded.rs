@@ -37,7 +37,7 @@ impl Cluster {
         let partition = changes.partitions.iter().flatten().next().unwrap_or(&job.partition);
         let node_mb = self.partition(partition).map_or(0, |it| self.first_node_memory_mb(&it.conf));
         let (old, mut new) = (self.billed_request(job), self.tres_with(spec, node_mb));
-        let grows = changes.nodes.is_some() && new.cpus > old.cpus;
+        let grows = (changes.nodes.is_some() || new.nodes > old.nodes) && new.cpus > old.cpus;
         let tasks = spec.size.tasks.filter(|tasks| job.spec.size.tasks != Some(*tasks));
         new.cpus = match (changes.cpus_per_node_min, tasks) {
             _ if grows || changes.cpus.is_some() || spec.requests.cpus_per_tres.is_some() => {

@@ -48,7 +48,11 @@ impl Cluster {
             if spec.requests.cpus_per_tres.is_some() && changes.cpus.is_none() {
                 spec.size.cpus_min = 1;
             }
+            let nodes = spec.size.nodes_min;
             reconcile(&spec.requests, &mut spec.size)?;
+            if spec.size.nodes_min > nodes && self.version() >= crate::CLUSTER_VERSION_LIMITS {
+                follow_nodes(&mut spec.size, changes);
+            }
         }
         if changes.nodes_required.is_some() || changes_counts {
             spec.requests.annotate(Annotation::TaskHosts, None);

@@ -152,8 +152,19 @@ impl<'a> Evaluator<'_, 'a> {
                 continue;
             }
             for entry in entries.iter().filter(|it| !it.view.spec.requests.is_attracted()) {
-                if self.meets_partition_limits(entry, false) {
-                    self.select(entry, entry.view.requested_time(), &self.in_service());
+                // Only a lack of nodes or the partition's own rules lead to the next entry.
+                let is_over_limit = match self.meets_partition_limits(entry, false) {
+                    true => {
+                        self.select(entry, entry.view.requested_time(), &self.in_service())
+                            == Failure::Limit
+                    }
+                    false => {
+                        self.jobs[entry.job].reason == Reason::PartitionTimeLimit
+                            && !self.meets_job_limits(entry, entry.view.requested_time())
+                    }
+                };
+                if is_over_limit {
+                    break;
                 }
             }
         }

@@ -304,6 +304,10 @@ impl<'p> Evaluator<'p, '_> {
             bounds,
             Some(VACANT),
         )[0];
+        // A test disregards reserved cores, but not reserved devices.
+        let is_by_cores = !demand.needs.whole_node
+            && flurm_model::shape::request::gres_requests(&entry.view.spec).is_empty();
+        let demand = if is_by_cores { &entry.demand } else { demand };
         let on_available = (allowed.len() - busy >= demand.nodes_min as usize)
             .then(|| self.test(entry, demand, &allowed))
             .flatten();

@@ -55,6 +55,7 @@ impl<'a> Pass<'a> {
                 .iter()
                 .for_each(|one| self.explain(one, Reason::Priority, String::new()));
         }
+        self.book_deferred();
         let before = self.checkpoint();
         let start = members.iter().all(|one| self.start_anywhere(one));
         self.apart.clear();

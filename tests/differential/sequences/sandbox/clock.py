@@ -20,6 +20,7 @@ _SLURM_PASSES = "ppsbps"
 # The longest interval of flurmctld's timers that act on jobs.
 _FLURM_MINUTE_MS = 10_000
 _FLURM_ROUND_MS = 1_100
+_FLURM_SUSPEND_SECONDS = 2.1
 # Deadlines that flurmctld gives to the kernel must lie in the real future.
 _FLURM_AHEAD_SECONDS = 86_400
 
@@ -55,6 +56,11 @@ class Clock:
     def wait_until_idle(self) -> None:
         time.sleep(0.001)
         wait_until("the daemons are idle", self._is_idle)
+
+    def wait_for_suspension(self) -> None:
+        """Outlasts flurmd's pause before SIGSTOP, which the check for idleness cannot see."""
+        if self._side.flurm:
+            time.sleep(_FLURM_SUSPEND_SECONDS)
 
     def advance_minute(self) -> None:
         self._shared[0] += 60

@@ -83,6 +83,8 @@ class Runner:
             self._clock.run_timers()
             self._daemons.check_alive()
             self._jobs.refresh(self._clock)
+            if any(job.state == "SUSPENDED" for job in set(self._jobs.listed) - set(before)):
+                self._clock.wait_for_suspension()
             return self._jobs.listed == before and self._jobs.are_stable()
 
         wait_until("the queue has settled", is_settled, pause=0.01)

@@ -1,0 +1,103 @@
+//! When backfill books a waiting job.
+//!
+//! Slurm's main scheduler passes over a job whose nodes are reserved for others, so such a job delays
+//! only the jobs that backfill starts. Its booking is deferred until another job needs one.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use flurm_model::NodeBounds;
+
+use crate::backfill::plan::BackfillRequest;
+use crate::backfill::timeline::length;
+use crate::pass::limits::BACKFILL_WINDOW;
+use crate::pass::placement::within;
+use crate::pass::state::Pass;
+use crate::select::demand::Demand;
+use crate::{JobView, PartitionView};
+
+/// Maximum number of bookings that one pass defers. Each enlarges the sample of the queue.
+const DEFERRED_MAX: usize = 64;
+
+/// A booking for `tasks` of the `waiting` tasks of a job.
+pub(super) struct Booking<'a> {
+    pub(super) job: &'a JobView,
+    pub(super) partition: &'a PartitionView,
+    pub(super) tasks: u32,
+    pub(super) waiting: u32,
+    pub(super) is_first: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Deferred<'a> {
+    open: Vec<(Booking<'a>, Demand)>,
+    /// Includes those that have been made since.
+    pub(super) count: usize,
+}
+
+impl<'a> Pass<'a> {
+    /// Makes or defers a booking, and returns whether the job now has one.
+    pub(super) fn book_or_defer(
+        &mut self,
+        booking: Booking<'a>,
+        demand: &Demand,
+        bounds: &NodeBounds,
+    ) -> bool {
+        if self.deferred.count < DEFERRED_MAX && self.is_passed_over(&booking, demand, bounds) {
+            self.deferred.open.push((booking, demand.clone()));
+            self.deferred.count += 1;
+            return false;
+        }
+        self.book_deferred();
+        self.book(&booking, demand)
+    }
+
+    pub(super) fn book_deferred(&mut self) {
+        for (booking, demand) in std::mem::take(&mut self.deferred.open) {
+            // It may have started in another partition.
+            if self.started.get(&booking.job.id).is_none_or(|tasks| *tasks < booking.job.tasks) {
+                self.book(&booking, &demand);
+            }
+        }
+    }
+
+    fn is_passed_over(
+        &mut self,
+        booking: &Booking<'a>,
+        demand: &Demand,
+        bounds: &NodeBounds,
+    ) -> bool {
+        let Booking { job, partition, .. } = *booking;
+        let is_plain = booking.is_first && job.het.is_none() && demand.required.is_empty();
+        if bounds.is_open() || self.hints.is_some() || !is_plain || !self.is_tried(job, partition) {
+            return false;
+        }
+        let usable = self.usable(partition);
+        let allowed = within(&self.nodes, bounds, &usable);
+        !allowed.is_empty() && self.lacks_nodes(job, demand, &allowed)
+    }
+
+    fn book(&mut self, booking: &Booking<'a>, demand: &Demand) -> bool {
+        let Booking { job, partition, tasks, waiting, is_first } = *booking;
+        let request = BackfillRequest {
+            job: job.id,
+            spec: &job.spec,
+            is_first,
+            partition: partition.conf.name.as_str(),
+            demand: &demand.fenced(&Arc::new(partition.closed.clone())),
+            length: length(job.time_limit, self.over(partition)),
+            tasks,
+            is_single: waiting == 1,
+            from: self.planned_from,
+            alone: self.apart.is_empty(),
+        };
+        let usable = self.usable(partition);
+        let (open, filter) = (self.beside(Cow::Borrowed(&usable)), self.gate(job, partition));
+        let is_planned =
+            self.backfill.as_mut().is_some_and(|backfill| backfill.plan(&request, &filter, &open));
+        if is_planned && request.length >= BACKFILL_WINDOW {
+            self.blocking.long_bookings += demand.nodes_min as usize;
+        }
+        is_planned
+    }
+}

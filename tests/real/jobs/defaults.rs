@@ -76,7 +76,7 @@ fn batch_jobs_are_queued_again_by_their_exit_code() {
         eventually("the job is held", || {
             let record = client.job(held);
             let state = (record.get("JobState"), record.get("Reason"));
-            let wanted = ("SPECIAL_EXIT", "job_requeued_in_special_exit_state");
+            let wanted = ("SPECIAL_EXIT", "JobHeldUser");
             if state == wanted { Ok(()) } else { Err(record) }
         });
         cancel(cluster, client, held);

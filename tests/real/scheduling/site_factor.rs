@@ -57,12 +57,14 @@ fn logged(cluster: &Cluster, name: &str, text: &str) -> usize {
 
 /// Offers broken scripts, and leaves the last one in the file.
 fn reject_broken_scripts(cluster: &Cluster, leader: &str) {
+    // One allocation above the limit: filling the memory would race with the time limit.
+    let oversized = format!("local s = ('x'):rep(1000):rep(3000) return s{}", " .. s".repeat(99));
     let broken = [
         ("return 1 +", "site_factor.lua:4: unexpected symbol"),
         ("error('unfinished edit')", "site_factor.lua:3: unfinished edit"),
         ("return 'high'", "slurm_site_factor returned a string"),
         ("return 0.5", "a number that is not whole"),
-        ("local s = 'x' while true do s = s .. s end", "not enough memory"),
+        (oversized.as_str(), "not enough memory"),
         ("os.exit(3)", "the script's process ended"),
         ("while true do end", "longer than 2 s; the previous script stays in force"),
     ];

@@ -51,7 +51,6 @@ pub(crate) fn as_lua(program: PathBuf, argv: Vec<String>, container: String) -> 
 /// # Errors
 /// It cannot be started, fails or times out.
 pub(crate) async fn run<E: Env>(env: &E, site: SiteProgram) -> Result<(), String> {
-    tracing::debug!(target: SITE_PROGRAM, "running {}", site.command);
     run_while(env, site, || true).await
 }
 
@@ -64,6 +63,7 @@ pub(crate) async fn run_while<E: Env>(
     site: SiteProgram,
     wanted: impl Fn() -> bool + Send + Sync,
 ) -> Result<(), String> {
+    tracing::debug!(target: SITE_PROGRAM, "running {}", site.command);
     let mut argv: Vec<String> = site.command.split_whitespace().map(str::to_owned).collect();
     let Some(program) = argv.first().cloned() else { return Ok(()) };
     argv.extend(site.arguments);

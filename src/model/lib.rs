@@ -128,6 +128,7 @@ pub use resources::gres_flags::mark_explicit;
 pub use resources::gres_select::{Chosen, Cores, Layout, NodeRoom};
 pub use resources::license::{License, choose as choose_licenses};
 pub use resources::mcs::{McsLabels, McsRules, McsSelect};
+pub use resources::oversubscription::Overlap;
 pub use resources::tenants::Tenants;
 pub use resources::tres::{Amounts, BUILT_IN_TRES};
 pub use services::burst_buffer::{Burst, BurstAct, BurstPool, BurstStage};

@@ -44,7 +44,9 @@ pub(crate) fn answer(
     let (found, job) = own.map_or((found, job), |own| (Found::Job(own.id), own));
     propose(request, desc, (found.clone(), job), cluster, now).or_else(|mut refused| {
         let reprioritized = reprioritized(&found, cluster).filter(|_| {
-            ![Errno::UserIdMissing, Errno::NotSupported].map(Errno::number).contains(&refused.errno)
+            refused.errno != Errno::UserIdMissing.number()
+                && desc.array_inx.is_none()
+                && desc.burst_buffer.is_none()
         });
         if let Some(job) = reprioritized {
             refused = update_error((caller, desc), job, &refused, cluster, now);
@@ -122,7 +124,11 @@ fn propose(
             super::choices::drop_closed(names, cluster);
             names.iter_mut().try_for_each(|name| follow_alternate(name, cluster))?;
         }
-        super::choices::sort_by_tier(names, cluster);
+        let is_shown_sorted =
+            job.spec.requests.annotation(flurm_model::Annotation::SortedPartitions).is_some();
+        if *names != job.partitions || is_shown_sorted {
+            super::choices::sort_by_tier(names, cluster);
+        }
     }
     check_tres_names(&changes.tres, request.release)?;
     let account = changes.account.as_deref().filter(|_| !caller.owns(job, settings));

@@ -45,7 +45,13 @@ impl ViewContext<'_> {
         if job.restarts > 0 {
             info.licenses = info.licenses.as_deref().map(|text| with_counts(text).into());
         }
-        info.features.take_if(|_| job.was_rejected());
+        // After its end, a job shows the features with which the scheduler has tried it.
+        let is_untried = job.base.is_terminal()
+            && job.allocation.is_none()
+            && job.restarts == 0
+            && job.hold != flurm_model::Hold::None
+            && job.spec.priority == Some(0);
+        info.features.take_if(|_| job.was_rejected() || is_untried);
         let preferred = info.prefer.take_if(|_| job.base != JobBase::Pending);
         if preferred.as_deref().is_some_and(|text| self.has_features(job, text)) {
             info.features = preferred;

@@ -102,10 +102,13 @@ impl Cluster {
     /// Ends a pending job that can no longer finish before its deadline.
     pub(crate) fn miss_deadline(&mut self, at: Time, id: JobId, events: &mut Events) -> Reply {
         let reply = self.cancel_pending(at, id, JobBase::Deadline, events);
-        let status = u32::from(self.version() >= crate::CLUSTER_VERSION_LIMITS);
+        let is_current = self.version() >= crate::CLUSTER_VERSION_LIMITS;
         self.change_job(at, id, |job, _| {
             job.reason = Reason::Deadline;
-            job.exit_status = job.exit_status.max(status);
+            if is_current {
+                job.reason_text.clear();
+                job.exit_status = job.exit_status.max(1);
+            }
         });
         reply
     }

@@ -88,7 +88,9 @@ impl Cluster {
         let eligible = match job.spec.begin.filter(|begin| *begin > at) {
             Some(begin) => Some(begin),
             None if is_blocked || self.array_is_full(job) => None,
-            None if self.awaits_reservation(at, job) => job.eligible.filter(|since| *since < at),
+            None if self.awaits_reservation(at, job) => {
+                job.eligible.filter(|since| *since < at || job.spec.begin == Some(*since))
+            }
             None => Some(job.eligible.map_or(at, |since| since.min(at))),
         };
         let accrue = match job.accrue {
@@ -102,7 +104,7 @@ impl Cluster {
         }
     }
 
-    fn awaits_reservation(&self, at: Time, job: &Job) -> bool {
+    pub(super) fn awaits_reservation(&self, at: Time, job: &Job) -> bool {
         let requests = &job.spec.requests;
         let name = requests.reservation.as_ref().filter(|_| requests.reservations_any.is_empty());
         name.and_then(|name| self.reservations.get(name))

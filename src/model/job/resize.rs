@@ -10,7 +10,7 @@ use crate::{Actor, Cluster, Errno, Event, Job, JobBase, JobChanges, NodeName, Re
 
 /// The nodes that an update releases from a running job (`_update_job`, `permit_job_shrink`).
 /// `NodeList` names the nodes to keep and `NumNodes` their count. The batch host is always kept.
-fn released_nodes(job: &Job, changes: &JobChanges) -> Result<Vec<NodeName>, Refusal> {
+pub(super) fn released_nodes(job: &Job, changes: &JobChanges) -> Result<Vec<NodeName>, Refusal> {
     let shares = job.allocation.iter().flat_map(|all| &all.shares);
     let names: Vec<&NodeName> = shares.map(|share| &share.node).collect();
     let mut stay = names.clone();

@@ -533,7 +533,7 @@ impl Cluster {
         let restarts = job.spec.reboot && self.settings.power.reboots;
         let boots = restarts || start.placements.iter().any(boots);
         let programs = self.settings.programs;
-        let (prolog, kept_status) =
+        let (prolog, is_current) =
             (programs.prolog, self.version() >= crate::CLUSTER_VERSION_LIMITS);
         self.change_job(at, start.job, |job, _| {
             assert!(job.is_startable(), "a start was validated");
@@ -550,7 +550,7 @@ impl Cluster {
             job.start = Some(at);
             job.last_sched = Some(at);
             job.eligible = job.eligible.or(Some(at));
-            if kept_status {
+            if is_current {
                 job.exit_status = 0;
                 job.accrue = job.accrue.or(job.eligible);
             }
@@ -559,7 +559,11 @@ impl Cluster {
             if !job.time_limit_fixed && job.spec.time_min.is_some() {
                 job.time_limit = job.time_limit.min(time_max);
             }
-            job.time_limit = job.time_limit_from(at);
+            let until_deadline = job.time_limit_from(at);
+            if is_current && until_deadline < job.time_limit && job.spec.time_limit.is_none() {
+                std::sync::Arc::make_mut(&mut job.spec).time_limit = Some(until_deadline);
+            }
+            job.time_limit = until_deadline;
             if let Some(minutes) = start.time_limit {
                 job.time_limit = Limit::Max(minutes);
             }

@@ -106,6 +106,12 @@ impl Cluster {
             if while_held.is_some() && self.jobs[&id].hold != Hold::None {
                 self.change_job(at, id, |job, _| job.eligible = while_held);
             }
+            // A dependency that has failed is not tested again, so it leaves a new begin time.
+            let has_failed =
+                self.jobs[&id].dependency_reason(at) == Some(Reason::DependencyNeverSatisfied);
+            if effective.begin.is_some() && has_failed {
+                self.change_job(at, id, |job, _| job.eligible = effective.begin);
+            }
             if accrue.is_none() && !self.jobs[&id].is_blocked(at) {
                 self.restart_accrual(at, id);
             }

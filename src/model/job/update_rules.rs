@@ -87,7 +87,11 @@ impl Cluster {
         check_counts(job, changes)?;
         self.check_new_times(at, by, job, changes)?;
         self.check_new_priority(at, by, job, changes)?;
-        self.check_placement_fields(by, job, changes)
+        self.check_placement_fields(by, job, changes)?;
+        if runs {
+            super::resize::released_nodes(job, changes)?;
+        }
+        Ok(())
     }
 
     fn check_new_times(

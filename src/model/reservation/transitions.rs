@@ -183,7 +183,12 @@ impl Cluster {
     }
 
     fn check_not_taken(&self, wanted: &Reservation, name: &NodeName) -> Result<(), Refusal> {
-        if self.is_taken(wanted, name) {
+        // Suspended jobs keep a node from being selected, but not from being named.
+        let runs =
+            |job: &crate::Job| job.base != crate::JobBase::Suspended && wanted.conflicts_with(job);
+        if self.is_taken(wanted, name)
+            && (self.version() < CLUSTER_VERSION_LIMITS || self.jobs_on(name).any(runs))
+        {
             let text = format!("node {name} has running jobs at that time");
             return Err(Refusal::new(Errno::NodesBusy, text));
         }

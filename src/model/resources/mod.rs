@@ -8,7 +8,7 @@ pub(crate) mod gres_flags;
 pub(crate) mod gres_select;
 pub(crate) mod license;
 pub(crate) mod mcs;
-mod oversubscription;
+pub(crate) mod oversubscription;
 mod room;
 pub(crate) mod shard_types;
 pub(crate) mod socket_limit;

@@ -301,7 +301,8 @@ impl<'a> Pass<'a> {
         let allowed = within(&self.nodes, bounds, &usable);
         let allowed: Vec<usize> = allowed.iter().copied().filter(open).collect();
         let fenced = self.fenced(demands, partition, bounds, Some(self.snapshot.now));
-        let demands = &self.quotas.beside(partition, fenced);
+        let demands = &mut self.quotas.beside(partition, fenced);
+        self.add_overlapping(partition, demands);
         let booked =
             |at: &usize| self.backfill.as_ref().is_some_and(|backfill| backfill.is_booked(*at));
         let unbooked: Vec<usize> = allowed.iter().copied().filter(|at| !booked(at)).collect();

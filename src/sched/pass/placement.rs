@@ -1,17 +1,18 @@
 //! Restricts a job to the nodes it may use in this pass and runs node selection on them.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+
 use std::rc::Rc;
 use std::sync::Arc;
 
 use flurm_base::panics::{Place, fault_point};
 use flurm_base::{Span, Time};
-use flurm_model::{Limit, NodeBounds, NodeName, Reason};
+use flurm_model::{Limit, NodeBounds, Reason};
 
 use crate::backfill::timeline::Placed;
 use crate::pass::state::Pass;
 use crate::select::demand::Demand;
+use crate::select::overlap::OverlappingJobs;
 use crate::select::place::place;
 use crate::select::reservations::ReservationFilter;
 use crate::{JobView, NodeView, PartitionView};
@@ -35,7 +36,7 @@ const CANDIDATES_REFRESH: usize = 16;
 /// Cached nodes with free CPUs; valid until `lasts` more nodes have filled up.
 pub(crate) struct Candidates {
     nodes: Vec<usize>,
-    shared_by_others: Option<Arc<BTreeMap<NodeName, u32>>>,
+    overlapping: Option<OverlappingJobs>,
     made_at: usize,
     lasts: usize,
 }
@@ -140,15 +141,9 @@ impl<'a> Pass<'a> {
         let name = partition.conf.name.as_str();
         let mut demands =
             self.quotas.beside(partition, self.fenced(demands, partition, bounds, None));
-        if let Some(others) = &candidates.shared_by_others {
-            demands
-                .to_mut()
-                .iter_mut()
-                .for_each(|demand| demand.shared_by_others = Some(Arc::clone(others)));
-        }
+        self.add_overlapping(partition, &mut demands);
         let allowed = self.beside(within(&self.nodes, bounds, &candidates.nodes));
-        let known =
-            bounds.is_open() && self.apart.is_empty() && candidates.shared_by_others.is_none();
+        let known = bounds.is_open() && self.apart.is_empty() && candidates.overlapping.is_none();
         let placed = demands.iter().find_map(|demand| match &mut self.backfill {
             Some(backfill) if known => {
                 backfill.place_known(name, demand, &self.nodes, &allowed, length)
@@ -198,26 +193,32 @@ impl<'a> Pass<'a> {
         if let Some(known) = known.filter(|known| known.made_at + known.lasts > self.filled) {
             return known;
         }
-        let (rows, shared_by_others) =
-            (partition.conf.rows_max(), self.shared_by_others(partition));
+        let rows = partition.conf.rows_max();
+        let overlapping = self
+            .policy
+            .cluster()
+            .and_then(|cluster| OverlappingJobs::of(cluster, &partition.conf, &self.starts));
         let open = |at: &&usize| {
             let node = &self.nodes[**at];
             node.usable
-                && (shared_by_others.is_some() || !node.is_full(rows))
+                && (overlapping.is_some() || !node.is_full(rows))
                 && !self.reserved.contains(*at)
         };
         let nodes: Vec<usize> = partition.nodes.iter().filter(open).copied().collect();
         let lasts = nodes.len() / CANDIDATES_REFRESH + 1;
-        Candidates { nodes, shared_by_others, made_at: self.filled, lasts }
+        Candidates { nodes, overlapping, made_at: self.filled, lasts }
     }
 
-    /// The value of [`Demand::shared_by_others`]. The starts of this pass count in every partition.
-    fn shared_by_others(&self, partition: &PartitionView) -> Option<Arc<BTreeMap<NodeName, u32>>> {
-        let cluster = self.policy.cluster().filter(|_| partition.conf.rows_max() > 1)?;
-        let names = partition.nodes.iter().map(|at| &self.nodes[*at].name);
-        let counts =
-            names.map(|name| (name.clone(), cluster.cpus_shared_by_others(&partition.conf, name)));
-        let all = BTreeMap::from_iter(counts.filter(|(_, cpus)| *cpus > 0));
-        (!all.is_empty()).then(|| Arc::new(all))
+    /// Tells `demands` of the jobs that share CPUs from other partitions.
+    pub(super) fn add_overlapping(
+        &mut self,
+        partition: &'a PartitionView,
+        demands: &mut Cow<'_, [Demand]>,
+    ) {
+        if partition.conf.rows_max() > 1
+            && let Some(jobs) = &self.candidates(partition).overlapping
+        {
+            demands.to_mut().iter_mut().for_each(|demand| demand.overlapping = Some(jobs.clone()));
+        }
     }
 }

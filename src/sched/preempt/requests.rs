@@ -39,18 +39,26 @@ pub(crate) struct PreemptRequest<'p> {
 }
 
 impl<'p> PreemptRequest<'p> {
-    /// The demands once `victims` and the ending jobs have left their reserved cores and devices.
+    /// The demands once `victims` and the ending jobs have left their shared or reserved resources.
     pub(super) fn demands_without(
         &self,
         snapshot: &Snapshot,
         victims: &[&Victim],
     ) -> Cow<'p, [Demand]> {
-        if !self.bounds.has_parts() {
-            return Cow::Borrowed(self.demands);
-        }
         let gone = victims.iter().flat_map(|one| &one.parts).chain(&snapshot.room.going);
-        let fences = self.bounds.fences(&reserved_parts_without(snapshot, gone), None).into();
-        self.demands.iter().map(|demand| demand.fenced(&fences)).collect()
+        let mut demands = Cow::Borrowed(self.demands);
+        if self.bounds.has_parts() {
+            let fences =
+                self.bounds.fences(&reserved_parts_without(snapshot, gone.clone()), None).into();
+            demands = self.demands.iter().map(|demand| demand.fenced(&fences)).collect();
+        }
+        if demands.iter().any(|demand| demand.overlapping.is_some()) {
+            for jobs in demands.to_mut().iter_mut().filter_map(|demand| demand.overlapping.as_mut())
+            {
+                jobs.release(gone.clone().map(|part| part.job));
+            }
+        }
+        demands
     }
 
     /// The job's preemption rank.

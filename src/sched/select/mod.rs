@@ -1,6 +1,7 @@
 //! Node selection for one job.
 
 pub(crate) mod demand;
+pub(crate) mod overlap;
 pub(crate) mod place;
 pub(crate) mod reservations;
 pub(crate) mod shortage;

@@ -72,13 +72,8 @@ impl NodeView {
 
     /// CPUs available when up to `rows` jobs may share each.
     pub(crate) fn cpus_free(&self, rows: u16) -> u32 {
-        self.cpus_free_beside(rows, 0)
-    }
-
-    /// Like [`Self::cpus_free`], if `others` of the shared CPUs are in the rows of other partitions.
-    pub(crate) fn cpus_free_beside(&self, rows: u16, others: u32) -> u32 {
         let shared = self.cpus_used.saturating_sub(self.cpus_alone);
-        flurm_model::NodeUse::free_beside(self.cpus, self.cpus_used, shared, rows, others)
+        flurm_model::NodeUse::free(self.cpus, self.cpus_used, shared, rows)
     }
 
     /// Its sockets, cores and threads; see [`CoreMap::of`].

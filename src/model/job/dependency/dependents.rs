@@ -214,12 +214,14 @@ impl Cluster {
         let kills = job.spec.kill_on_invalid_dependency;
         let kills = kills.unwrap_or(self.settings.kill_invalid_dependency);
         let accrued = job.accrue.filter(|_| self.version() >= crate::CLUSTER_VERSION_LIMITS);
+        let awaits_reservation =
+            self.version() >= crate::CLUSTER_VERSION_LIMITS && self.awaits_reservation(at, job);
         self.change_job(at, id, |job, _| {
             job.depends = reason.is_some().then_some(next);
             if job.hold == Hold::None && job.is_startable() {
                 let begin = job.spec.begin.map_or(at, |begin| begin.max(at));
                 job.eligible = reason.is_none().then_some(begin);
-                job.accrue = accrued.or(job.eligible);
+                job.accrue = accrued.or(job.eligible.filter(|_| !awaits_reservation));
                 let waits = job.spec.begin.is_some_and(|begin| begin > at);
                 let free = if waits { Reason::BeginTime } else { Reason::None };
                 job.reason = reason.unwrap_or(free);

@@ -116,7 +116,7 @@ impl<'a> PriorityCalculator<'a> {
         let then = PriorityCalculator { now: start, inputs: Cow::Borrowed(&*self.inputs), ..*self };
         let sum = then.sum(&pending.under_qos(qos), partition);
         match self.cluster.stores_priorities() {
-            true => shifted(job.priority, then.sum(&pending, &job.partition), sum),
+            true => shifted(self.priority(job), then.sum(&pending, &job.partition), sum),
             false => sum,
         }
     }

@@ -34,7 +34,7 @@ impl Cluster {
         if job.base != JobBase::Pending || !changes.changes_resources() {
             return;
         }
-        let partition = changes.partitions.iter().flatten().next().unwrap_or(&job.partition);
+        let partition = changes.partitions.iter().flatten().next().unwrap_or(job.last_tried().0);
         let node_mb = self.partition(partition).map_or(0, |it| self.first_node_memory_mb(&it.conf));
         let (old, mut new) = (self.billed_request(job), self.tres_with(spec, node_mb));
         let grows = (changes.nodes.is_some() || new.nodes > old.nodes) && new.cpus > old.cpus;

@@ -22,10 +22,10 @@ impl Demand {
     pub(super) fn cpus_free(&self, node: &NodeView, rows: u16) -> u32 {
         let free = match self.cores_kept {
             Some(_) if node.jobs == 0 => self.cpus_all(node),
-            Some(_) | None => {
-                let others = self.shared_by_others.as_ref().and_then(|all| all.get(&node.name));
-                node.cpus_free_beside(rows, others.copied().unwrap_or(0))
-            }
+            Some(_) | None => self
+                .overlapping
+                .as_ref()
+                .map_or_else(|| node.cpus_free(rows), |jobs| jobs.cpus_free(node, rows)),
         };
         match self.fences.get(&node.name) {
             // A partially reserved node cannot be allocated whole.

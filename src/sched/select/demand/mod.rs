@@ -64,8 +64,8 @@ pub(crate) struct Demand {
     tmp_disk_mb: u32,
     /// Maximum jobs per CPU, including this one.
     pub(crate) rows: u16,
-    /// The shared CPUs of each node that are in the rows of other partitions, if there are any.
-    pub(crate) shared_by_others: Option<Arc<BTreeMap<NodeName, u32>>>,
+    /// The jobs of other partitions that share CPUs, if there are any.
+    pub(crate) overlapping: Option<super::overlap::OverlappingJobs>,
     /// Excludes other users' jobs from its nodes.
     pub(crate) user_only: bool,
     /// The job's user, if placement depends on it.
@@ -193,7 +193,7 @@ impl Demand {
             cpus_per_node_max: conf.cpus_per_node_max,
             tmp_disk_mb: size.tmp_disk_mb,
             rows: conf.rows(spec),
-            shared_by_others: None,
+            overlapping: None,
             user_only,
             user: user_only.then(|| spec.tenant()),
             spreads,

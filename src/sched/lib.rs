@@ -17,7 +17,9 @@ mod test_support;
 pub use analysis::explain::diagnose::{Blocker, Cause, Diagnoser, JobsAhead};
 pub use analysis::explain::{Findings, Obstacle, Suggestion, findings};
 pub use analysis::feasible::{could_run, feasible, idle_node_count};
-pub use analysis::forecast::{Forecast, ForecastTarget, forecast, forecast_preempting};
+pub use analysis::forecast::{
+    Forecast, ForecastTarget, forecast, forecast_preempting, forecast_without_limits,
+};
 pub use analysis::metrics::{CompletedJob, QueueMetrics, measure};
 pub use analysis::replay::{RecordedJob, ReplayOutcome, replay};
 pub use backlog::Backlog;

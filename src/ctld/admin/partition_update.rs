@@ -135,8 +135,17 @@ fn apply(
     put_lists(change, conf)
 }
 
-/// Refuses an update that names an unknown QOS.
+/// Refuses an update that names an unknown QOS, or a relative one that another partition has.
 fn check_qos(change: &UpdatePartition, cluster: &Cluster) -> Result<(), Refused> {
+    let qos = change.qos_char.as_ref().and_then(|name| cluster.qos(&name.to_lowercase()));
+    if let Some(qos) = qos.filter(|qos| qos.has(flurm_conf::associations::qos_flags::RELATIVE)) {
+        let mut others = cluster
+            .partitions()
+            .filter(|one| Some(one.conf.name.as_str()) != change.name.as_deref());
+        if others.any(|one| one.conf.qos.as_ref() == Some(&qos.name)) {
+            return Err(Refused::plain(flurm_wire::Errno::ESLURM_INVALID_RELATIVE_QOS.0));
+        }
+    }
     let lists = [&change.allow_qos, &change.deny_qos].into_iter().flatten();
     let names =
         lists.filter(|list| !list.eq_ignore_ascii_case("ALL")).flat_map(|list| list.split(','));

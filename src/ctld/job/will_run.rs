@@ -84,9 +84,12 @@ pub(crate) fn forecast(view: &ViewContext<'_>, query: &WillRunQuery) -> Message 
         |asked: ForecastTarget<'_>| flurm_sched::forecast_preempting(cluster, now, asked);
     let as_new = |spec: &JobSpec| estimate(ForecastTarget::New(spec, &spec.partitions));
     let found = match asked {
-        ForecastTarget::New(spec, _) => {
-            with_node_range(spec).and_then(|spread| as_new(&spread)).or_else(|| estimate(asked))
-        }
+        ForecastTarget::New(spec, _) => with_node_range(spec)
+            .and_then(|spread| as_new(&spread))
+            .or_else(|| estimate(asked))
+            .or_else(|| {
+                Some((flurm_sched::forecast_without_limits(cluster, now, spec)?, Vec::new()))
+            }),
         // Like Slurm, estimate a held or dependent job as if it were eligible.
         ForecastTarget::Waiting(id) => estimate(asked).or_else(|| as_new(&cluster.job(id)?.spec)),
     };

@@ -14,6 +14,8 @@ const ONE_ROW: u32 = 1;
 /// `NODE_CR_AVAILABLE` and `NODE_CR_RESERVED`.
 const AVAILABLE: u32 = 0;
 const RESERVED: u32 = 64_000;
+/// `whole_node` of a job with `--exclusive=user`.
+const WHOLE_NODE_USER: u8 = 2;
 
 /// The socket and core layout of each of a job's nodes.
 pub(crate) struct JobCores(Vec<CoreMap>);
@@ -101,7 +103,10 @@ impl ViewContext<'_> {
                 _ => ONE_ROW,
             },
             nodes: Some(self.host_list(shares.iter().map(|share| &share.node)).into()),
-            whole_node: u8::from(shares.iter().all(|share| share.whole_node)),
+            whole_node: match job.spec.sharing {
+                Some(flurm_model::Sharing::User) => WHOLE_NODE_USER,
+                _ => u8::from(shares.iter().all(|share| share.whole_node)),
+            },
             threads_per_core: job.spec.size.threads_per_core.unwrap_or(NO_VAL16),
             cr_type: crate::config::select_bits(self.cluster.settings().select),
             cpu_array_reps: cpus.repeats.into(),

@@ -1,6 +1,6 @@
 //! Fields of a job's record that slurmctld stores, and that here follow from the job's state.
 
-use flurm_model::{Constraint, Job, JobBase};
+use flurm_model::{Job, JobBase};
 use flurm_wire::records::JobInfo;
 
 use crate::view::assoc::id_of;
@@ -53,7 +53,7 @@ impl ViewContext<'_> {
             && job.spec.priority == Some(0);
         info.features.take_if(|_| job.was_rejected() || is_untried);
         let preferred = info.prefer.take_if(|_| job.base != JobBase::Pending);
-        if preferred.as_deref().is_some_and(|text| self.has_features(job, text)) {
+        if preferred.is_some() && cluster.is_preference_met(job) {
             info.features = preferred;
         }
     }
@@ -64,13 +64,6 @@ impl ViewContext<'_> {
         job.base.is_terminal()
             && names.peek().is_some()
             && names.all(|name| self.cluster.reservation(name).is_none())
-    }
-
-    fn has_features(&self, job: &Job, constraint: &str) -> bool {
-        let shares = job.allocation.iter().flat_map(|all| &all.shares);
-        let nodes = shares.filter_map(|share| self.cluster.node(&share.node));
-        let features: Vec<&[String]> = nodes.map(|node| node.features_active()).collect();
-        !features.is_empty() && Constraint::parse(constraint).is_some_and(|it| it.met_by(&features))
     }
 }
 

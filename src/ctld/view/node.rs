@@ -127,9 +127,7 @@ impl ViewContext<'_> {
             job.spec.sharing == Some(Sharing::User)
                 || self.cluster.partition(&job.partition).is_some_and(|it| it.conf.exclusive_user)
         };
-        let apart =
-            |job: &&Job| job.spec.sharing == Some(Sharing::Mcs) && job.spec.keeps_others_off();
-        let label = jobs().find(apart).and_then(|job| job.spec.requests.mcs_label.as_deref());
+        let label = jobs().find_map(|job| job.spec.exclusive_label());
         (jobs().find(owns).map(|job| job.spec.uid), label)
     }
 }

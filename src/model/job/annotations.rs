@@ -55,6 +55,10 @@ pub enum Annotation {
     /// The billing of a running job's allocation and, in thousandths, of its request, if the weights
     /// have changed since its start.
     FixedBilling,
+    /// Whether the nodes of the last start had the `--prefer` features: `true` or `false`.
+    PreferenceMet,
+    /// Present if `MCSParameters=select` keeps other labels off the job's nodes.
+    LabelSelects,
     /// The billing of the previous attempt.
     LastBilling,
     /// The restart count and the TRES of an attempt that finished or lost a node, and was requeued.
@@ -100,6 +104,8 @@ impl Annotation {
             Self::UnusedCpus => "=unused_cpus=",
             Self::ChargedUntil => "=charged_until=",
             Self::FixedBilling => "=fixed_billing=",
+            Self::PreferenceMet => "=preference_met=",
+            Self::LabelSelects => "=label_selects=",
             Self::LastBilling => "=last_billing=",
             Self::LastTres => "=last_tres=",
             Self::QosRequest => "=qos=",

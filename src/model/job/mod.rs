@@ -12,6 +12,7 @@ mod last_attempt;
 mod last_tried;
 pub(crate) mod lifecycle;
 mod limit_reasons;
+mod preference;
 pub(crate) mod prolog;
 mod quarantine;
 mod rejected;

@@ -501,6 +501,7 @@ impl Cluster {
         self.set_last_tried(at, start.job, &self.jobs[&start.job].spec.target(&start.partition));
         self.fix_request(at, start.job, &start.partition);
         self.limit_deadline_to_queue(at, start.job);
+        self.store_preference(at, start);
     }
 
     /// As in Slurm, a deadline ends only a job that has no allocation.

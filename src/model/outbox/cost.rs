@@ -29,6 +29,7 @@ fn record_cost(spec: &JobSpec, is_task: bool) -> u64 {
         &spec.account,
         &spec.qos,
         &spec.features,
+        &requests.prefer,
         &requests.wckey,
         &requests.licenses,
         &requests.mcs_label,

@@ -86,7 +86,9 @@ fn request(job: &Job) -> JobRequest {
         comment: long(&spec.comment),
         admin_comment: long(&spec.admin_comment),
         extra: long(&spec.requests.extra),
-        features: short(&spec.features),
+        features: short(&spec.requests.prefer)
+            .filter(|_| job.preference_at_start() == Some(true))
+            .or_else(|| short(&spec.features)),
         licenses: short(&spec.requests.licenses),
         mcs_label: short(&spec.requests.mcs_label),
         container: short(&spec.requests.container),

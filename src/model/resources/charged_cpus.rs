@@ -57,7 +57,11 @@ impl Cluster {
         parts: impl IntoIterator<Item = &'p Placement> + Clone,
     ) -> Amounts {
         let mut amounts = Amounts::placed(spec, parts.clone());
-        for part in parts.into_iter().filter(|_| self.version() >= CLUSTER_VERSION_LIMITS) {
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return amounts;
+        }
+        amounts.add_alternative_licenses(spec);
+        for part in parts {
             let Some(node) = self.rounding_node(&part.node, part.whole_node) else { continue };
             let sockets = part.cpus.checked_next_multiple_of(socket_cpus(&CoreMap::of(&node.conf)));
             let charged =

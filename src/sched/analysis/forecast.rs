@@ -96,6 +96,24 @@ pub fn forecast_preempting(
     Some((found, victims.iter().map(|one| one.job).filter(|id| there.contains(id)).collect()))
 }
 
+/// Estimates a new job that the limits or the state of its partitions would keep pending. Slurm's
+/// estimate ignores them. Only running jobs are counted.
+pub fn forecast_without_limits(cluster: &Cluster, now: Time, spec: &JobSpec) -> Option<Forecast> {
+    let mut snapshot = Snapshot::without_pending(cluster, now);
+    for partition in
+        snapshot.partitions.iter_mut().filter(|one| spec.partitions.contains(&one.conf.name))
+    {
+        let conf = std::sync::Arc::make_mut(&mut partition.conf);
+        conf.state = flurm_model::PartitionState::Up;
+        conf.time_max = flurm_model::Limit::Unlimited;
+        (conf.nodes_min, conf.nodes_max) = (0, flurm_model::Limit::Unlimited);
+        conf.memory_max = None;
+    }
+    snapshot.pending.push(view_of(cluster, spec, &spec.partitions, now));
+    let until = occupants(cluster, &snapshot);
+    forecast_in(snapshot, until, NOT_YET)
+}
+
 /// The snapshot in which to estimate a job, and its ID there.
 fn snapshot_for(
     cluster: &Cluster,

@@ -105,5 +105,9 @@ fn reserved_tres(view: &ViewContext<'_>, one: &Reservation, cpus: u32) -> Vec<St
         one.licenses.iter().map(|(name, count)| (format!("license/{name}"), u64::from(*count)));
     let licenses =
         licenses.filter(|(name, _)| view.tracked().any(|known| known.eq_ignore_ascii_case(name)));
-    gres.chain(cpus).chain(licenses).map(|(name, count)| format!("{name}={count}")).collect()
+    cpus.into_iter()
+        .chain(gres)
+        .chain(licenses)
+        .map(|(name, count)| format!("{name}={count}"))
+        .collect()
 }

@@ -147,7 +147,9 @@ impl<'a> PriorityCalculator<'a> {
         let Some(least) = self.cluster.flagged_qos(&job.spec).and_then(threshold) else {
             return false;
         };
-        self.fairshare(job, partition).is_some_and(|factor| factor < least)
+        // Slurm compares the weighted factor.
+        let weight = self.rules.map_or(1, |rules| rules.fairshare.max(1));
+        self.fairshare(job, partition).is_some_and(|factor| factor * f64::from(weight) < least)
     }
 
     fn compute_factors(

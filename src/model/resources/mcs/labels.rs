@@ -52,6 +52,9 @@ impl Cluster {
         spec.requests.mcs_label = own.filter(|_| asked.is_some() || needed);
         let labelled = spec.requests.mcs_label.is_some();
         match (rules.select, spec.sharing) {
+            (McsSelect::Always, _) if self.version() >= crate::CLUSTER_VERSION_LIMITS => {
+                spec.requests.annotate(crate::Annotation::LabelSelects, labelled.then_some(""));
+            }
             (McsSelect::Always, None) if labelled => spec.sharing = Some(Sharing::Mcs),
             (McsSelect::Never, Some(Sharing::Mcs)) if labelled => spec.sharing = None,
             _ => {}

@@ -52,8 +52,17 @@ impl JobSpec {
     /// Whether the job's nodes are exclusive to its [tenant](Self::tenant). `--exclusive=mcs` has
     /// no effect without a label.
     pub fn keeps_others_off(&self) -> bool {
-        let unlabelled = self.sharing == Some(Sharing::Mcs) && self.requests.mcs_label.is_none();
-        self.sharing.is_some_and(Sharing::keeps_others_off) && !unlabelled
+        self.sharing == Some(Sharing::User) || self.exclusive_label().is_some()
+    }
+
+    /// The MCS label to which the job's nodes are exclusive, unless they are so to its user.
+    pub fn exclusive_label(&self) -> Option<&str> {
+        let label = self.requests.mcs_label.as_deref()?;
+        match self.sharing {
+            Some(Sharing::Mcs) => Some(label),
+            Some(Sharing::User) => None,
+            _ => self.requests.annotation(crate::Annotation::LabelSelects).map(|_| label),
+        }
     }
 
     /// The job's identity for `--exclusive=user` and `--exclusive=mcs`: its UID or a hash of its
@@ -61,11 +70,9 @@ impl JobSpec {
     pub fn tenant(&self) -> u64 {
         /// Distinguishes label hashes from UIDs.
         const LABEL: u64 = 1 << 63;
-        match (self.sharing, &self.requests.mcs_label) {
-            (Some(Sharing::Mcs), Some(label)) => {
-                LABEL | u64::from(flurm_base::fnv1a(label.bytes()))
-            }
-            _ => u64::from(self.uid),
+        match self.exclusive_label() {
+            Some(label) => LABEL | u64::from(flurm_base::fnv1a(label.bytes())),
+            None => u64::from(self.uid),
         }
     }
 }

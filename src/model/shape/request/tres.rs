@@ -43,6 +43,9 @@ impl Cluster {
     pub(crate) fn tres_with(&self, spec: &JobSpec, node_mb: u64) -> Amounts {
         let gres = gres_requests(spec);
         let mut all = Amounts::asked_without_gres(spec);
+        if self.version() >= crate::CLUSTER_VERSION_LIMITS {
+            all.add_alternative_licenses(spec);
+        }
         if nonzero(spec.size.memory).is_none() {
             all.memory_mb = node_mb.saturating_mul(all.nodes);
         }

@@ -355,8 +355,13 @@ impl<'a> Pass<'a> {
         over: Limit,
     ) -> Option<(Placed, u32)> {
         let least = job.spec.time_min?;
-        let most = job.time_limit.min(job.exemptions.time_max(&partition.conf)).or(MINUTES_MAX);
-        if least >= most {
+        // Its own limit has been tried, but not a lower `MaxTime`.
+        let most = job
+            .time_limit
+            .or(MINUTES_MAX)
+            .saturating_sub(1)
+            .min(job.exemptions.time_max(&partition.conf).or(u32::MAX));
+        if least > most {
             return None;
         }
         let mut attempt = |minutes: u32| {
@@ -366,7 +371,7 @@ impl<'a> Pass<'a> {
             self.place_now(partition, demands, length(limit, over), &bounds)
         };
         let mut found = (attempt(least)?, least);
-        let (mut low, mut high) = (least + 1, most - 1);
+        let (mut low, mut high) = (least + 1, most);
         while low <= high {
             let middle = low + (high - low) / 2;
             match attempt(middle) {

@@ -56,6 +56,10 @@ impl Cluster {
         }
         if changes.nodes_required.is_some() || changes_counts {
             spec.requests.annotate(Annotation::TaskHosts, None);
+            let is_longer = spec.nodes_required.len() > spec.size.nodes_min as usize;
+            if is_longer && self.version() >= crate::CLUSTER_VERSION_LIMITS {
+                spec.requests.bitflags |= crate::NODES_ARE_CANDIDATES;
+            }
         }
         let counts =
             changes.node_counts().filter(|_| self.version() >= crate::CLUSTER_VERSION_LIMITS);

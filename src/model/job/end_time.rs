@@ -1,4 +1,5 @@
-//! `scontrol update EndTime=`. A time limit has whole minutes, so the rest is kept beside it.
+//! A job's end after `--deadline` or `scontrol update EndTime=`. A time limit has whole minutes, so the
+//! rest is kept beside it.
 
 use flurm_base::{Span, Time};
 
@@ -34,6 +35,16 @@ impl Job {
         std::sync::Arc::make_mut(&mut self.spec)
             .requests
             .annotate(Annotation::EndOffset, offset.as_deref());
+    }
+
+    /// Shortens the time limit of a job that starts at `now` to its deadline. With `is_kept`, a job that
+    /// requested no limit has that one in later attempts too.
+    pub(super) fn meet_deadline(&mut self, now: Time, is_kept: bool) {
+        let limit = self.time_limit_from(now);
+        if is_kept && limit < self.time_limit && self.spec.time_limit.is_none() {
+            std::sync::Arc::make_mut(&mut self.spec).time_limit = Some(limit);
+        }
+        self.time_limit = limit;
     }
 
     /// Lets the time limit alone decide the end again.

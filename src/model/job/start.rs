@@ -560,11 +560,7 @@ impl Cluster {
             if !job.time_limit_fixed && job.spec.time_min.is_some() {
                 job.time_limit = job.time_limit.min(time_max);
             }
-            let until_deadline = job.time_limit_from(at);
-            if is_current && until_deadline < job.time_limit && job.spec.time_limit.is_none() {
-                std::sync::Arc::make_mut(&mut job.spec).time_limit = Some(until_deadline);
-            }
-            job.time_limit = until_deadline;
+            job.meet_deadline(at, is_current);
             if let Some(minutes) = start.time_limit {
                 job.time_limit = Limit::Max(minutes);
             }

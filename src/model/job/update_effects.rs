@@ -106,12 +106,7 @@ impl Cluster {
             if while_held.is_some() && self.jobs[&id].hold != Hold::None {
                 self.change_job(at, id, |job, _| job.eligible = while_held);
             }
-            // A dependency that has failed is not tested again, so it leaves a new begin time.
-            let has_failed =
-                self.jobs[&id].dependency_reason(at) == Some(Reason::DependencyNeverSatisfied);
-            if effective.begin.is_some() && has_failed {
-                self.change_job(at, id, |job, _| job.eligible = effective.begin);
-            }
+            effective.begin.into_iter().for_each(|begin| self.keep_begin(at, id, begin));
             if accrue.is_none() && !self.jobs[&id].is_blocked(at) {
                 self.restart_accrual(at, id);
             }
@@ -119,6 +114,13 @@ impl Cluster {
             self.change_job(at, id, |job, _| job.eligible = while_held);
         }
         Ok(Reply::Done)
+    }
+
+    /// A dependency that has failed is not tested again, so it does not clear a new begin time.
+    fn keep_begin(&mut self, at: Time, id: JobId, begin: Time) {
+        if self.jobs[&id].dependency_reason(at) == Some(Reason::DependencyNeverSatisfied) {
+            self.change_job(at, id, |job, _| job.eligible = Some(begin));
+        }
     }
 
     /// An operator's deadline exempts the time limit as well.

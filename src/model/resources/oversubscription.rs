@@ -7,13 +7,13 @@ use crate::{CLUSTER_VERSION_LIMITS, Cluster, NodeName, PartitionConf, PreemptTyp
 /// `PreemptMode=OFF` in [`PartitionConf::preempt_mode`].
 const PREEMPT_MODE_OFF: u16 = 0;
 
-/// What the shared CPUs of one partition's job mean for a job in another partition.
+/// The `OverSubscribe` rule for CPUs that are allocated in another partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Overlap {
-    /// They do not count towards its `OverSubscribe`.
+    /// They do not count towards the job's `OverSubscribe` limit.
     Ignored,
-    /// It cannot use them.
+    /// The scheduler counts them as unavailable.
     Excluded,
 }
 

@@ -1,7 +1,6 @@
 //! Restricts a job to the nodes it may use in this pass and runs node selection on them.
 
 use std::borrow::Cow;
-
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -209,7 +208,7 @@ impl<'a> Pass<'a> {
         Candidates { nodes, overlapping, made_at: self.filled, lasts }
     }
 
-    /// Tells `demands` of the jobs that share CPUs from other partitions.
+    /// Sets [`Demand::overlapping`] in each of `demands`.
     pub(super) fn add_overlapping(
         &mut self,
         partition: &'a PartitionView,

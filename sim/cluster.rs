@@ -108,6 +108,7 @@ fn note(machine: MachineId, fact: u64, text: impl FnOnce() -> String) {
         let lane = w.machine(machine).name.clone();
         let now = w.now();
         w.trace.note(now, Kind::Fault, [u64::from(machine.0), fact], || (lane, text()));
+        w.history.evidence.outages.push((now, machine));
     });
 }
 

@@ -17,14 +17,22 @@ use crate::steps::seen;
 
 /// Returns the term in which a member claims leadership.
 type Belief = Box<dyn Fn() -> Option<u64>>;
+/// Returns the index that a member has applied, unless it does not run.
+type Progress = Box<dyn Fn() -> Option<u64>>;
 
 thread_local! {
+    static APPLIED: RefCell<BTreeMap<u64, Progress>> = const { RefCell::new(BTreeMap::new()) };
     static BELIEFS: RefCell<BTreeMap<u64, Belief>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// Returns the term in which `member` claims leadership.
 pub(crate) fn term_led_by(member: u64) -> Option<u64> {
     BELIEFS.with_borrow(|beliefs| beliefs.get(&member)?())
+}
+
+/// The last index that `member` has applied, unless it does not run.
+pub(crate) fn applied_by(member: u64) -> Option<u64> {
+    APPLIED.with_borrow(|members| members.get(&member)?())
 }
 
 /// Wraps a member's log and records the calls to it.
@@ -42,6 +50,9 @@ impl<E: Env> WatchedLog<E> {
             (leader.id == id).then_some(leader.term)
         });
         BELIEFS.with_borrow_mut(|beliefs| beliefs.insert(member, belief));
+        let held = Arc::downgrade(&log);
+        let progress = Box::new(move || held.upgrade()?.status().applied);
+        APPLIED.with_borrow_mut(|members| members.insert(member, progress));
         Self { member, log }
     }
 

@@ -3,7 +3,9 @@
 //! The components that `bin` runs on the operating system run here in an in-memory world with
 //! virtual time, fully determined by one seed.
 
+mod branch;
 pub mod cluster;
+mod commits;
 pub mod engine;
 pub mod fault;
 pub mod heap;
@@ -13,6 +15,7 @@ mod leaders;
 pub mod light;
 pub mod marks;
 pub mod oracle;
+mod reference;
 mod replicas;
 mod restores;
 pub mod run;

@@ -42,6 +42,7 @@ pub const KNOWN: &[&str] = &[
     "a fault followed an accounting commit",
     "a follower answered a read",
     "a forwarded request got no answer",
+    "a head pass overtook a full pass",
     "a job ended on a lost node without a fence",
     "a job got its nodes and waits for its turn",
     "a job got time to make room",
@@ -118,6 +119,7 @@ pub const KNOWN: &[&str] = &[
     "a request waited for a slot",
     "a request was answered after a change of leaders",
     "a request was turned away because its user was not found in time",
+    "a request without permission was refused",
     "a requeue was refused for lack of a fence",
     "a reservation without jobs ended early",
     "a retried change got its first reply",
@@ -159,6 +161,7 @@ pub const KNOWN: &[&str] = &[
     "an attempt was gone before the order to end it was answered",
     "an attempt was lost with its machine or step daemon",
     "an event cursor expired",
+    "an exit from before a boot was reported",
     "an interrupted import was repeated",
     "an interrupted recovery was repeated",
     "an operator answered for a silent node",
@@ -178,6 +181,9 @@ pub const KNOWN: &[&str] = &[
     "the first in line got at once what another job left",
     "the members of the cluster changed",
     "the planner asked jobs to make room",
+    "the reference model judged a backfilled job",
+    "the reference model judged a preemption",
+    "the reference model judged a priority",
     "two controllers answered the same submission",
 ];
 

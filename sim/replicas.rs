@@ -9,6 +9,7 @@ use flurm_host::Replica;
 use flurm_model::{ClusterAct, Command};
 use flurm_raft::StateMachine;
 
+use crate::leaders::applied_by;
 use crate::oracle::Violation;
 use crate::restores::{self, Restores};
 use crate::world::history::{Content, Effect, History};
@@ -17,6 +18,8 @@ use crate::world::{self, MachineId};
 /// Failure kind of a violation.
 pub(crate) const NAME: &str = "replicas_agree";
 
+/// Time after the last job in which a replica must catch up.
+const CATCH_UP_MAX: world::Nanos = 60 * world::SECOND;
 /// Observation that a controller has exited; its value is a [`Stop`].
 const STOPPED: &str = "stopped";
 /// Observation that a controller has been given cause for a [`Stop`].
@@ -230,5 +233,29 @@ mod tests {
         assert_eq!(verdict(Stop::Diverged, "ctl1"), None);
         assert_eq!(verdict(Stop::Diverged, "ctl2"), text);
         assert_eq!(verdict(Stop::Fenced, "ctl1"), text);
+    }
+}
+
+/// Waits until every configured controller that was healed has applied what any has applied by now.
+pub(crate) async fn await_catch_up(cluster: &crate::cluster::Cluster) {
+    let limit = world::with(|w| w.now()) + CATCH_UP_MAX;
+    for site in 0..cluster.sites() {
+        let is_healed =
+            |it: &MachineId| world::with(|w| !w.history.left_broken.contains(&w.machine(*it).name));
+        let machines =
+            cluster.members().into_iter().map(|id| cluster.controllers_of(site)[id as usize - 1]);
+        let members: Vec<u64> = machines.filter(is_healed).map(|it| u64::from(it.0) + 1).collect();
+        let newest = members.iter().filter_map(|member| applied_by(*member)).max();
+        while let Some(member) = members.iter().find(|member| applied_by(**member) < newest) {
+            if world::with(|w| w.now()) >= limit {
+                let text = format!(
+                    "member {member} stays at entry {:?} of {newest:?}",
+                    applied_by(*member)
+                );
+                return STATE.with_borrow_mut(|state| state.record(Err(text)));
+            }
+            crate::light::send_heartbeat(site);
+            world::wait(world::SECOND / 10).await;
+        }
     }
 }

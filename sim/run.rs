@@ -17,12 +17,12 @@ use crate::inspect;
 use crate::oracle::{self, Violation};
 use crate::scenario::{Accounting, Knobs, Scenario};
 use crate::situation::{Situation, situations};
-use crate::world::history::{Answer, Content, Effect};
+use crate::world::history::{Answer, Content, Effect, History};
 use crate::world::process::ProcKey;
 use crate::world::scene::Scene;
 use crate::world::trace::{Break, Kind, Line, Stamp, clock_text};
 use crate::world::{self, MICRO, MachineId, Nanos, SECOND, World};
-use crate::{replicas, steps, system};
+use crate::{branch, replicas, steps, system};
 
 /// Controller port for clients.
 const CLIENT_PORT: u16 = 6817;
@@ -219,7 +219,7 @@ fn build(world: &mut World, scenario: &Scenario, rng: &Rng) -> Built {
 
 /// Returns the RNG for scenario parameters, which is independent of the world's.
 fn seed_rng(seed: u64) -> Rng {
-    Rng::from_seed(seed).child("scenario")
+    Rng::from_seed(branch::parent(seed)).child("scenario")
 }
 
 /// Runs one seed on an engine.
@@ -236,9 +236,30 @@ pub fn run_seed_until(
     keep: Keep,
     stop: Option<Break>,
 ) -> Outcome {
-    let rng = seed_rng(seed);
     let scenario = &*scenario.for_seed(seed);
-    let mut world = empty_world(scenario, seed, keep, stop);
+    run_world(engine, scenario, seed, keep, empty_world(scenario, seed, keep, stop)).0
+}
+
+/// Like [`run_seed`], and also returns the history, with its fingerprint.
+pub(crate) fn run_with_history(
+    engine: Engine,
+    scenario: &Scenario,
+    seed: u64,
+) -> (Outcome, History) {
+    let scenario = &*scenario.for_seed(seed);
+    let mut world = empty_world(scenario, seed, Keep::default(), None);
+    world.history.evidence.fingerprint = Some(Content::default());
+    run_world(engine, scenario, seed, Keep::default(), world)
+}
+
+fn run_world(
+    engine: Engine,
+    scenario: &Scenario,
+    seed: u64,
+    keep: Keep,
+    mut world: World,
+) -> (Outcome, History) {
+    let rng = seed_rng(seed);
     let built = build(&mut world, scenario, &rng);
     plant(scenario);
     flurm_base::panics::reset(true);
@@ -250,13 +271,13 @@ pub fn run_seed_until(
     steps::begin(keep.histories && scenario.cluster.clusters == 1);
     replicas::begin();
     let owned = scenario.clone();
-    let (world, result) = engine.run(world, move || Box::pin(drive(owned, built, rng)));
+    let (world, result) = engine.run(world, move || Box::pin(drive(owned, built, seed)));
     cluster::set_current(None);
     crate::light::end();
     let steps::Watched { refused, kept } = steps::end();
     unplant();
     flurm_base::panics::reset(false);
-    let (knobs, marks) = (knob::stop_drawing(), mark::stop_recording());
+    let knobs = knob::stop_drawing();
     let failure = match result {
         Err(text) => Some(panicked(&world, text)),
         Ok(reasons) => check(scenario, &world, reasons),
@@ -264,10 +285,13 @@ pub fn run_seed_until(
     // Prefer externally visible failures, which are easier to understand.
     let failure = failure.or_else(|| refused.clone().map(Failure::Oracle));
     let failure = failure.or(replicas::end(&world.history).map(Failure::Oracle));
+    let defaults = || oracle::check_defaults(&scenario.expect.oracles, &world.history);
+    let failure = failure.or_else(|| defaults().map(Failure::Oracle));
+    let marks = mark::stop_recording();
     let count = |wanted: fn(&Effect) -> bool| {
         world.history.effects().iter().filter(|(_, effect)| wanted(effect)).count() as u64
     };
-    Outcome {
+    let outcome = Outcome {
         seed,
         digest: world.trace.digest(),
         events: world.trace.events(),
@@ -291,12 +315,13 @@ pub fn run_seed_until(
         disks: if keep.disks { disks_of(&world) } else { Vec::new() },
         histories: kept.map(|kept| histories(&world.history, kept)).unwrap_or_default(),
         scene: world.scene,
-    }
+    };
+    (outcome, world.history)
 }
 
 /// Creates a world without machines that records what `keep` selects.
 fn empty_world(scenario: &Scenario, seed: u64, keep: Keep, stop: Option<Break>) -> World {
-    let mut world = World::new(seed, keep.lines);
+    let mut world = World::new(branch::parent(seed), keep.lines);
     world.trace.say(0, "world".to_owned(), scenario.story.trim().replace('\n', " "));
     if keep.hashes {
         world.trace.keep_hashes();
@@ -363,10 +388,15 @@ fn trouble_of(scenario: &Scenario, rng: &Rng) -> Nanos {
     scenario.trouble_for.draw(&mut rng.child("trouble"))
 }
 
-fn plan_for(scenario: &Scenario, cluster: &Cluster, rng: &Rng) -> Vec<Planned> {
+fn plan_for(scenario: &Scenario, cluster: &Cluster, seed: u64) -> Vec<Planned> {
+    let rng = &seed_rng(seed);
     let explicit = scenario.planned().expect("a plan is checked when its file is read");
     let trouble = trouble_of(scenario, rng);
-    explicit.unwrap_or_else(|| fault::plan(&scenario.fault, cluster, rng, trouble))
+    explicit.unwrap_or_else(|| {
+        let mut plan = fault::plan(&scenario.fault, cluster, rng, trouble);
+        branch::hasten(seed, &mut plan);
+        plan
+    })
 }
 
 /// Returns the length of the fault phase and the fault plan for `seed`.
@@ -378,17 +408,19 @@ pub fn plan_of(scenario: &Scenario, seed: u64) -> (Nanos, Vec<Planned>) {
     let (controllers, nodes) = scenario.cluster.totals();
     let (controllers, nodes) = (take(controllers.into()), take(nodes.into()));
     let cluster = Built { controllers, nodes, logins: take(LOGINS.into()) }.cluster(scenario);
-    (trouble_of(scenario, &rng), plan_for(scenario, &cluster, &rng))
+    (trouble_of(scenario, &rng), plan_for(scenario, &cluster, seed))
 }
 
 /// The main task of a run. Returns the work that is unfinished at the end.
-async fn drive(scenario: Scenario, built: Built, rng: Rng) -> Vec<String> {
+async fn drive(scenario: Scenario, built: Built, seed: u64) -> Vec<String> {
+    let rng = seed_rng(seed);
     let cluster = built.cluster(&scenario);
     cluster::set_current(Some(Rc::clone(&cluster)));
     system::start(&scenario, &cluster, &rng);
     let working = system::start_clients(&scenario, &cluster, &rng);
     let trouble = trouble_of(&scenario, &rng);
-    fault::schedule(plan_for(&scenario, &cluster, &rng));
+    fault::schedule(plan_for(&scenario, &cluster, seed));
+    branch::schedule(seed);
     world::wait_until(trouble).await;
     if let Some(core) = scenario.expect.core {
         fault::leave_broken(&cluster, core, &mut rng.child("core"));
@@ -410,6 +442,9 @@ async fn drive(scenario: Scenario, built: Built, rng: Rng) -> Vec<String> {
                 if missing.is_empty() && has_audit && cluster.sites() == 1 {
                     audit(&scenario, &cluster, &rng).await;
                 }
+                if missing.is_empty() {
+                    replicas::await_catch_up(&cluster).await;
+                }
                 world::with(read_outputs);
                 return missing;
             }
@@ -429,8 +464,7 @@ async fn audit(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) {
             world::wait(SECOND / 2).await;
         }
         let is_done = world::with(|w| {
-            let passes = |name: &String| oracle::judge(name, &w.history).is_none();
-            w.now() >= limit || scenario.expect.oracles.iter().all(passes)
+            w.now() >= limit || oracle::stores_pass(&scenario.expect.oracles, &w.history)
         });
         if is_done {
             return;

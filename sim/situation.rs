@@ -128,11 +128,17 @@ impl<'h> Observer<'h> {
 
 /// The situations a history went through.
 pub fn situations(history: &History) -> BTreeSet<Situation> {
+    first_times(history).into_keys().collect()
+}
+
+/// When a history first reached each of its situations.
+pub(crate) fn first_times(history: &History) -> BTreeMap<Situation, crate::world::Nanos> {
     let mut observer = Observer::default();
-    let mut seen = BTreeSet::new();
-    for (_, effect) in history.effects() {
+    let mut seen = BTreeMap::new();
+    for (at, effect) in history.effects() {
         let kind = observer.see(effect);
-        seen.insert(observer.digits(kind).into_iter().fold(0, |sum, digit| sum * BASE + digit));
+        let situation = observer.digits(kind).into_iter().fold(0, |sum, digit| sum * BASE + digit);
+        seen.entry(situation).or_insert(*at);
     }
     seen
 }

@@ -182,6 +182,7 @@ fn on_state_reset(member: u64) {
 /// Notes that a member has not applied an entry, because of a panic. The specifications of histories
 /// have no such action, so the run then records none.
 fn on_stall(member: u64) {
+    crate::commits::abandon();
     on_state_reset(member);
     WATCH.with_borrow_mut(|watch| watch.as_mut().map(|watch| watch.kept.take()));
     reach(Point::Commit, member);
@@ -190,6 +191,7 @@ fn on_stall(member: u64) {
 /// Records that a member took or restored a snapshot.
 fn noted_state(member: u64, bytes: &[u8], restored: bool) {
     reach(Point::Snapshot, member);
+    world::evidence::fingerprint(bytes);
     with_kept(|kept| {
         let state = kept.state(bytes);
         kept.log.push(match restored {
@@ -352,6 +354,7 @@ impl Watch {
         if epoch <= log.epoch {
             return;
         }
+        crate::commits::abandon();
         let nothing = Command::OfCluster { at: Time(0), act: ClusterAct::Checkpoint };
         log.steps.after(&nothing, replica.cluster(), ScanScope::All);
         (log.epoch, log.first, self.kept) = (epoch, None, None);
@@ -378,6 +381,8 @@ impl Watch {
         let Ok(command) = Command::decode(bytes) else { return };
         replicas::note(site, position, command.unwrapped());
         log.follow_discards(index, &command);
+        world::evidence::fingerprint(bytes);
+        crate::commits::record(&command, replica.cluster());
         let look = match log.first.replace(member) == Some(member) {
             true => ScanScope::Touched,
             false => ScanScope::All,

@@ -246,7 +246,13 @@ fn poll_task(next: &TaskWaker) {
     let Some((name, place, waker, mut future)) = taken else { return };
     POLLS.set(POLLS.get() + 1);
     count(name);
-    world::with(|w| w.note_poll(next.number, place.process));
+    let is_frozen = world::with(|w| {
+        w.note_poll(next.number, place.process);
+        w.processes.defers(place.process, &waker)
+    });
+    if is_frozen {
+        return put_back(next, future);
+    }
     let before = world::set_current(Some(place));
     let done = future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready();
     if done {

@@ -88,6 +88,8 @@ pub enum Act {
     AtPoint(super::AtPoint),
     /// An embedded accounting store fails.
     Store(super::StoreFault),
+    /// A daemon is frozen, or its ledger is damaged.
+    Daemon(super::DaemonFault),
 }
 
 fn take_down(
@@ -169,6 +171,7 @@ impl Act {
             }
             Self::Sick(sickness) => sickness.happen(cluster, lasts),
             Self::Store(fault) => fault.happen(cluster, lasts),
+            Self::Daemon(fault) => fault.happen(cluster, lasts),
             Self::AtPoint(fault) => fault.arm(cluster, lasts),
             Self::Wipe(machine) => {
                 take_down(cluster, *machine, CONTROLLER, true, lasts);
@@ -220,6 +223,7 @@ impl Act {
             }
             Self::Sick(sickness) => sickness.words(name),
             Self::Store(fault) => fault.words(name),
+            Self::Daemon(fault) => fault.words(name),
             Self::AtPoint(fault) => fault.words(),
             Self::Wipe(machine) => format!("loss of the disk of {}", name(*machine)),
             Self::Rot { machine, .. } => format!("a bit on the disk of {} rots", name(*machine)),

@@ -9,6 +9,7 @@ mod anything;
 mod clocks;
 mod core;
 mod crash_point;
+mod daemons;
 mod disks;
 mod dump;
 mod environment;
@@ -27,6 +28,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 pub use self::core::leave_broken;
 pub use act::Act;
 pub use crash_point::AtPoint;
+pub use daemons::DaemonFault;
+pub(crate) use daemons::note_node_exit;
 pub use dump::{from_tables, to_tables};
 pub use environment::Sickness;
 pub use plan::{Planned, Planner, plan, schedule};
@@ -86,6 +89,8 @@ kinds! {
     "disk_loss" => disks::DiskLoss,
     "spool_loss" => disks::SpoolLoss,
     "bit_rot" => disks::BitRot,
+    "ledger_damage" => daemons::LedgerDamage,
+    "freeze" => daemons::Freeze,
     "fork_failure" => processes::ForkFailure,
     "fork_slow" => processes::ForkSlow,
     "kill_step_daemon" => processes::KillStepDaemon,

@@ -75,6 +75,7 @@ pub(super) fn happen(planned: &Planned, cluster: &Rc<Cluster>) {
         let text = planned.act.words(|id| w.machine(id).name.clone());
         let now = w.now();
         let fact = world::trace::digest_bytes(text.as_bytes());
+        w.history.evidence.faults.push(Planned { at: now, ..planned.clone() });
         w.trace.note(now, Kind::Fault, [fact, planned.lasts], || {
             ("world".to_owned(), format!("fault: {text}"))
         });

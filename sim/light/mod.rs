@@ -38,6 +38,10 @@ pub(crate) fn begin(rng: &Rng, sites: usize) {
     ENSEMBLES.set((0..sites).map(create).collect());
 }
 
+pub(crate) fn is_active() -> bool {
+    ENSEMBLES.with_borrow(|all| !all.is_empty())
+}
+
 /// Drops the light logs of this thread's world.
 pub(crate) fn end() {
     drop(ENSEMBLES.take());
@@ -46,6 +50,11 @@ pub(crate) fn end() {
 /// Resumes replication and starts elections as needed after links or machines change.
 pub(crate) fn on_connectivity_change() {
     ENSEMBLES.with_borrow_mut(|all| all.iter_mut().for_each(Ensemble::on_connectivity_change));
+}
+
+/// Lets the idle leader of a site send a heartbeat.
+pub(crate) fn send_heartbeat(site: usize) {
+    with(site, Ensemble::refresh_followers);
 }
 
 /// Accesses the ensemble of a site. Must not be called while the world is borrowed.

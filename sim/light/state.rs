@@ -192,7 +192,7 @@ impl Member {
 
     /// Takes a snapshot when one is due, and purges old entries.
     fn compact(&mut self) {
-        let Self { entries, life: Some(life), snapshot, .. } = self else { return };
+        let Self { entries, life: Some(life), snapshot, synced, .. } = self else { return };
         let last = snapshot.as_ref().map_or(0, |snapshot| snapshot.at.index);
         if life.applied < last + life.settings.snapshot_every {
             return;
@@ -200,6 +200,8 @@ impl Member {
         let term = entries.term_at(life.applied).expect("the applied entry has a term");
         let at = Position { index: life.applied, term };
         *snapshot = Some(Rc::new(Snapshot { at, state: life.hooks.snapshot() }));
+        // A leader can apply what only its followers have synced. The snapshot makes it durable.
+        *synced = (*synced).max(at.index);
         entries.purge(life.applied.saturating_sub(life.settings.keep_behind));
     }
 

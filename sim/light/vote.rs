@@ -45,6 +45,18 @@ impl Ensemble {
         }
     }
 
+    /// Sends the heartbeats that an idle light leader otherwise omits. They carry the commit index, and
+    /// find followers that have restarted with less than they had.
+    pub(super) fn refresh_followers(&mut self) {
+        for id in self.voters.clone() {
+            let life = self.members.get_mut(&id).and_then(|member| member.life.as_mut());
+            life.into_iter()
+                .flat_map(|life| life.progress.values_mut())
+                .for_each(|it| it.commit_sent = 0);
+            self.replicate(id);
+        }
+    }
+
     /// Rule *Heartbeat*: a leader contacts its followers even without new entries, and so learns of
     /// any later term.
     fn heartbeat(&mut self, id: u64) {

@@ -11,6 +11,9 @@ use crate::world::history::{Effect, Gone, History, SeenJob};
 /// a process that exited 0. Source: the semantics of a job queue.
 pub(super) struct EveryJobEnds;
 
+fn has_broken_node(history: &History, nodes: &str) -> bool { let broken = &history.left_broken;
+!broken.is_empty() && flurm_base::Hostlist::parse(nodes).is_ok_and(|it| it.iter().any(|node| broken.contains(&node))) }
+
 /// Describes the unfinished work.
 pub(super) fn waiting_for(history: &History) -> Vec<String> {
     let mut missing = Vec::new();
@@ -42,7 +45,7 @@ pub(super) fn waiting_for(history: &History) -> Vec<String> {
         return missing;
     };
     // Jobs on a permanently broken node cannot finish.
-    let held = |nodes: &str| history.left_broken.contains(nodes);
+    let held = |nodes: &str| has_broken_node(history, nodes);
     for job in listing.iter().filter(|job| !state::is_over(job.state) && !held(&job.nodes)) {
         let (id, name, state) = (job.job, &job.name, state::name(job.state));
         missing.push(format!("job {id} ({name}) is {state}: {} {}", job.reason, job.nodes));
@@ -58,7 +61,7 @@ pub(super) fn is_waiting(history: &History) -> bool {
     let healed = history.healed_at();
     let listing = healed.and_then(|healed| last_listing(history, healed));
     let open =
-        |job: &SeenJob| !state::is_over(job.state) && !history.left_broken.contains(&job.nodes);
+        |job: &SeenJob| !state::is_over(job.state) && !has_broken_node(history, &job.nodes);
     listing.is_none_or(|jobs| jobs.iter().any(open))
 }
 

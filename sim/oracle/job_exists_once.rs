@@ -36,12 +36,14 @@ fn is_record_of_refusal(job: &SeenJob, error: u32) -> bool {
 struct Known<'h> {
     id_of: BTreeMap<&'h str, u32>,
     key_of: BTreeMap<u32, &'h str>,
+/// The names of arrays, and others that several jobs have.
+shared: BTreeSet<&'h str>,
 }
 
 impl<'h> Known<'h> {
     fn learn(&mut self, key: &'h str, id: u32) -> Result<(), String> {
         let before = *self.id_of.entry(key).or_insert(id);
-        if before != id {
+        if before != id && !self.shared.contains(key) {
             return Err(format!("submission {key} is job {before} and job {id}"));
         }
         let owner = *self.key_of.entry(id).or_insert(key);
@@ -52,11 +54,16 @@ impl<'h> Known<'h> {
     }
 }
 
+fn shared_names(history: &History) -> BTreeSet<&str> {
+let arrays = history.evidence.exchanges.iter().filter_map(|exchange| match &exchange.request {
+flurm_wire::Message::RequestSubmitBatchJob(desc) if desc.array_inx.is_some() => desc.name.as_deref(), _ => None });
+arrays.chain(history.subjects_of(crate::workload::SHARED_NAME)).collect() }
+
 impl Oracle for JobExistsOnce {
     const NAME: &'static str = "job_exists_once";
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
-        let mut known = Known::default();
+        let mut known = Known { shared: shared_names(history), ..Known::default() };
         let mut acknowledged = BTreeMap::new();
         let mut refused: BTreeMap<&str, u32> = BTreeMap::new();
         let mut started = BTreeSet::new();
@@ -68,7 +75,7 @@ impl Oracle for JobExistsOnce {
                     acknowledged.insert(*id, (*at, key));
                     known.learn(key, *id)
                 }
-                Effect::Submitted { key, answer: Answer::Refused(error) } => {
+                Effect::Submitted { key, answer: Answer::Refused(error) } if !known.shared.contains(&**key) => {
                     refused.insert(key, *error);
                     Ok(())
                 }

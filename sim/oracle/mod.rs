@@ -5,12 +5,14 @@ use crate::world::history::{Effect, History, SeenJob};
 
 mod limit;
 mod purging;
+mod selection;
 
 pub(crate) use changes_apply_once::{CHANGE_ANSWERED, CHANGE_COUNTED};
 pub(crate) use limit::Limit;
 pub(crate) use others_are_served::{FLOOD_ANSWERED, FLOODING};
 pub(crate) use purging::{MAY_END_UNSTARTED, is_finished};
 use purging::{Purgeable, last_sightings};
+pub(crate) use selection::{check_defaults, stores_pass, validate};
 
 /// Observation by which a fault declares that a node is no longer healthy.
 pub const SICK: &str = "sick";
@@ -52,6 +54,7 @@ macro_rules! oracles {
                     $file::$oracle::NAME => one::<$file::$oracle>(history),
                     $($file::$other::NAME => one::<$file::$other>(history),)*
                 )*
+                other if selection::switched_off(other).is_some() => None,
                 other => unreachable!("scenario files name known oracles only, not {other}"),
             }
         }
@@ -93,6 +96,9 @@ oracles! {
     accounting::AttemptsAreRecorded + RollupsAddUp + StoresAgree,
     federation::FederatedJobsRunOnce + CancellationsTakeEffect + OriginsLearnTheEnd
         + LocalWorkContinues,
+    decisions::PermissionsHold + StartsAreJustified + VictimsAreNeeded + ChangesHaveCauses
+        + LaunchesMatch + SignalsAreTimely + ExitStatusIsKept + WaitsAreJustified + PrioritiesMatch
+        + ListingsMatch + RecordsMatch,
 }
 
 fn one<O: Oracle>(history: &History) -> Option<Violation> {

@@ -15,6 +15,11 @@ fn place(history: &History, process: &JobProcess) -> String {
     format!("{} (process {})", history.machine_name(process.machine), process.pid)
 }
 
+/// Whether every request to requeue the job was answered before `at`.
+fn is_requeue_over(history: &History, job: u32, at: Nanos) -> bool {
+let requeues = history.evidence.exchanges.iter().filter(|exchange| matches!(&exchange.request, flurm_wire::Message::RequestJobRequeue(it) if it.job.0.job_id == job));
+requeues.map(|exchange| exchange.answered()).max().is_some_and(|last| last < at) }
+
 impl Oracle for NoDoubleLaunch {
     const NAME: &'static str = "no_double_launch";
 
@@ -56,9 +61,8 @@ impl Oracle for NoDoubleLaunch {
                         running.retain(|other| *other != process);
                     }
                 }
-                Effect::Listed { jobs, .. } => {
-                    let ended = jobs.iter().filter(|job| state::is_over(job.state));
-                    let ended = ended.map(|job| job.job).filter(|job| !requeued.contains(job));
+                Effect::Listed { jobs, asked, .. } => { let is_final = |job: &u32| !requeued.contains(job) || is_requeue_over(history, *job, *asked); let ended = jobs.iter().filter(|job| state::is_over(job.state));
+                    let ended = ended.map(|job| job.job).filter(is_final);
                     over.extend(ended);
                 }
                 // A recovery has lost the end of this job, so it may run again, but not concurrently.

@@ -22,14 +22,14 @@ impl Oracle for TimeLimitsHold {
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut limits: BTreeMap<&str, Nanos> = BTreeMap::new();
-        let mut changed: BTreeSet<u32> = BTreeSet::new();
+        let mut changed: BTreeSet<u32> = BTreeSet::new(); let drawn = history.subjects_of(crate::workload::DRAWN_OPTIONS);
         let mut live: BTreeMap<(u32, u32), (Nanos, &JobProcess)> = BTreeMap::new();
         let mut longest: BTreeMap<u32, Nanos> = BTreeMap::new();
         let end = history.effects().last().map_or(0, |(at, _)| *at);
         let healed = history.healed_at().unwrap_or(Nanos::MAX);
         for (at, effect) in history.effects() {
             match effect {
-                Effect::Wanted { key, time_limit_min: Some(minutes), .. } => {
+                Effect::Wanted { key, time_limit_min: Some(minutes), .. } if !drawn.contains(&**key) => {
                     limits.insert(key, u64::from(*minutes) * 60 * SECOND);
                 }
                 Effect::Ordering(Order::TimeLimit(job, _) | Order::SuspendJob(job)) => {

@@ -33,12 +33,24 @@ struct Subcommand {
 const SWEEP_OPTIONS: &str =
     "seeds first for shard jobs engine world keep-going state json junit corpus marks reached";
 
-const SUBCOMMANDS: [Subcommand; 13] = [
+const SUBCOMMANDS: [Subcommand; 15] = [
     Subcommand {
         name: "run",
         command: Command::Run,
         about: "Run a seed range and the regression seeds; negative scenarios must fail",
         options: SWEEP_OPTIONS,
+    },
+    Subcommand {
+        name: super::explore::NAME,
+        command: Command::Run,
+        about: "Like run, and then branch from the seeds that reached the rarest situations",
+        options: SWEEP_OPTIONS,
+    },
+    Subcommand {
+        name: super::fingerprint::NAME,
+        command: Command::Run,
+        about: "Print each seed's verdict, and a hash of its decisions, stored values and replies",
+        options: "seeds first engine world",
     },
     Subcommand {
         name: "compare-engines",

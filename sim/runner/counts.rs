@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::mix::Mix;
 use super::report::Verdict;
 
 /// Totals of the scenarios that share a tier, a world and an engine.
@@ -19,12 +20,17 @@ pub(super) struct Count {
     simulated_s: f64,
     /// Wall time, summed over shards.
     took_s: f64,
+    #[serde(default)]
+    mix: Mix,
 }
 
 fn sum(verdicts: &[&Verdict]) -> Count {
     let scenarios: BTreeSet<&String> = verdicts.iter().map(|it| &it.scenario).collect();
+    let mut mix = Mix::default();
+    verdicts.iter().for_each(|it| mix += it.mix);
     Count {
         scenarios: scenarios.len(),
+        mix,
         seeds: verdicts.iter().fold(0, |sum, it| sum.saturating_add(it.seeds)),
         failed: (verdicts.iter().filter(|it| it.exit != 0))
             .fold(0, |sum, it| sum.saturating_add(it.failed)),
@@ -53,11 +59,12 @@ fn span(seconds: f64) -> String {
     }
 }
 
-fn line(cells: [&str; 8]) -> String {
-    let [tier, world, engine, scenarios, seeds, failed, simulated, took] = cells;
+fn line(cells: [&str; 11]) -> String {
+    let [tier, world, engine, scenarios, seeds, failed, simulated, took, branches, swarm, raft] =
+        cells;
     format!(
         "{tier:<10} {world:<5} {engine:<11} {scenarios:>9} {seeds:>10} {failed:>7} \
-         {simulated:>11} {took:>10}\n"
+         {simulated:>11} {took:>10} {branches:>9} {swarm:>6} {raft:>5}\n"
     )
 }
 
@@ -65,9 +72,21 @@ fn line(cells: [&str; 8]) -> String {
 pub(super) fn table(verdicts: &[Verdict]) -> String {
     let ran: Vec<&Verdict> = verdicts.iter().filter(|it| it.seeds > 0).collect();
     let total = Count { tier: "total".into(), ..sum(&ran) };
-    let mut out =
-        line(["tier", "world", "engine", "scenarios", "seeds", "failed", "simulated", "wall"]);
+    let mut out = line([
+        "tier",
+        "world",
+        "engine",
+        "scenarios",
+        "seeds",
+        "failed",
+        "simulated",
+        "wall",
+        "branches",
+        "swarm",
+        "raft",
+    ]);
     for row in rows(verdicts).iter().chain([&total]) {
+        let [swarm, raft] = row.mix.shares();
         out.push_str(&line([
             &row.tier,
             &row.world,
@@ -77,6 +96,9 @@ pub(super) fn table(verdicts: &[Verdict]) -> String {
             &row.failed.to_string(),
             &span(row.simulated_s),
             &span(row.took_s),
+            &row.mix.branches.to_string(),
+            &swarm,
+            &raft,
         ]));
     }
     out

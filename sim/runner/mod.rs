@@ -9,12 +9,15 @@ mod compare;
 mod corpus;
 mod counts;
 mod determinism;
+mod explore;
 mod file;
+mod fingerprint;
 mod from_log;
 mod histories;
 mod log_capture;
 mod merge;
 mod minimize;
+mod mix;
 mod progress;
 mod replay;
 mod report;
@@ -101,12 +104,16 @@ pub(crate) fn run_fresh_until(
     keep: Keep,
     stop: Option<Break>,
 ) -> Outcome {
+    on_fresh_thread(|| run_seed_until(engine, scenario, seed, keep, stop))
+}
+
+fn on_fresh_thread<T: Send>(run: impl FnOnce() -> T + Send) -> T {
     const STACK: usize = 16 << 20;
     std::thread::scope(|scope| {
         let builder = std::thread::Builder::new().stack_size(STACK);
         let body = move || {
             crate::tripwire::settle_hashing();
-            run_seed_until(engine, scenario, seed, keep, stop)
+            run()
         };
         let handle = builder.spawn_scoped(scope, body).expect("could not spawn a thread");
         match handle.join() {
@@ -129,13 +136,15 @@ pub fn main(arguments: &[String]) -> Exit {
             return if error.use_stderr() { Exit::Usage } else { Exit::Fine };
         }
     };
+    let is_named = |name: &str| arguments.first().is_some_and(|it| it == name);
     let done = match args.command {
         Command::Help => {
             print!("{}", cli::help(&args));
             Ok(Exit::Fine)
         }
-        Command::Run if arguments.first().is_some_and(|it| it == catch::NAME) => catch::run(&args),
-        Command::Run | Command::CompareEngines => Ok(sweep::run(&args)),
+        Command::Run if is_named(fingerprint::NAME) => fingerprint::run(&args),
+        Command::Run if is_named(catch::NAME) => catch::run(&args),
+        Command::Run | Command::CompareEngines => Ok(sweep::run(&args, is_named(explore::NAME))),
         Command::Bench => Ok(bench::bench(&args)),
         Command::Replay => replay::replay(&args),
         Command::Shrink => shrink::shrink(&args),

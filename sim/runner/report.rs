@@ -51,6 +51,8 @@ pub(super) struct Verdict {
     pub(super) jobs_accepted: u64,
     pub(super) processes_started: u64,
     pub(super) situations: usize,
+    #[serde(default)]
+    pub(super) mix: super::mix::Mix,
     /// Number of seeds that reached each mark.
     pub(super) marks: std::collections::BTreeMap<String, u64>,
     pub(super) unreached: Vec<String>,
@@ -97,6 +99,7 @@ impl Verdict {
             jobs_accepted: tally.accepted,
             processes_started: tally.started,
             situations: tally.situations.len(),
+            mix: tally.mix,
             marks: tally.marks.iter().map(|(mark, by)| (mark.clone(), by.seeds)).collect(),
             unreached: Vec::new(),
             failures: all.map(finding).collect(),

@@ -56,9 +56,9 @@ impl Until<'_> {
     }
 }
 
-/// Runs `run` or `compare-engines`.
-pub(super) fn run(args: &Args) -> Exit {
-    match Sweep::new(args).and_then(Sweep::run) {
+/// Runs `run`, `explore` or `compare-engines`.
+pub(super) fn run(args: &Args, explores: bool) -> Exit {
+    match Sweep::new(args, explores).and_then(Sweep::run) {
         Ok(exit) => exit,
         Err(text) => {
             eprintln!("flurm-sim: {text}");
@@ -69,6 +69,7 @@ pub(super) fn run(args: &Args) -> Exit {
 
 struct Sweep<'a> {
     args: &'a Args,
+    explores: bool,
     state: State,
     /// First seed, unless a scenario sets `seed`.
     first: u64,
@@ -97,7 +98,7 @@ struct Shared<'a> {
 }
 
 impl<'a> Sweep<'a> {
-    fn new(args: &'a Args) -> Result<Self, String> {
+    fn new(args: &'a Args, explores: bool) -> Result<Self, String> {
         let first = match (args.first, args.time) {
             (Some(first), _) => first,
             (None, Some(_)) => fresh_seed(),
@@ -109,7 +110,7 @@ impl<'a> Sweep<'a> {
         let deadline = args.time.map(|time| Instant::now() + time);
         let state = State::open(args)?;
         let (verdicts, reached) = (Vec::new(), BTreeSet::new());
-        Ok(Self { args, state, first, deadline, verdicts, reached })
+        Ok(Self { args, explores, state, first, deadline, verdicts, reached })
     }
 
     fn run(mut self) -> Result<Exit, String> {
@@ -246,11 +247,13 @@ impl<'a> Sweep<'a> {
             || matches!(until, Until::Caught(ENGINES_DIFFER, _));
         let work = || {
             while let Some((number, seed)) = source.next() {
+                let started = Instant::now();
                 let outcome = match compares {
                     true => compare::run(scenario, seed),
                     false => run_fresh(self.args.engine, scenario, seed, Keep::default()),
                 };
                 let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+                shared.tally.mix += super::mix::Mix::of(scenario, &outcome, started.elapsed());
                 shared.add(number, outcome, until, took());
                 if shared.stopped {
                     source.stop();
@@ -328,6 +331,9 @@ impl<'a> Sweep<'a> {
         let limits = self.limits(scenario, &known, left);
         let mut tally = self.run_seeds(path, scenario, &known, limits, until)?;
         self.extend_to_marks(scenario, limits, &mut tally);
+        if self.explores && (self.args.keep_going || tally.worst().is_none()) {
+            super::explore::run_branches(self.args, scenario, &mut tally);
+        }
         let seeds = crate::scenario::regression::load(path)?;
         let regressions = self.run_regressions(scenario, &seeds, limits, &mut tally);
         self.reached.extend(tally.marks.keys().cloned());
@@ -448,6 +454,10 @@ fn print_sweep(path: &Path, args: &Args, tally: &Tally) {
     );
     let (situations, newest) = (tally.situations.len(), tally.newest_at);
     println!("  {situations} situations, the newest after {newest} seeds");
+    let ([swarm, raft], branches) = (tally.mix.shares(), tally.mix.branches);
+    println!(
+        "  mix: {swarm} swarm with drawn knobs, {raft} replicated openraft; {branches} branches"
+    );
     for (mark, by) in &tally.marks {
         println!("  reached in {:>6} seeds: {mark}", by.seeds);
     }

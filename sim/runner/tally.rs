@@ -66,6 +66,8 @@ pub(super) struct Tally {
     /// The first step that each action of `Step.tla` refused.
     #[serde(default)]
     pub(super) refused: BTreeMap<String, Failed>,
+    #[serde(default)]
+    pub(super) mix: super::mix::Mix,
 }
 
 impl Tally {

@@ -228,7 +228,9 @@ impl Default for WorldSpec {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Expect {
-    /// Oracles that check each run.
+    /// Oracles that are checked first and whatever their premise, and entries `not NAME: REASON` that
+    /// switch one off. All others are on by default.
+    #[serde(default)]
     pub oracles: Vec<String>,
     /// Marks that must be reached by at least one seed of a sweep.
     #[serde(default)]
@@ -378,12 +380,7 @@ impl Scenario {
             return Err(format!("{controllers} controllers: between 1 and 9 are possible"));
         }
         self.check_clusters()?;
-        for name in &self.expect.oracles {
-            if !crate::oracle::NAMES.contains(&name.as_str()) {
-                let known = crate::oracle::NAMES.join(", ");
-                return Err(format!("unknown oracle `{name}`; expected one of {known}"));
-            }
-        }
+        crate::oracle::validate(&self.expect.oracles)?;
         let mut marks = self.expect.reached.iter().chain(&self.expect.seldom);
         if let Some(mark) = marks.find(|mark| !crate::marks::KNOWN.contains(&mark.as_str())) {
             return Err(format!("unknown mark `{mark}`; see sim/marks.rs"));

@@ -82,7 +82,7 @@ fn merge(into: &mut Table, from: &Table) {
 impl Parts {
     /// Draws the features of a seed. A group is drawn at the position of its first feature.
     fn draw(&self, seed: u64) -> Vec<&Feature> {
-        let mut rng = Rng::from_seed(seed).child("features");
+        let mut rng = Rng::from_seed(crate::branch::parent(seed)).child("features");
         let (mut enabled, mut groups) = (Vec::new(), Vec::new());
         for feature in &self.features {
             let Some(group) = &feature.group else {
@@ -148,7 +148,7 @@ impl Swarm {
     }
 
     /// The file without its features.
-    pub(super) fn base(&self) -> Option<&Table> {
+    pub(crate) fn base(&self) -> Option<&Table> {
         self.0.as_ref().map(|parts| &parts.base)
     }
 

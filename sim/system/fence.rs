@@ -4,12 +4,14 @@ use crate::cluster;
 use crate::world::process::Start;
 use crate::world::{self, MILLI, SECOND, TaskFuture};
 
-/// `FenceProgram="/usr/sbin/node_fence 30"` fails 30% of the time, and then has no effect.
+/// `FenceProgram="/usr/sbin/node_fence 30"` fails 30% of the time, and then has no effect. A second
+/// number delays its exit by that many seconds, in which the node may return and fail again.
 pub(crate) const NODE_FENCE: &str = "node_fence";
 
 /// Returns the main task of one invocation.
 pub(super) fn program(start: &Start) -> Option<TaskFuture> {
-    let [_, percent, node] = &start.spawn.argv[..] else { return None };
+    let [_, percent, linger @ .., node] = &start.spawn.argv[..] else { return None };
+    let linger_s: u64 = linger.first().map_or(Some(0), |secs| secs.parse().ok())?;
     let (percent, node, key) = (percent.parse::<u64>().ok()?, node.clone(), start.key);
     Some(Box::pin(async move {
         let (takes, off_for, fails) = world::with(|w| {
@@ -27,7 +29,7 @@ pub(super) fn program(start: &Start) -> Option<TaskFuture> {
             let again = cluster.clone();
             cluster.begin(off_for, move || again.power_on(machine));
         }
-        world::wait(takes / 2).await;
+        world::wait(takes / 2 + linger_s * SECOND).await;
         world::with(|w| {
             if let Some(process) = w.processes.get_mut(key) {
                 process.leaves = u8::from(fails);

@@ -13,7 +13,9 @@ use flurm_raft::Replicated;
 
 use super::executable::SimExecutable;
 use crate::cluster::{CONTROLLER, Cluster, NODE};
+use crate::fault::note_node_exit;
 use crate::light::Light;
+use crate::reference::{Accounts, Site};
 use crate::replicas;
 use crate::scenario::{Accounting, ConsensusMode, Scenario};
 use crate::steps::Tap;
@@ -203,17 +205,36 @@ fn record_purging(scenario: &Scenario) {
     });
 }
 
+/// Gives the site's files to the reference model.
+fn record_site(scenario: &Scenario, cluster: &Cluster, conf: &str) {
+    let (spec, accounts) = (&scenario.world, scenario.cluster.files.get("associations.conf"));
+    world::with(|w| {
+        let evidence = &mut w.history.evidence;
+        evidence.site = Site::parse(conf);
+        evidence.accounts = Accounts::parse(accounts.map_or("", String::as_str));
+        evidence.has_commits =
+            cluster.sites() == 1 && cluster.nodes.len() <= crate::commits::NODES_MAX;
+        evidence.step_max = spec.latency.high() + spec.sync.high() + spec.work.high();
+        evidence.fences_by_power_down = super::power::is_fence(scenario);
+        evidence.clocks_drift = spec.clock_drift_ppm > 0;
+        evidence.has_drawn_knobs = scenario.knobs == crate::scenario::Knobs::Drawn;
+    });
+}
+
+fn install_flurm_conf(cluster: &Cluster, text: &str) {
+    for machine in &cluster.controllers {
+        world::with(|w| w.machine_mut(*machine).disk.install(FLURM_CONF.as_ref(), text.as_bytes()))
+            .expect("a new disk has room for a configuration");
+    }
+}
+
 /// Starts all daemons.
 pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
     record_purging(scenario);
-    let flurm_conf = flurm_conf(scenario, cluster, rng);
-    for machine in &cluster.controllers {
-        let path = PathBuf::from(FLURM_CONF);
-        world::with(|w| w.machine_mut(*machine).disk.install(&path, flurm_conf.as_bytes()))
-            .expect("a new disk has room for a configuration");
-    }
+    install_flurm_conf(cluster, &flurm_conf(scenario, cluster, rng));
     let conf_of = |site| Arc::new(slurm_conf(scenario, cluster, site).into_bytes());
     let confs: Vec<_> = (0..cluster.sites()).map(conf_of).collect();
+    record_site(scenario, cluster, &String::from_utf8_lossy(&confs[0]));
     for machine in cluster.machines() {
         install_files(scenario, cluster, machine, &confs[cluster.site_of(machine)]);
         install_machine_facts(machine);
@@ -267,7 +288,8 @@ pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
                 };
                 let executable = SimExecutable::start(place.machine, NODE);
                 let never = std::future::pending();
-                log_exit("flurmd", node::run_as(env, options, executable, never).await);
+                let ended = node::run_as(env, options, executable, never).await;
+                log_exit("flurmd", ended.inspect_err(|it| note_node_exit(place.machine, it)));
             })
         };
         cluster.add(*machine, NODE, (0, 0), Rc::new(make));

@@ -1,5 +1,6 @@
 //! Systems under test: the daemons of a world and their clients.
 
+mod exchanges;
 mod executable;
 mod fence;
 mod flurm;

@@ -64,6 +64,7 @@ impl<E: Env> SlurmClient<E> {
         stream.read_exact(&mut prefix).await.ok()?;
         let mut bytes = vec![0; persist::length(prefix, frame::REPLY_BYTES_MAX).ok()?];
         stream.read_exact(&mut bytes).await.ok()?;
+        world::evidence::fingerprint(&bytes);
         persist::split(&bytes).ok()?.message(self.release).ok()
     }
 }

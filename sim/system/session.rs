@@ -157,6 +157,7 @@ impl Session {
             let mut stream = self.send(machine, port, request.as_bytes()).await?;
             let mut response = Vec::new();
             stream.read_to_end(&mut response).await.ok()?;
+            world::evidence::fingerprint(&response);
             let text = String::from_utf8_lossy(&response).into_owned();
             // A server that is killed closes the connection in mid-response.
             let (head, body) = text.split_once("\r\n\r\n")?;

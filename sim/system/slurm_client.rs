@@ -107,7 +107,12 @@ impl<E: Env> SlurmClient<E> {
 
     /// Sends a frame to a controller and waits for its reply.
     pub(super) async fn call(&self, at: usize, bytes: &[u8]) -> Option<Message> {
-        self.call_addr(self.addrs[at % self.addrs.len()], bytes).await
+        let exchange = super::exchanges::begin(bytes, self.release);
+        let reply = self.call_addr(self.addrs[at % self.addrs.len()], bytes).await?;
+        if let Some(exchange) = exchange {
+            super::exchanges::end(exchange, &reply);
+        }
+        Some(reply)
     }
 
     /// Sends a frame to a daemon and waits for its reply.
@@ -157,7 +162,9 @@ pub(super) async fn read_message(stream: &mut (impl AsyncRead + Unpin)) -> Optio
     let length = frame::length(prefix, frame::REPLY_BYTES_MAX).ok()?;
     let mut bytes = vec![0; length];
     stream.read_exact(&mut bytes).await.ok()?;
-    frame::split(&bytes).ok()?.message().ok()
+    let frame = frame::split(&bytes).ok()?;
+    world::evidence::fingerprint(frame.body);
+    frame.message().ok()
 }
 
 pub(crate) fn error_of(reply: &Message) -> Option<u32> {

@@ -14,6 +14,8 @@ use crate::world::{self, EPOCH, MachineId, TaskFuture};
 
 /// `sacct --duplicates`, without `--truncate` (slurmdb.h, `JOBCOND_FLAG_*`).
 const DUPLICATES_UNTRUNCATED: u32 = 1 << 0 | 1 << 2;
+/// Includes the jobs that were never eligible.
+const NO_DEFAULT_WINDOW: u32 = 1 << 7;
 /// The period that is read, from midnight. It is not a whole day, so usage is listed by hour.
 const PERIOD_S: i64 = 23 * 3_600;
 /// ID of the TRES `cpu`.
@@ -31,8 +33,15 @@ impl Workload for Auditor {
     fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         Box::pin(async move {
             let (requests, mut audits) = (requests(), Vec::new());
-            for store in stores() {
+            let is_healed = |it: &MachineId| {
+                world::with(|w| !w.history.left_broken.contains(&w.machine(*it).name))
+            };
+            for store in stores().into_iter().filter(is_healed) {
                 let replies = ctx.api.accounting(store, &requests).await;
+                if let Some(DbdMessage::DbdGotJobs(jobs)) = replies.first() {
+                    let records = jobs.records.iter().flatten().cloned().collect();
+                    world::with(|w| w.history.evidence.job_records.insert(store, records));
+                }
                 audits.push((world::with(|w| w.machine(store).name.clone()), audit(&replies)));
             }
             ctx.tell(Effect::Audited(audits));
@@ -58,7 +67,10 @@ fn requests() -> [DbdMessage; 5] {
     let (start, end) = (UnixTime(EPOCH.secs()), UnixTime(EPOCH.secs() + PERIOD_S));
     let rec = Cluster { name: Some(CLUSTER.into()), ..Cluster::default() };
     [
-        DbdMessage::DbdGetJobsCond(Box::new(all_jobs())),
+        DbdMessage::DbdGetJobsCond(Box::new(JobCond {
+            flags: DUPLICATES_UNTRUNCATED | NO_DEFAULT_WINDOW,
+            ..all_jobs()
+        })),
         DbdMessage::DbdGetClusterUsage(Box::new(Usage { rec, start, end })),
         DbdMessage::DbdGetTxn(Box::default()),
         DbdMessage::DbdGetAssocs(Box::new(Some(AssocCond::default()))),

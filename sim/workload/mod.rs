@@ -68,6 +68,11 @@ use crate::world::TaskFuture;
 use crate::world::history::{Effect, History};
 use crate::world::trace::{Kind as Noted, digest_bytes};
 
+/// Observation that a submission has options beyond [`Effect::Wanted`], which may be updated.
+pub(crate) const DRAWN_OPTIONS: &str = "drawn options";
+/// Observation that several submissions have this name.
+pub(crate) const SHARED_NAME: &str = "shared name";
+
 /// The behaviour of a group of clients.
 pub trait Workload: Debug + Send + Sync {
     /// Number of clients.
@@ -195,6 +200,7 @@ kinds! {
     "panic_in_apply" => lifecycle::PanicInApply,
     "recover_cluster" => lifecycle::RecoverCluster,
     "import_queue" => lifecycle::ImportQueue,
+    "use_cluster" => services::Scripted<services::UseCluster>,
     "request_shapes" => services::Scripted<services::RequestShapes>,
     "use_burst_buffers" => services::Scripted<services::UseBurstBuffers>,
     "use_crontab" => services::Scripted<services::UseCrontab>,

@@ -169,6 +169,7 @@ impl Operator {
         if self.later.iter().any(|undo| matches!(undo, Undo::Conf(_))) {
             return None;
         }
+        world::evidence::note_alteration();
         install_everywhere(CONF, &without_last_node(&before)?);
         self.later.push(Undo::Conf(before));
         Some(Order::Reconfigure)

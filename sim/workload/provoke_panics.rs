@@ -59,6 +59,7 @@ fn shows(reply: &Response<Vec<SeenJob>>, wanted: impl Fn(&SeenJob) -> bool) -> b
 
 /// One job panics in the scheduler: it is held, a later job runs, and a release lets it run too.
 async fn poison_one_job(ctx: &mut ClientContext, place: Place, key: &str) {
+    crate::world::evidence::note_alteration();
     inject(place, key);
     observe(ctx, key, POISONED, 1);
     let job = submit(ctx, key).await;
@@ -77,6 +78,7 @@ async fn poison_one_job(ctx: &mut ClientContext, place: Place, key: &str) {
 
 /// Every job panics in the scheduler for a while: the leader keeps serving.
 async fn poison_all_jobs(ctx: &mut ClientContext, place: Place, key: &str) {
+    crate::world::evidence::note_alteration();
     inject(place, ANY_JOB);
     let job = submit(ctx, key).await;
     ctx.api.nap(2 * SECOND).await;

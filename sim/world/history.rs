@@ -375,6 +375,7 @@ pub struct History {
     pub(crate) min_job_age_s: Option<u64>,
     /// The cluster of each node; empty unless there are several.
     pub(crate) sites: BTreeMap<MachineId, usize>,
+    pub(crate) evidence: super::evidence::Evidence,
 }
 
 impl History {
@@ -391,6 +392,15 @@ impl History {
         &self.effects
     }
 
+    /// The subjects of the observations with this name.
+    pub(crate) fn subjects_of(&self, name: &str) -> BTreeSet<&str> {
+        let subjects = self.effects.iter().filter_map(|(_, effect)| match effect {
+            Effect::Observed { who, what, .. } if what == name => Some(who.as_str()),
+            _ => None,
+        });
+        subjects.collect()
+    }
+
     /// A machine's name.
     pub fn machine_name(&self, id: MachineId) -> &str {
         self.machines.get(&id).map_or("?", |(name, _, _)| name)
@@ -404,6 +414,12 @@ impl History {
     /// True wall time at `at`, in seconds since the epoch.
     pub(crate) fn wall_s(&self, at: Nanos) -> i64 {
         super::EPOCH.secs() + self.starts_at_s + (at / super::SECOND) as i64
+    }
+
+    /// The virtual time at which a true clock shows `time`; 0 for a time before the run.
+    pub(crate) fn virtual_time(&self, time: flurm_base::Time) -> Nanos {
+        let micros = time.0.saturating_sub(self.wall_s(0) * 1_000_000).max(0).unsigned_abs();
+        micros.saturating_mul(super::MICRO).min(crate::reference::NEVER)
     }
 
     /// Virtual time of healing, if it has happened.

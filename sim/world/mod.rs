@@ -10,6 +10,7 @@ mod database;
 pub mod disk;
 pub mod env;
 mod event_queue;
+pub(crate) mod evidence;
 pub mod file_writer;
 pub mod fs;
 pub mod history;

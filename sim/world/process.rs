@@ -7,6 +7,7 @@ use std::task::Waker;
 use flurm_rt::{ExitStatus, Spawn};
 
 use super::crash_point::Point;
+use super::evidence::Script;
 use super::history::{Effect, Gone, JobProcess};
 use super::script::{Plan, Progress, Reaction, Step, is_task};
 use super::trace::Kind;
@@ -79,6 +80,8 @@ pub struct ProcessTable {
     next_key: u32,
     next_pid: BTreeMap<MachineId, u32>,
     pub(super) pipes: super::pipes::Pipes,
+    /// The processes that do not run, each with the tasks that are ready meanwhile.
+    frozen: BTreeMap<ProcKey, Vec<Waker>>,
 }
 
 impl ProcessTable {
@@ -90,6 +93,20 @@ impl ProcessTable {
     /// Returns a process mutably.
     pub fn get_mut(&mut self, key: ProcKey) -> Option<&mut Process> {
         self.processes.get_mut(&key)
+    }
+
+    pub(crate) fn freeze(&mut self, key: ProcKey) {
+        self.frozen.entry(key).or_default();
+    }
+
+    /// Returns the tasks to wake.
+    pub(crate) fn thaw(&mut self, key: ProcKey) -> Vec<Waker> {
+        self.frozen.remove(&key).unwrap_or_default()
+    }
+
+    /// Whether a task must not be polled, because its process is frozen. It is woken at the thaw.
+    pub(crate) fn defers(&mut self, key: ProcKey, task: &Waker) -> bool {
+        self.frozen.get_mut(&key).map(|ready| ready.push(task.clone())).is_some()
     }
 
     /// The living process with this id.
@@ -307,6 +324,11 @@ pub fn start_script(
     let (key, pid) = (process.key, process.pid);
     let job = run_script(w, process, plan);
     let at = w.now;
+    if w.history.evidence.has_commits && job.task.is_none() && job.key.is_some() {
+        let (process, environment) = (job.clone(), spawn.environment.join("\n"));
+        let script = Script { process, started: at, environment, signals: Vec::new(), end: None };
+        w.history.evidence.scripts.insert(key, script);
+    }
     w.history.push(at, Effect::Started(job));
     w.reach(Point::JobStart, machine);
     (key, pid)
@@ -353,6 +375,7 @@ fn record_exit(w: &mut World, key: ProcKey, gone: Gone) {
     if let Some(job) = process.job {
         let at = w.now;
         w.history.push(at, Effect::Gone(job, gone));
+        w.history.evidence.scripts.entry(key).and_modify(|it| it.end = Some((at, gone)));
         if gone != Gone::PowerLost {
             w.reach(Point::JobExit, process.machine);
         }
@@ -389,6 +412,9 @@ pub fn signal(key: ProcKey, signal: i32) {
         }
         return;
     };
+    super::with(|w| {
+        w.history.evidence.scripts.entry(key).and_modify(|it| it.signals.push((w.now, signal)));
+    });
     match script.plan.reaction(signal) {
         Reaction::None => {}
         Reaction::Stop => super::with(|w| stop(w, key)),
@@ -443,6 +469,7 @@ pub fn power_off(machine: MachineId) {
         let words = || (w.machines[machine.0 as usize].name.clone(), "power is lost".to_owned());
         w.trace.note(w.now, Kind::Fault, [u64::from(machine.0), 2], words);
         w.history.push(w.now, Effect::PowerLost(machine));
+        w.history.evidence.outages.push((w.now, machine));
         draw_power(w, machine, false);
         super::net::silence(w, machine);
         w.processes.on(machine).map(|process| process.key).collect()

@@ -6,6 +6,17 @@
 /// Name and effect of each plantable bug. `plant` rejects unlisted names, and a test scans the
 /// sources for them.
 pub const KNOWN: &[(&str, &str)] = &[
+    ("ctld_lets_anyone_change_jobs", "any user may cancel, update or requeue any job"),
+    ("ctld_lists_requested_cpus", "a running job is listed with its requested CPUs"),
+    ("ctld_records_requested_tres", "a job's requested TRES are recorded as allocated"),
+    ("host_ignores_begin_times", "no scheduling pass runs at a job's begin time"),
+    ("host_keeps_exit_status_in_memory", "an unreported exit status is not made durable"),
+    ("model_accepts_any_dependency", "one dependency of a list satisfies all of it"),
+    ("model_ends_jobs_late", "the time limit is enforced a minute late"),
+    ("node_launches_task_zero", "every array task is launched as task 0"),
+    ("sched_ignores_bookings", "backfill books no resources for waiting jobs"),
+    ("sched_inverts_tiers", "a lower PriorityTier is scheduled first"),
+    ("sched_preempts_every_candidate", "all lower jobs are preempted where one would do"),
     ("ctld_admits_in_arrival_order", "all users wait for a slot in one queue, behind a flood"),
     ("ctld_events_skip_a_snapshot", "a cursor from before a restored snapshot does not expire"),
     ("dbd_does_not_charge_entities", "the text that a request copies to each entity is free"),

@@ -238,6 +238,7 @@ impl BatchOrder {
         set("SLURM_JOB_END_TIME", end.secs().to_string());
         if let (Some(job), Some(task)) = (self.array_job_id, self.array_task_id) {
             set("SLURM_ARRAY_JOB_ID", job.to_string());
+            let task = if flurm_base::planted::is("node_launches_task_zero") { 0 } else { task };
             set("SLURM_ARRAY_TASK_ID", task.to_string());
         }
         let named = [

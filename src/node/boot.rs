@@ -50,6 +50,12 @@ impl BootRecord {
         Self { spool_id: self.spool_id, first_run, boot_id, interrupted }
     }
 
+    /// Returns the record of a spool that counts as new from the run `started` on.
+    #[must_use]
+    pub fn renewed(self, now: Time, started: Time) -> Self {
+        Self { interrupted: self.interrupted, ..Self::first(&self.boot_id, now, Some(started)) }
+    }
+
     /// The spool's identity.
     pub const fn spool_id(&self) -> u32 {
         self.spool_id

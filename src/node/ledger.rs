@@ -198,6 +198,14 @@ impl Ledger {
         verdict
     }
 
+    /// Records an attempt whose launch a lost write may have accepted, unless the ledger bars it.
+    pub fn adopt(&mut self, job: JobId, attempt: AttemptId, has_script: bool) {
+        match has_script {
+            true => self.on_launch(self.term_max, None, job, attempt),
+            false => self.on_prepare(self.term_max, None, job, attempt),
+        };
+    }
+
     /// Returns whether the attempt had a prolog launch but no batch launch yet.
     pub fn awaits_script(&self, job: JobId, attempt: AttemptId) -> bool {
         self.ready.get(&job) == Some(&attempt)

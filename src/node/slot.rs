@@ -57,6 +57,17 @@ fn whole(bytes: &[u8]) -> Option<(u64, &[u8])> {
     (checksum(number, record) == u32::from_be_bytes(*sum)).then_some((number, record))
 }
 
+/// Whether a record newer than [`newest`] may have been written and synced. Later damage cannot be
+/// told from a torn write.
+pub fn may_have_lost_a_write(files: &[Slot; 2]) -> bool {
+    match files {
+        [Slot::Whole(number, _), Slot::Empty] | [Slot::Empty, Slot::Whole(number, _)] => {
+            *number > 1
+        }
+        _ => files.contains(&Slot::Damaged),
+    }
+}
+
 /// Returns the index of the file with the newest intact record, if any. A corrupt file beside an
 /// empty one is a torn first write, which was never acknowledged.
 ///

@@ -133,6 +133,9 @@ impl Future for Body {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        if world::try_with(|w| w.processes.defers(self.place.process, cx.waker())) == Some(true) {
+            return Poll::Pending;
+        }
         let future = self.slot.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Some(mut future) = future else { return Poll::Ready(()) };
         if world::try_with(|w| w.note_poll(self.number, self.place.process)).is_none() {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::each_store;
+use flurm_wire::Message;
+
+use super::each_store; use crate::workload::is_het_follower; use crate::world::evidence::Exchange;
 use crate::oracle::{Oracle, state};
 use crate::world::history::{Answer, Effect, Gone, History, JobProcess, SeenAttempt, SeenJob};
 use crate::world::{Nanos, SECOND};
@@ -117,7 +119,7 @@ fn check_runs(
 ) -> Result<(), String> {
     let began = |record: &SeenAttempt, run: &Run<'_>| {
         (1..=run.start + slack_s).contains(&record.start)
-            && record.nodes == history.machine_name(run.process.machine)
+            && flurm_base::Hostlist::parse(&record.nodes).is_ok_and(|nodes| nodes.iter().any(|node| node == history.machine_name(run.process.machine)))
     };
     let mut unused = records.iter();
     for run in runs {
@@ -140,7 +142,8 @@ impl Oracle for AttemptsAreRecorded {
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let jobs = evidence(history);
         let slack_s = 1 + history.clocks_wrong.div_ceil(SECOND) as i64;
-        each_store(history, |_, audit| {
+        let has_no_script = |id: u32, job: &Evidence<'_>| { let is_released = |it: &Exchange| matches!(&it.request, Message::RequestCompleteJobAllocation(end) if end.job.0.job_id == id) && it.may_have_effect();
+job.listed.values().any(|it| is_het_follower(&it.name)) || history.evidence.exchanges.iter().any(is_released) }; each_store(history, |_, audit| {
             jobs.iter().try_for_each(|(id, job)| {
                 let records: Vec<_> = audit.attempts.iter().filter(|one| one.job == *id).collect();
                 if records.is_empty() {
@@ -148,7 +151,7 @@ impl Oracle for AttemptsAreRecorded {
                 }
                 check_order(&records, slack_s)
                     .and_then(|()| check_listings(&records, job))
-                    .and_then(|()| check_runs(history, &records, &job.runs, slack_s))
+                    .and_then(|()| match job.runs.is_empty() && has_no_script(*id, job) { true => Ok(()), false => check_runs(history, &records, &job.runs, slack_s) })
                     .map_err(|text| format!("job {id}: {text}"))
             })
         })

@@ -26,7 +26,7 @@ pub(super) use compete_for_shares::CompeteForShares;
 pub(crate) use shrink_job::RAW_USAGE;
 pub(super) use shrink_job::ShrinkJob;
 pub(super) use submit_across_switches::SubmitAcrossSwitches;
-pub(super) use submit_limited::SubmitLimited;
+pub(super) use submit_limited::{SubmitLimited, install as install_associations};
 pub(super) use submit_qos_lists::SubmitQosLists;
 pub(super) use submit_varied::SubmitVaried;
 pub(super) use submit_wide::SubmitWide;

@@ -46,7 +46,8 @@ pub(in crate::workload) struct SubmitLimited {
     run: SpanRange,
 }
 
-pub(super) fn install(text: &str) {
+pub(in crate::workload) fn install(text: &str) {
+    world::with(|w| w.history.evidence.accounts = crate::reference::Accounts::parse(text));
     let cluster = crate::cluster::current().expect("clients are started within a cluster");
     for machine in &cluster.controllers {
         let path = ASSOCIATIONS.as_ref();

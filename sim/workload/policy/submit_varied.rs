@@ -29,7 +29,7 @@ pub(in crate::workload) struct SubmitVaried {
     options: CountRange,
     /// Changes of earlier jobs after each submission.
     updates: CountRange,
-    /// Also submit arrays, which `job_exists_once` does not allow.
+    /// Also submit arrays.
     #[serde(default)]
     arrays: bool,
     /// Pause between submissions.
@@ -126,6 +126,7 @@ impl SubmitVaried {
         let tasks = ["0-2", "0-3%2", "1-5:2"][ctx.rng.index(0..3)];
         wanted.array = is_array.then(|| tasks.into());
         ctx.declare(&wanted.key, MAY_END_UNSTARTED, 1);
+        ctx.declare(&wanted.key, crate::workload::DRAWN_OPTIONS, 1);
         let (uid, count) =
             (USERS[ctx.rng.index(0..USERS.len())].1, self.options.draw(&mut ctx.rng));
         let set_options = options(ctx, jobs, count);

@@ -6,6 +6,7 @@
 mod burst_buffers;
 mod changes;
 mod crontab;
+mod daily;
 mod dynamic_nodes;
 mod extremes;
 mod failures;
@@ -26,6 +27,7 @@ use serde::Deserialize;
 pub(super) use self::burst_buffers::UseBurstBuffers;
 pub(super) use self::changes::CountChanges;
 pub(super) use self::crontab::UseCrontab;
+pub(super) use self::daily::UseCluster;
 pub(super) use self::dynamic_nodes::AddDynamicNode;
 pub(super) use self::extremes::ExtremeRequests;
 pub(super) use self::failures::FailJobs;
@@ -52,6 +54,9 @@ pub(super) trait Script: Clone + Debug + Send + Sync + 'static {
     /// The user that runs it.
     const UID: u32;
 
+    /// Writes files before the daemons first run.
+    fn install(&self, _rng: &mut flurm_base::Rng) {}
+
     async fn run(&self, client: &mut Client) -> Result<(), String>;
 
     /// Checks the history at the end of the run.
@@ -72,6 +77,7 @@ impl<S: Script> Workload for Scripted<S> {
 
     fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         let script = self.0.clone();
+        script.install(&mut ctx.rng);
         local::task(async move {
             let session = Session::new(ctx.rng.below(1 << 16) as u32, S::UID);
             let mut client = Client { ctx, session };

@@ -44,6 +44,9 @@ impl Identity {
 
     /// The job's owner, or at least an operator.
     pub fn owns(self, job: &Job, settings: &Settings) -> bool {
+        if flurm_base::planted::is("ctld_lets_anyone_change_jobs") {
+            return true;
+        }
         self.uid == job.spec.uid || self.is_operator(settings)
     }
 

@@ -210,7 +210,14 @@ fn complete(job: &JobRecord, end: &JobEnd, target: &Target<'_>) -> JobComplete {
         start_time: time(job.start),
         submit_time: UnixTime(job.key.submit_s),
         system_comment: None,
-        tres_alloc_str: measured(&job.allocated, target),
+        tres_alloc_str: measured(
+            if flurm_base::planted::is("ctld_records_requested_tres") {
+                &job.requested
+            } else {
+                &job.allocated
+            },
+            target,
+        ),
     }
 }
 

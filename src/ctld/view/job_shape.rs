@@ -22,6 +22,9 @@ impl ViewContext<'_> {
         if let Some(allocation) = &job.allocation {
             let cpus = allocation.shares.iter().map(|share| self.cluster.charged_cpus(share));
             info.num_cpus = cpus.fold(0, u32::saturating_add);
+            if flurm_base::planted::is("ctld_lists_requested_cpus") {
+                info.num_cpus = size.cpus_min;
+            }
             info.num_nodes = u32::try_from(allocation.shares.len()).unwrap_or(u32::MAX);
             (info.max_cpus, info.max_nodes) = (0, 0);
             info.num_tasks = size.tasks.unwrap_or_else(|| size.tasks_on(info.num_nodes));

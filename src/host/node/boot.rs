@@ -20,21 +20,36 @@ pub(crate) struct Boot {
     pub is_restart: bool,
 }
 
-/// Updates the record for the run `started`. It must be durable before the ledger is, or a crash
+/// Begins a run, and returns its start stamp. The record must be durable before the ledger is, or a crash
 /// would make a new spool look like one that predates the record.
 pub(super) async fn load<E: Env>(
     env: &E,
     spool: &Spool,
-    ledger: &Ledger,
-    (started, is_first): (Time, bool),
-) -> Result<Boot, String> {
+    ledger: &mut Ledger,
+    may_be_stale: bool,
+) -> Result<(Time, Boot), String> {
     let id = read(env, Path::new(BOOT_ID)).await?.unwrap_or_default();
     let (id, path) = (String::from_utf8_lossy(id.trim_ascii()), spool.boot());
     let stored = read(env, &path).await?.map(|bytes| BootRecord::decode(&bytes)).transpose();
     let stored = stored.map_err(|error| format!("{}: {error}", path.display()))?;
+    let is_restart = stored.as_ref().is_some_and(|stored| stored.is_of(&id));
+    let (is_first, now) = (*ledger == Ledger::default(), env.clock().wall());
+    if may_be_stale {
+        tracing::warn!("one copy of {} is damaged; using the other", spool.ledger().display());
+        // The lost write may have been that of a start stamp.
+        ledger.next_start_stamp(now);
+        adopt_attempts(env, spool, ledger)
+            .await
+            .map_err(|error| format!("could not list the spool: {error}"))?;
+    }
+    let started = ledger.next_start_stamp(now);
     let record = match &stored {
+        // After a boot, nothing shows what the lost write has accepted, so no launch may be repeated.
+        Some(stored) if may_be_stale && !is_restart && !id.is_empty() => {
+            stored.next(&id, started, ledger).renewed(now, started)
+        }
         Some(stored) => stored.next(&id, started, ledger),
-        None => BootRecord::first(&id, env.clock().wall(), is_first.then_some(started)),
+        None => BootRecord::first(&id, now, is_first.then_some(started)),
     };
     // An earlier run may have died between its rename and its sync.
     let saved = match stored.as_ref() == Some(&record) {
@@ -42,7 +57,27 @@ pub(super) async fn load<E: Env>(
         false => env.fs().replace(&path, &record.encode(), 0o600).await,
     };
     saved.map_err(|error| format!("could not write {}: {error}", path.display()))?;
-    Ok(Boot { record, is_restart: stored.is_some_and(|stored| stored.is_of(&id)) })
+    Ok((started, Boot { record, is_restart }))
+}
+
+/// Enters every attempt that has a directory into the ledger: its processes may be running.
+async fn adopt_attempts<E: Env>(
+    env: &E,
+    spool: &Spool,
+    ledger: &mut Ledger,
+) -> std::io::Result<()> {
+    let or_empty = |error: std::io::Error| match error.kind() {
+        ErrorKind::NotFound => Ok(Vec::new()),
+        _ => Err(error),
+    };
+    for entry in env.fs().list(spool.run()).await.or_else(or_empty)? {
+        let Some((job, attempt)) = Spool::parse(&entry.name) else { continue };
+        let dir = spool.attempt(job, attempt);
+        let files = env.fs().list(dir.path()).await.or_else(or_empty)?;
+        let has_script = files.iter().any(|it| dir.launch().ends_with(&it.name));
+        ledger.adopt(job, attempt, has_script);
+    }
+    Ok(())
 }
 
 async fn read<E: Env>(env: &E, path: &Path) -> Result<Option<Vec<u8>>, String> {

@@ -39,6 +39,8 @@ static PAUSE_MAX: Knob<Duration> = Knob::new(
     Duration::from_secs(2),
     Duration::from_secs(20),
 );
+/// How long the first registration waits for the reports of scripts that exited before the boot.
+const EXIT_REPORTS_MAX: Duration = Duration::from_secs(600);
 /// Delay of a registration for a request that could not be read.
 const UNREADABLE_DELAY: Duration = Duration::from_secs(1);
 /// How long a client's request waits for the first registration; below `MessageTimeout`'s default.
@@ -90,6 +92,10 @@ pub(crate) async fn status<E: Env>(daemon: &NodeDaemon<E>) -> Message {
 /// Retries registration until the controllers accept it.
 pub(crate) async fn register_until_accepted<E: Env>(daemon: NodeDaemon<E>) {
     crate::node::power::check_at_start(&daemon).await;
+    let exits = Box::pin(crate::node::job::attempts::report_exits_before_boot(&daemon));
+    if E::Rt::timeout(EXIT_REPORTS_MAX, exits).await.is_err() {
+        tracing::warn!("registering although the ends of some jobs are not reported");
+    }
     let mut pause = PAUSE_MIN.get();
     while !register(&daemon).await {
         E::Rt::sleep(pause).await;

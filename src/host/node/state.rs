@@ -267,9 +267,7 @@ impl<E: Env> NodeDaemon<E> {
         create_durably(&env, &root).await?;
         let spool = Spool::new(&root, &node_run_dir(&setup, &node, &root).await);
         let (mut ledger, slots) = read_ledger(&env, &spool).await?;
-        let is_first = ledger == Ledger::default();
-        let started = ledger.next_start_stamp(env.clock().wall());
-        let boot = boot::load(&env, &spool, &ledger, (started, is_first)).await?;
+        let (started, boot) = boot::load(&env, &spool, &mut ledger, slots.may_be_stale).await?;
         Ok(Self {
             inner: Arc::new(Inner {
                 setup,

@@ -21,6 +21,8 @@ pub(crate) struct Slots<E: Env> {
     next: usize,
     /// Sequence number of the last attempted write.
     number: u64,
+    /// Whether the newest record may have been unreadable when the files were opened.
+    pub(crate) may_be_stale: bool,
 }
 
 impl<E: Env> Slots<E> {
@@ -39,10 +41,15 @@ impl<E: Env> Slots<E> {
         let newest = slot::newest(&slots);
         let newest = newest.map_err(|text| format!("{}: {text}", path.display()))?;
         let next = newest.map_or(0, |newest| 1 - newest);
+        let may_be_stale = slot::may_have_lost_a_write(&slots);
         let [one, other] = slots;
         match if next == 0 { other } else { one } {
-            Slot::Whole(number, record) => Ok((Self { files, next, number }, Some(record))),
-            Slot::Empty | Slot::Damaged => Ok((Self { files, next, number: 0 }, None)),
+            Slot::Whole(number, record) => {
+                Ok((Self { files, next, number, may_be_stale }, Some(record)))
+            }
+            Slot::Empty | Slot::Damaged => {
+                Ok((Self { files, next, number: 0, may_be_stale }, None))
+            }
         }
     }
 

@@ -63,6 +63,10 @@ pub(crate) async fn run<E: Env>(
     if E::Rt::timeout(PERSIST_AFTER.get(), report.as_mut()).await.is_err() {
         // The node may lose power before a controller replies.
         flurm_base::sometimes!("a report had to wait, and was made to last");
+        if flurm_base::planted::is("host_keeps_exit_status_in_memory") {
+            report.await;
+            return Ok(());
+        }
         keep_usage(setup, dir).await;
         let kept = env.fs().replace(&dir.durable_end(), &end.encode(), 0o600).await;
         if let Err(error) = kept {

@@ -78,6 +78,9 @@ impl<'a> Pass<'a> {
     }
 
     fn book(&mut self, booking: &Booking<'a>, demand: &Demand) -> bool {
+        if flurm_base::planted::is("sched_ignores_bookings") {
+            return true;
+        }
         let Booking { job, partition, tasks, waiting, is_first } = *booking;
         let request = BackfillRequest {
             job: job.id,

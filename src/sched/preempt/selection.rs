@@ -33,6 +33,9 @@ impl Selection<'_> {
         let reorders = rules.reorder_count.unwrap_or(1).min(REORDERS_MAX) as usize + 1;
         let reorders = reorders.min(order.len().checked_sub(1)?);
         let (mut count, mut selected) = self.shortest_prefix(&order)?;
+        if flurm_base::planted::is("sched_preempts_every_candidate") {
+            return Some(order);
+        }
         for _ in 0..reorders {
             order[..count].rotate_right(1);
             if !rules.is_strict {

@@ -18,6 +18,7 @@ pub(super) async fn run(client: &mut Client) -> Result<(), String> {
         client.pause().await;
     }
     let tool = tool(client).await?;
+    world::evidence::note_alteration();
     for machine in cluster::current().expect("clients run within a cluster").machines() {
         let written = world::with(|w| {
             let disk = &mut w.machine_mut(machine).disk;

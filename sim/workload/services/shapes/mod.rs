@@ -48,6 +48,11 @@ impl RequestShapes {
         for nth in 0..self.jobs.draw(&mut client.ctx.rng) {
             let shape = Shape::draw(&mut client.ctx.rng);
             let desc = shape.job(client.job(&format!("shape{nth}"), 3_600 * SECOND));
+            let (who, what) = (
+                desc.name.as_deref().unwrap_or_default().into(),
+                crate::workload::DRAWN_OPTIONS.into(),
+            );
+            client.ctx.tell(crate::world::history::Effect::Observed { who, what, value: 1 });
             let job = match client.submit(desc).await {
                 Answer::Accepted(job) => job,
                 other => return Err(format!("{shape:?} got {other:?}")),

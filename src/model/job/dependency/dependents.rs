@@ -44,7 +44,7 @@ impl Dependents {
                 put(&mut self.by_job, one.job, job.id, add);
             }
         }
-        if let Some(due) = depends.due() {
+        if let Some(due) = depends.met_at() {
             if add {
                 self.due.insert((due, job.id));
             } else {

@@ -133,10 +133,11 @@ impl Dependencies {
             DependencyState::Waits | DependencyState::Failed => false,
         };
         let failed = |one: &Dependency| one.state == DependencyState::Failed;
-        let (done, never) = match self.any {
-            true => (self.list.iter().any(met), self.list.iter().all(failed)),
-            false => (self.list.iter().all(met), self.list.iter().any(failed)),
-        };
+        let (done, never) =
+            match self.any || flurm_base::planted::is("model_accepts_any_dependency") {
+                true => (self.list.iter().any(met), self.list.iter().all(failed)),
+                false => (self.list.iter().all(met), self.list.iter().any(failed)),
+            };
         match (done, never) {
             (true, _) => None,
             (false, true) => Some(Reason::DependencyNeverSatisfied),
@@ -151,15 +152,6 @@ impl Dependencies {
             DependencyState::Waits | DependencyState::Met | DependencyState::Failed => None,
         });
         if self.any { due.min() } else { due.max() }
-    }
-
-    /// The earliest time at which an `after` delay expires.
-    pub(crate) fn due(&self) -> Option<Time> {
-        let due = |one: &Dependency| match one.state {
-            DependencyState::Due(at) => Some(at),
-            DependencyState::Waits | DependencyState::Met | DependencyState::Failed => None,
-        };
-        self.list.iter().filter_map(due).min()
     }
 }
 

@@ -114,6 +114,20 @@ fn kill_on_invalid_dependency_cascades() {
 }
 
 #[test]
+fn the_scheduler_wakes_at_the_delay_that_decides_a_list() {
+    for (list, secs) in [("after:1+1,after:2+5", 300), ("after:1+1?after:2+5", 60)] {
+        let mut kit = Kit::new(2);
+        for job in [kit.submits(), kit.submits()] {
+            kit.begins(job);
+        }
+        kit.submit_dependent(list);
+        let due = kit.now + flurm_base::Span::secs(secs);
+        kit.passes(secs - 1);
+        assert_eq!(kit.cluster.begin_next(kit.now), Some(due), "{list}");
+    }
+}
+
+#[test]
 fn after_waits_for_the_start_and_so_many_minutes() {
     let mut kit = Kit::new(2);
     let first = kit.submits();

@@ -32,7 +32,9 @@ pub(crate) fn queue(snapshot: &Snapshot) -> Vec<Entry<'_>> {
         }
     }
     entries.sort_by_key(|(priority, job, partition)| {
-        let tier = Reverse(partition.conf.priority_tier);
+        let tier = partition.conf.priority_tier;
+        let tier =
+            Reverse(if flurm_base::planted::is("sched_inverts_tiers") { !tier } else { tier });
         // A requeued victim in a reservation must not get ahead of its preemptor.
         let rank = snapshot.room.ranks.are_tiers().then_some(tier);
         (

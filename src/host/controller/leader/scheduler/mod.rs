@@ -244,6 +244,7 @@ impl<E: Env> Task<E> {
         let (is_unfinished, again_at) = (decisions.is_unfinished(), decisions.again_at);
         let mut is_lost = false;
         if is_overtaken {
+            flurm_base::sometimes!("a head pass overtook a full pass");
             let cluster = self.controller.cluster();
             let waits = |start: &Start| cluster.job(start.job).is_some_and(Job::is_startable);
             let starts = std::mem::take(&mut decisions.starts);

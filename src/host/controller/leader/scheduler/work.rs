@@ -164,7 +164,9 @@ fn conclude(
     // The age factor reorders the queue over time.
     let period = cluster.settings().priority.as_ref().filter(|_| cluster.pending_count() > 0);
     let reordered = period.map(|rules| now + rules.period);
-    let times = [cluster.begin_next(now), reordered, plan.again_at, slice_ends];
+    let begins =
+        cluster.begin_next(now).filter(|_| !flurm_base::planted::is("host_ignores_begin_times"));
+    let times = [begins, reordered, plan.again_at, slice_ends];
     let (backfilled, is_cut) = (backfilled(&plan, &first), plan.starts.len() >= STARTS_MAX);
     let starts = batches(cluster, std::mem::take(&mut plan.starts));
     let is_news = |new: &StartEstimates| {

@@ -1,0 +1,91 @@
+//! Copies the effect of each committed command into the history, as plain data.
+
+use flurm_base::Time;
+use flurm_model::{Cluster, Command, Hold, Job, Limit, NodeAllocation, NodeAllocationState};
+
+use crate::reference::node_state;
+use crate::world;
+use crate::world::evidence::{Commit, CommitKind, JobStatus, Share};
+use crate::world::history::History;
+
+/// Most nodes of a world whose commits are recorded.
+pub(crate) const NODES_MAX: usize = 12;
+/// Most jobs, counting array tasks, of such a world.
+const JOBS_MAX: u64 = 1_000;
+
+/// Ends the recording, because the log no longer tells one story.
+pub(crate) fn abandon() {
+    world::with(|w| w.history.evidence.has_commits = false);
+}
+
+/// Records a command that `cluster` is the first replica to have applied.
+pub(crate) fn record(command: &Command, cluster: &Cluster) {
+    world::with(|w| {
+        w.history.evidence.has_commits &= cluster.jobs_with_tasks() <= JOBS_MAX;
+        let (at, history) = (w.now(), &w.history);
+        if !history.evidence.has_commits {
+            return;
+        }
+        let mut ids = cluster.touched().to_vec();
+        ids.sort_unstable();
+        ids.dedup();
+        let job = |id| cluster.job(id).map(|job| status(history, job));
+        let state = |name: &str| match cluster.node(name) {
+            Some(node) if node.orphans.is_empty() => cluster.node_state_number(node),
+            Some(node) => cluster.node_state_number(node) | node_state::NO_RESPOND,
+            None => node_state::DOWN,
+        };
+        let commit = Commit {
+            at,
+            decided: command.at().map_or(at, |time| history.virtual_time(time)),
+            kind: kind(command.unwrapped().split_usage().0),
+            jobs: ids.into_iter().map(|id| (id.0, job(id))).collect(),
+            nodes: history.evidence.site.nodes.iter().map(|node| state(&node.name)).collect(),
+        };
+        w.history.evidence.commits.push(commit);
+    });
+}
+
+fn kind(command: &Command) -> CommitKind {
+    match command {
+        Command::Preempt { job, partition, victims, .. } => CommitKind::Preemption {
+            job: job.0,
+            partition: partition.to_string(),
+            victims: victims.iter().map(|(victim, _)| victim.0).collect(),
+        },
+        Command::BatchComplete { .. } => CommitKind::ScriptEnd,
+        Command::NodeRegistered { .. } => CommitKind::Registration,
+        _ => CommitKind::Other,
+    }
+}
+
+fn status(history: &History, job: &Job) -> JobStatus {
+    let time = |time: Time| history.virtual_time(time);
+    let nodes = &history.evidence.site.nodes;
+    let share = |share: &NodeAllocation| Share {
+        node: nodes.iter().position(|node| node.name == share.node.as_str()).unwrap_or(nodes.len()),
+        cpus: share.cpus.into(),
+        memory_mib: share.memory_mb,
+        gpus: share.gres.iter().filter(|held| held.name == "gpu").map(|held| held.count).sum(),
+        is_freed: share.state == NodeAllocationState::Freed,
+    };
+    let array = job.array.iter();
+    JobStatus {
+        submission: job.array.as_ref().map_or(job.id, |array| array.job).0,
+        tasks: array.flat_map(|it| it.task.into_iter().chain(it.undivided.iter())).collect(),
+        state: job.state_number(),
+        restarts: job.restarts,
+        is_held: job.hold != Hold::None,
+        partition: job.partition.to_string(),
+        time_limit_min: match job.time_limit {
+            Limit::Max(minutes) => Some(minutes),
+            Limit::Unlimited => None,
+        },
+        submit: time(job.submit),
+        start: job.start.map(time),
+        end: job.end.map(time),
+        grace_end: job.making_room.map(|grace| time(grace.until)),
+        exit_status: job.exit_status,
+        shares: job.allocation.iter().flat_map(|it| &it.shares).map(share).collect(),
+    }
+}

@@ -1,0 +1,134 @@
+//! The conditions under which the properties of the oracles are promised. They depend on the
+//! configuration, the faults and the requests of a run, never on how the product responded.
+
+use flurm_wire::Message;
+
+use crate::fault::Act;
+use crate::reference::Coverage;
+use crate::workload::{DRAWN_OPTIONS, RECOVERED, URGENT};
+use crate::world::history::{Effect, History, Order};
+
+pub(super) struct Run<'h> {
+    history: &'h History,
+}
+
+impl<'h> Run<'h> {
+    pub(super) fn of(history: &'h History) -> Self {
+        Self { history }
+    }
+
+    fn has(&self, is_it: impl Fn(&Effect) -> bool) -> bool {
+        self.history.effects().iter().any(|(_, effect)| is_it(effect))
+    }
+
+    fn declares(&self, name: &str) -> bool {
+        self.has(|effect| matches!(effect, Effect::Observed { what, .. } if what == name))
+    }
+
+    fn sends(&self, is_it: impl Fn(&Message) -> bool) -> bool {
+        self.history.evidence.exchanges.iter().any(|exchange| is_it(&exchange.request))
+    }
+
+    fn sets(&self, key: &str) -> bool {
+        !self.history.evidence.site.options.text(key).is_empty()
+    }
+
+    /// A resumed job takes its CPUs back, and an operator may be wrong that a node is dead.
+    fn may_overcommit(&self) -> bool {
+        self.has(|effect| matches!(effect, Effect::Ordering(Order::SuspendJob(_) | Order::Down(_))))
+    }
+
+    /// Whether only cancellations, requeues and time limits can end a script.
+    fn spares_jobs(&self) -> bool {
+        let evidence = &self.history.evidence;
+        let is_of_controllers = |act: &Act| {
+            matches!(
+                act,
+                Act::Controller { .. } | Act::AtPoint(_) | Act::Store(_) | Act::Rot { .. }
+            )
+        };
+        evidence.site.coverage >= Coverage::Jobs
+            && evidence.faults.iter().all(|fault| is_of_controllers(&fault.act))
+            && evidence.outages.iter().all(|(_, it)| !self.history.machines.contains_key(it))
+            && self.history.left_broken.is_empty()
+            && !self.sets("PreemptType")
+            && self.has_only_plain_jobs()
+    }
+
+    /// Whether jobs differ only in what [`Effect::Wanted`] says, and nodes do not change.
+    fn has_only_plain_jobs(&self) -> bool {
+        let is_special = |message: &Message| match message {
+            Message::RequestSubmitBatchJob(it) => {
+                let options = [
+                    &it.dependency,
+                    &it.features,
+                    &it.licenses,
+                    &it.tres_per_node,
+                    &it.req_nodes,
+                    &it.array_inx,
+                    &it.account,
+                    &it.burst_buffer,
+                ];
+                options.iter().any(|it| it.is_some())
+                    || it.min_nodes > 1
+                    || it.shared == 0
+                    || it.environment.iter().any(|it| it.starts_with("SLURM_"))
+            }
+            Message::RequestSubmitBatchHetJob(_)
+            | Message::RequestResourceAllocation(_)
+            | Message::RequestCreateReservation(_)
+            | Message::RequestUpdateCrontab(_)
+            | Message::RequestUpdateNode(_)
+            | Message::RequestUpdateJob(_)
+            | Message::RequestReconfigure => true,
+            _ => false,
+        };
+        self.history.evidence.has_commits
+            && !self.declares(DRAWN_OPTIONS)
+            && self.history.evidence.altered_at.is_none()
+            && !self.sends(is_special)
+    }
+
+    pub(super) fn meets_premise_of(&self, oracle: &str) -> bool {
+        let (evidence, is_federation) = (&self.history.evidence, !self.history.sites.is_empty());
+        let site = &evidence.site;
+        let is_faultless = evidence.faults.is_empty()
+            && evidence.outages.is_empty()
+            && self.history.left_broken.is_empty();
+        match oracle {
+            "federated_jobs_run_once" | "cancellations_take_effect" | "origins_learn_the_end" => {
+                is_federation
+            }
+            "local_work_continues" => is_federation && is_faultless,
+            // A federated job has a record in several clusters, and a recovery loses commits.
+            "job_exists_once" | "no_double_launch" | "over_means_gone" | "holds_are_kept"
+            | "exit_code_is_told" => !is_federation,
+            "reads_never_go_back" | "cancel_is_final" | "attempts_are_recorded" => {
+                !is_federation && !self.declares(RECOVERED)
+            }
+            "within_capacity" => !site.shares_cpus() && !self.may_overcommit(),
+            "cores_are_exclusive" => {
+                self.sets("TaskPlugin") && !site.shares_cpus() && !self.may_overcommit()
+            }
+            "devices_are_exclusive" => !site.options.has("SelectType", "select/linear"),
+            "turns_are_taken" => site.options.has("PreemptMode", "GANG") && !self.may_overcommit(),
+            "nothing_is_disturbed" | "healthy_nodes_are_spared" | "requeues_back_off" => {
+                self.spares_jobs()
+            }
+            "others_are_served" => is_faultless && !is_federation,
+            "sleep_comes_last" => !evidence.fences_by_power_down,
+            // A job also times out at the end of a reservation that has attracted it.
+            "time_limits_hold" => {
+                !self.has(|it| matches!(it, Effect::Ordering(Order::Attract | Order::Book { .. })))
+            }
+            "queue_is_fair" => {
+                let has_weights = ["Fairshare", "JobSize", "TRES"]
+                    .iter()
+                    .any(|it| self.sets(&format!("PriorityWeight{it}")));
+                site.coverage == Coverage::Queue && !has_weights && self.spares_jobs()
+            }
+            "room_is_made_in_time" => self.declares(URGENT) || !self.sets("PreemptType"),
+            _ => true,
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! The settings of slurm.conf(5) that the model knows.
+
+use std::collections::BTreeMap;
+
+use flurm_base::Hostlist;
+
+/// Keys that the model follows, or that change none of its rules.
+const FOLLOWED: &str = "ClusterName JobFileAppend SlurmctldHost SlurmctldPort SlurmUser AuthType \
+    AuthAltTypes AuthAltParameters CredType StateSaveLocation SlurmdSpoolDir SlurmdTimeout KillWait \
+    MinJobAge ReturnToService DefMemPerCPU AccountingStorageHost AccountingStorageBackupHost \
+    AccountingStorageType AccountingStorageEnforce AccountingStorageTRES GresTypes Licenses \
+    TaskPlugin MailProg MetricsType TreeWidth JobRequeue JobCompType JobCompLoc PrivateData \
+    SchedulerType PreemptType PriorityType PriorityMaxAge PriorityDecayHalfLife PriorityCalcPeriod \
+    PriorityWeightAge PriorityWeightAssoc PriorityWeightFairshare PriorityWeightJobSize \
+    PriorityWeightPartition PriorityWeightQOS PriorityWeightTRES PriorityFavorSmall \
+    EnforcePartLimits NodeName NodeAddr CPUs RealMemory Features Gres PartitionName Nodes Default \
+    MaxTime DefaultTime MaxNodes PriorityTier PriorityJobFactor GraceTime TRESBillingWeights \
+    State=UP SelectType=select/cons_tres SelectTypeParameters=CR_CPU_Memory PreemptMode=OFF \
+    SelectTypeParameters=CR_Core_Memory SelectTypeParameters=CR_CPU_Memory,CR_LLN \
+    PreemptMode=REQUEUE PreemptMode=CANCEL PriorityFlags=MAX_TRES";
+/// Keys that change only where and when jobs start.
+const PLACEMENT: &str = "SelectType SelectTypeParameters SchedulerParameters SchedulerTimeSlice \
+    TopologyPlugin PreemptMode PriorityFlags PriorityUsageResetPeriod OverSubscribe MaxMemPerCPU \
+    MCSPlugin MCSParameters AllowSpecResourcesUsage MaxNodeCount MaxJobCount ScronParameters";
+
+/// How much of a site's behaviour the model can judge.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Coverage {
+    /// The site's programs may change, delay or end jobs.
+    #[default]
+    Permissions,
+    /// Also each job by itself.
+    Jobs,
+    /// Also the scheduler.
+    Queue,
+}
+
+/// CPUs, memory in MiB, and GPUs.
+pub(crate) type Amount = [u64; 3];
+
+/// `Key=Value` pairs.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Options(BTreeMap<String, String>);
+
+impl Options {
+    pub(super) fn extend<'t>(&mut self, words: impl Iterator<Item = &'t str>) {
+        let pairs = words.filter_map(|word| word.split_once('='));
+        self.0.extend(pairs.map(|(key, value)| (key.into(), value.trim_matches('\'').into())));
+    }
+
+    /// The value, or the empty string.
+    pub(crate) fn text(&self, key: &str) -> &str {
+        self.0.get(key).map_or("", String::as_str)
+    }
+
+    pub(crate) fn number(&self, key: &str) -> Option<u64> {
+        self.text(key).parse().ok()
+    }
+
+    /// Whether a comma-separated value has `item`.
+    pub(crate) fn has(&self, key: &str, item: &str) -> bool {
+        self.text(key).split(',').any(|it| it == item)
+    }
+
+    /// The number of `name` in a list such as `cpu=2,mem=100` or `gpu:2`.
+    pub(crate) fn item(&self, key: &str, name: &str) -> Option<f64> {
+        let mut items = self.text(key).split(',').filter_map(|item| item.rsplit_once(['=', ':']));
+        items.find(|(it, _)| it.eq_ignore_ascii_case(name))?.1.parse().ok()
+    }
+
+    /// The numbers of a TRES list, in the order of [`Amount`].
+    pub(crate) fn tres(&self, key: &str) -> [Option<f64>; 3] {
+        ["cpu", "mem", "gres/gpu"].map(|name| self.item(key, name))
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Node {
+    pub(crate) name: String,
+    pub(crate) size: Amount,
+    pub(crate) options: Options,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Partition {
+    pub(crate) name: String,
+    pub(crate) nodes: Vec<usize>,
+    pub(crate) tier: u64,
+    pub(crate) options: Options,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Site {
+    pub(crate) coverage: Coverage,
+    pub(crate) options: Options,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) partitions: Vec<Partition>,
+}
+
+fn coverage_of(word: &str) -> Coverage {
+    let (key, value) = word.split_once('=').unwrap_or((word, ""));
+    let is_in = |list: &str| list.split(' ').any(|known| known == key || known == word);
+    let is_time = matches!(key, "MaxTime" | "DefaultTime" | "PriorityMaxAge");
+    let is_typed = key == "Gres" && value.split(',').any(|it| it.matches(':').count() != 1);
+    if is_time && value.contains([':', '-']) {
+        Coverage::Permissions
+    } else if is_in(FOLLOWED) && !is_typed {
+        Coverage::Queue
+    } else if is_in(PLACEMENT) || is_typed {
+        Coverage::Jobs
+    } else {
+        Coverage::Permissions
+    }
+}
+
+impl Site {
+    pub(crate) fn parse(text: &str) -> Self {
+        let coverage = text.split_whitespace().map(coverage_of).min().unwrap_or_default();
+        let mut site = Self { coverage, ..Self::default() };
+        let mut defaults = Options::default();
+        let (partitions, others): (Vec<&str>, Vec<&str>) =
+            text.lines().partition(|line| line.starts_with("PartitionName="));
+        for line in others {
+            if line.starts_with("NodeName=DEFAULT") {
+                defaults.extend(line.split(' '));
+            } else if line.starts_with("NodeName=") {
+                let mut options = defaults.clone();
+                options.extend(line.split(' '));
+                let number = |key| options.number(key).unwrap_or(1);
+                let gpus = options.item("Gres", "gpu").unwrap_or(0.0) as u64;
+                let size = [number("CPUs"), number("RealMemory"), gpus];
+                site.nodes.push(Node { name: options.text("NodeName").into(), size, options });
+            } else {
+                site.options.extend(line.split(' '));
+            }
+        }
+        let mut defaults = Options::default();
+        for line in partitions {
+            let mut options = defaults.clone();
+            options.extend(line.split(' '));
+            let name = options.text("PartitionName").to_owned();
+            if name == "DEFAULT" {
+                defaults = options;
+                continue;
+            }
+            let nodes = site.nodes_named(options.text("Nodes"));
+            let tier = options.number("PriorityTier").unwrap_or(1);
+            site.partitions.push(Partition { name, nodes, tier, options });
+        }
+        site
+    }
+
+    /// The positions of the nodes of a hostlist.
+    pub(crate) fn nodes_named(&self, list: &str) -> Vec<usize> {
+        let hosts = Hostlist::parse(list).ok();
+        let names: Vec<String> = hosts.iter().flat_map(Hostlist::iter).take(64).collect();
+        let is_named = |node: &usize| list == "ALL" || names.contains(&self.nodes[*node].name);
+        (0..self.nodes.len()).filter(is_named).collect()
+    }
+
+    pub(crate) fn partition(&self, name: &str) -> Option<&Partition> {
+        self.partitions.iter().find(|partition| partition.name == name)
+    }
+
+    pub(crate) fn total(&self, nodes: &[usize]) -> Amount {
+        [0, 1, 2].map(|tres| nodes.iter().map(|node| self.nodes[*node].size[tres]).sum())
+    }
+
+    pub(crate) fn backfills(&self) -> bool {
+        self.options.text("SchedulerType") != "sched/builtin"
+    }
+
+    /// Whether jobs may be allocated the same CPUs.
+    pub(crate) fn shares_cpus(&self) -> bool {
+        let is_shared = |it: &Partition| !it.options.text("OverSubscribe").is_empty();
+        self.options.has("PreemptMode", "GANG") || self.partitions.iter().any(is_shared)
+    }
+
+    /// `TRESBillingWeights`; without them, the CPUs.
+    pub(crate) fn billing(&self, partition: &Partition, amount: Amount) -> f64 {
+        let weights = partition.options.tres("TRESBillingWeights");
+        let parts = (0..3).filter_map(|tres| Some(weights[tres]? * amount[tres] as f64));
+        let is_max = self.options.has("PriorityFlags", "MAX_TRES");
+        parts.reduce(|a, b| if is_max { a.max(b) } else { a + b }).unwrap_or(amount[0] as f64)
+    }
+}

@@ -1,0 +1,139 @@
+//! The part of a run's history that the [reference model](crate::reference) reads: the site's files,
+//! the clients' messages, the committed decisions, and what each script was given.
+
+use std::collections::BTreeMap;
+
+use flurm_wire::dbd::JobRecord;
+use flurm_wire::{Message, Release};
+
+use super::history::{Content, Gone, JobProcess};
+use super::process::ProcKey;
+use super::{MachineId, Nanos};
+use crate::fault::Planned;
+use crate::reference::{Accounts, Site};
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Evidence {
+    pub(crate) site: Site,
+    pub(crate) accounts: Accounts,
+    /// Whether `commits` is complete. It is not in federations and large worlds, or once a recovery
+    /// or a discard has taken back a decision.
+    pub(crate) has_commits: bool,
+    pub(crate) commits: Vec<Commit>,
+    pub(crate) exchanges: Vec<Exchange>,
+    pub(crate) scripts: BTreeMap<ProcKey, Script>,
+    /// The faults that were injected, each with its actual time.
+    pub(crate) faults: Vec<Planned>,
+    /// When a daemon exited or was killed, or a machine lost power.
+    pub(crate) outages: Vec<(Nanos, MachineId)>,
+    /// The job records of each store, as last read.
+    pub(crate) job_records: BTreeMap<MachineId, Vec<JobRecord>>,
+    /// Upper bound of one message, one sync and one scheduling pass together, without faults.
+    pub(crate) step_max: Nanos,
+    pub(crate) clocks_drift: bool,
+    pub(crate) fences_by_power_down: bool,
+    /// When a workload first edited slurm.conf or injected a panic.
+    pub(crate) altered_at: Option<Nanos>,
+    pub(crate) has_drawn_knobs: bool,
+    /// Hash of all commands and replies, if it is wanted.
+    pub(crate) fingerprint: Option<Content>,
+}
+
+/// A request to a controller.
+#[derive(Clone, Debug)]
+pub(crate) struct Exchange {
+    pub(crate) uid: u32,
+    pub(crate) release: Release,
+    pub(crate) sent: Nanos,
+    pub(crate) request: Message,
+    pub(crate) reply: Option<(Nanos, Message)>,
+}
+
+/// What a committed command changed.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Commit {
+    /// When the first replica applied it.
+    pub(crate) at: Nanos,
+    /// When the leader made it, by the leader's clock.
+    pub(crate) decided: Nanos,
+    pub(crate) kind: CommitKind,
+    /// `None` for a purged job.
+    pub(crate) jobs: Vec<(u32, Option<JobStatus>)>,
+    /// The state of each node, as Slurm numbers it.
+    pub(crate) nodes: Vec<u32>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum CommitKind {
+    Preemption {
+        job: u32,
+        partition: String,
+        victims: Vec<u32>,
+    },
+    ScriptEnd,
+    Registration,
+    #[default]
+    Other,
+}
+
+/// What the controllers have decided about a job. Nothing here repeats its request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct JobStatus {
+    /// The job ID that the submission returned: that of the array for a task.
+    pub(crate) submission: u32,
+    /// The array task IDs that this record stands for.
+    pub(crate) tasks: Vec<u32>,
+    /// Slurm's job state, including flags.
+    pub(crate) state: u32,
+    pub(crate) restarts: u16,
+    pub(crate) is_held: bool,
+    pub(crate) partition: String,
+    pub(crate) time_limit_min: Option<u32>,
+    pub(crate) submit: Nanos,
+    pub(crate) start: Option<Nanos>,
+    pub(crate) end: Option<Nanos>,
+    /// The end of its grace time, once it is preempted.
+    pub(crate) grace_end: Option<Nanos>,
+    pub(crate) exit_status: u32,
+    pub(crate) shares: Vec<Share>,
+}
+
+/// A job's allocation on one node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Share {
+    /// The node's position in slurm.conf; beyond the last for a dynamic node.
+    pub(crate) node: usize,
+    pub(crate) cpus: u64,
+    pub(crate) memory_mib: u64,
+    pub(crate) gpus: u64,
+    pub(crate) is_freed: bool,
+}
+
+/// One run of a batch script.
+#[derive(Clone, Debug)]
+pub(crate) struct Script {
+    pub(crate) process: JobProcess,
+    pub(crate) started: Nanos,
+    /// `NAME=VALUE` lines.
+    pub(crate) environment: String,
+    pub(crate) signals: Vec<(Nanos, i32)>,
+    pub(crate) end: Option<(Nanos, Gone)>,
+}
+
+impl Script {
+    pub(crate) fn variable(&self, name: &str) -> Option<&str> {
+        self.environment.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
+    }
+}
+
+/// Adds bytes to the run's fingerprint.
+pub(crate) fn fingerprint(bytes: &[u8]) {
+    super::with(|w| w.history.evidence.fingerprint.as_mut().map(|hash| hash.add(bytes)));
+}
+
+/// Sets [`Evidence::altered_at`].
+pub(crate) fn note_alteration() {
+    super::with(|w| {
+        w.history.evidence.altered_at.get_or_insert(w.now);
+    });
+}

@@ -1,0 +1,1 @@
+"""Scores the simulator with mechanically drawn bugs; see docs/development/mutants.md."""

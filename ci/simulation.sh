@@ -14,7 +14,7 @@ seeds_fast="${FLURM_SEEDS_FAST:-4}"
 seeds_rare="${FLURM_SEEDS_RARE:-2}"
 seeds_light="${FLURM_SEEDS_LIGHT:-3}"
 # Seeds per micro scenario in light and in full worlds: over 30,000 in all.
-seeds_micro="${FLURM_SEEDS_MICRO:-1950}"
+seeds_micro="${FLURM_SEEDS_MICRO:-1720}"
 seeds_micro_full="${FLURM_SEEDS_MICRO_FULL:-50}"
 # Seeds per scenario that run twice to check determinism, and that run on all three engines.
 seeds_paired="${FLURM_SEEDS_PAIRED:-1}"

@@ -3,13 +3,15 @@
 
 # Name, scenarios, seeds over all of them at scale 1, subcommand and options.
 all_parts=(
-    "micro-light micro 1800000 run --world light"
-    "micro-full  micro  200000 run --world full"
-    "other-full  other   20000 run --world full"
-    "other-light other   10000 run --world light"
+    "micro-light micro 1800000 explore --world light"
+    "micro-full  micro  200000 explore --world full"
+    "other-full  other   20000 explore --world full"
+    "other-light other   10000 explore --world light"
     "madsim      all      2000 run --engine madsim"
     "turmoil     all      2000 run --engine turmoil"
     "pairs       all      1000 check-determinism"
+    "swarm-full  swarm  110000 explore --world full"
+    "swarm-light swarm  140000 explore --world light"
 )
 # The distance between the first seeds of two parts, so that no two run the same seeds.
 part_stride=100000000
@@ -52,12 +54,12 @@ check_plan() {
 }
 
 # Prints the scenario files of a part. A file that sets `seed` has no fresh seeds.
-files_of() { # micro, other or all; subcommand and options...
+files_of() { # micro, swarm, other or all; subcommand and options...
     local tier="$1" file
     for file in "${files[@]}"; do
         case "$tier:/$file" in
             other:*/micro/*) continue ;;
-            micro:*/micro/* | other:* | all:*) ;;
+            micro:*/micro/* | swarm:*/swarm/* | other:* | all:*) ;;
             *) continue ;;
         esac
         ! grep -q '^seed *=' "$file" || continue

@@ -13,7 +13,7 @@ pub(crate) const NODES_MAX: usize = 12;
 /// Most jobs, counting array tasks, of such a world.
 const JOBS_MAX: u64 = 1_000;
 
-/// Ends the recording, because the log no longer tells one story.
+/// Ends the recording, because a recovery or a discard takes decisions back.
 pub(crate) fn abandon() {
     world::with(|w| w.history.evidence.has_commits = false);
 }

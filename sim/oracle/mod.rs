@@ -1,4 +1,4 @@
-//! Oracles: checks over the externally visible history of a run. None inspects a component's state.
+//! Oracles: checks over the history of a run. Only those in `decisions` need its commits.
 
 use crate::world::Nanos;
 use crate::world::history::{Effect, History, SeenJob};

@@ -266,11 +266,14 @@ impl Model<'_> {
                 .get(&action.job)
                 .and_then(|job| job.at(self.moment(action.exchange.sent)))
                 .is_some_and(|it| it.is_held);
+            let (accounts, uid) = (&self.evidence.accounts, action.exchange.uid);
+            let is_operator = accounts.role(uid) >= super::Role::Operator;
+            let is_privileged = is_operator || accounts.is_coordinator(uid);
             let reset = JobDesc { nice: NICE_OFFSET as u32, ..JobDesc::default() };
             let change = match action.action {
                 Action::Update(change) => change,
-                // Releasing a job that is not held resets its priority and its nice value.
-                Action::Release if !is_held => &reset,
+                // An operator's release of a job that is not held resets its priority and nice value.
+                Action::Release if !is_held && is_privileged => &reset,
                 _ => continue,
             };
             let first = self.jobs.get(&action.job).and_then(|job| job.changes.first());
@@ -284,10 +287,14 @@ impl Model<'_> {
                 submission.at(exchange.sent).filter(|_| exchange.outcome() == Outcome::Done);
             let is_idle =
                 action.action == Action::Release && before.is_some_and(|it| it.nice() == 0);
+
+            let is_unclear = action.action == Action::Release && !is_operator;
             let after = if is_idle {
                 before.cloned()
             } else {
-                before.and_then(|it| it.updated(self.history, change, exchange.release))
+                before
+                    .filter(|_| !is_unclear)
+                    .and_then(|it| it.updated(self.history, change, exchange.release))
             };
             submission.versions.extend([(exchange.sent, None), (exchange.answered(), after)]);
         }

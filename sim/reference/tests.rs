@@ -20,32 +20,63 @@ struct RunBuilder(History, Vec<JobStatus>);
 impl RunBuilder {
     fn new() -> Self {
         let mut history = History::default();
-        history.evidence = Evidence { site: Site::parse(CONF), has_commits: true, ..Evidence::default() };
+        history.evidence =
+            Evidence { site: Site::parse(CONF), has_commits: true, ..Evidence::default() };
         history.push(20 * SECOND, Effect::Healed);
         Self(history, Vec::new())
     }
 
     fn submit(mut self, nodes: u32, minutes: u32, dependency: &str) -> Self {
         let id = self.1.len() as u32 + 1;
-        let desc = JobDesc { min_nodes: nodes, max_nodes: nodes, num_tasks: nodes, min_cpus: nodes, time_limit: minutes, dependency: Some(dependency.into()), ..JobDesc::default() };
+        let desc = JobDesc {
+            min_nodes: nodes,
+            max_nodes: nodes,
+            num_tasks: nodes,
+            min_cpus: nodes,
+            time_limit: minutes,
+            dependency: Some(dependency.into()),
+            ..JobDesc::default()
+        };
         let reply = SubmitResponse { step_id: StepId::job(id), ..Default::default() };
-        self.0.evidence.exchanges.push(Exchange { uid: 0, release: Release::ALL[0], sent: 0, request: Message::RequestSubmitBatchJob(Box::new(desc)), reply: Some((0, Message::ResponseSubmitBatchJob(reply))) });
-        self.1.push(JobStatus { submission: id, partition: "main".into(), time_limit_min: Some(minutes), ..JobStatus::default() });
+        self.0.evidence.exchanges.push(Exchange {
+            uid: 0,
+            release: Release::ALL[0],
+            sent: 0,
+            request: Message::RequestSubmitBatchJob(Box::new(desc)),
+            reply: Some((0, Message::ResponseSubmitBatchJob(reply))),
+        });
+        self.1.push(JobStatus {
+            submission: id,
+            partition: "main".into(),
+            time_limit_min: Some(minutes),
+            ..JobStatus::default()
+        });
         self.set(id, PENDING, &[])
     }
 
     fn set(mut self, job: u32, state: u32, nodes: &[usize]) -> Self {
-        let shares = nodes.iter().map(|&node| Share { node, cpus: 1, memory_mib: 1, ..Share::default() });
-        let status = JobStatus { state, shares: shares.collect(), ..self.1[job as usize - 1].clone() };
+        let shares =
+            nodes.iter().map(|&node| Share { node, cpus: 1, memory_mib: 1, ..Share::default() });
+        let status =
+            JobStatus { state, shares: shares.collect(), ..self.1[job as usize - 1].clone() };
         let at = self.0.evidence.commits.len() as u64 * SECOND / 10;
-        self.0.evidence.commits.push(Commit { at, decided: at, jobs: vec![(job, Some(status))], nodes: vec![2, 2], ..Commit::default() });
+        self.0.evidence.commits.push(Commit {
+            at,
+            decided: at,
+            jobs: vec![(job, Some(status))],
+            nodes: vec![2, 2],
+            ..Commit::default()
+        });
         self
     }
 
     /// Whether the job may start on the second node, and whether it may stay pending.
     fn allows(&self, job: u32) -> (bool, bool) {
         let started = self.clone().set(job, RUNNING, &[1]);
-        (judge("starts_are_justified", &started.0).is_none(), judge("waits_are_justified", &self.0).is_none())
+        (
+            judge("starts_are_justified", &started.0).is_none(),
+            judge("waits_are_justified", &self.0).is_none(),
+        )
     }
 }
 
@@ -58,11 +89,24 @@ fn a_job_is_backfilled_exactly_if_it_ends_before_the_booking() {
 
 #[test]
 fn dependencies_follow_the_manual() {
-    let three = RunBuilder::new().submit(1, 5, "").set(1, COMPLETED, &[]).submit(1, 5, "").set(2, FAILED, &[]).submit(1, 5, "").set(3, RUNNING, &[0]);
+    let three = RunBuilder::new()
+        .submit(1, 5, "")
+        .set(1, COMPLETED, &[])
+        .submit(1, 5, "")
+        .set(2, FAILED, &[])
+        .submit(1, 5, "")
+        .set(3, RUNNING, &[0]);
     for met in ["afterok:1", "afternotok:2", "afterany:1:2", "after:3", "afterok:2?afterok:1"] {
         assert_eq!(three.clone().submit(1, 1, met).allows(4), (true, false), "{met}");
     }
-    for unmet in ["afterok:2", "afternotok:1", "afterany:1:3", "after:3+1", "afterok:1,afterok:2", "singleton"] {
+    for unmet in [
+        "afterok:2",
+        "afternotok:1",
+        "afterany:1:3",
+        "after:3+1",
+        "afterok:1,afterok:2",
+        "singleton",
+    ] {
         assert_eq!(three.clone().submit(1, 1, unmet).allows(4), (false, true), "{unmet}");
     }
 }

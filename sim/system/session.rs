@@ -186,6 +186,7 @@ impl Session {
 pub(crate) fn start_dynamic_node(machine: MachineId) -> ProcKey {
     let conf = Path::new("/etc/slurm/dynamic.conf");
     let (name, line) = world::with(|w| {
+        w.history.dynamic_nodes.insert(machine, w.machine(machine).name.clone());
         let machine = w.machine_mut(machine);
         let line = format!("NodeName={} CPUs=4 RealMemory=1000 Features=dynamic", machine.name);
         let mut text = machine.disk.peek(super::CONF.as_ref()).expect("it has a slurm.conf");

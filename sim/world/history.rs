@@ -1,5 +1,5 @@
-//! The externally visible history of a run: client requests and replies, and job processes. This is
-//! the only input of the oracles.
+//! The externally visible history of a run: client requests and replies, and job processes. With its
+//! committed decisions, this is the only input of the oracles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -375,6 +375,8 @@ pub struct History {
     pub(crate) min_job_age_s: Option<u64>,
     /// The cluster of each node; empty unless there are several.
     pub(crate) sites: BTreeMap<MachineId, usize>,
+    /// Host names of the nodes that slurm.conf does not list.
+    pub(crate) dynamic_nodes: BTreeMap<MachineId, String>,
     pub(crate) evidence: super::evidence::Evidence,
 }
 
@@ -403,7 +405,8 @@ impl History {
 
     /// A machine's name.
     pub fn machine_name(&self, id: MachineId) -> &str {
-        self.machines.get(&id).map_or("?", |(name, _, _)| name)
+        let dynamic = || self.dynamic_nodes.get(&id);
+        self.machines.get(&id).map(|(name, _, _)| name).or_else(dynamic).map_or("?", String::as_str)
     }
 
     /// The cluster of a node, counted from 0.

@@ -6,7 +6,7 @@ use flurm_wire::messages::{AssociationShares, JobPriority};
 use flurm_wire::records::JobInfo;
 
 use super::{Verdict, same};
-use crate::reference::{Model, Moment, Truth, job_state};
+use crate::reference::{Model, Moment, Role, Truth, job_state, user_name};
 use crate::world::SECOND;
 
 pub(super) fn check(model: &Model<'_>) -> Verdict {
@@ -21,7 +21,7 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
                 let rows: Vec<&AssociationShares> = all.associations.iter().flatten().collect();
                 rows.iter().try_for_each(|row| usage(model, row, at).unwrap_or(Ok(())).and(fair_tree(row, &rows)))
             }
-            _ => Ok(()),
+            Message::ResponseShareInfo(all) => all.associations.iter().flatten().try_for_each(|row| is_visible(model, exchange.uid, row)), _ => Ok(()),
         }
         .map_err(|text| (at.now, text))?;
     }
@@ -105,3 +105,10 @@ fn fair_tree(row: &AssociationShares, rows: &[&AssociationShares]) -> Result<(),
     }
     Ok(())
 }
+
+/// `PrivateData=usage` hides other users' rows, except from their coordinators and from operators.
+fn is_visible(model: &Model<'_>, uid: u32, row: &AssociationShares) -> Result<(), String> {
+let accounts = &model.evidence.accounts;
+let is_private = model.site.options.has("PrivateData", "usage") && accounts.role(uid) == Role::User && !accounts.is_coordinator(uid);
+let is_foreign = row.user != 0 && row.name.as_deref() != Some(user_name(uid));
+ensure!(!(is_private && is_foreign), "user {uid} sees the usage of {:?}", row.name); Ok(()) }

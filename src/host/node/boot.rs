@@ -34,7 +34,7 @@ pub(super) async fn load<E: Env>(
     let stored = stored.map_err(|error| format!("{}: {error}", path.display()))?;
     let is_restart = stored.as_ref().is_some_and(|stored| stored.is_of(&id));
     let (is_first, now) = (*ledger == Ledger::default(), env.clock().wall());
-    if may_be_stale {
+    if may_be_stale && !flurm_base::planted::is("host_trusts_a_stale_ledger") {
         tracing::warn!("one copy of {} is damaged; using the other", spool.ledger().display());
         // The lost write may have been that of a start stamp.
         ledger.next_start_stamp(now);

@@ -68,13 +68,18 @@ pub(crate) async fn run<E: Env>(
             return Ok(());
         }
         keep_usage(setup, dir).await;
-        let kept = env.fs().replace(&dir.durable_end(), &end.encode(), 0o600).await;
-        if let Err(error) = kept {
+        if let Err(error) = keep_end(env, dir, &end).await {
             tracing::error!(job = order.job.0, "could not record the exit status: {error}");
         }
         report.await;
     }
     Ok(())
+}
+
+/// Makes the exit record durable, and its directory, which the launch did not sync.
+async fn keep_end<E: Env>(env: &E, dir: &AttemptDir, end: &BatchEnd) -> std::io::Result<()> {
+    env.fs().replace(&dir.durable_end(), &end.encode(), 0o600).await?;
+    env.fs().sync_dir(dir.durable().parent().unwrap_or(dir.durable())).await
 }
 
 /// Makes the usage record durable, if there is one.

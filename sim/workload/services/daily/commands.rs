@@ -136,6 +136,31 @@ impl Day<'_> {
         }
     }
 
+    /// Sends a node an order that only a controller may give.
+    async fn order_node(&mut self, job: Job) {
+        let kill = Box::new(flurm_wire::records::KillJob {
+            step_id: StepId::job(job.id),
+            ..Default::default()
+        });
+        let order = self.one_of(&[
+            Message::RequestTerminateJob(kill.clone()),
+            Message::RequestAbortJob(kill.clone()),
+            Message::RequestKillTimelimit(kill.clone()),
+            Message::RequestKillPreempted(kill),
+            Message::RequestSuspendInt(Default::default()),
+            Message::RequestShutdown(Default::default()),
+            Message::RequestReconfigure,
+            Message::RequestPing,
+        ]);
+        let node =
+            self.one_of(&crate::cluster::current().expect("clients run within a cluster").nodes);
+        let reply = self.client.session.ask_node(node, &order).await;
+        if reply.is_some_and(|reply| !matches!(crate::system::error_of(&reply), Some(1..))) {
+            self.violation =
+                Some(format!("a node has accepted {} from an ordinary user", order.name()));
+        }
+    }
+
     async fn reserve(&mut self) {
         if self.reservations.len() > 1 {
             let name = Some(self.reservations.remove(0).0);
@@ -202,6 +227,7 @@ impl Day<'_> {
             C::Query => return self.send_some(queries(job)).await,
             C::Overstep => {
                 self.log_in(if job.owner == USERS[2] { USERS[0] } else { USERS[2] });
+                self.order_node(job).await;
                 let requests = self.privileged_requests(job);
                 return self.send_some(requests).await;
             }

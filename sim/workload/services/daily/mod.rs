@@ -55,6 +55,7 @@ struct Day<'c> {
     /// Name and user.
     reservations: Vec<(String, u32)>,
     suspended: Vec<u32>,
+    violation: Option<String>,
 }
 
 fn subset<T: Copy>(rng: &mut Rng, given: &[T], all: &[T]) -> Vec<T> {
@@ -141,8 +142,14 @@ impl Script for UseCluster {
 
     async fn run(&self, client: &mut Client) -> Result<(), String> {
         let site = world::with(|w| w.history.evidence.site.clone());
-        let mut day =
-            Day { client, site, jobs: Vec::new(), reservations: Vec::new(), suspended: Vec::new() };
+        let mut day = Day {
+            client,
+            site,
+            jobs: Vec::new(),
+            reservations: Vec::new(),
+            suspended: Vec::new(),
+            violation: None,
+        };
         let options = subset(day.rng(), &self.options, jobs::OPTIONS);
         let commands = subset(day.rng(), &self.does, commands::COMMANDS);
         for nth in 0..self.jobs.draw(day.rng()) {
@@ -155,6 +162,6 @@ impl Script for UseCluster {
             }
         }
         day.finish(self.patience).await;
-        Ok(())
+        day.violation.map_or(Ok(()), Err)
     }
 }

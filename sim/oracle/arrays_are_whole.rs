@@ -39,7 +39,9 @@ impl Oracle for ArraysAreWhole {
                         array.accepted = true;
                     }
                 }
-                Effect::Started(process) | Effect::Gone(process, _) if !process.left_behind => {
+                // A task may be preempted before its script starts.
+Effect::Listed { jobs, .. } => { for job in jobs.iter().filter(|job| job.state == crate::reference::job_state::PREEMPTED) {
+arrays.entry(&job.name).and_modify(|array| array.jobs.extend([job.job])); } } Effect::Started(process) | Effect::Gone(process, _) if !process.left_behind => {
                     let Some(key) = process.key.as_deref() else { continue };
                     let Some(array) = arrays.get_mut(key) else { continue };
                     let starts = matches!(effect, Effect::Started(_));

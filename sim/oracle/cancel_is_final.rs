@@ -16,7 +16,7 @@ impl Oracle for CancelIsFinal {
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut cancelled: BTreeMap<u32, Nanos> = BTreeMap::new();
-        let mut brought_back: BTreeSet<u32> = BTreeSet::new();
+        let arrays = super::job_exists_once::shared_names(history); let mut brought_back: BTreeSet<u32> = BTreeSet::new();
         for (at, effect) in history.effects() {
             match effect {
                 Effect::Cancelled { job, answer: Answer::Done } => {
@@ -29,7 +29,8 @@ impl Oracle for CancelIsFinal {
                     for job in jobs {
                         let Some(done) = cancelled.get(&job.job) else { continue };
                         let came_back = brought_back.contains(&job.job);
-                        if *done < *asked && !came_back && !may_follow(job.state) {
+                        // The task that has the ID of a cancelled array may have completed before.
+let is_task = state::base(job.state) == state::COMPLETED && arrays.contains(&*job.name); if *done < *asked && !came_back && !is_task && !may_follow(job.state) {
                             let (id, state) = (job.job, state::name(job.state));
                             let text = format!("job {id} was cancelled and is {state} afterwards");
                             return Err((*at, text));

@@ -54,7 +54,7 @@ impl<'h> Known<'h> {
     }
 }
 
-fn shared_names(history: &History) -> BTreeSet<&str> {
+pub(super) fn shared_names(history: &History) -> BTreeSet<&str> {
 let arrays = history.evidence.exchanges.iter().filter_map(|exchange| match &exchange.request {
 flurm_wire::Message::RequestSubmitBatchJob(desc) if desc.array_inx.is_some() => desc.name.as_deref(), _ => None });
 arrays.chain(history.subjects_of(crate::workload::SHARED_NAME)).collect() }

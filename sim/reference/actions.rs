@@ -140,6 +140,7 @@ impl<'h> Model<'h> {
                         Errno::ESLURM_TRANSITION_STATE_NO_UPDATE
                             | Errno::ESLURM_ALREADY_DONE
                             | Errno::ESLURM_JOB_PENDING
+                            | Errno::ESLURM_INVALID_JOB_ID
                     )
                 );
             it.names(id, status) && (it.exchange.may_have_effect() || is_partial)

@@ -1,6 +1,6 @@
 //! The settings of slurm.conf(5) that the model knows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::Hostlist;
 
@@ -97,16 +97,16 @@ pub(crate) struct Site {
     pub(crate) partitions: Vec<Partition>,
 }
 
-fn coverage_of(word: &str) -> Coverage {
+fn coverage_of(word: &str, [followed, placement]: &[BTreeSet<&str>; 2]) -> Coverage {
     let (key, value) = word.split_once('=').unwrap_or((word, ""));
-    let is_in = |list: &str| list.split(' ').any(|known| known == key || known == word);
+    let is_in = |list: &BTreeSet<&str>| list.contains(key) || list.contains(word);
     let is_time = matches!(key, "MaxTime" | "DefaultTime" | "PriorityMaxAge");
     let is_typed = key == "Gres" && value.split(',').any(|it| it.matches(':').count() != 1);
     if is_time && value.contains([':', '-']) {
         Coverage::Permissions
-    } else if is_in(FOLLOWED) && !is_typed {
+    } else if is_in(followed) && !is_typed {
         Coverage::Queue
-    } else if is_in(PLACEMENT) || is_typed {
+    } else if is_in(placement) || is_typed {
         Coverage::Jobs
     } else {
         Coverage::Permissions
@@ -115,7 +115,9 @@ fn coverage_of(word: &str) -> Coverage {
 
 impl Site {
     pub(crate) fn parse(text: &str) -> Self {
-        let coverage = text.split_whitespace().map(coverage_of).min().unwrap_or_default();
+        let known = [FOLLOWED, PLACEMENT].map(|keys| keys.split(' ').collect());
+        let coverage =
+            text.split_whitespace().map(|word| coverage_of(word, &known)).min().unwrap_or_default();
         let mut site = Self { coverage, ..Self::default() };
         let mut defaults = Options::default();
         let (partitions, others): (Vec<&str>, Vec<&str>) =

@@ -1,3 +1,5 @@
+//! The model against worked examples of Slurm's rules.
+
 use flurm_wire::messages::SubmitResponse;
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Release, StepId};

@@ -16,6 +16,8 @@ pub(in crate::oracle) struct AttemptsAreRecorded;
 
 /// Slurm's `JOB_CANCELLED`.
 const CANCELLED: u32 = 4;
+/// Slurm's `JOB_RESIZING`.
+const RESIZING: u32 = 1 << 13;
 
 /// A run of a batch script, in true seconds since the epoch.
 struct Run<'a> {
@@ -65,6 +67,14 @@ fn evidence(history: &History) -> BTreeMap<u32, Evidence<'_>> {
     }
     jobs
 }
+
+/// Joins the records of each attempt that was resized.
+fn joined<'a>(records: impl Iterator<Item = &'a SeenAttempt>) -> Vec<SeenAttempt> {
+let mut attempts: Vec<SeenAttempt> = Vec::new();
+for record in records { match attempts.last_mut().filter(|last| last.state == RESIZING) {
+Some(last) => { (last.state, last.exit, last.end) = (record.state, record.exit, record.end); last.batch_steps.extend(&record.batch_steps); }
+None => attempts.push(record.clone()), } }
+attempts }
 
 /// Checks that the records have ended, one after the other.
 fn check_order(records: &[&SeenAttempt], slack_s: i64) -> Result<(), String> {
@@ -145,7 +155,7 @@ impl Oracle for AttemptsAreRecorded {
         let has_no_script = |id: u32, job: &Evidence<'_>| { let is_released = |it: &Exchange| matches!(&it.request, Message::RequestCompleteJobAllocation(end) if end.job.0.job_id == id) && it.may_have_effect();
 job.listed.values().any(|it| is_het_follower(&it.name)) || history.evidence.exchanges.iter().any(is_released) }; each_store(history, |_, audit| {
             jobs.iter().try_for_each(|(id, job)| {
-                let records: Vec<_> = audit.attempts.iter().filter(|one| one.job == *id).collect();
+                let records = joined(audit.attempts.iter().filter(|one| one.job == *id)); let records: Vec<_> = records.iter().collect();
                 if records.is_empty() {
                     return Err(format!("job {id} has no record"));
                 }

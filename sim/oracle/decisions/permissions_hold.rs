@@ -78,7 +78,8 @@ fn may_change_job(model: &Model<'_>, exchange: &Exchange, role: Role) -> Option<
 let has_moved_on = |it: &JobStatus| (it.restarts, it.base()) != (status.restarts, status.base());
 let last = model.jobs[&action.job].at(model.moment(exchange.answered()));
 (!status.is_finished() && !last.is_some_and(has_moved_on)).then_some(())?;match action.action {
-        Action::Update(change) if is_mere_owner => {
+        // `AllowSpecResourcesUsage` may deny it to anyone.
+Action::Update(change) if change.core_spec != flurm_wire::NO_VAL16 => None, Action::Update(change) if is_mere_owner => {
             let extends = status.is_active() && change.time_limit != flurm_wire::NO_VAL
                 && status.time_limit_min.is_some_and(|limit| limit < change.time_limit);
             (extends || change.nice < 1 << 31).then_some(false)

@@ -92,7 +92,7 @@ pub(crate) async fn status<E: Env>(daemon: &NodeDaemon<E>) -> Message {
 /// Retries registration until the controllers accept it.
 pub(crate) async fn register_until_accepted<E: Env>(daemon: NodeDaemon<E>) {
     crate::node::power::check_at_start(&daemon).await;
-    let exits = Box::pin(crate::node::job::attempts::report_exits_before_boot(&daemon));
+    let exits = Box::pin(crate::node::job::resume::report_exits_before_boot(&daemon));
     if E::Rt::timeout(EXIT_REPORTS_MAX, exits).await.is_err() {
         tracing::warn!("registering although the ends of some jobs are not reported");
     }

@@ -303,23 +303,6 @@ pub(super) async fn watch<E: Env>(
     }
 }
 
-/// Reports the scripts that had exited when the node went down. That must precede the registration,
-/// which shows the reboot and so requeues every job that the controllers take to be running.
-pub(crate) async fn report_exits_before_boot<E: Env>(daemon: &NodeDaemon<E>) {
-    let live: Vec<_> = daemon.ledger().live().collect();
-    for (job, attempt, phase) in live {
-        let dir = daemon.spool().attempt(job, attempt);
-        if phase == Phase::Launched
-            && slurmctld(daemon).is_none()
-            && daemon.boot().record.is_interrupted(job, attempt)
-            && has(daemon, &dir.durable_end()).await
-        {
-            flurm_base::sometimes!("an exit from before a boot was reported");
-            report_for_stepd(daemon, &dir, job, attempt).await;
-        }
-    }
-}
-
 /// Repeats the completion reports that no termination order has followed: a recovered cluster may
 /// have lost them, and would consider those jobs running forever.
 pub(crate) async fn repeat_completions<E: Env>(daemon: NodeDaemon<E>) {
@@ -477,7 +460,7 @@ pub(crate) async fn has<E: Env>(daemon: &NodeDaemon<E>, path: &Path) -> bool {
 }
 
 /// Reports for a dead step daemon: the recorded exit status, or else that the attempt was lost.
-async fn report_for_stepd<E: Env>(
+pub(super) async fn report_for_stepd<E: Env>(
     daemon: &NodeDaemon<E>,
     dir: &AttemptDir,
     job: JobId,

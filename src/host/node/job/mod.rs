@@ -8,7 +8,7 @@ pub(crate) mod namespace;
 pub(crate) mod prepare;
 pub(crate) mod programs;
 pub(crate) mod prolog;
-mod resume;
+pub(crate) mod resume;
 pub(crate) mod signal_history;
 pub(crate) mod srun_io;
 pub(crate) mod steps;

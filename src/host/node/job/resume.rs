@@ -14,6 +14,7 @@ use flurm_rt::{AsyncRuntime, Env, Fs};
 use crate::log_target::ATTEMPT;
 use crate::node::job::{attempts, prolog, steps, suspend};
 use crate::node::state::NodeDaemon;
+use crate::node::trial::slurmctld;
 use crate::spool::AttemptDir;
 use crate::task::detach;
 
@@ -78,4 +79,21 @@ async fn start<E: Env>(daemon: NodeDaemon<E>, job: JobId, attempt: AttemptId) {
         attempts::withdraw(&daemon, &dir).await;
     }
     attempts::watch(daemon.clone(), job, attempt, false).await;
+}
+
+/// Reports the scripts that had exited when the node went down. That must precede the registration,
+/// which shows the reboot and so requeues every job that the controllers take to be running.
+pub(crate) async fn report_exits_before_boot<E: Env>(daemon: &NodeDaemon<E>) {
+    let live: Vec<_> = daemon.ledger().live().collect();
+    for (job, attempt, phase) in live {
+        let dir = daemon.spool().attempt(job, attempt);
+        if phase == Phase::Launched
+            && slurmctld(daemon).is_none()
+            && daemon.boot().record.is_interrupted(job, attempt)
+            && attempts::has(daemon, &dir.durable_end()).await
+        {
+            flurm_base::sometimes!("an exit from before a boot was reported");
+            attempts::report_for_stepd(daemon, &dir, job, attempt).await;
+        }
+    }
 }

@@ -217,25 +217,6 @@ pub(crate) fn missed_stop(history: &History, stop: Stop) -> Option<String> {
     })
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_stop_needs_its_own_cause_on_its_own_host() {
-        let verdict = |cause: Stop, host| {
-            let mut history = History::default();
-            history.push(1, cause.effect(host, MUST_STOP));
-            history.push(2, Stop::Diverged.effect("ctl1", STOPPED));
-            stop_without_cause(&history).map(|violation| violation.text)
-        };
-        let text = Some("ctl1 stopped without cause: this controller has diverged".to_owned());
-        assert_eq!(verdict(Stop::Diverged, "ctl1"), None);
-        assert_eq!(verdict(Stop::Diverged, "ctl2"), text);
-        assert_eq!(verdict(Stop::Fenced, "ctl1"), text);
-    }
-}
-
 /// Waits until every configured controller that was healed has applied what any has applied by now.
 pub(crate) async fn await_catch_up(cluster: &crate::cluster::Cluster) {
     let limit = world::with(|w| w.now()) + CATCH_UP_MAX;
@@ -257,5 +238,24 @@ pub(crate) async fn await_catch_up(cluster: &crate::cluster::Cluster) {
             crate::light::send_heartbeat(site);
             world::wait(world::SECOND / 10).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stop_needs_its_own_cause_on_its_own_host() {
+        let verdict = |cause: Stop, host| {
+            let mut history = History::default();
+            history.push(1, cause.effect(host, MUST_STOP));
+            history.push(2, Stop::Diverged.effect("ctl1", STOPPED));
+            stop_without_cause(&history).map(|violation| violation.text)
+        };
+        let text = Some("ctl1 stopped without cause: this controller has diverged".to_owned());
+        assert_eq!(verdict(Stop::Diverged, "ctl1"), None);
+        assert_eq!(verdict(Stop::Diverged, "ctl2"), text);
+        assert_eq!(verdict(Stop::Fenced, "ctl1"), text);
     }
 }

@@ -38,7 +38,8 @@ enum Damage {
     /// Its daemon is frozen.
     Freeze,
     /// Its daemon is killed; on a node, one copy of the ledger is damaged too.
-    LedgerDamage,
+    #[serde(rename = "ledger_damage")]
+    Ledger,
 }
 
 impl Damage {
@@ -48,15 +49,15 @@ impl Damage {
         let controller =
             |machine, who, power| Act::Controller { machine, who, when: When::AnyTime, power };
         let cut = |from: &[MachineId]| Act::Links(LinkFault::between(&[machine], from, Link::CUT));
-        let power = !matches!(self, Self::Kill | Self::LedgerDamage);
+        let power = !matches!(self, Self::Kill | Self::Ledger);
         match self {
             Self::SpoolLoss if is_node => Act::Wipe(machine),
             Self::Freeze => Act::Daemon(super::DaemonFault::Freeze(machine)),
-            Self::LedgerDamage if is_node => {
+            Self::Ledger if is_node => {
                 let draw = world::with(|w| w.rng.trouble.below(1 << 16));
                 Act::Daemon(super::DaemonFault::DamageLedger(machine, draw))
             }
-            Self::LedgerDamage | Self::Kill | Self::PowerLoss | Self::SpoolLoss => match machine {
+            Self::Ledger | Self::Kill | Self::PowerLoss | Self::SpoolLoss => match machine {
                 _ if is_node => Act::Node { machine, power },
                 _ if cluster.controllers.contains(&machine) => controller(machine, Who::Any, power),
                 // Clients run on the machine of flurmdbd, so it keeps its power.

@@ -75,10 +75,10 @@ fn queries(job: Job) -> [Message; 11] {
     [
         Message::RequestJobInfo(JobInfoRequest { show_flags: 1, ..Default::default() }),
         Message::RequestJobUserInfo(JobUserInfoRequest { user_id: job.owner, show_flags: 1 }),
-        Message::RequestJobInfoSingle(query.clone()),
+        Message::RequestJobInfoSingle(query),
         Message::RequestBatchScript(query),
-        Message::RequestNodeInfo(all.clone()),
-        Message::RequestPartitionInfo(all.clone()),
+        Message::RequestNodeInfo(all),
+        Message::RequestPartitionInfo(all),
         Message::RequestLicenseInfo(all),
         Message::RequestReservationInfo(Default::default()),
         Message::RequestPriorityFactors(Default::default()),

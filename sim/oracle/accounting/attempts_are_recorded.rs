@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use flurm_wire::Message;
 
-use super::each_store; use crate::workload::is_het_follower; use crate::world::evidence::Exchange;
+use super::each_store;
 use crate::oracle::{Oracle, state};
+use crate::workload::is_het_follower;
+use crate::world::evidence::Exchange;
 use crate::world::history::{Answer, Effect, Gone, History, JobProcess, SeenAttempt, SeenJob};
 use crate::world::{Nanos, SECOND};
 
@@ -18,6 +20,8 @@ pub(in crate::oracle) struct AttemptsAreRecorded;
 const CANCELLED: u32 = 4;
 /// Slurm's `JOB_RESIZING`.
 const RESIZING: u32 = 1 << 13;
+/// Slurm's `JOB_REVOKED`.
+const REVOKED: u32 = 1 << 19;
 
 /// A run of a batch script, in true seconds since the epoch.
 struct Run<'a> {
@@ -70,11 +74,18 @@ fn evidence(history: &History) -> BTreeMap<u32, Evidence<'_>> {
 
 /// Joins the records of each attempt that was resized.
 fn joined<'a>(records: impl Iterator<Item = &'a SeenAttempt>) -> Vec<SeenAttempt> {
-let mut attempts: Vec<SeenAttempt> = Vec::new();
-for record in records { match attempts.last_mut().filter(|last| last.state == RESIZING) {
-Some(last) => { (last.state, last.exit, last.end) = (record.state, record.exit, record.end); last.batch_steps.extend(&record.batch_steps); }
-None => attempts.push(record.clone()), } }
-attempts }
+    let mut attempts: Vec<SeenAttempt> = Vec::new();
+    for record in records {
+        match attempts.last_mut().filter(|last| last.state == RESIZING) {
+            Some(last) => {
+                (last.state, last.exit, last.end) = (record.state, record.exit, record.end);
+                last.batch_steps.extend(&record.batch_steps);
+            }
+            None => attempts.push(record.clone()),
+        }
+    }
+    attempts
+}
 
 /// Checks that the records have ended, one after the other.
 fn check_order(records: &[&SeenAttempt], slack_s: i64) -> Result<(), String> {
@@ -113,7 +124,10 @@ fn check_listings(records: &[&SeenAttempt], job: &Evidence<'_>) -> Result<(), St
         // As in Slurm, the record of a killed job ends before its script has exited.
         let exit = if record.state == state::FAILED { record.exit } else { status };
         let recorded = (record.state, exit, lasts_s.unsigned_abs());
-        if state::is_over(seen.state) && recorded != (state::base(seen.state), status, seen.lasts_s) {
+        // A revoked job is recorded with that flag alone.
+        let is_revoked = seen.state & REVOKED != 0 && record.state == REVOKED;
+        let listed = if is_revoked { REVOKED } else { state::base(seen.state) };
+        if state::is_over(seen.state) && recorded != (listed, status, seen.lasts_s) {
             return Err(format!("listed as {seen:?} and recorded as {record:?}"));
         }
     }
@@ -129,7 +143,9 @@ fn check_runs(
 ) -> Result<(), String> {
     let began = |record: &SeenAttempt, run: &Run<'_>| {
         (1..=run.start + slack_s).contains(&record.start)
-            && flurm_base::Hostlist::parse(&record.nodes).is_ok_and(|nodes| nodes.iter().any(|node| node == history.machine_name(run.process.machine)))
+            && flurm_base::Hostlist::parse(&record.nodes).is_ok_and(|nodes| {
+                nodes.iter().any(|node| node == history.machine_name(run.process.machine))
+            })
     };
     let mut unused = records.iter();
     for run in runs {
@@ -152,16 +168,27 @@ impl Oracle for AttemptsAreRecorded {
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let jobs = evidence(history);
         let slack_s = 1 + history.clocks_wrong.div_ceil(SECOND) as i64;
-        let has_no_script = |id: u32, job: &Evidence<'_>| { let is_released = |it: &Exchange| matches!(&it.request, Message::RequestCompleteJobAllocation(end) if end.job.0.job_id == id) && it.may_have_effect();
-job.listed.values().any(|it| is_het_follower(&it.name)) || history.evidence.exchanges.iter().any(is_released) }; each_store(history, |_, audit| {
+        let has_no_script = |id: u32, job: &Evidence<'_>| {
+            let is_released = |it: &Exchange| {
+                matches!(&it.request, Message::RequestCompleteJobAllocation(end) if end.job.0.job_id == id)
+                    && it.may_have_effect()
+            };
+            job.listed.values().any(|it| is_het_follower(&it.name))
+                || history.evidence.exchanges.iter().any(is_released)
+        };
+        each_store(history, |_, audit| {
             jobs.iter().try_for_each(|(id, job)| {
-                let records = joined(audit.attempts.iter().filter(|one| one.job == *id)); let records: Vec<_> = records.iter().collect();
+                let records = joined(audit.attempts.iter().filter(|one| one.job == *id));
+                let records: Vec<_> = records.iter().collect();
                 if records.is_empty() {
                     return Err(format!("job {id} has no record"));
                 }
                 check_order(&records, slack_s)
                     .and_then(|()| check_listings(&records, job))
-                    .and_then(|()| match job.runs.is_empty() && has_no_script(*id, job) { true => Ok(()), false => check_runs(history, &records, &job.runs, slack_s) })
+                    .and_then(|()| match job.runs.is_empty() && has_no_script(*id, job) {
+                        true => Ok(()),
+                        false => check_runs(history, &records, &job.runs, slack_s),
+                    })
                     .map_err(|text| format!("job {id}: {text}"))
             })
         })
@@ -190,7 +217,9 @@ mod tests {
         let history = history.starts(&second).later(10).ends(&second, 0);
         let history = history.listed(0, &[SeenJob { restarts: 1, lasts_s: 11, ..seen(7, 3) }]);
         let audit = Audit { attempts: attempts.to_vec(), ..Audit::default() };
-        history.then(Effect::Audited(vec![("c1".into(), Some(audit))])).verdict::<AttemptsAreRecorded>()
+        history
+            .then(Effect::Audited(vec![("c1".into(), Some(audit))]))
+            .verdict::<AttemptsAreRecorded>()
     }
 
     #[test]

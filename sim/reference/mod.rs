@@ -141,7 +141,7 @@ impl<'h> Model<'h> {
         self.jobs.iter().filter_map(move |(id, job)| Some((*id, job.at(at)?)))
     }
 
-    /// What a job is asked to be; `None` during an update, or if the model cannot tell.
+    /// The job's request; `None` during an update, or if the model does not cover it.
     pub(crate) fn request(&self, status: &JobStatus, now: Nanos) -> Option<&Request> {
         let is_followed = now < self.followed_until && self.site.coverage >= Coverage::Jobs;
         self.submissions.get(&status.submission).filter(|_| is_followed)?.at(now)

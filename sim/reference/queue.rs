@@ -32,7 +32,7 @@ pub(crate) struct Entry<'m> {
     pub(crate) partition: &'m Partition,
     pub(crate) length: Nanos,
     pub(crate) eligible: Truth,
-    /// What it can preempt, whether it has a reservation, and its tier.
+    /// Its preemption rank, whether it has a reservation, and its `PriorityTier`.
     rank: (u64, bool, u64),
     priority: Bounds,
 }

@@ -1,4 +1,4 @@
-//! What clients have asked a job to be, from its submission and its updates (sbatch(1)).
+//! Job requests, from submissions and updates (sbatch(1)).
 
 use std::collections::BTreeMap;
 
@@ -205,12 +205,12 @@ impl Request {
         }
     }
 
-    /// What the job asks of a node.
+    /// The requested TRES per node.
     pub(crate) fn asked_of(&self, node: &Node) -> Amount {
         self.amount(node, self.cpus_per_node, self.gpus_per_node)
     }
 
-    /// What it is allocated there: with `--exclusive`, all CPUs and GRES, but not all memory.
+    /// The allocated TRES per node: with `--exclusive`, all CPUs and GRES, but not all memory.
     pub(crate) fn allocated_on(&self, node: &Node) -> Amount {
         let [cpus, _, gpus] = if self.is_exclusive() { node.size } else { [0; 3] };
         self.amount(node, self.cpus_per_node.max(cpus), self.gpus_per_node.max(gpus))

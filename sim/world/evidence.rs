@@ -49,7 +49,7 @@ pub(crate) struct Exchange {
     pub(crate) reply: Option<(Nanos, Message)>,
 }
 
-/// What a committed command changed.
+/// The state changes of a committed command.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Commit {
     /// When the first replica applied it.
@@ -76,7 +76,7 @@ pub(crate) enum CommitKind {
     Other,
 }
 
-/// What the controllers have decided about a job. Nothing here repeats its request.
+/// A job's committed state and allocation, without its request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct JobStatus {
     /// The job ID that the submission returned: that of the array for a task.

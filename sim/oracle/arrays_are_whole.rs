@@ -40,8 +40,15 @@ impl Oracle for ArraysAreWhole {
                     }
                 }
                 // A task may be preempted before its script starts.
-Effect::Listed { jobs, .. } => { for job in jobs.iter().filter(|job| job.state == crate::reference::job_state::PREEMPTED) {
-arrays.entry(&job.name).and_modify(|array| array.jobs.extend([job.job])); } } Effect::Started(process) | Effect::Gone(process, _) if !process.left_behind => {
+                Effect::Listed { jobs, .. } => {
+                    for job in jobs
+                        .iter()
+                        .filter(|job| job.state == crate::reference::job_state::PREEMPTED)
+                    {
+                        arrays.entry(&job.name).and_modify(|array| array.jobs.extend([job.job]));
+                    }
+                }
+                Effect::Started(process) | Effect::Gone(process, _) if !process.left_behind => {
                     let Some(key) = process.key.as_deref() else { continue };
                     let Some(array) = arrays.get_mut(key) else { continue };
                     let starts = matches!(effect, Effect::Started(_));
@@ -84,8 +91,10 @@ mod tests {
     }
 
     fn array(tasks: u64, at_once: u64) -> HistoryBuilder {
-        let note = |what: &str, value| Effect::Observed { who: "k".into(), what: what.into(), value };
-        let history = HistoryBuilder::new().then(note(TASKS, tasks)).then(note(TASKS_AT_ONCE, at_once));
+        let note =
+            |what: &str, value| Effect::Observed { who: "k".into(), what: what.into(), value };
+        let history =
+            HistoryBuilder::new().then(note(TASKS, tasks)).then(note(TASKS_AT_ONCE, at_once));
         history.submitted("k", Answer::Accepted(7))
     }
 

@@ -16,7 +16,8 @@ impl Oracle for CancelIsFinal {
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut cancelled: BTreeMap<u32, Nanos> = BTreeMap::new();
-        let arrays = super::job_exists_once::shared_names(history); let mut brought_back: BTreeSet<u32> = BTreeSet::new();
+        let arrays = super::job_exists_once::shared_names(history);
+        let mut brought_back: BTreeSet<u32> = BTreeSet::new();
         for (at, effect) in history.effects() {
             match effect {
                 Effect::Cancelled { job, answer: Answer::Done } => {
@@ -30,7 +31,9 @@ impl Oracle for CancelIsFinal {
                         let Some(done) = cancelled.get(&job.job) else { continue };
                         let came_back = brought_back.contains(&job.job);
                         // The task that has the ID of a cancelled array may have completed before.
-let is_task = state::base(job.state) == state::COMPLETED && arrays.contains(&*job.name); if *done < *asked && !came_back && !is_task && !may_follow(job.state) {
+                        let is_task = state::base(job.state) == state::COMPLETED
+                            && arrays.contains(&*job.name);
+                        if *done < *asked && !came_back && !is_task && !may_follow(job.state) {
                             let (id, state) = (job.job, state::name(job.state));
                             let text = format!("job {id} was cancelled and is {state} afterwards");
                             return Err((*at, text));
@@ -71,7 +74,8 @@ mod tests {
 
     #[test]
     fn an_unanswered_cancellation_and_a_requeue_promise_nothing() {
-        let history = HistoryBuilder::new().then(Effect::Cancelled { job: 1, answer: Answer::None });
+        let history =
+            HistoryBuilder::new().then(Effect::Cancelled { job: 1, answer: Answer::None });
         assert_eq!(history.listed(1, &[seen(1, 1)]).verdict::<CancelIsFinal>(), "fine");
         let history = cancelled().then(Effect::Ordering(Order::Requeue(1)));
         assert_eq!(history.listed(1, &[seen(1, 0)]).verdict::<CancelIsFinal>(), "fine");

@@ -11,8 +11,12 @@ use crate::world::history::{Effect, Gone, History, SeenJob};
 /// a process that exited 0. Source: the semantics of a job queue.
 pub(super) struct EveryJobEnds;
 
-fn has_broken_node(history: &History, nodes: &str) -> bool { let broken = &history.left_broken;
-!broken.is_empty() && flurm_base::Hostlist::parse(nodes).is_ok_and(|it| it.iter().any(|node| broken.contains(&node))) }
+fn has_broken_node(history: &History, nodes: &str) -> bool {
+    let broken = &history.left_broken;
+    !broken.is_empty()
+        && flurm_base::Hostlist::parse(nodes)
+            .is_ok_and(|it| it.iter().any(|node| broken.contains(&node)))
+}
 
 /// Describes the unfinished work.
 pub(super) fn waiting_for(history: &History) -> Vec<String> {
@@ -60,8 +64,7 @@ pub(super) fn waiting_for(history: &History) -> Vec<String> {
 pub(super) fn is_waiting(history: &History) -> bool {
     let healed = history.healed_at();
     let listing = healed.and_then(|healed| last_listing(history, healed));
-    let open =
-        |job: &SeenJob| !state::is_over(job.state) && !has_broken_node(history, &job.nodes);
+    let open = |job: &SeenJob| !state::is_over(job.state) && !has_broken_node(history, &job.nodes);
     listing.is_none_or(|jobs| jobs.iter().any(open))
 }
 

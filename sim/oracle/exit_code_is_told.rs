@@ -20,7 +20,8 @@ impl Oracle for ExitCodeIsTold {
         let mut last: BTreeMap<u32, (Nanos, u32)> = BTreeMap::new();
         for (at, effect) in history.effects() {
             if let Effect::Gone(process, Gone::Ended(status)) = effect
-                && !process.left_behind && process.task.is_none()
+                && !process.left_behind
+                && process.task.is_none()
                 && let Some(job) = process.job
             {
                 last.insert(job, (*at, *status));

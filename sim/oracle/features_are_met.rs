@@ -27,7 +27,10 @@ impl Oracle for FeaturesAreMet {
                     let number = node.trim_start_matches('n').parse::<u32>().ok();
                     let even = number.map(|number| number.is_multiple_of(2));
                     if wishes.get(key).is_some_and(|wish| Some(*wish) != even) {
-                        return Err((*at, format!("{key} starts on {node}, against its constraint")));
+                        return Err((
+                            *at,
+                            format!("{key} starts on {node}, against its constraint"),
+                        ));
                     }
                 }
                 _ => {}
@@ -48,10 +51,10 @@ mod tests {
         let wish = || Effect::Observed { who: "k7".into(), what: what.clone(), value: 1 };
         let runs = |node| HistoryBuilder::new().then(wish()).starts(&on(node, 7, "a"));
         assert_eq!(runs(2).verdict::<FeaturesAreMet>(), "fine");
+        assert_eq!(runs(1).verdict::<FeaturesAreMet>(), "k7 starts on n1, against its constraint");
         assert_eq!(
-            runs(1).verdict::<FeaturesAreMet>(),
-            "k7 starts on n1, against its constraint"
+            HistoryBuilder::new().starts(&on(1, 8, "a")).verdict::<FeaturesAreMet>(),
+            "fine"
         );
-        assert_eq!(HistoryBuilder::new().starts(&on(1, 8, "a")).verdict::<FeaturesAreMet>(), "fine");
     }
 }

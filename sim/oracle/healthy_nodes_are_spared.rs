@@ -89,8 +89,12 @@ impl<'a> Seen<'a> {
             Effect::Gone(process, Gone::Ended(status)) if status & 0x7f != 0 => {
                 let is_script = !process.left_behind && process.task.is_none();
                 let limited = process.key.as_deref().is_some_and(|key| self.limited.contains(key));
-                let job = process.job.filter(|job| is_script && !limited && self.is_protected(*job))?;
-                Some(format!("job {job} was killed on healthy {}", history.machine_name(process.machine)))
+                let job =
+                    process.job.filter(|job| is_script && !limited && self.is_protected(*job))?;
+                Some(format!(
+                    "job {job} was killed on healthy {}",
+                    history.machine_name(process.machine)
+                ))
             }
             _ => None,
         }
@@ -119,14 +123,20 @@ mod tests {
     use crate::world::history::SeenJob;
 
     fn with_sick_n2() -> HistoryBuilder {
-        HistoryBuilder::new().then(Effect::Observed { who: "n2".into(), what: SICK.into(), value: 1 })
+        HistoryBuilder::new().then(Effect::Observed {
+            who: "n2".into(),
+            what: SICK.into(),
+            value: 1,
+        })
     }
 
     #[test]
     fn only_a_sick_node_may_be_down_or_missing() {
         let verdict = |name: &str, state| {
             let nodes = vec![SeenNode { name: name.into(), state }];
-            with_sick_n2().then(Effect::NodesListed { client: 1, nodes }).verdict::<HealthyNodesAreSpared>()
+            with_sick_n2()
+                .then(Effect::NodesListed { client: 1, nodes })
+                .verdict::<HealthyNodesAreSpared>()
         };
         assert_eq!(verdict("n1", 2), "fine");
         assert_eq!(verdict("n1", NODE_DOWN), "healthy node n1 is DOWN");

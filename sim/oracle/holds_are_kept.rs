@@ -15,7 +15,8 @@ impl Oracle for HoldsAreKept {
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut born_held: BTreeSet<&str> = BTreeSet::new();
-        let drawn = history.subjects_of(crate::workload::DRAWN_OPTIONS); let mut released: BTreeSet<u32> = BTreeSet::new();
+        let drawn = history.subjects_of(crate::workload::DRAWN_OPTIONS);
+        let mut released: BTreeSet<u32> = BTreeSet::new();
         // Time of each acknowledged hold, and whether the job was listed as pending afterwards.
         let mut held: BTreeMap<u32, (Nanos, bool)> = BTreeMap::new();
         for (at, effect) in history.effects() {
@@ -40,7 +41,9 @@ impl Oracle for HoldsAreKept {
                     }
                 }
                 // Such a job is also released by updates; `changes_have_causes` follows those.
-Effect::Started(process) if process.key.as_deref().is_some_and(|key| drawn.contains(key)) => {} Effect::Started(process) => {
+                Effect::Started(process)
+                    if process.key.as_deref().is_some_and(|key| drawn.contains(key)) => {}
+                Effect::Started(process) => {
                     let Some(job) = process.job else { continue };
                     let born = process.key.as_deref().is_some_and(|key| born_held.contains(key));
                     let was_held = held.get(&job).is_some_and(|(_, waits)| *waits);
@@ -61,7 +64,8 @@ mod tests {
     use super::*;
 
     fn held() -> HistoryBuilder {
-        let history = HistoryBuilder::new().then(Effect::Ordered(Order::Hold(7), Answer::Done)).later(1);
+        let history =
+            HistoryBuilder::new().then(Effect::Ordered(Order::Hold(7), Answer::Done)).later(1);
         history.listed(1, &[seen(7, 0)])
     }
 

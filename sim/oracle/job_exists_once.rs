@@ -36,8 +36,8 @@ fn is_record_of_refusal(job: &SeenJob, error: u32) -> bool {
 struct Known<'h> {
     id_of: BTreeMap<&'h str, u32>,
     key_of: BTreeMap<u32, &'h str>,
-/// The names of arrays, and others that several jobs have.
-shared: BTreeSet<&'h str>,
+    /// The names of arrays, and others that several jobs have.
+    shared: BTreeSet<&'h str>,
 }
 
 impl<'h> Known<'h> {
@@ -55,9 +55,14 @@ impl<'h> Known<'h> {
 }
 
 pub(super) fn shared_names(history: &History) -> BTreeSet<&str> {
-let arrays = history.evidence.exchanges.iter().filter_map(|exchange| match &exchange.request {
-flurm_wire::Message::RequestSubmitBatchJob(desc) if desc.array_inx.is_some() => desc.name.as_deref(), _ => None });
-arrays.chain(history.subjects_of(crate::workload::SHARED_NAME)).collect() }
+    let arrays = history.evidence.exchanges.iter().filter_map(|exchange| match &exchange.request {
+        flurm_wire::Message::RequestSubmitBatchJob(desc) if desc.array_inx.is_some() => {
+            desc.name.as_deref()
+        }
+        _ => None,
+    });
+    arrays.chain(history.subjects_of(crate::workload::SHARED_NAME)).collect()
+}
 
 impl Oracle for JobExistsOnce {
     const NAME: &'static str = "job_exists_once";
@@ -75,7 +80,9 @@ impl Oracle for JobExistsOnce {
                     acknowledged.insert(*id, (*at, key));
                     known.learn(key, *id)
                 }
-                Effect::Submitted { key, answer: Answer::Refused(error) } if !known.shared.contains(&**key) => {
+                Effect::Submitted { key, answer: Answer::Refused(error) }
+                    if !known.shared.contains(&**key) =>
+                {
                     refused.insert(key, *error);
                     Ok(())
                 }

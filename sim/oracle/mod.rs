@@ -3,9 +3,42 @@
 use crate::world::Nanos;
 use crate::world::history::{Effect, History, SeenJob};
 
+mod accounting;
+mod arrays_are_whole;
+mod cancel_is_final;
+mod changes_apply_once;
+mod components_start_together;
+mod decisions;
+mod drains_are_kept;
+mod estimates_are_kept;
+mod events_are_exact;
+mod every_job_ends;
+mod exit_code_is_told;
+mod features_are_met;
+mod federation;
+mod healthy_nodes_are_spared;
+mod holds_are_kept;
+mod job_exists_once;
 mod limit;
+mod limits_hold;
+mod no_double_launch;
+mod nothing_is_disturbed;
+mod others_are_served;
+mod output_is_whole;
+mod over_means_gone;
 mod purging;
+mod queue_is_fair;
+mod reads_never_go_back;
+mod requeues_back_off;
+mod reservations_are_kept;
+mod resources;
+mod room_is_made_in_time;
 mod selection;
+mod sleep_comes_last;
+mod success_comes_first;
+mod suspended_jobs_rest;
+mod time_limits_hold;
+mod turns_are_taken;
 
 pub(crate) use changes_apply_once::{CHANGE_ANSWERED, CHANGE_COUNTED};
 pub(crate) use limit::Limit;
@@ -39,7 +72,7 @@ pub trait Oracle {
 
 macro_rules! oracles {
     ($($file:ident::$oracle:ident $(+ $other:ident)*),* $(,)?) => {
-        $(mod $file;)*
+
 
         /// Names of all oracles.
         pub const NAMES: &[&str] = &[$($file::$oracle::NAME, $($file::$other::NAME,)*)*];

@@ -17,8 +17,9 @@ fn place(history: &History, process: &JobProcess) -> String {
 
 /// Whether every request to requeue the job was answered before `at`.
 fn is_requeue_over(history: &History, job: u32, at: Nanos) -> bool {
-let requeues = history.evidence.exchanges.iter().filter(|exchange| matches!(&exchange.request, flurm_wire::Message::RequestJobRequeue(it) if it.job.0.job_id == job));
-requeues.map(|exchange| exchange.answered()).max().is_some_and(|last| last < at) }
+    let requeues = history.evidence.exchanges.iter().filter(|exchange| matches!(&exchange.request, flurm_wire::Message::RequestJobRequeue(it) if it.job.0.job_id == job));
+    requeues.map(|exchange| exchange.answered()).max().is_some_and(|last| last < at)
+}
 
 impl Oracle for NoDoubleLaunch {
     const NAME: &'static str = "no_double_launch";
@@ -61,7 +62,11 @@ impl Oracle for NoDoubleLaunch {
                         running.retain(|other| *other != process);
                     }
                 }
-                Effect::Listed { jobs, asked, .. } => { let is_final = |job: &u32| !requeued.contains(job) || is_requeue_over(history, *job, *asked); let ended = jobs.iter().filter(|job| state::is_over(job.state));
+                Effect::Listed { jobs, asked, .. } => {
+                    let is_final = |job: &u32| {
+                        !requeued.contains(job) || is_requeue_over(history, *job, *asked)
+                    };
+                    let ended = jobs.iter().filter(|job| state::is_over(job.state));
                     let ended = ended.map(|job| job.job).filter(is_final);
                     over.extend(ended);
                 }

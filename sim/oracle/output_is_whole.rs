@@ -18,8 +18,9 @@ impl Oracle for OutputIsWhole {
             if written != found {
                 let (machine, path) = (history.machine_name(*machine), path.display());
                 let (wrote, has) = (written.len, found.len);
-                let text =
-                    format!("{path} on {machine} has {has} bytes, not the {wrote} that were written");
+                let text = format!(
+                    "{path} on {machine} has {has} bytes, not the {wrote} that were written"
+                );
                 return Err((*at, text));
             }
         }
@@ -37,7 +38,8 @@ mod tests {
     fn read(found: &[u8]) -> String {
         let (machine, path) = (MachineId(1), "/home/slurm-7.out".into());
         let (written, found) = (Content::of(b"hello"), Content::of(found));
-        let history = HistoryBuilder::new().then(Effect::OutputRead { machine, path, written, found });
+        let history =
+            HistoryBuilder::new().then(Effect::OutputRead { machine, path, written, found });
         history.verdict::<OutputIsWhole>()
     }
 

@@ -13,11 +13,19 @@ pub(super) struct OverMeansGone;
 
 /// Whether the node of a process went out of service, with cause, while its job held it.
 fn was_down_under(history: &History, process: &JobProcess) -> bool {
-let Some(model) = crate::reference::Model::new(history) else { return true };
-let [node] = model.site.nodes_named(history.machine_name(process.machine))[..] else { return true };
-model.changes().filter(|change| Some(change.job) == process.job).any(|change| {
-let had_it = change.before.is_some_and(|it| it.shares.iter().any(|it| it.node == node && !it.is_freed));
-had_it && !crate::reference::node_state::is_in_service(change.commit.nodes[node]) && model.may_have_failed(node, change.commit.at) }) }
+    let Some(model) = crate::reference::Model::new(history) else { return true };
+    let [node] = model.site.nodes_named(history.machine_name(process.machine))[..] else {
+        return true;
+    };
+    model.changes().filter(|change| Some(change.job) == process.job).any(|change| {
+        let had_it = change
+            .before
+            .is_some_and(|it| it.shares.iter().any(|it| it.node == node && !it.is_freed));
+        had_it
+            && !crate::reference::node_state::is_in_service(change.commit.nodes[node])
+            && model.may_have_failed(node, change.commit.at)
+    })
+}
 
 impl Oracle for OverMeansGone {
     const NAME: &'static str = "over_means_gone";
@@ -53,8 +61,12 @@ impl Oracle for OverMeansGone {
                         let here = here.filter(|(since, _)| !is_later(since)).map(|(_, it)| *it);
                         let disclosed =
                             |on| job.unconfirmed.iter().any(|n| n == history.machine_name(on));
-                        let is_vouched = |p: &JobProcess| answered.contains(&p.machine) && was_down_under(history, p);
-let mut left = here.filter(|p| !is_vouched(p)); let left = left.find(|p| !(disclosed(p.machine) && was_down_under(history, p)));
+                        let is_vouched = |p: &JobProcess| {
+                            answered.contains(&p.machine) && was_down_under(history, p)
+                        };
+                        let mut left = here.filter(|p| !is_vouched(p));
+                        let left =
+                            left.find(|p| !(disclosed(p.machine) && was_down_under(history, p)));
                         let Some(left) = left else { continue };
                         let (id, state) = (job.job, state::name(job.state));
                         let machine = history.machine_name(left.machine);

@@ -138,7 +138,8 @@ mod tests {
     }
 
     fn two(first: u32, second: u32) -> HistoryBuilder {
-        let history = HistoryBuilder::new().then(wanted("k1", first)).submitted("k1", Answer::Accepted(1));
+        let history =
+            HistoryBuilder::new().then(wanted("k1", first)).submitted("k1", Answer::Accepted(1));
         history.then(wanted("k2", second)).submitted("k2", Answer::Accepted(2))
     }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::Oracle;
-use crate::world::{Nanos, SECOND};
 use crate::world::history::{Effect, History};
+use crate::world::{Nanos, SECOND};
 
 /// The least back-off, less a second for the difference between the controllers' clocks.
 const INTERVAL_MIN: Nanos = 4 * SECOND;

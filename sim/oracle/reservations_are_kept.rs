@@ -95,7 +95,8 @@ mod tests {
     #[test]
     fn what_is_submitted_later_keeps_off_a_reserved_node() {
         let reserved = |cores| {
-            HistoryBuilder::new().then(Effect::Ordered(Order::Reserve("n1".into(), cores), Answer::Done))
+            HistoryBuilder::new()
+                .then(Effect::Ordered(Order::Reserve("n1".into(), cores), Answer::Done))
         };
         let late = || reserved(0).submitted("k7", Answer::Accepted(7));
         let ill = late().starts(&on(1, 7, "a"));

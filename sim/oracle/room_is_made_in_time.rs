@@ -66,7 +66,8 @@ mod tests {
 
     fn verdict(job: u32, notice_s: u64) -> String {
         let gone = SeenJob { notice_s: Some(notice_s), ..seen(job, PREEMPTED) };
-        let history = HistoryBuilder::new().then(observed("", GRACE, 9)).then(observed("k2", URGENT, 1));
+        let history =
+            HistoryBuilder::new().then(observed("", GRACE, 9)).then(observed("k2", URGENT, 1));
         history.listed(1, &[gone]).verdict::<RoomIsMadeInTime>()
     }
 
@@ -80,6 +81,9 @@ mod tests {
     fn preemption_needs_a_higher_tier_job() {
         assert_eq!(verdict(2, 9), "job 2 of the highest tier was preempted");
         let history = HistoryBuilder::new().listed(1, &[seen(1, PREEMPTED)]);
-        assert_eq!(history.verdict::<RoomIsMadeInTime>(), "job 1 was preempted without a preemptor");
+        assert_eq!(
+            history.verdict::<RoomIsMadeInTime>(),
+            "job 1 was preempted without a preemptor"
+        );
     }
 }

@@ -22,14 +22,17 @@ impl Oracle for TimeLimitsHold {
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut limits: BTreeMap<&str, Nanos> = BTreeMap::new();
-        let mut changed: BTreeSet<u32> = BTreeSet::new(); let drawn = history.subjects_of(crate::workload::DRAWN_OPTIONS);
+        let mut changed: BTreeSet<u32> = BTreeSet::new();
+        let drawn = history.subjects_of(crate::workload::DRAWN_OPTIONS);
         let mut live: BTreeMap<(u32, u32), (Nanos, &JobProcess)> = BTreeMap::new();
         let mut longest: BTreeMap<u32, Nanos> = BTreeMap::new();
         let end = history.effects().last().map_or(0, |(at, _)| *at);
         let healed = history.healed_at().unwrap_or(Nanos::MAX);
         for (at, effect) in history.effects() {
             match effect {
-                Effect::Wanted { key, time_limit_min: Some(minutes), .. } if !drawn.contains(&**key) => {
+                Effect::Wanted { key, time_limit_min: Some(minutes), .. }
+                    if !drawn.contains(&**key) =>
+                {
                     limits.insert(key, u64::from(*minutes) * 60 * SECOND);
                 }
                 Effect::Ordering(Order::TimeLimit(job, _) | Order::SuspendJob(job)) => {
@@ -56,8 +59,7 @@ impl Oracle for TimeLimitsHold {
                         let ran = ran.max(job.lasts_s.saturating_mul(SECOND));
                         if ran + EARLY_MAX + history.clocks_wrong < *limit {
                             let (id, ran, limit) = (job.job, ran / SECOND, limit / SECOND);
-                            let text =
-                                format!("job {id} timed out after {ran} s of {limit} s");
+                            let text = format!("job {id} timed out after {ran} s of {limit} s");
                             return Err((*at, text));
                         }
                     }
@@ -91,8 +93,8 @@ fn late(
 #[cfg(test)]
 mod tests {
     use super::super::test_support::{HistoryBuilder, on, seen};
-    use crate::world::history::SeenJob;
     use super::*;
+    use crate::world::history::SeenJob;
 
     fn limited() -> HistoryBuilder {
         let (key, partition, time_limit_min) = ("k7".to_owned(), None, Some(1));
@@ -106,13 +108,19 @@ mod tests {
         let history = limited().later(100).ends(&on(1, 7, "a"), 9);
         assert_eq!(history.verdict::<TimeLimitsHold>(), "fine");
         let history = limited().later(300).ends(&on(1, 7, "a"), 9);
-        assert_eq!(history.verdict::<TimeLimitsHold>(), "job 7 ran for 301 s and its limit is 60 s");
+        assert_eq!(
+            history.verdict::<TimeLimitsHold>(),
+            "job 7 ran for 301 s and its limit is 60 s"
+        );
     }
 
     #[test]
     fn a_job_that_still_runs_long_after_its_time_is_caught() {
         let history = limited().later(300).listed(1, &[seen(7, 1)]);
-        assert_eq!(history.verdict::<TimeLimitsHold>(), "job 7 ran for 301 s and its limit is 60 s");
+        assert_eq!(
+            history.verdict::<TimeLimitsHold>(),
+            "job 7 ran for 301 s and its limit is 60 s"
+        );
     }
 
     #[test]

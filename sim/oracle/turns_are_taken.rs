@@ -81,10 +81,12 @@ mod tests {
     #[test]
     fn two_jobs_take_turns_or_are_noticed() {
         let (one, two, three) = (on(1, 1, "a"), on(1, 2, "a"), on(1, 3, "a"));
-        let history = HistoryBuilder::new().starts(&one).starts(&two).then(Effect::Paused(one.clone()));
+        let history =
+            HistoryBuilder::new().starts(&one).starts(&two).then(Effect::Paused(one.clone()));
         let history = history.starts(&three).later(60);
         assert_eq!(history.verdict::<TurnsAreTaken>(), "fine");
-        let history = history.then(Effect::Continued(one)).then(Effect::Paused(three.clone())).later(60);
+        let history =
+            history.then(Effect::Continued(one)).then(Effect::Paused(three.clone())).later(60);
         let history = history.then(Effect::Healed);
         assert_eq!(history.verdict::<TurnsAreTaken>(), "fine");
         let history = history.then(Effect::Continued(three)).later(11).then(Effect::Healed);

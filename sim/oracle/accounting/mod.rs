@@ -29,7 +29,8 @@ fn each_store(
 ) -> Result<(), (Nanos, String)> {
     let Some((at, audits)) = last_audits(history) else { return Ok(()) };
     audits.iter().try_for_each(|(host, audit)| {
-        let checked = audit.as_ref().map_or_else(|| Err("no answer".into()), |audit| check(at, audit));
+        let checked =
+            audit.as_ref().map_or_else(|| Err("no answer".into()), |audit| check(at, audit));
         checked.map_err(|text| (at, format!("the store on {host}: {text}")))
     })
 }

@@ -4,7 +4,9 @@
 use flurm_wire::{Errno, Message};
 
 use super::{Verdict, of_job, same};
-use crate::reference::job_state::{CANCELLED, COMPLETED, FAILED, PENDING, PREEMPTED, RUNNING, SUSPENDED, TIMEOUT};
+use crate::reference::job_state::{
+    CANCELLED, COMPLETED, FAILED, PENDING, PREEMPTED, RUNNING, SUSPENDED, TIMEOUT,
+};
 use crate::reference::{Action, Change, JobAction, MINUTE, Model, NEVER, Outcome, Request, Truth};
 use crate::world::SECOND;
 use crate::world::evidence::{CommitKind, Exchange, JobStatus};
@@ -14,8 +16,11 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
         let Some(request) = model.steady_request(change) else { continue };
         match change.before {
             Some(before) => has_cause(model, change, before, request),
-            None => same("its hold", change.after.is_held, request.desc.priority == 0)
-                .and(same("its array", &submitted_tasks(change), &request.tasks)),
+            None => same("its hold", change.after.is_held, request.desc.priority == 0).and(same(
+                "its array",
+                &submitted_tasks(change),
+                &request.tasks,
+            )),
         }
         .map_err(of_job(change.job, change.commit.at))?;
     }
@@ -30,11 +35,19 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
 
 /// The tasks of a new array, which may have been split at once.
 fn submitted_tasks(change: &Change<'_>) -> Vec<u32> {
-let records = change.commit.jobs.iter().filter_map(|(_, status)| status.as_ref());
-let own = records.filter(|it| it.submission == change.after.submission);
-let mut tasks: Vec<u32> = own.flat_map(|it| it.tasks.clone()).collect(); tasks.sort_unstable(); tasks }
+    let records = change.commit.jobs.iter().filter_map(|(_, status)| status.as_ref());
+    let own = records.filter(|it| it.submission == change.after.submission);
+    let mut tasks: Vec<u32> = own.flat_map(|it| it.tasks.clone()).collect();
+    tasks.sort_unstable();
+    tasks
+}
 
-fn has_cause(model: &Model<'_>, change: &Change<'_>, before: &JobStatus, request: &Request) -> Result<(), String> {
+fn has_cause(
+    model: &Model<'_>,
+    change: &Change<'_>,
+    before: &JobStatus,
+    request: &Request,
+) -> Result<(), String> {
     let (now, after) = (change.commit.at, change.after);
     let was_asked = |action: Action<'_>| {
         let mut open = model.actions_on(change.job, before).filter(|it| it.action == action);
@@ -68,11 +81,14 @@ fn has_cause(model: &Model<'_>, change: &Change<'_>, before: &JobStatus, request
             let is_unmet = |task| model.dependencies_met(before, request, task, next) != Truth::Yes;
             request.desc.bitflags != 0 && is_unmet(after.tasks.first().copied())
         }
-        (RUNNING | SUSPENDED, COMPLETED | FAILED) => change.commit.kind == CommitKind::ScriptEnd || node_failed(),
+        (RUNNING | SUSPENDED, COMPLETED | FAILED) => {
+            change.commit.kind == CommitKind::ScriptEnd || node_failed()
+        }
         (RUNNING | SUSPENDED, TIMEOUT) => {
             let limit = before.time_limit_min.map_or(NEVER, |minutes| u64::from(minutes) * MINUTE);
             let run = model.jobs[&change.job].run_at(change.moment());
-            let is_over = run.is_some_and(|run| run.elapsed(now) + (1 + run.suspensions()) * SECOND >= limit);
+            let is_over =
+                run.is_some_and(|run| run.elapsed(now) + (1 + run.suspensions()) * SECOND >= limit);
             let mut own = model.reservations.iter().filter(|it| it.name == request.reservation());
             is_over || own.any(|it| it.end <= now) || !model.has_true_clocks
         }
@@ -97,7 +113,9 @@ fn has_effect(model: &Model<'_>, action: &JobAction<'_>) -> Result<(), String> {
             Action::Resume => it.base() != SUSPENDED || model.site.shares_cpus(),
             Action::Hold => it.is_held || it.base() != PENDING,
             Action::Release => !it.is_held || it.base() != PENDING,
-            Action::Update(change) if change.time_limit < flurm_wire::NO_VAL => it.time_limit_min == Some(change.time_limit),
+            Action::Update(change) if change.time_limit < flurm_wire::NO_VAL => {
+                it.time_limit_min == Some(change.time_limit)
+            }
             Action::Update(_) | Action::Signal { .. } => true,
         };
         let is_possible = match action.action {
@@ -105,7 +123,9 @@ fn has_effect(model: &Model<'_>, action: &JobAction<'_>) -> Result<(), String> {
             Action::Requeue { .. } => first.state == RUNNING && request.may_requeue,
             Action::Suspend => first.state == RUNNING,
             Action::Resume => first.state == SUSPENDED && !model.site.shares_cpus(),
-            Action::Hold | Action::Release => first.state == PENDING && request.reservation().is_empty(),
+            Action::Hold | Action::Release => {
+                first.state == PENDING && request.reservation().is_empty()
+            }
             Action::Update(_) | Action::Signal { .. } => false,
         };
         match exchange.outcome() {
@@ -113,8 +133,10 @@ fn has_effect(model: &Model<'_>, action: &JobAction<'_>) -> Result<(), String> {
                 let is_shown = shows(first) || later.iter().any(|change| shows(change.after));
                 ensure!(is_shown, "{:?} is acknowledged and has no effect", action.action);
             }
-            Outcome::Refused(error) if exchange.uid == 0 && later.is_empty() && first.tasks.is_empty() => {
-                ensure!(!is_possible,"{:?} is refused: {error}", action.action);
+            Outcome::Refused(error)
+                if exchange.uid == 0 && later.is_empty() && first.tasks.is_empty() =>
+            {
+                ensure!(!is_possible, "{:?} is refused: {error}", action.action);
             }
             _ => {}
         }
@@ -130,18 +152,22 @@ fn is_wrongly_refused(model: &Model<'_>, exchange: &Exchange) -> Option<bool> {
     let can_run = |name: &String| {
         site.partition(name).is_some_and(|partition| {
             let fits = |node: &&usize| {
-                let (amount, size) = (request.allocated_on(&site.nodes[**node]), site.nodes[**node].size);
+                let (amount, size) =
+                    (request.allocated_on(&site.nodes[**node]), site.nodes[**node].size);
                 request.suitable.contains(node) && (0..3).all(|tres| amount[tres] <= size[tres])
             };
             let nodes: Vec<&usize> = partition.nodes.iter().filter(fits).collect();
             let most = partition.options.number("MaxNodes").unwrap_or(u64::MAX);
             request.nodes <= nodes.len().min(most as usize)
                 && request.required.iter().all(|node| nodes.contains(&node))
-                && request.time_limit(partition).unwrap_or(u64::MAX) <= request.time_limit_max(partition).unwrap_or(u64::MAX)
+                && request.time_limit(partition).unwrap_or(u64::MAX)
+                    <= request.time_limit_max(partition).unwrap_or(u64::MAX)
         })
     };
-    let has_licenses = |(name, count): &(String, u64)| site.options.item("Licenses", name) >= Some(*count as f64);
-    let is_plain = request.dependency().is_empty() && request.reservation().is_empty() && desc.qos.is_none();
+    let has_licenses =
+        |(name, count): &(String, u64)| site.options.item("Licenses", name) >= Some(*count as f64);
+    let is_plain =
+        request.dependency().is_empty() && request.reservation().is_empty() && desc.qos.is_none();
     Some(
         model.knows_policies()
             && exchange.answered() < model.followed_until

@@ -35,7 +35,9 @@ fn is_prompt(model: &Model<'_>, run: &Run<'_, '_>, exit: Nanos) -> Result<(), St
 
 fn may_be_lost(model: &Model<'_>, machine: MachineId, exit: Nanos) -> bool {
     let is_harmful = |act: &Act| match act {
-        Act::KillProcess { machine: on, .. } | Act::Wipe(on) | Act::Trouble(on, _) => *on == machine,
+        Act::KillProcess { machine: on, .. } | Act::Wipe(on) | Act::Trouble(on, _) => {
+            *on == machine
+        }
         Act::Daemon(fault) => fault.machine() == machine,
         _ => false,
     };
@@ -46,14 +48,22 @@ fn may_be_lost(model: &Model<'_>, machine: MachineId, exit: Nanos) -> bool {
         || model.history.effects().iter().any(is_early_loss)
 }
 
-fn is_kept(model: &Model<'_>, run: &Run<'_, '_>, script: &Script, (exit, status): (Nanos, u32)) -> Result<(), String> {
+fn is_kept(
+    model: &Model<'_>,
+    run: &Run<'_, '_>,
+    script: &Script,
+    (exit, status): (Nanos, u32),
+) -> Result<(), String> {
     let Some(end) = run.end else { return Ok(()) };
     let is_from_node = match end.commit.kind {
         CommitKind::ScriptEnd => true,
         CommitKind::Registration => run.last().shares.len() == 1 && exit < end.commit.at,
         _ => false,
     };
-    if !is_from_node || run.last().grace_end.is_some() || may_be_lost(model, script.process.machine, exit) {
+    if !is_from_node
+        || run.last().grace_end.is_some()
+        || may_be_lost(model, script.process.machine, exit)
+    {
         return Ok(());
     }
     ensure!(exit <= end.commit.at, "it has ended before its script");

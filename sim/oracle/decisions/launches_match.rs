@@ -13,9 +13,13 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
         let is_due = due < run.ended()
             && model.is_reachable(start.after, began, due)
             && run.active.iter().all(|it| it.after.base() == job_state::RUNNING);
-        let is_unchanged = |script: &&Script| model.request(start.after, script.started).is_some_and(|it| std::ptr::eq(it, request));
+        let is_unchanged = |script: &&Script| {
+            model.request(start.after, script.started).is_some_and(|it| std::ptr::eq(it, request))
+        };
         match script.filter(is_unchanged) {
-            _ if is_due && script.is_none_or(|it| it.started > due) => Err("its launch is late".into()),
+            _ if is_due && script.is_none_or(|it| it.started > due) => {
+                Err("its launch is late".into())
+            }
             Some(script) => matches(model, script, start.after, request),
             None => Ok(()),
         }
@@ -24,7 +28,12 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
     Ok(())
 }
 
-fn matches(model: &Model<'_>, script: &Script, status: &JobStatus, request: &Request) -> Result<(), String> {
+fn matches(
+    model: &Model<'_>,
+    script: &Script,
+    status: &JobStatus,
+    request: &Request,
+) -> Result<(), String> {
     let (desc, tasks, site) = (&request.desc, &request.tasks, model.site);
     let Some(first) = status.shares.iter().min_by_key(|share| share.node) else { return Ok(()) };
     let Some(host) = site.nodes.get(first.node) else { return Ok(()) };

@@ -18,13 +18,23 @@ fn text(field: &Option<Text>) -> &str {
 }
 
 pub(super) fn check(model: &Model<'_>) -> Verdict {
-    for (exchange, reply, at) in model.quiet_replies().filter(|_| model.site.coverage == Coverage::Queue) {
+    for (exchange, reply, at) in
+        model.quiet_replies().filter(|_| model.site.coverage == Coverage::Queue)
+    {
         match reply {
             Message::ResponseJobInfo(all) => jobs(model, exchange, &all.jobs, at),
-            Message::ResponseNodeInfo(all) => all.nodes.iter().try_for_each(|it| node(model, it, exchange.release, at)),
-            Message::ResponsePartitionInfo(all) => all.partitions.iter().try_for_each(|it| partition(model, it)),
-            Message::ResponseLicenseInfo(all) => all.licenses.iter().try_for_each(|it| license(model, it, at)),
-            Message::ResponseReservationInfo(all) => reservations(model, exchange, &all.reservations),
+            Message::ResponseNodeInfo(all) => {
+                all.nodes.iter().try_for_each(|it| node(model, it, exchange.release, at))
+            }
+            Message::ResponsePartitionInfo(all) => {
+                all.partitions.iter().try_for_each(|it| partition(model, it))
+            }
+            Message::ResponseLicenseInfo(all) => {
+                all.licenses.iter().try_for_each(|it| license(model, it, at))
+            }
+            Message::ResponseReservationInfo(all) => {
+                reservations(model, exchange, &all.reservations)
+            }
             _ => Ok(()),
         }
         .map_err(|text| (at.now, format!("{} of user {}: {text}", reply.name(), exchange.uid)))?;
@@ -32,20 +42,32 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
     Ok(())
 }
 
-fn jobs(model: &Model<'_>, exchange: &Exchange, listed: &[JobInfo], at: Moment) -> Result<(), String> {
+fn jobs(
+    model: &Model<'_>,
+    exchange: &Exchange,
+    listed: &[JobInfo],
+    at: Moment,
+) -> Result<(), String> {
     for (id, status) in model.statuses(at) {
         let Some(request) = model.request(status, at.now) else { continue };
         let is_selected = match &exchange.request {
             Message::RequestJobUserInfo(query) => query.user_id == request.desc.user_id,
-            Message::RequestJobInfoSingle(query) => [id, status.submission].contains(&query.job.0.job_id),
+            Message::RequestJobInfoSingle(query) => {
+                [id, status.submission].contains(&query.job.0.job_id)
+            }
             Message::RequestJobInfo(query) if query.job_ids.iter().next().is_none() => true,
             _ => continue,
         };
         let shown = listed.iter().find(|job| job_id(job) == id);
-        let fields = |shown| asked(shown, status, request).and(decided(model, shown, status, request));
-        same("its visibility", shown.is_some(), is_selected && model.may_see(exchange.uid, request))
-            .and_then(|()| shown.map_or(Ok(()), fields))
-            .map_err(|text| format!("job {id}: {text}"))?;
+        let fields =
+            |shown| asked(shown, status, request).and(decided(model, shown, status, request));
+        same(
+            "its visibility",
+            shown.is_some(),
+            is_selected && model.may_see(exchange.uid, request),
+        )
+        .and_then(|()| shown.map_or(Ok(()), fields))
+        .map_err(|text| format!("job {id}: {text}"))?;
     }
     Ok(())
 }
@@ -57,7 +79,9 @@ fn asked(shown: &JobInfo, status: &JobStatus, request: &Request) -> Result<(), S
     same("Comment", text(&shown.comment), text(&desc.comment))?;
     same("WorkDir", text(&shown.work_dir), text(&desc.work_dir))?;
     // A finished job shows the features with which a scheduler has tried it.
-if !status.is_finished() { same("Features", text(&shown.features), text(&desc.features))?; }
+    if !status.is_finished() {
+        same("Features", text(&shown.features), text(&desc.features))?;
+    }
     same("Licenses", text(&shown.licenses), text(&desc.licenses))?;
     same("ReqNodeList", text(&shown.req_nodes), text(&desc.req_nodes))?;
     same("ExcNodeList", text(&shown.exc_nodes), text(&desc.exc_nodes))?;
@@ -65,8 +89,16 @@ if !status.is_finished() { same("Features", text(&shown.features), text(&desc.fe
     same("Nice", i64::from(shown.nice) - (1 << 31), request.nice())?;
     same("NumTasks", shown.num_tasks, desc.num_tasks)?;
     same("BatchFlag", shown.batch_flag != 0, true)?;
-    same("the requested CPUs", tres_count(shown.tres_req_str.as_deref(), "cpu"), desc.min_cpus.into())?;
-    same("ArrayJobId", shown.array_job_id, if request.tasks.is_empty() { 0 } else { status.submission })?;
+    same(
+        "the requested CPUs",
+        tres_count(shown.tres_req_str.as_deref(), "cpu"),
+        desc.min_cpus.into(),
+    )?;
+    same(
+        "ArrayJobId",
+        shown.array_job_id,
+        if request.tasks.is_empty() { 0 } else { status.submission },
+    )?;
     if !request.account.is_empty() {
         same("Account", text(&shown.account), &request.account)?;
     }
@@ -76,12 +108,20 @@ if !status.is_finished() { same("Features", text(&shown.features), text(&desc.fe
     Ok(())
 }
 
-fn decided(model: &Model<'_>, shown: &JobInfo, status: &JobStatus, request: &Request) -> Result<(), String> {
+fn decided(
+    model: &Model<'_>,
+    shown: &JobInfo,
+    status: &JobStatus,
+    request: &Request,
+) -> Result<(), String> {
     let wall = |time| model.history.wall_s(time);
     same("JobState", shown.job_state & 0xff, status.base())?;
     same("Restarts", shown.restart_cnt, status.restarts)?;
     if status.state == PENDING {
-        let (mut named, mut asked): (Vec<_>, _) = (text(&shown.partition).split(',').map(String::from).collect(), request.partitions.clone());
+        let (mut named, mut asked): (Vec<_>, _) = (
+            text(&shown.partition).split(',').map(String::from).collect(),
+            request.partitions.clone(),
+        );
         named.sort();
         asked.sort();
         same("Partition", named, asked)?;
@@ -89,12 +129,21 @@ fn decided(model: &Model<'_>, shown: &JobInfo, status: &JobStatus, request: &Req
         same("ExitCode", shown.exit_code, status.exit_status)?;
     } else if status.is_active() {
         let ([cpus, memory, _], allocated) = (status.allocated(), shown.tres_alloc_str.as_deref());
-        let partition = model.site.partition(&status.partition).ok_or("its partition is unknown")?;
+        let partition =
+            model.site.partition(&status.partition).ok_or("its partition is unknown")?;
         let billing = model.site.billing(partition, status.allocated()) as u64;
         same("Partition", text(&shown.partition), &status.partition)?;
         same("NodeList", model.site.nodes_named(text(&shown.nodes)), status.nodes())?;
-        same("NumNodes and NumCPUs", (shown.num_nodes as usize, shown.num_cpus.into()), (request.nodes, cpus))?;
-        same("AllocTRES", ["cpu", "mem", "node", "billing"].map(|it| tres_count(allocated, it)), [cpus, memory, request.nodes as u64, billing])?;
+        same(
+            "NumNodes and NumCPUs",
+            (shown.num_nodes as usize, shown.num_cpus.into()),
+            (request.nodes, cpus),
+        )?;
+        same(
+            "AllocTRES",
+            ["cpu", "mem", "node", "billing"].map(|it| tres_count(allocated, it)),
+            [cpus, memory, request.nodes as u64, billing],
+        )?;
         same("TimeLimit", shown.time_limit, status.time_limit_min.unwrap_or(INFINITE))?;
         same("ArrayTaskId", shown.array_task_id, status.tasks.first().copied().unwrap_or(NO_VAL))?;
     }
@@ -103,8 +152,12 @@ fn decided(model: &Model<'_>, shown: &JobInfo, status: &JobStatus, request: &Req
     }
     if let Some(start) = status.start.filter(|_| status.base() != PENDING) {
         same("StartTime", shown.start_time.0, wall(start))?;
-        let is_plain = status.state == RUNNING && shown.suspend_time.0 == 0 && status.grace_end.is_none();
-        let planned = status.time_limit_min.filter(|_| is_plain && request.reservation().is_empty()).map(|it| wall(start) + i64::from(it) * 60);
+        let is_plain =
+            status.state == RUNNING && shown.suspend_time.0 == 0 && status.grace_end.is_none();
+        let planned = status
+            .time_limit_min
+            .filter(|_| is_plain && request.reservation().is_empty())
+            .map(|it| wall(start) + i64::from(it) * 60);
         let end = planned.or(status.end.filter(|_| status.is_finished()).map(wall));
         same("EndTime", shown.end_time.0, end.unwrap_or(shown.end_time.0))?;
     }
@@ -134,7 +187,8 @@ fn node(model: &Model<'_>, shown: &NodeInfo, release: Release, at: Moment) -> Re
 
 fn partition(model: &Model<'_>, shown: &PartitionInfo) -> Result<(), String> {
     let site = model.site;
-    let partition = shown.name.as_deref().and_then(|it| site.partition(it)).ok_or("an unknown partition")?;
+    let partition =
+        shown.name.as_deref().and_then(|it| site.partition(it)).ok_or("an unknown partition")?;
     let numbers = [
         ("MaxTime", shown.max_time, INFINITE),
         ("DefaultTime", shown.default_time, NO_VAL),
@@ -160,16 +214,33 @@ fn license(model: &Model<'_>, shown: &LicenseInfo, at: Moment) -> Result<(), Str
     same("Used", u64::from(shown.in_use), held.map(|(_, count)| count).sum())
 }
 
-fn reservations(model: &Model<'_>, exchange: &Exchange, listed: &[flurm_wire::records::ReservationInfo]) -> Result<(), String> {
+fn reservations(
+    model: &Model<'_>,
+    exchange: &Exchange,
+    listed: &[flurm_wire::records::ReservationInfo],
+) -> Result<(), String> {
     let (from, to, uid) = (exchange.sent, exchange.answered(), exchange.uid);
-    let sees_all = !model.site.options.has("PrivateData", "reservations") || model.evidence.accounts.role(uid) >= Role::Operator;
-    for it in model.reservations.iter().filter(|it| it.exists(from, to) == Truth::Yes && to < it.end && model.has_true_clocks) {
+    let sees_all = !model.site.options.has("PrivateData", "reservations")
+        || model.evidence.accounts.role(uid) >= Role::Operator;
+    for it in model
+        .reservations
+        .iter()
+        .filter(|it| it.exists(from, to) == Truth::Yes && to < it.end && model.has_true_clocks)
+    {
         let shown = listed.iter().find(|shown| shown.name.as_ref() == Some(&it.name));
         let is_member = it.users.split(',').any(|user| user == user_name(uid));
         same("the visibility of a reservation", shown.is_some(), sees_all || is_member)?;
         let Some(shown) = shown.filter(|_| it.start > 0) else { continue };
-        same("Nodes", &model.site.nodes_named(shown.node_list.as_deref().unwrap_or_default()), &it.nodes)?;
-        same("the times", [shown.start_time.0, shown.end_time.0], [it.start, it.end].map(|at| model.history.wall_s(at)))?;
+        same(
+            "Nodes",
+            &model.site.nodes_named(shown.node_list.as_deref().unwrap_or_default()),
+            &it.nodes,
+        )?;
+        same(
+            "the times",
+            [shown.start_time.0, shown.end_time.0],
+            [it.start, it.end].map(|at| model.history.wall_s(at)),
+        )?;
     }
     Ok(())
 }

@@ -7,13 +7,19 @@ use super::Verdict;
 use crate::reference::{Action, Model, Outcome, Role};
 use crate::world::evidence::{Exchange, JobStatus};
 
-const DENIALS: [Errno; 3] = [Errno::ESLURM_ACCESS_DENIED, Errno::ESLURM_USER_ID_MISSING, Errno(libc::EACCES as u32)];
+const DENIALS: [Errno; 3] =
+    [Errno::ESLURM_ACCESS_DENIED, Errno::ESLURM_USER_ID_MISSING, Errno(libc::EACCES as u32)];
 
 pub(super) fn check(model: &Model<'_>) -> Verdict {
     for exchange in &model.evidence.exchanges {
         let fault = match (is_allowed(model, exchange), exchange.outcome()) {
             (Some(false), Outcome::Done) => "is accepted",
-            (Some(true), Outcome::Refused(error)) if DENIALS.contains(&error) && model.is_calm(exchange.sent, exchange.answered()) => "is denied",
+            (Some(true), Outcome::Refused(error))
+                if DENIALS.contains(&error)
+                    && model.is_calm(exchange.sent, exchange.answered()) =>
+            {
+                "is denied"
+            }
             (Some(false), Outcome::Refused(_)) => {
                 flurm_base::sometimes!("a request without permission was refused");
                 continue;
@@ -37,15 +43,23 @@ fn is_allowed(model: &Model<'_>, exchange: &Exchange) -> Option<bool> {
             (desc.user_id != uid && role != Role::SlurmUser).then_some(false)?
         }
         Message::RequestBatchScript(query) => owns(query.job.0.job_id)? || role >= Role::Operator,
-        Message::RequestJobNotify(notice) => owns(notice.step_id.job_id)? || role == Role::SlurmUser,
-        Message::RequestCompleteJobAllocation(end) => owns(end.job.0.job_id)? || role == Role::SlurmUser,
+        Message::RequestJobNotify(notice) => {
+            owns(notice.step_id.job_id)? || role == Role::SlurmUser
+        }
+        Message::RequestCompleteJobAllocation(end) => {
+            owns(end.job.0.job_id)? || role == Role::SlurmUser
+        }
         Message::RequestNodeInfo(_) | Message::RequestNodeInfoSingle(_) => may_read("nodes"),
         Message::RequestPartitionInfo(_) => may_read("partitions"),
         Message::RequestStatsInfo(query) => query.command_id != 0 || role >= Role::Operator,
         Message::RequestCreateReservation(_)
         | Message::RequestUpdateReservation(_)
         | Message::RequestDeleteReservation(_) => role >= Role::Operator,
-        Message::RequestTopJob(_) if !model.site.options.has("SchedulerParameters", "enable_user_top") => role >= Role::Operator,
+        Message::RequestTopJob(_)
+            if !model.site.options.has("SchedulerParameters", "enable_user_top") =>
+        {
+            role >= Role::Operator
+        }
         Message::RequestCreateNode(_)
         | Message::RequestUpdateNode(_)
         | Message::RequestDeleteNode(_)
@@ -72,21 +86,33 @@ fn may_change_job(model: &Model<'_>, exchange: &Exchange, role: Role) -> Option<
     let action = model.actions.iter().find(|it| std::ptr::eq(it.exchange, exchange))?;
     let status = model.jobs.get(&action.job)?.at(model.moment(exchange.sent))?;
     let request = model.request(status, exchange.sent - 1)?;
-    let manages = model.evidence.accounts.manages(exchange.uid, request.desc.user_id, &request.account);
-    let is_mere_owner = exchange.uid == request.desc.user_id && role == Role::User && !model.evidence.accounts.is_coordinator(exchange.uid);
-    if !manages { return (!status.is_finished()).then_some(false); }
-let has_moved_on = |it: &JobStatus| (it.restarts, it.base()) != (status.restarts, status.base());
-let last = model.jobs[&action.job].at(model.moment(exchange.answered()));
-(!status.is_finished() && !last.is_some_and(has_moved_on)).then_some(())?;match action.action {
+    let manages =
+        model.evidence.accounts.manages(exchange.uid, request.desc.user_id, &request.account);
+    let is_mere_owner = exchange.uid == request.desc.user_id
+        && role == Role::User
+        && !model.evidence.accounts.is_coordinator(exchange.uid);
+    if !manages {
+        return (!status.is_finished()).then_some(false);
+    }
+    let has_moved_on =
+        |it: &JobStatus| (it.restarts, it.base()) != (status.restarts, status.base());
+    let last = model.jobs[&action.job].at(model.moment(exchange.answered()));
+    (!status.is_finished() && !last.is_some_and(has_moved_on)).then_some(())?;
+    match action.action {
         // `AllowSpecResourcesUsage` may deny it to anyone.
-Action::Update(change) if change.core_spec != flurm_wire::NO_VAL16 => None, Action::Update(change) if is_mere_owner => {
-            let extends = status.is_active() && change.time_limit != flurm_wire::NO_VAL
+        Action::Update(change) if change.core_spec != flurm_wire::NO_VAL16 => None,
+        Action::Update(change) if is_mere_owner => {
+            let extends = status.is_active()
+                && change.time_limit != flurm_wire::NO_VAL
                 && status.time_limit_min.is_some_and(|limit| limit < change.time_limit);
             (extends || change.nice < 1 << 31).then_some(false)
         }
         Action::Release if is_mere_owner && status.is_held && status.tasks.is_empty() => {
-            let mut earlier = model.actions_on(action.job, status).filter(|it| it.exchange.sent < exchange.sent);
-            let only = earlier.next().filter(|_| earlier.next().is_none() && request.desc.priority != 0)?;
+            let mut earlier =
+                model.actions_on(action.job, status).filter(|it| it.exchange.sent < exchange.sent);
+            let only = earlier
+                .next()
+                .filter(|_| earlier.next().is_none() && request.desc.priority != 0)?;
             (only.action == Action::Hold && only.exchange.uid == 0).then_some(false)
         }
         Action::Update(_) | Action::Release if role == Role::User => None,

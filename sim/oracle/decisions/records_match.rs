@@ -14,26 +14,44 @@ const TRES: [&str; 4] = ["1", "2", "4", "5"];
 pub(super) fn check(model: &Model<'_>) -> Verdict {
     for records in model.evidence.job_records.values().filter(|_| model.has_true_clocks) {
         for (run, request) in model.runs() {
-            let Some(end) = run.end.filter(|end| model.steady_request(end).is_some()) else { continue };
+            let Some(end) = run.end.filter(|end| model.steady_request(end).is_some()) else {
+                continue;
+            };
             let start = run.start().after.start.map(|at| model.history.wall_s(at));
             let own = records.iter().filter(|it| it.jobid == end.job && Some(it.start.0) == start);
             // Two attempts may start in the same second.
-            let verdict = own.map(|record| matches(model, record, &run, request)).reduce(Result::or);
-            verdict.unwrap_or(Err("an attempt has no record".into())).map_err(of_job(end.job, model.end))?;
+            let verdict =
+                own.map(|record| matches(model, record, &run, request)).reduce(Result::or);
+            verdict
+                .unwrap_or(Err("an attempt has no record".into()))
+                .map_err(of_job(end.job, model.end))?;
         }
     }
     Ok(())
 }
 
-fn matches(model: &Model<'_>, record: &JobRecord, run: &Run<'_, '_>, request: &Request) -> Result<(), String> {
+fn matches(
+    model: &Model<'_>,
+    record: &JobRecord,
+    run: &Run<'_, '_>,
+    request: &Request,
+) -> Result<(), String> {
     let (status, desc) = (run.last(), &request.desc);
     let owner = (record.uid, record.gid, record.jobname.as_deref(), record.work_dir.as_deref());
-    same("the owner, name and directory", owner, (desc.user_id, desc.group_id, desc.name.as_deref(), desc.work_dir.as_deref()))?;
+    same(
+        "the owner, name and directory",
+        owner,
+        (desc.user_id, desc.group_id, desc.name.as_deref(), desc.work_dir.as_deref()),
+    )?;
     same("Partition", record.partition.as_deref(), Some(&status.partition))?;
     if !request.account.is_empty() {
         same("Account", record.account.as_deref(), Some(&request.account))?;
     }
-    same("NodeList", model.site.nodes_named(record.nodes.as_deref().unwrap_or_default()), status.nodes())?;
+    same(
+        "NodeList",
+        model.site.nodes_named(record.nodes.as_deref().unwrap_or_default()),
+        status.nodes(),
+    )?;
     same("AllocNodes", record.alloc_nodes as usize, request.nodes)?;
     same("Timelimit", record.timelimit, status.time_limit_min.unwrap_or(INFINITE))?;
     let task = status.tasks.first().map_or((0, NO_VAL), |task| (status.submission, *task));
@@ -44,9 +62,14 @@ fn matches(model: &Model<'_>, record: &JobRecord, run: &Run<'_, '_>, request: &R
     let ([cpus, memory, _], allocated) = (status.allocated(), record.tres_alloc_str.as_deref());
     same("AllocCPUS", tres_count(allocated, TRES[0]), cpus)?;
     if model.site.coverage == Coverage::Queue {
-        let partition = model.site.partition(&status.partition).ok_or("its partition is unknown")?;
+        let partition =
+            model.site.partition(&status.partition).ok_or("its partition is unknown")?;
         let billing = model.site.billing(partition, status.allocated()) as u64;
-        same("AllocTRES", TRES.map(|id| tres_count(allocated, id)), [cpus, memory, request.nodes as u64, billing])?;
+        same(
+            "AllocTRES",
+            TRES.map(|id| tres_count(allocated, id)),
+            [cpus, memory, request.nodes as u64, billing],
+        )?;
         same("ReqCPUS", tres_count(record.tres_req_str.as_deref(), TRES[0]), desc.min_cpus.into())?;
     }
     Ok(())

@@ -19,7 +19,9 @@ struct Expected {
 }
 
 pub(super) fn check(model: &Model<'_>) -> Verdict {
-    for (run, request) in model.runs().filter(|(run, _)| model.has_true_clocks && run.ended() <= model.followed_until) {
+    for (run, request) in
+        model.runs().filter(|(run, _)| model.has_true_clocks && run.ended() <= model.followed_until)
+    {
         let signals = |script| has_its_signals(model, &run, request, script);
         ends_in_time(model, &run)
             .and_then(|()| model.script(&run).map_or(Ok(()), signals))
@@ -35,30 +37,50 @@ fn ends_in_time(model: &Model<'_>, run: &Run<'_, '_>) -> Result<(), String> {
     let was_steady = run.active.iter().all(|change| change.commit.at < shortly_before);
     let is_due = was_steady && run.last().base() == RUNNING && model.is_calm(shortly_before, end);
     let (limit, secs) = (u64::from(minutes) * MINUTE, run.elapsed(end) / SECOND);
-    ensure!(!is_due || run.elapsed(shortly_before) <= limit, "it ran for {secs} s of {minutes} min");
+    ensure!(
+        !is_due || run.elapsed(shortly_before) <= limit,
+        "it ran for {secs} s of {minutes} min"
+    );
     Ok(())
 }
 
-fn expected(model: &Model<'_>, run: &Run<'_, '_>, request: &Request, script: &Script) -> Vec<Expected> {
+fn expected(
+    model: &Model<'_>,
+    run: &Run<'_, '_>,
+    request: &Request,
+    script: &Script,
+) -> Vec<Expected> {
     let (start, ended) = (run.start(), run.ended());
     let kill_wait = model.site.options.number("KillWait").unwrap_or(30) * SECOND;
     // slurmd kills a job at once that it has suspended and not yet resumed.
-let is_recent = |it: &&Change<'_>| !model.is_calm(0, ended) || ended < it.commit.at + 2 * SECOND + model.reaction();
-let was_suspended = run.active.iter().chain(run.end).filter(is_recent).any(|it| it.before.is_some_and(|it| it.base() == SUSPENDED));
-let earliest_kill = if was_suspended { ended } else { ended + kill_wait }; let unless_ended = |due: Nanos| if due + model.reaction() < ended { due } else { NEVER };
+    let is_recent = |it: &&Change<'_>| {
+        !model.is_calm(0, ended) || ended < it.commit.at + 2 * SECOND + model.reaction()
+    };
+    let was_suspended = run
+        .active
+        .iter()
+        .chain(run.end)
+        .filter(is_recent)
+        .any(|it| it.before.is_some_and(|it| it.base() == SUSPENDED));
+    let earliest_kill = if was_suspended { ended } else { ended + kill_wait };
+    let unless_ended = |due: Nanos| if due + model.reaction() < ended { due } else { NEVER };
     let mut all = vec![
-        Expected { signal: SIGTERM, from: ended, due: ended }, Expected { signal: SIGKILL, from: earliest_kill, due: ended + kill_wait },
+        Expected { signal: SIGTERM, from: ended, due: ended },
+        Expected { signal: SIGKILL, from: earliest_kill, due: ended + kill_wait },
     ];
     let phases: Vec<_> = run.active.chunk_by(|a, b| a.after.base() == b.after.base()).collect();
     for (nth, phase) in phases.iter().enumerate().skip(1) {
         let signal = if phase[0].after.base() == SUSPENDED { SIGSTOP } else { SIGCONT };
         // SIGSTOP follows SIGTSTP by two seconds.
         let (from, due) = (phase[0].commit.at, phase[0].commit.at + 2 * SECOND);
-        let lasts = phases.get(nth + 1).is_none_or(|next| due + model.reaction() < next[0].commit.at);
+        let lasts =
+            phases.get(nth + 1).is_none_or(|next| due + model.reaction() < next[0].commit.at);
         all.push(Expected { signal, from, due: if lasts { unless_ended(due) } else { NEVER } });
     }
     for action in model.actions_on(start.job, start.after) {
-        if let Action::Signal { signal, flags } = action.action && flags & (BATCH | FULL_JOB) != 0 {
+        if let Action::Signal { signal, flags } = action.action
+            && flags & (BATCH | FULL_JOB) != 0
+        {
             let exchange = action.exchange;
             let is_due = exchange.outcome() == Outcome::Done && run.suspensions() == 0;
             let due = if is_due { unless_ended(exchange.answered()) } else { NEVER };
@@ -73,23 +95,36 @@ let earliest_kill = if was_suspended { ended } else { ended + kill_wait }; let u
         let at = start.commit.decided + limit.saturating_sub(lead);
         let is_due = run.suspensions() == 0 && limits().min() == limits().max() && lead < limit;
         let due = if is_due { unless_ended(at) } else { NEVER };
-        all.push(Expected { signal: desc.warn_signal.into(), from: at.saturating_sub(SECOND), due });
+        all.push(Expected {
+            signal: desc.warn_signal.into(),
+            from: at.saturating_sub(SECOND),
+            due,
+        });
     }
     // A signal may overtake the launch.
-    all.iter_mut().filter(|it| it.from < script.started + model.reaction()).for_each(|it| it.due = NEVER);
+    all.iter_mut()
+        .filter(|it| it.from < script.started + model.reaction())
+        .for_each(|it| it.due = NEVER);
     all
 }
 
-fn has_its_signals(model: &Model<'_>, run: &Run<'_, '_>, request: &Request, script: &Script) -> Result<(), String> {
+fn has_its_signals(
+    model: &Model<'_>,
+    run: &Run<'_, '_>,
+    request: &Request,
+    script: &Script,
+) -> Result<(), String> {
     let (expected, status) = (expected(model, run, request, script), run.start().after);
     let gone = script.end.map_or(NEVER, |(at, _)| at);
     for Expected { signal, from, due } in &expected {
         let latest = due + model.reaction();
-        let has_come = script.signals.iter().any(|(at, it)| it == signal && (*from..=latest).contains(at));
+        let has_come =
+            script.signals.iter().any(|(at, it)| it == signal && (*from..=latest).contains(at));
         let is_due = latest < gone && model.is_reachable(status, run.ended().min(*from), latest);
         ensure!(has_come || !is_due, "signal {signal} is late: {:?}", script.signals);
     }
-    for (at, signal) in script.signals.iter().filter(|(_, it)| ![0, SIGCONT, SIGTSTP].contains(it)) {
+    for (at, signal) in script.signals.iter().filter(|(_, it)| ![0, SIGCONT, SIGTSTP].contains(it))
+    {
         let causes = expected.iter().filter(|it| it.signal == *signal && it.from <= *at).count();
         let count = script.signals.iter().filter(|(other, it)| it == signal && other <= at).count();
         let may_repeat = [SIGKILL, SIGTERM, SIGSTOP].contains(signal) || !model.is_calm(0, *at);

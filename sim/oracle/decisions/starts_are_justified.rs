@@ -4,7 +4,10 @@
 use flurm_wire::NO_VAL;
 
 use super::{Verdict, of_job, same};
-use crate::reference::{Change, Coverage, Entry, Holder, MINUTE, Model, Moment, NEVER, Plan, Queue, Request, Truth, node_state};
+use crate::reference::{
+    Change, Coverage, Entry, Holder, MINUTE, Model, Moment, NEVER, Plan, Queue, Request, Truth,
+    node_state,
+};
 use crate::world::SECOND;
 
 /// The number of jobs ahead whose bookings are searched.
@@ -22,7 +25,9 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
                 .and_then(|()| has_its_resources(model, start, request))
                 .and_then(|()| respects_reservations(model, start, request))
                 .and_then(|()| fits(model, start, batch))
-                .and_then(|()| model.at_some_origin(start.index, |at| delays_none(model, start, batch, at)))
+                .and_then(|()| {
+                    model.at_some_origin(start.index, |at| delays_none(model, start, batch, at))
+                })
                 .map_err(of_job(start.job, start.commit.at))?;
         }
     }
@@ -38,7 +43,8 @@ fn is_eligible(model: &Model<'_>, start: &Change<'_>, request: &Request) -> Resu
     let (verdict, why) = model.eligibility((before, task), request, partition, start.moment());
     ensure!(verdict != Truth::No, "it starts although {why}");
     for node in status.nodes().into_iter().filter(|node| *node < model.site.nodes.len()) {
-        let (name, state) = (&model.site.nodes[node].name, model.evidence.commits[start.index - 1].nodes[node]);
+        let (name, state) =
+            (&model.site.nodes[node].name, model.evidence.commits[start.index - 1].nodes[node]);
         ensure!(node_state::is_in_service(state), "it starts on {name} in state {state:#x}");
         ensure!(partition.nodes.contains(&node), "{name} is not in its partition");
         ensure!(request.suitable.contains(&node), "{name} is excluded or lacks a feature");
@@ -56,7 +62,11 @@ fn is_eligible(model: &Model<'_>, start: &Change<'_>, request: &Request) -> Resu
     Ok(())
 }
 
-fn has_its_resources(model: &Model<'_>, start: &Change<'_>, request: &Request) -> Result<(), String> {
+fn has_its_resources(
+    model: &Model<'_>,
+    start: &Change<'_>,
+    request: &Request,
+) -> Result<(), String> {
     let nodes = start.after.nodes();
     same("its number of nodes", nodes.len(), request.nodes)?;
     ensure!(request.required.iter().all(|it| nodes.contains(it)), "it lacks a node that it named");
@@ -71,7 +81,11 @@ fn has_its_resources(model: &Model<'_>, start: &Change<'_>, request: &Request) -
     Ok(())
 }
 
-fn respects_reservations(model: &Model<'_>, start: &Change<'_>, request: &Request) -> Result<(), String> {
+fn respects_reservations(
+    model: &Model<'_>,
+    start: &Change<'_>,
+    request: &Request,
+) -> Result<(), String> {
     let (from, now) = (start.commit.decided, start.commit.at);
     let length = start.after.time_limit_min.map_or(NEVER, |minutes| u64::from(minutes) * MINUTE);
     let certain = model.reservations.iter().filter(|it| it.exists(from, now) == Truth::Yes);
@@ -94,7 +108,8 @@ fn holder<'m>(model: &'m Model<'m>, start: &Change<'m>, at: Moment) -> Option<Ho
 }
 
 fn entry<'m>(queue: &Queue<'m>, start: &Change<'_>) -> Option<Entry<'m>> {
-    let is_own = |it: &&Entry<'_>| it.is_task(start.after) && it.partition.name == start.after.partition;
+    let is_own =
+        |it: &&Entry<'_>| it.is_task(start.after) && it.partition.name == start.after.partition;
     queue.entries.iter().find(is_own).copied()
 }
 
@@ -108,9 +123,12 @@ fn fits(model: &Model<'_>, start: &Change<'_>, batch: &[&Change<'_>]) -> Result<
         ensure!(plan.has_room(share.node, share.amount(), at.now, at.now), "{share:?} is not free");
     }
     // A job that started after this one may be exempt from a limit through its QOS.
-let qos = model.request(start.after, at.now).map(|it| &it.qos);
-let counts = |it: &&Holder<'_>| Some(&it.request.qos) == qos || batch.iter().all(|other| other.job != it.job);
-let active: Vec<_> = queue.holders.iter().filter(|it| it.status.is_active()).filter(counts).collect();
+    let qos = model.request(start.after, at.now).map(|it| &it.qos);
+    let counts = |it: &&Holder<'_>| {
+        Some(&it.request.qos) == qos || batch.iter().all(|other| other.job != it.job)
+    };
+    let active: Vec<_> =
+        queue.holders.iter().filter(|it| it.status.is_active()).filter(counts).collect();
     match entry(&queue, start).and_then(|entry| model.exceeded_limit(&entry, &active)) {
         Some(limit) => Err(format!("its start exceeds {limit}")),
         None => Ok(()),
@@ -118,9 +136,17 @@ let active: Vec<_> = queue.holders.iter().filter(|it| it.status.is_active()).fil
 }
 
 /// Returns `None` if the job was not eligible at that moment.
-fn delays_none(model: &Model<'_>, start: &Change<'_>, batch: &[&Change<'_>], at: Moment) -> Option<Result<(), String>> {
-    let Some(mut queue) = model.queue(at).filter(|it| it.is_predictable) else { return Some(Ok(())) };
-    let (own, mut started) = (entry(&queue, start)?, holder(model, start, at)?); started.until = started.until.min(model.reserved_until(own.request));
+fn delays_none(
+    model: &Model<'_>,
+    start: &Change<'_>,
+    batch: &[&Change<'_>],
+    at: Moment,
+) -> Option<Result<(), String>> {
+    let Some(mut queue) = model.queue(at).filter(|it| it.is_predictable) else {
+        return Some(Ok(()));
+    };
+    let (own, mut started) = (entry(&queue, start)?, holder(model, start, at)?);
+    started.until = started.until.min(model.reserved_until(own.request));
     for other in batch {
         if entry(&queue, other).is_some_and(|theirs| theirs.is_certainly_ahead_of(&own)) {
             queue.holders.extend(holder(model, other, at));
@@ -133,14 +159,16 @@ fn delays_none(model: &Model<'_>, start: &Change<'_>, batch: &[&Change<'_>], at:
         let has_started = batch.iter().any(|it| entries[*nth].is_task(it.after));
         !has_started && behind.all(|other| entries[*nth].is_certainly_ahead_of(other))
     };
-    let ahead: Vec<&Entry<'_>> = (0..entries.len().min(DEPTH)).take_while(leads).map(|nth| &entries[nth]).collect();
+    let ahead: Vec<&Entry<'_>> =
+        (0..entries.len().min(DEPTH)).take_while(leads).map(|nth| &entries[nth]).collect();
     let mut after = queue.clone();
     after.holders.push(started);
     let is_overtaken = |other: &&Entry<'_>| {
         let is_blocking = !model.site.backfills()
             && queue.must_be_booked(other)
             && other.request.required.is_empty()
-            && (&other.partition.name, other.request.reservation()) == (&own.partition.name, own.request.reservation())
+            && (&other.partition.name, other.request.reservation())
+                == (&own.partition.name, own.request.reservation())
             && Plan::new(&queue, |_| true).placements(other, at.now).is_empty();
         let loses_its_place = || {
             let fits = |queue| !Plan::new(queue, |_| true).placements(other, at.now).is_empty();
@@ -153,6 +181,9 @@ fn delays_none(model: &Model<'_>, start: &Change<'_>, batch: &[&Change<'_>], at:
     flurm_base::sometimes!(!ahead.is_empty(), "the reference model judged a backfilled job");
     let jobs: Vec<u32> = ahead.iter().map(|it| it.job).collect();
     Some(is_fair.then_some(()).ok_or_else(|| {
-        format!("its start on nodes {:?} delays one of the jobs {jobs:?}\n{queue}", start.after.nodes())
+        format!(
+            "its start on nodes {:?} delays one of the jobs {jobs:?}\n{queue}",
+            start.after.nodes()
+        )
     }))
 }

@@ -17,26 +17,39 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
         let verdict = model.at_some_origin(index, |at| are_needed(model, preemptor, victims, at));
         verdict.map_err(of_job(*job, commit.at))?;
         for victim in victims.iter().filter(|_| model.knows_policies() && model.has_true_clocks) {
-            meets_its_mode(model, *victim, index).unwrap_or(Ok(())).map_err(of_job(*victim, commit.at))?;
+            meets_its_mode(model, *victim, index)
+                .unwrap_or(Ok(()))
+                .map_err(of_job(*victim, commit.at))?;
         }
     }
     Ok(())
 }
 
-fn are_needed(model: &Model<'_>, preemptor: (u32, &str), victims: &[u32], at: Moment) -> Option<Result<(), String>> {
+fn are_needed(
+    model: &Model<'_>,
+    preemptor: (u32, &str),
+    victims: &[u32],
+    at: Moment,
+) -> Option<Result<(), String>> {
     let Some(queue) = model.queue(at).filter(|it| it.is_predictable) else { return Some(Ok(())) };
-    let Some(entry) = queue.entries.iter().find(|it| (it.job, it.partition.name.as_str()) == preemptor) else {
+    let Some(entry) =
+        queue.entries.iter().find(|it| (it.job, it.partition.name.as_str()) == preemptor)
+    else {
         return Some(Err("it preempts although it is not eligible".into()));
     };
     let holder = |job: &u32| queue.holders.iter().find(|it| it.job == *job);
     let chosen: Vec<&Holder<'_>> = victims.iter().map(holder).collect::<Option<_>>()?;
     let is_leaving = |it: &Holder<'_>| !it.status.is_active() || it.status.grace_end.is_some();
     // Resources that are being released may be promised to another job.
-    let has_rival = queue.entries.iter().any(|it| !std::ptr::eq(it, entry) && !entry.is_certainly_ahead_of(it));
+    let has_rival =
+        queue.entries.iter().any(|it| !std::ptr::eq(it, entry) && !entry.is_certainly_ahead_of(it));
     let is_contended = has_rival || entry.status.tasks.len() > 1;
-    let placements = |gone: &dyn Fn(&Holder<'_>) -> bool| Plan::new(&queue, |it| !gone(it)).placements(entry, at.now);
+    let placements = |gone: &dyn Fn(&Holder<'_>) -> bool| {
+        Plan::new(&queue, |it| !gone(it)).placements(entry, at.now)
+    };
     let is_needed = |spared: &&u32, nodes: &Vec<usize>| {
-        let is_gone = |it: &Holder<'_>| is_leaving(it) || it.job != **spared && victims.contains(&it.job);
+        let is_gone =
+            |it: &Holder<'_>| is_leaving(it) || it.job != **spared && victims.contains(&it.job);
         !placements(&is_gone).contains(nodes)
     };
     // Slurm removes jobs until the preemptor fits, and repeats that twice with the last one first.
@@ -45,7 +58,8 @@ fn are_needed(model: &Model<'_>, preemptor: (u32, &str), victims: &[u32], at: Mo
     let justifies = |nodes: &Vec<usize>| {
         let is_there = |it: &&Holder<'_>| it.status.nodes().iter().any(|node| nodes.contains(node));
         chosen.iter().all(is_there)
-            && (is_contended || victims.iter().filter(|it| is_needed(it, nodes)).count() >= needed_min)
+            && (is_contended
+                || victims.iter().filter(|it| is_needed(it, nodes)).count() >= needed_min)
     };
     let mut after = queue.clone();
     after.holders.retain(|it| !is_leaving(it) && !victims.contains(&it.job));
@@ -72,7 +86,8 @@ fn meets_its_mode(model: &Model<'_>, job: u32, index: usize) -> Option<Result<()
     let due = decided + grace.unwrap_or(0) * SECOND;
     let end = run.end?;
     let is_alone = model.actions_on(job, victim.status).all(|it| it.exchange.answered() < decided);
-    (is_alone && due + SECOND < victim.until && model.is_calm(decided, end.commit.at)).then_some(())?;
+    (is_alone && due + SECOND < victim.until && model.is_calm(decided, end.commit.at))
+        .then_some(())?;
     let is_early = end.commit.at + SECOND < due && end.commit.kind != CommitKind::ScriptEnd;
     if is_early || end.commit.at > due + model.reaction() {
         return Some(Err(format!("it did not get {grace:?} s of grace")));

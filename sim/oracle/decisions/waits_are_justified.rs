@@ -26,7 +26,8 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
             since.insert(key, first);
             if now - first > model.reaction() {
                 let (job, secs) = (entry.job, (now - first) / SECOND);
-                let text = format!("job {job} has been able to start on nodes {nodes:?} for {secs} s");
+                let text =
+                    format!("job {job} has been able to start on nodes {nodes:?} for {secs} s");
                 return Err((now, format!("{text}\n{queue}")));
             }
         }

@@ -62,8 +62,9 @@ impl Oracle for OthersAreServed {
                 Effect::Listed { asked, jobs, .. } => {
                     let is_due =
                         |job| ended.get(&job).is_some_and(|end| end + REPORTED_WITHIN < *asked);
-                    let mut running =
-                        jobs.iter().filter(|job| state::base(job.state) == state::RUNNING && job.restarts == 0);
+                    let mut running = jobs.iter().filter(|job| {
+                        state::base(job.state) == state::RUNNING && job.restarts == 0
+                    });
                     if let Some(job) = running.find(|job| is_due(job.job)) {
                         return Err((*at, format!("the end of job {} is not reported", job.job)));
                     }

@@ -17,7 +17,8 @@ impl Oracle for DevicesAreExclusive {
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut asked: BTreeMap<&str, u64> = BTreeMap::new();
         let mut used: BTreeMap<(u32, &str), u32> = BTreeMap::new();
-        let drawn = history.subjects_of(crate::workload::DRAWN_OPTIONS); for (at, effect) in history.effects() {
+        let drawn = history.subjects_of(crate::workload::DRAWN_OPTIONS);
+        for (at, effect) in history.effects() {
             match effect {
                 Effect::Observed { who, what, value } if what == DEVICES => {
                     asked.insert(who, *value);
@@ -25,7 +26,10 @@ impl Oracle for DevicesAreExclusive {
                 Effect::Started(process) if !process.left_behind => {
                     let key = process.key.as_deref().unwrap_or("");
                     // It may have asked for shards, or for a whole node.
-if drawn.contains(key) && !asked.contains_key(key) { continue; } let visible = process.devices.as_deref().unwrap_or("");
+                    if drawn.contains(key) && !asked.contains_key(key) {
+                        continue;
+                    }
+                    let visible = process.devices.as_deref().unwrap_or("");
                     let visible: Vec<&str> =
                         visible.split(',').filter(|one| !one.is_empty()).collect();
                     let wanted = asked.get(key).copied().unwrap_or(0);

@@ -122,7 +122,12 @@ impl Diagnostics {
         }
         self.roll(at);
         let counter = match event {
-            Event::JobSubmitted(_) => &mut self.submitted,
+            Event::JobSubmitted(job) => {
+                let array = cluster.job(*job).and_then(|job| job.spec.array.as_ref());
+                self.submitted =
+                    self.submitted.saturating_add(array.map_or(1, |it| it.tasks.count()));
+                return;
+            }
             Event::JobStarted(..) => &mut self.started,
             Event::JobEnded(job, _) => match cluster.job(*job).map(|job| (job.base, job.reason)) {
                 Some((JobBase::Cancelled, _)) => &mut self.canceled,
@@ -172,7 +177,7 @@ impl Diagnostics {
             jobs_completed: self.completed,
             jobs_canceled: self.canceled,
             jobs_failed: self.failed,
-            jobs_pending: small(cluster.pending_count()),
+            jobs_pending: small(cluster.pending_with_tasks() as usize),
             jobs_running: running,
             job_states_ts: unix(Some(now)),
             schedule_exit: self.exits(EXIT_STARTS),

@@ -97,6 +97,8 @@ pub(crate) struct Index {
     pub(crate) node_marks: OrdMap<NodeName, u32>,
     /// Number of jobs, counting every task of an array meta record.
     pub(crate) jobs_with_tasks: u64,
+    /// Those of them that are pending, eligible or not.
+    pub(crate) pending_with_tasks: u64,
     /// Size of the job data outside of specs.
     pub(crate) data: data::Totals,
 }
@@ -252,10 +254,11 @@ impl Index {
         put(&mut self.attempts, (job.attempt, id), add);
         put(&mut self.owners, (job.spec.uid, id), add);
         let records = u64::from(job.tasks_waiting().max(1));
-        self.jobs_with_tasks = match add {
-            true => self.jobs_with_tasks + records,
-            false => self.jobs_with_tasks - records,
-        };
+        let counted = |sum: u64| if add { sum + records } else { sum - records };
+        self.jobs_with_tasks = counted(self.jobs_with_tasks);
+        if job.base == crate::JobBase::Pending {
+            self.pending_with_tasks = counted(self.pending_with_tasks);
+        }
         for name in job.reservations().filter(|_| !job.is_finished()) {
             let count = self.reserved_jobs.entry(name.clone()).or_default();
             step(count, 1, add);

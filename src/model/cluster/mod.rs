@@ -223,6 +223,11 @@ impl Cluster {
         self.index.jobs_with_tasks
     }
 
+    /// Number of pending jobs and array tasks, including those that are not eligible.
+    pub fn pending_with_tasks(&self) -> u64 {
+        self.index.pending_with_tasks
+    }
+
     /// Looks up a job by ID.
     pub fn job(&self, id: JobId) -> Option<&Job> {
         self.jobs.get(&id)

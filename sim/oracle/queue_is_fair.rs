@@ -79,7 +79,8 @@ impl Oracle for QueueIsFair {
                 }
                 Effect::Submitted { key, answer: Answer::Accepted(_) } => {
                     if let Some(one) = asked.get_mut(key.as_str()) {
-                        one.acknowledged.get_or_insert(*at);
+                        // The queue is ordered by submit times, which come from the leaders' clocks.
+                        one.acknowledged.get_or_insert(*at + history.clocks_wrong);
                     }
                 }
                 Effect::Ordering(order) => touched.extend(order.job()),

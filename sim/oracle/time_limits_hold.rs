@@ -11,8 +11,10 @@ use crate::world::{Nanos, SECOND};
 /// later because its node daemon is down. Source: `--time` in sbatch(1).
 pub(super) struct TimeLimitsHold;
 
-/// Allowance for detection, the termination request and `KillWait`.
-const GRACE: Nanos = 90 * SECOND;
+/// Allowance for detection and the termination request.
+const REACTION: Nanos = 10 * SECOND;
+/// Time after the healing in which retries may still delay that request.
+const RECOVERY: Nanos = 30 * SECOND;
 /// Tolerance for an early timeout, in addition to clock skew.
 const EARLY_MAX: Nanos = 3 * SECOND;
 const TIMEOUT: u32 = 6;
@@ -48,7 +50,7 @@ impl Oracle for TimeLimitsHold {
                     let Some(job) = process.job else { continue };
                     let ran = longest.entry(job).or_insert(0);
                     *ran = (*ran).max(*at - began);
-                    late(&limits, &changed, process, (began, *at, healed))
+                    late(history, &limits, &changed, process, (began, *at, healed))
                         .map_err(|text| (*at, text))?;
                 }
                 Effect::Listed { jobs, .. } => {
@@ -68,13 +70,15 @@ impl Oracle for TimeLimitsHold {
             }
         }
         for (began, process) in live.into_values() {
-            late(&limits, &changed, process, (began, end, healed)).map_err(|text| (end, text))?;
+            late(history, &limits, &changed, process, (began, end, healed))
+                .map_err(|text| (end, text))?;
         }
         Ok(())
     }
 }
 
 fn late(
+    history: &History,
     limits: &BTreeMap<&str, Nanos>,
     changed: &BTreeSet<u32>,
     process: &JobProcess,
@@ -82,8 +86,14 @@ fn late(
 ) -> Result<(), String> {
     let (Some(job), Some(key)) = (process.job, process.key.as_deref()) else { return Ok(()) };
     let Some(limit) = limits.get(key).filter(|_| !changed.contains(&job)) else { return Ok(()) };
-    let due = (began + limit).max(healed);
-    if ended > due.saturating_add(GRACE) {
+    let options = &history.evidence.site.options;
+    let allowed_s = options.number("KillWait").unwrap_or(30)
+        + 60 * options.number("OverTimeLimit").unwrap_or(0);
+    // Gang scheduling suspends jobs without an order.
+    let suspended = if options.has("PreemptMode", "GANG") { *limit } else { 0 };
+    let due =
+        (began + limit + suspended + history.clocks_wrong).max(healed.saturating_add(RECOVERY));
+    if ended > due.saturating_add(allowed_s * SECOND + REACTION) {
         let (ran, limit) = ((ended - began) / SECOND, limit / SECOND);
         return Err(format!("job {job} ran for {ran} s and its limit is {limit} s"));
     }
@@ -105,7 +115,7 @@ mod tests {
 
     #[test]
     fn a_job_is_ended_when_its_time_is_up_and_a_while() {
-        let history = limited().later(100).ends(&on(1, 7, "a"), 9);
+        let history = limited().later(95).ends(&on(1, 7, "a"), 9);
         assert_eq!(history.verdict::<TimeLimitsHold>(), "fine");
         let history = limited().later(300).ends(&on(1, 7, "a"), 9);
         assert_eq!(

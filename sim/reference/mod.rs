@@ -6,6 +6,7 @@
 
 mod accounts;
 mod actions;
+pub(crate) mod catalog;
 mod dependency;
 mod limits;
 mod observations;
@@ -45,6 +46,7 @@ const RECOVERY: Nanos = 30 * SECOND;
 /// Node states and flags (slurm.h, `NODE_STATE_*`).
 pub(crate) mod node_state {
     pub(crate) const DOWN: u32 = 1;
+    pub(crate) const IDLE: u32 = 2;
     pub(crate) const COMPLETING: u32 = 1 << 10;
     pub(crate) const NO_RESPOND: u32 = 1 << 11;
     /// RESERVED, MAINT and PLANNED.

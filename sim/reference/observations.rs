@@ -106,6 +106,22 @@ impl<'h> Model<'h> {
         })
     }
 
+    /// A node's `Weight`; `None` if an update of it may or may not be in effect.
+    pub(crate) fn weight(&self, node: usize, from: Nanos, to: Nanos) -> Option<u32> {
+        let mut weight = Some(1);
+        for exchange in self.evidence.exchanges.iter().filter(|it| it.sent <= to) {
+            if let Message::RequestUpdateNode(it) = &exchange.request
+                && it.weight != flurm_wire::NO_VAL
+                && exchange.may_have_effect()
+                && self.site.nodes_named(it.node_names.as_deref()?).contains(&node)
+            {
+                let is_done = exchange.answered() < from && self.is_calm(exchange.sent, to);
+                weight = weight.and(is_done.then_some(it.weight));
+            }
+        }
+        weight
+    }
+
     pub(crate) fn may_see(&self, uid: u32, job: &Request) -> bool {
         !self.site.options.has("PrivateData", "jobs")
             || self.evidence.accounts.manages(uid, job.desc.user_id, &job.account)

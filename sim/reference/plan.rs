@@ -154,6 +154,7 @@ impl Queue<'_> {
         let is_first_task = entry.task == entry.status.tasks.first().copied();
         entry.eligible == Truth::Yes
             && self.is_limited(entry) == Truth::No
+            && request.deadline.is_none()
             && (is_first_task || request.throttle.is_none())
             && !Plan::new(self, |_| false).placements(entry, self.now).is_empty()
     }

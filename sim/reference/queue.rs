@@ -70,6 +70,25 @@ impl Entry<'_> {
 }
 
 impl<'m> Model<'m> {
+    /// Whether the state, the node counts and the access lists of a partition allow a job.
+    pub(crate) fn admits(&self, partition: &Partition, request: &Request) -> bool {
+        let (options, nodes) = (&partition.options, request.nodes as u64);
+        let mut chain = self.evidence.accounts.chain(request.desc.user_id, &request.account);
+        let is_member = chain.any(|it| !it.is_user && options.has("AllowAccounts", &it.name));
+        options.text("State") != "DOWN"
+            && options.number("MinNodes").is_none_or(|least| least <= nodes)
+            && options.number("MaxNodes").is_none_or(|most| nodes <= most)
+            && (is_member || options.text("AllowAccounts").is_empty())
+            && !options.has("DenyQos", &request.qos)
+    }
+
+    fn meets_deadline(&self, request: &Request, start: Nanos) -> Truth {
+        let Some(deadline) = request.deadline else { return Truth::Yes };
+        let end = start + u64::from(request.desc.time_limit.min(1 << 20)) * MINUTE;
+        let is_timely = self.has_true_clocks && self.is_calm(start, start);
+        Truth::of(!is_timely || end <= deadline + self.reaction(), end + SECOND < deadline)
+    }
+
     /// Whether one task of a pending job may start in `partition`, resources and limits aside, and
     /// the weakest condition.
     pub(crate) fn eligibility(
@@ -103,15 +122,8 @@ impl<'m> Model<'m> {
                 Truth::of(request.time_min().unwrap_or(limit) <= most, limit <= most),
                 "its time limit is too high",
             ),
-            (
-                sure(
-                    partition
-                        .options
-                        .number("MaxNodes")
-                        .is_none_or(|most| request.nodes as u64 <= most),
-                ),
-                "it exceeds MaxNodes",
-            ),
+            (sure(self.admits(partition, request)), "the partition does not admit it"),
+            (self.meets_deadline(request, at.now), "it would miss its deadline"),
             (
                 admits.max().unwrap_or(sure(request.reservation().is_empty())),
                 "its reservation does not admit it",

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use flurm_base::Time;
 use flurm_wire::records::JobDesc;
-use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL16, NO_VAL64, Release, Text};
+use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL16, NO_VAL64, Release, Text, UnixTime};
 
 use super::site::{Amount, Node, Partition};
 use super::{Action, Model, Outcome};
@@ -40,6 +40,7 @@ pub(crate) struct Request {
     pub(crate) suitable: Vec<usize>,
     pub(crate) licenses: Vec<(String, u64)>,
     pub(crate) begin: Nanos,
+    pub(crate) deadline: Option<Nanos>,
     pub(crate) tasks: Vec<u32>,
     pub(crate) throttle: Option<usize>,
     pub(crate) may_requeue: bool,
@@ -98,6 +99,18 @@ fn size(desc: &JobDesc) -> Option<(usize, u64)> {
     (is_even && is_fixed && is_consistent).then(|| (nodes as usize, u64::from(each * per_task)))
 }
 
+fn has_known_values(desc: &JobDesc) -> bool {
+    let has_fixed_limit = desc.time_limit < NO_VAL && desc.time_min == NO_VAL;
+    matches!(desc.priority, 0 | NO_VAL)
+        && matches!(desc.shared, 0 | NO_VAL16)
+        && desc.bitflags & !KILL_INV_DEP == 0
+        && desc.environment.iter().all(|it| !it.starts_with("SLURM_"))
+        && (desc.deadline.0 == 0 || has_fixed_limit)
+        && !text(&desc.features).contains(['[', '(', '*', '&'])
+        && !text(&desc.licenses).contains('|')
+        && !text(&desc.qos).contains(',')
+}
+
 impl Request {
     pub(crate) fn submitted(history: &History, desc: &JobDesc, release: Release) -> Option<Self> {
         let (mut rest, mut known) = (desc.clone(), JobDesc::default());
@@ -105,7 +118,7 @@ impl Request {
             account qos time_limit time_min priority nice pn_min_memory min_cpus num_tasks min_nodes
             max_nodes cpus_per_task ntasks_per_node array_inx dependency features reservation
             req_nodes exc_nodes licenses tres_per_node bitflags shared begin_time requeue
-            warn_signal warn_time warn_flags comment std_out mail_type mail_user);
+            warn_signal warn_time warn_flags comment std_out mail_type mail_user deadline);
         is_unset(rest, release).then(|| Self::new(history, known))?
     }
 
@@ -113,15 +126,8 @@ impl Request {
         let (site, accounts) = (&history.evidence.site, &history.evidence.accounts);
         let ((nodes, cpus_per_node), features) = (size(&desc)?, text(&desc.features));
         let required = site.nodes_named(text(&desc.req_nodes));
-        let is_known = matches!(desc.priority, 0 | NO_VAL)
-            && matches!(desc.shared, 0 | NO_VAL16)
-            && desc.bitflags & !KILL_INV_DEP == 0
-            && required.len() <= nodes
-            && desc.environment.iter().all(|it| !it.starts_with("SLURM_"))
-            && !features.contains(['[', '(', '*', '&'])
-            && !text(&desc.licenses).contains('|')
-            && !text(&desc.qos).contains(',');
-        is_known.then_some(())?;
+        (has_known_values(&desc) && required.len() <= nodes).then_some(())?;
+        let time = |at: UnixTime| Some(history.virtual_time(Time(at.0.checked_mul(1_000_000)?)));
         let excluded = site.nodes_named(text(&desc.exc_nodes));
         let suits = |node: &usize| {
             let has = |feature| site.nodes[*node].options.has("Features", feature);
@@ -151,7 +157,8 @@ impl Request {
                 .split_terminator(',')
                 .map(license)
                 .collect::<Option<_>>()?,
-            begin: history.virtual_time(Time(desc.begin_time.0.checked_mul(1_000_000)?)),
+            begin: time(desc.begin_time)?,
+            deadline: Some(time(desc.deadline)?).filter(|_| desc.deadline.0 != 0),
             may_requeue: match desc.requeue {
                 NO_VAL16 => site.options.number("JobRequeue") != Some(0),
                 flag => flag != 0,

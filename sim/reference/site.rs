@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::Hostlist;
 
+use super::MINUTE;
+use crate::world::Nanos;
+
 /// Keys that the model follows, or that change none of its rules.
 const FOLLOWED: &str = "ClusterName JobFileAppend SlurmctldHost SlurmctldPort SlurmUser AuthType \
     AuthAltTypes AuthAltParameters CredType StateSaveLocation SlurmdSpoolDir SlurmdTimeout KillWait \
@@ -17,11 +20,13 @@ const FOLLOWED: &str = "ClusterName JobFileAppend SlurmctldHost SlurmctldPort Sl
     MaxTime DefaultTime MaxNodes PriorityTier PriorityJobFactor GraceTime TRESBillingWeights \
     State=UP SelectType=select/cons_tres SelectTypeParameters=CR_CPU_Memory PreemptMode=OFF \
     SelectTypeParameters=CR_Core_Memory SelectTypeParameters=CR_CPU_Memory,CR_LLN \
-    PreemptMode=REQUEUE PreemptMode=CANCEL PriorityFlags=MAX_TRES";
+    PreemptMode=REQUEUE PreemptMode=CANCEL PriorityFlags=MAX_TRES \
+    PriorityFlags=NO_FAIR_TREE MinNodes State=DOWN AllowAccounts DenyQos";
 /// Keys that change only where and when jobs start.
 const PLACEMENT: &str = "SelectType SelectTypeParameters SchedulerParameters SchedulerTimeSlice \
     TopologyPlugin PreemptMode PriorityFlags PriorityUsageResetPeriod OverSubscribe MaxMemPerCPU \
-    MCSPlugin MCSParameters AllowSpecResourcesUsage MaxNodeCount MaxJobCount ScronParameters";
+    MCSPlugin MCSParameters AllowSpecResourcesUsage MaxNodeCount MaxJobCount ScronParameters \
+    OverTimeLimit PreemptExemptTime";
 
 /// How much of a site's behaviour the model can judge.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -166,6 +171,15 @@ impl Site {
 
     pub(crate) fn total(&self, nodes: &[usize]) -> Amount {
         [0, 1, 2].map(|tres| nodes.iter().map(|node| self.nodes[*node].size[tres]).sum())
+    }
+
+    /// The run time, without suspensions, at which a job with this time limit is ended.
+    pub(crate) fn run_time_max(&self, minutes: u32) -> Nanos {
+        (u64::from(minutes) + self.options.number("OverTimeLimit").unwrap_or(0)) * MINUTE
+    }
+
+    pub(crate) fn tracks_gpus(&self) -> bool {
+        self.options.has("AccountingStorageTRES", "gres/gpu")
     }
 
     pub(crate) fn backfills(&self) -> bool {

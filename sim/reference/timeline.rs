@@ -17,6 +17,7 @@ pub(crate) mod job_state {
     pub(crate) const FAILED: u32 = 5;
     pub(crate) const TIMEOUT: u32 = 6;
     pub(crate) const PREEMPTED: u32 = 8;
+    pub(crate) const DEADLINE: u32 = 10;
     pub(crate) const COMPLETING: u32 = 1 << 15;
 }
 

@@ -113,6 +113,15 @@ impl Session {
         }
     }
 
+    /// Sends requests to an accounting store until one fails, and returns the replies.
+    pub(crate) async fn accounting(
+        &self,
+        store: MachineId,
+        requests: &[flurm_wire::DbdMessage],
+    ) -> Vec<flurm_wire::DbdMessage> {
+        self.client.session(store, requests).await
+    }
+
     /// Sends a request to a node once.
     pub(crate) async fn ask_node(&self, node: MachineId, message: &Message) -> Option<Message> {
         let addr = SocketAddr::new(world::with(|w| w.machine(node).ip), NODE_PORT);

@@ -15,7 +15,7 @@ use crate::world::{self, EPOCH, MachineId, TaskFuture};
 /// `sacct --duplicates`, without `--truncate` (slurmdb.h, `JOBCOND_FLAG_*`).
 const DUPLICATES_UNTRUNCATED: u32 = 1 << 0 | 1 << 2;
 /// Includes the jobs that were never eligible.
-const NO_DEFAULT_WINDOW: u32 = 1 << 7;
+pub(super) const NO_DEFAULT_WINDOW: u32 = 1 << 7;
 /// The period that is read, from midnight. It is not a whole day, so usage is listed by hour.
 const PERIOD_S: i64 = 23 * 3_600;
 /// ID of the TRES `cpu`.

@@ -202,6 +202,7 @@ kinds! {
     "import_queue" => lifecycle::ImportQueue,
     "use_cluster" => services::Scripted<services::UseCluster>,
     "request_shapes" => services::Scripted<services::RequestShapes>,
+    "edit_catalog" => services::Scripted<services::EditCatalog>,
     "use_burst_buffers" => services::Scripted<services::UseBurstBuffers>,
     "use_crontab" => services::Scripted<services::UseCrontab>,
     "count_changes" => services::Scripted<services::CountChanges>,

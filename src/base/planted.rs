@@ -10,7 +10,7 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("ctld_lists_requested_cpus", "a running job is listed with its requested CPUs"),
     ("ctld_records_requested_tres", "a job's requested TRES are recorded as allocated"),
     ("host_trusts_a_stale_ledger", "a node forgets the launch in a damaged copy of its ledger"),
-    ("model_accepts_earlier_fences", "the fence of an earlier outage releases a node's jobs"),
+    ("model_wakes_at_the_first_delay", "no scheduling pass runs when the last `after` delay ends"),
     ("host_ignores_begin_times", "no scheduling pass runs at a job's begin time"),
     ("host_keeps_exit_status_in_memory", "an unreported exit status is not made durable"),
     ("model_accepts_any_dependency", "one dependency of a list satisfies all of it"),

@@ -42,7 +42,7 @@ def arguments() -> argparse.Namespace:
         default=0,
         help="leave out the first mutants, for a second sample from one build",
     )
-    add("--seconds", type=positive, default=30, help="time for each mutant (30)")
+    add("--seconds", type=positive, default=30, help="time to find a mutant's effect (30)")
     add("--jobs", type=positive, default=os.cpu_count(), help="parallel runs (all cores)")
     add("--dir", type=Path, default=build.ROOT / "target/mutants", help="the build and the report")
     return parser.parse_args()

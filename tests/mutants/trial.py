@@ -4,7 +4,7 @@ import os
 import subprocess
 import time
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from .build import ROOT
@@ -12,14 +12,16 @@ from .build import ROOT
 CAUGHT, MISSED, NO_EFFECT, UNREACHED = "caught", "missed", "no effect", "never reached"
 # Batches for each scenario of a tier, and the seeds in each. Every third has full worlds.
 TIERS = {
-    "swarm": (30, 4),
+    "swarm": (45, 4),
     "micro": (3, 15),
-    "fast": (2, 1),
+    "fast": (3, 2),
     "slow": (2, 1),
     "rare": (2, 1),
     "upgrade": (1, 1),
 }
 MEMORY_MAX = 8 << 30
+# Beyond the seeds of every batch.
+FRESH_OFFSET = 1000
 
 
 @dataclass(frozen=True)
@@ -86,6 +88,10 @@ def run(
     )
 
 
+def weight(batch: Batch) -> int:
+    return 8 if "/swarm/" in batch.scenario else 1
+
+
 def judge(
     simulator: Path, mutant: int, baseline: dict[Batch, Result], budget: float
 ) -> tuple[str, str]:
@@ -93,14 +99,15 @@ def judge(
     left = [batch for batch, result in baseline.items() if mutant in result.reached]
     verdict = (NO_EFFECT if left else UNREACHED), ""
     tried: Counter[str] = Counter()
-    changed: set[str] = set()
+    changed: dict[str, Batch] = {}
 
     def cost(batch: Batch) -> float:
         """Swarms come first, and scenarios that the mutant has changed."""
-        weight = (8 if "/swarm/" in batch.scenario else 1) * (2 if batch.scenario in changed else 1)
-        return (tried[batch.scenario] + 1) * baseline[batch].seconds / weight
+        share = weight(batch) * (2 if batch.scenario in changed else 1)
+        return (tried[batch.scenario] + 1) * baseline[batch].seconds / share
 
-    while left and budget > 0:
+    spent = 0.0
+    while left and spent < budget:
         batch = min(left, key=cost)
         left.remove(batch)
         result = run(simulator, batch, mutant, 30 + 20 * baseline[batch].seconds)
@@ -108,7 +115,21 @@ def judge(
             return CAUGHT, f"{failure} ({batch.world})"
         if result.lines != baseline[batch].lines:
             verdict = MISSED, str(batch)
-            changed.add(batch.scenario)
+            changed.setdefault(batch.scenario, batch)
         tried[batch.scenario] += 1
-        budget -= result.seconds
-    return verdict
+        spent += result.seconds
+    failure = pursue(simulator, mutant, list(changed.values()), 2 * budget - spent)
+    return (CAUGHT, failure) if failure else verdict
+
+
+def pursue(simulator: Path, mutant: int, changed: list[Batch], budget: float) -> str | None:
+    """Shares the budget among fresh seeds of the scenarios that the mutant has changed."""
+    spent, offset = dict.fromkeys(changed, 0.0), 0
+    while spent and sum(spent.values()) < budget:
+        origin, offset = min(spent, key=lambda it: spent[it] / weight(it)), offset + FRESH_OFFSET
+        batch = replace(origin, first=origin.first + offset)
+        result = run(simulator, batch, mutant, 300)
+        if (failure := result.failure()) and not run(simulator, batch).failure():
+            return f"{failure} ({batch.world}, fresh seed)"
+        spent[origin] += result.seconds
+    return None

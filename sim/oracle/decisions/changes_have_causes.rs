@@ -5,7 +5,7 @@ use flurm_wire::{Errno, Message};
 
 use super::{Verdict, of_job, same};
 use crate::reference::job_state::{
-    CANCELLED, COMPLETED, FAILED, PENDING, PREEMPTED, RUNNING, SUSPENDED, TIMEOUT,
+    CANCELLED, COMPLETED, DEADLINE, FAILED, PENDING, PREEMPTED, RUNNING, SUSPENDED, TIMEOUT,
 };
 use crate::reference::{Action, Change, JobAction, MINUTE, Model, NEVER, Outcome, Request, Truth};
 use crate::world::SECOND;
@@ -85,7 +85,8 @@ fn has_cause(
             change.commit.kind == CommitKind::ScriptEnd || node_failed()
         }
         (RUNNING | SUSPENDED, TIMEOUT) => {
-            let limit = before.time_limit_min.map_or(NEVER, |minutes| u64::from(minutes) * MINUTE);
+            let limit =
+                before.time_limit_min.map_or(NEVER, |minutes| model.site.run_time_max(minutes));
             let run = model.jobs[&change.job].run_at(change.moment());
             let is_over =
                 run.is_some_and(|run| run.elapsed(now) + (1 + run.suspensions()) * SECOND >= limit);
@@ -93,6 +94,10 @@ fn has_cause(
             is_over || own.any(|it| it.end <= now) || !model.has_true_clocks
         }
         (RUNNING | SUSPENDED, PREEMPTED) => is_victim,
+        (PENDING, DEADLINE) => {
+            let end = now + u64::from(request.desc.time_limit.min(1 << 20)) * MINUTE + SECOND;
+            request.deadline.is_some_and(|deadline| deadline <= end || !model.has_true_clocks)
+        }
         _ => node_failed(),
     };
     let [from, to] = [before, after].map(|it| crate::oracle::state_name(it.base()));
@@ -157,8 +162,8 @@ fn is_wrongly_refused(model: &Model<'_>, exchange: &Exchange) -> Option<bool> {
                 request.suitable.contains(node) && (0..3).all(|tres| amount[tres] <= size[tres])
             };
             let nodes: Vec<&usize> = partition.nodes.iter().filter(fits).collect();
-            let most = partition.options.number("MaxNodes").unwrap_or(u64::MAX);
-            request.nodes <= nodes.len().min(most as usize)
+            request.nodes <= nodes.len()
+                && model.admits(partition, &request)
                 && request.required.iter().all(|node| nodes.contains(&node))
                 && request.time_limit(partition).unwrap_or(u64::MAX)
                     <= request.time_limit_max(partition).unwrap_or(u64::MAX)
@@ -166,8 +171,10 @@ fn is_wrongly_refused(model: &Model<'_>, exchange: &Exchange) -> Option<bool> {
     };
     let has_licenses =
         |(name, count): &(String, u64)| site.options.item("Licenses", name) >= Some(*count as f64);
-    let is_plain =
-        request.dependency().is_empty() && request.reservation().is_empty() && desc.qos.is_none();
+    let is_plain = request.dependency().is_empty()
+        && request.reservation().is_empty()
+        && desc.qos.is_none()
+        && request.deadline.is_none();
     Some(
         model.knows_policies()
             && exchange.answered() < model.followed_until

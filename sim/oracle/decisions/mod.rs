@@ -38,6 +38,7 @@ macro_rules! checks {
 
 mod changes_have_causes;
 mod exit_status_is_kept;
+mod fair_share;
 mod launches_match;
 mod listings_match;
 mod permissions_hold;

@@ -4,7 +4,7 @@
 use flurm_wire::{Errno, Message};
 
 use super::Verdict;
-use crate::reference::{Action, Model, Outcome, Role};
+use crate::reference::{Action, Model, Outcome, Role, user_name};
 use crate::world::evidence::{Exchange, JobStatus};
 
 const DENIALS: [Errno; 3] =
@@ -48,6 +48,21 @@ fn is_allowed(model: &Model<'_>, exchange: &Exchange) -> Option<bool> {
         }
         Message::RequestCompleteJobAllocation(end) => {
             owns(end.job.0.job_id)? || role == Role::SlurmUser
+        }
+        Message::RequestJobStepCreate(step) => owns(step.step_id.job_id).filter(|owns| !owns)?,
+        Message::RequestJobSbcastCred(step) => owns(step.step_id.job_id).filter(|owns| !owns)?,
+        Message::RequestStepComplete(end) => {
+            Some(owns(end.step_id.job_id)? || role == Role::SlurmUser)
+                .filter(|is_allowed| *is_allowed)?
+        }
+        Message::RequestJobAllocationInfo(query) => {
+            let status = model.jobs.get(&query.job.0.job_id)?.at(model.moment(exchange.sent))?;
+            model.may_see(uid, model.request(status, exchange.sent)?)
+        }
+        Message::RequestCrontab(query) => query.uid == uid || role >= Role::Operator,
+        Message::RequestAuthToken(query) => {
+            let is_foreign = query.username.as_deref()? != user_name(uid);
+            (is_foreign && role != Role::SlurmUser).then_some(false)?
         }
         Message::RequestNodeInfo(_) | Message::RequestNodeInfoSingle(_) => may_read("nodes"),
         Message::RequestPartitionInfo(_) => may_read("partitions"),

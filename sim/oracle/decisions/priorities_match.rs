@@ -1,15 +1,16 @@
-//! `sprio` and `squeue` show the priority formula, and `sshare` the billed usage and the order of
-//! Slurm's "Fair Tree" algorithm.
+//! `sprio` and `squeue` show the priority formula.
 
 use flurm_wire::Message;
-use flurm_wire::messages::{AssociationShares, JobPriority};
+use flurm_wire::messages::JobPriority;
 use flurm_wire::records::JobInfo;
 
 use super::{Verdict, same};
-use crate::reference::{Model, Moment, Role, Truth, job_state, user_name};
-use crate::world::SECOND;
+use crate::reference::{Model, Moment, Truth, job_state};
 
 pub(super) fn check(model: &Model<'_>) -> Verdict {
+    if model.is_multifactor() {
+        super::fair_share::check(model)?;
+    }
     if !(model.knows_policies() && model.is_multifactor() && model.has_true_clocks) {
         return Ok(());
     }
@@ -23,17 +24,6 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
             Message::ResponseJobInfo(all) => {
                 all.jobs.iter().try_for_each(|job| total(model, job, at).unwrap_or(Ok(())))
             }
-            Message::ResponseShareInfo(all) if exchange.uid == 0 => {
-                let rows: Vec<&AssociationShares> = all.associations.iter().flatten().collect();
-                rows.iter().try_for_each(|row| {
-                    usage(model, row, at).unwrap_or(Ok(())).and(fair_tree(row, &rows))
-                })
-            }
-            Message::ResponseShareInfo(all) => all
-                .associations
-                .iter()
-                .flatten()
-                .try_for_each(|row| is_visible(model, exchange.uid, row)),
             _ => Ok(()),
         }
         .map_err(|text| (at.now, text))?;
@@ -41,7 +31,7 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
     Ok(())
 }
 
-fn within(
+pub(super) fn within(
     what: std::fmt::Arguments<'_>,
     found: f64,
     (low, high): (f64, f64),
@@ -94,66 +84,4 @@ fn total(model: &Model<'_>, shown: &JobInfo, at: Moment) -> Option<Result<(), St
         .then_some(())?;
     let expected = model.priority((id, status), request, partition, at);
     Some(within(format_args!("the priority of job {id}"), shown.priority.into(), expected))
-}
-
-/// Without decay, `RawUsage` is the sum of billing × `UsageFactor` × run time.
-fn usage(model: &Model<'_>, row: &AssociationShares, at: Moment) -> Option<Result<(), String>> {
-    (model.site.options.text("PriorityDecayHalfLife") == "0" && model.enforces_limits())
-        .then_some(())?;
-    let (accounts, name) = (&model.evidence.accounts, row.name.as_deref()?);
-    let (mut low, mut high) = (0.0, 0.0);
-    for run in
-        model.jobs.values().flat_map(|job| job.runs()).filter(|it| it.start().index < at.commits)
-    {
-        let (request, status) = (model.steady_request(run.start())?, run.start().after);
-        let mut chain = accounts.chain(request.desc.user_id, &request.account);
-        if chain.any(|it| {
-            it.name == name
-                && it.is_user == (row.user != 0)
-                && (!it.is_user || Some(&it.parent) == row.parent.as_ref())
-        }) {
-            let factor = accounts.qos.get(&request.qos).and_then(|it| it.number("UsageFactor"));
-            let billing =
-                model.site.billing(model.site.partition(&status.partition)?, status.allocated());
-            let (factor, secs) = (factor.unwrap_or(1) as f64, |span| span as f64 / SECOND as f64);
-            // Slurm charges a suspended job for part of its suspension.
-            let whole = run.ended().min(at.now) - run.start().commit.decided;
-            low += factor * billing.floor() * (secs(run.elapsed(at.now)) - 1.5);
-            high += factor * billing * (secs(whole) + 1.5);
-        }
-    }
-    Some(within(format_args!("the usage of {name}"), row.usage_raw as f64, (low.floor(), high)))
-}
-
-/// Of two users of an account, the one with less usage for each share has the higher factor.
-fn fair_tree(row: &AssociationShares, rows: &[&AssociationShares]) -> Result<(), String> {
-    let siblings = || rows.iter().filter(|other| other.parent == row.parent);
-    if row.parent.as_deref().is_none_or(str::is_empty) {
-        return Ok(());
-    }
-    let share =
-        f64::from(row.shares_raw) / siblings().map(|it| f64::from(it.shares_raw)).sum::<f64>();
-    within(format_args!("the share of {:?}", row.name), row.shares_norm, (share, share))?;
-    for other in siblings().filter(|other| other.user != 0 && row.user != 0) {
-        let uses_less = (row.usage_raw + 1) * u64::from(other.shares_raw)
-            < other.usage_raw * u64::from(row.shares_raw);
-        ensure!(
-            !uses_less || row.fs_factor > other.fs_factor,
-            "{:?} does not rank above {:?}",
-            row.name,
-            other.name
-        );
-    }
-    Ok(())
-}
-
-/// `PrivateData=usage` hides other users' rows, except from their coordinators and from operators.
-fn is_visible(model: &Model<'_>, uid: u32, row: &AssociationShares) -> Result<(), String> {
-    let accounts = &model.evidence.accounts;
-    let is_private = model.site.options.has("PrivateData", "usage")
-        && accounts.role(uid) == Role::User
-        && !accounts.is_coordinator(uid);
-    let is_foreign = row.user != 0 && row.name.as_deref() != Some(user_name(uid));
-    ensure!(!(is_private && is_foreign), "user {uid} sees the usage of {:?}", row.name);
-    Ok(())
 }

@@ -36,7 +36,7 @@ fn ends_in_time(model: &Model<'_>, run: &Run<'_, '_>) -> Result<(), String> {
     let shortly_before = end.saturating_sub(model.reaction() + run.suspensions() * SECOND);
     let was_steady = run.active.iter().all(|change| change.commit.at < shortly_before);
     let is_due = was_steady && run.last().base() == RUNNING && model.is_calm(shortly_before, end);
-    let (limit, secs) = (u64::from(minutes) * MINUTE, run.elapsed(end) / SECOND);
+    let (limit, secs) = (model.site.run_time_max(minutes), run.elapsed(end) / SECOND);
     ensure!(
         !is_due || run.elapsed(shortly_before) <= limit,
         "it ran for {secs} s of {minutes} min"

@@ -28,6 +28,11 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
                 .and_then(|()| {
                     model.at_some_origin(start.index, |at| delays_none(model, start, batch, at))
                 })
+                .and_then(|()| {
+                    model.at_some_origin(start.index, |at| {
+                        has_lowest_weight(model, start, at).or(Some(Ok(())))
+                    })
+                })
                 .map_err(of_job(start.job, start.commit.at))?;
         }
     }
@@ -186,4 +191,25 @@ fn delays_none(
             start.after.nodes()
         )
     }))
+}
+
+/// A job that has the queue to itself gets the node of the lowest `Weight` that it fits on.
+fn has_lowest_weight(
+    model: &Model<'_>,
+    start: &Change<'_>,
+    at: Moment,
+) -> Option<Result<(), String>> {
+    let [chosen] = start.after.nodes()[..] else { return None };
+    let weight =
+        |node| model.weight(node, at.now.saturating_sub(model.reaction()), start.commit.at);
+    let own_weight = weight(chosen).filter(|weight| *weight > 1)?;
+    let queue = model.queue(at).filter(|it| it.is_predictable && it.reservations.is_empty())?;
+    let own = entry(&queue, start).filter(|_| queue.entries.len() == 1)?;
+    // Alternative features are tried in turn, and victims may have been chosen for it.
+    let is_plain = !own.request.desc.features.as_deref().unwrap_or_default().contains('|')
+        && queue.holders.iter().all(|it| it.status.is_active() && !model.may_preempt(&own, it));
+    is_plain.then_some(())?;
+    let mut others = Plan::new(&queue, |_| true).placements(&own, at.now).into_iter().flatten();
+    let lighter = others.find(|node| weight(*node).is_some_and(|it| it < own_weight))?;
+    Some(Err(format!("node {lighter} has a lower weight than its node {chosen}\n{queue}")))
 }

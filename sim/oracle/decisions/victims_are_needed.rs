@@ -16,6 +16,10 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
         let preemptor = (*job, partition.as_str());
         let verdict = model.at_some_origin(index, |at| are_needed(model, preemptor, victims, at));
         verdict.map_err(of_job(*job, commit.at))?;
+        if let Some(victim) = victims.iter().find(|it| is_exempt(model, **it, index) == Some(true))
+        {
+            return Err((commit.at, format!("job {victim} is preempted within PreemptExemptTime")));
+        }
         for victim in victims.iter().filter(|_| model.knows_policies() && model.has_true_clocks) {
             meets_its_mode(model, *victim, index)
                 .unwrap_or(Ok(()))
@@ -95,4 +99,12 @@ fn meets_its_mode(model: &Model<'_>, job: u32, index: usize) -> Option<Result<()
     let is_requeued = model.preempt_mode(&victim) == "REQUEUE" && victim.request.may_requeue;
     let expected = if is_requeued { job_state::PENDING } else { job_state::PREEMPTED };
     Some(same("its state after the preemption", end.after.base(), expected))
+}
+
+fn is_exempt(model: &Model<'_>, job: u32, index: usize) -> Option<bool> {
+    let (minutes, secs) = model.site.options.text("PreemptExemptTime").split_once(':')?;
+    let exempt = (minutes.parse::<u64>().ok()? * 60 + secs.parse::<u64>().ok()?) * SECOND;
+    let at = Moment { commits: index, now: model.evidence.commits[index].at };
+    let start = model.jobs.get(&job)?.at(at)?.start?;
+    Some(model.has_true_clocks && at.now + SECOND < start + exempt)
 }

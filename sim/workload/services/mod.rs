@@ -4,6 +4,7 @@
 //! eventually, so that the run does not settle otherwise.
 
 mod burst_buffers;
+mod catalog;
 mod changes;
 mod crontab;
 mod daily;
@@ -25,6 +26,7 @@ use flurm_wire::records::JobDesc;
 use serde::Deserialize;
 
 pub(super) use self::burst_buffers::UseBurstBuffers;
+pub(super) use self::catalog::EditCatalog;
 pub(super) use self::changes::CountChanges;
 pub(super) use self::crontab::UseCrontab;
 pub(super) use self::daily::UseCluster;

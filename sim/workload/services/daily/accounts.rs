@@ -32,8 +32,13 @@ const OF_QOS: &Choices = &[
     ("MaxWallDurationPerJob", 3, 8),
     ("UsageFactor", 2, 3),
 ];
+const OF_GPUS: &Choices = &[
+    ("GrpTRES=gres/gpu", 1, 4),
+    ("MaxTRESPerUser=gres/gpu", 1, 3),
+    ("MaxTRESPerJob=gres/gpu", 1, 3),
+];
 
-pub(super) fn draw(rng: &mut Rng) -> String {
+pub(super) fn draw(rng: &mut Rng, tracks_gpus: bool) -> String {
     let level = ["None", "Operator", "Administrator"][rng.index(0..3)];
     let share = rng.unit() / 4.0;
     let mut some = |choices: &Choices| -> String {
@@ -42,8 +47,13 @@ pub(super) fn draw(rng: &mut Rng) -> String {
         };
         choices.iter().filter_map(option).collect()
     };
+    let mut of_low = OF_QOS.to_vec();
+    if tracks_gpus {
+        of_low.retain(|(name, ..)| !name.contains("TRES"));
+        of_low.extend(OF_GPUS);
+    }
     let mut lines = vec![
-        format!("QOS - low:Priority=1{}", some(OF_QOS)),
+        format!("QOS - low:Priority=1{}", some(&of_low)),
         format!("QOS - high:Priority=4:Preempt=normal,low{}", some(OF_QOS)),
         format!("Cluster - '{CLUSTER}':QOS='{}':DefaultQOS='normal'", QOS.join(",")),
         "Parent - 'root'\nUser - 'root':DefaultAccount='root'\nAccount - 'general'".into(),

@@ -1,13 +1,14 @@
 //! Commands other than submissions, by users who may issue them and by users who may not.
 
 use flurm_wire::messages::{
-    CompleteJobAllocation, InfoRequest, JobInfoRequest, JobNotify, JobQuery, JobStepKill,
-    JobUserInfoRequest, TopJob, kill_flags,
+    CompleteJobAllocation, CrontabRequest, InfoRequest, JobAllocInfo, JobInfoRequest, JobNotify,
+    JobQuery, JobStepKill, JobUserInfoRequest, SelectedStep, TokenRequest, TopJob, kill_flags,
 };
 use flurm_wire::records::{
-    DeletePartition, JobDesc, ReservationName, UpdateNode, UpdatePartition, UpdateReservation,
+    DeletePartition, JobDesc, ReservationName, StatsRequest, UpdateNode, UpdatePartition,
+    UpdateReservation,
 };
-use flurm_wire::{JobRef, Message, StepId, UnixTime};
+use flurm_wire::{JobRef, Message, NO_VAL, StepId, UnixTime};
 use serde::Deserialize;
 
 use self::Command as C;
@@ -47,6 +48,10 @@ pub(super) enum Command {
     Drain,
     Reserve,
     Query,
+    /// `sshare` before and after `sprio`.
+    Shares,
+    /// Changes a node's `Weight`.
+    Weight,
     /// An ordinary user sends a request that needs a higher role, or another user's job.
     Overstep,
 }
@@ -67,9 +72,12 @@ pub(super) const COMMANDS: &[Command] = &[
     C::Query,
     C::Query,
     C::Overstep,
+    C::Shares,
+    C::Weight,
 ];
 
-fn queries(job: Job) -> [Message; 11] {
+fn queries(job: Job) -> [Message; 13] {
+    let allocation = JobAllocInfo { job: JobRef(StepId::job(job.id)), req_cluster: None };
     let query = JobQuery { job: JobRef(StepId::job(job.id)), show_flags: 3 };
     let all = InfoRequest { last_update: UnixTime(0), show_flags: 1 };
     [
@@ -83,7 +91,9 @@ fn queries(job: Job) -> [Message; 11] {
         Message::RequestReservationInfo(Default::default()),
         Message::RequestPriorityFactors(Default::default()),
         Message::RequestShareInfo(Default::default()),
-        Message::RequestStatsInfo(Default::default()),
+        Message::RequestStatsInfo(StatsRequest { command_id: 1 }),
+        Message::RequestJobAllocationInfo(allocation.clone()),
+        Message::RequestJobEndTime(allocation),
     ]
 }
 
@@ -113,6 +123,18 @@ impl Day<'_> {
             Message::RequestDeletePartition(DeletePartition { name }),
             Message::RequestReconfigure,
             Message::RequestTakeover,
+            Message::RequestStatsInfo(StatsRequest { command_id: 0 }),
+            Message::RequestJobSbcastCred(SelectedStep {
+                step_id,
+                array_task_id: NO_VAL,
+                het_job_offset: NO_VAL,
+                array_bitmap: None,
+            }),
+            Message::RequestCrontab(CrontabRequest { uid: job.owner }),
+            Message::RequestAuthToken(TokenRequest {
+                lifespan: 60,
+                username: Some(user_name(job.owner).into()),
+            }),
             Message::RequestShutdown(Default::default()),
             Message::RequestRebootNodes(Default::default()),
             Message::RequestSetDebugLevel(Default::default()),
@@ -223,6 +245,17 @@ impl Day<'_> {
                 return drop(self.send(Message::RequestUpdateJob(Box::new(desc))).await);
             }
             C::Drain => Order::Drain(self.node()),
+            C::Shares => {
+                self.log_in(0);
+                self.send(Message::RequestShareInfo(Default::default())).await;
+                self.send(Message::RequestPriorityFactors(Default::default())).await;
+                return drop(self.send(Message::RequestShareInfo(Default::default())).await);
+            }
+            C::Weight => {
+                let (node_names, weight) = (Some(self.node()), self.one_of(&[5, 20]));
+                let change = UpdateNode { node_names, weight, ..Default::default() };
+                return drop(self.send(Message::RequestUpdateNode(Box::new(change))).await);
+            }
             C::Reserve => return self.reserve().await,
             C::Query => return self.send_some(queries(job)).await,
             C::Overstep => {

@@ -27,7 +27,10 @@ pub(super) enum JobOption {
     Begin,
     Comment,
     Constraint,
+    Deadline,
     DefaultTime,
+    /// It depends on the starts of the first two jobs, with a delay for each.
+    Delays,
     Dependency,
     Exclude,
     Exclusive,
@@ -55,6 +58,7 @@ pub(super) const OPTIONS: &[JobOption] = &[
     O::Begin,
     O::Comment,
     O::Constraint,
+    O::Deadline,
     O::DefaultTime,
     O::Dependency,
     O::Dependency,
@@ -89,6 +93,16 @@ impl Day<'_> {
         Some(terms.join(self.one_of(&[",", ",", "?"])))
     }
 
+    fn delays(&self) -> Option<String> {
+        self.jobs.first_chunk().map(|[a, b]| format!("after:{}+1,after:{}+1", a.id, b.id))
+    }
+
+    fn partitions(&mut self) -> String {
+        let mut names = vec![self.partition(), self.partition()];
+        names.dedup();
+        names.join(",")
+    }
+
     /// Sets an option to a random value, if the site has what it names.
     pub(super) fn set(&mut self, desc: &mut JobDesc, option: JobOption) {
         let [_, memory, gpus] = self.site.nodes[0].size;
@@ -114,6 +128,12 @@ impl Day<'_> {
             O::Begin => desc.begin_time = UnixTime(now_s() + self.one_of(&[3, 8, 20, 45])),
             O::Comment => desc.comment = Some(self.one_of(&["first", "second try"]).into()),
             O::Constraint => desc.features = Some(self.one_of(&["odd", "even", "odd|even"]).into()),
+            O::Deadline => {
+                desc.deadline = UnixTime(
+                    now_s() + i64::from(desc.time_limit.min(9)) * 60 + self.one_of(&[5, 20, 90]),
+                )
+            }
+            O::Delays => desc.dependency = self.delays().map(Into::into),
             O::DefaultTime => desc.time_limit = NO_VAL,
             O::Dependency => {
                 (desc.dependency, desc.bitflags) =
@@ -136,11 +156,7 @@ impl Day<'_> {
             O::Nice => desc.nice = NICE_OFFSET + self.one_of(&[100, 300, 2_000]),
             O::Nodelist => desc.req_nodes = Some(self.node().into()),
             O::Partition => desc.partition = Some(self.partition().into()),
-            O::Partitions => {
-                let mut names = vec![self.partition(), self.partition()];
-                names.dedup();
-                desc.partition = Some(names.join(",").into());
-            }
+            O::Partitions => desc.partition = Some(self.partitions().into()),
             O::Requeue => desc.requeue = self.one_of(&[0, 0, 1]),
             O::Singleton => {
                 (desc.name, desc.dependency) = (Some(PREFIX.into()), Some("singleton".into()));
@@ -183,6 +199,9 @@ impl Day<'_> {
             if self.rng().chance(chance) {
                 self.set(&mut desc, option);
             }
+        }
+        if desc.time_limit == NO_VAL || desc.time_min != NO_VAL {
+            desc.deadline = UnixTime(0);
         }
         let key = desc.name.as_deref().unwrap_or_default().to_owned();
         let plan = Plan {

@@ -3,6 +3,7 @@
 mod accounts;
 mod commands;
 mod jobs;
+mod records;
 
 use flurm_base::Rng;
 use serde::Deserialize;
@@ -136,7 +137,8 @@ impl Script for UseCluster {
 
     fn install(&self, rng: &mut Rng) {
         if world::with(|w| has_accounts(&w.history.evidence.site)) {
-            crate::workload::policy::install_associations(&accounts::draw(rng));
+            let tracks_gpus = world::with(|w| w.history.evidence.site.tracks_gpus());
+            crate::workload::policy::install_associations(&accounts::draw(rng, tracks_gpus));
         }
     }
 
@@ -162,6 +164,7 @@ impl Script for UseCluster {
             }
         }
         day.finish(self.patience).await;
+        day.filter_records().await;
         day.violation.map_or(Ok(()), Err)
     }
 }

@@ -54,6 +54,10 @@ impl Grant {
         ])
     }
 
+    pub(super) fn is_on(&self, hostlist: Option<&str>) -> bool {
+        names(hostlist).is_some_and(|names| names.iter().eq(self.nodes.keys()))
+    }
+
     pub(super) fn check_within(&self, outer: &Self) -> Result<(), String> {
         let holds = self.nodes.iter().all(|(name, own)| {
             let outer = outer.nodes.get(name);

@@ -1,10 +1,11 @@
 //! Jobs and parallel steps of drawn shapes, checked against the options that requested them.
 
+mod control;
 mod grant;
 mod shape;
 
 use flurm_wire::records::StepCreated;
-use flurm_wire::{Errno, Message};
+use flurm_wire::{Errno, Message, StepId};
 use serde::Deserialize;
 
 use self::grant::Grant;
@@ -83,21 +84,30 @@ impl RequestShapes {
         let [of_job, of_step] = Grant::read(&full, release).ok_or("incomplete credential")?;
         shape.check(&of_job)?;
         shape.full_step().check(&of_step)?;
-        let (mut running, unanswered) = (Vec::new(), client.session.unanswered);
+        let (mut running, unanswered) = (Vec::<(StepId, Grant)>::new(), client.session.unanswered);
         for _ in 0..self.steps.draw(&mut client.ctx.rng) {
             let step = shape.draw_step(&mut client.ctx.rng);
             let Some(created) = create(client, job, step, false).await? else {
                 // A request whose reply was lost may have created a step.
-                let may_be_busy = !running.is_empty() || client.session.unanswered > unanswered;
-                require(may_be_busy, || format!("{step:?} waits in an idle job"))?;
+                let held: Vec<&Grant> = running.iter().map(|(_, grant)| grant).collect();
+                let may_be_busy =
+                    !step.fits(&of_job, &held) || client.session.unanswered > unanswered;
+                require(may_be_busy, || format!("{step:?} waits in {of_job:?} beside {held:?}"))?;
                 continue;
             };
             let [now, grant] = Grant::read(&created, release).ok_or("incomplete credential")?;
             now.check_within(&of_job).and(of_job.check_within(&now))?;
             step.check(&grant)?;
             grant.check_within(&of_job)?;
-            running.iter().try_for_each(|other| grant.check_disjoint(other))?;
-            running.push(grant);
+            running.iter().try_for_each(|(_, other)| grant.check_disjoint(other))?;
+            let id = StepId::step(job, created.step_id.step_id);
+            control::refuses_strangers(client, id, step).await?;
+            control::is_listed(client, id, &grant).await?;
+            running.push((id, grant));
+            if client.ctx.rng.chance(0.4) {
+                let (id, grant) = running.remove(client.ctx.rng.index(0..running.len()));
+                client.session.change(&control::completion(id, grant.nodes.len())).await?;
+            }
             client.pause().await;
         }
         Ok(of_job)

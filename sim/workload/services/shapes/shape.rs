@@ -11,6 +11,8 @@ use crate::workload::services::{USER, require};
 
 /// `--distribution=block`.
 const BLOCK: u32 = 2;
+/// `--distribution=cyclic`.
+const CYCLIC: u32 = 1;
 
 /// At most 3 nodes, with 8 CPUs and 4 GPUs on each.
 #[derive(Clone, Copy, Debug)]
@@ -20,6 +22,7 @@ pub(super) struct Shape {
     cpus_per_task: usize,
     tasks_per_node: Option<usize>,
     gpus: Gpus,
+    is_cyclic: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +57,14 @@ impl Shape {
             2 => Gpus::PerNode(rng.index(1..5)),
             _ => Gpus::OnePerTask,
         };
-        Self { nodes, tasks, cpus_per_task: rng.index(1..3), tasks_per_node, gpus }
+        Self {
+            nodes,
+            tasks,
+            cpus_per_task: rng.index(1..3),
+            tasks_per_node,
+            gpus,
+            is_cyclic: rng.chance(0.3),
+        }
     }
 
     /// An overlapping step of all tasks. Slurm may refuse it a total of GPUs, so it requests none.
@@ -75,8 +85,20 @@ impl Shape {
             tasks: nodes,
             cpus_per_task: rng.index(1..cpus_max + 1),
             tasks_per_node: None,
+            is_cyclic: false,
             gpus: if self.gpus == Gpus::None { Gpus::None } else { gpus },
         }
+    }
+
+    /// Whether enough nodes of a job have room for a task of a drawn step, beside other steps.
+    pub(super) fn fits(self, job: &Grant, others: &[&Grant]) -> bool {
+        let has_room = |(name, all): &(&String, &NodeGrant)| {
+            let used = || others.iter().filter_map(|other| other.nodes.get(*name));
+            used().map(|it| it.cores.len()).sum::<usize>() + self.cpus_per_task <= all.cores.len()
+                && (self.gpus == Gpus::None
+                    || used().map(|it| it.gpus.len()).sum::<usize>() < all.gpus.len())
+        };
+        job.nodes.iter().filter(has_room).count() >= self.nodes
     }
 
     pub(super) fn job(self, base: JobDesc) -> JobDesc {
@@ -108,7 +130,7 @@ impl Shape {
             max_nodes: self.nodes as u32,
             num_tasks: self.tasks as u32,
             cpu_count: (self.tasks * self.cpus_per_task) as u32,
-            task_dist: BLOCK,
+            task_dist: if self.is_cyclic { CYCLIC } else { BLOCK },
             plane_size: NO_VAL16,
             relative: NO_VAL16,
             flags: if overlaps { OVERLAP } else { EXCLUSIVE },
@@ -122,8 +144,12 @@ impl Shape {
     /// Checks that a grant on nodes with one thread per core is exactly what the options request.
     pub(super) fn check(self, grant: &Grant) -> Result<(), String> {
         let nodes = || grant.nodes.values();
-        let mut ranks: Vec<u32> = nodes().flat_map(|node| node.ranks.clone()).collect();
-        ranks.sort_unstable();
+        let round = |nth| nodes().filter_map(move |node| node.ranks.get(nth).copied());
+        let ranks: Vec<u32> = if self.is_cyclic {
+            (0..self.tasks).flat_map(round).collect()
+        } else {
+            nodes().flat_map(|node| node.ranks.clone()).collect()
+        };
         let gpus: usize = nodes().map(|node| node.gpus.len()).sum();
         let is_right = |node: &NodeGrant| {
             let tasks = node.ranks.len();

@@ -151,7 +151,8 @@ impl Dependencies {
             DependencyState::Due(at) => Some(at),
             DependencyState::Waits | DependencyState::Met | DependencyState::Failed => None,
         });
-        if self.any { due.min() } else { due.max() }
+        let takes_first = self.any || flurm_base::planted::is("model_wakes_at_the_first_delay");
+        if takes_first { due.min() } else { due.max() }
     }
 }
 

@@ -105,8 +105,7 @@ impl Cluster {
         (since, fence): (Time, FenceKind),
         events: &mut Events,
     ) -> Reply {
-        let takes_any = flurm_base::planted::is("model_accepts_earlier_fences");
-        let is_open = |node: &Node| node.loss.is_some_and(|loss| loss.since == since || takes_any);
+        let is_open = |node: &Node| node.loss.is_some_and(|loss| loss.since == since);
         if !self.nodes.get(name).is_some_and(|node| is_open(node) && !node.is_fenced()) {
             return Reply::Stale;
         }

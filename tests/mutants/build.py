@@ -38,6 +38,10 @@ def draw(seed: int, count: int) -> list[Mutant]:
 def write_tree(tree: Path, mutants: list[Mutant], count: int) -> dict[int, range]:
     """Updates the copy, and returns the lines of each mutant in it."""
     lines: dict[int, range] = {}
+    for copy in tree.rglob("*.rs"):
+        relative = copy.relative_to(tree)
+        if relative.parts[0] != "target" and not (ROOT / relative).exists():
+            copy.unlink()
     for name in output(
         "git", "ls-files", "--cached", "--others", "--exclude-standard"
     ).splitlines():

@@ -1,14 +1,15 @@
 //! Job requests, from submissions and updates (sbatch(1)).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::Time;
 use flurm_wire::records::JobDesc;
 use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL16, NO_VAL64, Release, Text, UnixTime};
 
-use super::site::{Amount, Node, Partition};
-use super::{Action, Model, Outcome};
+use super::site::{Amount, Node, Partition, Site};
+use super::{Action, JobAction, Model, Outcome, job_state};
 use crate::world::Nanos;
+use crate::world::evidence::JobStatus;
 use crate::world::history::History;
 
 const MEM_PER_CPU: u64 = 1 << 63;
@@ -238,6 +239,13 @@ impl Request {
         }
     }
 
+    pub(crate) fn has_allowed_limit(&self, site: &Site) -> bool {
+        let mut partitions = self.partitions.iter().filter_map(|name| site.partition(name));
+        partitions.all(|it| {
+            self.time_limit(it).unwrap_or(u64::MAX) <= self.time_limit_max(it).unwrap_or(u64::MAX)
+        })
+    }
+
     /// `--time-min`.
     pub(crate) fn time_min(&self) -> Option<u64> {
         (!matches!(self.desc.time_min, 0 | NO_VAL)).then_some(self.desc.time_min.into())
@@ -266,13 +274,23 @@ pub(super) fn sets_only_priority(desc: &JobDesc, release: Release) -> bool {
 }
 
 impl Model<'_> {
+    /// Whether the job had priority 0 at a request; `None` if other changes may have overtaken it.
+    fn has_no_priority(&self, action: &JobAction<'_>) -> Option<bool> {
+        let (job, exchange) = (self.jobs.get(&action.job)?, action.exchange);
+        let [first, last] = [exchange.sent, exchange.answered()].map(|at| job.at(self.moment(at)));
+        let first = first.filter(|it| Some(it.base()) == last.map(JobStatus::base))?;
+        let overlaps = |it: &&JobAction<'_>| {
+            it.exchange.sent <= exchange.answered() && exchange.sent <= it.exchange.answered()
+        };
+        let is_alone = self.actions_on(action.job, first).filter(overlaps).count() <= 1;
+        is_alone.then_some(first.is_held || first.base() == job_state::SUSPENDED)
+    }
+
     pub(super) fn read_updates(&mut self) {
+        let mut exempt = BTreeSet::new();
         for action in &self.actions {
-            let is_held = self
-                .jobs
-                .get(&action.job)
-                .and_then(|job| job.at(self.moment(action.exchange.sent)))
-                .is_some_and(|it| it.is_held);
+            let is_held =
+                (action.action == Action::Release).then(|| self.has_no_priority(action)).flatten();
             let (accounts, uid) = (&self.evidence.accounts, action.exchange.uid);
             let is_operator = accounts.role(uid) >= super::Role::Operator;
             let is_privileged = is_operator || accounts.is_coordinator(uid);
@@ -280,7 +298,7 @@ impl Model<'_> {
             let change = match action.action {
                 Action::Update(change) => change,
                 // An operator's release of a job that is not held resets its priority and nice value.
-                Action::Release if !is_held && is_privileged => &reset,
+                Action::Release if is_held != Some(true) && is_privileged => &reset,
                 _ => continue,
             };
             let first = self.jobs.get(&action.job).and_then(|job| job.changes.first());
@@ -295,13 +313,17 @@ impl Model<'_> {
             let is_idle =
                 action.action == Action::Release && before.is_some_and(|it| it.nice() == 0);
 
-            let is_unclear = action.action == Action::Release && !is_operator;
+            let is_unclear =
+                action.action == Action::Release && (!is_operator || is_held.is_none());
+            // A time limit that an operator has set may exceed `MaxTime` and `MaxWall`.
+            exempt.extend((is_operator && change.time_limit != NO_VAL).then_some(id));
             let after = if is_idle {
                 before.cloned()
             } else {
                 before
                     .filter(|_| !is_unclear)
                     .and_then(|it| it.updated(self.history, change, exchange.release))
+                    .filter(|it| !exempt.contains(&id) || it.has_allowed_limit(self.site))
             };
             submission.versions.extend([(exchange.sent, None), (exchange.answered(), after)]);
         }

@@ -169,7 +169,12 @@ fn delays_none(
     let mut after = queue.clone();
     after.holders.push(started);
     let is_overtaken = |other: &&Entry<'_>| {
+        // A job blocks nothing if earlier ones withhold the nodes that it needs.
+        let mut earlier = ahead.iter().take_while(|it| !std::ptr::eq(**it, *other));
         let is_blocking = !model.site.backfills()
+            && earlier.all(|it| {
+                it.partition.name == other.partition.name && it.request.required.is_empty()
+            })
             && queue.must_be_booked(other)
             && other.request.required.is_empty()
             && (&other.partition.name, other.request.reservation())

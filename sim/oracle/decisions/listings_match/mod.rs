@@ -16,6 +16,7 @@ use crate::world::evidence::Exchange;
 const PARTITION_UP: u16 = 3;
 const PARTITION_DOWN: u16 = 1;
 const PARTITION_DEFAULT: u32 = 1;
+const SHOW_DETAIL: u16 = 2;
 
 fn are_unset(fields: &[&Option<Text>]) -> Result<(), String> {
     same("an unset field", fields.iter().enumerate().find(|(_, field)| field.is_some()), None)
@@ -40,7 +41,7 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
         match reply {
             Message::ResponseJobInfo(all) => jobs::listing(model, exchange, &all.jobs, at),
             Message::ResponseNodeInfo(all) => {
-                all.nodes.iter().try_for_each(|it| node(model, it, exchange.release, at))
+                all.nodes.iter().try_for_each(|it| node(model, it, exchange, at))
             }
             Message::ResponsePartitionInfo(all) => {
                 all.partitions.iter().try_for_each(|it| partition(model, it))
@@ -65,7 +66,12 @@ fn gpu_count(list: &Option<Text>) -> u64 {
     gpus.split([':', '(']).find_map(|word| word.parse().ok()).unwrap_or(0)
 }
 
-fn node(model: &Model<'_>, shown: &NodeInfo, release: Release, at: Moment) -> Result<(), String> {
+fn node(
+    model: &Model<'_>,
+    shown: &NodeInfo,
+    exchange: &Exchange,
+    at: Moment,
+) -> Result<(), String> {
     let [index] = model.site.nodes_named(text(&shown.name))[..] else { return Ok(()) };
     let node = &model.site.nodes[index];
     same("the size", [shown.cpus.into(), shown.real_memory], [node.size[0], node.size[1]])?;
@@ -99,12 +105,15 @@ fn node(model: &Model<'_>, shown: &NodeInfo, release: Release, at: Moment) -> Re
             used = [0, 1, 2].map(|tres| used[tres] + share.amount()[tres]);
         }
     }
-    same("GresUsed", gpu_count(&shown.gres_used), used[2])?;
+    if matches!(exchange.request, Message::RequestNodeInfo(it) if it.show_flags & SHOW_DETAIL != 0)
+    {
+        same("GresUsed", gpu_count(&shown.gres_used), used[2])?;
+    }
     if node_state::is_in_service(shown.node_state) {
         same("the state IDLE", shown.node_state & 0xf == node_state::IDLE, used[0] == 0)?;
     }
     // Earlier releases have these in the select plugin's data.
-    if Some(&release) == Release::ALL.iter().max() && used[0] <= node.size[0] {
+    if Some(&exchange.release) == Release::ALL.iter().max() && used[0] <= node.size[0] {
         same(
             "CPUAlloc and AllocMem",
             [shown.alloc_cpus.into(), shown.alloc_memory],

@@ -61,10 +61,8 @@ fn expect(queue: &Queue<'_>, job: u32, at: Moment) -> Option<Expected> {
     let status = model.jobs.get(&job)?.at(at).filter(|it| it.restarts == 0)?;
     let request = model.request(status, at.now).filter(|it| it.reservation().is_empty())?;
     let partition = model.site.partition(&request.partitions.join(","))?;
-    let is_too_long =
-        request.time_limit(partition) > request.time_limit_max(partition).or(Some(u64::MAX));
     (model.admits(partition, request)
-        && !is_too_long
+        && request.has_allowed_limit(model.site)
         && model.submissions[&status.submission].versions.len() == 1)
         .then_some(())?;
     let dependency = model.dependencies_met(status, request, status.tasks.first().copied(), at);

@@ -79,7 +79,7 @@ pub(super) const COMMANDS: &[Command] = &[
 fn queries(job: Job) -> [Message; 13] {
     let allocation = JobAllocInfo { job: JobRef(StepId::job(job.id)), req_cluster: None };
     let query = JobQuery { job: JobRef(StepId::job(job.id)), show_flags: 3 };
-    let all = InfoRequest { last_update: UnixTime(0), show_flags: 1 };
+    let all = InfoRequest { last_update: UnixTime(0), show_flags: 3 };
     [
         Message::RequestJobInfo(JobInfoRequest { show_flags: 1, ..Default::default() }),
         Message::RequestJobUserInfo(JobUserInfoRequest { user_id: job.owner, show_flags: 1 }),

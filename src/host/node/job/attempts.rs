@@ -466,11 +466,11 @@ pub(super) async fn report_for_stepd<E: Env>(
     job: JobId,
     attempt: AttemptId,
 ) {
-    let end = match record(daemon, &dir.end()).await {
-        Ok(end) => Some(end),
-        Err(_) => record(daemon, &dir.durable_end()).await.ok(),
+    // A power loss can tear the unsynced record, if `RunDir` is on a disk.
+    let end = match decoded(daemon, &dir.end(), BatchEnd::decode).await {
+        Some(end) => Some(end),
+        None => decoded(daemon, &dir.durable_end(), BatchEnd::decode).await,
     };
-    let end = end.and_then(|bytes| BatchEnd::decode(&bytes).ok());
     let end = match end {
         Some(end) => end,
         None => {

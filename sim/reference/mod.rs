@@ -146,7 +146,12 @@ impl<'h> Model<'h> {
     /// The job's request; `None` during an update, or if the model does not cover it.
     pub(crate) fn request(&self, status: &JobStatus, now: Nanos) -> Option<&Request> {
         let is_followed = now < self.followed_until && self.site.coverage >= Coverage::Jobs;
-        self.submissions.get(&status.submission).filter(|_| is_followed)?.at(now)
+        let request = self.submissions.get(&status.submission).filter(|_| is_followed)?.at(now)?;
+        // A finished job loses a reservation that is deleted, and can then be requeued without it.
+        let is_gone = |it: &Reservation| {
+            it.name == request.reservation() && (it.end <= now || it.exists(now, now) != Truth::Yes)
+        };
+        (status.restarts == 0 || !self.reservations.iter().any(is_gone)).then_some(request)
     }
 }
 

@@ -45,7 +45,10 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
                 Some(Expected::NoneOf(reasons)) => !reasons.contains(&reason),
                 None => true,
             };
-            if !is_right && expected == expect(&earlier, job.job, from) {
+            // The main scheduler can stop at a job of a reservation, before it has seen the others.
+            let may_be_unseen = reason == NONE
+                && queue.entries.iter().any(|it| !it.request.reservation().is_empty());
+            if !is_right && !may_be_unseen && expected == expect(&earlier, job.job, from) {
                 return Err((
                     *now,
                     format!("job {} has reason {reason}, not {expected:?}\n{queue}", job.job),

@@ -52,7 +52,12 @@ impl<'h> Reserved<'h> {
             };
         }
         let all = history.machines.get(&process.machine).map_or(u32::MAX, |(_, cpus, _)| *cpus);
-        let taken: u32 = here.iter().filter(is_late).map(|process| process.cpus).sum();
+        let sizes = here.iter().filter(is_late).map(|process| process.cpus);
+        let taken: u32 = if history.evidence.site.shares_cpus() {
+            sizes.max().unwrap_or(0)
+        } else {
+            sizes.sum()
+        };
         match taken > all.saturating_sub(*cores) {
             true => Err(format!("{taken} of {all} CPUs of {node} are taken, and {cores} reserved")),
             false => Ok(()),

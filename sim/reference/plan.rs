@@ -8,7 +8,7 @@ use crate::world::{Nanos, SECOND};
 
 /// Start times this close count as equal: Slurm keeps times in seconds.
 const TOLERANCE: Nanos = 2 * SECOND;
-/// Starts later than this are not planned (`bf_window`).
+/// Starts later than this need not be planned (`bf_window`), but may be.
 const WINDOW: Nanos = 24 * 60 * MINUTE;
 
 #[derive(Clone, Copy)]
@@ -96,7 +96,7 @@ impl<'q> Plan<'q> {
         let now = self.queue.now;
         let reserved = self.queue.reservations.iter().flat_map(|it| [it.start, it.end]);
         let mut times: Vec<Nanos> = self.bookings.iter().map(|it| it.to).chain(reserved).collect();
-        times.retain(|at| now < *at && *at < now + WINDOW);
+        times.retain(|at| now < *at && *at < NEVER);
         times.push(now);
         times.sort_unstable();
         times.dedup();
@@ -106,7 +106,7 @@ impl<'q> Plan<'q> {
     fn earliest(&self, entry: &Entry<'_>, length: Nanos) -> Option<Nanos> {
         let fits =
             |at: &Nanos| selections(entry, &self.candidates(entry, *at, length)).next().is_some();
-        self.times().into_iter().find(fits)
+        self.times().into_iter().take_while(|at| *at < self.queue.now + WINDOW).find(fits)
     }
 
     /// Whether the jobs `ahead` can be booked in turn, each at its earliest time, so that `started`

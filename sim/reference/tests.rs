@@ -123,11 +123,15 @@ fn an_unknown_setting_limits_the_coverage() {
 
 #[test]
 fn the_model_uses_none_of_the_logic_that_it_judges() {
-    for dir in ["reference", "oracle/decisions"] {
-        for file in std::fs::read_dir(format!("{}/{dir}", env!("CARGO_MANIFEST_DIR"))).unwrap() {
-            let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
+    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut paths = vec![root.join("reference"), root.join("oracle/decisions")];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+        } else {
+            let text = std::fs::read_to_string(&path).unwrap();
             for name in ["conf", "model", "sched", "ctld", "dbd", "host"] {
-                assert!(!text.contains(&format!("flurm_{name}::")), "{dir} uses {name}");
+                assert!(!text.contains(&format!("flurm_{name}::")), "{path:?} uses {name}");
             }
         }
     }

@@ -3,6 +3,7 @@
 mod dev;
 mod doctor;
 mod init;
+mod manual;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

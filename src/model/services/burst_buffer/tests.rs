@@ -69,6 +69,21 @@ fn stage_in_precedes_the_job_and_stage_out_follows() {
 }
 
 #[test]
+fn pre_run_failure_does_not_requeue_a_cancelled_job() {
+    let mut fixture = kit();
+    let job = submits(&mut fixture, 2);
+    acts(&mut fixture, job, BurstAct::Begin);
+    done(&mut fixture, job, None);
+    fixture.starts(job, &["n1"]);
+    fixture.cancels(job, ALICE);
+    done(&mut fixture, job, Some("no mount"));
+    fixture.epilog(job, "n1");
+    assert_eq!((fixture.job(job).base, fixture.job(job).restarts), (crate::JobBase::Cancelled, 0));
+    done(&mut fixture, job, None);
+    assert_eq!(fixture.cluster.burst_used("fast"), 0);
+}
+
+#[test]
 fn failure_holds_the_job_and_cancel_tears_down() {
     let mut kit = kit();
     let job = submits(&mut kit, 2);

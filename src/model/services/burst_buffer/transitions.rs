@@ -129,7 +129,11 @@ impl Cluster {
             (BurstStage::Teardown, _) => BurstStage::Over,
             (kept, _) => kept,
         };
-        if stage == BurstStage::Before && error.is_some() {
+        // The attempt may have ended while `slurm_bb_pre_run` ran. Replicas of older versions requeue
+        // a requeued job again.
+        let has_ended = self.jobs[&id].base.is_terminal()
+            || waits && self.version() >= crate::CLUSTER_VERSION_LIMITS;
+        if stage == BurstStage::Before && error.is_some() && !has_ended {
             self.requeue_attempt(at, id, Reason::BurstBufferOperation, events);
         }
         self.enter_stage(at, id, next, events);

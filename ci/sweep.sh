@@ -10,8 +10,8 @@ all_parts=(
     "madsim      all      2000 run --engine madsim"
     "turmoil     all      2000 run --engine turmoil"
     "pairs       all      1000 check-determinism"
-    "swarm-full  swarm  110000 explore --world full"
-    "swarm-light swarm  140000 explore --world light"
+    "swarm-full  swarm  150000 explore --world full"
+    "swarm-light swarm  200000 explore --world light"
 )
 # The distance between the first seeds of two parts, so that no two run the same seeds.
 part_stride=100000000

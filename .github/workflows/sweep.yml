@@ -40,11 +40,11 @@ jobs:
         run: |
           [[ "$FIRST" =~ ^[0-9]*$ ]] || { echo "the first seed must be a number"; exit 2; }
           echo "first=${FIRST:-$(shuf -i 1000000000-999999999999 -n 1)}" >> "$GITHUB_OUTPUT"
-      - run: ci/special
+      - run: ci/special sweep
       - uses: actions/upload-artifact@v4
         with:
           name: simulator
-          path: target/special/release/flurm-sim
+          path: target/special-sweep/release/flurm-sim
           if-no-files-found: error
           retention-days: 7
 

@@ -256,7 +256,9 @@ impl Steps {
         let answered =
             |node: &NodeName| cluster.node(node).is_none_or(flurm_model::Node::is_answered_for);
         let nodes = || subject.before.iter().flat_map(|known| known.view.nodes());
-        let configuring = subject.before.is_some_and(|known| known.configuring);
+        // A CONFIGURING job that ends needs no confirmation, but one that shrinks does.
+        let configuring = subject.before.is_some_and(|known| known.configuring)
+            && subject.after.is_none_or(|job| job.base != flurm_model::JobBase::Running);
         about.answered = nodes().filter(|node| configuring || answered(node)).cloned().collect();
         let depends = subject.before.is_some_and(|known| known.depends)
             || subject.after.is_some_and(|job| job.depends.is_some());

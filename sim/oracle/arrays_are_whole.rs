@@ -18,7 +18,8 @@ struct Seen {
     at_once: Option<u64>,
     accepted: bool,
     jobs: BTreeSet<u32>,
-    running: u64,
+    /// The job of each live process.
+    running: BTreeMap<(crate::world::MachineId, u32), Option<u32>>,
 }
 
 impl Oracle for ArraysAreWhole {
@@ -51,8 +52,14 @@ impl Oracle for ArraysAreWhole {
                 Effect::Started(process) | Effect::Gone(process, _) if !process.left_behind => {
                     let Some(key) = process.key.as_deref() else { continue };
                     let Some(array) = arrays.get_mut(key) else { continue };
-                    let starts = matches!(effect, Effect::Started(_));
-                    array.running = if starts { array.running + 1 } else { array.running - 1 };
+                    if matches!(effect, Effect::Gone(..)) {
+                        array.running.remove(&(process.machine, process.pid));
+                        continue;
+                    }
+                    array.running.insert((process.machine, process.pid), process.job);
+                    array
+                        .running
+                        .retain(|_, job| !job.is_some_and(|job| has_ended(history, job, *at)));
                     array.jobs.extend(process.job);
                     over(key, array).map_or(Ok(()), |text| Err((*at, text)))?;
                 }
@@ -70,9 +77,15 @@ impl Oracle for ArraysAreWhole {
     }
 }
 
+/// As in Slurm (`_job_array_comp`), a task that is completing does not count.
+fn has_ended(history: &History, job: u32, now: Nanos) -> bool {
+    let last = history.evidence.states_of(job).take_while(|(at, _)| *at <= now).last();
+    last.is_some_and(|(_, status)| status.is_completing())
+}
+
 /// Describes the exceeded limit, if any.
 fn over(key: &str, array: &Seen) -> Option<String> {
-    let (ran, running) = (array.jobs.len() as u64, array.running);
+    let (ran, running) = (array.jobs.len() as u64, array.running.len() as u64);
     if let Some(tasks) = array.tasks.filter(|tasks| ran > *tasks) {
         return Some(format!("{ran} jobs ran for the {tasks} tasks of array {key}"));
     }

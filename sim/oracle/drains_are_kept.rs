@@ -16,7 +16,7 @@ struct Drains<'a> {
     since: BTreeMap<&'a str, Nanos>,
     /// Resume requests in flight.
     returning: BTreeMap<&'a str, u32>,
-    /// Nodes with an unanswered resume, which may still take effect.
+    /// Nodes with an unanswered resume or a removal, which may still take effect.
     unsure: BTreeSet<&'a str>,
 }
 
@@ -33,6 +33,11 @@ impl<'a> Drains<'a> {
                 if *answer == Answer::None {
                     self.unsure.insert(node);
                 }
+            }
+            // A node that is removed and added again has lost its state.
+            Effect::Observed { who, what, .. } if what == crate::workload::NODE_REMOVED => {
+                self.since.remove(who.as_str());
+                self.unsure.insert(who);
             }
             Effect::Ordered(Order::Drain(node), Answer::Done) => {
                 let returns = self.returning.get(node.as_str()).is_some_and(|count| *count > 0);

@@ -117,6 +117,12 @@ impl<'q> Plan<'q> {
         if (latest.is_none() || !self.queue.must_be_booked(first)) && self.admits(started, rest) {
             return true;
         }
+        // A job with several partitions needs only one booking.
+        let others: Vec<&Entry<'_>> = rest
+            .iter()
+            .copied()
+            .filter(|it| (it.job, it.task) != (first.job, first.task))
+            .collect();
         let beside = self.clone().with(started);
         let times =
             beside.times().into_iter().filter(|at| *at <= latest.unwrap_or(NEVER) + TOLERANCE);
@@ -132,6 +138,7 @@ impl<'q> Plan<'q> {
                         Booking { node, from, to: from + first.length, amount }
                     }));
                     plan.admits(started, rest)
+                        || others.len() < rest.len() && plan.admits(started, &others)
                 })
             })
         })

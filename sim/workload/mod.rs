@@ -54,6 +54,7 @@ pub(crate) use submit_related::{
     note_dependency,
 };
 
+pub(crate) use operate::NODE_REMOVED;
 pub(crate) use submit_together::{COMPONENTS, component_name, is_het_follower};
 pub(crate) use submit_urgent::{GRACE, URGENT};
 

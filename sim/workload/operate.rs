@@ -6,8 +6,11 @@ use serde::Deserialize;
 use super::{ClientContext, Response, Workload, one_client};
 use crate::scenario::{CountRange, SpanRange};
 use crate::system::{CONF, KEY};
-use crate::world::history::{Answer, Order, SeenJob, SeenNode};
+use crate::world::history::{Answer, Effect, Order, SeenJob, SeenNode};
 use crate::world::{self, MachineId, TaskFuture, net};
+
+/// Observed of a node when it is taken out of slurm.conf.
+pub(crate) const NODE_REMOVED: &str = "removed from the configuration";
 
 fn pause() -> SpanRange {
     SpanRange::micros(200_000, 4_000_000)
@@ -171,6 +174,8 @@ impl Operator {
         }
         world::evidence::note_alteration();
         install_everywhere(CONF, &without_last_node(&before)?);
+        let who = format!("n{}", before.lines().filter(|it| it.starts_with("NodeName=")).count());
+        self.ctx.tell(Effect::Observed { who, what: NODE_REMOVED.into(), value: 1 });
         self.later.push(Undo::Conf(before));
         Some(Order::Reconfigure)
     }

@@ -39,6 +39,15 @@ pub(crate) struct Evidence {
     pub(crate) fingerprint: Option<Content>,
 }
 
+impl Evidence {
+    /// The committed states of a job with their times, oldest first.
+    pub(crate) fn states_of(&self, job: u32) -> impl Iterator<Item = (Nanos, &JobStatus)> {
+        self.commits.iter().filter_map(move |commit| {
+            Some((commit.at, commit.jobs.iter().find(|(id, _)| *id == job)?.1.as_ref()?))
+        })
+    }
+}
+
 /// A request to a controller.
 #[derive(Clone, Debug)]
 pub(crate) struct Exchange {

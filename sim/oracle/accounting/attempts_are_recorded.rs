@@ -6,6 +6,7 @@ use flurm_wire::Message;
 
 use super::each_store;
 use crate::oracle::{Oracle, state};
+use crate::reference::job_state;
 use crate::workload::is_het_follower;
 use crate::world::evidence::Exchange;
 use crate::world::history::{Answer, Effect, Gone, History, JobProcess, SeenAttempt, SeenJob};
@@ -154,7 +155,11 @@ fn check_runs(
         }
     }
     for record in records.iter().filter(|record| record.state == state::COMPLETED) {
-        let succeeded = |(at, status)| status == 0 && at <= record.end + slack_s;
+        // In Slurm, a job that ends while it is suspended has the time of its suspension as its end.
+        let last = history.evidence.states_of(record.job).filter(|(_, it)| it.is_active()).last();
+        let was_suspended = last.is_some_and(|(_, it)| it.base() == job_state::SUSPENDED);
+        let end = record.batch_steps.last().filter(|_| was_suspended).map_or(record.end, |it| it.1);
+        let succeeded = |(at, status)| status == 0 && at <= end + slack_s;
         if !runs.iter().any(|run| began(record, run) && run.exit.is_some_and(succeeded)) {
             return Err(format!("no script succeeded during {record:?}"));
         }

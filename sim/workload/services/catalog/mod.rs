@@ -19,6 +19,8 @@ use crate::world;
 const USERS: [u32; 3] = [1002, 1003, 1004];
 /// The default account of the users, which they never leave.
 const HOME: &str = "home";
+/// A store that finds no leader for 3 s of its own clock answers from what it has.
+const STALE_AFTER: world::Nanos = 5 * world::SECOND / 2;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -97,7 +99,11 @@ impl Client {
         }
         self.session = Session::new(self.ctx.rng.below(1 << 16) as u32, 0);
         let filter = listings::Filter::draw(&mut self.ctx.rng, catalog);
+        let asked = world::with(|w| w.now());
         let replies = self.ask_any_store(&filter.queries()).await;
+        if !is_faultless() && world::with(|w| w.now()) - asked >= STALE_AFTER {
+            return Ok(true);
+        }
         let verdict = replies.iter().try_for_each(|reply| filter.check(catalog, reply));
         verdict.map(|()| true).map_err(|text| format!("after {edit:?} of user {uid}, {text}"))
     }

@@ -41,7 +41,7 @@ pub(crate) const MINUTE: Nanos = 60 * SECOND;
 /// A time that no run reaches, with room for sums.
 pub(crate) const NEVER: Nanos = Nanos::MAX / 16;
 /// Time after a fault in which timeouts and retries may still delay the cluster.
-const RECOVERY: Nanos = 30 * SECOND;
+pub(crate) const RECOVERY: Nanos = 30 * SECOND;
 
 /// Node states and flags (slurm.h, `NODE_STATE_*`).
 pub(crate) mod node_state {

@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use super::{Client, Script, require};
 use crate::reference::catalog::{Catalog, Edit, Setting};
-use crate::reference::{Role, user_name};
+use crate::reference::{RECOVERY, Role, user_name};
 use crate::scenario::CountRange;
 use crate::system::Session;
 use crate::workload::audit::stores;
@@ -64,6 +64,14 @@ fn is_faultless() -> bool {
     world::with(|w| w.history.evidence.faults.is_empty())
 }
 
+/// Whether faults can have kept a store from the leader for [`STALE_AFTER`], during a query.
+fn may_be_stale(asked: world::Nanos) -> bool {
+    world::with(|w| {
+        w.history.evidence.faults.first().is_some_and(|it| it.at + STALE_AFTER <= w.now())
+            && w.history.healed_at().is_none_or(|healed| asked < healed + RECOVERY)
+    })
+}
+
 impl Client {
     async fn ask_any_store(&mut self, requests: &[DbdMessage]) -> Vec<DbdMessage> {
         let store = *self.ctx.rng.pick(&stores()).expect("the scenario has accounting");
@@ -99,13 +107,15 @@ impl Client {
         }
         self.session = Session::new(self.ctx.rng.below(1 << 16) as u32, 0);
         let filter = listings::Filter::draw(&mut self.ctx.rng, catalog);
-        let asked = world::with(|w| w.now());
-        let replies = self.ask_any_store(&filter.queries()).await;
-        if !is_faultless() && world::with(|w| w.now()) - asked >= STALE_AFTER {
-            return Ok(true);
+        loop {
+            let asked = world::with(|w| w.now());
+            let replies = self.ask_any_store(&filter.queries()).await;
+            match replies.iter().try_for_each(|reply| filter.check(catalog, reply)) {
+                Ok(()) => return Ok(true),
+                Err(_) if may_be_stale(asked) => self.pause().await,
+                Err(text) => return Err(format!("after {edit:?} of user {uid}, {text}")),
+            }
         }
-        let verdict = replies.iter().try_for_each(|reply| filter.check(catalog, reply));
-        verdict.map(|()| true).map_err(|text| format!("after {edit:?} of user {uid}, {text}"))
     }
 
     /// Waits until the controllers have the associations.

@@ -79,7 +79,7 @@ impl Backlog {
             let is_last = |job| sample.is_last(job);
             match contain(|| plan_sampled(&snapshot, usage.clone(), policy, &is_last)) {
                 Ok(sampled) if sampled.open.is_empty() => {
-                    return Ok(conclude(&snapshot, &sample, sampled, sizes.head));
+                    return Ok(conclude(&self.cluster, &snapshot, &sample, sampled, sizes.head));
                 }
                 Ok(sampled) => sample.deepen(&sampled.open),
                 Err(panic) => {
@@ -98,6 +98,7 @@ impl Backlog {
 
 /// Extends the changed reasons to the unread members of each class.
 fn conclude(
+    cluster: &flurm_model::Cluster,
     snapshot: &Snapshot,
     sample: &Sample<'_>,
     sampled: SampledPlan,
@@ -109,6 +110,6 @@ fn conclude(
     let unread = news().flat_map(|why| sample.behind(why.job).map(|job| (job, why.reason)));
     let reasons = read.chain(unread).take(REASONS_MAX).collect();
     let first = crate::first_in_line(snapshot, head);
-    let hints = HeadHints::new(snapshot, &plan, &first, infeasible);
+    let hints = HeadHints::new(cluster, snapshot, &plan, &first, infeasible);
     FullPass { plan, reasons, first, hints, selected, short_of_nodes, evaluations }
 }

@@ -54,6 +54,7 @@ impl Backlog {
         size: usize,
     ) -> HeadPass {
         let cluster = &*self.cluster;
+        let hints = if hints.are_outdated(cluster) { &HeadHints::default() } else { hints };
         let Some(mut snapshot) = head_snapshot(cluster, now, hints) else {
             return HeadPass::default();
         };

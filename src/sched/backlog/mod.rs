@@ -5,6 +5,7 @@
 //! members of its class. A pass therefore reads only the first members of each class, and is
 //! repeated with more of them if the last one had an effect.
 
+pub(crate) mod capacity;
 mod class;
 pub(crate) mod full;
 pub(crate) mod head;

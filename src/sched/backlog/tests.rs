@@ -217,6 +217,26 @@ fn a_head_pass_backfills_only_around_a_known_booking() {
 }
 
 #[test]
+fn a_head_pass_does_not_skip_a_job_that_a_resumed_node_makes_feasible() {
+    use flurm_model::{NodeChanges, NodeStateChange};
+    let update = |site: &mut Site, state, reason: Option<&str>| {
+        let node = site.cluster.nodes().last().unwrap().conf.name.clone();
+        let reason = reason.map(str::to_owned);
+        let changes = Box::new(NodeChanges { state: Some(state), reason, ..<_>::default() });
+        site.cluster.apply(&Command::UpdateNode { at: site.now, node, by: ROOT, changes });
+    };
+    let mut site = Site::new(config(2, true));
+    update(&mut site, NodeStateChange::Drain, Some("maintenance"));
+    site.submit(2, 60, |_| {});
+    site.submit(8, 60, |_| {});
+    let hints = site.schedule();
+    let long = site.submit(1, 600, |_| {});
+    assert_eq!(site.head(&hints), [long]);
+    update(&mut site, NodeStateChange::Resume, None);
+    assert_eq!(site.head(&hints), []);
+}
+
+#[test]
 fn a_blocked_partition_halts_only_its_own_nodes() {
     let mut config = config(3, true);
     add_partition(&mut config, "left", 0..2, 1);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use flurm_base::JobId;
 use flurm_model::{Cluster, Job, JobSpec, LimitUsage, NodeBounds, NodeName, PartitionName, Start};
 
+use crate::backlog::capacity::Capacity;
 use crate::pass::state::Pass;
 use crate::select::demand::Demand;
 use crate::{JobView, PartitionView, Plan, Policy, Snapshot};
@@ -23,10 +24,13 @@ pub struct HeadHints {
     /// The first jobs with a booking, and its nodes.
     booked: BTreeMap<JobId, (Arc<JobSpec>, Vec<NodeName>)>,
     infeasible: Infeasible,
+    /// The basis of `infeasible`, unless that is empty.
+    capacity: Option<Capacity>,
 }
 
 impl HeadHints {
     pub(crate) fn new(
+        cluster: &Cluster,
         snapshot: &Snapshot,
         plan: &Plan,
         first: &[JobId],
@@ -40,7 +44,13 @@ impl HeadHints {
             let planned = plan.planned.get(&job.id).filter(|_| first.contains(&job.id))?;
             Some((job.id, (Arc::clone(&job.spec), planned.nodes.clone())))
         };
-        Self { booked: snapshot.pending.iter().filter_map(booking).collect(), infeasible }
+        let capacity = (!infeasible.is_empty()).then(|| Capacity::of(cluster));
+        Self { booked: snapshot.pending.iter().filter_map(booking).collect(), infeasible, capacity }
+    }
+
+    /// Whether a job that was infeasible may fit by now, as after nodes have returned to service.
+    pub(crate) fn are_outdated(&self, cluster: &Cluster) -> bool {
+        self.capacity.as_ref().is_some_and(|capacity| !capacity.is_current(cluster))
     }
 
     /// The nodes that are booked for jobs which are still pending.

@@ -104,6 +104,10 @@ pub(super) fn daemons<E: Env>(controller: &Controller<E>, uid: u32) -> Result<Da
         return Err("permission denied: PrivateData hides the nodes".to_owned());
     }
     let (conf, cluster) = (controller.setup().conf(), controller.cluster());
+    // An empty list would let `flurm upgrade finalize` skip the nodes' versions.
+    if !cluster.is_configured() {
+        return Err("this controller has no cluster state yet; see `flurm status`".to_owned());
+    }
     let nodes = cluster.nodes().filter(|node| node.base != NodeBase::Future);
     let is_present = |node: &&Node| node.facts.is_some() && node.is_responding() && !node.is_away();
     let (present, absent): (Vec<&Node>, Vec<&Node>) = nodes.partition(is_present);

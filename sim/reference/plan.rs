@@ -146,13 +146,16 @@ impl<'q> Plan<'q> {
 }
 
 impl Queue<'_> {
-    /// Whether a license or a limit stops `entry`. Completing jobs may or may not count.
+    /// Whether a license or a limit stops `entry`. Jobs that start or complete may or may not count.
     pub(crate) fn is_limited(&self, entry: &Entry<'_>) -> Truth {
-        let exceeds = |counts: fn(&&Holder<'_>) -> bool| {
+        let exceeds = |counts: &dyn Fn(&&Holder<'_>) -> bool| {
             let holders: Vec<_> = self.holders.iter().filter(counts).collect();
             self.model.exceeded_limit(entry, &holders).is_some()
         };
-        Truth::of(exceeds(|_| true), exceeds(|it| it.status.is_active()))
+        Truth::of(
+            exceeds(&|_| true),
+            exceeds(&|it| it.status.is_active() && !self.just_started.contains(&it.job)),
+        )
     }
 
     /// Whether `entry` waits for nothing but busy nodes, so that later jobs must give way.

@@ -44,6 +44,8 @@ pub(crate) struct Queue<'m> {
     pub(crate) nodes: &'m [u32],
     pub(crate) reservations: Vec<&'m Reservation>,
     pub(crate) holders: Vec<Holder<'m>>,
+    /// The holders that the current pass has started, perhaps after it considered an entry.
+    pub(crate) just_started: Vec<u32>,
     pub(crate) entries: Vec<Entry<'m>>,
     /// Whether the future of every node is known.
     pub(crate) is_predictable: bool,
@@ -237,6 +239,7 @@ impl<'m> Model<'m> {
             is_predictable: reservations.iter().all(|it| exists(it) == Truth::Yes),
             reservations,
             holders: Vec::new(),
+            just_started: Vec::new(),
             entries: Vec::new(),
         };
         for (job, status) in self.statuses(at) {

@@ -155,6 +155,7 @@ fn delays_none(
     for other in batch {
         if entry(&queue, other).is_some_and(|theirs| theirs.is_certainly_ahead_of(&own)) {
             queue.holders.extend(holder(model, other, at));
+            queue.just_started.push(other.job);
             queue.entries.retain(|it| !it.is_task(other.after));
         }
     }

@@ -7,6 +7,7 @@ use crate::fault::Act;
 use crate::reference::Coverage;
 use crate::workload::{DRAWN_OPTIONS, RECOVERED, URGENT};
 use crate::world::history::{Effect, History, Order};
+use crate::world::{Nanos, SECOND};
 
 pub(super) struct Run<'h> {
     history: &'h History,
@@ -116,6 +117,11 @@ impl<'h> Run<'h> {
                 self.spares_jobs()
             }
             "others_are_served" => is_faultless && !is_federation,
+            // The order must reach the nodes within the oracle's grace period.
+            "suspended_jobs_rest" => {
+                self.history.left_broken.is_empty()
+                    && evidence.faults.iter().map(|it| it.lasts).sum::<Nanos>() < 20 * SECOND
+            }
             "sleep_comes_last" => !evidence.fences_by_power_down,
             // A job also times out at the end of a reservation that has attracted it.
             "time_limits_hold" => {

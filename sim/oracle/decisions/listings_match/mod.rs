@@ -96,12 +96,14 @@ fn node(
     same("Owner", shown.owner, NO_VAL)?;
     same("Weight", shown.weight, model.weight(index, at.now, at.now).unwrap_or(shown.weight))?;
     are_unset(&[&shown.cpu_spec_list, &shown.gpu_spec, &shown.mcs_label, &shown.topology_str])?;
-    let mut used = [0; 3];
-    for (_, status) in model.statuses(at) {
+    let (mut used, mut may_overlap) = ([0; 3], false);
+    for (job, status) in model.statuses(at) {
         for share in status.shares.iter().filter(|it| it.node == index && !it.is_freed) {
             if status.is_completing() || status.base() == SUSPENDED {
                 return Ok(());
             }
+            // A resumed job may share its cores with a job that started meanwhile.
+            may_overlap |= model.jobs[&job].until(at).iter().any(|it| it.after.base() == SUSPENDED);
             used = [0, 1, 2].map(|tres| used[tres] + share.amount()[tres]);
         }
     }
@@ -113,7 +115,10 @@ fn node(
         same("the state IDLE", shown.node_state & 0xf == node_state::IDLE, used[0] == 0)?;
     }
     // Earlier releases have these in the select plugin's data.
-    if Some(&exchange.release) == Release::ALL.iter().max() && used[0] <= node.size[0] {
+    if Some(&exchange.release) == Release::ALL.iter().max()
+        && used[0] <= node.size[0]
+        && !may_overlap
+    {
         same(
             "CPUAlloc and AllocMem",
             [shown.alloc_cpus.into(), shown.alloc_memory],

@@ -135,7 +135,16 @@ fn has_effect(model: &Model<'_>, action: &JobAction<'_>) -> Result<(), String> {
         };
         match exchange.outcome() {
             Outcome::Done => {
-                let is_shown = shows(first) || later.iter().any(|change| shows(change.after));
+                // A request for some tasks of an array gives them records of their own.
+                let mut split = model.changes().filter(|it| {
+                    (asked.commits..answered.commits).contains(&it.index)
+                        && it.after.tasks.iter().any(|task| first.tasks.contains(task))
+                        && action.names(it.job, it.after)
+                        && later.iter().any(|own| !action.names(id, own.after))
+                });
+                let is_shown = shows(first)
+                    || later.iter().any(|change| shows(change.after))
+                    || split.any(|change| shows(change.after));
                 ensure!(is_shown, "{:?} is acknowledged and has no effect", action.action);
             }
             Outcome::Refused(error)

@@ -30,7 +30,7 @@ use crate::storage::disk::Disk;
 use crate::storage::halt::halt_reason;
 use crate::storage::isolated::IsolationRecorder;
 use crate::storage::log::{Contents, Log, LogConfig, Recovered};
-use crate::storage::offline::sync_ancestors;
+use crate::storage::offline::{epoch_of, sync_ancestors};
 use crate::storage::snapshot_file::{self, SnapshotFile};
 use crate::storage::store::Store;
 use crate::transport::handshake::{Handshake, Lane};
@@ -346,6 +346,12 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         let Some(link) = self.inner.links.link(peer, Lane::Bulk) else {
             return Err(ForwardError::Unreachable);
         };
+        // Log indexes start again in a new epoch, so a read index from a later one would let this
+        // member serve its abandoned state until it is fenced.
+        let epoch = link.peer_epoch(wait.duration()).await.or(Err(ForwardError::Unreachable))?;
+        if self.inner.store.term().is_some_and(|term| epoch_of(term) < epoch) {
+            return Err(ForwardError::Unreachable);
+        }
         let request = Request::Forward(Blob(Bytes::from(request)));
         match link.call(&request, wait.duration()).await {
             Ok(PeerReply::Forward(answer)) => Ok(answer.0.into()),

@@ -17,6 +17,7 @@ use flurm_rt::{
 use tokio::io::{AsyncRead, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 
 use crate::codec;
+use crate::storage::offline::epoch_of;
 use crate::transport::cipher::{Ciphers, Decryptor, Encryptor};
 use crate::transport::frame::{self, Kind};
 use crate::transport::handshake::{self, Handshake, Lane, Side};
@@ -125,6 +126,8 @@ struct Shared<E: Env> {
     connected: bool,
     /// Generation of the current or most recent connection.
     connection: u64,
+    /// A connection, and the peer's epoch on it.
+    peer_epoch: Option<(u64, u64)>,
     next_id: u64,
     waiting: BTreeMap<u64, Promise<E>>,
     last_received: InstantOf<E>,
@@ -187,6 +190,7 @@ impl<E: Env> Link<E> {
         let shared = Arc::new(Mutex::new(Shared {
             connected: false,
             connection: 0,
+            peer_epoch: None,
             next_id: 0,
             waiting: BTreeMap::new(),
             last_received: InstantOf::<E>::now(),
@@ -202,6 +206,25 @@ impl<E: Env> Link<E> {
     /// Whether there is a connection at the moment.
     pub(crate) fn is_connected(&self) -> bool {
         locked(&self.shared).connected
+    }
+
+    /// Returns the peer's epoch. A member changes its epoch only while it is stopped or empty, so
+    /// one answer serves the whole connection.
+    pub(crate) async fn peer_epoch(&self, wait: Duration) -> Result<u64, CallError> {
+        let connection = match &*locked(&self.shared) {
+            Shared { peer_epoch: Some((known, epoch)), connection, .. } if known == connection => {
+                return Ok(*epoch);
+            }
+            shared => shared.connection,
+        };
+        let Reply::Survey(survey) = self.call(&Request::Survey, wait).await? else {
+            return Err(CallError::Lost);
+        };
+        let epoch = epoch_of(survey.term);
+        if survey.established && !survey.joining {
+            locked(&self.shared).peer_epoch = Some((connection, epoch));
+        }
+        Ok(epoch)
     }
 
     /// Sends a request and waits for the answer.

@@ -76,6 +76,15 @@ fn a_job_takes_the_most_time_that_the_gap_has_and_no_less_than_it_needs() {
 }
 
 #[test]
+fn a_job_with_time_min_is_planned_within_max_time() {
+    let mut s = backfilled(&[4]);
+    std::sync::Arc::make_mut(&mut s.partitions[0].conf).time_max = Limit::Max(5);
+    add_job(&mut s, 2, |job, spec| (job.time_limit, spec.time_min) = (Limit::Max(9), Some(1)));
+    add_job(&mut s, 4, limit(2));
+    assert_eq!(forecasts(&plan(&s)), "2@5:n1");
+}
+
+#[test]
 fn a_short_job_fills_the_gap_before_the_top_job() {
     let mut s = backfilled(&[4]);
     occupy(&mut s, 0, 2, 10);

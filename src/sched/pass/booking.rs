@@ -88,7 +88,7 @@ impl<'a> Pass<'a> {
             is_first,
             partition: partition.conf.name.as_str(),
             demand: &demand.fenced(&Arc::new(partition.closed.clone())),
-            length: length(job.time_limit, self.over(partition)),
+            length: length(job.time_limit_in(partition), self.over(partition)),
             tasks,
             is_single: waiting == 1,
             from: self.planned_from,

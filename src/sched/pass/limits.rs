@@ -24,6 +24,15 @@ impl JobView {
         let is_known = self.spec.time_limit.is_some() || self.spec.deadline.is_some();
         is_known.then_some(self.time_limit)
     }
+
+    /// The longest that the job would run in a partition, whose `MaxTime` shortens a job with
+    /// `--time-min`.
+    pub(super) fn time_limit_in(&self, partition: &PartitionView) -> Limit {
+        match self.spec.time_min.is_some() && !self.time_limit_fixed {
+            true => self.time_limit.min(self.exemptions.time_max(&partition.conf)),
+            false => self.time_limit,
+        }
+    }
 }
 
 impl<'a> Pass<'a> {
@@ -194,7 +203,7 @@ impl<'a> Pass<'a> {
         if is_behind && self.licenses.choose(&job.spec).is_none() {
             return self.explain_behind(job);
         }
-        let length = length(job.time_limit, self.over(partition));
+        let length = length(job.time_limit_in(partition), self.over(partition));
         let shown = match self.place_job(job, partition, &demands, length, &bounds) {
             Some(placed) => self.limited(job, partition, &placed),
             None if is_behind && !self.is_within_window(job, partition) => Some(Reason::Priority),

@@ -119,7 +119,7 @@ impl<'a> Pass<'a> {
         (tasks, waiting): (u32, u32),
     ) {
         let name = partition.conf.name.as_str();
-        let length = length(job.time_limit, self.over(partition));
+        let length = length(job.time_limit_in(partition), self.over(partition));
         let usable = self.usable(partition);
         let may_reserve = job.may_reserve && self.may_delay(job, partition);
         let is_first = job.spec.requests.reservation.is_none() && !self.is_behind(job, partition);

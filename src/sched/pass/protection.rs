@@ -48,7 +48,7 @@ impl Pass<'_> {
         };
         match !job.may_reserve && self.policy.cluster().is_some_and(is_standby) {
             true => Span::secs(60),
-            false => length(job.time_limit, self.over(partition)),
+            false => length(job.time_limit_in(partition), self.over(partition)),
         }
     }
 

@@ -114,7 +114,7 @@ impl<'a> Pass<'a> {
         }
         let Ok(bounds) = self.bounds(job, partition) else { return false };
         let demands = self.demands(job, partition);
-        let length = length(job.time_limit, self.over(partition));
+        let length = length(job.time_limit_in(partition), self.over(partition));
         let Some(licenses) = self.choose_licenses(job, length) else { return false };
         let Some(placed) = self.place_now(partition, &demands, length, &bounds) else {
             return false;

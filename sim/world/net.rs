@@ -82,6 +82,8 @@ struct Half {
     shut: bool,
     dropped: bool,
     silent: bool,
+    /// The tap has dropped a write. A stream has no gaps, so later writes are lost too.
+    is_tapped: bool,
     read_waker: Option<Waker>,
     write_waker: Option<Waker>,
 }
@@ -555,7 +557,11 @@ fn tapped(w: &mut World, end: End) -> bool {
     let Some(conn) = w.net.conns.get(&end.conn) else { return false };
     let Some(source) = conn.halves[end.side].machine else { return false };
     let (answers, port) = (!conn.local && end.side == 1, conn.port);
-    answers && tap_answer(w, source, port)
+    let is_tapped = conn.halves[end.side].is_tapped || answers && tap_answer(w, source, port);
+    if is_tapped && let Some(half) = w.net.half(end) {
+        half.is_tapped = true;
+    }
+    is_tapped
 }
 
 /// Shows the tap a reply from a listening port. Returns true if the tap drops it.

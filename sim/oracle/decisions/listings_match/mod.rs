@@ -115,15 +115,11 @@ fn node(
         same("the state IDLE", shown.node_state & 0xf == node_state::IDLE, used[0] == 0)?;
     }
     // Earlier releases have these in the select plugin's data.
-    if Some(&exchange.release) == Release::ALL.iter().max()
-        && used[0] <= node.size[0]
-        && !may_overlap
-    {
-        same(
-            "CPUAlloc and AllocMem",
-            [shown.alloc_cpus.into(), shown.alloc_memory],
-            [used[0], used[1]],
-        )?;
+    if Some(&exchange.release) == Release::ALL.iter().max() {
+        same("AllocMem", shown.alloc_memory, used[1])?;
+        if used[0] <= node.size[0] && !may_overlap {
+            same("CPUAlloc", shown.alloc_cpus.into(), used[0])?;
+        }
     }
     Ok(())
 }

@@ -130,6 +130,9 @@ impl View {
         }
         let voters = self.voters();
         let all: BTreeSet<u64> = wanted.keys().copied().collect();
+        if all == voters {
+            return Ok(());
+        }
         let new: BTreeSet<u64> = all.difference(&voters).copied().collect();
         self.have_majority(&all, &new)
     }
@@ -324,6 +327,13 @@ mod tests {
         assert_eq!(view.may_become(&named(&[1, 2])), Ok(()));
         assert_eq!(view.may_become(&named(&[1, 2, 4])), Ok(()));
         assert!(view.may_become(&named(&[])).is_err());
+    }
+
+    #[test]
+    fn an_unchanged_membership_needs_no_connections() {
+        let mut view = cluster(&[1, 2, 3]);
+        view.reached = BTreeSet::from([1]);
+        assert_eq!(view.may_become(&named(&[1, 2, 3])), Ok(()));
     }
 
     #[test]

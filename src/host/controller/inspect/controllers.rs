@@ -17,7 +17,7 @@ use crate::controller::state::Controller;
 const ANSWER_MAX: Span = Span::secs(1);
 
 pub(super) async fn survey<E: Env>(controller: &Controller<E>) -> Controllers {
-    let before = controller.raft().status();
+    let before = status(controller);
     let configured: Vec<u64> =
         controller.locked().cluster().settings().controllers.iter().map(|it| it.id).collect();
     let ids: BTreeSet<u64> =
@@ -25,7 +25,16 @@ pub(super) async fn survey<E: Env>(controller: &Controller<E>) -> Controllers {
     let asked: Vec<_> = ids.into_iter().map(|id| row(controller, id)).collect();
     let (commit, rows) = join(quorum::confirm(controller), join_all(asked)).await;
     let cluster_version = controller.locked().cluster().version();
-    Controllers { cluster_version, ..summarize(&controller.raft().status(), commit, rows) }
+    Controllers { cluster_version, ..summarize(&status(controller), commit, rows) }
+}
+
+/// The Raft status. A controller without a state knows the voters only from its files.
+fn status<E: Env>(controller: &Controller<E>) -> Status {
+    let mut status = controller.raft().status();
+    if status.voters.is_empty() {
+        status.voters = controller.setup().files().members().iter().map(|it| it.id).collect();
+    }
+    status
 }
 
 /// Describes this controller.

@@ -291,9 +291,10 @@ impl<E: Env> Controller<E> {
 
     /// The name of a Raft member, for messages.
     pub(crate) fn name_of(&self, id: u64) -> String {
-        let replica = self.locked();
+        let (files, replica) = (self.setup().files(), self.locked());
         let known = replica.cluster().settings().controllers.iter().find(|one| one.id == id);
-        known.map_or_else(|| format!("Id {id}"), |one| one.name.clone())
+        let listed = || Some(files.members().iter().find(|one| one.id == id)?.name.clone());
+        known.map(|one| one.name.clone()).or_else(listed).unwrap_or_else(|| format!("Id {id}"))
     }
 
     /// Notified once `scontrol shutdown` has been answered.

@@ -335,6 +335,29 @@ fn requests_are_forwarded_to_the_peers_handler() {
 }
 
 #[test]
+fn nothing_is_forwarded_to_a_later_epoch() {
+    run(async {
+        let mut cluster = Cluster::started("epochs", 3, plain).await;
+        cluster.settled(cluster.propose(b"x").await).await;
+        cluster.stop(1).await;
+        let config = Config::new("test", 2, cluster.members.clone(), cluster.path(1));
+        let world = World::new(Arc::clone(&cluster.net));
+        let replacement =
+            flurm_raft::offline::Replacement::begin(&world, &config, "old").await.unwrap();
+        replacement.seed(1, Box::new(std::iter::empty())).await.unwrap();
+        replacement.finish().await.unwrap();
+        cluster.start(1).await.unwrap();
+        for (_, replica) in cluster.alive() {
+            replica.node().on_forward(|_, request| async { request });
+        }
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let forward = |to| cluster.replicas[0].node().forward(to, vec![7], Span::secs(5));
+        assert_eq!(forward(3).await, Ok(vec![7]));
+        assert_eq!(forward(2).await, Err(ForwardError::Unreachable));
+    });
+}
+
+#[test]
 fn a_member_far_behind_gets_a_snapshot() {
     run(async {
         let mut cluster = Cluster::started("snapshot", 3, |config| {

@@ -217,6 +217,22 @@ fn a_head_pass_backfills_only_around_a_known_booking() {
 }
 
 #[test]
+fn a_head_pass_does_not_delay_the_second_task_of_an_array() {
+    let mut site = Site::new(config(4, true));
+    for minutes in [10, 10, 20] {
+        site.submit(4, minutes, |_| {});
+    }
+    site.submit(2, 20, |_| {});
+    site.submit(8, 60, |spec| {
+        let tasks = TaskSet::parse("0-1", 10).unwrap();
+        spec.array = Some(Box::new(ArrayRequest { tasks, running_max: None, step: 1 }));
+    });
+    let hints = site.schedule();
+    site.submit(1, 40, |_| {});
+    assert_eq!(site.head(&hints), [], "the second task has its node in 20 minutes");
+}
+
+#[test]
 fn a_head_pass_does_not_skip_a_job_that_a_resumed_node_makes_feasible() {
     use flurm_model::{NodeChanges, NodeStateChange};
     let update = |site: &mut Site, state, reason: Option<&str>| {

@@ -256,10 +256,16 @@ impl<'a> Pass<'a> {
                 self.starts.push(start);
                 self.starts_on_suspended = true;
             }
-            // Hold its licenses until the nodes are released.
             PreemptOutcome::Promised => {
                 self.awaited.insert(job.id);
-                self.licenses.take(licenses);
+                // Hold its licenses until the nodes are released. If no job is leaving, it waits
+                // for a booking instead, which may be far off.
+                let room = &self.snapshot.room;
+                let is_leaving =
+                    || !room.going.is_empty() || room.victims.iter().any(|it| it.is_aside);
+                if !licenses.is_empty() && is_leaving() {
+                    self.licenses.take(licenses);
+                }
             }
             PreemptOutcome::Nobody => {}
         }

@@ -53,11 +53,11 @@ impl HeadHints {
         self.capacity.as_ref().is_some_and(|capacity| !capacity.is_current(cluster))
     }
 
-    /// The nodes that are booked for jobs which are still pending.
+    /// The booked nodes, while any of their jobs is pending: it may move to the nodes of another.
     pub(crate) fn booked_nodes(&self, cluster: &Cluster) -> BTreeSet<NodeName> {
-        let waits = |job: JobId| cluster.job(job).is_some_and(Job::is_startable);
-        let bookings = self.booked.iter().filter(|(job, _)| waits(**job));
-        bookings.flat_map(|(_, (_, nodes))| nodes.iter().cloned()).collect()
+        let waits = self.booked.keys().any(|job| cluster.job(*job).is_some_and(Job::is_startable));
+        let bookings = self.booked.values().filter(|_| waits);
+        bookings.flat_map(|(_, nodes)| nodes.iter().cloned()).collect()
     }
 
     fn is_booked(&self, job: &JobView) -> bool {
@@ -151,7 +151,9 @@ impl<'a> Pass<'a> {
             let tasks = job.tasks_startable - nth;
             let booked = self.depth.book(job, partition, tasks);
             self.plan_backfill(job, partition, demand, bounds, (booked, tasks));
-            if self.backfill.as_ref().is_some_and(|backfill| backfill.start_of(job.id).is_some()) {
+            // The hints name the nodes of an array's first task only.
+            if booked <= 1 && self.backfill.as_ref().is_some_and(|it| it.start_of(job.id).is_some())
+            {
                 return;
             }
         }

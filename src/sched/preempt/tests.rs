@@ -181,6 +181,21 @@ fn no_preemption_that_delays_an_earlier_job() {
 }
 
 #[test]
+fn a_job_behind_a_booking_keeps_no_licenses() {
+    let mut s = cluster_with_ranks(&[4, 4]);
+    s.licenses.put("a", 1);
+    runs_for(&mut s, 0, 9, 60);
+    asks(&mut s, 8);
+    for minutes in [70, 50] {
+        add_job(&mut s, 4, |job, spec| {
+            job.time_limit = Limit::Max(minutes);
+            spec.requests.licenses = Some("a".into());
+        });
+    }
+    assert_eq!(plan(&s).starts.iter().map(|it| it.job.0).collect::<Vec<_>>(), [3]);
+}
+
+#[test]
 fn each_task_of_an_array_asks_for_itself() {
     let mut s = cluster_with_ranks(&[4, 4]);
     let going = runs(&mut s, &[(0, 4)], 1, 5);

@@ -253,6 +253,9 @@ impl Ensemble {
     }
 
     fn send(&mut self, from: u64, to: u64) {
+        // Real heartbeats find a follower that has restarted, even while the log is idle.
+        let follower = self.members.get(&to).and_then(|member| member.life.as_ref());
+        let is_leaderless = follower.is_some_and(|life| life.leader.is_none());
         let transit_time = self.transit_time(from, to);
         let Some(member) = self.members.get_mut(&from) else { return };
         let Some(term) = member.leads() else { return };
@@ -261,7 +264,7 @@ impl Ensemble {
         let progress = life.progress.entry(to).or_default();
         let last = entries.last_index();
         let news = progress.next <= last || progress.commit_sent < commit || !progress.follows;
-        if progress.busy || !news {
+        if progress.busy || !(news || is_leaderless) {
             return;
         }
         let Some(transit_time) = transit_time else { return };

@@ -10,6 +10,14 @@ use crate::world::history::{Answer, Effect, History, Order};
 /// requested. Source: `scontrol hold` in scontrol(1).
 pub(super) struct HoldsAreKept;
 
+fn tasks_of(history: &History, array: u32, until: Nanos) -> impl Iterator<Item = u32> {
+    let commits = history.evidence.commits.iter().take_while(move |it| it.at <= until);
+    let statuses = commits.flat_map(|it| &it.jobs);
+    statuses
+        .filter(move |(_, it)| it.as_ref().is_some_and(|it| it.submission == array))
+        .map(|(job, _)| *job)
+}
+
 impl Oracle for HoldsAreKept {
     const NAME: &'static str = "holds_are_kept";
 
@@ -30,8 +38,11 @@ impl Oracle for HoldsAreKept {
                 Effect::Ordering(
                     Order::Release(job) | Order::Requeue(job) | Order::Priority(job, _),
                 ) => {
-                    released.insert(*job);
-                    held.remove(job);
+                    // An order to an array applies to the tasks that have their own IDs by now.
+                    for job in tasks_of(history, *job, *at).chain([*job]) {
+                        released.insert(job);
+                        held.remove(&job);
+                    }
                 }
                 Effect::Listed { asked, jobs, .. } => {
                     for job in jobs.iter().filter(|job| state::base(job.state) == state::PENDING) {

@@ -147,11 +147,17 @@ impl<'h> Model<'h> {
     pub(crate) fn request(&self, status: &JobStatus, now: Nanos) -> Option<&Request> {
         let is_followed = now < self.followed_until && self.site.coverage >= Coverage::Jobs;
         let request = self.submissions.get(&status.submission).filter(|_| is_followed)?.at(now)?;
-        // A finished job loses a reservation that is deleted, and can then be requeued without it.
+        // A job loses a reservation that is gone, and can then be requeued or released without it.
         let is_gone = |it: &Reservation| {
             it.name == request.reservation() && (it.end <= now || it.exists(now, now) != Truth::Yes)
         };
-        (status.restarts == 0 || !self.reservations.iter().any(is_gone)).then_some(request)
+        let was_held = || {
+            let changes = self.jobs.get(&status.submission).map(|it| it.until(self.moment(now)));
+            changes.is_some_and(|all| all.iter().any(|it| it.after.is_held))
+        };
+        let has_lost_it = self.reservations.iter().any(is_gone)
+            && (status.restarts > 0 || !status.is_held && was_held());
+        (!has_lost_it).then_some(request)
     }
 }
 

@@ -153,9 +153,26 @@ impl Queue<'_> {
             self.model.exceeded_limit(entry, &holders).is_some()
         };
         Truth::of(
-            exceeds(&|_| true),
+            exceeds(&|_| true) || self.may_lose_licenses(entry),
             exceeds(&|it| it.status.is_active() && !self.just_started.contains(&it.job)),
         )
+    }
+
+    /// Whether a job ahead of `entry` may keep licenses while preempted jobs release its nodes.
+    fn may_lose_licenses(&self, entry: &Entry<'_>) -> bool {
+        let is_rival = |it: &Entry<'_>| {
+            (it.job, it.task) != (entry.job, entry.task)
+                && !it.request.licenses.is_empty()
+                && !entry.is_certainly_ahead_of(it)
+        };
+        !entry.request.licenses.is_empty()
+            && !self.model.site.options.text("PreemptType").is_empty()
+            && self.has_leaving_job()
+            && self.entries.iter().any(is_rival)
+    }
+
+    fn has_leaving_job(&self) -> bool {
+        self.holders.iter().any(|it| it.status.grace_end.is_some() || !it.status.is_active())
     }
 
     /// Whether `entry` waits for nothing but busy nodes, so that later jobs must give way.
@@ -175,8 +192,7 @@ impl Queue<'_> {
         let (model, length) = (self.model, entry.length + TOLERANCE);
         (entry.eligible == Truth::Yes && self.is_limited(entry) == Truth::No).then_some(())?;
         let is_victim = |of: &Entry<'_>, it: &Holder<'_>| model.may_preempt(of, it);
-        let is_leaving =
-            self.holders.iter().any(|it| it.status.grace_end.is_some() || !it.status.is_active());
+        let is_leaving = self.has_leaving_job();
         let mut free = Plan::new(self, |_| true).candidates(entry, self.now, length);
         let mut freeable = Plan::new(self, |it| is_leaving || !is_victim(entry, it))
             .candidates(entry, self.now, length);

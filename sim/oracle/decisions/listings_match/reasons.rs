@@ -48,7 +48,11 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
             // The main scheduler can stop at a job of a reservation, before it has seen the others.
             let may_be_unseen = reason == NONE
                 && queue.entries.iter().any(|it| !it.request.reservation().is_empty());
-            if !is_right && !may_be_unseen && expected == expect(&earlier, job.job, from) {
+            let is_settled = || {
+                expected == expect(&earlier, job.job, from)
+                    && !(matches!(reason, PRIORITY | RESOURCES) && has_new_head(&queue, to))
+            };
+            if !is_right && !may_be_unseen && is_settled() {
                 return Err((
                     *now,
                     format!("job {} has reason {reason}, not {expected:?}\n{queue}", job.job),
@@ -57,6 +61,20 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
         }
     }
     Ok(())
+}
+
+/// Whether age may have changed the first job since the last commit. No event marks that, so the
+/// reasons follow within `sched_interval`.
+fn has_new_head(queue: &Queue<'_>, at: Moment) -> bool {
+    let model = queue.model;
+    let now = model.evidence.commits[at.commits - 1]
+        .at
+        .max(at.now.saturating_sub(crate::reference::MINUTE + model.reaction()));
+    let head = |queue: &Queue<'_>| {
+        let (first, rest) = queue.entries.split_first()?;
+        rest.iter().all(|other| first.is_certainly_ahead_of(other)).then_some(first.job)
+    };
+    model.queue(Moment { now, ..at }).is_some_and(|earlier| head(&earlier) != head(queue))
 }
 
 fn expect(queue: &Queue<'_>, job: u32, at: Moment) -> Option<Expected> {

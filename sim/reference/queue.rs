@@ -261,7 +261,10 @@ impl<'m> Model<'m> {
             it.status.restarts > 0
                 && (it.request.time_min().is_some() || it.request.desc.time_limit == NO_VAL)
         };
-        queue.is_predictable &= !queue.entries.iter().any(has_chosen_limit);
+        queue.is_predictable &= !queue
+            .entries
+            .iter()
+            .any(|it| has_chosen_limit(it) || it.request.may_have_imposed_limit());
         queue
             .entries
             .sort_by_key(|it| (Reverse(it.rank), Reverse(it.priority.0 as i64), it.status.submit));

@@ -224,6 +224,12 @@ impl Request {
         self.amount(node, self.cpus_per_node.max(cpus), self.gpus_per_node.max(gpus))
     }
 
+    /// Whether `MaxWall` may have become its time limit in every partition, even above a `MaxTime`
+    /// (`_set_time_limit`). That depends on which of them Slurm validates first.
+    pub(super) fn may_have_imposed_limit(&self) -> bool {
+        self.desc.time_limit == NO_VAL && self.partitions.len() > 1 && self.wall_max_min.is_some()
+    }
+
     /// The highest time limit with which it may run in `partition`, in minutes.
     pub(crate) fn time_limit_max(&self, partition: &Partition) -> Option<u64> {
         partition.options.number("MaxTime").into_iter().chain(self.wall_max_min).min()

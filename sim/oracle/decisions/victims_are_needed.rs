@@ -90,8 +90,8 @@ fn meets_its_mode(model: &Model<'_>, job: u32, index: usize) -> Option<Result<()
     let due = decided + grace.unwrap_or(0) * SECOND;
     let end = run.end?;
     let is_alone = model.actions_on(job, victim.status).all(|it| it.exchange.answered() < decided);
-    (is_alone && due + SECOND < victim.until && model.is_calm(decided, end.commit.at))
-        .then_some(())?;
+    let limit = victim.until.min(model.reserved_until(victim.request));
+    (is_alone && due + SECOND < limit && model.is_calm(decided, end.commit.at)).then_some(())?;
     let is_early = end.commit.at + SECOND < due && end.commit.kind != CommitKind::ScriptEnd;
     if is_early || end.commit.at > due + model.reaction() {
         return Some(Err(format!("it did not get {grace:?} s of grace")));

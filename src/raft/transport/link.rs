@@ -58,7 +58,7 @@ static PING_EVERY: Knob<Duration> = Knob::new(
     Duration::from_millis(900),
 );
 /// The connection is closed after receiving nothing for this long.
-static SILENCE_MAX: Knob<Duration> = Knob::new(
+pub(super) static SILENCE_MAX: Knob<Duration> = Knob::new(
     "raft.link.silence_max",
     Duration::from_secs(2),
     Duration::from_secs(2),
@@ -413,7 +413,8 @@ impl<E: Env, H: Handshake> Driver<E, H> {
                 if SILENCE_MAX.get() <= silence {
                     return Some(format!("nothing received for {} ms", silence.as_millis()));
                 }
-                if PING_EVERY.get() <= silence {
+                // The server closes a silent bulk connection early.
+                if PING_EVERY.get() <= silence || self.target.lane == Lane::Bulk {
                     bytes.extend_from_slice(&frame::encode(Kind::Ping, 0, &[]));
                 }
             }

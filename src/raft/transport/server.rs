@@ -27,7 +27,7 @@ use crate::storage::store::Store;
 use crate::storage::stored::StoredVote;
 use crate::transport::cipher::{Ciphers, Decryptor, Encryptor};
 use crate::transport::frame::{self, FrameError, Kind};
-use crate::transport::handshake::{Accepted, Handshake, Hello, Side};
+use crate::transport::handshake::{Accepted, Handshake, Hello, Lane, Side};
 use crate::transport::incoming::{Incoming, Transfer};
 use crate::transport::link::{self, StopWatch, stopped};
 use crate::transport::message::{self, Reply, Request, Survey};
@@ -220,8 +220,13 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         let mut stopping = stop;
         let waiting = Box::pin(stopped::<E>(&mut stopping));
         let mut incoming = Incoming::new(self.env.clone());
-        let reading =
-            Arc::clone(&self).read_requests(peer, reader, decryptor, answers, &mut incoming);
+        let reading = Arc::clone(&self).read_requests(
+            (peer, lane),
+            reader,
+            decryptor,
+            answers,
+            &mut incoming,
+        );
         if let Select2::Second(reason) = E::Rt::select2(waiting, Box::pin(reading)).await {
             tracing::debug!(peer, ?lane, "peer's connection ended: {reason}");
         }
@@ -248,7 +253,7 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
     /// Serves requests until the connection breaks, and returns the cause.
     async fn read_requests(
         self: Arc<Self>,
-        peer: u64,
+        (peer, lane): (u64, Lane),
         reader: ReadHalf<Stream<E>>,
         mut decryptor: Decryptor,
         answers: Answers<E>,
@@ -259,7 +264,10 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         let serving = Arc::new(AtomicUsize::new(0));
         loop {
             let reading = decryptor.read(&mut reader, max);
-            let frame = match E::Rt::timeout(SILENCE_MAX.get(), reading).await {
+            // A silent peer has given the connection up and retried its forwarded requests, so a
+            // late copy could undo a refusal.
+            let silence_max = if lane == Lane::Bulk { &link::SILENCE_MAX } else { &SILENCE_MAX };
+            let frame = match E::Rt::timeout(silence_max.get(), reading).await {
                 Ok(Ok(frame)) => frame,
                 Ok(Err(error)) => return self.read_failed(peer, &error),
                 Err(_) => return "idle timeout".to_owned(),

@@ -28,6 +28,12 @@ fn propose_default(defaults: &mut Defaults, cluster: &str, new: &Association, is
     }
 }
 
+/// Drops repeated names. They add nothing, so the meter would not charge for their combinations.
+fn distinct(names: &[String]) -> Vec<&String> {
+    let mut seen = std::collections::BTreeSet::new();
+    names.iter().filter(|name| seen.insert(*name)).collect()
+}
+
 impl Edit<'_> {
     /// An association that exists takes the settings of the record and keeps its parent.
     pub(super) fn add_associations<'r>(
@@ -77,8 +83,9 @@ impl Edit<'_> {
             require(accounts.iter().all(|account| self.manages(&account.to_ascii_lowercase())))?;
         }
         let none = [String::new()];
-        let partitions = if partitions.is_empty() { &none } else { partitions };
-        let members = if users.is_empty() { &none } else { users };
+        let partitions = distinct(if partitions.is_empty() { &none } else { partitions });
+        let members = distinct(if users.is_empty() { &none } else { users });
+        let mut filled = std::collections::BTreeSet::new();
         let settings = Settings::new(&cond.assoc, self)?;
         let (mut defaults, mut report, mut has_account) = (Defaults::new(), String::new(), false);
         for (cluster, account) in
@@ -98,6 +105,9 @@ impl Edit<'_> {
                     continue;
                 }
                 (true, false) => cond.assoc.parent_acct.as_deref().unwrap_or(ROOT),
+                (false, true) if !filled.insert((cluster, account.to_ascii_lowercase())) => {
+                    continue;
+                }
                 (false, true) => account,
             };
             for (user, partition) in members

@@ -36,14 +36,21 @@ async fn trim<E: Env>(controller: &Controller<E>, term: u64) {
             controller.locked().cluster().outbox(Queue::Accounting).backlog() > BUSY_BACKLOG;
         if std::mem::take(&mut is_first) || before.trimmed < before.last {
             let cursors = peer::cursors(controller, &controller.raft().status().voters).await;
+            let is_any_ahead =
+                |window| cursors.iter().flatten().any(|it| replication::is_ahead(*it, window));
+            // A follower can store a committed entry before the leader has applied it. That must
+            // not restart the outbox, which drops the writes that no store has yet.
+            let current = window(controller.locked().cluster());
+            let is_confirmed =
+                is_any_ahead(current) && controller.raft().read_barrier().await.is_ok();
             let window = window(controller.locked().cluster());
             let stored = replication::stored_by_majority(window, &cursors);
             let through = std::mem::replace(&mut stored_before, stored).min(stored);
-            let act = match cursors
-                .iter()
-                .flatten()
-                .any(|cursor| replication::is_ahead(*cursor, window))
-            {
+            let act = match is_any_ahead(window) {
+                true if !is_confirmed => {
+                    is_first = true;
+                    None
+                }
                 true => Some(OutboxAct::Restart { epoch: window.epoch }),
                 false if through <= window.trimmed => None,
                 false => {

@@ -128,6 +128,9 @@ fn a_site_with_slurmdbd_and_pending_jobs_moves_by_the_guide() {
         let srun = ForegroundJob::start(&mut srun);
         prints(&root, "cat ran | wc -l", "3");
         let held = fill_queue(&alice, running);
+        // A new slurmctld takes up to 5 s to save its jobs for the first time.
+        let saved = site.cluster.folder.join("state/job_state");
+        eventually("slurmctld saves its jobs", || fs::metadata(&saved));
         site.follow(GUIDE, "Check");
         let (before, usage) = (listings(&root), raw_usage(&root));
         let past = run(

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Args;
 use flurm_conf::Conf;
@@ -53,7 +54,7 @@ impl Directory<'_> {
 impl Source for Directory<'_> {
     fn file(&self, path: &str) -> Option<Vec<u8>> {
         let path = self.path.join(path);
-        match std::fs::read(&path) {
+        match across_save(&path, |path| std::fs::read(path)) {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             read => self.found(&path.to_string_lossy(), read.map(Some)),
         }
@@ -70,6 +71,24 @@ impl Source for Directory<'_> {
     fn group_id(&self, name: &str) -> Option<u32> {
         self.found(&format!("group {name}"), self.runtime.block_on(Users.group_id(name)))
     }
+}
+
+/// Accesses a state file that slurmctld may be saving. It links the file to `NAME.old` and unlinks
+/// it before it links the new one, so the name is missing for a moment.
+fn across_save<T>(path: &Path, access: impl Fn(&Path) -> std::io::Result<T>) -> std::io::Result<T> {
+    const RETRIES: u32 = 50;
+    const PAUSE: Duration = Duration::from_millis(20);
+    for _ in 0..RETRIES {
+        match access(path) {
+            Err(error)
+                if error.kind() == ErrorKind::NotFound && path.with_extension("old").exists() =>
+            {
+                std::thread::sleep(PAUSE);
+            }
+            result => return result,
+        }
+    }
+    access(path)
 }
 
 fn runtime() -> Result<Runtime, String> {
@@ -99,8 +118,11 @@ pub(super) fn check(path: &Path) -> Result<ExitCode, String> {
     if verdict != ExitCode::SUCCESS {
         return Err("Slurm's state is checked once the configuration has no errors".to_owned());
     }
-    if jobs.try_exists().is_ok_and(|exists| !exists) {
-        return Err(format!("{} is missing; run this on slurmctld's host", jobs.display()));
+    if across_save(&jobs, Path::metadata).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+        return Err(format!(
+            "{} is missing; run this on slurmctld's host, once it has saved its jobs",
+            jobs.display()
+        ));
     }
     let converted = convert(&runtime()?, path, &conf)?;
     print!("\n{}", report::state(&converted));
@@ -144,4 +166,25 @@ pub(super) fn import(path: &Path, options: &Options) -> Result<ExitCode, String>
         stopped.name()
     );
     Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_state_file_is_read_again_only_during_a_save() {
+        let dir = std::env::temp_dir().join(format!("flurm-save-{}", std::process::id()));
+        std::fs::create_dir_all(&dir).unwrap();
+        let path = dir.join("job_state");
+        let read_then_save = |path: &Path| {
+            let read = std::fs::read(path);
+            std::fs::write(path, "new").unwrap();
+            read
+        };
+        assert_eq!(across_save(&path, read_then_save).unwrap_err().kind(), ErrorKind::NotFound);
+        std::fs::rename(&path, dir.join("job_state.old")).unwrap();
+        assert_eq!(across_save(&path, read_then_save).unwrap(), b"new");
+        std::fs::remove_dir_all(dir).unwrap();
+    }
 }

@@ -53,6 +53,9 @@ fn kind(command: &Command) -> CommitKind {
             partition: partition.to_string(),
             victims: victims.iter().map(|(victim, _)| victim.0).collect(),
         },
+        Command::Schedule { starts, .. } | Command::ScheduleSelected { starts, .. } => {
+            CommitKind::Pass { proposed: starts.iter().map(|start| start.job.0).collect() }
+        }
         Command::BatchComplete { .. } => CommitKind::ScriptEnd,
         Command::NodeRegistered { .. } => CommitKind::Registration,
         _ => CommitKind::Other,

@@ -79,6 +79,10 @@ pub(crate) enum CommitKind {
         partition: String,
         victims: Vec<u32>,
     },
+    /// A scheduling pass, with the job of each start, including those that `apply` refused.
+    Pass {
+        proposed: Vec<u32>,
+    },
     ScriptEnd,
     Registration,
     #[default]

@@ -9,6 +9,7 @@ use crate::reference::{
     node_state,
 };
 use crate::world::SECOND;
+use crate::world::evidence::CommitKind;
 
 /// The number of jobs ahead whose bookings are searched.
 const DEPTH: usize = 3;
@@ -140,6 +141,13 @@ fn fits(model: &Model<'_>, start: &Change<'_>, batch: &[&Change<'_>]) -> Result<
     }
 }
 
+/// Whether the pass placed this job too, but `apply` refused its start, as after a cancellation.
+fn was_refused(entry: &Entry<'_>, start: &Change<'_>, batch: &[&Change<'_>]) -> bool {
+    let CommitKind::Pass { proposed } = &start.commit.kind else { return false };
+    let started = batch.iter().filter(|it| it.after.submission == entry.status.submission);
+    proposed.iter().filter(|job| **job == entry.job).count() > started.count()
+}
+
 /// Returns `None` if the job was not eligible at that moment.
 fn delays_none(
     model: &Model<'_>,
@@ -163,7 +171,9 @@ fn delays_none(
     let leads = |nth: &usize| {
         let mut behind = entries[nth + 1..].iter().chain([&own]);
         let has_started = batch.iter().any(|it| entries[*nth].is_task(it.after));
-        !has_started && behind.all(|other| entries[*nth].is_certainly_ahead_of(other))
+        !has_started
+            && !was_refused(&entries[*nth], start, batch)
+            && behind.all(|other| entries[*nth].is_certainly_ahead_of(other))
     };
     let ahead: Vec<&Entry<'_>> =
         (0..entries.len().min(DEPTH)).take_while(leads).map(|nth| &entries[nth]).collect();

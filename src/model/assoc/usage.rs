@@ -140,6 +140,11 @@ impl Usage {
         usage
     }
 
+    /// The time to which it is decayed.
+    pub(crate) fn at(&self) -> Time {
+        self.at
+    }
+
     /// The time of the last reset.
     pub(crate) fn reset(&self) -> Time {
         self.reset

@@ -217,6 +217,13 @@ impl Cluster {
                 all[at] = all[at].plus(&used, half_life);
             }
         }
+        // After the clock has gone back, some rows are already decayed beyond `now`. They are only
+        // comparable at one time.
+        if self.version() >= crate::CLUSTER_VERSION_LIMITS
+            && let Some(latest) = all.iter().map(Usage::at).max().filter(|latest| *latest > now)
+        {
+            all.iter_mut().for_each(|usage| *usage = usage.decayed(latest, half_life));
+        }
         all
     }
 }

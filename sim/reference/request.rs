@@ -230,6 +230,13 @@ impl Request {
         self.desc.time_limit == NO_VAL && self.partitions.len() > 1 && self.wall_max_min.is_some()
     }
 
+    /// Whether `MaxWall` may have become its time limit, which it then keeps in another partition.
+    fn may_carry_imposed_limit(&self, change: &JobDesc) -> bool {
+        [self.desc.time_limit, change.time_limit] == [NO_VAL; 2]
+            && self.wall_max_min.is_some()
+            && change.partition.is_some()
+    }
+
     /// The highest time limit with which it may run in `partition`, in minutes.
     pub(crate) fn time_limit_max(&self, partition: &Partition) -> Option<u64> {
         partition.options.number("MaxTime").into_iter().chain(self.wall_max_min).min()
@@ -327,7 +334,7 @@ impl Model<'_> {
                 before.cloned()
             } else {
                 before
-                    .filter(|_| !is_unclear)
+                    .filter(|it| !is_unclear && !it.may_carry_imposed_limit(change))
                     .and_then(|it| it.updated(self.history, change, exchange.release))
                     .filter(|it| !exempt.contains(&id) || it.has_allowed_limit(self.site))
             };

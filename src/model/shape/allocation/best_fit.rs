@@ -152,7 +152,8 @@ fn take_run(selection: &mut Selection<'_>, members: &[Member], run: &Run) {
     let mut own = &members[run.members.clone()];
     if run.anchor.is_none() && selection.nodes_wanted() <= 1 {
         let completes = |(at, cpus): &&Member| {
-            *cpus >= selection.cpus_missing
+            // A required node offers no CPUs, because it is already taken.
+            *cpus >= selection.cpus_missing.max(1)
                 && selection.has_gres_with(|nth| selection.offers[*at].gres(nth))
         };
         let smallest = own.iter().filter(completes).min_by_key(|(_, cpus)| *cpus);

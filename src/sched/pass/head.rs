@@ -151,9 +151,13 @@ impl<'a> Pass<'a> {
             let tasks = job.tasks_startable - nth;
             let booked = self.depth.book(job, partition, tasks);
             self.plan_backfill(job, partition, demand, bounds, (booked, tasks));
+            // On the nodes of a halted partition, an earlier job may need the same time.
+            let is_safe = self.backfill.as_ref().is_some_and(|it| {
+                it.start_of(job.id).is_some()
+                    && !it.places_of(job.id).any(|at| self.reserved.contains(&at))
+            });
             // The hints name the nodes of an array's first task only.
-            if booked <= 1 && self.backfill.as_ref().is_some_and(|it| it.start_of(job.id).is_some())
-            {
+            if booked <= 1 && is_safe {
                 return;
             }
         }

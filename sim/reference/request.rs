@@ -47,6 +47,9 @@ pub(crate) struct Request {
     pub(crate) may_requeue: bool,
     memory: u64,
     wall_max_min: Option<u64>,
+    /// `DefaultTime` of the first partition at submission, which then holds in every other
+    /// (`_valid_job_part`).
+    time_default_min: Option<u64>,
 }
 
 /// An accepted submission.
@@ -110,6 +113,10 @@ fn has_known_values(desc: &JobDesc) -> bool {
         && !text(&desc.features).contains(['[', '(', '*', '&'])
         && !text(&desc.licenses).contains('|')
         && !text(&desc.qos).contains(',')
+}
+
+fn first_default_time(site: &Site, desc: &JobDesc) -> Option<u64> {
+    site.partition(text(&desc.partition).split(',').next()?)?.options.number("DefaultTime")
 }
 
 impl Request {
@@ -176,6 +183,7 @@ impl Request {
             tasks,
             throttle,
             wall_max_min,
+            time_default_min: first_default_time(site, &desc),
             desc,
         })
     }
@@ -184,7 +192,8 @@ impl Request {
         let (mut rest, mut desc) = (change.clone(), self.desc.clone());
         move_fields!(rest, desc: job_id_str time_limit nice partition account qos begin_time
             licenses features exc_nodes pn_min_memory requeue comment);
-        (self.tasks.is_empty() && is_unset(rest, release)).then(|| Self::new(history, desc))?
+        (self.tasks.is_empty() && is_unset(rest, release)).then_some(())?;
+        Some(Self { time_default_min: self.time_default_min, ..Self::new(history, desc)? })
     }
 
     pub(crate) fn is_exclusive(&self) -> bool {
@@ -244,7 +253,7 @@ impl Request {
 
     /// Its time limit in minutes; `None` if unlimited.
     pub(crate) fn time_limit(&self, partition: &Partition) -> Option<u64> {
-        let default = partition.options.number("DefaultTime");
+        let default = self.time_default_min.or(partition.options.number("DefaultTime"));
         match self.desc.time_limit {
             NO_VAL => default.into_iter().chain(self.time_limit_max(partition)).min(),
             INFINITE => None,

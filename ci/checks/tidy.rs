@@ -5,7 +5,8 @@ use crate::{Finding, blank};
 
 /// Longest file of code, in lines.
 pub const FILE_LINES_MAX: usize = 800;
-/// Longest function, in lines from its `fn` to its closing brace.
+/// Longest function, in lines from its `fn` to its closing brace. A dispatcher, whose body is a
+/// single `match`, may be longer: splitting it would need wildcard arms.
 pub const FUNCTION_LINES_MAX: usize = 70;
 
 /// Names that say nothing about a file's responsibility.
@@ -112,9 +113,9 @@ fn long_functions(name: &str, code: &str) -> Vec<Finding> {
         if word_before {
             continue;
         }
-        let Some(end) = body_end(bytes, from) else { continue };
+        let Some((open, end)) = body(bytes, from) else { continue };
         let lines = code[start..end].matches('\n').count() + 1;
-        if lines > FUNCTION_LINES_MAX {
+        if lines > FUNCTION_LINES_MAX && !is_single_match(code[open + 1..end - 1].trim()) {
             let line = code[..start].matches('\n').count() + 1;
             let text = format!("a function of {lines} lines; {FUNCTION_LINES_MAX} are allowed");
             findings.push(Finding::at(name, line, text));
@@ -123,8 +124,12 @@ fn long_functions(name: &str, code: &str) -> Vec<Finding> {
     findings
 }
 
-/// End of the braces that open first after `at`; `None` when a semicolon comes before them.
-fn body_end(bytes: &[u8], at: usize) -> Option<usize> {
+fn is_single_match(code: &str) -> bool {
+    code.starts_with("match ") && body(code.as_bytes(), 0).is_some_and(|(_, end)| end == code.len())
+}
+
+/// Start and end of the first braces after `at`; `None` when a semicolon comes before them.
+fn body(bytes: &[u8], at: usize) -> Option<(usize, usize)> {
     let mut round = 0_i32;
     let mut open = at;
     loop {
@@ -141,7 +146,7 @@ fn body_end(bytes: &[u8], at: usize) -> Option<usize> {
     for (offset, byte) in bytes[open..].iter().enumerate() {
         match byte {
             b'{' => depth += 1,
-            b'}' if depth == 1 => return Some(open + offset + 1),
+            b'}' if depth == 1 => return Some((open, open + offset + 1)),
             b'}' => depth -= 1,
             _ => {}
         }
@@ -201,6 +206,16 @@ mod tests {
             found("a.rs", &function(FUNCTION_LINES_MAX - 1)),
             ["a.rs:2: a function of 71 lines; 70 are allowed"]
         );
+    }
+
+    #[test]
+    fn only_a_single_match_may_be_longer() {
+        let arms = "A { b } => {}\n".repeat(FUNCTION_LINES_MAX);
+        let findings = |before: &str, after: &str| {
+            found("a.rs", &format!("//! A.\nfn f() {{\n{before}match a {{\n{arms}}}{after}\n}}\n"))
+                .len()
+        };
+        assert_eq!([findings("", ""), findings("g();", ""), findings("", "match b {}")], [0, 1, 1]);
     }
 
     #[test]

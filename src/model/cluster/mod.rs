@@ -3,6 +3,7 @@
 pub(crate) mod apply;
 pub(crate) mod check;
 pub(crate) mod data;
+mod dispatch;
 pub(crate) mod epoch;
 pub(crate) mod import;
 pub(crate) mod index;

@@ -53,6 +53,20 @@ pub enum ClusterAct {
     StoreEvaluations(Vec<crate::Evaluation>),
 }
 
+impl ClusterAct {
+    pub(crate) fn version_needed(&self) -> u8 {
+        match self {
+            Self::Checkpoint | Self::Finalize(_) | Self::BeginEpoch(_) => CLUSTER_VERSION_OLDEST,
+            Self::Confirm
+            | Self::Discard { .. }
+            | Self::PurgeExpired
+            | Self::PurgeJob(_)
+            | Self::EvaluateJob(_) => CLUSTER_VERSION_FAULTS,
+            Self::RaisePriorities(_) | Self::StoreEvaluations(_) => CLUSTER_VERSION_LIMITS,
+        }
+    }
+}
+
 impl Cluster {
     /// The cluster version.
     pub fn version(&self) -> u8 {
@@ -104,32 +118,6 @@ impl Cluster {
 }
 
 impl Command {
-    /// The least cluster version at which this command may be proposed.
-    pub fn version_needed(&self) -> u8 {
-        match self {
-            Self::PlaceStep { .. } | Self::ScheduleSelected { .. } => CLUSTER_VERSION_SHAPES,
-            Self::OfCluster {
-                act:
-                    ClusterAct::Confirm
-                    | ClusterAct::Discard { .. }
-                    | ClusterAct::PurgeExpired
-                    | ClusterAct::PurgeJob(_)
-                    | ClusterAct::EvaluateJob(_),
-                ..
-            } => CLUSTER_VERSION_FAULTS,
-            Self::Once { command, .. } => {
-                command.as_deref().map_or(0, Self::version_needed).max(CLUSTER_VERSION_FAULTS)
-            }
-            Self::OfCluster {
-                act: ClusterAct::RaisePriorities(_) | ClusterAct::StoreEvaluations(_),
-                ..
-            } => CLUSTER_VERSION_LIMITS,
-            Self::OfSiteFactor { .. } => CLUSTER_VERSION_POLICY,
-            Self::OfFederation { .. } => crate::CLUSTER_VERSION_FEDERATION,
-            _ => CLUSTER_VERSION_OLDEST,
-        }
-    }
-
     /// Serializes the command for the log of `cluster`, without the fields of later versions.
     ///
     /// # Errors

@@ -4,10 +4,10 @@
 
 pub(crate) mod changes;
 mod endings;
+mod header;
 mod parts;
 pub(crate) mod reply;
 pub(crate) mod stamp;
-mod time;
 
 pub use endings::{BatchEnd, DownCause, RequeueFlags};
 use flurm_base::{AttemptId, JobId, RequestKey, Time};

@@ -121,17 +121,14 @@ pub(super) fn controller(old: &ControllerConf, new: &ControllerConf) -> Vec<Fiel
 }
 
 fn limits(old: &Limits, new: &Limits) -> Vec<Field> {
-    named_fields!(old, new;
-        "GrpJobs" => grp_jobs, "GrpSubmitJobs" => grp_submit, "GrpTRES" => grp_tres,
-        "GrpTRESMins" => grp_tres_mins, "GrpTRESRunMins" => grp_tres_run_mins,
-        "GrpWall" => grp_wall_min, "GrpJobsAccrue" => grp_jobs_accrue, "MaxJobs" => max_jobs,
-        "MaxJobsPerAccount" => max_jobs_per_account, "MaxSubmitJobs" => max_submit,
-        "MaxSubmitJobsPerAccount" => max_submit_per_account, "MaxTRESPerJob" => max_tres_per_job,
-        "MaxTRESPerNode" => max_tres_per_node, "MaxTRESPerUser" => max_tres_per_user,
-        "MaxTRESPerAccount" => max_tres_per_account, "MaxTRESMinsPerJob" => max_tres_mins_per_job,
-        "MinTRESPerJob" => min_tres_per_job, "MaxWall" => max_wall_min,
-        "MaxJobsAccrue" => max_jobs_accrue, "MinPrioThreshold" => min_priority,
-    )
+    let mut found = Vec::new();
+    macro_rules! compare {
+        ($field:ident, $parse:ident, $name:literal, $aliases:tt) => {
+            found.extend(field($name, &old.$field, &new.$field))
+        };
+    }
+    flurm_conf::for_each_limit!(names, compare);
+    found
 }
 
 pub(super) fn association(old: &Association, new: &Association) -> Vec<Field> {

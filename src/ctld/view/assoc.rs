@@ -39,8 +39,7 @@ impl TresNames {
         lists: [&[&'h Limits]; 2],
         held: impl Iterator<Item = &'h InUse>,
     ) -> Self {
-        let limits = lists.into_iter().flatten().flat_map(|limits| tres_limits(limits));
-        let limited = limits.flatten().map(|(name, _)| name.as_str());
+        let limited = lists.into_iter().flatten().flat_map(|limits| limits.tres_names());
         let others = limited.chain(held.flat_map(InUse::other_names));
         let others: BTreeSet<&str> = others.filter(|name| !tracked.contains(name)).collect();
         Self(tracked.iter().copied().chain(others).map(String::from).collect())
@@ -83,20 +82,19 @@ impl TresNames {
     }
 }
 
-fn tres_limits(limits: &Limits) -> [&Tres; 11] {
-    [
-        &limits.max_tres_run_mins,
-        &limits.max_tres_run_mins_per_account,
-        &limits.grp_tres,
-        &limits.grp_tres_mins,
-        &limits.grp_tres_run_mins,
-        &limits.max_tres_per_job,
-        &limits.max_tres_per_node,
-        &limits.max_tres_per_user,
-        &limits.max_tres_per_account,
-        &limits.max_tres_mins_per_job,
-        &limits.min_tres_per_job,
-    ]
+/// Writes the limits of an `association` or `qos` record.
+macro_rules! write_limits {
+    ($view:ident, $record:ident, $limits:ident, $names:ident) => {
+        macro_rules! set {
+            (count, $field:ident, $wire:ident) => {
+                $record.$wire = most($limits.$field)
+            };
+            (tres, $field:ident, $wire:ident) => {
+                $record.$wire = $names.text(&$limits.$field)
+            };
+        }
+        flurm_conf::for_each_limit!($view, set);
+    };
 }
 
 fn most(limit: Option<u32>) -> u32 {
@@ -118,17 +116,7 @@ fn inherited_limits(cluster: &Cluster, at: usize) -> Limits {
     for up in
         std::iter::successors(cluster.association_above(at), |at| cluster.association_above(*at))
     {
-        let above = &cluster.associations()[up].limits;
-        own.max_jobs = own.max_jobs.or(above.max_jobs);
-        own.max_jobs_accrue = own.max_jobs_accrue.or(above.max_jobs_accrue);
-        own.max_submit = own.max_submit.or(above.max_submit);
-        own.max_wall_min = own.max_wall_min.or(above.max_wall_min);
-        own.min_priority = own.min_priority.or(above.min_priority);
-        // A lookup finds the first entry of a name, which is the nearest.
-        own.max_tres_per_job.extend_from_slice(&above.max_tres_per_job);
-        own.max_tres_per_node.extend_from_slice(&above.max_tres_per_node);
-        own.max_tres_mins_per_job.extend_from_slice(&above.max_tres_mins_per_job);
-        own.max_tres_run_mins.extend_from_slice(&above.max_tres_run_mins);
+        own.inherit(&cluster.associations()[up].limits);
     }
     own
 }
@@ -245,31 +233,16 @@ impl ViewContext<'_> {
         let mut up = std::iter::successors(Some(at), |at| self.cluster.association_above(*at));
         let default_qos = up.find_map(|at| accounting.associations.list[at].qos_default.as_ref());
         let default = accounting.associations.default_accounts.get(&one.user);
-        dbd::Association {
+        let mut record = dbd::Association {
             acct: some(&one.account),
             cluster: Some(self.cluster.settings().cluster_name.clone()),
             def_qos_id: default_qos.and_then(qos_id).unwrap_or(0),
             shares_raw: one.shares,
-            grp_tres_mins: names.text(&limits.grp_tres_mins),
-            grp_tres_run_mins: names.text(&limits.grp_tres_run_mins),
-            grp_tres: names.text(&limits.grp_tres),
-            grp_jobs: most(limits.grp_jobs),
-            grp_jobs_accrue: most(limits.grp_jobs_accrue),
-            grp_submit_jobs: most(limits.grp_submit),
-            grp_wall: most(limits.grp_wall_min),
             id: id_of(one.id, at),
             comment: some(&one.comment),
             is_def: u16::from(default == Some(&one.account)),
             lft: number(position),
             lineage: Some(self.lineage(at)),
-            max_tres_mins_pj: names.text(&limits.max_tres_mins_per_job),
-            max_tres_pj: names.text(&limits.max_tres_per_job),
-            max_tres_pn: names.text(&limits.max_tres_per_node),
-            max_jobs: most(limits.max_jobs),
-            max_jobs_accrue: most(limits.max_jobs_accrue),
-            min_prio_thresh: most(limits.min_priority),
-            max_submit_jobs: most(limits.max_submit),
-            max_wall_pj: most(limits.max_wall_min),
             parent_acct: some(&one.parent).filter(|_| one.user.is_empty()),
             parent_id: self
                 .cluster
@@ -281,7 +254,9 @@ impl ViewContext<'_> {
             uid: accounting.uids.get(&one.user).copied().unwrap_or(NO_VAL),
             user: some(&one.user),
             ..dbd::Association::default()
-        }
+        };
+        write_limits!(association, record, limits, names);
+        record
     }
 
     /// Accounts from the top, then user and partition (`_set_lineage`): `/physics/0-alice/`.
@@ -410,32 +385,11 @@ fn qos_record(at: usize, one: &Qos, names: &TresNames) -> dbd::Qos {
     let fraction = |millionths: Option<u64>| {
         millionths.map_or(f64::from(UNLIMITED), |value| value as f64 / 1e6)
     };
-    dbd::Qos {
+    let mut record = dbd::Qos {
         description: some(&one.description).or_else(|| some(&one.name)),
         id: id_of(one.id, at),
         flags: flags.fold(0, |bits, (at, _)| bits | 1 << at),
         grace_time: one.grace_s,
-        grp_tres_mins: names.text(&limits.grp_tres_mins),
-        grp_tres_run_mins: names.text(&limits.grp_tres_run_mins),
-        grp_tres: names.text(&limits.grp_tres),
-        grp_jobs: most(limits.grp_jobs),
-        grp_jobs_accrue: most(limits.grp_jobs_accrue),
-        grp_submit_jobs: most(limits.grp_submit),
-        grp_wall: most(limits.grp_wall_min),
-        max_tres_mins_pj: names.text(&limits.max_tres_mins_per_job),
-        max_tres_pa: names.text(&limits.max_tres_per_account),
-        max_tres_pj: names.text(&limits.max_tres_per_job),
-        max_tres_pn: names.text(&limits.max_tres_per_node),
-        max_tres_pu: names.text(&limits.max_tres_per_user),
-        max_jobs_pa: most(limits.max_jobs_per_account),
-        max_jobs_pu: most(limits.max_jobs),
-        max_jobs_accrue_pa: most(limits.max_jobs_accrue_per_account),
-        max_jobs_accrue_pu: most(limits.max_jobs_accrue),
-        min_prio_thresh: most(limits.min_priority),
-        max_submit_jobs_pa: most(limits.max_submit_per_account),
-        max_submit_jobs_pu: most(limits.max_submit),
-        max_wall_pj: most(limits.max_wall_min),
-        min_tres_pj: names.text(&limits.min_tres_per_job),
         name: Some(one.name.clone()),
         preempt_list: List::from(one.preempts.clone()),
         preempt_mode: preempt_bits(&one.preempt_mode),
@@ -444,8 +398,8 @@ fn qos_record(at: usize, one: &Qos, names: &TresNames) -> dbd::Qos {
         usage_factor: f64::from(one.usage_thousandths) / 1_000.0,
         usage_thres: fraction(one.usage_threshold_millionths),
         limit_factor: fraction(one.limit_factor_millionths),
-        max_tres_run_mins_pa: names.text(&limits.max_tres_run_mins_per_account),
-        max_tres_run_mins_pu: names.text(&limits.max_tres_run_mins),
         ..dbd::Qos::default()
-    }
+    };
+    write_limits!(qos, record, limits, names);
+    record
 }

@@ -94,35 +94,17 @@ impl Catalog {
 
     /// Adds the TRES that the limits name.
     fn import_limits(&mut self, it: &file::Limits) -> Limits {
-        let counts = [
-            (Count::GrpJobs, it.grp_jobs),
-            (Count::GrpJobsAccrue, it.grp_jobs_accrue),
-            (Count::GrpSubmitJobs, it.grp_submit),
-            (Count::GrpWall, it.grp_wall_min),
-            (Count::MaxJobs, it.max_jobs),
-            (Count::MaxJobsAccrue, it.max_jobs_accrue),
-            (Count::MaxSubmitJobs, it.max_submit),
-            (Count::MaxJobsPerAccount, it.max_jobs_per_account),
-            (Count::MaxJobsAccruePerAccount, it.max_jobs_accrue_per_account),
-            (Count::MaxSubmitJobsPerAccount, it.max_submit_per_account),
-            (Count::MaxWall, it.max_wall_min),
-            (Count::MinPrioThreshold, it.min_priority),
-        ];
-        let tres = [
-            (PerTres::GrpTres, &it.grp_tres),
-            (PerTres::GrpTresMins, &it.grp_tres_mins),
-            (PerTres::GrpTresRunMins, &it.grp_tres_run_mins),
-            (PerTres::MaxTresPerJob, &it.max_tres_per_job),
-            (PerTres::MaxTresPerNode, &it.max_tres_per_node),
-            (PerTres::MaxTresPerUser, &it.max_tres_per_user),
-            (PerTres::MaxTresPerAccount, &it.max_tres_per_account),
-            (PerTres::MaxTresMinsPerJob, &it.max_tres_mins_per_job),
-            (PerTres::MaxTresRunMins, &it.max_tres_run_mins),
-            (PerTres::MaxTresRunMinsPerAccount, &it.max_tres_run_mins_per_account),
-            (PerTres::MinTresPerJob, &it.min_tres_per_job),
-        ];
-        let mut limits = Limits::default();
-        limits.counts.extend(counts.into_iter().filter_map(|(limit, count)| Some((limit, count?))));
+        let (mut limits, mut tres) = (Limits::default(), BTreeMap::new());
+        macro_rules! import {
+            (count, $field:ident, $stored:ident) => {
+                limits.counts.extend(it.$field.map(|count| (Count::$stored, count)))
+            };
+            (tres, $field:ident, $stored:ident) => {
+                tres.insert(PerTres::$stored, &it.$field)
+            };
+        }
+        flurm_conf::for_each_limit!(stored, import);
+        // New TRES get their IDs in the order of `PerTres`.
         for (limit, counts) in tres {
             for (name, count) in counts {
                 let (kind, name) = name.split_once('/').unwrap_or((name, ""));

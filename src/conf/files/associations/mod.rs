@@ -5,6 +5,7 @@
 //! `sacctmgr add resource`.
 
 mod finish;
+mod limits;
 mod line;
 mod reader;
 #[cfg(test)]
@@ -12,9 +13,10 @@ mod tests;
 mod types;
 mod values;
 
+pub use limits::{Limits, Tres};
 pub use types::{
-    Account, AdminLevel, Association, Associations, Limits, Qos, ROOT, Resource, Rights, Tres,
-    USE_PARENT, User, qos_flags,
+    Account, AdminLevel, Association, Associations, Qos, ROOT, Resource, Rights, USE_PARENT, User,
+    qos_flags,
 };
 
 use crate::diagnostic::{Diagnostic, Place, Report};

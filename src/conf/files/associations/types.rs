@@ -4,72 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::Limits;
+
 /// Name of the root account.
 pub const ROOT: &str = "root";
 /// `Fairshare=parent` as a number (slurmdb.h, `SLURMDB_FS_USE_PARENT`).
 pub const USE_PARENT: u32 = 0x7fff_ffff;
-
-/// Counts of trackable resources by name, such as `cpu` or `gres/gpu`; memory in MB.
-pub type Tres = Vec<(String, u64)>;
-
-/// Limits of an association or QOS. `None` and empty lists mean unlimited.
-///
-/// `Grp` limits apply to the sum over all jobs of the association's subtree or of the QOS.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Limits {
-    /// `GrpJobs`: running jobs.
-    pub grp_jobs: Option<u32>,
-    /// `GrpSubmitJobs`: pending and running jobs.
-    pub grp_submit: Option<u32>,
-    /// `GrpTRES`: allocated TRES.
-    pub grp_tres: Tres,
-    /// `GrpTRESMins`: accumulated TRES-minutes.
-    pub grp_tres_mins: Tres,
-    /// `GrpTRESRunMins`: remaining TRES-minutes of running jobs.
-    pub grp_tres_run_mins: Tres,
-    /// `GrpWall`: accumulated wall time, in minutes.
-    pub grp_wall_min: Option<u32>,
-    /// `MaxJobs`, `MaxJobsPerUser`: running jobs per user.
-    pub max_jobs: Option<u32>,
-    /// `MaxJobsPerAccount` (QOS only).
-    pub max_jobs_per_account: Option<u32>,
-    /// `MaxSubmitJobs`, `MaxSubmitJobsPerUser`: pending and running jobs per user.
-    pub max_submit: Option<u32>,
-    /// `MaxSubmitJobsPerAccount` (QOS only).
-    pub max_submit_per_account: Option<u32>,
-    /// `MaxTRESPerJob`.
-    pub max_tres_per_job: Tres,
-    /// `MaxTRESPerNode`.
-    pub max_tres_per_node: Tres,
-    /// `MaxTRESPerUser`: allocated TRES (QOS only).
-    pub max_tres_per_user: Tres,
-    /// `MaxTRESPerAccount`: allocated TRES (QOS only).
-    pub max_tres_per_account: Tres,
-    /// `MaxTRESMinsPerJob`, in minutes.
-    pub max_tres_mins_per_job: Tres,
-    /// `MinTRESPerJob` (QOS only).
-    pub min_tres_per_job: Tres,
-    /// `MaxWallDurationPerJob`, in minutes.
-    pub max_wall_min: Option<u32>,
-    /// `GrpJobsAccrue`: pending jobs that accrue age priority.
-    #[serde(deserialize_with = "flurm_base::codec::since::<14, _, _>")]
-    pub grp_jobs_accrue: Option<u32>,
-    /// `MaxJobsAccrue`, `MaxJobsAccruePerUser`.
-    #[serde(deserialize_with = "flurm_base::codec::since::<14, _, _>")]
-    pub max_jobs_accrue: Option<u32>,
-    /// `MaxJobsAccruePerAccount` (QOS only).
-    #[serde(deserialize_with = "flurm_base::codec::since::<14, _, _>")]
-    pub max_jobs_accrue_per_account: Option<u32>,
-    /// `MinPrioThreshold`: the lowest priority for which backfill reserves resources.
-    #[serde(deserialize_with = "flurm_base::codec::since::<14, _, _>")]
-    pub min_priority: Option<u32>,
-    /// `MaxTRESRunMins`, `MaxTRESRunMinsPerUser`: remaining TRES-minutes of running jobs.
-    #[serde(deserialize_with = "flurm_base::codec::since::<14, _, _>")]
-    pub max_tres_run_mins: Tres,
-    /// `MaxTRESRunMinsPerAccount` (QOS only).
-    #[serde(deserialize_with = "flurm_base::codec::since::<14, _, _>")]
-    pub max_tres_run_mins_per_account: Tres,
-}
 
 /// A user or account association.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

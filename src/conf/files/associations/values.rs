@@ -8,55 +8,25 @@ const FACTOR_MAX: f64 = 1_000_000.0;
 
 /// Sets a limit by any of the names that sacctmgr accepts.
 pub(super) fn set_limit(limits: &mut Limits, name: &str, value: &str) -> Result<(), String> {
+    macro_rules! set {
+        ($field:ident, $parse:ident, $name:literal, [$($alias:literal)*]) => {
+            if name.eq_ignore_ascii_case($name) $(|| name == $alias)* {
+                return $parse(value).map(|parsed| limits.$field = parsed);
+            }
+        };
+    }
+    crate::for_each_limit!(names, set);
+    // Shorthands for one TRES.
     match name {
-        "grpjobs" => limits.grp_jobs = number(value)?,
-        "grpsubmitjobs" | "grpsubmit" => limits.grp_submit = number(value)?,
-        "grptres" => limits.grp_tres = tres(value)?,
         "grpcpus" => add(&mut limits.grp_tres, "cpu", value)?,
         "grpnodes" => add(&mut limits.grp_tres, "node", value)?,
         "grpmemory" | "grpmem" => add(&mut limits.grp_tres, "mem", value)?,
-        "grptresmins" => limits.grp_tres_mins = tres(value)?,
         "grpcpumins" => add(&mut limits.grp_tres_mins, "cpu", value)?,
-        "grptresrunmins" => limits.grp_tres_run_mins = tres(value)?,
         "grpcpurunmins" => add(&mut limits.grp_tres_run_mins, "cpu", value)?,
-        "grpwall" => limits.grp_wall_min = minutes(value)?,
-        "maxjobs" | "maxjobsperuser" | "maxjobspu" => limits.max_jobs = number(value)?,
-        "maxjobsperaccount" | "maxjobspa" => limits.max_jobs_per_account = number(value)?,
-        "maxsubmitjobs"
-        | "maxsubmit"
-        | "maxsubmitjobsperuser"
-        | "maxsubmitpu"
-        | "maxsubmitjobspu" => limits.max_submit = number(value)?,
-        "maxsubmitjobsperaccount" | "maxsubmitpa" | "maxsubmitjobspa" => {
-            limits.max_submit_per_account = number(value)?;
-        }
-        "maxtres" | "maxtresperjob" | "maxtrespj" => limits.max_tres_per_job = tres(value)?,
         "maxcpus" | "maxcpusperjob" => add(&mut limits.max_tres_per_job, "cpu", value)?,
         "maxnodes" | "maxnodesperjob" => add(&mut limits.max_tres_per_job, "node", value)?,
-        "maxtrespernode" | "maxtrespn" => limits.max_tres_per_node = tres(value)?,
-        "maxtresperuser" | "maxtrespu" => limits.max_tres_per_user = tres(value)?,
         "maxcpusperuser" | "maxcpuspu" => add(&mut limits.max_tres_per_user, "cpu", value)?,
-        "maxtresperaccount" | "maxtrespa" => limits.max_tres_per_account = tres(value)?,
-        "maxtresmins" | "maxtresminsperjob" | "maxtresminspj" => {
-            limits.max_tres_mins_per_job = tres(value)?;
-        }
         "maxcpumins" | "maxcpuminsperjob" => add(&mut limits.max_tres_mins_per_job, "cpu", value)?,
-        "mintres" | "mintresperjob" | "mintrespj" => limits.min_tres_per_job = tres(value)?,
-        "maxwall" | "maxwalldurationperjob" | "maxwallpj" => limits.max_wall_min = minutes(value)?,
-        "grpjobsaccrue" => limits.grp_jobs_accrue = number(value)?,
-        "maxjobsaccrue" | "maxjobsaccrueperuser" | "maxjobsaccruepu" => {
-            limits.max_jobs_accrue = number(value)?;
-        }
-        "maxjobsaccrueperaccount" | "maxjobsaccruepa" => {
-            limits.max_jobs_accrue_per_account = number(value)?;
-        }
-        "minpriothresh" | "minpriothreshold" => limits.min_priority = number(value)?,
-        "maxtresrunmins" | "maxtresrunminsperuser" | "maxtresrunminspu" => {
-            limits.max_tres_run_mins = tres(value)?;
-        }
-        "maxtresrunminsperaccount" | "maxtresrunminsperacct" | "maxtresrunminspa" => {
-            limits.max_tres_run_mins_per_account = tres(value)?;
-        }
         "maxcpurunmins" => add(&mut limits.max_tres_run_mins, "cpu", value)?,
         "maxnodesperuser" | "maxnodespu" => add(&mut limits.max_tres_per_user, "node", value)?,
         "mincpus" | "mincpusperjob" => add(&mut limits.min_tres_per_job, "cpu", value)?,

@@ -91,6 +91,23 @@ pub(super) fn identity(record: &dbd::Association) -> Association {
     }
 }
 
+/// Reads the limits of an `association` or `qos` record.
+macro_rules! limits_of {
+    ($view:ident, $record:ident, $names:ident) => {{
+        let mut limits = Limits::default();
+        macro_rules! read {
+            (count, $field:ident, $wire:ident) => {
+                limits.$field = count($record.$wire)
+            };
+            (tres, $field:ident, $wire:ident) => {
+                limits.$field = $names.tres(&$record.$wire)
+            };
+        }
+        flurm_conf::for_each_limit!($view, read);
+        limits
+    }};
+}
+
 /// The names of TRES and QOS by ID.
 struct Names {
     tres: BTreeMap<u32, String>,
@@ -138,25 +155,7 @@ impl Names {
             qos,
             qos_default: self.qos.get(&record.def_qos_id).cloned(),
             comment: text(&record.comment),
-            limits: Limits {
-                grp_jobs: count(record.grp_jobs),
-                grp_jobs_accrue: count(record.grp_jobs_accrue),
-                grp_submit: count(record.grp_submit_jobs),
-                grp_tres: self.tres(&record.grp_tres),
-                grp_tres_mins: self.tres(&record.grp_tres_mins),
-                grp_tres_run_mins: self.tres(&record.grp_tres_run_mins),
-                grp_wall_min: count(record.grp_wall),
-                max_jobs: count(record.max_jobs),
-                max_jobs_accrue: count(record.max_jobs_accrue),
-                max_submit: count(record.max_submit_jobs),
-                max_tres_per_job: self.tres(&record.max_tres_pj),
-                max_tres_per_node: self.tres(&record.max_tres_pn),
-                max_tres_mins_per_job: self.tres(&record.max_tres_mins_pj),
-                max_tres_run_mins: self.tres(&record.max_tres_run_mins),
-                max_wall_min: count(record.max_wall_pj),
-                min_priority: count(record.min_prio_thresh),
-                ..Limits::default()
-            },
+            limits: limits_of!(association, record, self),
             ..identity(record)
         }
     }
@@ -184,31 +183,7 @@ impl Names {
             grace_s: count(record.grace_time).unwrap_or(0),
             exempt_s: count(record.preempt_exempt_time),
             flags: bits.map(flag).collect(),
-            limits: Limits {
-                grp_jobs: count(record.grp_jobs),
-                grp_jobs_accrue: count(record.grp_jobs_accrue),
-                grp_submit: count(record.grp_submit_jobs),
-                grp_tres: self.tres(&record.grp_tres),
-                grp_tres_mins: self.tres(&record.grp_tres_mins),
-                grp_tres_run_mins: self.tres(&record.grp_tres_run_mins),
-                grp_wall_min: count(record.grp_wall),
-                max_jobs: count(record.max_jobs_pu),
-                max_jobs_per_account: count(record.max_jobs_pa),
-                max_jobs_accrue: count(record.max_jobs_accrue_pu),
-                max_jobs_accrue_per_account: count(record.max_jobs_accrue_pa),
-                max_submit: count(record.max_submit_jobs_pu),
-                max_submit_per_account: count(record.max_submit_jobs_pa),
-                max_tres_per_job: self.tres(&record.max_tres_pj),
-                max_tres_per_node: self.tres(&record.max_tres_pn),
-                max_tres_per_user: self.tres(&record.max_tres_pu),
-                max_tres_per_account: self.tres(&record.max_tres_pa),
-                max_tres_mins_per_job: self.tres(&record.max_tres_mins_pj),
-                max_tres_run_mins: self.tres(&record.max_tres_run_mins_pu),
-                max_tres_run_mins_per_account: self.tres(&record.max_tres_run_mins_pa),
-                min_tres_per_job: self.tres(&record.min_tres_pj),
-                max_wall_min: count(record.max_wall_pj),
-                min_priority: count(record.min_prio_thresh),
-            },
+            limits: limits_of!(qos, record, self),
         }
     }
 }
@@ -227,16 +202,7 @@ fn drop_inherited(list: &mut [Association]) {
         if let Some(parent) = accounts.get(&one.parent) {
             unset(&mut one.qos, &parent.qos);
             unset(&mut one.qos_default, &parent.qos_default);
-            let (own, above) = (&mut one.limits, &parent.limits);
-            unset(&mut own.max_jobs, &above.max_jobs);
-            unset(&mut own.max_jobs_accrue, &above.max_jobs_accrue);
-            unset(&mut own.max_submit, &above.max_submit);
-            unset(&mut own.max_wall_min, &above.max_wall_min);
-            unset(&mut own.min_priority, &above.min_priority);
-            own.max_tres_per_job.retain(|limit| !above.max_tres_per_job.contains(limit));
-            own.max_tres_per_node.retain(|limit| !above.max_tres_per_node.contains(limit));
-            own.max_tres_mins_per_job.retain(|limit| !above.max_tres_mins_per_job.contains(limit));
-            own.max_tres_run_mins.retain(|limit| !above.max_tres_run_mins.contains(limit));
+            one.limits.drop_inherited(&parent.limits);
         }
         accounts.extend(complete.map(|one| (one.account.clone(), one)));
     }

@@ -1,6 +1,7 @@
 //! Selects the user, group and file lookups that a request needs. The host performs them.
 
 use flurm_model::Cluster;
+use flurm_wire::records::{JobDesc, UpdateReservation};
 use flurm_wire::{Errno, Message};
 
 use crate::access;
@@ -8,9 +9,31 @@ use crate::admin::trigger;
 use crate::job::submit::owner_uid;
 use crate::job::update;
 use crate::refused::Refused;
+use crate::requests::table::needs;
 
 /// Makes sbatch and srun retry.
 const EAGAIN: u32 = 11;
+
+/// The subject of a request's lookups. If it names no user, the caller is looked up where MCS
+/// labels restrict what they see.
+#[derive(Clone, Copy)]
+pub(crate) enum Needs<'a> {
+    Nothing,
+    Caller,
+    /// The caller's groups, if a partition has `AllowGroups`.
+    CallerGroups,
+    /// The owner of a new job, with their groups. All components of a hetjob have the same.
+    Owner(Option<&'a JobDesc>),
+    /// This user, with their groups.
+    User(u32),
+    /// The groups that are stored with the job.
+    UpdatedJob(&'a JobDesc),
+    /// The users and groups that it names.
+    NewReservation(&'a UpdateReservation),
+    /// Those, and the caller.
+    UpdatedReservation(&'a UpdateReservation),
+    TriggerProgram,
+}
 
 /// The lookups that must precede the decision on a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,11 +97,23 @@ impl From<LookupFailure<'_>> for Refused {
 
 /// Returns the lookups that `message` needs.
 pub fn lookups<'a>(message: &'a Message, caller_uid: u32, cluster: &Cluster) -> Lookups<'a> {
-    let uid = uid_to_resolve(message, caller_uid, cluster);
-    let mut lookups = Lookups { uid, program: trigger::program_of(message), ..Lookups::default() };
-    if let Message::RequestCreateReservation(change) | Message::RequestUpdateReservation(change) =
-        message
-    {
+    let (needs, mut lookups) = (needs(message), Lookups::default());
+    lookups.uid = match needs {
+        Needs::Owner(desc) => desc.map(|desc| owner_uid(desc, caller_uid)),
+        Needs::User(uid) => Some(uid),
+        Needs::Caller | Needs::UpdatedReservation(_) => Some(caller_uid),
+        Needs::Nothing
+        | Needs::CallerGroups
+        | Needs::UpdatedJob(_)
+        | Needs::NewReservation(_)
+        | Needs::TriggerProgram => {
+            (cluster.settings().mcs.shown || is_for_groups(message, cluster)).then_some(caller_uid)
+        }
+    };
+    if let Needs::TriggerProgram = needs {
+        lookups.program = trigger::program_of(message);
+    }
+    if let Needs::NewReservation(change) | Needs::UpdatedReservation(change) = needs {
         lookups.users = names(change.users.as_deref()).collect();
         lookups.groups = names(change.groups.as_deref()).filter(|name| !name.is_empty()).collect();
     }
@@ -101,25 +136,6 @@ fn names(list: Option<&str>) -> impl Iterator<Item = &str> {
     entries.map(|entry| entry.trim_start_matches(['+', '-']))
 }
 
-fn uid_to_resolve(message: &Message, caller_uid: u32, cluster: &Cluster) -> Option<u32> {
-    match message {
-        Message::RequestSubmitBatchJob(desc)
-        | Message::RequestResourceAllocation(desc)
-        | Message::RequestJobWillRun(desc) => Some(owner_uid(desc, caller_uid)),
-        // All components have the same owner.
-        Message::RequestSubmitBatchHetJob(list) | Message::RequestHetJobAllocation(list) => {
-            Some(owner_uid(list.components.first()?, caller_uid))
-        }
-        Message::RequestUpdateCrontab(update) => Some(update.uid),
-        Message::RequestDeleteReservation(_)
-        | Message::RequestUpdateReservation(_)
-        | Message::RequestReservationInfo(_) => Some(caller_uid),
-        _ => {
-            (cluster.settings().mcs.shown || is_for_groups(message, cluster)).then_some(caller_uid)
-        }
-    }
-}
-
 /// Returns the gids whose names are needed to check `AllowGroups`: the job owner's, or the caller's
 /// for a listing. `user` is the result of looking up [`Lookups::uid`].
 pub fn groups_to_name(
@@ -130,28 +146,24 @@ pub fn groups_to_name(
     if !access::uses_allow_groups(cluster) {
         return Vec::new();
     }
-    match message {
-        Message::RequestSubmitBatchJob(_)
-        | Message::RequestSubmitBatchHetJob(_)
-        | Message::RequestHetJobAllocation(_)
-        | Message::RequestResourceAllocation(_)
-        | Message::RequestUpdateCrontab(_)
-        | Message::RequestJobWillRun(_) => user.map(|(_, groups)| groups.clone()),
-        Message::RequestUpdateJob(desc) => {
+    match needs(message) {
+        Needs::Owner(_) | Needs::User(_) | Needs::CallerGroups => {
+            user.map(|(_, groups)| groups.clone())
+        }
+        Needs::UpdatedJob(desc) => {
             let found = update::target_of(desc, cluster).and_then(|target| target.find(cluster));
             found.ok().map(|(_, job)| job.spec.groups.clone())
         }
-        message if lists_partitions(message) => user.map(|(_, groups)| groups.clone()),
-        _ => None,
+        Needs::Nothing
+        | Needs::Caller
+        | Needs::NewReservation(_)
+        | Needs::UpdatedReservation(_)
+        | Needs::TriggerProgram => None,
     }
     .unwrap_or_default()
 }
 
 /// Returns whether the reply is filtered by the caller's groups (`AllowGroups`).
 pub fn is_for_groups(message: &Message, cluster: &Cluster) -> bool {
-    lists_partitions(message) && access::uses_allow_groups(cluster)
-}
-
-fn lists_partitions(message: &Message) -> bool {
-    matches!(message, Message::RequestPartitionInfo(_) | Message::RequestJobInfo(_))
+    matches!(needs(message), Needs::CallerGroups) && access::uses_allow_groups(cluster)
 }

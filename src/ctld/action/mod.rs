@@ -1,6 +1,30 @@
 //! The leader's entry point: turns a request into an authorised, admitted [`Action`].
+//!
+//! [`decide`] is a pure function of the request, the replicated state and the time. The host
+//! resolves names before it and does the I/O after it, so tests and the simulator run the same
+//! decisions as production.
+//!
+//! ```text
+//! host    authenticate, look up users and groups, run the job_submit plugins
+//!           |
+//! decide  size bounds -> SLUID to job ID -> other cluster's job? -> permission -> handler
+//!           |                                                                       |
+//!           |        data budget, could the job ever run? <------- command ---------+
+//!           v                        |                                              |
+//!         refusal                 Propose                              Reply, or work for the host
+//!                                    |
+//! host                     commit, Cluster::apply, committed() -> reply
+//! ```
+//!
+//! Each stage reads a column of the request's row in [`crate::requests`].
+//!
+//! Other commands may commit between `decide` and `apply`, so `apply` checks its preconditions
+//! again. A check belongs only here if it is costly, needs a lookup, or is stricter than that of a
+//! released version, whose log must still replay to the state that was acknowledged.
+//!
+//! A retried submission that would now be refused, as after a limit was lowered, gets
+//! [`Action::Replay`] if its first attempt committed: the client must learn of the job.
 
-pub(crate) mod limits;
 #[cfg(test)]
 mod tests;
 
@@ -11,12 +35,13 @@ use flurm_wire::messages::JobNotify;
 use flurm_wire::records::SbcastBody;
 
 use crate::access::identity::Identity;
-use crate::access::job::{job_to_notify, sbcast_credential};
-use crate::access::rpc::{STATS_RESET, unsupported};
+use crate::access::job::job_to_notify;
 use crate::dispatch::answer;
 use crate::job::{admission, data_budget, sluid, will_run};
 use crate::refused::Refused;
 use crate::request::{Decision, Gather, ReplyKind, Request};
+use crate::requests::size;
+use crate::requests::table::host_action;
 use crate::view::context::ViewContext;
 
 /// The work that the host does for a request. It needs no further permission check.
@@ -53,7 +78,7 @@ pub enum Action {
 
 /// Decides a request: runs its handler ([`answer`]), then checks that any new job could ever run.
 pub fn decide(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
-    if let Some(refusal) = limits::exceeded_limit(request.message, request.key, cluster) {
+    if let Some(refusal) = size::exceeded_limit(request.message, request.key, cluster) {
         return Action::Reply(refusal);
     }
     match sluid::with_job_id(request.message, cluster) {
@@ -83,45 +108,23 @@ fn admit(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
         }
         Decision::ProposeMany(commands, gather) => Action::ProposeMany(commands, gather),
         Decision::WillRun(query) => Action::Reply(will_run::forecast(&view, &query)),
-        Decision::Elsewhere => {
-            host_action(request, &view).unwrap_or_else(|refused| Action::Reply(refused.message()))
-        }
+        Decision::Elsewhere => host_action(request, cluster, now)
+            .unwrap_or_else(|refused| Action::Reply(refused.message())),
     }
 }
 
-/// Decides the requests that need I/O or the leader's local state.
-pub(crate) fn host_action(
-    request: &Request<'_>,
-    view: &ViewContext<'_>,
-) -> Result<Action, Refused> {
-    let caller = request.identity;
-    match request.message {
-        Message::RequestReconfigure => Ok(Action::Reconfigure),
-        Message::RequestStatsInfo(query) => {
-            Ok(Action::Statistics { reset: query.command_id == STATS_RESET })
-        }
-        Message::RequestJobSbcastCred(query) => {
-            Ok(Action::SignSbcast(Box::new(sbcast_credential(caller, query.step_id, view)?)))
-        }
-        Message::RequestBurstBufferStatus(query) => {
-            // The script decides what the caller may see (`bb_p_get_status`).
-            let ids = [caller.uid, caller.gid].map(|id| id.to_string());
-            Ok(Action::BurstBufferStatus([&ids[..], &query.argv].concat()))
-        }
-        Message::AccountingUpdateMsg(all) => Ok(Action::AccountingUpdate(all.updates.clone())),
-        Message::AccountingFirstReg | Message::AccountingRegisterCtld => {
-            Ok(Action::AccountingUpdate(Vec::new()))
-        }
-        Message::RequestNodeAliasAddrs(query) => {
-            Ok(Action::SignAddresses(crate::node::addresses::endpoints(query, view.cluster)?))
-        }
-        Message::RequestJobNotify(notice) => notify(caller, notice, view.cluster),
-        other => Err(unsupported(other)),
-    }
+/// The script decides what the caller may see (`bb_p_get_status`).
+pub(crate) fn burst_buffer_status(caller: Identity, arguments: &[String]) -> Action {
+    let ids = [caller.uid, caller.gid].map(|id| id.to_string());
+    Action::BurstBufferStatus([&ids[..], arguments].concat())
 }
 
 /// Selects the recipient of `scontrol notify`.
-fn notify(caller: Identity, notice: &JobNotify, cluster: &Cluster) -> Result<Action, Refused> {
+pub(crate) fn notify(
+    caller: Identity,
+    notice: &JobNotify,
+    cluster: &Cluster,
+) -> Result<Action, Refused> {
     let job = job_to_notify(caller, cluster, notice.step_id.job_id)?;
     if let Some(client) = cluster.steps_of(job.id).and_then(|steps| steps.client.clone()) {
         return Ok(Action::NotifyClient(client, notice.clone()));

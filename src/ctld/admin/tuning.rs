@@ -8,6 +8,7 @@ use flurm_conf::words;
 use flurm_model::{Command, Tune};
 use flurm_wire::{Errno, Message, Release};
 
+use crate::access::rpc::unsupported;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
 
@@ -68,14 +69,14 @@ pub fn tune_of(message: &Message, release: Release) -> Option<Tune> {
     })
 }
 
-/// Handles a request that changes a runtime setting; `None` for other requests.
-pub(crate) fn decide(request: &Request<'_>, now: Time) -> Result<Option<Decision>, Refused> {
+/// Handles a request that changes a runtime setting.
+pub(crate) fn decide(request: &Request<'_>, now: Time) -> Result<Decision, Refused> {
     let release = Release::from_version(request.release).unwrap_or(Release::NEWEST);
-    let Some(tune) = tune_of(request.message, release) else { return Ok(None) };
+    let tune = tune_of(request.message, release).ok_or_else(|| unsupported(request.message))?;
     if matches!(tune, Tune::SchedulerLog(_)) && !request.has_scheduler_log {
         return Err(Refused::plain(Errno::ESLURM_DISABLED.0));
     }
-    Ok(Some(Decision::Propose(Box::new(Command::Tune { at: now, tune }), ReplyKind::Code)))
+    Ok(Decision::Propose(Box::new(Command::Tune { at: now, tune }), ReplyKind::Code))
 }
 
 #[cfg(test)]

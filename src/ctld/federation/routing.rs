@@ -4,6 +4,7 @@ use flurm_base::{JobId, Time};
 use flurm_model::{Cluster, Command, Errno, FederationAct, Stage, member_bit, origin_of};
 use flurm_wire::dbd::Reroute;
 use flurm_wire::messages::{JobStepKill, kill_flags};
+use flurm_wire::records::JobDesc;
 use flurm_wire::{Message, StepId};
 
 use super::view::cluster_record;
@@ -11,12 +12,13 @@ use crate::job::target::Target;
 use crate::job::update::target_of;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind};
+use crate::requests::table::federated;
 
 const SIGKILL: u16 = 9;
 
 /// The kinds of request that are routed differently.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+pub(crate) enum Kind {
     /// Any cluster that has the job accepts it, and passes it on.
     Cancel,
     /// For the cluster that runs the job, or else its origin.
@@ -27,7 +29,7 @@ enum Kind {
     RemoveSibling,
 }
 
-fn kind_of(kill: &JobStepKill) -> Kind {
+pub(crate) fn kind_of(kill: &JobStepKill) -> Kind {
     let is_whole = kill.flags & (kill_flags::BATCH | kill_flags::STEPS_ONLY) == 0;
     match kill.sibling.as_deref() {
         Some(name) if !name.is_empty() => Kind::RemoveSibling,
@@ -36,28 +38,24 @@ fn kind_of(kill: &JobStepKill) -> Kind {
     }
 }
 
-fn subject(message: &Message, cluster: &Cluster) -> Option<(JobId, Kind)> {
-    let named = |text: &Option<String>, id: StepId| match text.as_deref() {
+/// The job that a request names in a job ID expression, or else by number.
+pub(crate) fn named(text: &Option<String>, id: StepId, kind: Kind) -> Option<(JobId, Kind)> {
+    let job = match text.as_deref() {
         // Task IDs are for the other cluster's `MaxArraySize` to limit.
         Some(text) if !text.is_empty() => {
-            text.trim().split(['_', '+']).next()?.parse().ok().map(JobId)
+            JobId(text.trim().split(['_', '+']).next()?.parse().ok()?)
         }
-        _ => Some(Target::of(id).job()),
+        _ => Target::of(id).job(),
     };
-    match message {
-        Message::RequestKillJob(kill) => Some((named(&kill.sjob_id, kill.step_id)?, kind_of(kill))),
-        Message::RequestCancelJobStep(kill) => Some((JobId(kill.step_id.job_id), Kind::Control)),
-        Message::RequestUpdateJob(desc) => {
-            Some((target_of(desc, cluster).ok()?.job(), Kind::Control))
-        }
-        Message::RequestJobRequeue(it) => Some((named(&it.job_id_str, it.job.0)?, Kind::Requeue)),
-        Message::RequestSuspend(it) => Some((named(&it.job_id_str, it.job.0)?, Kind::Control)),
-        Message::RequestJobNotify(it) => Some((JobId(it.step_id.job_id), Kind::Control)),
-        Message::RequestJobAllocationInfo(it) | Message::RequestHetJobAllocInfo(it) => {
-            Some((JobId(it.job.0.job_id), Kind::Control))
-        }
-        _ => None,
-    }
+    Some((job, kind))
+}
+
+pub(crate) fn control(id: StepId) -> Option<(JobId, Kind)> {
+    Some((JobId(id.job_id), Kind::Control))
+}
+
+pub(crate) fn updated(desc: &JobDesc, cluster: &Cluster) -> Option<(JobId, Kind)> {
+    Some((target_of(desc, cluster).ok()?.job(), Kind::Control))
 }
 
 /// The other cluster that must answer a request, if there is one.
@@ -81,7 +79,7 @@ fn destination(cluster: &Cluster, id: JobId, kind: Kind) -> Option<u8> {
 /// Whether a request is about a copy that this cluster and its origin may each take for the other's,
 /// until a message between them arrives.
 pub fn is_in_transit(message: &Message, cluster: &Cluster) -> bool {
-    let Some((id, kind)) = cluster.federation().and_then(|_| subject(message, cluster)) else {
+    let Some((id, kind)) = cluster.federation().and_then(|_| federated(message, cluster)) else {
         return false;
     };
     let is_unsettled = match cluster.federated(id).and_then(|record| record.stage()) {
@@ -96,7 +94,7 @@ pub fn is_in_transit(message: &Message, cluster: &Cluster) -> bool {
 /// The reply to a request about a job that another cluster controls.
 pub fn reroute(message: &Message, release: u16, cluster: &Cluster) -> Option<Message> {
     let federation = cluster.federation()?;
-    let (id, kind) = subject(message, cluster)?;
+    let (id, kind) = federated(message, cluster)?;
     let member = destination(cluster, id, kind)?;
     let record = cluster_record(cluster, federation, member, release);
     let is_up = cluster.peer(member).is_some_and(|peer| !peer.is_down);

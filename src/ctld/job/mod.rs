@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod allocate;
+pub(crate) mod batch;
 pub(crate) mod choices;
 pub(crate) mod constraint;
 pub(crate) mod cron;
@@ -11,8 +12,9 @@ pub(crate) mod het;
 pub(crate) mod kill;
 mod kill_filter;
 pub(crate) mod remote;
+pub(crate) mod requeue;
 pub(crate) mod sluid;
-mod step_create;
+pub(crate) mod step_create;
 pub(crate) mod step_response;
 pub(crate) mod steps;
 pub(crate) mod submit;

@@ -10,12 +10,10 @@ use flurm_wire::{INFINITE, Message, NO_VAL, StepId, UnixTime};
 use crate::access::identity::Identity;
 use crate::access::job::{job_to_report, modifiable_job, visible_job};
 use crate::access::visibility::Visibility;
-use crate::job::allocate;
-use crate::job::remote::for_client_of;
 use crate::job::submit::{limit, number};
 use crate::listing::select::{Records, job_of_steps};
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Request};
+use crate::request::{Decision, ReplyKind};
 use crate::view::context::{ViewContext, clipped, given, seconds, unix};
 
 /// The largest signal number.
@@ -23,50 +21,9 @@ const SIGNAL_MAX: u16 = 64;
 /// Slurm's pseudo-signals (slurm_protocol_defs.h, `SIG_*`). All terminate a step gracefully.
 const SLURM_SIGNALS: std::ops::RangeInclusive<u16> = 991..=999;
 
-/// Handles allocation and step requests; `None` for other requests.
-pub(crate) fn decide(
-    request: &Request<'_>,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Option<Decision>, Refused> {
-    let (caller, visibility) = (request.identity, Visibility::of(request, cluster));
-    let view = || ViewContext::new(cluster, now).read_by(request.release);
-    let answer = match request.message {
-        Message::RequestResourceAllocation(desc) => {
-            allocate::allocate(request, desc, cluster, now)?
-        }
-        Message::RequestJobAllocationInfo(msg) => {
-            let reply = allocate::info(visibility, msg.job.0, &view())?;
-            Decision::Reply(for_client_of(msg.req_cluster.as_deref(), reply, cluster))
-        }
-        Message::RequestHetJobAllocInfo(msg) => {
-            let reply = crate::job::het::components(visibility, msg.job.0, &view())?;
-            Decision::Reply(for_client_of(msg.req_cluster.as_deref(), reply, cluster))
-        }
-        Message::RequestJobReady(msg) => {
-            Decision::Reply(allocate::ready(cluster, msg.job.0.job_id)?)
-        }
-        Message::RequestJobEndTime(msg) => {
-            Decision::Reply(allocate::end_time(cluster, msg.job.0.job_id)?)
-        }
-        Message::RequestCompleteJobAllocation(end) => {
-            allocate::complete(caller, end, cluster, now)?
-        }
-        Message::RequestJobStepCreate(msg) => {
-            super::step_create::create(request, msg, cluster, now)?
-        }
-        Message::RequestStepComplete(end) => complete(caller, end, cluster, now)?,
-        Message::RequestUpdateJobStep(change) => update(caller, change, cluster, now)?,
-        Message::RequestStepLayout(step) => layout(visibility, *step, &view())?,
-        Message::RequestJobStepInfo(msg) => listing(msg.step_id, &view(), visibility)?,
-        _ => return Ok(None),
-    };
-    Ok(Some(answer))
-}
-
 /// Handles step completion on a range of nodes, reported by a node or by an srun whose launch
 /// failed.
-fn complete(
+pub(crate) fn complete(
     caller: Identity,
     end: &StepComplete,
     cluster: &Cluster,
@@ -88,7 +45,7 @@ fn complete(
 }
 
 /// `scontrol update StepId=`.
-fn update(
+pub(crate) fn update(
     caller: Identity,
     change: &UpdateStep,
     cluster: &Cluster,
@@ -107,7 +64,7 @@ fn update(
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
-fn layout(
+pub(crate) fn layout(
     visibility: Visibility<'_>,
     step: StepId,
     view: &ViewContext<'_>,
@@ -149,7 +106,7 @@ pub(crate) fn signal(
     Ok(Some(steps.into_iter().map(command).collect()))
 }
 
-fn listing(
+pub(crate) fn listing(
     wanted: StepId,
     view: &ViewContext<'_>,
     visibility: Visibility<'_>,

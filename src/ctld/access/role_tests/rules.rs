@@ -11,7 +11,7 @@ use flurm_wire::{Errno, JobRef, StepId, messages as m, names as n, records as r}
 
 use super::*;
 use crate::access::rpc::unsupported;
-use crate::action::host_action;
+use crate::requests::table::{host_action, route};
 use crate::{Decision, TokenPolicy, ViewContext, authorize_local};
 
 /// Each role with the letter that stands for it in [`CASES`].
@@ -296,15 +296,12 @@ fn every_rule_admits_the_roles_that_slurm_admits() {
 #[test]
 fn exactly_the_requests_with_a_handler_have_a_rule() {
     let site = site();
-    let view = ViewContext::new(&site.cluster, NOW);
     let has_handler = |message: &Message| {
-        site.request(0, message, |request| {
-            match crate::dispatch::route(request, &site.cluster, NOW) {
-                Ok(Decision::Elsewhere) => {
-                    host_action(request, &view).err() != Some(unsupported(message))
-                }
-                _ => true,
+        site.request(0, message, |request| match route(request, &site.cluster, NOW) {
+            Ok(Decision::Elsewhere) => {
+                host_action(request, &site.cluster, NOW).err() != Some(unsupported(message))
             }
+            _ => true,
         })
     };
     let mut served: BTreeSet<&str> = LOCAL.split(' ').collect();

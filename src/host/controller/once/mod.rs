@@ -5,7 +5,6 @@
 //! are missing, and builds the reply from the stored results. See docs/decisions/idempotency.md.
 
 mod attempt;
-mod kind;
 mod plan;
 
 use flurm_base::RequestKey;
@@ -15,7 +14,6 @@ use flurm_rt::Env;
 use flurm_wire::Message;
 
 pub(crate) use self::attempt::{Attempt, InFlight};
-pub(crate) use self::kind::{is_repeatable, needs_receipt};
 pub(crate) use self::plan::Plan;
 use crate::controller::state::Controller;
 use crate::net::rpc::OUTCOME_UNKNOWN;

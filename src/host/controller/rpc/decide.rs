@@ -8,13 +8,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use flurm_base::knob::Knob;
 use flurm_base::panics::{Panic, contain};
 use flurm_base::{RequestKey, Time};
+use flurm_ctld::requests;
 use flurm_ctld::{Action, Identity, Refused, Request, StartEstimates, topology_names};
 use flurm_model::Cluster;
 use flurm_rt::{AsyncRuntime, Clock, Env, Mpsc, MpscReceiver, MpscSender};
 use flurm_wire::{Errno, Message, Release};
 
 use crate::controller::peers::Forwarded;
-use crate::controller::rpc::class;
 use crate::controller::rpc::lookup::Resolved;
 use crate::controller::state::Controller;
 use crate::setup::Files;
@@ -162,14 +162,14 @@ pub(super) async fn with_state<E: Env, T: Send + 'static>(
     message: &Message,
     work: impl FnOnce(&Message, &Cluster) -> T + Send + 'static,
 ) -> Result<T, Panic> {
-    if class::is_cheap(message) {
+    if requests::is_cheap(message) {
         // A panic does not poison a read lock.
         return contain(|| work(message, controller.locked().cluster()));
     }
     if !is_large(controller.locked().cluster()) {
         return contain(|| work(message, &controller.cluster()));
     }
-    let is_query = class::is_read(message) || matches!(message, Message::RequestJobWillRun(_));
+    let is_query = requests::is_read(message) || matches!(message, Message::RequestJobWillRun(_));
     let _permit = if is_query { controller.reads().permits.acquire().await } else { None };
     let (message, cluster) = (message.clone(), controller.cluster());
     run::<E, T>(true, move || work(&message, &cluster)).await

@@ -9,6 +9,7 @@ use std::pin::pin;
 use flurm_base::panics::contain;
 use flurm_base::{Span, Time};
 use flurm_ctld::overload::RecordCharge;
+use flurm_ctld::requests;
 use flurm_ctld::{Action, topology_names};
 use flurm_model::Cluster;
 use flurm_rt::{Clock, Env};
@@ -23,7 +24,7 @@ use crate::controller::rpc::job_submit::{self, Filtered};
 use crate::controller::rpc::leadership::{Leadership, require_configured};
 use crate::controller::rpc::lookup::{self, Resolved};
 use crate::controller::rpc::reply::{Response, code};
-use crate::controller::rpc::{allocations, class, read, resume, submit_host};
+use crate::controller::rpc::{allocations, read, resume, submit_host};
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::controller::{accounting, slurmd, trace};
 use crate::task::contain_future;
@@ -42,7 +43,7 @@ pub(super) async fn as_leader<E: Env>(
     };
     let (response, is_listing) = match decode(request, release) {
         Ok(message) => {
-            (serve(controller, request, &message, release).await, class::is_listing(&message))
+            (serve(controller, request, &message, release).await, requests::is_listing(&message))
         }
         Err(refusal) => (Some(Response::of(&refusal, release)), false),
     };
@@ -77,7 +78,7 @@ pub(super) async fn serve<E: Env>(
     let begun = controller.env().clock().monotonic();
     let counters = controller.locked().diagnostics().clone();
     let _in_progress = InProgress::begin(&counters);
-    let response = if class::is_read(message) {
+    let response = if requests::is_read(message) {
         Box::pin(read::as_leader(controller, request, message, release)).await?
     } else {
         let _counted = controller.leader_requests().try_enter()?;
@@ -87,7 +88,7 @@ pub(super) async fn serve<E: Env>(
                 reply
             }
             Err(ProposeFailure::Unknown)
-                if !once::is_repeatable(message) && once::is_enabled(controller) =>
+                if !requests::is_repeatable(message) && once::is_enabled(controller) =>
             {
                 once::in_doubt()
             }
@@ -128,7 +129,7 @@ async fn answer<E: Env>(
 ) -> Result<Message, ProposeFailure> {
     let began = trace::begin(controller);
     let leadership = Leadership::presumed(controller).await?;
-    let attempt = match once::needs_receipt(message) {
+    let attempt = match requests::needs_receipt(message) {
         true => Attempt::begin(controller, request)?,
         false => Attempt::unkeyed(controller),
     };

@@ -2,7 +2,6 @@
 
 pub(crate) mod admission;
 pub(crate) mod allocations;
-pub(crate) mod class;
 pub(crate) mod decide;
 mod dispatch;
 mod execute;

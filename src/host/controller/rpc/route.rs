@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use flurm_base::Span;
 use flurm_base::knob::Knob;
+use flurm_ctld::requests;
 use flurm_raft::ForwardError;
 use flurm_rt::{AsyncRuntime, Clock, Env, Net, Select2};
 use flurm_wire::{Errno, Message, Release, names};
@@ -17,7 +18,7 @@ use crate::controller::once;
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::rpc::read::{self, Unserved};
 use crate::controller::rpc::reply::{Response, code};
-use crate::controller::rpc::{class, dispatch, forward};
+use crate::controller::rpc::{dispatch, forward};
 use crate::controller::state::Controller;
 
 /// Interval between checks whether a client that waits for a leader has disconnected.
@@ -85,7 +86,7 @@ pub(super) async fn route<E: Env>(
             flurm_base::sometimes!("a client was sent to another controller");
             return Some(Response::of(&code(Errno::ESLURM_IN_STANDBY_MODE), call.release));
         }
-        let is_change = !once::is_repeatable(call.message);
+        let is_change = !requests::is_repeatable(call.message);
         let result = match attempt(controller, &mut call, deadline).await {
             Ok(response) if is_change => unless_in_doubt(response, call.release),
             other => other,
@@ -122,7 +123,7 @@ async fn attempt<E: Env>(
             .await
             .ok_or(Unanswered::NoLeader);
     }
-    if class::is_read(message) {
+    if requests::is_read(message) {
         match Box::pin(read::as_follower(controller, sender, message, *release, deadline)).await {
             Ok(response) => return Ok(response),
             Err(Unserved::NoLeader) => return Err(Unanswered::NoLeader),

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use flurm_ctld::requests;
 use flurm_rt::Env;
 use flurm_wire::Message;
 use futures_util::lock::{Mutex, MutexGuard};
@@ -24,15 +25,7 @@ pub(crate) struct NodeLock {
 impl NodeLock {
     /// Takes the shared lock if `message` can change a node's reason, address or daemon.
     pub(crate) async fn share_for(&self, message: &Message) -> Option<Active> {
-        let changes_nodes = matches!(
-            message,
-            Message::RequestUpdateNode(_)
-                | Message::RequestRebootNodes(_)
-                | Message::RequestCreateNode(_)
-                | Message::RequestDeleteNode(_)
-                | Message::MessageNodeRegistrationStatus(_)
-        );
-        if !changes_nodes {
+        if !requests::changes_nodes(message) {
             return None;
         }
         let _entry = self.entry.lock().await;

@@ -11,6 +11,7 @@ pub(super) mod listing;
 
 use flurm_base::Span;
 use flurm_base::knob::Knob;
+use flurm_ctld::requests;
 use flurm_ctld::{Action, Identity, Refused, topology_names};
 use flurm_model::Cluster;
 use flurm_rt::{AsyncRuntime, Clock, Env};
@@ -26,7 +27,7 @@ use crate::controller::rpc::decide::{
 };
 use crate::controller::rpc::leadership::{Leadership, require_configured};
 use crate::controller::rpc::reply::Response;
-use crate::controller::rpc::{class, lookup, remote_client};
+use crate::controller::rpc::{lookup, remote_client};
 use crate::controller::state::Controller;
 use crate::metrics::Page;
 use crate::task::contain_future;
@@ -127,10 +128,10 @@ async fn catch_up<E: Env>(
     deadline: Span,
 ) -> Result<LeaderView, Unserved> {
     let left = || deadline - controller.env().clock().monotonic();
-    let asked = index::ask(controller, class::shows_estimates(message));
+    let asked = index::ask(controller, requests::shows_estimates(message));
     let grant = E::Rt::timeout(left().duration(), asked).await.or(Err(Unserved::NoLeader))??;
     // Forwarding a large listing is the last resort: it occupies the leader and the connection.
-    let is_costly = grant.is_large && class::is_listing(message);
+    let is_costly = grant.is_large && requests::is_listing(message);
     let wait = if is_costly { Span(left().0 / 2) } else { CATCH_UP_MAX.get().min(left()) };
     let is_behind = controller.raft().apply_progress().applied < grant.index;
     if is_behind && !flurm_base::planted::is("host_followers_read_early") {

@@ -8,9 +8,11 @@ use std::ops::Deref;
 use flurm_base::RequestKey;
 use flurm_base::hostlist::{HOSTS_MAX, Hostlist};
 use flurm_model::{COMPONENTS_MAX, Cluster, Dependencies, GresRequest, Settings};
+use flurm_wire::messages::PriorityFactorsRequest;
 use flurm_wire::records::{JobDesc, StepCreate, UpdateNode, UpdatePartition, UpdateReservation};
-use flurm_wire::{Errno, INFINITE, Message, NO_VAL, NO_VAL64, Text, UnixTime};
+use flurm_wire::{Errno, INFINITE, List, Message, NO_VAL, NO_VAL64, Text, UnixTime};
 
+use super::table::check_size;
 use crate::job::admission::is_accepted;
 use crate::job::submit::MEM_PER_CPU;
 use crate::job::{cron, update};
@@ -19,7 +21,7 @@ use crate::refused::Refused;
 
 /// An inclusive upper bound, with its unit and the error for a request that exceeds it.
 #[derive(Clone, Copy, Debug)]
-struct Bound {
+pub(super) struct Bound {
     most: u64,
     unit: &'static str,
     errno: Errno,
@@ -31,10 +33,10 @@ const fn bytes(most: u64) -> Bound {
 
 // Text lengths; those that Slurm limits have its values (`_test_job_desc_fields`).
 const WORD: Bound = bytes(1 << 10);
-const PATH: Bound = bytes(4 << 10);
+pub(super) const PATH: Bound = bytes(4 << 10);
 const ARRAY: Bound = bytes(4 << 10);
 const BURST_BUFFER: Bound = bytes(8 << 10);
-const LONG_TEXT: Bound = bytes(128 << 10);
+pub(super) const LONG_TEXT: Bound = bytes(128 << 10);
 /// Default `max_script_size`.
 const SCRIPT: Bound = bytes(4 << 20);
 /// Default `max_submit_line_size`.
@@ -64,7 +66,8 @@ const COMPONENTS: Bound =
     Bound { most: COMPONENTS_MAX as u64, unit: "components", errno: Errno::ESLURM_NOT_SUPPORTED };
 const CRON_JOBS: Bound = Bound { most: 1_000, unit: "jobs", errno: Errno::ESLURM_MAX_JOB_COUNT };
 /// Job IDs in a query or signal.
-const IDS: Bound = Bound { most: 1 << 18, unit: "entries", errno: Errno::ESLURM_INVALID_JOB_ID };
+pub(super) const IDS: Bound =
+    Bound { most: 1 << 18, unit: "entries", errno: Errno::ESLURM_INVALID_JOB_ID };
 /// Names in a filter, and counts in a reservation.
 const NAMES: Bound = Bound { most: 1 << 16, unit: "entries", errno: Errno::ESLURM_NOT_SUPPORTED };
 /// Conditions that a request makes every replica parse or visit, over all job records it changes.
@@ -80,7 +83,7 @@ impl Bound {
         Self { most: most.unwrap_or(self.most), ..self }
     }
 
-    fn check(self, field: &str, value: u64) -> Checked {
+    pub(super) fn check(self, field: &str, value: u64) -> Checked {
         if value <= self.most {
             return Ok(());
         }
@@ -91,8 +94,12 @@ impl Bound {
         ))
     }
 
-    fn count(self, field: &str, count: usize) -> Checked {
+    pub(super) fn count(self, field: &str, count: usize) -> Checked {
         self.check(field, count as u64)
+    }
+
+    pub(super) fn list<T>(self, field: &str, list: &List<T>) -> Checked {
+        self.count(field, list.as_deref().map_or(0, <[T]>::len))
     }
 
     /// Checks a number that may be unset or infinite.
@@ -100,7 +107,7 @@ impl Bound {
         if matches!(value, NO_VAL | INFINITE) { Ok(()) } else { self.check(field, value.into()) }
     }
 
-    fn text(self, field: &str, text: &Option<impl Deref<Target = str>>) -> Checked {
+    pub(super) fn text(self, field: &str, text: &Option<impl Deref<Target = str>>) -> Checked {
         self.count(field, text.as_deref().map_or(0, str::len))
     }
 }
@@ -119,90 +126,51 @@ pub fn exceeded_limit(
     key: Option<RequestKey>,
     cluster: &Cluster,
 ) -> Option<Message> {
-    let refused = check(message, cluster).err().filter(|_| !is_accepted(key, cluster))?;
+    let refused = check_size(message, cluster).err().filter(|_| !is_accepted(key, cluster))?;
     Some(match message {
         Message::RequestUpdateCrontab(_) => cron::refused((0, 0), &refused),
         _ => refused.message(),
     })
 }
 
-fn check(message: &Message, cluster: &Cluster) -> Checked {
-    let settings = cluster.settings();
-    match message {
-        Message::RequestSubmitBatchJob(desc)
-        | Message::RequestResourceAllocation(desc)
-        | Message::RequestJobWillRun(desc) => jobs(std::slice::from_ref(&**desc), settings),
-        Message::RequestUpdateJob(desc) => {
-            jobs(std::slice::from_ref(&**desc), settings)?;
-            dependency_update(desc, cluster)
-        }
-        Message::RequestSubmitBatchHetJob(list) | Message::RequestHetJobAllocation(list) => {
-            COMPONENTS.count("hetjob", list.components.len())?;
-            jobs(&list.components, settings)
-        }
-        Message::RequestUpdateCrontab(table) => {
-            texts!(SCRIPT.or_configured(settings.admission.script_bytes), table: crontab);
-            CRON_JOBS.count("crontab", table.jobs.len())?;
-            jobs(&table.jobs, settings)
-        }
-        Message::RequestJobStepCreate(msg) => step(msg, settings),
-        Message::RequestCreateReservation(msg) | Message::RequestUpdateReservation(msg) => {
-            reservation(msg)
-        }
-        Message::RequestTriggerSet(msg) => {
-            msg.triggers.iter().try_for_each(|trigger| PATH.text("program", &trigger.program))
-        }
-        Message::RequestJobNotify(msg) => LONG_TEXT.text("message", &msg.message),
-        Message::RequestBurstBufferStatus(msg) => {
-            LONG_TEXT.check("arguments", exec_bytes(&msg.argv))
-        }
-        Message::RequestUpdateNode(msg) => node_update(msg, cluster),
-        Message::RequestCreateNode(msg) => node_line(msg.extra.as_deref().unwrap_or_default()),
-        Message::RequestRebootNodes(msg) => {
-            node_texts(&[&msg.reason, &msg.features], &msg.node_list, cluster)
-        }
-        Message::RequestCreatePartition(msg) | Message::RequestUpdatePartition(msg) => {
-            partition(msg)
-        }
-        other => selection(other),
-    }
+pub(super) fn job(desc: &JobDesc, cluster: &Cluster) -> Checked {
+    jobs(std::slice::from_ref(desc), cluster.settings())
 }
 
-/// Checks the requests that only select jobs, users or accounts.
-fn selection(message: &Message) -> Checked {
-    fn length<T>(list: Option<&[T]>) -> usize {
-        list.map_or(0, <[T]>::len)
-    }
-    match message {
-        Message::RequestKillJob(msg) => LONG_TEXT.text("job ID", &msg.sjob_id),
-        Message::RequestJobRequeue(msg) => LONG_TEXT.text("job ID", &msg.job_id_str),
-        Message::RequestSuspend(msg) => LONG_TEXT.text("job ID", &msg.job_id_str),
-        Message::RequestTopJob(msg) => LONG_TEXT.text("job IDs", &msg.job_id_str),
-        Message::RequestKillJobs(msg) => {
-            IDS.count("job IDs", msg.jobs.len())?;
-            host_list(&msg.nodelist)?;
-            msg.jobs.iter().try_for_each(|id| LONG_TEXT.count("job ID", id.len()))
-        }
-        Message::RequestNodeAliasAddrs(msg) => host_list(&msg.node_list),
-        Message::RequestJobInfo(msg) => IDS.count("job IDs", length(msg.job_ids.as_deref())),
-        Message::RequestJobState(msg) => IDS.count("job IDs", msg.job_ids.len()),
-        Message::RequestPriorityFactors(msg) => {
-            texts!(PATH, msg: partitions);
-            IDS.count("job IDs", length(msg.job_ids.as_deref()))?;
-            NAMES.count("users", length(msg.user_ids.as_deref()))
-        }
-        Message::RequestShareInfo(msg) => [&msg.acct_list, &msg.user_list]
-            .into_iter()
-            .try_for_each(|names| NAMES.count("filter", length(names.as_deref()))),
-        Message::RequestAssocMgrInfo(msg) => [&msg.acct_list, &msg.user_list, &msg.qos_list]
-            .into_iter()
-            .try_for_each(|names| NAMES.count("filter", length(names.as_deref()))),
-        _ => Ok(()),
-    }
+pub(super) fn job_update(desc: &JobDesc, cluster: &Cluster) -> Checked {
+    job(desc, cluster)?;
+    dependency_update(desc, cluster)
+}
+
+pub(super) fn hetjob(components: &[JobDesc], cluster: &Cluster) -> Checked {
+    COMPONENTS.count("hetjob", components.len())?;
+    jobs(components, cluster.settings())
+}
+
+pub(super) fn crontab(text: &Option<String>, descs: &[JobDesc], cluster: &Cluster) -> Checked {
+    SCRIPT.or_configured(cluster.settings().admission.script_bytes).text("crontab", text)?;
+    CRON_JOBS.count("crontab", descs.len())?;
+    jobs(descs, cluster.settings())
+}
+
+pub(super) fn job_filter(ids: &[String], nodes: &Option<String>) -> Checked {
+    IDS.count("job IDs", ids.len())?;
+    host_list(nodes)?;
+    ids.iter().try_for_each(|id| LONG_TEXT.count("job ID", id.len()))
+}
+
+pub(super) fn priority_filter(msg: &PriorityFactorsRequest) -> Checked {
+    texts!(PATH, msg: partitions);
+    IDS.list("job IDs", &msg.job_ids)?;
+    NAMES.list("users", &msg.user_ids)
+}
+
+pub(super) fn filters(lists: &[&List<String>]) -> Checked {
+    lists.iter().try_for_each(|names| NAMES.list("filter", names))
 }
 
 /// Checks the expansion of a host list. The handler refuses a malformed one.
-fn host_list(list: &Option<String>) -> Checked {
+pub(super) fn host_list(list: &Option<String>) -> Checked {
     let hosts = list.as_deref().and_then(|list| Hostlist::parse(list).ok());
     HOSTS.count("node list", hosts.map_or(0, |all| all.len()))
 }
@@ -247,7 +215,7 @@ fn job_texts(desc: &JobDesc, settings: &Settings) -> Checked {
     EXEC.check("arguments and environment", lists.into_iter().map(exec_bytes).sum())
 }
 
-fn exec_bytes(strings: &[impl Deref<Target = str>]) -> u64 {
+pub(super) fn exec_bytes(strings: &[impl Deref<Target = str>]) -> u64 {
     strings.iter().map(|text| text.len() as u64 + EXEC_ENTRY_BYTES).sum()
 }
 
@@ -304,7 +272,7 @@ fn dependency_update(desc: &JobDesc, cluster: &Cluster) -> Checked {
     DEPENDENCY_WORK.check("Dependency for all selected jobs", work)
 }
 
-fn step(msg: &StepCreate, settings: &Settings) -> Checked {
+pub(super) fn step(msg: &StepCreate, settings: &Settings) -> Checked {
     texts!(WORD, msg: container_id container_type cpus_per_tres features host mem_per_tres name
         network tres_freq tres_per_node tres_per_socket tres_per_step tres_per_task);
     texts!(PATH, msg: container cwd std_err std_in std_out step_het_grps);
@@ -324,7 +292,11 @@ fn list_bytes(text: &str) -> usize {
 }
 
 /// Checks texts that go into a command for each selected node.
-fn node_texts(texts: &[&Option<String>], names: &Option<String>, cluster: &Cluster) -> Checked {
+pub(super) fn node_texts(
+    texts: &[&Option<String>],
+    names: &Option<String>,
+    cluster: &Cluster,
+) -> Checked {
     let bytes: usize = texts.iter().copied().flatten().map(|text| list_bytes(text)).sum();
     // Any other name may be `ALL` or a node set.
     let hosts = names.as_deref().and_then(|names| Hostlist::parse(names).ok());
@@ -334,7 +306,7 @@ fn node_texts(texts: &[&Option<String>], names: &Option<String>, cluster: &Clust
     NODE_TEXTS.count("texts for all selected nodes", bytes * nodes)
 }
 
-fn node_update(msg: &UpdateNode, cluster: &Cluster) -> Checked {
+pub(super) fn node_update(msg: &UpdateNode, cluster: &Cluster) -> Checked {
     let texts = [
         &msg.comment,
         &msg.extra,
@@ -352,7 +324,7 @@ fn node_update(msg: &UpdateNode, cluster: &Cluster) -> Checked {
 }
 
 /// Checks a `NodeName=` line, whose values other than host lists are copied to each node.
-fn node_line(line: &str) -> Checked {
+pub(super) fn node_line(line: &str) -> Checked {
     let (mut nodes, mut bytes) = (1, 0);
     for word in line.split_whitespace() {
         let (key, value) = word.split_once('=').unwrap_or_default();
@@ -366,13 +338,13 @@ fn node_line(line: &str) -> Checked {
     NODE_TEXTS.count("texts for all new nodes", bytes * nodes)
 }
 
-fn partition(msg: &UpdatePartition) -> Checked {
+pub(super) fn partition(msg: &UpdatePartition) -> Checked {
     texts!(WORD, msg: alternate name qos_char topology_name);
     texts!(LONG_TEXT, msg: billing_weights_str job_defaults_str);
     Ok(())
 }
 
-fn reservation(msg: &UpdateReservation) -> Checked {
+pub(super) fn reservation(msg: &UpdateReservation) -> Checked {
     texts!(WORD, msg: features name partition);
     texts!(BURST_BUFFER, msg: allowed_parts burst_buffer comment groups licenses qos tres_str);
     texts!(LONG_TEXT, msg: accounts users);
@@ -395,7 +367,7 @@ mod tests {
     use super::*;
 
     fn errno(message: &Message) -> Option<Errno> {
-        check(message, &Cluster::default()).err().map(|refused| Errno(refused.errno))
+        check_size(message, &Cluster::default()).err().map(|refused| Errno(refused.errno))
     }
 
     fn of_job(change: impl FnOnce(&mut JobDesc)) -> Option<Errno> {

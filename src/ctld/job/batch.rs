@@ -1,0 +1,40 @@
+//! sbatch and `scontrol write batch_script`.
+
+use flurm_base::Time;
+use flurm_model::{Cluster, Command};
+use flurm_wire::messages::BatchScript;
+use flurm_wire::records::JobDesc;
+use flurm_wire::{Errno, Message};
+
+use crate::access::identity::Identity;
+use crate::access::job::owned_job;
+use crate::job::admission::{admit, submitter_of};
+use crate::job::submit::batch_job;
+use crate::refused::Refused;
+use crate::request::{Decision, ReplyKind, Request};
+
+pub(crate) fn submit(
+    request: &Request<'_>,
+    desc: &JobDesc,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Decision, Refused> {
+    let caller = request.identity;
+    let settings = cluster.settings();
+    let mut spec = Box::new(batch_job(desc, &submitter_of(request, desc, cluster))?);
+    crate::plugins::burst_buffer::parse_request(desc, &mut spec, settings)?;
+    admit(request, desc, &mut spec, cluster)?;
+    let by = caller.actor(settings);
+    let command = Command::Submit { at: now, key: request.key, by, spec };
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Submitted))
+}
+
+pub(crate) fn script(caller: Identity, id: u32, cluster: &Cluster) -> Result<Decision, Refused> {
+    let job = owned_job(caller, cluster, id)?;
+    let batch = job.spec.batch.as_ref().ok_or_else(|| {
+        let text = format!("job {id} has no batch script");
+        Refused::because(Errno::ESLURM_JOB_SCRIPT_MISSING.0, text)
+    })?;
+    let script = Some(batch.script.clone());
+    Ok(Decision::Reply(Message::ResponseBatchScript(BatchScript { script })))
+}

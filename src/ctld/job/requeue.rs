@@ -1,0 +1,52 @@
+//! `scontrol requeue` and `scontrol requeuehold`.
+
+use flurm_base::Time;
+use flurm_model::{Cluster, RequeueFlags, TaskAct};
+use flurm_wire::messages::Requeue;
+
+use crate::access::identity::Identity;
+use crate::access::job::modifiable_target;
+use crate::job::target::Target;
+use crate::refused::Refused;
+use crate::request::{Decision, Request};
+
+// Job state bits in a requeue request. For `Incomplete`, scontrol sends `JOB_RUNNING`.
+const JOB_REQUEUE_HOLD: u32 = 1 << 11;
+const JOB_SPECIAL_EXIT: u32 = 1 << 12;
+const JOB_INCOMPLETE: u32 = 1;
+
+pub(crate) fn answer(
+    request: &Request<'_>,
+    requeue: &Requeue,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Decision, Refused> {
+    requeue_job(request.identity, requeue, cluster, now).or_else(|refused| {
+        Ok(Decision::Reply(crate::refusal_reply(request.message, &refused, cluster)))
+    })
+}
+
+fn requeue_job(
+    caller: Identity,
+    requeue: &Requeue,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Decision, Refused> {
+    let named = requeue.job_id_str.as_deref().filter(|text| !text.is_empty());
+    if crate::slurmd::is_launch_failure(requeue) {
+        return crate::slurmd::launch_failed(caller, requeue.job.0, cluster, now);
+    }
+    let target = match named {
+        Some(text) => Target::parse(text, cluster.settings().array_size_max())?,
+        None => Target::of(requeue.job.0),
+    };
+    let (found, _) = modifiable_target(caller, cluster, &target)?;
+    let flags = RequeueFlags {
+        hold: requeue.flags & JOB_REQUEUE_HOLD != 0,
+        special_exit: requeue.flags & JOB_SPECIAL_EXIT != 0,
+        incomplete_only: requeue.flags & JOB_INCOMPLETE != 0,
+    };
+    let act = TaskAct::Requeue(flags);
+    let (command, kind) = found.command(now, caller.actor(cluster.settings()), act);
+    Ok(Decision::Propose(Box::new(command), kind))
+}

@@ -1,0 +1,382 @@
+//! One row for each request that a controller serves. The [parent module](super) explains the columns.
+
+use flurm_base::{JobId, Time};
+use flurm_model::Cluster;
+use flurm_wire::records::FrontEndInfoMsg;
+use flurm_wire::{Message, StepId};
+
+use super::class::Class;
+use super::class::Cost::{self, Cheap, Listing, Varies};
+use super::declare::{handler, job_id, requests};
+use super::queries;
+use super::size::{self, IDS, LONG_TEXT};
+use crate::access::job::sbcast_credential;
+use crate::access::rpc::{STATS_RESET, unsupported};
+use crate::access::visibility::Visibility;
+use crate::action::{self, Action};
+use crate::admin::{partition_update, reservation, trigger, tuning};
+use crate::federation::routing::{self, Kind};
+use crate::job::{
+    allocate, batch, cron, het, kill, requeue, step_create, steps, suspend, top, update, will_run,
+};
+use crate::launch::prepare;
+use crate::lookups::Needs;
+use crate::refused::Refused;
+use crate::request::{Decision, Request};
+use crate::view::context::ViewContext;
+use crate::{federation, node};
+
+requests! {
+    |request, caller, visibility, view, cluster, now|
+
+    local: RequestPing RequestControlStatus RequestBuildInfo RequestConfig RequestAuthToken
+        RequestShutdown RequestTakeover;
+
+    // Submission.
+    RequestSubmitBatchJob(msg) {
+        class: Creation, cost: Cost::of_job(msg), lookups: Owner(Some(msg)), job: (),
+        federated: None, size: size::job(msg, cluster),
+        handler: decide(batch::submit(request, msg, cluster, now)),
+    }
+    RequestResourceAllocation(msg) {
+        class: Creation, cost: Cost::of_job(msg), lookups: Owner(Some(msg)), job: (),
+        federated: None, size: size::job(msg, cluster),
+        handler: decide(allocate::allocate(request, msg, cluster, now)),
+    }
+    RequestSubmitBatchHetJob(msg) {
+        class: Creation, cost: Varies, lookups: Owner(msg.components.first()), job: (),
+        federated: None, size: size::hetjob(&msg.components, cluster),
+        handler: decide(het::submit(request, msg, false, cluster, now)),
+    }
+    RequestHetJobAllocation(msg) {
+        class: Creation, cost: Varies, lookups: Owner(msg.components.first()), job: (),
+        federated: None, size: size::hetjob(&msg.components, cluster),
+        handler: decide(het::submit(request, msg, true, cluster, now)),
+    }
+    // Runs the leader's job_submit plugins.
+    RequestJobWillRun(msg) {
+        class: Query, cost: Varies, lookups: Owner(Some(msg)), job: (), federated: None,
+        size: size::job(msg, cluster),
+        handler: decide(will_run::decide(request, msg, cluster, now)),
+    }
+    RequestUpdateCrontab(msg) {
+        class: Change, cost: Varies, lookups: User(msg.uid), job: (), federated: None,
+        size: size::crontab(&msg.crontab, &msg.jobs, cluster),
+        handler: decide(cron::set(request, msg, cluster, now)),
+    }
+    RequestCrontab(msg) {
+        class: Read, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: decide(cron::shown(caller, msg, cluster)),
+    }
+
+    // Job control.
+    RequestUpdateJob(msg) {
+        class: Change, cost: Varies, lookups: UpdatedJob(msg), job: (msg.step_id),
+        federated: routing::updated(msg, cluster), size: size::job_update(msg, cluster),
+        handler: decide(update::answer(request, msg, cluster, now)),
+    }
+    RequestKillJob(msg) {
+        class: Change, cost: Cost::of_kill(msg), lookups: Nothing, job: (msg.step_id),
+        federated: routing::named(&msg.sjob_id, msg.step_id, routing::kind_of(msg)),
+        size: LONG_TEXT.text("job ID", &msg.sjob_id),
+        handler: decide(kill::kill_job(caller, msg, cluster, now)),
+    }
+    RequestKillJobs(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None,
+        size: size::job_filter(&msg.jobs, &msg.nodelist),
+        handler: decide(kill::kill_jobs(caller, msg, cluster, now)),
+    }
+    RequestJobRequeue(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (msg.job.0),
+        federated: routing::named(&msg.job_id_str, msg.job.0, Kind::Requeue),
+        size: LONG_TEXT.text("job ID", &msg.job_id_str),
+        handler: decide(requeue::answer(request, msg, cluster, now)),
+    }
+    RequestSuspend(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (msg.job.0),
+        federated: routing::named(&msg.job_id_str, msg.job.0, Kind::Control),
+        size: LONG_TEXT.text("job ID", &msg.job_id_str),
+        handler: decide(suspend::answer(request, msg, cluster, now)),
+    }
+    RequestTopJob(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None,
+        size: LONG_TEXT.text("job IDs", &msg.job_id_str),
+        handler: decide(top::answer(caller, msg, cluster, now)),
+    }
+    RequestJobNotify(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (msg.step_id),
+        federated: routing::control(msg.step_id), size: LONG_TEXT.text("message", &msg.message),
+        handler: host(action::notify(caller, msg, cluster)),
+    }
+    RequestCompleteJobAllocation(msg) {
+        class: Release, cost: Cheap, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: decide(allocate::complete(caller, msg, cluster, now)),
+    }
+    RequestJobSbcastCred(msg) {
+        class: Query, cost: Varies, lookups: Nothing, job: (msg.step_id), federated: None,
+        size: Ok(()),
+        handler: host(
+            sbcast_credential(caller, msg.step_id, &view()).map(Box::new).map(Action::SignSbcast)
+        ),
+    }
+
+    // Steps.
+    RequestJobStepCreate(msg) {
+        class: Creation, cost: Cheap, lookups: Nothing, job: (), federated: None,
+        size: size::step(msg, cluster.settings()),
+        handler: decide(step_create::create(request, msg, cluster, now)),
+    }
+    RequestCancelJobStep(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (msg.step_id),
+        federated: routing::control(msg.step_id), size: Ok(()),
+        handler: decide(kill::cancel_step(caller, msg, cluster, now)),
+    }
+    RequestUpdateJobStep(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (msg.step_id), federated: None,
+        size: Ok(()),
+        handler: decide(steps::update(caller, msg, cluster, now)),
+    }
+    RequestStepComplete(msg) {
+        class: Report, cost: Cheap, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: decide(steps::complete(caller, msg, cluster, now)),
+    }
+
+    // Queries about jobs.
+    RequestJobInfo(msg) {
+        class: EstimateRead, cost: Listing, lookups: CallerGroups, job: (), federated: None,
+        size: IDS.list("job IDs", &msg.job_ids),
+        handler: decide(queries::changed_jobs(request, msg.last_update, view())),
+    }
+    RequestJobUserInfo(msg) {
+        class: EstimateRead, cost: Listing, lookups: Nothing, job: (), federated: None,
+        size: Ok(()),
+        handler: decide(queries::jobs(request, view())),
+    }
+    RequestJobInfoSingle(msg) {
+        class: EstimateRead, cost: Varies, lookups: Nothing, job: (msg.job.0), federated: None,
+        size: Ok(()),
+        handler: decide(queries::job(request, msg, view())),
+    }
+    RequestJobState(msg) {
+        class: Read, cost: Listing, lookups: Nothing, job: (), federated: None,
+        size: IDS.count("job IDs", msg.job_ids.len()),
+        handler: reply(queries::job_states(request, msg, cluster)),
+    }
+    RequestJobStepInfo(msg) {
+        class: Read, cost: Listing, lookups: Nothing, job: (msg.step_id), federated: None,
+        size: Ok(()),
+        handler: decide(steps::listing(msg.step_id, &view(), visibility)),
+    }
+    RequestPriorityFactors(msg) {
+        class: Read, cost: Listing, lookups: Nothing, job: (), federated: None,
+        size: size::priority_filter(msg),
+        handler: reply(view().priorities(msg, visibility)),
+    }
+    RequestBurstBufferInfo {
+        class: Read, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: reply(view().burst_buffers(caller, visibility)),
+    }
+    RequestJobAllocationInfo(msg) {
+        class: Query, cost: Varies, lookups: Nothing, job: (msg.job.0),
+        federated: routing::control(msg.job.0), size: Ok(()),
+        handler: reply(
+            queries::for_cluster(msg, allocate::info(visibility, msg.job.0, &view())?, cluster)
+        ),
+    }
+    RequestHetJobAllocInfo(msg) {
+        class: Query, cost: Varies, lookups: Nothing, job: (msg.job.0),
+        federated: routing::control(msg.job.0), size: Ok(()),
+        handler: reply(
+            queries::for_cluster(msg, het::components(visibility, msg.job.0, &view())?, cluster)
+        ),
+    }
+    RequestStepLayout(msg) {
+        class: Read, cost: Varies, lookups: Nothing, job: (*msg), federated: None, size: Ok(()),
+        handler: decide(steps::layout(visibility, *msg, &view())),
+    }
+    RequestBatchScript(msg) {
+        class: Read, cost: Cheap, lookups: Nothing, job: (msg.job.0), federated: None, size: Ok(()),
+        handler: decide(batch::script(caller, msg.job.0.job_id, cluster)),
+    }
+    RequestJobReady(msg) {
+        class: Read, cost: Cheap, lookups: Nothing, job: (msg.job.0), federated: None, size: Ok(()),
+        handler: reply(allocate::ready(cluster, msg.job.0.job_id)?),
+    }
+    RequestJobEndTime(msg) {
+        class: Read, cost: Cheap, lookups: Nothing, job: (msg.job.0), federated: None, size: Ok(()),
+        handler: reply(allocate::end_time(cluster, msg.job.0.job_id)?),
+    }
+
+    // Other queries.
+    RequestNodeInfo(msg) {
+        class: EstimateRead, cost: Listing, lookups: Nothing, job: (), federated: None,
+        size: Ok(()),
+        handler: decide(queries::changed_nodes(request, msg.last_update, view())),
+    }
+    RequestNodeInfoSingle(msg) {
+        class: EstimateRead, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: decide(queries::nodes(request, view())),
+    }
+    RequestPartitionInfo(msg) {
+        class: Read, cost: Varies, lookups: CallerGroups, job: (), federated: None, size: Ok(()),
+        handler: decide(queries::partitions(&view(), visibility, msg.last_update, msg.show_flags)),
+    }
+    RequestReservationInfo(msg) {
+        class: Read, cost: Varies, lookups: Caller, job: (), federated: None, size: Ok(()),
+        handler: reply(view().reservations(|one| visibility.reservation(one))),
+    }
+    RequestShareInfo(msg) {
+        class: Read, cost: Varies, lookups: Nothing, job: (), federated: None,
+        size: size::filters(&[&msg.acct_list, &msg.user_list]),
+        handler: reply(view().shares(msg, visibility)),
+    }
+    RequestAssocMgrInfo(msg) {
+        class: Read, cost: Varies, lookups: Nothing, job: (), federated: None,
+        size: size::filters(&[&msg.acct_list, &msg.user_list, &msg.qos_list]),
+        handler: reply(view().associations(msg, visibility)),
+    }
+    RequestStatsInfo(msg) {
+        class: Query, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: host(Ok(Action::Statistics { reset: msg.command_id == STATS_RESET })),
+    }
+    RequestLicenseInfo(msg) {
+        class: Read, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: decide(queries::licenses(&view(), msg.last_update)),
+    }
+    // Topologies are read from the leader's files.
+    RequestTopoInfo(msg) {
+        class: Query, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: reply(view().switches()),
+    }
+    RequestNodeAliasAddrs(msg) {
+        class: Query, cost: Varies, lookups: Nothing, job: (), federated: None,
+        size: size::host_list(&msg.node_list),
+        handler: host(node::addresses::endpoints(msg, cluster).map(Action::SignAddresses)),
+    }
+    RequestFedInfo {
+        class: Read, cost: Cheap, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: reply(federation::view::info(cluster, request.release)),
+    }
+    RequestFrontEndInfo(msg) {
+        class: Read, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: reply(Message::ResponseFrontEndInfo(FrontEndInfoMsg::default())),
+    }
+    RequestTriggerGet(msg) {
+        class: Read, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: reply(trigger::shown(&view())),
+    }
+    RequestBurstBufferStatus(msg) {
+        class: Query, cost: Varies, lookups: Nothing, job: (), federated: None,
+        size: LONG_TEXT.check("arguments", size::exec_bytes(&msg.argv)),
+        handler: host(Ok(action::burst_buffer_status(caller, &msg.argv))),
+    }
+
+    // Administration.
+    RequestCreateReservation(msg) {
+        class: Change, cost: Varies, lookups: NewReservation(msg), job: (), federated: None,
+        size: size::reservation(msg),
+        handler: decide(reservation::answer(request, msg, true, cluster, now)),
+    }
+    RequestUpdateReservation(msg) {
+        class: Change, cost: Varies, lookups: UpdatedReservation(msg), job: (), federated: None,
+        size: size::reservation(msg),
+        handler: decide(reservation::answer(request, msg, false, cluster, now)),
+    }
+    RequestDeleteReservation(msg) {
+        class: Change, cost: Varies, lookups: Caller, job: (), federated: None, size: Ok(()),
+        handler: decide(reservation::delete(request, msg, cluster, now)),
+    }
+    RequestTriggerSet(msg) {
+        class: Change, cost: Varies, lookups: TriggerProgram, job: (), federated: None,
+        size: msg.triggers.iter().try_for_each(|it| size::PATH.text("program", &it.program)),
+        handler: decide(trigger::set(caller, msg, cluster, now)),
+    }
+    RequestTriggerClear(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: decide(trigger::clear(caller, msg, cluster, now)),
+    }
+    RequestCreateNode(msg) {
+        class: NodeChange, cost: Varies, lookups: Nothing, job: (), federated: None,
+        size: size::node_line(msg.extra.as_deref().unwrap_or_default()),
+        handler: decide(node::dynamic::create(msg, cluster, now)),
+    }
+    RequestUpdateNode(msg) {
+        class: NodeChange, cost: Varies, lookups: Nothing, job: (), federated: None,
+        size: size::node_update(msg, cluster),
+        handler: decide(node::update::answer(caller, msg, cluster, now)),
+    }
+    RequestDeleteNode(msg) {
+        class: NodeChange, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: decide(node::dynamic::delete(msg, cluster, now)),
+    }
+    RequestRebootNodes(msg) {
+        class: NodeChange, cost: Varies, lookups: Nothing, job: (), federated: None,
+        size: size::node_texts(&[&msg.reason, &msg.features], &msg.node_list, cluster),
+        handler: decide(node::power::reboot(caller, msg, request.release, cluster, now)),
+    }
+    RequestCreatePartition(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None,
+        size: size::partition(msg),
+        handler: decide(partition_update::answer(caller, msg, true, cluster, now)),
+    }
+    RequestUpdatePartition(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None,
+        size: size::partition(msg),
+        handler: decide(partition_update::answer(caller, msg, false, cluster, now)),
+    }
+    RequestDeletePartition(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: decide(partition_update::delete(caller, msg, cluster, now)),
+    }
+    RequestReconfigure {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: host(Ok(Action::Reconfigure)),
+    }
+    AccountingUpdateMsg(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: host(Ok(Action::AccountingUpdate(msg.updates.clone()))),
+    }
+    AccountingFirstReg {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: host(Ok(Action::AccountingUpdate(Vec::new()))),
+    }
+    AccountingRegisterCtld {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: host(Ok(Action::AccountingUpdate(Vec::new()))),
+    }
+    RequestSetDebugLevel(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: decide(tuning::decide(request, now)),
+    }
+    RequestSetDebugFlags(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: decide(tuning::decide(request, now)),
+    }
+    RequestSetSchedlogLevel(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: decide(tuning::decide(request, now)),
+    }
+    RequestSetFsDampeningFactor(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: decide(tuning::decide(request, now)),
+    }
+
+    // Reports of nodes.
+    MessageNodeRegistrationStatus(msg) {
+        class: Registration, cost: if msg.dynamic_conf.is_none() { Cheap } else { Varies },
+        lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: decide(node::reports::register(msg, &request.peer, cluster, now)),
+    }
+    MessageEpilogComplete(msg) {
+        class: Report, cost: Cheap, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: decide(node::reports::epilog_complete(msg, now)),
+    }
+    RequestCompleteProlog(msg) {
+        class: Report, cost: Cheap, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: decide(prepare::complete(msg, cluster, now)),
+    }
+    RequestCompleteBatchScript(msg) {
+        class: Report, cost: Cheap, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: decide(node::reports::batch_complete(msg, cluster, now)),
+    }
+}

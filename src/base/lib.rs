@@ -20,6 +20,7 @@ pub mod panics;
 pub mod planted;
 pub mod rng;
 mod shared;
+pub mod slurm;
 pub mod spank;
 pub mod steps;
 pub mod text;

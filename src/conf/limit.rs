@@ -3,11 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 /// Slurm's `INFINITE`: no limit, in 32 bits.
-pub const INFINITE: u32 = 0xffff_ffff;
+pub const INFINITE: u32 = flurm_base::slurm::INFINITE;
 /// Slurm's `NO_VAL`: not set, in 32 bits.
-pub const NO_VAL: u32 = 0xffff_fffe;
+pub const NO_VAL: u32 = flurm_base::slurm::NO_VAL;
 /// Slurm's `MEM_PER_CPU`: flags a memory size as per-CPU.
-pub const MEM_PER_CPU: u64 = 0x8000_0000_0000_0000;
+pub const MEM_PER_CPU: u64 = flurm_base::slurm::MEM_PER_CPU;
 
 /// An optional upper bound on a count or time. `Unlimited` compares greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -256,7 +256,7 @@ fn jobs_planned_max(conf: &Conf) -> u32 {
 /// Preemption and gang scheduling settings.
 fn preemption(conf: &Conf) -> Preemption {
     // Flag bits of `PreemptMode` (slurm.h, `PREEMPT_MODE_*`).
-    const GANG: u16 = 0x8000;
+    const GANG: u16 = flurm_base::slurm::PREEMPT_MODE_GANG;
     const WITHIN: u16 = 0x4000;
     const PRIORITY: u16 = 0x2000;
     let kind = match conf.preempt_type.to_ascii_lowercase() {

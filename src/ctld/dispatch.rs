@@ -1,6 +1,7 @@
 //! Runs the handler of a request, and builds the replies for committed commands.
 
 use flurm_base::Time;
+use flurm_base::slurm::EAGAIN;
 use flurm_model::{Cluster, Reply};
 use flurm_wire::messages::SubmitResponse;
 use flurm_wire::records::NodeRegistrationAnswer;
@@ -12,9 +13,6 @@ use crate::node::reports::tres_records;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request, code};
 use crate::requests::table::route;
-
-/// EAGAIN.
-pub(crate) const AGAIN: u32 = 11;
 
 /// Authorizes a request and runs its handler. A controller calls [`crate::decide`], which adds
 /// admission.
@@ -43,7 +41,7 @@ pub fn committed(kind: &ReplyKind, reply: &Reply) -> Message {
                 node_name: Some(node.to_string()),
             })
         }
-        (ReplyKind::Again, _) => code(AGAIN),
+        (ReplyKind::Again, _) => code(EAGAIN),
         (ReplyKind::Reserved(name), _) => crate::admin::reservation::created(name),
         (_, Reply::Tasks { .. }) => {
             target::tasks_reply(kind, reply).expect("the reply is Reply::Tasks")

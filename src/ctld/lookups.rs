@@ -1,5 +1,6 @@
 //! Selects the user, group and file lookups that a request needs. The host performs them.
 
+use flurm_base::slurm::EAGAIN;
 use flurm_model::Cluster;
 use flurm_wire::records::{JobDesc, UpdateReservation};
 use flurm_wire::{Errno, Message};
@@ -10,9 +11,6 @@ use crate::job::submit::owner_uid;
 use crate::job::update;
 use crate::refused::Refused;
 use crate::requests::table::needs;
-
-/// Makes sbatch and srun retry.
-const EAGAIN: u32 = 11;
 
 /// The subject of a request's lookups. If it names no user, the caller is looked up where MCS
 /// labels restrict what they see.

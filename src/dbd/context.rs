@@ -8,17 +8,17 @@ use serde::{Deserialize, Serialize};
 /// Bits of `PrivateData` (slurm.h, `PRIVATE_DATA_*`).
 pub mod private {
     /// Jobs of other users.
-    pub const JOBS: u16 = 1 << 0;
+    pub const JOBS: u16 = flurm_base::slurm::private_data::JOBS;
     /// Usage of other users.
-    pub const USAGE: u16 = 1 << 3;
+    pub const USAGE: u16 = flurm_base::slurm::private_data::USAGE;
     /// Other users and their associations.
-    pub const USERS: u16 = 1 << 4;
+    pub const USERS: u16 = flurm_base::slurm::private_data::USERS;
     /// Accounts.
-    pub const ACCOUNTS: u16 = 1 << 5;
+    pub const ACCOUNTS: u16 = flurm_base::slurm::private_data::ACCOUNTS;
     /// Reservations.
-    pub const RESERVATIONS: u16 = 1 << 6;
+    pub const RESERVATIONS: u16 = flurm_base::slurm::private_data::RESERVATIONS;
     /// Node and cluster events.
-    pub const EVENTS: u16 = 1 << 8;
+    pub const EVENTS: u16 = flurm_base::slurm::private_data::EVENTS;
 }
 
 /// The settings that decide how requests are handled.

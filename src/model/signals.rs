@@ -1,13 +1,6 @@
 //! Signal numbers, and their descriptions in a job's reason.
 
-/// Ends a process at once.
-pub(crate) const SIGKILL: u16 = 9;
-/// Asks a process to end.
-pub(crate) const SIGTERM: u16 = 15;
-/// Continues a stopped process.
-pub(crate) const SIGCONT: u16 = 18;
-/// Stops a process.
-pub(crate) const SIGSTOP: u16 = 19;
+pub(crate) use flurm_base::slurm::signal::{SIGCONT, SIGKILL, SIGSTOP, SIGTERM};
 
 /// Linux's description of a signal, as Slurm shows it.
 pub(crate) const fn text(signal: u32) -> &'static str {

@@ -16,7 +16,7 @@ use crate::record;
 /// `--open-mode=append` (slurm.h, `OPEN_MODE_APPEND`).
 pub const OPEN_MODE_APPEND: u8 = 1;
 /// Marks a memory amount as per CPU (slurm.h, `MEM_PER_CPU`).
-pub const MEM_PER_CPU: u64 = 0x8000_0000_0000_0000;
+pub const MEM_PER_CPU: u64 = flurm_base::slurm::MEM_PER_CPU;
 /// Duration reported for a job without a time limit (`job_end_time_reset`).
 const UNLIMITED: Span = Span::secs(365 * 24 * 60 * 60);
 /// Longest environment entry passed to a job, in bytes: the kernel's own limit for one string.

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use flurm_base::slurm::CORE_SPEC_THREADS;
 use flurm_base::{AttemptId, JobId};
 use flurm_wire::launch_fields::{job_control_variables, sharing_names};
 use flurm_wire::records::CredentialBody;
@@ -16,8 +17,6 @@ use crate::record;
 
 const FACTS_KIND: [u8; 6] = *b"FLMJOB";
 const FACTS_FORMAT: u16 = 1;
-/// Marks a `--core-spec` count as threads (`CORE_SPEC_THREAD`).
-const CORE_SPEC_THREADS: u16 = 0x8000;
 /// The variables that can change while a job runs.
 const CHANGING: [&str; 5] = [
     "SLURM_JOB_COMMENT",

@@ -1,31 +1,27 @@
 //! The `*** ... CANCELLED AT ... ***` message written when tasks are terminated (source:
 //! `slurmd/slurmstepd/req.c`, `_handle_signal_container`).
 
+use flurm_base::slurm::signal::{SIGCONT, SIGKILL, SIGNAL_MAX};
 use flurm_base::{Time, calendar};
 
 /// SIGTERM and Slurm's pseudo-signals (slurm_protocol_defs.h, `SIG_*`). All except
 /// [`signals::DEBUG_WAKE`] terminate tasks gracefully.
 pub mod signals {
     /// SIGTERM.
-    pub const TERM: u16 = 15;
+    pub const TERM: u16 = flurm_base::slurm::signal::SIGTERM;
     /// A task has failed (`srun --kill-on-bad-exit`).
-    pub const TERM_KILL: u16 = 991;
+    pub const TERM_KILL: u16 = flurm_base::slurm::signal::SIG_TERM_KILL;
     /// The job is requeued.
-    pub const REQUEUED: u16 = 993;
+    pub const REQUEUED: u16 = flurm_base::slurm::signal::SIG_REQUEUED;
     /// The job is preempted.
-    pub const PREEMPTED: u16 = 994;
+    pub const PREEMPTED: u16 = flurm_base::slurm::signal::SIG_PREEMPTED;
     /// Resumes tasks that are stopped for a debugger.
-    pub const DEBUG_WAKE: u16 = 995;
+    pub const DEBUG_WAKE: u16 = flurm_base::slurm::signal::SIG_DEBUG_WAKE;
     /// The time limit is reached.
-    pub const TIME_LIMIT: u16 = 996;
+    pub const TIME_LIMIT: u16 = flurm_base::slurm::signal::SIG_TIME_LIMIT;
     /// Another node of the job has failed.
-    pub const NODE_FAIL: u16 = 998;
+    pub const NODE_FAIL: u16 = flurm_base::slurm::signal::SIG_NODE_FAIL;
 }
-
-const SIGKILL: u16 = 9;
-const SIGCONT: u16 = 18;
-/// The highest signal number of Linux.
-const SIGNAL_MAX: u16 = 64;
 
 /// Returns whether `signal` terminates the job or step.
 pub const fn ends(signal: u16) -> bool {

@@ -5,11 +5,11 @@ use flurm_base::steps;
 use crate::{DecodeError, Gen, NO_VAL, Reader, Release, Schema, Visitor, Wire, Writer};
 
 /// The step of a batch script.
-pub const BATCH_STEP: u32 = 0xffff_fffb;
+pub const BATCH_STEP: u32 = flurm_base::slurm::BATCH_STEP;
 /// The step that holds processes started outside of steps (`PrologFlags=contain`).
-pub const EXTERN_STEP: u32 = 0xffff_fffc;
+pub const EXTERN_STEP: u32 = flurm_base::slurm::EXTERN_STEP;
 /// The step of an interactive shell.
-pub const INTERACTIVE_STEP: u32 = 0xffff_fffa;
+pub const INTERACTIVE_STEP: u32 = flurm_base::slurm::INTERACTIVE_STEP;
 /// A step that waits for resources.
 pub const PENDING_STEP: u32 = 0xffff_fffd;
 

@@ -161,7 +161,7 @@ pub enum Sharing {
 }
 
 impl Sharing {
-    const FORCE: u16 = 0x8000;
+    const FORCE: u16 = flurm_base::slurm::SHARED_FORCE;
 
     /// Slurm's `max_share` number.
     pub const fn wire(self) -> u16 {

@@ -226,7 +226,7 @@ impl Builder<'_> {
     }
 
     fn preempt_mode(&mut self, fields: &Fields<'_>) -> Option<u16> {
-        const GANG: u16 = 0x8000;
+        const GANG: u16 = flurm_base::slurm::PREEMPT_MODE_GANG;
         let mode = fields.number("PreemptMode").and_then(|bits| u16::try_from(bits).ok())?;
         if mode & GANG != 0 {
             let text = "GANG is a cluster-wide option and is ignored for a partition";

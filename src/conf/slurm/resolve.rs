@@ -139,7 +139,7 @@ impl Resolver<'_> {
                 setting.number = setting.number.map(|number| number | bits);
             }
         };
-        const ANY_STATE: u64 = 0xff;
+        const ANY_STATE: u64 = flurm_base::slurm::health_check::ANY;
         imply("HealthCheckNodeState", ANY_STATE, |words| words.iter().all(|word| word == "CYCLE"));
         const ALLOC: u64 = 1;
         imply("PrologFlags", ALLOC, |words| {

@@ -1,6 +1,7 @@
 //! Applies the permission table of [`flurm_access`] to a request before it is dispatched.
 
 use flurm_access::{Endpoint, Level};
+use flurm_base::slurm::CONFIG_REQUEST_SLURMD;
 use flurm_conf::Parameters;
 use flurm_model::reservation_flags::SKIP;
 use flurm_model::{Cluster, Settings};
@@ -12,8 +13,6 @@ use crate::refused::Refused;
 
 /// `sdiag --reset` (`STAT_COMMAND_RESET`).
 pub(crate) const STATS_RESET: u16 = 0;
-/// Requests the configuration files of a node (slurm_protocol_defs.h).
-const CONFIG_REQUEST_SLURMD: u32 = 1;
 
 /// Authorizes a request that the leader serves, as far as that needs no lookup.
 ///

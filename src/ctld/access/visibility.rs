@@ -1,20 +1,12 @@
 //! Filters listings by `PrivateData` and by hidden or group-restricted partitions.
 
+pub(crate) use flurm_base::slurm::SHOW_ALL;
+use flurm_base::slurm::private_data;
 use flurm_model::{Cluster, Errno, Job, Partition, Reservation};
 
 use crate::access::identity::Identity;
 use crate::refused::Refused;
 use crate::request::Request;
-
-/// Bits of `PrivateData` (slurm.h, `PRIVATE_DATA_*`). The others are about the accounting daemon.
-const JOBS: u16 = 1 << 0;
-const NODES: u16 = 1 << 1;
-const PARTITIONS: u16 = 1 << 2;
-const USAGE: u16 = 1 << 3;
-const USERS: u16 = 1 << 4;
-const RESERVATIONS: u16 = 1 << 6;
-/// Request flag that includes hidden partitions and their jobs (slurm.h).
-pub(crate) const SHOW_ALL: u16 = 1;
 
 /// The parts of the cluster that one caller may see.
 #[derive(Clone, Copy)]
@@ -49,7 +41,7 @@ impl<'a> Visibility<'a> {
 
     /// Whether `PrivateData=jobs` applies to the caller.
     pub(crate) fn restricts_jobs(self) -> bool {
-        self.private_data & JOBS != 0
+        self.private_data & private_data::JOBS != 0
     }
 
     /// Returns the caller's uid if only their own jobs are visible.
@@ -73,7 +65,7 @@ impl<'a> Visibility<'a> {
     /// Like [`Self::job`], from the job's owner, account and MCS label.
     pub(crate) fn job_of(self, uid: u32, account: Option<&str>, label: Option<&str>) -> bool {
         let settings = self.cluster.settings();
-        if self.private_data & JOBS == 0 || uid == self.caller.uid {
+        if self.private_data & private_data::JOBS == 0 || uid == self.caller.uid {
             return true;
         }
         if !settings.mcs.shown {
@@ -103,12 +95,12 @@ impl<'a> Visibility<'a> {
 
     /// Enforces `PrivateData=nodes`.
     pub(crate) fn nodes(self) -> Result<(), Refused> {
-        self.open(NODES)
+        self.open(private_data::NODES)
     }
 
     /// Enforces `PrivateData=partitions`.
     pub(crate) fn partitions(self) -> Result<(), Refused> {
-        self.open(PARTITIONS)
+        self.open(private_data::PARTITIONS)
     }
 
     /// Whether a reservation is listed. With `PrivateData=reservations`, only its users see it.
@@ -116,14 +108,14 @@ impl<'a> Visibility<'a> {
         let is_user = |(name, gids): &(String, Vec<u32>)| {
             self.cluster.is_reservation_user(reservation, name, gids)
         };
-        self.private_data & RESERVATIONS == 0 || self.user.is_some_and(is_user)
+        self.private_data & private_data::RESERVATIONS == 0 || self.user.is_some_and(is_user)
     }
 
     /// Whether the usage of an association is visible. `user` is empty for an account. With
     /// `PrivateData=usage`, callers see their own and those of the accounts that they coordinate.
     pub(crate) fn usage(self, user: &str, account: &str) -> bool {
         let accounting = &self.cluster.settings().accounting;
-        self.private_data & USAGE == 0
+        self.private_data & private_data::USAGE == 0
             || accounting.uids.get(user) == Some(&self.caller.uid)
             || accounting.coordinates(self.caller.uid, account)
     }
@@ -131,7 +123,7 @@ impl<'a> Visibility<'a> {
     /// Whether a user's record may be seen.
     pub(crate) fn user(self, name: &str) -> bool {
         let known = &self.cluster.settings().accounting.uids;
-        self.private_data & USERS == 0 || known.get(name) == Some(&self.caller.uid)
+        self.private_data & private_data::USERS == 0 || known.get(name) == Some(&self.caller.uid)
     }
 
     fn open(self, what: u16) -> Result<(), Refused> {
@@ -225,15 +217,15 @@ mod tests {
     fn private_jobs_are_seen_by_their_owner_and_operators() {
         let cluster = cluster();
         let all = listing(SHOW_ALL);
-        assert_eq!(job_ids(reply(&cluster, ALICE, JOBS, &all)), [1]);
-        assert_eq!(job_ids(reply(&cluster, BOB, JOBS, &all)), [2, 3]);
-        assert_eq!(job_ids(reply(&cluster, 0, JOBS, &all)), [1, 2, 3]);
+        assert_eq!(job_ids(reply(&cluster, ALICE, private_data::JOBS, &all)), [1]);
+        assert_eq!(job_ids(reply(&cluster, BOB, private_data::JOBS, &all)), [2, 3]);
+        assert_eq!(job_ids(reply(&cluster, 0, private_data::JOBS, &all)), [1, 2, 3]);
         let of_bob = JobUserInfoRequest { user_id: BOB, ..JobUserInfoRequest::default() };
         let of_bob = Message::RequestJobUserInfo(of_bob);
-        assert_eq!(job_ids(reply(&cluster, ALICE, JOBS, &of_bob)), Vec::<u32>::new());
+        assert_eq!(job_ids(reply(&cluster, ALICE, private_data::JOBS, &of_bob)), Vec::<u32>::new());
         assert_eq!(job_ids(reply(&cluster, ALICE, 0, &of_bob)), [2, 3]);
         let states = Message::RequestJobState(JobStateRequest::default());
-        assert_eq!(job_ids(reply(&cluster, ALICE, JOBS, &states)), [1]);
+        assert_eq!(job_ids(reply(&cluster, ALICE, private_data::JOBS, &states)), [1]);
     }
 
     #[test]
@@ -241,10 +233,12 @@ mod tests {
         let cluster = cluster();
         let nodes = Message::RequestNodeInfo(Default::default());
         let partitions = Message::RequestPartitionInfo(Default::default());
-        for (what, message) in [(NODES, nodes), (PARTITIONS, partitions)] {
+        for (what, message) in
+            [(private_data::NODES, nodes), (private_data::PARTITIONS, partitions)]
+        {
             let of = |uid, bits| reply(&cluster, uid, bits, &message).name();
             assert_eq!(of(ALICE, what), "RESPONSE_SLURM_RC");
-            assert_ne!(of(ALICE, JOBS), "RESPONSE_SLURM_RC");
+            assert_ne!(of(ALICE, private_data::JOBS), "RESPONSE_SLURM_RC");
             assert_ne!(of(SLURM_UID, what), "RESPONSE_SLURM_RC");
         }
     }

@@ -1,5 +1,6 @@
 //! The messages for jobs and steps.
 
+use flurm_base::slurm::job_state;
 use flurm_base::{Time, hex};
 use flurm_model::{
     Batch, Digests, JobBase, JobDetails, JobEnd, JobKey, JobRecord, Limit, Memory, Sharing,
@@ -12,8 +13,6 @@ use super::messages::{Target, node_lists};
 use super::usage;
 use crate::view::job_derived::with_counts;
 
-/// slurm.h, `JOB_RESIZING`.
-const RESIZING: u32 = 1 << 13;
 /// slurmdb.h, `SLURMDB_JOB_FLAG_NOTSET`, `SLURMDB_JOB_FLAG_SUBMIT` and `SLURMDB_JOB_FLAG_SCHED`.
 const NOT_STARTED: u32 = 1 << 0;
 const STARTED_ON_SUBMIT: u32 = 1 << 1;
@@ -226,7 +225,7 @@ pub(super) fn resized(key: &JobKey, start: Time, end: Time, target: &Target<'_>)
         db_index: index(key, target),
         end_time: end.into(),
         job_id: key.job.0,
-        job_state: RESIZING,
+        job_state: job_state::RESIZING,
         req_uid: NO_USER,
         start_time: start.into(),
         submit_time: UnixTime(key.submit_s),

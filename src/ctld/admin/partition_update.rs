@@ -1,6 +1,7 @@
 //! `scontrol create`, `update` and `delete partition`.
 
 use flurm_base::Time;
+use flurm_base::slurm::SHARED_FORCE;
 use flurm_model::{
     Cluster, Command, Errno, JobDefaults, Limit, NodeName, OverSubscribe, PartitionConf,
     PartitionName, PartitionState,
@@ -24,7 +25,6 @@ const FLAG_LLN: (u32, u32) = (1 << 5, 1 << 13);
 const FLAG_EXCLUSIVE_USER: (u32, u32) = (1 << 6, 1 << 14);
 const FLAG_POWER_DOWN_ON_IDLE: (u32, u32) = (1 << 7, 1 << 15);
 const FLAG_EXCLUSIVE_TOPO: (u32, u32) = (1 << 16, 1 << 17);
-const SHARED_FORCE: u16 = 0x8000;
 
 /// Handles `scontrol create partition` and `scontrol update partition`.
 pub(crate) fn answer(

@@ -1,5 +1,6 @@
 //! Sends a client to the cluster that controls its job.
 
+use flurm_base::slurm::signal::SIGKILL;
 use flurm_base::{JobId, Time};
 use flurm_model::{Cluster, Command, Errno, FederationAct, Stage, member_bit, origin_of};
 use flurm_wire::dbd::Reroute;
@@ -13,8 +14,6 @@ use crate::job::update::target_of;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind};
 use crate::requests::table::federated;
-
-const SIGKILL: u16 = 9;
 
 /// The kinds of request that are routed differently.
 #[derive(Clone, Copy, PartialEq, Eq)]

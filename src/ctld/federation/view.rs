@@ -1,11 +1,9 @@
 //! The federation in replies: `scontrol show federation`, and the siblings of a job.
 
+use flurm_base::slurm::SELECT_CONS_TRES;
 use flurm_model::{Cluster, Federation, Job, Role, Stage, member_bit, origin_of};
 use flurm_wire::records::JobInfo;
 use flurm_wire::{Message, dbd};
-
-/// `select/cons_tres`. Clients before 24.05 use no cluster whose plugin they do not know.
-const SELECT_PLUGIN: u32 = 109;
 
 /// Describes a member to a client of protocol version `release`, which every member speaks.
 pub(super) fn cluster_record(
@@ -26,7 +24,7 @@ pub(super) fn cluster_record(
         control_port: port.into(),
         dimensions: 1,
         flags: 0,
-        plugin_id_select: SELECT_PLUGIN,
+        plugin_id_select: SELECT_CONS_TRES,
         rpc_version: release,
         fed_name: Some(federation.name.clone()),
         fed_id: id.into(),

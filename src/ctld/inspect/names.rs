@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use flurm_base::slurm::node_state;
 use flurm_model::{Job, JobArray, JobFlags, NodeFlags, TaskSet};
 
 use crate::view::node::PLANNED;
@@ -93,13 +94,6 @@ fn task_list(tasks: &TaskSet) -> String {
     text
 }
 
-// Base node states (slurm.h).
-const DOWN: u32 = 1;
-const IDLE: u32 = 2;
-const ALLOCATED: u32 = 3;
-const MIXED: u32 = 5;
-const FUTURE: u32 = 6;
-
 /// Flags that add a suffix to a node's state. The first that is set wins.
 const NODE_SUFFIXES: [(u32, &str); 8] = [
     (NodeFlags::MAINT, "$"),
@@ -136,29 +130,35 @@ pub(super) const NODE_STATES: [&str; 16] = [
 pub(crate) fn node_state(state: u32) -> (&'static str, &'static str) {
     let has = |flag: u32| state & flag != 0;
     let base = state & 0xf;
-    let is_used = matches!(base, ALLOCATED | MIXED);
+    let is_used = matches!(base, node_state::ALLOCATED | node_state::MIXED);
     let is_busy = is_used || has(NodeFlags::COMPLETING);
     let silent = if has(NodeFlags::NO_RESPOND) { "*" } else { "" };
     let suffix = NODE_SUFFIXES.iter().find(|(flag, _)| has(*flag)).map_or("", |(_, text)| text);
     match base {
         _ if has(NodeFlags::INVALID_REG) => ("inval", ""),
-        _ if has(NodeFlags::MAINT) && !has(NodeFlags::DRAIN) && !is_used && base != DOWN => {
+        _ if has(NodeFlags::MAINT)
+            && !has(NodeFlags::DRAIN)
+            && !is_used
+            && base != node_state::DOWN =>
+        {
             ("maint", silent)
         }
         _ if has(NodeFlags::REBOOT_ISSUED) && !is_used => ("reboot", "^"),
         _ if has(NodeFlags::REBOOT_REQUESTED) && !is_used => ("reboot", silent),
         _ if has(NodeFlags::DRAIN) => (if is_busy { "draining" } else { "drained" }, suffix),
         _ if has(NodeFlags::FAIL) => (if is_busy { "failing" } else { "fail" }, silent),
-        DOWN => ("down", suffix),
-        ALLOCATED if suffix.is_empty() && has(NodeFlags::COMPLETING) => ("allocated", "+"),
-        ALLOCATED => ("allocated", suffix),
+        node_state::DOWN => ("down", suffix),
+        node_state::ALLOCATED if suffix.is_empty() && has(NodeFlags::COMPLETING) => {
+            ("allocated", "+")
+        }
+        node_state::ALLOCATED => ("allocated", suffix),
         _ if has(NodeFlags::COMPLETING) => ("completing", suffix),
-        IDLE if suffix.is_empty() && has(NodeFlags::RESERVED) => ("reserved", ""),
-        IDLE if suffix.is_empty() && has(PLANNED) => ("planned", ""),
-        IDLE => ("idle", suffix),
-        MIXED if suffix.is_empty() && has(PLANNED) => ("mixed", "-"),
-        MIXED => ("mixed", suffix),
-        FUTURE => ("future", suffix),
+        node_state::IDLE if suffix.is_empty() && has(NodeFlags::RESERVED) => ("reserved", ""),
+        node_state::IDLE if suffix.is_empty() && has(PLANNED) => ("planned", ""),
+        node_state::IDLE => ("idle", suffix),
+        node_state::MIXED if suffix.is_empty() && has(PLANNED) => ("mixed", "-"),
+        node_state::MIXED => ("mixed", suffix),
+        node_state::FUTURE => ("future", suffix),
         _ => ("unknown", silent),
     }
 }
@@ -182,13 +182,13 @@ mod tests {
     #[test]
     fn node_flags_select_the_name_and_suffix() {
         let text = |state| <[&str; 2]>::from(node_state(state)).concat();
-        assert_eq!(text(DOWN | NodeFlags::NO_RESPOND), "down*");
-        assert_eq!(text(DOWN | NodeFlags::DRAIN), "drained");
-        assert_eq!(text(MIXED | NodeFlags::DRAIN | NodeFlags::MAINT), "draining$");
-        assert_eq!(text(IDLE | NodeFlags::RESERVED | NodeFlags::MAINT), "maint");
-        assert_eq!(text(IDLE | NodeFlags::POWERED_DOWN | PLANNED), "idle~");
-        assert_eq!(text(IDLE | NodeFlags::COMPLETING), "completing");
-        assert_eq!(text(ALLOCATED | NodeFlags::COMPLETING), "allocated+");
-        assert_eq!(text(MIXED | NodeFlags::REBOOT_REQUESTED), "mixed@");
+        assert_eq!(text(node_state::DOWN | NodeFlags::NO_RESPOND), "down*");
+        assert_eq!(text(node_state::DOWN | NodeFlags::DRAIN), "drained");
+        assert_eq!(text(node_state::MIXED | NodeFlags::DRAIN | NodeFlags::MAINT), "draining$");
+        assert_eq!(text(node_state::IDLE | NodeFlags::RESERVED | NodeFlags::MAINT), "maint");
+        assert_eq!(text(node_state::IDLE | NodeFlags::POWERED_DOWN | PLANNED), "idle~");
+        assert_eq!(text(node_state::IDLE | NodeFlags::COMPLETING), "completing");
+        assert_eq!(text(node_state::ALLOCATED | NodeFlags::COMPLETING), "allocated+");
+        assert_eq!(text(node_state::MIXED | NodeFlags::REBOOT_REQUESTED), "mixed@");
     }
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use flurm_base::slurm::EAGAIN;
+use flurm_base::slurm::signal::SIGNAL_MAX;
 use flurm_base::{JobId, Time};
 use flurm_model::{Cluster, Command, Errno, Job, JobBase, JobChanges, Reply, TaskAct};
 use flurm_wire::messages::{
@@ -16,8 +18,6 @@ use crate::job::target::{Found, Target};
 use crate::refused::Refused;
 use crate::request::{Decision, Gather, ReplyKind, code};
 
-/// The largest signal number.
-const SIGNAL_MAX: u16 = 64;
 /// Longest `--admin-comment`. Each signalled job gets a copy.
 const ADMIN_COMMENT_BYTES_MAX: usize = 1_024;
 
@@ -251,7 +251,7 @@ pub fn committed_many(gather: &Gather, replies: &[Reply]) -> Message {
         Gather::Rebooted { names, tells } => {
             return crate::node::power::rebooted(names, *tells, replies);
         }
-        Gather::Again => return code(crate::dispatch::AGAIN),
+        Gather::Again => return code(EAGAIN),
         Gather::Killed(jobs) => (jobs, &[][..]),
         Gather::PartlyKilled { jobs, refused } | Gather::KillErrors { jobs, refused } => {
             (jobs, &refused[..])

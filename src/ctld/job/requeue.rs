@@ -1,6 +1,7 @@
 //! `scontrol requeue` and `scontrol requeuehold`.
 
 use flurm_base::Time;
+use flurm_base::slurm::job_state;
 use flurm_model::{Cluster, RequeueFlags, TaskAct};
 use flurm_wire::messages::Requeue;
 
@@ -10,10 +11,8 @@ use crate::job::target::Target;
 use crate::refused::Refused;
 use crate::request::{Decision, Request};
 
-// Job state bits in a requeue request. For `Incomplete`, scontrol sends `JOB_RUNNING`.
-const JOB_REQUEUE_HOLD: u32 = 1 << 11;
-const JOB_SPECIAL_EXIT: u32 = 1 << 12;
-const JOB_INCOMPLETE: u32 = 1;
+/// The bit that scontrol sends for `Incomplete`.
+const JOB_INCOMPLETE: u32 = job_state::RUNNING;
 
 pub(crate) fn answer(
     request: &Request<'_>,
@@ -42,8 +41,8 @@ fn requeue_job(
     };
     let (found, _) = modifiable_target(caller, cluster, &target)?;
     let flags = RequeueFlags {
-        hold: requeue.flags & JOB_REQUEUE_HOLD != 0,
-        special_exit: requeue.flags & JOB_SPECIAL_EXIT != 0,
+        hold: requeue.flags & job_state::REQUEUE_HOLD != 0,
+        special_exit: requeue.flags & job_state::SPECIAL_EXIT != 0,
         incomplete_only: requeue.flags & JOB_INCOMPLETE != 0,
     };
     let act = TaskAct::Requeue(flags);

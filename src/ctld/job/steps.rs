@@ -1,5 +1,7 @@
 //! Step requests: complete, update, signal and list.
 
+pub(crate) use flurm_base::slurm::job_state::RUNNING;
+use flurm_base::slurm::signal::SIGNAL_MAX;
 use flurm_base::{AttemptId, Time};
 use flurm_model::{AskedTres, Cluster, Command, Errno, Job, JobBase, Limit, NodeName, Step};
 use flurm_wire::messages::{JobStepKill, StepComplete, UpdateStep};
@@ -16,8 +18,6 @@ use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind};
 use crate::view::context::{ViewContext, clipped, given, seconds, unix};
 
-/// The largest signal number.
-const SIGNAL_MAX: u16 = 64;
 /// Slurm's pseudo-signals (slurm_protocol_defs.h, `SIG_*`). All terminate a step gracefully.
 const SLURM_SIGNALS: std::ops::RangeInclusive<u16> = 991..=999;
 
@@ -155,9 +155,6 @@ pub(crate) fn listed<'a>(
         })
     })))
 }
-
-/// Slurm's state value for a running step.
-pub(crate) const RUNNING: u32 = 1;
 
 /// Clears what Slurm does not show of a step that runs on all of the job's resources.
 fn without_share(info: StepInfo) -> StepInfo {

@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use flurm_base::Time;
 use flurm_base::hostlist::Hostlist;
+pub(crate) use flurm_base::slurm::MEM_PER_CPU;
+pub(crate) use flurm_base::slurm::NICE_OFFSET;
 use flurm_model::shape::layout::Distribution;
 use flurm_model::shape::request::{self, flags::NTASKS_SET};
 use flurm_model::{
@@ -25,10 +27,6 @@ use crate::options::values::node_counts;
 use crate::refused::Refused;
 use crate::view::context::clipped;
 
-/// Marks an amount of memory as per CPU (slurm.h, `MEM_PER_CPU`).
-pub(crate) const MEM_PER_CPU: u64 = 0x8000_0000_0000_0000;
-/// Zero of the nice value on the wire (slurm.h, `NICE_OFFSET`).
-pub(crate) const NICE_OFFSET: u32 = 0x8000_0000;
 const KILL_INV_DEP: u64 = 1 << 0;
 const NO_KILL_INV_DEP: u64 = 1 << 1;
 const EXTERNAL_JOB: u64 = 1 << 24;

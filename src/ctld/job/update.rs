@@ -1,6 +1,7 @@
 //! `scontrol update job`, `hold` and `release`: converts a sparse [`JobDesc`] to [`JobChanges`].
 
 use flurm_base::Time;
+use flurm_base::slurm::signal::SIGKILL;
 use flurm_model::{
     Cluster, Command, Errno, Job, JobChanges, PartitionName, PriorityChange, TaskAct, TresChanges,
 };
@@ -19,7 +20,6 @@ use crate::job::{constraint, update_admission};
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
 
-const SIGKILL: u16 = 9;
 /// `ResetAccrueTime` among the `bitflags` (slurm.h).
 const RESET_ACCRUE_TIME: u64 = 1 << 21;
 /// `alloc_sid` that makes a hold the user's (slurm.h, `ALLOC_SID_USER_HOLD`).

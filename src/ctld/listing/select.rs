@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use flurm_base::JobId;
+use flurm_base::slurm::SHOW_ALL;
 use flurm_model::{Cluster, Errno, Job, JobArray, JobFlags, Partition};
 use flurm_wire::messages::{JobQuery, JobState, PriorityFactorsRequest};
 use flurm_wire::messages::{SelectedJob, StepInfoRequest};
@@ -16,9 +17,6 @@ use crate::job::target::Target;
 use crate::refused::Refused;
 use crate::view::context::ViewContext;
 use crate::view::job::SHOW_DETAIL;
-
-/// Request flag that adds hidden records, such as revoked jobs (slurm.h).
-const SHOW_ALL: u16 = 1;
 
 pub(crate) type Records<'a, T> = Box<dyn Iterator<Item = T> + 'a>;
 

@@ -1,23 +1,12 @@
 //! The node metrics.
 
+use flurm_base::slurm::node_state;
 use flurm_model::{Node, NodeFlags, NodeName};
 
 use super::counters::is_gpu;
 use super::exposition::Exposition;
 use crate::ViewContext;
 use crate::view::node::PLANNED;
-
-// Base states and flags that the model does not name (slurm.h).
-const BASE_MASK: u32 = 0xf;
-const UNKNOWN: u32 = 0;
-const DOWN: u32 = 1;
-const IDLE: u32 = 2;
-const ALLOCATED: u32 = 3;
-const MIXED: u32 = 5;
-const FUTURE: u32 = 6;
-const EXTERNAL: u32 = 1 << 4;
-const DYNAMIC_FUTURE: u32 = 1 << 19;
-const BLOCKED: u32 = 1 << 27;
 
 /// The state and resources of one node, as sinfo shows them. Memory is in MiB.
 pub(super) struct NodeSample {
@@ -71,13 +60,17 @@ impl NodeSample {
     }
 
     pub(super) fn meets(&self, condition: Condition) -> bool {
-        let base = self.state & BASE_MASK;
+        let base = self.state & node_state::BASE;
         let drains = self.state & NodeFlags::DRAIN != 0;
         match condition {
             Condition::Base(wanted) => base == wanted,
             Condition::Flag(flag) => self.state & flag != 0,
-            Condition::Draining => drains && matches!(base, ALLOCATED | MIXED),
-            Condition::Drained => drains && !matches!(base, ALLOCATED | MIXED),
+            Condition::Draining => {
+                drains && matches!(base, node_state::ALLOCATED | node_state::MIXED)
+            }
+            Condition::Drained => {
+                drains && !matches!(base, node_state::ALLOCATED | node_state::MIXED)
+            }
         }
     }
 }
@@ -106,23 +99,23 @@ impl StateMetric {
 }
 
 pub(super) const STATES: [StateMetric; 28] = [
-    state("alloc", Condition::Base(ALLOCATED), "Nodes in state ALLOCATED"),
-    state("down", Condition::Base(DOWN), "Nodes in state DOWN"),
-    state("future", Condition::Base(FUTURE), "Nodes in state FUTURE"),
-    state("idle", Condition::Base(IDLE), "Nodes in state IDLE"),
-    state("mixed", Condition::Base(MIXED), "Nodes in state MIXED"),
-    state("unknown", Condition::Base(UNKNOWN), "Nodes in state UNKNOWN"),
+    state("alloc", Condition::Base(node_state::ALLOCATED), "Nodes in state ALLOCATED"),
+    state("down", Condition::Base(node_state::DOWN), "Nodes in state DOWN"),
+    state("future", Condition::Base(node_state::FUTURE), "Nodes in state FUTURE"),
+    state("idle", Condition::Base(node_state::IDLE), "Nodes in state IDLE"),
+    state("mixed", Condition::Base(node_state::MIXED), "Nodes in state MIXED"),
+    state("unknown", Condition::Base(node_state::UNKNOWN), "Nodes in state UNKNOWN"),
     // Despite its name, Slurm leaves the draining nodes out of it.
     state("drain", Condition::Drained, "Nodes with the DRAIN flag and no jobs"),
     state("drained", Condition::Drained, "Nodes with the DRAIN flag and no jobs"),
     state("draining", Condition::Draining, "Nodes with the DRAIN flag and jobs"),
-    flag("blocked", BLOCKED, "Nodes with the BLOCKED flag"),
+    flag("blocked", node_state::BLOCKED, "Nodes with the BLOCKED flag"),
     flag("cg", NodeFlags::COMPLETING, "Nodes with the COMPLETING flag")
         .in_cluster(Some("completing")),
     flag("cloud", NodeFlags::CLOUD, "Nodes with the CLOUD flag"),
-    flag("dyn_future", DYNAMIC_FUTURE, "Nodes with the DYNAMIC_FUTURE flag"),
+    flag("dyn_future", node_state::DYNAMIC_FUTURE, "Nodes with the DYNAMIC_FUTURE flag"),
     flag("dyn_normal", NodeFlags::DYNAMIC_NORM, "Nodes with the DYNAMIC_NORM flag"),
-    flag("external", EXTERNAL, "Nodes with the EXTERNAL flag"),
+    flag("external", node_state::EXTERNAL, "Nodes with the EXTERNAL flag"),
     flag("fail", NodeFlags::FAIL, "Nodes with the FAIL flag"),
     flag("invalid_reg", NodeFlags::INVALID_REG, "Nodes with the INVALID_REG flag"),
     flag("maint", NodeFlags::MAINT, "Nodes with the MAINTENANCE flag"),

@@ -1,5 +1,6 @@
 //! `scontrol update node`.
 
+use flurm_base::slurm::node_state;
 use flurm_base::{Hostlist, Span, Time};
 use flurm_model::{Cluster, Command, Errno, NodeChanges, NodeName, NodeStateChange};
 use flurm_wire::records::UpdateNode;
@@ -10,26 +11,6 @@ use crate::job::submit::number;
 use crate::node::selection::select;
 use crate::refused::Refused;
 use crate::request::{Decision, Gather};
-
-// Node states and flags as an update carries them (slurm.h, `enum node_states` and
-// `NODE_STATE_*`).
-const BASE_MASK: u32 = 0xf;
-const STATE_DOWN: u32 = 1;
-const STATE_IDLE: u32 = 2;
-const STATE_ALLOCATED: u32 = 3;
-const STATE_MIXED: u32 = 5;
-const STATE_FUTURE: u32 = 6;
-const FLAG_UNDRAIN: u32 = 1 << 6;
-const FLAG_RESUME: u32 = 1 << 8;
-const FLAG_DRAIN: u32 = 1 << 9;
-const FLAG_NO_RESPOND: u32 = 1 << 11;
-const FLAG_FAIL: u32 = 1 << 13;
-const FLAG_REBOOT_CANCEL: u32 = 1 << 17;
-const FLAG_POWER_DOWN: u32 = 1 << 23;
-const FLAG_POWER_UP: u32 = 1 << 24;
-// Combined with POWER_DOWN, these mean FORCE and ASAP.
-const FLAG_POWERED_DOWN: u32 = 1 << 12;
-const FLAG_POWER_DRAIN: u32 = 1 << 25;
 
 /// Handles a node update with one command per node. Administrators only.
 pub(crate) fn answer(
@@ -67,13 +48,13 @@ pub(crate) fn answer(
 
 /// Refuses power states without power saving, and `ALLOCATED` for a node without jobs.
 fn check_state(state: u32, names: &[NodeName], cluster: &Cluster) -> Result<(), Refused> {
-    let is_power = state != NO_VAL && state & (FLAG_POWER_UP | FLAG_POWER_DOWN) != 0;
+    let is_power = state != NO_VAL && state & (node_state::POWER_UP | node_state::POWER_DOWN) != 0;
     if is_power && !cluster.settings().power.saves {
         let text = "power saving needs SuspendProgram and ResumeProgram".to_owned();
         return Err(Refused::because(flurm_wire::Errno::ESLURM_INVALID_POWER_ACTION.0, text));
     }
     let is_idle = |name: &NodeName| cluster.jobs_on(name).next().is_none();
-    if state == STATE_MIXED || state == STATE_ALLOCATED && names.iter().any(is_idle) {
+    if state == node_state::MIXED || state == node_state::ALLOCATED && names.iter().any(is_idle) {
         return Err(Errno::InvalidNodeState.into());
     }
     Ok(())
@@ -151,30 +132,30 @@ fn state(value: u32) -> Result<Option<NodeStateChange>, Refused> {
         return Ok(None);
     }
     let power = [
-        (FLAG_REBOOT_CANCEL, NodeStateChange::RebootCancel),
-        (FLAG_POWER_UP, NodeStateChange::PowerUp),
-        (FLAG_POWER_DOWN, NodeStateChange::PowerDown),
-        (FLAG_POWER_DOWN | FLAG_POWER_DRAIN, NodeStateChange::PowerDownAsap),
-        (FLAG_POWER_DOWN | FLAG_POWERED_DOWN, NodeStateChange::PowerDownForce),
+        (node_state::REBOOT_CANCEL, NodeStateChange::RebootCancel),
+        (node_state::POWER_UP, NodeStateChange::PowerUp),
+        (node_state::POWER_DOWN, NodeStateChange::PowerDown),
+        (node_state::POWER_DOWN | node_state::POWER_DRAIN, NodeStateChange::PowerDownAsap),
+        (node_state::POWER_DOWN | node_state::POWERED_DOWN, NodeStateChange::PowerDownForce),
     ];
     if let Some((_, change)) = power.iter().find(|(flags, _)| value == *flags) {
         return Ok(Some(*change));
     }
     let flags = [
-        (FLAG_RESUME, NodeStateChange::Resume),
-        (FLAG_UNDRAIN, NodeStateChange::Undrain),
-        (FLAG_DRAIN, NodeStateChange::Drain),
-        (FLAG_FAIL, NodeStateChange::Fail),
-        (FLAG_NO_RESPOND, NodeStateChange::NoRespond),
+        (node_state::RESUME, NodeStateChange::Resume),
+        (node_state::UNDRAIN, NodeStateChange::Undrain),
+        (node_state::DRAIN, NodeStateChange::Drain),
+        (node_state::FAIL, NodeStateChange::Fail),
+        (node_state::NO_RESPOND, NodeStateChange::NoRespond),
     ];
     if let Some((_, change)) = flags.iter().find(|(flag, _)| value & flag != 0) {
         return Ok(Some(*change));
     }
-    match value & BASE_MASK {
-        STATE_DOWN if value == STATE_DOWN => Ok(Some(NodeStateChange::Down)),
-        STATE_IDLE if value == STATE_IDLE => Ok(Some(NodeStateChange::Idle)),
-        STATE_ALLOCATED | STATE_MIXED if value <= BASE_MASK => Ok(None),
-        STATE_FUTURE if value == STATE_FUTURE => Ok(Some(NodeStateChange::Future)),
+    match value & node_state::BASE {
+        node_state::DOWN if value == node_state::DOWN => Ok(Some(NodeStateChange::Down)),
+        node_state::IDLE if value == node_state::IDLE => Ok(Some(NodeStateChange::Idle)),
+        node_state::ALLOCATED | node_state::MIXED if value <= node_state::BASE => Ok(None),
+        node_state::FUTURE if value == node_state::FUTURE => Ok(Some(NodeStateChange::Future)),
         _ => {
             let text = format!("node state {value:#x} cannot be set on this controller");
             Err(Refused::because(Errno::InvalidNodeState.number(), text))

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use flurm_access::Level;
 use flurm_base::Span;
 use flurm_base::knob::Knob;
+use flurm_base::slurm::EAGAIN;
 use flurm_wire::{Errno, Message, Release, names};
 
 use super::QueueLimits;
@@ -22,7 +23,6 @@ static MESSAGE_SLOTS: Knob<usize> = Knob::new("ctld.overload.message_slots", 256
 const LIMIT_MIN: usize = 4;
 /// A waiting request weighs one more for each multiple of this size, which bounds a queue's memory.
 const BYTES_PER_WEIGHT: usize = 256 << 10;
-const EAGAIN: u32 = 11;
 
 /// A pool of slots with its own queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use flurm_base::slurm::job_state;
 use flurm_model::{BUILT_IN_TRES, Hold, Job};
 use flurm_wire::records::{JobInfo, PartitionInfo, ReservationInfo};
 use flurm_wire::{INFINITE, Message, NO_VAL};
@@ -16,8 +17,6 @@ use crate::view::context::ViewContext;
 pub const ASSOCIATION_FIELDS: [&str; 3] = ["default_qos", "assoc_qos", "assoc_comment"];
 /// slurm.h, `PART_FLAG_DEFAULT`.
 const PARTITION_DEFAULT: u32 = 1;
-/// slurm.h, `JOB_RESIZING`.
-const JOB_RESIZING: u32 = 1 << 13;
 /// ID of the first TRES in `AccountingStorageTRES`.
 const ADDED_TRES_FIRST: usize = 1_001;
 
@@ -147,7 +146,7 @@ pub(super) fn job_fields(job: &Job, view: &ViewContext<'_>) -> Fields {
     put(fields, "curr_dependency", &info.dependency);
     put(fields, "orig_dependency", &spec.requests.dependency);
     put(fields, "direct_set_prio", &u8::from(job.priority_fixed || job.hold == Hold::Admin));
-    put(fields, "resizing", &u8::from(info.job_state & JOB_RESIZING != 0));
+    put(fields, "resizing", &u8::from(info.job_state & job_state::RESIZING != 0));
     put(fields, "pack_job_id", &info.het_job_id);
     put(fields, "pack_job_id_set", &info.het_job_id_set);
     put(fields, "pack_job_offset", &info.het_job_offset);

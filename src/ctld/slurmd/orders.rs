@@ -1,6 +1,7 @@
 //! Orders to slurmd, where they differ from those to flurmd.
 
 use flurm_base::Time;
+use flurm_base::slurm::signal::{SIG_TIME_LIMIT, SIGKILL};
 use flurm_model::{Job, NodeAllocation, NodeName, Settings, prolog_flags};
 use flurm_wire::messages::{ReturnCode, SignalTasks, kill_flags};
 use flurm_wire::records::{CredentialBody, GresJobState, GresPrep, GresPrepNodes, KillJob};
@@ -10,9 +11,6 @@ use crate::launch::prepare::UnsignedPrepare;
 use crate::launch::{UnsignedLaunch, user_spank_environment};
 use crate::view::context::ViewContext;
 
-/// The pseudo-signal for a step that has reached its time limit (`SIG_TIME_LIMIT`).
-const SIG_TIME_LIMIT: u16 = 996;
-const SIGKILL: u16 = 9;
 /// `EAGAIN`.
 const TRY_AGAIN: Errno = Errno(11);
 

@@ -1,5 +1,6 @@
 //! Reports from slurmd, which carry no attempt before 25.11 and signal failures in their own way.
 
+use flurm_base::slurm::{EAGAIN, job_state};
 use flurm_base::{AttemptId, JobId, Span, Time};
 use flurm_model::{
     Actor, Cluster, Command, Job, JobBase, Launch, Node, NodeAllocationState, NodeChanges,
@@ -22,10 +23,6 @@ const NO_ALLOCATE_FIRST: u32 = 0xffff_0000;
 const START_TIMEOUT_MIN: Span = Span::secs(60);
 /// The time within which a launch that slurmd has acknowledged is normally confirmed.
 pub const CONFIRMATION_MAX: Span = Span::secs(1);
-/// The flag of a requeue request that slurmd sends for a failed launch.
-const JOB_LAUNCH_FAILED: u32 = 1 << 8;
-/// `EAGAIN`.
-const TRY_AGAIN: u32 = 11;
 
 /// Returns a copy of a report from slurmd or slurmstepd with the attempts filled in; `None` if it
 /// needs no change. `version` is the sender's protocol and `start_timeout` is `BatchStartTimeout`.
@@ -135,7 +132,7 @@ pub(crate) fn drain_instead(
         let (old, new) = if is_slurmd { ("flurmd", "slurmd") } else { ("slurmd", "flurmd") };
         let reason = format!("{new} started while jobs of {old} were running");
         return Some(match node.reason == reason {
-            true => Decision::Reply(code(TRY_AGAIN)),
+            true => Decision::Reply(code(EAGAIN)),
             false => Decision::Propose(drain(cluster, node, reason, now), ReplyKind::Again),
         });
     }
@@ -173,7 +170,7 @@ fn drain(cluster: &Cluster, node: &Node, reason: String, now: Time) -> Box<Comma
 
 /// Whether `requeue` is slurmd's report of a failed launch.
 pub(crate) fn is_launch_failure(requeue: &Requeue) -> bool {
-    requeue.flags & JOB_LAUNCH_FAILED != 0
+    requeue.flags & job_state::LAUNCH_FAILED != 0
         && requeue.job_id_str.as_deref().is_none_or(str::is_empty)
 }
 

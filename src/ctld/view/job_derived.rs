@@ -1,5 +1,6 @@
 //! Fields of a job's record that slurmctld stores, and that here follow from the job's state.
 
+use flurm_base::slurm::job_flags;
 use flurm_model::{Job, JobBase};
 use flurm_wire::records::JobInfo;
 
@@ -8,10 +9,6 @@ use crate::view::context::ViewContext;
 
 // The `flags` of `--json` (slurm.h).
 const TRES_STR_CALC: u64 = 1 << 11;
-const JOB_ACCRUE_OVER: u64 = 1 << 18;
-const JOB_WAS_RUNNING: u64 = 1 << 20;
-const JOB_DEPENDENT: u64 = 1 << 29;
-const JOB_MAGNETIC: u64 = 1 << 30;
 
 impl ViewContext<'_> {
     /// Fills in the association, the flags and the features in use. Needs the record's times.
@@ -29,11 +26,11 @@ impl ViewContext<'_> {
                     || job.base == JobBase::NodeFail
                         && job.allocation.as_ref().is_some_and(|all| all.shares.len() == 1),
             ),
-            (JOB_MAGNETIC, job.spec.requests.is_attracted() && job.allocation.is_some()),
-            (JOB_ACCRUE_OVER, has_accrued && job.base != JobBase::Pending),
-            (JOB_WAS_RUNNING, matches!(job.base, JobBase::Running | JobBase::Suspended)),
+            (job_flags::MAGNETIC, job.spec.requests.is_attracted() && job.allocation.is_some()),
+            (job_flags::ACCRUE_OVER, has_accrued && job.base != JobBase::Pending),
+            (job_flags::WAS_RUNNING, matches!(job.base, JobBase::Running | JobBase::Suspended)),
             (
-                JOB_DEPENDENT,
+                job_flags::DEPENDENT,
                 info.dependency.is_some() || job.spec.rejection().is_some() && job.array.is_some(),
             ),
         ];

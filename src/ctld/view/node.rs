@@ -1,5 +1,7 @@
 //! Nodes as sinfo and `scontrol show node` show them.
 
+use flurm_base::slurm::node_state;
+pub(crate) use flurm_base::slurm::node_state::PLANNED;
 use flurm_base::{BitSet, Time};
 use flurm_model::{Amounts, CoreMap, Job, Node, NodeConf, NodeFacts, NodeUse, PowerUse, Sharing};
 use flurm_wire::records::{Energy, ExtSensors, NodeInfo, PowerCap, SelectNodeInfo};
@@ -7,17 +9,12 @@ use flurm_wire::{NO_VAL, NO_VAL64, Text, UnixTime};
 
 use crate::view::context::{ViewContext, limit, unix};
 
-/// Node state flag `NODE_STATE_PLANNED` (slurm.h).
-pub(crate) const PLANNED: u32 = 1 << 21;
-/// Base state `NODE_STATE_ALLOCATED`, which is never shown as planned.
-const ALLOCATED: u32 = 3;
-
 impl ViewContext<'_> {
     /// Returns the node's state with the reservation and planned flags.
     pub(crate) fn state(&self, node: &Node) -> u32 {
         let name = &node.conf.name;
         let state = self.cluster.node_state_number(node);
-        let planned = state & 0xf != ALLOCATED && self.is_planned(name);
+        let planned = state & 0xf != node_state::ALLOCATED && self.is_planned(name);
         state | self.reserved_state(name) | if planned { PLANNED } else { 0 }
     }
 

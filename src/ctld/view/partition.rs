@@ -1,5 +1,6 @@
 //! Partitions as sinfo and `scontrol show partition` show them.
 
+use flurm_base::slurm::SHARED_FORCE;
 use flurm_model::{JobDefaults, NodeName, OverSubscribe, Partition, PartitionConf};
 use flurm_wire::records::{JobDefault, PartitionInfo};
 use flurm_wire::{NO_VAL, NO_VAL16, Release};
@@ -18,8 +19,6 @@ const FLAG_POWER_DOWN_ON_IDLE: u32 = 1 << 7;
 // Kinds of defaults for jobs (slurm.h).
 pub(crate) const JOB_DEF_CPU_PER_GPU: u16 = 1;
 pub(crate) const JOB_DEF_MEM_PER_GPU: u16 = 2;
-/// Flag in `max_share` for `OverSubscribe=FORCE` (slurm.h).
-const SHARED_FORCE: u16 = 0x8000;
 
 impl ViewContext<'_> {
     /// Builds the record of one partition.

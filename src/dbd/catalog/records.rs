@@ -1,5 +1,6 @@
 //! Entities as the records of replies and updates.
 
+use flurm_base::slurm::QOS_DELETED;
 use flurm_wire::{Bits, INFINITE, Release, UnixTime, dbd as wire};
 
 use super::entities::{Count, Qos, Resource, User, WcKey};
@@ -13,8 +14,6 @@ pub(super) const DELETED: u32 = 1 << 0;
 pub(super) const USERS_ARE_NOT_COORDINATORS: u32 = 1 << 3;
 /// The flag `UsersAreCoords` of an account or association.
 pub(super) const USERS_ARE_COORDINATORS: u32 = 1 << 16;
-/// The flag of a deleted QOS.
-const QOS_DELETED: u32 = 1 << 13;
 /// The unit of stored factors.
 pub(super) const MILLION: f64 = 1e6;
 

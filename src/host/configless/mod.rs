@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flurm_base::slurm::CONFIG_REQUEST_SLURMD;
 use flurm_conf::Conf;
 use flurm_node::trial::SERVED;
 use flurm_rt::{Clock, Env};
@@ -37,8 +38,6 @@ pub const NODE_FILES: [&str; 8] = [
     "helpers.conf",
     "flurm.conf",
 ];
-/// Marks the requester as a node daemon (slurm_protocol_defs.h).
-const CONFIG_REQUEST_SLURMD: u32 = 1;
 /// Reply timeout; the controller may hold the request during an election.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 

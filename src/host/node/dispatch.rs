@@ -5,6 +5,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
+use flurm_base::slurm::job_state;
+use flurm_base::slurm::signal::SIGKILL;
 use flurm_base::{AttemptId, JobId, Span, Time};
 use flurm_ctld::{Identity, SuspendOrder};
 use flurm_model::JobBase;
@@ -52,12 +54,9 @@ static EXCHANGE_MAX: Knob<Duration> = Knob::new(
     Duration::from_secs(5),
     Duration::from_secs(60),
 );
-const SIGKILL: u16 = 9;
 /// Maximum tries to signal a step whose tasks are about to start.
 const SIGNAL_TRIES_MAX: u32 = 30;
 const SIGNAL_PAUSE: Duration = Duration::from_millis(100);
-/// Mask of the base job state (slurm.h).
-const JOB_STATE_BASE: u32 = 0xff;
 /// Delay before accepting again after an error or at the connection limit.
 static ACCEPT_PAUSE: Knob<Duration> = Knob::new(
     "host.node_serve.accept_pause",
@@ -572,7 +571,7 @@ async fn record_and_start<E: Env>(
 
 /// Maps the job's state to the pseudo-signal that gives the termination reason.
 fn reason_of(kill: &KillJob) -> u16 {
-    let base = kill.job_state & JOB_STATE_BASE;
+    let base = kill.job_state & job_state::BASE;
     if base == JobBase::Pending.number() {
         signals::REQUEUED
     } else if base == JobBase::NodeFail.number() {

@@ -14,7 +14,7 @@ use crate::spool::report::gathers;
 use crate::task::detach;
 
 /// Wait status reported after an OOM kill (slurm_protocol_defs.h, `SIG_OOM`).
-pub(crate) const OUT_OF_MEMORY: u32 = 253;
+pub(crate) const OUT_OF_MEMORY: u32 = flurm_base::slurm::signal::SIG_OOM;
 /// Polling interval for `--oom-kill-step`.
 const OOM_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of processes sampled.

@@ -1,5 +1,6 @@
 //! The layout of a job and its steps in 22.05, which predates the step manager's records.
 
+use flurm_base::slurm::{WAIT_PROLOG, job_state};
 use flurm_wire::codec::{Count16, Flag8};
 use flurm_wire::records::{SELECT_CONS_TRES, SWITCH_NONE, SelectJobInfo};
 use flurm_wire::{Codec, DecodeError, NO_VAL, Reader, Wire};
@@ -7,8 +8,6 @@ use flurm_wire::{Codec, DecodeError, NO_VAL, Reader, Wire};
 use super::fields::{is_marked, read_fields, unless_no_val};
 use super::{JobStateDetails, JobStateRecord, StepStateRecord};
 
-const JOB_COMPLETING: u32 = 1 << 15;
-const WAIT_PROLOG: u32 = 36;
 const DETAILS_MARKER: u16 = 0xdddd;
 const STEP_MARKER: u16 = 0xbbbb;
 const SELECT_CONS_RES: u32 = 101;
@@ -29,7 +28,7 @@ pub(super) fn fill(job: &mut JobStateRecord, r: &mut Reader<'_>) -> Result<(), D
     );
     let _power_flags = r.u8()?;
     read_fields!(r => job: start_protocol_ver, billable_tres);
-    if job.job_state & JOB_COMPLETING != 0 {
+    if job.job_state & job_state::COMPLETING != 0 {
         read_fields!(r => job: nodes_completing);
     }
     if job.state_reason == WAIT_PROLOG {

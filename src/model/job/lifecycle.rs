@@ -3,6 +3,7 @@
 //! Invariant: a job gets a new attempt only once each of its nodes has confirmed that the previous
 //! one is gone or has been fenced, so at most one attempt is alive. See `node::fence` for lost nodes.
 
+use flurm_base::slurm::signal::SIG_OOM;
 use flurm_base::{AttemptId, JobId, Time};
 
 use crate::cluster::apply::{Events, Nodes};
@@ -23,8 +24,6 @@ const ERRNO_PROLOG_FAILED: u32 = 4022;
 /// The errno and status with which a node reports that `--get-user-env` failed. The errno,
 /// ESLURM_USER_ID_MISSING, drains the node in no release.
 pub const LOGIN_FAILURE: (u32, u32) = (2010, 1 << 8);
-/// Low byte of the wait status after an OOM kill.
-const SIG_OOM: u32 = 253;
 
 /// How an attempt ends.
 pub(crate) struct Ending {

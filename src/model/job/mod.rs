@@ -92,27 +92,27 @@ pub struct JobFlags(pub u32);
 
 impl JobFlags {
     /// The launch failed.
-    pub const LAUNCH_FAILED: u32 = 1 << 8;
+    pub const LAUNCH_FAILED: u32 = flurm_base::slurm::job_state::LAUNCH_FAILED;
     /// To be requeued once its nodes are free.
-    pub const REQUEUE: u32 = 1 << 10;
+    pub const REQUEUE: u32 = flurm_base::slurm::job_state::REQUEUE;
     /// The state of a record that ends because its job has shrunk.
-    pub const RESIZING: u32 = 1 << 13;
+    pub const RESIZING: u32 = flurm_base::slurm::job_state::RESIZING;
     /// Requeued and held.
-    pub const REQUEUE_HOLD: u32 = 1 << 11;
+    pub const REQUEUE_HOLD: u32 = flurm_base::slurm::job_state::REQUEUE_HOLD;
     /// Requeued in special exit state.
-    pub const SPECIAL_EXIT: u32 = 1 << 12;
+    pub const SPECIAL_EXIT: u32 = flurm_base::slurm::job_state::SPECIAL_EXIT;
     /// Waiting for nodes to boot or for `PrologSlurmctld`.
-    pub const CONFIGURING: u32 = 1 << 14;
+    pub const CONFIGURING: u32 = flurm_base::slurm::job_state::CONFIGURING;
     /// Nodes are still cleaning up.
-    pub const COMPLETING: u32 = 1 << 15;
+    pub const COMPLETING: u32 = flurm_base::slurm::job_state::COMPLETING;
     /// Stopped by a signal.
-    pub const STOPPED: u32 = 1 << 16;
+    pub const STOPPED: u32 = flurm_base::slurm::job_state::STOPPED;
     /// Another cluster of the federation runs it, or this one may not.
-    pub const REVOKED: u32 = 1 << 19;
+    pub const REVOKED: u32 = flurm_base::slurm::job_state::REVOKED;
     /// Burst buffer stage-out is in progress.
-    pub const STAGE_OUT: u32 = 1 << 23;
+    pub const STAGE_OUT: u32 = flurm_base::slurm::job_state::STAGE_OUT;
     /// A signal is being delivered.
-    pub const SIGNALING: u32 = 1 << 22;
+    pub const SIGNALING: u32 = flurm_base::slurm::job_state::SIGNALING;
 
     /// Whether all bits of `flag` are set.
     pub const fn has(self, flag: u32) -> bool {

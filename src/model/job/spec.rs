@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use flurm_base::slurm::{CORE_SPEC_THREADS, job_flags};
 use flurm_base::{Shared, Span, Time};
 use serde::{Deserialize, Serialize};
 
@@ -209,9 +210,6 @@ pub fn cpus_with_memory(cpus: u32, cpus_per_core: u32, threads_used: Option<u32>
     }
 }
 
-/// Marks a `--thread-spec` (slurm.h, `CORE_SPEC_THREAD`).
-const CORE_SPEC_THREADS: u16 = 0x8000;
-
 /// Requests that are kept and shown as the user wrote them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Requests {
@@ -347,12 +345,10 @@ pub struct Warning {
 const KILL_JOB_RESV: u16 = 1 << 8;
 
 /// Bit in `Requests::bitflags`: memory was requested explicitly (slurm.h, `JOB_MEM_SET`).
-pub const MEMORY_SET: u64 = 1 << 23;
+pub const MEMORY_SET: u64 = flurm_base::slurm::job_flags::MEMORY_SET;
 /// Bit in [`Requests::bitflags`] that Slurm does not use: a `--nodelist` longer than the job's minimum
 /// node count names candidates, as for clients since 23.02.
 pub const NODES_ARE_CANDIDATES: u64 = 1 << 62;
-/// `--external` among `Requests::bitflags` (slurm.h, `EXTERNAL_JOB`).
-const EXTERNAL: u64 = 1 << 24;
 
 /// A job request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -457,7 +453,7 @@ impl JobSpec {
 
     /// Whether this is an `--external` job, for which nothing is launched on the nodes.
     pub fn is_external(&self) -> bool {
-        self.requests.bitflags & EXTERNAL != 0
+        self.requests.bitflags & job_flags::EXTERNAL != 0
     }
 
     /// The notice that the job needs to vacate reserved nodes; `None` if it may not overlap

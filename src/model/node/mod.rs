@@ -172,37 +172,37 @@ pub struct NodeFlags(pub u32);
 
 impl NodeFlags {
     /// In a reservation.
-    pub const RESERVED: u32 = 1 << 5;
+    pub const RESERVED: u32 = flurm_base::slurm::node_state::RESERVED;
     /// A cloud node.
-    pub const CLOUD: u32 = 1 << 7;
+    pub const CLOUD: u32 = flurm_base::slurm::node_state::CLOUD;
     /// Accepts no new jobs.
-    pub const DRAIN: u32 = 1 << 9;
+    pub const DRAIN: u32 = flurm_base::slurm::node_state::DRAIN;
     /// A job is terminating on the node.
-    pub const COMPLETING: u32 = 1 << 10;
+    pub const COMPLETING: u32 = flurm_base::slurm::node_state::COMPLETING;
     /// Not responding.
-    pub const NO_RESPOND: u32 = 1 << 11;
+    pub const NO_RESPOND: u32 = flurm_base::slurm::node_state::NO_RESPOND;
     /// Expected to fail; accepts no new jobs.
-    pub const FAIL: u32 = 1 << 13;
+    pub const FAIL: u32 = flurm_base::slurm::node_state::FAIL;
     /// Powered down.
-    pub const POWERED_DOWN: u32 = 1 << 12;
+    pub const POWERED_DOWN: u32 = flurm_base::slurm::node_state::POWERED_DOWN;
     /// In a maintenance reservation.
-    pub const MAINT: u32 = 1 << 15;
+    pub const MAINT: u32 = flurm_base::slurm::node_state::MAINT;
     /// Is being powered up.
-    pub const POWERING_UP: u32 = 1 << 14;
+    pub const POWERING_UP: u32 = flurm_base::slurm::node_state::POWERING_UP;
     /// Reboots once idle.
-    pub const REBOOT_REQUESTED: u32 = 1 << 16;
+    pub const REBOOT_REQUESTED: u32 = flurm_base::slurm::node_state::REBOOT_REQUESTED;
     /// Is being powered down.
-    pub const POWERING_DOWN: u32 = 1 << 18;
+    pub const POWERING_DOWN: u32 = flurm_base::slurm::node_state::POWERING_DOWN;
     /// Rebooting.
-    pub const REBOOT_ISSUED: u32 = 1 << 20;
+    pub const REBOOT_ISSUED: u32 = flurm_base::slurm::node_state::REBOOT_ISSUED;
     /// Powers down once idle.
-    pub const POWER_DOWN: u32 = 1 << 23;
+    pub const POWER_DOWN: u32 = flurm_base::slurm::node_state::POWER_DOWN;
     /// Power-up requested.
-    pub const POWER_UP: u32 = 1 << 24;
+    pub const POWER_UP: u32 = flurm_base::slurm::node_state::POWER_UP;
     /// A dynamic node, not in slurm.conf.
-    pub const DYNAMIC_NORM: u32 = 1 << 26;
+    pub const DYNAMIC_NORM: u32 = flurm_base::slurm::node_state::DYNAMIC_NORM;
     /// Registered with fewer resources than configured.
-    pub const INVALID_REG: u32 = 1 << 22;
+    pub const INVALID_REG: u32 = flurm_base::slurm::node_state::INVALID_REG;
 
     /// Whether all bits of `flag` are set.
     pub const fn has(self, flag: u32) -> bool {

@@ -1,5 +1,7 @@
 //! Records of steps. The batch and extern steps exist only here; the others follow [`crate::Step`].
 
+use flurm_base::slurm::signal::SIG_OOM;
+use flurm_base::slurm::{BATCH_STEP, EXTERN_STEP};
 use flurm_base::{AttemptId, BitSet, JobId, Time};
 use serde::{Deserialize, Serialize};
 
@@ -11,14 +13,8 @@ use crate::{
     StepStart, StepUsage, TresCounts, prolog_flags,
 };
 
-/// slurm.h, `SLURM_BATCH_SCRIPT`.
-const BATCH_STEP: u32 = 0xffff_fffb;
-/// slurm.h, `SLURM_EXTERN_CONT`.
-const EXTERN_STEP: u32 = 0xffff_fffc;
 /// `AccountingStorageEnforce=nosteps`.
 const NO_STEPS: u16 = 1 << 6;
-/// The wait status of a step that the OOM killer ended.
-const SIG_OOM: u32 = 253;
 /// slurm.h, `NO_VAL`: the status of a step that has not reported one.
 const NO_STATUS: u32 = 0xffff_fffe;
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use flurm_base::slurm::signal::SIG_TIME_LIMIT;
 use flurm_base::{AttemptId, JobId, RequestKey, Time};
 
 use crate::cluster::apply::{Events, Outcome};
@@ -432,9 +433,6 @@ impl Cluster {
         Ok(())
     }
 }
-
-/// Slurm's pseudo-signal for graceful termination at the time limit (slurm_protocol_defs.h).
-const SIG_TIME_LIMIT: u16 = 996;
 
 fn push_signal(step: &mut Step, at: Time, signal: u16, flags: u16) {
     let sequence = step.signal_next;

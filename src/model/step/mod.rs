@@ -21,7 +21,7 @@ use crate::shape::layout::Distribution;
 use crate::{Limit, Memory, NodeName, SignalRequest};
 
 /// The step ID of an interactive step (slurm.h, `SLURM_INTERACTIVE_STEP`).
-pub const INTERACTIVE_STEP: u32 = 0xffff_fffa;
+pub const INTERACTIVE_STEP: u32 = flurm_base::slurm::INTERACTIVE_STEP;
 
 /// Bits of [`StepSpec::flags`] (slurm.h, `SSF_*`).
 pub mod step_flags {

@@ -1,5 +1,6 @@
 //! Attempt IDs for slurmctld's jobs. Releases before 25.11 send none.
 
+use flurm_base::slurm::job_state;
 use flurm_base::{AttemptId, JobId};
 use flurm_model::JobBase;
 use flurm_wire::StepId;
@@ -9,8 +10,6 @@ use flurm_wire::records::{CredentialBody, KillJob};
 use crate::ledger::Ledger;
 
 const COUNT_BITS: u32 = u16::BITS;
-/// Mask of the base job state (slurm.h).
-const JOB_STATE_BASE: u32 = 0xff;
 
 /// Returns the attempt ID of a job that has no SLUID.
 ///
@@ -57,7 +56,7 @@ pub fn killed_attempt(ledger: &Ledger, kill: &KillJob, restart_count: Option<u16
         (Some(live), Some(count)) if is_counted(job, live) => live.min(counted_attempt(job, count)),
         (Some(live), _) => live,
         (None, count) => {
-            let is_requeued = kill.job_state & JOB_STATE_BASE == JobBase::Pending.number();
+            let is_requeued = kill.job_state & job_state::BASE == JobBase::Pending.number();
             counted_attempt(job, count.unwrap_or(0).saturating_sub(u16::from(is_requeued)))
         }
     }

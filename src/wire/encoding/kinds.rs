@@ -4,7 +4,7 @@ use crate::encoding::text;
 use crate::{DecodeError, Fixed, Gen, Reader, Release, Schema, Visitor, Wire, Writer};
 
 /// "No value" of 32-bit fields, and the count of an absent list.
-pub const NO_VAL: u32 = 0xffff_fffe;
+pub const NO_VAL: u32 = flurm_base::slurm::NO_VAL;
 /// "No value" of 8-bit fields.
 pub const NO_VAL8: u8 = 0xfe;
 /// "No value" of 16-bit fields.
@@ -12,7 +12,7 @@ pub const NO_VAL16: u16 = 0xfffe;
 /// "No value" of 64-bit fields.
 pub const NO_VAL64: u64 = 0xffff_ffff_ffff_fffe;
 /// "Unlimited" of 32-bit fields.
-pub const INFINITE: u32 = 0xffff_ffff;
+pub const INFINITE: u32 = flurm_base::slurm::INFINITE;
 /// "Unlimited" of 8-bit fields.
 pub const INFINITE8: u8 = 0xff;
 /// "Unlimited" of 16-bit fields.

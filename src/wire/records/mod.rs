@@ -76,7 +76,7 @@ pub use update::{
 use crate::Wire;
 
 /// Plugin ID of select/cons_tres.
-pub const SELECT_CONS_TRES: u32 = 109;
+pub const SELECT_CONS_TRES: u32 = flurm_base::slurm::SELECT_CONS_TRES;
 
 /// Select plugin data of a job, before 23.02. Only the plugin ID, except on Cray.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]

@@ -5,6 +5,8 @@
 
 use std::fmt::Debug;
 
+use flurm_base::slurm::{WAIT_PROLOG, job_state};
+
 use super::SelectJobInfo;
 use super::codec::{Flag16, UnlessNoVal};
 use super::credential::Identity;
@@ -26,10 +28,6 @@ pub struct StepManagerState {
     pub nodes: List<NodeStateRecord>,
     pub partition: Box<PartStateRecord>,
 }
-
-const JOB_RESIZING: u32 = 1 << 13;
-const JOB_COMPLETING: u32 = 1 << 15;
-const WAIT_PROLOG: u32 = 36;
 
 /// A job's state.
 #[derive(Clone, Debug, PartialEq, Wire)]
@@ -210,7 +208,7 @@ pub struct JobStateRecord {
 
 impl JobStateRecord {
     const fn is_completing(&self, _: Release) -> bool {
-        self.job_state & JOB_COMPLETING != 0
+        self.job_state & job_state::COMPLETING != 0
     }
 
     const fn waits_for_prolog(&self, _: Release) -> bool {
@@ -218,7 +216,7 @@ impl JobStateRecord {
     }
 
     const fn is_resizing(&self, _: Release) -> bool {
-        self.job_state & JOB_RESIZING != 0
+        self.job_state & job_state::RESIZING != 0
     }
 }
 

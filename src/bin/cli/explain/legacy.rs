@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use flurm_base::slurm::{SHOW_ALL, job_state};
 use flurm_ctld::explain::{
     Explanation, Finding, JobExplanation, OBSTACLE, SHOW_FINDINGS, UNKNOWN_JOB, WAY_OUT,
 };
@@ -13,10 +14,6 @@ use flurm_wire::messages::{JobQuery, ReturnCode};
 use flurm_wire::records::JobInfo;
 use flurm_wire::{Errno, JobRef, Message, NO_VAL, Text};
 
-/// `SHOW_ALL` in slurm.h: includes hidden partitions.
-const SHOW_ALL: u16 = 1;
-/// `JOB_STATE_BASE` in slurm.h: masks out the state flags.
-const STATE_BASE: u32 = 0xff;
 /// Maximum records that are explained, each with a request of its own.
 const RECORDS_MAX: usize = 8;
 /// The largest `MaxArraySize` (slurm.conf(5)).
@@ -47,7 +44,7 @@ pub(super) async fn ask(conf: &Path, id: &str) -> Result<Explanation, String> {
     let records = records(conf, number, SHOW_ALL).await?;
     let selected = records.iter().filter_map(|info| Some((info, selection(info, &part)?)));
     let (mut pending, mut others): (Vec<_>, Vec<_>) =
-        selected.partition(|(info, _)| info.job_state & STATE_BASE == 0);
+        selected.partition(|(info, _)| info.job_state & job_state::BASE == 0);
     if pending.is_empty() && others.len() <= 1 {
         pending.push(others.pop().ok_or(UNKNOWN_JOB)?);
     }
@@ -120,7 +117,7 @@ fn convert(info: &JobInfo, id: String) -> JobExplanation {
         Finding { reason, kind, text, ..Finding::default() }
     };
     let findings: Vec<Finding> = lines(OBSTACLE).map(finding).collect();
-    let state = info.job_state & STATE_BASE;
+    let state = info.job_state & job_state::BASE;
     let start = Some(info.start_time.0).filter(|start| state == 0 && *start > 0);
     let nodes = Some(text(&info.sched_nodes)).filter(|nodes| start.is_some() && !nodes.is_empty());
     JobExplanation {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use flurm_base::slurm::QOS_DELETED;
 use flurm_conf::associations::{
     AdminLevel, Association, Associations, Limits, Qos, Resource, Tres, User, qos_flags,
 };
@@ -11,7 +12,6 @@ use crate::accounting::Tables;
 
 // Values of slurmdb.h.
 const DELETED: u32 = 1;
-const QOS_DELETED: u32 = 1 << 13;
 /// Flags that exist only in a daemon's memory, and the markers above them.
 const QOS_TRANSIENT: u32 = 0xf000_0000 | 0b111 << 11;
 const ADMIN_OPERATOR: u16 = 2;

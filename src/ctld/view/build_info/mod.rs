@@ -539,9 +539,9 @@ fn conf_flags(keys: &Keys<'_>) -> u32 {
 
 /// Encodes `HealthCheckNodeState`, whose bits changed in 25.11.
 fn health_check_states(keys: &Keys<'_>) -> u16 {
-    const ANY: u64 = 0xff;
-    const CYCLE: u64 = 1 << 8;
-    const NONDRAINED_IDLE: u64 = 8;
+    const ANY: u64 = flurm_base::slurm::health_check::ANY;
+    const CYCLE: u64 = flurm_base::slurm::health_check::CYCLE;
+    const NONDRAINED_IDLE: u64 = flurm_base::slurm::health_check::NONDRAINED_IDLE;
     let states = words::HEALTH_CHECK_STATES;
     let bits = keys.number("HealthCheckNodeState");
     if keys.release >= Release::V25_11 {

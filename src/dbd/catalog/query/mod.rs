@@ -5,6 +5,7 @@ mod problems;
 
 use std::collections::BTreeSet;
 
+use flurm_base::slurm::SELECT_CONS_TRES;
 use flurm_store::Tx;
 use flurm_wire::dbd::{
     self as wire, AssocCond, ClusterCond, FederationCond, Listing, ResourceCond, TresCond,
@@ -20,8 +21,6 @@ use crate::{Context, Refusal, history, private};
 
 /// The flag of a deleted cluster.
 const CLUSTER_DELETED: u32 = 1 << 1;
-/// `select/cons_tres`. Older clients need a plugin ID for `--clusters`; newer controllers send none.
-const SELECT_CONS_TRES: u32 = 109;
 
 /// One query.
 struct Query<'a> {

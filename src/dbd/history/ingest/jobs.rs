@@ -215,7 +215,7 @@ impl Batch<'_> {
         update(&mut job.system_comment, report.system_comment.as_ref());
         update(&mut job.extra, report.extra.as_ref());
         update(&mut job.failed_node, report.failed_node.as_ref());
-        let flags = [state::RESIZING, state::REQUEUED, state::REVOKED];
+        let flags = [state::RESIZING, state::REQUEUE, state::REVOKED];
         let flag = flags.into_iter().find(|flag| report.job_state & flag != 0);
         Ok(self.end_job(job_id, submit, flag.unwrap_or(report.job_state & state::BASE), end)?)
     }

@@ -120,7 +120,7 @@ impl Hour {
             }
         }
         // Nodes in maintenance are counted with their reservation.
-        let down = events.iter().filter(|event| event.state & node::MAINTENANCE == 0);
+        let down = events.iter().filter(|event| event.state & node::MAINT == 0);
         let down: Vec<&Event> = down.filter(|event| !event.node.is_empty()).collect();
         for reserved in hour.reservations.iter_mut().filter(|_| !down.is_empty()) {
             reserved.nodes =

@@ -199,7 +199,7 @@ fn copies_of_a_federated_job_within_one_second_get_a_record_each() {
         start(&copy(1)),
         end(&copy(1), T0, state::REVOKED),
         start(&requeued),
-        end(&requeued, T0, state::REQUEUED),
+        end(&requeued, T0, state::REQUEUE),
         start(&copy(3)),
         start(&running),
     ];
@@ -210,11 +210,11 @@ fn copies_of_a_federated_job_within_one_second_get_a_record_each() {
         store.record(resent);
         let rows = store.all::<Job>().into_iter().map(|it| (it.db_index, it.state, it.time_start));
         let expected =
-            [(1, state::REVOKED, 0), (2, state::REQUEUED, T0), (3, state::RUNNING, T0 + 9)];
+            [(1, state::REVOKED, 0), (2, state::REQUEUE, T0), (3, state::RUNNING, T0 + 9)];
         assert_eq!(Vec::from_iter(rows), expected);
     }
     let states = |jobs: Vec<JobRecord>| Vec::from_iter(jobs.iter().map(|job| job.state));
     assert_eq!(states(store.jobs(&by_id(job_id))), [state::RUNNING]);
     let duplicates = JobCond { flags: cond::DUPLICATES, ..by_id(job_id) };
-    assert_eq!(states(store.jobs(&duplicates)), [state::REVOKED, state::REQUEUED, state::RUNNING]);
+    assert_eq!(states(store.jobs(&duplicates)), [state::REVOKED, state::REQUEUE, state::RUNNING]);
 }

@@ -74,7 +74,7 @@ fn small_queries_read_few_rows_and_large_ones_come_in_pages() {
         let requeued = JobStart { submit_time: UnixTime(time - 9), db_index: 1, ..job.clone() };
         [
             start(&requeued),
-            end(&requeued, time, state::REQUEUED),
+            end(&requeued, time, state::REQUEUE),
             start(&job),
             end(&job, time + 60, 3),
         ]

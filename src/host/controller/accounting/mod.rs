@@ -50,7 +50,7 @@ type Receiver<E, T> = <<<E as Env>::Rt as AsyncRuntime>::Watch as Watch>::Receiv
 
 /// slurm.h, `SELECT_PLUGIN_CONS_TRES`. Clients before 24.05 reach a cluster by name only if they know
 /// its select plugin.
-pub(crate) const SELECT_PLUGIN: u32 = 109;
+pub(crate) const SELECT_PLUGIN: u32 = flurm_base::slurm::SELECT_CONS_TRES;
 /// The name of the embedded store, and the prefix of all related files.
 const STORE_FILE: &str = "accounting.db";
 

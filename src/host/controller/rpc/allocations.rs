@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
+pub(crate) use flurm_base::slurm::signal::SIGKILL;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_ctld::Refused;
 use flurm_model::{
@@ -42,7 +43,6 @@ static ANSWER_PAUSE: Knob<Duration> = Knob::new(
     Duration::from_millis(1),
     Duration::from_millis(100),
 );
-pub(crate) const SIGKILL: u16 = 9;
 /// Timeout for a message to a client.
 static CLIENT_TIMEOUT: Knob<Duration> = Knob::new(
     "host.allocations.tell_max",

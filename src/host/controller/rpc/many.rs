@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use flurm_base::slurm::signal::SIGKILL;
 use flurm_ctld::{Gather, Refused};
 use flurm_model::{Command, Reply, TaskAct};
 use flurm_rt::{AsyncRuntime, Env};
@@ -21,7 +22,6 @@ use crate::controller::state::ProposeFailure;
 
 /// How long a request waits for its cancellation: less than a follower waits for the leader.
 const REPLY_WAIT: Duration = Duration::from_millis(1_500);
-const SIGKILL: u16 = 9;
 
 /// The UIDs of the users who have a cancellation in the background. Clones share them.
 #[derive(Clone, Default)]

@@ -3,6 +3,7 @@
 pub(crate) mod orders;
 
 use flurm_base::Span;
+use flurm_base::slurm::CONFIG_REQUEST_SLURMD;
 use flurm_ctld::slurmd::{
     CONFIRMATION_MAX, adapt_reply, adapt_request, awaits_confirmation, is_one_way, release_on,
 };
@@ -15,8 +16,6 @@ use crate::controller::orders::{OrderError, call_node_in};
 use crate::controller::state::Controller;
 use crate::net::rpc::{Rpc, RpcError, return_code};
 
-/// Selects the files of a node in `REQUEST_CONFIG`.
-const CONFIG_REQUEST_SLURMD: u32 = 1;
 /// Every supported slurmd reads at least one of these.
 const PROBES: [Release; 4] = [Release::NEWEST, Release::V24_11, Release::V23_02, Release::V22_05];
 /// A request that fails within this time was dropped by the peer, and did not time out.

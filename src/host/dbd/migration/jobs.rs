@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use flurm_base::slurm::{job_cond, job_state};
 use flurm_dbd::history::copy::{
     self, CopiedJob, JobKey, Subject, SuspensionSearch, TIME_MAX, Walk,
 };
@@ -17,20 +18,10 @@ use super::Run;
 use super::records::fitting;
 use super::source::{QueryError, Source, list};
 
-/// slurmdb.h, `JOBCOND_FLAG_*`.
-const DUPLICATES: u32 = 1 << 0;
-const NO_STEPS: u32 = 1 << 1;
-const NO_TRUNCATION: u32 = 1 << 2;
-const RUNAWAY: u32 = 1 << 3;
-const NO_WHOLE_HETJOB: u32 = 1 << 5;
-const NO_DEFAULT_WINDOW: u32 = 1 << 7;
-const SCRIPT: u32 = 1 << 8;
-const ENVIRONMENT: u32 = 1 << 9;
 /// The flags of a listing without details.
-const BRIEF: u32 = NO_STEPS | NO_TRUNCATION;
+const BRIEF: u32 = job_cond::NO_STEPS | job_cond::NO_TRUNCATION;
 
-const SUSPENDED: u32 = 2;
-const ACTIVE_STATES: [u32; 3] = [0, 1, SUSPENDED];
+const ACTIVE_STATES: [u32; 3] = [0, 1, job_state::SUSPENDED];
 /// COMPLETED to OUT_OF_MEMORY, then REQUEUED, RESIZING and REVOKED.
 const END_STATES: [u32; 12] = [3, 4, 5, 6, 7, 8, 9, 10, 11, 1 << 10, 1 << 13, 1 << 19];
 
@@ -53,7 +44,10 @@ fn key(job: &JobRecord) -> JobKey {
 fn cond(cluster: &str, flags: u32, (start, end): (i64, i64)) -> JobCond {
     JobCond {
         cluster_list: Some(vec![cluster.into()]),
-        flags: flags | DUPLICATES | NO_WHOLE_HETJOB | NO_DEFAULT_WINDOW,
+        flags: flags
+            | job_cond::DUPLICATES
+            | job_cond::NO_WHOLE_HETJOB
+            | job_cond::NO_DEFAULT_WINDOW,
         usage_start: UnixTime(start),
         usage_end: UnixTime(end),
         ..JobCond::default()
@@ -95,7 +89,8 @@ impl<E: Env> Source<E> {
 
 /// Fails unless slurmdbd shows the caller everything. Only operators may ask for runaway jobs.
 pub(super) async fn check_rights<E: Env>(source: &mut Source<E>) -> Result<(), String> {
-    let probe = JobCond { flags: RUNAWAY, step_list: Some(vec![by_id(1)]), ..JobCond::default() };
+    let probe =
+        JobCond { flags: job_cond::RUNAWAY, step_list: Some(vec![by_id(1)]), ..JobCond::default() };
     match source.jobs(probe).await {
         Err(error) if error.errno() == Some(Errno::ESLURM_ACCESS_DENIED) => Err(String::from(
             "slurmdbd would hide records from this user; run the command as root, as SlurmUser \
@@ -155,7 +150,7 @@ impl<E: Env> Run<'_, E> {
         tally: &mut Tally,
     ) -> Result<BTreeSet<JobKey>, String> {
         self.source.refresh().await?;
-        let mut listed = self.source.jobs(cond(cluster, BRIEF | RUNAWAY, (0, 0))).await?;
+        let mut listed = self.source.jobs(cond(cluster, BRIEF | job_cond::RUNAWAY, (0, 0))).await?;
         listed.retain(|job| !ACTIVE_STATES.contains(&job.state));
         listed.extend(
             self.source.jobs(in_states(&ACTIVE_STATES, cond(cluster, BRIEF, (0, 0)))).await?,
@@ -234,15 +229,20 @@ impl<E: Env> Run<'_, E> {
         for (state, jobs) in groups {
             let named = |flags| match state {
                 Some(state) => in_states(&[state], cond(cluster, flags | BRIEF, (0, 0))),
-                None => cond(cluster, flags | NO_TRUNCATION, (0, TIME_MAX)),
+                None => cond(cluster, flags | job_cond::NO_TRUNCATION, (0, TIME_MAX)),
             };
             let keys: BTreeSet<JobKey> = jobs.iter().map(|job| key(job)).collect();
-            let found = self.source.jobs(selecting(jobs.iter().copied(), named(SCRIPT))).await?;
+            let found =
+                self.source.jobs(selecting(jobs.iter().copied(), named(job_cond::SCRIPT))).await?;
             read.extend(
                 found.into_iter().map(|job| (key(&job), job)).filter(|it| keys.contains(&it.0)),
             );
             // One query cannot return both texts.
-            for job in self.source.jobs(selecting(jobs, named(ENVIRONMENT | NO_STEPS))).await? {
+            for job in self
+                .source
+                .jobs(selecting(jobs, named(job_cond::ENVIRONMENT | job_cond::NO_STEPS)))
+                .await?
+            {
                 read.entry(key(&job)).and_modify(|whole: &mut JobRecord| whole.env = job.env);
             }
         }
@@ -261,7 +261,7 @@ impl<E: Env> Run<'_, E> {
         cluster: &str,
         job: &JobRecord,
     ) -> Result<(Vec<(i64, i64)>, bool), QueryError> {
-        let is_suspended = job.state == SUSPENDED && job.end.0 == 0;
+        let is_suspended = job.state == job_state::SUSPENDED && job.end.0 == 0;
         if !has_started(job) || job.suspended == 0 && !is_suspended {
             return Ok((Vec::new(), true));
         }
@@ -269,7 +269,10 @@ impl<E: Env> Run<'_, E> {
         // For an unfinished job this is slurmdbd's time at the listing.
         let end = if job.end.0 == 0 { start + i64::from(job.elapsed) + total } else { job.end.0 };
         let mut within = async |window| {
-            let found = self.source.jobs(selecting([job], cond(cluster, NO_STEPS, window))).await?;
+            let found = self
+                .source
+                .jobs(selecting([job], cond(cluster, job_cond::NO_STEPS, window)))
+                .await?;
             let own = found.iter().find(|other| key(other) == key(job));
             Ok::<_, QueryError>(own.map_or(0, |job| i64::from(job.suspended)))
         };

@@ -1,5 +1,6 @@
 //! Copies transactions, events and reservations.
 
+use flurm_base::slurm::node_state;
 use flurm_dbd::history::copy::{self, Subject, TIME_MAX, Walk};
 use flurm_rt::Env;
 use flurm_wire::dbd::{
@@ -9,9 +10,6 @@ use flurm_wire::{Errno, Release, UnixTime};
 
 use super::Run;
 use super::source::{QueryError, list};
-
-/// The state flag of a node that is powered down.
-const POWERED_DOWN: u32 = 1 << 12;
 
 /// Returns the records of a window; `None` if there were too many and the window has been narrowed.
 pub(super) fn fitting<T>(
@@ -110,7 +108,7 @@ impl<E: Env> Run<'_, E> {
         self.source.refresh().await?;
         let mut events = list!(self.source, DbdGetEvents(cond) => DbdGotEvents).await?;
         events.retain(|it| until == TIME_MAX || (start.0..until).contains(&it.period_end.0));
-        let has_instance = |it: &Event| it.state & POWERED_DOWN != 0;
+        let has_instance = |it: &Event| it.state & node_state::POWERED_DOWN != 0;
         if self.source.release() < Release::V23_11 || !events.iter().any(has_instance) {
             return Ok((events, Vec::new()));
         }

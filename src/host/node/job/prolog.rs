@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use flurm_base::slurm::node_state;
 use flurm_base::{AttemptId, JobId};
 use flurm_node::batch::{BatchEnd, BatchOrder};
 use flurm_node::launch::job_facts;
@@ -28,8 +29,6 @@ const DONE: &[u8] = b"done\n";
 const FAILED: &[u8] = b"failed\n";
 /// The prolog succeeded, but the attempt was terminated meanwhile.
 const LATE: &[u8] = b"late\n";
-/// Node state flag (slurm.h).
-const NODE_STATE_DRAIN: u32 = 1 << 9;
 /// Slurm's drain reason.
 pub(crate) const REASON: &str = "Prolog error";
 
@@ -288,7 +287,7 @@ pub(crate) async fn await_for_step<E: Env>(
 pub(crate) async fn drain<E: Env>(daemon: NodeDaemon<E>, reason: &'static str) {
     let update = UpdateNode {
         node_names: Some(daemon.conf().name.clone()),
-        node_state: NODE_STATE_DRAIN,
+        node_state: node_state::DRAIN,
         reason: Some(reason.to_owned()),
         reason_uid: NO_VAL,
         weight: NO_VAL,

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use flurm_base::hostlist::Hostlist;
+use flurm_base::slurm::signal::{SIGCONT, SIGKILL, SIGNAL_MAX, SIGTERM};
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_ctld::Identity;
 use flurm_node::access::{CREDENTIAL_AGE_MAX, Caller, owner_of};
@@ -38,11 +39,6 @@ use crate::task::detach;
 const CONFIRM_AFTER_BOOT: Span = Span(CREDENTIAL_AGE_MAX.0 + Span::secs(300).0);
 /// Operation not permitted (errno.h).
 const EPERM: Errno = Errno(1);
-const SIGKILL: u16 = 9;
-const SIGTERM: i32 = 15;
-const SIGCONT: i32 = 18;
-/// Highest Linux signal number. Higher values are Slurm's pseudo-signals.
-const SIGNAL_MAX: u16 = 64;
 
 /// A step and its SPANK plugins.
 pub(crate) type Orders<'a> = (&'a StepOrder, Option<&'a SpankOrder>);
@@ -540,7 +536,7 @@ async fn terminate_gracefully<E: Env>(
     daemon: NodeDaemon<E>,
     container: <E::Proc as Proc>::Container,
 ) {
-    for signal in [SIGCONT, SIGTERM] {
+    for signal in [SIGCONT, SIGTERM].map(i32::from) {
         if let Err(error) = container.signal(signal).await {
             tracing::warn!("could not signal a step: {error}");
         }

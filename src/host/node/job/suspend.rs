@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
+use flurm_base::slurm::signal::{SIGCONT, SIGSTOP, SIGTSTP};
 use flurm_base::{AttemptId, JobId};
 use flurm_ctld::SuspendOrder;
 use flurm_node::ledger::{Pause, PauseVerdict};
@@ -37,9 +38,6 @@ static POLL_INTERVAL: Knob<Duration> = Knob::new(
 );
 /// Maximum polls of such a step, far longer than its startup takes.
 const POLLS_MAX: u32 = 300;
-const SIGCONT: i32 = 18;
-const SIGSTOP: i32 = 19;
-const SIGTSTP: i32 = 20;
 
 /// Handles a suspend or resume order. Success means that it has taken effect.
 pub(crate) async fn handle<E: Env>(daemon: &NodeDaemon<E>, order: SuspendOrder) -> Errno {
@@ -146,7 +144,7 @@ async fn stop<E: Env>(daemon: &NodeDaemon<E>, job: JobId, wanted: Pause, gently:
     let (containers, complete) = containers(daemon, job, wanted.attempt).await;
     if gently && !containers.is_empty() {
         for container in &containers {
-            signal(container, job, SIGTSTP).await;
+            signal(container, job, SIGTSTP.into()).await;
         }
         E::Rt::sleep(GRACE.get()).await;
         if daemon.ledger().pause(job, wanted.attempt) != Some(wanted) {
@@ -164,7 +162,7 @@ async fn stop<E: Env>(daemon: &NodeDaemon<E>, job: JobId, wanted: Pause, gently:
 async fn stop_all<E: Env>(container: &Contained<E>, job: JobId) -> bool {
     let mut before = BTreeSet::new();
     for _ in 0..ROUNDS_MAX {
-        signal(container, job, SIGSTOP).await;
+        signal(container, job, SIGSTOP.into()).await;
         let Ok(pids) = container.pids().await else { return false };
         let now: BTreeSet<u32> = pids.into_iter().collect();
         if now.is_subset(&before) {
@@ -178,7 +176,7 @@ async fn stop_all<E: Env>(container: &Contained<E>, job: JobId) -> bool {
 async fn resume_all<E: Env>(daemon: &NodeDaemon<E>, job: JobId, wanted: Pause) -> bool {
     let (containers, _) = containers(daemon, job, wanted.attempt).await;
     for container in &containers {
-        signal(container, job, SIGCONT).await;
+        signal(container, job, SIGCONT.into()).await;
     }
     for part in attempts::parts(daemon, job, wanted.attempt).await {
         cpu_frequency::resume(daemon.env(), &part.dir).await;

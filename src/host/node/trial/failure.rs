@@ -3,6 +3,8 @@
 //! slurmctld would record the completion that flurmctld gets as the job's own result, and never
 //! requeue it. It expects the node to ask for the requeue (source: `_launch_job_fail`).
 
+use flurm_base::slurm::job_state;
+use flurm_base::slurm::signal::SIGKILL;
 use flurm_base::{AttemptId, Hostlist, JobId};
 use flurm_rt::Env;
 use flurm_wire::messages::{JobAllocInfo, JobStepKill, Requeue};
@@ -12,10 +14,6 @@ use crate::node::job::prolog;
 use crate::node::state::NodeDaemon;
 use crate::node::trial::slurmctld;
 use crate::spool::report::{ask_until_answered, send_until_acknowledged};
-
-/// Holds the requeued job unless `nohold_on_prolog_fail` is set (slurm.h).
-const JOB_LAUNCH_FAILED: u32 = 1 << 8;
-const SIGKILL: u16 = 9;
 
 /// Requeues the job, or cancels it if that is refused. Unless `errno` is
 /// `ESLURMD_STEP_NOTRUNNING`, also drains this node.
@@ -45,7 +43,7 @@ pub(crate) async fn give_up<E: Env>(
     if !is_here {
         return true;
     }
-    let flags = if is_lost { 0 } else { JOB_LAUNCH_FAILED };
+    let flags = if is_lost { 0 } else { job_state::LAUNCH_FAILED };
     let requeue = Requeue { job: JobRef(step_id), job_id_str: None, flags };
     let refusal =
         send_until_acknowledged(daemon.setup(), &Message::RequestJobRequeue(requeue)).await;

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use flurm_base::slurm::signal::SIG_TERM_KILL;
 use flurm_node::pmi::{Action, KeyValueSpace};
 use flurm_node::step::{Mpi, StepOrder};
 use flurm_rt::{Addr, AsyncRuntime, Child, Env, Mutex as AsyncMutex, Net, Proc};
@@ -27,8 +28,6 @@ const SRUN_PAUSE: Duration = Duration::from_secs(1);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bytes read from a task at once.
 const READ_BYTES: usize = 4 * 1024;
-/// Ends a step: SIGCONT and SIGTERM, then SIGKILL (slurm.h, `SIG_TERM_KILL`).
-const SIGNAL_END: u16 = 991;
 
 type Lock<E, T> = <<E as Env>::Rt as AsyncRuntime>::Mutex<T>;
 type ChannelOf<E> = <<<E as Env>::Proc as Proc>::Child as Child>::Pipe;
@@ -205,7 +204,7 @@ pub(crate) fn end_step<E: Env>(setup: &Setup<E>, step: StepId, reason: &str) {
         step_id: step,
         sjob_id: None,
         sibling: None,
-        signal: SIGNAL_END,
+        signal: SIG_TERM_KILL,
         flags: 0,
     });
     let setup = setup.clone();

@@ -1,5 +1,6 @@
 //! Rebuilds a job's request as a submission, which the controller's own translation then reads.
 
+use flurm_base::slurm::{MEM_PER_CPU, NICE_OFFSET, job_flags};
 use flurm_ctld::{Identity, Submitter};
 use flurm_model::{Import, JobSpec, Limit, Memory, QOS_GRANTED, Size};
 use flurm_wire::records::JobDesc;
@@ -11,23 +12,11 @@ use crate::import::Findings;
 use crate::import::site::time;
 use crate::slurm_state;
 
-/// slurm.h: `JOB_NTASKS_SET`, `JOB_CPUS_SET`, `JOB_MEM_SET`, `EXTERNAL_JOB`, `STEPMGR_ENABLED`.
-const TASKS_SET: u64 = 1 << 14;
-const CPUS_SET: u64 = 1 << 15;
-const MEMORY_SET: u64 = 1 << 23;
-const EXTERNAL: u64 = 1 << 24;
-const STEP_MANAGER: u64 = 1 << 41;
-/// slurm.h, `JOB_IMPLICIT_MAX_NODES`: `max_nodes` is only the task count.
-const IMPLICIT_MAX_NODES: u64 = 1 << 47;
 /// The `bit_flags` that slurmctld sets for its own bookkeeping.
 const INTERNAL_FLAGS: [u32; 20] =
     [2, 3, 7, 10, 11, 12, 13, 16, 17, 18, 20, 21, 29, 31, 32, 33, 41, 46, 47, 51];
-/// slurm.h, `MEM_PER_CPU`.
-const MEM_PER_CPU: u64 = 1 << 63;
 /// slurm.h, `WARN_SENT`.
 pub(super) const WARN_SENT: u16 = 1 << 15;
-/// slurm.h, `NICE_OFFSET`, which site factors use too.
-const NICE_OFFSET: i64 = 0x8000_0000;
 /// Stands in for the purged script of a job that cannot run again.
 const NO_SCRIPT: &str = "#!/bin/sh\nexit 1\n";
 
@@ -38,7 +27,7 @@ pub(super) fn spec(
     findings: &mut Findings,
 ) -> Result<JobSpec, String> {
     let (job, cluster) = (saved.job, import.cluster());
-    if job.bit_flags & STEP_MANAGER != 0 && has_started(job) && !is_finished(job) {
+    if job.bit_flags & job_flags::STEP_MANAGER != 0 && has_started(job) && !is_finished(job) {
         return Err(String::from("it runs with a step manager (--stepmgr); let it finish"));
     }
     let mut desc = description(context.release, saved);
@@ -68,7 +57,7 @@ pub(super) fn spec(
             false => refused.text,
         })?;
     complete(import, context, saved, &mut spec, findings);
-    spec.requests.bitflags &= job.bit_flags | !TASKS_SET;
+    spec.requests.bitflags &= job.bit_flags | !job_flags::NTASKS_SET;
     if has_started(job) {
         adjust(saved, &mut spec.size);
     }
@@ -118,7 +107,7 @@ fn complete(
         spec.requests.bitflags |= QOS_GRANTED;
     }
     if job.site_factor != NO_VAL {
-        let factor = i64::from(job.site_factor) - NICE_OFFSET;
+        let factor = i64::from(job.site_factor) - i64::from(NICE_OFFSET);
         spec.requests.site_factor = i32::try_from(factor).unwrap_or(0);
     }
     spec.user_name = job.user_name.clone().or(spec.user_name.take());
@@ -179,7 +168,7 @@ fn description(release: Release, saved: Saved<'_>) -> JobDesc {
     let Saved { job, details } = saved;
     let internal = INTERNAL_FLAGS.iter().fold(0_u64, |mask, bit| mask | 1 << bit);
     // Before 25.11 that bit marks a resized job.
-    let resized = if release < Release::V25_11 { EXTERNAL } else { 0 };
+    let resized = if release < Release::V25_11 { job_flags::EXTERNAL } else { 0 };
     JobDesc {
         user_id: job.user_id,
         group_id: job.group_id,
@@ -278,12 +267,17 @@ fn placement(release: Release, saved: Saved<'_>) -> JobDesc {
 /// The submitted counts. slurmctld fills in some that the user left out, and `bit_flags` tells which.
 fn size(Saved { job, details }: Saved<'_>) -> JobDesc {
     let is_set = |flag: u64| job.bit_flags & flag != 0;
-    let has_tasks = is_set(TASKS_SET) || !has_started(job) || job.tres_per_task.is_some();
-    let has_cpus = is_set(CPUS_SET) || details.orig_cpus_per_task > 1;
-    let has_memory = is_set(MEMORY_SET) || details.orig_pn_min_memory != 0;
+    let has_tasks =
+        is_set(job_flags::NTASKS_SET) || !has_started(job) || job.tres_per_task.is_some();
+    let has_cpus = is_set(job_flags::CPUS_SET) || details.orig_cpus_per_task > 1;
+    let has_memory = is_set(job_flags::MEMORY_SET) || details.orig_pn_min_memory != 0;
     let mut desc = JobDesc {
         min_nodes: details.min_nodes,
-        max_nodes: if is_set(IMPLICIT_MAX_NODES) { NO_VAL } else { unless_zero(details.max_nodes) },
+        max_nodes: if is_set(job_flags::IMPLICIT_MAX_NODES) {
+            NO_VAL
+        } else {
+            unless_zero(details.max_nodes)
+        },
         min_cpus: details.orig_min_cpus,
         max_cpus: details.orig_max_cpus,
         num_tasks: if has_tasks { unless_zero(details.num_tasks) } else { NO_VAL },

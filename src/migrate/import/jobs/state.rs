@@ -1,5 +1,6 @@
 //! A job's state, times, hold and attempt.
 
+use flurm_base::slurm::job_state;
 use flurm_base::{AttemptId, Span};
 use flurm_model::{
     EndCause, Hold, Import, Job, JobBase, JobFlags, Launch, Reason, StopCause, Suspension,
@@ -13,8 +14,6 @@ use crate::slurm_state::JobStateRecord;
 
 /// job_record.h: marks a limit that an administrator has set.
 pub(super) const ADMIN_SET_LIMIT: u16 = 0xffff;
-/// slurm.h, `JOB_STATE_BASE`.
-const BASE_MASK: u32 = 0xff;
 /// In the order of their numbers.
 const BASES: [JobBase; 12] = [
     JobBase::Pending,
@@ -32,7 +31,7 @@ const BASES: [JobBase; 12] = [
 ];
 
 fn base(job: &JobStateRecord) -> Option<JobBase> {
-    BASES.get((job.job_state & BASE_MASK) as usize).copied()
+    BASES.get((job.job_state & job_state::BASE) as usize).copied()
 }
 
 pub(super) fn is_completing(job: &JobStateRecord) -> bool {

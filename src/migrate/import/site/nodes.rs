@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use flurm_base::slurm::node_state;
 use flurm_base::{BitSet, Hostlist, Time};
 use flurm_model::{
     Command, Import, InitialState, Node, NodeBase, NodeConf, NodeFlags, NodeName, PowerProgram,
@@ -12,15 +13,6 @@ use super::{time, words};
 use crate::import::Findings;
 use crate::slurm_state::{NodeState, NodeStateRecord};
 
-// `enum node_states` of slurm.h, in the low bits of `node_state`.
-const BASE_MASK: u32 = 0xf;
-const DOWN: u32 = 1;
-const IDLE: u32 = 2;
-const ALLOCATED: u32 = 3;
-const MIXED: u32 = 5;
-const FUTURE: u32 = 6;
-/// A FUTURE node that `slurmd -F` has claimed.
-const DYNAMIC_FUTURE: u32 = 1 << 19;
 /// The flags that are stored here too. The others derive from jobs and reservations.
 const CARRIED: u32 = NodeFlags::CLOUD
     | NodeFlags::DRAIN
@@ -127,10 +119,10 @@ fn without_sockets(gres: &str) -> String {
 
 /// `facts` and `registered` stay unset, so that no job starts before the node has registered.
 fn restore_state(node: &mut Node, saved: &NodeStateRecord, at: Time) {
-    node.base = match saved.node_state & BASE_MASK {
-        IDLE | ALLOCATED | MIXED => NodeBase::Up,
-        DOWN => NodeBase::Down,
-        FUTURE => NodeBase::Future,
+    node.base = match saved.node_state & node_state::BASE {
+        node_state::IDLE | node_state::ALLOCATED | node_state::MIXED => NodeBase::Up,
+        node_state::DOWN => NodeBase::Down,
+        node_state::FUTURE => NodeBase::Future,
         _ => NodeBase::Unknown,
     };
     let configured = node.flags.0 & (NodeFlags::DYNAMIC_NORM | NodeFlags::CLOUD);
@@ -149,7 +141,8 @@ fn restore_state(node: &mut Node, saved: &NodeStateRecord, at: Time) {
 }
 
 fn restore_power(node: &mut Node, saved: &NodeStateRecord, at: Time) {
-    let has_jobs = matches!(saved.node_state & BASE_MASK, ALLOCATED | MIXED);
+    let has_jobs =
+        matches!(saved.node_state & node_state::BASE, node_state::ALLOCATED | node_state::MIXED);
     if has_jobs && node.flags.has(NodeFlags::POWERED_DOWN) {
         // slurmctld allocated the node and stopped before it ran `ResumeProgram`.
         node.flags.0 &= !(NodeFlags::POWERED_DOWN | NodeFlags::POWER_UP);
@@ -169,7 +162,7 @@ fn restore_power(node: &mut Node, saved: &NodeStateRecord, at: Time) {
 /// features differ from slurm.conf.
 fn restore_updates(node: &mut Node, saved: &NodeStateRecord) -> bool {
     // Only these nodes learn their address at run time; for the others slurm.conf decides.
-    if node.flags.has(NodeFlags::CLOUD) || saved.node_state & DYNAMIC_FUTURE != 0 {
+    if node.flags.has(NodeFlags::CLOUD) || saved.node_state & node_state::DYNAMIC_FUTURE != 0 {
         if let Some(address) = &saved.comm_name {
             node.conf.address.clone_from(address);
         }

@@ -111,11 +111,11 @@ pub struct NodePower {
 /// Slurm's values for the `NextState` of a reboot: a base state and flags.
 pub mod next_states {
     /// Out of service.
-    pub const DOWN: u32 = 1;
+    pub const DOWN: u32 = flurm_base::slurm::node_state::DOWN;
     /// Clear the DRAIN that was set for the reboot.
-    pub const UNDRAIN: u32 = 1 << 6;
+    pub const UNDRAIN: u32 = flurm_base::slurm::node_state::UNDRAIN;
     /// In service, whatever it was before.
-    pub const RESUME: u32 = 1 << 8;
+    pub const RESUME: u32 = flurm_base::slurm::node_state::RESUME;
 }
 
 impl Node {

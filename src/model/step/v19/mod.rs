@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{BitSet, work};
 
+use crate::step::create::TASKS_PER_NODE_MAX;
 use crate::step::step_flags;
 use crate::{
     CoreMap, Errno, Job, JobSteps, Memory, NodeAllocation, NodeAllocationState, NodeName, Refusal,
@@ -26,9 +27,6 @@ const DIST_ARBITRARY: u32 = 3;
 const DIST_PLANE: u32 = 4;
 const DIST_UNKNOWN: u32 = 0x2000;
 const DIST_PACK_NODES: u32 = 0x80_0000;
-
-/// Tasks a node may have (`MaxTasksPerNode`).
-const TASKS_PER_NODE_MAX: u32 = 512;
 
 /// One of the job's nodes, with the CPUs available to the step.
 struct Candidate<'a> {

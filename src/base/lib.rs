@@ -23,6 +23,7 @@ mod shared;
 pub mod slurm;
 pub mod spank;
 pub mod steps;
+pub mod sync;
 pub mod text;
 mod time;
 pub mod work;

@@ -7,8 +7,9 @@
 use std::cell::RefCell;
 use std::io::ErrorKind;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use flurm_base::sync::Mutex;
 use flurm_conf::associations::{Associations, Parsed};
 use flurm_conf::{
     BurstConf, CgroupConf, Conf, DbdConf, Diagnostic, FILE_BYTES_MAX, FlurmConf, GresConf,
@@ -62,7 +63,7 @@ impl<T> ParseCache<T> {
     }
 
     fn after(&self, files: &[File], basis: Option<&Arc<Conf>>) -> Next<T> {
-        let parsed = self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
+        let parsed = self.parsed.lock();
         let same_basis = |one: &&CacheEntry<T>| match (&one.basis, basis) {
             (None, None) => true,
             (Some(known), Some(given)) => Arc::ptr_eq(known, given),
@@ -79,7 +80,7 @@ impl<T> ParseCache<T> {
     }
 
     fn keep(&self, files: Vec<File>, basis: Option<&Arc<Conf>>, value: &Arc<T>) {
-        let mut parsed = self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut parsed = self.parsed.lock();
         if CACHED_MAX <= parsed.len() {
             parsed.remove(0);
         }

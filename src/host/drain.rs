@@ -2,10 +2,11 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use flurm_base::sync::Mutex;
 use flurm_rt::{AsyncRuntime, Env, Listener, Net, Peer, Select2};
 
 /// A gate with a count of those who have passed it. Clones share it.
@@ -24,7 +25,7 @@ pub(crate) struct Active(Drain);
 
 impl Drain {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn wake(mut state: MutexGuard<'_, State>) {

@@ -1,7 +1,8 @@
 //! Run-time log level changes, passed from a daemon component to the owner of the logger.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use flurm_base::sync::Mutex;
 use flurm_conf::Conf;
 use flurm_model::Tuning;
 
@@ -64,7 +65,7 @@ impl Eq for SharedLevels {}
 
 impl LogControl {
     fn lock(&self) -> MutexGuard<'_, Levels> {
-        self.current.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current.0.lock()
     }
 
     /// Creates a channel with the value of the daemon's syslog key, such as `SlurmdSyslogDebug`.

@@ -3,8 +3,10 @@
 //! Pending notifications coalesce. It is runtime-independent, so signal handling, other tasks and
 //! the simulator can all use it.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::task::{Poll, Waker};
+
+use flurm_base::sync::Mutex;
 
 /// Wakes a task, for example to reload its configuration. Clones share state.
 #[derive(Clone, Debug, Default)]
@@ -45,7 +47,7 @@ impl Notify {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -4,9 +4,10 @@
 //! [`Executor::Snapshot`], so neither delays a heartbeat.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, RwLock};
 
+use flurm_base::sync::RwLock;
 use flurm_rt::{AsyncRuntime, Env, Executor, File, Fs, Mutex};
 use futures_util::{Stream, StreamExt};
 use openraft::OptionalSend;

@@ -1,11 +1,12 @@
 //! [`Node`], the host's handle to a Raft member.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
 use flurm_base::Span;
+use flurm_base::sync::{Mutex, RwLock};
 use flurm_rt::{
     Addr, AsyncRuntime, Env, Executor, Fs, MpscSender, Net, Oneshot, Watch, WatchReceiver,
     WatchSender,
@@ -330,7 +331,7 @@ impl<E: Env, S: StateMachine> Node<E, S> {
     }
 
     pub(crate) fn set_forward_handler(&self, handler: ForwardHandler) {
-        *self.inner.handler.lock().unwrap_or_else(PoisonError::into_inner) = Some(handler);
+        *self.inner.handler.lock() = Some(handler);
     }
 
     /// Sends a request to another member's forward handler and waits for the answer.
@@ -420,12 +421,12 @@ impl<E: Env, S: StateMachine> Node<E, S> {
 
     /// Stops the member, flushes pending writes and closes its files. Idempotent.
     pub async fn shutdown(&self) {
-        let stop = self.inner.stop.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let stop = self.inner.stop.lock().clone();
         stop.send_if_different(true);
         // A task that panicked has reported that itself.
         drop(self.inner.raft.shutdown().await);
         self.inner.store.close().await;
-        let server = self.inner.server.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let server = self.inner.server.lock().take();
         if let Some(server) = server {
             drop(server.await);
         }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use flurm_base::Bounds;
+use flurm_base::sync::Mutex;
 use flurm_rt::{Container, Usage};
 
 use crate::cgroup::{Layout, Placement, TargetCgroup};
@@ -50,7 +51,7 @@ impl UsageTable {
     }
 
     fn accounts(&self) -> MutexGuard<'_, BTreeMap<String, Usage>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,11 +1,12 @@
 //! Databases. Each connection lives on a thread of its own: one writer and a pool of readers.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use flurm_base::sync::Mutex;
 use flurm_rt::{Database, Location, Snapshot, Stored, Work};
 use flurm_sql::{Engine, Reader, Server, Source, Writer};
 use flurm_store::{Schema, StoreError};
@@ -121,7 +122,7 @@ impl Pool {
         let permit = tokio::time::timeout(READER_WAIT, Arc::clone(&self.readers).acquire_owned());
         let busy = |_| StoreError::Unavailable(format!("{READERS_MAX} other queries are running"));
         let permit = permit.await.map_err(busy)?.map_err(stopped)?;
-        let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let idle = self.idle.lock().pop();
         let reads = match idle {
             Some(reads) => reads,
             None => {
@@ -162,7 +163,7 @@ impl Database for Pool {
             // Wakes the writer, which ends without a reply.
             let _ = self.write_with(Box::new(|_| Ok(()))).await;
             while Arc::strong_count(&self.is_closed) > 1 {
-                self.idle.lock().unwrap_or_else(PoisonError::into_inner).clear();
+                self.idle.lock().clear();
                 tokio::time::sleep(CLOSE_PAUSE).await;
             }
             Ok(())
@@ -187,7 +188,7 @@ impl Snapshot for Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         if self.reads.send(Read::End).is_ok() {
-            self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(self.reads.clone());
+            self.idle.lock().push(self.reads.clone());
         }
     }
 }

@@ -5,8 +5,9 @@
 use std::io;
 use std::net::TcpStream;
 use std::os::fd::{FromRawFd, OwnedFd, RawFd};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use flurm_base::sync::Mutex;
 use flurm_rt::Handed;
 
 use crate::child::FD_FIRST_OWN;
@@ -30,12 +31,12 @@ pub fn keep_handed(value: &str) -> io::Result<()> {
 
 /// Stores a connection, such as one received by the fork server.
 pub(crate) fn keep(given: OwnedFd) {
-    *INHERITED.lock().unwrap_or_else(PoisonError::into_inner) = Some(given);
+    *INHERITED.lock() = Some(given);
 }
 
 /// Takes the inherited connection.
 pub(crate) fn take() -> Option<TcpStream> {
-    let given = INHERITED.lock().unwrap_or_else(PoisonError::into_inner).take()?;
+    let given = INHERITED.lock().take()?;
     let stream = TcpStream::from(given);
     stream.set_nonblocking(true).ok().map(|()| stream)
 }

@@ -7,7 +7,8 @@
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::io;
-use std::sync::{Mutex, PoisonError};
+
+use flurm_base::sync::Mutex;
 
 use crate::library::SharedLibrary;
 use crate::spawner;
@@ -196,7 +197,7 @@ pub(crate) async fn open_session(user: &str, host: &str) -> io::Result<()> {
         // pam_limits sets the job's limits on this process.
         let session = crate::limits::as_inherited(|| Session::open(&user, &host));
         let session = session.map_err(|error| format!("open-file limit: {error}"))??;
-        *SESSION.lock().unwrap_or_else(PoisonError::into_inner) = Some(session);
+        *SESSION.lock() = Some(session);
         Ok::<_, String>(())
     });
     opened.await?.map_err(io::Error::other)
@@ -204,11 +205,11 @@ pub(crate) async fn open_session(user: &str, host: &str) -> io::Result<()> {
 
 /// Closes the session, if any.
 pub(crate) async fn close_session() -> io::Result<()> {
-    if SESSION.lock().unwrap_or_else(PoisonError::into_inner).is_none() {
+    if SESSION.lock().is_none() {
         return Ok(());
     }
     let closed = spawner::run(|| {
-        let session = SESSION.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let session = SESSION.lock().take();
         session.map_or(Ok(()), |session| session.close())
     });
     closed.await?.map_err(io::Error::other)

@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::os::unix::ffi::OsStrExt;
 use std::ptr;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{MutexGuard, OnceLock};
 
+use flurm_base::sync::Mutex;
 use flurm_rt::{PmixEvent, PmixJob, PmixServer};
 use tokio::sync::mpsc;
 
@@ -46,7 +47,7 @@ unsafe impl Send for Call {}
 
 impl CallbackState {
     fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 
     fn enter(&self, on_data: OnData, context: *mut c_void) -> u64 {

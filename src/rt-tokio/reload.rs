@@ -11,8 +11,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
+use flurm_base::sync::Mutex;
 use flurm_rt::Addr;
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::net::SocketAddrUnix;
@@ -26,7 +27,7 @@ const LISTENERS: &str = "FLURM_LISTENERS";
 static INHERITED: Mutex<Vec<(Addr, OwnedFd)>> = Mutex::new(Vec::new());
 
 fn inherited() -> MutexGuard<'static, Vec<(Addr, OwnedFd)>> {
-    INHERITED.lock().unwrap_or_else(PoisonError::into_inner)
+    INHERITED.lock()
 }
 
 /// The address of a listening socket; `None` for any other descriptor, and for a socket that was

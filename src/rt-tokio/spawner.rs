@@ -7,8 +7,9 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
+use std::sync::{MutexGuard, OnceLock, mpsc};
 
+use flurm_base::sync::Mutex;
 use flurm_rt::MemoryPolicy;
 use tokio::sync::oneshot;
 
@@ -50,14 +51,14 @@ enum Request {
 static AWAITED: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());
 
 pub(crate) fn awaited() -> MutexGuard<'static, BTreeSet<u32>> {
-    AWAITED.lock().unwrap_or_else(PoisonError::into_inner)
+    AWAITED.lock()
 }
 
 /// Waits until no work of [`run`] is in progress, which may take long, and keeps it that way. The
 /// orphan reaper must stay away from the children of that work.
 pub(crate) fn idle() -> MutexGuard<'static, ()> {
     static WORKING: Mutex<()> = Mutex::new(());
-    WORKING.lock().unwrap_or_else(PoisonError::into_inner)
+    WORKING.lock()
 }
 
 /// Forks a child that executes `plan`.

@@ -4,8 +4,9 @@
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use flurm_base::sync::Mutex;
 use flurm_store::{StoreError, Tx};
 
 /// The result of a database operation.
@@ -88,10 +89,10 @@ async fn with_result<'a, T: Send + 'static>(
     let filled = Arc::clone(&slot);
     run(Box::new(move |tx| {
         let result = work(tx)?;
-        *filled.lock().unwrap_or_else(PoisonError::into_inner) = Some(result);
+        *filled.lock() = Some(result);
         Ok(())
     }))
     .await?;
-    let result = slot.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let result = slot.lock().take();
     Ok(result.expect("a transaction that succeeds has run its work"))
 }

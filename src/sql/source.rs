@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Mutex, PoisonError};
 
+use flurm_base::sync::Mutex;
 use flurm_store::{Schema, StoreError};
 
 use crate::connection::{Access, Connection};
@@ -71,11 +71,11 @@ impl Source {
     /// Makes SQLite transactions fail that would leave less than `bytes` available to `directory`.
     pub fn reserve_space(&self, directory: &Path, bytes: u64) {
         let reserve = Reserve { directory: directory.to_owned(), bytes };
-        *self.reserve.lock().unwrap_or_else(PoisonError::into_inner) = Some(reserve);
+        *self.reserve.lock() = Some(reserve);
     }
 
     pub(crate) fn reserve(&self) -> Option<Reserve> {
-        self.reserve.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.reserve.lock().clone()
     }
 
     pub(crate) fn connect(&self, access: Access) -> Result<Box<dyn Connection>, StoreError> {

@@ -9,9 +9,10 @@ use std::io::{self, Read};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use flurm_base::sync::Mutex;
 use flurm_host::admin::{Build, Executable, Liveness};
 use flurm_host::trace::Sampler;
 use flurm_host::{PlantedPanics, Role, Setup};
@@ -91,7 +92,7 @@ pub fn absolute(path: impl AsRef<Path>) -> io::Result<PathBuf> {
 /// starts again, so that the service goes on.
 pub(super) fn exec_if_prepared() -> Result<(), String> {
     let Some(process) = PROCESS.get() else { return Ok(()) };
-    let prepared = process.listeners.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let prepared = process.listeners.lock().take();
     let Some(listeners) = prepared else { return Ok(()) };
     tracing::info!("executing {}", process.installed.display());
     let error = listeners.exec(&mut process.command(&process.installed));
@@ -189,7 +190,7 @@ impl Executable for Process {
     fn prepare_exec(&self) -> Result<(), String> {
         let kept =
             Listeners::keep().map_err(|error| format!("could not keep the sockets: {error}"));
-        *self.listeners.lock().unwrap_or_else(PoisonError::into_inner) = Some(kept?);
+        *self.listeners.lock() = Some(kept?);
         Ok(())
     }
 }
@@ -197,6 +198,6 @@ impl Executable for Process {
 /// Cancels a prepared reload, because the daemon is to stop.
 pub(super) fn cancel() {
     if let Some(process) = PROCESS.get() {
-        process.listeners.lock().unwrap_or_else(PoisonError::into_inner).take();
+        process.listeners.lock().take();
     }
 }

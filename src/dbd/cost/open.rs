@@ -2,7 +2,9 @@
 //! user can have hundreds of connections.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
+
+use flurm_base::sync::Mutex;
 
 use super::{Allowance, Meter};
 use crate::Refusal;
@@ -35,7 +37,7 @@ pub(crate) struct Reservation {
 
 impl OpenTransactions {
     fn lock(&self) -> MutexGuard<'_, Totals> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns the meter for a user's next request.

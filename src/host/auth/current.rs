@@ -2,8 +2,9 @@
 //!
 //! Each exchange takes one reference and keeps it, so it never mixes old and new keys.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use flurm_base::sync::RwLock;
 use flurm_rt::Env;
 
 use crate::auth::Auth;
@@ -28,7 +29,7 @@ impl<E: Env> AuthCell<E> {
 
     /// Returns the active state.
     pub(crate) fn now(&self) -> Arc<Auth<E>> {
-        self.held.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.held.read().clone()
     }
 
     /// Returns a copy unaffected by reloads, for peers that still have the old keys.
@@ -54,7 +55,7 @@ impl<E: Env> AuthCell<E> {
             flurm_base::sometimes!("a daemon took other keys");
             tracing::info!("loaded new authentication keys: {auth:?}");
         }
-        *self.held.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(auth);
+        *self.held.write() = Arc::new(auth);
         Ok(())
     }
 }

@@ -5,10 +5,11 @@
 //! be wrong, so a difference is only reported.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
+use flurm_base::sync::Mutex;
 use flurm_model::{ClusterAct, Command};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use sha2::{Digest as _, Sha256};
@@ -41,7 +42,7 @@ pub(crate) struct Digests(Mutex<(BTreeMap<u64, Digest>, Option<DigestCheck>)>);
 
 impl Digests {
     fn lock(&self) -> MutexGuard<'_, (BTreeMap<u64, Digest>, Option<DigestCheck>)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn at(&self, index: u64) -> Option<Digest> {

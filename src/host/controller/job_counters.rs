@@ -1,9 +1,10 @@
 //! Keeps the [`JobCounters`] of Slurm's metrics while this controller leads and `MetricsType` is
 //! set. Otherwise there are none, and applying an entry costs nothing more.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
+use flurm_base::sync::Mutex;
 use flurm_ctld::metrics::{JobCounters, MetricsAccess};
 use flurm_model::Cluster;
 use flurm_rt::{AsyncRuntime, Env};
@@ -24,7 +25,7 @@ pub(crate) struct JobCountersCell(Mutex<Option<Box<JobCounters>>>);
 impl JobCountersCell {
     pub(crate) fn applied(&mut self, cluster: &Cluster) {
         // A panic in an update leaves no counters, so they are counted again.
-        let cell = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let cell = self.0.get_mut();
         if let Some(mut counters) = cell.take() {
             counters.applied(cluster);
             *cell = Some(counters);
@@ -32,7 +33,7 @@ impl JobCountersCell {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Box<JobCounters>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

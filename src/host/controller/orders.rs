@@ -2,7 +2,6 @@
 //! commit the result.
 
 use std::path::PathBuf;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
@@ -145,7 +144,7 @@ pub(crate) async fn call_node_in<E: Env>(
 /// Records that a node responded.
 pub(crate) fn record_response<E: Env>(controller: &Controller<E>, node: &NodeName) {
     let now = clock_now(controller);
-    controller.health().lock().unwrap_or_else(PoisonError::into_inner).heard(now, node);
+    controller.health().lock().heard(now, node);
 }
 
 /// Returns the time for liveness tracking: monotonic, so clock adjustments cannot affect it.

@@ -1,9 +1,10 @@
 //! Accepts and authenticates persistent connections.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use flurm_base::sync::Mutex;
 use flurm_dbd::cost::OpenTransactions;
 use flurm_dbd::{Caller, Refusal};
 use flurm_rt::{Addr, AsyncRuntime, Env, Listener, Net, Peer};
@@ -45,7 +46,7 @@ pub(super) struct Permit(Quota, u32);
 impl Quota {
     /// Takes a unit unless the user has `most`.
     pub(super) fn take(&self, uid: u32, most: usize) -> Option<Permit> {
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.lock();
         let count = counts.entry(uid).or_default();
         (*count < most).then(|| {
             *count += 1;
@@ -66,7 +67,7 @@ impl Quota {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let mut counts = self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.0.lock();
         let left = counts.remove(&self.1).unwrap_or(1) - 1;
         counts.extend((left > 0).then_some((self.1, left)));
     }

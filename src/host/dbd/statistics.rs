@@ -1,8 +1,9 @@
 //! Request counters for `sacctmgr show stats`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use flurm_base::sync::Mutex;
 use flurm_base::{Span, Time};
 use flurm_wire::dbd::{DbdStats, Rollup, RollupStats, RpcCount};
 
@@ -22,7 +23,7 @@ pub(super) struct Statistics(Arc<Mutex<Counts>>);
 
 impl Statistics {
     fn lock(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn count(&self, msg_type: u16, uid: u32, took: Span) {

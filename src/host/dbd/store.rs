@@ -1,7 +1,8 @@
 //! An accounting database with its catalog cached in memory.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use flurm_base::sync::Mutex;
 use flurm_dbd::catalog::CopyState;
 use flurm_dbd::{Caller, Catalog, Context, SCHEMA, Settings, history};
 use flurm_rt::{Clock, Database, Env, Location, Snapshot};
@@ -22,7 +23,7 @@ struct Cache(Arc<Mutex<Option<Catalog>>>);
 impl Cache {
     fn catalog(&self, tx: &mut dyn Tx) -> Result<Catalog, StoreError> {
         let version = Catalog::stored_version(tx)?;
-        let cached = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let cached = self.0.lock().clone();
         if let Some(cached) = cached.filter(|cached| cached.version() == version) {
             return Ok(cached);
         }
@@ -32,7 +33,7 @@ impl Cache {
     }
 
     fn offer(&self, catalog: &Catalog) {
-        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.0.lock();
         if cached.as_ref().is_none_or(|cached| cached.version() < catalog.version()) {
             *cached = Some(catalog.clone());
         }
@@ -78,7 +79,7 @@ impl Store {
     }
 
     pub(crate) fn forget_catalog(&self) {
-        *self.cache.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.cache.0.lock() = None;
     }
 
     pub(crate) async fn view(&self) -> Result<View, StoreError> {
@@ -113,8 +114,7 @@ impl Store {
         };
         let written = self.database.write(transaction).await?;
         // A writer saw the current catalog, even if a restored database has lowered its version.
-        *self.cache.0.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some(written.catalogs.1.clone());
+        *self.cache.0.lock() = Some(written.catalogs.1.clone());
         Ok(written)
     }
 

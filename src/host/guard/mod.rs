@@ -12,9 +12,10 @@ mod session;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use flurm_base::sync::Mutex;
 use flurm_rt::{Addr, AsyncRuntime, Env, Listener, Net};
 use flurm_wire::{Header, Release, frame};
 use futures_util::future::{join, join_all};
@@ -89,7 +90,7 @@ impl<E: Env> Guard<E> {
     }
 
     fn ready(&self) -> MutexGuard<'_, Vec<Option<SocketAddr>>> {
-        self.ready.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ready.lock()
     }
 
     async fn watch(&self, position: usize) -> Infallible {

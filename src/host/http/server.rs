@@ -2,9 +2,9 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use flurm_base::sync::Mutex;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::{Method, StatusCode, header};
@@ -98,7 +98,7 @@ async fn read_up_to(socket: &mut dyn Socket, head: &mut Vec<u8>, limit: usize) -
 async fn exchange(stream: HyperStream, handler: Handler<'_>) {
     let handler = Mutex::new(Some(handler));
     let service = service_fn(|request: http::Request<hyper::body::Incoming>| {
-        let handler = handler.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let handler = handler.lock().take();
         let request = Request(request.into_parts().0);
         async move { Ok::<_, Infallible>(respond(request, handler).await.0) }.boxed()
     });

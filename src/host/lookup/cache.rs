@@ -6,10 +6,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_base::Span;
+use flurm_base::sync::Mutex;
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
@@ -68,12 +69,8 @@ struct Slot<K: Ord, V>(Arc<Mutex<State<K, V>>>, K);
 
 impl<K: Ord, V> Drop for Slot<K, V> {
     fn drop(&mut self) {
-        let _ended = lock(&self.0).running.remove(&self.1);
+        let _ended = self.0.lock().running.remove(&self.1);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl<K: Ord + Clone + Send + Sync + 'static, V: Clone + Send + 'static> Cache<K, V> {
@@ -107,7 +104,7 @@ impl<K: Ord + Clone + Send + Sync + 'static, V: Clone + Send + 'static> Cache<K,
                 }
             }
         }
-        match lock(&self.state).entries.get(&key) {
+        match self.state.lock().entries.get(&key) {
             Some(Entry { answer: Some(answer), .. }) => Ok(answer.clone()),
             Some(Entry { error: Some((kind, text)), .. }) => {
                 Err(io::Error::new(*kind, text.clone()))
@@ -122,7 +119,7 @@ impl<K: Ord + Clone + Send + Sync + 'static, V: Clone + Send + 'static> Cache<K,
         F: Future<Output = io::Result<Option<V>>> + Send + 'static,
     {
         let now = env.clock().monotonic();
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let wait = match state.entries.get(key) {
             Some(entry) if now < entry.expires => return Next::Return,
             Some(_) => REFRESH_WAIT,
@@ -136,7 +133,7 @@ impl<K: Ord + Clone + Send + Sync + 'static, V: Clone + Send + 'static> Cache<K,
             let done = async move {
                 let task = E::Rt::spawn(async move {
                     let result = lookup.await;
-                    lock(&slot.0).store(&slot.1, result, env.clock().monotonic(), ttl);
+                    slot.0.lock().store(&slot.1, result, env.clock().monotonic(), ttl);
                     drop(slot);
                 });
                 let _ended = task.await;
@@ -159,19 +156,19 @@ impl<K: Ord + Clone + Send + Sync + 'static, V: Clone + Send + 'static> Cache<K,
 
     /// Returns the last answer for `key`, however old, without a lookup.
     pub(super) fn last(&self, key: &K) -> Option<V> {
-        lock(&self.state).entries.get(key)?.answer.clone()?
+        self.state.lock().entries.get(key)?.answer.clone()?
     }
 
     /// Makes the next use of `key` look it up again.
     pub(super) fn expire(&self, key: &K) {
-        if let Some(entry) = lock(&self.state).entries.get_mut(key) {
+        if let Some(entry) = self.state.lock().entries.get_mut(key) {
             entry.expires = Span(0);
         }
     }
 
     /// Makes the next use of every key look it up again.
     pub(super) fn expire_all(&self) {
-        lock(&self.state).entries.values_mut().for_each(|entry| entry.expires = Span(0));
+        self.state.lock().entries.values_mut().for_each(|entry| entry.expires = Span(0));
     }
 }
 

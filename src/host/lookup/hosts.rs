@@ -2,9 +2,10 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use flurm_base::Span;
+use flurm_base::sync::Mutex;
 use flurm_conf::Conf;
 use flurm_rt::{Env, Net};
 
@@ -74,7 +75,7 @@ impl<E: Env> Resolver<E> {
 
     /// Selects the families of the addresses that are returned from now on.
     pub(crate) fn enable(&self, families: Families) {
-        *self.families.lock().unwrap_or_else(PoisonError::into_inner) = families;
+        *self.families.lock() = families;
     }
 
     /// Resolves a host to an address of the enabled [`Families`].
@@ -91,7 +92,7 @@ impl<E: Env> Resolver<E> {
             Ok(Some(found))
         };
         let found = self.cache.get(&self.env, host.to_owned(), look_up).await;
-        let families = *self.families.lock().unwrap_or_else(PoisonError::into_inner);
+        let families = *self.families.lock();
         let found = found.map(|all| families.choose(&all?));
         let mut addr =
             found.and_then(|addr| Ok(addr.ok_or(io::ErrorKind::NotFound)?)).map_err(|error| {

@@ -1,9 +1,10 @@
 //! `/livez`, `/healthz` and `/readyz`, with the status codes of Slurm 26.05.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_base::Span;
+use flurm_base::sync::Mutex;
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Message;
 use futures_util::future::BoxFuture;
@@ -71,7 +72,7 @@ pub(crate) struct Readiness {
 
 impl Readiness {
     fn last(&self) -> Checks {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.last.lock().clone()
     }
 
     /// Returns the result of `checks`, or of a round that has just ended.
@@ -79,7 +80,7 @@ impl Readiness {
         let mut fresh_until = self.fresh_until.lock().await;
         if *fresh_until <= env.clock().monotonic() {
             let result = checks.await;
-            *self.last.lock().unwrap_or_else(PoisonError::into_inner) = result;
+            *self.last.lock() = result;
             *fresh_until = env.clock().monotonic() + FRESH;
         }
         self.last()

@@ -1,9 +1,10 @@
 //! Latency of the RPCs that a daemon serves.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use flurm_base::Span;
+use flurm_base::sync::Mutex;
 use flurm_wire::names;
 use prometheus_client::metrics::counter::Counter;
 
@@ -35,7 +36,7 @@ impl RpcMetrics {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u16, (&'static str, Durations)>> {
-        self.by_type.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_type.lock()
     }
 
     pub(crate) fn observe(&self, msg_type: u16, took: Span) {

@@ -10,9 +10,10 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use flurm_base::sync::RwLock;
 use flurm_node::trial::{Controller, adapt_report};
 use flurm_rt::{Clock, Env, Fs};
 use flurm_wire::messages::{LastUpdate, ReturnCode};
@@ -84,11 +85,11 @@ impl<E: Env> Controllers<E> {
     }
 
     fn read<T>(&self, get: impl FnOnce(&State) -> T) -> T {
-        get(&self.state.read().unwrap_or_else(PoisonError::into_inner))
+        get(&self.state.read())
     }
 
     fn change(&self, set: impl FnOnce(&mut State)) {
-        set(&mut self.state.write().unwrap_or_else(PoisonError::into_inner));
+        set(&mut self.state.write());
     }
 
     /// Replaces the controller addresses.

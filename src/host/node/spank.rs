@@ -1,10 +1,10 @@
 //! The node daemon's part in SPANK: the helper process of the slurmd context, and the plugins of
 //! each launch. No plugin is ever loaded into this process.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use flurm_base::spank::Plugin;
+use flurm_base::sync::Mutex;
 use flurm_node::launch::SpankOrder;
 use flurm_rt::{
     AsyncRuntime, Child, Env, Fs, JobScripts, Mutex as AsyncMutex, Output, Proc, Spawn, Standard,
@@ -43,7 +43,7 @@ impl<E: Env> Default for SlurmdContext<E> {
 impl<E: Env> SlurmdContext<E> {
     /// The job-script callbacks that the plugins define.
     pub(crate) fn scripts(&self) -> JobScripts {
-        *self.scripts.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.scripts.lock()
     }
 
     /// Ends the helper, if there is one.
@@ -73,7 +73,7 @@ pub(crate) async fn start<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), String> 
     context.stop().await;
     let started = start_helper(daemon).await;
     let scripts = started.as_ref().copied().unwrap_or(ALL_SCRIPTS);
-    *context.scripts.lock().unwrap_or_else(PoisonError::into_inner) = scripts;
+    *context.scripts.lock() = scripts;
     started.map(drop)
 }
 

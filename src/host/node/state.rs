@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock};
 
+use flurm_base::sync::Mutex;
 use flurm_base::{AttemptId, JobId, RequestKey, Span, Time};
 use flurm_conf::{Conf, NodeConf};
 use flurm_model::{Tune, Tuning};
@@ -85,7 +86,7 @@ pub(crate) struct Registrar {
 impl Registrar {
     /// The contents of the controller record in the spool.
     pub(super) fn recorded(&self) -> MutexGuard<'_, Controller> {
-        self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recorded.lock()
     }
 
     /// Returns whether the controllers have accepted this run's first registration. Launches are
@@ -441,7 +442,7 @@ impl<E: Env> NodeDaemon<E> {
     /// Applies `scontrol setdebug` or `setdebugflags`.
     pub(crate) fn tune(&self, tune: Tune) {
         let tuning = {
-            let mut tuning = self.inner.tuning.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut tuning = self.inner.tuning.lock();
             *tuning = tuning.with(tune);
             *tuning
         };
@@ -451,7 +452,7 @@ impl<E: Env> NodeDaemon<E> {
     /// Resets the log settings to the configured ones.
     pub(crate) fn reset_log_levels(&self) {
         let tuning = Tuning::default();
-        *self.inner.tuning.lock().unwrap_or_else(PoisonError::into_inner) = tuning;
+        *self.inner.tuning.lock() = tuning;
         self.inner.dial.set_syslog_level(self.setup().conf().number("SlurmdSyslogDebug"));
         self.inner.dial.turn(LogLevels::of(&self.setup().conf(), "SlurmdDebug", &tuning));
     }
@@ -489,12 +490,12 @@ impl<E: Env> NodeDaemon<E> {
 
     /// This node's GRES.
     pub(crate) fn gres(&self) -> Arc<NodeGres> {
-        self.inner.gres.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.inner.gres.lock().clone()
     }
 
     /// Calls `build` with this node's current configuration and hardware.
     pub(crate) fn with_local<T>(&self, build: impl FnOnce(&LocalNode<'_>) -> T) -> T {
-        let cgroup = self.inner.rules.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let cgroup = self.inner.rules.lock().clone();
         build(&LocalNode {
             conf: &self.setup().conf(),
             node: self.conf(),
@@ -508,7 +509,7 @@ impl<E: Env> NodeDaemon<E> {
 
     /// This node's topology address.
     pub(crate) fn address(&self) -> NodeAddress {
-        self.inner.address.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.inner.address.lock().clone()
     }
 
     /// Reloads gres.conf, cgroup.conf and topology.conf. Changes nothing on error.
@@ -519,9 +520,9 @@ impl<E: Env> NodeDaemon<E> {
         let gres = gres::load(self.env(), path, self.conf(), topology, programs).await?;
         let rules = cgroup::load(self.env(), path, &conf, &gres).await?;
         let address = address_of(self.env(), path, &conf, self.conf()).await?;
-        *self.inner.address.lock().unwrap_or_else(PoisonError::into_inner) = address;
-        *self.inner.gres.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(gres);
-        *self.inner.rules.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(rules);
+        *self.inner.address.lock() = address;
+        *self.inner.gres.lock() = Arc::new(gres);
+        *self.inner.rules.lock() = Arc::new(rules);
         Ok(())
     }
 
@@ -532,13 +533,13 @@ impl<E: Env> NodeDaemon<E> {
 
     /// Returns the lock that is held while the attempt's prolog runs.
     pub(crate) fn prolog_lock(&self, job: JobId, attempt: AttemptId) -> PrologLock<E> {
-        let mut prologs = self.inner.prologs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut prologs = self.inner.prologs.lock();
         prologs.entry((job, attempt)).or_insert_with(|| Arc::new(AsyncMutex::new(()))).clone()
     }
 
     /// Drops the attempt's prolog lock.
     pub(crate) fn drop_prolog_lock(&self, job: JobId, attempt: AttemptId) {
-        let mut prologs = self.inner.prologs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut prologs = self.inner.prologs.lock();
         prologs.remove(&(job, attempt));
     }
 
@@ -553,7 +554,7 @@ impl<E: Env> NodeDaemon<E> {
     }
 
     fn preparing(&self) -> MutexGuard<'_, BTreeSet<(JobId, AttemptId)>> {
-        self.inner.preparing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.preparing.lock()
     }
 
     /// Serializes `Prolog` and `Epilog` under `PrologFlags=Serial`.
@@ -564,12 +565,12 @@ impl<E: Env> NodeDaemon<E> {
     /// Records a user request; `false` if it is a replay.
     pub(crate) fn is_new(&self, key: RequestKey) -> bool {
         let now = self.env().clock().wall();
-        self.inner.seen.lock().unwrap_or_else(PoisonError::into_inner).note(now, key)
+        self.inner.seen.lock().note(now, key)
     }
 
     /// sbcast state. Must not be held across an await.
     pub(crate) fn broadcasts(&self) -> MutexGuard<'_, Broadcasts<E>> {
-        self.inner.broadcasts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.broadcasts.lock()
     }
 
     /// The signals that this run has delivered.
@@ -579,7 +580,7 @@ impl<E: Env> NodeDaemon<E> {
 
     /// The ledger. Must not be held across an await.
     pub(crate) fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.inner.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.ledger.lock()
     }
 
     /// Persists the current ledger or a later state. Concurrent callers share one write, and an

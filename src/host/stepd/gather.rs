@@ -1,10 +1,11 @@
 //! Samples a step's resource usage (`JobAcctGatherType`) and records it for the completion report.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
 use flurm_base::Span;
+use flurm_base::sync::Mutex;
 use flurm_node::attach::RunningTask;
 use flurm_node::usage::{
     Final, MemoryMeasure, Tally, faults_of_children, step_interval_s, transferred,
@@ -116,7 +117,7 @@ impl<E: Env> Gather<E> {
 }
 
 fn lock(samples: &Mutex<Samples>) -> MutexGuard<'_, Samples> {
-    samples.lock().unwrap_or_else(PoisonError::into_inner)
+    samples.lock()
 }
 
 async fn sample<E: Env>(

@@ -1,10 +1,11 @@
 //! Detects batch scripts and steps that exceed their memory limit. The kernel kills them under
 //! cgroup limits; the step daemon does with `JobAcctGatherParams=OverMemoryKill` (slurm.conf(5)).
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use flurm_base::sync::Mutex;
 use flurm_conf::Conf;
 use flurm_node::usage::{MemoryMeasure, gather_interval_s};
 use flurm_rt::{AsyncRuntime, Container, Env, Proc};
@@ -63,7 +64,7 @@ impl MemoryWatch {
 
     /// Returns slurmstepd's message if step `step_id` ran out of memory.
     pub(crate) async fn oom_message<E: Env>(&self, env: &E, step_id: &str) -> Option<String> {
-        let over = *self.over.lock().unwrap_or_else(PoisonError::into_inner);
+        let over = *self.over.lock();
         if let Some(used) = over {
             let limit = self.limit;
             return Some(format!(
@@ -112,7 +113,7 @@ impl MemoryWatch {
                 used = used.saturating_add(measure.bytes(&status, &rollup));
             }
             if used > self.limit {
-                *self.over.lock().unwrap_or_else(PoisonError::into_inner) = Some(used);
+                *self.over.lock() = Some(used);
                 if let Err(error) = container.kill().await {
                     tracing::error!(
                         "could not kill a step that exceeded its memory limit: {error}"

@@ -1,11 +1,12 @@
 //! Server side of a step daemon's control socket. See [`crate::spool::stepd_client`] for the
 //! protocol.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use flurm_access::Endpoint;
 use flurm_access::stepd::control::{ATTACH, NOTIFY, PMI, RELOAD_KEYS, TASKS, TERMINATING};
 use flurm_base::Time;
+use flurm_base::sync::Mutex;
 use flurm_node::access::{Caller, may_ask_stepd};
 use flurm_node::attach::{AttachOrder, Attached, BYTES_MAX};
 use flurm_node::step::StepOrder;
@@ -51,12 +52,12 @@ pub(crate) struct Script(Arc<Mutex<Option<Spawn>>>);
 impl Script {
     /// Records that the script has started.
     pub(crate) fn runs(&self, spawn: &Spawn) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(spawn.clone());
+        *self.0.lock() = Some(spawn.clone());
     }
 
     /// Writes `text` to the script's stderr file.
     async fn write_text<E: Env>(&self, env: &E, text: &[u8]) {
-        let spawn = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let spawn = self.0.lock().clone();
         if let Some(spawn) = spawn {
             let line = user_message::error(env, &String::from_utf8_lossy(text)).await;
             task_programs::write_last(env, &line, &spawn).await;
@@ -100,7 +101,7 @@ enum TerminationState {
 
 impl Termination {
     fn record(&self, signal: u16, at: Time) {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         if matches!(*state, TerminationState::None) {
             *state = TerminationState::Announced(signal, at);
         }
@@ -114,7 +115,7 @@ impl Termination {
         node: &str,
     ) -> Option<String> {
         let (signal, at) = {
-            let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.0.lock();
             let TerminationState::Announced(signal, at) = *state else { return None };
             *state = TerminationState::Reported;
             (signal, at)

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use flurm_base::sync::Mutex;
 use flurm_conf::PlugStack;
 use flurm_node::launch::{SpankOrder, with_overrides};
 use flurm_rt::{
@@ -193,6 +194,6 @@ impl<E: Env> Spank<E> {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 }

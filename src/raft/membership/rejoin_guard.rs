@@ -4,8 +4,10 @@
 //! earlier votes and acknowledgements may have completed a quorum, and voting again could undo that
 //! decision. It therefore rejects Raft requests until it has recovered from its peers.
 
+use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use flurm_base::sync::Mutex;
 
 /// Recovery phase of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +41,7 @@ impl RejoinGuard {
     }
 
     fn locked(&self) -> MutexGuard<'_, Phase> {
-        self.phase.lock().unwrap_or_else(PoisonError::into_inner)
+        self.phase.lock()
     }
 
     pub(crate) fn phase(&self) -> Phase {

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use flurm_base::knob::Knob;
+use flurm_base::sync::Mutex;
 use flurm_rt::{
     Addr, AsyncRuntime, Env, Executor, Instant, Mpsc, MpscReceiver, MpscSender, Net, Oneshot,
     OneshotSender, Select2, Select3, TryRecvError, Watch, WatchReceiver,
@@ -151,7 +152,7 @@ impl<E: Env> Clone for Link<E> {
 }
 
 fn locked<E: Env>(shared: &Mutex<Shared<E>>) -> MutexGuard<'_, Shared<E>> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
+    shared.lock()
 }
 
 /// Endpoint and limits of a link.

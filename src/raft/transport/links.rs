@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use flurm_base::sync::Mutex;
 use flurm_rt::Env;
 
 use crate::applier::Progress;
@@ -80,7 +81,7 @@ impl<E: Env> Links<E> {
     }
 
     fn held(&self) -> MutexGuard<'_, BTreeMap<u64, Held<E>>> {
-        self.shared.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.held.lock()
     }
 
     /// This member.
@@ -150,7 +151,7 @@ impl<E: Env> Links<E> {
         if known.is_empty() {
             return;
         }
-        let mut logged = self.shared.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.shared.logged.lock();
         let before = std::mem::replace(&mut *logged, known.clone());
         drop(logged);
         for (id, addr) in &known {

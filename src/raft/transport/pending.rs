@@ -7,8 +7,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use flurm_base::sync::Mutex;
 use flurm_rt::{Addr, AsyncRuntime, Oneshot};
 
 type Sender<R> = <<R as AsyncRuntime>::Oneshot as Oneshot>::Sender<()>;
@@ -32,7 +33,7 @@ struct Entry<R: AsyncRuntime> {
 type Entries<R> = BTreeMap<u64, Entry<R>>;
 
 fn locked<R: AsyncRuntime>(entries: &Mutex<Entries<R>>) -> MutexGuard<'_, Entries<R>> {
-    entries.lock().unwrap_or_else(PoisonError::into_inner)
+    entries.lock()
 }
 
 /// The unauthenticated connections of one listener.

@@ -2,11 +2,12 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
+use flurm_base::sync::Mutex;
 use flurm_rt::{
     AsyncRuntime, Env, Executor, Instant, Listener, Mpsc, MpscReceiver, MpscSender, Net, Select2,
     TryRecvError, WatchReceiver,
@@ -164,7 +165,7 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
     /// Logs a rate-limited warning.
     fn warn(&self, text: &str) {
         let now = InstantOf::<E>::now();
-        let mut last = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last_warning.lock();
         if last.is_none_or(|last| WARNING_INTERVAL <= now.saturating_duration_since(last)) {
             *last = Some(now);
             tracing::warn!("Raft port: {text}");
@@ -490,7 +491,7 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
     }
 
     async fn forward(&self, peer: u64, bytes: Blob) -> Result<Reply, String> {
-        let handler = self.handler.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let handler = self.handler.lock().clone();
         let Some(handler) = handler else {
             return Err("this member takes no forwarded requests yet".to_owned());
         };

@@ -11,8 +11,8 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
 
+use flurm_base::sync::Mutex;
 use rustix::net::{
     AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags,
@@ -36,7 +36,7 @@ struct Queue {
 
 impl Queue {
     fn with<T>(work: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
-        let mut queue = QUEUE.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = QUEUE.lock();
         if let Some(queue) = &mut *queue {
             return work(queue);
         }

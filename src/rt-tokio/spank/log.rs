@@ -6,8 +6,9 @@
 use std::ffi::{c_char, c_int};
 use std::io;
 use std::os::unix::net::UnixDatagram;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
+use flurm_base::sync::Mutex;
 use flurm_base::text::{from_bytes, to_bytes};
 use flurm_base::{Time, calendar};
 use flurm_rt::Clock;
@@ -53,9 +54,7 @@ pub(super) fn serve_children() -> io::Result<()> {
 
 /// Returns the result of `work` and the lines for the user that were logged meanwhile.
 pub(super) fn collect<T>(work: impl FnOnce() -> T) -> (T, String) {
-    let swap = |new| {
-        std::mem::replace(&mut *COLLECTED.lock().unwrap_or_else(PoisonError::into_inner), new)
-    };
+    let swap = |new| std::mem::replace(&mut *COLLECTED.lock(), new);
     swap(Some(String::new()));
     let done = work();
     (done, swap(None).unwrap_or_default())
@@ -83,7 +82,7 @@ fn write(level: u8, text: &str) {
         return write_all(rustix::stdio::stderr(), &line);
     }
     trace(level, text);
-    let mut collected = COLLECTED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut collected = COLLECTED.lock();
     if let Some(collected) = collected.as_mut().filter(|text| text.len() < COLLECTED_MAX) {
         collected.push_str(&line);
     }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::ffi::{CStr, c_int, c_void};
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{LazyLock, MutexGuard};
 
+use flurm_base::sync::Mutex;
 use flurm_rt::{PluginContext, RemoteStep};
 
 use crate::spank::load::Loaded;
@@ -85,7 +86,7 @@ static STATE: LazyLock<Mutex<State>> = LazyLock::new(Mutex::default);
 
 /// Locks the state. The lock must not be held while plugin code runs.
 pub(super) fn lock() -> MutexGuard<'static, State> {
-    STATE.lock().unwrap_or_else(PoisonError::into_inner)
+    STATE.lock()
 }
 
 /// The only `spank_t`. It stays valid, because some plugins keep it for their option callbacks.

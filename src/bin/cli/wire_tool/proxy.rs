@@ -4,9 +4,11 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+
+use flurm_base::sync::Mutex;
 
 use super::Options;
 use super::conversation::{Conversation, Recorder, Side};
@@ -90,7 +92,7 @@ fn copy(
             Err(error) => break Err(error),
         };
         if recorded.is_ok() {
-            let mut locked = conversation.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut locked = conversation.lock();
             recorded = locked.receive(recorder, side, &chunk[..count]);
         }
         if let Err(error) = target.write_all(&chunk[..count]) {
@@ -99,6 +101,6 @@ fn copy(
     };
     // The other side may have closed already.
     let _closed = target.shutdown(Shutdown::Write);
-    let locked = conversation.lock().unwrap_or_else(PoisonError::into_inner);
+    let locked = conversation.lock();
     recorded.and(locked.end(recorder, side)).and(passed)
 }

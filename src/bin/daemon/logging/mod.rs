@@ -12,9 +12,10 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
+use flurm_base::sync::Mutex;
 use flurm_host::{LogControl, LogLevels};
 use flurm_rt::Clock;
 use flurm_rt_tokio::SystemClock;
@@ -210,7 +211,7 @@ impl LogWriter {
     fn reopen(&self) -> io::Result<()> {
         if let Some(path) = &self.0.path {
             let fresh = open(path)?;
-            *self.0.file.lock().unwrap_or_else(PoisonError::into_inner) = Some(fresh);
+            *self.0.file.lock() = Some(fresh);
         }
         Ok(())
     }
@@ -269,7 +270,7 @@ impl Drop for Line<'_> {
         if self.sinks.stderr {
             let _ = io::stderr().write_all(line.as_bytes());
         }
-        let mut file = self.sinks.file.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut file = self.sinks.file.lock();
         if let Some(file) = file.as_mut() {
             if let Some(path) = &self.sinks.path {
                 follow_rotation(file, path);
@@ -304,7 +305,7 @@ fn is_unsafe(character: char) -> bool {
 impl<S: Subscriber> Layer<S> for LogWriter {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let (sinks, record) = (&*self.0, Record::new(event));
-        let mut repeats = sinks.repeats.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut repeats = sinks.repeats.lock();
         let records = repeats.admit(record, Instant::now());
         drop(repeats);
         for record in records {

@@ -1,8 +1,9 @@
 //! A blocking HTTP and HTTPS client for the exporter thread.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use flurm_base::sync::Mutex;
 use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
@@ -44,7 +45,7 @@ impl Client {
     }
 
     pub(super) fn take_error(&self) -> Option<String> {
-        self.last_error.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.last_error.lock().take()
     }
 
     fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, ureq::Error> {
@@ -59,8 +60,7 @@ impl Client {
 impl HttpClient for Client {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let reply = self.send(request);
-        *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) =
-            reply.as_ref().err().map(ToString::to_string);
+        *self.last_error.lock() = reply.as_ref().err().map(ToString::to_string);
         Ok(reply?)
     }
 }

@@ -1,9 +1,10 @@
 //! The queue of spans, its exporter thread, and the warning about dropped spans.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use flurm_base::sync::Mutex;
 use flurm_host::trace::Sampler;
 use opentelemetry::KeyValue;
 use opentelemetry_otlp::{Protocol, WithExportConfig, WithHttpConfig};
@@ -119,7 +120,7 @@ struct Losses {
 
 impl Exporter {
     fn record_loss(&self, spans: usize, cause: &str) {
-        let mut losses = self.losses.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut losses = self.losses.lock();
         losses.spans += spans;
         if losses.warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             let (spans, collector) = (losses.spans, &self.collector);

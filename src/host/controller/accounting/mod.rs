@@ -26,9 +26,10 @@ pub(crate) mod updates;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use flurm_base::Span;
+use flurm_base::sync::Mutex;
 use flurm_ctld::accounting::{Tables, Target};
 use flurm_dbd::replication::{Cursor, Window};
 use flurm_dbd::write::Outcome;
@@ -122,11 +123,11 @@ impl<E: Env> Default for Accounting<E> {
 
 impl<E: Env> Accounting<E> {
     fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.lock()
     }
 
     fn publish(&self, change: impl FnOnce(&mut Progress)) {
-        let publisher = self.publisher.lock().unwrap_or_else(PoisonError::into_inner);
+        let publisher = self.publisher.lock();
         publisher.send_if_modified(|progress| {
             let before = *progress;
             change(progress);

@@ -1,8 +1,9 @@
 //! Limits the number of concurrent readers, in total and for each user.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use flurm_base::sync::Mutex;
 use flurm_ctld::events::EventsError;
 
 /// Readers of one controller.
@@ -24,7 +25,7 @@ pub(super) struct Permit {
 
 impl Readers {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u32, usize>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn admit(&self, uid: u32, is_privileged: bool) -> Result<Permit, EventsError> {

@@ -6,9 +6,10 @@ pub(crate) mod storage;
 mod transport;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 
 use flurm_base::knob::Knob;
+use flurm_base::sync::Mutex;
 use flurm_base::{JobId, Span};
 use flurm_model::{Cluster, Command, Exchange, FederationAct, Position, Reply, Storage};
 use flurm_rt::{Clock, Env};
@@ -28,7 +29,7 @@ pub(crate) struct Contacts(Mutex<BTreeMap<u8, Span>>);
 
 impl Contacts {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u8, Span>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

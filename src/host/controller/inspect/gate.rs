@@ -1,7 +1,7 @@
 //! Limits the load that queries put on a controller.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use flurm_base::Span;
 use flurm_ctld::inspect::{ErrorKind, QueryError, Resource};
@@ -70,7 +70,7 @@ impl<E: Env> Drop for Turn<'_, E> {
 
 /// The number of queries in progress, by uid.
 #[derive(Clone, Default)]
-pub(super) struct Admission(Arc<std::sync::Mutex<BTreeMap<u32, usize>>>);
+pub(super) struct Admission(Arc<flurm_base::sync::Mutex<BTreeMap<u32, usize>>>);
 
 /// Counts one query as in progress until it is dropped.
 pub(super) struct Admitted {
@@ -80,7 +80,7 @@ pub(super) struct Admitted {
 
 impl Admission {
     pub(super) fn admit(&self, uid: u32) -> Result<Arc<Admitted>, QueryError> {
-        let mut users = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut users = self.0.lock();
         let own = users.get(&uid).copied().unwrap_or(0);
         let busy = |text: String| Err(QueryError::new(ErrorKind::Busy, text + "; try again later"));
         if own >= USER_QUERIES_MAX {
@@ -96,7 +96,7 @@ impl Admission {
 
 impl Drop for Admitted {
     fn drop(&mut self) {
-        let mut users = self.admission.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut users = self.admission.0.lock();
         match users.get_mut(&self.uid) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(users.remove(&self.uid)),
@@ -118,6 +118,6 @@ mod tests {
         held[0].pop();
         assert_eq!(fill(5).len(), 1);
         drop(held);
-        assert!(admission.0.lock().unwrap().is_empty());
+        assert!(admission.0.lock().is_empty());
     }
 }

@@ -3,8 +3,9 @@
 //! Orders derive from the replicated state. Each is retried until the node confirms it and the
 //! confirmation is committed. At most one task works on an order at a time.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use flurm_base::sync::Mutex;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_ctld::{SuspendOrder, UnsignedLaunch, UnsignedPrepare};
 use flurm_model::{Cluster, Command, NodeName, Order};
@@ -96,14 +97,14 @@ impl<E: Env> Agent<E> {
     /// Returns the time until the next scan, which is wanted at `due` or for a retry.
     fn scan_wait(&self, due: Span, pace: Pace) -> Span {
         let now = self.controller.env().clock().monotonic();
-        let due = lock(&self.deliveries).retry_at().map_or(due, |retry| retry.min(due));
+        let due = self.deliveries.lock().retry_at().map_or(due, |retry| retry.min(due));
         (due - now).max(pace.wait(now))
     }
 
     fn collect_ended(&self) {
         let now = self.controller.env().clock().monotonic();
-        let ended = std::mem::take(&mut *lock(&self.ended));
-        let mut deliveries = lock(&self.deliveries);
+        let ended = std::mem::take(&mut *self.ended.lock());
+        let mut deliveries = self.deliveries.lock();
         ended.into_iter().for_each(|(order, is_done)| deliveries.finish(order, is_done, now));
     }
 
@@ -111,8 +112,8 @@ impl<E: Env> Agent<E> {
         let outstanding = self.signals.split(cluster.outstanding().collect());
         self.to_slurmd.prune(&outstanding, cluster);
         let now = self.controller.env().clock().monotonic();
-        let is_silent = |node: &NodeName| lock(self.controller.health()).is_silent(node);
-        lock(&self.deliveries).refill(outstanding, now, &is_silent);
+        let is_silent = |node: &NodeName| self.controller.health().lock().is_silent(node);
+        self.deliveries.lock().refill(outstanding, now, &is_silent);
     }
 
     /// Starts a task for each ready order that there is room for.
@@ -121,22 +122,18 @@ impl<E: Env> Agent<E> {
         let (now, pool) = (env.clock().monotonic(), env.net().connections_max());
         let applies =
             |order: &Order| Signals::is_outstanding(order, self.controller.locked().cluster());
-        let started = lock(&self.deliveries).start(now, pool, &applies);
+        let started = self.deliveries.lock().start(now, pool, &applies);
         for (order, failures) in started {
             let agent = self.clone();
             detach::<E>(async move {
                 let is_done = execute(&agent, &order, failures).await;
                 if is_done || !flurm_base::planted::is("host_never_repeats_an_order") {
-                    lock(&agent.ended).push((order, is_done));
+                    agent.ended.lock().push((order, is_done));
                     agent.bell.ring();
                 }
             });
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Tries an order once and returns whether it is complete or obsolete.

@@ -1,8 +1,9 @@
 //! Declares unresponsive nodes lost, and runs `FenceProgram` for them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use flurm_base::sync::Mutex;
 use flurm_base::{Span, Time};
 use flurm_model::{Cluster, Command, FenceKind, NodeName};
 use flurm_rt::{AsyncRuntime, Clock, Env};
@@ -62,7 +63,7 @@ async fn release_lost_nodes<E: Env>(
     let shared = controller.clone();
     let find = move |cluster: &Cluster| {
         let silence = |node: &NodeName| {
-            let liveness = shared.health().lock().unwrap_or_else(PoisonError::into_inner);
+            let liveness = shared.health().lock();
             liveness.silence(node, now).filter(|_| liveness.term() == term).unwrap_or_default()
         };
         flurm_ctld::losses_due(cluster, silence, timeout, at)
@@ -154,5 +155,5 @@ pub(crate) async fn record<E: Env>(
 }
 
 fn lock(runs: &Runs) -> MutexGuard<'_, BTreeMap<Outage, Progress>> {
-    runs.lock().unwrap_or_else(PoisonError::into_inner)
+    runs.lock()
 }

@@ -5,9 +5,10 @@
 //! that none wait for the others.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use flurm_base::knob::Knob;
+use flurm_base::sync::Mutex;
 use flurm_base::{Span, planted};
 use flurm_ctld::NodeLiveness;
 use flurm_model::{Cluster, Command, Node, NodeBase, NodeName};
@@ -80,14 +81,14 @@ struct Resolutions {
 
 /// Monitors the nodes in the background until `term` ends.
 pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
-    *lock(controller.health()) = NodeLiveness::new(term, clock_now(controller));
+    *controller.health().lock() = NodeLiveness::new(term, clock_now(controller));
     let pinger = Pinger { controller: controller.clone(), term, resolutions: Arc::default() };
     for lane in [Lane::Responsive, Lane::Suspect, Lane::Absent] {
         detach::<E>(pinger.clone().monitor(lane));
     }
     detach::<E>(async move {
         while pinger.leads() {
-            lock(pinger.controller.health()).tick(clock_now(&pinger.controller));
+            pinger.controller.health().lock().tick(clock_now(&pinger.controller));
             E::Rt::sleep(TICK.duration()).await;
         }
     });
@@ -101,9 +102,9 @@ impl<E: Env> Pinger<E> {
     async fn monitor(self, lane: Lane) {
         let (controller, term) = (&self.controller, self.term);
         if lane == Lane::Responsive && planted::is("host_takes_nodes_of_a_new_leader_for_silent") {
-            *lock(controller.health()) = NodeLiveness::new(term, Span(0));
+            *controller.health().lock() = NodeLiveness::new(term, Span(0));
             self.planted_verdicts().await;
-            *lock(controller.health()) = NodeLiveness::new(term, clock_now(controller));
+            *controller.health().lock() = NodeLiveness::new(term, clock_now(controller));
         }
         let in_batches = planted::is("host_pings_in_batches");
         let mut rounds: u64 = 0;
@@ -136,7 +137,7 @@ impl<E: Env> Pinger<E> {
     async fn nodes(&self, lane: Option<Lane>) -> Vec<(NodeName, bool)> {
         let controller = self.controller.clone();
         let select = move |cluster: &Cluster| {
-            let lane_of = |node: &Node| Lane::of(node, &lock(controller.health()));
+            let lane_of = |node: &Node| Lane::of(node, &controller.health().lock());
             let nodes =
                 cluster.nodes().filter(|node| node.base != NodeBase::Future && !node.is_away());
             let nodes = nodes.filter(|node| lane.is_none_or(|lane| lane == lane_of(node)));
@@ -196,7 +197,7 @@ impl<E: Env> Pinger<E> {
     fn note_resolution(&self, name: &NodeName, is_resolved: bool) {
         let replica = self.controller.locked();
         if replica.cluster().node(name).is_some_and(|node| !is_literal(&node.conf.address)) {
-            let mut resolutions = lock(&self.resolutions);
+            let mut resolutions = self.resolutions.lock();
             let Resolutions { resolved, unresolved } = &mut *resolutions;
             let (to, from) =
                 if is_resolved { (resolved, unresolved) } else { (unresolved, resolved) };
@@ -208,7 +209,7 @@ impl<E: Env> Pinger<E> {
     /// Whether most node names resolve here. A name that does not exist is then the node's fault,
     /// and not that of this controller's resolver.
     fn resolver_works(&self) -> bool {
-        let resolutions = lock(&self.resolutions);
+        let resolutions = self.resolutions.lock();
         resolutions.unresolved.len() < resolutions.resolved.len()
     }
 
@@ -238,7 +239,7 @@ impl<E: Env> Pinger<E> {
         let (now, at) = (clock_now(controller), controller.env().clock().wall());
         let timeout = controller.setup().slurmd_timeout();
         let replica = controller.locked();
-        let mut liveness = lock(controller.health());
+        let mut liveness = controller.health().lock();
         if liveness.term() != self.term {
             return None;
         }
@@ -261,7 +262,7 @@ impl<E: Env> Pinger<E> {
         let timeout = controller.setup().slurmd_timeout();
         let verdicts = {
             let replica = controller.locked();
-            lock(controller.health()).judge(replica.cluster(), now, timeout, at)
+            controller.health().lock().judge(replica.cluster(), now, timeout, at)
         };
         for command in verdicts {
             if !self.leads() || controller.propose(&command).await.is_err() {
@@ -269,8 +270,4 @@ impl<E: Env> Pinger<E> {
             }
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,8 +5,9 @@
 //! incomplete signal to all nodes again, and they recognize it by its [tag](signal_tag).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use flurm_base::sync::Mutex;
 use flurm_base::{AttemptId, JobId};
 use flurm_model::{CLUSTER_VERSION_FAULTS, Cluster, Command, NodeName, Order, SignalRequest};
 use flurm_rt::Env;
@@ -151,7 +152,7 @@ impl Signals {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Signal, BTreeSet<NodeName>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

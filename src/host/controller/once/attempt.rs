@@ -1,8 +1,9 @@
 //! One try of a leader to answer a request.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock};
 
+use flurm_base::sync::Mutex;
 use flurm_model::{Command, Receipt, Reply, RequestId};
 use flurm_rt::{Clock, Env};
 
@@ -16,7 +17,7 @@ pub(crate) struct InFlight(Mutex<BTreeSet<RequestId>>);
 
 impl InFlight {
     fn lock(&self) -> MutexGuard<'_, BTreeSet<RequestId>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

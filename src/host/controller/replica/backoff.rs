@@ -1,9 +1,10 @@
 //! Keeps a command on which `apply` has panicked out of the log for a growing time.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use flurm_base::kangaroo_twelve;
+use flurm_base::sync::Mutex;
 use flurm_base::{JobId, Span, codec};
 use flurm_model::{Cluster, Command};
 
@@ -44,7 +45,7 @@ pub(crate) struct Backoff(Mutex<Delays>);
 
 impl Backoff {
     fn lock(&self) -> MutexGuard<'_, Delays> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn is_delayed(&self, command: &Command, now: Span) -> bool {

@@ -17,9 +17,10 @@ mod tests;
 
 use crate::planted_panics::PlantedPanics;
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, MutexGuard, OnceLock};
 
 use flurm_base::panics::contain;
+use flurm_base::sync::{Mutex, RwLock};
 use flurm_base::{Time, codec};
 use flurm_ctld::Diagnostics;
 use flurm_model::{
@@ -69,7 +70,7 @@ pub struct SharedDiagnostics(Arc<Mutex<Diagnostics>>);
 impl SharedDiagnostics {
     /// Locks the counters.
     pub fn lock(&self) -> MutexGuard<'_, Diagnostics> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -103,7 +104,7 @@ impl Replica {
 
     /// Takes the index and the frozen state of the last checkpoint.
     pub(crate) fn take_checkpoint(&self) -> Option<(u64, SnapshotEncoder)> {
-        self.checkpoint.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.checkpoint.lock().take()
     }
 
     /// Fails if this executable is too old for data of format `version`.
@@ -286,7 +287,7 @@ impl Restorer<Replica> for Decoding {
 
     fn finish(self: Box<Self>, replica: &RwLock<Replica>) -> Result<(), String> {
         let cluster = self.0.finish().map_err(|error| error.to_string())?;
-        let old = replica.write().unwrap_or_else(PoisonError::into_inner).install(cluster);
+        let old = replica.write().install(cluster);
         // Freeing a large state takes long, so it follows the release of the lock.
         old.map(drop)
     }

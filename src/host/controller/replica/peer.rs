@@ -3,8 +3,9 @@
 //! They travel like forwarded requests, with a protocol version that no client can have.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
+use flurm_base::sync::Mutex;
 use flurm_base::{Span, codec};
 use flurm_model::{Cluster, SnapshotDecoder, SnapshotEncoder};
 use flurm_rt::{AsyncRuntime, Env};
@@ -58,7 +59,7 @@ pub(crate) struct Copies(Mutex<BTreeMap<u64, (ChunkId, SnapshotEncoder)>>);
 
 impl Copies {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, (ChunkId, SnapshotEncoder)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn take(&self, peer: u64, id: ChunkId) -> Option<SnapshotEncoder> {

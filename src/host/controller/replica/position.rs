@@ -1,7 +1,8 @@
 //! How far a replica has applied the log, readable without the replica's lock.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use flurm_base::sync::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// The entry at which a replica has stopped applying the log. Sent to peers.
@@ -51,10 +52,10 @@ pub(super) struct SharedPosition(Arc<Mutex<Position>>);
 
 impl SharedPosition {
     pub(super) fn get(&self) -> Position {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 
     pub(super) fn set(&self, position: Position) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = position;
+        *self.0.lock() = position;
     }
 }

@@ -3,10 +3,11 @@
 //! A cheap request is decided under the replica's lock. Any other is decided on an immutable version
 //! of the state, and on a blocking thread if the state is large.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use flurm_base::knob::Knob;
 use flurm_base::panics::{Panic, contain};
+use flurm_base::sync::Mutex;
 use flurm_base::{RequestKey, Time};
 use flurm_ctld::requests;
 use flurm_ctld::{Action, Identity, Refused, Request, StartEstimates, topology_names};
@@ -141,7 +142,7 @@ impl<E: Env> QueryPermits<E> {
 impl<E: Env> Drop for Permit<'_, E> {
     fn drop(&mut self) {
         // The channel has an item for each permit.
-        let _item = self.0.returned.lock().unwrap_or_else(PoisonError::into_inner).try_recv();
+        let _item = self.0.returned.lock().try_recv();
     }
 }
 

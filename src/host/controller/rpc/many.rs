@@ -6,10 +6,11 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_base::slurm::signal::SIGKILL;
+use flurm_base::sync::Mutex;
 use flurm_ctld::{Gather, Refused};
 use flurm_model::{Command, Reply, TaskAct};
 use flurm_rt::{AsyncRuntime, Env};
@@ -32,14 +33,14 @@ struct Turn(Cancellations, u32);
 
 impl Cancellations {
     fn begin(&self, uid: u32) -> Option<Turn> {
-        let is_first = self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(uid);
+        let is_first = self.0.lock().insert(uid);
         is_first.then(|| Turn(self.clone(), uid))
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        self.0.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.1);
+        self.0.0.lock().remove(&self.1);
     }
 }
 

@@ -7,8 +7,9 @@
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use flurm_base::sync::Mutex;
 use flurm_base::{AttemptId, JobId, Span, Time};
 use flurm_ctld::slurmd::{LaunchGate, may_be_starting, release_on};
 use flurm_ctld::{UnsignedLaunch, UnsignedPrepare};
@@ -59,7 +60,7 @@ impl Sent {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Order, Time>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

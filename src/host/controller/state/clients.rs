@@ -1,9 +1,10 @@
 //! Local, unreplicated records of the salloc and srun clients that wait for this controller.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use flurm_base::JobId;
+use flurm_base::sync::Mutex;
 use flurm_model::StepSpec;
 
 /// Maximum number of waiting sruns over all jobs. Further ones rely on their own retries.
@@ -21,7 +22,7 @@ pub(crate) struct AllocationReplies {
 
 impl AllocationReplies {
     pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<JobId, bool>> {
-        self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.jobs.lock()
     }
 
     pub(crate) fn begin(&self, job: JobId) {
@@ -56,7 +57,7 @@ pub(crate) struct Waiter {
 
 impl Waiters {
     pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<JobId, Vec<Waiter>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     pub(crate) fn add(&self, job: JobId, spec: &StepSpec) {

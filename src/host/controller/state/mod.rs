@@ -7,11 +7,12 @@ pub(crate) mod script;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Weak};
+use std::sync::{Arc, MutexGuard, RwLockReadGuard, Weak};
 use std::time::Duration;
 
 use flurm_base::Span;
 use flurm_base::knob::Knob;
+use flurm_base::sync::{Mutex, RwLock};
 use flurm_ctld::overload::RecordAllowances;
 use flurm_ctld::{NodeLiveness, StartEstimates, ViewContext};
 use flurm_model::{Cluster, Command, Reply};
@@ -308,7 +309,7 @@ impl<E: Env> Controller<E> {
     }
 
     pub(crate) fn record_allowances(&self) -> MutexGuard<'_, RecordAllowances> {
-        self.inner.record_allowances.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.record_allowances.lock()
     }
 
     /// Held from decision to commit of a request that [`flurm_ctld::changes_association`].
@@ -357,12 +358,12 @@ impl<E: Env> Controller<E> {
 
     /// Start estimates of pending jobs; empty on a follower.
     pub(crate) fn estimates(&self) -> Arc<StartEstimates> {
-        self.inner.estimates.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.inner.estimates.lock().clone()
     }
 
     /// Publishes the start estimates for job listings.
     pub(crate) fn set_estimates(&self, estimates: StartEstimates) {
-        let mut kept = self.inner.estimates.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.inner.estimates.lock();
         *kept = Arc::new(estimates);
     }
 
@@ -428,7 +429,7 @@ impl<E: Env> Controller<E> {
     /// held across an await or taken twice. Longer reads use [`Self::cluster`].
     pub fn replica(&self) -> RwLockReadGuard<'_, Replica> {
         // A poisoned lock means that applying panicked, which stops this replica anyway.
-        self.inner.replica.read().unwrap_or_else(PoisonError::into_inner)
+        self.inner.replica.read()
     }
 
     /// Like [`Self::replica`], but detects a thread that holds the lock twice.

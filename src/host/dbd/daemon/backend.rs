@@ -2,9 +2,10 @@
 
 use std::ops::Deref;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use flurm_base::Time;
+use flurm_base::sync::RwLock;
 use flurm_conf::DbdConf;
 use flurm_dbd::journal::{self, Batch};
 use flurm_dbd::replication::Cursor;
@@ -124,7 +125,7 @@ impl<E: Env> Daemon<E> {
         self.log.set_syslog_level(file.syslog_level());
         self.log.turn(LogLevels { level, by_hand: false, flags: 0, scheduler: false });
         let conf = server_conf(&self.env, file, before.started).await;
-        *self.conf.write().unwrap_or_else(PoisonError::into_inner) = conf;
+        *self.conf.write() = conf;
         Ok(())
     }
 
@@ -167,7 +168,7 @@ impl<E: Env> Backend<E> for Daemon<E> {
     }
 
     fn conf(&self) -> Arc<ServerConf> {
-        self.conf.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.conf.read().clone()
     }
 
     fn rpc_metrics(&self) -> &RpcMetrics {

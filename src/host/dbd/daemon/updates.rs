@@ -4,9 +4,10 @@
 //! a failed one is retried until it arrives.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use flurm_base::sync::Mutex;
 use flurm_dbd::Catalog;
 use flurm_rt::{AsyncRuntime, Env};
 use flurm_wire::dbd::AccountingUpdate;
@@ -38,7 +39,7 @@ struct Backlog {
 
 impl Undelivered {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Backlog>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn add(&self, cluster: &str, before: &Catalog) {

@@ -4,8 +4,9 @@
 //! all those copies in its listen queue.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
+use flurm_base::sync::Mutex;
 use flurm_wire::Errno;
 
 use crate::net::rpc::TRY_AGAIN;
@@ -54,7 +55,7 @@ impl SignalHistory {
     }
 
     fn lock(&self) -> MutexGuard<'_, Replies> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
+use flurm_base::sync::Mutex;
 use flurm_base::text::to_bytes;
 use flurm_node::attach::{AttachOrder, Attached, RunningTask};
 use flurm_node::step::StepOrder;
@@ -115,7 +116,7 @@ impl<E: Env> Hub<E> {
     }
 
     fn registry(&self) -> MutexGuard<'_, Registry> {
-        self.inner.registry.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.registry.lock()
     }
 
     /// Connects to srun, which must succeed before the step starts.

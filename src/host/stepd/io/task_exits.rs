@@ -1,10 +1,11 @@
 //! Batches task exit messages, so that a large step does not need a connection per task.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
+use flurm_base::sync::Mutex;
 use flurm_rt::{AsyncRuntime, Env, ExitStatus};
 
 /// How long an exit message is delayed while other tasks still run.
@@ -40,7 +41,7 @@ pub(crate) struct TaskExits {
 
 impl TaskExits {
     fn change<R>(&self, change: impl FnOnce(&mut Known) -> R) -> R {
-        change(&mut self.known.lock().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.known.lock())
     }
 
     /// Records an exit, waits for others that belong in the same message, and returns the exits

@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use flurm_base::slurm::signal::SIG_TERM_KILL;
+use flurm_base::sync::Mutex;
 use flurm_node::pmi::{Action, KeyValueSpace};
 use flurm_node::step::{Mpi, StepOrder};
 use flurm_rt::{Addr, AsyncRuntime, Child, Env, Mutex as AsyncMutex, Net, Proc};
@@ -73,7 +74,7 @@ impl<E: Env> Pmi<E> {
     }
 
     fn space(&self) -> MutexGuard<'_, KeyValueSpace> {
-        self.inner.space.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.space.lock()
     }
 
     /// Serves the task with this local ID until it disconnects.

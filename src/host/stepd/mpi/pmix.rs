@@ -5,9 +5,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use flurm_base::sync::Mutex;
 use flurm_node::pmix::{Action, Exchange, PeerMessage, address};
 use flurm_node::step::{Mpi, StepOrder};
 use flurm_rt::{
@@ -103,7 +104,7 @@ impl<E: Env> Pmix<E> {
     }
 
     fn exchange(&self) -> MutexGuard<'_, Exchange> {
-        self.inner.exchange.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.exchange.lock()
     }
 
     /// Starts the PMIx server as the user, in the step's container. Returns the environment entries

@@ -3,8 +3,9 @@
 //! Durations count the monitor's ticks, so time in which the whole process did not run is not held
 //! against the store.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use flurm_base::sync::Mutex;
 use flurm_store::StoreError;
 
 use crate::notify::Notify;
@@ -88,7 +89,7 @@ impl Drop for PendingWrite<'_> {
 
 impl Symptoms {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(super) fn fault(&self) -> Option<Fault> {

@@ -1,8 +1,9 @@
 //! Applies `SlurmctldParameters=rl_enable` to the requests that this controller accepts.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use flurm_base::Span;
+use flurm_base::sync::Mutex;
 use flurm_conf::{Conf, RateLimit};
 use flurm_ctld::overload::{RateLimiter, RateVerdict};
 use flurm_rt::Addr;
@@ -25,7 +26,7 @@ impl Buckets {
         (uid, now): (u32, Span),
         request: Option<(u16, &Addr)>,
     ) -> Result<(), Span> {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         if state.as_ref().is_none_or(|(known, _)| !Arc::ptr_eq(known, &files)) {
             let limiter = limiter(&files.conf);
             *state = Some((files, limiter));

@@ -1,7 +1,8 @@
 //! The slots of one lane: makes the requests in a [`FairQueue`] wait, and wakes them.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock};
 
+use flurm_base::sync::Mutex;
 use flurm_ctld::overload::{FairQueue, Flow, QueueLimits};
 
 use crate::notify::Notify;
@@ -44,7 +45,7 @@ impl Slots {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, FairQueue<Arc<Waiter>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Takes a free slot without queueing.

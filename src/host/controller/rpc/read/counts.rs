@@ -1,9 +1,10 @@
 //! Counts a follower's reads: in its own metrics, and in the leader's sdiag statistics.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use flurm_base::Span;
+use flurm_base::sync::Mutex;
 use flurm_rt::{AsyncRuntime, Env};
 use prometheus_client::metrics::counter::Counter;
 
@@ -29,7 +30,7 @@ pub(super) struct Counts {
 
 impl Counts {
     fn unreported(&self) -> MutexGuard<'_, Vec<Served>> {
-        self.unreported.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unreported.lock()
     }
 
     pub(super) fn forwarded(&self) {

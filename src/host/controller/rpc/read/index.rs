@@ -4,8 +4,9 @@
 //! messages travel like forwarded requests, with a protocol version that no client can have. An
 //! older leader answers them with [`ForwardedAnswer::NotLeader`], and is then sent the reads.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use flurm_base::sync::Mutex;
 use flurm_base::{Time, codec};
 use flurm_ctld::StartEstimates;
 use flurm_rt::{AsyncRuntime, Clock, Env, Oneshot, OneshotSender, Select2};
@@ -94,7 +95,7 @@ impl<E: Env> Default for Rounds<E> {
 
 impl<E: Env> Rounds<E> {
     fn lock(&self) -> MutexGuard<'_, Queue<E>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -5,8 +5,8 @@
 
 mod turns;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError};
 
 use flurm_base::Span;
 use flurm_base::knob::Knob;
@@ -43,7 +43,7 @@ pub(super) struct Listings<E: Env> {
     uncached: Lock<E, ()>,
     /// Whether the task that expires cached records has started.
     expires: AtomicBool,
-    freshness: std::sync::Mutex<Freshness>,
+    freshness: flurm_base::sync::Mutex<Freshness>,
 }
 
 impl<E: Env> Default for Listings<E> {
@@ -54,7 +54,7 @@ impl<E: Env> Default for Listings<E> {
             partitions: Mutex::new(Cache::default()),
             uncached: Mutex::new(()),
             expires: AtomicBool::new(false),
-            freshness: std::sync::Mutex::default(),
+            freshness: flurm_base::sync::Mutex::default(),
         }
     }
 }
@@ -112,7 +112,7 @@ fn build(inputs: &Inputs, query: &Message, cluster: &Cluster, cache: Option<&mut
 
 /// Returns the listing, unless it was refused or the client already has it.
 fn respond(
-    freshness: &std::sync::Mutex<Freshness>,
+    freshness: &flurm_base::sync::Mutex<Freshness>,
     inputs: &Inputs,
     query: &Message,
     built: Built,
@@ -127,7 +127,7 @@ fn respond(
         }
     };
     let is_current = Poll::of(&inputs.request(query)).is_some_and(|poll| {
-        let mut freshness = freshness.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut freshness = freshness.lock();
         freshness.is_current(poll, &listing, inputs.now)
     });
     match is_current {

@@ -1,7 +1,9 @@
 //! Limits the large listings that are being built or sent.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use flurm_base::sync::Mutex;
 
 /// Most listings in progress for one user.
 const USER_LISTINGS_MAX: usize = 8;
@@ -21,7 +23,7 @@ pub(in crate::controller::rpc) struct Turn {
 impl Turns {
     /// A user's first listing is always admitted, so stalled readers delay only their own user.
     pub(super) fn try_take(&self, uid: u32) -> Option<Turn> {
-        let mut users = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut users = self.0.lock();
         let own = users.get(&uid).copied().unwrap_or(0);
         if own >= USER_LISTINGS_MAX || own > 0 && users.values().sum::<usize>() >= LISTINGS_MAX {
             return None;
@@ -33,7 +35,7 @@ impl Turns {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        let mut users = self.turns.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut users = self.turns.0.lock();
         match users.get_mut(&self.uid) {
             Some(count) if *count > 1 => *count -= 1,
             _ => _ = users.remove(&self.uid),
@@ -54,6 +56,6 @@ mod tests {
         held[0].clear();
         assert_eq!(fill(9).len(), 6);
         drop(held);
-        assert!(turns.0.lock().unwrap().is_empty());
+        assert!(turns.0.lock().is_empty());
     }
 }

@@ -3,6 +3,7 @@
 //! Accepts clustered short options (`-Dvv`) and attached or separate values (`-fFILE`, `-f FILE`,
 //! `--host=NAME`, `--host NAME`). Error messages match glibc's, which Slurm's daemons print.
 
+use clap::{ArgAction, Command, Id};
 use lexopt::Arg;
 
 /// An invalid command line. Option names are stored without dashes.
@@ -82,12 +83,72 @@ impl Getopt {
         if self.is_long { UsageError::UnknownLong(name) } else { UsageError::UnknownShort(name) }
     }
 
+    /// Parses the options that `command` declares, and those for help and the version. No program
+    /// takes positional arguments.
+    pub fn parse(mut self, command: Command) -> Result<Matches, UsageError> {
+        let standard = [("help", 'h'), ("version", 'V')].map(|(name, letter)| {
+            clap::Arg::new(name).long(name).short(letter).action(ArgAction::SetTrue)
+        });
+        let (command, mut given) = (command.args(standard), Vec::new());
+        while self.next_option()?.is_some() {
+            let is_named = |arg: &&clap::Arg| match self.is_long {
+                true => arg
+                    .get_long_and_visible_aliases()
+                    .is_some_and(|names| names.contains(&self.name.as_str())),
+                false => arg.get_short().is_some_and(|letter| self.name.starts_with(letter)),
+            };
+            let arg = command.get_arguments().find(is_named).ok_or_else(|| self.unknown())?;
+            let value = arg.get_action().takes_values().then(|| self.value()).transpose()?;
+            given.push((arg.get_id().clone(), value));
+        }
+        self.finish()?;
+        Ok(Matches { command, given })
+    }
+
     /// Fails if there were positional arguments.
     pub fn finish(self) -> Result<(), UsageError> {
         match self.operands.into_iter().next() {
             Some(operand) => Err(UsageError::UnexpectedOperand(operand)),
             None => Ok(()),
         }
+    }
+}
+
+/// The result of [`Getopt::parse`]. Its methods take an option's name without dashes, and panic if
+/// the command does not declare it.
+#[derive(Debug)]
+pub struct Matches {
+    command: Command,
+    given: Vec<(Id, Option<String>)>,
+}
+
+impl Matches {
+    fn positions(&self, name: &str) -> impl DoubleEndedIterator<Item = usize> {
+        assert!(
+            self.command.get_arguments().any(|arg| arg.get_id() == name),
+            "undeclared option {name}"
+        );
+        (0..self.given.len()).filter(move |at| self.given[*at].0 == name)
+    }
+
+    /// The position of the option's last occurrence.
+    pub fn last(&self, name: &str) -> Option<usize> {
+        self.positions(name).next_back()
+    }
+
+    /// How often the option was given.
+    pub fn count(&self, name: &str) -> usize {
+        self.positions(name).count()
+    }
+
+    /// Whether the option was given.
+    pub fn has(&self, name: &str) -> bool {
+        self.last(name).is_some()
+    }
+
+    /// The option's last value.
+    pub fn value(&self, name: &str) -> Option<String> {
+        self.given[self.last(name)?].1.clone()
     }
 }
 
@@ -195,6 +256,25 @@ mod tests {
         assert_eq!(given.words, ["a", "-", "-v"]);
         assert_eq!(given.count('v'), 1);
         assert_eq!(given.without_words().unwrap_err(), "unexpected argument 'a'");
+    }
+
+    #[test]
+    fn options_are_parsed_as_the_help_declares_them() {
+        let parse = |line: &str| {
+            Getopt::new(line.split(' ').map(String::from)).parse(crate::usage::flurmstepd())
+        };
+        let given = parse("-vvfa --nursery=x -f -v --pmix -V").unwrap();
+        assert_eq!(
+            (given.count("v"), given.has("pmix"), given.has("version"), given.has("help")),
+            (2, true, true, false)
+        );
+        assert_eq!(
+            [given.value("f"), given.value("fork-server")],
+            [Some("-v".into()), Some("x".into())]
+        );
+        assert!(matches!(parse("--f=a"), Err(UsageError::UnknownLong(_))));
+        assert!(matches!(parse("--pmix=1"), Err(UsageError::UnexpectedValue(_))));
+        assert!(matches!(parse("-v a"), Err(UsageError::UnexpectedOperand(_))));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The options of every program but `flurm`, for `-h`, man pages and shell completions.
+//! The options of every program but `flurm`, for parsing, `-h`, man pages and shell completions.
 //!
 //! The programs parse them with [`crate::arguments`], which keeps getopt's rules and messages.
 

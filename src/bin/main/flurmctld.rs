@@ -21,7 +21,6 @@ static ALLOCATOR: Allocator = Allocator;
 const PROGRAM: &str = "flurmctld";
 
 /// The parsed command line; see [`usage::flurmctld`].
-#[derive(Default)]
 struct Args {
     clear_state: bool,
     check: bool,
@@ -45,30 +44,25 @@ impl Args {
             .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()))
     }
 
-    fn try_parse(mut getopt: Getopt) -> Result<Self, UsageError> {
-        let mut args = Self::default();
-        while let Some(option) = getopt.next_option()? {
-            match option.as_str() {
-                "-c" => args.clear_state = true,
-                "--check" => args.check = true,
-                "-i" => args.ignore_state_errors = true,
-                "--host" => args.host = Some(getopt.value()?),
-                "-d" => args.foreground = false,
-                "-D" => args.foreground = true,
-                "-L" => args.log_file = Some(getopt.value()?),
-                "-n" => args.nice = Some(getopt.value()?),
-                "-s" => args.change_directory = true,
-                "--systemd" => args.systemd = true,
-                "-f" => args.conf = Some(getopt.value()?),
-                "-h" | "--help" => args.help = true,
-                "-v" => args.verbose += 1,
-                "-V" | "--version" => args.version = true,
-                "-r" | "-R" => {}
-                _ => return Err(getopt.unknown()),
-            }
-        }
-        getopt.finish()?;
-        Ok(args)
+    fn try_parse(getopt: Getopt) -> Result<Self, UsageError> {
+        // Not in the help, because it is refused without -c.
+        let ignore = clap::Arg::new("i").short('i').action(clap::ArgAction::SetTrue);
+        let given = getopt.parse(usage::flurmctld().arg(ignore))?;
+        Ok(Self {
+            clear_state: given.has("c"),
+            check: given.has("check"),
+            ignore_state_errors: given.has("i"),
+            host: given.value("host"),
+            foreground: given.last("D") > given.last("d"),
+            log_file: given.value("L"),
+            nice: given.value("n"),
+            change_directory: given.has("s"),
+            systemd: given.has("systemd"),
+            conf: given.value("f"),
+            help: given.has("help"),
+            verbose: given.count("v"),
+            version: given.has("version"),
+        })
     }
 }
 

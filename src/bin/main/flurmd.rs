@@ -15,7 +15,6 @@ use rustix::mm::{MlockAllFlags, mlockall};
 const PROGRAM: &str = "flurmd";
 
 /// The parsed command line; see [`usage::flurmd`].
-#[derive(Default)]
 struct Args {
     authinfo: Option<String>,
     rebooted: bool,
@@ -45,43 +44,45 @@ impl Args {
             .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()))
     }
 
-    fn try_parse(mut getopt: Getopt) -> Result<Self, UsageError> {
-        let mut args = Self::default();
-        while let Some(option) = getopt.next_option()? {
-            match option.as_str() {
-                "--authinfo" => args.authinfo = Some(getopt.value()?),
-                "-b" => args.rebooted = true,
-                "-C" => args.print_hardware = true,
-                "--check" => args.check = true,
-                "--conf" => args.node_conf = Some(getopt.value()?),
-                "--conf-server" => args.conf_server = Some(getopt.value()?),
-                "-d" => args.stepd = Some(getopt.value()?),
-                "-N" => args.node = Some(getopt.value()?),
-                "-Z" => args.dynamic = true,
-                "-D" => args.foreground = true,
-                "-L" => args.log_file = Some(getopt.value()?),
-                "-n" => args.nice = Some(getopt.value()?),
-                "-M" => args.lock_memory = true,
-                "-s" => args.change_directory = true,
-                "--systemd" => args.systemd = true,
-                "-f" => args.conf = Some(getopt.value()?),
-                "-h" | "--help" => args.help = true,
-                "-v" => args.verbose += 1,
-                "-V" | "--version" => args.version = true,
-                "-c" => {}
-                "-F" => refuse(&option, "register a dynamic node with -Z"),
-                "--extra" | "--instance-id" | "--instance-type" | "--parameters"
-                | "--ca-cert-file" | "-G" => refuse(&option, "remove it from SLURMD_OPTIONS"),
-                _ => return Err(getopt.unknown()),
-            }
-        }
-        getopt.finish()?;
-        Ok(args)
+    fn try_parse(getopt: Getopt) -> Result<Self, UsageError> {
+        let given = getopt.parse(usage::flurmd()).inspect_err(exit_if_unsupported)?;
+        Ok(Self {
+            authinfo: given.value("authinfo"),
+            rebooted: given.has("b"),
+            print_hardware: given.has("C"),
+            check: given.has("check"),
+            node_conf: given.value("conf"),
+            conf_server: given.value("conf-server"),
+            stepd: given.value("d"),
+            node: given.value("N"),
+            dynamic: given.has("Z"),
+            foreground: given.has("D"),
+            log_file: given.value("L"),
+            nice: given.value("n"),
+            lock_memory: given.has("M"),
+            change_directory: given.has("s"),
+            systemd: given.has("systemd"),
+            conf: given.value("f"),
+            help: given.has("help"),
+            verbose: given.count("v"),
+            version: given.has("version"),
+        })
     }
 }
 
 /// Exits for an option of slurmd that this daemon does not implement.
-fn refuse(option: &str, remedy: &str) -> ! {
+fn exit_if_unsupported(error: &UsageError) {
+    let option = match error {
+        UsageError::UnknownShort(name) => format!("-{name}"),
+        UsageError::UnknownLong(name) => format!("--{name}"),
+        _ => return,
+    };
+    let remedy = match option.as_str() {
+        "-F" => "register a dynamic node with -Z",
+        "--extra" | "--instance-id" | "--instance-type" | "--parameters" | "--ca-cert-file"
+        | "-G" => "remove it from SLURMD_OPTIONS",
+        _ => return,
+    };
     startup::fail(PROGRAM, &format!("slurmd's option {option} is not supported; {remedy}"))
 }
 

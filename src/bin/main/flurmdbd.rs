@@ -14,7 +14,6 @@ use flurm_host::{LogControl, Notify};
 const PROGRAM: &str = "flurmdbd";
 
 /// The parsed command line; see [`usage::flurmdbd`].
-#[derive(Default)]
 struct Args {
     foreground: bool,
     conf: Option<String>,
@@ -29,27 +28,32 @@ struct Args {
 }
 
 impl Args {
-    fn parse(mut getopt: Getopt) -> Result<Self, UsageError> {
-        let mut args = Self::default();
-        while let Some(option) = getopt.next_option()? {
-            match option.as_str() {
-                "-D" => args.foreground = true,
-                "-f" => args.conf = Some(getopt.value()?),
-                "-n" => args.nice = Some(getopt.value()?),
-                "-s" => args.change_directory = true,
-                "--systemd" => args.systemd = true,
-                "--check" => args.check = true,
-                "-t" => args.validate = true,
-                "-v" => args.verbose += 1,
-                "-h" | "--help" => args.print = Some(usage::help(usage::flurmdbd())),
-                "-V" | "--version" => args.print = Some(startup::VERSION.to_owned()),
-                "-R" => startup::fail(PROGRAM, "-R is not needed: lft and rgt are never stored"),
-                "-u" => startup::fail(PROGRAM, "-u is not supported: startup upgrades the schema"),
-                _ => return Err(getopt.unknown()),
-            }
-        }
-        getopt.finish()?;
-        Ok(args)
+    fn parse(getopt: Getopt) -> Result<Self, UsageError> {
+        let given = getopt.parse(usage::flurmdbd()).inspect_err(exit_if_unsupported)?;
+        Ok(Self {
+            foreground: given.has("D"),
+            conf: given.value("f"),
+            nice: given.value("n"),
+            change_directory: given.has("s"),
+            systemd: given.has("systemd"),
+            check: given.has("check"),
+            validate: given.has("t"),
+            verbose: given.count("v"),
+            print: match given.last("help") > given.last("version") {
+                true => Some(usage::help(usage::flurmdbd())),
+                false => given.has("version").then(|| startup::VERSION.to_owned()),
+            },
+        })
+    }
+}
+
+/// Exits for an option of slurmdbd that this daemon does not implement.
+fn exit_if_unsupported(error: &UsageError) {
+    let UsageError::UnknownShort(name) = error else { return };
+    match name.as_str() {
+        "R" => startup::fail(PROGRAM, "-R is not needed: lft and rgt are never stored"),
+        "u" => startup::fail(PROGRAM, "-u is not supported: startup upgrades the schema"),
+        _ => {}
     }
 }
 

@@ -22,7 +22,6 @@ const PROGRAM: &str = "flurmstepd";
 const START_MAX: Duration = Duration::from_secs(2);
 
 /// The parsed command line; see [`usage::flurmstepd`].
-#[derive(Default)]
 struct Args {
     dir: Option<String>,
     spool: Option<String>,
@@ -43,25 +42,20 @@ impl Args {
             .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()))
     }
 
-    fn try_parse(mut getopt: Getopt) -> Result<Self, UsageError> {
-        let mut args = Self::default();
-        while let Some(option) = getopt.next_option()? {
-            match option.as_str() {
-                "--folder" => args.dir = Some(getopt.value()?),
-                "--spool" => args.spool = Some(getopt.value()?),
-                "--spank" => args.spank = Some(getopt.value()?),
-                "--pmix" => args.pmix = true,
-                "--fork-server" | "--nursery" => args.fork_server = Some(getopt.value()?),
-                "-N" => args.node = Some(getopt.value()?),
-                "-f" => args.conf = Some(getopt.value()?),
-                "-h" | "--help" => args.help = true,
-                "-v" => args.verbose += 1,
-                "-V" | "--version" => args.version = true,
-                _ => return Err(getopt.unknown()),
-            }
-        }
-        getopt.finish()?;
-        Ok(args)
+    fn try_parse(getopt: Getopt) -> Result<Self, UsageError> {
+        let given = getopt.parse(usage::flurmstepd())?;
+        Ok(Self {
+            dir: given.value("folder"),
+            spool: given.value("spool"),
+            spank: given.value("spank"),
+            pmix: given.has("pmix"),
+            fork_server: given.value("fork-server"),
+            node: given.value("N"),
+            conf: given.value("f"),
+            help: given.has("help"),
+            verbose: given.count("v"),
+            version: given.has("version"),
+        })
     }
 }
 

@@ -4,6 +4,38 @@
 //! Each order carries the Raft term of the leader that issued it and yields a verdict. `host`
 //! persists the ledger before acting on a verdict that starts or ends anything, and reports when an
 //! attempt's processes are gone.
+//!
+//! Orders arrive late, twice or out of order. The ledger keeps the newest attempt of each job, whose
+//! phase only advances:
+//!
+//! ```text
+//!          launch             terminate           processes gone
+//! unknown --------> Launched -----------> Ending ----------------> Ended
+//!    |                                                               ^
+//!    +------------------------- terminate ---------------------------+
+//! ```
+//!
+//! A newer attempt starts only once the older one has ended here.
+//!
+//! ```
+//! use flurm_base::{AttemptId, JobId, Time};
+//! use flurm_node::ledger::{LaunchVerdict, Ledger, TerminateVerdict};
+//!
+//! let mut ledger = Ledger::default();
+//! let (job, first, second) = (JobId(7), AttemptId(1), AttemptId(2));
+//!
+//! // A cancellation overtakes the launch, which then starts nothing.
+//! let verdict = ledger.on_terminate(Time::from_secs(0), 1, job, first);
+//! assert_eq!(verdict, TerminateVerdict::NothingHere);
+//! assert_eq!(ledger.on_launch(1, None, job, first), LaunchVerdict::Ended);
+//!
+//! // The job is requeued. The leader of term 2 repeats its predecessor's launch.
+//! assert_eq!(ledger.on_launch(1, None, job, second), LaunchVerdict::Start);
+//! assert_eq!(ledger.on_launch(2, None, job, second), LaunchVerdict::AlreadyLaunched);
+//!
+//! // From then on, the leader of term 1 is ignored.
+//! assert_eq!(ledger.on_launch(1, None, JobId(8), AttemptId(3)), LaunchVerdict::Stale);
+//! ```
 
 use std::collections::BTreeMap;
 

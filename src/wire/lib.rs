@@ -3,6 +3,33 @@
 //! Each record is declared once with `#[derive(Wire)]`, which yields its layout in every release.
 //! Bare numbers in a record's docs, such as 4003, are the message types that carry it (see
 //! [`names`]). This crate does no I/O, interprets no messages and verifies no credentials.
+//!
+//! Slurm's encoding has no tags or lengths of records, so both sides must agree on every field of a
+//! release. One struct holds the fields of all releases. Those that a peer's release lacks are not
+//! written, and are read as their default, so handlers need not know the release.
+//! [`flurm_wire_derive`] lists the attributes.
+//!
+//! ```
+//! use flurm_wire::{NO_VAL, Reader, Release, Wire, Writer};
+//!
+//! #[derive(Clone, Debug, PartialEq, Wire)]
+//! struct Query {
+//!     flags: u16,
+//!     #[wire(since = V24_11, default = NO_VAL)]
+//!     job_id: u32,
+//! }
+//!
+//! let encode = |release| {
+//!     let mut writer = Writer::new(release);
+//!     Query { flags: 1, job_id: 7 }.encode(&mut writer);
+//!     writer.into_bytes()
+//! };
+//! assert_eq!(encode(Release::V26_05), [0, 1, 0, 0, 0, 7]);
+//! assert_eq!(encode(Release::V22_05), [0, 1]);
+//!
+//! let old = Query::decode(&mut Reader::new(Release::V22_05, &[0, 1])).unwrap();
+//! assert_eq!(old, Query { flags: 1, job_id: NO_VAL });
+//! ```
 
 extern crate self as flurm_wire;
 

@@ -3,6 +3,40 @@
 //! `apply` is total: an invalid command gets a refusal and changes nothing but timestamps, except
 //! for the record of a [rejected job](crate::JobSpec::reject). Late or
 //! duplicate node reports get [`Reply::Stale`].
+//!
+//! # Design
+//! Every replica applies the same commands in the same order, and must reach the same bytes. So
+//! `apply` reads no clock, file or random source: a command carries its time and all that the
+//! leader looked up. It does no I/O either. Work for the nodes is derived from the resulting state
+//! by [`Cluster::outstanding`], so a new leader continues it without knowing what the old one sent.
+//!
+//! ```text
+//! Command -> receipt of a retry? -> handler -> dependents -> federation -> accounting outbox
+//!                  |                   |                                          |
+//!             stored reply   change_job, change_node                    Applied { reply, events }
+//! ```
+//!
+//! A handler checks its preconditions before it changes anything, because there is no rollback. It
+//! changes jobs and nodes through the primitives below, which keep the indexes in step. Slow work
+//! stalls every replica, so a handler's cost must be bounded. A changed rule must wait for a new
+//! cluster version, or replicas of two releases would diverge.
+//!
+//! ```
+//! use flurm_base::{JobId, Time};
+//! use flurm_model::{Actor, Cluster, Command, Reply};
+//!
+//! let (at, by) = (Time::from_secs(1_000), Actor { uid: 0, privileged: true });
+//! let entry = Command::Kill { at, job: JobId(7), by, signal: 9, flags: 0 }.encode();
+//!
+//! let mut leader = Cluster::default();
+//! let mut follower = Cluster::restore(&leader.snapshot()).unwrap();
+//! for replica in [&mut leader, &mut follower] {
+//!     // The job may have been purged since the proposal. That is a reply, not a failure.
+//!     let applied = replica.apply(&Command::decode(&entry).unwrap());
+//!     assert!(matches!(applied.reply, Reply::Refused(_)) && applied.events.is_empty());
+//! }
+//! assert_eq!(leader.snapshot(), follower.snapshot());
+//! ```
 
 use std::collections::BTreeSet;
 

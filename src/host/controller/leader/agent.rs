@@ -2,6 +2,27 @@
 //!
 //! Orders derive from the replicated state. Each is retried until the node confirms it and the
 //! confirmation is committed. At most one task works on an order at a time.
+//!
+//! Nothing here is durable. A new leader scans the state and finds the same orders, so an order is
+//! delivered at least once. The node's [ledger](flurm_node::ledger) makes it take effect once, and
+//! uses the order's term to reject a deposed leader.
+//!
+//! ```text
+//!         scan                   room                    RPC
+//! state --------> ready queue ---------> task in flight -----> node
+//!   ^                  ^                    |      |
+//!   |                  +---- back-off <-----+      | confirmed
+//!   |                             failed           v
+//!   +-------------------- apply <------------- proposal
+//! ```
+//!
+//! A scan costs time for all outstanding orders, so scans are paced, and between them the ready
+//! queue is drained as tasks end. A queued order is checked again before it is sent, because its job
+//! may have been cancelled meanwhile. [`Deliveries`] bounds the orders in flight, separately for
+//! nodes that do not respond.
+//!
+//! A slurmd has no ledger, so it cannot be sent the same launch blindly. [`Sent`] tracks the
+//! launches that this leader or an earlier one may already have delivered to it.
 
 use std::sync::Arc;
 

@@ -6,6 +6,7 @@
 mod branch;
 pub mod cluster;
 mod commits;
+mod compat;
 pub mod engine;
 pub mod fault;
 pub mod heap;

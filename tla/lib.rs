@@ -7,6 +7,7 @@ mod accounting;
 mod allocation;
 mod alter;
 mod checkers;
+mod compat;
 mod dump;
 mod federation;
 mod fence;
@@ -41,9 +42,5 @@ pub use step::{CommandView, Step, StepChecker, StepSpec};
 pub use steps::{ScanScope, Steps};
 pub use walk::Difference;
 
-// Released names.
 #[doc(hidden)]
-pub use self::{
-    CommandView as About, JobEvent as Seen, LogEvent as LogSeen, RaftEvent as RaftSeen,
-    ScanScope as Look, StepChecker as StepJudge,
-};
+pub use crate::compat::root::*;

@@ -159,7 +159,6 @@ pub(crate) fn last_panic() -> String {
     recorded.unwrap_or_else(|| "panic without a message".to_owned())
 }
 
-// Released names.
 #[cfg(madsim)]
 #[doc(hidden)]
-pub use self::cross_check as judge;
+pub use crate::compat::engine::*;

@@ -427,9 +427,8 @@ impl Scenario {
     }
 }
 
-// Released names.
 #[doc(hidden)]
-pub use self::ConsensusMode as Agreement;
+pub use crate::compat::scenario::*;
 
 #[cfg(test)]
 mod tests {

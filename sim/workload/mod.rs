@@ -288,11 +288,5 @@ fn percent(rng: &mut Rng, percent: u8) -> bool {
     percent > 0 && rng.below(100) < u64::from(percent)
 }
 
-// Released names.
 #[doc(hidden)]
-pub use self::ClientContext as Seat;
-#[doc(hidden)]
-pub use self::{
-    ClientFuture as Doing, JobRequest as Wanted, Response as Heard, StepRequest as StepWanted,
-    StepResult as StepSeen,
-};
+pub use crate::compat::workload::*;

@@ -109,6 +109,5 @@ impl Env for SimEnv {
     }
 }
 
-// Released names.
 #[doc(hidden)]
-pub use self::ProcessRef as Place;
+pub use crate::compat::env::*;

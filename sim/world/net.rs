@@ -777,6 +777,5 @@ pub fn arrive(w: &mut World, end: End) {
     w.wakes.extend(wakers.into_iter().flatten());
 }
 
-// Released names.
 #[doc(hidden)]
-pub use self::{ConnectOutcome as Knock, ConnectRequest as Ask, ReadOutcome as Found};
+pub use crate::compat::net::*;

@@ -6,6 +6,7 @@ pub mod bitset;
 mod bounds;
 pub mod calendar;
 pub mod codec;
+mod compat;
 pub mod count;
 mod digest;
 pub mod file_pattern;
@@ -39,8 +40,5 @@ pub use shared::Shared;
 pub use time::{Span, Time};
 pub use zone::Zone;
 
-// Released names.
 #[doc(hidden)]
-pub use self::CgroupLimits as Holds;
-#[doc(hidden)]
-pub use self::ParseRequestKeyError as NotAKey;
+pub use crate::compat::root::*;

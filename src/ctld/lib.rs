@@ -9,6 +9,7 @@ mod access;
 pub mod accounting;
 mod action;
 mod admin;
+mod compat;
 pub mod conf_diff;
 mod config;
 mod dispatch;
@@ -94,11 +95,5 @@ pub use view::explain;
 pub use view::job_log::{JobLogFields, audit, job_log_line};
 pub use view::node::power_use;
 
-// Released names.
 #[doc(hidden)]
-pub use self::{
-    Decision as Answer, LuaValue as Word, MailProgCall as Envelope, NodeLiveness as Silence,
-    ReplyKind as Then, SchedulerPass as PlannerPass, ScriptResult as ScriptWord,
-    StartEstimates as Outlook, SubmitContext as Asker, ViewContext as Tables,
-    WillRunQuery as Trial,
-};
+pub use crate::compat::root::*;

@@ -7,6 +7,7 @@
 
 pub mod admin;
 mod auth;
+mod compat;
 mod conf_files;
 pub mod configless;
 pub mod controller;
@@ -46,6 +47,5 @@ pub use planted_panics::{PlantedPanics, PlantedPanicsError};
 pub use setup::Setup;
 pub use stepd::mpi::pmix_server;
 
-// Released names.
 #[doc(hidden)]
-pub use self::{LogControl as Dial, LogLevels as Loudness, Notify as Bell};
+pub use crate::compat::root::*;

@@ -10,6 +10,7 @@ mod assoc;
 mod cluster;
 mod codec;
 mod command;
+mod compat;
 mod config;
 mod federation;
 mod job;
@@ -144,11 +145,5 @@ pub use step::{
     step_flags,
 };
 
-// Released names.
 #[doc(hidden)]
-pub use self::{
-    AllocationNotice as News, FairShare as Standing, GresGrant as GresTake,
-    GresRequest as GresWish, LimitUsage as Ledger, MailEvent as Letter, NodeAllocation as Share,
-    NodeAllocationState as ShareState, NodeAvailability as Fence, PreemptGrace as MakingRoom,
-    PriorityCalculator as Weigher, TriggerArgument as Told,
-};
+pub use crate::compat::root::*;

@@ -2,6 +2,5 @@
 
 pub use flurm_model::shape::task::{BindRequest, Binding, Topology, bind, mask_of};
 
-// Released names.
 #[doc(hidden)]
-pub use self::BindRequest as Wish;
+pub use crate::compat::binding::*;

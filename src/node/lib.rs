@@ -5,6 +5,7 @@ pub mod attach;
 pub mod batch;
 pub mod binding;
 pub mod boot;
+mod compat;
 pub mod connection;
 pub mod cpu_frequency;
 pub mod devices;
@@ -31,6 +32,5 @@ pub mod trial;
 pub mod usage;
 pub mod x11;
 
-// Released names.
 #[doc(hidden)]
-pub use self::{replay as seen, termination as farewell};
+pub use crate::compat::root::*;

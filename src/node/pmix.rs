@@ -230,9 +230,8 @@ impl Exchange {
     }
 }
 
-// Released names.
 #[doc(hidden)]
-pub use self::{Action as Act, PeerMessage as Word};
+pub use crate::compat::pmix::*;
 
 #[cfg(test)]
 mod tests {

@@ -297,9 +297,8 @@ pub fn task_prolog_said(output: &str, environment: &[String]) -> TaskPrologOutpu
     TaskPrologOutput { print, environment }
 }
 
-// Released names.
 #[doc(hidden)]
-pub use self::{JobExit as Ended, ScriptContext as Occasion, TaskPrologOutput as TaskPrologSaid};
+pub use crate::compat::programs::*;
 
 #[cfg(test)]
 mod tests {

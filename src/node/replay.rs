@@ -40,9 +40,8 @@ impl ReplayCache {
     }
 }
 
-// Released names.
 #[doc(hidden)]
-pub use self::ReplayCache as Seen;
+pub use crate::compat::replay::*;
 
 #[cfg(test)]
 mod tests {

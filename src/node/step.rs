@@ -487,9 +487,8 @@ pub fn sendable(buffered: bool, pending: &[u8], longest: usize) -> usize {
     lines.unwrap_or(pending.len() / longest * longest)
 }
 
-// Released names.
 #[doc(hidden)]
-pub use self::{HetOffsets as HetPlace, X11Forwarding as Windows};
+pub use crate::compat::step::*;
 
 #[cfg(test)]
 mod tests {

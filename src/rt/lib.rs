@@ -7,6 +7,7 @@
 //! Tasks, timers, channels, select and Raft's randomness come from openraft's [`AsyncRuntime`], so
 //! Raft and FLURM's components share one runtime.
 
+mod compat;
 mod database;
 mod disk;
 mod executor;
@@ -103,6 +104,5 @@ pub trait Clock: Send + Sync + 'static {
     fn boot(&self) -> Time;
 }
 
-// Released names.
 #[doc(hidden)]
-pub use self::ForkServer as Nursery;
+pub use crate::compat::root::*;

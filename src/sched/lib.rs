@@ -7,6 +7,7 @@
 mod analysis;
 mod backfill;
 mod backlog;
+mod compat;
 mod pass;
 mod preempt;
 mod select;
@@ -40,11 +41,5 @@ pub use select::shortage::{Extent, Resource, Shortage, Supply};
 pub use snapshot::view::{ExpectedRelease, JobView, NodeView, PartitionView};
 pub use snapshot::{Snapshot, TopologyPolicy};
 
-// Released names.
 #[doc(hidden)]
-pub use self::{
-    CompletedJob as Served, ExpectedRelease as Leave, ForecastTarget as Asked,
-    PlannedStart as Planned, PreemptCandidates as Room, QueueMetrics as Measures,
-    RecordedJob as Recorded, ReplayOutcome as Fate, Suggestion as WayOut, TimeSlices as Turns,
-    TopologyPolicy as Nearness, VictimAllocation as Part,
-};
+pub use crate::compat::root::*;

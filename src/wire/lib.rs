@@ -33,6 +33,7 @@
 
 extern crate self as flurm_wire;
 
+mod compat;
 pub mod dbd;
 mod encoding;
 mod errno;

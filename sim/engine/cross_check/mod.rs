@@ -56,9 +56,5 @@ pub trait Kernel: std::fmt::Debug + Send + Sync + 'static {
     ) -> impl Future<Output = io::Result<Self::Stream>> + Send;
 }
 
-// Released names.
 #[doc(hidden)]
-pub use self::{
-    ExternalKernel as Judge, ExternalListener as JudgeListener, ExternalNet as JudgeNet,
-    ExternalStream as JudgeStream,
-};
+pub use crate::compat::cross_check::*;

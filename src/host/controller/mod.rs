@@ -219,6 +219,5 @@ async fn run_until<E: Env>(
     }
 }
 
-// Released names.
 #[doc(hidden)]
-pub use self::ProposeFailure as NotTaken;
+pub use crate::compat::controller::*;

@@ -132,6 +132,5 @@ async fn token_at<E: Env>(env: &E, path: &Path, request: &[u8]) -> std::io::Resu
     token.ok_or_else(|| std::io::ErrorKind::InvalidData.into())
 }
 
-// Released names.
 #[doc(hidden)]
-pub use self::Caller as Asker;
+pub use crate::compat::client::*;

@@ -442,9 +442,8 @@ fn attribute(task: usize, value: Option<&[u8]>) -> Action {
     Action::Answer { task, bytes: reply.into_bytes() }
 }
 
-// Released names.
 #[doc(hidden)]
-pub use self::{Action as Act, KeyValueSpace as Space, NameQuery as Question};
+pub use crate::compat::pmi::*;
 
 #[cfg(test)]
 mod tests;

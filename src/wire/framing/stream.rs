@@ -188,9 +188,8 @@ fn persistent_release(frame: &[u8]) -> Option<Release> {
     Release::from_version(number(at)?).filter(|_| opens.contains(&msg_type))
 }
 
-// Released names.
 #[doc(hidden)]
-pub use self::Framing as Speech;
+pub use crate::compat::stream::*;
 
 #[cfg(test)]
 mod tests {

@@ -1,0 +1,10 @@
+//! Released names of renamed items. Each group is re-exported by the module that it is named for.
+
+pub(crate) mod root {
+    pub use crate::{
+        Decision as Answer, LuaValue as Word, MailProgCall as Envelope, NodeLiveness as Silence,
+        ReplyKind as Then, SchedulerPass as PlannerPass, ScriptResult as ScriptWord,
+        StartEstimates as Outlook, SubmitContext as Asker, ViewContext as Tables,
+        WillRunQuery as Trial,
+    };
+}

@@ -1,0 +1,5 @@
+//! Released names of renamed items. Each group is re-exported by the module that it is named for.
+
+pub(crate) mod root {
+    pub use crate::ForkServer as Nursery;
+}

@@ -11,9 +11,9 @@ use tla_eval::{Evaluator, Spec, State, Value};
 
 use crate::job_view::{JobView, absent, record};
 
-const ORACLE: &str = include_str!("Step/StepOracle.tla");
-const STEP: &str = include_str!("Step/Step.tla");
-const JOB: &str = include_str!("Job/Job.tla");
+const ORACLE: &str = include_str!("../Step/StepOracle.tla");
+const STEP: &str = include_str!("../Step/Step.tla");
+const JOB: &str = include_str!("../Job/Job.tla");
 /// Capacity of the cache of allowed steps.
 const KNOWN_MAX: usize = 100_000;
 /// Maximum failing conjuncts to report.

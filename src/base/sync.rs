@@ -46,6 +46,16 @@ impl<T> RwLock<T> {
         self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Like [`Self::read`]; `None` if a writer has panicked.
+    pub fn read_intact(&self) -> Option<RwLockReadGuard<'_, T>> {
+        self.0.read().ok()
+    }
+
+    /// Like [`Self::write`]; `None` if a writer has panicked.
+    pub fn write_intact(&self) -> Option<RwLockWriteGuard<'_, T>> {
+        self.0.write().ok()
+    }
+
     /// Whether a writer has panicked, and may have left the value half changed.
     pub fn is_poisoned(&self) -> bool {
         self.0.is_poisoned()

@@ -127,7 +127,7 @@ fn apply_batch<R: AsyncRuntime, S: StateMachine>(
             Payload::Normal(command) => {
                 progress.bytes.fetch_add(command.bytes().len() as u64, Ordering::AcqRel);
                 // A poisoned lock is a bug already reported; the state behind it is unknown.
-                let mut machine = machine.write().map_err(|_| panicked())?;
+                let mut machine = machine.write_intact().ok_or_else(panicked)?;
                 let answer = machine.apply(id.index, id.leader_id.term, command.bytes());
                 machine.failure().map_or(Ok(answer), |text| Err(damaged(text)))?
             }
@@ -156,7 +156,7 @@ async fn restore<F: File, S: StateMachine>(
     }
     restorer.finish(machine).map_err(failed)?;
     if let Some(last) = snapshot.header.meta.last {
-        machine.write().map_err(|_| panicked())?.restored_at(last.index);
+        machine.write_intact().ok_or_else(panicked)?.restored_at(last.index);
     }
     Ok(())
 }
@@ -238,7 +238,7 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
         let machine = Arc::clone(&self.machine);
         let freezing = async move {
             // A panic in `apply` leaves the state unfit for a snapshot.
-            let machine = machine.read().ok().filter(|machine| machine.failure().is_none());
+            let machine = machine.read_intact().filter(|machine| machine.failure().is_none());
             machine.map(|machine| machine.can_snapshot().then(|| machine.snapshot_chunks()))
         };
         let chunks = self.env.run_on(Executor::Apply, Box::pin(freezing)).await;

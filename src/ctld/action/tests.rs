@@ -6,6 +6,8 @@ use flurm_wire::StepId;
 use flurm_wire::records::{JobDesc, StatsRequest, UpdateReservation};
 
 use super::*;
+use crate::access::job::sbcast_credential;
+use crate::access::rpc::STATS_RESET;
 use crate::request::code;
 use crate::{Lookups, StartEstimates, cluster_config, lookups};
 

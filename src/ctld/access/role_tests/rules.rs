@@ -12,7 +12,7 @@ use flurm_wire::{Errno, JobRef, StepId, messages as m, names as n, records as r}
 use super::*;
 use crate::access::rpc::unsupported;
 use crate::requests::table::{host_action, route};
-use crate::{Decision, TokenPolicy, ViewContext, authorize_local};
+use crate::{Decision, TokenPolicy, authorize_local};
 
 /// Each role with the letter that stands for it in [`CASES`].
 const ROLES: [(char, u32); 7] = [

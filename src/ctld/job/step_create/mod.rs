@@ -25,7 +25,7 @@ const ALL_NODES: u32 = INFINITE;
 /// [`step_flags`] take effect in srun or on the nodes.
 const FLAGS_KNOWN: u32 = (1 << 12) - 1;
 
-pub(super) fn create(
+pub(crate) fn create(
     request: &Request<'_>,
     msg: &StepCreate,
     cluster: &Cluster,

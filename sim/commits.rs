@@ -3,8 +3,8 @@
 use flurm_base::Time;
 use flurm_model::{Cluster, Command, Hold, Job, Limit, NodeAllocation, NodeAllocationState};
 
-use crate::reference::node_state;
 use crate::world;
+use crate::world::evidence::node_state;
 use crate::world::evidence::{Commit, CommitKind, JobStatus, Share};
 use crate::world::history::History;
 

@@ -33,3 +33,11 @@ pub(crate) mod net {
         ConnectOutcome as Knock, ConnectRequest as Ask, ReadOutcome as Found,
     };
 }
+
+pub(crate) mod system {
+    pub use crate::deploy::{start, start_clients};
+}
+
+pub(crate) mod log {
+    pub use crate::deploy::start_log as start;
+}

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::cluster;
 use crate::world::history::{Effect, History};
+use crate::world::job_state;
 use crate::world::trace::clock_text;
 use crate::world::{self, World};
 
@@ -84,7 +85,7 @@ fn requests(history: &History) -> Vec<String> {
     let Some((at, client, jobs)) = listed else { return lines };
     lines.push(format!("jobs     as client {client} saw them at {}", clock_text(at).trim_start()));
     for job in jobs {
-        let state = crate::oracle::state_name(job.state);
+        let state = job_state::name(job.state);
         let (id, name, nodes, reason) = (job.job, &job.name, &job.nodes, &job.reason);
         lines.push(format!("job      {id} ({name}) {state} {nodes} {reason}"));
     }

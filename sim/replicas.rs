@@ -10,8 +10,8 @@ use flurm_model::{ClusterAct, Command};
 use flurm_raft::StateMachine;
 
 use crate::leaders::applied_by;
-use crate::oracle::Violation;
 use crate::restores::{self, Restores};
+use crate::world::history::Violation;
 use crate::world::history::{Content, Effect, History};
 use crate::world::{self, MachineId};
 

@@ -10,6 +10,7 @@ use flurm_base::{Rng, knob, mark, planted};
 use flurm_dbd::journal;
 
 use crate::cluster::{self, Cluster};
+use crate::deploy;
 use crate::engine::Engine;
 use crate::fault::{self, Planned};
 use crate::histories::{Histories, histories};
@@ -22,7 +23,7 @@ use crate::world::process::ProcKey;
 use crate::world::scene::Scene;
 use crate::world::trace::{Break, Kind, Line, Stamp, clock_text};
 use crate::world::{self, MICRO, MachineId, Nanos, SECOND, World};
-use crate::{branch, replicas, steps, system};
+use crate::{branch, replicas, steps};
 
 /// Controller port for clients.
 const CLIENT_PORT: u16 = 6817;
@@ -330,6 +331,7 @@ fn empty_world(scenario: &Scenario, seed: u64, keep: Keep, stop: Option<Break>) 
     world.scene = keep.scene.then(Scene::default);
     if let Some(stop) = stop {
         world.trace.break_at(stop);
+        world.on_break = Some(inspect::stop_here);
     }
     world
 }
@@ -416,8 +418,8 @@ async fn drive(scenario: Scenario, built: Built, seed: u64) -> Vec<String> {
     let rng = seed_rng(seed);
     let cluster = built.cluster(&scenario);
     cluster::set_current(Some(Rc::clone(&cluster)));
-    system::start(&scenario, &cluster, &rng);
-    let working = system::start_clients(&scenario, &cluster, &rng);
+    deploy::start(&scenario, &cluster, &rng);
+    let working = deploy::start_clients(&scenario, &cluster, &rng);
     let trouble = trouble_of(&scenario, &rng);
     fault::schedule(plan_for(&scenario, &cluster, seed));
     branch::schedule(seed);
@@ -459,7 +461,7 @@ async fn drive(scenario: Scenario, built: Built, seed: u64) -> Vec<String> {
 async fn audit(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) {
     let limit = world::with(|w| w.now()) + AUDIT_MAX;
     loop {
-        let auditor = system::start_auditor(cluster, rng);
+        let auditor = deploy::start_auditor(cluster, rng);
         while world::with(|w| w.processes.get(auditor).is_some()) {
             world::wait(SECOND / 2).await;
         }

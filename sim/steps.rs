@@ -24,10 +24,10 @@ use flurm_tla::{
 
 use crate::cluster;
 use crate::leaders::WatchedLog;
-use crate::oracle::Violation;
 use crate::replicas::{self, Stop};
 use crate::world::crash_point::Point;
 use crate::world::history::Content;
+use crate::world::history::Violation;
 use crate::world::{self, MachineId};
 
 /// Failure kind of a refused step.

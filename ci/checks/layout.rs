@@ -1,4 +1,4 @@
-//! Directory rules: a size limit, and independence of the three daemons in `flurm-host`.
+//! Directory rules: a size limit, independence of the daemons in `flurm-host`, and the simulator's layers.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +12,19 @@ const HOST: &str = "src/host/";
 /// Modules of `flurm-host` that only the crate root and the module itself may import.
 const DAEMONS: [&str; 3] = ["controller", "node", "stepd"];
 
+/// The layers of the simulator with their modules. Each may import only from itself and earlier ones.
+const SIM_LAYERS: [(&str, &str); 5] = [
+    ("world", "engine heap marks site situation spec tripwire world"),
+    ("system", "cluster commits histories inspect leaders light replicas restores steps system"),
+    ("workload", "branch fault workload"),
+    ("oracle", "oracle reference"),
+    ("runner", "allocator build compat deploy lib main run runner scenario tests tripwires"),
+];
+
 /// Checks every directory.
 pub fn check(files: &Files) -> Vec<Finding> {
     let mut findings = oversized_directories(files);
+    findings.extend(sim_layers(files));
     let root = files.get(&format!("{HOST}lib.rs")).and_then(Option::as_deref);
     let owners = daemon_names(&blank::blanked(root.unwrap_or_default()));
     for (name, text) in files {
@@ -26,6 +36,32 @@ pub fn check(files: &Files) -> Vec<Finding> {
         for (line, item) in root_items(&blank::blanked(text), module.len()) {
             if let Some(daemon) = owners.get(item).filter(|daemon| **daemon != module[0]) {
                 let text = format!("imports from {HOST}{daemon}; move the item to a shared module");
+                findings.push(Finding::at(name, line, text));
+            }
+        }
+    }
+    findings
+}
+
+/// A test may run a whole scenario, and any module may re-export its released names from `compat`.
+fn sim_layers(files: &Files) -> Vec<Finding> {
+    let layer =
+        |module: &str| SIM_LAYERS.iter().position(|(_, all)| all.split(' ').any(|it| it == module));
+    let mut findings = Vec::new();
+    for (name, text) in files {
+        let module = name.strip_prefix("sim/").and_then(|path| path.strip_suffix(".rs"));
+        let (Some(module), Some(text)) = (module, text) else { continue };
+        let module: Vec<&str> = module.trim_end_matches("/mod").split('/').collect();
+        let Some(own) = layer(module[0]) else {
+            findings.push(Finding::whole(name, "has no layer; add its module to SIM_LAYERS"));
+            continue;
+        };
+        let code = blank::blanked(text);
+        let code = code.split("\nmod tests {").next().unwrap_or_default();
+        for (line, item) in root_items(code, module.len()) {
+            if let Some(above) = layer(item).filter(|it| *it > own && item != "compat") {
+                let (own, above) = (SIM_LAYERS[own].0, SIM_LAYERS[above].0);
+                let text = format!("the {own} layer imports `{item}` from the {above} layer");
                 findings.push(Finding::at(name, line, text));
             }
         }
@@ -129,6 +165,18 @@ mod tests {
     fn own_and_shared_modules_may_be_imported() {
         let code = "use crate::{node::a, net::{x, stepd}, C}; use super::stepd; // crate::stepd";
         assert_eq!(violations("node/job.rs", code), 0);
+    }
+
+    #[test]
+    fn a_simulator_layer_may_not_import_a_later_one() {
+        let violations =
+            |path: &str, code: &str| check(&[(path.to_owned(), Some(code.into()))].into()).len();
+        assert_eq!(violations("sim/world/net.rs", "use crate::{engine, fault, oracle::A};"), 2);
+        assert_eq!(
+            violations("sim/oracle/mod.rs", "use crate::fault;\nmod tests { use crate::run; }"),
+            0
+        );
+        assert_eq!(violations("sim/unlisted.rs", ""), 1);
     }
 
     #[test]

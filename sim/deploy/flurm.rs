@@ -1,48 +1,34 @@
 //! The full system: controllers, node daemons and step daemons, with generated configuration files.
 
 use std::fmt::Write as _;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use flurm_base::Rng;
 use flurm_ctld::Identity;
-use flurm_host::{LogControl, Notify, controller, node, stepd};
+use flurm_host::{LogControl, Notify, controller, node};
 use flurm_raft::Replicated;
 
-use super::executable::SimExecutable;
 use crate::cluster::{CONTROLLER, Cluster, NODE};
 use crate::fault::note_node_exit;
 use crate::light::Light;
-use crate::reference::{Accounts, Site};
 use crate::replicas;
 use crate::scenario::{Accounting, ConsensusMode, Scenario};
+use crate::site::{Accounts, Site};
 use crate::steps::Tap;
+use crate::system::executable::SimExecutable;
+use crate::system::flurm::{
+    CONF, FLURM_CONF, KEY, cluster_name, controller_lines, log_exit, peer_lines, program,
+};
 use crate::workload;
 use crate::world::env::{ProcessRef, SimEnv};
-use crate::world::process::Start;
+use crate::world::ident::SLURM;
+use crate::world::programs::NODE_POWER;
 use crate::world::{self, MILLI, MachineId, TaskFuture};
 
-/// Path of slurm.conf on every machine.
-pub(crate) const CONF: &str = "/etc/slurm/slurm.conf";
-/// `ClusterName` of the first site.
-pub(crate) const CLUSTER: &str = "sim";
-/// `AccountingStoragePort`.
-pub(super) const DBD_PORT: u16 = 6819;
-/// Path of the auth/slurm key.
-pub(crate) const KEY: &str = "/etc/slurm/slurm.key";
 /// The initial auth/slurm key.
 const SLURM_KEY: &[u8] = b"the key that all simulated machines share";
-/// Path of flurm.conf.
-const FLURM_CONF: &str = "/etc/slurm/flurm.conf";
-/// uid and gid of SlurmUser in [`world::ident::Users`].
-pub(crate) const SLURM: (u32, u32) = (64030, 64030);
-
-/// The `ClusterName` of a site.
-pub(crate) fn cluster_name(site: usize) -> String {
-    if site == 0 { CLUSTER.to_owned() } else { format!("{CLUSTER}{}", site + 1) }
-}
 
 fn slurm_conf(scenario: &Scenario, cluster: &Cluster, site: usize) -> String {
     let mut text = format!("ClusterName={}\nJobFileAppend=1\n", cluster_name(site));
@@ -99,59 +85,6 @@ fn slurm_conf(scenario: &Scenario, cluster: &Cluster, site: usize) -> String {
     text
 }
 
-/// The lines of slurm.conf that name the controllers.
-fn controller_lines(cluster: &Cluster, site: usize, by_name: bool) -> String {
-    let line = |(_, name, ip)| match by_name {
-        true => format!("SlurmctldHost={name}"),
-        false => format!("SlurmctldHost={name}({ip})"),
-    };
-    named(cluster, site).into_iter().map(line).collect::<Vec<_>>().join("\n")
-}
-
-/// The `Peer` lines of flurm.conf, for scenarios with membership changes.
-fn peer_lines(cluster: &Cluster) -> String {
-    named(cluster, 0).into_iter().map(|(id, name, _)| format!("Peer={name} Id={id}\n")).collect()
-}
-
-/// ID, name and address of each configured controller.
-fn named(cluster: &Cluster, site: usize) -> Vec<(u64, String, IpAddr)> {
-    let one = |id: u64| {
-        let place = usize::try_from(id - 1).expect("controllers are few");
-        world::with(|w| {
-            let machine = w.machine(cluster.controllers_of(site)[place]);
-            (id, machine.name.clone(), machine.ip)
-        })
-    };
-    cluster.members().into_iter().map(one).collect()
-}
-
-/// Writes the current controller list into the configuration files of every machine that has them.
-pub(super) fn configure_controllers(cluster: &Cluster) {
-    let is_controller = |line: &&str| line.starts_with("SlurmctldHost=");
-    let is_peer = |line: &&str| line.starts_with("Peer=");
-    let (controllers, peers) = (controller_lines(cluster, 0, false), peer_lines(cluster));
-    world::with(|w| {
-        for machine in &mut w.machines {
-            let disk = &mut machine.disk;
-            for (path, head, is_old) in [
-                (CONF, &controllers, &is_controller as &dyn Fn(&&str) -> bool),
-                (FLURM_CONF, &peers, &is_peer),
-            ] {
-                let Ok(text) = disk.peek(path.as_ref()) else { continue };
-                let text = String::from_utf8_lossy(&text).into_owned();
-                // Only controllers name their peers.
-                if path == FLURM_CONF && !text.lines().any(|line| is_old(&line)) {
-                    continue;
-                }
-                let rest = text.lines().filter(|line| !is_old(line));
-                let lines: Vec<&str> = head.lines().chain(rest).collect();
-                let installed = disk.install(path.as_ref(), (lines.join("\n") + "\n").as_bytes());
-                installed.expect("the disk has room for the file");
-            }
-        }
-    });
-}
-
 /// Generates the controllers' flurm.conf, with a random heartbeat interval.
 fn flurm_conf(scenario: &Scenario, cluster: &Cluster, rng: &mut Rng) -> String {
     let heartbeat_ms = scenario.world.heartbeat.draw(rng) / MILLI;
@@ -166,7 +99,7 @@ fn flurm_conf(scenario: &Scenario, cluster: &Cluster, rng: &mut Rng) -> String {
     if scenario.cluster.accounting == Accounting::Embedded {
         text.push_str("AccountingStorage=embedded\n");
     }
-    if super::power::is_fence(scenario) {
+    if is_fence(scenario) {
         text.push_str("FenceProgram=SuspendProgram\n");
     }
     for extra in &scenario.cluster.flurm_conf {
@@ -215,7 +148,7 @@ fn record_site(scenario: &Scenario, cluster: &Cluster, conf: &str) {
         evidence.has_commits =
             cluster.sites() == 1 && cluster.nodes.len() <= crate::commits::NODES_MAX;
         evidence.step_max = spec.latency.high() + spec.sync.high() + spec.work.high();
-        evidence.fences_by_power_down = super::power::is_fence(scenario);
+        evidence.fences_by_power_down = is_fence(scenario);
         evidence.clocks_drift = spec.clock_drift_ppm > 0;
         evidence.has_drawn_knobs = scenario.knobs == crate::scenario::Knobs::Drawn;
     });
@@ -240,7 +173,7 @@ pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
         install_machine_facts(machine);
     }
     if scenario.cluster.accounting == Accounting::Flurmdbd {
-        super::flurmdbd::start(cluster);
+        crate::system::flurmdbd::start(cluster);
     }
     let agreement = scenario.cluster.consensus;
     world::with(|w| w.set_programs(Rc::new(program)));
@@ -324,49 +257,11 @@ fn install_files(scenario: &Scenario, cluster: &Cluster, machine: MachineId, con
     }
 }
 
-/// Logs the error with which a daemon exited.
-pub(super) fn log_exit(daemon: &str, ended: Result<(), String>) {
-    if let Err(reason) = ended {
-        tracing::error!("{daemon} ended: {reason}");
-    }
-}
-
-/// Returns the main task of a spawned program: the step daemon, the power program or a site
-/// program.
-fn program(start: &Start) -> Option<TaskFuture> {
-    if start.spawn.program.ends_with(super::NODE_POWER) {
-        return super::power::program(start);
-    }
-    if start.spawn.program.ends_with(super::NODE_FENCE) {
-        return super::fence::program(start);
-    }
-    if start.spawn.program.ends_with(super::SITE_PROGRAM) {
-        return super::site_program::program(start);
-    }
-    if start.spawn.program.ends_with(super::LUA) {
-        return super::lua::program(start);
-    }
-    if start.spawn.program.ends_with(super::NODE_REBOOT) {
-        return Some(super::hooks::reboot(start));
-    }
-    if start.spawn.program.ends_with(super::MAIL_PROGRAM) {
-        return super::hooks::mail(start);
-    }
-    if start.spawn.program.ends_with(super::TRIGGER_PROGRAM) {
-        return super::hooks::trigger(start);
-    }
-    let argument = |name: &str| {
-        let at = start.spawn.argv.iter().position(|word| word == name)?;
-        start.spawn.argv.get(at + 1).map(PathBuf::from)
-    };
-    let (folder, spool, conf) = (argument("--folder")?, argument("--spool")?, argument("-f")?);
-    let env = SimEnv::new(ProcessRef { machine: start.machine, process: start.key });
-    Some(Box::pin(async move {
-        let own = Identity { uid: 0, gid: 0 }.into();
-        let ended = match stepd::load(env, &conf, &own).await {
-            Ok(setup) => stepd::run(setup, &folder, &spool).await,
-            Err(text) => Err(text),
-        };
-        log_exit("flurmstepd", ended);
-    }))
+/// Whether the simulated site declares its `SuspendProgram` a fence: it switches machines off, and
+/// the scenario names no `FenceProgram`.
+fn is_fence(scenario: &Scenario) -> bool {
+    let has = |lines: &[String], text: &str| lines.iter().any(|line| line.contains(text));
+    has(&scenario.cluster.conf, &format!("{NODE_POWER} off"))
+        && has(&scenario.cluster.conf, "ResumeProgram=")
+        && !has(&scenario.cluster.flurm_conf, "FenceProgram=")
 }

@@ -3,94 +3,20 @@
 use std::rc::Rc;
 
 use flurm_base::Rng;
-use serde::{Deserialize, Serialize};
 
 use super::{When, Who};
 use crate::cluster::{CONTROLLER, Cluster, NODE};
+use crate::world::act::Act;
 use crate::world::history::Effect;
 use crate::world::net::{self, Link, LinkFault};
 use crate::world::process::{self, ProcKey};
 use crate::world::tap::Trap;
-use crate::world::trouble::Trouble;
 use crate::world::{self, MachineId, Nanos, SECOND};
 
 /// Root of the daemons' persistent state.
 const DATA_DIR: &str = "/var";
 /// Delay before a daemon killed by the kernel is restarted, as an init system would.
 const RESTART_AFTER: Nanos = 2 * SECOND;
-
-/// A concrete fault action.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Act {
-    /// A controller goes down.
-    Controller {
-        /// The target for [`Who::Any`], or if there is no leader. It also selects the cluster.
-        machine: MachineId,
-        /// Target selection.
-        who: Who,
-        /// The trigger.
-        when: When,
-        /// Cut the power instead of killing the daemon.
-        power: bool,
-    },
-    /// A node daemon is killed, or its machine loses power.
-    Node {
-        /// The target.
-        machine: MachineId,
-        /// Cut the power instead of killing the daemon.
-        power: bool,
-    },
-    /// A node loses power for good.
-    NodeDies(MachineId),
-    /// Another service is killed.
-    Service {
-        /// The target.
-        machine: MachineId,
-        /// Service name.
-        service: String,
-    },
-    /// Links are cut, delayed or lossy.
-    Links(LinkFault),
-    /// The leader's links are cut.
-    IsolateLeader,
-    /// A machine's remote connections are reset.
-    Reset(MachineId),
-    /// A machine's remote connections silently stop delivering.
-    Deaden(MachineId),
-    /// A wall clock jumps by this many microseconds; `MachineClock::jump` may invert the sign.
-    Jump(MachineId, i64),
-    /// A machine's clocks run fast or slow, in parts per million.
-    Drift(MachineId, i64),
-    /// A machine's disk, process table or resolver misbehaves.
-    Trouble(MachineId, Trouble),
-    /// Something around healthy nodes fails.
-    Sick(super::Sickness),
-    /// A machine loses power and everything it had stored.
-    Wipe(MachineId),
-    /// A bit flips in a controller's synced files, and its daemon is killed.
-    Rot {
-        /// The target.
-        machine: MachineId,
-        /// Random value that selects the file and bit.
-        draw: u64,
-    },
-    /// The kernel kills a process.
-    KillProcess {
-        /// The target.
-        machine: MachineId,
-        /// Restricts the victim to this program.
-        only: Option<String>,
-        /// Random value that selects the victim.
-        draw: u64,
-    },
-    /// Another act follows when a machine reaches a crash point.
-    AtPoint(super::AtPoint),
-    /// An embedded accounting store fails.
-    Store(super::StoreFault),
-    /// A daemon is frozen, or its ledger is damaged.
-    Daemon(super::DaemonFault),
-}
 
 fn take_down(
     cluster: &Rc<Cluster>,

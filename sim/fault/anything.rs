@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::plan::Planner;
 use super::{Fault, FaultSpec};
-use crate::scenario::CountRange;
+use crate::spec::CountRange;
 
 #[derive(Deserialize)]
 struct Catalogue {

@@ -2,10 +2,11 @@
 
 use serde::Deserialize;
 
-use super::act::{Act, either_way};
+use super::Act;
+use super::act::either_way;
 use super::plan::Planner;
 use super::{Fault, once_to_thrice, seconds};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::world::MICRO;
 
 /// A machine's wall clock jumps, back or forth.

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use flurm_base::Rng;
 
 use crate::cluster::{CONTROLLER, Cluster, NODE};
-use crate::scenario::Core;
+use crate::spec::Core;
 use crate::world::net::{Link, LinkFault};
 use crate::world::trace::Kind;
 use crate::world::{self, MachineId};

@@ -2,45 +2,18 @@
 
 use std::rc::Rc;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use super::act::Act;
-use super::plan::{Planned, Planner, happen};
+use super::Act;
+use super::Planned;
+use super::plan::{Planner, happen};
 use super::{Fault, When, Who, once_to_thrice, seconds};
 use crate::cluster::Cluster;
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
+use crate::world::act::{AtPoint, Damage};
 use crate::world::crash_point::{Armed, Point};
 use crate::world::net::{Link, LinkFault};
 use crate::world::{self, MachineId, Nanos};
-
-/// The fault that strikes the machine at a crash point.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Damage {
-    /// Its daemon is killed.
-    Kill,
-    /// It loses power.
-    PowerLoss,
-    /// A node loses power and its spool; any other machine only power.
-    SpoolLoss,
-    /// One of its step daemons is killed.
-    KillStepDaemon,
-    /// All its links are cut.
-    Isolate,
-    /// Its links to the other controllers are cut; clients still reach it.
-    IsolateFromControllers,
-    /// Its connections are reset.
-    Reset,
-    /// The leader is killed, wherever the point is.
-    KillLeader,
-    /// All controllers lose power, wherever the point is.
-    Blackout,
-    /// Its daemon is frozen.
-    Freeze,
-    /// Its daemon is killed; on a node, one copy of the ledger is damaged too.
-    #[serde(rename = "ledger_damage")]
-    Ledger,
-}
 
 impl Damage {
     fn act(self, cluster: &Cluster, machine: MachineId) -> Act {
@@ -73,18 +46,6 @@ impl Damage {
             Self::Blackout => controller(first, Who::All, true),
         }
     }
-}
-
-/// A planned fault that waits for a crash point.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct AtPoint {
-    point: Point,
-    /// Occurrences of the point to let pass.
-    skip: u64,
-    /// Nanoseconds from the point to the fault.
-    delay: Nanos,
-    damage: Damage,
 }
 
 impl AtPoint {

@@ -3,34 +3,20 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use super::act::Act;
+use super::Act;
 use super::plan::Planner;
 use super::{Fault, Group, once_to_thrice, seconds};
 use crate::cluster::{self, CONTROLLER, Cluster, NODE};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
+use crate::world::act::DaemonFault;
 use crate::world::net::{Link, LinkFault};
 use crate::world::{self, Event, MachineId, Nanos, SECOND};
 
 const LEDGERS: [&str; 2] = ["/var/spool/slurmd/ledger.a", "/var/spool/slurmd/ledger.b"];
 /// A copy of the ledger has at least this many bytes under its checksum.
 const LEDGER_BYTES_MIN: u64 = 32;
-
-/// A fault of one daemon.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-#[non_exhaustive]
-pub enum DaemonFault {
-    /// The machine's controller or node daemon does not run. Its sockets stay open.
-    Freeze(MachineId),
-    /// Likewise for the leader of the machine's cluster.
-    FreezeLeader(MachineId),
-    /// Likewise for the machine's step daemons.
-    FreezeSteps(MachineId),
-    /// A bit, which the number selects, flips in one copy of the ledger, and the daemon is killed.
-    DamageLedger(MachineId, u64),
-}
 
 fn freeze(cluster: &Rc<Cluster>, machine: MachineId, names: &[&str], lasts: Nanos) {
     let frozen: Vec<_> = world::with(|w| {

@@ -5,8 +5,8 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use toml::{Table, Value};
 
-use super::act::Act;
-use super::plan::Planned;
+use super::Act;
+use super::Planned;
 use crate::world::script::{parse_span, span_text};
 use crate::world::{MachineId, Nanos};
 

@@ -3,19 +3,22 @@
 
 use std::rc::Rc;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use super::act::Act;
+use super::Act;
 use super::plan::Planner;
 use super::{Fault, Who, once_to_thrice, seconds};
 use crate::cluster::{CONTROLLER, Cluster, MUNGED};
-use crate::oracle::SICK;
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::system::CONF;
+use crate::world::act::Sickness;
 use crate::world::history::Effect;
 use crate::world::net::{Link, LinkFault};
 use crate::world::trouble::Trouble;
 use crate::world::{self, MachineId, Nanos};
+
+/// Observation by which a fault declares that a node is no longer healthy.
+pub const SICK: &str = "sick";
 
 /// The file that [`EditedFiles`] adds.
 const ASSOCIATIONS: (&str, &str) = (
@@ -23,22 +26,6 @@ const ASSOCIATIONS: (&str, &str) = (
     "Cluster - 'sim'\nParent - 'root'\nAccount - 'lab'\nParent - 'lab'\n\
      User - 'ada':DefaultAccount='lab'\nUser - 'bob':DefaultAccount='lab'\n",
 );
-
-/// A concrete fault of the environment.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Sickness {
-    /// Nodes drop all packets.
-    BlackHole(Vec<MachineId>),
-    /// munged is down on the selected controllers; the machine is the target of [`Who::Any`].
-    Munged(Who, MachineId),
-    /// A name service misbehaves on the selected controllers.
-    Lookups(Who, MachineId, Trouble),
-    /// A controller restarts with a slurm.conf that lacks the last node, and keeps it.
-    StaleFiles(MachineId),
-    /// All controllers get an associations.conf and restart.
-    EditedFiles,
-}
 
 impl Sickness {
     /// Injects the fault and schedules its end after `lasts`.

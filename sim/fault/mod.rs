@@ -12,7 +12,7 @@ mod crash_point;
 mod daemons;
 mod disks;
 mod dump;
-mod environment;
+pub(crate) mod environment;
 mod links;
 mod node_death;
 mod plan;
@@ -23,20 +23,16 @@ mod store;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer};
 
 pub use self::core::leave_broken;
-pub use act::Act;
-pub use crash_point::AtPoint;
-pub use daemons::DaemonFault;
 pub(crate) use daemons::note_node_exit;
 pub use dump::{from_tables, to_tables};
-pub use environment::Sickness;
-pub use plan::{Planned, Planner, plan, schedule};
-pub use store::StoreFault;
+pub use plan::{Planner, plan, schedule};
 
-use crate::scenario::kinds::{self, Kind};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::kinds::{self, Kind};
+use crate::spec::{CountRange, SpanRange};
+pub use crate::world::act::{Act, AtPoint, DaemonFault, Planned, Sickness, StoreFault, When, Who};
 
 /// A kind of fault that a scenario can inject.
 pub trait Fault: Debug + Send + Sync {
@@ -113,30 +109,6 @@ impl<'de> Deserialize<'de> for FaultSpec {
         let table = toml::Table::deserialize(deserializer)?;
         kinds::by_name(KINDS, "fault", table).map(Self).map_err(serde::de::Error::custom)
     }
-}
-
-/// The controllers that a fault targets.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Who {
-    /// A random controller.
-    #[default]
-    Any,
-    /// The current leader.
-    Leader,
-    /// All controllers.
-    All,
-}
-
-/// The trigger of a controller fault.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum When {
-    /// At the planned time.
-    #[default]
-    AnyTime,
-    /// At its next reply to a client: the request takes effect but the reply is lost.
-    AfterCommitBeforeReply,
 }
 
 /// The machines that a fault may target.

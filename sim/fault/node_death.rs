@@ -2,10 +2,10 @@
 
 use serde::Deserialize;
 
-use super::act::Act;
+use super::Act;
 use super::plan::Planner;
 use super::{Fault, once_to_thrice};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 
 /// A node in the second half of the cluster dies for good; healing does not revive it.
 #[derive(Clone, Debug, Deserialize)]

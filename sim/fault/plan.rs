@@ -4,27 +4,17 @@ use std::rc::Rc;
 
 use flurm_base::Rng;
 
+use super::Act;
 use super::FaultSpec;
-use super::act::Act;
 use crate::cluster::{Cluster, current};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
+use crate::world::act::Planned;
 use crate::world::trace::{Kind, clock_text};
 use crate::world::{self, Event, MachineId, Nanos, SECOND};
 
 /// No fault starts before this time, so that the cluster can form. A fault phase of less than three
 /// times this length begins after its first third.
 const CALM: Nanos = 2 * SECOND;
-
-/// A planned fault.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Planned {
-    /// Start time.
-    pub at: Nanos,
-    /// The action.
-    pub act: Act,
-    /// Duration.
-    pub lasts: Nanos,
-}
 
 impl Planned {
     /// Describes the planned fault.

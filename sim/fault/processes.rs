@@ -2,10 +2,10 @@
 
 use serde::Deserialize;
 
-use super::act::Act;
+use super::Act;
 use super::plan::Planner;
 use super::{Fault, once_to_thrice, seconds};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::world::trouble::Trouble;
 
 fn always() -> CountRange {

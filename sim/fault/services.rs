@@ -2,11 +2,11 @@
 
 use serde::Deserialize;
 
-use super::act::Act;
+use super::Act;
 use super::plan::Planner;
 use super::{Fault, Group, When, Who, once_to_thrice, seconds};
 use crate::cluster::MUNGED;
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::system::FLURMDBD;
 use crate::world::{MachineId, Nanos};
 

@@ -2,26 +2,16 @@
 
 use std::rc::Rc;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use super::act::Act;
+use super::Act;
 use super::plan::Planner;
 use super::{Fault, once_to_thrice, seconds};
 use crate::cluster::Cluster;
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
+use crate::world::act::StoreFault;
 use crate::world::trouble::Trouble;
 use crate::world::{self, MachineId, Nanos};
-
-/// A fault of an embedded store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-#[non_exhaustive]
-pub enum StoreFault {
-    /// All database operations of the current leader fail.
-    LeaderOutage,
-    /// The store can be written but not queried, until it is replaced.
-    Damage(MachineId),
-}
 
 impl StoreFault {
     pub(super) fn happen(self, cluster: &Rc<Cluster>, lasts: Nanos) {

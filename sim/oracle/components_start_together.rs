@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{Oracle, state};
-use crate::workload::{COMPONENTS, component_name};
+use crate::system::client::component_name;
+use crate::workload::COMPONENTS;
 use crate::world::Nanos;
 use crate::world::history::{Effect, History, SeenJob};
 

@@ -1,7 +1,11 @@
 //! Oracles: checks over the history of a run. Only those in `decisions` need its commits.
 
+pub use crate::fault::environment::SICK;
+use crate::workload::Limit;
 use crate::world::Nanos;
+pub use crate::world::history::Violation;
 use crate::world::history::{Effect, History, SeenJob};
+use crate::world::job_state as state;
 
 mod accounting;
 mod arrays_are_whole;
@@ -19,7 +23,6 @@ mod federation;
 mod healthy_nodes_are_spared;
 mod holds_are_kept;
 mod job_exists_once;
-mod limit;
 mod limits_hold;
 mod no_double_launch;
 mod nothing_is_disturbed;
@@ -40,26 +43,8 @@ mod suspended_jobs_rest;
 mod time_limits_hold;
 mod turns_are_taken;
 
-pub(crate) use changes_apply_once::{CHANGE_ANSWERED, CHANGE_COUNTED};
-pub(crate) use limit::Limit;
-pub(crate) use others_are_served::{FLOOD_ANSWERED, FLOODING};
-pub(crate) use purging::{MAY_END_UNSTARTED, is_finished};
 use purging::{Purgeable, last_sightings};
 pub(crate) use selection::{check_defaults, stores_pass, validate};
-
-/// Observation by which a fault declares that a node is no longer healthy.
-pub const SICK: &str = "sick";
-
-/// A violation found by an oracle.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Violation {
-    /// Name of the oracle.
-    pub oracle: &'static str,
-    /// Virtual time of the violation.
-    pub at: Nanos,
-    /// Description.
-    pub text: String,
-}
 
 /// A check over a complete history.
 pub trait Oracle {
@@ -159,60 +144,6 @@ fn last_listing(history: &History, since: Nanos) -> Option<&[SeenJob]> {
         Effect::Listed { asked, jobs, .. } if *asked >= since => Some(&jobs[..]),
         _ => None,
     })
-}
-
-/// Slurm's base states, as the protocol numbers them.
-mod state {
-    pub(super) const PENDING: u32 = 0;
-    pub(super) const RUNNING: u32 = 1;
-    pub(super) const SUSPENDED: u32 = 2;
-    pub(super) const COMPLETED: u32 = 3;
-    pub(super) const CANCELLED: u32 = 4;
-    pub(super) const FAILED: u32 = 5;
-    const BASE: u32 = 0xff;
-    const COMPLETING: u32 = 0x8000;
-
-    /// The base state without its flags.
-    pub(super) fn base(state: u32) -> u32 {
-        state & BASE
-    }
-
-    /// Whether the job has finished and is no longer COMPLETING.
-    pub(super) fn is_over(state: u32) -> bool {
-        base(state) >= COMPLETED && state & COMPLETING == 0
-    }
-
-    /// Position of a state in the job lifecycle.
-    pub(super) fn rank(state: u32) -> u32 {
-        match base(state) {
-            PENDING => 0,
-            RUNNING | SUSPENDED => 1,
-            _ if state & COMPLETING != 0 => 2,
-            _ => 3,
-        }
-    }
-
-    /// The name that `squeue` prints.
-    pub(super) fn name(state: u32) -> &'static str {
-        const NAMES: [&str; 12] = [
-            "PENDING",
-            "RUNNING",
-            "SUSPENDED",
-            "COMPLETED",
-            "CANCELLED",
-            "FAILED",
-            "TIMEOUT",
-            "NODE_FAIL",
-            "PREEMPTED",
-            "BOOT_FAIL",
-            "DEADLINE",
-            "OUT_OF_MEMORY",
-        ];
-        if state & COMPLETING != 0 {
-            return "COMPLETING";
-        }
-        NAMES.get(base(state) as usize).copied().unwrap_or("?")
-    }
 }
 
 #[cfg(test)]

@@ -2,14 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::state;
+use crate::workload::MAY_END_UNSTARTED;
 use crate::workload::is_het_follower;
 use crate::world::Nanos;
 use crate::world::history::{Answer, Effect, History, SeenJob};
-
-/// Observation that a submission can finish without a process and without a cancellation, as an
-/// allocation or a job with a dependency or a deadline can.
-pub(crate) const MAY_END_UNSTARTED: &str = "may end unstarted";
+use crate::world::job_state::is_finished;
 
 /// The jobs that may have finished, as far as the effects so far show.
 #[derive(Default)]
@@ -53,11 +50,6 @@ impl<'h> Purgeable<'h> {
     pub(super) fn contains(&self, job: u32) -> bool {
         self.jobs.contains(&job) || self.followers.contains(&job) && self.contains(job - 1)
     }
-}
-
-/// Whether a job state is final, with or without COMPLETING.
-pub(crate) fn is_finished(job_state: u32) -> bool {
-    state::base(job_state) >= state::COMPLETED
 }
 
 /// Each job as it was last listed, with the time of that request. Includes purged jobs.

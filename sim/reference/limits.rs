@@ -1,7 +1,7 @@
 //! Licenses, array throttles, and the limits of QOS and associations (Slurm's "Resource Limits").
 
-use super::site::{Amount, Options};
 use super::{Entry, Holder, Model, Request};
+use crate::site::{Amount, Options};
 
 /// A count of jobs, and their [`Amount`].
 type Usage = [u64; 4];

@@ -4,9 +4,7 @@
 //! product. It must not use `flurm_conf`, `flurm_model`, `flurm_sched` or `flurm_ctld`. Where Slurm
 //! leaves a choice open, such as that of nodes, any choice is accepted.
 
-mod accounts;
 mod actions;
-pub(crate) mod catalog;
 mod dependency;
 mod limits;
 mod observations;
@@ -15,48 +13,26 @@ mod priority;
 mod queue;
 mod request;
 mod reservation;
-mod site;
 #[cfg(test)]
 mod tests;
 mod timeline;
 
 use std::collections::BTreeMap;
 
-pub(crate) use accounts::{Accounts, Role, user_name};
 pub(crate) use actions::{Action, JobAction, Outcome};
 use flurm_wire::Message;
 pub(crate) use plan::Plan;
 pub(crate) use queue::{Entry, Holder, Queue};
 pub(crate) use request::{Request, Submission};
 use reservation::Reservation;
-pub(crate) use site::{Coverage, Site};
 pub(crate) use timeline::{Change, Run, Timeline, job_state};
 
 use crate::fault::Act;
+pub(crate) use crate::site::{Coverage, Role, Site, user_name};
 use crate::world::evidence::{Evidence, JobStatus};
+pub(crate) use crate::world::evidence::{MINUTE, NEVER, RECOVERY, node_state};
 use crate::world::history::History;
 use crate::world::{Nanos, SECOND};
-
-pub(crate) const MINUTE: Nanos = 60 * SECOND;
-/// A time that no run reaches, with room for sums.
-pub(crate) const NEVER: Nanos = Nanos::MAX / 16;
-/// Time after a fault in which timeouts and retries may still delay the cluster.
-pub(crate) const RECOVERY: Nanos = 30 * SECOND;
-
-/// Node states and flags (slurm.h, `NODE_STATE_*`).
-pub(crate) mod node_state {
-    pub(crate) const DOWN: u32 = 1;
-    pub(crate) const IDLE: u32 = 2;
-    pub(crate) const COMPLETING: u32 = 1 << 10;
-    pub(crate) const NO_RESPOND: u32 = 1 << 11;
-    /// RESERVED, MAINT and PLANNED.
-    const INFORMATIVE: u32 = 1 << 5 | 1 << 15 | 1 << 21;
-
-    /// Whether the node is IDLE, ALLOCATED or MIXED, with no flag that keeps jobs away.
-    pub(crate) fn is_in_service(state: u32) -> bool {
-        matches!(state & !(COMPLETING | INFORMATIVE), 2 | 3 | 5)
-    }
-}
 
 /// Three-valued logic: `min` is "and", and `max` is "or".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

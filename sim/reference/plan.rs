@@ -2,8 +2,8 @@
 //! of no job ahead of it (Slurm's "Scheduling Configuration Guide").
 
 use super::job_state::SUSPENDED;
-use super::site::Amount;
 use super::{Entry, Holder, MINUTE, NEVER, Queue, Truth, node_state};
+use crate::site::Amount;
 use crate::world::{Nanos, SECOND};
 
 /// Start times this close count as equal: Slurm keeps times in seconds.

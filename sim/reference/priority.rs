@@ -1,7 +1,7 @@
 //! Job priorities (Slurm's "Multifactor Priority Plugin"), each as its lowest and highest value.
 
-use super::site::{Options, Partition};
 use super::{MINUTE, Model, Moment, Request};
+use crate::site::{Options, Partition};
 use crate::world::evidence::JobStatus;
 use crate::world::{Nanos, SECOND};
 

@@ -7,8 +7,8 @@ use flurm_wire::NO_VAL;
 
 use super::job_state::{PENDING, SUSPENDED};
 use super::priority::Bounds;
-use super::site::{Options, Partition};
 use super::{Coverage, MINUTE, Model, Moment, NEVER, Request, Reservation, Truth, user_name};
+use crate::site::{Options, Partition};
 use crate::world::evidence::JobStatus;
 use crate::world::{Nanos, SECOND};
 

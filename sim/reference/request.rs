@@ -6,8 +6,8 @@ use flurm_base::Time;
 use flurm_wire::records::JobDesc;
 use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL16, NO_VAL64, Release, Text, UnixTime};
 
-use super::site::{Amount, Node, Partition, Site};
 use super::{Action, JobAction, Model, Outcome, job_state};
+use crate::site::{Amount, Node, Partition, Site};
 use crate::world::Nanos;
 use crate::world::evidence::JobStatus;
 use crate::world::history::History;

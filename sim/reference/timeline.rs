@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::site::Amount;
 use super::{Moment, NEVER};
+use crate::site::Amount;
 use crate::world::Nanos;
 use crate::world::evidence::{Commit, JobStatus, Share};
 

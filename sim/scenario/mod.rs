@@ -1,8 +1,6 @@
 //! The TOML scenario format. Unknown keys are errors; ranges are sampled using the seed.
 
 mod explicit;
-pub mod kinds;
-mod range;
 pub(crate) mod regression;
 mod swarm;
 
@@ -13,10 +11,12 @@ use std::path::Path;
 use serde::Deserialize;
 
 pub use explicit::{explicit, write};
-pub use range::{CountRange, SpanRange};
 pub use swarm::Swarm;
 
 use crate::fault::{FaultSpec, Planned};
+pub use crate::spec::{
+    Accounting, ConsensusMode, Core, CountRange, Knobs, SpanRange, System, kinds,
+};
 use crate::workload::WorkloadSpec;
 
 /// A whole scenario file.
@@ -52,69 +52,33 @@ pub struct Scenario {
     pub plan: Option<Vec<toml::Table>>,
 }
 
-/// The system under test.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum System {
-    /// The whole of FLURM.
-    #[default]
-    Flurm,
-    /// The replicated log alone, with a list of keys as its state.
-    Log,
-}
-
-/// The consensus implementation.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ConsensusMode {
-    /// openraft over the simulated network and disks.
-    #[default]
-    Full,
-    /// An abstract model of Raft; see [`crate::light`].
-    Light,
-}
-
-impl ConsensusMode {
-    /// Reads a name from the command line.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        match text {
-            "full" => Ok(Self::Full),
-            "light" => Ok(Self::Light),
-            _ => Err(format!("unknown world `{text}`; expected full or light")),
-        }
-    }
-
-    /// Its name on the command line.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Full => "full",
-            Self::Light => "light",
-        }
-    }
-}
-
-/// Source of the components' limits and timeouts.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Knobs {
-    /// The production defaults.
-    #[default]
-    Default,
-    /// Drawn from their legal ranges.
-    Drawn,
-}
-
-/// Where accounting records are stored.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Accounting {
-    /// Nowhere.
-    #[default]
-    None,
-    /// In a store on every controller.
-    Embedded,
-    /// By flurmdbd, on the last login host.
-    Flurmdbd,
+/// Pass criteria.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Expect {
+    /// Oracles that are checked first and whatever their premise, and entries `not NAME: REASON` that
+    /// switch one off. All others are on by default.
+    #[serde(default)]
+    pub oracles: Vec<String>,
+    /// Marks that must be reached by at least one seed of a sweep.
+    #[serde(default)]
+    pub reached: Vec<String>,
+    /// Marks that few seeds reach. `--marks` runs more seeds of this scenario if one is missing.
+    #[serde(default)]
+    pub seldom: Vec<String>,
+    /// Time after healing within which all work must finish.
+    #[serde(default = "default_settle")]
+    pub settles_within: SpanRange,
+    /// The machines to heal; the rest stay broken. `None` heals all.
+    pub core: Option<Core>,
+    /// The planted bug of a negative scenario.
+    pub planted: Option<String>,
+    /// The oracle that must catch it.
+    pub caught_by: Option<String>,
+    /// The action of `tla/Step/Step.tla` that must also refuse a step, or `any`.
+    pub refused: Option<String>,
+    /// Seeds within which it must be caught.
+    pub within_seeds: Option<u64>,
 }
 
 /// Cluster size and configuration.
@@ -222,45 +186,6 @@ impl Default for WorldSpec {
             starts_at: SpanRange::micros(0, 0),
         }
     }
-}
-
-/// Pass criteria.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Expect {
-    /// Oracles that are checked first and whatever their premise, and entries `not NAME: REASON` that
-    /// switch one off. All others are on by default.
-    #[serde(default)]
-    pub oracles: Vec<String>,
-    /// Marks that must be reached by at least one seed of a sweep.
-    #[serde(default)]
-    pub reached: Vec<String>,
-    /// Marks that few seeds reach. `--marks` runs more seeds of this scenario if one is missing.
-    #[serde(default)]
-    pub seldom: Vec<String>,
-    /// Time after healing within which all work must finish.
-    #[serde(default = "default_settle")]
-    pub settles_within: SpanRange,
-    /// The machines to heal; the rest stay broken. `None` heals all.
-    pub core: Option<Core>,
-    /// The planted bug of a negative scenario.
-    pub planted: Option<String>,
-    /// The oracle that must catch it.
-    pub caught_by: Option<String>,
-    /// The action of `tla/Step/Step.tla` that must also refuse a step, or `any`.
-    pub refused: Option<String>,
-    /// Seeds within which it must be caught.
-    pub within_seeds: Option<u64>,
-}
-
-/// The machines that are healed at the end.
-#[derive(Clone, Copy, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Core {
-    /// Number of controllers; at least a quorum.
-    pub controllers: u8,
-    /// Number of nodes.
-    pub nodes: u16,
 }
 
 fn default_trouble() -> SpanRange {

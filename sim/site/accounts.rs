@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::site::Options;
-use crate::system::SLURM;
+use super::Options;
+use crate::world::ident::SLURM;
 
 /// The options that the model follows.
 const FOLLOWED: &str = "QOS DefaultQOS DefaultAccount Fairshare Priority Preempt Coordinator \

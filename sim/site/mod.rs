@@ -1,11 +1,14 @@
 //! The settings of slurm.conf(5) that the model knows.
 
+pub(crate) mod accounts;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::Hostlist;
 
-use super::MINUTE;
+pub(crate) use self::accounts::{Accounts, Role, user_name};
 use crate::world::Nanos;
+use crate::world::evidence::MINUTE;
 
 /// Keys that the model follows, or that change none of its rules.
 const FOLLOWED: &str = "ClusterName JobFileAppend SlurmctldHost SlurmctldPort SlurmUser AuthType \
@@ -48,7 +51,7 @@ pub(crate) type Amount = [u64; 3];
 pub(crate) struct Options(BTreeMap<String, String>);
 
 impl Options {
-    pub(super) fn extend<'t>(&mut self, words: impl Iterator<Item = &'t str>) {
+    pub(crate) fn extend<'t>(&mut self, words: impl Iterator<Item = &'t str>) {
         let pairs = words.filter_map(|word| word.split_once('='));
         self.0.extend(pairs.map(|(key, value)| (key.into(), value.trim_matches('\'').into())));
     }

@@ -197,3 +197,8 @@ pub trait ClientApi: Send {
     /// Sleeps on the client's local clock.
     fn nap(&self, span: Nanos) -> ClientFuture<'static, ()>;
 }
+
+/// Returns the unique job name of a component after the first.
+pub(crate) fn component_name(key: &str, offset: usize) -> String {
+    format!("{key}+{offset}")
+}

@@ -11,7 +11,7 @@ use crate::cluster;
 use crate::world::MachineId;
 
 /// The build that was installed when a daemon started.
-pub(super) struct SimExecutable {
+pub(crate) struct SimExecutable {
     machine: MachineId,
     running: Build,
     panics: PlantedPanics,
@@ -23,7 +23,7 @@ fn installed(machine: MachineId, program: &str) -> Build {
 }
 
 impl SimExecutable {
-    pub(super) fn start(machine: MachineId, program: &str) -> Arc<dyn Executable> {
+    pub(crate) fn start(machine: MachineId, program: &str) -> Arc<dyn Executable> {
         let panics =
             cluster::current().expect("daemons run within a cluster").planted_panics(machine);
         Arc::new(Self { machine, panics, running: installed(machine, program) })

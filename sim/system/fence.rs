@@ -4,10 +4,6 @@ use crate::cluster;
 use crate::world::process::Start;
 use crate::world::{self, MILLI, SECOND, TaskFuture};
 
-/// `FenceProgram="/usr/sbin/node_fence 30"` fails 30% of the time, and then has no effect. A second
-/// number delays its exit by that many seconds, in which the node may return and fail again.
-pub(crate) const NODE_FENCE: &str = "node_fence";
-
 /// Returns the main task of one invocation.
 pub(super) fn program(start: &Start) -> Option<TaskFuture> {
     let [_, percent, linger @ .., node] = &start.spawn.argv[..] else { return None };

@@ -7,9 +7,10 @@ use flurm_ctld::Identity;
 use flurm_host::dbd::daemon;
 use flurm_host::{LogControl, Notify};
 
-use super::flurm::{SLURM, log_exit};
+use super::flurm::log_exit;
 use crate::cluster::Cluster;
 use crate::world::env::{ProcessRef, SimEnv};
+use crate::world::ident::SLURM;
 use crate::world::{self, TaskFuture};
 
 /// The name of the service.
@@ -19,7 +20,7 @@ const TEXT: &str = "DbdHost=localhost\nSlurmUser=slurm\nAuthType=auth/munge\n\
     StorageType=accounting_storage/sqlite\nStorageLoc=/var/lib/flurm/accounting.db\n";
 
 /// Installs slurmdbd.conf and starts the daemon.
-pub(super) fn start(cluster: &Cluster) {
+pub(crate) fn start(cluster: &Cluster) {
     let machine = cluster.dbd_host();
     world::with(|w| w.machine_mut(machine).disk.install(PATH.as_ref(), TEXT.as_bytes()))
         .expect("a new disk has room for a configuration");

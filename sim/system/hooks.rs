@@ -3,15 +3,9 @@
 use crate::cluster;
 use crate::world::history::Effect;
 use crate::world::process::Start;
+use crate::world::programs::{MAIL_PROGRAM, NODE_REBOOT, TRIGGER_PROGRAM};
 use crate::world::trace::Kind;
 use crate::world::{self, Event, MILLI, Nanos, SECOND, TaskFuture};
-
-/// `RebootProgram=/usr/sbin/node_reboot`. A run is observed with the machine's name.
-pub(crate) const NODE_REBOOT: &str = "node_reboot";
-/// The program of triggers. A run is observed with the job's ID, or 0 for other events.
-pub(crate) const TRIGGER_PROGRAM: &str = "trigger_program";
-/// `MailProg=/usr/sbin/mail_program`. A run is observed with the mail's type and the job's ID.
-pub(crate) const MAIL_PROGRAM: &str = "mail_program";
 
 /// Records an action of a program in the history and the trace.
 pub(super) fn observe(who: &str, what: &str, value: u64) {

@@ -22,11 +22,11 @@ use flurm_raft::{
 use flurm_rt::{Addr, AsyncRuntime, Env, Listener, Net};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
+use super::client::{ClientApi, ClientFuture, JobRequest, Prepared, Response};
 use crate::cluster::{CONTROLLER, Cluster};
 use crate::light::Light;
-use crate::scenario::{ConsensusMode, Scenario};
+use crate::spec::ConsensusMode;
 use crate::steps::Tap;
-use crate::workload::{ClientApi, ClientFuture, JobRequest, Prepared, Response};
 use crate::world::env::{ProcessRef, SimEnv};
 use crate::world::history::{Order, SeenJob, SeenNode};
 use crate::world::{self, Nanos, TaskFuture};
@@ -120,8 +120,7 @@ async fn configured<E: Env>(own: u64) -> Vec<Member> {
 }
 
 /// Starts a replica on every controller.
-pub fn start(scenario: &Scenario, cluster: &Rc<Cluster>) {
-    let agreement = scenario.cluster.consensus;
+pub(crate) fn start_replicas(agreement: ConsensusMode, cluster: &Rc<Cluster>) {
     for (index, machine) in cluster.controllers.iter().enumerate() {
         let folder = PathBuf::from("/var/lib/flurm");
         world::with(|w| w.machine_mut(*machine).disk.install_folder(&folder))
@@ -354,3 +353,6 @@ impl<E: Env> ClientApi for Client<E> {
         Box::pin(E::Rt::sleep(Duration::from_nanos(span)))
     }
 }
+
+#[doc(hidden)]
+pub use crate::compat::log::*;

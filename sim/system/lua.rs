@@ -10,10 +10,9 @@ use flurm_wire::Errno;
 use super::hooks::observe;
 use crate::world::pipes::{self, Direction};
 use crate::world::process::{ProcKey, Start};
+use crate::world::programs::LUA;
 use crate::world::{self, MILLI, TaskFuture};
 
-/// The program's name.
-pub(crate) const LUA: &str = "flurmlua";
 /// The size of the only burst buffer pool.
 pub(crate) const POOL_SIZE: u64 = 100;
 /// The job submit script rejects the jobs whose name ends with this.

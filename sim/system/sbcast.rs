@@ -7,9 +7,9 @@ use flurm_wire::messages::SelectedStep;
 use flurm_wire::records::FileBcast;
 use flurm_wire::{Mem, Message, StepId};
 
+use super::client::Response;
 use super::slurm_client::{SlurmClient, error_of};
 use super::srun::SLURMD_PORT;
-use crate::workload::Response;
 use crate::world;
 
 const BLOCKS: u32 = 2;

@@ -3,10 +3,6 @@
 use crate::world::process::Start;
 use crate::world::{self, MILLI, TaskFuture};
 
-/// `PrologSlurmctld="/usr/sbin/site_program 3000 5"` runs for up to 3,000 ms and fails 5% of the
-/// time. The defaults are 2,000 ms and 8%.
-pub(crate) const SITE_PROGRAM: &str = "site_program";
-
 /// Returns the main task of one invocation.
 pub(super) fn program(start: &Start) -> Option<TaskFuture> {
     // Node prologs and epilogs get no arguments.

@@ -21,7 +21,7 @@ use flurm_wire::{
 use futures_util::stream::{BoxStream, FuturesUnordered};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
-use crate::workload::{
+use super::client::{
     ClientApi, ClientFuture, JobRequest, Prepared, Response, StepRequest, StepResult,
     component_name,
 };
@@ -56,7 +56,7 @@ const SIGKILL: u16 = 9;
 
 /// A client.
 #[derive(Clone)]
-pub(super) struct SlurmClient<E: Env> {
+pub(crate) struct SlurmClient<E: Env> {
     pub(super) env: E,
     addrs: Vec<SocketAddr>,
     pub(super) next: usize,
@@ -84,7 +84,7 @@ fn rerouted_to(reply: &Message) -> Option<SocketAddr> {
 
 impl<E: Env> SlurmClient<E> {
     /// Creates a client. `number` selects its Slurm release and its first controller.
-    pub(super) fn new(env: E, number: u32, uid: u32) -> Self {
+    pub(crate) fn new(env: E, number: u32, uid: u32) -> Self {
         let release = super::release_of_client(number);
         Self { env, addrs: controllers_of(0), next: number as usize, release, uid }
     }

@@ -17,8 +17,8 @@ use flurm_wire::records::{LaunchTasks, NodeTasks, StepCreate, StepCreated, StepL
 use flurm_wire::{Errno, Message, NO_VAL, NO_VAL16, StepId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::client::{Response, StepRequest, StepResult};
 use super::slurm_client::{SlurmClient, error_of, read_message};
-use crate::workload::{Response, StepRequest, StepResult};
 use crate::world::{self, MILLI, Nanos, SECOND};
 
 /// Port of node daemons.

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use super::{
     ClientContext, JobRequest, Response, StepRequest, Workload, one_client, pause, percent,
 };
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::world::file_writer::SCRATCH;
 use crate::world::history::{Answer, Effect, History};
 use crate::world::script::Plan;

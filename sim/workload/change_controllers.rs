@@ -4,7 +4,7 @@ use serde::Deserialize;
 
 use super::{ClientContext, Response, Workload, one_client};
 use crate::cluster::current;
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::system;
 use crate::world::crash_point::Point;
 use crate::world::history::{Answer, Order};

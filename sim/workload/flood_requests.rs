@@ -4,8 +4,8 @@ use futures_util::stream::StreamExt;
 use serde::Deserialize;
 
 use super::{ClientContext, JobRequest, Response, Workload, pause};
-use crate::oracle::{FLOOD_ANSWERED, FLOODING};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
+use crate::workload::{FLOOD_ANSWERED, FLOODING};
 use crate::world::TaskFuture;
 use crate::world::history::{Effect, Order};
 use crate::world::script::Plan;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::lifecycle::local;
 use super::{ClientContext, Workload, one_client, pause, percent};
-use crate::scenario::SpanRange;
+use crate::spec::SpanRange;
 use crate::system::CONF;
 use crate::world::env::SimEnv;
 use crate::world::history::Effect;

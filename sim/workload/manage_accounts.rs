@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::audit::{all_jobs, stores};
 use super::{ClientContext, JobRequest, Workload, one_client, pause, percent};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::system::CLUSTER;
 use crate::world::history::{Answer, Effect, History, Order};
 use crate::world::script::Plan;

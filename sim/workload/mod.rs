@@ -6,7 +6,6 @@
 mod audit;
 mod broadcast_files;
 mod change_controllers;
-mod client;
 mod federation;
 mod flood_requests;
 mod follow_events;
@@ -44,6 +43,7 @@ use serde::{Deserialize, Deserializer};
 pub(crate) use federation::{LOCAL_WORK, VIABLE_SITES};
 pub(crate) use follow_events::{EVENTS_READ, Reading};
 pub(crate) use lifecycle::{RECOVERED, UNFINISHED, check_ownership, note_refusal};
+pub(crate) use policy::limit::Limit;
 pub(crate) use policy::{
     AFTER_CANCELLED_TASK_OF, BEHIND_WIDE, CPUS_PLACED, CPUS_SHOWN, RAW_USAGE, WIDE,
 };
@@ -55,22 +55,34 @@ pub(crate) use submit_related::{
 };
 
 pub(crate) use operate::NODE_REMOVED;
-pub(crate) use submit_together::{COMPONENTS, component_name, is_het_follower};
+pub(crate) use submit_together::{COMPONENTS, is_het_follower};
 pub(crate) use submit_urgent::{GRACE, URGENT};
 
-pub use client::{
+pub use crate::system::client::{
     ClientApi, ClientFuture, JobRequest, Prepared, Response, StepRequest, StepResult,
 };
 
-use crate::scenario::kinds::{self, Kind};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::kinds::{self, Kind};
+use crate::spec::{CountRange, SpanRange};
 use crate::world;
 use crate::world::TaskFuture;
 use crate::world::history::{Effect, History};
+use crate::world::job_state;
 use crate::world::trace::{Kind as Noted, digest_bytes};
 
 /// Observation that a submission has options beyond [`Effect::Wanted`], which may be updated.
 pub(crate) const DRAWN_OPTIONS: &str = "drawn options";
+/// Observation of the reply to a command that is valid the first time. The value is its errno.
+pub(crate) const CHANGE_ANSWERED: &str = "change answered";
+/// Observation of how many times a listing shows the effect of a command.
+pub(crate) const CHANGE_COUNTED: &str = "change counted";
+/// Observation that a wave of a flood begins (1) or has ended (0).
+pub(crate) const FLOODING: &str = "flooding";
+/// Observation that this many requests of a flood were served.
+pub(crate) const FLOOD_ANSWERED: &str = "flood answered";
+/// Observation that a submission can finish without a process and without a cancellation, as an
+/// allocation or a job with a dependency or a deadline can.
+pub(crate) const MAY_END_UNSTARTED: &str = "may end unstarted";
 /// Observation that several submissions have this name.
 pub(crate) const SHARED_NAME: &str = "shared name";
 
@@ -260,7 +272,7 @@ fn record(lane: &str, effect: Effect) {
         let text = match &effect {
             Effect::Listed { jobs, .. } => format!("client sees {} jobs", jobs.len()),
             Effect::SiteListed { site, jobs, .. } => {
-                let states = jobs.iter().map(|it| (it.job, crate::oracle::state_name(it.state)));
+                let states = jobs.iter().map(|it| (it.job, job_state::name(it.state)));
                 format!("client sees on site {site}: {:?}", states.collect::<Vec<_>>())
             }
             Effect::Audited(audits) => {

@@ -4,7 +4,7 @@
 use serde::Deserialize;
 
 use super::{ClientContext, Response, Workload, one_client};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::system::{CONF, KEY};
 use crate::world::history::{Answer, Effect, Order, SeenJob, SeenNode};
 use crate::world::{self, MachineId, TaskFuture, net};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::Deserialize;
 
 use super::{ClientContext, Response, Workload, one_client, pause};
-use crate::scenario::SpanRange;
+use crate::spec::SpanRange;
 use crate::world::TaskFuture;
 use crate::world::history::{Effect, History};
 

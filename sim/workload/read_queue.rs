@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use super::{ClientContext, Response, Workload, one_client, pause};
-use crate::scenario::SpanRange;
+use crate::spec::SpanRange;
 use crate::world::history::Effect;
 use crate::world::{self, TaskFuture};
 

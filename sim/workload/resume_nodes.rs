@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use super::{ClientContext, Response, Workload, one_client};
-use crate::scenario::SpanRange;
+use crate::spec::SpanRange;
 use crate::world::TaskFuture;
 use crate::world::history::{Order, SeenNode};
 

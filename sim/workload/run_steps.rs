@@ -8,7 +8,7 @@ use super::{
     ClientContext, JobRequest, Response, StepRequest, StepResult, Workload, one_client, pause,
     percent,
 };
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::world::history::{Answer, Effect, History};
 use crate::world::script::Plan;
 use crate::world::{MILLI, SECOND, TaskFuture};

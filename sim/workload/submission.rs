@@ -36,7 +36,7 @@ impl ClientContext {
         self.tell(asked);
         let may_end_unstarted = wanted.interactive || wanted.dependency.is_some();
         if may_end_unstarted && world::with(|w| w.history.purges) {
-            let what = crate::oracle::MAY_END_UNSTARTED.to_owned();
+            let what = crate::workload::MAY_END_UNSTARTED.to_owned();
             self.tell(Effect::Observed { who: wanted.key.clone(), what, value: 1 });
         }
         loop {

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use super::{ClientContext, JobRequest, Workload, one_client, pause};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::Effect;
 use crate::world::script::Plan;

@@ -4,7 +4,7 @@ use flurm_wire::Release;
 use serde::Deserialize;
 
 use super::{ClientContext, JobRequest, Workload, one_client, pause, percent};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::{Answer, Effect};
 use crate::world::script::Plan;

@@ -3,18 +3,13 @@
 use serde::Deserialize;
 
 use super::{ClientContext, JobRequest, Workload, one_client, pause, percent};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::{Answer, Effect};
 use crate::world::script::Plan;
 
 /// Observation: the number of components of a submission.
 pub(crate) const COMPONENTS: &str = "components";
-
-/// Returns the unique job name of a component after the first.
-pub(crate) fn component_name(key: &str, offset: usize) -> String {
-    format!("{key}+{offset}")
-}
 
 /// Whether a job is a component after the first, which has no script.
 pub(crate) fn is_het_follower(name: &str) -> bool {

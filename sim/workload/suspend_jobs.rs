@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use super::{ClientContext, Response, Workload, one_client, pause};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::world::history::{Answer, Order, SeenJob};
 use crate::world::{Nanos, SECOND, TaskFuture};
 

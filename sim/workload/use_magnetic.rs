@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 use super::{ClientContext, JobRequest, Workload, pause};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::world::history::{Answer, Effect, History, Order};
 use crate::world::script::Plan;
 use crate::world::{Nanos, SECOND, TaskFuture};

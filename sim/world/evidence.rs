@@ -6,11 +6,32 @@ use std::collections::BTreeMap;
 use flurm_wire::dbd::JobRecord;
 use flurm_wire::{Message, Release};
 
+use super::act::Planned;
 use super::history::{Content, Gone, JobProcess};
 use super::process::ProcKey;
-use super::{MachineId, Nanos};
-use crate::fault::Planned;
-use crate::reference::{Accounts, Site};
+use super::{MachineId, Nanos, SECOND};
+use crate::site::{Accounts, Site};
+
+pub(crate) const MINUTE: Nanos = 60 * SECOND;
+/// A time that no run reaches, with room for sums.
+pub(crate) const NEVER: Nanos = Nanos::MAX / 16;
+/// Time after a fault in which timeouts and retries may still delay the cluster.
+pub(crate) const RECOVERY: Nanos = 30 * SECOND;
+
+/// Node states and flags (slurm.h, `NODE_STATE_*`).
+pub(crate) mod node_state {
+    pub(crate) const DOWN: u32 = 1;
+    pub(crate) const IDLE: u32 = 2;
+    pub(crate) const COMPLETING: u32 = 1 << 10;
+    pub(crate) const NO_RESPOND: u32 = 1 << 11;
+    /// RESERVED, MAINT and PLANNED.
+    const INFORMATIVE: u32 = 1 << 5 | 1 << 15 | 1 << 21;
+
+    /// Whether the node is IDLE, ALLOCATED or MIXED, with no flag that keeps jobs away.
+    pub(crate) fn is_in_service(state: u32) -> bool {
+        matches!(state & !(COMPLETING | INFORMATIVE), 2 | 3 | 5)
+    }
+}
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Evidence {

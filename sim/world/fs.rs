@@ -147,7 +147,7 @@ impl Fs for SimFs {
 
     /// Simulated files always appear root-owned and private.
     async fn access(&self, path: &Path) -> io::Result<Access> {
-        if path.ends_with(crate::system::TRIGGER_PROGRAM) {
+        if path.ends_with(crate::world::programs::TRIGGER_PROGRAM) {
             return Ok(Access { uid: 0, unix_mode: 0o755 });
         }
         self.open(path, OpenMode::Read).await?;

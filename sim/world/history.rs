@@ -422,7 +422,7 @@ impl History {
     /// The virtual time at which a true clock shows `time`; 0 for a time before the run.
     pub(crate) fn virtual_time(&self, time: flurm_base::Time) -> Nanos {
         let micros = time.0.saturating_sub(self.wall_s(0) * 1_000_000).max(0).unsigned_abs();
-        micros.saturating_mul(super::MICRO).min(crate::reference::NEVER)
+        micros.saturating_mul(super::MICRO).min(crate::world::evidence::NEVER)
     }
 
     /// Virtual time of healing, if it has happened.
@@ -430,4 +430,15 @@ impl History {
         let healed = |(at, effect): &(Nanos, Effect)| (*effect == Effect::Healed).then_some(*at);
         self.effects.iter().find_map(healed)
     }
+}
+
+/// A violation found by an oracle.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Violation {
+    /// Name of the oracle.
+    pub oracle: &'static str,
+    /// Virtual time of the violation.
+    pub at: Nanos,
+    /// Description.
+    pub text: String,
 }

@@ -6,6 +6,9 @@ use std::path::PathBuf;
 
 use flurm_rt::{Ident, User};
 
+/// uid and gid of SlurmUser in [`Users`].
+pub(crate) const SLURM: (u32, u32) = (64030, 64030);
+
 /// IDs of ordinary users and their groups.
 const ORDINARY: std::ops::Range<u32> = 1000..60_000;
 

@@ -4,6 +4,7 @@
 //! nothing here knows which engine polls the tasks. Future work is an [`Event`] at a point
 //! in virtual time, and the engine calls [`fire_next`].
 
+pub(crate) mod act;
 pub mod clock;
 pub(crate) mod crash_point;
 mod database;
@@ -15,12 +16,14 @@ pub mod file_writer;
 pub mod fs;
 pub mod history;
 pub mod ident;
+pub(crate) mod job_state;
 mod link;
 pub mod munged;
 pub mod net;
 pub(crate) mod pipes;
 pub mod proc;
 pub mod process;
+pub(crate) mod programs;
 pub mod scene;
 pub mod script;
 pub mod stream;
@@ -158,6 +161,8 @@ pub struct World {
     queue: EventQueue,
     wakes: Vec<Waker>,
     time_source: Option<fn() -> Nanos>,
+    /// Called at the breakpoint of the trace, once the world is no longer borrowed.
+    pub(crate) on_break: Option<fn()>,
     pump: Option<Waker>,
     by_ip: BTreeMap<IpAddr, MachineId>,
     by_name: BTreeMap<String, MachineId>,
@@ -207,6 +212,7 @@ impl World {
             queue: EventQueue::default(),
             wakes: Vec::new(),
             time_source: None,
+            on_break: None,
             pump: None,
             by_ip: BTreeMap::new(),
             by_name: BTreeMap::new(),
@@ -425,8 +431,8 @@ fn after_borrow() {
     let Some((mut wakes, broke)) = WORLD.with_borrow_mut(|slot| slot.as_mut().map(take)) else {
         return;
     };
-    if broke {
-        crate::inspect::stop_here();
+    if broke && let Some(on_break) = WORLD.with_borrow(|slot| slot.as_ref()?.on_break) {
+        on_break();
     }
     for waker in wakes.drain(..) {
         waker.wake();

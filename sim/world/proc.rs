@@ -151,7 +151,7 @@ impl SimProc {
 
 /// Programs that are components, not scripts.
 fn is_component(program: &Path) -> bool {
-    use crate::system::{
+    use crate::world::programs::{
         LUA, MAIL_PROGRAM, NODE_FENCE, NODE_POWER, NODE_REBOOT, SITE_PROGRAM, TRIGGER_PROGRAM,
     };
     let components = [

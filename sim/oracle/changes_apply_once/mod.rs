@@ -6,13 +6,9 @@ mod tests;
 use std::collections::BTreeSet;
 
 use super::Oracle;
+use crate::workload::{CHANGE_ANSWERED, CHANGE_COUNTED};
 use crate::world::Nanos;
 use crate::world::history::{Effect, History};
-
-/// Observation of the reply to a command that is valid the first time. The value is its errno.
-pub(crate) const CHANGE_ANSWERED: &str = "change answered";
-/// Observation of how many times a listing shows the effect of a command.
-pub(crate) const CHANGE_COUNTED: &str = "change counted";
 
 /// A valid command is not refused. It takes effect once if acknowledged, and else at most once.
 pub(super) struct ChangesApplyOnce;

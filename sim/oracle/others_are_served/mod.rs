@@ -6,13 +6,9 @@ mod tests;
 use std::collections::BTreeMap;
 
 use super::{Oracle, state};
+use crate::workload::{FLOOD_ANSWERED, FLOODING};
 use crate::world::history::{Answer, Effect, Gone, History};
 use crate::world::{Nanos, SECOND};
-
-/// Observation that a wave of a flood begins (1) or has ended (0).
-pub(crate) const FLOODING: &str = "flooding";
-/// Observation that this many requests of a flood were served.
-pub(crate) const FLOOD_ANSWERED: &str = "flood answered";
 
 /// Most requests of a flood that may be served while another user's submission is open: eight times
 /// what one user may have in progress.

@@ -5,7 +5,7 @@ use flurm_wire::dbd::{Cluster, Federation, Fini, Listing};
 use serde::Deserialize;
 
 use super::{feature_of, sites};
-use crate::scenario::SpanRange;
+use crate::spec::SpanRange;
 use crate::system::cluster_name;
 use crate::workload::audit::stores;
 use crate::workload::{ClientContext, Workload};

@@ -5,7 +5,7 @@ use flurm_wire::records::JobDesc;
 use serde::Deserialize;
 
 use super::{feature_of, sites};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::system::cluster_name;
 use crate::workload::{
     ClientContext, JobRequest, Response, Workload, note_dependency, one_client, pause, percent,

@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use super::{Admin, REPLY_MAX, wait_for_stop};
 use crate::replicas::{self, Stop};
-use crate::scenario::SpanRange;
+use crate::spec::SpanRange;
 use crate::workload::{ClientContext, Response, Workload, percent};
 use crate::world::TaskFuture;
 use crate::world::history::History;

@@ -14,12 +14,13 @@ use serde::Deserialize;
 use super::ownership::{self, slurm_user};
 use super::{Admin, RETRY_PAUSE, expect_all, host_name, listed_jobs, local, until};
 use crate::cluster::CONTROLLER;
-use crate::oracle::state_name;
-use crate::scenario::SpanRange;
-use crate::system::{CONF, SLURM};
+use crate::spec::SpanRange;
+use crate::system::CONF;
 use crate::workload::{ClientContext, JobRequest, Response, Workload, percent};
 use crate::world::env::{ProcessRef, SimEnv};
 use crate::world::history::{Effect, History, Order};
+use crate::world::ident::SLURM;
+use crate::world::job_state;
 use crate::world::script::Plan;
 use crate::world::{self, MachineId, Nanos, SECOND, TaskFuture, process};
 
@@ -145,7 +146,7 @@ async fn wait_for_job(admin: &mut Admin, id: u32, state: &str) -> Result<(), Str
     loop {
         if let Response::Answer(jobs) = admin.ctx.api.list().await {
             let job = jobs.iter().find(|job| job.job == id);
-            match job.map(|job| (state_name(job.state), job.restarts)) {
+            match job.map(|job| (job_state::name(job.state), job.restarts)) {
                 Some((found, 0)) if found == state => return Ok(()),
                 Some(("PENDING" | "RUNNING" | "COMPLETING", 0)) => {}
                 _ => return Err(format!("job {id} must become {state}, and is {job:?}")),

@@ -10,9 +10,10 @@ use flurm_host::controller::recovery::{SLURM_JOB_STATE, Stopped};
 
 use super::{Admin, host_name, local, until};
 use crate::cluster::Cluster;
-use crate::system::{CONF, SLURM};
+use crate::system::CONF;
 use crate::world::env::{ProcessRef, SimEnv};
 use crate::world::history::Effect;
+use crate::world::ident::SLURM;
 use crate::world::{self, MachineId, Nanos};
 
 /// Part of the error of a controller without state.

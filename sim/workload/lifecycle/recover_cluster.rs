@@ -14,11 +14,12 @@ use serde::Deserialize;
 use super::{Admin, RETRY_PAUSE, expect_all, host_name, listed_jobs, local, until, wait_for_stop};
 use crate::cluster::CONTROLLER;
 use crate::replicas::Stop;
-use crate::scenario::SpanRange;
-use crate::system::{CONF, SLURM};
+use crate::spec::SpanRange;
+use crate::system::CONF;
 use crate::workload::{ClientContext, Workload, percent};
 use crate::world::env::{ProcessRef, SimEnv};
 use crate::world::history::History;
+use crate::world::ident::SLURM;
 use crate::world::net::{Link, LinkFault};
 use crate::world::{self, MachineId, SECOND, TaskFuture, process};
 

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::{Admin, REPLY_MAX, until, wait_for_stop};
 use crate::replicas::Stop;
-use crate::scenario::SpanRange;
+use crate::spec::SpanRange;
 use crate::workload::{ClientContext, Workload, pause};
 use crate::world::TaskFuture;
 use crate::world::history::{Answer, History, Order};

@@ -11,8 +11,8 @@ use flurm_wire::DbdMessage;
 use flurm_wire::dbd::{Account, Association, Fini, Listing, Qos, User};
 
 use super::USERS;
-use crate::oracle::Limit;
 use crate::system::CLUSTER;
+use crate::workload::Limit;
 
 /// The limited accounts that have users.
 pub(super) const LEAVES: [&str; 2] = ["physics", "chemistry"];

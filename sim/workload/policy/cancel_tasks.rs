@@ -5,7 +5,7 @@ use flurm_wire::messages::JobStepKill;
 use flurm_wire::records::JobDesc;
 use serde::Deserialize;
 
-use crate::scenario::CountRange;
+use crate::spec::CountRange;
 use crate::workload::{ClientContext, JobRequest, Workload};
 use crate::world::{SECOND, TaskFuture};
 

@@ -4,7 +4,7 @@ use flurm_wire::records::JobDesc;
 use serde::Deserialize;
 
 use super::{USERS, run_time, set_owner};
-use crate::scenario::SpanRange;
+use crate::spec::SpanRange;
 use crate::workload::{ClientContext, JobRequest, Workload};
 use crate::world::TaskFuture;
 use crate::world::history::{Answer, Effect, History, Order};

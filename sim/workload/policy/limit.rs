@@ -33,7 +33,7 @@ impl Limit {
     }
 
     /// The inverse of [`Self::observation`].
-    pub(super) fn of(observation: &str) -> Option<Self> {
+    pub(crate) fn of(observation: &str) -> Option<Self> {
         let (name, _) = observation.split_once(" of ")?;
         [Self::RunningJobs, Self::RunningCpus, Self::SubmittedJobs, Self::JobCpus, Self::JobMinutes]
             .into_iter()

@@ -7,6 +7,7 @@ mod cancel_tasks;
 mod cancel_waiting;
 mod compete_for_shares;
 mod job_options;
+pub(super) mod limit;
 mod shrink_job;
 mod submit_across_switches;
 mod submit_limited;
@@ -33,7 +34,7 @@ pub(super) use submit_wide::SubmitWide;
 pub(crate) use submit_wide::{BEHIND_WIDE, WIDE};
 
 use super::{ClientContext, JobRequest};
-use crate::scenario::SpanRange;
+use crate::spec::SpanRange;
 use crate::world::history::Effect;
 use crate::world::script::Plan;
 

@@ -4,7 +4,7 @@ use flurm_wire::Message;
 use flurm_wire::records::JobDesc;
 use serde::Deserialize;
 
-use crate::scenario::SpanRange;
+use crate::spec::SpanRange;
 use crate::workload::{ClientContext, JobRequest, Workload};
 use crate::world::{SECOND, TaskFuture};
 

@@ -7,7 +7,7 @@ use flurm_wire::records::JobDesc;
 use serde::Deserialize;
 
 use super::run_time;
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::workload::{ClientContext, Workload, pause};
 use crate::world::TaskFuture;
 use crate::world::history::{Effect, History};

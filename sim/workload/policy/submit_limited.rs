@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::accounts::{Accounts, JOB_CPUS_MAX, LEAVES, SHORT};
 use super::{USERS, run_time, set_owner};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::workload::audit::stores;
 use crate::workload::{ClientContext, Workload};
 use crate::world::history::{Answer, Effect, History};
@@ -47,7 +47,7 @@ pub(in crate::workload) struct SubmitLimited {
 }
 
 pub(in crate::workload) fn install(text: &str) {
-    world::with(|w| w.history.evidence.accounts = crate::reference::Accounts::parse(text));
+    world::with(|w| w.history.evidence.accounts = crate::site::Accounts::parse(text));
     let cluster = crate::cluster::current().expect("clients are started within a cluster");
     for machine in &cluster.controllers {
         let path = ASSOCIATIONS.as_ref();

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use super::accounts::{Accounts, JOB_CPUS_MAX, LEAVES, SHORT};
 use super::submit_limited::install;
 use super::{USERS, set_owner};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::workload::{ClientContext, Workload};
 use crate::world::{SECOND, TaskFuture};
 

@@ -7,10 +7,11 @@ use serde::Deserialize;
 
 use super::job_options::{Draw, SIGNALS};
 use super::{USERS, run_time, set_owner};
-use crate::oracle::{MAY_END_UNSTARTED, is_finished};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
+use crate::workload::MAY_END_UNSTARTED;
 use crate::workload::{ClientContext, Response, Workload, pause};
 use crate::world::history::{Effect, Order};
+use crate::world::job_state::is_finished;
 use crate::world::{self, SECOND, TaskFuture};
 
 /// `scontrol requeuehold` (slurm.h, `JOB_REQUEUE_HOLD`).

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::workload::{ClientContext, JobRequest, Response, Workload};
 use crate::world::TaskFuture;
 

@@ -7,7 +7,7 @@ use flurm_wire::records::JobDesc;
 use serde::Deserialize;
 
 use super::{Client, Script, USER, is_finished, is_observed, require};
-use crate::scenario::CountRange;
+use crate::spec::CountRange;
 use crate::system::POOL_SIZE;
 use crate::world::history::{Answer, Effect, History};
 use crate::world::{MILLI, SECOND};

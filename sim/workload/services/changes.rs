@@ -6,8 +6,8 @@ use flurm_wire::{Message, UnixTime};
 use serde::Deserialize;
 
 use super::{Client, Script, is_healed};
-use crate::oracle::{CHANGE_ANSWERED, CHANGE_COUNTED};
 use crate::system::error_of;
+use crate::workload::{CHANGE_ANSWERED, CHANGE_COUNTED};
 use crate::world::MILLI;
 use crate::world::history::Effect;
 

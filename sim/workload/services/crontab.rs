@@ -8,7 +8,7 @@ use flurm_wire::records::{CronEntry, JobDesc};
 use serde::Deserialize;
 
 use super::{Client, Script, USER, is_finished, require};
-use crate::scenario::{CountRange, SpanRange};
+use crate::spec::{CountRange, SpanRange};
 use crate::world::history::{Effect, History, JobProcess};
 use crate::world::{self, Nanos, SECOND};
 

@@ -5,8 +5,9 @@ use flurm_wire::records::JobDesc;
 use serde::Deserialize;
 
 use super::{Client, Script, USER, is_finished, is_observed, observations, require};
-use crate::system::{MAIL_PROGRAM, Session};
+use crate::system::Session;
 use crate::world::history::Answer;
+use crate::world::programs::MAIL_PROGRAM;
 use crate::world::script::Plan;
 use crate::world::{self, SECOND};
 

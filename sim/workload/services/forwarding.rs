@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::{Client, Script, is_healed, require};
 use crate::cluster::{self, NODE};
-use crate::scenario::CountRange;
+use crate::spec::CountRange;
 use crate::world::history::Effect;
 use crate::world::{self, SECOND};
 

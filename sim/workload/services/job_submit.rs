@@ -5,7 +5,7 @@ use flurm_wire::{JobRef, Message, StepId};
 use serde::Deserialize;
 
 use super::{Client, Script, USER, is_healed, require};
-use crate::scenario::CountRange;
+use crate::spec::CountRange;
 use crate::system::{REJECTED_SUFFIX, REJECTION, SCRIPT_COMMENT};
 use crate::world::SECOND;
 use crate::world::history::{Answer, Effect, History};

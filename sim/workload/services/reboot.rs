@@ -8,9 +8,9 @@ use serde::Deserialize;
 
 use super::{Client, Script, is_healed, observations, require};
 use crate::cluster;
-use crate::scenario::CountRange;
-use crate::system::NODE_REBOOT;
+use crate::spec::CountRange;
 use crate::world::history::{Effect, History, Order};
+use crate::world::programs::NODE_REBOOT;
 use crate::world::{self, Nanos};
 
 /// `nextstate=RESUME` (slurm.h, `NODE_RESUME`).

@@ -7,9 +7,10 @@ use flurm_wire::{Message, NO_VAL};
 use serde::Deserialize;
 
 use super::{Client, Script, is_finished, is_healed, is_observed, observations, require};
-use crate::scenario::CountRange;
-use crate::system::{SLURM, TRIGGER_PROGRAM};
+use crate::spec::CountRange;
 use crate::world::history::{Answer, Order};
+use crate::world::ident::SLURM;
+use crate::world::programs::TRIGGER_PROGRAM;
 use crate::world::{self, SECOND};
 
 // Resource types (slurm.h, `TRIGGER_RES_TYPE_*`).

@@ -6,10 +6,10 @@ use flurm_base::Rng;
 use flurm_wire::dbd::{AssocCond, Association, QosCond, User, UserCond};
 use flurm_wire::{DbdMessage, INFINITE, Message};
 
+use super::model::{Catalog, Key, Setting};
 use super::requests::admin_level;
 use super::{USERS, require};
-use crate::reference::catalog::{Catalog, Key, Setting};
-use crate::reference::user_name;
+use crate::site::user_name;
 
 /// The conditions of `sacctmgr show association`.
 #[derive(Debug)]

@@ -1,20 +1,22 @@
 //! `sacctmgr` commands by users of every role. After each, the listings must equal the
-//! [model](crate::reference::catalog).
+//! [model](self::model).
 
 mod listings;
+mod model;
 mod requests;
 
 use flurm_base::Rng;
 use flurm_wire::{DbdMessage, Message};
 use serde::Deserialize;
 
+use self::model::{Catalog, Edit, Setting};
 use super::{Client, Script, require};
-use crate::reference::catalog::{Catalog, Edit, Setting};
-use crate::reference::{RECOVERY, Role, user_name};
-use crate::scenario::CountRange;
+use crate::site::{Role, user_name};
+use crate::spec::CountRange;
 use crate::system::Session;
 use crate::workload::audit::stores;
 use crate::world;
+use crate::world::evidence::RECOVERY;
 
 const USERS: [u32; 3] = [1002, 1003, 1004];
 /// The default account of the users, which they never leave.

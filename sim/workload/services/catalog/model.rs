@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Role;
+use crate::site::Role;
 
 /// An account and a user. The user is empty for the account's own association.
 pub(crate) type Key = (String, &'static str);

@@ -7,8 +7,8 @@ use flurm_wire::dbd::{
 };
 use flurm_wire::{INFINITE, Release};
 
-use crate::reference::Role;
-use crate::reference::catalog::{Catalog, Edit, Key, Setting};
+use super::model::{Catalog, Edit, Key, Setting};
+use crate::site::Role;
 use crate::system::CLUSTER;
 
 fn list(name: &str) -> Option<Vec<String>> {

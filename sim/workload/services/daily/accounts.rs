@@ -3,7 +3,7 @@
 use flurm_base::Rng;
 
 use super::USERS;
-use crate::reference::user_name;
+use crate::site::user_name;
 use crate::system::CLUSTER;
 
 pub(super) const ACCOUNTS: [&str; 3] = ["general", "physics", "chemistry"];

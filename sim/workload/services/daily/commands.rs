@@ -14,7 +14,7 @@ use serde::Deserialize;
 use self::Command as C;
 use super::jobs::JobOption as O;
 use super::{Day, Job, USERS, now_s};
-use crate::reference::user_name;
+use crate::site::user_name;
 use crate::world::history::{Answer, Order};
 
 /// `Flags=IGNORE_JOBS` (slurm.h, `RESERVE_FLAG_IGN_JOBS`).

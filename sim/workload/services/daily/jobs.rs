@@ -7,8 +7,8 @@ use serde::Deserialize;
 
 use super::accounts::{ACCOUNTS, QOS};
 use super::{Day, Job, PREFIX, USERS, has_accounts, now_s};
-use crate::oracle::MAY_END_UNSTARTED;
-use crate::scenario::SpanRange;
+use crate::spec::SpanRange;
+use crate::workload::MAY_END_UNSTARTED;
 use crate::workload::{DEVICES, DRAWN_OPTIONS, SHARED_NAME};
 use crate::world::SECOND;
 use crate::world::history::{Answer, Effect};

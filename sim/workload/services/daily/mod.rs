@@ -9,11 +9,11 @@ use flurm_base::Rng;
 use serde::Deserialize;
 
 use super::{Client, Script, is_healed};
-use crate::oracle::is_finished;
-use crate::reference::Site;
-use crate::scenario::{CountRange, SpanRange};
+use crate::site::Site;
+use crate::spec::{CountRange, SpanRange};
 use crate::system::Session;
 use crate::world;
+use crate::world::job_state::is_finished;
 
 /// With accounts, 1003 coordinates `science`, and 1004 may be an operator or an administrator.
 const USERS: [u32; 4] = [1001, 1002, 1003, 1004];

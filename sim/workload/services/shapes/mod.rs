@@ -11,7 +11,7 @@ use serde::Deserialize;
 use self::grant::Grant;
 use self::shape::Shape;
 use super::{Client, Script, USER, require};
-use crate::scenario::CountRange;
+use crate::spec::CountRange;
 use crate::system::error_of;
 use crate::world::SECOND;
 use crate::world::history::Answer;

@@ -1,9 +1,9 @@
-//! Locks that ignore poisoning.
+//! A mutex that ignores poisoning.
 //!
-//! A daemon contains the panic of one request or task. With the standard locks, that panic would
+//! A daemon contains the panic of one request or task. With the standard mutex, that panic would
 //! spread to every later user of the lock.
 
-use std::sync::{self, MutexGuard, PoisonError, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{self, MutexGuard, PoisonError};
 
 /// A [`std::sync::Mutex`] that stays usable after a panic.
 #[derive(Debug, Default)]
@@ -26,54 +26,18 @@ impl<T> Mutex<T> {
     }
 }
 
-/// A [`std::sync::RwLock`] that stays usable after a panic.
-#[derive(Debug, Default)]
-pub struct RwLock<T>(sync::RwLock<T>);
-
-impl<T> RwLock<T> {
-    /// Creates an unlocked lock.
-    pub const fn new(value: T) -> Self {
-        Self(sync::RwLock::new(value))
-    }
-
-    /// Blocks until there is no writer.
-    pub fn read(&self) -> RwLockReadGuard<'_, T> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Blocks until there is no reader or writer.
-    pub fn write(&self) -> RwLockWriteGuard<'_, T> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Like [`Self::read`]; `None` if a writer has panicked.
-    pub fn read_intact(&self) -> Option<RwLockReadGuard<'_, T>> {
-        self.0.read().ok()
-    }
-
-    /// Like [`Self::write`]; `None` if a writer has panicked.
-    pub fn write_intact(&self) -> Option<RwLockWriteGuard<'_, T>> {
-        self.0.write().ok()
-    }
-
-    /// Whether a writer has panicked, and may have left the value half changed.
-    pub fn is_poisoned(&self) -> bool {
-        self.0.is_poisoned()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn locks_are_usable_after_a_panic() {
-        let (mutex, shared) = (Mutex::new(1), RwLock::new(2));
+    fn the_mutex_is_usable_after_a_panic() {
+        let mutex = Mutex::new(1);
         let outcome = std::panic::catch_unwind(|| {
-            let _guards = (mutex.lock(), shared.write());
-            panic!("with both locks held");
+            let _guard = mutex.lock();
+            panic!("with the lock held");
         });
-        assert!(outcome.is_err() && shared.is_poisoned());
-        assert_eq!((*mutex.lock(), *shared.read()), (1, 2));
+        assert!(outcome.is_err());
+        assert_eq!(*mutex.lock(), 1);
     }
 }

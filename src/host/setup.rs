@@ -2,10 +2,9 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
 
-use flurm_base::sync::RwLock;
 use flurm_base::{Span, Time, codec, fnv1a};
 use flurm_conf::{CgroupConf, Conf, FlurmConf, Parameters, Topologies};
 use flurm_ctld::BuildFacts;
@@ -177,7 +176,7 @@ impl<E: Env> Setup<E> {
     }
 
     pub(crate) fn files(&self) -> Arc<Files> {
-        self.read.read().clone()
+        self.read.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// slurm.conf as last read.
@@ -362,7 +361,7 @@ impl<E: Env> Setup<E> {
     pub(crate) async fn adopt(&self, read: Files) -> Result<(), String> {
         self.reload_keys(&read.conf).await?;
         self.controllers.move_to(read.endpoints.clone());
-        *self.read.write() = Arc::new(read);
+        *self.read.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(read);
         Ok(())
     }
 

@@ -4,10 +4,9 @@
 //! [`Executor::Snapshot`], so neither delays a heartbeat.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, RwLock};
 
-use flurm_base::sync::RwLock;
 use flurm_rt::{AsyncRuntime, Env, Executor, File, Fs, Mutex};
 use futures_util::{Stream, StreamExt};
 use openraft::OptionalSend;
@@ -127,7 +126,7 @@ fn apply_batch<R: AsyncRuntime, S: StateMachine>(
             Payload::Normal(command) => {
                 progress.bytes.fetch_add(command.bytes().len() as u64, Ordering::AcqRel);
                 // A poisoned lock is a bug already reported; the state behind it is unknown.
-                let mut machine = machine.write_intact().ok_or_else(panicked)?;
+                let mut machine = machine.write().map_err(|_| panicked())?;
                 let answer = machine.apply(id.index, id.leader_id.term, command.bytes());
                 machine.failure().map_or(Ok(answer), |text| Err(damaged(text)))?
             }
@@ -156,7 +155,7 @@ async fn restore<F: File, S: StateMachine>(
     }
     restorer.finish(machine).map_err(failed)?;
     if let Some(last) = snapshot.header.meta.last {
-        machine.write_intact().ok_or_else(panicked)?.restored_at(last.index);
+        machine.write().map_err(|_| panicked())?.restored_at(last.index);
     }
     Ok(())
 }
@@ -185,8 +184,8 @@ fn panicked() -> io::Error {
     io::Error::other("the state machine has panicked")
 }
 
-fn damaged(text: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, text)
+fn damaged(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, cause)
 }
 
 impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
@@ -238,7 +237,7 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
         let machine = Arc::clone(&self.machine);
         let freezing = async move {
             // A panic in `apply` leaves the state unfit for a snapshot.
-            let machine = machine.read_intact().filter(|machine| machine.failure().is_none());
+            let machine = machine.read().ok().filter(|machine| machine.failure().is_none());
             machine.map(|machine| machine.can_snapshot().then(|| machine.snapshot_chunks()))
         };
         let chunks = self.env.run_on(Executor::Apply, Box::pin(freezing)).await;

@@ -132,7 +132,10 @@ impl Config {
     }
 
     /// Builds openraft's configuration. A `joining` member does not start elections.
-    pub(crate) fn openraft(&self, joining: bool) -> Result<openraft::Config, String> {
+    pub(crate) fn openraft(
+        &self,
+        joining: bool,
+    ) -> Result<openraft::Config, openraft::ConfigError> {
         let keep = self.keep_behind_snapshot;
         let config = openraft::Config {
             cluster_name: self.cluster.clone(),
@@ -157,7 +160,7 @@ impl Config {
             enable_leader_restore: Some(false),
             ..openraft::Config::default()
         };
-        config.validate().map_err(|error| error.to_string())
+        config.validate()
     }
 
     /// Checks that the values are in range and consistent.

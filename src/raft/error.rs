@@ -18,6 +18,12 @@ pub enum StartError {
     Storage(String),
 }
 
+impl StartError {
+    pub(crate) fn storage(cause: impl std::error::Error) -> Self {
+        Self::Storage(cause.to_string())
+    }
+}
+
 /// Why a command was not confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {

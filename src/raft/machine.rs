@@ -1,6 +1,6 @@
 //! The interface of the replicated state machine.
 
-use flurm_base::sync::RwLock;
+use std::sync::{PoisonError, RwLock};
 
 /// The pieces of a snapshot, in order.
 pub type SnapshotChunks = Box<dyn Iterator<Item = Vec<u8>> + Send + Sync>;
@@ -74,6 +74,6 @@ impl<S: StateMachine> Restorer<S> for Collected {
     }
 
     fn finish(self: Box<Self>, machine: &RwLock<S>) -> Result<(), String> {
-        machine.write().restore(&self.0)
+        machine.write().unwrap_or_else(PoisonError::into_inner).restore(&self.0)
     }
 }

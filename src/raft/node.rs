@@ -1,12 +1,12 @@
 //! [`Node`], the host's handle to a Raft member.
 
 use std::future::Future;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
 use flurm_base::Span;
-use flurm_base::sync::{Mutex, RwLock};
+use flurm_base::sync::Mutex;
 use flurm_rt::{
     Addr, AsyncRuntime, Env, Executor, Fs, MpscSender, Net, Oneshot, Watch, WatchReceiver,
     WatchSender,
@@ -121,10 +121,10 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         let links = Links::start(&env, &config, &hook, &progress, &stopping);
         let disk = Disk::start(env.clone(), config.id, log, Arc::clone(&progress.recorder));
         let inherited = contents.last().map(|id| id.index);
-        let store = Store::new(config.id, contents, disk).map_err(StartError::Storage)?;
+        let store = Store::new(config.id, contents, disk).map_err(StartError::storage)?;
         let applier =
             Applier::new(env.clone(), Arc::clone(&config), machine, Arc::clone(&progress));
-        let raft_config = Arc::new(config.openraft(joining).map_err(StartError::Storage)?);
+        let raft_config = Arc::new(config.openraft(joining).map_err(StartError::storage)?);
         let raft: Raft<E, S> =
             openraft::Raft::new(config.id, raft_config, links.clone(), store.clone(), applier)
                 .await
@@ -403,7 +403,7 @@ impl<E: Env, S: StateMachine> Node<E, S> {
     /// # Errors
     /// If a member ID would be reassigned, or no quorum would be reachable.
     pub fn may_become(&self, wanted: &[Member]) -> Result<(), String> {
-        self.membership_driver().may_become(wanted)
+        self.membership_driver().may_become(wanted).map_err(|error| error.to_string())
     }
 
     /// Commits one membership change toward `wanted`. Call it on the leader until it returns

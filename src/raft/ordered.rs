@@ -6,10 +6,9 @@
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, RwLock};
 
 use flurm_base::Span;
-use flurm_base::sync::RwLock;
 use flurm_rt::Env;
 
 use crate::applier::ApplyProgress;

@@ -9,6 +9,7 @@ pub mod events;
 mod executable;
 pub mod health;
 mod protocol;
+mod refusal;
 pub mod upgrade;
 
 pub(crate) use client::controllers;
@@ -19,3 +20,4 @@ pub use protocol::{
     ControllerStatus, DaemonInfo, Daemons, DigestCheck, Endpoint, Request, Verification,
 };
 pub(crate) use protocol::{Json, MSG_TYPE, NODE_NAMES_MAX, json, parse, send_reply};
+pub use refusal::RefusalCode;

@@ -7,6 +7,7 @@ use flurm_wire::{Frame, Header, Release, frame};
 use serde::{Deserialize, Serialize};
 
 use super::Build;
+use crate::admin::RefusalCode;
 use crate::auth::{Auth, Verified};
 use crate::net::frame_io::write_frame;
 
@@ -205,8 +206,8 @@ pub(crate) fn parse<E: Env>(
     if length > most {
         return Err(format!("request: {length} bytes exceed the limit of {most}"));
     }
-    let request: Request = serde_json::from_slice(frame.body)
-        .map_err(|_| "this daemon does not know the request; it is older than this tool")?;
+    let request: Request =
+        serde_json::from_slice(frame.body).map_err(|_| RefusalCode::UnknownToDaemon.encode())?;
     if !request.is_public() && !auth.is_slurm_user(uid) {
         let request = format!("{request:?}");
         tracing::warn!(uid, "refused {request:.200}: not SlurmUser or root");

@@ -2,9 +2,8 @@
 //!
 //! Each exchange takes one reference and keeps it, so it never mixes old and new keys.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 
-use flurm_base::sync::RwLock;
 use flurm_rt::Env;
 
 use crate::auth::Auth;
@@ -29,7 +28,7 @@ impl<E: Env> AuthCell<E> {
 
     /// Returns the active state.
     pub(crate) fn now(&self) -> Arc<Auth<E>> {
-        self.held.read().clone()
+        self.held.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns a copy unaffected by reloads, for peers that still have the old keys.
@@ -55,7 +54,7 @@ impl<E: Env> AuthCell<E> {
             flurm_base::sometimes!("a daemon took other keys");
             tracing::info!("loaded new authentication keys: {auth:?}");
         }
-        *self.held.write() = Arc::new(auth);
+        *self.held.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(auth);
         Ok(())
     }
 }

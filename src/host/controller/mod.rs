@@ -40,9 +40,8 @@ pub(crate) mod trace;
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 
-use flurm_base::sync::RwLock;
 use flurm_raft::{Consensus, Replicated, StateMachine};
 use flurm_rt::{Addr, AsyncRuntime, Clock, Env, FolderLock, Fs, Listener, Net, Select2};
 use futures_util::future::{Either, select};
@@ -129,7 +128,7 @@ pub async fn run_as<E: Env>(
     let log = raft.map_err(|error| error.to_string())?;
     let raft = Arc::new(StampedLog::new(log.clone(), &replica));
     let started = setup.env().clock().wall();
-    replica.write().end_replay(started);
+    replica.write().unwrap_or_else(PoisonError::into_inner).end_replay(started);
     let controller =
         Controller::new(setup, raft, replica.clone(), folder, options, executable, start_files);
     let now = controller.env().clock().wall();

@@ -10,10 +10,9 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use flurm_base::sync::RwLock;
 use flurm_node::trial::{Controller, adapt_report};
 use flurm_rt::{Clock, Env, Fs};
 use flurm_wire::messages::{LastUpdate, ReturnCode};
@@ -85,11 +84,11 @@ impl<E: Env> Controllers<E> {
     }
 
     fn read<T>(&self, get: impl FnOnce(&State) -> T) -> T {
-        get(&self.state.read())
+        get(&self.state.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     fn change(&self, set: impl FnOnce(&mut State)) {
-        set(&mut self.state.write());
+        set(&mut self.state.write().unwrap_or_else(PoisonError::into_inner));
     }
 
     /// Replaces the controller addresses.

@@ -13,11 +13,10 @@ mod world;
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, RwLock};
 use std::time::{Duration, Instant};
 
-use flurm_base::sync::RwLock;
 use flurm_raft::{Config, Handshake, Member, Node, StateMachine};
 use loopback::World;
 use world::within;

@@ -8,6 +8,7 @@ use flurm_rt::{AsyncRuntime, Env, WatchReceiver};
 use futures_util::future::join_all;
 use openraft::ServerState;
 
+use super::error::ChangeError;
 use crate::config::Member;
 use crate::machine::StateMachine;
 use crate::membership::plan::{Steered, Step, View, peer_infos};
@@ -56,7 +57,7 @@ impl<E: Env, S: StateMachine> MembershipDriver<'_, E, S> {
     }
 
     /// Validates a change of the membership to `wanted`.
-    pub(crate) fn may_become(&self, wanted: &[Member]) -> Result<(), String> {
+    pub(crate) fn may_become(&self, wanted: &[Member]) -> Result<(), ChangeError> {
         self.view().may_become(&peer_infos(wanted))
     }
 

@@ -21,6 +21,7 @@ use std::time::Duration;
 use flurm_base::knob::Knob;
 use flurm_rt::{AsyncRuntime, Env, Fs, Select2};
 use futures_util::future::join_all;
+use openraft::errors::Fatal;
 
 use crate::applier::Progress;
 use crate::config::Config;
@@ -33,6 +34,7 @@ use crate::transport::link::{StopWatch, stopped};
 use crate::transport::links::Links;
 use crate::transport::message::{Reply, Request, Survey};
 use crate::transport::server::Raft;
+use crate::types::TC;
 
 pub(crate) const JOINING_FILE: &str = "joining";
 const JOINING_TEXT: &[u8] =
@@ -150,12 +152,12 @@ impl<E: Env, S: StateMachine> Join<E, S> {
     /// Runs until this member has joined or the node stops.
     pub(crate) async fn run(self, mut stop: StopWatch<E>) {
         let stopping = Box::pin(stopped::<E>(&mut stop));
-        if let Select2::Second(Err(text)) = E::Rt::select2(stopping, Box::pin(self.work())).await {
-            tracing::error!("could not join the cluster: {text}");
+        if let Select2::Second(Err(error)) = E::Rt::select2(stopping, Box::pin(self.work())).await {
+            tracing::error!("could not join the cluster: {error}");
         }
     }
 
-    async fn work(&self) -> Result<(), String> {
+    async fn work(&self) -> Result<(), Fatal<TC<E::Rt>>> {
         if self.config.members.len() == 1 {
             return initialize::<E, S>(&self.raft, &self.config).await;
         }
@@ -170,7 +172,7 @@ impl<E: Env, S: StateMachine> Join<E, S> {
                     return Ok(());
                 }
             } else {
-                if phase == Phase::Open && self.is_initialized().await? {
+                if phase == Phase::Open && self.raft.is_initialized().await? {
                     return Ok(());
                 }
                 let answers = survey_peers(&self.links).await;
@@ -207,10 +209,6 @@ impl<E: Env, S: StateMachine> Join<E, S> {
         }
     }
 
-    async fn is_initialized(&self) -> Result<bool, String> {
-        self.raft.is_initialized().await.map_err(|error| error.to_string())
-    }
-
     fn log_unresponsive(&self, answers: &Answers) {
         let silent = answers.iter().filter(|(_, answer)| answer.is_none());
         let silent: Vec<u64> = silent.map(|(id, _)| *id).collect();
@@ -232,7 +230,7 @@ impl<E: Env, S: StateMachine> Join<E, S> {
         self.raft.runtime_config().elect(true);
     }
 
-    async fn bootstrap(&self, phase: Phase) -> Result<(), String> {
+    async fn bootstrap(&self, phase: Phase) -> Result<(), Fatal<TC<E::Rt>>> {
         if phase != Phase::Open {
             self.open().await;
         }
@@ -244,11 +242,11 @@ impl<E: Env, S: StateMachine> Join<E, S> {
 pub(crate) async fn initialize<E: Env, S: StateMachine>(
     raft: &Raft<E, S>,
     config: &Config,
-) -> Result<(), String> {
+) -> Result<(), Fatal<TC<E::Rt>>> {
     match raft.initialize(peer_infos(&config.members)).await {
         Ok(()) => tracing::info!("bootstrapped a new cluster"),
         Err(error) => match error.fatal() {
-            Some(fatal) => return Err(fatal.to_string()),
+            Some(fatal) => return Err(fatal.clone()),
             // A leader replicated to this member first.
             None => tracing::debug!("the cluster is already initialized: {error}"),
         },

@@ -11,6 +11,7 @@ use std::fmt::Write as _;
 
 use openraft::ChangeMembers;
 
+use super::error::ChangeError;
 use crate::config::Member;
 use crate::types::{PeerInfo, StoredMembership};
 
@@ -87,45 +88,52 @@ impl View {
 
     /// Checks that a majority of `voters` is reachable. `new` members count as reachable, since
     /// they are promoted only when they are.
-    fn have_majority(&self, voters: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Result<(), String> {
+    fn have_majority(
+        &self,
+        voters: &BTreeSet<u64>,
+        new: &BTreeSet<u64>,
+    ) -> Result<(), ChangeError> {
         let silent = voters.iter().filter(|id| !self.reached.contains(id) && !new.contains(id));
         let silent: Vec<u64> = silent.copied().collect();
         if voters.len() < 2 * (voters.len() - silent.len()) {
             return Ok(());
         }
-        let mut text = format!("{} would have no majority", self.names(voters.iter().copied()));
-        if !silent.is_empty() {
-            write!(text, ": no connection to {}", self.names(silent))
-                .expect("writing to a string cannot fail");
+        if voters.is_empty() {
+            return Err(ChangeError::Empty);
         }
-        Err(text)
+        Err(ChangeError::NoMajority {
+            voters: self.names(voters.iter().copied()),
+            silent: self.names(silent),
+        })
     }
 
     /// Validates a change of the membership to `wanted`.
     ///
     /// # Errors
     /// If a member ID would be reassigned, or no quorum would be reachable.
-    pub(crate) fn may_become(&self, wanted: &BTreeMap<u64, PeerInfo>) -> Result<(), String> {
+    pub(crate) fn may_become(&self, wanted: &BTreeMap<u64, PeerInfo>) -> Result<(), ChangeError> {
         if wanted.is_empty() {
-            return Err("no controllers would be left".to_owned());
+            return Err(ChangeError::Empty);
         }
         for (id, info) in wanted {
             let Some(known) = self.nodes.get(id).filter(|known| known.name != info.name) else {
                 continue;
             };
-            return Err(format!(
-                "Id {id} belongs to {}: give {} its own Id in flurm.conf",
-                known.name, info.name
-            ));
+            return Err(ChangeError::IdTaken {
+                id: *id,
+                owner: known.name.clone(),
+                name: info.name.clone(),
+            });
         }
         for (id, info) in wanted {
             if let Some((other, _)) =
                 self.nodes.iter().find(|(other, known)| *other != id && known.name == info.name)
             {
-                return Err(format!(
-                    "{} is the controller with Id {other}, not {id}: correct its Id in flurm.conf",
-                    info.name
-                ));
+                return Err(ChangeError::IdChanged {
+                    name: info.name.clone(),
+                    old: *other,
+                    new: *id,
+                });
             }
         }
         let voters = self.voters();
@@ -171,8 +179,8 @@ impl View {
         };
         let mut staying = voters;
         staying.remove(&id);
-        if let Err(text) = self.have_majority(&staying, &BTreeSet::new()) {
-            return Step::Wait(format!("{} cannot leave: {text}", self.names([id])));
+        if let Err(error) = self.have_majority(&staying, &BTreeSet::new()) {
+            return Step::Wait(format!("{} cannot leave: {error}", self.names([id])));
         }
         if id == self.own_id { Step::Leave } else { Step::Demote(id) }
     }
@@ -323,7 +331,7 @@ mod tests {
         let text = "c2 cannot leave: c1, c3 would have no majority: no connection to c3";
         assert_eq!(steps(&mut view, &[1, 3]), [text]);
         let refused = view.may_become(&named(&[1, 3])).unwrap_err();
-        assert_eq!(refused, "c1, c3 would have no majority: no connection to c3");
+        assert_eq!(refused.to_string(), "c1, c3 would have no majority: no connection to c3");
         assert_eq!(view.may_become(&named(&[1, 2])), Ok(()));
         assert_eq!(view.may_become(&named(&[1, 2, 4])), Ok(()));
         assert!(view.may_become(&named(&[])).is_err());
@@ -342,10 +350,13 @@ mod tests {
         let mut wanted = named(&[1, 2, 3]);
         wanted.get_mut(&3).unwrap().name = "c9".to_owned();
         let refused = view.may_become(&wanted).unwrap_err();
-        assert_eq!(refused, "Id 3 belongs to c3: give c9 its own Id in flurm.conf");
+        assert_eq!(refused.to_string(), "Id 3 belongs to c3: give c9 its own Id in flurm.conf");
         let mut moved = named(&[1, 2]);
         moved.insert(7, named(&[3])[&3].clone());
         let refused = view.may_become(&moved).unwrap_err();
-        assert_eq!(refused, "c3 is the controller with Id 3, not 7: correct its Id in flurm.conf");
+        assert_eq!(
+            refused.to_string(),
+            "c3 is the controller with Id 3, not 7: correct its Id in flurm.conf"
+        );
     }
 }

@@ -99,7 +99,8 @@ impl Archive {
             log::replay_bytes(&config, &segments, marked).map_err(|error| error.to_string())?;
         let snapshot = match files.get(snapshot::SNAPSHOT_FILE) {
             Some(bytes) => {
-                let snapshot = snapshot::decode(bytes.clone())?;
+                let snapshot =
+                    snapshot::decode(bytes.clone()).map_err(|error| error.to_string())?;
                 let (last, data) = (snapshot.meta.last, snapshot.data);
                 last.map(|id| ArchivedSnapshot { index: id.index, term: id.term, data })
             }

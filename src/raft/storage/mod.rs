@@ -3,6 +3,7 @@
 pub(crate) mod archive;
 pub(crate) mod cache;
 pub(crate) mod disk;
+pub(crate) mod error;
 pub(crate) mod halt;
 pub(crate) mod isolated;
 pub(crate) mod log;

@@ -10,6 +10,7 @@
 use bytes::Bytes;
 
 use crate::codec;
+use crate::storage::error::FormatError;
 use crate::storage::stored::StoredSnapshotMeta;
 
 /// File name of the snapshot.
@@ -39,10 +40,6 @@ fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
 }
 
-fn truncated() -> String {
-    "the snapshot is truncated".to_owned()
-}
-
 impl Header {
     /// Encodes the header. Its length depends only on `meta`.
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -62,49 +59,45 @@ impl Header {
     }
 
     /// The length of the header, read from the first [`FIXED`] bytes of a file.
-    pub(crate) fn len_in(bytes: &[u8]) -> Result<usize, String> {
+    pub(crate) fn len_in(bytes: &[u8]) -> Result<usize, FormatError> {
         if bytes.len() < FIXED || &bytes[..8] != MAGIC {
-            return Err("the snapshot has a bad magic number".to_owned());
+            return Err(FormatError::Magic);
         }
         let version = u32_at(bytes, 8);
         if FORMAT_VERSION < version {
-            return Err(format!(
-                "snapshot format {version} is newer than {FORMAT_VERSION}, the newest this release \
-                 knows"
-            ));
+            return Err(FormatError::Newer { version, known: FORMAT_VERSION });
         }
         let head_len = u32_at(bytes, 12) as usize;
-        if HEAD_BYTES_MAX < head_len { Err(truncated()) } else { Ok(FIXED + head_len) }
+        if HEAD_BYTES_MAX < head_len { Err(FormatError::Truncated) } else { Ok(FIXED + head_len) }
     }
 
     /// Decodes and validates the header at the start of a file of `file_len` bytes.
-    pub(crate) fn decode(bytes: &[u8], file_len: u64) -> Result<Self, String> {
-        let mut head = bytes.get(..Self::len_in(bytes)?).ok_or_else(truncated)?.to_vec();
+    pub(crate) fn decode(bytes: &[u8], file_len: u64) -> Result<Self, FormatError> {
+        let mut head = bytes.get(..Self::len_in(bytes)?).ok_or(FormatError::Truncated)?.to_vec();
         head[16..20].fill(0);
         if crc32c::crc32c(&head) != u32_at(bytes, 16) {
-            return Err("the snapshot header has a wrong checksum".to_owned());
+            return Err(FormatError::HeaderChecksum);
         }
         let data_len = u64::from(u32_at(bytes, 24)) | (u64::from(u32_at(bytes, 28)) << 32);
         let held = file_len.saturating_sub(head.len() as u64);
         if held != data_len {
-            return Err(format!("the snapshot holds {held} bytes of {data_len}"));
+            return Err(FormatError::Length { held, expected: data_len });
         }
-        let meta = codec::decode(&head[FIXED..])
-            .map_err(|error| format!("the snapshot header cannot be read: {error}"))?;
+        let meta = codec::decode(&head[FIXED..]).map_err(FormatError::Header)?;
         Ok(Self { meta, data_len, data_crc: u32_at(bytes, 20) })
     }
 
     /// Compares the checksum of the data that was read.
-    pub(crate) fn check(&self, crc: u32) -> Result<(), String> {
+    pub(crate) fn check(&self, crc: u32) -> Result<(), FormatError> {
         if crc != self.data_crc && !flurm_base::planted::is("raft_believes_rotten_snapshots") {
-            return Err("the snapshot's checksum is wrong".to_owned());
+            return Err(FormatError::Checksum);
         }
         Ok(())
     }
 }
 
 /// Decodes and validates a snapshot file that is in memory.
-pub(crate) fn decode(bytes: Vec<u8>) -> Result<Snapshot, String> {
+pub(crate) fn decode(bytes: Vec<u8>) -> Result<Snapshot, FormatError> {
     let header = Header::decode(&bytes, bytes.len() as u64)?;
     let data_at = Header::len_in(&bytes)?;
     let data = Bytes::from(bytes).slice(data_at..);
@@ -185,13 +178,13 @@ mod tests {
     fn a_header_describes_data_of_any_length() {
         let header = Header { meta: sample().meta, data_len: 5 << 40, data_crc: 1 };
         let bytes = header.encode();
-        assert_eq!(Header::decode(&bytes, bytes.len() as u64 + (5 << 40)), Ok(header));
+        assert_eq!(Header::decode(&bytes, bytes.len() as u64 + (5 << 40)).unwrap(), header);
     }
 
     #[test]
     fn a_newer_format_is_refused_with_its_number() {
         let mut bytes = encode(&sample());
         bytes[8] = 9;
-        assert!(decode(bytes).unwrap_err().contains("snapshot format 9"));
+        assert!(decode(bytes).unwrap_err().to_string().contains("snapshot format 9"));
     }
 }

@@ -21,9 +21,9 @@ const SYNC_BYTES: u64 = 8 << 20;
 /// The file type of an [`Env`].
 pub(crate) type FileOf<E> = <<E as Env>::Fs as Fs>::File;
 
-fn damaged(text: String) -> io::Error {
+fn damaged(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
     flurm_base::sometimes!("a damaged snapshot was noticed");
-    io::Error::new(io::ErrorKind::InvalidData, text)
+    io::Error::new(io::ErrorKind::InvalidData, cause)
 }
 
 /// A complete snapshot on disk.

@@ -17,6 +17,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 
 use crate::storage::cache::Cache;
 use crate::storage::disk::{Disk, Done};
+use crate::storage::error::FormatError;
 use crate::storage::log::Contents;
 use crate::storage::observer::{self, Visible};
 use crate::storage::segment::Record;
@@ -61,11 +62,11 @@ impl<E: Env> Clone for Store<E> {
 
 impl<E: Env> Store<E> {
     /// Creates the store from the recovered log contents.
-    pub(crate) fn new(member: u64, contents: Contents, disk: Disk<E>) -> Result<Self, String> {
+    pub(crate) fn new(member: u64, contents: Contents, disk: Disk<E>) -> Result<Self, FormatError> {
         let (vote, last) = (contents.vote.map(Into::into), contents.last().map(Into::into));
         observer::show(member, || Visible::Opened(vote, last));
         let entries =
-            contents.entries.into_iter().map(Entry::try_from).collect::<Result<_, String>>()?;
+            contents.entries.into_iter().map(Entry::try_from).collect::<Result<_, _>>()?;
         let mut memory = Memory {
             log: Cache::new(contents.previous.map(Into::into), entries),
             vote: contents.vote.map(Into::into),
@@ -115,7 +116,7 @@ impl<E: Env> Store<E> {
             wanted
         };
         let stored = self.disk.read(wanted.clone(), MESSAGE_BYTES.get()).await?;
-        let entries: Result<Vec<Entry>, String> = stored.into_iter().map(Entry::try_from).collect();
+        let entries: Result<Vec<Entry>, _> = stored.into_iter().map(Entry::try_from).collect();
         let entries = entries.map_err(io::Error::other)?;
         let log = &self.memory().log;
         // Purged or truncated during the read.

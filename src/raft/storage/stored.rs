@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{Blob, Text};
+use crate::storage::error::FormatError;
 use crate::types::{
     Command, CommittedLeader, Entry, LogId, Membership, Payload, PeerInfo, SnapshotMeta,
     StoredMembership, Vote,
@@ -82,9 +83,9 @@ impl From<&Membership> for StoredMembers {
 }
 
 impl TryFrom<StoredMembers> for Membership {
-    type Error = String;
+    type Error = FormatError;
 
-    fn try_from(stored: StoredMembers) -> Result<Self, String> {
+    fn try_from(stored: StoredMembers) -> Result<Self, FormatError> {
         if stored.voters.is_empty() && stored.nodes.is_empty() {
             return Ok(Membership::default());
         }
@@ -93,7 +94,7 @@ impl TryFrom<StoredMembers> for Membership {
             .into_iter()
             .map(|(id, (name, addr))| (id, PeerInfo { name: name.0, addr: addr.0 }))
             .collect();
-        Membership::new(stored.voters, nodes).map_err(|error| error.to_string())
+        Ok(Membership::new(stored.voters, nodes)?)
     }
 }
 
@@ -127,9 +128,9 @@ impl From<&Entry> for StoredEntry {
 }
 
 impl TryFrom<StoredEntry> for Entry {
-    type Error = String;
+    type Error = FormatError;
 
-    fn try_from(stored: StoredEntry) -> Result<Self, String> {
+    fn try_from(stored: StoredEntry) -> Result<Self, FormatError> {
         let payload = match stored.payload {
             StoredPayload::Blank => Payload::Blank,
             StoredPayload::Command(bytes) => Payload::Normal(Command(bytes)),
@@ -161,9 +162,9 @@ impl From<&SnapshotMeta> for StoredSnapshotMeta {
 }
 
 impl TryFrom<StoredSnapshotMeta> for SnapshotMeta {
-    type Error = String;
+    type Error = FormatError;
 
-    fn try_from(stored: StoredSnapshotMeta) -> Result<Self, String> {
+    fn try_from(stored: StoredSnapshotMeta) -> Result<Self, FormatError> {
         let members = stored.members.try_into()?;
         Ok(SnapshotMeta {
             last_log_id: stored.last.map(Into::into),

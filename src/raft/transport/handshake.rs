@@ -23,6 +23,7 @@ use snow::types::{Cipher, Dh, Hash, Random};
 use snow::{Builder, HandshakeState};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
+use super::error::ConnectionError;
 use crate::codec;
 use crate::transport::cipher::{self, Ciphers};
 use crate::transport::frame::{self, Frame, FrameError, Kind};
@@ -137,10 +138,6 @@ impl CryptoResolver for Drawn {
     }
 }
 
-fn exchange_failed(error: snow::Error) -> String {
-    format!("the key exchange failed: {error}")
-}
-
 /// A completed key exchange with a peer that is not authenticated yet.
 struct Exchange {
     hash: Vec<u8>,
@@ -148,9 +145,9 @@ struct Exchange {
 }
 
 impl Exchange {
-    fn finish(noise: HandshakeState) -> Result<Self, String> {
+    fn finish(noise: HandshakeState) -> Result<Self, ConnectionError> {
         let hash = noise.get_handshake_hash().to_vec();
-        let keys = noise.into_stateless_transport_mode().map_err(exchange_failed)?;
+        let keys = noise.into_stateless_transport_mode()?;
         Ok(Self { hash, ciphers: Ciphers::new(keys) })
     }
 
@@ -162,10 +159,10 @@ impl Exchange {
         hash.finalize().into()
     }
 
-    async fn prove<H: Handshake>(&self, hook: &H, role: &str) -> Result<Vec<u8>, String> {
-        let proof = hook.prove(&self.challenge(role)).await?;
+    async fn prove<H: Handshake>(&self, hook: &H, role: &str) -> Result<Vec<u8>, ConnectionError> {
+        let proof = hook.prove(&self.challenge(role)).await.map_err(ConnectionError::Proof)?;
         if PROOF_BYTES_MAX < proof.len() {
-            return Err(format!("the local proof is too large: {} bytes", proof.len()));
+            return Err(ConnectionError::ProofTooLarge(proof.len()));
         }
         Ok(proof)
     }
@@ -175,23 +172,23 @@ impl Exchange {
     }
 }
 
-async fn send<S: AsyncWrite + Unpin>(stream: &mut S, bytes: &[u8]) -> Result<(), String> {
-    stream.write_all(bytes).await.map_err(|error| error.to_string())?;
-    stream.flush().await.map_err(|error| error.to_string())
+async fn send<S: AsyncWrite + Unpin>(stream: &mut S, bytes: &[u8]) -> Result<(), ConnectionError> {
+    stream.write_all(bytes).await?;
+    Ok(stream.flush().await?)
 }
 
 /// Returns the payload of a frame that must be of `kind`.
-fn payload(read: Result<Frame, FrameError>, kind: Kind) -> Result<Bytes, String> {
-    let Frame { kind: found, payload, .. } = read.map_err(|error| error.to_string())?;
+fn payload(read: Result<Frame, FrameError>, kind: Kind) -> Result<Bytes, ConnectionError> {
+    let Frame { kind: found, payload, .. } = read?;
     if found == kind {
         return Ok(payload);
     }
     if found == Kind::Refused {
         let text = String::from_utf8_lossy(&payload);
         let text: String = text.chars().filter(|c| !c.is_control()).take(200).collect();
-        return Err(format!("refused by the peer: {text}"));
+        return Err(ConnectionError::Refused(text));
     }
-    Err(format!("expected {kind:?}, received {found:?}"))
+    Err(ConnectionError::Unexpected { expected: kind, found })
 }
 
 /// Runs the client side of the handshake.
@@ -201,28 +198,30 @@ pub(crate) async fn open<S, H>(
     side: Side,
     peer: u64,
     lane: Lane,
-) -> Result<Ciphers, String>
+) -> Result<Ciphers, ConnectionError>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send,
     H: Handshake,
 {
     let cluster = side.cluster_hash();
     let intent = Intent { version: PROTOCOL_VERSION, cluster, from: side.id, to: peer, lane };
-    let mut noise = side.start(&intent, true).map_err(exchange_failed)?;
+    let mut noise = side.start(&intent, true)?;
     // snow wants room for a tag, although the first message has none.
     let mut message = [0; KEY_BYTES + cipher::TAG];
-    noise.write_message(&[], &mut message).map_err(exchange_failed)?;
+    noise.write_message(&[], &mut message)?;
     let hello = Hello { intent, key: std::array::from_fn(|at| message[at]) };
     send(stream, &frame::encode(Kind::Hello, 0, &codec::encode(&hello))).await?;
     let welcome = payload(frame::read(stream, FRAME_BYTES_MAX).await, Kind::Welcome)?;
-    noise.read_message(&welcome, &mut []).map_err(exchange_failed)?;
+    noise.read_message(&welcome, &mut [])?;
 
     let mut exchange = Exchange::finish(noise)?;
     let proof = exchange.prove(hook, "client").await?;
     send(stream, &exchange.encrypt(Kind::Proof, &proof)).await?;
     let answer = exchange.ciphers.decryptor.read(stream, FRAME_BYTES_MAX).await;
     let proof = payload(answer, Kind::Accepted)?;
-    hook.verify(peer, &exchange.challenge("server"), &proof).await?;
+    hook.verify(peer, &exchange.challenge("server"), &proof)
+        .await
+        .map_err(ConnectionError::Proof)?;
     Ok(exchange.ciphers)
 }
 
@@ -231,41 +230,41 @@ impl Hello {
     ///
     /// An unknown member is not refused: it may have been added while this member was down. The
     /// membership in the log determines its authority.
-    pub(crate) async fn read<S>(stream: &mut S, side: &Side) -> Result<Self, String>
+    pub(crate) async fn read<S>(stream: &mut S, side: &Side) -> Result<Self, ConnectionError>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send,
     {
         let hello = payload(frame::read(stream, FRAME_BYTES_MAX).await, Kind::Hello)?;
-        let hello: Self = codec::decode(&hello)?;
+        let hello: Self = codec::decode(&hello).map_err(ConnectionError::Decode)?;
         let Intent { version, cluster, from, to, .. } = hello.intent;
         let refusal = if version != PROTOCOL_VERSION {
-            format!(
-                "member {from} uses peer protocol {version} and member {} uses {PROTOCOL_VERSION}; \
-                 run the same FLURM release on all controllers",
-                side.id
-            )
+            ConnectionError::Version { peer: from, version, own: side.id }
         } else if cluster != side.cluster_hash() {
-            "cluster name mismatch".to_owned()
+            ConnectionError::OtherCluster
         } else if to != side.id {
-            format!("connection for member {to} reached member {}", side.id)
+            ConnectionError::OtherMember { wanted: to, own: side.id }
         } else if from == side.id {
-            "the peer has this member's ID".to_owned()
+            ConnectionError::SameId
         } else {
             return Ok(hello);
         };
-        send(stream, &frame::encode(Kind::Refused, 0, refusal.as_bytes())).await?;
+        send(stream, &frame::encode(Kind::Refused, 0, refusal.to_string().as_bytes())).await?;
         Err(refusal)
     }
 
     /// Second step: completes the key exchange and reads the client's proof.
-    pub(crate) async fn welcome<S>(self, stream: &mut S, side: Side) -> Result<Claim, String>
+    pub(crate) async fn welcome<S>(
+        self,
+        stream: &mut S,
+        side: Side,
+    ) -> Result<Claim, ConnectionError>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send,
     {
-        let mut noise = side.start(&self.intent, false).map_err(exchange_failed)?;
-        noise.read_message(&self.key, &mut []).map_err(exchange_failed)?;
+        let mut noise = side.start(&self.intent, false)?;
+        noise.read_message(&self.key, &mut [])?;
         let mut message = [0; KEY_BYTES + cipher::TAG];
-        let len = noise.write_message(&[], &mut message).map_err(exchange_failed)?;
+        let len = noise.write_message(&[], &mut message)?;
         send(stream, &frame::encode(Kind::Welcome, 0, &message[..len])).await?;
         let mut exchange = Exchange::finish(noise)?;
         let proof = exchange.ciphers.decryptor.read(stream, FRAME_BYTES_MAX).await;
@@ -289,7 +288,11 @@ pub(crate) struct Accepted {
 
 impl Claim {
     /// Last step of the server: verifies the proof and answers with its own.
-    pub(crate) async fn verify<S, H>(self, stream: &mut S, hook: &H) -> Result<Accepted, String>
+    pub(crate) async fn verify<S, H>(
+        self,
+        stream: &mut S,
+        hook: &H,
+    ) -> Result<Accepted, ConnectionError>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send,
         H: Handshake,
@@ -297,7 +300,7 @@ impl Claim {
         let Self { intent, mut exchange, proof } = self;
         if let Err(text) = hook.verify(intent.from, &exchange.challenge("client"), &proof).await {
             send(stream, &exchange.encrypt(Kind::Refused, b"the proof was not accepted")).await?;
-            return Err(text);
+            return Err(ConnectionError::Proof(text));
         }
         let proof = exchange.prove(hook, "server").await?;
         send(stream, &exchange.encrypt(Kind::Accepted, &proof)).await?;

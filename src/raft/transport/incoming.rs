@@ -2,6 +2,7 @@
 
 use flurm_rt::Env;
 
+use super::error::TransferError;
 use crate::config::Config;
 use crate::storage::snapshot_file::{self, Draft, FileOf};
 use crate::storage::stored::{StoredSnapshotMeta, StoredVote};
@@ -33,12 +34,12 @@ impl<E: Env> Incoming<E> {
         config: &Config,
         transfer: Transfer,
         (offset, part): (u64, &[u8]),
-    ) -> Result<Option<Draft<FileOf<E>>>, String> {
+    ) -> Result<Option<Draft<FileOf<E>>>, TransferError> {
         match self.append(config, transfer, offset, part).await {
             Ok(is_whole) => Ok(self.current.take_if(|_| is_whole).map(|(_, draft)| draft)),
-            Err(text) => {
+            Err(error) => {
                 self.abandon().await;
-                Err(text)
+                Err(error)
             }
         }
     }
@@ -50,11 +51,11 @@ impl<E: Env> Incoming<E> {
         transfer: Transfer,
         offset: u64,
         part: &[u8],
-    ) -> Result<bool, String> {
+    ) -> Result<bool, TransferError> {
         let (folder, len) = (&config.folder, transfer.len);
-        let failed = |error| format!("could not write it in {}: {error}", folder.display());
+        let failed = |source| TransferError::Write { dir: folder.clone(), source };
         if (config.limits.snapshot_bytes_max as u64) < len {
-            return Err("it is larger than this member allows".to_owned());
+            return Err(TransferError::TooLarge);
         }
         let (_, draft) = if offset == 0 {
             self.abandon().await;
@@ -63,13 +64,13 @@ impl<E: Env> Incoming<E> {
             self.current.insert((transfer, draft.map_err(failed)?))
         } else {
             let same = self.current.as_mut().filter(|(current, _)| *current == transfer);
-            same.ok_or("its start is missing")?
+            same.ok_or(TransferError::NoStart)?
         };
         if draft.header.data_len != offset || len - offset < part.len() as u64 {
-            return Err("a part is missing".to_owned());
+            return Err(TransferError::MissingPart);
         }
         if part.is_empty() && offset < len {
-            return Err("a part is empty".to_owned());
+            return Err(TransferError::EmptyPart);
         }
         draft.append(part).await.map_err(failed)?;
         Ok(draft.header.data_len == len)

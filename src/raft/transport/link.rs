@@ -17,6 +17,7 @@ use flurm_rt::{
 };
 use tokio::io::{AsyncRead, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 
+use super::error::ConnectionError;
 use crate::codec;
 use crate::storage::offline::epoch_of;
 use crate::transport::cipher::{Ciphers, Decryptor, Encryptor};
@@ -322,7 +323,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
     }
 
     /// Logs only the first of consecutive failures.
-    fn log_failure(&self, reason: &str, logged: &mut bool) {
+    fn log_failure(&self, reason: &dyn std::fmt::Display, logged: &mut bool) {
         if !*logged && self.target.lane == Lane::Control {
             tracing::info!(peer = self.target.peer, "no connection to the peer: {reason}");
         }
@@ -335,13 +336,13 @@ impl<E: Env, H: Handshake> Driver<E, H> {
         pause / 2 + pause * u32::from(byte[0]) / 512
     }
 
-    async fn connect(&mut self) -> Result<(Stream<E>, Ciphers), String> {
+    async fn connect(&mut self) -> Result<(Stream<E>, Ciphers), ConnectionError> {
         let addr = Addr::Ip(self.target.addr);
         let connecting = self.env.net().connect(&addr);
         let mut stream = match Rt::<E>::timeout(CONNECT_WAIT.get(), connecting).await {
             Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return Err(error.to_string()),
-            Err(_) => return Err("connect timed out".to_owned()),
+            Ok(Err(error)) => return Err(error.into()),
+            Err(_) => return Err(ConnectionError::Timeout("connect")),
         };
         let mut random = [0; 32];
         self.env.random(&mut random);
@@ -350,7 +351,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
         let shaking = handshake::open(&mut stream, &*self.hook, side, peer, lane);
         match Rt::<E>::timeout(HANDSHAKE_WAIT.get(), shaking).await {
             Ok(ciphers) => Ok((stream, ciphers?)),
-            Err(_) => Err("handshake timed out".to_owned()),
+            Err(_) => Err(ConnectionError::Timeout("handshake")),
         }
     }
 
@@ -423,7 +424,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
                 continue;
             }
             if let Err(reason) = write::<E>(&mut writer, &mut encryptor, &bytes).await {
-                return Some(reason);
+                return Some(reason.to_string());
             }
         }
     }
@@ -453,7 +454,7 @@ pub(crate) async fn write<E: Env>(
     writer: &mut WriteHalf<Stream<E>>,
     encryptor: &mut Encryptor,
     frames: &[u8],
-) -> Result<(), String> {
+) -> Result<(), ConnectionError> {
     let writing = async {
         // In slices, so that the peer decrypts one while the next is encrypted.
         for slice in frames.chunks(SLICE_BYTES) {
@@ -463,8 +464,8 @@ pub(crate) async fn write<E: Env>(
     };
     match Rt::<E>::timeout(WRITE_WAIT.get(), writing).await {
         Ok(Ok(())) => Ok(()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err("write timed out".to_owned()),
+        Ok(Err(error)) => Err(error.into()),
+        Err(_) => Err(ConnectionError::Timeout("write")),
     }
 }
 

@@ -8,6 +8,7 @@ use openraft::raft::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::error::RequestError;
 use crate::codec::{Blob, Text};
 use crate::storage::stored::{
     StoredEntry, StoredLogId, StoredMembers, StoredSnapshotMeta, StoredVote,
@@ -125,23 +126,23 @@ pub(crate) fn append_request<R: AsyncRuntime>(
     previous: Option<StoredLogId>,
     entries: Vec<StoredEntry>,
     committed: Option<StoredLogId>,
-) -> Result<AppendEntriesRequest<TC<R>>, String> {
+) -> Result<AppendEntriesRequest<TC<R>>, RequestError> {
     let mut before = previous;
     for entry in &entries {
         let expected = before.map_or(Some(0), |id| id.index.checked_add(1));
         let grows = before.is_none_or(|id| id.term <= entry.id.term);
         if Some(entry.id.index) != expected || !grows {
-            return Err("AppendEntries has non-consecutive entries".to_owned());
+            return Err(RequestError::Gap);
         }
         before = Some(entry.id);
     }
     if before.is_some_and(|id| vote.term < id.term) {
-        return Err("an entry's term exceeds the leader's term".to_owned());
+        return Err(RequestError::FutureTerm);
     }
     Ok(AppendEntriesRequest {
         vote: vote.into(),
         prev_log_id: previous.map(Into::into),
-        entries: entries.into_iter().map(Entry::try_from).collect::<Result<_, String>>()?,
+        entries: entries.into_iter().map(Entry::try_from).collect::<Result<_, _>>()?,
         leader_commit: committed.map(Into::into),
     })
 }

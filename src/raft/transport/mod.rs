@@ -2,6 +2,7 @@
 
 pub(crate) mod cipher;
 pub(crate) mod describe;
+mod error;
 pub(crate) mod frame;
 pub(crate) mod handshake;
 pub(crate) mod incoming;

@@ -15,6 +15,7 @@ use flurm_rt::{
 use openraft::raft::TransferLeaderRequest;
 use tokio::io::{BufReader, ReadHalf, WriteHalf};
 
+use super::error::{ConnectionError, RequestError};
 use crate::applier::Applier;
 use crate::codec::{self, Blob, Text};
 use crate::config::Config;
@@ -181,9 +182,9 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         let shaking = Box::pin(self.authenticate(&mut stream, &ticket.place));
         let shaking = E::Rt::timeout(HANDSHAKE_WAIT.get(), shaking);
         let accepted = match E::Rt::select2(&mut ticket.displaced, shaking).await {
-            Select2::First(_) => Err("too many connections have not authenticated".to_owned()),
+            Select2::First(_) => Err(ConnectionError::Displaced),
             Select2::Second(Ok(accepted)) => accepted,
-            Select2::Second(Err(_)) => Err("handshake timed out".to_owned()),
+            Select2::Second(Err(_)) => Err(ConnectionError::Timeout("handshake")),
         };
         let accepted = match accepted {
             Ok(accepted) => accepted,
@@ -238,7 +239,7 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         &self,
         stream: &mut Stream<E>,
         place: &Place<E::Rt>,
-    ) -> Result<Accepted, String> {
+    ) -> Result<Accepted, ConnectionError> {
         let mut random = [0; 32];
         self.env.random(&mut random);
         let side = Side { cluster: self.config.cluster.clone(), id: self.config.id, random };
@@ -247,7 +248,7 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         let claim = hello.welcome(stream, side).await?;
         // Taken only now, so that a client cannot hold it by being slow.
         let _proving = Counted::enter(&self.counts.proving, PROVING_MAX.get())
-            .ok_or("too many proofs are being verified")?;
+            .ok_or(ConnectionError::TooManyProofs)?;
         claim.verify(stream, &*self.hook).await
     }
 
@@ -335,7 +336,7 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         let Request::Snapshot { vote, meta, len, offset, part } = request else {
             return Ok(Work::Plain(request));
         };
-        self.check(peer, vote, true).map_err(|text| Reply::Refused(Text(text)))?;
+        self.check(peer, vote, true).map_err(|error| Reply::Refused(Text(error.to_string())))?;
         let transfer = Transfer { vote, meta, len };
         match incoming.receive(&self.config, transfer, (offset, &part.0)).await {
             Ok(Some(draft)) => Ok(Work::Snapshot(vote, draft)),
@@ -351,31 +352,31 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
     async fn answer(self: Arc<Self>, peer: u64, id: u64, work: Work<E>, answers: Answers<E>) {
         let reply = match self.handle(peer, work).await {
             Ok(reply) => reply,
-            Err(text) => Reply::Refused(Text(text)),
+            Err(error) => Reply::Refused(Text(error.to_string())),
         };
         // If the connection broke, the peer retries on a new one.
         send::<E>(&answers, id, &reply).await;
     }
 
     /// Checks that `vote` belongs to `peer`, suits the request type and passes the rejoin guard.
-    fn check(&self, peer: u64, vote: StoredVote, leads: bool) -> Result<(), String> {
+    fn check(&self, peer: u64, vote: StoredVote, leads: bool) -> Result<(), RequestError> {
         if vote.node != peer {
-            return Err(format!("member {peer} sent the vote of member {}", vote.node));
+            return Err(RequestError::ForeignVote { peer, voter: vote.node });
         }
         if vote.committed != leads {
-            return Err("the vote is of the wrong kind".to_owned());
+            return Err(RequestError::VoteKind);
         }
         self.check_epoch(peer, vote.term)?;
         let allowed = if leads { self.guard.may_follow(vote.term) } else { self.guard.may_vote() };
         if !allowed {
-            return Err("this member has not yet recovered from empty Raft state".to_owned());
+            return Err(RequestError::Rejoining);
         }
         Ok(())
     }
 
     /// Refuses a member of another epoch without revealing this member's term, which the other could
     /// use to win an election. If this member's epoch is the older one, it halts for good.
-    fn check_epoch(&self, peer: u64, term: u64) -> Result<(), String> {
+    fn check_epoch(&self, peer: u64, term: u64) -> Result<(), RequestError> {
         let Some(own) = self.store.term().map(epoch_of) else { return Ok(()) };
         if own == epoch_of(term) || flurm_base::planted::is("raft_mixes_epochs") {
             return Ok(());
@@ -397,10 +398,10 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
                 drop(raft.shutdown().await);
             }));
         }
-        Err(format!("member {peer} belongs to another epoch"))
+        Err(RequestError::OtherEpoch(peer))
     }
 
-    async fn handle(&self, peer: u64, work: Work<E>) -> Result<Reply, String> {
+    async fn handle(&self, peer: u64, work: Work<E>) -> Result<Reply, RequestError> {
         let request = match work {
             Work::Plain(request) => request,
             Work::Snapshot(vote, draft) => {
@@ -416,13 +417,12 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
                 self.check(peer, vote, true)?;
                 let request = message::append_request(vote, previous, entries, committed)?;
                 let done = self.raft.append_entries(request).await;
-                Ok(Reply::Append(done.map_err(|error| error.to_string())?.into()))
+                Ok(Reply::Append(done.map_err(RequestError::raft)?.into()))
             }
             Request::Vote(ballot) => {
                 self.check(peer, ballot.vote, false)?;
                 let (vote, last) = (ballot.vote.into(), ballot.last.map(Into::into));
-                let done =
-                    self.raft.vote(ballot.into()).await.map_err(|error| error.to_string())?;
+                let done = self.raft.vote(ballot.into()).await.map_err(RequestError::raft)?;
                 if done.vote_granted {
                     observer::show(self.config.id, || Visible::Granted(vote, last));
                 }
@@ -431,38 +431,42 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
             Request::PreVote(ballot) => {
                 self.check(peer, ballot.vote, false)?;
                 let done = self.raft.pre_vote(ballot.into()).await;
-                Ok(done.map_err(|error| error.to_string())?.into())
+                Ok(done.map_err(RequestError::raft)?.into())
             }
             Request::Transfer { vote, to, last } => {
                 self.check(peer, vote, true)?;
                 let last = last.map(Into::into);
                 let request = TransferLeaderRequest::new(Vote::from(vote), to, last);
                 let done = self.raft.handle_transfer_leader(request).await;
-                Ok(Reply::Transfer(done.map_err(|error| error.to_string())?.is_ok()))
+                Ok(Reply::Transfer(done.map_err(RequestError::raft)?.is_ok()))
             }
             Request::Survey => Ok(Reply::Survey(survey(&self.raft, &self.guard))),
             Request::Forward(bytes) => self.forward(peer, bytes).await,
             Request::Dismiss(vote) => self.dismiss(peer, vote),
-            Request::Snapshot { .. } => Err("snapshot chunk was not reassembled".to_owned()),
+            Request::Snapshot { .. } => Err(RequestError::LooseChunk),
         }
     }
 
-    async fn install(&self, vote: StoredVote, draft: Draft<FileOf<E>>) -> Result<Reply, String> {
+    async fn install(
+        &self,
+        vote: StoredVote,
+        draft: Draft<FileOf<E>>,
+    ) -> Result<Reply, RequestError> {
         let meta = SnapshotMeta::try_from(draft.header.meta.clone())?;
         let written = draft.finish().await;
-        let file = written.map_err(|error| format!("could not write a snapshot: {error}"));
-        let file = file.inspect_err(|text| self.warn(text))?;
+        let file = written.map_err(RequestError::WriteSnapshot);
+        let file = file.inspect_err(|error| self.warn(&error.to_string()))?;
         self.check_snapshot(&meta, vote.term)?;
         flurm_base::sometimes!("a snapshot came from a peer");
         let snapshot = openraft::Snapshot { meta, snapshot: Some(file) };
         let done = self.raft.install_full_snapshot(Vote::from(vote), snapshot).await;
-        Ok(Reply::SnapshotDone(done.map_err(|error| error.to_string())?.vote.into()))
+        Ok(Reply::SnapshotDone(done.map_err(RequestError::raft)?.vote.into()))
     }
 
     /// Rejects a snapshot that no leader can have, which openraft would treat as fatal.
-    fn check_snapshot(&self, meta: &SnapshotMeta, leader_term: u64) -> Result<(), String> {
+    fn check_snapshot(&self, meta: &SnapshotMeta, leader_term: u64) -> Result<(), RequestError> {
         let Some(last) = meta.last_log_id else {
-            return Err("the snapshot has no last log ID".to_owned());
+            return Err(RequestError::EmptySnapshot);
         };
         let metrics = self.raft.metrics();
         let committed = metrics.borrow_watched().local_committed;
@@ -470,16 +474,16 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
             last == committed || (last < committed) == (last.index < committed.index)
         });
         if leader_term < last.leader_id.term || !fits {
-            return Err("the snapshot contradicts its leader or what is committed".to_owned());
+            return Err(RequestError::ImpossibleSnapshot);
         }
         Ok(())
     }
 
     /// Handles a removal notice, unless it comes from a deposed leader.
-    fn dismiss(&self, peer: u64, vote: StoredVote) -> Result<Reply, String> {
+    fn dismiss(&self, peer: u64, vote: StoredVote) -> Result<Reply, RequestError> {
         self.check(peer, vote, true)?;
         if vote.term < self.raft.metrics().borrow_watched().current_term {
-            return Err("another leader was elected".to_owned());
+            return Err(RequestError::Deposed);
         }
         self.guard.dismiss();
         let raft = self.raft.clone();
@@ -490,15 +494,15 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         Ok(Reply::Dismissed)
     }
 
-    async fn forward(&self, peer: u64, bytes: Blob) -> Result<Reply, String> {
+    async fn forward(&self, peer: u64, bytes: Blob) -> Result<Reply, RequestError> {
         let handler = self.handler.lock().clone();
         let Some(handler) = handler else {
-            return Err("this member takes no forwarded requests yet".to_owned());
+            return Err(RequestError::NoHandler);
         };
         let handling = async move { handler(peer, bytes.0.into()).await };
         let answer = self.env.run_on(Executor::Main, Box::pin(handling)).await;
         if self.config.limits.forward_bytes_max < answer.len() {
-            return Err("the answer is too large".to_owned());
+            return Err(RequestError::AnswerTooLarge);
         }
         Ok(Reply::Forward(Blob(answer.into())))
     }

@@ -6,6 +6,7 @@ use tokio::sync::Mutex;
 
 use super::cipher::Ciphers;
 use super::describe::describe;
+use super::error::ConnectionError;
 use super::frame::{self, FrameError, Kind};
 use super::handshake::{self, Accepted, Handshake, Hello, Lane, Side};
 use crate::codec;
@@ -48,7 +49,7 @@ async fn serve(
     mut stream: DuplexStream,
     hook: &impl Handshake,
     random: u8,
-) -> Result<Accepted, String> {
+) -> Result<Accepted, ConnectionError> {
     let side = side(2, random);
     let hello = Hello::read(&mut stream, &side).await?;
     hello.welcome(&mut stream, side).await?.verify(&mut stream, hook).await
@@ -58,7 +59,7 @@ async fn serve(
 async fn connect(
     client: (&impl Handshake, u8),
     server: (&impl Handshake, u8),
-) -> (Result<Ciphers, String>, Result<Accepted, String>) {
+) -> (Result<Ciphers, ConnectionError>, Result<Accepted, ConnectionError>) {
     let (mut near, far) = duplex(MAX);
     let opening =
         async move { handshake::open(&mut near, client.0, side(1, client.1), 2, Lane::Log).await };
@@ -152,11 +153,14 @@ async fn a_frame_of_another_connection_or_direction_is_refused() {
 #[tokio::test]
 async fn a_wrong_secret_is_refused_by_either_side() {
     let (client, server) = connect((&Secret(8), 1), (&Secret(7), 2)).await;
-    assert_eq!(client.err().unwrap(), "refused by the peer: the proof was not accepted");
-    assert_eq!(server.err().unwrap(), "wrong proof");
+    assert_eq!(
+        client.err().unwrap().to_string(),
+        "refused by the peer: the proof was not accepted"
+    );
+    assert_eq!(server.err().unwrap().to_string(), "wrong proof");
     // This server reflects the client's own proof.
     let (client, _) = connect((&Secret(7), 1), (&Parrot::default(), 2)).await;
-    assert_eq!(client.err().unwrap(), "wrong proof");
+    assert_eq!(client.err().unwrap().to_string(), "wrong proof");
 }
 
 #[tokio::test]
@@ -186,7 +190,7 @@ async fn a_hello_that_was_altered_on_the_way_fails_the_key_exchange() {
     let opening =
         async move { handshake::open(&mut near, &Secret(7), side(1, 1), 2, Lane::Log).await };
     let (client, server, ()) = tokio::join!(opening, serve(far, &Secret(7), 2), relaying);
-    assert_eq!(client.err().unwrap(), "the key exchange failed: decrypt error");
+    assert_eq!(client.err().unwrap().to_string(), "the key exchange failed: decrypt error");
     assert!(server.is_err());
 }
 
@@ -196,7 +200,7 @@ async fn a_peer_without_encryption_is_told_why_it_is_refused() {
     let cluster: [u8; 32] = Sha256::digest("test").into();
     let hello = codec::encode(&(2_u32, cluster, 1_u64, 2_u64, Lane::Control, [0_u8; 32]));
     near.write_all(&frame::encode(Kind::Hello, 0, &hello)).await.unwrap();
-    let logged = serve(far, &Secret(7), 2).await.err().unwrap();
+    let logged = serve(far, &Secret(7), 2).await.err().unwrap().to_string();
     assert!(logged.starts_with("member 1 uses peer protocol 2 and member 2 uses"), "{logged}");
     let answer = frame::read(&mut near, MAX).await.unwrap();
     assert_eq!((answer.kind, answer.payload), (Kind::Refused, logged.into()));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use flurm_ctld::inspect::{ErrorKind, Query, QueryError, Reply};
 use flurm_host::admin::health::{self, Health};
-use flurm_host::admin::{CallError, Client, DaemonInfo, Request};
+use flurm_host::admin::{CallError, Client, DaemonInfo, RefusalCode, Request};
 use flurm_rt_tokio::Tokio;
 
 /// How long a controller may take to show that it is not frozen.
@@ -45,6 +45,8 @@ impl Live {
     /// Asks the controllers in turn. A query changes nothing, so it can be repeated.
     pub(in crate::cli) async fn query(&mut self, query: &Query) -> Result<Reply, LiveError> {
         let (controllers, request) = (self.client.controllers(), Request::Inspect(query.clone()));
+        let needs_upgrade =
+            |refusal: &str| RefusalCode::decode(refusal).is_some_and(RefusalCode::needs_upgrade);
         let (mut failures, mut too_old, first) = (Vec::new(), None, self.preferred);
         for at in (0..controllers.len()).map(|nth| (first + nth) % controllers.len()) {
             let to = &controllers[at];
@@ -61,7 +63,7 @@ impl Live {
                 Ok(Err(error)) if error.kind == ErrorKind::Unavailable => {
                     // This controller may be the only one that is cut off from the quorum.
                     self.preferred = at + 1;
-                    let is_old = error.message.contains("older");
+                    let is_old = needs_upgrade(&error.message);
                     return Err(if is_old {
                         LiveError::TooOld(error.message)
                     } else {
@@ -72,7 +74,7 @@ impl Live {
                     self.preferred = at;
                     return result.map_err(LiveError::Query);
                 }
-                Err(CallError::Refused(text)) if !text.contains("older") => {
+                Err(CallError::Refused(text)) if !needs_upgrade(&text) => {
                     return Err(LiveError::Query(QueryError::new(ErrorKind::Denied, text)));
                 }
                 Err(error @ (CallError::Foreign | CallError::Refused(_))) => {

@@ -7,6 +7,7 @@ use flurm_raft::ForwardError;
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
 use super::{NO_QUORUM, RELEASE, conf, nodes, version};
+use crate::admin::RefusalCode;
 use crate::admin::{self, Json, Request, json};
 use crate::auth::Verified;
 use crate::controller::once::{self, Attempt, IN_DOUBT};
@@ -35,7 +36,9 @@ pub(super) async fn ask<E: Env>(
     let (mut deadline, mut is_in_doubt) = (clock.monotonic() + controller.hold_max(), false);
     while clock.monotonic() < deadline {
         match ask_once(controller, &forwarded).await {
-            Some(Err(text)) if text == IN_DOUBT && may_retry => {
+            Some(Err(text))
+                if may_retry && RefusalCode::decode(&text) == Some(RefusalCode::OutcomeUnknown) =>
+            {
                 // The attempt may have outlasted the deadline.
                 if !is_in_doubt {
                     deadline = clock.monotonic() + controller.hold_max();
@@ -108,7 +111,7 @@ async fn answer<E: Env>(
     uid: u32,
 ) -> Option<Json> {
     let controller = attempt.controller();
-    let unknown = || Err("the leader does not know the request; it is older".to_owned());
+    let unknown = || Err(RefusalCode::UnknownToLeader.encode().to_owned());
     let Some(request) = request else { return Some(unknown()) };
     Some(match request {
         Request::Verify => json(digest::verify(controller).await?),

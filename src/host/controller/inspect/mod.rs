@@ -20,6 +20,7 @@ use serde::de::DeserializeOwned;
 use gate::Admitted;
 pub(crate) use gate::Gate;
 
+use crate::admin::RefusalCode;
 use crate::admin::{self, Request};
 use crate::auth::Verified;
 use crate::controller::admin::{NO_QUORUM, RELEASE};
@@ -151,9 +152,7 @@ fn encode<T: Serialize>(result: &Result<T, QueryError>) -> ForwardedAnswer {
 fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, QueryError> {
     match serde_json::from_slice::<Result<Result<T, QueryError>, String>>(body) {
         Ok(Ok(result)) => result,
-        Ok(Err(_)) => Err(unavailable(
-            "the leader runs an older release that does not know this query; upgrade it",
-        )),
+        Ok(Err(_)) => Err(unavailable(RefusalCode::UnknownQuery.encode())),
         Err(error) => Err(unavailable(format!("the leader's reply is invalid: {error}"))),
     }
 }

@@ -15,12 +15,12 @@ use flurm_wire::Message;
 
 pub(crate) use self::attempt::{Attempt, InFlight};
 pub(crate) use self::plan::Plan;
+use crate::admin::RefusalCode;
 use crate::controller::state::Controller;
 use crate::net::rpc::OUTCOME_UNKNOWN;
 
 /// The error for a change whose outcome no leader has reported in time.
-pub(crate) const IN_DOUBT: &str =
-    "the leader did not reply; the request may have taken effect, so check before repeating it";
+pub(crate) const IN_DOUBT: &str = RefusalCode::OutcomeUnknown.encode();
 
 /// A key for a request without a unique credential.
 pub(crate) fn fresh_key<E: Env>(controller: &Controller<E>) -> RequestKey {

@@ -2,11 +2,10 @@
 //! replica leads only once its state is final.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use flurm_base::sync::RwLock;
 use flurm_base::{Span, codec};
 use flurm_model::Stamp;
 use flurm_raft::{
@@ -58,7 +57,7 @@ pub(crate) struct StampedLog<E: Env> {
 
 impl<E: Env> StampedLog<E> {
     pub(crate) fn new(log: Arc<dyn OrderedLog<E>>, replica: &RwLock<Replica>) -> Self {
-        let replica = replica.read();
+        let replica = replica.read().unwrap_or_else(PoisonError::into_inner);
         let view = View { position: replica.containment.published.clone(), led: AtomicU64::new(0) };
         Self { log, view: Arc::new(view), build: replica.containment.build, turn: Arc::default() }
     }

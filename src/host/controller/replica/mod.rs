@@ -17,10 +17,10 @@ mod tests;
 
 use crate::planted_panics::PlantedPanics;
 
-use std::sync::{Arc, MutexGuard, OnceLock};
+use std::sync::{Arc, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use flurm_base::panics::contain;
-use flurm_base::sync::{Mutex, RwLock};
+use flurm_base::sync::Mutex;
 use flurm_base::{Time, codec};
 use flurm_ctld::Diagnostics;
 use flurm_model::{
@@ -287,7 +287,7 @@ impl Restorer<Replica> for Decoding {
 
     fn finish(self: Box<Self>, replica: &RwLock<Replica>) -> Result<(), String> {
         let cluster = self.0.finish().map_err(|error| error.to_string())?;
-        let old = replica.write().install(cluster);
+        let old = replica.write().unwrap_or_else(PoisonError::into_inner).install(cluster);
         // Freeing a large state takes long, so it follows the release of the lock.
         old.map(drop)
     }

@@ -1,10 +1,9 @@
 //! Ends a stall: a leader discards the entry or hands over, and a follower copies the leader's state.
 
-use std::sync::Arc;
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use flurm_base::Span;
-use flurm_base::sync::RwLock;
 use flurm_model::{ClusterAct, Command, Stamp};
 use flurm_raft::{OrderedLog, Status};
 use flurm_rt::{AsyncRuntime, Clock, Env};

@@ -6,9 +6,7 @@
 
 use std::cell::Cell;
 use std::ops::Deref;
-use std::sync::RwLockReadGuard;
-
-use flurm_base::sync::RwLock;
+use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
 use crate::controller::replica::Replica;
 
@@ -26,7 +24,7 @@ impl<'a> ReplicaGuard<'a> {
     pub(super) fn new(lock: &'a RwLock<Replica>) -> Self {
         assert!(!(IS_CHECKED && IS_HELD.replace(true)), "this thread already holds the replica");
         // A poisoned lock means that applying panicked, which stops this replica anyway.
-        Self(lock.read())
+        Self(lock.read().unwrap_or_else(PoisonError::into_inner))
     }
 }
 

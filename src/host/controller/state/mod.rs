@@ -7,12 +7,12 @@ pub(crate) mod script;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard, RwLockReadGuard, Weak};
+use std::sync::{Arc, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Weak};
 use std::time::Duration;
 
 use flurm_base::Span;
 use flurm_base::knob::Knob;
-use flurm_base::sync::{Mutex, RwLock};
+use flurm_base::sync::Mutex;
 use flurm_ctld::overload::RecordAllowances;
 use flurm_ctld::{NodeLiveness, StartEstimates, ViewContext};
 use flurm_model::{Cluster, Command, Reply};
@@ -429,7 +429,7 @@ impl<E: Env> Controller<E> {
     /// held across an await or taken twice. Longer reads use [`Self::cluster`].
     pub fn replica(&self) -> RwLockReadGuard<'_, Replica> {
         // A poisoned lock means that applying panicked, which stops this replica anyway.
-        self.inner.replica.read()
+        self.inner.replica.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Like [`Self::replica`], but detects a thread that holds the lock twice.

@@ -2,10 +2,9 @@
 
 use std::ops::Deref;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use flurm_base::Time;
-use flurm_base::sync::RwLock;
 use flurm_conf::DbdConf;
 use flurm_dbd::journal::{self, Batch};
 use flurm_dbd::replication::Cursor;
@@ -125,7 +124,7 @@ impl<E: Env> Daemon<E> {
         self.log.set_syslog_level(file.syslog_level());
         self.log.turn(LogLevels { level, by_hand: false, flags: 0, scheduler: false });
         let conf = server_conf(&self.env, file, before.started).await;
-        *self.conf.write() = conf;
+        *self.conf.write().unwrap_or_else(PoisonError::into_inner) = conf;
         Ok(())
     }
 
@@ -168,7 +167,7 @@ impl<E: Env> Backend<E> for Daemon<E> {
     }
 
     fn conf(&self) -> Arc<ServerConf> {
-        self.conf.read().clone()
+        self.conf.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn rpc_metrics(&self) -> &RpcMetrics {

@@ -17,6 +17,7 @@ use flurm_rt::{File, Fs, OpenMode};
 
 use self::index::{Index, Place};
 use crate::codec;
+use crate::storage::error::FormatError;
 use crate::storage::segment::{self, Header, Record, SECTOR};
 use crate::storage::stored::{StoredEntry, StoredLogId, StoredVote};
 use crate::storage::watermark::{Position, Watermark};
@@ -91,15 +92,12 @@ impl Contents {
         self.entries.last().map(|entry| entry.id).or(self.previous)
     }
 
-    fn apply(&mut self, record: Record) -> Result<(), String> {
+    fn apply(&mut self, record: Record) -> Result<(), FormatError> {
         match record {
             Record::Entry(entry) => {
                 let expected = next_index(self.last());
                 if entry.id.index != expected {
-                    return Err(format!(
-                        "found entry {}, expected entry {expected}",
-                        entry.id.index
-                    ));
+                    return Err(FormatError::Gap { found: entry.id.index, expected });
                 }
                 self.entries.push(entry);
             }
@@ -300,8 +298,8 @@ impl Replay {
             let place = Place { sequence, bytes: offset..group.end };
             for record in records {
                 self.index.note(&record, &place);
-                if let Err(text) = self.contents.apply(record) {
-                    return self.damaged(sequence, offset, &text);
+                if let Err(error) = self.contents.apply(record) {
+                    return self.damaged(sequence, offset, &error.to_string());
                 }
             }
             let start = usize::try_from(offset).expect("it is within the bytes read");

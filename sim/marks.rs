@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn the_list_is_what_the_sources_say() {
+    fn the_list_matches_the_sources() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let mut found = BTreeSet::new();
         for dir in ["src", "sim"] {

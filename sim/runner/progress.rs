@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_how_far_it_is_and_how_long_it_takes() {
+    fn a_line_shows_progress_and_remaining_time() {
         let goal = Goal { seeds: Some(200), time: None };
         let tally = Tally { done: 50, simulated: 3_000_000_000_000, ..Tally::default() };
         let text = line("a.toml", goal, &tally, Duration::from_secs(10));

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_without_a_mutant_is_told() {
+    fn a_promise_without_a_mutant_is_reported() {
         let mut manifest = Manifest::read(specs()).unwrap();
         manifest.check.retain(|check| {
             check.name() != "Fence/bug_keep_word" && check.name() != "JobLife/unfair_jobs"

@@ -33,7 +33,7 @@ fn line(row: &Row) -> String {
     };
     let shown: Vec<String> = match row.effect {
         Effect::Refused(rule) if !rule.example.is_empty() => {
-            vec![format!("`options::what_is_not_served_is_refused` with `{}`", rule.example)]
+            vec![format!("`options::unsupported_options_are_refused` with `{}`", rule.example)]
         }
         _ => row.tests.iter().map(|test| format!("`{test}`")).collect(),
     };
@@ -44,7 +44,7 @@ fn line(row: &Row) -> String {
 
 /// Renders the table of input environment variables.
 fn variables() -> String {
-    let head = "\n| option | input environment variables of sbatch, salloc and srun (`options::variables_stand_for_options`) |\n|---|---|\n";
+    let head = "\n| option | input environment variables of sbatch, salloc and srun (`options::input_variables_set_options`) |\n|---|---|\n";
     VARIABLES.iter().fold(head.to_owned(), |text, (option, names)| {
         let names: Vec<String> = names.split(' ').map(|name| format!("`{name}`")).collect();
         format!("{text}| `--{option}` | {} |\n", names.join(", "))

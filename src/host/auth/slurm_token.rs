@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_says_what_it_was_granted_until_it_ends() {
+    fn token_claims_hold_until_expiry() {
         let lab = tokens(Some("lab"));
         let token = lab.create(&grant(Context::Sack), NOW);
         let found = lab.verify(&token, &MESSAGES, 7, NOW + Span::secs(60)).unwrap();

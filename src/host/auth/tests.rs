@@ -221,7 +221,7 @@ async fn only_configured_kinds_are_taken() {
 }
 
 #[tokio::test]
-async fn what_munged_says_is_what_counts() {
+async fn munged_decides_validity() {
     let world = World::new().await;
     let auth = world.auth(Kind::Munge, &[]).await;
     let block = munge_credential(&hash());

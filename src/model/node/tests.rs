@@ -514,7 +514,7 @@ fn partitions_can_be_made_changed_and_deleted_by_hand() {
 }
 
 #[test]
-fn a_node_starts_as_its_configuration_says() {
+fn a_node_starts_in_its_configured_state() {
     let mut kit = Kit { cluster: crate::Cluster::default(), now: Time::from_secs(1) };
     let mut various = config(3);
     various.nodes[0].initial = InitialState::Down;

@@ -254,7 +254,7 @@ fn a_magnetic_reservation_attracts_eligible_jobs() {
 }
 
 #[test]
-fn jobs_are_not_held_after_a_reservation_that_says_so() {
+fn no_hold_jobs_after_flag_prevents_holds() {
     let mut kit = Kit::new(1);
     let flags = reservation_flags::NO_HOLD_JOBS;
     let short = Reservation { flags, ..reserve(&kit, "n1", 0, 60) };

@@ -109,7 +109,7 @@ fn without_backfill_nothing_overtakes() {
 }
 
 #[test]
-fn jobs_may_run_over_their_limit_where_the_site_says_so() {
+fn over_time_limit_extends_jobs() {
     let mut s = backfilled(&[4]);
     s.over_time_limit = Limit::Max(2);
     occupy(&mut s, 0, 2, 10);

@@ -206,7 +206,7 @@ fn one_task_per_core_takes_whole_cores() {
 }
 
 #[test]
-fn the_emptiest_nodes_come_first_where_the_partition_says_so() {
+fn lln_selects_the_least_loaded_nodes() {
     let mut s = cluster(&[4, 4, 4]);
     s.nodes[0].weight = 2;
     s.partitions[0].nodes = vec![1, 2, 0];
@@ -293,7 +293,7 @@ fn nodes_have_the_features_that_are_asked_for() {
 }
 
 #[test]
-fn nodes_are_alike_or_counted_where_that_is_asked_for() {
+fn matching_or_and_feature_counts_are_honoured() {
     let names = |features: &str| features.split(' ').map(String::from).collect::<Vec<_>>();
     let mut s = cluster(&[1, 1, 1, 1]);
     for (node, features) in s.nodes.iter_mut().zip(["a", "b x", "b", "a x"]) {

@@ -191,7 +191,7 @@ proptest! {
     }
 
     #[test]
-    fn jobs_start_exactly_as_a_search_of_all_placements_says(snapshot in snapshot()) {
+    fn starts_match_an_exhaustive_search(snapshot in snapshot()) {
         let plan = plan(&snapshot);
         let mut nodes = snapshot.nodes.clone();
         let mut empty = snapshot.nodes.clone();

@@ -243,7 +243,7 @@ mod tests {
     use crate::{Gen, Json, Message, StepId, Wire};
 
     #[test]
-    fn a_value_says_the_same_as_the_json_view() {
+    fn a_value_matches_the_json_view() {
         for entry in Message::REGISTERED {
             let release = entry.until;
             let message = entry.sample(&mut Gen::new(release, 5));

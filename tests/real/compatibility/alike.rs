@@ -360,6 +360,6 @@ fn the_cluster_is_shown_as_with_slurm() {
 }
 
 #[test]
-fn what_is_changed_by_hand_looks_as_with_slurm() {
+fn scontrol_updates_match_slurm() {
     compare("changes");
 }

@@ -7,7 +7,7 @@ use flurm_tests::{Record, Shape};
 use crate::{all_releases, ended, first_text, reaches};
 
 #[test]
-fn clients_of_every_release_submit_and_see_a_job_through() {
+fn clients_of_every_release_run_a_job() {
     all_releases(&Shape::replicated(), |cluster, client| {
         let go = cluster.work().join("go");
         let options = ["-J", "through", "-o", "out-%j", "-n", "2", "-t", "9", "--mem=200"];
@@ -74,7 +74,7 @@ fn clients_of_every_release_cancel_hold_release_update_and_requeue() {
 }
 
 #[test]
-fn clients_of_every_release_are_refused_with_the_same_words() {
+fn clients_of_every_release_get_the_same_errors() {
     all_releases(&Shape::replicated(), |_, client| {
         let stderr = client.try_sbatch(&["-p", "nowhere"], "exit 0").refused();
         assert!(stderr.contains("Invalid partition name specified"), "{stderr}");

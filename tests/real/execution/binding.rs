@@ -44,7 +44,7 @@ fn run_test(shape: &Shape, test: impl Fn(&Cluster, &Client)) {
 }
 
 #[test]
-fn jobs_have_cores_of_their_own() {
+fn jobs_get_disjoint_cores() {
     run_test(&sockets(), |_, client| {
         let (a, has) = starts(client, &["-w", "n1", "-n3", "--mem=300"]);
         assert_eq!(has, ["n1 0-1,4 300"], "cyclic over sockets");
@@ -97,7 +97,7 @@ fn bound() -> Shape {
 const SHOW: &str = "echo $(sed -n 's/Cpus_allowed_list:\\t//p' /proc/self/status) $SLURM_CPU_BIND";
 
 #[test]
-fn tasks_are_bound_to_cpus_of_their_own() {
+fn tasks_are_bound_to_disjoint_cpus() {
     run_test(&bound(), |_, client| {
         let output = |options: &[&str]| {
             let ran =
@@ -140,7 +140,7 @@ fn tasks_are_bound_to_cpus_of_their_own() {
 }
 
 #[test]
-fn scripts_are_bound_to_what_their_job_has() {
+fn batch_script_is_bound_to_its_allocation() {
     run_test(&bound(), |cluster, client| {
         let body = format!("{SHOW}; sleep 300");
         let ids = [(); 2].map(|()| client.sbatch(&["-n1", "--mem=10"], &body));
@@ -176,7 +176,7 @@ fn over_memory_kill_ends_jobs_and_steps() {
 }
 
 #[test]
-fn nodes_and_partitions_say_how_tasks_are_bound() {
+fn node_and_partition_cpu_bind_apply() {
     run_test(&bound(), |cluster, client| {
         let root = cluster.client();
         let update = |words: &[&str]| root.run("scontrol", &[&["update"], words].concat()).ok();
@@ -199,7 +199,7 @@ fn nodes_and_partitions_say_how_tasks_are_bound() {
 }
 
 #[test]
-fn tasks_allocate_memory_on_the_numa_nodes_asked_for() {
+fn mem_bind_selects_numa_nodes() {
     if !std::path::Path::new("/proc/self/numa_maps").exists() {
         return flurm_tests::skip("the kernel has no NUMA support");
     }

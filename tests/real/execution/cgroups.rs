@@ -79,7 +79,7 @@ fn run_in_job_prolog_has_the_jobs_memory_limit() {
 }
 
 #[test]
-fn a_task_without_memory_ends_its_whole_step_on_demand() {
+fn oom_kill_step_terminates_the_whole_step() {
     // 22.05 has no --oom-kill-step.
     let applicable = [Release::V24_11, Release::V26_05];
     constrained_with(&applicable, "ConstrainRAMSpace=yes", &node(), |cluster, client| {

@@ -245,7 +245,7 @@ fn with_x11() -> Shape {
 }
 
 #[test]
-fn windows_of_a_step_are_shown_where_its_srun_runs() {
+fn x11_is_forwarded_to_the_srun_host() {
     let cluster = Cluster::start(&with_x11());
     run_x11_client(&cluster, alice(&cluster), "0123456789abcdef0123456789abcdef");
 }

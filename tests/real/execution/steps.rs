@@ -321,7 +321,7 @@ fn simultaneous_task_exits_are_batched() {
 }
 
 #[test]
-fn steps_have_ports_of_their_own() {
+fn steps_reserve_disjoint_ports() {
     let cluster = Cluster::start(&Shape::small().line("MpiParams=ports=12000-12005"));
     crate::each_release_on(cluster, |cluster, client| {
         // Ports are written as `12000,12004-12005`.

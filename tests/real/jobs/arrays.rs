@@ -32,7 +32,7 @@ fn all_ended(client: &Client, id: u32) {
 }
 
 #[test]
-fn each_task_runs_with_its_own_number_environment_and_output() {
+fn each_task_has_its_id_environment_and_output() {
     each_release(&Shape::small(), |cluster, client| {
         let body = "echo $SLURM_ARRAY_JOB_ID $SLURM_ARRAY_TASK_ID $SLURM_ARRAY_TASK_COUNT \
             $SLURM_ARRAY_TASK_MIN $SLURM_ARRAY_TASK_MAX $SLURM_ARRAY_TASK_STEP $SLURM_JOB_ID";
@@ -55,7 +55,7 @@ fn each_task_runs_with_its_own_number_environment_and_output() {
 }
 
 #[test]
-fn a_waiting_array_is_one_line_and_its_tasks_are_told_apart_on_demand() {
+fn pending_array_is_one_line_unless_expanded() {
     each_release(&Shape::small(), |_, client| {
         let id = client.sbatch(&["-H", "--array=1-4,9%2", "-J", "many"], "exit 0");
         assert_eq!(queue(client, id, &[]), [format!("{id}_[1-4,9%2] PENDING JobHeldUser")]);
@@ -102,7 +102,7 @@ fn tasks_are_held_released_changed_and_cancelled_alone() {
 }
 
 #[test]
-fn no_more_tasks_run_at_once_than_the_percent_sign_allows() {
+fn array_throttle_limits_running_tasks() {
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);
     let body = "echo x > began-$SLURM_ARRAY_TASK_ID; while [ ! -e go ]; do sleep 0.1; done";
@@ -153,7 +153,7 @@ fn a_running_task_is_requeued_and_cancelled_alone() {
 }
 
 #[test]
-fn arrays_that_the_site_does_not_take_are_refused_in_slurms_words() {
+fn invalid_arrays_get_slurms_errors() {
     let cluster = Cluster::start(&Shape::small().line("MaxArraySize=20"));
     let client = alice(&cluster);
     for bad in ["20", "1-", "5-3", "x", "1-9:0"] {

@@ -188,7 +188,7 @@ fn pending_jobs_can_be_changed_by_their_owner() {
 }
 
 #[test]
-fn what_a_waiting_job_asks_for_can_be_changed() {
+fn pending_job_resources_can_be_updated() {
     let shape = Shape::small().line("GresTypes=gpu").node_words("Gres=gpu:2 Features=fast");
     let shape = shape.line("AllowSpecResourcesUsage=yes").line("PriorityType=priority/multifactor");
     let prepare = |dir: &std::path::Path| {

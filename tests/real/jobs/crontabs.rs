@@ -17,7 +17,7 @@ fn job(client: &Client, name: &str) -> Record {
 }
 
 #[test]
-fn a_crontab_is_taken_shown_changed_and_taken_away() {
+fn crontab_is_installed_listed_updated_and_removed() {
     let cluster = cluster("enable");
     for release in releases(&[Release::V24_11, Release::V26_05]) {
         let client = alice(&cluster).release(release);
@@ -57,7 +57,7 @@ fn a_crontab_is_taken_shown_changed_and_taken_away() {
 }
 
 #[test]
-fn a_job_of_a_crontab_runs_and_waits_for_its_next_time_also_under_a_new_leader() {
+fn cron_job_recurs_across_a_failover() {
     if !full_matrix() {
         return skip("nightly only: waits for the next full minute");
     }

@@ -17,7 +17,7 @@ fn cancel(cluster: &Cluster, client: &Client, id: u32) {
 }
 
 #[test]
-fn jobs_with_gpus_get_the_cpus_and_memory_that_their_partition_says() {
+fn partition_defaults_per_gpu_apply() {
     let shape = with_devices()
         .line("SelectTypeParameters=CR_CPU_Memory")
         .line("DefCpuPerGPU=1")

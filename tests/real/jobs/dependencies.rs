@@ -26,7 +26,7 @@ fn after(client: &Client, text: &str, more: &[&str]) -> u32 {
 }
 
 #[test]
-fn a_chain_runs_in_order_and_breaks_where_a_link_fails() {
+fn dependency_chain_runs_in_order_and_stops_at_a_failure() {
     each_release(&Shape::small(), |cluster, client| {
         let body = "while [ ! -e go ]; do sleep 0.1; done; exit 3";
         let first = client.sbatch(&[], body);
@@ -95,7 +95,7 @@ fn arrays_depend_as_a_whole_and_task_by_task() {
 }
 
 #[test]
-fn a_job_whose_dependency_cannot_be_met_is_cancelled_on_demand() {
+fn kill_on_invalid_dep_cancels_the_job() {
     each_release(&Shape::small(), |_, client| {
         let first = client.sbatch(&["-H"], "exit 0");
         let second = after(client, &format!("afterok:{first}"), &["--kill-on-invalid-dep=yes"]);
@@ -105,7 +105,7 @@ fn a_job_whose_dependency_cannot_be_met_is_cancelled_on_demand() {
 }
 
 #[test]
-fn circles_and_nonsense_are_refused_in_slurms_words() {
+fn circular_and_malformed_dependencies_get_slurms_errors() {
     each_release(&Shape::small(), |_, client| {
         let first = client.sbatch(&["-H"], "exit 0");
         let second = after(client, &format!("afterany:{first}"), &[]);

@@ -203,7 +203,7 @@ fn settled(cluster: &Cluster) {
 }
 
 #[test]
-fn components_are_named_by_their_place() {
+fn components_are_addressed_by_offset() {
     each_release(&shape(), |cluster, client| {
         let id = client.sbatch(&["-H", "-n1", "-t9", ":", "-H", "-n1", "-t9"], "exit 0");
         let update = |name: &str, what: &str| {

@@ -37,7 +37,7 @@ fn mails(cluster: &Cluster, id: u32, wanted: &[&str]) {
 }
 
 #[test]
-fn a_job_tells_its_user_by_mail() {
+fn job_events_send_mail() {
     each_release_on(cluster(), |cluster, client| {
         let well = client.sbatch(&["-Jgood", "--mail-type=ALL"], UNTIL_FINISHED);
         mails(cluster, well, &["Began"]);

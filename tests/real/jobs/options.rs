@@ -83,13 +83,13 @@ fn the_table_leaves_out_no_option_of_any_client() {
 }
 
 #[test]
-fn what_is_not_served_is_refused() {
+fn unsupported_options_are_refused() {
     if against_slurm() {
         return skip("tests FLURM only");
     }
     let table = table();
     let rows = table.lines().filter(|row| {
-        row.starts_with('|') && row.contains("options::what_is_not_served_is_refused")
+        row.starts_with('|') && row.contains("options::unsupported_options_are_refused")
     });
     let cluster = Cluster::start(&Shape::small().nodes(1));
     let mut asked = 0;
@@ -143,7 +143,7 @@ fn the_table_leaves_out_no_variable_of_any_client() {
 }
 
 #[test]
-fn variables_stand_for_options() {
+fn input_variables_set_options() {
     let pairs = [
         ("SBATCH_JOB_NAME", "--job-name", "named"),
         ("SBATCH_TIMELIMIT", "--time", "7"),

@@ -82,7 +82,7 @@ fn an_unknown_partition_is_named_as_slurm_names_it() {
 }
 
 #[test]
-fn sizes_choose_the_nodes_that_can_give_them() {
+fn resource_requests_select_nodes() {
     each_release(&shape(), |_, client| {
         let blocker = client.sbatch(&["-w", "n2", "-n4"], "sleep 1000");
         reaches(client, blocker, "RUNNING");
@@ -97,7 +97,7 @@ fn sizes_choose_the_nodes_that_can_give_them() {
 }
 
 #[test]
-fn sizes_that_no_node_has_are_refused() {
+fn requests_that_exceed_every_node_are_refused() {
     each_release(&shape(), |_, client| {
         for options in [&["--mem=4001"][..], &["--tmp=1T"], &["-N1", "--mincpus=9"], &["-c9"]] {
             let rejection = client.try_sbatch(options, "exit 0").refused();
@@ -107,7 +107,7 @@ fn sizes_that_no_node_has_are_refused() {
 }
 
 #[test]
-fn remarks_are_shown() {
+fn comments_are_shown() {
     each_release(&shape(), |_, client| {
         let words = ["-A", "acct", "--comment=two words", "--network=tcs"];
         let id = client.sbatch(&words, "exit 0");
@@ -122,7 +122,7 @@ fn remarks_are_shown() {
 }
 
 #[test]
-fn users_may_only_be_nice() {
+fn users_cannot_set_a_negative_nice() {
     each_release(&shape(), |cluster, client| {
         let nice = client.sbatch(&["--nice=7", "-H"], "exit 0");
         assert_eq!(client.job(nice).get("Nice"), "7");
@@ -150,7 +150,7 @@ fn root_submits_for_others() {
 }
 
 #[test]
-fn a_signal_announces_the_end() {
+fn warning_signal_precedes_the_time_limit() {
     let cluster = Cluster::start(&shape());
     let client = alice(&cluster);
     let traps = "trap 'echo told; exit 5' USR1; echo up > up; while :; do sleep 0.2; done";
@@ -187,7 +187,7 @@ fn a_job_spreads_over_many_nodes() {
 }
 
 #[test]
-fn who_has_a_limit_of_memory_is_looked_at_as_often_as_the_site_wants() {
+fn acctg_freq_is_bounded_with_a_memory_limit() {
     each_release(&Shape::small(), |_, client| {
         for often in ["0", "60", "task=31,energy=5"] {
             let ran = client.run("sbatch", &["--acctg-freq", often, "--mem=10", "--wrap=true"]);
@@ -200,7 +200,7 @@ fn who_has_a_limit_of_memory_is_looked_at_as_often_as_the_site_wants() {
 }
 
 #[test]
-fn a_job_leaves_cores_to_the_system() {
+fn core_spec_reserves_cores() {
     let shape = Shape::small().nodes(1).line("AllowSpecResourcesUsage=yes");
     each_release(&shape, |cluster, client| {
         let shows = "echo $SLURM_CPUS_ON_NODE $SLURM_JOB_CPUS_PER_NODE";

@@ -78,7 +78,7 @@ fn exit_codes_and_signals_match_slurm() {
 }
 
 #[test]
-fn script_arguments_folder_and_stdin_reach_the_job() {
+fn script_arguments_directory_and_stdin_reach_the_job() {
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);
     let script = cluster.work().join("job.sh");

@@ -46,7 +46,7 @@ fn remove(cluster: &Cluster, names: &[&str]) {
 }
 
 #[test]
-fn a_suspended_job_stands_still_gives_its_cpus_away_and_goes_on() {
+fn suspended_job_stops_releases_its_cpus_and_resumes() {
     each_release(&Shape::small(), |cluster, client| {
         let (root, ticks) = (root(cluster, client), cluster.work().join("ticks"));
         let id = client.sbatch(&["-n4", "-w", "n1"], TICKS);
@@ -74,7 +74,7 @@ fn a_suspended_job_stands_still_gives_its_cpus_away_and_goes_on() {
 }
 
 #[test]
-fn what_does_not_run_is_not_suspended() {
+fn only_running_jobs_can_be_suspended() {
     each_release(&Shape::small(), |cluster, client| {
         let root = root(cluster, client);
         let refused = |what: &str, id: u32, words: &str| {
@@ -151,7 +151,7 @@ fn tasks_of_an_array_are_suspended_alone_or_all_at_once() {
 }
 
 #[test]
-fn the_steps_of_a_suspended_job_stand_still_on_every_node() {
+fn suspend_stops_steps_on_every_node() {
     each_release(&Shape::small(), |cluster, client| {
         let root = root(cluster, client);
         let ticks = |node: u32| cluster.work().join(format!("ticks-{node}"));

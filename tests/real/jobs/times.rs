@@ -25,7 +25,7 @@ fn parse_estimate(output: &str) -> (String, String, String) {
 }
 
 #[test]
-fn test_only_says_when_and_where_a_job_would_start() {
+fn test_only_reports_start_time_and_nodes() {
     each_release(&Shape::small(), |cluster, client| {
         let (_, cpus, nodes) =
             parse_estimate(&client.try_sbatch(&["--test-only", "-n2"], "exit 0").err);
@@ -122,7 +122,7 @@ fn a_deadline_shortens_the_time_limit_of_a_job_that_starts() {
 }
 
 #[test]
-fn an_immediate_allocation_is_given_at_once_or_never() {
+fn immediate_allocation_is_granted_or_refused_at_once() {
     each_release(&Shape::small(), |cluster, client| {
         assert_eq!(client.run("srun", &["--immediate=120", "-n1", "echo", "ran"]).ok(), "ran\n");
         let id = busy(client, "10");
@@ -140,7 +140,7 @@ fn queue(client: &Client) -> Vec<u32> {
 }
 
 #[test]
-fn jobs_at_the_top_go_before_others_of_their_user() {
+fn top_reorders_a_users_jobs() {
     let shape = Shape::small()
         .line("PriorityType=priority/basic")
         .line("SchedulerParameters=enable_user_top");
@@ -167,7 +167,7 @@ fn jobs_at_the_top_go_before_others_of_their_user() {
 }
 
 #[test]
-fn only_operators_put_jobs_at_the_top_unless_the_site_lets_users() {
+fn top_needs_an_operator_or_enable_user_top() {
     let cluster = Cluster::start(&Shape::small().line("PriorityWeightPartition=1000"));
     let client = alice(&cluster);
     let [a, b] = [(); 2].map(|()| client.sbatch(&["-b", "now+1hour"], "exit 0"));

@@ -46,7 +46,7 @@ fn is_in(client: &Client, state: &str) {
 }
 
 #[test]
-fn a_node_returns_to_service_when_its_operator_said() {
+fn resume_after_returns_a_node_to_service() {
     // 22.05 has no ResumeAfter.
     let releases = releases(&[Release::V24_11, Release::V26_05]);
     with_releases(&releases, Cluster::start(&Shape::small()), |cluster, client| {
@@ -71,7 +71,7 @@ fn a_node_returns_to_service_when_its_operator_said() {
 }
 
 #[test]
-fn what_a_node_has_of_generic_resources_is_changed_while_it_runs() {
+fn node_gres_is_updated_at_run_time() {
     let shape = Shape::small().line("GresTypes=craynet").node_words("Gres=craynet:3");
     each_release(&shape, |cluster, client| {
         let root = root(cluster, client);
@@ -86,7 +86,7 @@ fn what_a_node_has_of_generic_resources_is_changed_while_it_runs() {
 }
 
 #[test]
-fn a_node_goes_through_every_state_that_an_operator_can_give_it() {
+fn scontrol_sets_every_node_state() {
     each_release(&Shape::small().line("ReturnToService=0"), |cluster, client| {
         let root = root(cluster, client);
         change(&root, &["NodeName=n1", "State=DRAIN", "Reason=a new disk"]);
@@ -120,7 +120,7 @@ fn a_node_goes_through_every_state_that_an_operator_can_give_it() {
 }
 
 #[test]
-fn nodes_have_weights_features_and_notes() {
+fn node_weight_features_and_comment_are_updated() {
     each_release(&Shape::small(), |cluster, client| {
         let root = root(cluster, client);
         let shown = |key: &str| client.node("n1").get(key).to_owned();
@@ -187,7 +187,7 @@ fn only_an_administrator_changes_nodes_and_partitions() {
 }
 
 #[test]
-fn a_job_that_may_not_be_requeued_ends_with_its_node() {
+fn no_requeue_job_fails_with_its_node() {
     let cluster = Cluster::start(&Shape::small().line("ReturnToService=0"));
     let (client, root) = (alice(&cluster), cluster.client());
     let lost = client.sbatch(&["-w", "n1", "--no-requeue"], "sleep 300");
@@ -204,7 +204,7 @@ fn a_job_that_may_not_be_requeued_ends_with_its_node() {
 }
 
 #[test]
-fn a_partition_is_made_opened_closed_and_taken_away() {
+fn partitions_are_created_updated_and_deleted() {
     each_release(&Shape::small(), |cluster, client| {
         let root = root(cluster, client);
         let create = ["create", "PartitionName=side", "Nodes=n2", "MaxTime=60", "MaxNodes=1"];
@@ -259,7 +259,7 @@ fn waits_for(client: &Client, id: u32, reason: &str) {
 }
 
 #[test]
-fn limits_of_a_partition_hold_back_what_they_meet() {
+fn partition_limits_keep_jobs_pending() {
     let cluster = Cluster::start(&Shape::small().partition("PartitionName=side Nodes=ALL"));
     let (client, root) = (alice(&cluster), cluster.client());
     change(&root, &["PartitionName=side", "MaxTime=10", "MaxNodes=1"]);
@@ -277,7 +277,7 @@ fn limits_of_a_partition_hold_back_what_they_meet() {
 }
 
 #[test]
-fn a_partition_is_opened_to_some_and_closed_to_others() {
+fn partition_access_lists_are_updated() {
     let shape = Shape::small().line("EnforcePartLimits=ALL");
     each_release(&shape.partition("PartitionName=side Nodes=ALL"), |cluster, client| {
         let root = root(cluster, client);
@@ -377,7 +377,7 @@ fn configured(client: &Client, key: &str) -> String {
 }
 
 #[test]
-fn administrators_say_how_much_is_logged_until_the_next_reconfiguration() {
+fn log_settings_last_until_reconfigure() {
     let sched_log = std::env::temp_dir().join(format!("flurm-sched-{}", std::process::id()));
     let shape = Shape::small().line("PriorityType=priority/multifactor");
     let shape = shape.line(format!("SlurmSchedLogFile={}", sched_log.display()));
@@ -407,7 +407,7 @@ fn administrators_say_how_much_is_logged_until_the_next_reconfiguration() {
 }
 
 #[test]
-fn a_louder_log_says_more_and_the_scheduler_has_its_own() {
+fn setdebug_and_schedloglevel_change_the_logs() {
     let name = format!("flurm-own-sched-{}", std::process::id());
     let own = std::env::temp_dir().join(name);
     let cluster =
@@ -450,7 +450,7 @@ fn runs(cluster: &Cluster, name: &str) -> bool {
 }
 
 #[test]
-fn scontrol_ends_the_daemons_and_steps_live_on() {
+fn steps_survive_scontrol_shutdown() {
     let cluster = Cluster::start(&Shape::replicated());
     let (root, client) = (cluster.client(), alice(&cluster));
     let job =
@@ -484,7 +484,7 @@ fn scontrol_ends_the_daemons_and_steps_live_on() {
 }
 
 #[test]
-fn jobs_of_a_partition_have_no_more_of_a_socket_than_it_says() {
+fn max_cpus_per_socket_is_enforced() {
     if against_slurm() && slurm_release() == Release::V22_05 {
         return skip("needs a newer release of Slurm");
     }

@@ -58,7 +58,7 @@ fn cluster() -> Cluster {
 }
 
 #[test]
-fn data_come_in_before_a_job_and_out_after_it() {
+fn stage_in_precedes_a_job_and_stage_out_follows() {
     each_release_on(cluster(), |cluster, client| {
         let out = cluster.work().join(format!("out-{}", client.of_release().number()));
         let out_option = format!("-o{}", out.display());
@@ -121,7 +121,7 @@ fn each_array_task_has_its_own_buffer() {
 }
 
 #[test]
-fn the_site_says_who_has_them_and_what_cannot_go_out_is_kept() {
+fn access_is_restricted_and_failed_stage_out_keeps_the_buffer() {
     let shape = Shape::small().line("BurstBufferType=burst_buffer/lua");
     let cluster = Cluster::prepared(&shape, |dir| {
         let log = dir.join("work/burst").display().to_string();

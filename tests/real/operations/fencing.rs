@@ -115,7 +115,7 @@ fn power_down_lost_node(flurm_conf: &str) -> (Cluster, u32) {
 }
 
 #[test]
-fn a_power_down_is_a_fence_if_the_site_says_so() {
+fn power_down_is_a_fence_if_configured() {
     if against_slurm() {
         return skip("Slurm requeues on timeout");
     }

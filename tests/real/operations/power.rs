@@ -96,7 +96,7 @@ fn a_node_restarts_once_its_job_has_ended_and_serves_again() {
 }
 
 #[test]
-fn a_job_may_have_its_nodes_restarted_first() {
+fn reboot_option_reboots_nodes_before_the_job() {
     let shape = Shape::small().nodes(2).line("RebootProgram=FOLDER/reboot");
     let cluster = prepared(&shape.line("ResumeTimeout=600"), &[("reboot", LOG_CALL)]);
     each_release_on(cluster, |cluster, client| {

@@ -46,7 +46,7 @@ fn wait_calls(cluster: &Cluster, line: &str) -> usize {
 }
 
 #[test]
-fn programs_run_when_jobs_end_and_nodes_go_and_come() {
+fn triggers_fire_on_job_end_and_node_down_and_up() {
     each_release_on(cluster(), |cluster, client| {
         let release = client.of_release().number();
         let root = cluster.client().release(client.of_release());
@@ -82,7 +82,7 @@ fn programs_run_when_jobs_end_and_nodes_go_and_come() {
 }
 
 #[test]
-fn triggers_for_nothing_are_refused() {
+fn invalid_triggers_are_refused() {
     each_release_on(cluster(), |cluster, client| {
         let program = format!("--program={}", cluster.folder.join("tell").display());
         let refused = |words: &[&str], wanted: &str| {
@@ -99,7 +99,7 @@ fn triggers_for_nothing_are_refused() {
 }
 
 #[test]
-fn a_trigger_outlives_the_leader_and_tells_of_the_next_one() {
+fn trigger_survives_and_reports_a_failover() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
@@ -125,7 +125,7 @@ fn a_trigger_outlives_the_leader_and_tells_of_the_next_one() {
 }
 
 #[test]
-fn controllers_that_do_not_lead_are_watched_too() {
+fn triggers_cover_followers() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }

@@ -133,7 +133,7 @@ fn usage_lowers_fair_share_priority() {
 }
 
 #[test]
-fn a_job_needs_an_account_and_a_service_that_are_its_users() {
+fn submit_needs_an_allowed_account_and_qos() {
     each_release(&accounted(), ASSOCIATIONS, |cluster, release| {
         let (alice, bob) = (of(cluster, ALICE, release), of(cluster, BOB, release));
         let refused = |client: &Client, options: &[&str]| {
@@ -324,7 +324,7 @@ fn assoc_mgr(client: &Client, options: &[&str]) -> String {
 }
 
 #[test]
-fn scontrol_shows_limits_and_what_is_used_of_them() {
+fn scontrol_shows_limits_and_usage() {
     let shape = Shape::small().cpus(8).line("AccountingStorageEnforce=limits,qos");
     each_release(&shape, LIMITED, |cluster, release| {
         let alice = of(cluster, ALICE, release);

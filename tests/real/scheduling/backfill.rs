@@ -94,7 +94,7 @@ fn sched_builtin_does_not_backfill() {
 }
 
 #[test]
-fn a_job_that_needs_less_time_takes_what_the_gap_has() {
+fn time_min_job_is_shortened_to_fit() {
     let mut shape = Shape::small();
     shape.lines.push("SchedulerParameters=bf_interval=1,bf_resolution=1".into());
     each_release(&shape, |cluster, client| {

@@ -63,7 +63,7 @@ fn a_constraint_chooses_the_nodes() {
 }
 
 #[test]
-fn a_constraint_that_means_nothing_is_refused() {
+fn invalid_constraint_is_refused() {
     each_release(&Shape::small().nodes(4), |cluster, client| {
         featured(cluster);
         for odd in
@@ -82,7 +82,7 @@ fn a_constraint_that_means_nothing_is_refused() {
 }
 
 #[test]
-fn preferred_features_are_taken_where_there_is_room() {
+fn preferred_features_are_used_if_available() {
     each_release(&Shape::small().nodes(4), |cluster, client| {
         featured(cluster);
         assert_eq!(runs_on(client, &["--prefer=z"]), "n4");
@@ -96,7 +96,7 @@ fn preferred_features_are_taken_where_there_is_room() {
 }
 
 #[test]
-fn named_nodes_are_taken_and_excluded_ones_are_not() {
+fn nodelist_and_exclude_are_honoured() {
     each_release(&Shape::small(), |cluster, client| {
         assert_eq!(runs_on(client, &["-w", "n2"]), "n2");
         assert_eq!(runs_on(client, &["-x", "n1"]), "n2");
@@ -109,7 +109,7 @@ fn named_nodes_are_taken_and_excluded_ones_are_not() {
 }
 
 #[test]
-fn the_first_partition_with_room_takes_the_job() {
+fn job_starts_in_the_first_partition_that_fits() {
     let shape = Shape::small()
         .partition("PartitionName=one Nodes=n1")
         .partition("PartitionName=two Nodes=n2");

@@ -85,7 +85,7 @@ fn show_and_sleep() -> String {
 const NONE: &str = "gpu:tesla:0(IDX:N/A),gpu:kepler:0(IDX:N/A),craynet:0";
 
 #[test]
-fn jobs_have_devices_of_their_own() {
+fn jobs_get_disjoint_devices() {
     each_release(|cluster, client| {
         becomes_used(client, "n1", NONE);
         let first =
@@ -124,7 +124,7 @@ fn jobs_have_devices_of_their_own() {
 }
 
 #[test]
-fn totals_and_counts_for_tasks_choose_nodes() {
+fn gpus_per_job_and_per_task_select_nodes() {
     each_release(|cluster, client| {
         let id = client.sbatch(&["--gpus=6"], &show_and_sleep());
         let record = reaches(client, id, "RUNNING");
@@ -161,7 +161,7 @@ fn totals_and_counts_for_tasks_choose_nodes() {
 }
 
 #[test]
-fn what_cannot_be_had_is_refused() {
+fn unsatisfiable_requests_are_refused() {
     each_release(|_, client| {
         let output = |options: &[&str]| client.try_sbatch(options, "true").refused();
         let config = "Requested node configuration is not available";
@@ -266,7 +266,7 @@ fn pair(cpus: &str, gres: &str) -> (String, String) {
 }
 
 #[test]
-fn devices_come_with_cores_that_are_near() {
+fn gres_are_allocated_with_local_cores() {
     each_release_on(with_sockets("", ""), |cluster, client| {
         let on = |options: &[&str]| client.sbatch(&[&["-w", "n1"], options].concat(), "sleep 300");
         let first = on(&["-n2", "--gres=gpu:1"]);
@@ -287,7 +287,7 @@ fn devices_come_with_cores_that_are_near() {
 }
 
 #[test]
-fn devices_come_for_each_socket_and_each_so_many_tasks() {
+fn gpus_per_socket_and_ntasks_per_gpu_apply() {
     each_release_on(with_sockets("", ""), |cluster, client| {
         let gets = |options: &[&str], cores: &str, gres: &str| {
             let id = client.sbatch(&[&["-w", "n1"], options].concat(), "sleep 300");

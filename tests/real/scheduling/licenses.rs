@@ -34,7 +34,7 @@ fn become_shown(client: &Client, wanted: &[&str]) {
 }
 
 #[test]
-fn jobs_wait_for_their_licenses_and_give_them_back() {
+fn jobs_wait_for_licenses_and_release_them() {
     each_release(&licensed(), |cluster, client| {
         assert_eq!(shown(client), ["cad 0/1", "sim 0/3"]);
         let first = client.sbatch(&["-L", "sim:2"], "sleep 300");
@@ -58,7 +58,7 @@ fn jobs_wait_for_their_licenses_and_give_them_back() {
 }
 
 #[test]
-fn licenses_that_cannot_be_had_are_refused() {
+fn unsatisfiable_license_requests_are_refused() {
     each_release(&licensed(), |cluster, client| {
         for bad in ["sim:4", "none", "sim:x", "cad:2,sim"] {
             let rejection = client.try_sbatch(&["-L", bad], "exit 0").refused();

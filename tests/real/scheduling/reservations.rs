@@ -38,7 +38,7 @@ fn wait_reason(client: &Client, id: u32, reason: &str) {
 }
 
 #[test]
-fn reserved_nodes_are_for_those_whom_they_are_reserved_for() {
+fn only_allowed_users_run_on_reserved_nodes() {
     each_release(&Shape::small(), |cluster, client| {
         let (root, bob) = others(cluster, client);
         let for_alice = format!("Users={ALICE}");
@@ -135,7 +135,7 @@ fn no_job_is_started_that_would_run_into_a_reservation() {
 }
 
 #[test]
-fn reservations_that_cannot_be_are_refused() {
+fn invalid_reservations_are_refused() {
     each_release(&Shape::small(), |cluster, client| {
         let (root, _) = others(cluster, client);
         let times = ["StartTime=now", "Duration=10"];
@@ -232,7 +232,7 @@ fn a_job_may_outlast_its_reservation_where_the_site_lets_it() {
 }
 
 #[test]
-fn nodes_of_a_reservation_are_lent_until_its_own_jobs_need_them() {
+fn max_start_delay_lets_other_jobs_use_reserved_nodes() {
     let shape = Shape::small()
         .nodes(1)
         .line("PreemptType=preempt/partition_prio")
@@ -284,7 +284,7 @@ fn flags_of_reservations_have_their_effect() {
 }
 
 #[test]
-fn reservations_keep_licenses_float_and_end_when_they_are_idle() {
+fn reservations_support_licenses_time_float_and_purge_comp() {
     let shape = Shape::small().nodes(3).line("Licenses=app:2");
     each_release(&shape, |cluster, client| {
         let (root, bob) = others(cluster, client);

@@ -15,7 +15,7 @@ fn cancel(client: &Client, jobs: &[u32]) {
 }
 
 #[test]
-fn jobs_share_cpus_where_the_partition_lets_them() {
+fn oversubscribe_lets_jobs_share_cpus() {
     let shape = Shape::small()
         .nodes(1)
         .partition("PartitionName=force Nodes=n1 OverSubscribe=FORCE:2")
@@ -82,7 +82,7 @@ fn gang_scheduling_alternates_jobs() {
 }
 
 #[test]
-fn labels_are_users() {
+fn mcs_labels_by_user() {
     let shape = Shape::small().nodes(1).line("MCSPlugin=mcs/user");
     each_release(&shape, |cluster, client| {
         let bob = cluster.client().release(client.of_release()).user(BOB);
@@ -130,7 +130,7 @@ const LABELS: [(&str, &str, &str, &str, &str); 3] = [
 ];
 
 #[test]
-fn labels_are_accounts_groups_or_words() {
+fn mcs_labels_by_account_group_or_label() {
     for (plugin, parameters, own, other, label) in LABELS {
         // 22.05 has no mcs/label.
         if plugin == "label" && against_slurm() {
@@ -154,7 +154,7 @@ fn labels_are_accounts_groups_or_words() {
 }
 
 #[test]
-fn the_batch_script_runs_where_its_features_are() {
+fn batch_features_select_the_batch_host() {
     let shape = Shape::small().nodes(3).node_words("Features=small,big");
     each_release(&shape, |cluster, client| {
         let root = cluster.client().release(client.of_release());

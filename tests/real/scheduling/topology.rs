@@ -37,7 +37,7 @@ fn jobs_use_as_few_switches_as_possible() {
 }
 
 #[test]
-fn a_job_waits_for_few_switches_as_long_as_it_says() {
+fn switches_option_waits_up_to_its_max_time() {
     let cluster = connected(Shape::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-N5", "--switches=1@0:10"], "true");
@@ -71,7 +71,7 @@ fn switches_are_shown_and_exported_to_jobs() {
 }
 
 #[test]
-fn a_node_is_moved_to_another_switch_by_hand() {
+fn scontrol_moves_a_node_to_another_switch() {
     if against_slurm() && slurm_release() == Release::V22_05 {
         return skip("needs a newer release of Slurm");
     }

@@ -97,7 +97,7 @@ fn one_command_starts_several_tasks_of_an_array() {
 }
 
 #[test]
-fn no_more_tasks_run_at_once_than_asked() {
+fn throttle_limits_running_tasks() {
     let mut kit = Kit::new(2);
     let id = kit.submits_array("1-9", Some(2));
     let first = kit.starts_one(id, "n1").expect("it starts");

@@ -40,7 +40,7 @@ fn runs(kit: &mut Kit, cpus: u32, spec: JobSpec) -> JobId {
 }
 
 #[test]
-fn jobs_have_cores_of_their_own() {
+fn jobs_get_disjoint_cores() {
     let mut kit = Kit::new(1);
     let first = runs(&mut kit, 2, spec());
     let second = runs(&mut kit, 1, spec());

@@ -53,7 +53,7 @@ fn all_obstacles_are_reported() {
 }
 
 #[test]
-fn a_job_that_never_fits_says_so_and_ends_the_search() {
+fn a_job_that_never_fits_is_reported_and_ends_the_search() {
     let mut s = cluster(&[4]);
     let job = add_job(&mut s, 8, |_, _| {});
     let found = found(&s, job);

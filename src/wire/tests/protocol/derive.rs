@@ -102,7 +102,7 @@ fn an_error_names_the_field() {
 }
 
 #[test]
-fn the_table_says_what_was_declared() {
+fn the_table_matches_the_declaration() {
     let names: Vec<_> = Everything::FIELDS.iter().map(|field| field.name).collect();
     assert_eq!(names, ["first", "second", "later", "filler", "flag", "extra", "wide"]);
     assert_eq!(Everything::FIELDS[2].since, Release::V24_05);
@@ -144,7 +144,7 @@ impl CountedList {
 }
 
 #[test]
-fn elements_are_as_many_as_an_earlier_field_says() {
+fn element_count_comes_from_an_earlier_field() {
     let list = CountedList { count: 2, between: 9, elements: vec![5, 6] };
     let mut w = Writer::new(Release::NEWEST);
     list.encode(&mut w);

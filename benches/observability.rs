@@ -54,7 +54,7 @@ fn start(ratio: Option<f64>, collector: &Collector) -> Cluster {
     if ratio.is_some() {
         shape = shape.line(METRICS);
     }
-    let cluster = Cluster::prepared(&shape, |folder| {
+    let cluster = Cluster::prepared(&shape, |dir| {
         let Some(ratio) = ratio else { return };
         let variables = [
             ("OTEL_EXPORTER_OTLP_ENDPOINT", &*collector.endpoint()),
@@ -62,7 +62,7 @@ fn start(ratio: Option<f64>, collector: &Collector) -> Cluster {
             ("OTEL_TRACES_SAMPLER_ARG", &*ratio.to_string()),
             ("OTEL_BSP_SCHEDULE_DELAY", &*EXPORT_DELAY.as_millis().to_string()),
         ];
-        environment::set(folder, &variables);
+        environment::set(dir, &variables);
     });
     let drain = ["update", "NodeName=n1", "State=DRAIN", "Reason=benchmark"];
     cluster.client().run("scontrol", &drain).ok();

@@ -29,7 +29,9 @@ pub fn check(files: &Files) -> Vec<Finding> {
     let owners = daemon_names(&blank::blanked(root.unwrap_or_default()));
     for (name, text) in files {
         let module = name.strip_prefix(HOST).and_then(|path| path.strip_suffix(".rs"));
-        let (Some(module), Some(text)) = (module.filter(|path| *path != "lib"), text) else {
+        let (Some(module), Some(text)) =
+            (module.filter(|path| !["lib", "compat"].contains(path)), text)
+        else {
             continue;
         };
         let module: Vec<&str> = module.trim_end_matches("/mod").split('/').collect();

@@ -175,19 +175,26 @@ pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
     if scenario.cluster.accounting == Accounting::Flurmdbd {
         crate::system::flurmdbd::start(cluster);
     }
-    let agreement = scenario.cluster.consensus;
+    let consensus = scenario.cluster.consensus;
     world::with(|w| w.set_programs(Rc::new(program)));
     for machine in &cluster.controllers {
         let make = move |place: ProcessRef| -> TaskFuture {
             let env = SimEnv::new(place);
             Box::pin(async move {
                 let own = Identity { uid: SLURM.0, gid: SLURM.1 }.into();
-                let (conf, lua, bell) = (CONF.into(), "flurmlua".into(), Notify::default());
-                let dial = LogControl::default();
-                let options = controller::Options { conf, host: None, own, bell, dial, lua };
+                let (conf, lua, wake) = (CONF.into(), "flurmlua".into(), Notify::default());
+                let log_control = LogControl::default();
+                let options = controller::Options {
+                    conf,
+                    host: None,
+                    own,
+                    bell: wake,
+                    dial: log_control,
+                    lua,
+                };
                 let executable = SimExecutable::start(place.machine, CONTROLLER);
                 let never = std::future::pending();
-                let ended = match (workload::check_ownership(place).await, agreement) {
+                let ended = match (workload::check_ownership(place).await, consensus) {
                     (Err(reason), _) => Err(reason),
                     (Ok(()), ConsensusMode::Full) => {
                         controller::run_as(env, options, Tap(Replicated), executable, never).await
@@ -205,6 +212,10 @@ pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
         };
         cluster.add(*machine, CONTROLLER, SLURM, Rc::new(make));
     }
+    start_nodes(cluster);
+}
+
+fn start_nodes(cluster: &Cluster) {
     for machine in &cluster.nodes {
         let make = |place: ProcessRef| -> TaskFuture {
             let env = SimEnv::new(place);

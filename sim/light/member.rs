@@ -138,14 +138,14 @@ impl Consensus<SimEnv> for Light {
 }
 
 /// Durably creates the marker file. Returns whether it was missing.
-async fn mark_directory<E: Env>(env: &E, folder: &Path) -> Result<bool, StartError> {
+async fn mark_directory<E: Env>(env: &E, dir: &Path) -> Result<bool, StartError> {
     let failed = |error: std::io::Error| StartError::Storage(error.to_string());
     let fs = env.fs();
-    fs.create_folder(folder, 0o700).await.map_err(failed)?;
-    for parent in folder.ancestors().skip(1).filter(|parent| *parent != Path::new("")) {
+    fs.create_folder(dir, 0o700).await.map_err(failed)?;
+    for parent in dir.ancestors().skip(1).filter(|parent| *parent != Path::new("")) {
         fs.sync_dir(parent).await.map_err(failed)?;
     }
-    let marker = folder.join(MARKER);
+    let marker = dir.join(MARKER);
     match fs.open(&marker, OpenMode::Read).await {
         Ok(_) => Ok(false),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {

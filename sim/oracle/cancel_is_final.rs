@@ -26,14 +26,14 @@ impl Oracle for CancelIsFinal {
                 Effect::Ordering(Order::Requeue(job)) => {
                     brought_back.insert(*job);
                 }
-                Effect::Listed { asked, jobs, .. } => {
+                Effect::Listed { asked: requested, jobs, .. } => {
                     for job in jobs {
                         let Some(done) = cancelled.get(&job.job) else { continue };
                         let came_back = brought_back.contains(&job.job);
                         // The task that has the ID of a cancelled array may have completed before.
                         let is_task = state::base(job.state) == state::COMPLETED
                             && arrays.contains(&*job.name);
-                        if *done < *asked && !came_back && !is_task && !may_follow(job.state) {
+                        if *done < *requested && !came_back && !is_task && !may_follow(job.state) {
                             let (id, state) = (job.job, state::name(job.state));
                             let text = format!("job {id} was cancelled and is {state} afterwards");
                             return Err((*at, text));

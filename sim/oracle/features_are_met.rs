@@ -26,7 +26,7 @@ impl Oracle for FeaturesAreMet {
                     let node = history.machine_name(process.machine);
                     let number = node.trim_start_matches('n').parse::<u32>().ok();
                     let even = number.map(|number| number.is_multiple_of(2));
-                    if wishes.get(key).is_some_and(|wish| Some(*wish) != even) {
+                    if wishes.get(key).is_some_and(|request| Some(*request) != even) {
                         return Err((
                             *at,
                             format!("{key} starts on {node}, against its constraint"),
@@ -48,8 +48,8 @@ mod tests {
     #[test]
     fn constrained_job_runs_on_a_matching_node() {
         let what = ON_AN_EVEN_NODE.to_owned();
-        let wish = || Effect::Observed { who: "k7".into(), what: what.clone(), value: 1 };
-        let runs = |node| HistoryBuilder::new().then(wish()).starts(&on(node, 7, "a"));
+        let request = || Effect::Observed { who: "k7".into(), what: what.clone(), value: 1 };
+        let runs = |node| HistoryBuilder::new().then(request()).starts(&on(node, 7, "a"));
         assert_eq!(runs(2).verdict::<FeaturesAreMet>(), "fine");
         assert_eq!(runs(1).verdict::<FeaturesAreMet>(), "k7 starts on n1, against its constraint");
         assert_eq!(

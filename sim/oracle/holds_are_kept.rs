@@ -44,10 +44,10 @@ impl Oracle for HoldsAreKept {
                         held.remove(&job);
                     }
                 }
-                Effect::Listed { asked, jobs, .. } => {
+                Effect::Listed { asked: requested, jobs, .. } => {
                     for job in jobs.iter().filter(|job| state::base(job.state) == state::PENDING) {
                         if let Some((since, waits)) = held.get_mut(&job.job) {
-                            *waits |= *since < *asked && job.state == state::PENDING;
+                            *waits |= *since < *requested && job.state == state::PENDING;
                         }
                     }
                 }

@@ -74,9 +74,9 @@ fn completed_scripts(history: &History) -> BTreeMap<u32, &JobProcess> {
     for (at, effect) in history.effects() {
         if let Effect::Started(process) = effect
             && !process.left_behind
-            && let Some((asked, job)) = process.job.and_then(|job| sightings.get(&job))
+            && let Some((requested, job)) = process.job.and_then(|job| sightings.get(&job))
             && state::base(job.state) == state::COMPLETED
-            && at <= asked
+            && at <= requested
         {
             scripts.insert(job.job, process);
         }

@@ -141,7 +141,7 @@ pub fn state_name(number: u32) -> &'static str {
 /// Returns the last listing requested at or after `since`.
 fn last_listing(history: &History, since: Nanos) -> Option<&[SeenJob]> {
     history.effects().iter().rev().find_map(|(_, effect)| match effect {
-        Effect::Listed { asked, jobs, .. } if *asked >= since => Some(&jobs[..]),
+        Effect::Listed { asked: requested, jobs, .. } if *requested >= since => Some(&jobs[..]),
         _ => None,
     })
 }
@@ -206,8 +206,8 @@ mod test_support {
         }
 
         pub(super) fn listed(self, client: u32, jobs: &[SeenJob]) -> Self {
-            let asked = self.second * SECOND;
-            self.then(Effect::Listed { client, asked, jobs: jobs.to_vec() })
+            let requested = self.second * SECOND;
+            self.then(Effect::Listed { client, asked: requested, jobs: jobs.to_vec() })
         }
 
         pub(super) fn verdict<O: Oracle>(&self) -> String {

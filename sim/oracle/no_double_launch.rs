@@ -62,9 +62,9 @@ impl Oracle for NoDoubleLaunch {
                         running.retain(|other| *other != process);
                     }
                 }
-                Effect::Listed { jobs, asked, .. } => {
+                Effect::Listed { jobs, asked: requested, .. } => {
                     let is_final = |job: &u32| {
-                        !requeued.contains(job) || is_requeue_over(history, *job, *asked)
+                        !requeued.contains(job) || is_requeue_over(history, *job, *requested)
                     };
                     let ended = jobs.iter().filter(|job| state::is_over(job.state));
                     let ended = ended.map(|job| job.job).filter(is_final);

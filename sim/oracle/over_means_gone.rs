@@ -53,11 +53,12 @@ impl Oracle for OverMeansGone {
                 Effect::Ordering(Order::Requeue(job)) => {
                     requeued.insert(*job);
                 }
-                Effect::Listed { asked, jobs, .. } => {
+                Effect::Listed { asked: requested, jobs, .. } => {
                     for job in jobs.iter().filter(|job| state::is_over(job.state)) {
                         let here = live.get(&job.job).into_iter().flatten();
                         // A listing may be as old as its request, and so predate a requeue.
-                        let is_later = |since: &Nanos| asked < since && requeued.contains(&job.job);
+                        let is_later =
+                            |since: &Nanos| requested < since && requeued.contains(&job.job);
                         let here = here.filter(|(since, _)| !is_later(since)).map(|(_, it)| *it);
                         let disclosed =
                             |on| job.unconfirmed.iter().any(|n| n == history.machine_name(on));
@@ -100,10 +101,11 @@ mod tests {
 
     #[test]
     fn a_listing_says_nothing_about_an_attempt_that_started_after_its_request() {
-        let listed = |asked| Effect::Listed { client: 1, asked, jobs: vec![seen(7, 3)] };
-        let verdict = |ordered, asked| {
+        let listed =
+            |requested| Effect::Listed { client: 1, asked: requested, jobs: vec![seen(7, 3)] };
+        let verdict = |ordered, requested| {
             let history = HistoryBuilder::new().then(Effect::Ordering(Order::Requeue(ordered)));
-            history.starts(&on(1, 7, "b")).then(listed(asked)).verdict::<OverMeansGone>()
+            history.starts(&on(1, 7, "b")).then(listed(requested)).verdict::<OverMeansGone>()
         };
         assert_eq!(verdict(7, 0), "fine");
         assert_ne!(verdict(7, Nanos::MAX), "fine");

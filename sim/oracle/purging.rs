@@ -56,9 +56,9 @@ impl<'h> Purgeable<'h> {
 pub(super) fn last_sightings(history: &History) -> BTreeMap<u32, (Nanos, &SeenJob)> {
     let mut last = BTreeMap::new();
     for (_, effect) in history.effects().iter().rev() {
-        let Effect::Listed { asked, jobs, .. } = effect else { continue };
+        let Effect::Listed { asked: requested, jobs, .. } = effect else { continue };
         for job in jobs {
-            last.entry(job.job).or_insert((*asked, job));
+            last.entry(job.job).or_insert((*requested, job));
         }
     }
     last
@@ -68,6 +68,7 @@ pub(super) fn last_sightings(history: &History) -> BTreeMap<u32, (Nanos, &SeenJo
 mod tests {
     use super::super::test_support::{HistoryBuilder, seen};
     use super::*;
+    use crate::oracle::state;
 
     #[test]
     fn a_cancelled_job_may_vanish_only_with_purging() {

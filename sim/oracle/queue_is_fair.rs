@@ -55,7 +55,7 @@ impl Oracle for QueueIsFair {
     const NAME: &'static str = "queue_is_fair";
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
-        let mut asked: BTreeMap<&str, Asked<'_>> = BTreeMap::new();
+        let mut requested: BTreeMap<&str, Asked<'_>> = BTreeMap::new();
         let mut touched: BTreeSet<u32> = BTreeSet::new();
         let mut started: BTreeMap<u32, Nanos> = BTreeMap::new();
         for (at, effect) in history.effects() {
@@ -70,15 +70,15 @@ impl Oracle for QueueIsFair {
                         time_limit_min: *time_limit_min,
                         held: *held,
                     };
-                    asked.insert(key, one);
+                    requested.insert(key, one);
                 }
                 Effect::Submitting { key, .. } => {
-                    if let Some(one) = asked.get_mut(key.as_str()) {
+                    if let Some(one) = requested.get_mut(key.as_str()) {
                         one.first_sent.get_or_insert(*at);
                     }
                 }
                 Effect::Submitted { key, answer: Answer::Accepted(_) } => {
-                    if let Some(one) = asked.get_mut(key.as_str()) {
+                    if let Some(one) = requested.get_mut(key.as_str()) {
                         // The queue is ordered by submit times, which come from the leaders' clocks.
                         one.acknowledged.get_or_insert(*at + history.clocks_wrong);
                     }
@@ -94,7 +94,7 @@ impl Oracle for QueueIsFair {
                     let left: Vec<(&SeenJob, &Asked<'_>)> = jobs
                         .iter()
                         .filter(|job| !touched.contains(&job.job) && job.restarts == 0)
-                        .filter_map(|job| Some((job, asked.get(job.name.as_str())?)))
+                        .filter_map(|job| Some((job, requested.get(job.name.as_str())?)))
                         .filter(|(_, one)| !one.held)
                         .collect();
                     let for_long = |job: u32| started[&job] + OVERTAKEN_MAX <= *since;

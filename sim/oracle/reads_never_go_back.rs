@@ -28,12 +28,12 @@ impl Oracle for ReadsNeverGoBack {
                 Effect::Submitted { answer: Answer::Accepted(job), .. } => {
                     acknowledged.push((*at, *job));
                 }
-                Effect::Listed { client, asked, jobs } => {
+                Effect::Listed { client, asked: requested, jobs } => {
                     let now: BTreeMap<u32, &SeenJob> =
                         jobs.iter().map(|job| (job.job, job)).collect();
                     let forgotten = |job: &u32| now.contains_key(job) || purgeable.contains(*job);
                     let missing =
-                        acknowledged.iter().find(|(at, job)| at < asked && !forgotten(job));
+                        acknowledged.iter().find(|(at, job)| at < requested && !forgotten(job));
                     if let Some((_, job)) = missing {
                         let text = format!("job {job} was acknowledged and is not listed");
                         return Err((*at, text));

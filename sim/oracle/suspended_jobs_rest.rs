@@ -20,19 +20,19 @@ impl Oracle for SuspendedJobsRest {
     const NAME: &'static str = "suspended_jobs_rest";
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
-        let mut asked: BTreeMap<u32, Nanos> = BTreeMap::new();
+        let mut requested: BTreeMap<u32, Nanos> = BTreeMap::new();
         let mut resting: BTreeMap<u32, Nanos> = BTreeMap::new();
         for (at, effect) in history.effects() {
             match effect {
                 Effect::Ordering(Order::SuspendJob(job)) => {
-                    asked.insert(*job, *at);
+                    requested.insert(*job, *at);
                 }
                 Effect::Ordering(Order::ResumeJob(job)) => {
-                    asked.remove(job);
+                    requested.remove(job);
                     resting.remove(job);
                 }
                 Effect::Ordered(Order::SuspendJob(job), Answer::Done)
-                    if asked.contains_key(job) =>
+                    if requested.contains_key(job) =>
                 {
                     resting.insert(*job, *at);
                 }
@@ -51,10 +51,10 @@ impl Oracle for SuspendedJobsRest {
                     let rested = (at - since) / SECOND;
                     return Err((*at, format!("job {job} ends after {rested} s suspended")));
                 }
-                Effect::Listed { asked, jobs, .. } => {
+                Effect::Listed { asked: requested, jobs, .. } => {
                     let late = jobs.iter().find(|job| {
                         let since = resting.get(&job.job);
-                        since.is_some_and(|since| since < asked)
+                        since.is_some_and(|since| since < requested)
                             && state::base(job.state) == TIMEOUT
                     });
                     if let Some(job) = late {

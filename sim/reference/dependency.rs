@@ -43,8 +43,8 @@ impl Model<'_> {
         let is_gone = |job: &Timeline<'_>| job.purged.is_some_and(|index| index < submitted);
         (!records.iter().any(|(job, _)| is_gone(job))).then_some(())?;
         // A pending task that is cancelled may leave no record.
-        let asked = self.submissions.get(&target)?.versions[0].1.as_ref()?.tasks.len();
-        let is_whole = records.iter().map(|(_, it)| it.tasks.len()).sum::<usize>() == asked;
+        let requested = self.submissions.get(&target)?.versions[0].1.as_ref()?.tasks.len();
+        let is_whole = records.iter().map(|(_, it)| it.tasks.len()).sum::<usize>() == requested;
         if kind == "aftercorr" {
             let task = task?;
             records.retain(|(_, status)| status.tasks.contains(&task));

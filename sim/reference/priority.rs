@@ -67,7 +67,7 @@ impl Model<'_> {
         let (least, most) = self.age(id, status, request, at);
         let age_max = site.options.number("PriorityMaxAge").unwrap_or(7 * 24 * 60) * MINUTE;
         // A pending job counts with its request until a scheduler has tried to place it.
-        let [asked, placed] =
+        let [requested, placed] =
             [request.asked_of(&site.nodes[0]), request.allocated_on(&site.nodes[0])]
                 .map(|each| each.map(|amount| amount * request.nodes as u64));
         let size = |cpus: u64| {
@@ -92,7 +92,7 @@ impl Model<'_> {
                 accounts.associations.iter().filter_map(|it| priority(&it.options)).max(),
             ),
             fair_share: weigh("PriorityWeightFairshare", 0.0, 1.0),
-            size: weigh("PriorityWeightJobSize", size(asked[0]), size(placed[0])),
+            size: weigh("PriorityWeightJobSize", size(requested[0]), size(placed[0])),
             partition: normalized(
                 "PriorityWeightPartition",
                 Some(job_factor(partition)),
@@ -103,7 +103,7 @@ impl Model<'_> {
                 accounts.qos.get(&request.qos).and_then(priority),
                 accounts.qos.values().filter_map(priority).max(),
             ),
-            tres: (tres(asked), tres(placed)),
+            tres: (tres(requested), tres(placed)),
         }
     }
 

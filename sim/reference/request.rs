@@ -96,7 +96,7 @@ fn size(desc: &JobDesc) -> Option<(usize, u64)> {
     let each = tasks.checked_div(nodes).filter(|each| *each > 0 && each * nodes == tasks)?;
     let is_even = match desc.ntasks_per_node {
         NO_VAL16 => nodes == 1 || each == 1,
-        asked => u32::from(asked) == each,
+        requested => u32::from(requested) == each,
     };
     let is_fixed = desc.max_nodes == nodes || desc.max_nodes == NO_VAL && tasks == 1;
     let is_consistent = tasks != NO_VAL && tasks.checked_mul(per_task) == Some(desc.min_cpus);

@@ -78,8 +78,8 @@ impl Model<'_> {
             for other in effective().filter(|other| creation.sent < other.answered()) {
                 if matches!(&other.request, Message::RequestDeleteReservation(it) if it.name == desc.name)
                 {
-                    let (asked, done) = &mut reservation.deleted;
-                    *asked = other.sent.min(*asked);
+                    let (requested, done) = &mut reservation.deleted;
+                    *requested = other.sent.min(*requested);
                     if other.outcome() == Outcome::Done && creation.answered() <= other.sent {
                         *done = other.answered().min(*done);
                     }

@@ -116,12 +116,12 @@ pub(crate) fn program(start: &Start) -> Option<TaskFuture> {
         let at = start.spawn.argv.iter().position(|word| word == name)?;
         start.spawn.argv.get(at + 1).map(PathBuf::from)
     };
-    let (folder, spool, conf) = (argument("--folder")?, argument("--spool")?, argument("-f")?);
+    let (dir, spool, conf) = (argument("--folder")?, argument("--spool")?, argument("-f")?);
     let env = SimEnv::new(ProcessRef { machine: start.machine, process: start.key });
     Some(Box::pin(async move {
         let own = Identity { uid: 0, gid: 0 }.into();
         let ended = match stepd::load(env, &conf, &own).await {
-            Ok(setup) => stepd::run(setup, &folder, &spool).await,
+            Ok(setup) => stepd::run(setup, &dir, &spool).await,
             Err(text) => Err(text),
         };
         log_exit("flurmstepd", ended);

@@ -120,21 +120,21 @@ async fn configured<E: Env>(own: u64) -> Vec<Member> {
 }
 
 /// Starts a replica on every controller.
-pub(crate) fn start_replicas(agreement: ConsensusMode, cluster: &Rc<Cluster>) {
+pub(crate) fn start_replicas(consensus: ConsensusMode, cluster: &Rc<Cluster>) {
     for (index, machine) in cluster.controllers.iter().enumerate() {
-        let folder = PathBuf::from("/var/lib/flurm");
-        world::with(|w| w.machine_mut(*machine).disk.install_folder(&folder))
+        let dir = PathBuf::from("/var/lib/flurm");
+        world::with(|w| w.machine_mut(*machine).disk.install_folder(&dir))
             .expect("a new disk has room for a directory");
         let (id, port) = (index as u64 + 1, cluster.client_port);
         let make = move |place: ProcessRef| -> TaskFuture {
-            let (env, folder) = (SimEnv::new(place), folder.clone());
+            let (env, dir) = (SimEnv::new(place), dir.clone());
             Box::pin(async move {
                 let members = configured::<SimEnv>(id).await;
-                let mut config = Config::new("sim", id, members, folder);
+                let mut config = Config::new("sim", id, members, dir);
                 config.snapshot_every = SNAPSHOT_EVERY;
                 config.keep_behind_snapshot = KEEP_BEHIND;
                 config.limits.segment_bytes = 8 * 1024;
-                let ended = match agreement {
+                let ended = match consensus {
                     ConsensusMode::Full => replica(env, config, port, Tap(Replicated)).await,
                     ConsensusMode::Light => replica(env, config, port, Tap(Light)).await,
                 };

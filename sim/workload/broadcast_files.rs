@@ -90,7 +90,7 @@ impl BroadcastFiles {
         };
         match &ctx.api.run_steps(&[step]).await[..] {
             [Response::Answer(seen)] if seen.exits.get(&0) == Some(&0) => {}
-            heard => failed(ctx, format!("srun in job {job}: {heard:?}")),
+            received => failed(ctx, format!("srun in job {job}: {received:?}")),
         }
         if is_stalled && percent(&mut ctx.rng, self.lingering_percent) {
             ctx.api.nap(LINGER).await;

@@ -53,9 +53,9 @@ impl FollowEvents {
         let mut since = Since::Now;
         let mut follower = Follower::new(client, since, Filter::default()).await;
         loop {
-            let asked = world::with(|w| w.now());
+            let requested = world::with(|w| w.now());
             let result = follower.next(true).await;
-            since = record(ctx, Reading { asked, since, result });
+            since = record(ctx, Reading { asked: requested, since, result });
             if since == Since::Oldest {
                 follower = Follower::new(client, since, Filter::default()).await;
             }
@@ -70,9 +70,9 @@ impl FollowEvents {
             let controllers = client.controllers();
             let to = &controllers[ctx.rng.below(controllers.len() as u64) as usize];
             let poll = Poll { since, filter: Filter::default(), mode: Mode::Read };
-            let asked = world::with(|w| w.now());
+            let requested = world::with(|w| w.now());
             if let Ok(result) = client.call(to, &Request::Events(poll), REPLY_MAX).await {
-                since = record(ctx, Reading { asked, since, result });
+                since = record(ctx, Reading { asked: requested, since, result });
             }
             if percent(&mut ctx.rng, self.rewind_percent) {
                 since = Since::Oldest;

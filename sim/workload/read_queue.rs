@@ -51,14 +51,14 @@ impl Workload for ReadQueue {
                 for _ in 0..times {
                     ctx.pause(pause).await;
                 }
-                let asked = world::with(|w| w.now());
+                let requested = world::with(|w| w.now());
                 let listing = match super::federation::sites() {
                     1 => ctx.api.list().await,
                     _ => ctx.list_sites().await,
                 };
                 if let Response::Answer(jobs) = listing {
                     times = 1 + jobs.len() as u64 / LONG;
-                    ctx.tell(Effect::Listed { client: ctx.client, asked, jobs });
+                    ctx.tell(Effect::Listed { client: ctx.client, asked: requested, jobs });
                 }
             }
         })

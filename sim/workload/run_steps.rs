@@ -119,8 +119,8 @@ impl RunSteps {
         let mut steps = vec![rival; rivals as usize];
         steps.push(step);
         let mut went_well = false;
-        for (step, heard) in steps.iter().zip(ctx.api.run_steps(&steps).await) {
-            let Response::Answer(seen) = heard else { continue };
+        for (step, received) in steps.iter().zip(ctx.api.run_steps(&steps).await) {
+            let Response::Answer(seen) = received else { continue };
             went_well |= seen.exits.values().any(|status| *status == 0);
             if let Some(text) = wrong(step, &seen) {
                 let who = format!("{key} step {}", seen.step);

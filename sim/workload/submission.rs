@@ -25,7 +25,7 @@ impl ClientContext {
         wanted: &JobRequest,
         edit: &(dyn Fn(&mut JobDesc) + Sync),
     ) -> Prepared {
-        let asked = Effect::Wanted {
+        let requested = Effect::Wanted {
             key: wanted.key.clone(),
             cpus: wanted.plan.cpus,
             memory_mib: wanted.plan.memory_mib,
@@ -33,7 +33,7 @@ impl ClientContext {
             time_limit_min: wanted.time_limit_min,
             held: wanted.held,
         };
-        self.tell(asked);
+        self.tell(requested);
         let may_end_unstarted = wanted.interactive || wanted.dependency.is_some();
         if may_end_unstarted && world::with(|w| w.history.purges) {
             let what = crate::workload::MAY_END_UNSTARTED.to_owned();

@@ -46,12 +46,12 @@ impl Workload for SubmitTwice {
                 }
                 let prepared = ctx.prepare(&wanted).await;
                 ctx.tell(Effect::Submitting { key: key.clone(), tries: 0 });
-                let heard = ctx.api.submit_twice(&prepared).await;
-                let both = heard.iter().all(|heard| matches!(heard, Response::Answer(_)));
+                let received = ctx.api.submit_twice(&prepared).await;
+                let both = received.iter().all(|received| matches!(received, Response::Answer(_)));
                 flurm_base::sometimes!(both, "two controllers answered the same submission");
                 let mut answered = false;
-                for heard in heard {
-                    if let Response::Answer(job) = heard {
+                for received in received {
+                    if let Response::Answer(job) = received {
                         let answer = Answer::Accepted(job);
                         ctx.tell(Effect::Submitted { key: key.clone(), answer });
                         answered = true;

@@ -117,12 +117,12 @@ impl Disk {
     /// All files as processes see them, with their paths, in order.
     pub fn files(&self) -> Vec<(PathBuf, Vec<u8>)> {
         let mut files = Vec::new();
-        let mut folders = vec![(PathBuf::from("/"), self.root)];
-        while let Some((path, inode)) = folders.pop() {
+        let mut dirs = vec![(PathBuf::from("/"), self.root)];
+        while let Some((path, inode)) = dirs.pop() {
             match &self.items[&inode].body {
                 Body::File(content) => files.push((path, content.cache.to_vec())),
-                Body::Directory(folder) => {
-                    folders.extend(folder.cache.iter().map(|(name, at)| (path.join(name), *at)));
+                Body::Directory(dir) => {
+                    dirs.extend(dir.cache.iter().map(|(name, at)| (path.join(name), *at)));
                 }
             }
         }
@@ -133,10 +133,10 @@ impl Disk {
     fn find(&self, path: &Path) -> io::Result<Inode> {
         let mut at = self.root;
         for name in steps(path)? {
-            let Body::Directory(folder) = &self.items[&at].body else {
+            let Body::Directory(dir) = &self.items[&at].body else {
                 return Err(io::ErrorKind::NotADirectory.into());
             };
-            at = *folder.cache.get(name).ok_or_else(|| missing(path))?;
+            at = *dir.cache.get(name).ok_or_else(|| missing(path))?;
         }
         Ok(at)
     }
@@ -146,17 +146,17 @@ impl Disk {
         let name = names.pop().ok_or(io::ErrorKind::InvalidInput)?;
         let mut at = self.root;
         for step in names {
-            let Body::Directory(folder) = &self.items[&at].body else {
+            let Body::Directory(dir) = &self.items[&at].body else {
                 return Err(io::ErrorKind::NotADirectory.into());
             };
-            at = *folder.cache.get(step).ok_or_else(|| missing(path))?;
+            at = *dir.cache.get(step).ok_or_else(|| missing(path))?;
         }
         Ok((at, name))
     }
 
     fn folder(&mut self, inode: Inode) -> io::Result<&mut Directory> {
         match self.items.get_mut(&inode).map(|item| &mut item.body) {
-            Some(Body::Directory(folder)) => Ok(folder),
+            Some(Body::Directory(dir)) => Ok(dir),
             Some(Body::File(_)) => Err(io::ErrorKind::NotADirectory.into()),
             None => Err(io::ErrorKind::NotFound.into()),
         }
@@ -282,8 +282,8 @@ impl Disk {
     /// Makes a directory's entries durable.
     pub fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
         let inode = self.find(path)?;
-        let folder = self.folder(inode)?;
-        folder.durable = folder.cache.clone();
+        let dir = self.folder(inode)?;
+        dir.durable = dir.cache.clone();
         Ok(())
     }
 
@@ -387,8 +387,8 @@ impl Disk {
 
     /// Like [`Self::install`], sharing the content with other machines.
     pub fn install_shared(&mut self, path: &Path, bytes: &Arc<Vec<u8>>) -> io::Result<()> {
-        if let Some(folder) = path.parent() {
-            self.create_folder(folder)?;
+        if let Some(dir) = path.parent() {
+            self.create_folder(dir)?;
         }
         let inode = self.open(path, OpenMode::Create)?;
         self.set_len(inode, 0)?;
@@ -411,8 +411,8 @@ impl Disk {
 
     fn sync_all_names(&mut self) {
         for item in self.items.values_mut() {
-            if let Body::Directory(folder) = &mut item.body {
-                folder.durable.clone_from(&folder.cache);
+            if let Body::Directory(dir) = &mut item.body {
+                dir.durable.clone_from(&dir.cache);
             }
         }
     }
@@ -429,7 +429,7 @@ impl Disk {
         for item in self.items.values_mut() {
             match &mut item.body {
                 Body::File(content) => tear_content(content, survive, rng),
-                Body::Directory(folder) => tear_names(folder, survive, rng),
+                Body::Directory(dir) => tear_names(dir, survive, rng),
             }
         }
         self.drop_unreachable();
@@ -451,10 +451,10 @@ impl Disk {
     }
 
     /// Durably deletes a top-level directory and its contents.
-    pub fn wipe_below(&mut self, folder: &Path) {
-        self.databases.retain(|path, _| !path.starts_with(folder));
+    pub fn wipe_below(&mut self, dir: &Path) {
+        self.databases.retain(|path, _| !path.starts_with(dir));
         let root = self.root;
-        for name in steps(folder).unwrap_or_default().into_iter().take(1) {
+        for name in steps(dir).unwrap_or_default().into_iter().take(1) {
             if let Some(Body::Directory(top)) = self.items.get_mut(&root).map(|item| &mut item.body)
             {
                 top.cache.remove(name);
@@ -466,26 +466,26 @@ impl Disk {
 
     /// Whether the content of all files whose names start with `prefix` is durable.
     pub fn is_durable(&self, prefix: &str) -> bool {
-        let folders = self.items.values().filter_map(|item| match &item.body {
-            Body::Directory(folder) => Some(&folder.cache),
+        let dirs = self.items.values().filter_map(|item| match &item.body {
+            Body::Directory(dir) => Some(&dir.cache),
             Body::File(_) => None,
         });
-        let mut named = folders.flatten().filter(|(name, _)| name.starts_with(prefix));
+        let mut named = dirs.flatten().filter(|(name, _)| name.starts_with(prefix));
         named.all(|(_, inode)| match &self.items[inode].body {
             Body::File(content) => content.cache == content.durable,
             Body::Directory(_) => true,
         })
     }
 
-    /// Flips a bit, selected by `draw`, in a durable file under `folder`. Returns false if there is
+    /// Flips a bit, selected by `draw`, in a durable file under `dir`. Returns false if there is
     /// no such file.
-    pub fn rot(&mut self, folder: &Path, draw: u64) -> bool {
-        let Ok(top) = self.find(folder) else { return false };
+    pub fn rot(&mut self, dir: &Path, draw: u64) -> bool {
+        let Ok(top) = self.find(dir) else { return false };
         let mut open = vec![top];
         let mut files = Vec::new();
         while let Some(inode) = open.pop() {
             match &self.items[&inode].body {
-                Body::Directory(folder) => open.extend(folder.cache.values().rev()),
+                Body::Directory(dir) => open.extend(dir.cache.values().rev()),
                 Body::File(content) if content.durable.is_empty() => {}
                 Body::File(_) => files.push(inode),
             }
@@ -508,8 +508,8 @@ impl Disk {
         let mut reached = BTreeSet::from([self.root]);
         let mut open = vec![self.root];
         while let Some(inode) = open.pop() {
-            if let Body::Directory(folder) = &self.items[&inode].body {
-                open.extend(folder.cache.values().filter(|child| reached.insert(**child)));
+            if let Body::Directory(dir) = &self.items[&inode].body {
+                open.extend(dir.cache.values().filter(|child| reached.insert(**child)));
             }
         }
         self.items.retain(|inode, _| reached.contains(inode));
@@ -542,21 +542,21 @@ fn tear_content(content: &mut Content, survive: f64, rng: &mut Rng) {
     content.len_dirty = false;
 }
 
-fn tear_names(folder: &mut Directory, survive: f64, rng: &mut Rng) {
-    if folder.cache == folder.durable {
+fn tear_names(dir: &mut Directory, survive: f64, rng: &mut Rng) {
+    if dir.cache == dir.durable {
         return;
     }
-    let names: BTreeSet<&String> = folder.cache.keys().chain(folder.durable.keys()).collect();
+    let names: BTreeSet<&String> = dir.cache.keys().chain(dir.durable.keys()).collect();
     let mut after = BTreeMap::new();
     for name in names {
-        let (cached, durable) = (folder.cache.get(name), folder.durable.get(name));
+        let (cached, durable) = (dir.cache.get(name), dir.durable.get(name));
         let kept = if cached != durable && rng.chance(survive) { cached } else { durable };
         if let Some(inode) = kept {
             after.insert(name.clone(), *inode);
         }
     }
-    folder.cache.clone_from(&after);
-    folder.durable = after;
+    dir.cache.clone_from(&after);
+    dir.durable = after;
 }
 
 #[cfg(test)]

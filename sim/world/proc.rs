@@ -76,7 +76,7 @@ impl SimProc {
         super::with(|w| {
             let disk = &mut w.machine_mut(machine).disk;
             disk.create_folder(&spawn.work_dir).map_err(|e| failed(SpawnStage::WorkDir, e))?;
-            let said = if spawn.program.ends_with("sleep") {
+            let message = if spawn.program.ends_with("sleep") {
                 // The placeholder process of a step without tasks.
                 Ok(Plan { run: u64::MAX / 4, cpus: 0, ..Plan::default() })
             } else if script::is_task(spawn) {
@@ -94,7 +94,7 @@ impl SimProc {
                 .map_err(|e| failed(SpawnStage::Stdout, e))?;
             open_output(w, machine, spawn, &spawn.stderr)
                 .map_err(|e| failed(SpawnStage::Stderr, e))?;
-            let plan = said.map_err(|e| {
+            let plan = message.map_err(|e| {
                 failed(SpawnStage::Exec, io::Error::new(io::ErrorKind::InvalidData, e))
             })?;
             let output = match &spawn.stdout {

@@ -280,8 +280,8 @@ fn run_script(w: &mut World, mut process: Process, plan: Plan) -> JobProcess {
 
 /// Returns the name of a script's directory, which is unique per attempt.
 fn parent_name(program: &Path) -> Option<String> {
-    let folder = program.parent()?.file_name()?;
-    Some(folder.to_string_lossy().into_owned())
+    let dir = program.parent()?.file_name()?;
+    Some(dir.to_string_lossy().into_owned())
 }
 
 /// Starts a job's script as a child of a component, and returns its key and pid.

@@ -70,13 +70,13 @@ pub use node::topology_names;
 pub use node_liveness::NodeLiveness;
 pub use plugins::burst_buffer::{BurstCall, BurstWork, burst_pools, burst_refused, burst_rules};
 pub use plugins::job_submit::{
-    SiteRule, SubmitContext, SubmitPlugin, is_judged, judged_descs, say,
+    SiteRule, SubmitContext, SubmitPlugin, job_descs, runs_submit_plugins, with_user_message,
 };
 pub use plugins::mail::MailProgCall;
 pub use plugins::privileged::{PrivilegedFields, check_before_plugins};
 pub use plugins::script_call::{
     FromScript, ScriptCall, ScriptEvent, ScriptLevel, ScriptResult, ScriptTable, ToScript,
-    obey_script, script_call,
+    apply_script_result, script_call,
 };
 pub use plugins::script_fields::{FieldKind, record_write, settable};
 pub use plugins::script_records::{ASSOCIATION_FIELDS, association_fields, script_table};

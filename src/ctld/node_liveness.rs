@@ -68,7 +68,7 @@ impl NodeLiveness {
 
     /// Records that a ping sent at `sent` has failed at `now`.
     pub fn unanswered(&mut self, sent: Span, now: Span, node: &NodeName) {
-        if self.heard.get(node).is_some_and(|heard| sent < *heard) {
+        if self.heard.get(node).is_some_and(|received| sent < *received) {
             return;
         }
         if sent < self.resumed {

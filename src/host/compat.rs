@@ -5,9 +5,23 @@ pub(crate) mod controller {
 }
 
 pub(crate) mod root {
-    pub use crate::{LogControl as Dial, LogLevels as Loudness, Notify as Bell};
+    pub use crate::{
+        LogControl as Dial, LogLevels as Loudness, Notify as Bell, ProcessIdentity as Own,
+    };
 }
 
 pub(crate) mod client {
     pub use crate::net::client::Caller as Asker;
+}
+
+impl crate::Notify {
+    #[doc(hidden)]
+    pub fn ring(&self) {
+        self.notify();
+    }
+
+    #[doc(hidden)]
+    pub async fn heard(&self) {
+        self.notified().await;
+    }
 }

@@ -37,7 +37,7 @@ pub use auth::jwt;
 pub use auth::keyring;
 pub use auth::keyring::KeyFiles;
 pub use auth::munge;
-pub use auth::settings::{Own, Role};
+pub use auth::settings::{ProcessIdentity, Role};
 pub use auth::slurm_token;
 pub use controller::replica::Replica;
 pub use log_control::{LogControl, LogLevels};

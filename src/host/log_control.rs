@@ -80,7 +80,7 @@ impl LogControl {
         let level = level.and_then(|level| u8::try_from(level).ok());
         let before = std::mem::replace(&mut self.lock().syslog, level);
         if before != level {
-            self.changed.ring();
+            self.changed.notify();
         }
     }
 
@@ -93,14 +93,14 @@ impl LogControl {
     pub fn turn(&self, to: LogLevels) {
         let before = self.lock().main.replace(to);
         if before != Some(to) {
-            self.changed.ring();
+            self.changed.notify();
         }
     }
 
     /// Waits for a change and returns the new levels. Supports one watcher.
     pub async fn turned(&self) -> LogLevels {
         loop {
-            self.changed.heard().await;
+            self.changed.notified().await;
             let current = self.lock().main;
             if let Some(levels) = current {
                 return levels;

@@ -22,7 +22,7 @@ struct State {
 
 impl Notify {
     /// Sends a notification without waiting.
-    pub fn ring(&self) {
+    pub fn notify(&self) {
         let listener = {
             let mut state = self.lock();
             state.pending = true;
@@ -34,7 +34,7 @@ impl Notify {
     }
 
     /// Waits for a notification and consumes it. Only the most recent waiter is woken.
-    pub async fn heard(&self) {
+    pub async fn notified(&self) {
         std::future::poll_fn(|context| {
             let mut state = self.lock();
             if std::mem::take(&mut state.pending) {
@@ -83,12 +83,12 @@ mod tests {
         let woken = Arc::new(Woken::default());
         let waker = Waker::from(woken.clone());
         let mut context = Context::from_waker(&waker);
-        notify.ring();
-        notify.clone().ring();
-        assert!(pin!(notify.heard()).poll(&mut context).is_ready());
-        let mut listening = pin!(notify.heard());
+        notify.notify();
+        notify.clone().notify();
+        assert!(pin!(notify.notified()).poll(&mut context).is_ready());
+        let mut listening = pin!(notify.notified());
         assert!(listening.as_mut().poll(&mut context).is_pending());
-        notify.ring();
+        notify.notify();
         assert_eq!(woken.0.load(Ordering::Relaxed), 1);
         assert!(listening.poll(&mut context).is_ready());
     }

@@ -19,7 +19,7 @@ use sha2::{Digest, Sha256};
 use crate::auth::Auth;
 use crate::auth::current::AuthCell;
 use crate::auth::jwt::JwtKeys;
-use crate::auth::settings::{AuthSettings, JwtFiles, Kind, Own, Role};
+use crate::auth::settings::{AuthSettings, JwtFiles, Kind, ProcessIdentity, Role};
 use crate::conf_files::{
     read_associations, read_burst_conf, read_cgroup_conf, read_conf, read_dbd_conf,
     read_flurm_conf, read_topologies,
@@ -127,7 +127,7 @@ pub struct Setup<E: Env> {
     resolver: Resolver<E>,
     /// Earliest next read by [`Setup::other_keys`], in monotonic microseconds.
     next_key_check: Arc<AtomicU64>,
-    own: Own,
+    own: ProcessIdentity,
     role: Role,
     slurm_uid: u32,
     slurmd_uid: u32,
@@ -138,7 +138,12 @@ pub struct Setup<E: Env> {
 impl<E: Env> Setup<E> {
     /// Loads slurm.conf, flurm.conf and the keys. A controller also validates associations.conf,
     /// which it needs if it becomes leader.
-    pub async fn load(env: E, conf_path: &Path, own: &Own, role: Role) -> Result<Self, String> {
+    pub async fn load(
+        env: E,
+        conf_path: &Path,
+        own: &ProcessIdentity,
+        role: Role,
+    ) -> Result<Self, String> {
         let resolver = Resolver::new(env.clone());
         let read = Files::read(&env, conf_path, role, &resolver).await?;
         let conf = &read.conf;

@@ -2,9 +2,24 @@
 
 pub(crate) mod root {
     pub use crate::{
-        AllocationNotice as News, FairShare as Standing, GresGrant as GresTake,
-        GresRequest as GresWish, LimitUsage as Ledger, MailEvent as Letter,
-        NodeAllocation as Share, NodeAllocationState as ShareState, NodeAvailability as Fence,
-        PreemptGrace as MakingRoom, PriorityCalculator as Weigher, TriggerArgument as Told,
+        AllocationNotice as News, ArrayIndexCopy as ArrayUse, AvailabilityMap as Fences,
+        FairShare as Standing, GresGrant as GresTake, GresRequest as GresWish,
+        LimitUsage as Ledger, MailEvent as Letter, NodeAllocation as Share,
+        NodeAllocationState as ShareState, NodeAvailability as Fence, PreemptGrace as MakingRoom,
+        PriorityCalculator as Weigher, TriggerArgument as Told, merge_exclusions as close_too,
     };
+}
+
+impl crate::Sharing {
+    #[doc(hidden)]
+    pub const fn keeps_others_off(self) -> bool {
+        self.is_tenant_exclusive()
+    }
+}
+
+impl crate::JobSpec {
+    #[doc(hidden)]
+    pub fn keeps_others_off(&self) -> bool {
+        self.is_tenant_exclusive()
+    }
 }

@@ -74,7 +74,7 @@ pub use federation::record::{
 pub use federation::{CLUSTER_VERSION_FEDERATION, FederationAct, Peer};
 pub use job::annotations::Annotation;
 pub use job::array::task_set::TaskSet;
-pub use job::array::{ArrayIndex, ArrayRequest, ArrayUse, JobArray};
+pub use job::array::{ArrayIndex, ArrayIndexCopy, ArrayRequest, JobArray};
 pub use job::dependency::remote::Question;
 pub use job::dependency::{
     Dependencies, Dependency, DependencyKind, DependencyState, DependencyTasks,
@@ -116,7 +116,9 @@ pub use priority::ranks::{Rank, Ranks};
 pub use priority::site_factor::SiteFactorAct;
 pub use reason::Reason;
 pub use refusal::{Errno, Refusal};
-pub use reservation::availability::{Fences, NodeAvailability, ReservedParts, close_too};
+pub use reservation::availability::{
+    AvailabilityMap, NodeAvailability, ReservedParts, merge_exclusions,
+};
 pub use reservation::lifecycle::{KeptLicenses, licenses_kept_from};
 pub use reservation::{NodeBounds, Reservation, bounds as node_bounds, reservation_flags};
 pub use resources::constraint::{Constraint, Features};

@@ -17,7 +17,7 @@ pub(crate) const NODE_MEMORY_MB: u64 = 4_000;
 
 /// A cluster and a manual clock.
 #[derive(Clone)]
-pub(crate) struct Kit {
+pub(crate) struct Fixture {
     pub(crate) cluster: Cluster,
     pub(crate) now: Time,
 }
@@ -84,15 +84,15 @@ pub(crate) fn name(text: &str) -> NodeName {
     NodeName::from(text)
 }
 
-impl Kit {
+impl Fixture {
     /// Configured, all nodes registered.
     pub(crate) fn new(nodes: u32) -> Self {
-        let mut kit = Self { cluster: Cluster::default(), now: Time::from_secs(1_000_000) };
-        kit.configure(config(nodes));
+        let mut fixture = Self { cluster: Cluster::default(), now: Time::from_secs(1_000_000) };
+        fixture.configure(config(nodes));
         for number in 1..=nodes {
-            kit.registers(&format!("n{number}"), &[]);
+            fixture.registers(&format!("n{number}"), &[]);
         }
-        kit
+        fixture
     }
 
     /// Applies a command and checks the invariants.

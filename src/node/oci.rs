@@ -296,9 +296,9 @@ mod tests {
         let keeps = |entry: &str| !entry.starts_with("SECRET=");
         let start = task(&argv).start(&conf, Some(CONF), &variables, &keeps).unwrap();
         assert_eq!(start.environment, ["A=1", "B=2\n3", "PATH=/bin"]);
-        let folder = "/spool/oci/task-0";
+        let dir = "/spool/oci/task-0";
         let expected = format!(
-            "run n1.alice.7.0 -b {folder} '/spool/job/script' 'it'\"'\"'s' /images/a/rootfs 1000 100%"
+            "run n1.alice.7.0 -b {dir} '/spool/job/script' 'it'\"'\"'s' /images/a/rootfs 1000 100%"
         );
         assert_eq!(start.command, expected);
         assert_eq!(start.files[1], (ENVIRONMENT, b"A=1\nPATH=/bin\n".to_vec()));

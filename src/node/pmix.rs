@@ -294,8 +294,8 @@ mod tests {
     #[test]
     fn what_one_task_has_put_is_fetched_from_its_node() {
         let mut nodes = nodes();
-        let asked = nodes[0].on_fetch(9, 2);
-        let found = deliver_all(&mut nodes, 0, vec![asked]);
+        let requested = nodes[0].on_fetch(9, 2);
+        let found = deliver_all(&mut nodes, 0, vec![requested]);
         let [(1, Action::Find { ticket, rank: 2 })] = found.as_slice() else { panic!("{found:?}") };
         let response = nodes[1].on_found(*ticket, Some(b"x".to_vec())).unwrap();
         assert_eq!(deliver_all(&mut nodes, 1, vec![response]), [(0, answer(9, b"x"))]);

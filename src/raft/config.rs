@@ -104,13 +104,13 @@ pub struct Config {
 
 impl Config {
     /// Uses the default timeouts, with which failover on an idle network takes about 0.35 to 0.7 s.
-    pub fn new(cluster: &str, id: u64, members: Vec<Member>, folder: PathBuf) -> Self {
+    pub fn new(cluster: &str, id: u64, members: Vec<Member>, dir: PathBuf) -> Self {
         Self {
             cluster: cluster.to_owned(),
             id,
             members,
             listen: None,
-            folder,
+            folder: dir,
             heartbeat: Span::millis(60),
             election_min: Span::millis(150),
             election_max: Span::millis(350),

@@ -441,13 +441,13 @@ async fn open_data_dir<E: Env>(
 ) -> Result<(bool, Log<E::Fs>, Contents), StartError> {
     let failed = |error: &dyn std::fmt::Display| StartError::Storage(error.to_string());
     let fs = env.fs();
-    let folder = &config.folder;
-    fs.create_folder(folder, 0o700).await.map_err(|error| failed(&error))?;
-    sync_ancestors(fs, folder).await.map_err(|error| failed(&error))?;
-    if let Some(reason) = halt_reason(fs, folder).await.map_err(|error| failed(&error))? {
+    let dir = &config.folder;
+    fs.create_folder(dir, 0o700).await.map_err(|error| failed(&error))?;
+    sync_ancestors(fs, dir).await.map_err(|error| failed(&error))?;
+    if let Some(reason) = halt_reason(fs, dir).await.map_err(|error| failed(&error))? {
         return Err(failed(&reason));
     }
-    snapshot_file::discard_all(fs, folder).await.map_err(|error| failed(&error))?;
+    snapshot_file::discard_all(fs, dir).await.map_err(|error| failed(&error))?;
     let joining = join::begin(fs, config).await.map_err(|error| failed(&error))?;
     let salts = env.clone();
     let random = Box::new(move || {
@@ -460,7 +460,7 @@ async fn open_data_dir<E: Env>(
     if let Some(cut) = cut {
         tracing::warn!("Raft log: {cut}");
     }
-    let snapshot = SnapshotFile::open(fs, folder).await.map_err(|error| failed(&error))?;
+    let snapshot = SnapshotFile::open(fs, dir).await.map_err(|error| failed(&error))?;
     // Before it is restored, so that the state machine never decodes damaged bytes.
     if let Some(snapshot) = &snapshot {
         snapshot.verify().await.map_err(|error| failed(&error))?;

@@ -138,9 +138,9 @@ impl Fs for Disk {
     async fn lock_folder(&self, path: &Path) -> io::Result<FolderLock> {
         let path = os_path(path);
         self.brief(move || {
-            let folder = std::fs::File::open(path)?;
-            rustix::fs::flock(&folder, FlockOperation::NonBlockingLockExclusive)?;
-            Ok(FolderLock::new(folder))
+            let dir = std::fs::File::open(path)?;
+            rustix::fs::flock(&dir, FlockOperation::NonBlockingLockExclusive)?;
+            Ok(FolderLock::new(dir))
         })
         .await
     }
@@ -241,8 +241,8 @@ fn replace(path: &Path, bytes: &[u8], unix_mode: u32, durable: bool) -> io::Resu
     let (Some(name), Some(parent)) = (path.file_name(), path.parent()) else {
         return Err(io::ErrorKind::InvalidInput.into());
     };
-    let folder = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
-    let unfinished = folder.join(unfinished_name(&name.to_string_lossy()));
+    let dir = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
+    let unfinished = dir.join(unfinished_name(&name.to_string_lossy()));
     let placed = write_whole(&unfinished, bytes, unix_mode, durable)
         .and_then(|()| std::fs::rename(&unfinished, path));
     if let Err(error) = placed {
@@ -250,7 +250,7 @@ fn replace(path: &Path, bytes: &[u8], unix_mode: u32, durable: bool) -> io::Resu
         let _ = std::fs::remove_file(&unfinished);
         return Err(error);
     }
-    if durable { sync_dir(folder) } else { Ok(()) }
+    if durable { sync_dir(dir) } else { Ok(()) }
 }
 
 /// Returns a temporary name that is unique among running processes and calls.
@@ -284,11 +284,11 @@ fn create_folder(path: &Path, unix_mode: u32) -> io::Result<()> {
             None => break,
         }
     }
-    for folder in missing.iter().rev() {
-        match DirBuilder::new().mode(unix_mode).create(folder) {
+    for dir in missing.iter().rev() {
+        match DirBuilder::new().mode(unix_mode).create(dir) {
             // mkdir applies the umask, but the requested mode must be exact.
-            Ok(()) => std::fs::set_permissions(folder, Permissions::from_mode(unix_mode))?,
-            Err(_) if folder.is_dir() => {}
+            Ok(()) => std::fs::set_permissions(dir, Permissions::from_mode(unix_mode))?,
+            Err(_) if dir.is_dir() => {}
             Err(error) => return Err(error),
         }
     }
@@ -309,8 +309,8 @@ fn list(path: &Path) -> io::Result<Vec<Entry>> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             Err(error) => return Err(error),
         };
-        let folder = metadata.is_dir();
-        entries.push(Entry { name, folder, len: if folder { 0 } else { metadata.len() } });
+        let dir = metadata.is_dir();
+        entries.push(Entry { name, folder: dir, len: if dir { 0 } else { metadata.len() } });
     }
     entries.sort();
     Ok(entries)

@@ -133,8 +133,8 @@ impl PmixServer for OpenPmix {
         let process = Process::new(&self.job, rank);
         let context = ptr::without_provenance_mut(usize::try_from(ticket).unwrap_or(usize::MAX));
         // SAFETY: the process is copied; the context is a number that `on_found` gets back.
-        let asked = unsafe { (self.library.find)(&process, on_found, context) };
-        if asked != SUCCESS
+        let requested = unsafe { (self.library.find)(&process, on_found, context) };
+        if requested != SUCCESS
             && let Some(state) = STATE.get()
         {
             // The queue is drained between requests, so it is never full for long.
@@ -145,11 +145,11 @@ impl PmixServer for OpenPmix {
 
 impl OpenPmix {
     fn init(&self, job: &PmixJob) -> Result<(), String> {
-        let folder = CString::new(job.folder.as_os_str().as_bytes());
-        let folder = folder.map_err(|error| error.to_string())?;
+        let dir = CString::new(job.folder.as_os_str().as_bytes());
+        let dir = dir.map_err(|error| error.to_string())?;
         let node = job.nodes.get(job.node_id as usize).ok_or("node index out of range")?;
         let about = vec![
-            Info::new("pmix.srvr.tmpdir", InfoValue::Text(folder)),
+            Info::new("pmix.srvr.tmpdir", InfoValue::Text(dir)),
             // Use the node name: several node daemons may share a hostname.
             Info::new("pmix.hname", InfoValue::Text(text(&node.0)?)),
         ];
@@ -202,13 +202,13 @@ impl OpenPmix {
         };
         let names: Vec<&str> = job.nodes.iter().map(|(name, _)| name.as_str()).collect();
         let ranks: Vec<String> = job.nodes.iter().map(|(_, ranks)| listed(ranks)).collect();
-        let folder = job.folder.to_string_lossy();
+        let dir = job.folder.to_string_lossy();
         let number = |key, value| Info::new(key, InfoValue::Number(value));
         let mut about = vec![
             Info::new("pmix.jobid", InfoValue::Text(self.job.clone())),
             Info::new("pmix.spawned", InfoValue::Flag(false)),
-            Info::new("pmix.tmpdir", InfoValue::Text(text(&folder)?)),
-            Info::new("pmix.nsdir", InfoValue::Text(text(&folder)?)),
+            Info::new("pmix.tmpdir", InfoValue::Text(text(&dir)?)),
+            Info::new("pmix.nsdir", InfoValue::Text(text(&dir)?)),
             number("pmix.univ.size", all),
             number("pmix.job.size", all),
             number("pmix.app.size", all),

@@ -58,7 +58,7 @@ pub use encoding::bytes::{
     Malformed, Reader, Writer,
 };
 pub use encoding::codec;
-pub use encoding::few::{Few, Few16, Few32, Few64};
+pub use encoding::few::{Few16, Few32, Few64, InlineList};
 pub use encoding::kinds::{
     INFINITE, INFINITE8, INFINITE16, INFINITE64, List, LongDouble, Mem, NO_VAL, NO_VAL8, NO_VAL16,
     NO_VAL64, UnixTime,
@@ -92,3 +92,6 @@ pub use inspect::value::Value;
 pub use inspect::view::{Json, Visitor};
 pub use registry::{Message, Registered, Registry};
 pub use release::{Release, Unsupported};
+
+#[doc(hidden)]
+pub use crate::compat::root::*;

@@ -291,8 +291,8 @@ mod tests {
         // One byte at a time: a request may come in any pieces.
         for byte in bytes {
             inbox.add(&[*byte]);
-            while let Some(said) = inbox.read()? {
-                all.push(said);
+            while let Some(message) = inbox.read()? {
+                all.push(message);
             }
         }
         Ok(all)

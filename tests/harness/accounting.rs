@@ -106,7 +106,7 @@ impl Accounting {
 }
 
 /// Returns `shape` with the slurm.conf lines for its storage at `port`, except those it overrides.
-pub(crate) fn configured(shape: &Shape, folder: &Path, port: u16) -> Shape {
+pub(crate) fn configured(shape: &Shape, dir: &Path, port: u16) -> Shape {
     let kind = shape.storage();
     let mut lines = vec![
         "AccountingStorageType=accounting_storage/slurmdbd".to_owned(),
@@ -119,7 +119,7 @@ pub(crate) fn configured(shape: &Shape, folder: &Path, port: u16) -> Shape {
     }
     if !shape.auth_slurm {
         // Connections to the storage take the MUNGE socket from this key, not from AuthInfo.
-        let socket = munge::socket(&folder.join("munge"));
+        let socket = munge::socket(&dir.join("munge"));
         lines.push(format!("AccountingStoragePass={}", socket.display()));
     }
     lines.retain(|line| shape.lines.iter().all(|own| conf::key(own) != conf::key(line)));
@@ -129,8 +129,8 @@ pub(crate) fn configured(shape: &Shape, folder: &Path, port: u16) -> Shape {
 impl Cluster {
     /// Path of the slurmdbd.conf of [`DBD`] or [`BACKUP_DBD`].
     pub fn slurmdbd_conf(&self, name: &str) -> PathBuf {
-        let folder = if name == DBD { self.folder.clone() } else { self.folder.join(name) };
-        folder.join("slurmdbd.conf")
+        let dir = if name == DBD { self.folder.clone() } else { self.folder.join(name) };
+        dir.join("slurmdbd.conf")
     }
 
     /// `AccountingStoragePort`.
@@ -162,7 +162,7 @@ impl Cluster {
         let slurm_conf = fs::read_to_string(self.slurm_conf()).expect("read slurm.conf");
         let shared = slurm_conf.lines().filter(|line| SHARED_KEYS.contains(&conf::key(line)));
         let shared: String = shared.map(|line| format!("{line}\n")).collect();
-        let folder = self.folder.display();
+        let dir = self.folder.display();
         let served = |plugin: &str| {
             let (user, password, name) = (database::USER, database::PASSWORD, database::NAME);
             format!(
@@ -175,13 +175,13 @@ impl Cluster {
             Some(Server::Mariadb) => served("mysql"),
             Some(Server::Postgres) => served("postgresql"),
             None => format!(
-                "StorageType=accounting_storage/sqlite\nStorageLoc={folder}/state/accounting.db\n"
+                "StorageType=accounting_storage/sqlite\nStorageLoc={dir}/state/accounting.db\n"
             ),
         };
         for name in self.accounting().dbd_names() {
             let text = format!(
                 "{shared}DbdHost=localhost\nDbdAddr={}\nDbdPort={}\n\
-                 CommunicationParameters=NoInAddrAny\nPidFile={folder}/{name}.pid\n{storage}",
+                 CommunicationParameters=NoInAddrAny\nPidFile={dir}/{name}.pid\n{storage}",
                 address(name),
                 self.accounting_port(),
             );

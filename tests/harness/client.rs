@@ -122,18 +122,18 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of the [`default_release`] that runs as root in the directory `folder`.
-    pub fn new(slurm_conf: &Path, folder: &Path) -> Self {
+    /// A client of the [`default_release`] that runs as root in the directory `dir`.
+    pub fn new(slurm_conf: &Path, dir: &Path) -> Self {
         let mut new = Self {
             release: default_release(),
             user: None,
-            folder: folder.to_owned(),
+            folder: dir.to_owned(),
             environment: Vec::new(),
             wrapper: Vec::new(),
         };
         new.set("SLURM_CONF", &slurm_conf.display().to_string());
         new.set("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
-        new.set("HOME", &folder.display().to_string());
+        new.set("HOME", &dir.display().to_string());
         new.set("SHELL", "/bin/sh");
         new
     }
@@ -174,21 +174,21 @@ impl Client {
         self
     }
 
-    /// Bind-mounts `folder` at `/run/munge`, where configless clients look for the MUNGE socket.
-    pub fn munge_at_default(mut self, folder: &Path) -> Self {
+    /// Bind-mounts `dir` at `/run/munge`, where configless clients look for the MUNGE socket.
+    pub fn munge_at_default(mut self, dir: &Path) -> Self {
         let mounts = "mount -t tmpfs none /run && mkdir /run/munge && \
             mount --bind \"$0\" /run/munge && exec \"$@\"";
         self.wrapper = ["unshare", "--mount", "sh", "-c", mounts].map(str::to_owned).to_vec();
-        self.wrapper.push(folder.display().to_string());
+        self.wrapper.push(dir.display().to_string());
         self
     }
 
-    /// Bind-mounts `folder` at `/run/slurm`, where clients look for the SACK socket of auth/slurm.
-    pub fn sack_at_default(mut self, folder: &Path) -> Self {
+    /// Bind-mounts `dir` at `/run/slurm`, where clients look for the SACK socket of auth/slurm.
+    pub fn sack_at_default(mut self, dir: &Path) -> Self {
         let mounts = "mount -t tmpfs none /run && mkdir /run/slurm && \
             mount --bind \"$0\" /run/slurm && exec \"$@\"";
         self.wrapper = ["unshare", "--mount", "sh", "-c", mounts].map(str::to_owned).to_vec();
-        self.wrapper.push(folder.display().to_string());
+        self.wrapper.push(dir.display().to_string());
         self
     }
 
@@ -199,8 +199,8 @@ impl Client {
     }
 
     /// Sets the working directory.
-    pub fn within(mut self, folder: &Path) -> Self {
-        self.folder = folder.to_owned();
+    pub fn within(mut self, dir: &Path) -> Self {
+        self.folder = dir.to_owned();
         self
     }
 

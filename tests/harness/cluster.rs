@@ -82,39 +82,39 @@ impl Cluster {
     }
 
     /// Writes the configuration and starts munged, but no other daemon.
-    pub fn lay_out(shape: &Shape, folder: &Path) -> Self {
-        let cluster = Self::write_files(shape, folder);
+    pub fn lay_out(shape: &Shape, dir: &Path) -> Self {
+        let cluster = Self::write_files(shape, dir);
         if shape.auth_slurm {
             cluster.lay_out_auth_slurm();
         } else {
-            cluster.write_pid_file("munged", &munge::start(&folder.join("munge")));
+            cluster.write_pid_file("munged", &munge::start(&dir.join("munge")));
         }
         cluster
     }
 
     /// Reserves the ports and writes the configuration, except for the keys.
-    pub(crate) fn write_files(shape: &Shape, folder: &Path) -> Self {
+    pub(crate) fn write_files(shape: &Shape, dir: &Path) -> Self {
         let controller_port = ports::hold(ports::CONTROLLERS, CONTROLLER_PORTS);
         let node_port = ports::hold(ports::NODES, shape.nodes);
         let accounting = shape.storage();
         let storage_port = (accounting != Accounting::None).then(|| ports::hold(ports::STORAGE, 2));
         let dbd_port = storage_port.as_ref().map(|held| held.first);
         let shape = &dbd_port
-            .map_or_else(|| shape.clone(), |port| accounting::configured(shape, folder, port));
+            .map_or_else(|| shape.clone(), |port| accounting::configured(shape, dir, port));
         for part in ["", "state", "spool", "log", "pid", "work"] {
-            fs::create_dir_all(folder.join(part)).expect("make the cluster's directory");
+            fs::create_dir_all(dir.join(part)).expect("make the cluster's directory");
         }
-        open(folder, 0o755);
-        open(&folder.join("work"), 0o1777);
-        let text = conf::slurm_conf(shape, folder, controller_port.first, node_port.first);
+        open(dir, 0o755);
+        open(&dir.join("work"), 0o1777);
+        let text = conf::slurm_conf(shape, dir, controller_port.first, node_port.first);
         let first_node = conf::first_node(text.lines());
-        fs::write(folder.join("slurm.conf"), text).expect("write slurm.conf");
-        mixed::write_cgroup_conf(folder, shape.daemons);
+        fs::write(dir.join("slurm.conf"), text).expect("write slurm.conf");
+        mixed::write_cgroup_conf(dir, shape.daemons);
         for node in first_node..first_node + shape.nodes {
-            fs::create_dir_all(folder.join(format!("spool/n{node}"))).expect("make a spool");
+            fs::create_dir_all(dir.join(format!("spool/n{node}"))).expect("make a spool");
         }
         let cluster = Self {
-            folder: folder.to_owned(),
+            folder: dir.to_owned(),
             controllers: shape.controllers,
             nodes: shape.nodes,
             first_node,
@@ -127,23 +127,23 @@ impl Cluster {
         if let Some(port) = dbd_port {
             cluster.lay_out_storage(port + 1);
         }
-        fs::write(folder.join("flurm.conf"), cluster.flurm_conf()).expect("write flurm.conf");
+        fs::write(dir.join("flurm.conf"), cluster.flurm_conf()).expect("write flurm.conf");
         cluster
     }
 
-    /// Attaches to a cluster that another process started in `folder`. Dropping it leaves it
+    /// Attaches to a cluster that another process started in `dir`. Dropping it leaves it
     /// running.
-    pub fn adopt(folder: &Path) -> Result<Self, String> {
-        let text = fs::read_to_string(folder.join("slurm.conf"))
-            .map_err(|e| format!("no cluster in {}: {e}", folder.display()))?;
+    pub fn adopt(dir: &Path) -> Result<Self, String> {
+        let text = fs::read_to_string(dir.join("slurm.conf"))
+            .map_err(|e| format!("no cluster in {}: {e}", dir.display()))?;
         let count = |prefix: &str| {
-            let names = fs::read_dir(folder.join("pid")).into_iter().flatten().flatten();
+            let names = fs::read_dir(dir.join("pid")).into_iter().flatten().flatten();
             names.filter(|entry| numbered(&entry.file_name().to_string_lossy(), prefix)).count()
         };
         let flurm = text.contains("SlurmctldHost=c1(");
         let daemons = if flurm { Daemons::Flurm } else { Daemons::Slurm(conf::slurm_release()) };
         Ok(Self {
-            folder: folder.to_owned(),
+            folder: dir.to_owned(),
             controllers: u16::try_from(count("c")).unwrap_or(u16::MAX),
             nodes: u16::try_from(count("n")).unwrap_or(u16::MAX),
             first_node: conf::first_node(text.lines()),
@@ -507,9 +507,9 @@ impl Drop for Cluster {
 
 /// Path of one of FLURM's programs.
 pub fn binary(name: &str) -> PathBuf {
-    let folder = std::env::var_os("FLURM_BIN_DIR")
+    let dir = std::env::var_os("FLURM_BIN_DIR")
         .map_or_else(|| client::repository().join("target/release"), PathBuf::from);
-    folder.join(name)
+    dir.join(name)
 }
 
 /// A path for a cluster's directory that no other test uses.
@@ -523,6 +523,6 @@ fn numbered(name: &str, prefix: &str) -> bool {
     name.strip_prefix(prefix).is_some_and(|rest| rest.parse::<u16>().is_ok())
 }
 
-fn open(folder: &Path, mode: u32) {
-    fs::set_permissions(folder, fs::Permissions::from_mode(mode)).expect("set permissions");
+fn open(dir: &Path, mode: u32) {
+    fs::set_permissions(dir, fs::Permissions::from_mode(mode)).expect("set permissions");
 }

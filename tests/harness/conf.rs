@@ -135,10 +135,10 @@ pub fn against_slurm() -> bool {
 
 /// The Slurm release under test. Clients use it too, because Slurm rejects newer clients.
 pub fn slurm_release() -> Release {
-    let asked = std::env::var("FLURM_AGAINST").unwrap_or_default();
-    let number = asked.trim_start_matches("slurm").trim_start_matches('-');
+    let requested = std::env::var("FLURM_AGAINST").unwrap_or_default();
+    let number = requested.trim_start_matches("slurm").trim_start_matches('-');
     let known = Release::ALL.into_iter().find(|release| release.number() == number);
-    assert!(known.is_some() || number.is_empty(), "FLURM_AGAINST={asked}: no such release");
+    assert!(known.is_some() || number.is_empty(), "FLURM_AGAINST={requested}: no such release");
     known.unwrap_or_else(crate::selection::default_release)
 }
 
@@ -181,11 +181,11 @@ pub(crate) fn key(line: &str) -> &str {
 }
 
 /// The text of `slurm.conf`.
-pub fn slurm_conf(shape: &Shape, folder: &Path, controller_port: u16, node_port: u16) -> String {
+pub fn slurm_conf(shape: &Shape, dir: &Path, controller_port: u16, node_port: u16) -> String {
     let own: Vec<&str> = shape.lines.iter().map(|line| key(line)).collect();
-    let mut lines = default_lines(shape, folder, controller_port);
+    let mut lines = default_lines(shape, dir, controller_port);
     lines.retain(|line| !own.contains(&key(line)));
-    let folder_name = folder.display().to_string();
+    let folder_name = dir.display().to_string();
     lines.extend(shape.lines.iter().map(|line| line.replace("FOLDER", &folder_name)));
     lines.push(format!(
         "NodeName={} NodeHostname={} NodeAddr=127.0.0.1 Port={} CPUs={} RealMemory={}{}",
@@ -202,12 +202,12 @@ pub fn slurm_conf(shape: &Shape, folder: &Path, controller_port: u16, node_port:
 }
 
 /// Default lines, which [`Shape::line`] can override.
-fn default_lines(shape: &Shape, folder: &Path, controller_port: u16) -> Vec<String> {
+fn default_lines(shape: &Shape, dir: &Path, controller_port: u16) -> Vec<String> {
     let controllers = (1..=shape.controllers).map(|number| controller(shape.daemons, number));
     let mut lines: Vec<String> =
         controllers.map(|(name, address)| format!("SlurmctldHost={name}({address})")).collect();
-    let socket = munge::socket(&folder.join("munge"));
-    let folder = folder.display();
+    let socket = munge::socket(&dir.join("munge"));
+    let dir = dir.display();
     lines.extend([
         "ClusterName=try".to_owned(),
         format!("SlurmctldPort={controller_port}"),
@@ -215,10 +215,10 @@ fn default_lines(shape: &Shape, folder: &Path, controller_port: u16) -> Vec<Stri
         "AuthType=auth/munge".to_owned(),
         "CredType=cred/munge".to_owned(),
         format!("AuthInfo=socket={}", socket.display()),
-        format!("StateSaveLocation={folder}/state"),
-        format!("SlurmdSpoolDir={folder}/spool/%n"),
-        format!("SlurmctldPidFile={folder}/slurmctld.pid"),
-        format!("SlurmdPidFile={folder}/slurmd-%n.pid"),
+        format!("StateSaveLocation={dir}/state"),
+        format!("SlurmdSpoolDir={dir}/spool/%n"),
+        format!("SlurmctldPidFile={dir}/slurmctld.pid"),
+        format!("SlurmdPidFile={dir}/slurmd-%n.pid"),
         "ProctrackType=proctrack/linuxproc".to_owned(),
         "TaskPlugin=task/none".to_owned(),
         "JobAcctGatherType=jobacct_gather/none".to_owned(),
@@ -240,10 +240,10 @@ mod tests {
 
     #[test]
     fn one_node_has_no_brackets_and_several_have() {
-        let folder = Path::new("/f");
-        let one = slurm_conf(&Shape::replicated().nodes(1), folder, 21_500, 17_001);
+        let dir = Path::new("/f");
+        let one = slurm_conf(&Shape::replicated().nodes(1), dir, 21_500, 17_001);
         assert!(one.contains("NodeName=n1 ") && one.contains(" Port=17001 "), "{one}");
-        let many = slurm_conf(&Shape::replicated().nodes(9), folder, 21_500, 17_001);
+        let many = slurm_conf(&Shape::replicated().nodes(9), dir, 21_500, 17_001);
         assert!(many.contains("NodeName=n[1-9] ") && many.contains(" Port=[17001-17009] "));
         assert!(many.contains("SlurmctldHost=c3(127.0.0.3)\n"));
     }

@@ -45,38 +45,36 @@ fn main() -> ExitCode {
 fn run(arguments: &[String]) -> Result<(), String> {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match words.as_slice() {
-        ["start", folder, options @ ..] if !folder.starts_with('-') => {
-            start(&absolute(folder)?, options)
-        }
-        ["stop", folder] => {
-            Site::adopt(&absolute(folder)?)?.stop_all();
+        ["start", dir, options @ ..] if !dir.starts_with('-') => start(&absolute(dir)?, options),
+        ["stop", dir] => {
+            Site::adopt(&absolute(dir)?)?.stop_all();
             Ok(())
         }
-        ["leader", folder] => {
-            let cluster = Cluster::adopt(&absolute(folder)?)?;
+        ["leader", dir] => {
+            let cluster = Cluster::adopt(&absolute(dir)?)?;
             let leader = || cluster.leader().ok_or("none");
             println!("{}", eventually_within(TIMEOUT, "some controller leads", leader));
             Ok(())
         }
-        ["kill", folder, name] => {
-            Cluster::adopt(&absolute(folder)?)?.kill(name);
+        ["kill", dir, name] => {
+            Cluster::adopt(&absolute(dir)?)?.kill(name);
             Ok(())
         }
-        ["restart", folder, name] => {
-            Cluster::adopt(&absolute(folder)?)?.start_daemon(name);
+        ["restart", dir, name] => {
+            Cluster::adopt(&absolute(dir)?)?.start_daemon(name);
             Ok(())
         }
-        ["switch", folder, name, kind] => {
+        ["switch", dir, name, kind] => {
             let release = Release::ALL.into_iter().find(|release| release.number() == *kind);
             let kind = release.map(Daemons::Slurm).or((*kind == "flurm").then_some(Daemons::Flurm));
-            Cluster::adopt(&absolute(folder)?)?.switch(name, kind.ok_or(USAGE)?);
+            Cluster::adopt(&absolute(dir)?)?.switch(name, kind.ok_or(USAGE)?);
             Ok(())
         }
         _ => Err(USAGE.to_owned()),
     }
 }
 
-fn start(folder: &Path, options: &[&str]) -> Result<(), String> {
+fn start(dir: &Path, options: &[&str]) -> Result<(), String> {
     let mut shape = Shape::replicated();
     if !options.iter().any(|option| option.starts_with("AccountingStorageType=")) {
         shape = shape.accounting(Accounting::Embedded);
@@ -137,7 +135,7 @@ fn start(folder: &Path, options: &[&str]) -> Result<(), String> {
     if clusters > 1 {
         shape = with_shared_storage(shape, clusters, options.contains(&"--accounting"))?;
     }
-    launch(shape, clusters, folder, has_dashboard)
+    launch(shape, clusters, dir, has_dashboard)
 }
 
 /// Checks that several clusters of this shape can run, and selects flurmdbd by default.
@@ -154,14 +152,9 @@ fn with_shared_storage(shape: Shape, clusters: u16, is_chosen: bool) -> Result<S
     }
 }
 
-fn launch(
-    mut shape: Shape,
-    clusters: u16,
-    folder: &Path,
-    has_dashboard: bool,
-) -> Result<(), String> {
-    if folder.join("slurm.conf").exists() {
-        return Err(format!("{} holds a cluster already", folder.display()));
+fn launch(mut shape: Shape, clusters: u16, dir: &Path, has_dashboard: bool) -> Result<(), String> {
+    if dir.join("slurm.conf").exists() {
+        return Err(format!("{} holds a cluster already", dir.display()));
     }
     let has_key = shape.lines.iter().any(|line| line.starts_with("AuthAltParameters="));
     if has_dashboard && !has_key && !shape.storage().dbd_names().is_empty() {
@@ -169,8 +162,8 @@ fn launch(
         shape = shape.line(format!("AuthAltParameters=jwt_key=FOLDER/{JWT_KEY}"));
     }
     let mut site = match clusters {
-        1 => Site::from(Cluster::lay_out(&shape, folder)),
-        _ => Site::lay_out(&vec![shape; usize::from(clusters)], folder),
+        1 => Site::from(Cluster::lay_out(&shape, dir)),
+        _ => Site::lay_out(&vec![shape; usize::from(clusters)], dir),
     };
     for cluster in site.clusters.iter().filter(|_| has_dashboard) {
         enable_dashboard(cluster).map_err(|e| format!("could not enable the dashboard: {e}"))?;
@@ -199,6 +192,6 @@ fn number(text: &str, low: u16, high: u16) -> Result<u16, String> {
     fits.then_some(value).ok_or(format!("{value} is not between {low} and {high}"))
 }
 
-fn absolute(folder: &str) -> Result<PathBuf, String> {
-    std::path::absolute(folder).map_err(|e| format!("{folder}: {e}"))
+fn absolute(dir: &str) -> Result<PathBuf, String> {
+    std::path::absolute(dir).map_err(|e| format!("{dir}: {e}"))
 }

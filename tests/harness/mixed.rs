@@ -16,9 +16,9 @@ const CONTROLLER_KEY: &str = "SlurmctldHost=";
 impl Cluster {
     /// Like [`Cluster::start`], but the named daemons run the given implementation.
     pub fn mixed(shape: &Shape, kinds: &[(&str, Daemons)]) -> Self {
-        Self::prepared(shape, |folder| {
+        Self::prepared(shape, |dir| {
             for (name, kind) in kinds {
-                select(folder, name, *kind);
+                select(dir, name, *kind);
             }
         })
     }
@@ -73,25 +73,25 @@ impl Cluster {
 }
 
 /// Writes the `cgroup.conf` that a release of Slurm, or FLURM, needs in a test.
-pub(crate) fn write_cgroup_conf(folder: &Path, kind: Daemons) {
+pub(crate) fn write_cgroup_conf(dir: &Path, kind: Daemons) {
     let newer = kind.release().is_some_and(|release| release != Release::V22_05);
     let plugin = if newer { "disabled" } else { "cgroup/v1" };
-    fs::write(folder.join("cgroup.conf"), format!("CgroupPlugin={plugin}\n"))
+    fs::write(dir.join("cgroup.conf"), format!("CgroupPlugin={plugin}\n"))
         .expect("write cgroup.conf");
 }
 
 /// Selects a daemon's implementation in a cluster directory, for use with [`Cluster::prepared`].
-pub fn select(folder: &Path, name: &str, kind: Daemons) {
-    fs::create_dir_all(folder.join("kind")).expect("create the kind directory");
+pub fn select(dir: &Path, name: &str, kind: Daemons) {
+    fs::create_dir_all(dir.join("kind")).expect("create the kind directory");
     let text = kind.release().map_or("flurm", Release::number);
-    fs::write(folder.join("kind").join(name), text).expect("record the kind");
+    fs::write(dir.join("kind").join(name), text).expect("record the kind");
     if kind == Daemons::Flurm {
         return;
     }
-    write_cgroup_conf(folder, kind);
+    write_cgroup_conf(dir, kind);
     if name == "c1" {
         // slurmctld identifies its entry by the host name.
-        let path = folder.join("slurm.conf");
+        let path = dir.join("slurm.conf");
         let text = fs::read_to_string(&path).expect("read slurm.conf");
         let own = format!("{CONTROLLER_KEY}{}(", conf::hostname());
         fs::write(path, text.replace(&format!("{CONTROLLER_KEY}c1("), &own))

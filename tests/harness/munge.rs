@@ -13,15 +13,15 @@ use crate::wait::eventually;
 const KEY_LEN: u64 = 128;
 
 /// Path of the socket in a munged directory.
-pub fn socket(folder: &Path) -> PathBuf {
-    folder.join("munge.socket.2")
+pub fn socket(dir: &Path) -> PathBuf {
+    dir.join("munge.socket.2")
 }
 
-/// Starts a munged with all its files in `folder`, reusing an existing key.
-pub fn start(folder: &Path) -> Daemon {
-    fs::create_dir_all(folder).expect("create the munge directory");
-    fs::set_permissions(folder, fs::Permissions::from_mode(0o755)).expect("set permissions");
-    let key = folder.join("key");
+/// Starts a munged with all its files in `dir`, reusing an existing key.
+pub fn start(dir: &Path) -> Daemon {
+    fs::create_dir_all(dir).expect("create the munge directory");
+    fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).expect("set permissions");
+    let key = dir.join("key");
     if !key.exists() {
         let mut bytes = Vec::new();
         let source = fs::File::open("/dev/urandom").expect("open /dev/urandom");
@@ -38,10 +38,10 @@ pub fn start(folder: &Path) -> Daemon {
         ("pid-file", "pid"),
         ("seed-file", "seed"),
     ] {
-        command.arg(format!("--{option}={}", folder.join(name).display()));
+        command.arg(format!("--{option}={}", dir.join(name).display()));
     }
-    let daemon = Daemon::start(command, &folder.join("out"));
-    let path = socket(folder);
+    let daemon = Daemon::start(command, &dir.join("out"));
+    let path = socket(dir);
     eventually("munged answers", || {
         let encoded = Command::new("munge").arg("-n").arg("-S").arg(&path).output();
         let encoded = encoded.expect("run munge");

@@ -105,10 +105,10 @@ const DAEMONS: [&str; 11] = [
     "slurmstepd",
 ];
 
-/// PIDs of the daemons and job processes of the cluster in `folder`. Shells and clients that merely
+/// PIDs of the daemons and job processes of the cluster in `dir`. Shells and clients that merely
 /// have `SLURM_CONF` set are excluded.
-pub fn of_cluster(folder: &Path) -> Vec<u32> {
-    let needle = folder.display().to_string();
+pub fn of_cluster(dir: &Path) -> Vec<u32> {
+    let needle = dir.display().to_string();
     let needle = needle.trim_end_matches('/');
     assert!(needle.len() > 4, "too short to tell clusters apart: {needle}");
     let mut found = Vec::new();
@@ -182,11 +182,11 @@ mod tests {
 
     #[test]
     fn a_job_belongs_to_its_cluster_and_a_shell_with_its_configuration_does_not() {
-        let folder = std::env::temp_dir().join(format!("flurm-belongs-{}", std::process::id()));
+        let dir = std::env::temp_dir().join(format!("flurm-belongs-{}", std::process::id()));
         let log = std::env::temp_dir().join(format!("flurm-belongs-{}.log", std::process::id()));
         let sleeper = |more: &[(&str, &str)]| {
             let mut command = Command::new("sleep");
-            command.arg("1000").env("SLURM_CONF", folder.join("slurm.conf"));
+            command.arg("1000").env("SLURM_CONF", dir.join("slurm.conf"));
             command.envs(more.iter().copied());
             Daemon::start(command, &log)
         };
@@ -194,7 +194,7 @@ mod tests {
         let job = sleeper(&[("SLURM_JOB_ID", "1"), ("SLURMD_NODENAME", "n1")]);
         // The environment appears in /proc only at the end of execve.
         let found = eventually("the job is found", || {
-            let found = of_cluster(&folder);
+            let found = of_cluster(&dir);
             if found.is_empty() { Err(()) } else { Ok(found) }
         });
         shell.kill();

@@ -42,12 +42,12 @@ impl Site {
     }
 
     /// Writes the configurations and starts munged, but no other daemon.
-    pub fn lay_out(shapes: &[Shape], folder: &Path) -> Self {
+    pub fn lay_out(shapes: &[Shape], dir: &Path) -> Self {
         assert!((1..=NAMES.len()).contains(&shapes.len()), "unsupported number of clusters");
         assert!(!shapes[0].storage().dbd_names().is_empty(), "a site needs flurmdbd or slurmdbd");
         assert!(shapes.iter().all(|shape| !shape.auth_slurm), "a site uses MUNGE");
         let named = |at: usize| shapes[at].clone().line(format!("ClusterName={}", NAMES[at]));
-        let mut site = Self::from(Cluster::lay_out(&named(0), folder));
+        let mut site = Self::from(Cluster::lay_out(&named(0), dir));
         let text = fs::read_to_string(site.clusters[0].slurm_conf()).expect("read slurm.conf");
         let is_shared = |line: &&str| SHARED_KEYS.iter().any(|key| line.starts_with(key));
         for (at, name) in NAMES.iter().enumerate().take(shapes.len()).skip(1) {
@@ -58,20 +58,20 @@ impl Site {
                     shape = shape.line(line);
                 }
             }
-            let own = folder.join("clusters").join(name);
+            let own = dir.join("clusters").join(name);
             fs::create_dir_all(&own).expect("make a cluster's directory");
-            symlink(folder.join("work"), own.join("work")).expect("share the working directory");
+            symlink(dir.join("work"), own.join("work")).expect("share the working directory");
             site.clusters.push(Cluster::write_files(&shape, &own));
         }
         site
     }
 
-    /// Attaches to the cluster in `folder` and to any others of its site; see [`Cluster::adopt`].
-    pub fn adopt(folder: &Path) -> Result<Self, String> {
-        let others = NAMES.iter().map(|name| folder.join("clusters").join(name));
+    /// Attaches to the cluster in `dir` and to any others of its site; see [`Cluster::adopt`].
+    pub fn adopt(dir: &Path) -> Result<Self, String> {
+        let others = NAMES.iter().map(|name| dir.join("clusters").join(name));
         let others: Vec<PathBuf> = others.filter(|own| own.join("slurm.conf").exists()).collect();
-        let folders = std::iter::once(folder).chain(others.iter().map(PathBuf::as_path));
-        Ok(Self { clusters: folders.map(Cluster::adopt).collect::<Result<_, _>>()? })
+        let dirs = std::iter::once(dir).chain(others.iter().map(PathBuf::as_path));
+        Ok(Self { clusters: dirs.map(Cluster::adopt).collect::<Result<_, _>>()? })
     }
 
     /// Starts every daemon, and waits until all nodes are idle and all clusters have registered.

@@ -74,9 +74,9 @@ pub struct Issuer {
 }
 
 impl Issuer {
-    /// Generates a key with the ID `name` in `folder`.
-    pub fn new(folder: &Path, name: &str) -> Self {
-        let pem = folder.join(format!("{name}.pem"));
+    /// Generates a key with the ID `name` in `dir`.
+    pub fn new(dir: &Path, name: &str) -> Self {
+        let pem = dir.join(format!("{name}.pem"));
         let made = Command::new("openssl").args(["genrsa", "-out"]).arg(&pem).arg("2048").output();
         let made = made.expect("run openssl");
         assert!(made.status.success(), "{made:?}");

@@ -341,13 +341,13 @@ impl World for Allocation {
         let mut steps = self.job_steps();
         for msg in &site.msgs {
             steps.extend(site.report_step(msg));
-            let told = site.node_steps(msg).into_iter();
+            let reported = site.node_steps(msg).into_iter();
             let step = |(action, next)| match msg.kind {
                 Kind::Step => ("LaunchStep", next),
                 _ => (action, next),
             };
             let here = |(action, _): &(&str, Site)| !LAUNCHES_OF_JOB_LIFE.contains(action);
-            steps.extend(told.filter(here).map(step));
+            steps.extend(reported.filter(here).map(step));
         }
         steps.extend(site.exit_steps());
         steps.extend(site.ledgers.keys().flat_map(|node| site.cleanup_steps(node)));

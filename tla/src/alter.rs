@@ -7,19 +7,19 @@ use crate::history::{Trace, value_of};
 use crate::manifest::Altered;
 
 /// A copy with the first event of a kind altered; `None` where the history has none.
-pub(crate) fn alter(told: &Trace, altered: &Altered) -> Option<Trace> {
-    if told.spec != altered.spec {
+pub(crate) fn alter(reported: &Trace, altered: &Altered) -> Option<Trace> {
+    if reported.spec != altered.spec {
         return None;
     }
     let is_it = |event: &&Value| is_of_kind(event, &altered.event);
     // Log index 0 is the same in every run.
     let counts = |event: &Value| value_of(event, "index") != Some(&Value::Int(0));
-    let mut events = told.told.iter();
+    let mut events = reported.told.iter();
     let at = events.position(|event| is_it(&event) && counts(event));
-    let at = at.or_else(|| told.told.iter().position(|event| is_it(&event)))?;
-    let mut copy = told.clone();
+    let at = at.or_else(|| reported.told.iter().position(|event| is_it(&event)))?;
+    let mut copy = reported.clone();
     if altered.how == "without the former group" {
-        let (at, groups) = events_of_two_groups(&told.told)?;
+        let (at, groups) = events_of_two_groups(&reported.told)?;
         change(&mut copy.told[at], &[], "groups", |_| Some(groups))?;
         return Some(copy);
     }

@@ -384,9 +384,9 @@ impl Fence {
             let attempt = self.site.attempts.number(job, id);
             let msg = |kind: Kind| Msg { kind, job, attempt, node: node.clone(), run: 0 };
             let runs = self.site.alive.contains(&Process { job, attempt, node: node.clone() });
-            let told = self.site.msgs.contains(&msg(Kind::End));
+            let reported = self.site.msgs.contains(&msg(Kind::End));
             let lost = self.with(self.site.sent(msg(Kind::Lost)));
-            (!runs && !told).then_some(("ReportLost", lost))
+            (!runs && !reported).then_some(("ReportLost", lost))
         };
         launched.filter_map(step).collect()
     }
@@ -511,8 +511,8 @@ impl World for Fence {
         let mut of_site = site.exit_steps();
         let on = |node: &NodeName| self.machines[node].on;
         for msg in site.msgs.iter().filter(|msg| on(&msg.node)) {
-            let told = site.node_steps(msg).into_iter();
-            of_site.extend(told.filter(|(action, _)| !LAUNCHES_OF_JOB_LIFE.contains(action)));
+            let reported = site.node_steps(msg).into_iter();
+            of_site.extend(reported.filter(|(action, _)| !LAUNCHES_OF_JOB_LIFE.contains(action)));
         }
         of_site.extend(self.machines.keys().filter(|n| on(n)).flat_map(|n| site.cleanup_steps(n)));
         steps.extend(of_site.into_iter().map(|(action, site)| (action, self.with(site))));

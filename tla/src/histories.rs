@@ -61,7 +61,7 @@ pub(crate) fn verify(tools: &Tools, wanted: &Histories, deep: bool) -> Result<St
         command.arg("histories").args(&sample.scenarios).arg("--out").arg(&out);
         command.args(["--world", &sample.world, "--seeds", &seeds.to_string()]);
         simulated(&mut command)?;
-        all.extend(read(&out)?.into_iter().map(|told| (told, Wanted::Accepted)));
+        all.extend(read(&out)?.into_iter().map(|reported| (reported, Wanted::Accepted)));
     }
     let good = all.len();
     // Mutate short histories, which are the cheapest to check.
@@ -76,7 +76,7 @@ pub(crate) fn verify(tools: &Tools, wanted: &Histories, deep: bool) -> Result<St
                 altered.event, altered.how
             ));
         }
-        all.extend(found.into_iter().map(|told| (told, Wanted::Refused(altered))));
+        all.extend(found.into_iter().map(|reported| (reported, Wanted::Refused(altered))));
     }
     let changed = all.len() - good;
     for (scenario, names) in &wanted.planted {
@@ -86,17 +86,18 @@ pub(crate) fn verify(tools: &Tools, wanted: &Histories, deep: bool) -> Result<St
         let first = wanted.from_seed.get(scenario).copied().unwrap_or(0);
         command.args(["--first", &first.to_string()]);
         simulated(&mut command)?;
-        let told = read(&out)?.into_iter();
-        all.extend(told.map(|told| (told, Wanted::OneRefused(scenario, names))));
+        let reported = read(&out)?.into_iter();
+        all.extend(reported.map(|reported| (reported, Wanted::OneRefused(scenario, names))));
     }
     let limit_s = if deep { LIMIT_DEEP_S } else { LIMIT_S };
     let mut verdicts: Vec<Option<Verdict>> = all.iter().map(|_| None).collect();
     for checker in &TRACE_SPECS {
-        let mine = all.iter().enumerate().filter(|(_, (told, _))| told.spec == checker.spec);
-        let (numbers, told): (Vec<usize>, Vec<&Trace>) =
-            mine.map(|(nth, (told, _))| (nth, told)).unzip();
-        let mut found = Vec::with_capacity(told.len());
-        for part in parts_of(&told) {
+        let mine =
+            all.iter().enumerate().filter(|(_, (reported, _))| reported.spec == checker.spec);
+        let (numbers, reported): (Vec<usize>, Vec<&Trace>) =
+            mine.map(|(nth, (reported, _))| (nth, reported)).unzip();
+        let mut found = Vec::with_capacity(reported.len());
+        for part in parts_of(&reported) {
             found.extend(tlc(tools, &dir.join(checker.spec), checker, part, limit_s)?);
         }
         for (nth, verdict) in numbers.into_iter().zip(found) {
@@ -116,17 +117,17 @@ pub(crate) fn verify(tools: &Tools, wanted: &Histories, deep: bool) -> Result<St
 const EVENTS_MAX: usize = 50_000;
 
 /// Splits histories into batches that fit TLC's memory.
-fn parts_of<'t, 'h>(told: &'t [&'h Trace]) -> Vec<&'t [&'h Trace]> {
+fn parts_of<'t, 'h>(reported: &'t [&'h Trace]) -> Vec<&'t [&'h Trace]> {
     let mut parts = Vec::new();
     let (mut from, mut events) = (0, 0);
-    for (at, one) in told.iter().enumerate() {
+    for (at, one) in reported.iter().enumerate() {
         if at > from && events + one.told.len() > EVENTS_MAX {
-            parts.push(&told[from..at]);
+            parts.push(&reported[from..at]);
             (from, events) = (at, 0);
         }
         events += one.told.len();
     }
-    parts.push(&told[from..]);
+    parts.push(&reported[from..]);
     parts
 }
 
@@ -154,9 +155,9 @@ fn path_of(scenario: &str) -> String {
     format!("scenarios/negative/{scenario}.toml")
 }
 
-fn runs_of(told: &[(Trace, Wanted<'_>)]) -> usize {
+fn runs_of(reported: &[(Trace, Wanted<'_>)]) -> usize {
     let runs: std::collections::BTreeSet<&str> =
-        told.iter().map(|(told, _)| told.run.as_str()).collect();
+        reported.iter().map(|(reported, _)| reported.run.as_str()).collect();
     runs.len()
 }
 
@@ -170,20 +171,24 @@ fn simulated(command: &mut Command) -> Result<(), String> {
 fn read(path: &Path) -> Result<Vec<Trace>, String> {
     let text = std::fs::read_to_string(path)
         .map_err(|error| format!("could not read {}: {error}", path.display()))?;
-    let told: Vec<Trace> = text.lines().map(Trace::read).collect::<Result<_, _>>()?;
-    if told.is_empty() { Err(format!("{} holds no history", path.display())) } else { Ok(told) }
+    let reported: Vec<Trace> = text.lines().map(Trace::read).collect::<Result<_, _>>()?;
+    if reported.is_empty() {
+        Err(format!("{} holds no history", path.display()))
+    } else {
+        Ok(reported)
+    }
 }
 
 /// Compares actual and expected verdicts.
 fn compare(all: &[(Trace, Wanted<'_>)], verdicts: &[Verdict]) -> Result<(), String> {
     let mut planted: BTreeMap<&str, (&[String], Vec<&Verdict>)> = BTreeMap::new();
     let mut wrong: Vec<String> = Vec::new();
-    for ((told, wanted), verdict) in all.iter().zip(verdicts) {
-        let of = format!("job {} of {}", told.job, told.run);
+    for ((reported, wanted), verdict) in all.iter().zip(verdicts) {
+        let of = format!("job {} of {}", reported.job, reported.run);
         match (wanted, verdict) {
             (Wanted::Accepted, Verdict::Accepted) => {}
             (Wanted::Accepted, Verdict::Refused(at, name)) => {
-                let event = usize::try_from(*at - 1).ok().and_then(|at| told.told.get(at));
+                let event = usize::try_from(*at - 1).ok().and_then(|at| reported.told.get(at));
                 let event = event.map_or_else(String::new, Value::to_string);
                 wrong.push(format!("{of}: {name} forbids event {at}: {event}"));
             }
@@ -220,7 +225,7 @@ fn tlc(
     tools: &Tools,
     dir: &Path,
     checker: &TraceSpec,
-    told: &[&Trace],
+    reported: &[&Trace],
     limit_s: u64,
 ) -> Result<Vec<Verdict>, String> {
     let error_of = |error: std::io::Error| format!("{}: {error}", dir.display());
@@ -232,7 +237,7 @@ fn tlc(
         let name = Path::new(path).file_name().unwrap_or_default();
         std::fs::copy(tools.specs.join(path), dir.join(name)).map_err(error_of)?;
     }
-    std::fs::write(dir.join("Histories.tla"), module_of(told)).map_err(error_of)?;
+    std::fs::write(dir.join("Histories.tla"), module_of(reported)).map_err(error_of)?;
     let mut command = java::tlc(tools, Run::Short, limit_s, &states);
     command.args(["-config", &format!("{module}.cfg"), &format!("{module}.tla")]).current_dir(dir);
     let (code, text) = output(&mut command)?;
@@ -240,18 +245,18 @@ fn tlc(
     if code != 0 || !clean || text.contains("\nError") {
         return Err(format!("TLC of {module} ended with {code}:\n{}", tail(&text)));
     }
-    verdicts_of(&text, told.len()).map_err(|error| format!("{module}: {error}"))
+    verdicts_of(&text, reported.len()).map_err(|error| format!("{module}: {error}"))
 }
 
 /// Generates the module that defines `Told`, the sequence of all histories.
-fn module_of(told: &[&Trace]) -> String {
+fn module_of(reported: &[&Trace]) -> String {
     let mut text = String::from("---- MODULE Histories ----\nEXTENDS Integers, TLC\n");
     // An operator for each: TLC reads a short one faster than a long one.
-    for (nth, one) in told.iter().enumerate() {
+    for (nth, one) in reported.iter().enumerate() {
         let events: Vec<String> = one.told.iter().map(Value::to_string).collect();
         text.push_str(&format!("T{} == <<{}>>\n", nth + 1, events.join(",\n  ")));
     }
-    let names: Vec<String> = (1..=told.len()).map(|nth| format!("T{nth}")).collect();
+    let names: Vec<String> = (1..=reported.len()).map(|nth| format!("T{nth}")).collect();
     text.push_str(&format!("Told == <<{}>>\n====\n", names.join(", ")));
     text
 }

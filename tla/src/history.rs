@@ -113,10 +113,10 @@ impl Trace {
             Value::Str(text) => Ok(text.to_string()),
             other => Err(format!("`{name}` of a history is {other}")),
         };
-        let (Value::Int(job), Value::Seq(told)) = (field("job")?, field("told")?) else {
+        let (Value::Int(job), Value::Seq(reported)) = (field("job")?, field("told")?) else {
             return Err("a history needs a job ID and a sequence of events".into());
         };
-        Ok(Self { spec: words("spec")?, run: words("run")?, job, told })
+        Ok(Self { spec: words("spec")?, run: words("run")?, job, told: reported })
     }
 }
 

@@ -172,8 +172,8 @@ impl TraceBuilder<'_> {
 
     /// Emits a member's applied index before its next visible event.
     fn catch_up(&mut self, member: u64) {
-        let (applied, told) = self.applied.get(&member).copied().unwrap_or_default();
-        if told < applied {
+        let (applied, reported) = self.applied.get(&member).copied().unwrap_or_default();
+        if reported < applied {
             self.applied.insert(member, (applied, applied));
             let term =
                 self.log.entries.get(&applied).map_or(0, |entry| self.log.numbers[&entry.term]);
@@ -235,8 +235,8 @@ impl LogHistory {
     /// Serializes the history as one line, labelled with `run`.
     pub fn line(&self, run: &str) -> String {
         let log = Log::of(&self.0);
-        let (applied, told) = (BTreeMap::new(), Vec::new());
-        let mut builder = TraceBuilder { log: &log, committed: 0, applied, told };
+        let (applied, reported) = (BTreeMap::new(), Vec::new());
+        let mut builder = TraceBuilder { log: &log, committed: 0, applied, told: reported };
         let reads = self.reads();
         let mut last: BTreeMap<u64, LogEvent> = BTreeMap::new();
         for (nth, seen) in self.0.iter().enumerate() {
@@ -248,7 +248,7 @@ impl LogHistory {
             }
             builder.describe(nth, *seen, &reads);
         }
-        let told = builder.told;
-        Trace { spec: "Failover".into(), run: run.into(), job: 0, told }.line()
+        let reported = builder.told;
+        Trace { spec: "Failover".into(), run: run.into(), job: 0, told: reported }.line()
     }
 }

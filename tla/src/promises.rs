@@ -107,9 +107,9 @@ mod tests {
         manifest.check.retain(|check| {
             check.name() != "Fence/bug_keep_word" && check.name() != "JobLife/unfair_jobs"
         });
-        let told = unbroken(specs(), &manifest).unwrap();
+        let reported = unbroken(specs(), &manifest).unwrap();
         assert_eq!(
-            told,
+            reported,
             [
                 "Fence: no mutant violates WordIsForDown",
                 "JobLife: no mutant violates EveryJobEnds",

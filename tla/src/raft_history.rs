@@ -92,7 +92,7 @@ impl RaftHistory {
             let fields = named.into_iter().chain(fields);
             Some(Value::record(fields.map(|(name, value)| (String::from(name), value))))
         };
-        let told = self.0.iter().filter_map(value).collect();
-        Trace { spec: "Raft".into(), run: run.into(), job: 0, told }.line()
+        let reported = self.0.iter().filter_map(value).collect();
+        Trace { spec: "Raft".into(), run: run.into(), job: 0, told: reported }.line()
     }
 }

@@ -243,7 +243,7 @@ impl StepChecker<'_> {
             Err(error) => return format!("{action}: {error}; {step_text}"),
         };
         let mine = |blocked: &&tla_eval::Blocked| blocked.action.split('(').next() == Some(action);
-        let told: Vec<String> = blocked
+        let reported: Vec<String> = blocked
             .iter()
             .filter(mine)
             .take(BLOCKED_MAX)
@@ -252,8 +252,8 @@ impl StepChecker<'_> {
                 format!("\"{}\" does not hold ({satisfied} of {total} do)", one.conjunct)
             })
             .collect();
-        assert!(!told.is_empty(), "the evaluator looks at every action of Step.tla");
-        format!("{action}: {}; {step_text}", told.join("; "))
+        assert!(!reported.is_empty(), "the evaluator looks at every action of Step.tla");
+        format!("{action}: {}; {step_text}", reported.join("; "))
     }
 }
 

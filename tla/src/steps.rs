@@ -359,10 +359,10 @@ impl Subject<'_> {
                 about.current = self.is_current(*attempt);
             }
             Command::Preempt { victims, .. } => {
-                let told = victims.iter().find(|(job, _)| *job == self.id);
+                let reported = victims.iter().find(|(job, _)| *job == self.id);
                 about.kind = "preempt";
-                about.named = told.is_some();
-                about.current = told.is_some_and(|(_, attempt)| self.is_current(*attempt));
+                about.named = reported.is_some();
+                about.current = reported.is_some_and(|(_, attempt)| self.is_current(*attempt));
             }
             Command::ProgramRan { job, attempt, .. } => {
                 about.kind = "program";

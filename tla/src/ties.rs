@@ -52,7 +52,7 @@ fn table(manifest: &Manifest, negative: &Path) -> Result<String, String> {
             row.graphs.push(check.name());
         }
     }
-    let mut told = manifest.histories.planted.clone();
+    let mut reported = manifest.histories.planted.clone();
     let files = std::fs::read_dir(negative).map_err(|error| error.to_string())?;
     for file in files {
         let path = file.map_err(|error| error.to_string())?.path();
@@ -63,9 +63,9 @@ fn table(manifest: &Manifest, negative: &Path) -> Result<String, String> {
         let row = seen.get_mut(bug.as_str()).ok_or_else(|| format!("unknown bug {bug}"))?;
         row.steps.extend(scenario.expect.refused);
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        row.histories.extend(told.remove(&name).into_iter().flatten());
+        row.histories.extend(reported.remove(&name).into_iter().flatten());
     }
-    if let Some(name) = told.into_keys().next() {
+    if let Some(name) = reported.into_keys().next() {
         return Err(format!("there is no scenario negative/{name}"));
     }
     let mut text =

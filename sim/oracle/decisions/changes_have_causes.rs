@@ -107,10 +107,10 @@ fn has_cause(
 
 fn has_effect(model: &Model<'_>, action: &JobAction<'_>) -> Result<(), String> {
     let exchange = action.exchange;
-    let (asked, answered) = (model.moment(exchange.sent), model.moment(exchange.answered()));
-    for (id, first) in model.statuses(asked).filter(|(id, it)| action.names(*id, it)) {
+    let (requested, answered) = (model.moment(exchange.sent), model.moment(exchange.answered()));
+    for (id, first) in model.statuses(requested).filter(|(id, it)| action.names(*id, it)) {
         let Some(request) = model.request(first, exchange.answered()) else { continue };
-        let later = &model.jobs[&id].until(answered)[model.jobs[&id].until(asked).len()..];
+        let later = &model.jobs[&id].until(answered)[model.jobs[&id].until(requested).len()..];
         let shows = |it: &JobStatus| match action.action {
             Action::Cancel => it.is_finished() || !action.names(id, it),
             Action::Requeue { holds } => it.base() == PENDING && (it.is_held || !holds),
@@ -137,7 +137,7 @@ fn has_effect(model: &Model<'_>, action: &JobAction<'_>) -> Result<(), String> {
             Outcome::Done => {
                 // A request for some tasks of an array gives them records of their own.
                 let mut split = model.changes().filter(|it| {
-                    (asked.commits..answered.commits).contains(&it.index)
+                    (requested.commits..answered.commits).contains(&it.index)
                         && it.after.tasks.iter().any(|task| first.tasks.contains(task))
                         && action.names(it.job, it.after)
                         && later.iter().any(|own| !action.names(id, own.after))

@@ -55,15 +55,15 @@ fn is_eligible(model: &Model<'_>, start: &Change<'_>, request: &Request) -> Resu
         ensure!(partition.nodes.contains(&node), "{name} is not in its partition");
         ensure!(request.suitable.contains(&node), "{name} is excluded or lacks a feature");
     }
-    let (asked, given) = (request.time_limit(partition), status.time_limit_min.map(u64::from));
+    let (requested, given) = (request.time_limit(partition), status.time_limit_min.map(u64::from));
     match request.time_min() {
         Some(least) => {
-            let most = asked.into_iter().chain(request.time_limit_max(partition)).min();
+            let most = requested.into_iter().chain(request.time_limit_max(partition)).min();
             let range = least..=most.unwrap_or(u64::MAX);
             ensure!(range.contains(&given.unwrap_or(u64::MAX)), "its time limit is {given:?}");
         }
         None if request.desc.time_limit == NO_VAL && !model.has_default_limit(status) => {}
-        None => same("its time limit", given.filter(|it| *it != YEAR_MIN), asked)?,
+        None => same("its time limit", given.filter(|it| *it != YEAR_MIN), requested)?,
     }
     Ok(())
 }

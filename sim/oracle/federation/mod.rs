@@ -34,8 +34,8 @@ mod test_support {
         }
 
         pub(super) fn site_listed(self, site: usize, jobs: &[SeenJob]) -> Self {
-            let asked: Nanos = self.history().effects().last().map_or(0, |(at, _)| *at);
-            self.then(Effect::SiteListed { site, asked, jobs: jobs.to_vec() })
+            let requested: Nanos = self.history().effects().last().map_or(0, |(at, _)| *at);
+            self.then(Effect::SiteListed { site, asked: requested, jobs: jobs.to_vec() })
         }
     }
 }

@@ -41,7 +41,7 @@ impl<'h> Facts<'h> {
                 Effect::Submitted { key, answer: Answer::Accepted(job) } => {
                     facts.accepted.push((key, *job));
                 }
-                Effect::SiteListed { site, asked, jobs } if *asked >= healed => {
+                Effect::SiteListed { site, asked: requested, jobs } if *requested >= healed => {
                     facts.listings.insert(*site, jobs);
                 }
                 Effect::Gone(process, how) => {

@@ -55,9 +55,9 @@ impl Oracle for OthersAreServed {
                 {
                     ended.extend(process.job.map(|job| (job, *at)));
                 }
-                Effect::Listed { asked, jobs, .. } => {
+                Effect::Listed { asked: requested, jobs, .. } => {
                     let is_due =
-                        |job| ended.get(&job).is_some_and(|end| end + REPORTED_WITHIN < *asked);
+                        |job| ended.get(&job).is_some_and(|end| end + REPORTED_WITHIN < *requested);
                     let mut running = jobs.iter().filter(|job| {
                         state::base(job.state) == state::RUNNING && job.restarts == 0
                     });

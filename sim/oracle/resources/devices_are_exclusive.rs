@@ -15,24 +15,24 @@ impl Oracle for DevicesAreExclusive {
     const NAME: &'static str = "devices_are_exclusive";
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
-        let mut asked: BTreeMap<&str, u64> = BTreeMap::new();
+        let mut requested: BTreeMap<&str, u64> = BTreeMap::new();
         let mut used: BTreeMap<(u32, &str), u32> = BTreeMap::new();
         let drawn = history.subjects_of(crate::workload::DRAWN_OPTIONS);
         for (at, effect) in history.effects() {
             match effect {
                 Effect::Observed { who, what, value } if what == DEVICES => {
-                    asked.insert(who, *value);
+                    requested.insert(who, *value);
                 }
                 Effect::Started(process) if !process.left_behind => {
                     let key = process.key.as_deref().unwrap_or("");
                     // It may have asked for shards, or for a whole node.
-                    if drawn.contains(key) && !asked.contains_key(key) {
+                    if drawn.contains(key) && !requested.contains_key(key) {
                         continue;
                     }
                     let visible = process.devices.as_deref().unwrap_or("");
                     let visible: Vec<&str> =
                         visible.split(',').filter(|one| !one.is_empty()).collect();
-                    let wanted = asked.get(key).copied().unwrap_or(0);
+                    let wanted = requested.get(key).copied().unwrap_or(0);
                     if visible.len() as u64 != wanted {
                         let text = format!("{key} has {} devices of {wanted}", visible.len());
                         return Err((*at, text));

@@ -17,7 +17,7 @@ impl Oracle for LicensesSuffice {
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut in_all = None;
-        let mut asked: BTreeMap<&str, u64> = BTreeMap::new();
+        let mut requested: BTreeMap<&str, u64> = BTreeMap::new();
         let mut running: u64 = 0;
         for (at, effect) in history.effects() {
             match effect {
@@ -25,11 +25,11 @@ impl Oracle for LicensesSuffice {
                     in_all = Some(*value);
                 }
                 Effect::Observed { who, what, value } if what == LICENSES => {
-                    asked.insert(who, *value);
+                    requested.insert(who, *value);
                 }
                 Effect::Started(process) | Effect::Gone(process, _) if !process.left_behind => {
                     let key = process.key.as_deref().unwrap_or("");
-                    let count = asked.get(key).copied().unwrap_or(0);
+                    let count = requested.get(key).copied().unwrap_or(0);
                     let starts = matches!(effect, Effect::Started(_));
                     running = if starts { running + count } else { running - count };
                     if let Some(most) = in_all.filter(|most| running > *most) {

@@ -36,13 +36,13 @@ impl Oracle for WithinCapacity {
 
 fn check(history: &History, machine: MachineId, here: &[&JobProcess]) -> Result<(), String> {
     let Some((name, cpus, memory_mib)) = history.machines.get(&machine) else { return Ok(()) };
-    let asked: u32 = here.iter().map(|process| process.cpus).sum();
-    if asked > *cpus {
-        return Err(format!("{name} runs jobs of {asked} CPUs and has {cpus}"));
+    let requested: u32 = here.iter().map(|process| process.cpus).sum();
+    if requested > *cpus {
+        return Err(format!("{name} runs jobs of {requested} CPUs and has {cpus}"));
     }
-    let asked: u64 = here.iter().map(|process| process.memory_mib).sum();
-    if asked > *memory_mib {
-        return Err(format!("{name} runs jobs of {asked} MiB and has {memory_mib}"));
+    let requested: u64 = here.iter().map(|process| process.memory_mib).sum();
+    if requested > *memory_mib {
+        return Err(format!("{name} runs jobs of {requested} MiB and has {memory_mib}"));
     }
     Ok(())
 }

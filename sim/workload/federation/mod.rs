@@ -42,11 +42,11 @@ impl ClientContext {
         let (mut all, mut is_complete) = (Vec::new(), true);
         for site in 0..sites() {
             self.api.select_site(site);
-            let asked = world::with(|w| w.now());
+            let requested = world::with(|w| w.now());
             match self.api.list().await {
                 Response::Answer(jobs) => {
                     all.extend_from_slice(&jobs);
-                    self.tell(Effect::SiteListed { site, asked, jobs });
+                    self.tell(Effect::SiteListed { site, asked: requested, jobs });
                 }
                 Response::Refused(_) | Response::Nothing => is_complete = false,
             }

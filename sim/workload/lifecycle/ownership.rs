@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use flurm_ctld::Identity;
-use flurm_host::Own;
+use flurm_host::ProcessIdentity;
 use flurm_host::admin::health;
 use flurm_host::controller::recovery::{SLURM_JOB_STATE, Stopped};
 
@@ -27,7 +27,7 @@ pub(super) const RAN_AGAIN: &str = "slurmctld has run since";
 const EXITED: &str = "exited: ";
 const STATE_SAVE_LOCATION: &str = "/var/lib/flurm";
 
-pub(super) fn slurm_user() -> Own {
+pub(super) fn slurm_user() -> ProcessIdentity {
     Identity { uid: SLURM.0, gid: SLURM.1 }.into()
 }
 

@@ -37,7 +37,7 @@ impl Script for RebootNodes {
             client.pause().await;
             let name = format!("n{}", client.ctx.rng.range(1..=nodes));
             let (is_strict, before) = (is_healed() && is_up(client, &name).await, count(&name));
-            let asked = world::with(|w| w.now());
+            let requested = world::with(|w| w.now());
             let request = messages::RebootNodes {
                 flags: client.ctx.rng.below(2) as u16,
                 next_state: RESUME,
@@ -50,9 +50,9 @@ impl Script for RebootNodes {
             }
             let times = count(&name) - before;
             let is_strict =
-                is_strict && client.session.unanswered == 0 && !is_resumed(&name, asked);
+                is_strict && client.session.unanswered == 0 && !is_resumed(&name, requested);
             // A boot that was under way when the request arrived satisfies it.
-            let is_right = times == 1 || (times == 0 && was_booting(&name, asked));
+            let is_right = times == 1 || (times == 0 && was_booting(&name, requested));
             require(is_right || !is_strict, || format!("{name} rebooted {times} times"))?;
         }
         Ok(())
@@ -85,8 +85,8 @@ async fn is_up(client: &mut Client, name: &str) -> bool {
     client.node_state(name).await.is_some_and(|state| state & absent == 0 && state & 0xf > DOWN)
 }
 
-/// Whether an operator may have resumed the node since `asked`, which withdraws a reboot.
-fn is_resumed(name: &str, asked: Nanos) -> bool {
+/// Whether an operator may have resumed the node since `requested`, which withdraws a reboot.
+fn is_resumed(name: &str, requested: Nanos) -> bool {
     let (mut open, mut is_late) = (0, false);
     world::with(|w| {
         for (at, effect) in w.history.effects() {
@@ -94,7 +94,7 @@ fn is_resumed(name: &str, asked: Nanos) -> bool {
                 Effect::Ordering(Order::Resume(node)) if node == name => open += 1,
                 Effect::Ordered(Order::Resume(node), _) if node == name => {
                     open -= 1;
-                    is_late |= *at >= asked;
+                    is_late |= *at >= requested;
                 }
                 _ => {}
             }
@@ -103,12 +103,12 @@ fn is_resumed(name: &str, asked: Nanos) -> bool {
     open > 0 || is_late
 }
 
-/// Whether the node lost power so shortly before `asked` that it could still be listed as up.
-fn was_booting(name: &str, asked: Nanos) -> bool {
+/// Whether the node lost power so shortly before `requested` that it could still be listed as up.
+fn was_booting(name: &str, requested: Nanos) -> bool {
     world::with(|w| {
         w.history.effects().iter().any(|(at, effect)| {
             let is_loss = matches!(effect, Effect::PowerLost(it) if w.machine(*it).name == name);
-            is_loss && at + SLURMD_TIMEOUT >= asked
+            is_loss && at + SLURMD_TIMEOUT >= requested
         })
     })
 }

@@ -358,7 +358,7 @@ impl Signals {
 fn on_hangup(reload: Option<&Notify>) {
     tracing::info!("Reconfigure signal (SIGHUP) received");
     match reload {
-        Some(reload) => reload.ring(),
+        Some(reload) => reload.notify(),
         None => tracing::warn!("this daemon does not reload its configuration on SIGHUP"),
     }
 }

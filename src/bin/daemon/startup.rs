@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use flurm_ctld::Identity;
-use flurm_host::{KeyFiles, Own};
+use flurm_host::{KeyFiles, ProcessIdentity};
 use rustix::fs::{Access, FlockOperation};
 
 /// Default path of slurm.conf.
@@ -30,9 +30,9 @@ pub fn conf_path(option: Option<&str>) -> io::Result<PathBuf> {
 }
 
 /// Returns this process's credentials and the auth/slurm key files set in its environment.
-pub fn own() -> Own {
+pub fn own() -> ProcessIdentity {
     let file = |name: &str| std::env::var_os(name).map(PathBuf::from);
-    Own {
+    ProcessIdentity {
         identity: Identity { uid: own_uid(), gid: own_gid() },
         keys: KeyFiles { key: file(KeyFiles::KEY_VARIABLE), jwks: file(KeyFiles::JWKS_VARIABLE) },
     }

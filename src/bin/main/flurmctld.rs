@@ -93,7 +93,8 @@ fn main() -> ExitCode {
             guard::enable(&conf);
             let checks_slurm_state = !process.is_reloaded() && has_slurm_state(&conf);
             let clears = args.clear_state && !process.is_reloaded();
-            let (bell, dial) = (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());
+            let (wake, log_control) =
+                (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());
             daemon.serve(move |env, stop| async move {
                 let started = env.start_executors();
                 started.map_err(|error| format!("could not start a thread: {error}"))?;
@@ -110,7 +111,8 @@ fn main() -> ExitCode {
                 {
                     stopped.check_ownership(&own).await?;
                 }
-                let options = controller::Options { conf, host, own, bell, dial, lua };
+                let options =
+                    controller::Options { conf, host, own, bell: wake, dial: log_control, lua };
                 controller::run_as(env, options, Replicated, process, stop).await
             })
         }

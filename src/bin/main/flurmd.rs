@@ -112,7 +112,8 @@ fn main() -> ExitCode {
     match prepare(&args) {
         Ok((_, prepared)) if args.check => process.report(Some((&prepared.conf, Role::Node))),
         Ok((daemon, prepared)) => {
-            let (bell, dial) = (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());
+            let (wake, log_control) =
+                (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());
             daemon.serve(move |env, stop| async move {
                 cgroups::set_up(&env, &prepared.conf, process.is_reloaded())?;
                 if let Err(error) = flurm_rt_tokio::set_node_daemon_oom_score() {
@@ -126,8 +127,8 @@ fn main() -> ExitCode {
                     node_name: Some(prepared.node),
                     stepd: prepared.stepd,
                     own: startup::own(),
-                    bell,
-                    dial,
+                    bell: wake,
+                    dial: log_control,
                     boots: prepared.boots && !process.is_reloaded(),
                     dynamic: prepared.dynamic,
                 };

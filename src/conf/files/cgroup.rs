@@ -200,8 +200,8 @@ mod tests {
             ("CgroupAutomount", Some("no"), None),
             ("SystemdTimeout", None, Some("1000 ms")),
         ] {
-            let said = [Release::V22_05, Release::V26_05].map(|release| of(name, release));
-            assert_eq!(said, [old, new].map(|text| text.map(str::to_owned)), "{name}");
+            let message = [Release::V22_05, Release::V26_05].map(|release| of(name, release));
+            assert_eq!(message, [old, new].map(|text| text.map(str::to_owned)), "{name}");
         }
         assert_eq!(CgroupConf::default().shown(Release::V26_05), []);
     }

@@ -9,7 +9,7 @@ use flurm_model::{Cluster, Errno, NodeName, PartitionConf};
 use flurm_wire::Message;
 use flurm_wire::records::JobDesc;
 
-use crate::plugins::job_submit::{is_judged, judged_descs};
+use crate::plugins::job_submit::{job_descs, runs_submit_plugins};
 use crate::refused::Refused;
 
 /// Maximum host names resolved for one request.
@@ -38,7 +38,7 @@ impl Candidate {
 
 /// Whether the request's submit host must be verified.
 pub fn is_needed(message: &Message, cluster: &Cluster) -> bool {
-    is_judged(message) && cluster.partitions().any(|one| !one.conf.alloc_nodes.is_empty())
+    runs_submit_plugins(message) && cluster.partitions().any(|one| !one.conf.alloc_nodes.is_empty())
 }
 
 /// Whether the request names no submit host, as from salloc, srun and slurmrestd.
@@ -56,7 +56,7 @@ pub fn is_missing(message: &Message) -> bool {
 /// and among them the claimed host. Of the nodes, only the first few and the claimed one are
 /// resolved.
 pub fn candidates(message: &mut Message, peer: IpAddr, cluster: &Cluster) -> Vec<Candidate> {
-    let descs = judged_descs(message);
+    let descs = job_descs(message);
     let claim = descs.first().and_then(|desc| claim(desc)).unwrap_or_default();
     let is_requested = |conf: &PartitionConf| {
         descs.iter().any(|desc| match desc.partition.as_deref() {
@@ -92,7 +92,7 @@ pub fn candidates(message: &mut Message, peer: IpAddr, cluster: &Cluster) -> Vec
 /// partition lists stays for display, and any other becomes the address `peer`.
 pub fn set(message: &mut Message, verified: Option<&str>, peer: &str, cluster: &Cluster) {
     let is_listed = |host: &str| cluster.partitions().any(|one| lists(&one.conf, host));
-    for desc in judged_descs(message) {
+    for desc in job_descs(message) {
         let harmless = claim(desc).filter(|claim| !is_listed(claim));
         let host = verified.or(harmless).unwrap_or(if peer.is_empty() { "?" } else { peer });
         desc.alloc_node = Some(host.to_owned().into());

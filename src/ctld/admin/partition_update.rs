@@ -159,13 +159,13 @@ fn check_qos(change: &UpdatePartition, cluster: &Cluster) -> Result<(), Refused>
 }
 
 fn refuse_unsupported(change: &UpdatePartition) -> Result<(), Refused> {
-    let asked = |value: &Option<String>| value.as_ref().is_some_and(|text| !text.is_empty());
+    let requested = |value: &Option<String>| value.as_ref().is_some_and(|text| !text.is_empty());
     let unsupported = [
-        (asked(&change.topology_name), "Topology"),
+        (requested(&change.topology_name), "Topology"),
         (change.flags & FLAG_EXCLUSIVE_TOPO.0 != 0, "Exclusive=TOPO"),
     ];
-    for (asked, key) in unsupported {
-        if asked {
+    for (requested, key) in unsupported {
+        if requested {
             let text = format!("{key} is not supported by this controller");
             return Err(Refused::because(Errno::NotSupported.number(), text));
         }

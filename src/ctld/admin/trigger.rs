@@ -188,14 +188,14 @@ impl ViewContext<'_> {
         let due = self.cluster.trigger_run(run)?;
         let mut words = due.trigger.program.split_whitespace().map(str::to_owned);
         let program = words.next()?;
-        let told = match &due.told {
+        let reported = match &due.told {
             TriggerArgument::Job(job) => job.to_string(),
             TriggerArgument::Nodes(names) => self.host_list(names),
             TriggerArgument::Word(word) => word.clone(),
         };
         let name = program.rsplit('/').next().unwrap_or(&program).to_owned();
-        let told = Some(told).filter(|told| !told.is_empty());
-        let argv = std::iter::once(name).chain(words).chain(told).collect();
+        let reported = Some(reported).filter(|reported| !reported.is_empty());
+        let argv = std::iter::once(name).chain(words).chain(reported).collect();
         Some(TriggerCall { program, argv, uid: due.trigger.uid, gid: due.trigger.gid })
     }
 }

@@ -55,16 +55,20 @@ fn debug_flags_from(release: Release, flags: u64) -> u64 {
 /// Returns the setting that `message` changes on a controller or node daemon, if any.
 pub fn tune_of(message: &Message, release: Release) -> Option<Tune> {
     Some(match message {
-        Message::RequestSetDebugLevel(asked) => {
-            let level = asked.debug_level.min(LEVEL_MAX);
+        Message::RequestSetDebugLevel(requested) => {
+            let level = requested.debug_level.min(LEVEL_MAX);
             Tune::LogLevel(u8::try_from(level).expect("LEVEL_MAX fits in u8"))
         }
-        Message::RequestSetDebugFlags(asked) => Tune::DebugFlags {
-            on: debug_flags_from(release, asked.debug_flags_plus),
-            off: debug_flags_from(release, asked.debug_flags_minus),
+        Message::RequestSetDebugFlags(requested) => Tune::DebugFlags {
+            on: debug_flags_from(release, requested.debug_flags_plus),
+            off: debug_flags_from(release, requested.debug_flags_minus),
         },
-        Message::RequestSetSchedlogLevel(asked) => Tune::SchedulerLog(asked.debug_level > 0),
-        Message::RequestSetFsDampeningFactor(asked) => Tune::Dampening(asked.dampening_factor),
+        Message::RequestSetSchedlogLevel(requested) => {
+            Tune::SchedulerLog(requested.debug_level > 0)
+        }
+        Message::RequestSetFsDampeningFactor(requested) => {
+            Tune::Dampening(requested.dampening_factor)
+        }
         _ => return None,
     })
 }

@@ -99,9 +99,12 @@ pub(crate) fn check_frequency(
     cluster: &Cluster,
     gather_s: u64,
 ) -> Result<(), Refused> {
-    let asked = spec.requests.acctg_freq.as_deref().and_then(flurm_conf::task_frequency_s);
+    let requested = spec.requests.acctg_freq.as_deref().and_then(flurm_conf::task_frequency_s);
     let has_limit = spec.size.memory.or(cluster.settings().memory_default).is_some();
-    if gather_s != 0 && has_limit && asked.is_some_and(|asked| asked == 0 || asked > gather_s) {
+    if gather_s != 0
+        && has_limit
+        && requested.is_some_and(|requested| requested == 0 || requested > gather_s)
+    {
         return Err(Refused::plain(WireErrno::ESLURMD_INVALID_ACCT_FREQ.0));
     }
     Ok(())

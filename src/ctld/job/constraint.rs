@@ -10,8 +10,8 @@ use crate::refused::Refused;
 pub(crate) fn check_batch(spec: &JobSpec) -> Result<(), Refused> {
     let Some(text) = spec.requests.batch_features.as_deref() else { return Ok(()) };
     let constraint = spec.features.as_deref().and_then(Constraint::parse).unwrap_or_default();
-    let asked = constraint.names();
-    match text.split(['&', '|']).find(|name| !asked.contains(name)) {
+    let requested = constraint.names();
+    match text.split(['&', '|']).find(|name| !requested.contains(name)) {
         None => Ok(()),
         Some(name) => {
             let text = format!("--batch={name} is not among the features of --constraint");

@@ -67,7 +67,7 @@ impl ViewContext<'_> {
 /// Builds the reply with the job's expected start time and nodes.
 pub(crate) fn forecast(view: &ViewContext<'_>, query: &WillRunQuery) -> Message {
     let (cluster, now) = (view.cluster, view.now);
-    let (job, asked) = match query {
+    let (job, requested) = match query {
         WillRunQuery::Waiting(job) => (Some(*job), ForecastTarget::Waiting(*job)),
         WillRunQuery::New(spec) => {
             if let Some(refusal) = infeasible(cluster, spec, now) {
@@ -81,17 +81,19 @@ pub(crate) fn forecast(view: &ViewContext<'_>, query: &WillRunQuery) -> Message 
         }
     };
     let estimate =
-        |asked: ForecastTarget<'_>| flurm_sched::forecast_preempting(cluster, now, asked);
+        |requested: ForecastTarget<'_>| flurm_sched::forecast_preempting(cluster, now, requested);
     let as_new = |spec: &JobSpec| estimate(ForecastTarget::New(spec, &spec.partitions));
-    let found = match asked {
+    let found = match requested {
         ForecastTarget::New(spec, _) => with_node_range(spec)
             .and_then(|spread| as_new(&spread))
-            .or_else(|| estimate(asked))
+            .or_else(|| estimate(requested))
             .or_else(|| {
                 Some((flurm_sched::forecast_without_limits(cluster, now, spec)?, Vec::new()))
             }),
         // Like Slurm, estimate a held or dependent job as if it were eligible.
-        ForecastTarget::Waiting(id) => estimate(asked).or_else(|| as_new(&cluster.job(id)?.spec)),
+        ForecastTarget::Waiting(id) => {
+            estimate(requested).or_else(|| as_new(&cluster.job(id)?.spec))
+        }
     };
     let Some((Forecast { start, partition, placements }, preemptees)) = found else {
         return Refused::from(Errno::RequestedNodeConfigUnavailable).message();

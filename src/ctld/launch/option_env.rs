@@ -70,13 +70,13 @@ fn profile(bits: u32) -> Option<String> {
 }
 
 /// Formats `--cpu-freq` for srun (`cpu_freq_to_cmdline`). A minimum without a maximum is omitted.
-fn frequency(asked: [Option<u32>; 3]) -> Option<String> {
+fn frequency(requested: [Option<u32>; 3]) -> Option<String> {
     let text = |value: u32| match FREQUENCIES.iter().find(|(bits, _)| *bits == value) {
         Some((_, name)) => (*name).to_owned(),
         None if value & NAMED != 0 => "Unknown".to_owned(),
         None => value.to_string(),
     };
-    let given = asked.map(|value| value.filter(|value| ![0, NO_VAL].contains(value)).map(text));
+    let given = requested.map(|value| value.filter(|value| ![0, NO_VAL].contains(value)).map(text));
     match given {
         [Some(least), Some(most), Some(governor)] => Some(format!("{least}-{most}:{governor}")),
         [Some(least), Some(most), None] => Some(format!("{least}-{most}")),
@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn frequencies_and_profiles_use_slurms_format() {
         let (low, high, saves) = (Some(0x8000_0001), Some(0x8000_0003), Some(0x8100_0000));
-        let text = |asked| frequency(asked).unwrap_or_default();
+        let text = |requested| frequency(requested).unwrap_or_default();
         assert_eq!(text([low, high, saves]), "Low-High:PowerSave");
         assert_eq!(text([Some(1_200_000), Some(2_400_000), None]), "1200000-2400000");
         assert_eq!(text([None, high, None]), "High");

@@ -108,8 +108,8 @@ pub(crate) fn complete(
 
 /// Refuses `--x11` for batch jobs, or without `PrologFlags=X11`.
 pub(crate) fn check_x11(spec: &JobSpec, settings: &Settings) -> Result<(), Refused> {
-    let asked = spec.requests.x11 != 0;
-    if asked && (spec.batch.is_some() || !settings.programs.has(prolog_flags::X11)) {
+    let requested = spec.requests.x11 != 0;
+    if requested && (spec.batch.is_some() || !settings.programs.has(prolog_flags::X11)) {
         return Err(Refused::plain(Errno::ESLURM_X11_NOT_AVAIL.0));
     }
     Ok(())

@@ -28,20 +28,21 @@ fn conf(lines: &str) -> Conf {
 }
 
 /// A cluster whose counters follow every command.
-struct Kit {
+struct Fixture {
     cluster: Cluster,
     counters: JobCounters,
     now: Time,
 }
 
-impl Kit {
+impl Fixture {
     fn new() -> Self {
         let now = Time::from_secs(1_700_000_000);
-        let mut kit = Self { cluster: Cluster::default(), counters: JobCounters::default(), now };
-        kit.configure(true);
-        (0..3).for_each(|index| kit.register(node(index)));
-        assert!(kit.cluster.nodes().all(flurm_model::Node::is_usable));
-        kit
+        let mut fixture =
+            Self { cluster: Cluster::default(), counters: JobCounters::default(), now };
+        fixture.configure(true);
+        (0..3).for_each(|index| fixture.register(node(index)));
+        assert!(fixture.cluster.nodes().all(flurm_model::Node::is_usable));
+        fixture
     }
 
     fn apply(&mut self, command: &Command) -> Reply {
@@ -246,22 +247,22 @@ proptest! {
     fn counters_equal_a_recount(
         actions in prop::collection::vec((0u8..29, any::<u8>(), any::<u8>()), 1..120),
     ) {
-        let mut kit = Kit::new();
+        let mut fixture = Fixture::new();
         for action in actions {
-            kit.act(action);
-            if kit.counters.count_more(&kit.cluster, 0) {
-                prop_assert_eq!(&kit.counters, &JobCounters::of(&kit.cluster));
+            fixture.act(action);
+            if fixture.counters.count_more(&fixture.cluster, 0) {
+                prop_assert_eq!(&fixture.counters, &JobCounters::of(&fixture.cluster));
             }
         }
-        let mut all = kit.series(Endpoint::Jobs);
-        all.extend(kit.series(Endpoint::UsersAndAccounts));
-        prop_assert_eq!(&kit.counters, &JobCounters::of(&kit.cluster));
-        for (name, value) in expected(&kit.cluster, |_| true) {
+        let mut all = fixture.series(Endpoint::Jobs);
+        all.extend(fixture.series(Endpoint::UsersAndAccounts));
+        prop_assert_eq!(&fixture.counters, &JobCounters::of(&fixture.cluster));
+        for (name, value) in expected(&fixture.cluster, |_| true) {
             prop_assert_eq!(all[&format!("slurm_jobs_{name}")], value, "{}", name);
         }
         let in_a = |job: &Job| job.spec.account.as_deref() == Some("a");
-        let has_jobs = kit.cluster.jobs().any(in_a);
-        for (name, value) in expected(&kit.cluster, in_a) {
+        let has_jobs = fixture.cluster.jobs().any(in_a);
+        for (name, value) in expected(&fixture.cluster, in_a) {
             let found = all.get(&format!("slurm_account_jobs_{name}{{account=\"a\"}}"));
             prop_assert_eq!(found.copied(), has_jobs.then_some(value), "{}", name);
         }
@@ -273,12 +274,12 @@ fn the_random_histories_reach_every_common_state() {
     let mut rng = flurm_base::Rng::from_seed(1);
     let mut reached = BTreeSet::new();
     for _ in 0..20 {
-        let mut kit = Kit::new();
+        let mut fixture = Fixture::new();
         for _ in 0..120 {
             let mut bytes = [0; 3];
             rng.fill(&mut bytes);
-            kit.act((bytes[0] % 29, bytes[1], bytes[2]));
-            let total = JobCounters::of(&kit.cluster).total();
+            fixture.act((bytes[0] % 29, bytes[1], bytes[2]));
+            let total = JobCounters::of(&fixture.cluster).total();
             let figures = [Held, Running, Suspended, Completed, Cancelled, Failed, Completing];
             reached.extend(figures.into_iter().filter(|one| total[*one] > 0).map(|one| one as u8));
         }
@@ -288,28 +289,28 @@ fn the_random_histories_reach_every_common_state() {
 
 #[test]
 fn accounts_beyond_the_limit_are_summed_and_the_largest_keep_their_series() {
-    let mut kit = Kit::new();
+    let mut fixture = Fixture::new();
     let small = (0..GROUPS_MAX + 20).map(|index| format!("a{index}"));
     for account in small.chain(["z", "z", OTHERS].map(String::from)) {
-        assert!(matches!(kit.submit(spec("ada", &account)), Reply::Submitted { .. }));
+        assert!(matches!(fixture.submit(spec("ada", &account)), Reply::Submitted { .. }));
     }
-    let series = kit.series(Endpoint::UsersAndAccounts);
+    let series = fixture.series(Endpoint::UsersAndAccounts);
     let pending = series.iter().filter(|(name, _)| name.starts_with("slurm_account_jobs_pending{"));
     let pending: Vec<u64> = pending.map(|(_, value)| *value).collect();
     assert_eq!(pending.len(), GROUPS_MAX + 1);
-    assert_eq!(pending.iter().sum::<u64>(), kit.cluster.jobs_count() as u64);
+    assert_eq!(pending.iter().sum::<u64>(), fixture.cluster.jobs_count() as u64);
     assert_eq!(series["slurm_account_jobs_pending{account=\"z\"}"], 2);
     assert_eq!(series["slurm_account_jobs_pending{account=\"(other)\"}"], 22);
 }
 
 #[test]
 fn label_values_stay_text_and_go_with_their_jobs() {
-    let mut kit = Kit::new();
+    let mut fixture = Fixture::new();
     let long = "é".repeat(LABEL_BYTES_MAX);
     for account in ["x\"} 1\nslurm_jobs 7\\\r\u{1b}", &long, &format!("{long}2"), ""] {
-        kit.submit(spec("ada", account));
+        fixture.submit(spec("ada", account));
     }
-    let text = kit.text(Endpoint::UsersAndAccounts);
+    let text = fixture.text(Endpoint::UsersAndAccounts);
     let lines: Vec<&str> = text.lines().collect();
     let shortened = format!("slurm_account_jobs{{account=\"{}\"}} 2", &long[..LABEL_BYTES_MAX]);
     let escaped = r#"slurm_account_jobs{account="x\"} 1\nslurm_jobs 7\\??"} 1"#;
@@ -317,10 +318,10 @@ fn label_values_stay_text_and_go_with_their_jobs() {
         assert!(lines.contains(&line), "{line}\n{text}");
     }
     for job in (1..=4).map(JobId) {
-        kit.apply(&Command::Kill { at: kit.now, job, by: ROOT, signal: 9, flags: 0 });
+        fixture.apply(&Command::Kill { at: fixture.now, job, by: ROOT, signal: 9, flags: 0 });
     }
-    kit.apply(&Command::Purge { at: kit.now + Span::secs(60) });
-    assert_eq!(kit.text(Endpoint::UsersAndAccounts), "");
+    fixture.apply(&Command::Purge { at: fixture.now + Span::secs(60) });
+    assert_eq!(fixture.text(Endpoint::UsersAndAccounts), "");
 }
 
 #[test]

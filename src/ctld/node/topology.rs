@@ -38,13 +38,13 @@ pub fn topology(conf: &Conf, tree: &TopologyConf) -> Topology {
 }
 
 impl ViewContext<'_> {
-    /// Returns how long a job that has `asked` to wait for `--switches` does so, in seconds.
-    pub(crate) fn switch_wait_s(&self, asked: Option<u32>) -> u32 {
+    /// Returns how long a job that has `requested` to wait for `--switches` does so, in seconds.
+    pub(crate) fn switch_wait_s(&self, requested: Option<u32>) -> u32 {
         let topology = &self.cluster.settings().topology;
         // A flat topology keeps no settings.
         let most =
             if topology.switches.is_empty() { WAIT_MAX_S as u32 } else { topology.wait_max_s };
-        asked.unwrap_or(most).min(most)
+        requested.unwrap_or(most).min(most)
     }
 
     /// The switches or blocks of the default topology.

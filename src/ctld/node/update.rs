@@ -85,13 +85,13 @@ fn per_node(
 
 /// Returns the changes that are the same for every node.
 fn changes(change: &UpdateNode) -> Result<NodeChanges, Refused> {
-    let asked = |value: &Option<String>| value.as_ref().is_some_and(|text| !text.is_empty());
+    let requested = |value: &Option<String>| value.as_ref().is_some_and(|text| !text.is_empty());
     let unsupported = [
-        (asked(&change.power_action_name), "PowerAction"),
-        (asked(&change.cert_token), "CertToken"),
+        (requested(&change.power_action_name), "PowerAction"),
+        (requested(&change.cert_token), "CertToken"),
     ];
-    for (asked, key) in unsupported {
-        if asked {
+    for (requested, key) in unsupported {
+        if requested {
             let text = format!("{key} is not supported by this controller");
             return Err(Refused::because(Errno::NotSupported.number(), text));
         }

@@ -115,7 +115,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "whole nodes; `=user`; `=mcs` with an `MCSPlugin`; `=topo` has no effect if all nodes are on one \
          switch, and is refused otherwise: Requested operation not supported on this system",
         "constraints::an_exclusive_job_has_its_node_to_itself",
-        "constraints::jobs_of_one_user_may_keep_the_others_off", "sharing::mcs_labels_by_user";
+        "constraints::exclusive_user_keeps_other_users_off", "sharing::mcs_labels_by_user";
     "oversubscribe" ["shared"] Honoured, "in partitions with `OverSubscribe=YES`",
         "sharing::oversubscribe_lets_jobs_share_cpus";
     "bb" "bbf" ["burst_buffer"] Honoured,
@@ -173,7 +173,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "shapes::a_job_gets_the_cpus_and_tasks_it_asks_for";
     "deadline" ["deadline"] Honoured,
         "refused: Requested time limit is invalid (missing or exceeds some limit)",
-        "times::a_job_that_cannot_end_before_its_deadline_is_refused_or_given_up",
+        "times::job_that_would_miss_its_deadline_is_refused_or_ended",
         "times::a_deadline_shortens_the_time_limit_of_a_job_that_starts";
     "delay-boot" ["delay_boot"] Recorded,
         "as in Slurm without `NodeFeaturesPlugins`: no node reboots to change its features",

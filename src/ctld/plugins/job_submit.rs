@@ -115,8 +115,10 @@ impl SiteRule {
 /// Compares the job's memory with the partition's limit if both are per node or per CPU.
 fn allows_memory(conf: &PartitionConf, desc: &JobDesc) -> bool {
     match (memory(desc.pn_min_memory), conf.memory_max) {
-        (Some(Memory::PerCpu(asked)), Some(Memory::PerCpu(most)))
-        | (Some(Memory::PerNode(asked)), Some(Memory::PerNode(most))) => most == 0 || asked <= most,
+        (Some(Memory::PerCpu(requested)), Some(Memory::PerCpu(most)))
+        | (Some(Memory::PerNode(requested)), Some(Memory::PerNode(most))) => {
+            most == 0 || requested <= most
+        }
         _ => true,
     }
 }
@@ -141,7 +143,7 @@ impl SubmitContext<'_> {
 }
 
 /// Returns whether the plugins apply to this message type.
-pub fn is_judged(message: &Message) -> bool {
+pub fn runs_submit_plugins(message: &Message) -> bool {
     matches!(
         message,
         Message::RequestSubmitBatchJob(_)
@@ -156,7 +158,7 @@ pub fn is_judged(message: &Message) -> bool {
 
 /// Returns the job descriptions in a message that the plugins apply to. Those of a crontab are given
 /// its owner.
-pub fn judged_descs(message: &mut Message) -> Vec<&mut JobDesc> {
+pub fn job_descs(message: &mut Message) -> Vec<&mut JobDesc> {
     match message {
         Message::RequestSubmitBatchJob(desc)
         | Message::RequestResourceAllocation(desc)
@@ -176,11 +178,11 @@ pub fn judged_descs(message: &mut Message) -> Vec<&mut JobDesc> {
 }
 
 /// Attaches the plugins' user message to a reply.
-pub fn say(reply: Message, said: Option<String>) -> Message {
-    let Some(said) = said else { return reply };
+pub fn with_user_message(reply: Message, message: Option<String>) -> Message {
+    let Some(message) = message else { return reply };
     let with = |text: Option<String>| match text.filter(|text| !text.is_empty()) {
-        Some(text) => Some(format!("{said}\n{text}")),
-        None => Some(said.clone()),
+        Some(text) => Some(format!("{message}\n{text}")),
+        None => Some(message.clone()),
     };
     match reply {
         Message::ResponseSubmitBatchJob(mut answer) => {

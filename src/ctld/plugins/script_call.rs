@@ -169,7 +169,7 @@ pub fn script_call(
 ///
 /// # Errors
 /// The script refused the request.
-pub fn obey_script(desc: &mut JobDesc, result: &ScriptResult) -> Result<(), Refused> {
+pub fn apply_script_result(desc: &mut JobDesc, result: &ScriptResult) -> Result<(), Refused> {
     for (name, value) in &result.changed {
         set(desc, name, value);
     }

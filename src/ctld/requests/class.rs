@@ -139,6 +139,6 @@ mod tests {
     #[test]
     fn a_request_that_runs_plugins_is_no_read() {
         let test_only = Message::RequestJobWillRun(Box::default());
-        assert!(crate::is_judged(&test_only) && !is_read(&test_only));
+        assert!(crate::runs_submit_plugins(&test_only) && !is_read(&test_only));
     }
 }

@@ -98,11 +98,12 @@ pub async fn survey<E: Env>(client: &Client<E>) -> Health {
         let responding = status.is_some();
         (Member { endpoint, responding, status, voter: false, lag: None, error }, problem)
     };
-    let mut asked = Vec::new();
+    let mut requested = Vec::new();
     for endpoint in client.controllers() {
-        asked.push(ask(endpoint.clone()));
+        requested.push(ask(endpoint.clone()));
     }
-    let (mut members, mut reported): (Vec<_>, Vec<_>) = join_all(asked).await.into_iter().unzip();
+    let (mut members, mut reported): (Vec<_>, Vec<_>) =
+        join_all(requested).await.into_iter().unzip();
     let named = members.iter().flat_map(|member| &member.status);
     let named: Vec<Endpoint> = named.flat_map(|status| status.controllers.clone()).collect();
     for endpoint in named {

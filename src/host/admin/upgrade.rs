@@ -75,8 +75,8 @@ pub async fn versions<E: Env>(client: &Client<E>) -> Result<Versions, String> {
     let mut daemons: Vec<Daemon> = health.controllers.into_iter().map(controller).collect();
     for (kind, endpoints) in [("accounting", &others.storage), ("node", &others.nodes)] {
         for batch in endpoints.chunks(FANOUT_MAX) {
-            let asked: Vec<_> = batch.iter().map(|endpoint| info(client, endpoint)).collect();
-            for (endpoint, info) in batch.iter().zip(join_all(asked).await) {
+            let requested: Vec<_> = batch.iter().map(|endpoint| info(client, endpoint)).collect();
+            for (endpoint, info) in batch.iter().zip(join_all(requested).await) {
                 let error = info.as_ref().err().map(ToString::to_string);
                 let (name, build) = (endpoint.name.clone(), info.ok().map(|info| info.build));
                 daemons.push(Daemon { kind, name, build, error });

@@ -102,14 +102,14 @@ pub enum Role {
 
 /// The process's own identity and key file overrides.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Own {
+pub struct ProcessIdentity {
     /// The process's uid and gid.
     pub identity: Identity,
     /// Explicit auth/slurm key paths.
     pub keys: KeyFiles,
 }
 
-impl From<Identity> for Own {
+impl From<Identity> for ProcessIdentity {
     fn from(identity: Identity) -> Self {
         Self { identity, keys: KeyFiles::default() }
     }
@@ -198,7 +198,7 @@ impl AuthSettings {
         conf: &Conf,
         path: &Path,
         slurm_uid: u32,
-        own: &Own,
+        own: &ProcessIdentity,
         role: Role,
     ) -> Result<Self, String> {
         let primary = primary(&conf.auth_type, &own.keys)?;
@@ -239,7 +239,7 @@ impl AuthSettings {
         conf: &DbdConf,
         path: &Path,
         slurm_uid: u32,
-        own: &Own,
+        own: &ProcessIdentity,
     ) -> Result<Self, String> {
         let text = |key| conf.text(key).unwrap_or_default();
         let info = conf.parameters("AuthInfo");
@@ -272,7 +272,11 @@ impl AuthSettings {
 
     /// Settings for fetching the configuration: auth/slurm if a key is found, otherwise MUNGE (as
     /// in Slurm's `fetch_config`).
-    pub async fn without_conf<E: Env>(env: &E, munge_socket: Option<&Path>, own: &Own) -> Self {
+    pub async fn without_conf<E: Env>(
+        env: &E,
+        munge_socket: Option<&Path>,
+        own: &ProcessIdentity,
+    ) -> Self {
         let slurm_keys = own.keys.find(env, Path::new("/etc/slurm/slurm.conf")).await;
         Self {
             primary: if slurm_keys.is_some() { Kind::Slurm } else { Kind::Munge },

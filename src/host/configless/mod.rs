@@ -20,7 +20,7 @@ use flurm_wire::messages::{ConfigFile, ConfigRequest};
 use crate::auth::Auth;
 use crate::auth::current::AuthCell;
 use crate::auth::munge::UID_ANY;
-use crate::auth::settings::{AuthSettings, Own};
+use crate::auth::settings::{AuthSettings, ProcessIdentity};
 use crate::net::controllers::is_refused;
 use crate::net::rpc::{Rpc, RpcError, return_code};
 
@@ -57,7 +57,7 @@ pub struct File {
 pub async fn fetch<E: Env>(
     env: E,
     addr: SocketAddr,
-    own: &Own,
+    own: &ProcessIdentity,
     socket: Option<&Path>,
 ) -> Result<Vec<File>, String> {
     let settings = AuthSettings::without_conf(&env, socket, own).await;

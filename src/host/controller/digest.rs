@@ -58,7 +58,7 @@ impl Digests {
 pub(crate) async fn run<E: Env>(controller: Controller<E>) {
     let checkpoints = controller.locked().subscribe_to_checkpoints();
     loop {
-        checkpoints.heard().await;
+        checkpoints.notified().await;
         let Some((index, chunks)) = controller.locked().take_checkpoint() else { continue };
         let hash = move || chunks.fold(Sha256::new(), Sha256::chain_update).finalize().into();
         let Ok(digest) = E::Rt::spawn_blocking(hash).await else { continue };
@@ -122,13 +122,13 @@ async fn compare<E: Env>(controller: Controller<E>, index: u64, own: Digest) {
         }
     }
     if is_wrong(&digests) && !flurm_base::planted::is("host_ignores_digests") {
-        let folder = controller.data_dir();
+        let dir = controller.data_dir();
         let reason = format!(
             "this controller has diverged: at log index {index} its state differed from that of a \
              majority; move {} away, keep it for a bug report, and start the controller again",
-            folder.display()
+            dir.display()
         );
-        if let Err(error) = flurm_raft::halt(controller.env().fs(), folder, &reason).await {
+        if let Err(error) = flurm_raft::halt(controller.env().fs(), dir, &reason).await {
             tracing::error!("{reason}; could not record that: {error}");
         }
         controller.raft().shutdown().await;

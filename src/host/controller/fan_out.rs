@@ -71,8 +71,8 @@ mod tests {
             let bells = bells.clone();
             async move {
                 match bells.get(at) {
-                    Some(bell) => bell.heard().await,
-                    None => bells.iter().for_each(Notify::ring),
+                    Some(wake) => wake.notified().await,
+                    None => bells.iter().for_each(Notify::notify),
                 }
                 at
             }

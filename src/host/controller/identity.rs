@@ -111,8 +111,8 @@ impl RaftIdentity {
         let is_remote = |one: &Member| one.is_resolved() && !one.addr.ip().is_loopback();
         let is_masked = self.member.addr.ip().is_loopback() && members.iter().any(is_remote);
         let wildcard = Families::of(&read.conf).wildcard(self.member.addr.port());
-        let folder = setup.controller_data_dir(&self.member.name);
-        let mut config = RaftConfig::new(&read.conf.cluster_name, self.member.id, members, folder);
+        let dir = setup.controller_data_dir(&self.member.name);
+        let mut config = RaftConfig::new(&read.conf.cluster_name, self.member.id, members, dir);
         config.listen = is_masked.then_some(wildcard);
         config.heartbeat = flurm.heartbeat_interval;
         config.election_min = flurm.election_timeout_min;
@@ -122,8 +122,8 @@ impl RaftIdentity {
     }
 
     /// Writes the identity file, unless it is up to date.
-    pub(crate) async fn save<E: Env>(&self, env: &E, folder: &Path) -> Result<(), String> {
-        let (path, text) = (folder.join(IDENTITY_FILE), encode(&self.member));
+    pub(crate) async fn save<E: Env>(&self, env: &E, dir: &Path) -> Result<(), String> {
+        let (path, text) = (dir.join(IDENTITY_FILE), encode(&self.member));
         if env
             .fs()
             .read(&path, IDENTITY_BYTES_MAX)
@@ -205,9 +205,9 @@ pub(crate) async fn watch<E: Env>(controller: Controller<E>) {
 
 /// Deletes the identity file of a removed controller. If that fails, a restart detects the removal
 /// again.
-pub(crate) async fn remove_file<E: Env>(env: &E, folder: &Path) {
-    if let Err(error) = env.fs().remove(&folder.join(IDENTITY_FILE)).await {
-        tracing::warn!("could not remove {}: {error}", folder.join(IDENTITY_FILE).display());
+pub(crate) async fn remove_file<E: Env>(env: &E, dir: &Path) {
+    if let Err(error) = env.fs().remove(&dir.join(IDENTITY_FILE)).await {
+        tracing::warn!("could not remove {}: {error}", dir.join(IDENTITY_FILE).display());
     }
 }
 

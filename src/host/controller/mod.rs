@@ -48,7 +48,7 @@ use futures_util::future::{Either, select};
 
 use crate::admin::{Executable, Linked};
 use crate::auth::sack;
-use crate::auth::settings::{Own, Role};
+use crate::auth::settings::{ProcessIdentity, Role};
 use crate::controller::identity::RaftIdentity;
 use crate::controller::peers::PeerProof;
 use crate::controller::replica::Replica;
@@ -70,7 +70,7 @@ pub struct Options {
     /// This controller's `SlurmctldHost` name; `None` uses the hostname.
     pub host: Option<String>,
     /// The identity that this daemon runs as.
-    pub own: Own,
+    pub own: ProcessIdentity,
     /// Triggers a configuration reload (SIGHUP).
     pub bell: Notify,
     /// Controls the log levels.
@@ -115,10 +115,10 @@ pub async fn run_as<E: Env>(
     let start_files = restart::StartFiles::read(&setup).await;
     let own_identity = RaftIdentity::find(&setup, options.host.as_deref()).await?;
     let config = own_identity.raft_config(&setup);
-    let folder = config.folder.clone();
-    let _lock = lock_data_dir(&env, &folder).await?;
+    let dir = config.folder.clone();
+    let _lock = lock_data_dir(&env, &dir).await?;
     let config = accounting::reserve::fit_log(&env, config).await;
-    own_identity.save(&env, &folder).await?;
+    own_identity.save(&env, &dir).await?;
     let replica = Replica::of(&*executable);
     replica.observers().spans.enable(executable.trace_sampler());
     let replica = Arc::new(RwLock::new(replica));
@@ -130,7 +130,7 @@ pub async fn run_as<E: Env>(
     let started = setup.env().clock().wall();
     replica.write().unwrap_or_else(PoisonError::into_inner).end_replay(started);
     let controller =
-        Controller::new(setup, raft, replica.clone(), folder, options, executable, start_files);
+        Controller::new(setup, raft, replica.clone(), dir, options, executable, start_files);
     let now = controller.env().clock().wall();
     controller.locked().diagnostics().lock().begin(now);
     detach::<E>(Supervisor { controller: controller.clone(), log, replica }.run());
@@ -170,11 +170,11 @@ pub async fn run_as<E: Env>(
 
 /// Creates the data directory and locks it. A second process would mistake a write in progress for
 /// a torn one, and cut the log there.
-async fn lock_data_dir<E: Env>(env: &E, folder: &Path) -> Result<Option<FolderLock>, String> {
-    let name = folder.display();
-    let created = env.fs().create_folder(folder, 0o700).await;
+async fn lock_data_dir<E: Env>(env: &E, dir: &Path) -> Result<Option<FolderLock>, String> {
+    let name = dir.display();
+    let created = env.fs().create_folder(dir, 0o700).await;
     created.map_err(|error| format!("could not create {name}: {error}"))?;
-    match env.fs().lock_folder(folder).await {
+    match env.fs().lock_folder(dir).await {
         Ok(lock) => Ok(Some(lock)),
         Err(error) if error.kind() == ErrorKind::WouldBlock => {
             Err(format!("the data directory {name} is locked: another flurmctld is using it"))
@@ -193,12 +193,12 @@ async fn run_until<E: Env>(
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), String> {
     let retire = async {
-        E::Rt::select2(Box::pin(stop), Box::pin(controller.retirement().heard())).await;
+        E::Rt::select2(Box::pin(stop), Box::pin(controller.retirement().notified())).await;
         handover::retire(controller).await;
     };
     // `scontrol shutdown` stops all controllers, so there is nobody to hand over to.
     let stop = async {
-        E::Rt::select2(Box::pin(retire), Box::pin(controller.ending().heard())).await;
+        E::Rt::select2(Box::pin(retire), Box::pin(controller.ending().notified())).await;
     };
     let stopped = controller.stopped();
     match E::Rt::select2(Box::pin(stop), Box::pin(stopped)).await {

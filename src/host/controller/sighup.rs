@@ -13,7 +13,7 @@ use crate::notify::Notify;
 /// Reconfigures the cluster on every notification. Never returns.
 pub(crate) async fn run<E: Env>(controller: Controller<E>, sighup: Notify) {
     loop {
-        sighup.heard().await;
+        sighup.notified().await;
         if let Err(text) = ask_leader(&controller).await {
             tracing::error!("could not reconfigure: {text}");
         }

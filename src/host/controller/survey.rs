@@ -78,8 +78,8 @@ pub(crate) async fn ask_each<E: Env>(
     ids: &[u64],
     question: &Question,
 ) -> Vec<Option<Answer>> {
-    let asked: Vec<_> = ids.iter().map(|id| ask(controller, *id, question)).collect();
-    join_all(asked).await
+    let requested: Vec<_> = ids.iter().map(|id| ask(controller, *id, question)).collect();
+    join_all(requested).await
 }
 
 /// Like [`ask_each`], but waits at most `limit`.
@@ -90,8 +90,8 @@ pub(crate) async fn ask_within<E: Env>(
     limit: Duration,
 ) -> Vec<Option<Answer>> {
     let ask = |id: &u64| E::Rt::timeout(limit, ask(controller, *id, question));
-    let asked: Vec<_> = ids.iter().map(ask).collect();
-    join_all(asked).await.into_iter().map(|answer| answer.ok().flatten()).collect()
+    let requested: Vec<_> = ids.iter().map(ask).collect();
+    join_all(requested).await.into_iter().map(|answer| answer.ok().flatten()).collect()
 }
 
 /// Answers the encoded question of a peer.

@@ -24,7 +24,7 @@ use serde::de::IgnoredAny;
 use crate::admin::{self, DaemonInfo, Endpoint, MSG_TYPE, Request};
 use crate::auth::munge::UID_ANY;
 use crate::auth::sack;
-use crate::auth::settings::{Own, Role};
+use crate::auth::settings::{ProcessIdentity, Role};
 use crate::drain::Drain;
 use crate::net::rpc::exchange_frame;
 use crate::net::sessions::Connections;
@@ -59,7 +59,7 @@ impl<E: Env> Guard<E> {
     ///
     /// # Errors
     /// A file is unreadable or invalid.
-    pub async fn load(env: E, conf: &Path, own: &Own) -> Result<Arc<Self>, LoadError> {
+    pub async fn load(env: E, conf: &Path, own: &ProcessIdentity) -> Result<Arc<Self>, LoadError> {
         let setup = Setup::load(env.clone(), conf, own, Role::Node).await.map_err(LoadError)?;
         let connections = Connections::new(usize::MAX, env.net().connections_max());
         let controllers = admin::controllers(&setup.conf(), Some(&setup.flurm()));

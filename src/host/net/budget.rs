@@ -90,7 +90,7 @@ impl State {
             };
             self.free -= key.0;
             self.held.insert(owner, share);
-            self.dequeue(owner, key).iter().for_each(Notify::ring);
+            self.dequeue(owner, key).iter().for_each(Notify::notify);
         }
     }
 
@@ -107,7 +107,7 @@ impl State {
 impl Reservation {
     /// Waits until the bytes may be used. Completes only once.
     pub(super) async fn granted(&self) {
-        self.granted.heard().await;
+        self.granted.notified().await;
     }
 
     /// Whether another reservation waits for these bytes.

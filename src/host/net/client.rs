@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::auth::Auth;
 use crate::auth::munge::UID_ANY;
-use crate::auth::settings::{AuthSettings, Kind, Own, Role};
+use crate::auth::settings::{AuthSettings, Kind, ProcessIdentity, Role};
 use crate::conf_files::read_conf;
 use crate::lookup::Resolver;
 use crate::net::rpc::{exchange, is_standby};
@@ -30,7 +30,7 @@ const RELEASE: Release = Release::NEWEST;
 #[derive(Clone, Debug)]
 pub struct Caller {
     /// The process's identity.
-    pub own: Own,
+    pub own: ProcessIdentity,
     /// An auth/jwt token (`SLURM_JWT`); takes precedence if set.
     pub jwt: Option<String>,
     /// SACK sockets, in order of preference.

@@ -69,7 +69,7 @@ impl Open {
         });
         match candidates.max_by_key(|served| counts[&served.uid]) {
             Some(oldest) if (now - oldest.accepted).duration() >= GRACE => {
-                oldest.displaced.ring();
+                oldest.displaced.notify();
                 self.0.retain(|served| served.as_ptr() != Arc::as_ptr(oldest));
                 Room::Free
             }
@@ -113,7 +113,7 @@ pub(crate) async fn serve<E: Env, S: Future<Output = ()> + Send + 'static>(
         let served = open.add(uid, env.clock().monotonic());
         let session = Box::pin(session(stream, peer, served.clone()));
         detach::<E>(async move {
-            E::Rt::select2(session, Box::pin(served.displaced.heard())).await;
+            E::Rt::select2(session, Box::pin(served.displaced.notified())).await;
         });
     }
 }
@@ -132,7 +132,7 @@ mod tests {
         assert_eq!(open.make_room(limits, Some(2), Span(0)), Room::Refuse);
         assert_eq!(open.make_room(limits, Some(3), Span(0)), Room::Wait);
         assert_eq!(open.make_room(limits, Some(3), Span::secs(1)), Room::Free);
-        let displaced = served.map(|served| served.displaced.heard().now_or_never().is_some());
+        let displaced = served.map(|served| served.displaced.notified().now_or_never().is_some());
         assert_eq!(displaced, [false, false, true, false]);
         assert_eq!(open.make_room(limits, Some(2), Span(0)), Room::Free);
     }

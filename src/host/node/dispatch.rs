@@ -255,7 +255,7 @@ async fn claim<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>) -> Result<Clai
         return verdict;
     }
     flurm_base::sometimes!("a node learned of other keys from an order");
-    daemon.bell().ring();
+    daemon.bell().notify();
     Ok(verified)
 }
 
@@ -280,11 +280,11 @@ async fn handle_user_rpc<E: Env>(
                 Err(error) => code(error.errno()),
             }
         }
-        Ok(Message::RequestReattachTasks(asked)) => {
+        Ok(Message::RequestReattachTasks(requested)) => {
             let Some(client) = origin(frame, peer) else {
                 return code(Errno::ESLURM_NOT_SUPPORTED);
             };
-            let attached = steps::attach(daemon, release, asked, caller, client).await;
+            let attached = steps::attach(daemon, release, requested, caller, client).await;
             Message::ResponseReattachTasks(attached)
         }
         Ok(Message::RequestFileBcast(block)) => {
@@ -295,8 +295,8 @@ async fn handle_user_rpc<E: Env>(
         Ok(Message::RequestJobStepPids(step)) => stat::pids(daemon, step, caller).await,
         Ok(Message::RequestDaemonStatus) => register::status(daemon).await,
         Ok(Message::RequestJobId(process)) => stat::job_of(daemon, process.job_pid).await,
-        Ok(Message::RequestNetworkCallerid(asked)) => {
-            callerid::answer(daemon, &asked, caller).await
+        Ok(Message::RequestNetworkCallerid(requested)) => {
+            callerid::answer(daemon, &requested, caller).await
         }
         Ok(Message::RequestSignalTasks(signal)) => {
             code(signal_for_any_sender(daemon, signal, caller).await)
@@ -409,7 +409,7 @@ async fn handle_controller_rpc<E: Env>(
         Message::RequestStepComplete(end) => code(Box::pin(tree::relay(daemon, *end)).await),
         Message::RequestReconfigure | Message::RequestReconfigureWithConfig(_) => {
             // Reload in the background, so that the reply uses the same keys as the request.
-            daemon.bell().ring();
+            daemon.bell().notify();
             code(Errno::SLURM_SUCCESS)
         }
         Message::RequestShutdown(_) => code(Errno::SLURM_SUCCESS),

@@ -114,8 +114,8 @@ async fn branch<E: Env>(request: Arc<Request<E>>, names: Vec<String>) -> Vec<Ret
                 .map(|name| {
                     let (request, name) = (request.clone(), name.clone());
                     E::Rt::spawn(async move {
-                        let asked = request.call(&name, &[]).await;
-                        asked.unwrap_or_else(|_| vec![failed(&name)])
+                        let requested = request.call(&name, &[]).await;
+                        requested.unwrap_or_else(|_| vec![failed(&name)])
                     })
                 })
                 .collect();

@@ -81,7 +81,7 @@ pub async fn run_as<E: Env>(
     }
     daemon.executable().serving(None);
     let ending = daemon.shutdown_signal().clone();
-    E::Rt::select2(Box::pin(stop), Box::pin(ending.heard())).await;
+    E::Rt::select2(Box::pin(stop), Box::pin(ending.notified())).await;
     daemon.spank().stop().await;
     daemon.failure().map_or(Ok(()), Err)
 }

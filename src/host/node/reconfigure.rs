@@ -11,7 +11,7 @@ use crate::task::detach;
 /// Reloads the configuration and notifies the step daemons on every notification. Never returns.
 pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
     loop {
-        daemon.bell().heard().await;
+        daemon.bell().notified().await;
         tracing::info!("reading configuration and keys again");
         if cache::refresh(daemon.setup()).await.is_err() {
             // After a key rotation the controllers accept only the new keys.

@@ -22,7 +22,7 @@ use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as AsyncMutex};
 
 use crate::admin::Executable;
 use crate::auth::keyring::KeyFiles;
-use crate::auth::settings::{Kind, Own, Role};
+use crate::auth::settings::{Kind, ProcessIdentity, Role};
 use crate::conf_files::read_topology;
 use crate::drain::Drain;
 use crate::log_control::{LogControl, LogLevels};
@@ -47,7 +47,7 @@ pub struct Options {
     /// The step daemon's executable.
     pub stepd: PathBuf,
     /// The daemon's own identity and keys.
-    pub own: Own,
+    pub own: ProcessIdentity,
     /// Notified to reload the configuration.
     pub bell: Notify,
     /// Sets the log levels.
@@ -464,7 +464,7 @@ impl<E: Env> NodeDaemon<E> {
 
     /// Shuts this daemon down. Steps keep running.
     pub(crate) fn end(&self) {
-        self.inner.ending.ring();
+        self.inner.ending.notify();
     }
 
     /// Like [`Self::end`], with an error.
@@ -591,7 +591,7 @@ impl<E: Env> NodeDaemon<E> {
         if saved.upto >= own {
             return Ok(());
         }
-        let asked = self.inner.saves_asked.load(Ordering::Relaxed);
+        let requested = self.inner.saves_asked.load(Ordering::Relaxed);
         let bytes = self.ledger().encode();
         if saved.bytes.take().is_none_or(|durable| durable != bytes) {
             let begun = self.env().clock().monotonic();
@@ -600,7 +600,7 @@ impl<E: Env> NodeDaemon<E> {
             written.map_err(|error| format!("could not write the ledger: {error}"))?;
         }
         saved.bytes = Some(bytes);
-        saved.upto = asked;
+        saved.upto = requested;
         Ok(())
     }
 

@@ -296,8 +296,8 @@ async fn start<E: Env>(
     for text in problems {
         task_programs::write_first(env, &user_message::error(env, &text).await, &mut spawn).await;
     }
-    let asked = (order.container.as_deref(), order.work_dir.as_str());
-    let oci = match Oci::of(setup, asked, &user, dir.path()).await {
+    let requested = (order.container.as_deref(), order.work_dir.as_str());
+    let oci = match Oci::of(setup, requested, &user, dir.path()).await {
         Ok(oci) => oci,
         Err(text) => return Err(user_error(env, &mut spawn, text, 1).await),
     };

@@ -27,12 +27,12 @@ pub(crate) async fn run<E: Env>(
     setup: &Setup<E>,
     dir: &AttemptDir,
     order: &StepOrder,
-    bell: Notify,
+    wake: Notify,
 ) -> Result<(), String> {
     let env = setup.env();
     let end = match env.fs().read(&dir.end(), RECORD_MAX).await {
         Ok(bytes) => StepEnd::decode(&bytes)?,
-        Err(_) => run_and_record(setup, dir, order, bell).await?,
+        Err(_) => run_and_record(setup, dir, order, wake).await?,
     };
     report_step(setup, dir, order, &end).await;
     Ok(())
@@ -42,7 +42,7 @@ async fn run_and_record<E: Env>(
     setup: &Setup<E>,
     dir: &AttemptDir,
     order: &StepOrder,
-    bell: Notify,
+    wake: Notify,
 ) -> Result<StepEnd, String> {
     let env = setup.env();
     let scope = container_name(&setup.cluster_realm(), &order.node_name, order.job, order.attempt);
@@ -77,7 +77,7 @@ async fn run_and_record<E: Env>(
         setup,
         dir,
         Handlers {
-            bell,
+            bell: wake,
             links: None,
             termination: Termination::default(),
             writer: None,

@@ -36,7 +36,7 @@ use flurm_node::step::StepOrder;
 use flurm_rt::{Env, Fs};
 use flurm_wire::EXTERN_STEP;
 
-use crate::auth::settings::{Own, Role};
+use crate::auth::settings::{ProcessIdentity, Role};
 use crate::notify::Notify;
 use crate::setup::Setup;
 use crate::spool::{AttemptDir, RECORD_MAX};
@@ -53,7 +53,7 @@ use crate::task::detach;
 ///
 /// # Errors
 /// A file is unreadable or invalid.
-pub async fn load<E: Env>(env: E, conf: &Path, own: &Own) -> Result<Setup<E>, String> {
+pub async fn load<E: Env>(env: E, conf: &Path, own: &ProcessIdentity) -> Result<Setup<E>, String> {
     Setup::load(env, conf, own, Role::Node).await
 }
 
@@ -66,14 +66,14 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
     setup.controllers().share_preference(dir.last_controller());
     let record = env.fs().read(&dir.launch(), RECORD_MAX).await;
     let record = record.map_err(|error| format!("could not read the launch record: {error}"))?;
-    let bell = Notify::default();
+    let wake = Notify::default();
     let step = match StepOrder::is_in(&record) {
         true => Some(StepOrder::decode(&record)?),
         false => None,
     };
     if let Some(order) = step.as_ref().filter(|order| order.step == EXTERN_STEP) {
-        detach::<E>(reconfigure::run(setup.clone(), bell.clone()));
-        return extern_step::run(&setup, &dir, order, bell).await;
+        detach::<E>(reconfigure::run(setup.clone(), wake.clone()));
+        return extern_step::run(&setup, &dir, order, wake).await;
     }
     let termination = Termination::default();
     let links = step.as_ref().map(|order| Links {
@@ -86,14 +86,14 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
     let writer = step.as_ref().and_then(|order| TerminationWriter::of(&setup, order));
     let script = Script::default();
     let handlers = Handlers {
-        bell: bell.clone(),
+        bell: wake.clone(),
         links: links.clone(),
         termination: termination.clone(),
         writer,
         script: script.clone(),
     };
     let _presence = socket::listen(&setup, &dir, handlers).await?;
-    detach::<E>(reconfigure::run(setup.clone(), bell));
+    detach::<E>(reconfigure::run(setup.clone(), wake));
     if let (Some(order), Some(links)) = (&step, &links) {
         let hub = Some(links.hub.clone());
         let api = api::start(&setup, &dir, Facts::of_step(order), hub, None);

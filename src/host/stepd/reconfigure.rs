@@ -6,9 +6,9 @@ use crate::notify::Notify;
 use crate::setup::Setup;
 
 /// Reloads on every notification. Never returns.
-pub(crate) async fn run<E: Env>(setup: Setup<E>, bell: Notify) {
+pub(crate) async fn run<E: Env>(setup: Setup<E>, wake: Notify) {
     loop {
-        bell.heard().await;
+        wake.notified().await;
         if let Err(text) = setup.reread_keys().await {
             tracing::error!("could not reload keys, keeping the old ones: {text}");
         }

@@ -165,7 +165,7 @@ async fn serve<E: Env>(
     caller: Caller,
     handlers: &Handlers<E>,
 ) {
-    let Handlers { bell, links, termination, writer, script } = handlers;
+    let Handlers { bell: wake, links, termination, writer, script } = handlers;
     let hub = links.as_ref().map(|links| &links.hub);
     let mut byte = [0];
     while let Ok(1) = stream.read(&mut byte).await {
@@ -174,7 +174,7 @@ async fn serve<E: Env>(
             return tracing::warn!(uid = caller.uid, "refused a request on the control socket");
         }
         if byte == [RELOAD_KEYS] {
-            bell.ring();
+            wake.notify();
         }
         if byte == [TASKS] {
             let tasks = hub.map(Hub::tasks).unwrap_or_default();

@@ -406,8 +406,8 @@ impl<'a, E: Env> Launcher<'a, E> {
         };
         let unprepared = Errno::SLURM_MPI_PLUGIN_PRELAUNCH_SETUP_FAILED;
         let variables = variables.map_err(|text| (unprepared, text))?;
-        let asked = (order.container.as_deref(), order.work_dir.as_str());
-        let oci = Oci::of(setup, asked, &user, dir.path()).await;
+        let requested = (order.container.as_deref(), order.work_dir.as_str());
+        let oci = Oci::of(setup, requested, &user, dir.path()).await;
         let oci = oci.map_err(|text| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text))?;
         let (oci, log, ends) =
             (oci.map(Arc::new), StepLog::of(env, order, &links.hub), TaskExits::default());

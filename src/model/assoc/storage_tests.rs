@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use flurm_base::JobId;
 use flurm_conf::associations::{Associations, parse};
 
-use crate::test_support::{ALICE, Kit, ROOT, config, spec};
+use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
     Accounting, Amounts, AssociationAct, AssociationChanges, AssociationSource, Command, Config,
     Errno, JobBase, JobChanges, JobSpec, Limit, LimitUsage, Reason, Reply, enforce,
@@ -25,30 +25,30 @@ fn from_storage() -> Config {
     config
 }
 
-fn delta(kit: &Kit, wanted: &Associations) -> Option<AssociationChanges> {
+fn delta(fixture: &Fixture, wanted: &Associations) -> Option<AssociationChanges> {
     let uids = BTreeMap::from([("alice".to_owned(), ALICE.uid)]);
-    AssociationChanges::between(&kit.cluster.settings().accounting, wanted, &uids)
+    AssociationChanges::between(&fixture.cluster.settings().accounting, wanted, &uids)
 }
 
-fn acts(kit: &mut Kit, act: AssociationAct) -> Reply {
-    kit.apply(&Command::OfAssociations { at: kit.now, act: Box::new(act) }).reply
+fn acts(fixture: &mut Fixture, act: AssociationAct) -> Reply {
+    fixture.apply(&Command::OfAssociations { at: fixture.now, act: Box::new(act) }).reply
 }
 
-fn stores(kit: &mut Kit, text: &str) {
+fn stores(fixture: &mut Fixture, text: &str) {
     let wanted = parsed(text);
-    let changes = delta(kit, &wanted).expect("something differs");
-    assert_eq!(acts(kit, AssociationAct::Change(changes)), Reply::Done);
-    assert_eq!(delta(kit, &wanted), None, "the changes are complete");
+    let changes = delta(fixture, &wanted).expect("something differs");
+    assert_eq!(acts(fixture, AssociationAct::Change(changes)), Reply::Done);
+    assert_eq!(delta(fixture, &wanted), None, "the changes are complete");
 }
 
-fn stored_with(config: Config, text: &str) -> Kit {
-    let mut kit = Kit::new(2);
-    kit.configure(config);
-    stores(&mut kit, text);
-    kit
+fn stored_with(config: Config, text: &str) -> Fixture {
+    let mut fixture = Fixture::new(2);
+    fixture.configure(config);
+    stores(&mut fixture, text);
+    fixture
 }
 
-fn stored(text: &str) -> Kit {
+fn stored(text: &str) -> Fixture {
     stored_with(from_storage(), text)
 }
 
@@ -57,173 +57,191 @@ fn one_user(of_account: &str, of_qos: &str) -> String {
     format!("QOS - q:{of_qos}\nAccount - a:QOS=q:{of_account}\nParent - a\nUser - alice")
 }
 
-fn wall_s(kit: &Kit, account: &str, user: &str) -> f64 {
-    let all = kit.cluster.associations().iter().zip(kit.cluster.usage_at(kit.now));
+fn wall_s(fixture: &Fixture, account: &str, user: &str) -> f64 {
+    let all = fixture.cluster.associations().iter().zip(fixture.cluster.usage_at(fixture.now));
     let mut found = all.filter(|(one, _)| one.account == account && one.user == user);
     found.next().expect("the association exists").1.wall_s()
 }
 
-fn limit_reached(kit: &Kit, cpus: u32, minutes: u32) -> Option<Reason> {
+fn limit_reached(fixture: &Fixture, cpus: u32, minutes: u32) -> Option<Reason> {
     let mut spec = JobSpec { qos: Some("q".into()), account: Some("a".into()), ..spec() };
     spec.size.cpus_min = cpus;
-    let usage = LimitUsage::new(&kit.cluster, kit.now);
+    let usage = LimitUsage::new(&fixture.cluster, fixture.now);
     usage.refuses(&spec, &"main".into(), Amounts::asked(&spec), Limit::Max(minutes))
 }
 
 #[test]
 fn enforcement_without_associations_refuses_jobs() {
-    let mut kit = Kit::new(2);
+    let mut fixture = Fixture::new(2);
     for (source, cause) in [
         (AssociationSource::None, "neither an associations.conf"),
         (AssociationSource::Storage, "has not sent"),
     ] {
         let mut config = from_storage();
         config.settings.accounting.source = source;
-        kit.configure(config);
-        let refusal = kit.try_submit(spec()).expect_err("there are no associations");
+        fixture.configure(config);
+        let refusal = fixture.try_submit(spec()).expect_err("there are no associations");
         assert!(refusal.text.contains(cause), "{refusal:?}");
     }
     let mut released = from_storage();
     released.settings.accounting.source = AssociationSource::Unspecified;
-    kit.configure(released);
-    kit.try_submit(spec()).expect("a log of format 13 accepted this job");
+    fixture.configure(released);
+    fixture.try_submit(spec()).expect("a log of format 13 accepted this job");
 }
 
 #[test]
 fn a_reconfiguration_keeps_what_the_storage_sent() {
     let resource = "Resource - x:Server=s:Count=40:Allowed=25:LastConsumed=38\n";
-    let mut kit =
+    let mut fixture =
         stored(&format!("{TREE}User - boss:AdminLevel=Operator:Coordinator=a\n{resource}"));
-    let before = kit.cluster.settings().clone();
-    kit.configure(from_storage());
-    assert_eq!(*kit.cluster.settings(), before);
+    let before = fixture.cluster.settings().clone();
+    fixture.configure(from_storage());
+    assert_eq!(*fixture.cluster.settings(), before);
     assert!(before.accounting.rights.coordinators["c"].contains("boss"));
-    let license = kit.cluster.licenses().next().expect("the resource is a license");
-    assert_eq!((license.name, license.total, kit.cluster.free_licenses(license)), ("x@s", 10, 2));
-    stores(&mut kit, TREE);
-    assert_eq!(kit.cluster.licenses().count(), 0);
-    assert!(kit.cluster.settings().accounting.rights.admins.is_empty());
+    let license = fixture.cluster.licenses().next().expect("the resource is a license");
+    assert_eq!(
+        (license.name, license.total, fixture.cluster.free_licenses(license)),
+        ("x@s", 10, 2)
+    );
+    stores(&mut fixture, TREE);
+    assert_eq!(fixture.cluster.licenses().count(), 0);
+    assert!(fixture.cluster.settings().accounting.rights.admins.is_empty());
 }
 
 #[test]
 fn adding_a_user_makes_a_small_log_entry() {
     let users: String = (0..2_000).map(|number| format!("User - u{number}\n")).collect();
-    let kit = stored(&format!("{TREE}{users}"));
-    let changes = delta(&kit, &parsed(&format!("{TREE}{users}User - new"))).expect("one more user");
+    let fixture = stored(&format!("{TREE}{users}"));
+    let changes =
+        delta(&fixture, &parsed(&format!("{TREE}{users}User - new"))).expect("one more user");
     let command =
-        Command::OfAssociations { at: kit.now, act: Box::new(AssociationAct::Change(changes)) };
+        Command::OfAssociations { at: fixture.now, act: Box::new(AssociationAct::Change(changes)) };
     assert!(command.encode().len() < 200, "{}", command.encode().len());
 }
 
 #[test]
 fn a_large_difference_comes_in_parts_that_keep_jobs_valid() {
-    let mut kit = stored(&format!("{TREE}User - gone"));
-    let job = kit.submits();
+    let mut fixture = stored(&format!("{TREE}User - gone"));
+    let job = fixture.submits();
     let users: String = (0..50).map(|number| format!("User - u{number}\n")).collect();
     let wanted =
         parsed(&format!("Account - z\nParent - z\nAccount - c\n{users}Parent - c\nUser - alice"));
     let uids = (0..50).map(|number| (format!("u{number}"), 2_000 + number)).collect();
-    let next = |kit: &Kit| {
-        AssociationChanges::within(300, &kit.cluster.settings().accounting, &wanted, &uids)
+    let next = |fixture: &Fixture| {
+        AssociationChanges::within(300, &fixture.cluster.settings().accounting, &wanted, &uids)
     };
     let mut parts = 0;
-    while let Some(changes) = next(&kit) {
+    while let Some(changes) = next(&fixture) {
         assert!(flurm_base::codec::encode(&changes).len() < 450 && parts < 100);
-        acts(&mut kit, AssociationAct::Change(changes));
-        let own = kit.cluster.association_of(kit.job(job)).expect("the job keeps its association");
-        assert_eq!(kit.cluster.associations_up(own).last(), Some(0), "it hangs below the root");
+        acts(&mut fixture, AssociationAct::Change(changes));
+        let own = fixture
+            .cluster
+            .association_of(fixture.job(job))
+            .expect("the job keeps its association");
+        assert_eq!(fixture.cluster.associations_up(own).last(), Some(0), "it hangs below the root");
         parts += 1;
     }
     assert!(parts > 5, "{parts}");
-    assert_eq!(kit.cluster.associations(), crate::in_tree_order(wanted.list.clone()));
-    assert_eq!(kit.cluster.settings().accounting.uids.len(), 51);
+    assert_eq!(fixture.cluster.associations(), crate::in_tree_order(wanted.list.clone()));
+    assert_eq!(fixture.cluster.settings().accounting.uids.len(), 51);
 }
 
 #[test]
 fn cycles_and_dangling_names_are_harmless() {
-    let mut kit = stored(TREE);
+    let mut fixture = stored(TREE);
     let mut wanted = parsed(TREE);
     wanted.list.iter_mut().filter(|one| one.account == "a").for_each(|one| one.parent = "c".into());
     wanted.list[2].parent = "gone".into();
     wanted.list[2].qos_default = Some("gone".into());
-    kit.runs("n1");
-    let changes = delta(&kit, &wanted).expect("parents differ");
-    acts(&mut kit, AssociationAct::Change(changes));
-    kit.passes(10);
-    assert_eq!(wall_s(&kit, "c", "alice"), 10.0);
-    assert_eq!(crate::standings(&kit.cluster, &crate::Multifactor::default(), kit.now).len(), 5);
-    assert_eq!(delta(&kit, &wanted), None);
+    fixture.runs("n1");
+    let changes = delta(&fixture, &wanted).expect("parents differ");
+    acts(&mut fixture, AssociationAct::Change(changes));
+    fixture.passes(10);
+    assert_eq!(wall_s(&fixture, "c", "alice"), 10.0);
+    assert_eq!(
+        crate::standings(&fixture.cluster, &crate::Multifactor::default(), fixture.now).len(),
+        5
+    );
+    assert_eq!(delta(&fixture, &wanted), None);
 }
 
 #[test]
 fn a_job_waits_while_its_association_or_qos_is_gone() {
     let text = "QOS - q\nQOS - r\nAccount - a:QOS=q\nParent - a\nUser - alice";
-    let mut kit = stored(text);
-    let (job, granted) = (kit.submits(), kit.submits());
-    kit.updates(granted, ROOT, JobChanges { qos: Some("r".into()), ..JobChanges::default() });
-    let reason = |kit: &Kit, id| kit.cluster.association_reason(&kit.job(id).spec, &"main".into());
-    stores(&mut kit, &text.replace("QOS=q", "QOS=normal"));
-    assert_eq!([reason(&kit, job), reason(&kit, granted)], [Some(Reason::InvalidQos), None]);
-    stores(&mut kit, "Account - a");
-    assert_eq!(reason(&kit, job), Some(Reason::InvalidAccount));
-    kit.schedule(vec![kit.start_of(job, &["n1"])]);
-    assert_eq!(kit.job(job).base, JobBase::Pending);
-    stores(&mut kit, text);
-    kit.starts(job, &["n1"]);
+    let mut fixture = stored(text);
+    let (job, granted) = (fixture.submits(), fixture.submits());
+    fixture.updates(granted, ROOT, JobChanges { qos: Some("r".into()), ..JobChanges::default() });
+    let reason = |fixture: &Fixture, id| {
+        fixture.cluster.association_reason(&fixture.job(id).spec, &"main".into())
+    };
+    stores(&mut fixture, &text.replace("QOS=q", "QOS=normal"));
+    assert_eq!(
+        [reason(&fixture, job), reason(&fixture, granted)],
+        [Some(Reason::InvalidQos), None]
+    );
+    stores(&mut fixture, "Account - a");
+    assert_eq!(reason(&fixture, job), Some(Reason::InvalidAccount));
+    fixture.schedule(vec![fixture.start_of(job, &["n1"])]);
+    assert_eq!(fixture.job(job).base, JobBase::Pending);
+    stores(&mut fixture, text);
+    fixture.starts(job, &["n1"]);
 }
 
 #[test]
 fn usage_follows_a_moved_account_and_can_be_reset() {
-    let mut kit = stored(TREE);
-    let first = kit.runs("n1");
-    kit.passes(100);
-    kit.ends(first, "n1", 0);
-    stores(&mut kit, &TREE.replace("Parent - a", "Parent - b"));
+    let mut fixture = stored(TREE);
+    let first = fixture.runs("n1");
+    fixture.passes(100);
+    fixture.ends(first, "n1", 0);
+    stores(&mut fixture, &TREE.replace("Parent - a", "Parent - b"));
     assert_eq!(
-        ["root", "a", "b", "c"].map(|name| wall_s(&kit, name, "")),
+        ["root", "a", "b", "c"].map(|name| wall_s(&fixture, name, "")),
         [100.0, 0.0, 100.0, 100.0]
     );
-    let second = kit.runs("n2");
-    kit.passes(50);
+    let second = fixture.runs("n2");
+    fixture.passes(50);
     let associations = vec![("c".to_owned(), String::new(), String::new())];
-    acts(&mut kit, AssociationAct::ResetUsage { associations, qos: vec![("normal".into(), 0)] });
-    kit.apply(&Command::Purge { at: kit.now });
-    kit.passes(7);
-    assert_eq!([wall_s(&kit, "root", ""), wall_s(&kit, "c", "alice")], [7.0, 7.0]);
-    kit.suspends(second);
-    kit.passes(60);
-    assert_eq!(wall_s(&kit, "c", "alice"), 7.0, "a suspended job is not charged");
-    assert_eq!(kit.cluster.qos_usage_at(kit.now)[0].wall_s(), 7.0);
+    acts(
+        &mut fixture,
+        AssociationAct::ResetUsage { associations, qos: vec![("normal".into(), 0)] },
+    );
+    fixture.apply(&Command::Purge { at: fixture.now });
+    fixture.passes(7);
+    assert_eq!([wall_s(&fixture, "root", ""), wall_s(&fixture, "c", "alice")], [7.0, 7.0]);
+    fixture.suspends(second);
+    fixture.passes(60);
+    assert_eq!(wall_s(&fixture, "c", "alice"), 7.0, "a suspended job is not charged");
+    assert_eq!(fixture.cluster.qos_usage_at(fixture.now)[0].wall_s(), 7.0);
 }
 
 #[test]
 fn only_so_many_jobs_accrue_age() {
-    let mut kit = stored(&one_user("MaxJobsAccrue=3", "MaxJobsAccruePerUser=1"));
-    let jobs: [JobId; 3] = std::array::from_fn(|_| kit.submits());
-    let since = |kit: &Kit| jobs.map(|id| kit.job(id).accrues_since());
-    let submitted = kit.now;
-    kit.schedule(Vec::new());
-    assert_eq!(since(&kit), [Some(submitted), None, None]);
-    kit.passes(100);
-    kit.cancels(jobs[0], ALICE);
-    let review = kit.cluster.review_limits(kit.now).expect("a place is free");
-    acts(&mut kit, review);
-    assert_eq!(since(&kit)[1..], [Some(kit.now), None]);
-    assert_eq!(kit.cluster.review_limits(kit.now), None);
-    stores(&mut kit, &one_user("", ""));
-    assert_eq!(since(&kit)[2], Some(kit.now));
+    let mut fixture = stored(&one_user("MaxJobsAccrue=3", "MaxJobsAccruePerUser=1"));
+    let jobs: [JobId; 3] = std::array::from_fn(|_| fixture.submits());
+    let since = |fixture: &Fixture| jobs.map(|id| fixture.job(id).accrues_since());
+    let submitted = fixture.now;
+    fixture.schedule(Vec::new());
+    assert_eq!(since(&fixture), [Some(submitted), None, None]);
+    fixture.passes(100);
+    fixture.cancels(jobs[0], ALICE);
+    let review = fixture.cluster.review_limits(fixture.now).expect("a place is free");
+    acts(&mut fixture, review);
+    assert_eq!(since(&fixture)[1..], [Some(fixture.now), None]);
+    assert_eq!(fixture.cluster.review_limits(fixture.now), None);
+    stores(&mut fixture, &one_user("", ""));
+    assert_eq!(since(&fixture)[2], Some(fixture.now));
 }
 
 #[test]
 fn a_job_times_out_when_its_account_has_used_up_its_minutes() {
-    let mut kit = stored(&one_user("GrpWall=2", ""));
-    let job = kit.runs("n1");
-    kit.passes(119);
-    assert_eq!(kit.cluster.review_limits(kit.now), None);
-    kit.passes(1);
-    let review = kit.cluster.review_limits(kit.now).expect("two minutes are used");
-    acts(&mut kit, review);
-    assert_eq!(kit.job(job).base, JobBase::Timeout);
+    let mut fixture = stored(&one_user("GrpWall=2", ""));
+    let job = fixture.runs("n1");
+    fixture.passes(119);
+    assert_eq!(fixture.cluster.review_limits(fixture.now), None);
+    fixture.passes(1);
+    let review = fixture.cluster.review_limits(fixture.now).expect("two minutes are used");
+    acts(&mut fixture, review);
+    assert_eq!(fixture.job(job).base, JobBase::Timeout);
 }
 
 #[test]
@@ -242,8 +260,8 @@ fn factors_and_percentages_scale_limits() {
             Reason::AssocGrpCpuRunMinutes,
         ),
     ] {
-        let kit = stored(&one_user(of_account, of_qos));
-        let found = [most, most + 1].map(|cpus| limit_reached(&kit, cpus, 10));
+        let fixture = stored(&one_user(of_account, of_qos));
+        let found = [most, most + 1].map(|cpus| limit_reached(&fixture, cpus, 10));
         assert_eq!(found, [None, Some(reason)], "{of_account} {of_qos}");
     }
 }
@@ -252,12 +270,12 @@ fn factors_and_percentages_scale_limits() {
 fn a_job_without_a_time_limit_gets_the_minutes_that_it_may_use() {
     let mut config = from_storage();
     config.partitions[0].time_default = None;
-    let mut kit =
+    let mut fixture =
         stored_with(config, &one_user("MaxTRESMins=cpu=5", "Flags=DenyOnLimit:MaxTRESMins=cpu=30"));
     let mut spec = JobSpec { time_limit: None, ..spec() };
     spec.size.cpus_min = 4;
-    let job = kit.try_submit(spec).expect("a shorter limit fits");
-    assert_eq!(kit.job(job).time_limit, Limit::Max(7));
+    let job = fixture.try_submit(spec).expect("a shorter limit fits");
+    assert_eq!(fixture.job(job).time_limit, Limit::Max(7));
 }
 
 #[test]
@@ -272,21 +290,22 @@ fn flags_exempt_from_partition_limits() {
         ("PartitionTimeLimit", Errno::InvalidNodeCount),
         ("PartitionTimeLimit,PartitionMinNodes,RequiresReservation", Errno::InvalidQos),
     ] {
-        let mut kit = stored_with(config.clone(), &one_user("", &format!("Flags={flags}")));
-        assert_eq!(kit.try_submit(spec.clone()).expect_err(flags).errno, errno);
+        let mut fixture = stored_with(config.clone(), &one_user("", &format!("Flags={flags}")));
+        assert_eq!(fixture.try_submit(spec.clone()).expect_err(flags).errno, errno);
     }
-    let mut kit = stored_with(config, &one_user("", "Flags=PartitionTimeLimit,PartitionMinNodes"));
-    let job = kit.try_submit(spec).expect("both limits are lifted");
-    kit.starts(job, &["n1"]);
-    assert_eq!(kit.job(job).time_limit, Limit::Max(10));
+    let mut fixture =
+        stored_with(config, &one_user("", "Flags=PartitionTimeLimit,PartitionMinNodes"));
+    let job = fixture.try_submit(spec).expect("both limits are lifted");
+    fixture.starts(job, &["n1"]);
+    assert_eq!(fixture.job(job).time_limit, Limit::Max(10));
 }
 
 #[test]
 fn backfill_reserves_only_above_the_threshold() {
     let reserves = |of_account, of_qos, priority| {
-        let mut kit = stored(&one_user(of_account, of_qos));
-        let job = kit.submits();
-        kit.cluster.may_reserve(&kit.job(job).spec, &"main".into(), priority)
+        let mut fixture = stored(&one_user(of_account, of_qos));
+        let job = fixture.submits();
+        fixture.cluster.may_reserve(&fixture.job(job).spec, &"main".into(), priority)
     };
     assert!(reserves("MinPrioThresh=50", "", 50) && !reserves("MinPrioThresh=50", "", 49));
     assert!(reserves("MinPrioThresh=50", "MinPrioThresh=10", 10));

@@ -6,7 +6,7 @@ use flurm_base::{JobId, Span};
 use flurm_conf::associations::{AdminLevel, Associations, parse};
 
 use crate::assoc::usage::{Rates, Usage};
-use crate::test_support::{ALICE, Kit, config, spec};
+use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{
     Accounting, Actor, Amounts, Command, Errno, FairShare, JobSpec, Multifactor, enforce,
     priority_flags, standings,
@@ -24,8 +24,8 @@ const TREE: &str = "Parent - root\nAccount - a:Fairshare=30\nAccount - b:Fairsha
                     Parent - a\nUser - alice:Fairshare=2\nUser - bob:DefaultAccount=b\n\
                     Parent - b\nUser - bob\nQOS - twice:UsageFactor=2";
 
-fn accounted(text: &str, flags: u16) -> Kit {
-    let mut kit = Kit::new(2);
+fn accounted(text: &str, flags: u16) -> Fixture {
+    let mut fixture = Fixture::new(2);
     let mut config = config(2);
     let half_life = Span::secs(10_000);
     let rules = Multifactor { fairshare: 1_000, half_life, flags, dampening: 1, ..rules() };
@@ -38,129 +38,134 @@ fn accounted(text: &str, flags: u16) -> Kit {
         uids: BTreeMap::from([("alice".into(), ALICE.uid), ("bob".into(), BOB.uid)]),
         ..Accounting::default()
     };
-    kit.apply(&Command::Configure { at: kit.now, config: Box::new(config) });
-    kit
+    fixture.apply(&Command::Configure { at: fixture.now, config: Box::new(config) });
+    fixture
 }
 
 fn rules() -> Multifactor {
     Multifactor { age_max: Span::secs(1_000), ..Multifactor::default() }
 }
 
-fn of(kit: &Kit, account: &str, user: &str) -> FairShare {
-    let rules = kit.cluster.settings().priority.clone().expect("there are rules");
-    let rows = standings(&kit.cluster, &rules, kit.now);
-    let list = kit.cluster.associations().iter();
+fn of(fixture: &Fixture, account: &str, user: &str) -> FairShare {
+    let rules = fixture.cluster.settings().priority.clone().expect("there are rules");
+    let rows = standings(&fixture.cluster, &rules, fixture.now);
+    let list = fixture.cluster.associations().iter();
     let found = list.zip(rows).find(|(one, _)| one.account == account && one.user == user);
     found.expect("there is such an association").1
 }
 
-fn submits(kit: &mut Kit, by: Actor, account: Option<&str>, qos: Option<&str>) -> JobId {
+fn submits(fixture: &mut Fixture, by: Actor, account: Option<&str>, qos: Option<&str>) -> JobId {
     let (account, qos) = (account.map(str::to_owned), qos.map(str::to_owned));
     let spec = JobSpec { uid: by.uid, account, qos, ..spec() };
-    kit.submit_with(None, by, spec).expect("accepted")
+    fixture.submit_with(None, by, spec).expect("accepted")
 }
 
 /// Runs a job of Alice for `seconds`.
-fn runs(kit: &mut Kit, seconds: u64, qos: Option<&str>) {
-    let job = submits(kit, ALICE, None, qos);
-    kit.starts(job, &["n1"]);
-    kit.passes(seconds);
-    kit.ends(job, "n1", 0);
-    kit.epilog(job, "n1");
+fn runs(fixture: &mut Fixture, seconds: u64, qos: Option<&str>) {
+    let job = submits(fixture, ALICE, None, qos);
+    fixture.starts(job, &["n1"]);
+    fixture.passes(seconds);
+    fixture.ends(job, "n1", 0);
+    fixture.epilog(job, "n1");
 }
 
 #[test]
 fn a_job_gets_its_users_default_account() {
-    let mut kit = accounted(TREE, priority_flags::FAIR_TREE);
-    let first = submits(&mut kit, BOB, None, None);
-    assert_eq!(kit.job(first).spec.account.as_deref(), Some("b"));
-    let second = submits(&mut kit, BOB, Some("A"), None);
-    assert_eq!(kit.job(second).spec.account.as_deref(), Some("a"));
-    assert_eq!(kit.job(second).spec.qos.as_deref(), Some("normal"));
-    let refused = |kit: &mut Kit, by: Actor, account: Option<&str>, qos: Option<&str>| {
+    let mut fixture = accounted(TREE, priority_flags::FAIR_TREE);
+    let first = submits(&mut fixture, BOB, None, None);
+    assert_eq!(fixture.job(first).spec.account.as_deref(), Some("b"));
+    let second = submits(&mut fixture, BOB, Some("A"), None);
+    assert_eq!(fixture.job(second).spec.account.as_deref(), Some("a"));
+    assert_eq!(fixture.job(second).spec.qos.as_deref(), Some("normal"));
+    let refused = |fixture: &mut Fixture, by: Actor, account: Option<&str>, qos: Option<&str>| {
         let (account, qos) = (account.map(str::to_owned), qos.map(str::to_owned));
         let spec = JobSpec { uid: by.uid, account, qos, ..spec() };
-        kit.submit_with(None, by, spec).expect_err("refused").errno
+        fixture.submit_with(None, by, spec).expect_err("refused").errno
     };
-    assert_eq!(refused(&mut kit, ALICE, Some("b"), None), Errno::InvalidAccount);
-    assert_eq!(refused(&mut kit, ALICE, None, Some("no")), Errno::InvalidQos);
+    assert_eq!(refused(&mut fixture, ALICE, Some("b"), None), Errno::InvalidAccount);
+    assert_eq!(refused(&mut fixture, ALICE, None, Some("no")), Errno::InvalidQos);
     let stranger = Actor { uid: 77, privileged: false };
-    assert_eq!(refused(&mut kit, stranger, None, None), Errno::InvalidAccount);
+    assert_eq!(refused(&mut fixture, stranger, None, None), Errno::InvalidAccount);
 }
 
 #[test]
 fn usage_is_charged_to_ancestors_and_decays() {
-    let mut kit = accounted(TREE, priority_flags::FAIR_TREE);
-    runs(&mut kit, 100, None);
-    let cpus = kit.cluster.jobs().next().and_then(|job| job.allocation.as_ref()).expect("it ran");
+    let mut fixture = accounted(TREE, priority_flags::FAIR_TREE);
+    runs(&mut fixture, 100, None);
+    let cpus =
+        fixture.cluster.jobs().next().and_then(|job| job.allocation.as_ref()).expect("it ran");
     let cpus = f64::from(cpus.cpus());
     for (account, user) in [("a", "alice"), ("a", ""), ("root", "")] {
-        let used = of(&kit, account, user).usage.raw_s();
+        let used = of(&fixture, account, user).usage.raw_s();
         assert!((99.0..=100.0).contains(&(used / cpus)), "{account} {user}: {used}");
     }
-    assert_eq!(of(&kit, "b", "bob").usage.raw_s(), 0.0);
-    kit.passes(10_000);
-    let used = of(&kit, "a", "alice").usage.raw_s() / cpus;
+    assert_eq!(of(&fixture, "b", "bob").usage.raw_s(), 0.0);
+    fixture.passes(10_000);
+    let used = of(&fixture, "a", "alice").usage.raw_s() / cpus;
     assert!((49.0..=50.0).contains(&used), "half is left: {used}");
-    runs(&mut kit, 100, Some("twice"));
-    let used = of(&kit, "a", "alice").usage.raw_s() / cpus;
+    runs(&mut fixture, 100, Some("twice"));
+    let used = of(&fixture, "a", "alice").usage.raw_s() / cpus;
     assert!((245.0..=250.0).contains(&used), "and twice as much came: {used}");
 }
 
 #[test]
 fn a_running_job_counts_while_it_runs() {
-    let mut kit = accounted(TREE, priority_flags::FAIR_TREE);
-    let job = submits(&mut kit, ALICE, None, None);
-    kit.starts(job, &["n1"]);
-    kit.passes(50);
-    let before = of(&kit, "a", "alice").usage.raw_s();
-    kit.passes(50);
-    let after = of(&kit, "a", "alice").usage.raw_s();
+    let mut fixture = accounted(TREE, priority_flags::FAIR_TREE);
+    let job = submits(&mut fixture, ALICE, None, None);
+    fixture.starts(job, &["n1"]);
+    fixture.passes(50);
+    let before = of(&fixture, "a", "alice").usage.raw_s();
+    fixture.passes(50);
+    let after = of(&fixture, "a", "alice").usage.raw_s();
     assert!(before > 0.0 && after > 1.9 * before, "{before} {after}");
-    kit.ends(job, "n1", 0);
-    assert_eq!(of(&kit, "a", "alice").usage.raw_s().round(), after.round(), "it is counted once");
+    fixture.ends(job, "n1", 0);
+    assert_eq!(
+        of(&fixture, "a", "alice").usage.raw_s().round(),
+        after.round(),
+        "it is counted once"
+    );
 }
 
 #[test]
 fn the_fair_tree_ranks_level_by_level() {
-    let mut kit = accounted(TREE, priority_flags::FAIR_TREE);
-    let factors = |kit: &Kit| {
+    let mut fixture = accounted(TREE, priority_flags::FAIR_TREE);
+    let factors = |fixture: &Fixture| {
         [("a", "alice"), ("a", "bob"), ("b", "bob")]
-            .map(|(account, user)| of(kit, account, user).factor)
+            .map(|(account, user)| of(fixture, account, user).factor)
     };
-    assert_eq!(factors(&kit), [1.0; 3], "nobody has used anything");
-    runs(&mut kit, 100, None);
-    assert_eq!(factors(&kit), [1.0 / 3.0, 2.0 / 3.0, 1.0]);
-    let (alice, a) = (of(&kit, "a", "alice"), of(&kit, "a", ""));
+    assert_eq!(factors(&fixture), [1.0; 3], "nobody has used anything");
+    runs(&mut fixture, 100, None);
+    assert_eq!(factors(&fixture), [1.0 / 3.0, 2.0 / 3.0, 1.0]);
+    let (alice, a) = (of(&fixture, "a", "alice"), of(&fixture, "a", ""));
     assert_eq!((alice.shares_norm, a.shares_norm), (2.0 / 3.0, 0.75), "of its level");
     assert_eq!((alice.level, a.level), (2.0 / 3.0, 0.75));
-    assert_eq!(of(&kit, "b", "bob").level, f64::INFINITY);
+    assert_eq!(of(&fixture, "b", "bob").level, f64::INFINITY);
 }
 
 #[test]
 fn classic_factor_falls_exponentially_with_usage() {
-    let mut kit = accounted(TREE, 0);
-    runs(&mut kit, 100, None);
-    let alice = of(&kit, "a", "alice");
+    let mut fixture = accounted(TREE, 0);
+    runs(&mut fixture, 100, None);
+    let alice = of(&fixture, "a", "alice");
     assert_eq!(alice.shares_norm, 0.75 * (2.0 / 3.0), "of all");
     assert_eq!((alice.usage_norm, alice.usage_effective), (1.0, 1.0));
     assert!((alice.factor - 0.25).abs() < 1e-9, "2 to the power of minus 2: {}", alice.factor);
-    let bob = of(&kit, "a", "bob");
+    let bob = of(&fixture, "a", "bob");
     // Bob has a third of the shares, so he is charged a third of the account's other usage.
     assert!((bob.usage_effective - 1.0 / 3.0).abs() < 1e-9);
     assert!((bob.factor - 2f64.powf(-(1.0 / 3.0) / 0.25)).abs() < 1e-9);
-    assert_eq!(of(&kit, "b", "bob").factor, 1.0);
+    assert_eq!(of(&fixture, "b", "bob").factor, 1.0);
 }
 
 #[test]
 fn fairshare_parent_inherits_the_parents_factor() {
     let text = TREE.replace("User - alice:Fairshare=2", "User - alice:Fairshare=parent");
-    let mut kit = accounted(&text, 0);
-    runs(&mut kit, 100, None);
-    let (alice, a) = (of(&kit, "a", "alice"), of(&kit, "a", ""));
+    let mut fixture = accounted(&text, 0);
+    runs(&mut fixture, 100, None);
+    let (alice, a) = (of(&fixture, "a", "alice"), of(&fixture, "a", ""));
     assert_eq!((alice.shares_norm, alice.factor), (a.shares_norm, a.factor));
-    let kit = accounted(&text, priority_flags::FAIR_TREE);
-    assert_eq!(of(&kit, "a", "alice").level, f64::INFINITY);
+    let fixture = accounted(&text, priority_flags::FAIR_TREE);
+    assert_eq!(of(&fixture, "a", "alice").level, f64::INFINITY);
 }
 
 #[test]
@@ -178,8 +183,8 @@ fn parse_errors_report_their_lines() {
 fn coordinators_have_the_accounts_below_too() {
     let text = "Parent - root\nAccount - a\nAccount - b\nParent - a\nAccount - c\n\
                 User - alice:Coordinator=a:AdminLevel=Operator\nUser - bob:Coordinator='c,b'";
-    let kit = accounted(text, 0);
-    let accounting = &kit.cluster.settings().accounting;
+    let fixture = accounted(text, 0);
+    let accounting = &fixture.cluster.settings().accounting;
     let of = |by: Actor| {
         let accounts = ["root", "a", "b", "c"].into_iter();
         accounts.filter(|account| accounting.coordinates(by.uid, account)).collect::<Vec<_>>()
@@ -187,38 +192,38 @@ fn coordinators_have_the_accounts_below_too() {
     assert_eq!((of(ALICE), of(BOB)), (vec!["a", "c"], vec!["b", "c"]));
     assert_eq!(accounting.admin_level(ALICE.uid), Some(AdminLevel::Operator));
     assert_eq!(accounting.admin_level(BOB.uid), None);
-    for (wrong, said) in [
+    for (wrong, message) in [
         ("User - alice:Coordinator=x", "unknown account x"),
         ("User - alice:AdminLevel=boss", "expected None, Operator or Administrator"),
     ] {
         let load = |_: &str| Ok(wrong.to_owned());
         let errors = parse(&load, "associations.conf").expect_err("it is wrong");
-        assert!(errors.iter().any(|one| one.to_string().contains(said)), "{errors:?}");
+        assert!(errors.iter().any(|one| one.to_string().contains(message)), "{errors:?}");
     }
 }
 
 #[test]
 fn daily_reset_clears_usage() {
-    let mut kit = accounted(TREE, 0);
+    let mut fixture = accounted(TREE, 0);
     let mut config = config(2);
-    config.settings = kit.cluster.settings().clone();
+    config.settings = fixture.cluster.settings().clone();
     let rules = config.settings.priority.as_mut().expect("there are rules");
     (rules.reset, rules.half_life) = (Some(crate::UsageReset::Daily), Span(0));
-    kit.apply(&Command::Configure { at: kit.now, config: Box::new(config) });
-    let to_midnight = 86_400 - kit.now.secs().rem_euclid(86_400) as u64;
-    kit.passes(to_midnight - 1_000);
-    runs(&mut kit, 500, None);
-    assert!(of(&kit, "a", "alice").usage.raw_s() >= 500.0);
-    let job = submits(&mut kit, ALICE, None, None);
-    kit.starts(job, &["n1"]);
-    kit.passes(1_000);
-    let late = of(&kit, "a", "alice").usage.wall_s();
+    fixture.apply(&Command::Configure { at: fixture.now, config: Box::new(config) });
+    let to_midnight = 86_400 - fixture.now.secs().rem_euclid(86_400) as u64;
+    fixture.passes(to_midnight - 1_000);
+    runs(&mut fixture, 500, None);
+    assert!(of(&fixture, "a", "alice").usage.raw_s() >= 500.0);
+    let job = submits(&mut fixture, ALICE, None, None);
+    fixture.starts(job, &["n1"]);
+    fixture.passes(1_000);
+    let late = of(&fixture, "a", "alice").usage.wall_s();
     assert!((400.0..=500.0).contains(&late), "since midnight: {late}");
-    kit.ends(job, "n1", 0);
-    kit.epilog(job, "n1");
-    assert_eq!(of(&kit, "a", "alice").usage.wall_s(), late);
-    kit.passes(90_000);
-    assert_eq!(of(&kit, "a", "alice").usage.raw_s(), 0.0);
+    fixture.ends(job, "n1", 0);
+    fixture.epilog(job, "n1");
+    assert_eq!(of(&fixture, "a", "alice").usage.wall_s(), late);
+    fixture.passes(90_000);
+    assert_eq!(of(&fixture, "a", "alice").usage.raw_s(), 0.0);
 }
 
 /// Fair Tree results that Slurm's testsuite expects. Columns: account, user, raw shares, normalized
@@ -309,7 +314,7 @@ fn differences(table: &str, flags: u16) -> Vec<String> {
         };
         text += &format!("{line}:Fairshare={}\n", row[2]);
     }
-    let mut kit = accounted(&text, flags);
+    let mut fixture = accounted(&text, flags);
     let rates = Rates {
         amounts: Amounts { billing: 1_000, ..Amounts::default() },
         factor: 1_000,
@@ -317,18 +322,18 @@ fn differences(table: &str, flags: u16) -> Vec<String> {
     };
     for row in &rows {
         let (account, used) = (row[0].split('<').next().unwrap(), row[4].parse().unwrap());
-        let used = Usage::of_run(kit.now - Span::secs(used), kit.now, &rates, Span(0));
+        let used = Usage::of_run(fixture.now - Span::secs(used), fixture.now, &rates, Span(0));
         let key = (account.to_lowercase(), row[1].to_lowercase(), String::new());
-        kit.cluster.usage.insert(key, used);
+        fixture.cluster.usage.insert(key, used);
     }
     let top = |row: &&Vec<&str>| row[0].ends_with("<root") || row[0] == "root";
     let all = rows.iter().filter(top).map(|row| row[4].parse::<u64>().unwrap()).sum();
-    let used = Usage::of_run(kit.now - Span::secs(all), kit.now, &rates, Span(0));
-    kit.cluster.usage.insert(("root".into(), String::new(), String::new()), used);
+    let used = Usage::of_run(fixture.now - Span::secs(all), fixture.now, &rates, Span(0));
+    fixture.cluster.usage.insert(("root".into(), String::new(), String::new()), used);
     let mut found = Vec::new();
     for row in &rows {
         let account = row[0].split('<').next().unwrap().to_lowercase();
-        let standing = of(&kit, &account, &row[1].to_lowercase());
+        let standing = of(&fixture, &account, &row[1].to_lowercase());
         let actual = [
             (3, standing.shares_norm),
             (5, standing.usage_norm),

@@ -136,58 +136,67 @@ mod tests {
     use flurm_base::Span;
 
     use super::*;
-    use crate::test_support::{Kit, config, facts, name};
+    use crate::test_support::{Fixture, config, facts, name};
     use crate::{ClusterAct, NodeStateChange};
 
-    fn begin(kit: &mut Kit) {
+    fn begin(fixture: &mut Fixture) {
         let act = ClusterAct::BeginEpoch(NewEpoch::default());
-        kit.apply(&Command::OfCluster { at: kit.now, act });
+        fixture.apply(&Command::OfCluster { at: fixture.now, act });
     }
 
     #[test]
     fn orders_of_a_new_epoch_outrank_every_earlier_term() {
-        let mut kit = Kit::new(1);
-        assert_eq!(kit.cluster.order_term(7), 7);
+        let mut fixture = Fixture::new(1);
+        assert_eq!(fixture.cluster.order_term(7), 7);
         for _ in 0..2 {
-            let before = kit.cluster.order_term(4_000_000_000);
-            begin(&mut kit);
-            assert!(kit.cluster.order_term(1) > before);
+            let before = fixture.cluster.order_term(4_000_000_000);
+            begin(&mut fixture);
+            assert!(fixture.cluster.order_term(1) > before);
         }
     }
 
     #[test]
     fn a_node_is_awaited_until_it_is_clean_or_down() {
-        let mut kit = Kit::new(3);
-        let job = kit.submits();
-        let attempt = kit.cluster.job(job).unwrap().attempt;
-        begin(&mut kit);
-        assert!(kit.cluster.job(job).unwrap().attempt > attempt);
-        kit.registers_with("n1", facts(), &[]);
-        kit.registers_with("n2", facts(), &[(job, attempt)]);
-        kit.operator("n3", NodeStateChange::Down);
-        assert!(kit.cluster.awaited_nodes().eq([&name("n2")]));
-        kit.apply(&Command::EpilogComplete { at: kit.now, job, attempt, node: name("n2"), rc: 0 });
-        assert_eq!(kit.cluster.awaited_nodes().len(), 0);
+        let mut fixture = Fixture::new(3);
+        let job = fixture.submits();
+        let attempt = fixture.cluster.job(job).unwrap().attempt;
+        begin(&mut fixture);
+        assert!(fixture.cluster.job(job).unwrap().attempt > attempt);
+        fixture.registers_with("n1", facts(), &[]);
+        fixture.registers_with("n2", facts(), &[(job, attempt)]);
+        fixture.operator("n3", NodeStateChange::Down);
+        assert!(fixture.cluster.awaited_nodes().eq([&name("n2")]));
+        fixture.apply(&Command::EpilogComplete {
+            at: fixture.now,
+            job,
+            attempt,
+            node: name("n2"),
+            rc: 0,
+        });
+        assert_eq!(fixture.cluster.awaited_nodes().len(), 0);
     }
 
     #[test]
     fn the_gap_in_job_ids_grows_with_the_age_of_the_state() {
-        let mut kit = Kit::new(1);
-        kit.submits();
-        assert_eq!(kit.cluster.job_id_after_gap(kit.now), 1_000_002);
-        assert_eq!(kit.cluster.job_id_after_gap(kit.now + Span::secs(2 * DAY_SECONDS)), 3_000_002);
+        let mut fixture = Fixture::new(1);
+        fixture.submits();
+        assert_eq!(fixture.cluster.job_id_after_gap(fixture.now), 1_000_002);
+        assert_eq!(
+            fixture.cluster.job_id_after_gap(fixture.now + Span::secs(2 * DAY_SECONDS)),
+            3_000_002
+        );
         let mut small = config(1);
         small.settings.job_id_max = 100;
-        kit.configure(small);
-        assert_eq!(kit.cluster.job_id_after_gap(kit.now), 52);
+        fixture.configure(small);
+        assert_eq!(fixture.cluster.job_id_after_gap(fixture.now), 52);
     }
 
     #[test]
     fn clearing_drops_jobs_and_continues_their_ids() {
-        let mut kit = Kit::new(1);
-        kit.submits();
-        kit.cluster = kit.cluster.cleared();
-        kit.configure(config(1));
-        assert_eq!((kit.cluster.jobs_count(), kit.cluster.job_id_next()), (0, 2));
+        let mut fixture = Fixture::new(1);
+        fixture.submits();
+        fixture.cluster = fixture.cluster.cleared();
+        fixture.configure(config(1));
+        assert_eq!((fixture.cluster.jobs_count(), fixture.cluster.job_id_next()), (0, 2));
     }
 }

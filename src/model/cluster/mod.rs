@@ -246,7 +246,7 @@ impl Cluster {
     }
 
     /// [`Self::array_index`] in standard collections, which the first call after a change builds.
-    pub fn array(&self, array: JobId) -> Option<&crate::ArrayUse> {
+    pub fn array(&self, array: JobId) -> Option<&crate::ArrayIndexCopy> {
         self.array_index(array).map(crate::ArrayIndex::as_use)
     }
 

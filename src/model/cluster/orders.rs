@@ -217,22 +217,26 @@ fn awaits_suspension(job: &Job, node: &NodeName, resume: bool, sequence: u32) ->
 
 #[cfg(test)]
 mod tests {
-    use crate::test_support::{ALICE, Kit};
+    use crate::test_support::{ALICE, Fixture};
 
     #[test]
     fn an_order_applies_until_it_is_confirmed_or_superseded() {
-        let mut kit = Kit::new(2);
-        let job = kit.submits();
-        kit.starts(job, &["n1", "n2"]);
-        let mut orders: Vec<_> = kit.cluster.outstanding().collect();
-        kit.cancels(job, ALICE);
-        orders.extend(kit.cluster.outstanding());
-        let applies =
-            |kit: &Kit| Vec::from_iter(orders.iter().map(|it| kit.cluster.is_outstanding(it)));
-        assert_eq!(applies(&kit), [false, true, true]);
-        kit.epilog(job, "n2");
-        assert_eq!((applies(&kit), kit.cluster.order_sources()), (vec![false, true, false], 1));
-        kit.epilog(job, "n1");
-        assert_eq!((applies(&kit), kit.cluster.order_sources()), (vec![false; 3], 0));
+        let mut fixture = Fixture::new(2);
+        let job = fixture.submits();
+        fixture.starts(job, &["n1", "n2"]);
+        let mut orders: Vec<_> = fixture.cluster.outstanding().collect();
+        fixture.cancels(job, ALICE);
+        orders.extend(fixture.cluster.outstanding());
+        let applies = |fixture: &Fixture| {
+            Vec::from_iter(orders.iter().map(|it| fixture.cluster.is_outstanding(it)))
+        };
+        assert_eq!(applies(&fixture), [false, true, true]);
+        fixture.epilog(job, "n2");
+        assert_eq!(
+            (applies(&fixture), fixture.cluster.order_sources()),
+            (vec![false, true, false], 1)
+        );
+        fixture.epilog(job, "n1");
+        assert_eq!((applies(&fixture), fixture.cluster.order_sources()), (vec![false; 3], 0));
     }
 }

@@ -6,7 +6,7 @@ use flurm_base::{AttemptId, JobId, RequestKey, Time};
 use proptest::prelude::*;
 
 use crate::test_support::{
-    ALICE, Kit, NODE_CPUS, NODE_MEMORY_MB, ROOT, config, facts, name, names_job, spec,
+    ALICE, Fixture, NODE_CPUS, NODE_MEMORY_MB, ROOT, config, facts, name, names_job, spec,
 };
 use crate::{
     Actor, AllocClient, AllocationNotice, Applied, BatchEnd, Cluster, Command, DownCause, Event,
@@ -131,9 +131,9 @@ impl Step {
         }
     }
 
-    fn command(self, kit: &Kit) -> Command {
-        let at = kit.now;
-        let (job, attempt) = self.job(&kit.cluster);
+    fn command(self, fixture: &Fixture) -> Command {
+        let at = fixture.now;
+        let (job, attempt) = self.job(&fixture.cluster);
         let node = self.node();
         match self.kind {
             0..=3 => {
@@ -143,7 +143,7 @@ impl Step {
             }
             4..=8 => {
                 let reasons = vec![(job, Reason::Resources)];
-                Command::Schedule { at, starts: vec![self.start(&kit.cluster)], reasons }
+                Command::Schedule { at, starts: vec![self.start(&fixture.cluster)], reasons }
             }
             9..=10 => Command::LaunchConfirmed { at, job, attempt, node },
             11 => {
@@ -175,24 +175,24 @@ impl Step {
                 let flags = RequeueFlags { hold, ..RequeueFlags::default() };
                 Command::Requeue { at, job, by: self.by(), flags }
             }
-            20 => self.node_command(at, node, &kit.cluster),
+            20 => self.node_command(at, node, &fixture.cluster),
             21 => Command::NodeDown { at, node, cause: DownCause::Silence },
             22 => self.operator_command(at, node),
             23 => self.update_command(at, job),
             24 => self.configuration(at),
             26..=33 => self.step_command(at, job, attempt),
-            38..=45 => self.power_command(at, node, kit),
+            38..=45 => self.power_command(at, node, fixture),
             50 => Command::OfCluster { at, act: crate::ClusterAct::Finalize(20) },
-            46..=49 => self.preemption_command(at, (job, attempt), kit),
+            46..=49 => self.preemption_command(at, (job, attempt), fixture),
             37 => Command::Top { at, by: self.by(), jobs: vec![job, JobId(7)] },
             34 | 35 => Command::Suspend { at, job, by: ROOT, resume: self.kind == 35 },
             36 => {
-                let last = kit.cluster.job(job).and_then(|job| job.suspension.as_ref());
+                let last = fixture.cluster.job(job).and_then(|job| job.suspension.as_ref());
                 let sequence = last.map_or(1, |last| last.sequence) - u32::from(self.x > 200);
                 Command::SuspensionTold { at, job, attempt, node, sequence }
             }
             _ => match self.x % 7 {
-                5 | 6 => self.trigger_command(at, job, node, &kit.cluster),
+                5 | 6 => self.trigger_command(at, job, node, &fixture.cluster),
                 0 => Command::Purge { at },
                 1 => Command::TimeLimitReached { at, job, attempt },
                 4 => Command::Warn { at, job, attempt },
@@ -203,13 +203,13 @@ impl Step {
     }
 
     /// A preemption or gang scheduling command.
-    fn preemption_command(self, at: Time, one: (JobId, AttemptId), kit: &Kit) -> Command {
-        let holding = kit.cluster.holding().map(|job| (job.id, job.attempt));
+    fn preemption_command(self, at: Time, one: (JobId, AttemptId), fixture: &Fixture) -> Command {
+        let holding = fixture.cluster.holding().map(|job| (job.id, job.attempt));
         let (odd, even): (Vec<_>, Vec<_>) =
             holding.partition(|(job, _)| (job.0 + u32::from(self.node)) % 2 == 1);
         match self.kind {
             46 => {
-                let waiting = kit.cluster.pending().nth(usize::from(self.node % 3));
+                let waiting = fixture.cluster.pending().nth(usize::from(self.node % 3));
                 let (job, attempt) = waiting.map_or(one, |job| (job.id, job.attempt));
                 let partition = if self.x > 128 { "main" } else { "short" };
                 Command::Preempt { at, job, attempt, partition: partition.into(), victims: odd }
@@ -221,10 +221,10 @@ impl Step {
     }
 
     /// A reboot or power saving command, usually one that is due.
-    fn power_command(self, at: Time, node: NodeName, kit: &Kit) -> Command {
-        let due = kit.cluster.power_due(at);
-        let told = kit.cluster.power_orders();
-        match (self.kind, due.into_iter().next(), told.into_iter().next()) {
+    fn power_command(self, at: Time, node: NodeName, fixture: &Fixture) -> Command {
+        let due = fixture.cluster.power_due(at);
+        let reported = fixture.cluster.power_orders();
+        match (self.kind, due.into_iter().next(), reported.into_iter().next()) {
             (38..=41, Some((step, nodes)), _) => Command::Power { at, step, nodes },
             (42, _, Some(crate::Order::Power { program, since, nodes })) => {
                 Command::PowerTold { at, program, since, nodes }
@@ -364,9 +364,9 @@ impl Step {
     fn node_command(self, at: Time, node: NodeName, cluster: &Cluster) -> Command {
         let attempts = cluster.jobs_on(&node).map(|job| (job.id, job.attempt));
         let running = attempts.filter(|_| self.x % 4 != 1).collect();
-        let told = cluster.node(&node).and_then(|node| node.power.boot_asked);
-        let told = told.filter(|_| self.x.is_multiple_of(2));
-        let boot = told.or(Some(Time::from_secs(1_000 + i64::from(self.x / 64) * 1_000)));
+        let reported = cluster.node(&node).and_then(|node| node.power.boot_asked);
+        let reported = reported.filter(|_| self.x.is_multiple_of(2));
+        let boot = reported.or(Some(Time::from_secs(1_000 + i64::from(self.x / 64) * 1_000)));
         let gres = (!self.x.is_multiple_of(3)).then(|| String::from("gpu:a:3(IDX),gpu:b:1"));
         let facts = NodeFacts { boot, daemon_start: boot, gres, ..facts() };
         Command::NodeRegistered { at, node, facts: Box::new(facts), running }
@@ -562,7 +562,7 @@ fn check_events(before: &Cluster, after: &Cluster, events: &[Event]) {
 
 #[test]
 fn many_nodes_come_in_the_order_of_the_configuration() {
-    let cluster = Kit::new(120).cluster;
+    let cluster = Fixture::new(120).cluster;
     let names = cluster.nodes().map(|node| node.conf.name.to_string());
     assert!(names.eq((1..=120).map(|at| format!("n{at}"))));
     let partition = cluster.partition_default().unwrap().conf.name.as_str();
@@ -576,49 +576,49 @@ proptest! {
 
     #[test]
     fn invariants_hold_for_random_commands(steps in steps()) {
-        let mut kit = Kit::new(NODES);
+        let mut fixture = Fixture::new(NODES);
         let mut oracle = Oracle::default();
         for step in steps {
-            let before = kit.cluster.clone();
-            let command = step.command(&kit);
-            let applied = kit.apply(&command);
-            oracle.check(&before, &command, &applied, &kit.cluster);
-            kit.passes(u64::from(step.x));
+            let before = fixture.cluster.clone();
+            let command = step.command(&fixture);
+            let applied = fixture.apply(&command);
+            oracle.check(&before, &command, &applied, &fixture.cluster);
+            fixture.passes(u64::from(step.x));
         }
     }
 
     #[test]
     fn replicas_agree_across_a_restart(steps in steps(), restart in 0usize..120) {
-        let mut kit = Kit::new(NODES);
-        let mut other = kit.cluster.clone();
+        let mut fixture = Fixture::new(NODES);
+        let mut other = fixture.cluster.clone();
         for (at, step) in steps.into_iter().enumerate() {
-            let bytes = step.command(&kit).encode();
+            let bytes = step.command(&fixture).encode();
             let command = Command::decode(&bytes).expect("what was encoded decodes");
             prop_assert_eq!(&command.encode(), &bytes);
             if at == restart {
                 other = Cluster::restore(&other.snapshot()).expect("a snapshot restores");
             }
-            prop_assert_eq!(kit.apply(&command), other.apply(&command));
-            kit.passes(u64::from(step.x));
+            prop_assert_eq!(fixture.apply(&command), other.apply(&command));
+            fixture.passes(u64::from(step.x));
         }
-        prop_assert!(kit.cluster == other);
-        prop_assert_eq!(kit.cluster.snapshot(), other.snapshot());
+        prop_assert!(fixture.cluster == other);
+        prop_assert_eq!(fixture.cluster.snapshot(), other.snapshot());
     }
 
     #[test]
     fn earlier_versions_stay_unchanged_and_tell_the_changes(steps in steps()) {
-        let mut kit = Kit::new(NODES);
+        let mut fixture = Fixture::new(NODES);
         let mut versions = Vec::new();
         for (at, step) in steps.iter().enumerate() {
             if at % 40 == 0 {
                 // More jobs than one leaf of the tree holds.
-                (0..20).for_each(|_| _ = kit.try_submit(spec()));
-                versions.push((kit.cluster.clone(), kit.cluster.snapshot()));
+                (0..20).for_each(|_| _ = fixture.try_submit(spec()));
+                versions.push((fixture.cluster.clone(), fixture.cluster.snapshot()));
             }
-            let command = step.command(&kit);
-            kit.cluster.apply(&command);
+            let command = step.command(&fixture);
+            fixture.cluster.apply(&command);
         }
-        let newest = &kit.cluster;
+        let newest = &fixture.cluster;
         for (older, bytes) in &versions {
             prop_assert_eq!(&older.snapshot(), bytes);
             prop_assert_eq!(older.check(), Ok(()));
@@ -632,42 +632,42 @@ proptest! {
 
     #[test]
     fn confirming_all_orders_frees_all_resources(steps in steps()) {
-        let mut kit = Kit::new(NODES);
+        let mut fixture = Fixture::new(NODES);
         for step in steps {
-            let command = step.command(&kit);
-            kit.apply(&command);
-            kit.passes(u64::from(step.x));
+            let command = step.command(&fixture);
+            fixture.apply(&command);
+            fixture.passes(u64::from(step.x));
         }
-        drain(&mut kit);
-        for job in kit.cluster.jobs() {
+        drain(&mut fixture);
+        for job in fixture.cluster.jobs() {
             prop_assert!(job.is_finished() || job.is_startable(), "{:?}", job);
         }
-        prop_assert_eq!(kit.cluster.outstanding().count(), 0);
-        prop_assert!(kit.cluster.nodes().all(|node| kit.cluster.node_use(&node.conf.name).jobs == 0));
+        prop_assert_eq!(fixture.cluster.outstanding().count(), 0);
+        prop_assert!(fixture.cluster.nodes().all(|node| fixture.cluster.node_use(&node.conf.name).jobs == 0));
     }
 
     #[test]
     fn damaged_bytes_are_an_error_and_never_a_panic(
         steps in steps(), at in any::<prop::sample::Index>(), flip in 1u8..,
     ) {
-        let kit = Kit::new(NODES);
-        let mut bytes = steps[0].command(&kit).encode();
+        let fixture = Fixture::new(NODES);
+        let mut bytes = steps[0].command(&fixture).encode();
         prop_assert!(Command::decode(&bytes[..at.index(bytes.len())]).is_err());
         let place = at.index(bytes.len());
         bytes[place] ^= flip;
         if let Ok(command) = Command::decode(&bytes) {
-            let mut kit = kit;
-            kit.apply(&command);
+            let mut fixture = fixture;
+            fixture.apply(&command);
         }
     }
 }
 
 /// Confirms all orders and cancels running jobs until none remain. A job's mail takes one round per
 /// message.
-fn drain(kit: &mut Kit) {
+fn drain(fixture: &mut Fixture) {
     for _round in 0..4 + crate::services::mail::MAIL_QUEUE_MAX {
-        let orders: Vec<crate::Order> = kit.cluster.outstanding().collect();
-        let at = kit.now;
+        let orders: Vec<crate::Order> = fixture.cluster.outstanding().collect();
+        let at = fixture.now;
         for order in orders {
             let command = match order {
                 crate::Order::Launch { job, attempt, node } => {
@@ -710,13 +710,14 @@ fn drain(kit: &mut Kit) {
                     Command::SuspensionTold { at, job, attempt, node, sequence }
                 }
             };
-            kit.apply(&command);
+            fixture.apply(&command);
         }
         use crate::JobBase::{Running, Suspended};
         let runs = |job: &&Job| matches!(job.base, Running | Suspended);
-        let running: Vec<JobId> = kit.cluster.holding().filter(runs).map(|job| job.id).collect();
+        let running: Vec<JobId> =
+            fixture.cluster.holding().filter(runs).map(|job| job.id).collect();
         for job in running {
-            assert_eq!(kit.cancels(job, ROOT), Reply::Done);
+            assert_eq!(fixture.cancels(job, ROOT), Reply::Done);
         }
     }
 }

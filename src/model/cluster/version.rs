@@ -138,43 +138,45 @@ impl Command {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{Kit, config};
+    use crate::test_support::{Fixture, config};
     use crate::{SiteFactorAct, codec::HEADER_BYTES};
 
-    fn finalize(kit: &mut Kit, version: u8) -> Reply {
-        kit.apply(&Command::OfCluster { at: kit.now, act: ClusterAct::Finalize(version) }).reply
+    fn finalize(fixture: &mut Fixture, version: u8) -> Reply {
+        fixture
+            .apply(&Command::OfCluster { at: fixture.now, act: ClusterAct::Finalize(version) })
+            .reply
     }
 
     #[test]
     fn new_formats_and_commands_wait_for_finalize() {
-        let mut kit = Kit::new(1);
-        let at = kit.now;
+        let mut fixture = Fixture::new(1);
+        let at = fixture.now;
         let (old, new) =
             (Command::Purge { at }, Command::OfSiteFactor { at, act: SiteFactorAct::Script(None) });
         let formats = |cluster: &Cluster| {
             let of = |command: &Command| command.encode_for(cluster).ok().map(|bytes| bytes[1]);
             (cluster.snapshot()[HEADER_BYTES - 1], of(&old), of(&new))
         };
-        assert_eq!(formats(&kit.cluster), (17, Some(17), None));
-        assert!(matches!(kit.apply(&new).reply, Reply::Refused(_)));
-        assert_eq!(finalize(&mut kit, 18), Reply::Done);
-        assert_eq!(formats(&kit.cluster), (18, Some(18), Some(18)));
+        assert_eq!(formats(&fixture.cluster), (17, Some(17), None));
+        assert!(matches!(fixture.apply(&new).reply, Reply::Refused(_)));
+        assert_eq!(finalize(&mut fixture, 18), Reply::Done);
+        assert_eq!(formats(&fixture.cluster), (18, Some(18), Some(18)));
     }
 
     #[test]
     fn the_version_never_falls_and_never_exceeds_the_binary() {
-        let mut kit = Kit::new(1);
-        assert!(matches!(finalize(&mut kit, FORMAT_VERSION + 1), Reply::Refused(_)));
-        assert_eq!(finalize(&mut kit, FORMAT_VERSION), Reply::Done);
-        assert_eq!(finalize(&mut kit, CLUSTER_VERSION_OLDEST), Reply::Stale);
-        assert_eq!(kit.cluster.version(), FORMAT_VERSION);
+        let mut fixture = Fixture::new(1);
+        assert!(matches!(finalize(&mut fixture, FORMAT_VERSION + 1), Reply::Refused(_)));
+        assert_eq!(finalize(&mut fixture, FORMAT_VERSION), Reply::Done);
+        assert_eq!(finalize(&mut fixture, CLUSTER_VERSION_OLDEST), Reply::Stale);
+        assert_eq!(fixture.cluster.version(), FORMAT_VERSION);
     }
 
     #[test]
     fn state_before_finalize_survives_its_own_format() {
-        let mut kit = Kit::new(1);
-        kit.configure(config(2));
-        kit.runs("n1");
-        assert!(Cluster::restore(&kit.cluster.snapshot()).unwrap() == kit.cluster);
+        let mut fixture = Fixture::new(1);
+        fixture.configure(config(2));
+        fixture.runs("n1");
+        assert!(Cluster::restore(&fixture.cluster.snapshot()).unwrap() == fixture.cluster);
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use flurm_base::{AttemptId, JobId, RequestKey, Time, hex};
 
-use crate::test_support::{ALICE, Kit, ROOT, config, facts, name, spec};
+use crate::test_support::{ALICE, Fixture, ROOT, config, facts, name, spec};
 use crate::{
     AllocClient, AllocationNotice, ArrayRequest, BatchEnd, CLUSTER_VERSION_OLDEST, Cluster,
     ClusterAct, CodecError, Command, DownCause, FORMAT_VERSION, JobChanges, JobSpec, Limit,
@@ -180,13 +180,13 @@ fn arrays(at: Time) -> Vec<(&'static str, Command)> {
 fn steps(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Command)> {
     let (key, step) = (Some(RequestKey([9; 16])), 2);
     let client = Box::new(client());
-    let told = Command::NewsTold { at, job, attempt, news: AllocationNotice::Over };
+    let reported = Command::NewsTold { at, job, attempt, news: AllocationNotice::Over };
     let range = (0, 1);
     vec![
         ("allocate", Command::Allocate { at, key, by: ALICE, spec: Box::new(spec()), client }),
         ("allocation_over", Command::AllocationOver { at, job, by: ALICE, status: 256 }),
         ("client_silent", Command::ClientSilent { at, job, attempt }),
-        ("news_told", told),
+        ("news_told", reported),
         ("create_step", Command::CreateStep { at, job, key, spec: Box::new(step_spec()) }),
         ("step_part_ended", Command::StepPartEnded { at, job, attempt, step, range, status: 9 }),
         ("signal_step", Command::SignalStep { at, job, step, signal: 10, flags: 1 }),
@@ -422,18 +422,18 @@ fn storage(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Comma
 
 /// A cluster whose outboxes hold records of jobs, steps and nodes.
 fn cluster_with_backlog() -> Cluster {
-    let mut kit = kit_before_suspensions();
+    let mut fixture = fixture_before_suspensions();
     let mut config = config(2);
     let (storage, flags) = (crate::Storage::Embedded, crate::store_flags::SCRIPT);
     config.settings.recording =
         crate::Recording { storage, backlog_max: 99, flags, completions: true };
-    kit.configure(config);
-    let job = kit.runs("n1");
-    kit.suspends(job);
-    kit.cancels(job, ROOT);
-    kit.epilog(job, "n1");
-    kit.operator("n2", NodeStateChange::Down);
-    kit.cluster
+    fixture.configure(config);
+    let job = fixture.runs("n1");
+    fixture.suspends(job);
+    fixture.cancels(job, ROOT);
+    fixture.epilog(job, "n1");
+    fixture.operator("n2", NodeStateChange::Down);
+    fixture.cluster
 }
 
 /// Adds a receipt with a success and a refusal, if the cluster's version has receipts.
@@ -447,56 +447,56 @@ fn with_receipt(mut cluster: Cluster) -> Cluster {
 
 /// A cluster with a job in each stage of its life.
 fn cluster() -> Cluster {
-    let mut kit = kit_before_suspensions();
-    let stopped = kit.runs("n1");
-    kit.passes(60);
-    assert_eq!(kit.suspends(stopped), Reply::Done);
-    kit.cluster
+    let mut fixture = fixture_before_suspensions();
+    let stopped = fixture.runs("n1");
+    fixture.passes(60);
+    assert_eq!(fixture.suspends(stopped), Reply::Done);
+    fixture.cluster
 }
 
 /// Like `cluster`, limited to what formats before 6 can represent.
 fn cluster_before_suspensions() -> Cluster {
-    kit_before_suspensions().cluster
+    fixture_before_suspensions().cluster
 }
 
-fn kit_before_suspensions() -> Kit {
-    let mut kit = kit_before_steps();
-    let (at, key) = (kit.now, None);
+fn fixture_before_suspensions() -> Fixture {
+    let mut fixture = fixture_before_steps();
+    let (at, key) = (fixture.now, None);
     let spec = Box::new(JobSpec { batch: None, ..spec() });
     let client = Box::new(client());
-    let reply = kit.apply(&Command::Allocate { at, key, by: ALICE, spec, client }).reply;
+    let reply = fixture.apply(&Command::Allocate { at, key, by: ALICE, spec, client }).reply;
     let Reply::Submitted { job, .. } = reply else { panic!("{reply:?}") };
-    kit.starts(job, &["n1"]);
+    fixture.starts(job, &["n1"]);
     let spec = Box::new(StepSpec { memory: None, ..step_spec() });
-    let reply = kit.apply(&Command::CreateStep { at, job, key, spec: spec.clone() }).reply;
+    let reply = fixture.apply(&Command::CreateStep { at, job, key, spec: spec.clone() }).reply;
     assert_eq!(reply, Reply::Refused(crate::Errno::TooManyRequestedCpus.into()));
     let spec = Box::new(StepSpec { cpus: 1, tasks: 1, ..*spec });
-    let reply = kit.apply(&Command::CreateStep { at, job, key, spec }).reply;
+    let reply = fixture.apply(&Command::CreateStep { at, job, key, spec }).reply;
     assert_eq!(reply, Reply::StepCreated { job, step: 0 });
-    kit.apply(&Command::SignalStep { at, job, step: 0, signal: 10, flags: 0 });
-    kit
+    fixture.apply(&Command::SignalStep { at, job, step: 0, signal: 10, flags: 0 });
+    fixture
 }
 
 /// Like `cluster`, limited to what formats before 4 can represent.
 fn cluster_before_steps() -> Cluster {
-    kit_before_steps().cluster
+    fixture_before_steps().cluster
 }
 
-fn kit_before_steps() -> Kit {
-    let mut kit = Kit::new(2);
-    let ended = kit.runs("n1");
-    kit.ends(ended, "n1", 256);
-    kit.epilog(ended, "n1");
-    let ending = kit.runs("n1");
-    kit.cancels(ending, ALICE);
-    kit.runs("n2");
-    let launching = kit.submits();
-    kit.starts(launching, &["n2"]);
-    let held = kit.submits();
-    kit.holds(held, ROOT);
-    kit.submit_with(Some(RequestKey([1; 16])), ALICE, spec()).expect("accepted");
-    kit.operator("n2", NodeStateChange::Drain);
-    kit
+fn fixture_before_steps() -> Fixture {
+    let mut fixture = Fixture::new(2);
+    let ended = fixture.runs("n1");
+    fixture.ends(ended, "n1", 256);
+    fixture.epilog(ended, "n1");
+    let ending = fixture.runs("n1");
+    fixture.cancels(ending, ALICE);
+    fixture.runs("n2");
+    let launching = fixture.submits();
+    fixture.starts(launching, &["n2"]);
+    let held = fixture.submits();
+    fixture.holds(held, ROOT);
+    fixture.submit_with(Some(RequestKey([1; 16])), ALICE, spec()).expect("accepted");
+    fixture.operator("n2", NodeStateChange::Drain);
+    fixture
 }
 
 /// The golden entries of a version that this release can write.

@@ -3,7 +3,7 @@
 use flurm_base::{JobId, Time};
 
 use super::receive::GENERATION_MAX;
-use crate::test_support::{ALICE, Kit, ROOT, config, spec};
+use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
     AllocClient, BatchEntry, Cluster, ClusterAct, Command, Dependency, DependencyKind,
     DependencyState, DependencyTasks, Errno, Exchange, Federation, FederationAct, Hold, JobBase,
@@ -77,21 +77,21 @@ pub(crate) fn golden_commands(at: Time, job: JobId) -> Vec<(&'static str, Comman
 }
 
 /// Clusters 1 to 3; index 0 is not a member.
-struct Grid([Kit; 4]);
+struct Grid([Fixture; 4]);
 
 impl Grid {
     fn new() -> Self {
-        let mut grid = Self(std::array::from_fn(|_| Kit::new(1)));
+        let mut grid = Self(std::array::from_fn(|_| Fixture::new(1)));
         for own in 1..=3 {
-            let kit = grid.on(own);
-            kit.apply(&Command::OfCluster { at: kit.now, act: ClusterAct::Finalize(19) });
+            let fixture = grid.on(own);
+            fixture.apply(&Command::OfCluster { at: fixture.now, act: ClusterAct::Finalize(19) });
             grid.act(own, FederationAct::Membership(Some(federation(own))));
         }
         grid.sync();
         grid
     }
 
-    fn on(&mut self, id: u8) -> &mut Kit {
+    fn on(&mut self, id: u8) -> &mut Fixture {
         &mut self.0[usize::from(id)]
     }
 
@@ -100,9 +100,10 @@ impl Grid {
     }
 
     fn act(&mut self, id: u8, act: FederationAct) -> Reply {
-        let kit = self.on(id);
-        let reply = kit.apply(&Command::OfFederation { at: kit.now, act: Box::new(act) }).reply;
-        assert!(Cluster::restore(&kit.cluster.snapshot()).unwrap() == kit.cluster);
+        let fixture = self.on(id);
+        let reply =
+            fixture.apply(&Command::OfFederation { at: fixture.now, act: Box::new(act) }).reply;
+        assert!(Cluster::restore(&fixture.cluster.snapshot()).unwrap() == fixture.cluster);
         reply
     }
 
@@ -133,9 +134,9 @@ impl Grid {
                     continue;
                 }
                 self.send(from, to);
-                let asked = self.cluster(to).questions_for(from).into_iter();
+                let requested = self.cluster(to).questions_for(from).into_iter();
                 let answers =
-                    asked.map(|it| (it.clone(), self.cluster(from).answer(&it))).collect();
+                    requested.map(|it| (it.clone(), self.cluster(from).answer(&it))).collect();
                 self.act(to, FederationAct::Answers { peer: from, answers });
             }
         }
@@ -155,9 +156,9 @@ impl Grid {
 
     /// Has the scheduler of a cluster place a job, and returns whether it started.
     fn tries(&mut self, id: u8, job: JobId) -> bool {
-        let kit = self.on(id);
-        kit.cluster.job(job).is_some()
-            && matches!(kit.schedule(vec![kit.start_of(job, &["n1"])]), Reply::Scheduled { started, .. } if !started.is_empty())
+        let fixture = self.on(id);
+        fixture.cluster.job(job).is_some()
+            && matches!(fixture.schedule(vec![fixture.start_of(job, &["n1"])]), Reply::Scheduled { started, .. } if !started.is_empty())
     }
 
     fn runs_on(&mut self, id: u8, job: JobId) {
@@ -173,13 +174,13 @@ impl Grid {
     }
 
     /// Replaces a cluster's state with a backup, and begins an epoch.
-    fn restore(&mut self, id: u8, backup: Kit) -> &mut Kit {
-        let kit = self.on(id);
-        *kit = backup;
-        kit.passes(600);
+    fn restore(&mut self, id: u8, backup: Fixture) -> &mut Fixture {
+        let fixture = self.on(id);
+        *fixture = backup;
+        fixture.passes(600);
         let act = ClusterAct::BeginEpoch(NewEpoch::default());
-        kit.apply(&Command::OfCluster { at: kit.now, act });
-        kit
+        fixture.apply(&Command::OfCluster { at: fixture.now, act });
+        fixture
     }
 
     fn copies(&self, job: JobId) -> Vec<u8> {
@@ -315,8 +316,8 @@ fn a_recovered_origin_finds_the_job_that_it_had_granted() {
     let job = grid.submit(1, |_| {});
     let backup = grid.on(1).clone();
     grid.runs_on(2, job);
-    let kit = grid.restore(1, backup);
-    kit.registers("n1", &[]);
+    let fixture = grid.restore(1, backup);
+    fixture.registers("n1", &[]);
     grid.sync_among(&[1, 3]);
     assert!(!grid.tries(1, job) && !grid.tries(3, job));
     grid.sync();
@@ -334,9 +335,9 @@ fn a_recovered_origin_waits_for_its_own_cleanup_before_it_reads_a_start() {
     grid.sync();
     grid.on(2).passes(600);
     grid.runs_on(2, job);
-    let kit = grid.restore(1, backup);
-    let attempt = kit.attempt(job);
-    kit.registers("n1", &[(job, attempt)]);
+    let fixture = grid.restore(1, backup);
+    let attempt = fixture.attempt(job);
+    fixture.registers("n1", &[(job, attempt)]);
     grid.sync();
     grid.on(1).epilog(job, "n1");
     grid.sync();
@@ -362,10 +363,10 @@ fn a_recovered_cluster_does_not_launch_a_job_that_has_moved_on() {
         grid.on(3).passes(600);
         grid.runs_on(3, job);
 
-        let kit = grid.restore(first, backup);
-        assert!(!kit.orders().contains(&launch), "cluster {first}");
-        kit.registers("n1", &[]);
-        kit.epilog(job, "n1");
+        let fixture = grid.restore(first, backup);
+        assert!(!fixture.orders().contains(&launch), "cluster {first}");
+        fixture.registers("n1", &[]);
+        fixture.epilog(job, "n1");
         grid.sync();
         assert_eq!((grid.cluster(1).remote_holder(job), grid.copies(job)), (Some(3), vec![3]));
     }

@@ -125,67 +125,67 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{Kit, config, name, spec};
+    use crate::test_support::{Fixture, config, name, spec};
     use crate::{Command, JobSpec, Size};
 
-    fn kit(flags: u16) -> Kit {
-        let mut kit = Kit::new(2);
+    fn fixture(flags: u16) -> Fixture {
+        let mut fixture = Fixture::new(2);
         let mut config = config(2);
         config.settings.programs.node_flags = flags;
-        kit.configure(config);
-        kit
+        fixture.configure(config);
+        fixture
     }
 
-    fn submits(kit: &mut Kit) -> JobId {
+    fn submits(fixture: &mut Fixture) -> JobId {
         let size = Size { nodes_min: 2, ..spec().size };
-        kit.try_submit(JobSpec { size, ..spec() }).unwrap()
+        fixture.try_submit(JobSpec { size, ..spec() }).unwrap()
     }
 
-    fn ready(kit: &mut Kit, job: JobId, node: &str, errno: u32) -> Reply {
-        let (at, attempt) = (kit.now, kit.attempt(job));
-        kit.apply(&Command::NodePrepared { at, job, attempt, node: name(node), errno }).reply
+    fn ready(fixture: &mut Fixture, job: JobId, node: &str, errno: u32) -> Reply {
+        let (at, attempt) = (fixture.now, fixture.attempt(job));
+        fixture.apply(&Command::NodePrepared { at, job, attempt, node: name(node), errno }).reply
     }
 
     #[test]
     fn a_job_waits_until_all_its_nodes_are_ready() {
-        let mut kit = kit(flags::ALLOC);
-        let job = submits(&mut kit);
-        kit.starts(job, &["n1", "n2"]);
-        assert_eq!(kit.orders(), ["launch 1 n1", "prepare 1 n1", "prepare 1 n2"]);
-        assert!(kit.cluster.awaits_prolog(kit.job(job)));
-        assert_eq!(ready(&mut kit, job, "n1", 0), Reply::Done);
-        assert_eq!(ready(&mut kit, job, "n1", 0), Reply::Stale);
-        assert!(kit.cluster.awaits_prolog(kit.job(job)));
-        assert_eq!(ready(&mut kit, job, "n2", 0), Reply::Done);
-        assert_eq!(kit.job(job).reason, Reason::None);
-        assert_eq!(kit.orders(), ["launch 1 n1"]);
+        let mut fixture = fixture(flags::ALLOC);
+        let job = submits(&mut fixture);
+        fixture.starts(job, &["n1", "n2"]);
+        assert_eq!(fixture.orders(), ["launch 1 n1", "prepare 1 n1", "prepare 1 n2"]);
+        assert!(fixture.cluster.awaits_prolog(fixture.job(job)));
+        assert_eq!(ready(&mut fixture, job, "n1", 0), Reply::Done);
+        assert_eq!(ready(&mut fixture, job, "n1", 0), Reply::Stale);
+        assert!(fixture.cluster.awaits_prolog(fixture.job(job)));
+        assert_eq!(ready(&mut fixture, job, "n2", 0), Reply::Done);
+        assert_eq!(fixture.job(job).reason, Reason::None);
+        assert_eq!(fixture.orders(), ["launch 1 n1"]);
     }
 
     #[test]
     fn defer_batch_with_no_hold_delays_only_the_script() {
-        let mut kit = kit(flags::ALLOC | flags::DEFER_BATCH | flags::NO_HOLD);
-        let job = submits(&mut kit);
-        kit.starts(job, &["n1", "n2"]);
-        assert!(!kit.cluster.awaits_prolog(kit.job(job)));
-        assert_eq!(kit.orders(), ["prepare 1 n1", "prepare 1 n2"]);
-        ready(&mut kit, job, "n1", 0);
-        assert_eq!(kit.orders(), ["prepare 1 n2"]);
-        ready(&mut kit, job, "n2", 0);
-        assert_eq!(kit.orders(), ["launch 1 n1"]);
+        let mut fixture = fixture(flags::ALLOC | flags::DEFER_BATCH | flags::NO_HOLD);
+        let job = submits(&mut fixture);
+        fixture.starts(job, &["n1", "n2"]);
+        assert!(!fixture.cluster.awaits_prolog(fixture.job(job)));
+        assert_eq!(fixture.orders(), ["prepare 1 n1", "prepare 1 n2"]);
+        ready(&mut fixture, job, "n1", 0);
+        assert_eq!(fixture.orders(), ["prepare 1 n2"]);
+        ready(&mut fixture, job, "n2", 0);
+        assert_eq!(fixture.orders(), ["launch 1 n1"]);
     }
 
     #[test]
     fn prolog_failure_drains_the_node_and_holds_the_job() {
-        let mut kit = kit(flags::ALLOC);
-        let job = submits(&mut kit);
-        kit.starts(job, &["n1", "n2"]);
-        assert_eq!(ready(&mut kit, job, "n2", 4022), Reply::Done);
-        assert!(kit.cluster.node("n2").unwrap().flags.has(crate::NodeFlags::DRAIN));
-        assert_eq!(kit.orders(), ["terminate 1 n1 Killed", "terminate 1 n2 Killed"]);
-        kit.epilog(job, "n1");
-        kit.epilog(job, "n2");
-        assert_eq!(kit.state(job), "Pending");
-        assert_eq!(kit.job(job).reason, Reason::HeldUser);
+        let mut fixture = fixture(flags::ALLOC);
+        let job = submits(&mut fixture);
+        fixture.starts(job, &["n1", "n2"]);
+        assert_eq!(ready(&mut fixture, job, "n2", 4022), Reply::Done);
+        assert!(fixture.cluster.node("n2").unwrap().flags.has(crate::NodeFlags::DRAIN));
+        assert_eq!(fixture.orders(), ["terminate 1 n1 Killed", "terminate 1 n2 Killed"]);
+        fixture.epilog(job, "n1");
+        fixture.epilog(job, "n2");
+        assert_eq!(fixture.state(job), "Pending");
+        assert_eq!(fixture.job(job).reason, Reason::HeldUser);
     }
 
     #[test]
@@ -193,12 +193,12 @@ mod tests {
         for (flags, state) in
             [(flags::ALLOC, "Failed"), (flags::ALLOC | flags::FORCE_REQUEUE, "Pending")]
         {
-            let mut kit = kit(flags);
-            let job = kit.try_submit(JobSpec { requeue: Some(false), ..spec() }).unwrap();
-            kit.starts(job, &["n1"]);
-            ready(&mut kit, job, "n1", 4022);
-            kit.epilog(job, "n1");
-            assert_eq!(kit.state(job), state);
+            let mut fixture = fixture(flags);
+            let job = fixture.try_submit(JobSpec { requeue: Some(false), ..spec() }).unwrap();
+            fixture.starts(job, &["n1"]);
+            ready(&mut fixture, job, "n1", 4022);
+            fixture.epilog(job, "n1");
+            assert_eq!(fixture.state(job), state);
         }
     }
 }

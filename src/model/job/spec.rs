@@ -35,7 +35,7 @@ pub enum Sharing {
 
 impl Sharing {
     /// Whether nodes are exclusive to the job's user or MCS label.
-    pub const fn keeps_others_off(self) -> bool {
+    pub const fn is_tenant_exclusive(self) -> bool {
         matches!(self, Self::User | Self::Mcs)
     }
 }

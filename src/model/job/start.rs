@@ -9,11 +9,11 @@ use crate::priority::gang::Preempted;
 use crate::resources::cores::CoreRequest;
 use crate::shape::{allocation, request};
 use crate::{
-    Allocation, CLUSTER_VERSION_SHAPES, Chosen, Cluster, Constraint, CoreMap, Cores, Event, Fences,
-    GresHeld, GresPart, GresRequest, Hold, Job, JobBase, JobFlags, JobSpec, Launch, Layout, Limit,
-    Memory, Node, NodeAllocation, NodeAllocationState, NodeAvailability, NodeBounds, NodeConf,
-    NodeName, NodeRoom, NodeUse, PartitionConf, PartitionName, Placement, Reason, Reply, Start,
-    StartRefusal,
+    Allocation, AvailabilityMap, CLUSTER_VERSION_SHAPES, Chosen, Cluster, Constraint, CoreMap,
+    Cores, Event, GresHeld, GresPart, GresRequest, Hold, Job, JobBase, JobFlags, JobSpec, Launch,
+    Layout, Limit, Memory, Node, NodeAllocation, NodeAllocationState, NodeAvailability, NodeBounds,
+    NodeConf, NodeName, NodeRoom, NodeUse, PartitionConf, PartitionName, Placement, Reason, Reply,
+    Start, StartRefusal,
 };
 
 /// The circumstances of one node that affect a starting job.
@@ -161,7 +161,7 @@ impl Cluster {
         if !is_open && start.time_limit.is_some_and(|minutes| !may_run(job, minutes)) {
             return Err(StartRefusal::Shape);
         }
-        let closed = keeps_others_off(job, &partition.conf);
+        let closed = is_tenant_exclusive(job, &partition.conf);
         let rows = partition.conf.rows(&job.spec);
         if start.placements.iter().any(|part| part.shared != (rows > 1)) {
             return Err(StartRefusal::Shape);
@@ -212,12 +212,12 @@ impl Cluster {
     }
 
     /// Per-node availability under reservations and the partition's `MaxCPUsPerSocket`.
-    fn availability_for(&self, bounds: &NodeBounds, partition: &PartitionName) -> Fences {
+    fn availability_for(&self, bounds: &NodeBounds, partition: &PartitionName) -> AvailabilityMap {
         let mut fences = match bounds.has_parts() {
             true => bounds.fences(&self.reserved_parts(), None),
-            false => Fences::new(),
+            false => AvailabilityMap::new(),
         };
-        crate::close_too(&mut fences, &self.socket_fences(partition));
+        crate::merge_exclusions(&mut fences, &self.socket_fences(partition));
         fences
     }
 
@@ -226,7 +226,7 @@ impl Cluster {
         node: &'c NodeName,
         job: &Job,
         partition: &PartitionName,
-        fences: &'c Fences,
+        fences: &'c AvailabilityMap,
         selected: Option<&'c Chosen>,
     ) -> NodeContext<'c> {
         NodeContext {
@@ -471,7 +471,7 @@ impl Cluster {
         job: &Job,
         part: &Placement,
         conf: &PartitionConf,
-        fences: &Fences,
+        fences: &AvailabilityMap,
         selected: Option<&Chosen>,
     ) -> NodeAllocation {
         let rows = conf.rows(&job.spec);
@@ -485,7 +485,7 @@ impl Cluster {
             tasks: part.tasks,
             whole_node: part.whole_node,
             state: NodeAllocationState::Held,
-            user_only: keeps_others_off(job, conf),
+            user_only: is_tenant_exclusive(job, conf),
             gres: self.consumed(&part.node, chosen.gres),
             cores: chosen.cores,
             rows: if part.shared { rows } else { 0 },
@@ -648,6 +648,6 @@ fn may_run(job: &Job, minutes: u32) -> bool {
 }
 
 /// Whether the job or its partition requires nodes exclusive to the user or MCS label.
-fn keeps_others_off(job: &Job, conf: &PartitionConf) -> bool {
-    job.spec.keeps_others_off() || conf.exclusive_user
+fn is_tenant_exclusive(job: &Job, conf: &PartitionConf) -> bool {
+    job.spec.is_tenant_exclusive() || conf.exclusive_user
 }

@@ -113,10 +113,10 @@ fn belongs(node: &Node, partition: &PartitionConf, sets: &[(String, String)]) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{Kit, config, facts, name};
+    use crate::test_support::{Fixture, config, facts, name};
     use crate::{Command, InitialState};
 
-    fn creates(kit: &mut Kit, node: &str, features: &[&str]) -> Reply {
+    fn creates(fixture: &mut Fixture, node: &str, features: &[&str]) -> Reply {
         let features = features.iter().map(|text| (*text).to_owned()).collect();
         let conf = NodeConf {
             name: name(node),
@@ -127,8 +127,8 @@ mod tests {
             initial: InitialState::Unknown,
             ..NodeConf::default()
         };
-        let (at, nodes) = (kit.now, vec![conf]);
-        kit.apply(&Command::CreateNodes { at, nodes }).reply
+        let (at, nodes) = (fixture.now, vec![conf]);
+        fixture.apply(&Command::CreateNodes { at, nodes }).reply
     }
 
     fn sets(count: u32) -> crate::Config {
@@ -141,31 +141,32 @@ mod tests {
 
     #[test]
     fn a_dynamic_node_joins_partitions_and_survives_reconfiguration() {
-        let mut kit = Kit::new(2);
-        kit.configure(sets(2));
-        assert_eq!(creates(&mut kit, "d1", &[]), Reply::Done);
-        assert_eq!(creates(&mut kit, "d2", &["bigmem"]), Reply::Done);
-        assert!(matches!(creates(&mut kit, "d1", &[]), Reply::Refused(_)));
-        kit.registers_with("d2", facts(), &[]);
-        let members =
-            |kit: &Kit, name: &str| kit.cluster.partition(name).unwrap().conf.nodes.join(",");
+        let mut fixture = Fixture::new(2);
+        fixture.configure(sets(2));
+        assert_eq!(creates(&mut fixture, "d1", &[]), Reply::Done);
+        assert_eq!(creates(&mut fixture, "d2", &["bigmem"]), Reply::Done);
+        assert!(matches!(creates(&mut fixture, "d1", &[]), Reply::Refused(_)));
+        fixture.registers_with("d2", facts(), &[]);
+        let members = |fixture: &Fixture, name: &str| {
+            fixture.cluster.partition(name).unwrap().conf.nodes.join(",")
+        };
         for _ in 0..2 {
-            assert_eq!(members(&kit, "main"), "n1,n2,d1,d2");
-            assert_eq!(members(&kit, "short"), "n1,n2,d2");
+            assert_eq!(members(&fixture, "main"), "n1,n2,d1,d2");
+            assert_eq!(members(&fixture, "short"), "n1,n2,d2");
             let mut changed = sets(2);
             changed.partitions[0].priority_tier = 9;
-            kit.configure(changed);
+            fixture.configure(changed);
         }
-        let job = kit.runs("d2");
-        let delete = |kit: &mut Kit, node: &str| {
-            let (at, node) = (kit.now, name(node));
-            kit.apply(&Command::DeleteNode { at, node }).reply
+        let job = fixture.runs("d2");
+        let delete = |fixture: &mut Fixture, node: &str| {
+            let (at, node) = (fixture.now, name(node));
+            fixture.apply(&Command::DeleteNode { at, node }).reply
         };
-        assert_eq!(delete(&mut kit, "d2"), Reply::Refused(Errno::NodesBusy.into()));
-        kit.ends(job, "d2", 0);
-        kit.epilog(job, "d2");
-        assert_eq!(delete(&mut kit, "d2"), Reply::Done);
-        assert_eq!(members(&kit, "short"), "n1,n2");
-        assert!(matches!(delete(&mut kit, "n1"), Reply::Refused(_)));
+        assert_eq!(delete(&mut fixture, "d2"), Reply::Refused(Errno::NodesBusy.into()));
+        fixture.ends(job, "d2", 0);
+        fixture.epilog(job, "d2");
+        assert_eq!(delete(&mut fixture, "d2"), Reply::Done);
+        assert_eq!(members(&fixture, "short"), "n1,n2");
+        assert!(matches!(delete(&mut fixture, "n1"), Reply::Refused(_)));
     }
 }

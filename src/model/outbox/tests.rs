@@ -4,40 +4,40 @@ use std::sync::Arc;
 
 use flurm_base::{JobId, Span};
 
-use crate::test_support::{ALICE, Kit, ROOT, config, spec};
+use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
     ArrayRequest, CLUSTER_VERSION_LIMITS, Cluster, ClusterAct, Command, JobBase, JobChanges,
     JobFlags, JobRecord, JobSpec, NodeStateChange, OutboxAct, Queue, Reason, Record, Recording,
     Reply, Reservation, ReservationChange, StepUsage, Storage, TaskAct, TaskSet, store_flags,
 };
 
-fn configure(kit: &mut Kit, change: impl FnOnce(&mut Recording)) {
+fn configure(fixture: &mut Fixture, change: impl FnOnce(&mut Recording)) {
     let mut config = config(2);
     config.settings.recording =
         Recording { storage: Storage::Embedded, backlog_max: 1_000, flags: 0, completions: true };
     change(&mut config.settings.recording);
-    kit.configure(config);
+    fixture.configure(config);
 }
 
 /// A cluster whose first records have been trimmed.
-fn kit_with(change: impl FnOnce(&mut Recording)) -> Kit {
-    let mut kit = Kit::new(2);
-    configure(&mut kit, change);
-    take(&mut kit);
-    kit
+fn fixture_with(change: impl FnOnce(&mut Recording)) -> Fixture {
+    let mut fixture = Fixture::new(2);
+    configure(&mut fixture, change);
+    take(&mut fixture);
+    fixture
 }
 
-fn act(kit: &mut Kit, act: OutboxAct) -> Reply {
-    kit.apply(&Command::OfOutbox { at: kit.now, act: Box::new(act) }).reply
+fn act(fixture: &mut Fixture, act: OutboxAct) -> Reply {
+    fixture.apply(&Command::OfOutbox { at: fixture.now, act: Box::new(act) }).reply
 }
 
 /// Returns the backlog and trims it, after checking that a snapshot keeps it.
-fn take(kit: &mut Kit) -> Vec<Arc<Record>> {
-    assert!(Cluster::restore(&kit.cluster.snapshot()).unwrap() == kit.cluster);
-    let outbox = kit.cluster.outbox(Queue::Accounting);
+fn take(fixture: &mut Fixture) -> Vec<Arc<Record>> {
+    assert!(Cluster::restore(&fixture.cluster.snapshot()).unwrap() == fixture.cluster);
+    let outbox = fixture.cluster.outbox(Queue::Accounting);
     let records = outbox.after(0).map(|(_, record)| record.clone()).collect();
     let (epoch, through) = (outbox.epoch(), outbox.last());
-    act(kit, OutboxAct::Trim { queue: Queue::Accounting, epoch, through });
+    act(fixture, OutboxAct::Trim { queue: Queue::Accounting, epoch, through });
     records
 }
 
@@ -61,35 +61,35 @@ fn kinds(records: &[Arc<Record>]) -> Vec<String> {
 
 #[test]
 fn a_job_is_recorded_at_submission_start_and_end_only() {
-    let mut kit = kit_with(|_| {});
-    let id = kit.runs("n1");
-    kit.passes(5);
+    let mut fixture = fixture_with(|_| {});
+    let id = fixture.runs("n1");
+    fixture.passes(5);
     let report =
-        Box::new(Command::BatchComplete { at: kit.now, end: kit.end_of(id, "n1", 3 << 8) });
+        Box::new(Command::BatchComplete { at: fixture.now, end: fixture.end_of(id, "n1", 3 << 8) });
     let usage = Box::new(StepUsage { user_us: 7, ..StepUsage::default() });
     let report = Command::WithUsage { report, usage };
-    kit.apply(&report);
-    kit.apply(&report);
-    kit.epilog(id, "n1");
-    kit.passes(1_000);
-    kit.apply(&Command::Purge { at: kit.now });
-    let records = take(&mut kit);
+    fixture.apply(&report);
+    fixture.apply(&report);
+    fixture.epilog(id, "n1");
+    fixture.passes(1_000);
+    fixture.apply(&Command::Purge { at: fixture.now });
+    let records = take(&mut fixture);
     assert_eq!(kinds(&records), ["pending", "started", "StepStart", "StepEnd", "ended"]);
     let Record::StepEnd(step) = &*records[3] else { unreachable!() };
     assert_eq!((step.status, step.usage.as_ref().unwrap().user_us), (3 << 8, 7));
     assert_eq!(ends(&records), [JobBase::Failed.number()]);
-    assert_eq!(kit.cluster.outbox(Queue::Completions).backlog(), 1);
-    assert!(kit.cluster.tracker.jobs.is_empty(), "a purged job leaves nothing behind");
+    assert_eq!(fixture.cluster.outbox(Queue::Completions).backlog(), 1);
+    assert!(fixture.cluster.tracker.jobs.is_empty(), "a purged job leaves nothing behind");
 }
 
 #[test]
 fn each_attempt_has_a_record_with_its_own_submit_time() {
-    let mut kit = kit_with(|_| {});
-    let id = kit.runs("n1");
-    kit.requeues(id);
-    kit.epilog(id, "n1");
-    kit.cancels(id, ALICE);
-    let records = take(&mut kit);
+    let mut fixture = fixture_with(|_| {});
+    let id = fixture.runs("n1");
+    fixture.requeues(id);
+    fixture.epilog(id, "n1");
+    fixture.cancels(id, ALICE);
+    let records = take(&mut fixture);
     assert_eq!(ends(&records), [JobFlags::REQUEUE, JobBase::Cancelled.number()]);
     let all = jobs(&records);
     let (first, last) = (all[0], all[all.len() - 1]);
@@ -101,15 +101,15 @@ fn each_attempt_has_a_record_with_its_own_submit_time() {
 #[test]
 fn a_job_that_is_cancelled_while_its_requeue_completes_is_recorded_as_cancelled() {
     for finishes_first in [false, true] {
-        let mut kit = kit_with(|_| {});
-        let id = kit.runs("n1");
+        let mut fixture = fixture_with(|_| {});
+        let id = fixture.runs("n1");
         if finishes_first {
-            kit.ends(id, "n1", 0);
+            fixture.ends(id, "n1", 0);
         }
-        kit.requeues(id);
-        kit.cancels(id, ALICE);
-        kit.epilog(id, "n1");
-        let records = take(&mut kit);
+        fixture.requeues(id);
+        fixture.cancels(id, ALICE);
+        fixture.epilog(id, "n1");
+        let records = take(&mut fixture);
         let before = if finishes_first { JobBase::Completed.number() } else { JobFlags::REQUEUE };
         assert_eq!(ends(&records), [before, JobBase::Cancelled.number()]);
         let all = jobs(&records);
@@ -123,22 +123,22 @@ fn a_job_that_is_cancelled_while_its_requeue_completes_is_recorded_as_cancelled(
 
 #[test]
 fn a_job_that_ends_while_suspended_is_resumed_first() {
-    let mut kit = kit_with(|_| {});
-    let id = kit.runs("n1");
-    take(&mut kit);
-    kit.suspends(id);
-    kit.cancels(id, ROOT);
-    assert_eq!(kinds(&take(&mut kit)), ["Suspension", "Suspension", "ended"]);
+    let mut fixture = fixture_with(|_| {});
+    let id = fixture.runs("n1");
+    take(&mut fixture);
+    fixture.suspends(id);
+    fixture.cancels(id, ROOT);
+    assert_eq!(kinds(&take(&mut fixture)), ["Suspension", "Suspension", "ended"]);
 }
 
 #[test]
 fn an_array_stores_its_script_once() {
-    let mut kit = kit_with(|recording| recording.flags = store_flags::SCRIPT);
+    let mut fixture = fixture_with(|recording| recording.flags = store_flags::SCRIPT);
     let tasks = TaskSet::parse("0-2", 100).unwrap();
     let array = Some(Box::new(ArrayRequest { tasks, running_max: None, step: 1 }));
-    let id = kit.try_submit(JobSpec { array, ..spec() }).unwrap();
-    kit.schedule(vec![kit.start_of(id, &["n1"])]);
-    let records = take(&mut kit);
+    let id = fixture.try_submit(JobSpec { array, ..spec() }).unwrap();
+    fixture.schedule(vec![fixture.start_of(id, &["n1"])]);
+    let records = take(&mut fixture);
     assert_eq!(kinds(&records), ["pending", "Script", "pending", "started", "StepStart"]);
     let all = jobs(&records);
     let parts =
@@ -149,69 +149,69 @@ fn an_array_stores_its_script_once() {
 
 #[test]
 fn a_full_outbox_keeps_the_ends_of_jobs_and_never_stops_scheduling() {
-    let mut kit = kit_with(|recording| recording.backlog_max = 4);
+    let mut fixture = fixture_with(|recording| recording.backlog_max = 4);
     for _ in 0..5 {
-        let id = kit.runs("n1");
-        kit.ends(id, "n1", 0);
-        kit.epilog(id, "n1");
-        assert!(kit.job(id).is_finished());
+        let id = fixture.runs("n1");
+        fixture.ends(id, "n1", 0);
+        fixture.epilog(id, "n1");
+        assert!(fixture.job(id).is_finished());
     }
-    assert_eq!(kit.cluster.outbox(Queue::Accounting).discarded(), 21);
-    assert!(matches!(act(&mut kit, OutboxAct::Write(vec![1])), Reply::Refused(_)));
-    let records = take(&mut kit);
+    assert_eq!(fixture.cluster.outbox(Queue::Accounting).discarded(), 21);
+    assert!(matches!(act(&mut fixture, OutboxAct::Write(vec![1])), Reply::Refused(_)));
+    let records = take(&mut fixture);
     assert_eq!(kinds(&records), ["ended"; 4]);
     assert_eq!(jobs(&records)[0].key.job, JobId(1));
-    assert_eq!(act(&mut kit, OutboxAct::Write(vec![1])), Reply::Done);
+    assert_eq!(act(&mut fixture, OutboxAct::Write(vec![1])), Reply::Done);
 }
 
 #[test]
 fn a_new_storage_learns_of_the_running_jobs() {
-    let mut kit = Kit::new(2);
-    kit.runs("n1");
-    assert_eq!(kit.cluster.tracker, Default::default());
-    configure(&mut kit, |_| {});
+    let mut fixture = Fixture::new(2);
+    fixture.runs("n1");
+    assert_eq!(fixture.cluster.tracker, Default::default());
+    configure(&mut fixture, |_| {});
     let (epoch, expected) =
-        (kit.cluster.outbox(Queue::Accounting).epoch(), ["started", "StepStart"]);
+        (fixture.cluster.outbox(Queue::Accounting).epoch(), ["started", "StepStart"]);
     assert_eq!(
-        kinds(&take(&mut kit)),
+        kinds(&take(&mut fixture)),
         [&["Registered", "Import", "Resources"][..], &expected].concat()
     );
-    configure(&mut kit, |_| {});
-    assert_eq!(take(&mut kit), []);
-    configure(&mut kit, |recording| recording.storage = Storage::External);
+    configure(&mut fixture, |_| {});
+    assert_eq!(take(&mut fixture), []);
+    configure(&mut fixture, |recording| recording.storage = Storage::External);
     assert_eq!(
-        act(&mut kit, OutboxAct::Trim { queue: Queue::Accounting, epoch, through: 9 }),
+        act(&mut fixture, OutboxAct::Trim { queue: Queue::Accounting, epoch, through: 9 }),
         Reply::Stale
     );
-    assert_eq!(kinds(&take(&mut kit)), [&["Registered", "Resources"][..], &expected].concat());
+    assert_eq!(kinds(&take(&mut fixture)), [&["Registered", "Resources"][..], &expected].concat());
 }
 
 #[test]
 fn a_draining_node_is_down_once_its_jobs_have_ended() {
-    let mut kit = kit_with(|_| {});
-    let id = kit.runs("n1");
-    kit.operator("n1", NodeStateChange::Drain);
-    kit.ends(id, "n1", 0);
-    assert!(!kinds(&take(&mut kit)).contains(&"Node".to_owned()));
-    kit.epilog(id, "n1");
-    kit.operator("n1", NodeStateChange::Resume);
+    let mut fixture = fixture_with(|_| {});
+    let id = fixture.runs("n1");
+    fixture.operator("n1", NodeStateChange::Drain);
+    fixture.ends(id, "n1", 0);
+    assert!(!kinds(&take(&mut fixture)).contains(&"Node".to_owned()));
+    fixture.epilog(id, "n1");
+    fixture.operator("n1", NodeStateChange::Resume);
     let is_down =
         |record: &Arc<Record>| matches!(&**record, Record::Node(node) if node.down.is_some());
-    assert_eq!(take(&mut kit).iter().map(is_down).collect::<Vec<_>>(), [true, false]);
+    assert_eq!(take(&mut fixture).iter().map(is_down).collect::<Vec<_>>(), [true, false]);
 }
 
 #[test]
 fn a_change_of_an_active_reservation_begins_a_new_record() {
-    let mut kit = kit_with(|_| {});
-    let (start, users) = (kit.now, vec!["root".to_owned()]);
+    let mut fixture = fixture_with(|_| {});
+    let (start, users) = (fixture.now, vec!["root".to_owned()]);
     let end = start + Span::secs(3_600);
     let one = Reservation { name: "r".into(), start, end, users, ..Reservation::default() };
     for (create, node) in [(true, "n1"), (false, "n2")] {
         let reservation = Box::new(Reservation { nodes: vec![node.into()], ..one.clone() });
-        kit.apply(&Command::PutReservation { at: kit.now, by: ROOT, create, reservation });
-        kit.passes(10);
+        fixture.apply(&Command::PutReservation { at: fixture.now, by: ROOT, create, reservation });
+        fixture.passes(10);
     }
-    kit.apply(&Command::DeleteReservation { at: kit.now, by: ROOT, name: "r".into() });
+    fixture.apply(&Command::DeleteReservation { at: fixture.now, by: ROOT, name: "r".into() });
     let change = |record: &Arc<Record>| match &**record {
         Record::Reservation(one) => Some((one.change, one.id, one.start)),
         _ => None,
@@ -220,28 +220,28 @@ fn a_change_of_an_active_reservation_begins_a_new_record() {
     let expected = [
         (ReservationChange::Created, 1, start),
         (ReservationChange::Changed(start), 1, changed),
-        (ReservationChange::Deleted(kit.now), 1, changed),
+        (ReservationChange::Deleted(fixture.now), 1, changed),
     ];
-    assert_eq!(take(&mut kit).iter().filter_map(change).collect::<Vec<_>>(), expected);
+    assert_eq!(take(&mut fixture).iter().filter_map(change).collect::<Vec<_>>(), expected);
 }
 
-fn finalize(kit: &mut Kit) {
+fn finalize(fixture: &mut Fixture) {
     let act = ClusterAct::Finalize(CLUSTER_VERSION_LIMITS);
-    kit.apply(&Command::OfCluster { at: kit.now, act });
+    fixture.apply(&Command::OfCluster { at: fixture.now, act });
 }
 
 #[test]
 fn a_record_keeps_its_first_priority_and_the_reason_from_before_its_last_report() {
-    let mut kit = kit_with(|_| {});
-    finalize(&mut kit);
-    let id = kit.submits();
-    let first = kit.job(id).priority;
-    kit.passes(5);
-    kit.holds(id, ALICE);
-    kit.releases(id, ALICE);
-    kit.holds(id, ROOT);
-    kit.cancels(id, ROOT);
-    let records = take(&mut kit);
+    let mut fixture = fixture_with(|_| {});
+    finalize(&mut fixture);
+    let id = fixture.submits();
+    let first = fixture.job(id).priority;
+    fixture.passes(5);
+    fixture.holds(id, ALICE);
+    fixture.releases(id, ALICE);
+    fixture.holds(id, ROOT);
+    fixture.cancels(id, ROOT);
+    let records = take(&mut fixture);
     let shown = jobs(&records).into_iter().map(|job| (job.priority, job.reason.text()));
     let reasons = ["None", "None", "JobHeldUser", "JobHeldUser", "JobHeldUser"];
     assert_eq!(Vec::from_iter(shown), reasons.map(|reason| (first, reason)));
@@ -249,28 +249,28 @@ fn a_record_keeps_its_first_priority_and_the_reason_from_before_its_last_report(
 
 #[test]
 fn a_job_from_before_the_upgrade_that_starts_early_is_eligible_by_then() {
-    let mut kit = kit_with(|_| {});
-    let begin = Some(kit.now + Span::secs(86_400));
-    let id = kit.try_submit(JobSpec { begin, ..spec() }).unwrap();
-    kit.updates(id, ROOT, JobChanges { begin: Some(kit.now), ..JobChanges::default() });
-    finalize(&mut kit);
-    kit.starts(id, &["n1"]);
-    let records = take(&mut kit);
+    let mut fixture = fixture_with(|_| {});
+    let begin = Some(fixture.now + Span::secs(86_400));
+    let id = fixture.try_submit(JobSpec { begin, ..spec() }).unwrap();
+    fixture.updates(id, ROOT, JobChanges { begin: Some(fixture.now), ..JobChanges::default() });
+    finalize(&mut fixture);
+    fixture.starts(id, &["n1"]);
+    let records = take(&mut fixture);
     let started = jobs(&records).pop().unwrap();
-    assert_eq!((started.eligible, started.reason), (Some(kit.now), Reason::BeginTime));
+    assert_eq!((started.eligible, started.reason), (Some(fixture.now), Reason::BeginTime));
 }
 
 #[test]
 fn a_hold_clears_the_eligible_time_of_a_running_job_unless_slurmdbd_could_lose_its_usage() {
     for (storage, is_eligible) in [(Storage::Embedded, false), (Storage::External, true)] {
-        let mut kit = kit_with(|recording| recording.storage = storage);
-        finalize(&mut kit);
-        let id = kit.runs("n1");
-        kit.passes(5);
-        kit.holds(id, ALICE);
-        kit.releases(id, ALICE);
-        kit.ends(id, "n1", 0);
-        let records = take(&mut kit);
+        let mut fixture = fixture_with(|recording| recording.storage = storage);
+        finalize(&mut fixture);
+        let id = fixture.runs("n1");
+        fixture.passes(5);
+        fixture.holds(id, ALICE);
+        fixture.releases(id, ALICE);
+        fixture.ends(id, "n1", 0);
+        let records = take(&mut fixture);
         let last = jobs(&records).pop().unwrap();
         assert!(last.start.is_some() && last.end.is_some() && !last.allocated.is_empty());
         assert_eq!(last.eligible.is_some(), is_eligible);
@@ -279,18 +279,18 @@ fn a_hold_clears_the_eligible_time_of_a_running_job_unless_slurmdbd_could_lose_i
 
 #[test]
 fn a_task_that_is_split_off_has_no_record_until_a_reported_update() {
-    let mut kit = kit_with(|_| {});
-    finalize(&mut kit);
+    let mut fixture = fixture_with(|_| {});
+    finalize(&mut fixture);
     let tasks = TaskSet::parse("0-2", 100).unwrap();
     let request = Some(Box::new(ArrayRequest { tasks, running_max: None, step: 1 }));
-    let array = kit.try_submit(JobSpec { array: request, ..spec() }).unwrap();
-    take(&mut kit);
+    let array = fixture.try_submit(JobSpec { array: request, ..spec() }).unwrap();
+    take(&mut fixture);
     let comment = JobChanges { comment: Some("new".into()), ..JobChanges::default() };
     let name = JobChanges { name: Some("new".into()), ..JobChanges::default() };
     for (changes, expected) in [(comment, None), (name, Some(1))] {
         let (tasks, act) = (TaskSet::parse("1", 100).ok(), TaskAct::Update(Box::new(changes)));
-        kit.apply(&Command::OfTasks { at: kit.now, by: ALICE, array, tasks, act });
-        let records = take(&mut kit);
+        fixture.apply(&Command::OfTasks { at: fixture.now, by: ALICE, array, tasks, act });
+        let records = take(&mut fixture);
         let tasks = jobs(&records).into_iter().map(|job| job.array.as_ref().unwrap().task);
         assert_eq!(Vec::from_iter(tasks), [expected]);
     }

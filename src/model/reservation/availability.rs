@@ -61,7 +61,7 @@ impl ReservedParts {
 }
 
 /// The resources available to a job on each partly reserved node.
-pub type Fences = BTreeMap<NodeName, NodeAvailability>;
+pub type AvailabilityMap = BTreeMap<NodeName, NodeAvailability>;
 
 /// The resources of one node that reservations leave available to a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -128,7 +128,7 @@ impl NodeAvailability {
 }
 
 /// Adds the core exclusions in `more` to `fences`.
-pub fn close_too(fences: &mut Fences, more: &Fences) {
+pub fn merge_exclusions(fences: &mut AvailabilityMap, more: &AvailabilityMap) {
     for (node, availability) in more {
         fences.entry(node.clone()).or_default().and(availability);
     }
@@ -141,8 +141,8 @@ fn part_held<'p>(part: &'p Chosen, of: &GresPart) -> Option<&'p GresHeld> {
 
 impl NodeBounds {
     /// The availability of partly reserved nodes, currently (`None`) or at `at`.
-    pub fn fences(&self, parts: &ReservedParts, at: Option<Time>) -> Fences {
-        let mut fences = Fences::new();
+    pub fn fences(&self, parts: &ReservedParts, at: Option<Time>) -> AvailabilityMap {
+        let mut fences = AvailabilityMap::new();
         let others = self.parts_kept.iter().filter_map(|name| parts.left(name, at));
         for (node, part) in others.flatten() {
             let kept = &mut fences.entry(node.clone()).or_default().kept;

@@ -259,13 +259,13 @@ pub fn list_found(found: &[GresFound]) -> Option<String> {
         if !one.has_devices {
             return head;
         }
-        let said = |key: &str, text: &Option<String>| {
+        let message = |key: &str, text: &Option<String>| {
             let text =
                 text.as_deref().filter(|text| !text.is_empty() && !text.contains([';', ')']));
             text.map(|text| format!(";{key}={}", text.replace(',', "+"))).unwrap_or_default()
         };
         let one_at_once = if one.one_at_once { ";ONE" } else { "" };
-        format!("{head}(IDX{}{}{one_at_once})", said("C", &one.cores), said("L", &one.links))
+        format!("{head}(IDX{}{}{one_at_once})", message("C", &one.cores), message("L", &one.links))
     };
     (!found.is_empty()).then(|| found.iter().map(text).collect::<Vec<_>>().join(","))
 }
@@ -274,8 +274,8 @@ pub fn list_found(found: &[GresFound]) -> Option<String> {
 fn read_found(text: &str) -> Vec<GresFound> {
     let one = |item: &str| {
         let (name, kind, count) = item_of(item).ok()?;
-        let said = item.split_once('(').and_then(|(_, rest)| rest.strip_suffix(')'));
-        let words: Vec<&str> = said.unwrap_or_default().split(';').collect();
+        let message = item.split_once('(').and_then(|(_, rest)| rest.strip_suffix(')'));
+        let words: Vec<&str> = message.unwrap_or_default().split(';').collect();
         let value = |key: &str| {
             words.iter().find_map(|word| word.strip_prefix(key)).map(|text| text.replace('+', ","))
         };

@@ -5,11 +5,13 @@
 
 use flurm_base::BitSet;
 
-use crate::{Cluster, CoreMap, Fences, Limit, Node, NodeAvailability, NodeName, PartitionName};
+use crate::{
+    AvailabilityMap, Cluster, CoreMap, Limit, Node, NodeAvailability, NodeName, PartitionName,
+};
 
 impl Cluster {
     /// Availability for the partition's next job, on nodes where the limit excludes free cores.
-    pub fn socket_fences(&self, partition: &PartitionName) -> Fences {
+    pub fn socket_fences(&self, partition: &PartitionName) -> AvailabilityMap {
         self.limited(partition, |node| {
             let taken = self.index.core_use.get(&node.conf.name).map(|used| used.taken.clone());
             (taken.unwrap_or_default(), self.partition_cores(partition, &node.conf.name))
@@ -17,7 +19,7 @@ impl Cluster {
     }
 
     /// Like [`Self::socket_fences`], for an idle cluster.
-    pub fn socket_fences_when_idle(&self, partition: &PartitionName) -> Fences {
+    pub fn socket_fences_when_idle(&self, partition: &PartitionName) -> AvailabilityMap {
         self.limited(partition, |_| (BitSet::new(), BitSet::new()))
     }
 
@@ -25,10 +27,10 @@ impl Cluster {
         &self,
         partition: &PartitionName,
         used: impl Fn(&Node) -> (BitSet, BitSet),
-    ) -> Fences {
+    ) -> AvailabilityMap {
         let conf = self.partitions.get(partition).map(|partition| &partition.conf);
         let Some(Limit::Max(cpus)) = conf.map(|conf| conf.cpus_per_socket_max) else {
-            return Fences::new();
+            return AvailabilityMap::new();
         };
         let members = self.index.members.get(partition).into_iter().flatten();
         let nodes = members.filter_map(|name| self.nodes.get(name));

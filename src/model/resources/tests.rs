@@ -1,40 +1,40 @@
 //! Tests of CPU oversubscription and MCS labels.
 
-use crate::test_support::{Kit, config, spec};
+use crate::test_support::{Fixture, config, spec};
 use crate::{Errno, JobSpec, NodeUse, OverSubscribe, Reply, Size, StartRefusal};
 
 /// One node of four CPUs with `OverSubscribe=FORCE:2`.
-fn forced() -> Kit {
-    let mut kit = Kit::new(1);
+fn forced() -> Fixture {
+    let mut fixture = Fixture::new(1);
     let mut config = config(1);
     config.partitions[0].over_subscribe = OverSubscribe::Force(2);
-    kit.configure(config);
-    kit
+    fixture.configure(config);
+    fixture
 }
 
-fn starts(kit: &mut Kit, cpus: u32, shared: bool) -> Result<Vec<usize>, StartRefusal> {
+fn starts(fixture: &mut Fixture, cpus: u32, shared: bool) -> Result<Vec<usize>, StartRefusal> {
     let size = Size { cpus_min: cpus, memory: None, ..Size::default() };
-    let id = kit.try_submit(JobSpec { size, ..spec() }).unwrap();
-    let mut start = kit.start_of(id, &["n1"]);
+    let id = fixture.try_submit(JobSpec { size, ..spec() }).unwrap();
+    let mut start = fixture.start_of(id, &["n1"]);
     let part = &mut start.placements[0];
     (part.cpus, part.memory_mb, part.shared) = (cpus, 0, shared);
-    let Reply::Scheduled { refused, .. } = kit.schedule(vec![start]) else { panic!("no plan") };
+    let Reply::Scheduled { refused, .. } = fixture.schedule(vec![start]) else { panic!("no plan") };
     if let Some((_, why)) = refused.first() {
         return Err(*why);
     }
-    let allocation = kit.job(id).allocation.as_ref().unwrap();
+    let allocation = fixture.job(id).allocation.as_ref().unwrap();
     Ok(allocation.shares[0].cores.iter().collect())
 }
 
 #[test]
 fn two_jobs_have_each_cpu_and_the_emptiest_come_first() {
-    let mut kit = forced();
-    assert_eq!(starts(&mut kit, 1, false), Err(StartRefusal::Shape), "they all share there");
-    assert_eq!(starts(&mut kit, 3, true), Ok(vec![0, 1, 2]));
-    assert_eq!(starts(&mut kit, 2, true), Ok(vec![0, 3]));
-    assert_eq!(starts(&mut kit, 4, true), Err(StartRefusal::Resources));
-    assert_eq!(starts(&mut kit, 3, true), Ok(vec![1, 2, 3]));
-    assert_eq!(starts(&mut kit, 1, true), Err(StartRefusal::Resources));
+    let mut fixture = forced();
+    assert_eq!(starts(&mut fixture, 1, false), Err(StartRefusal::Shape), "they all share there");
+    assert_eq!(starts(&mut fixture, 3, true), Ok(vec![0, 1, 2]));
+    assert_eq!(starts(&mut fixture, 2, true), Ok(vec![0, 3]));
+    assert_eq!(starts(&mut fixture, 4, true), Err(StartRefusal::Resources));
+    assert_eq!(starts(&mut fixture, 3, true), Ok(vec![1, 2, 3]));
+    assert_eq!(starts(&mut fixture, 1, true), Err(StartRefusal::Resources));
 }
 
 #[test]
@@ -49,19 +49,21 @@ fn free_cpus_depend_on_the_oversubscription_factor() {
 #[test]
 fn labels_are_given_by_user_account_or_group() {
     use crate::{McsLabels, McsRules, McsSelect, Sharing};
-    let label = |rules: McsRules, asked: Option<&str>, sharing: Option<Sharing>| {
-        let mut kit = Kit::new(1);
+    let label = |rules: McsRules, requested: Option<&str>, sharing: Option<Sharing>| {
+        let mut fixture = Fixture::new(1);
         let mut config = crate::test_support::config(1);
         config.settings.mcs = rules;
-        kit.configure(config);
-        let requests =
-            crate::Requests { mcs_label: asked.map(str::to_owned), ..crate::Requests::default() };
+        fixture.configure(config);
+        let requests = crate::Requests {
+            mcs_label: requested.map(str::to_owned),
+            ..crate::Requests::default()
+        };
         let (user_name, account) = (Some("alice".into()), Some("science".into()));
         let groups = vec![7, 8];
         let spec =
             JobSpec { requests: requests.into(), sharing, user_name, account, groups, ..spec() };
-        kit.try_submit(spec).map_err(|refusal| refusal.errno).map(|id| {
-            let spec = &kit.cluster.job(id).unwrap().spec;
+        fixture.try_submit(spec).map_err(|refusal| refusal.errno).map(|id| {
+            let spec = &fixture.cluster.job(id).unwrap().spec;
             (spec.requests.mcs_label.clone(), spec.sharing)
         })
     };

@@ -16,14 +16,14 @@ impl Cluster {
         parts: &[StepPart],
     ) -> Result<Vec<u16>, Refusal> {
         let tasks = parts.iter().map(|part| part.tasks.len()).max().unwrap_or(0);
-        let asked = spec.ports.map(usize::from);
+        let requested = spec.ports.map(usize::from);
         let Some((first, last)) = self.settings.mpi_ports else {
-            return match asked {
+            return match requested {
                 None | Some(0) => Ok(Vec::new()),
                 Some(_) => Err(Refusal::from(Errno::PortsInvalid)),
             };
         };
-        let (count, all) = (asked.unwrap_or(tasks + 1), usize::from(last - first) + 1);
+        let (count, all) = (requested.unwrap_or(tasks + 1), usize::from(last - first) + 1);
         if count > all {
             return Err(Refusal::from(Errno::PortsInvalid));
         }

@@ -61,7 +61,7 @@ pub fn batch_order(
         std_err: launch.std_err.as_deref().map(file),
         open_mode: match launch.open_mode {
             0 if local.conf.jobs.file_append => OPEN_MODE_APPEND,
-            asked => asked,
+            requested => requested,
         },
         // Older clients write it in a syntax that the variable never had.
         tres_per_task: launch.tres_per_task.clone().filter(|_| client >= Release::V23_11),

@@ -95,7 +95,7 @@ pub fn step_order(
         files: [launch.ifname.clone(), launch.ofname.clone(), launch.efname.clone()],
         append: match launch.open_mode {
             0 => local.conf.jobs.file_append,
-            asked => asked == OPEN_MODE_APPEND,
+            requested => requested == OPEN_MODE_APPEND,
         },
         srun,
         io_ports: launch.io_port.clone(),

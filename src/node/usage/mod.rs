@@ -128,8 +128,10 @@ pub(crate) const STEP_FREQUENCY: &str = "FLURM_ACCTG_FREQ";
 /// of `JobAcctGatherFrequency`.
 pub fn step_interval_s(configured: &str, environment: &[String]) -> u64 {
     let value = |name| environment.iter().find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
-    let asked = value(STEP_FREQUENCY).or_else(|| value("SLURM_ACCTG_FREQ"));
-    asked.and_then(flurm_conf::task_frequency_s).unwrap_or_else(|| gather_interval_s(configured))
+    let requested = value(STEP_FREQUENCY).or_else(|| value("SLURM_ACCTG_FREQ"));
+    requested
+        .and_then(flurm_conf::task_frequency_s)
+        .unwrap_or_else(|| gather_interval_s(configured))
 }
 
 /// Usage of one task, indexed by TRES.
@@ -281,8 +283,8 @@ mod tests {
         assert_eq!(resident(""), 0);
         let texts = ["30", "task=7", "energy=5, task=0", "energy=5", ""];
         assert_eq!(texts.map(gather_interval_s), [30, 7, 0, 30, 30]);
-        let asked = |text: &str| step_interval_s("9", &[format!("SLURM_ACCTG_FREQ={text}")]);
-        assert_eq!(["task=2", "energy=5"].map(asked), [2, 9]);
+        let requested = |text: &str| step_interval_s("9", &[format!("SLURM_ACCTG_FREQ={text}")]);
+        assert_eq!(["task=2", "energy=5"].map(requested), [2, 9]);
     }
 
     #[test]

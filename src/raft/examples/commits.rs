@@ -53,7 +53,7 @@ impl Handshake for Trusting {
 
 type Measured = Node<World, Counter>;
 
-async fn start(folder: &Path) -> Vec<(World, Measured)> {
+async fn start(dir: &Path) -> Vec<(World, Measured)> {
     let member = |id: u16| Member {
         id: u64::from(id),
         name: format!("c{id}"),
@@ -63,7 +63,7 @@ async fn start(folder: &Path) -> Vec<(World, Measured)> {
     let mut nodes = Vec::new();
     for id in 1..=3 {
         let world = World::new(Arc::default());
-        let config = Config::new("bench", id, members.clone(), folder.join(format!("c{id}")));
+        let config = Config::new("bench", id, members.clone(), dir.join(format!("c{id}")));
         let machine = Arc::new(RwLock::new(Counter(0)));
         nodes.push((world.clone(), Node::start(world, config, machine, Trusting).await.unwrap()));
     }
@@ -82,12 +82,12 @@ async fn leader(nodes: &[(World, Measured)]) -> usize {
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() {
     let arguments: Vec<String> = std::env::args().collect();
-    let [_, folder, proposers, seconds, bytes] = arguments.as_slice() else {
+    let [_, dir, proposers, seconds, bytes] = arguments.as_slice() else {
         return println!("usage: commits DIR PROPOSERS SECONDS BYTES");
     };
     let (proposers, seconds): (usize, u64) = (proposers.parse().unwrap(), seconds.parse().unwrap());
     let bytes: usize = bytes.parse().unwrap();
-    let nodes = start(Path::new(folder)).await;
+    let nodes = start(Path::new(dir)).await;
     let at = within(30, "an election", leader(&nodes)).await;
     let (world, node) = nodes[at].clone();
     let syncs = world.syncs();

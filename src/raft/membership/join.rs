@@ -56,8 +56,8 @@ static ANSWER_WAIT: Knob<Duration> = Knob::new(
 /// Rounds without progress between two log lines.
 const ROUNDS_PER_LINE: u64 = 50;
 
-fn path(folder: &Path) -> PathBuf {
-    folder.join(JOINING_FILE)
+fn path(dir: &Path) -> PathBuf {
+    dir.join(JOINING_FILE)
 }
 
 /// Returns whether this member still has to join, and persists that before the log is created. A
@@ -77,11 +77,11 @@ pub(crate) async fn begin<F: Fs>(fs: &F, config: &Config) -> io::Result<bool> {
     Ok(true)
 }
 
-async fn end<F: Fs>(fs: &F, folder: &Path) -> io::Result<()> {
-    match fs.remove(&path(folder)).await {
+async fn end<F: Fs>(fs: &F, dir: &Path) -> io::Result<()> {
+    match fs.remove(&path(dir)).await {
         // An earlier attempt may have failed after the removal.
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => fs.sync_dir(folder).await,
+        _ => fs.sync_dir(dir).await,
     }
 }
 
@@ -104,13 +104,13 @@ type Answers = [(u64, Option<Survey>)];
 /// Quorums come from the newest leader's membership. The configuration may list members that never
 /// joined, or omit some that did.
 fn evaluate(own: u64, answers: &Answers) -> Finding {
-    let heard = || answers.iter().filter_map(|(id, answer)| Some((*id, answer.as_ref()?)));
-    if heard().count() == answers.len() && heard().all(|(_, survey)| !survey.established) {
+    let received = || answers.iter().filter_map(|(id, answer)| Some((*id, answer.as_ref()?)));
+    if received().count() == answers.len() && received().all(|(_, survey)| !survey.established) {
         return Finding::Uninitialized;
     }
     // Only members with intact state count.
-    let sound = || heard().filter(|(_, survey)| !survey.joining);
-    let newest = heard().map(|(_, survey)| survey.term).max().unwrap_or(0);
+    let sound = || received().filter(|(_, survey)| !survey.joining);
+    let newest = received().map(|(_, survey)| survey.term).max().unwrap_or(0);
     let leader = sound().find(|(_, survey)| survey.leads && survey.term == newest);
     let Some((_, Survey { last: Some(last), members, .. })) = leader else {
         return Finding::Unclear;

@@ -7,7 +7,6 @@
 //! joint consensus.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 
 use openraft::ChangeMembers;
 
@@ -253,14 +252,14 @@ mod tests {
     /// Applies every possible step as openraft would, and returns their descriptions.
     fn steps(view: &mut View, wanted: &[u64]) -> Vec<String> {
         let wanted = named(wanted);
-        let mut said = Vec::new();
+        let mut message = Vec::new();
         for _ in 0..20 {
             let step = view.next(&wanted);
             let description = view.description(&step);
             match &step {
                 Step::None | Step::Wait(_) | Step::Leave => {
-                    said.push(description);
-                    return said;
+                    message.push(description);
+                    return message;
                 }
                 Step::Finish => drop(view.groups.remove(0)),
                 Step::AddLearner(id, info) | Step::Update(id, info) => {
@@ -271,9 +270,9 @@ mod tests {
                 Step::Dismiss(id) => drop(view.nodes.remove(id)),
             }
             assert!(step.change(1).is_some());
-            said.push(description);
+            message.push(description);
         }
-        panic!("the plan does not converge: {said:?}");
+        panic!("the plan does not converge: {message:?}");
     }
 
     #[test]
@@ -306,9 +305,9 @@ mod tests {
     #[test]
     fn a_leader_that_is_to_leave_goes_last() {
         let mut view = cluster(&[1, 2, 3, 4, 5]);
-        let said = steps(&mut view, &[2, 3, 4]);
+        let message = steps(&mut view, &[2, 3, 4]);
         assert_eq!(
-            said,
+            message,
             [
                 "c5 demoted to learner",
                 "c5 removed from the membership",

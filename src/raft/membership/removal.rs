@@ -55,8 +55,8 @@ impl<E: Env, S: StateMachine> RemovalDetector<E, S> {
             }
             let answers = survey_peers(&self.links).await;
             let term = self.raft.metrics().borrow_watched().current_term;
-            let mut heard = answers.iter().filter_map(|(_, answer)| answer.as_ref());
-            if heard.any(|survey| confirms_removal(survey, self.links.own_id(), term)) {
+            let mut received = answers.iter().filter_map(|(_, answer)| answer.as_ref());
+            if received.any(|survey| confirms_removal(survey, self.links.own_id(), term)) {
                 flurm_base::sometimes!("a member found that it had left");
                 return;
             }

@@ -128,7 +128,7 @@ mod tests {
     use crate::storage::segment::Record;
     use crate::storage::stored::StoredLogId;
 
-    const FOLDER: &str = "/data";
+    const DIR: &str = "/data";
 
     fn entry(index: u64) -> Record {
         let bytes = Bytes::from(vec![7; 100 + index as usize]);
@@ -138,8 +138,8 @@ mod tests {
 
     fn written(groups: u64) -> MemoryFs {
         let fs = MemoryFs::default();
-        let (folder, cluster) = (FOLDER.into(), "c".to_owned());
-        let config = LogConfig { folder, cluster, node: 2, segment_bytes: 4096 };
+        let (dir, cluster) = (DIR.into(), "c".to_owned());
+        let config = LogConfig { folder: dir, cluster, node: 2, segment_bytes: 4096 };
         let (mut log, _) = now(Log::open(&fs, config, Box::new(|| 5))).unwrap();
         for group in 0..groups {
             let committed = group.checked_sub(1).map(|index| StoredLogId { term: 3, index });

@@ -43,9 +43,9 @@ impl Marker {
         (marker.encode().as_bytes() == bytes).then_some(marker)
     }
 
-    /// Returns the marker in `folder`, if there is a valid one.
-    pub(crate) async fn read<F: Fs>(fs: &F, folder: &Path) -> Option<Self> {
-        Self::decode(&fs.read(&folder.join(ISOLATED_FILE), BYTES_MAX).await.ok()?)
+    /// Returns the marker in `dir`, if there is a valid one.
+    pub(crate) async fn read<F: Fs>(fs: &F, dir: &Path) -> Option<Self> {
+        Self::decode(&fs.read(&dir.join(ISOLATED_FILE), BYTES_MAX).await.ok()?)
     }
 
     /// Returns how many entries at the end of `archive` it covers. It covers none once one of them

@@ -38,12 +38,12 @@ pub(crate) fn epoch_of(term: u64) -> u64 {
     term >> ELECTION_BITS
 }
 
-/// Makes a new `folder` durable. Its ancestors may be new too, and losing one directory entry loses
+/// Makes a new `dir` durable. Its ancestors may be new too, and losing one directory entry loses
 /// everything below it.
-pub(crate) async fn sync_ancestors<F: Fs>(fs: &F, folder: &Path) -> io::Result<()> {
+pub(crate) async fn sync_ancestors<F: Fs>(fs: &F, dir: &Path) -> io::Result<()> {
     use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
     const UNWRITABLE: [io::ErrorKind; 3] = [PermissionDenied, ReadOnlyFilesystem, InvalidInput];
-    for parent in folder.ancestors().skip(1).filter(|parent| *parent != Path::new("")) {
+    for parent in dir.ancestors().skip(1).filter(|parent| *parent != Path::new("")) {
         match fs.sync_dir(parent).await {
             // This process cannot have created an entry there. A read-only image gives EINVAL.
             Err(error) if UNWRITABLE.contains(&error.kind()) => break,
@@ -53,9 +53,9 @@ pub(crate) async fn sync_ancestors<F: Fs>(fs: &F, folder: &Path) -> io::Result<(
     Ok(())
 }
 
-/// Lists the log and snapshot files in `folder`.
-async fn raft_files<F: Fs>(fs: &F, folder: &Path) -> io::Result<Vec<String>> {
-    let names = fs.list(folder).await?.into_iter().map(|entry| entry.name);
+/// Lists the log and snapshot files in `dir`.
+async fn raft_files<F: Fs>(fs: &F, dir: &Path) -> io::Result<Vec<String>> {
+    let names = fs.list(dir).await?.into_iter().map(|entry| entry.name);
     let is_own = |name: &String| {
         log::is_log_file(name)
             || [SNAPSHOT_FILE, JOINING_FILE, ISOLATED_FILE].contains(&name.as_str())
@@ -64,15 +64,15 @@ async fn raft_files<F: Fs>(fs: &F, folder: &Path) -> io::Result<Vec<String>> {
 }
 
 /// Whether the member has a log or snapshot of a cluster that it has joined.
-pub async fn has_state<F: Fs>(fs: &F, folder: &Path) -> io::Result<bool> {
-    let names = raft_files(fs, folder).await?;
+pub async fn has_state<F: Fs>(fs: &F, dir: &Path) -> io::Result<bool> {
+    let names = raft_files(fs, dir).await?;
     Ok(!names.is_empty() && names.iter().all(|name| name != JOINING_FILE))
 }
 
 /// The copy that an interrupted replacement has left.
-async fn interrupted_copy<F: Fs>(fs: &F, folder: &Path) -> io::Result<Option<PathBuf>> {
-    match fs.read(&folder.join(REPLACING_FILE), NAME_BYTES_MAX).await {
-        Ok(name) => Ok(Some(folder.join(&*String::from_utf8_lossy(&name)))),
+async fn interrupted_copy<F: Fs>(fs: &F, dir: &Path) -> io::Result<Option<PathBuf>> {
+    match fs.read(&dir.join(REPLACING_FILE), NAME_BYTES_MAX).await {
+        Ok(name) => Ok(Some(dir.join(&*String::from_utf8_lossy(&name)))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
@@ -82,9 +82,9 @@ async fn interrupted_copy<F: Fs>(fs: &F, folder: &Path) -> io::Result<Option<Pat
 ///
 /// # Errors
 /// A file cannot be read or is corrupt.
-pub async fn read<F: Fs>(fs: &F, folder: &Path) -> Result<Option<Archive>, String> {
+pub async fn read<F: Fs>(fs: &F, dir: &Path) -> Result<Option<Archive>, String> {
     let files = async {
-        let source = interrupted_copy(fs, folder).await?.unwrap_or_else(|| folder.to_owned());
+        let source = interrupted_copy(fs, dir).await?.unwrap_or_else(|| dir.to_owned());
         let mut files = BTreeMap::new();
         for name in raft_files(fs, &source).await? {
             let bytes = fs.read(&source.join(&name), usize::MAX >> 1).await?;
@@ -92,18 +92,18 @@ pub async fn read<F: Fs>(fs: &F, folder: &Path) -> Result<Option<Archive>, Strin
         }
         io::Result::Ok(files)
     };
-    let files = files.await.map_err(|error| format!("{}: {error}", folder.display()))?;
+    let files = files.await.map_err(|error| format!("{}: {error}", dir.display()))?;
     if files.keys().all(|name| name == JOINING_FILE) {
         return Ok(None);
     }
-    Archive::read(&files).map(Some).map_err(|text| format!("{}: {text}", folder.display()))
+    Archive::read(&files).map(Some).map_err(|text| format!("{}: {text}", dir.display()))
 }
 
 /// Returns how many entries at the end of `archive`, which [`read`] returned, this member appended
 /// as a leader without a quorum and did not acknowledge.
-pub async fn unacknowledged<F: Fs>(fs: &F, folder: &Path, archive: &Archive) -> usize {
-    let copy = interrupted_copy(fs, folder).await.ok().flatten();
-    let marker = Marker::read(fs, copy.as_deref().unwrap_or(folder)).await;
+pub async fn unacknowledged<F: Fs>(fs: &F, dir: &Path, archive: &Archive) -> usize {
+    let copy = interrupted_copy(fs, dir).await.ok().flatten();
+    let marker = Marker::read(fs, copy.as_deref().unwrap_or(dir)).await;
     marker.map_or(0, |marker| marker.covered(archive))
 }
 
@@ -119,26 +119,26 @@ impl<'a, E: Env> Replacement<'a, E> {
     /// Moves the log and snapshot to the subdirectory `name`. The caller must hold the directory's
     /// lock.
     pub async fn begin(env: &'a E, config: &'a Config, name: &str) -> io::Result<Self> {
-        let (fs, folder) = (env.fs(), &config.folder);
-        sync_ancestors(fs, folder).await?;
-        let copy = match interrupted_copy(fs, folder).await? {
+        let (fs, dir) = (env.fs(), &config.folder);
+        sync_ancestors(fs, dir).await?;
+        let copy = match interrupted_copy(fs, dir).await? {
             Some(copy) => copy,
             None => {
-                let copy = folder.join(name);
+                let copy = dir.join(name);
                 fs.create_folder(&copy, 0o700).await?;
-                for file in raft_files(fs, folder).await? {
-                    copy_file(fs, &folder.join(&file), &copy.join(&file)).await?;
+                for file in raft_files(fs, dir).await? {
+                    copy_file(fs, &dir.join(&file), &copy.join(&file)).await?;
                 }
                 fs.sync_dir(&copy).await?;
-                halt(fs, folder, INTERRUPTED).await?;
-                fs.replace(&folder.join(REPLACING_FILE), name.as_bytes(), 0o600).await?;
+                halt(fs, dir, INTERRUPTED).await?;
+                fs.replace(&dir.join(REPLACING_FILE), name.as_bytes(), 0o600).await?;
                 copy
             }
         };
-        for file in raft_files(fs, folder).await? {
-            fs.remove(&folder.join(file)).await?;
+        for file in raft_files(fs, dir).await? {
+            fs.remove(&dir.join(file)).await?;
         }
-        fs.sync_dir(folder).await?;
+        fs.sync_dir(dir).await?;
         Ok(Self { env, config, copy })
     }
 
@@ -177,12 +177,12 @@ impl<'a, E: Env> Replacement<'a, E> {
 
     /// Lets the member start. Without [`Self::seed`], it joins its peers as an empty member.
     pub async fn finish(self) -> io::Result<()> {
-        let (fs, folder) = (self.env.fs(), &self.config.folder);
+        let (fs, dir) = (self.env.fs(), &self.config.folder);
         for file in [REPLACING_FILE, HALT_FILE] {
-            fs.sync_dir(folder).await?;
-            fs.remove(&folder.join(file)).await?;
+            fs.sync_dir(dir).await?;
+            fs.remove(&dir.join(file)).await?;
         }
-        fs.sync_dir(folder).await
+        fs.sync_dir(dir).await
     }
 }
 

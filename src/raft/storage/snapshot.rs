@@ -115,7 +115,7 @@ mod tests {
     use crate::storage::snapshot_file::{Draft, SnapshotFile};
     use crate::storage::stored::{StoredLogId, StoredMembers};
 
-    const FOLDER: &str = "/data";
+    const DIR: &str = "/data";
 
     fn sample() -> Snapshot {
         let members = StoredMembers {
@@ -133,8 +133,7 @@ mod tests {
     /// Writes a snapshot in pieces, as a member does.
     fn encode(snapshot: &Snapshot) -> Vec<u8> {
         let fs = MemoryFs::default();
-        let mut draft =
-            now(Draft::create(&fs, Path::new(FOLDER), 7, snapshot.meta.clone())).unwrap();
+        let mut draft = now(Draft::create(&fs, Path::new(DIR), 7, snapshot.meta.clone())).unwrap();
         snapshot.data.chunks(4).for_each(|chunk| now(draft.append(chunk)).unwrap());
         now(draft.finish()).unwrap();
         fs.files().into_iter().next().unwrap().1
@@ -143,8 +142,8 @@ mod tests {
     /// Reads a snapshot in pieces, as a member does.
     fn stream(bytes: &[u8]) -> std::io::Result<Snapshot> {
         let fs = MemoryFs::default();
-        fs.put(&Path::new(FOLDER).join(SNAPSHOT_FILE), bytes.to_vec());
-        let file = now(SnapshotFile::open(&fs, Path::new(FOLDER)))?.unwrap();
+        fs.put(&Path::new(DIR).join(SNAPSHOT_FILE), bytes.to_vec());
+        let file = now(SnapshotFile::open(&fs, Path::new(DIR)))?.unwrap();
         let (mut reader, mut data) = (file.reader(), Vec::new());
         while !reader.is_done() {
             data.extend(now(reader.next(4))?);

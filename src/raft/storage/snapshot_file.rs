@@ -37,8 +37,8 @@ pub(crate) struct SnapshotFile<F> {
 
 impl<F: File> SnapshotFile<F> {
     /// Opens the member's snapshot and validates its header; `None` if there is none.
-    pub(crate) async fn open(fs: &impl Fs<File = F>, folder: &Path) -> io::Result<Option<Self>> {
-        let file = match fs.open(&folder.join(SNAPSHOT_FILE), OpenMode::Read).await {
+    pub(crate) async fn open(fs: &impl Fs<File = F>, dir: &Path) -> io::Result<Option<Self>> {
+        let file = match fs.open(&dir.join(SNAPSHOT_FILE), OpenMode::Read).await {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error),
@@ -117,11 +117,11 @@ impl<F: File> Draft<F> {
     /// Creates an empty draft.
     pub(crate) async fn create(
         fs: &impl Fs<File = F>,
-        folder: &Path,
+        dir: &Path,
         number: u64,
         meta: StoredSnapshotMeta,
     ) -> io::Result<Self> {
-        let path = folder.join(format!("{DRAFT_PREFIX}{number:016x}"));
+        let path = dir.join(format!("{DRAFT_PREFIX}{number:016x}"));
         let file = fs.open(&path, OpenMode::CreateNew).await?;
         let header = Header { meta, data_len: 0, data_crc: 0 };
         Ok(Self { file, path, data_at: header.encode().len() as u64, header, synced: 0 })
@@ -160,10 +160,10 @@ pub(crate) async fn discard(fs: &impl Fs, path: &Path) {
 }
 
 /// Removes the drafts that an earlier process left behind.
-pub(crate) async fn discard_all(fs: &impl Fs, folder: &Path) -> io::Result<()> {
-    for entry in fs.list(folder).await? {
+pub(crate) async fn discard_all(fs: &impl Fs, dir: &Path) -> io::Result<()> {
+    for entry in fs.list(dir).await? {
         if entry.name.starts_with(DRAFT_PREFIX) {
-            discard(fs, &folder.join(entry.name)).await;
+            discard(fs, &dir.join(entry.name)).await;
         }
     }
     Ok(())

@@ -83,26 +83,26 @@ pub(crate) fn position_in(bytes: &[u8]) -> Option<Position> {
 }
 
 impl<F: Fs> Watermark<F> {
-    fn path(folder: &Path) -> PathBuf {
-        folder.join(MARK_FILE)
+    fn path(dir: &Path) -> PathBuf {
+        dir.join(MARK_FILE)
     }
 
     /// Creates a watermark at position zero. Must precede the first segment.
-    pub(crate) async fn create(fs: &F, folder: &Path) -> io::Result<Self> {
-        let file = fs.open(&Self::path(folder), OpenMode::Create).await?;
+    pub(crate) async fn create(fs: &F, dir: &Path) -> io::Result<Self> {
+        let file = fs.open(&Self::path(dir), OpenMode::Create).await?;
         let position = Position { sequence: 0, offset: 0, chain: 0 };
         // Generation 1 goes in the second slot; generation 2 overwrites the first.
         let mut bytes = vec![0; SECTOR];
         bytes.append(&mut encode(1, position));
         file.write_at(0, bytes).await?;
         file.sync().await?;
-        fs.sync_dir(folder).await?;
+        fs.sync_dir(dir).await?;
         Ok(Self { file, generation: 1, position })
     }
 
     /// Opens the watermark; `None` if the file is missing or has no valid slot.
-    pub(crate) async fn open(fs: &F, folder: &Path) -> io::Result<Option<Self>> {
-        let file = match fs.open(&Self::path(folder), OpenMode::Update).await {
+    pub(crate) async fn open(fs: &F, dir: &Path) -> io::Result<Option<Self>> {
+        let file = match fs.open(&Self::path(dir), OpenMode::Update).await {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error),

@@ -584,8 +584,8 @@ fn members_are_added_and_removed_online() {
         assert_eq!(steps, [format!("c{gone} removed; transferring leadership")]);
         let removed = cluster.replicas[leader].node.take().unwrap();
         let mut watch = removed.watch();
-        let told = watch.until(|status| status.stopped.is_some());
-        assert!(within(10, "the removal notice", told).await.unwrap().dismissed);
+        let reported = watch.until(|status| status.stopped.is_some());
+        assert!(within(10, "the removal notice", reported).await.unwrap().dismissed);
         within(10, "shutting down", removed.shutdown()).await;
         let last = cluster.propose(b"four").await;
         cluster.settled(last).await;

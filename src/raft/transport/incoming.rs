@@ -52,15 +52,15 @@ impl<E: Env> Incoming<E> {
         offset: u64,
         part: &[u8],
     ) -> Result<bool, TransferError> {
-        let (folder, len) = (&config.folder, transfer.len);
-        let failed = |source| TransferError::Write { dir: folder.clone(), source };
+        let (dir, len) = (&config.folder, transfer.len);
+        let failed = |source| TransferError::Write { dir: dir.clone(), source };
         if (config.limits.snapshot_bytes_max as u64) < len {
             return Err(TransferError::TooLarge);
         }
         let (_, draft) = if offset == 0 {
             self.abandon().await;
             let number = snapshot_file::draft_number(&self.env);
-            let draft = Draft::create(self.env.fs(), folder, number, transfer.meta.clone()).await;
+            let draft = Draft::create(self.env.fs(), dir, number, transfer.meta.clone()).await;
             self.current.insert((transfer, draft.map_err(failed)?))
         } else {
             let same = self.current.as_mut().filter(|(current, _)| *current == transfer);

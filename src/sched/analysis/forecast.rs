@@ -57,8 +57,8 @@ pub enum ForecastTarget<'a> {
 
 /// Estimates when and where a job starts. Returns `None` if that is unpredictable because of
 /// unavailable nodes, a hold or a dependency.
-pub fn forecast(cluster: &Cluster, now: Time, asked: ForecastTarget<'_>) -> Option<Forecast> {
-    let (snapshot, job) = snapshot_for(cluster, now, asked)?;
+pub fn forecast(cluster: &Cluster, now: Time, requested: ForecastTarget<'_>) -> Option<Forecast> {
+    let (snapshot, job) = snapshot_for(cluster, now, requested)?;
     let until = occupants(cluster, &snapshot);
     forecast_in(snapshot, until, job)
 }
@@ -68,9 +68,9 @@ pub fn forecast(cluster: &Cluster, now: Time, asked: ForecastTarget<'_>) -> Opti
 pub fn forecast_preempting(
     cluster: &Cluster,
     now: Time,
-    asked: ForecastTarget<'_>,
+    requested: ForecastTarget<'_>,
 ) -> Option<(Forecast, Vec<JobId>)> {
-    let (mut snapshot, job) = snapshot_for(cluster, now, asked)?;
+    let (mut snapshot, job) = snapshot_for(cluster, now, requested)?;
     let mut until = occupants(cluster, &snapshot);
     let mut victims = std::mem::take(&mut snapshot.room.victims);
     let (view, ranks) =
@@ -118,13 +118,13 @@ pub fn forecast_without_limits(cluster: &Cluster, now: Time, spec: &JobSpec) -> 
 fn snapshot_for(
     cluster: &Cluster,
     now: Time,
-    asked: ForecastTarget<'_>,
+    requested: ForecastTarget<'_>,
 ) -> Option<(Snapshot, JobId)> {
     // A queue that is too long to simulate is not copied.
     let is_short = cluster.pending_count() <= LOOKS_MAX / TIMES_MIN;
     let mut snapshot =
         if is_short { Snapshot::of(cluster, now) } else { Snapshot::without_pending(cluster, now) };
-    let job = match asked {
+    let job = match requested {
         ForecastTarget::Waiting(job) if is_short => job,
         ForecastTarget::Waiting(job) => {
             let own = cluster.job(job).filter(|job| job.is_startable() && !job.is_quarantined())?;
@@ -281,7 +281,7 @@ impl Projection {
         let limit = start.time_limit.map_or(job.time_limit, Limit::Max);
         let end = end_of(self.snapshot.now, limit);
         let who = job.spec.tenant();
-        let closed = job.spec.keeps_others_off()
+        let closed = job.spec.is_tenant_exclusive()
             || self
                 .snapshot
                 .partition(job.spec.split_target(&start.partition).0)

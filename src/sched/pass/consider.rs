@@ -84,13 +84,13 @@ impl<'a> Pass<'a> {
                     if self.start_shortened(job, partition, &demands, &licenses) {
                         continue;
                     }
-                    let asked = (nth, &licenses[..]);
+                    let requested = (nth, &licenses[..]);
                     if self.waits_for_switches(partition, &demands, length, &bounds) {
                         let text = String::from("waiting for nodes on fewer switches (--switches)");
                         return self.explain(job, Reason::Resources, text);
                     }
                     let demands = crate::select::switches::anywhere(&demands);
-                    return self.wait_for_resources(job, partition, &demands, &bounds, asked);
+                    return self.wait_for_resources(job, partition, &demands, &bounds, requested);
                 }
             }
         }

@@ -115,7 +115,7 @@ impl<'a> Pass<'a> {
             return Cow::Borrowed(demands);
         }
         let mut fences = bounds.fences(&self.snapshot.parts, at);
-        flurm_model::close_too(&mut fences, closed);
+        flurm_model::merge_exclusions(&mut fences, closed);
         let fences = Arc::new(fences);
         Cow::Owned(demands.iter().map(|demand| demand.fenced(&fences)).collect())
     }

@@ -22,8 +22,8 @@ use crate::preempt::victims::Preempt;
 use crate::{JobView, NodeView, PartitionView, Policy, Snapshot};
 
 /// Whether the job or its partition excludes other users from the job's nodes.
-pub(crate) fn keeps_others_off(job: &JobView, partition: &PartitionView) -> bool {
-    job.spec.keeps_others_off() || partition.conf.exclusive_user
+pub(crate) fn is_tenant_exclusive(job: &JobView, partition: &PartitionView) -> bool {
+    job.spec.is_tenant_exclusive() || partition.conf.exclusive_user
 }
 
 /// Whether any running or pending job excludes other users from its nodes.
@@ -31,7 +31,7 @@ fn is_closed(snapshot: &Snapshot) -> bool {
     let closed = |node: &NodeView| matches!(node.tenants, Tenants::One { closed: true, .. });
     snapshot.nodes.iter().any(closed)
         || snapshot.partitions.iter().any(|partition| partition.conf.exclusive_user)
-        || snapshot.pending.iter().any(|job| job.spec.keeps_others_off())
+        || snapshot.pending.iter().any(|job| job.spec.is_tenant_exclusive())
 }
 
 /// A copy of the nodes without allocations, which most head passes never need.
@@ -169,7 +169,7 @@ impl<'a> Pass<'a> {
             ledger.start(&job.spec, &partition.conf.name, amounts, job.time_limit);
         }
         self.quotas.start(partition, &placed);
-        let user = (job.spec.tenant(), keeps_others_off(job, partition));
+        let user = (job.spec.tenant(), is_tenant_exclusive(job, partition));
         if let Some(backfill) = &mut self.backfill {
             backfill.start(job.id, &placed, length, user);
         }

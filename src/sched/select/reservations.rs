@@ -1,7 +1,9 @@
 //! Restrictions that reservations place on a job, by start time.
 
 use flurm_base::Time;
-use flurm_model::{Fences, JobSpec, Limit, NodeBounds, Reason, Reservation, ReservedParts};
+use flurm_model::{
+    AvailabilityMap, JobSpec, Limit, NodeBounds, Reason, Reservation, ReservedParts,
+};
 
 use crate::Snapshot;
 
@@ -52,7 +54,7 @@ impl<'a> ReservationFilter<'a> {
     }
 
     /// Returns the availability of partially reserved nodes at `at`.
-    pub(crate) fn fences(&self, bounds: &NodeBounds, at: Time) -> Fences {
+    pub(crate) fn fences(&self, bounds: &NodeBounds, at: Time) -> AvailabilityMap {
         bounds.fences(self.parts, Some(at))
     }
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::shape::allocation::request_in;
 use flurm_model::{
-    Cluster, CoreMap, Fences, GresGrant, GresPart, Hold, JobSpec, Limit, NodeName, NodeRoom,
-    PartitionConf, PartitionName, Reason, Reservation, Tenants,
+    AvailabilityMap, Cluster, CoreMap, GresGrant, GresPart, Hold, JobSpec, Limit, NodeName,
+    NodeRoom, PartitionConf, PartitionName, Reason, Reservation, Tenants,
 };
 
 use crate::select::place::Share;
@@ -187,9 +187,9 @@ pub struct PartitionView {
     /// CPUs allocated to its jobs per node; filled only with `MaxCPUsPerNode`.
     pub taken: BTreeMap<NodeName, u32>,
     /// Current node availability under `MaxCPUsPerSocket`.
-    pub closed: Fences,
+    pub closed: AvailabilityMap,
     /// Availability of idle nodes under `MaxCPUsPerSocket`.
-    pub closed_when_idle: Fences,
+    pub closed_when_idle: AvailabilityMap,
 }
 
 /// A pending job.

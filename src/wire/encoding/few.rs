@@ -8,7 +8,7 @@ use crate::{DecodeError, Gen, Reader, Release, Schema, Visitor, Wire, Writer};
 
 /// A list that stores up to `N` numbers inline. Encoded as an array.
 #[derive(Clone)]
-pub struct Few<T, const N: usize>(Items<T, N>);
+pub struct InlineList<T, const N: usize>(Items<T, N>);
 
 #[derive(Clone)]
 enum Items<T, const N: usize> {
@@ -17,16 +17,16 @@ enum Items<T, const N: usize> {
 }
 
 /// A `u16` list with as many inline elements as fit in the size of a `Vec`.
-pub type Few16 = Few<u16, 7>;
+pub type Few16 = InlineList<u16, 7>;
 /// A `u32` list with as many inline elements as fit in the size of a `Vec`.
-pub type Few32 = Few<u32, 3>;
+pub type Few32 = InlineList<u32, 3>;
 /// A `u64` list with two inline elements.
-pub type Few64 = Few<u64, 2>;
+pub type Few64 = InlineList<u64, 2>;
 
 const _: () = assert!(size_of::<Few16>() == 24, "no larger than a vector");
 const _: () = assert!(size_of::<Few32>() == 24, "no larger than a vector");
 
-impl<T: Copy + Default, const N: usize> Few<T, N> {
+impl<T: Copy + Default, const N: usize> InlineList<T, N> {
     /// Returns default inline storage if `count` elements fit.
     #[inline]
     fn inline(count: usize) -> Option<([T; N], u8)> {
@@ -35,13 +35,13 @@ impl<T: Copy + Default, const N: usize> Few<T, N> {
     }
 }
 
-impl<T: Copy + Default, const N: usize> Default for Few<T, N> {
+impl<T: Copy + Default, const N: usize> Default for InlineList<T, N> {
     fn default() -> Self {
         Self(Items::Inline { count: 0, items: [T::default(); N] })
     }
 }
 
-impl<T, const N: usize> Deref for Few<T, N> {
+impl<T, const N: usize> Deref for InlineList<T, N> {
     type Target = [T];
 
     #[inline]
@@ -53,7 +53,7 @@ impl<T, const N: usize> Deref for Few<T, N> {
     }
 }
 
-impl<T: Copy + Default, const N: usize> From<Vec<T>> for Few<T, N> {
+impl<T: Copy + Default, const N: usize> From<Vec<T>> for InlineList<T, N> {
     fn from(list: Vec<T>) -> Self {
         match Self::inline(list.len()) {
             Some((mut items, count)) => {
@@ -65,19 +65,19 @@ impl<T: Copy + Default, const N: usize> From<Vec<T>> for Few<T, N> {
     }
 }
 
-impl<T: fmt::Debug, const N: usize> fmt::Debug for Few<T, N> {
+impl<T: fmt::Debug, const N: usize> fmt::Debug for InlineList<T, N> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.iter()).finish()
     }
 }
 
-impl<T: PartialEq, const N: usize> PartialEq for Few<T, N> {
+impl<T: PartialEq, const N: usize> PartialEq for InlineList<T, N> {
     fn eq(&self, other: &Self) -> bool {
         **self == **other
     }
 }
 
-impl<T: Wire + Copy + Default, const N: usize> Wire for Few<T, N> {
+impl<T: Wire + Copy + Default, const N: usize> Wire for InlineList<T, N> {
     const KIND: &'static str = Vec::<T>::KIND;
 
     #[inline]

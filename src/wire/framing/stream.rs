@@ -30,7 +30,7 @@ pub enum Framing {
 
 /// A unit parsed from a [`Stream`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Piece {
+pub enum StreamItem {
     /// A whole frame, length included.
     Frame(Vec<u8>),
     /// A whole frame of a persistent connection, length included.
@@ -78,7 +78,7 @@ impl Stream {
     }
 
     /// Appends `bytes` and returns the pieces that they complete.
-    pub fn push(&mut self, mut bytes: &[u8]) -> Vec<Piece> {
+    pub fn push(&mut self, mut bytes: &[u8]) -> Vec<StreamItem> {
         let skipped = self.skip.min(bytes.len());
         self.skip -= skipped;
         bytes = &bytes[skipped..];
@@ -98,16 +98,18 @@ impl Stream {
     }
 
     /// The next piece and its length.
-    fn next(&self, at: usize) -> Option<(Piece, usize)> {
+    fn next(&self, at: usize) -> Option<(StreamItem, usize)> {
         let bytes = &self.buffer[at..];
         if self.speech == Framing::Raw {
-            return (!bytes.is_empty()).then(|| (Piece::Raw(bytes.to_vec()), bytes.len()));
+            return (!bytes.is_empty()).then(|| (StreamItem::Raw(bytes.to_vec()), bytes.len()));
         }
         if self.speech == Framing::Channel {
             return match io_channel::split(bytes) {
-                Ok(Some((.., length))) => Some((Piece::Channel(bytes[..length].to_vec()), length)),
+                Ok(Some((.., length))) => {
+                    Some((StreamItem::Channel(bytes[..length].to_vec()), length))
+                }
                 Ok(None) => None,
-                Err(_) => Some((Piece::Raw(bytes.to_vec()), bytes.len())),
+                Err(_) => Some((StreamItem::Raw(bytes.to_vec()), bytes.len())),
             };
         }
         let announced = u32::from_be_bytes(*bytes.first_chunk::<LENGTH_BYTES>()?);
@@ -116,38 +118,38 @@ impl Stream {
             Framing::Frames | Framing::Channel | Framing::Raw => FRAME_BYTES_MIN,
         };
         if announced < shortest || announced > crate::framing::frame::REPLY_BYTES_MAX {
-            return Some((Piece::Raw(bytes.to_vec()), bytes.len()));
+            return Some((StreamItem::Raw(bytes.to_vec()), bytes.len()));
         }
         if self.speech == Framing::Frames && self.is_first {
             let start = bytes.first_chunk::<START_BYTES>()?;
             if !starts_a_message(start) {
                 if let Some(length) = introduction(bytes) {
-                    return Some((Piece::Introduction(bytes.get(..length)?.to_vec()), length));
+                    return Some((StreamItem::Introduction(bytes.get(..length)?.to_vec()), length));
                 }
-                return Some((Piece::Raw(bytes.to_vec()), bytes.len()));
+                return Some((StreamItem::Raw(bytes.to_vec()), bytes.len()));
             }
         }
         let length = LENGTH_BYTES + announced as usize;
         if announced > FRAME_KEPT_BYTES_MAX {
-            return Some((Piece::TooLong(announced), length));
+            return Some((StreamItem::TooLong(announced), length));
         }
         let frame = bytes.get(..length)?.to_vec();
         Some(match self.speech {
-            Framing::Persistent(release) => (Piece::Persistent(release, frame), length),
-            Framing::Frames | Framing::Channel | Framing::Raw => (Piece::Frame(frame), length),
+            Framing::Persistent(release) => (StreamItem::Persistent(release, frame), length),
+            Framing::Frames | Framing::Channel | Framing::Raw => (StreamItem::Frame(frame), length),
         })
     }
 
-    fn follow(&mut self, piece: &Piece) {
+    fn follow(&mut self, piece: &StreamItem) {
         match piece {
-            Piece::Frame(frame) => {
+            StreamItem::Frame(frame) => {
                 if let Some(release) = persistent_release(frame) {
                     self.speech = Framing::Persistent(release);
                 }
             }
-            Piece::Introduction(_) => self.speech = Framing::Channel,
-            Piece::Raw(_) => self.speech = Framing::Raw,
-            Piece::Channel(_) | Piece::Persistent(..) | Piece::TooLong(_) => {}
+            StreamItem::Introduction(_) => self.speech = Framing::Channel,
+            StreamItem::Raw(_) => self.speech = Framing::Raw,
+            StreamItem::Channel(_) | StreamItem::Persistent(..) | StreamItem::TooLong(_) => {}
         }
     }
 }
@@ -212,8 +214,8 @@ mod tests {
         let bytes = [ping(), ping(), ping()].concat();
         for size in 1..bytes.len() {
             let mut stream = Stream::new(Framing::Frames);
-            let pieces: Vec<Piece> = bytes.chunks(size).flat_map(|c| stream.push(c)).collect();
-            assert_eq!(pieces, [(); 3].map(|()| Piece::Frame(ping())), "{size}");
+            let pieces: Vec<StreamItem> = bytes.chunks(size).flat_map(|c| stream.push(c)).collect();
+            assert_eq!(pieces, [(); 3].map(|()| StreamItem::Frame(ping())), "{size}");
             assert!(stream.unfinished().is_empty());
         }
     }
@@ -225,8 +227,8 @@ mod tests {
             let mut bytes = hello(flag);
             bytes.extend_from_slice(b"\0\0\0\x04\x05\x7fab");
             let pieces = stream.push(&bytes);
-            let later = Piece::Persistent(Release::V22_05, b"\0\0\0\x04\x05\x7fab".to_vec());
-            assert_eq!(pieces, [Piece::Frame(hello(flag)), later]);
+            let later = StreamItem::Persistent(Release::V22_05, b"\0\0\0\x04\x05\x7fab".to_vec());
+            assert_eq!(pieces, [StreamItem::Frame(hello(flag)), later]);
             assert_eq!(stream.speech(), Framing::Persistent(Release::V22_05));
         }
     }
@@ -235,10 +237,10 @@ mod tests {
     fn unrecognized_bytes_are_returned_raw() {
         let mut stream = Stream::new(Framing::Frames);
         let channel = b"\0\0\0\x15\x2a\0\0\0\0\0\0\0\0\x01\0\0\0\x01\0\0\0\x03key\0\0";
-        assert_eq!(stream.push(channel), [Piece::Raw(channel.to_vec())]);
-        assert_eq!(stream.push(b"\0\0\0\x10"), [Piece::Raw(b"\0\0\0\x10".to_vec())]);
+        assert_eq!(stream.push(channel), [StreamItem::Raw(channel.to_vec())]);
+        assert_eq!(stream.push(b"\0\0\0\x10"), [StreamItem::Raw(b"\0\0\0\x10".to_vec())]);
         let mut stream = Stream::new(Framing::Frames);
-        assert_eq!(stream.push(b"GET / HTTP/1.1"), [Piece::Raw(b"GET / HTTP/1.1".to_vec())]);
+        assert_eq!(stream.push(b"GET / HTTP/1.1"), [StreamItem::Raw(b"GET / HTTP/1.1".to_vec())]);
     }
 
     #[test]
@@ -247,7 +249,7 @@ mod tests {
         assert_eq!(stream.push(&ping()).len(), 1);
         let announced = FRAME_KEPT_BYTES_MAX + 1;
         let pieces = stream.push(&announced.to_be_bytes());
-        assert_eq!(pieces, [Piece::TooLong(announced)]);
+        assert_eq!(pieces, [StreamItem::TooLong(announced)]);
         let mut left = announced as usize;
         while left > 0 {
             let size = left.min(1 << 20);
@@ -255,6 +257,6 @@ mod tests {
             left -= size;
         }
         assert!(stream.unfinished().is_empty());
-        assert_eq!(stream.push(&ping()), [Piece::Frame(ping())]);
+        assert_eq!(stream.push(&ping()), [StreamItem::Frame(ping())]);
     }
 }

@@ -171,8 +171,8 @@ fn body_of<M: Set>(answer: &Answer) -> Option<&[u8]> {
 }
 
 /// Has the library repack our bodies in their own release.
-fn check_ours<M: Set>(asked: &[Question], library: &Library, outcome: &mut Outcome) {
-    for (question, answer) in asked.iter().zip(library.ask(asked)) {
+fn check_ours<M: Set>(requested: &[Question], library: &Library, outcome: &mut Outcome) {
+    for (question, answer) in requested.iter().zip(library.ask(requested)) {
         let known = outcome.evidence.entry((question.msg_type, question.to)).or_default();
         known.read |= answer.is_read();
         known.written |= answer.is_read() && body_of::<M>(&answer) == Some(&question.body);
@@ -180,18 +180,18 @@ fn check_ours<M: Set>(asked: &[Question], library: &Library, outcome: &mut Outco
 }
 
 fn generated<M: Set>(releases: &[Release]) -> Vec<Question> {
-    let mut asked = Vec::new();
+    let mut requested = Vec::new();
     for entry in M::REGISTERED {
         for release in releases.iter().copied().filter(|one| entry.in_release(*one)) {
             for mut g in [Gen::distinct(release), Gen::distinct(release).in_digits()] {
                 let mut message = entry.sample(&mut g);
                 message.normalize(release);
                 let body = message.to_bytes(release);
-                asked.push(question(&message, release, release, body));
+                requested.push(question(&message, release, release, body));
             }
         }
     }
-    asked
+    requested
 }
 
 /// Returns why a body packed by the library does not match its capture, if it does not.
@@ -222,40 +222,41 @@ fn check_captures<M: Set>(
 ) {
     let mut records = shared::records::<Message>();
     records.extend(shared::records::<DbdMessage>());
-    let (mut asked, mut ours, mut of) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut requested, mut ours, mut of) = (Vec::new(), Vec::new(), Vec::new());
     for capture in captured {
         let known = |to: &Release| M::registered(capture.message.msg_type(), *to).is_some();
         for to in releases.iter().copied().filter(known) {
             let body = capture.body.clone();
-            asked.push(question(&capture.message, capture.release, to, body));
+            requested.push(question(&capture.message, capture.release, to, body));
             ours.push(question(&capture.message, to, to, capture.message.to_bytes(to)));
             of.push(capture);
         }
     }
     check_ours::<M>(&ours, library, outcome);
-    for ((asked, answer), capture) in asked.iter().zip(library.ask(&asked)).zip(of) {
-        let place = format!("{} {} in {}", capture.release, capture.file, asked.to);
+    for ((requested, answer), capture) in requested.iter().zip(library.ask(&requested)).zip(of) {
+        let place = format!("{} {} in {}", capture.release, capture.file, requested.to);
         if let Some(at) = UNREAD.iter().position(|(part, _)| capture.file.contains(part)) {
             outcome.unread[at] += 1;
             continue;
         }
-        if !answer.is_read() && !reasons::leaves(asked.msg_type) {
+        if !answer.is_read() && !reasons::leaves(requested.msg_type) {
             outcome.faults.push(format!("{place}: {:?} left", answer.left));
             continue;
         }
         let Some(body) = body_of::<M>(&answer) else { continue };
-        let signed = asked.to != capture.release && SIGNED.contains(&asked.msg_type);
-        if signed || reasons::reads_only(asked.msg_type, asked.to) {
+        let signed = requested.to != capture.release && SIGNED.contains(&requested.msg_type);
+        if signed || reasons::reads_only(requested.msg_type, requested.to) {
             continue;
         }
-        match fault(capture, asked.to, body, &records) {
+        match fault(capture, requested.to, body, &records) {
             None => {
                 outcome.rewritten += 1;
-                outcome.evidence.entry((asked.msg_type, asked.to)).or_default().captured = true;
+                outcome.evidence.entry((requested.msg_type, requested.to)).or_default().captured =
+                    true;
             }
             Some(fault) => {
                 let known = |(msg_type, text, _): &(u16, &str, &str)| {
-                    *msg_type == asked.msg_type && fault.starts_with(text)
+                    *msg_type == requested.msg_type && fault.starts_with(text)
                 };
                 match CHANGED.iter().position(known) {
                     Some(at) => outcome.changed[at] += 1,

@@ -12,11 +12,11 @@ use crate::{ALICE, alice};
 fn start(plugin: &str, prepare: impl FnOnce(&Path)) -> Cluster {
     Cluster::prepared(
         &Shape::small().nodes(1).line(format!("JobCompType=jobcomp/{plugin}")),
-        |folder| {
-            let conf = fs::read_to_string(folder.join("slurm.conf")).unwrap();
-            let location = folder.join("completions");
+        |dir| {
+            let conf = fs::read_to_string(dir.join("slurm.conf")).unwrap();
+            let location = dir.join("completions");
             fs::write(
-                folder.join("slurm.conf"),
+                dir.join("slurm.conf"),
                 format!("{conf}\nJobCompLoc={}\n", location.display()),
             )
             .unwrap();

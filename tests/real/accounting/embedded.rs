@@ -105,10 +105,9 @@ fn associations_conf_is_authoritative_until_it_is_removed() {
     let shape = Shape::small().nodes(1).accounting(Accounting::Embedded);
     let text =
         format!("Parent - root\nAccount - art:Description='a # b'\nParent - art\nUser - {ALICE}\n");
-    let cluster =
-        Cluster::prepared(&shape.line("AccountingStorageEnforce=associations"), |folder| {
-            fs::write(folder.join("associations.conf"), text).unwrap();
-        });
+    let cluster = Cluster::prepared(&shape.line("AccountingStorageEnforce=associations"), |dir| {
+        fs::write(dir.join("associations.conf"), text).unwrap();
+    });
     let (root, user) = (cluster.client(), alice(&cluster));
     // The second step waits for the CPU. Without a wake-up it would ask again only after minutes.
     let steps = "srun --exact -n1 sleep 1 & srun --exact -n1 sleep 1 & wait";

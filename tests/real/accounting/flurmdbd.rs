@@ -48,11 +48,11 @@ fn two_instances_outlive_a_killed_peer_and_a_database_crash() {
     let shape = Shape::small().nodes(1).accounting(Accounting::PostgresPair).line(ENFORCE);
     let cluster = Cluster::prepared(
         &shape.line("AccountingStoragePass=FOLDER/global/munge.socket.2"),
-        |folder| {
+        |dir| {
             // The storage has a MUNGE key of its own.
-            munge::start(&folder.join("global"));
+            munge::start(&dir.join("global"));
             for file in ["slurmdbd.conf", "dbd2/slurmdbd.conf"] {
-                edit(&folder.join(file), |text| text.replace("/munge/", "/global/"));
+                edit(&dir.join(file), |text| text.replace("/munge/", "/global/"));
             }
         },
     );
@@ -109,10 +109,9 @@ fn tokens_reload_and_shutdown() {
     let shape =
         Shape::small().nodes(1).accounting(Accounting::Sqlite).line("AuthAltTypes=auth/jwt");
     let shape = shape.line("AuthAltParameters=jwt_key=FOLDER/jwt.key");
-    let cluster = Cluster::prepared(&shape, |folder| {
-        fs::write(folder.join("jwt.key"), KEY).expect("write the key");
-        fs::set_permissions(folder.join("jwt.key"), PermissionsExt::from_mode(0o600))
-            .expect("chmod");
+    let cluster = Cluster::prepared(&shape, |dir| {
+        fs::write(dir.join("jwt.key"), KEY).expect("write the key");
+        fs::set_permissions(dir.join("jwt.key"), PermissionsExt::from_mode(0o600)).expect("chmod");
     });
     let (admin, user) = (cluster.client(), cluster.client().user(USER));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock").as_secs();
@@ -143,8 +142,8 @@ fn tokens_reload_and_shutdown() {
 
 #[test]
 fn a_bad_configuration_stops_it_with_the_cause() {
-    let folder = std::env::temp_dir().join(format!("flurm-dbd-conf-{}", std::process::id()));
-    let cluster = Cluster::lay_out(&Shape::small().accounting(Accounting::Postgres), &folder);
+    let dir = std::env::temp_dir().join(format!("flurm-dbd-conf-{}", std::process::id()));
+    let cluster = Cluster::lay_out(&Shape::small().accounting(Accounting::Postgres), &dir);
     cluster.start_daemon(DATABASE);
     let path = cluster.slurmdbd_conf(DBD);
     let good = fs::read_to_string(&path).expect("read slurmdbd.conf");

@@ -159,9 +159,8 @@ impl Drop for SmallDisk {
 /// Starts a cluster whose controllers each have a small disk for the Raft log and the store.
 fn on_small_disks(shape: &Shape) -> (Cluster, Vec<SmallDisk>) {
     let mut disks = Vec::new();
-    let cluster = Cluster::prepared(shape, |folder| {
-        disks
-            .extend(NAMES.map(|name| SmallDisk::mount(folder.join(format!("state/flurm-{name}")))));
+    let cluster = Cluster::prepared(shape, |dir| {
+        disks.extend(NAMES.map(|name| SmallDisk::mount(dir.join(format!("state/flurm-{name}")))));
     });
     (cluster, disks)
 }

@@ -120,13 +120,13 @@ fn start(shape: &Shape) -> Cluster {
 }
 
 fn jobs() -> Vec<Vec<String>> {
-    let Ok(asked) = std::env::var("FLURM_WORKLOAD") else {
+    let Ok(requested) = std::env::var("FLURM_WORKLOAD") else {
         return generated(seed(), if full_matrix() { SINGLE_JOBS } else { SINGLE_JOBS_IN_GATE });
     };
-    if let Some((seed, count)) = asked.split_once(':') {
+    if let Some((seed, count)) = requested.split_once(':') {
         return generated(seed.parse().expect("a seed"), count.parse().expect("a count"));
     }
-    let text = std::fs::read_to_string(&asked).expect("FLURM_WORKLOAD is SEED:COUNT or a file");
+    let text = std::fs::read_to_string(&requested).expect("FLURM_WORKLOAD is SEED:COUNT or a file");
     text.lines().map(|line| line.split_whitespace().map(str::to_owned).collect()).collect()
 }
 

@@ -107,7 +107,7 @@ fn tasks_are_bound_to_disjoint_cpus() {
             lines
         };
         assert_eq!(output(&["-n1"]), ["0: 0 quiet,mask_cpu:0x1"]);
-        for (bind, cpus, told) in [
+        for (bind, cpus, reported) in [
             ("quiet", ["0", "1"], "mask_cpu:0x1,0x2"),
             ("cores", ["0", "1"], "mask_cpu:0x1,0x2"),
             ("threads", ["0", "1"], "mask_cpu:0x1,0x2"),
@@ -117,7 +117,7 @@ fn tasks_are_bound_to_disjoint_cpus() {
             ("map_cpu:1,0", ["1", "0"], "map_cpu:1,0"),
             ("mask_cpu:0x2,0x1", ["1", "0"], "mask_cpu:2,1"),
         ] {
-            let lines = [0, 1].map(|task| format!("{task}: {} quiet,{told}", cpus[task]));
+            let lines = [0, 1].map(|task| format!("{task}: {} quiet,{reported}", cpus[task]));
             assert_eq!(output(&["-n2", &format!("--cpu-bind={bind}")]), lines, "{bind}");
         }
         assert_eq!(output(&["-n1", "-c2"]), ["0: 0-1 quiet,mask_cpu:0x3"]);

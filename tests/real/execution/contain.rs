@@ -281,8 +281,8 @@ fn steps_start_in_a_contained_job_with_constrained_cores() {
     if flurm_tests::conf::against_slurm() {
         return flurm_tests::skip("slurmd needs systemd for cgroups");
     }
-    let cluster = flurm_tests::Cluster::prepared(&shape, |folder| {
-        std::fs::write(folder.join("cgroup.conf"), "ConstrainCores=yes\n").unwrap();
+    let cluster = flurm_tests::Cluster::prepared(&shape, |dir| {
+        std::fs::write(dir.join("cgroup.conf"), "ConstrainCores=yes\n").unwrap();
     });
     assert_eq!(crate::alice(&cluster).run("srun", &["-n1", "echo", "ran"]).ok(), "ran\n");
     assert!(!cluster.tail("n1").contains("Permission denied"), "{}", cluster.tail("n1"));

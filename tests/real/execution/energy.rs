@@ -68,8 +68,8 @@ fn check_energy(cluster: Cluster) {
             if watts.is_some_and(|watts| (25..100).contains(&watts)) { Ok(()) } else { Err(shown) }
         });
         eventually("the job reports its joules", || {
-            let asked = ["-n", "-P", "-o", "ConsumedEnergyRaw", "-j", &format!("{job}.batch")];
-            let output = client.run("sstat", &asked);
+            let requested = ["-n", "-P", "-o", "ConsumedEnergyRaw", "-j", &format!("{job}.batch")];
+            let output = client.run("sstat", &requested);
             let joules = output.out.trim().parse::<u64>().unwrap_or(0);
             if (20..100_000).contains(&joules) { Ok(()) } else { Err(output) }
         });

@@ -48,8 +48,8 @@ fn a_stalled_sbcast_blocks_only_itself() {
     alice.run("scancel", &[&id.to_string()]).ok();
     assert_eq!(ended(&alice, id).get("JobState"), "CANCELLED");
     let aborted = stalled.wait_with_output().unwrap();
-    let said = String::from_utf8_lossy(&aborted.stderr);
-    assert!(!aborted.status.success() && said.contains("Operation canceled"), "{said}");
+    let message = String::from_utf8_lossy(&aborted.stderr);
+    assert!(!aborted.status.success() && message.contains("Operation canceled"), "{message}");
     wait_for_writer(&fifo, false);
     cluster.wait_idle();
     cluster.assert_healthy();

@@ -16,9 +16,9 @@ fn step_daemons_have_their_own_oom_score_and_users_do_not_inherit_it() {
         return skip("slurmstepd has no fallback without CAP_SYS_RESOURCE");
     }
     let node = ("SLURMD_OOM_ADJ", "700");
-    let cluster = Cluster::prepared(&Shape::small().nodes(1), |folder| {
-        environment::set(folder, &[node]);
-        program(&folder.join("work/epilog"), "cat /proc/self/oom_score_adj > epilog.out");
+    let cluster = Cluster::prepared(&Shape::small().nodes(1), |dir| {
+        environment::set(dir, &[node]);
+        program(&dir.join("work/epilog"), "cat /proc/self/oom_score_adj > epilog.out");
     });
     let may_set = |score: &&str| {
         let line = format!("echo {score} > /proc/self/oom_score_adj");

@@ -306,12 +306,12 @@ fn unkillable_step_drains_the_node_and_runs_the_program() {
     let pid = first_text(&cluster.work().join("pid"));
     let stuck = Frozen::hold(&cluster, pid.trim());
     client.run("scancel", &[&id.to_string()]).ok();
-    let told = seen(&cluster, "told");
+    let reported = seen(&cluster, "told");
     let job = format!("SLURM_JOB_ID={id}");
     let old = format!("SLURM_JOBID={id}");
     let step = "4294967291";
     let steps = [format!("SLURM_STEPID={step}"), format!("SLURM_STEP_ID={step}")];
-    assert_eq!(told, [&old, &job, &steps[0], &steps[1]].map(String::as_str));
+    assert_eq!(reported, [&old, &job, &steps[0], &steps[1]].map(String::as_str));
     eventually("the node is drained", || {
         let node = cluster.client().node("n1");
         let drained = node.get("State").contains("DRAIN")
@@ -358,10 +358,10 @@ impl Drop for PamConfig {
 #[test]
 fn jobs_run_in_pam_sessions() {
     let cluster = Cluster::start(&Shape::small().line("UsePAM=yes"));
-    let (limits, told) = (cluster.folder.join("limits.conf"), cluster.folder.join("sessions"));
+    let (limits, reported) = (cluster.folder.join("limits.conf"), cluster.folder.join("sessions"));
     fs::write(&limits, "backup hard nofile 444\n").expect("write the file");
     let recorder = cluster.folder.join("teller");
-    program(&recorder, &format!("echo $PAM_TYPE $PAM_USER >> {}", told.display()));
+    program(&recorder, &format!("echo $PAM_TYPE $PAM_USER >> {}", reported.display()));
     let _rules = PamConfig::set(&format!(
         "auth required pam_permit.so\nsession required pam_limits.so conf={}\n\
          session required pam_exec.so {}\n",
@@ -369,7 +369,7 @@ fn jobs_run_in_pam_sessions() {
         recorder.display(),
     ));
     crate::each_release_on(cluster, |cluster, client| {
-        fs::write(&told, "").expect("write the file");
+        fs::write(&reported, "").expect("write the file");
         let id = client.sbatch(&["-o", "limit"], "ulimit -H -n");
         assert_eq!(ended(client, id).get("JobState"), "COMPLETED");
         assert_eq!(first_text(&cluster.work().join("limit")).trim(), "444");
@@ -377,7 +377,7 @@ fn jobs_run_in_pam_sessions() {
         cluster.wait_idle();
         let once = "open_session backup\nclose_session backup\n";
         eventually("both sessions are closed", || {
-            let text = first_text(&told);
+            let text = first_text(&reported);
             if text == once.repeat(2) { Ok(()) } else { Err(text) }
         });
         fs::remove_file(cluster.work().join("limit")).expect("the job has written it");

@@ -149,8 +149,8 @@ fn a_required_plugin_that_fails_or_crashes_fails_only_its_step() {
         for fault in ["fail", "crash"] {
             let ran = client.run("srun", &[&format!("--probe={fault}:{name}"), "touch", "ran"]);
             assert_ne!(ran.status, 0, "{fault} {name}: {ran:?}");
-            let told = ran.err.contains(&format!("error: probe: {name} refuses 2 times"));
-            assert_eq!(told, fault == "fail", "{fault} {name}: {ran:?}");
+            let reported = ran.err.contains(&format!("error: probe: {name} refuses 2 times"));
+            assert_eq!(reported, fault == "fail", "{fault} {name}: {ran:?}");
         }
     }
     for word in ["fail:task_init", "crash:user_init", "crash:task_init"] {

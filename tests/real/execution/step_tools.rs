@@ -193,16 +193,16 @@ fn pidinfo_finds_the_job_of_a_process() {
     let submitted = Instant::now();
     let id = client.sbatch(&["-t", "5", "-o", "told"], body);
     assert_eq!(ended(&client, id).get("JobState"), "FAILED");
-    let told = fs::read_to_string(cluster.work().join("told")).unwrap();
-    let lines: Vec<_> = told.lines().collect();
+    let reported = fs::read_to_string(cluster.work().join("told")).unwrap();
+    let lines: Vec<_> = reported.lines().collect();
     let begin = format!("Slurm JobId={id} ends at ");
     for pair in [0, 2] {
-        assert!(lines[pair].starts_with(&begin), "{told}");
+        assert!(lines[pair].starts_with(&begin), "{reported}");
         let left = lines[pair + 1].strip_prefix("Job remaining time is ").unwrap();
         let left: u64 = left.strip_suffix(" seconds").unwrap().parse().unwrap();
-        assert!(left <= 300 && left + submitted.elapsed().as_secs() + 2 >= 300, "{told}");
+        assert!(left <= 300 && left + submitted.elapsed().as_secs() + 2 >= 300, "{reported}");
     }
-    assert_eq!(lines[4], "Failed to locate job for requested pid", "{told}");
+    assert_eq!(lines[4], "Failed to locate job for requested pid", "{reported}");
 }
 
 #[test]
@@ -238,15 +238,15 @@ fn the_job_of_a_connection_is_known_to_its_user() {
 fn show_slurmd_reports_status() {
     each_release(&Shape::small(), |cluster, client| {
         let output = client.run("srun", &["-n1", "-wn1", "scontrol", "show", "slurmd"]).ok();
-        let told = |key: &str| {
+        let reported = |key: &str| {
             let mut lines = output.lines().filter_map(|line| line.split_once(" = "));
             let found = lines.find(|(name, _)| name.trim() == key);
             found.map(|(_, value)| value.trim().to_owned()).unwrap_or_default()
         };
-        assert!(told("Active Steps").ends_with(".0"), "{output}");
-        assert_eq!(told("Hostname"), "n1", "{output}");
-        assert!(told("Slurmd PID").parse::<u32>().is_ok(), "{output}");
-        assert!(!told("Last slurmctld msg time").is_empty(), "{output}");
+        assert!(reported("Active Steps").ends_with(".0"), "{output}");
+        assert_eq!(reported("Hostname"), "n1", "{output}");
+        assert!(reported("Slurmd PID").parse::<u32>().is_ok(), "{output}");
+        assert!(!reported("Last slurmctld msg time").is_empty(), "{output}");
         cluster.wait_idle();
     });
 }

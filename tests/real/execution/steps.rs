@@ -280,14 +280,14 @@ fn slurmd_debug_sets_the_forwarded_log_level() {
     all_releases(&Shape::small(), |cluster, client| {
         // Later releases restrict `--slurmd-debug` to root.
         let root = cluster.client().release(client.of_release());
-        let said = |level: &str| {
+        let message = |level: &str| {
             let ran = root.run("srun", &["-n1", &format!("--slurmd-debug={level}"), "true"]);
             assert_eq!(ran.status, 0, "{}", ran.err);
             ran.err
         };
         let (little, more) = match client.of_release() {
-            Release::V22_05 => (said("error"), said("verbose")),
-            _ => (said("verbose"), said("debug2")),
+            Release::V22_05 => (message("error"), message("verbose")),
+            _ => (message("verbose"), message("debug2")),
         };
         assert!(little.contains("debug levels are stderr='verbose'"), "{little}");
         assert!(little.contains("starting 1 tasks"), "{little}");
@@ -338,8 +338,8 @@ fn steps_reserve_disjoint_ports() {
         };
         assert_eq!(shown(&["-n1"]).len(), 2, "one more than tasks");
         assert_eq!(shown(&["-n1", "--resv-ports=6"]), (12_000..=12_005).collect());
-        let said = client.run("srun", &["--resv-ports=7", "true"]).refused();
-        assert!(said.contains("Requires more ports than can be reserved"), "{said}");
+        let message = client.run("srun", &["--resv-ports=7", "true"]).refused();
+        assert!(message.contains("Requires more ports than can be reserved"), "{message}");
         let two = "srun --overlap -n1 --resv-ports=3 sh -c 'printenv SLURM_STEP_RESV_PORTS; \
                    until [ $(wc -l < ports) -ge 2 ]; do sleep 0.1; done' &\n";
         let job = client.sbatch(&["-n1", "-o", "ports"], &format!("{two}{two}wait"));
@@ -386,8 +386,8 @@ fn an_external_job_has_its_nodes_and_no_steps() {
     let id = flurm_tests::client::submitted(&client.run("sbatch", &["--external", "-n2"]).ok());
     let id = id.expect("a job");
     assert_eq!(crate::reaches(&client, id, "RUNNING").get("NumCPUs"), "2");
-    let said = client.run("srun", &[&format!("--jobid={id}"), "true"]).refused();
-    assert!(said.contains("Requested operation not supported on this system"), "{said}");
+    let message = client.run("srun", &[&format!("--jobid={id}"), "true"]).refused();
+    assert!(message.contains("Requested operation not supported on this system"), "{message}");
     client.run("scancel", &[&id.to_string()]).ok();
     assert_eq!(crate::ended(&client, id).get("JobState"), "CANCELLED");
     cluster.wait_idle();
@@ -530,8 +530,8 @@ fn tasks_are_laid_out_over_nodes_as_slurm_does() {
             // A completing job would change the node selection.
             cluster.wait_idle();
             let show = ["sh", "-c", "echo $SLURM_PROCID:$SLURM_NODEID"];
-            let said = client.run("srun", &[options, &show].concat()).ok();
-            let found = sorted(&said).into_iter().filter_map(|line| line.split_once(':'));
+            let message = client.run("srun", &[options, &show].concat()).ok();
+            let found = sorted(&message).into_iter().filter_map(|line| line.split_once(':'));
             assert_eq!(found.map(|(_, node)| node).collect::<String>(), nodes, "{options:?}");
         }
     });
@@ -559,14 +559,14 @@ fn output_files_are_labelled() {
 #[test]
 fn tasks_stop_for_a_debugger() {
     each_release(|_, client| {
-        let told =
+        let reported =
             ["-n2", "-N2", "--debugger-test", "--task-prolog=/bin/true", "sh", "-c", "echo runs"];
-        let mut srun = client.command("srun", &told);
+        let mut srun = client.command("srun", &reported);
         let mut srun = srun.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        let said = BufReader::new(srun.stderr.take().unwrap()).lines().map(Result::unwrap);
+        let message = BufReader::new(srun.stderr.take().unwrap()).lines().map(Result::unwrap);
         // The process table that debuggers read from srun: host and PID per task. Other lines may
         // report stray connections meant for an earlier user of srun's port.
-        let mut tasks = said.filter(|line| line.contains("pid:"));
+        let mut tasks = message.filter(|line| line.contains("pid:"));
         for _ in 0..2 {
             let line = tasks.next().expect("srun names its tasks");
             let pid = line.split("pid:").nth(1).and_then(|rest| rest.split(',').next()).unwrap();
@@ -577,9 +577,9 @@ fn tasks_stop_for_a_debugger() {
         }
         let id = client.run("squeue", &["-h", "-o", "%A"]).ok();
         client.run("scancel", &["-s", "CONT", id.trim()]).ok();
-        let mut said = String::new();
-        srun.stdout.take().unwrap().read_to_string(&mut said).unwrap();
-        assert_eq!((said.as_str(), srun.wait().unwrap().code()), ("runs\nruns\n", Some(0)));
+        let mut message = String::new();
+        srun.stdout.take().unwrap().read_to_string(&mut message).unwrap();
+        assert_eq!((message.as_str(), srun.wait().unwrap().code()), ("runs\nruns\n", Some(0)));
     });
 }
 
@@ -627,8 +627,8 @@ fn only_root_and_slurm_user_run_steps_without_an_allocation() {
         assert_eq!(root.run("squeue", &["-h", "-t", "all"]).ok(), "");
     }
     eventually("the steps' files are removed", || {
-        let folder = cluster.folder.to_str().unwrap();
-        let left = cluster.client().run("find", &[folder, "-name", "*42949?????.*"]).out;
+        let dir = cluster.folder.to_str().unwrap();
+        let left = cluster.client().run("find", &[dir, "-name", "*42949?????.*"]).out;
         if left.is_empty() { Ok(()) } else { Err(left) }
     });
     cluster.assert_healthy();

@@ -33,9 +33,8 @@ impl Backup {
     fn check(&self, source: &Cluster, violations: &mut Violations) {
         let is_embedded = source.accounting() == Accounting::Embedded;
         let shape = super::shape(if is_embedded { Accounting::Embedded } else { Accounting::None });
-        let folder = format!("flurm-restored-{}", source.folder.file_name().unwrap().display());
-        let cluster =
-            Cluster::lay_out(&shape.controllers(1), &source.folder.with_file_name(folder));
+        let dir = format!("flurm-restored-{}", source.folder.file_name().unwrap().display());
+        let cluster = Cluster::lay_out(&shape.controllers(1), &source.folder.with_file_name(dir));
         let file = self.file.to_str().unwrap();
         let ran = flurm(&cluster.client(), &["restore", file, "--host", "c1", "--yes"]);
         if ran.status != 0 {

@@ -85,10 +85,10 @@ fn run(storage: Accounting) {
     };
     let count: u32 = count.parse().expect("FLURM_FAULTS must be a number");
     let dice = |user: &str| Dice::new(&format!("{} {} {user}", seed(), storage.name()));
-    let cluster = Cluster::prepared(&shape(storage), |folder| {
-        install(folder, own_version() - 1);
-        let conf = std::fs::read_to_string(folder.join("flurm.conf")).unwrap();
-        std::fs::write(folder.join("flurm.conf"), conf + "SnapshotEvery=200\n").unwrap();
+    let cluster = Cluster::prepared(&shape(storage), |dir| {
+        install(dir, own_version() - 1);
+        let conf = std::fs::read_to_string(dir.join("flurm.conf")).unwrap();
+        std::fs::write(dir.join("flurm.conf"), conf + "SnapshotEvery=200\n").unwrap();
     });
     healthy(&cluster);
     let mut faults = Faults::new(dice("faults"));

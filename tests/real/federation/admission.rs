@@ -37,21 +37,21 @@ pub(super) fn sibling(shape: Shape) -> Shape {
 }
 
 /// Gives beta its own MUNGE key, its rules, and controllers on which [`BOB`] has another name.
-pub(super) fn prepare(folder: &Path) {
-    if !folder.ends_with("beta") {
+pub(super) fn prepare(dir: &Path) {
+    if !dir.ends_with("beta") {
         return;
     }
-    munge::start(&folder.join("munge"));
-    fs::write(folder.join("job_submit.lua"), RULES).unwrap();
-    let (passwd, users) = (folder.join("passwd"), fs::read_to_string("/etc/passwd").unwrap());
+    munge::start(&dir.join("munge"));
+    fs::write(dir.join("job_submit.lua"), RULES).unwrap();
+    let (passwd, users) = (dir.join("passwd"), fs::read_to_string("/etc/passwd").unwrap());
     fs::write(&passwd, users.replace(&format!("\n{BOB}:"), "\nstranger:")).unwrap();
     let script = format!(
         r#"exec unshare --mount sh -c 'mount --bind "$0" /etc/passwd && exec "$@"' {} {} "$@""#,
         passwd.display(),
         binary("flurmctld").display(),
     );
-    fs::create_dir_all(folder.join("bin")).unwrap();
-    program(&folder.join("bin/flurmctld"), &script);
+    fs::create_dir_all(dir.join("bin")).unwrap();
+    program(&dir.join("bin/flurmctld"), &script);
 }
 
 /// Leaves the key trusted, which the other checks need.

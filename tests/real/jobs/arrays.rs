@@ -41,8 +41,8 @@ fn each_task_has_its_id_environment_and_output() {
         let mut numbers = BTreeSet::new();
         for task in [1, 3, 5, 7, 20] {
             let text = first_text(&path(task));
-            let (told, number) = text.trim().rsplit_once(' ').unwrap();
-            assert_eq!(told, format!("{id} {task} 5 1 20 2"));
+            let (reported, number) = text.trim().rsplit_once(' ').unwrap();
+            assert_eq!(reported, format!("{id} {task} 5 1 20 2"));
             numbers.insert(number.parse::<u32>().unwrap());
         }
         let expected: BTreeSet<u32> = (id..id + 5).collect();

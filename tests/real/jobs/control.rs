@@ -260,7 +260,7 @@ fn a_job_waits_for_its_begin_time() {
 }
 
 #[test]
-fn a_running_job_gives_nodes_back_that_others_get() {
+fn shrinking_a_job_releases_its_nodes() {
     each_release(&Shape::small().nodes(3), |cluster, client| {
         let body = "
             resize() {
@@ -329,8 +329,8 @@ fn termination_message_goes_to_stderr() {
         reaches(client, id, "PENDING");
         eventually("it was requeued", || {
             let output = termination_messages(&fs::read_to_string(&errors).unwrap_or_default());
-            let told = output == [format!("JOB {id} ON n1 CANCELLED DUE TO JOB REQUEUE ***")];
-            if told { Ok(()) } else { Err(output) }
+            let reported = output == [format!("JOB {id} ON n1 CANCELLED DUE TO JOB REQUEUE ***")];
+            if reported { Ok(()) } else { Err(output) }
         });
         client.run("scancel", &[&id.to_string()]).ok();
         cluster.wait_idle();
@@ -364,8 +364,8 @@ fn srun_in_a_script_is_notified_of_cancellation() {
         client.run("scancel", &[&id.to_string()]).ok();
         ended(client, id);
         let text = fs::read_to_string(cluster.work().join("out")).unwrap();
-        let told = "srun: Job step aborted: Waiting up to 5 seconds for job step to finish.";
-        assert!(text.contains(told), "{text}");
+        let reported = "srun: Job step aborted: Waiting up to 5 seconds for job step to finish.";
+        assert!(text.contains(reported), "{text}");
         fs::remove_file(cluster.work().join("out")).unwrap();
     });
 }

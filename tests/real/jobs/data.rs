@@ -12,9 +12,9 @@ use crate::{BOB, alice, first_text};
 const SCRIPT_BYTES: usize = 700_000;
 
 fn start(flurm_conf: &str) -> Cluster {
-    Cluster::prepared(&Shape::small().nodes(1).line("MinJobAge=2"), |folder| {
-        let text = fs::read_to_string(folder.join("flurm.conf")).unwrap() + flurm_conf;
-        fs::write(folder.join("flurm.conf"), text).unwrap();
+    Cluster::prepared(&Shape::small().nodes(1).line("MinJobAge=2"), |dir| {
+        let text = fs::read_to_string(dir.join("flurm.conf")).unwrap() + flurm_conf;
+        fs::write(dir.join("flurm.conf"), text).unwrap();
     })
 }
 

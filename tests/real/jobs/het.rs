@@ -40,7 +40,8 @@ fn components_start_together_and_know_of_each_other() {
         let id = client.sbatch(&options, names);
         wait_state(client, id, "RUNNING", 2);
         let text = first_text(&cluster.work().join(format!("env.{id}")));
-        let told: BTreeMap<&str, &str> = text.lines().filter_map(|l| l.split_once('=')).collect();
+        let reported: BTreeMap<&str, &str> =
+            text.lines().filter_map(|l| l.split_once('=')).collect();
         let component = (id + 1).to_string();
         let wanted = [
             ("SLURM_HET_SIZE", "2"),
@@ -51,10 +52,10 @@ fn components_start_together_and_know_of_each_other() {
             ("SLURM_JOB_NUM_NODES_HET_GROUP_1", "2"),
             ("SLURM_TASKS_PER_NODE_HET_GROUP_1", "1(x2)"),
             ("SLURM_JOB_NAME_HET_GROUP_1", "mixed"),
-            ("SLURM_JOB_PARTITION_HET_GROUP_1", told["SLURM_JOB_PARTITION_HET_GROUP_0"]),
+            ("SLURM_JOB_PARTITION_HET_GROUP_1", reported["SLURM_JOB_PARTITION_HET_GROUP_0"]),
         ];
         for (name, value) in wanted {
-            assert_eq!(told.get(name), Some(&value), "{name}: {text}");
+            assert_eq!(reported.get(name), Some(&value), "{name}: {text}");
         }
         let shown = client.run("scontrol", &["show", "job", &id.to_string()]).ok();
         let shown = Record::parse_all(&shown);
@@ -117,7 +118,7 @@ fn a_job_is_held_released_requeued_and_cancelled_as_a_whole() {
 }
 
 #[test]
-fn what_cannot_be_is_refused() {
+fn invalid_hetjobs_are_refused() {
     each_release(&shape(), |_, client| {
         let refused = |options: &[&str]| client.try_sbatch(options, "exit 0").refused();
         let array = refused(&["-n1", ":", "--array=1-2", "-n1"]);

@@ -92,7 +92,7 @@ fn unsupported_options_are_refused() {
         row.starts_with('|') && row.contains("options::unsupported_options_are_refused")
     });
     let cluster = Cluster::start(&Shape::small().nodes(1));
-    let mut asked = 0;
+    let mut requested = 0;
     for row in rows {
         let (_, after) = row.split_once("| refused: ").expect("the row gives the error message");
         let (words, _) = after.split_once(" |").expect("the cell ends");
@@ -105,10 +105,10 @@ fn unsupported_options_are_refused() {
             }
             assert!(ran.status != 0, "{release:?} {example} was accepted: {}", ran.out);
             assert!(ran.err.contains(words), "{release:?} {example}: {}", ran.err);
-            asked += 1;
+            requested += 1;
         }
     }
-    assert!(asked >= 2, "only {asked} refusals were tried");
+    assert!(requested >= 2, "only {requested} refusals were tried");
     let queue = alice(&cluster).run("squeue", &["-h"]).ok();
     assert!(queue.is_empty(), "{queue}");
     cluster.assert_healthy();

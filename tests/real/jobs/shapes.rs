@@ -68,8 +68,8 @@ fn a_script_with_more_tasks_than_cpus_starts_them_all() {
     let body = "echo over=$SLURM_OVERCOMMIT; srun sh -c 'echo task'";
     let id = client.sbatch(&["-N1", "-n10", "-O", "-o", "told"], body);
     assert_eq!(ended(&client, id).get("JobState"), "COMPLETED");
-    let told = std::fs::read_to_string(cluster.work().join("told")).unwrap();
-    assert_eq!(told, format!("over=1\n{}", "task\n".repeat(10)));
+    let reported = std::fs::read_to_string(cluster.work().join("told")).unwrap();
+    assert_eq!(reported, format!("over=1\n{}", "task\n".repeat(10)));
 }
 
 #[test]

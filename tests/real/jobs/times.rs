@@ -75,7 +75,7 @@ fn a_begin_time_can_be_changed_while_a_job_waits() {
 }
 
 #[test]
-fn a_job_that_cannot_end_before_its_deadline_is_refused_or_given_up() {
+fn job_that_would_miss_its_deadline_is_refused_or_ended() {
     each_release(&Shape::small(), |cluster, client| {
         if !against_slurm() {
             let ran = client.try_sbatch(&["-t", "10", "--deadline=now+5minutes"], "exit 0");

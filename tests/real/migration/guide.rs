@@ -64,10 +64,10 @@ impl Site {
     /// Runs a block for `node`, and returns its output.
     #[track_caller]
     pub(super) fn run(&self, block: &str, node: &str) -> String {
-        let folder = self.cluster.folder.display().to_string();
+        let dir = self.cluster.folder.display().to_string();
         let block = block.replace("n1", node).replace("16819", &self.spare.first.to_string());
-        let block = block.replace("/etc/slurm", &folder);
-        let block = block.replace("/var/lib/flurm", &format!("{folder}/state"));
+        let block = block.replace("/etc/slurm", &dir);
+        let block = block.replace("/var/lib/flurm", &format!("{dir}/state"));
         let lines = block.lines().map(str::trim).filter(|line| !line.is_empty());
         lines.map(|line| self.run_line(line, node)).collect()
     }

@@ -43,9 +43,9 @@ fn sorted_lines(text: &str) -> Vec<String> {
 }
 
 /// Slurm's files in `StateSaveLocation`, with their contents.
-fn slurm_files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+fn slurm_files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
-    for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
+    for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
         if entry.file_name().to_string_lossy().starts_with("flurm-") {
             continue;
         }

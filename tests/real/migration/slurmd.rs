@@ -24,10 +24,10 @@ fn with_slurmd(
     }
     for release in releases(&Release::ALL) {
         println!("slurmd {}", release.number());
-        let cluster = Cluster::prepared(shape, |folder| {
-            prepare(folder);
+        let cluster = Cluster::prepared(shape, |dir| {
+            prepare(dir);
             for node in nodes {
-                flurm_tests::mixed::select(folder, node, Daemons::Slurm(release));
+                flurm_tests::mixed::select(dir, node, Daemons::Slurm(release));
             }
         });
         test(&cluster, &alice(&cluster));
@@ -72,13 +72,13 @@ fn with_programs(shape: Shape) -> Shape {
     shape.line("Prolog=FOLDER/prolog").line("Epilog=FOLDER/epilog")
 }
 
-fn write_programs(folder: &Path) {
-    let work = folder.join("work").display().to_string();
+fn write_programs(dir: &Path) {
+    let work = dir.join("work").display().to_string();
     for name in ["prolog", "epilog"] {
         let words = "$SLURM_JOB_ID $SLURMD_NODENAME $SLURM_JOB_PARTITION$FLURM_TERM";
         let body = format!("echo {name} {words} >> {work}/programs");
         let fails = format!("[ {name} = epilog ] || [ ! -e {work}/fail ]");
-        write_program(&folder.join(name), &format!("{body}\n{fails}"));
+        write_program(&dir.join(name), &format!("{body}\n{fails}"));
     }
 }
 
@@ -140,14 +140,14 @@ fn a_launch_in_flight_during_a_failover_runs_once() {
     );
 }
 
-fn write_gres_conf(folder: &Path) {
+fn write_gres_conf(dir: &Path) {
     for number in 0..2 {
         let mut mknod = Command::new("mknod");
-        mknod.arg(folder.join(format!("gpu{number}"))).args(["c", "1", "3"]);
+        mknod.arg(dir.join(format!("gpu{number}"))).args(["c", "1", "3"]);
         assert!(mknod.status().unwrap().success());
     }
-    let text = format!("Name=gpu File={}/gpu[0-1]\n", folder.display());
-    fs::write(folder.join("gres.conf"), text).unwrap();
+    let text = format!("Name=gpu File={}/gpu[0-1]\n", dir.display());
+    fs::write(dir.join("gres.conf"), text).unwrap();
 }
 
 #[test]

@@ -82,9 +82,9 @@ fn explain_names_scarce_resources_with_numbers() {
         .line("Licenses=matlab:3")
         .line("AccountingStorageEnforce=associations,qos,limits")
         .partition("PartitionName=short Nodes=ALL MaxTime=2 MaxNodes=1");
-    let cluster = Cluster::prepared(&shape, |folder| {
-        gres::prepare(folder);
-        fs::write(folder.join("associations.conf"), ASSOCIATIONS).expect("write the file");
+    let cluster = Cluster::prepared(&shape, |dir| {
+        gres::prepare(dir);
+        fs::write(dir.join("associations.conf"), ASSOCIATIONS).expect("write the file");
     });
     let (user, bob) =
         (Asker(&cluster, alice(&cluster)), Asker(&cluster, cluster.client().user(BOB)));

@@ -54,9 +54,9 @@ fn console_reads_every_retained_index_and_changes_nothing() {
     if against_slurm() {
         return skip("needs FLURM's data directories");
     }
-    let cluster = Cluster::prepared(&Shape::small().nodes(1), |folder| {
-        let conf = format!("RunDir={}/run\nSnapshotEvery=10\n", folder.display());
-        fs::write(folder.join("flurm.conf"), conf).unwrap();
+    let cluster = Cluster::prepared(&Shape::small().nodes(1), |dir| {
+        let conf = format!("RunDir={}/run\nSnapshotEvery=10\n", dir.display());
+        fs::write(dir.join("flurm.conf"), conf).unwrap();
     });
     let client = alice(&cluster);
     let done = client.sbatch(&[], "exit 3");
@@ -168,12 +168,12 @@ fn torn_and_damaged(offline: &Offline<'_>) {
 
 #[test]
 fn console_opens_the_data_directory_of_0_1_0() {
-    let folder = std::env::temp_dir().join(format!("flurm-{}-console", std::process::id()));
-    fs::create_dir_all(&folder).unwrap();
+    let dir = std::env::temp_dir().join(format!("flurm-{}-console", std::process::id()));
+    fs::create_dir_all(&dir).unwrap();
     let mut tar = Command::new("tar");
     tar.arg("-xzf").arg(repository().join("tests/real/upgrades/0.1.0.tar.gz"));
-    assert!(tar.arg("-C").arg(&folder).arg("state").status().unwrap().success());
-    let directory = folder.join("state/flurm-c1");
+    assert!(tar.arg("-C").arg(&dir).arg("state").status().unwrap().success());
+    let directory = dir.join("state/flurm-c1");
     let (offline, before) = (Offline("--data-dir", &directory), checksums(&directory));
     assert_eq!(offline.json("job 1")["job"]["exit_code"], "3:0");
     assert_eq!(offline.text("count jobs name=array"), "3\n");
@@ -182,5 +182,5 @@ fn console_opens_the_data_directory_of_0_1_0() {
     assert!(offline.text("history 1").contains("ExitCode=3:0"));
     assert!(offline.text("at 0\ncount jobs").ends_with("\n0\n"));
     assert_eq!(checksums(&directory), before);
-    fs::remove_dir_all(folder).unwrap();
+    fs::remove_dir_all(dir).unwrap();
 }

@@ -430,16 +430,16 @@ fn setdebug_and_schedloglevel_change_the_logs() {
     let job = client.sbatch(&[], "true");
     ended(&client, job);
     eventually("the scheduler's log mentions the job", || {
-        let told = scheduled();
-        if told.contains(&format!("job={job}")) { Ok(()) } else { Err(told) }
+        let reported = scheduled();
+        if reported.contains(&format!("job={job}")) { Ok(()) } else { Err(reported) }
     });
     let quiet = std::fs::read_to_string(cluster.log("n1")).unwrap().matches("debug:").count();
     let later = root.clone().release(Release::V24_11);
     later.run("scontrol", &["setdebug", "debug", "nodes=n1"]).ok();
     ended(&client, client.sbatch(&["-w", "n1"], "true"));
     eventually("the node logs debug lines", || {
-        let told = std::fs::read_to_string(cluster.log("n1")).unwrap();
-        if told.matches("debug:").count() > quiet { Ok(()) } else { Err(told) }
+        let reported = std::fs::read_to_string(cluster.log("n1")).unwrap();
+        if reported.matches("debug:").count() > quiet { Ok(()) } else { Err(reported) }
     });
     std::fs::remove_file(&own).unwrap();
     cluster.assert_healthy();

@@ -102,7 +102,7 @@ fn each_array_task_has_its_own_buffer() {
         let options = ["-t5", "--array=1-3", "-o", &pattern.display().to_string()];
         // The pool fits two tasks at a time.
         let id = client.sbatch(&options, "#BB_LUA pool=fast capacity=5\necho $FAST");
-        let told: std::collections::BTreeSet<String> = (1..=3)
+        let reported: std::collections::BTreeSet<String> = (1..=3)
             .map(|task| {
                 let record = eventually("the task is over", || {
                     let shown = client.run("scontrol", &["show", "job", &format!("{id}_{task}")]);
@@ -115,7 +115,7 @@ fn each_array_task_has_its_own_buffer() {
                 text
             })
             .collect();
-        assert_eq!(told.len(), 3);
+        assert_eq!(reported.len(), 3);
         cluster.wait_idle();
     });
 }
@@ -158,8 +158,8 @@ fn access_is_restricted_and_failed_stage_out_keeps_the_buffer() {
     alice.run("scancel", &["--hurry", &job.to_string()]).ok();
     eventually("the buffer is torn down", || log_ends_with(&format!("{job} gone\n")));
     eventually("the burst buffer trigger fires", || {
-        let told = fs::read_to_string(cluster.work().join("wrong")).unwrap_or_default();
-        if told == "0\n" { Ok(()) } else { Err(told) }
+        let reported = fs::read_to_string(cluster.work().join("wrong")).unwrap_or_default();
+        if reported == "0\n" { Ok(()) } else { Err(reported) }
     });
     let cleared = alice.sbatch(&["-t5"], "#DATA pool=fast capacity=1 to=nowhere\nexit 0");
     eventually("stage-out fails again", || {

@@ -101,11 +101,11 @@ fn daemons_accept_both_families_with_enable_ipv6() {
     let is_free = |port: u16| TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)).is_ok();
     let port = (22_300..23_000).find(|port| (*port..port + 14).all(is_free)).unwrap();
     let shape = Shape::small().nodes(1).line("CommunicationParameters=EnableIPv6");
-    let cluster = Cluster::prepared(&shape.line(format!("SlurmctldPort={port}")), |folder| {
-        let text = fs::read_to_string(folder.join("slurm.conf")).unwrap();
+    let cluster = Cluster::prepared(&shape.line(format!("SlurmctldPort={port}")), |dir| {
+        let text = fs::read_to_string(dir.join("slurm.conf")).unwrap();
         let held = text.split(' ').find(|word| word.starts_with("Port=")).unwrap();
         let text = text.replace(held, &format!("Port={}", port + 1));
-        fs::write(folder.join("slurm.conf"), text).unwrap();
+        fs::write(dir.join("slurm.conf"), text).unwrap();
     });
     for port in [port, port + 1] {
         TcpStream::connect((Ipv6Addr::LOCALHOST, port)).unwrap();

@@ -113,9 +113,9 @@ fn conf_rollback_needs_confirmation_and_survives_failover() {
     };
     has(&history(), &["no node n2 removed", "yes node n2 added, partition extra added"]);
     has(&conf(&cluster, &root, "rollback 99").refused(), &["no configuration 99"]);
-    let asked = conf(&cluster, &root, "rollback");
-    has(&asked.out, &["node n2 removed", &format!("{job} {} ended", owner(&alice, job))]);
-    has(&asked.refused(), &["--yes"]);
+    let requested = conf(&cluster, &root, "rollback");
+    has(&requested.out, &["node n2 removed", &format!("{job} {} ended", owner(&alice, job))]);
+    has(&requested.refused(), &["--yes"]);
     assert_eq!(alice.job(job).get("JobState"), "RUNNING");
     has(&conf(&cluster, &root, "rollback --yes").ok(), &["as number 4", "files are unchanged"]);
     assert_eq!(ended(&alice, job).get("JobState"), "NODE_FAIL");

@@ -11,8 +11,8 @@ use flurm_tests::{Cluster, Shape, eventually, skip};
 use crate::alice;
 
 /// The modification time and content of each file.
-fn files(folder: &Path) -> BTreeMap<PathBuf, (SystemTime, Vec<u8>)> {
-    let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+fn files(dir: &Path) -> BTreeMap<PathBuf, (SystemTime, Vec<u8>)> {
+    let paths = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let read = |path: PathBuf| {
         let modified = path.metadata().unwrap().modified().unwrap();
         let content = std::fs::read(&path).unwrap();
@@ -36,18 +36,21 @@ fn a_second_flurmctld_exits_and_changes_nothing() {
     let cluster = Cluster::start(&Shape::small().nodes(1));
     let client = alice(&cluster);
     let id = client.sbatch(&["-H"], "true");
-    let (first, folder) = (cluster.daemon("c1").unwrap(), cluster.folder.join("state/flurm-c1"));
+    let (first, dir) = (cluster.daemon("c1").unwrap(), cluster.folder.join("state/flurm-c1"));
     first.signal("STOP");
     eventually("the controller is stopped", || is_stopped(first.pid).then_some(()).ok_or(()));
 
-    let before = files(&folder);
+    let before = files(&dir);
     let mut second = Command::new(flurm_tests::cluster::binary("flurmctld"));
     second.args(["-D", "--host", "c1"]).env("SLURM_CONF", cluster.slurm_conf());
     let second = second.output().unwrap();
-    let said = String::from_utf8_lossy(&second.stderr);
-    assert_eq!(second.status.code(), Some(1), "{said}");
-    assert!(said.contains(&format!("{} is locked: another flurmctld", folder.display())), "{said}");
-    assert!(files(&folder) == before, "the second process changed the data directory");
+    let message = String::from_utf8_lossy(&second.stderr);
+    assert_eq!(second.status.code(), Some(1), "{message}");
+    assert!(
+        message.contains(&format!("{} is locked: another flurmctld", dir.display())),
+        "{message}"
+    );
+    assert!(files(&dir) == before, "the second process changed the data directory");
 
     // The lock ends with its process.
     cluster.kill("c1");

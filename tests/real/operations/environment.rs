@@ -41,17 +41,17 @@ fn completes_undisturbed(client: &Client, id: u32) {
 /// Lays out a cluster whose daemons find hosts and users only in files of its directory, so that
 /// no query leaves the machine. They read `named.conf`, which lists the controllers by name.
 pub(super) fn with_own_names(shape: &Shape, name: &str) -> Cluster {
-    let folder = std::env::temp_dir().join(format!("flurm-{}-{name}", std::process::id()));
-    let cluster = Cluster::lay_out(shape, &folder);
-    fs::write(folder.join("nsswitch.conf"), "hosts: files\npasswd: files\ngroup: files\n").unwrap();
-    fs::copy("/etc/passwd", folder.join("passwd")).unwrap();
-    fs::copy("/etc/group", folder.join("group")).unwrap();
+    let dir = std::env::temp_dir().join(format!("flurm-{}-{name}", std::process::id()));
+    let cluster = Cluster::lay_out(shape, &dir);
+    fs::write(dir.join("nsswitch.conf"), "hosts: files\npasswd: files\ngroup: files\n").unwrap();
+    fs::copy("/etc/passwd", dir.join("passwd")).unwrap();
+    fs::copy("/etc/group", dir.join("group")).unwrap();
     set_hosts(&cluster, "127.0.0.3 c3");
     let mut conf = fs::read_to_string(cluster.slurm_conf()).unwrap();
     for number in 1..=3 {
         conf = conf.replace(&format!("c{number}(127.0.0.{number})"), &format!("c{number}"));
     }
-    fs::write(folder.join("named.conf"), conf).unwrap();
+    fs::write(dir.join("named.conf"), conf).unwrap();
     cluster
 }
 

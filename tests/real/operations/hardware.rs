@@ -8,9 +8,8 @@ fn a_node_without_its_scratch_disk_is_drained() {
         let shape = Shape::small().nodes(1).node_words("TmpDisk=1").line(format!("TmpFS={tmp_fs}"));
         // Without `config_overrides`, the node must have the configured CPUs.
         let shape = shape.cpus(1).memory(1).line("SlurmdParameters=shutdown_on_reboot");
-        let folder =
-            std::env::temp_dir().join(format!("flurm-tmp-{is_low}-{}", std::process::id()));
-        let cluster = Cluster::lay_out(&shape, &folder);
+        let dir = std::env::temp_dir().join(format!("flurm-tmp-{is_low}-{}", std::process::id()));
+        let cluster = Cluster::lay_out(&shape, &dir);
         cluster.start_all();
         let expected = if is_low { "Low TmpDisk" } else { "idle" };
         eventually(expected, || {

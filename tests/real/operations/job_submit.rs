@@ -62,7 +62,7 @@ pub(super) fn cluster(plugins: &str, rules: &str) -> Cluster {
 fn a_script_reads_changes_and_refuses_what_is_submitted() {
     each_release_on(cluster("lua", RULES), |cluster, client| {
         let client = client.clone().with("COLOUR", "blue");
-        let told = client.try_sbatch(&["-Jtell", "-n1"], "exit 7");
+        let reported = client.try_sbatch(&["-Jtell", "-n1"], "exit 7");
         let lines = [
             "main:1:4294967295,second:0:60 4294967294 backup true",
             "nil 1 true",
@@ -70,7 +70,7 @@ fn a_script_reads_changes_and_refuses_what_is_submitted() {
             "true",
         ];
         let expected: String = lines.map(|line| format!("sbatch: {line}\n")).concat();
-        assert_eq!(told.err, expected);
+        assert_eq!(reported.err, expected);
         let id = client.sbatch(&["-H"], "exit 0");
         let record = client.job(id);
         assert_eq!(
@@ -156,9 +156,9 @@ return slurm.SUCCESS
     // Slurm refreshes its job table by timestamps in whole seconds.
     std::thread::sleep(std::time::Duration::from_millis(1_100));
     client.sbatch(&["-H", "-Jsecond"], "exit 0");
-    let told = client.try_sbatch(&["-H", "-Jthird"], "exit 0");
-    assert!(told.err.contains("jobs: first second"), "{told:?}");
-    assert!(told.err.contains("later on n1"), "{told:?}");
+    let reported = client.try_sbatch(&["-H", "-Jthird"], "exit 0");
+    assert!(reported.err.contains("jobs: first second"), "{reported:?}");
+    assert!(reported.err.contains("later on n1"), "{reported:?}");
     client.run("scancel", &["-u", crate::ALICE]).ok();
 }
 

@@ -82,8 +82,8 @@ fn reconfigure(root: &Client) {
 fn wait_logged(cluster: &Cluster, text: &str) {
     eventually(&format!("a controller logs: {text}"), || {
         let names = cluster.controller_names();
-        let said = names.iter().any(|name| logged(cluster, name, text).is_ok());
-        if said {
+        let message = names.iter().any(|name| logged(cluster, name, text).is_ok());
+        if message {
             Ok(())
         } else {
             Err(names.iter().map(|name| cluster.tail(name)).collect::<String>())

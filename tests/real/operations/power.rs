@@ -248,9 +248,9 @@ fn a_new_leader_restarts_and_wakes_nodes_as_the_old_one_would_have() {
     set_timer(&cluster, "SuspendTimeout", 1);
     wait_state(&client, "n2", "idle~");
     // The new leader runs the program again if the old one had not committed its end.
-    let told = cluster.work().join("told");
-    let calls = fs::read_to_string(&told).unwrap();
-    fs::write(told, calls.replacen("suspend n2\nsuspend n2\n", "suspend n2\n", 1)).unwrap();
+    let reported = cluster.work().join("told");
+    let calls = fs::read_to_string(&reported).unwrap();
+    fs::write(reported, calls.replacen("suspend n2\nsuspend n2\n", "suspend n2\n", 1)).unwrap();
     fs::write(cluster.work().join("go"), "").unwrap();
     wait_calls(&cluster, &["suspend n2", "reboot"]);
     let waiting = client.sbatch(&["-w", "n2"], "exit 0");

@@ -12,11 +12,11 @@ use crate::{UNTIL_FINISHED, alice, each_release_on, ended, finish};
 fn cluster() -> Cluster {
     let shape = Shape::replicated().line("SlurmctldParameters=allow_user_triggers");
     Cluster::prepared(&shape, |dir| {
-        let told = dir.join("work/told");
-        fs::write(&told, "").unwrap();
-        fs::set_permissions(&told, fs::Permissions::from_mode(0o666)).unwrap();
+        let reported = dir.join("work/told");
+        fs::write(&reported, "").unwrap();
+        fs::set_permissions(&reported, fs::Permissions::from_mode(0o666)).unwrap();
         let program = dir.join("tell");
-        let script = format!("#!/bin/sh\necho \"$(id -un) $*\" >> {}\n", told.display());
+        let script = format!("#!/bin/sh\necho \"$(id -un) $*\" >> {}\n", reported.display());
         fs::write(&program, script).unwrap();
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     })
@@ -40,7 +40,7 @@ fn set(cluster: &Cluster, client: &Client, words: &[&str], argument: &str) {
 fn wait_calls(cluster: &Cluster, line: &str) -> usize {
     eventually(&format!("the trigger program logs {line:?}"), || {
         let text = fs::read_to_string(cluster.work().join("told")).unwrap_or_default();
-        let count = text.lines().filter(|told| *told == line).count();
+        let count = text.lines().filter(|reported| *reported == line).count();
         if count > 0 { Ok(count) } else { Err(text) }
     })
 }

@@ -145,7 +145,7 @@ fn an_exclusive_job_has_its_node_to_itself() {
 }
 
 #[test]
-fn jobs_of_one_user_may_keep_the_others_off() {
+fn exclusive_user_keeps_other_users_off() {
     each_release(&Shape::small().nodes(1), |cluster, client| {
         let bob = cluster.client().release(client.of_release()).user(BOB);
         let apart = client.sbatch(&["-n1", "--exclusive=user"], "sleep 300");

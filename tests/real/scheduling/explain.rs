@@ -36,28 +36,34 @@ fn explain_shows_reasons_start_estimate_and_suggestions() {
     let client = alice(&cluster);
     let (long, first) = both_nodes(&cluster, &client);
     let late = client.sbatch(&["-N1", "--exclusive", "-t", "60", "-H"], "exit 0");
-    let told = explain(&cluster, &client, first);
-    assert!(told.starts_with(&format!("Job {first} (wide) is pending in partition ")), "{told}");
+    let reported = explain(&cluster, &client, first);
     assert!(
-        told.contains(
+        reported.starts_with(&format!("Job {first} (wide) is pending in partition ")),
+        "{reported}"
+    );
+    assert!(
+        reported.contains(
             "\n  Resources: needs 2 idle nodes for exclusive use; partition main has 1\n"
         ),
-        "{told}"
+        "{reported}"
     );
-    assert!(told.contains("expected to start in 00:") && told.contains(" on n[1-2]."), "{told}");
-    let told = explain(&cluster, &client, late);
+    assert!(
+        reported.contains("expected to start in 00:") && reported.contains(" on n[1-2]."),
+        "{reported}"
+    );
+    let reported = explain(&cluster, &client, late);
     let hold = format!("\n  JobHeldUser: release it with `scontrol release {late}`\n");
     let before = format!("\n  Priority: 1 job is ahead of it: {first}\n");
-    assert!(told.contains(&hold) && told.contains(&before), "{told}");
+    assert!(reported.contains(&hold) && reported.contains(&before), "{reported}");
     client.run("scontrol", &["release", &late.to_string()]).ok();
     eventually("a shorter time limit is suggested", || {
-        let told = explain(&cluster, &client, late);
+        let reported = explain(&cluster, &client, late);
         let minutes =
             |line: &str| line.trim().starts_with("--time=00:") && line.ends_with(" or less");
-        if told.lines().any(minutes) { Ok(()) } else { Err(told) }
+        if reported.lines().any(minutes) { Ok(()) } else { Err(reported) }
     });
-    let told = explain(&cluster, &client, long);
-    assert!(told.ends_with("is not pending; its state is RUNNING.\n"), "{told}");
+    let reported = explain(&cluster, &client, long);
+    assert!(reported.ends_with("is not pending; its state is RUNNING.\n"), "{reported}");
     let gone =
         client.run(&cluster.work().join("flurm").display().to_string(), &["explain", "9999"]);
     let error = gone.refused();
@@ -125,15 +131,15 @@ fn whatif_replays_history_with_another_configuration() {
     let log = cluster.slurm_conf().with_file_name("state").join(format!("flurm-{leader}"));
     let words =
         ["whatif", log.to_str().unwrap(), conf.to_str().unwrap(), smaller.to_str().unwrap()];
-    let told = cluster.client().run(&binary("flurm").display().to_string(), &words).ok();
+    let reported = cluster.client().run(&binary("flurm").display().to_string(), &words).ok();
     let row = |name: &str| -> Vec<String> {
-        let line = told.lines().find(|line| line.starts_with(name));
-        let line = line.unwrap_or_else(|| panic!("no {name} in {told}"));
+        let line = reported.lines().find(|line| line.starts_with(name));
+        let line = line.unwrap_or_else(|| panic!("no {name} in {reported}"));
         line[name.len()..].split_whitespace().map(str::to_owned).collect()
     };
-    assert!(told.starts_with("4 jobs since "), "{told}");
-    assert_eq!(row("jobs that ran"), ["4", "4", "4"], "{told}");
+    assert!(reported.starts_with("4 jobs since "), "{reported}");
+    assert_eq!(row("jobs that ran"), ["4", "4", "4"], "{reported}");
     let waits = row("waiting, longest");
-    assert!(waits[1] < waits[2], "one node serves them more slowly than two: {told}");
+    assert!(waits[1] < waits[2], "one node serves them more slowly than two: {reported}");
     cluster.assert_healthy();
 }

@@ -417,8 +417,8 @@ fn prolog_and_epilog_gpu_variables_match_slurm() {
 fn steps_show_what_they_asked_for_and_memory_goes_with_every_device() {
     each_release(|_, client| {
         let show = "scontrol show step $SLURM_JOB_ID.$SLURM_STEP_ID";
-        let asked = ["--gpus=2", "--mem-per-gpu=50", "--cpus-per-gpu=1", "sh", "-c", show];
-        let text = client.run("srun", &asked).ok().replace("gres/", "gres:");
+        let requested = ["--gpus=2", "--mem-per-gpu=50", "--cpus-per-gpu=1", "sh", "-c", show];
+        let text = client.run("srun", &requested).ok().replace("gres/", "gres:");
         for word in ["CpusPerTres=gres:gpu:1", "MemPerTres=gres:gpu:50", "gres:gpu:2"] {
             assert!(text.contains(word), "{word}: {text}");
         }

@@ -99,17 +99,17 @@ fn preempted_job_is_requeued_if_allowed() {
 fn preempted_job_gets_its_grace_time() {
     let shape = shape("CANCEL").partition("PartitionName=patient Nodes=ALL GraceTime=600");
     each_release(&shape, |cluster, client| {
-        let told = cluster.work().join("told");
-        fs::remove_file(&told).unwrap_or_default();
+        let reported = cluster.work().join("told");
+        fs::remove_file(&reported).unwrap_or_default();
         let task = "trap 'echo step >> told' TERM; echo ready >> told; while :; do sleep 0.1; done";
         let script = format!(
             "trap 'echo script >> told' TERM\nsrun -n1 bash -c \"{task}\" &\nwhile :; do wait; done"
         );
         let low = client.sbatch(&["-n4", "-t60", "-p", "patient"], &script);
-        assert_eq!(first_text(&told), "ready\n");
+        assert_eq!(first_text(&reported), "ready\n");
         let high = client.sbatch(&["-n4", "-t5", "-p", "urgent"], "exit 0");
         eventually("its step is warned, and its script is not", || {
-            let text = fs::read_to_string(&told).unwrap_or_default();
+            let text = fs::read_to_string(&reported).unwrap_or_default();
             // A freshly forked child of the shell may run the trap too.
             let warned = text.starts_with("ready\nstep\n") && !text.contains("script");
             if warned { Ok(()) } else { Err(text) }

@@ -12,8 +12,8 @@ fn daemons_refuse_use_jwt_client_ids() {
     if against_slurm() {
         return skip("Slurm supports the option");
     }
-    let folder = std::env::temp_dir().join(format!("flurm-{}-jwt-options", std::process::id()));
-    let cluster = Cluster::lay_out(&Shape::small().accounting(Accounting::Sqlite), &folder);
+    let dir = std::env::temp_dir().join(format!("flurm-{}-jwt-options", std::process::id()));
+    let cluster = Cluster::lay_out(&Shape::small().accounting(Accounting::Sqlite), &dir);
     let daemons = [
         ("flurmdbd", &["-D"][..], cluster.slurmdbd_conf(DBD)),
         ("flurmctld", &["-D", "--host", "c1"], cluster.slurm_conf()),

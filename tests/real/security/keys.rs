@@ -75,8 +75,9 @@ fn a_key_of_auth_slurm_is_replaced_while_jobs_run() {
     fs::write(&file, "{\n \"keys\": [\n  {\"kid\": \"new\", \"kty\": \"RSA\"}\n ]\n}\n").unwrap();
     let stderr = root.run("scontrol", &["reconfigure"]).refused();
     let expected = "slurm.jwks: line 3: key \"new\": kty must be oct";
-    let told = |name: &String| fs::read_to_string(cluster.log(name)).unwrap().contains(expected);
-    assert!(cluster.controller_names().iter().any(told), "{stderr}");
+    let reported =
+        |name: &String| fs::read_to_string(cluster.log(name)).unwrap().contains(expected);
+    assert!(cluster.controller_names().iter().any(reported), "{stderr}");
     assert_eq!(answers(&cluster, &request, "new", NEW), [Ok(SUBMITTED); 3], "it stays in force");
     let id = alice.sbatch(&["-o", "/dev/null"], "exit 4");
     assert_eq!(ended(&alice, id).get("ExitCode"), "4:0");
@@ -199,12 +200,12 @@ fn stopped_daemons_load_rotated_keys_on_resuming() {
     jwks(&cluster.folder.join("slurm.jwks"), &[("new", NEW)]);
     assert!(cluster.daemon(&leader).unwrap().signal("HUP"));
     let at_leader = names.iter().position(|name| *name == leader).unwrap();
-    let asked = |key: (&str, &[u8])| {
+    let requested = |key: (&str, &[u8])| {
         let token = token::slurm_named(key.1, key.0, &request.claims(now_s()), &request.payload());
         request.to(cluster.controller_addresses()[at_leader]).with_token(&token).send()
     };
     eventually("the leader takes the new key", || {
-        let found = asked(("new", NEW));
+        let found = requested(("new", NEW));
         if found == Ok(SUBMITTED) { Ok(()) } else { Err(found) }
     });
     for away in [still.as_str(), "n1"] {
@@ -235,10 +236,10 @@ fn changed_cred_type_needs_a_restart() {
     let client = cluster.client().user(ALICE);
     cluster.client().run("scontrol", &["reconfigure"]).ok();
     let leader = cluster.wait_leader();
-    let told = "a changed AuthType, AuthAltTypes or CredType takes effect after a restart";
+    let reported = "a changed AuthType, AuthAltTypes or CredType takes effect after a restart";
     eventually("the warning is logged", || {
         let log = fs::read_to_string(cluster.log(&leader)).unwrap();
-        if log.contains(told) { Ok(()) } else { Err("not yet") }
+        if log.contains(reported) { Ok(()) } else { Err("not yet") }
     });
     let id = client.sbatch(&["-o", "/dev/null"], "exit 2");
     assert_eq!(ended(&client, id).get("ExitCode"), "2:0", "the old CredType stays in effect");

@@ -52,10 +52,14 @@ fn a_missing_interpreter_is_named_only_to_a_user_who_can_read_the_script() {
     write(&cluster.work().join("bin/closed"), "#!/no/such/secret\n", 0o711);
     let path = format!("{}/bin:/usr/bin:/bin", cluster.work().display());
     let alice = alice(&cluster).with("PATH", &path);
-    let said = alice.run("srun", &["open"]).refused();
-    assert!(said.contains("bad interpreter(/no/such/shell)"), "{said}");
-    let said = alice.run("srun", &[&format!("{}/bin/closed", cluster.work().display())]).refused();
-    assert!(said.contains("No such file or directory") && !said.contains("secret"), "{said}");
+    let message = alice.run("srun", &["open"]).refused();
+    assert!(message.contains("bad interpreter(/no/such/shell)"), "{message}");
+    let message =
+        alice.run("srun", &[&format!("{}/bin/closed", cluster.work().display())]).refused();
+    assert!(
+        message.contains("No such file or directory") && !message.contains("secret"),
+        "{message}"
+    );
 }
 
 /// The regular files below `dir`.

@@ -91,8 +91,8 @@ fn clients_of_2311_and_later_need_no_munge() {
     let direct = alice(&cluster, Release::V26_05).without_sack();
     assert!(!direct.try_sbatch(&[], "exit 0").refused().is_empty(), "no SACK socket is reachable");
     let socket = cluster.sack_folder().join("sack.socket");
-    let told = direct.with("SLURM_SACK_SOCKET", &socket.display().to_string());
-    let id = told.sbatch(&["-o", "/dev/null"], "exit 0");
+    let reported = direct.with("SLURM_SACK_SOCKET", &socket.display().to_string());
+    let id = reported.sbatch(&["-o", "/dev/null"], "exit 0");
     assert_eq!(ended(&cluster.client(), id).get("JobState"), "COMPLETED");
     cluster.assert_healthy();
 }

@@ -15,10 +15,10 @@ const FAULTY: &str =
     "submit:bad-submit,start:bad-start,end:bad-end,purge:bad-purge,start:bad-hold,change:bad-hold";
 const FIXED: &str = "";
 
-fn install(folder: &Path, panics: &str) {
+fn install(dir: &Path, panics: &str) {
     let program = binary("flurmctld");
     let line = format!("FLURM_PLANTED_PANICS={panics} exec -a \"$0\" {} \"$@\"", program.display());
-    put_script(folder, "flurmctld", &line);
+    put_script(dir, "flurmctld", &line);
 }
 
 fn restart(cluster: &Cluster, names: &[&str], panics: &str) {
@@ -66,7 +66,7 @@ fn a_panic_on_every_controller_affects_one_request_or_job() {
         .cpus(4)
         .line("MinJobAge=2")
         .line("MetricsType=metrics/openmetrics");
-    let cluster = Cluster::prepared(&shape, |folder| install(folder, FAULTY));
+    let cluster = Cluster::prepared(&shape, |dir| install(dir, FAULTY));
     let client = alice(&cluster);
     let refusal = client.try_sbatch(&["-J", "bad-submit"], "exit 0").refused();
     assert!(refusal.contains("the request had no effect"), "{refusal}");
@@ -121,7 +121,7 @@ fn the_outcome_at_the_leader_holds_for_another_build() {
         return skip("needs planted panics");
     }
     let shape = Shape::replicated().nodes(1).accounting(Accounting::Embedded);
-    let cluster = Cluster::prepared(&shape, |folder| install(folder, FAULTY));
+    let cluster = Cluster::prepared(&shape, |dir| install(dir, FAULTY));
     let client = alice(&cluster);
     healthy(&cluster);
     restart(&cluster, &["c3"], FIXED);

@@ -13,8 +13,8 @@ fn explain_falls_back_to_the_request_of_older_controllers() {
     let Some(released) = std::env::var_os("FLURM_RELEASED_BIN_DIR").map(PathBuf::from) else {
         return skip("ci/upgrade builds release 0.1.0");
     };
-    let cluster = Cluster::prepared(&Shape::small().nodes(1), |folder| {
-        symlink(&released, folder.join("bin")).unwrap();
+    let cluster = Cluster::prepared(&Shape::small().nodes(1), |dir| {
+        symlink(&released, dir.join("bin")).unwrap();
     });
     let root = cluster.client();
     let array = alice(&cluster).sbatch(&["-H", "--array=1-6"], "exit 0");

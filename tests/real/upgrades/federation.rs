@@ -20,7 +20,7 @@ fn a_federation_takes_effect_after_finalize() {
     if against_slurm() {
         return skip("needs hot reloads");
     }
-    let site = Site::prepared(&[shape(), shape()], |folder| install(folder, BEFORE_FEDERATION));
+    let site = Site::prepared(&[shape(), shape()], |dir| install(dir, BEFORE_FEDERATION));
     let (alpha, beta) = (site.cluster("alpha"), site.cluster("beta"));
     let client = alice(alpha);
     let long = client.sbatch(&["--exclusive", "--no-requeue"], UNTIL_FINISHED);

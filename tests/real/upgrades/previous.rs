@@ -24,7 +24,7 @@ const PHASES: [(&str, &[&str], u8); 4] = [
 
 /// Installs this build for the `upgraded` daemons, and the one in `previous` for the others. All
 /// start by the same paths, so a script chooses by the daemon's name among its arguments.
-fn install(folder: &Path, previous: &Path, upgraded: &[&str]) {
+fn install(dir: &Path, previous: &Path, upgraded: &[&str]) {
     for program in ["flurmctld", "flurmd"] {
         let script = format!(
             "program='{}'\n\
@@ -34,7 +34,7 @@ fn install(folder: &Path, previous: &Path, upgraded: &[&str]) {
             upgraded.join(" "),
             binary(program).display(),
         );
-        put_script(folder, program, &script);
+        put_script(dir, program, &script);
     }
 }
 
@@ -58,9 +58,9 @@ fn shaped_jobs_survive_a_rolling_upgrade_from_0_2_0() {
     let Some(previous) = std::env::var_os("FLURM_PREVIOUS_BIN_DIR").map(PathBuf::from) else {
         return skip("ci/upgrade builds release 0.2.0");
     };
-    let cluster = Cluster::prepared(&cluster_shape().accounting(Accounting::Embedded), |folder| {
-        create_gpus(folder);
-        install(folder, &previous, &[]);
+    let cluster = Cluster::prepared(&cluster_shape().accounting(Accounting::Embedded), |dir| {
+        create_gpus(dir);
+        install(dir, &previous, &[]);
     });
     healthy(&cluster);
     assert_versions(&cluster, PREVIOUS_VERSION, PREVIOUS_VERSION, ALL.len());

@@ -17,13 +17,10 @@ fn the_data_and_spool_directories_of_0_1_0_open_whole() {
     if against_slurm() {
         return skip("needs FLURM's data directories");
     }
-    let folder = std::env::temp_dir().join(format!("flurm-{}-released", std::process::id()));
-    let cluster = Cluster::lay_out(&Shape::small().nodes(2).line("MinJobAge=2000000000"), &folder);
+    let dir = std::env::temp_dir().join(format!("flurm-{}-released", std::process::id()));
+    let cluster = Cluster::lay_out(&Shape::small().nodes(2).line("MinJobAge=2000000000"), &dir);
     let mut tar = Command::new("tar");
-    tar.arg("-xzf")
-        .arg(repository().join("tests/real/upgrades/0.1.0.tar.gz"))
-        .arg("-C")
-        .arg(&folder);
+    tar.arg("-xzf").arg(repository().join("tests/real/upgrades/0.1.0.tar.gz")).arg("-C").arg(&dir);
     assert!(tar.args(["state", "spool"]).status().unwrap().success());
     cluster.start_all();
     healthy(&cluster);
@@ -49,8 +46,8 @@ fn jobs_keep_running_while_0_1_0_is_replaced() {
     let Some(released) = std::env::var_os("FLURM_RELEASED_BIN_DIR").map(PathBuf::from) else {
         return skip("ci/upgrade builds release 0.1.0");
     };
-    let cluster = Cluster::prepared(&Shape::replicated().nodes(1).cpus(4), |folder| {
-        symlink(&released, folder.join("bin")).unwrap();
+    let cluster = Cluster::prepared(&Shape::replicated().nodes(1).cpus(4), |dir| {
+        symlink(&released, dir.join("bin")).unwrap();
     });
     let (root, client) = (cluster.client(), alice(&cluster));
     let step = format!(

@@ -29,15 +29,15 @@ fn versions() -> (u8, u8) {
     (new - 1, new)
 }
 
-fn put(folder: &Path, name: &str, make: impl FnOnce(&Path)) {
-    let draft = folder.join("bin/draft");
-    std::fs::create_dir_all(folder.join("bin")).unwrap();
+fn put(dir: &Path, name: &str, make: impl FnOnce(&Path)) {
+    let draft = dir.join("bin/draft");
+    std::fs::create_dir_all(dir.join("bin")).unwrap();
     make(&draft);
-    std::fs::rename(draft, folder.join("bin").join(name)).unwrap();
+    std::fs::rename(draft, dir.join("bin").join(name)).unwrap();
 }
 
-pub(super) fn put_script(folder: &Path, name: &str, line: &str) {
-    put(folder, name, |path| {
+pub(super) fn put_script(dir: &Path, name: &str, line: &str) {
+    put(dir, name, |path| {
         // Written by a child: a descriptor of this process could leak into another test's fork.
         let script = format!("#!/bin/bash\n{line}\n");
         let mut write = Command::new("sh");
@@ -55,7 +55,7 @@ pub(super) fn put_script(folder: &Path, name: &str, line: &str) {
 }
 
 /// Installs the daemons of the build with this highest cluster version.
-pub(crate) fn install(folder: &Path, version: u8) {
+pub(crate) fn install(dir: &Path, version: u8) {
     let own = own_version();
     for name in DAEMONS {
         let target = match std::env::var_os("FLURM_NEXT_BIN_DIR").filter(|_| version > own) {
@@ -64,13 +64,9 @@ pub(crate) fn install(folder: &Path, version: u8) {
         };
         if version < own {
             let limit = format!("FLURM_CLUSTER_VERSION_MAX={version}");
-            put_script(
-                folder,
-                name,
-                &format!("{limit} exec -a \"$0\" {} \"$@\"", target.display()),
-            );
+            put_script(dir, name, &format!("{limit} exec -a \"$0\" {} \"$@\"", target.display()));
         } else {
-            put(folder, name, |path| std::os::unix::fs::symlink(target, path).unwrap());
+            put(dir, name, |path| std::os::unix::fs::symlink(target, path).unwrap());
         }
     }
 }
@@ -101,7 +97,7 @@ fn upgrade_rollback_and_finalize_disturb_no_client() {
     let (old, new) = versions();
     let shape =
         Shape::replicated().nodes(2).cpus(4).accounting(Accounting::Embedded).line("Licenses=gate");
-    let cluster = Cluster::prepared(&shape, |folder| install(folder, old));
+    let cluster = Cluster::prepared(&shape, |dir| install(dir, old));
     let client = alice(&cluster);
     let step = format!("srun sh -c 'echo > began; {UNTIL_FINISHED}; exit 7'");
     let long = client.sbatch(&["-J", "long", "-L", "gate", "--no-requeue"], &step);
@@ -160,11 +156,11 @@ fn an_upgrade_stops_at_a_broken_binary_and_waits_for_a_prolog() {
     let (old, new) = versions();
     let shape =
         Shape::small().nodes(2).accounting(Accounting::Sqlite).line("Prolog=FOLDER/bin/prolog");
-    let cluster = Cluster::prepared(&shape, |folder| {
-        let work = folder.join("work");
+    let cluster = Cluster::prepared(&shape, |dir| {
+        let work = dir.join("work");
         let line = "echo ran >> prologs; until [ -e go ]; do sleep 0.1; done";
-        put_script(folder, "prolog", &format!("cd {}; {line}", work.display()));
-        install(folder, old);
+        put_script(dir, "prolog", &format!("cd {}; {line}", work.display()));
+        install(dir, old);
     });
     let (root, client) = (cluster.client(), alice(&cluster));
     install(&cluster.folder, new);

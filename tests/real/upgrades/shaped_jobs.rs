@@ -33,14 +33,14 @@ pub(super) fn cluster_shape() -> Shape {
 }
 
 /// Creates the GPUs of [`cluster_shape`] as null devices.
-pub(super) fn create_gpus(folder: &Path) {
+pub(super) fn create_gpus(dir: &Path) {
     for index in 0..GPUS_PER_NODE {
         let mut mknod = Command::new("mknod");
-        mknod.arg(folder.join(format!("gpu{index}"))).args(["c", "1", "3"]);
+        mknod.arg(dir.join(format!("gpu{index}"))).args(["c", "1", "3"]);
         assert!(mknod.status().unwrap().success());
     }
-    let files = format!("{}/gpu[0-{}]", folder.display(), GPUS_PER_NODE - 1);
-    std::fs::write(folder.join("gres.conf"), format!("Name=gpu Type=a100 File={files}\n")).unwrap();
+    let files = format!("{}/gpu[0-{}]", dir.display(), GPUS_PER_NODE - 1);
+    std::fs::write(dir.join("gres.conf"), format!("Name=gpu Type=a100 File={files}\n")).unwrap();
 }
 
 /// One job for each of [`REQUESTS`]. Its first step runs until [`JobSet::finish`], and a second one

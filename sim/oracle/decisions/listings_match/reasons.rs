@@ -25,8 +25,9 @@ enum Expected {
 
 pub(super) fn check(model: &Model<'_>) -> Verdict {
     for (now, effect) in model.history.effects() {
-        let Effect::Listed { asked, jobs, .. } = effect else { continue };
-        let (from, to) = (model.moment(asked.saturating_sub(model.reaction())), model.moment(*now));
+        let Effect::Listed { asked: requested, jobs, .. } = effect else { continue };
+        let (from, to) =
+            (model.moment(requested.saturating_sub(model.reaction())), model.moment(*now));
         if from.commits != to.commits
             || !model.is_calm(from.now, to.now)
             || jobs.iter().all(|it| it.state != PENDING)

@@ -67,10 +67,10 @@ fn is_faultless() -> bool {
 }
 
 /// Whether faults can have kept a store from the leader for [`STALE_AFTER`], during a query.
-fn may_be_stale(asked: world::Nanos) -> bool {
+fn may_be_stale(requested: world::Nanos) -> bool {
     world::with(|w| {
         w.history.evidence.faults.first().is_some_and(|it| it.at + STALE_AFTER <= w.now())
-            && w.history.healed_at().is_none_or(|healed| asked < healed + RECOVERY)
+            && w.history.healed_at().is_none_or(|healed| requested < healed + RECOVERY)
     })
 }
 
@@ -110,11 +110,11 @@ impl Client {
         self.session = Session::new(self.ctx.rng.below(1 << 16) as u32, 0);
         let filter = listings::Filter::draw(&mut self.ctx.rng, catalog);
         loop {
-            let asked = world::with(|w| w.now());
+            let requested = world::with(|w| w.now());
             let replies = self.ask_any_store(&filter.queries()).await;
             match replies.iter().try_for_each(|reply| filter.check(catalog, reply)) {
                 Ok(()) => return Ok(true),
-                Err(_) if may_be_stale(asked) => self.pause().await,
+                Err(_) if may_be_stale(requested) => self.pause().await,
                 Err(text) => return Err(format!("after {edit:?} of user {uid}, {text}")),
             }
         }

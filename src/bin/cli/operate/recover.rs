@@ -128,8 +128,8 @@ fn confirm(cluster: &Cluster, next: Option<u32>, yes: bool) -> Result<u32, Strin
     let mut answer = String::new();
     if !yes && io::stdin().is_terminal() {
         print!("Continue? [y/N] ");
-        let asked = io::stdout().flush().and_then(|()| io::stdin().read_line(&mut answer));
-        asked.map_err(|error| error.to_string())?;
+        let requested = io::stdout().flush().and_then(|()| io::stdin().read_line(&mut answer));
+        requested.map_err(|error| error.to_string())?;
     }
     match yes || ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
         true => Ok(next),

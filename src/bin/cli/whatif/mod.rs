@@ -100,8 +100,8 @@ fn simulate(workload: &Workload, path: &Path) -> Result<Column, String> {
     let fates = replay(&config, &workload.jobs)?;
     let (mut ran, mut refused, mut waiting) = (Vec::new(), 0, 0);
     let mut why: BTreeMap<String, usize> = BTreeMap::new();
-    for (job, fate) in workload.jobs.iter().zip(fates) {
-        let text = match fate {
+    for (job, outcome) in workload.jobs.iter().zip(fates) {
+        let text = match outcome {
             ReplayOutcome::Started(started, cpus) => {
                 ran.push(served(job, started, cpus));
                 continue;

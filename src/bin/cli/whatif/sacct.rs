@@ -159,12 +159,12 @@ fn spec(row: &Row<'_>, uids: &mut BTreeMap<String, u32>) -> Result<JobSpec, Stri
     let cpus = cpus.ok_or("the job has no number of CPUs")?.max(1);
     let nodes =
         value(row, "NNodes", count)?.or(of_tres("node").and_then(count)).unwrap_or(1).max(1);
-    let asked = value(row, "ReqMem", |text| memory(text, nodes))?.flatten();
+    let requested = value(row, "ReqMem", |text| memory(text, nodes))?.flatten();
     let size = Size {
         tasks: Some(cpus),
         cpus_min: cpus,
         nodes_min: nodes,
-        memory: asked.or(of_tres("mem").and_then(|text| memory(text, nodes)).flatten()),
+        memory: requested.or(of_tres("mem").and_then(|text| memory(text, nodes)).flatten()),
         ..Size::default()
     };
     let names = row.get("Partition").unwrap_or_default().split(',').filter(|name| !name.is_empty());

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use flurm_base::hex;
 use flurm_wire::Release;
-use flurm_wire::stream::{Framing, Piece, Stream};
+use flurm_wire::stream::{Framing, Stream, StreamItem};
 
 /// Maximum number of bytes read from a capture.
 const CAPTURE_BYTES_MAX: u64 = 1 << 30;
@@ -16,7 +16,7 @@ const LINE_BYTES: usize = 64;
 const PERSISTENT: &str = "persistent ";
 
 /// Reads a capture and splits it into frames. A truncated last frame is included.
-pub(super) fn read(file: &str, framing: Framing) -> Result<Vec<Piece>, String> {
+pub(super) fn read(file: &str, framing: Framing) -> Result<Vec<StreamItem>, String> {
     let dir = Path::new(file).parent().and_then(Path::file_name);
     let dir = dir.and_then(|name| Release::from_name(&name.to_string_lossy()));
     let bytes = match file {
@@ -38,16 +38,16 @@ fn bounded(source: impl Read) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn pieces(framing: Framing, bytes: &[u8]) -> Vec<Piece> {
+fn pieces(framing: Framing, bytes: &[u8]) -> Vec<StreamItem> {
     let mut stream = Stream::new(framing);
     let mut pieces = stream.push(bytes);
     let rest = stream.unfinished().to_vec();
     if !rest.is_empty() {
         pieces.push(match stream.speech() {
-            Framing::Persistent(release) => Piece::Persistent(release, rest),
-            Framing::Frames => Piece::Frame(rest),
-            Framing::Channel => Piece::Channel(rest),
-            Framing::Raw => Piece::Raw(rest),
+            Framing::Persistent(release) => StreamItem::Persistent(release, rest),
+            Framing::Frames => StreamItem::Frame(rest),
+            Framing::Channel => StreamItem::Channel(rest),
+            Framing::Raw => StreamItem::Raw(rest),
         });
     }
     pieces

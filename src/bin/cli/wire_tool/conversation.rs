@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use flurm_wire::stream::{Framing, Piece, Stream};
+use flurm_wire::stream::{Framing, Stream, StreamItem};
 use flurm_wire::{Release, Value, names};
 
 use super::{Options, capture, decode};
@@ -134,21 +134,21 @@ impl Conversation {
         }
     }
 
-    fn print(&mut self, recorder: &Recorder, side: Side, piece: &Piece) -> io::Result<()> {
+    fn print(&mut self, recorder: &Recorder, side: Side, piece: &StreamItem) -> io::Result<()> {
         let (bytes, persistent) = match piece {
-            Piece::Introduction(bytes) | Piece::Channel(bytes) => {
+            StreamItem::Introduction(bytes) | StreamItem::Channel(bytes) => {
                 return self.print_channel(recorder, side, piece, bytes.len());
             }
-            Piece::Frame(bytes) => (bytes, None),
-            Piece::Persistent(release, bytes) => (bytes, Some(*release)),
-            Piece::TooLong(length) => {
+            StreamItem::Frame(bytes) => (bytes, None),
+            StreamItem::Persistent(release, bytes) => (bytes, Some(*release)),
+            StreamItem::TooLong(length) => {
                 return self.line(
                     recorder,
                     side,
                     &format!("a message of {length} bytes, not kept"),
                 );
             }
-            Piece::Raw(bytes) => {
+            StreamItem::Raw(bytes) => {
                 return self.line(
                     recorder,
                     side,
@@ -182,7 +182,7 @@ impl Conversation {
         &self,
         recorder: &Recorder,
         side: Side,
-        piece: &Piece,
+        piece: &StreamItem,
         length: usize,
     ) -> io::Result<()> {
         let value = decode::dissected(piece).to_value(false);
@@ -190,7 +190,7 @@ impl Conversation {
             return self.json(side, &value);
         }
         let what = match piece {
-            Piece::Introduction(_) => "step I/O handshake",
+            StreamItem::Introduction(_) => "step I/O handshake",
             _ => "step I/O",
         };
         let [from, to] = self.endpoints(side);

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use flurm_wire::dissect::{self, Dissection};
-use flurm_wire::stream::{Framing, Piece};
+use flurm_wire::stream::{Framing, StreamItem};
 use flurm_wire::{Release, Value};
 
 use super::{Options, capture};
@@ -38,13 +38,13 @@ pub(super) fn framing(options: &Options) -> Result<Framing, String> {
 }
 
 /// Dissects one frame.
-pub(super) fn dissected(piece: &Piece) -> Dissection {
+pub(super) fn dissected(piece: &StreamItem) -> Dissection {
     match piece {
-        Piece::Frame(bytes) | Piece::Raw(bytes) => dissect::frame(bytes),
-        Piece::Persistent(release, bytes) => dissect::persistent(*release, bytes),
-        Piece::Introduction(bytes) => dissect::introduction(bytes),
-        Piece::Channel(bytes) => dissect::channel(bytes),
-        Piece::TooLong(length) => {
+        StreamItem::Frame(bytes) | StreamItem::Raw(bytes) => dissect::frame(bytes),
+        StreamItem::Persistent(release, bytes) => dissect::persistent(*release, bytes),
+        StreamItem::Introduction(bytes) => dissect::introduction(bytes),
+        StreamItem::Channel(bytes) => dissect::channel(bytes),
+        StreamItem::TooLong(length) => {
             let text = format!("a frame of {length} bytes exceeds the size limit");
             Dissection { damage: vec![text], ..Dissection::default() }
         }

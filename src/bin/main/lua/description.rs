@@ -92,7 +92,7 @@ impl Description {
     pub(super) fn tell_user(&mut self, line: &str) {
         match &mut self.result.said {
             Some(earlier) => earlier.extend(["\n", line]),
-            said => *said = Some(line.to_owned()),
+            message => *message = Some(line.to_owned()),
         }
     }
 }

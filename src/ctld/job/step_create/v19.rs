@@ -57,8 +57,8 @@ fn by_tasks(msg: &StepCreate, spec: &mut StepSpec) -> Result<(), Refused> {
     if msg.ntasks_per_tres == NO_VAL16 || each == 0 || spec.tasks == 0 {
         return Ok(());
     }
-    let asked = spec.gres.iter().filter(|request| request.name == "gpu");
-    let gpus = asked.map(|request| request.per_job.max(request.on_node(spec.tasks))).max();
+    let requested = spec.gres.iter().filter(|request| request.name == "gpu");
+    let gpus = requested.map(|request| request.per_job.max(request.on_node(spec.tasks))).max();
     let Some(gpus) = gpus else {
         if !spec.tasks.is_multiple_of(each) {
             let text =

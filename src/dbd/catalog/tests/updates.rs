@@ -61,10 +61,10 @@ fn a_limit_updates_the_descendants_that_inherit_it() {
 
 #[test]
 fn a_renamed_user_is_modified() {
-    let sent = updates(&mut Site::new(), Release::V26_05, &[rename("cat", "kit")]);
+    let sent = updates(&mut Site::new(), Release::V26_05, &[rename("cat", "fixture")]);
     assert_eq!(
         sent,
-        [(kinds::MODIFY_USER, "cat/kit".into()), (kinds::MODIFY_ASSOC, "art/kit".into())]
+        [(kinds::MODIFY_USER, "cat/fixture".into()), (kinds::MODIFY_ASSOC, "art/fixture".into())]
     );
 }
 

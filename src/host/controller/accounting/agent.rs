@@ -152,7 +152,7 @@ impl<E: Env> Agent<'_, E> {
             let has_more = self.delivery.send_batch(controller, &mut client, &self.ids).await?;
             self.outage.end(SUBJECT);
             if !has_more {
-                let urgent = controller.accounting().urgent.heard();
+                let urgent = controller.accounting().urgent.notified();
                 E::Rt::select2(Box::pin(urgent), Box::pin(E::Rt::sleep(LINGER))).await;
             }
             if client.is_closed() {

@@ -190,7 +190,7 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>) {
             Ok(true) => outage.end(SUBJECT),
             Ok(false) => {
                 outage.end(SUBJECT);
-                let urgent = controller.accounting().urgent.heard();
+                let urgent = controller.accounting().urgent.notified();
                 E::Rt::select2(Box::pin(urgent), Box::pin(E::Rt::sleep(LINGER))).await;
             }
             Err(error) => {

@@ -131,7 +131,7 @@ pub(super) async fn caught_up<E: Env>(
         let wait = async {
             let mut watch = controller.raft().watch();
             watch.until(|_| window(controller.locked().cluster()).end() >= end).await;
-            accounting.urgent.ring();
+            accounting.urgent.notify();
             let settled =
                 progress.wait_until(|progress| has(progress.cursor) || progress.is_failing);
             settled.await.is_ok_and(|progress| has(progress.cursor))
@@ -163,14 +163,14 @@ impl<E: Env> Embedded<E> {
     async fn end(&self) -> Cursor {
         let controller = &self.0;
         loop {
-            let asked = controller.env().clock().monotonic();
+            let requested = controller.env().clock().monotonic();
             if let Some(Answer::Cursor(end)) =
                 peer::ask_leader(controller, Question::End, LEADER_WAIT).await
             {
                 controller.accounting().lock().leaderless_since = None;
                 return end;
             }
-            let since = *controller.accounting().lock().leaderless_since.get_or_insert(asked);
+            let since = *controller.accounting().lock().leaderless_since.get_or_insert(requested);
             if controller.env().clock().monotonic() > since + LEADERLESS_MAX {
                 return window(controller.locked().cluster()).end();
             }

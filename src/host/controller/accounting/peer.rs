@@ -86,11 +86,11 @@ pub(super) async fn cursors<E: Env>(
     controller: &Controller<E>,
     ids: &[u64],
 ) -> Vec<Option<Cursor>> {
-    let asked: Vec<_> =
+    let requested: Vec<_> =
         ids.iter().map(|id| ask(controller, *id, Question::Cursor, CURSOR_WAIT)).collect();
     let cursor =
         |answer| if let Some(Answer::Cursor(cursor)) = answer { Some(cursor) } else { None };
-    join_all(asked).await.into_iter().map(cursor).collect()
+    join_all(requested).await.into_iter().map(cursor).collect()
 }
 
 /// Answers the encoded question of a peer.

@@ -51,7 +51,7 @@ pub(crate) async fn apply<E: Env>(attempt: &Attempt<'_, E>, updates: &[Update]) 
             shared.refreshes_wanted += 1;
             (shared.refreshes_wanted, shared.agent_is_ready)
         };
-        accounting.urgent.ring();
+        accounting.urgent.notify();
         let mut progress = accounting.progress.clone();
         if is_ready {
             let refreshed = progress.wait_until(|progress| progress.refreshed >= wanted);

@@ -51,6 +51,6 @@ async fn reload<E: Env>(controller: &Controller<E>, stream: &mut <E::Net as Net>
     let prepared = checked.and_then(|build| executable.prepare_exec().map(|()| build));
     admin::send_reply::<E>(stream, &prepared.as_ref().map_err(String::clone).and_then(json)).await;
     if prepared.is_ok() {
-        controller.retirement().ring();
+        controller.retirement().notify();
     }
 }

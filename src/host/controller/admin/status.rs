@@ -58,9 +58,9 @@ fn store_fault<E: Env>(controller: &Controller<E>, uid: u32) -> Option<String> {
 
 async fn status<E: Env>(controller: &Controller<E>, uid: u32) -> ControllerStatus {
     let daemon = daemon(controller).await;
-    let (setup, fs, folder) = (controller.setup(), controller.env().fs(), controller.data_dir());
-    let data_bytes = fs.list(folder).await.unwrap_or_default().iter().map(|file| file.len).sum();
-    let disk = (fs.capacity(folder).await.ok(), fs.available(folder).await.ok());
+    let (setup, fs, dir) = (controller.setup(), controller.env().fs(), controller.data_dir());
+    let data_bytes = fs.list(dir).await.unwrap_or_default().iter().map(|file| file.len).sum();
+    let disk = (fs.capacity(dir).await.ok(), fs.available(dir).await.ok());
     let conf = fs.read(setup.conf_path(), FILE_BYTES_MAX).await.ok();
     let hex = |byte: &u8| format!("{byte:02x}");
     let conf_sha256 = conf.map(|bytes| Sha256::digest(bytes).iter().map(hex).collect());

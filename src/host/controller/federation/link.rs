@@ -145,7 +145,7 @@ impl<E: Env> Link<'_, E> {
         // What does not commit is sent again.
         let _failure = receive::apply(controller, peer, reply.batch).await;
         let pairs = request.questions.into_iter().zip(reply.questions);
-        let answers: Vec<_> = pairs.filter(|(asked, result)| asked != result).collect();
+        let answers: Vec<_> = pairs.filter(|(requested, result)| requested != result).collect();
         if !answers.is_empty() {
             let _failure = commit(controller, FederationAct::Answers { peer, answers }).await;
         }
@@ -156,8 +156,9 @@ impl<E: Env> Link<'_, E> {
     async fn fail(&mut self, text: &str) -> Span {
         tracing::debug!("call to cluster {} failed: {text}", self.name);
         self.failures += usize::from(self.answered.take().is_none());
-        let heard = self.controller.contacts().lock().get(&self.peer).copied().unwrap_or(Span(0));
-        if heard + SILENCE_MAX.get() <= self.controller.env().clock().monotonic() {
+        let received =
+            self.controller.contacts().lock().get(&self.peer).copied().unwrap_or(Span(0));
+        if received + SILENCE_MAX.get() <= self.controller.env().clock().monotonic() {
             self.record(None, text).await;
         }
         Span(RETRY_DELAY.0.saturating_mul(self.failures.max(1) as u64)).min(INTERVAL.get())

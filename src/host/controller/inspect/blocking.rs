@@ -23,15 +23,15 @@ pub(super) struct Timer {
 impl Timer {
     pub(super) async fn sleep(&self, span: Span) {
         self.micros.store(span.0, Ordering::Release);
-        self.set.ring();
-        self.expired.heard().await;
+        self.set.notify();
+        self.expired.notified().await;
     }
 
     async fn serve<E: Env>(&self) {
         loop {
-            self.set.heard().await;
+            self.set.notified().await;
             E::Rt::sleep(Span(self.micros.load(Ordering::Acquire)).duration()).await;
-            self.expired.ring();
+            self.expired.notify();
         }
     }
 }

@@ -22,8 +22,8 @@ pub(super) async fn survey<E: Env>(controller: &Controller<E>) -> Controllers {
         controller.locked().cluster().settings().controllers.iter().map(|it| it.id).collect();
     let ids: BTreeSet<u64> =
         configured.into_iter().chain(before.voters).chain([before.id]).collect();
-    let asked: Vec<_> = ids.into_iter().map(|id| row(controller, id)).collect();
-    let (commit, rows) = join(quorum::confirm(controller), join_all(asked)).await;
+    let requested: Vec<_> = ids.into_iter().map(|id| row(controller, id)).collect();
+    let (commit, rows) = join(quorum::confirm(controller), join_all(requested)).await;
     let cluster_version = controller.locked().cluster().version();
     Controllers { cluster_version, ..summarize(&status(controller), commit, rows) }
 }

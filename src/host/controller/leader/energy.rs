@@ -33,7 +33,7 @@ impl EnergyPoller {
         let every = conf.number("AcctGatherNodeFreq").filter(|seconds| *seconds > 0);
         let Some(every) = every.filter(|_| controller.setup().gathers_energy()) else { return };
         let now = controller.env().clock().monotonic();
-        let due = self.asked.is_none_or(|asked| asked + Span::secs(every) <= now);
+        let due = self.asked.is_none_or(|requested| requested + Span::secs(every) <= now);
         if !due || self.busy.swap(true, Ordering::AcqRel) {
             return;
         }

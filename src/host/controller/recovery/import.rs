@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 
 use super::{Begun, Stopped};
 use crate::admin::{Client, health};
-use crate::auth::settings::{Own, Role};
+use crate::auth::settings::{ProcessIdentity, Role};
 use crate::controller::members;
 use crate::net::client::Caller;
 use crate::setup::Setup;
@@ -37,7 +37,11 @@ const PEER_SURVEYS: (u32, Duration) = (20, Duration::from_millis(500));
 ///
 /// # Errors
 /// A configuration file is invalid.
-pub async fn initial_config<E: Env>(env: E, conf: &Path, own: &Own) -> Result<Config, String> {
+pub async fn initial_config<E: Env>(
+    env: E,
+    conf: &Path,
+    own: &ProcessIdentity,
+) -> Result<Config, String> {
     let setup = Setup::load(env, conf, own, Role::Controller).await?;
     let files = setup.files();
     let mut config = setup.cluster_config(&files).await?;
@@ -139,11 +143,11 @@ impl<E: Env> Stopped<E> {
     ///
     /// # Errors
     /// Slurm's state was never imported, or slurmctld has run since the import.
-    pub async fn check_ownership(&self, own: &Own) -> Result<(), String> {
+    pub async fn check_ownership(&self, own: &ProcessIdentity) -> Result<(), String> {
         let Some(digest) = self.slurm_digest().await? else { return Ok(()) };
-        let (slurm, folder) = (self.slurm_job_state(), self.folder());
-        let has_state = offline::has_state(self.setup.env().fs(), folder).await;
-        if !has_state.map_err(|error| format!("{}: {error}", folder.display()))? {
+        let (slurm, dir) = (self.slurm_job_state(), self.folder());
+        let has_state = offline::has_state(self.setup.env().fs(), dir).await;
+        if !has_state.map_err(|error| format!("{}: {error}", dir.display()))? {
             return match self.finds_peer_with_state(own).await? {
                 // The controllers that join have a quorum without the one that imported.
                 true => self.save_digest(&digest).await,
@@ -165,12 +169,12 @@ impl<E: Env> Stopped<E> {
              remove their data directories and import again, which repeats the jobs that only FLURM \
              has run",
             slurm.display(),
-            folder.join(IMPORTED_FILE).display()
+            dir.join(IMPORTED_FILE).display()
         ))
     }
 
     /// An empty controller may join a cluster, but must not help to bootstrap an empty one.
-    async fn finds_peer_with_state(&self, own: &Own) -> Result<bool, String> {
+    async fn finds_peer_with_state(&self, own: &ProcessIdentity) -> Result<bool, String> {
         if self.config.members.len() == 1 {
             return Ok(false);
         }

@@ -18,7 +18,7 @@ use flurm_rt::{Clock, Env, FolderLock};
 pub use import::{SLURM_JOB_STATE, initial_config};
 pub use replay::{Replayed, discarded_entries};
 
-use crate::auth::settings::{Own, Role};
+use crate::auth::settings::{ProcessIdentity, Role};
 use crate::controller::identity::RaftIdentity;
 use crate::controller::{accounting, lock_data_dir, members};
 use crate::setup::Setup;
@@ -45,7 +45,12 @@ impl<E: Env> Stopped<E> {
     ///
     /// # Errors
     /// The configuration is invalid or does not name it, or it is running.
-    pub async fn open(env: E, conf: &Path, own: &Own, host: Option<&str>) -> Result<Self, String> {
+    pub async fn open(
+        env: E,
+        conf: &Path,
+        own: &ProcessIdentity,
+        host: Option<&str>,
+    ) -> Result<Self, String> {
         let setup = Setup::load(env, conf, own, Role::Controller).await?;
         setup.controller_position(host)?;
         let identity = RaftIdentity::find(&setup, host).await?;

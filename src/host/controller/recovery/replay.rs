@@ -32,14 +32,14 @@ impl<E: Env> Stopped<E> {
     /// # Errors
     /// There is no state, it is damaged or of another cluster, or an entry cannot be applied.
     pub async fn replay(&self, skipped: &[u64]) -> Result<Replayed, String> {
-        let (fs, folder) = (self.setup.env().fs(), self.folder());
-        let empty = || format!("{} holds no state", folder.display());
-        let mut archive = offline::read(fs, folder).await?.ok_or_else(empty)?;
+        let (fs, dir) = (self.setup.env().fs(), self.folder());
+        let empty = || format!("{} holds no state", dir.display());
+        let mut archive = offline::read(fs, dir).await?.ok_or_else(empty)?;
         if archive.cluster != self.config.cluster {
-            return Err(format!("{} belongs to cluster {}", folder.display(), archive.cluster));
+            return Err(format!("{} belongs to cluster {}", dir.display(), archive.cluster));
         }
-        let halted = flurm_raft::halt_reason(fs, folder).await.ok().flatten();
-        let dropped = offline::unacknowledged(fs, folder, &archive).await;
+        let halted = flurm_raft::halt_reason(fs, dir).await.ok().flatten();
+        let dropped = offline::unacknowledged(fs, dir, &archive).await;
         flurm_base::sometimes!(dropped > 0, "a recovery dropped the entries of an isolated leader");
         archive.entries.truncate(archive.entries.len() - dropped);
         let replayed = replay(&archive, skipped)?;

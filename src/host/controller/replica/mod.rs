@@ -143,7 +143,7 @@ impl Replica {
             && let Some(subscriber) = self.subscriber.get()
         {
             self.checkpoint = Mutex::new(Some((index, SnapshotEncoder::new(&self.cluster))));
-            subscriber.ring();
+            subscriber.notify();
         }
         self.is_live |= self.started.zip(command.at()).is_some_and(|(started, at)| started <= at);
         let (cluster, is_replay) = (&self.cluster, !self.is_live);

@@ -190,7 +190,7 @@ impl Replica {
             };
             flurm_base::sometimes!("a replica undid an entry on which another build panicked");
             own.repairs += 1;
-            own.supervisor.ring();
+            own.supervisor.notify();
             self.replace(before);
             self.observers.restored_at(end);
         }
@@ -238,7 +238,7 @@ impl Replica {
         let own = &self.containment;
         own.published.set(own.position);
         if !own.position.is_final() {
-            own.supervisor.ring();
+            own.supervisor.notify();
         }
     }
 

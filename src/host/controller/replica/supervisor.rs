@@ -69,7 +69,7 @@ impl<E: Env> Supervisor<E> {
             } else if std::mem::replace(&mut repairs, now_repairs) != now_repairs {
                 self.log.request_snapshot().await;
             } else if position.is_final() {
-                wake.heard().await;
+                wake.notified().await;
             } else if status.leading().is_some() {
                 self.commit(position, ClusterAct::Confirm).await;
             } else if !watch.changed().await {
@@ -134,8 +134,9 @@ impl<E: Env> Supervisor<E> {
     async fn survey(&self, status: &Status) -> Vec<(u64, Report)> {
         let others: Vec<u64> =
             status.voters.iter().copied().filter(|id| *id != status.id).collect();
-        let asked: Vec<_> = others.iter().map(|id| peer::report(&self.controller, *id)).collect();
-        let answers = join_all(asked).await;
+        let requested: Vec<_> =
+            others.iter().map(|id| peer::report(&self.controller, *id)).collect();
+        let answers = join_all(requested).await;
         others.into_iter().zip(answers).filter_map(|(id, report)| Some((id, report?))).collect()
     }
 

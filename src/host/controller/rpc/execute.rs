@@ -34,7 +34,7 @@ impl Additions {
         if let Some(second) = self.second.filter(|_| reply == code(Errno::SLURM_SUCCESS)) {
             attempt.controller().propose(&attempt.part(1, *second)).await?;
         }
-        Ok(flurm_ctld::say(reply, self.user_message))
+        Ok(flurm_ctld::with_user_message(reply, self.user_message))
     }
 }
 
@@ -135,7 +135,7 @@ pub(super) async fn reply_for<E: Env>(
     let built = contain_future(build_reply(controller, kind, reply)).await;
     let mut message = built.unwrap_or_else(|panic| {
         let note = String::from("the request was committed, but its reply could not be built");
-        Ok(flurm_ctld::say(internal_error(panic), Some(note)))
+        Ok(flurm_ctld::with_user_message(internal_error(panic), Some(note)))
     })?;
     trace::export_to_client(controller, &mut message);
     Ok(message)

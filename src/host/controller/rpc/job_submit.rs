@@ -35,7 +35,7 @@ pub(crate) async fn run_plugins<'a, E: Env>(
     let is_retry = || flurm_ctld::is_accepted(request.key(), controller.locked().cluster());
     let mut filtered =
         Filtered { message: Cow::Borrowed(message), user_message: None, privileged: Vec::new() };
-    if plugins.is_empty() || !flurm_ctld::is_judged(message) || is_retry() {
+    if plugins.is_empty() || !flurm_ctld::runs_submit_plugins(message) || is_retry() {
         return Ok(filtered);
     }
     let is_batch_het = matches!(message, Message::RequestSubmitBatchHetJob(_));
@@ -47,7 +47,7 @@ pub(crate) async fn run_plugins<'a, E: Env>(
         changes: matches!(message, Message::RequestUpdateJob(_)),
     };
     let (mut lines, mut refusal) = (Vec::new(), None);
-    for (offset, desc) in (0..).zip(flurm_ctld::judged_descs(filtered.message.to_mut())) {
+    for (offset, desc) in (0..).zip(flurm_ctld::job_descs(filtered.message.to_mut())) {
         let mut job = Job {
             desc,
             offset: is_het.then_some(offset),
@@ -73,7 +73,7 @@ pub(crate) async fn run_plugins<'a, E: Env>(
     filtered.user_message = (!lines.is_empty()).then(|| lines.join("\n"));
     match refusal {
         None => Ok(filtered),
-        Some(reply) => Err(flurm_ctld::say(reply, filtered.user_message)),
+        Some(reply) => Err(flurm_ctld::with_user_message(reply, filtered.user_message)),
     }
 }
 
@@ -150,7 +150,7 @@ async fn apply_script<E: Env>(
         Refused::because(Errno::SLURM_ERROR.0, format!("job_submit/lua: {text}"))
     })?;
     job.said.extend(result.said.clone());
-    flurm_ctld::obey_script(job.desc, &result)?;
+    flurm_ctld::apply_script_result(job.desc, &result)?;
     job.privileged.take(job.desc, &result, context.changes);
     if let Some(label) = job.privileged.selinux_context() {
         tracing::warn!(

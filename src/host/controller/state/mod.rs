@@ -410,7 +410,7 @@ impl<E: Env> Controller<E> {
     /// Completes a requested shutdown. Called after each reply.
     pub(crate) fn answered(&self) {
         if self.inner.shutdown_requested.load(Ordering::Acquire) {
-            self.inner.ending.ring();
+            self.inner.ending.notify();
         }
     }
 

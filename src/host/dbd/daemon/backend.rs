@@ -25,7 +25,7 @@ use crate::dbd::{Backend, ServerConf, Store};
 use crate::http::{Request, Response};
 use crate::metrics::RpcMetrics;
 use crate::trace::Sampler;
-use crate::{LogControl, LogLevels, Notify, Own, conf_files};
+use crate::{LogControl, LogLevels, Notify, ProcessIdentity, conf_files};
 
 /// Keys that a reload does not apply.
 const STARTUP_KEYS: [&str; 15] = [
@@ -53,7 +53,7 @@ pub(super) struct Daemon<E: Env>(Arc<State<E>>);
 pub(super) struct State<E: Env> {
     env: E,
     path: PathBuf,
-    own: Own,
+    own: ProcessIdentity,
     slurm_uid: u32,
     log: LogControl,
     sampler: Option<Sampler>,
@@ -218,7 +218,7 @@ impl<E: Env> Backend<E> for Daemon<E> {
     }
 
     fn shut_down(&self) -> Result<(), Refusal> {
-        self.shutdown.ring();
+        self.shutdown.notify();
         Ok(())
     }
 }

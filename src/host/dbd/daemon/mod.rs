@@ -29,7 +29,7 @@ use super::server::Server;
 use super::{Backend, archive};
 use crate::admin::{Executable, Linked};
 use crate::drain::Drain;
-use crate::{LogControl, Notify, Own};
+use crate::{LogControl, Notify, ProcessIdentity};
 
 /// Time between two checks for rollups that are due.
 const ROLLUP_INTERVAL: Duration = Duration::from_secs(60);
@@ -50,7 +50,7 @@ pub struct Options {
     /// Its content, read before privileges were dropped.
     pub conf: DbdConf,
     /// The process's identity and key files.
-    pub own: Own,
+    pub own: ProcessIdentity,
     /// Notified to reload slurmdbd.conf.
     pub reload: Notify,
     /// Receives the log level after a reload.
@@ -78,7 +78,7 @@ pub async fn run_as<E: Env>(
     let (sessions, ending) = (Drain::default(), process.ending.clone());
     let server = Server::new(sessions.clone(), Some(process));
     let stop = async {
-        select(pin!(stop), pin!(ending.heard())).await;
+        select(pin!(stop), pin!(ending.notified())).await;
         sessions.set_closed(true);
         sessions.idle_within::<E>(DRAIN_MAX).await;
     };
@@ -101,14 +101,14 @@ async fn serve<E: Env>(
     let accepting = server.accept(&daemon, listener, 1);
     let reloading = async {
         loop {
-            reload.heard().await;
+            reload.notified().await;
             // The failure has been logged.
             let _ = daemon.reconfigure().await;
         }
     };
     let work = join4(accepting, reloading, maintain(&daemon), updates::retry(&daemon));
     let shutdown = async {
-        daemon.shutdown.heard().await;
+        daemon.shutdown.notified().await;
         tracing::info!("shutting down at an administrator's request");
         E::Rt::sleep(SHUTDOWN_DELAY).await;
     };

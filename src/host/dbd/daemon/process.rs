@@ -41,7 +41,7 @@ impl Process {
             Request::Reload { cluster_version } => {
                 let build = admin::check_installed(&*self.executable, cluster_version).await?;
                 self.executable.prepare_exec()?;
-                self.ending.ring();
+                self.ending.notify();
                 json(build)
             }
             _ => Err("this is an accounting daemon".to_owned()),

@@ -26,7 +26,7 @@ use flurm_wire::dbd::TransactionCond;
 use self::source::{Source, list};
 use super::Store;
 use super::client::OpenError;
-use crate::Own;
+use crate::ProcessIdentity;
 use crate::auth::Auth;
 use crate::auth::settings::{AuthSettings, Role};
 use crate::lookup::Resolver;
@@ -51,7 +51,7 @@ pub struct Options<'a> {
     /// Whether to read again what earlier runs have copied.
     pub rescans: bool,
     /// The process's identity and key files.
-    pub own: Own,
+    pub own: ProcessIdentity,
 }
 
 /// The progress of one part of a copy.

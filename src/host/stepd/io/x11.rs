@@ -119,8 +119,8 @@ async fn relay<E: Env>(
     served: &Served,
 ) -> Result<(), String> {
     let message = Message::SrunNetForward(route.forward.clone());
-    let asked = setup.rpc().open_in(route.release, route.client, &message, REPLY_TIMEOUT).await;
-    let (reply, client) = asked.map_err(|error| error.to_string())?;
+    let requested = setup.rpc().open_in(route.release, route.client, &message, REPLY_TIMEOUT).await;
+    let (reply, client) = requested.map_err(|error| error.to_string())?;
     match return_code(&reply).map_err(|error| error.to_string())? {
         Errno::SLURM_SUCCESS => {}
         errno => return Err(format!("the client refused: {errno}")),

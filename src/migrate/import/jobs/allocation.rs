@@ -47,7 +47,7 @@ pub(super) fn of(
             (_, true) if completing.contains(&node) => NodeAllocationState::Ending { since },
             _ => NodeAllocationState::Freed,
         },
-        user_only: sharing.is_some_and(Sharing::keeps_others_off),
+        user_only: sharing.is_some_and(Sharing::is_tenant_exclusive),
         gres: record.gres_list_alloc.iter().fold(Vec::new(), |mut held, gres| {
             let count = gres.nodes.gres_cnt_node_alloc.as_ref().and_then(|counts| counts.get(at));
             let bits = gres.nodes.gres_bit_alloc.as_ref().and_then(|bits| bits.get(at)?.as_ref());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use flurm_base::JobId;
 
-use crate::test_support::{ALICE, Kit, ROOT, config, spec};
+use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
     Accounting, Annotation, ArrayRequest, AssociationSource, CLUSTER_VERSION_LIMITS, ClusterAct,
     Command, Config, EnforcePartLimits, Errno, JobBase, JobChanges, JobSpec, Limit, LimitUsage,
@@ -30,15 +30,15 @@ fn site_config(of_a: &str, of_qos: &str) -> Config {
     config
 }
 
-fn start(config: Config) -> Kit {
-    let mut kit = Kit::new(2);
+fn start(config: Config) -> Fixture {
+    let mut fixture = Fixture::new(2);
     let act = ClusterAct::Finalize(CLUSTER_VERSION_LIMITS);
-    kit.apply(&Command::OfCluster { at: kit.now, act });
-    kit.configure(config);
-    kit
+    fixture.apply(&Command::OfCluster { at: fixture.now, act });
+    fixture.configure(config);
+    fixture
 }
 
-fn site(of_a: &str, of_qos: &str) -> Kit {
+fn site(of_a: &str, of_qos: &str) -> Fixture {
     start(site_config(of_a, of_qos))
 }
 
@@ -53,8 +53,8 @@ fn in_partitions(names: &[&str]) -> JobSpec {
     JobSpec { partitions: names.iter().map(|name| (*name).into()).collect(), ..spec() }
 }
 
-fn pending_reason(kit: &Kit, id: JobId) -> &'static str {
-    let (usage, job) = (LimitUsage::new(&kit.cluster, kit.now), kit.job(id));
+fn pending_reason(fixture: &Fixture, id: JobId) -> &'static str {
+    let (usage, job) = (LimitUsage::new(&fixture.cluster, fixture.now), fixture.job(id));
     let limits = usage.of_job(&job.spec, &job.partition, job.spec.time_limit);
     let found = limits.before_selection(job.time_limit_fixed).or_else(|| limits.on_any_nodes());
     found.map_or(Reason::None, |violation| violation.reason).text()
@@ -78,9 +78,9 @@ fn limits_are_reported_in_the_order_of_slurm() {
             "AssocMaxWallDurationPerJobLimit",
         ),
     ] {
-        let mut kit = site(of_a, of_qos);
-        let id = kit.try_submit(job(minutes)).expect(of_a);
-        assert_eq!(pending_reason(&kit, id), reason, "{of_a} {of_qos}");
+        let mut fixture = site(of_a, of_qos);
+        let id = fixture.try_submit(job(minutes)).expect(of_a);
+        assert_eq!(pending_reason(&fixture, id), reason, "{of_a} {of_qos}");
     }
 }
 
@@ -102,8 +102,8 @@ fn a_submission_gets_a_time_limit_or_the_name_of_a_limit() {
         ("", "MaxSubmitJobsPerUser=0", None, Err("QOSMaxSubmitJobPerUserLimit")),
         ("", "MaxSubmitJobsPerAccount=0", None, Err("MaxSubmitJobsPerAccount")),
     ] {
-        let mut kit = site(of_a, of_qos);
-        let found = kit.try_submit(job(minutes)).map(|id| kit.job(id).time_limit);
+        let mut fixture = site(of_a, of_qos);
+        let found = fixture.try_submit(job(minutes)).map(|id| fixture.job(id).time_limit);
         let expected = expected.map(Limit::Max).map_err(String::from);
         assert_eq!(found.map_err(|refusal| refusal.text), expected, "{of_a} {of_qos}");
     }
@@ -111,53 +111,63 @@ fn a_submission_gets_a_time_limit_or_the_name_of_a_limit() {
 
 #[test]
 fn all_memory_of_a_node_counts_at_submission() {
-    let mut kit = site("", "Flags=DenyOnLimit:MaxTRESPerJob=mem=1000");
+    let mut fixture = site("", "Flags=DenyOnLimit:MaxTRESPerJob=mem=1000");
     let mut all = spec();
     all.size.memory = Some(Memory::PerNode(0));
-    assert_eq!(kit.try_submit(all).expect_err("a node has more").text, "QOSMaxMemoryPerJob");
+    assert_eq!(fixture.try_submit(all).expect_err("a node has more").text, "QOSMaxMemoryPerJob");
 }
 
 #[test]
 fn a_missing_time_limit_follows_the_limits_and_the_partition() {
-    let mut kit = site("MaxWall=7", "");
-    let open = kit.try_submit(in_partitions(&["main", "short"])).expect("it is valid");
-    let own = kit.try_submit(job(Some(7))).expect("it is valid");
-    let minutes = |kit: &Kit| [open, own].map(|id| kit.job(id).time_limit.or(0));
-    kit.configure(site_config("MaxWall=9", ""));
-    assert_eq!(minutes(&kit), [9, 7]);
+    let mut fixture = site("MaxWall=7", "");
+    let open = fixture.try_submit(in_partitions(&["main", "short"])).expect("it is valid");
+    let own = fixture.try_submit(job(Some(7))).expect("it is valid");
+    let minutes = |fixture: &Fixture| [open, own].map(|id| fixture.job(id).time_limit.or(0));
+    fixture.configure(site_config("MaxWall=9", ""));
+    assert_eq!(minutes(&fixture), [9, 7]);
     let mut config = site_config("", "");
-    kit.configure(config.clone());
-    assert_eq!(minutes(&kit), [120, 7]);
+    fixture.configure(config.clone());
+    assert_eq!(minutes(&fixture), [120, 7]);
     config.partitions[0].time_max = Limit::Max(50);
-    kit.configure(config);
-    assert_eq!(minutes(&kit), [50, 7]);
-    kit.schedule(vec![crate::Start { partition: "short".into(), ..kit.start_of(open, &["n1"]) }]);
-    assert_eq!((kit.job(open).base, minutes(&kit)), (JobBase::Running, [10, 7]));
+    fixture.configure(config);
+    assert_eq!(minutes(&fixture), [50, 7]);
+    fixture.schedule(vec![crate::Start {
+        partition: "short".into(),
+        ..fixture.start_of(open, &["n1"])
+    }]);
+    assert_eq!((fixture.job(open).base, minutes(&fixture)), (JobBase::Running, [10, 7]));
 }
 
 #[test]
 fn a_value_that_an_operator_sets_is_exempt_until_the_owner_changes_it() {
-    let mut kit = site("MaxWall=10:MaxTRES=mem=500", "");
-    let id = kit.try_submit(job(Some(20))).expect("it is valid");
+    let mut fixture = site("MaxWall=10:MaxTRES=mem=500", "");
+    let id = fixture.try_submit(job(Some(20))).expect("it is valid");
     let memory = |mb| JobChanges { memory: Some(Memory::PerNode(mb)), ..JobChanges::default() };
-    kit.updates(id, ROOT, JobChanges { time_limit: Some(Limit::Max(30)), ..JobChanges::default() });
-    assert_eq!(pending_reason(&kit, id), "AssocMaxMemPerJob");
-    kit.updates(id, ROOT, memory(900));
-    assert_eq!(pending_reason(&kit, id), "None");
-    kit.updates(id, ALICE, memory(2_000));
-    assert_eq!(pending_reason(&kit, id), "AssocMaxMemPerJob");
+    fixture.updates(
+        id,
+        ROOT,
+        JobChanges { time_limit: Some(Limit::Max(30)), ..JobChanges::default() },
+    );
+    assert_eq!(pending_reason(&fixture, id), "AssocMaxMemPerJob");
+    fixture.updates(id, ROOT, memory(900));
+    assert_eq!(pending_reason(&fixture, id), "None");
+    fixture.updates(id, ALICE, memory(2_000));
+    assert_eq!(pending_reason(&fixture, id), "AssocMaxMemPerJob");
 }
 
 #[test]
 fn a_pending_job_counts_in_the_qos_of_each_partition() {
     let mut config = site_config("", "");
     config.partitions[1].qos = Some("single".into());
-    let mut kit = start(config);
+    let mut fixture = start(config);
     let both = || in_partitions(&["main", "short"]);
-    let first = kit.try_submit(both()).expect("it is the first");
-    assert_eq!(kit.try_submit(both()).expect_err("one is queued").errno, Errno::AccountingPolicy);
-    kit.starts(first, &["n1"]);
-    kit.try_submit(both()).expect("the first runs in main");
+    let first = fixture.try_submit(both()).expect("it is the first");
+    assert_eq!(
+        fixture.try_submit(both()).expect_err("one is queued").errno,
+        Errno::AccountingPolicy
+    );
+    fixture.starts(first, &["n1"]);
+    fixture.try_submit(both()).expect("the first runs in main");
 }
 
 #[test]
@@ -165,10 +175,11 @@ fn the_components_of_a_hetjob_count_together() {
     for (of_a, of_qos, is_accepted) in
         [("GrpTRES=cpu=3", "", true), ("", "GrpTRES=cpu=3", false), ("", "GrpTRES=node=1", false)]
     {
-        let mut kit = site(of_a, of_qos);
-        let (at, specs) = (kit.now, vec![job(Some(5)); 2]);
-        let reply =
-            kit.apply(&Command::SubmitHet { at, key: None, by: ALICE, specs, client: None }).reply;
+        let mut fixture = site(of_a, of_qos);
+        let (at, specs) = (fixture.now, vec![job(Some(5)); 2]);
+        let reply = fixture
+            .apply(&Command::SubmitHet { at, key: None, by: ALICE, specs, client: None })
+            .reply;
         assert_eq!(matches!(reply, Reply::Submitted { .. }), is_accepted, "{of_a}{of_qos}");
     }
 }
@@ -192,12 +203,12 @@ fn enforce_part_limits_decides_between_a_refusal_and_a_pending_job() {
             let mut config = site_config("", "");
             config.settings.enforce_part_limits = mode;
             rule(&mut config.partitions[0]);
-            let (mut kit, mut spec) = (start(config.clone()), in_partitions(names));
+            let (mut fixture, mut spec) = (start(config.clone()), in_partitions(names));
             spec.requests.annotate(Annotation::Groups, Some("users,lab"));
-            let id = kit.try_submit(spec).map_err(|refusal| refusal.errno)?;
-            kit.schedule(vec![kit.start_of(id, &["n1"])]);
-            assert_eq!(kit.job(id).base, JobBase::Pending, "main excludes the job");
-            Ok(kit.cluster.access_reason(&kit.job(id).spec, &config.partitions[0]))
+            let id = fixture.try_submit(spec).map_err(|refusal| refusal.errno)?;
+            fixture.schedule(vec![fixture.start_of(id, &["n1"])]);
+            assert_eq!(fixture.job(id).base, JobBase::Pending, "main excludes the job");
+            Ok(fixture.cluster.access_reason(&fixture.job(id).spec, &config.partitions[0]))
         };
         assert_eq!(submit(EnforcePartLimits::No, &["main"]), Ok(Some(reason)));
         assert_eq!(submit(EnforcePartLimits::Any, &["main"]), Err(errno));
@@ -229,48 +240,48 @@ fn entry_rules_concern_the_sender_the_owner_and_the_reservation() {
 
 #[test]
 fn array_tasks_that_accrue_age_get_their_own_records() {
-    let mut kit = site("MaxJobsAccrue=2", "");
+    let mut fixture = site("MaxJobsAccrue=2", "");
     let tasks = TaskSet::parse("1-5", 10).expect("it is a range");
     let array = Some(Box::new(ArrayRequest { tasks, running_max: None, step: 1 }));
-    kit.try_submit(JobSpec { array, ..spec() }).expect("it is valid");
+    fixture.try_submit(JobSpec { array, ..spec() }).expect("it is valid");
     for _ in 0..2 {
-        kit.passes(1);
-        kit.schedule(Vec::new());
+        fixture.passes(1);
+        fixture.schedule(Vec::new());
         let jobs =
-            kit.cluster.jobs().map(|job| (job.tasks_waiting(), job.accrues_since().is_some()));
+            fixture.cluster.jobs().map(|job| (job.tasks_waiting(), job.accrues_since().is_some()));
         assert_eq!(jobs.collect::<Vec<_>>(), [(3, false), (0, true), (0, true)]);
     }
 }
 
 /// The `RawUsage` of the root account, in seconds.
-fn raw_usage(kit: &Kit) -> u64 {
-    kit.cluster.usage_at(kit.now)[0].raw_s().round() as u64
+fn raw_usage(fixture: &Fixture) -> u64 {
+    fixture.cluster.usage_at(fixture.now)[0].raw_s().round() as u64
 }
 
 /// Runs a job on one CPU of each node for a minute.
-fn run_on_two_nodes(kit: &mut Kit) -> JobId {
+fn run_on_two_nodes(fixture: &mut Fixture) -> JobId {
     let mut spec = job(Some(30));
     (spec.size.nodes_min, spec.size.nodes_max) = (2, Some(2));
-    let id = kit.try_submit(spec).unwrap();
-    kit.starts(id, &["n1", "n2"]);
-    kit.passes(60);
-    assert_eq!(raw_usage(kit), 120);
+    let id = fixture.try_submit(spec).unwrap();
+    fixture.starts(id, &["n1", "n2"]);
+    fixture.passes(60);
+    assert_eq!(raw_usage(fixture), 120);
     id
 }
 
 #[test]
 fn a_job_that_shrinks_keeps_its_usage() {
-    let mut kit = site("", "");
-    let id = run_on_two_nodes(&mut kit);
-    kit.updates(id, ALICE, JobChanges { nodes: Some((1, Some(1))), ..JobChanges::default() });
-    kit.passes(60);
-    assert_eq!(raw_usage(&kit), 180);
+    let mut fixture = site("", "");
+    let id = run_on_two_nodes(&mut fixture);
+    fixture.updates(id, ALICE, JobChanges { nodes: Some((1, Some(1))), ..JobChanges::default() });
+    fixture.passes(60);
+    assert_eq!(raw_usage(&fixture), 180);
 }
 
 #[test]
 fn new_prices_do_not_apply_to_the_past() {
-    let mut kit = site("", "");
-    run_on_two_nodes(&mut kit);
+    let mut fixture = site("", "");
+    run_on_two_nodes(&mut fixture);
     for (qos, weights, usage) in [
         ("UsageFactor=0", None, 120),
         ("UsageFactor=2", None, 360),
@@ -279,8 +290,8 @@ fn new_prices_do_not_apply_to_the_past() {
     ] {
         let mut config = site_config("", qos);
         config.partitions[0].billing_weights = weights.map(Into::into);
-        kit.configure(config);
-        kit.passes(60);
-        assert_eq!(raw_usage(&kit), usage, "{qos} {weights:?}");
+        fixture.configure(config);
+        fixture.passes(60);
+        assert_eq!(raw_usage(&fixture), usage, "{qos} {weights:?}");
     }
 }

@@ -64,27 +64,27 @@ impl LimitUsage<'_> {
         self.of_job(spec, partition, None).node_bound().map(|bound| bound.limit)
     }
 
-    /// The pending reason if starting a job with `asked` would violate a limit.
+    /// The pending reason if starting a job with `requested` would violate a limit.
     pub fn refuses(
         &self,
         spec: &JobSpec,
         partition: &PartitionName,
-        asked: Amounts,
+        requested: Amounts,
         time_limit: Limit,
     ) -> Option<Reason> {
-        self.violation(spec, partition, asked, time_limit).map(|violation| violation.reason)
+        self.violation(spec, partition, requested, time_limit).map(|violation| violation.reason)
     }
 
-    /// The first limit that starting a job with `asked` would violate.
+    /// The first limit that starting a job with `requested` would violate.
     pub fn violation(
         &self,
         spec: &JobSpec,
         partition: &PartitionName,
-        asked: Amounts,
+        requested: Amounts,
         time_limit: Limit,
     ) -> Option<LimitViolation> {
         let limits = self.of_job(spec, partition, Some(time_limit));
-        limits.before_selection(false).or_else(|| limits.with(|| asked, |_| true, true))
+        limits.before_selection(false).or_else(|| limits.with(|| requested, |_| true, true))
     }
 }
 
@@ -294,11 +294,11 @@ impl<'l> JobLimits<'l> {
     }
 }
 
-/// The number of nodes of `asked` that `held` does not have yet.
-fn new_nodes(held: &Held, asked: &Amounts, may_share: bool) -> u64 {
-    let shared = match may_share && asked.places.is_empty() {
+/// The number of nodes of `requested` that `held` does not have yet.
+fn new_nodes(held: &Held, requested: &Amounts, may_share: bool) -> u64 {
+    let shared = match may_share && requested.places.is_empty() {
         true => held.places.len(),
-        false => asked.places.iter().filter(|node| held.places.contains(*node)).count(),
+        false => requested.places.iter().filter(|node| held.places.contains(*node)).count(),
     };
-    asked.nodes.saturating_sub(shared as u64)
+    requested.nodes.saturating_sub(shared as u64)
 }

@@ -101,16 +101,16 @@ impl Cluster {
         }
         let mut usage = LimitUsage::idle(self);
         for (offset, spec) in specs.enumerate() {
-            let (partition, mut asked) = (&spec.partitions[0], self.estimated_tres(spec));
+            let (partition, mut requested) = (&spec.partitions[0], self.estimated_tres(spec));
             let limits = usage.of_job(spec, partition, spec.time_limit);
-            let after = || limits.with(|| asked.clone(), |_| true, false);
+            let after = || limits.with(|| requested.clone(), |_| true, false);
             if limits.before_selection(false).or_else(after).is_some() {
                 return Err(Errno::AccountingPolicy.into());
             }
             // Components share no nodes, so any distinct names serve.
-            let nodes = 0..asked.nodes.min(self.nodes_listed() as u64);
-            asked.places = nodes.map(|nth| format!("{offset}.{nth}").as_str().into()).collect();
-            usage.start(spec, partition, asked, spec.time_limit.unwrap_or(Limit::Unlimited));
+            let nodes = 0..requested.nodes.min(self.nodes_listed() as u64);
+            requested.places = nodes.map(|nth| format!("{offset}.{nth}").as_str().into()).collect();
+            usage.start(spec, partition, requested, spec.time_limit.unwrap_or(Limit::Unlimited));
             usage.forget_accounts();
         }
         Ok(())

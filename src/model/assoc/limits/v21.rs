@@ -61,11 +61,11 @@ impl Cluster {
         if !accounting.is_current() || accounting.enforce & enforce::LIMITS == 0 {
             return None;
         }
-        let mut asked = self.minimum_tres(spec);
-        asked.billing = self.billing(partition, &asked);
+        let mut requested = self.minimum_tres(spec);
+        requested.billing = self.billing(partition, &requested);
         let minutes = self.in_scope(spec, partition, |scope| {
             let bounds = scope.bounds_by_owner(&MINUTES).into_iter();
-            bounds.filter_map(|bound| bound.limit.checked_div(asked.of(bound.tres))).min()
+            bounds.filter_map(|bound| bound.limit.checked_div(requested.of(bound.tres))).min()
         });
         u32::try_from(minutes?).ok().filter(|minutes| *minutes > 0)
     }
@@ -107,17 +107,17 @@ impl Cluster {
         let (alone, time_limit) =
             (LimitUsage::idle(self), spec.time_limit.unwrap_or(Limit::Unlimited));
         let minutes = alone.of_job(spec, partition, Some(time_limit)).minutes();
-        let mut asked = self.minimum_tres(spec);
-        asked.billing = self.billing(partition, &asked);
+        let mut requested = self.minimum_tres(spec);
+        requested.billing = self.billing(partition, &requested);
         let is_violated = |bound: &Bound<'_>| {
-            let (count, limit) = (asked.of(bound.tres), bound.limit);
+            let (count, limit) = (requested.of(bound.tres), bound.limit);
             match bound.kind {
                 GrpJobs | JobsPerAccount | Jobs => limit == 0,
                 Wall => time_limit == Limit::Unlimited || u64::from(time_limit.or(0)) > limit,
                 GrpRunMins | MinsPerJob | RunMinsPerAccount | RunMinsPerUser => {
                     minutes.saturating_mul(count.min(u64::MAX / 2)) > limit
                 }
-                PerNode => count / asked.nodes.max(1) > limit,
+                PerNode => count / requested.nodes.max(1) > limit,
                 MinPerJob => count < limit,
                 _ => count > limit,
             }

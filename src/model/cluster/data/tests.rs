@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use flurm_base::{JobId, RequestKey};
 
-use crate::test_support::{ALICE, Kit, spec};
+use crate::test_support::{ALICE, Fixture, spec};
 use crate::{ArrayRequest, Batch, Command, JobChanges, JobSpec, Reply, StepSpec, TaskAct, TaskSet};
 
 const LARGE: u64 = 100_000;
@@ -22,7 +22,7 @@ fn array(spec: JobSpec) -> JobSpec {
     JobSpec { array: Some(Box::new(array)), ..spec }
 }
 
-impl Kit {
+impl Fixture {
     /// Applies a command; returns the estimated and the actual growth, in units of `LARGE`.
     fn grows(&mut self, command: &Command) -> (u64, u64) {
         let growth = self.cluster.data_growth(command, |_| 0).map_or(0, |growth| growth.bytes);
@@ -40,51 +40,51 @@ impl Kit {
 
 #[test]
 fn data_counts_once_and_is_freed_with_its_last_job() {
-    let mut kit = Kit::new(1);
+    let mut fixture = Fixture::new(1);
     let batch = Batch { script: text(), environment: vec![text()].into(), ..Batch::default() };
     let large = Box::new(JobSpec { batch: Some(Arc::new(batch)), ..spec() });
-    let submit = Command::Submit { at: kit.now, key: None, by: ALICE, spec: large };
-    assert_eq!([kit.grows(&submit), kit.grows(&submit)], [(2, 2), (0, 0)]);
-    kit.starts(JobId(1), &["n1"]);
-    kit.requeues(JobId(1));
-    assert_eq!(kit.cluster.user_data_bytes(ALICE.uid) / LARGE, 2);
-    assert_eq!(kit.cluster.user_data_bytes(ALICE.uid + 1), 0);
+    let submit = Command::Submit { at: fixture.now, key: None, by: ALICE, spec: large };
+    assert_eq!([fixture.grows(&submit), fixture.grows(&submit)], [(2, 2), (0, 0)]);
+    fixture.starts(JobId(1), &["n1"]);
+    fixture.requeues(JobId(1));
+    assert_eq!(fixture.cluster.user_data_bytes(ALICE.uid) / LARGE, 2);
+    assert_eq!(fixture.cluster.user_data_bytes(ALICE.uid + 1), 0);
     for (id, left) in [(2, 2), (1, 0)] {
-        kit.cluster.remove_job(kit.now, JobId(id));
-        assert_eq!(kit.cluster.data_bytes() / LARGE, left);
+        fixture.cluster.remove_job(fixture.now, JobId(id));
+        assert_eq!(fixture.cluster.data_bytes() / LARGE, left);
     }
-    assert_eq!(kit.cluster.data_bytes(), 0);
+    assert_eq!(fixture.cluster.data_bytes(), 0);
 }
 
 #[test]
 fn copies_of_a_shared_spec_are_estimated() {
-    let mut kit = Kit::new(1);
-    let id = kit.try_submit(array(JobSpec { submit_line: Some(text()), ..spec() })).unwrap();
+    let mut fixture = Fixture::new(1);
+    let id = fixture.try_submit(array(JobSpec { submit_line: Some(text()), ..spec() })).unwrap();
     let nice = |nice| JobChanges { nice: Some(nice), ..JobChanges::default() };
-    assert_eq!(kit.grows(&kit.update_of(id, None, nice(1))), (0, 0));
-    assert_eq!(kit.grows(&kit.update_of(id, Some("1-10"), nice(2))), (1, 1));
-    assert_eq!(kit.grows(&kit.update_of(id, Some("1"), nice(3))), (1, 1));
+    assert_eq!(fixture.grows(&fixture.update_of(id, None, nice(1))), (0, 0));
+    assert_eq!(fixture.grows(&fixture.update_of(id, Some("1-10"), nice(2))), (1, 1));
+    assert_eq!(fixture.grows(&fixture.update_of(id, Some("1"), nice(3))), (1, 1));
     let comment = JobChanges { comment: Some(text()), ..JobChanges::default() };
-    assert_eq!(kit.grows(&kit.update_of(id, Some("2-10"), comment)), (1, 1));
-    let top = Command::Top { at: kit.now, by: ALICE, jobs: vec![JobId(2)] };
-    let (estimated, actual) = kit.grows(&top);
+    assert_eq!(fixture.grows(&fixture.update_of(id, Some("2-10"), comment)), (1, 1));
+    let top = Command::Top { at: fixture.now, by: ALICE, jobs: vec![JobId(2)] };
+    let (estimated, actual) = fixture.grows(&top);
     assert!(estimated == 18 && actual <= estimated, "{estimated}, {actual}");
 }
 
 #[test]
 fn dividing_an_array_is_charged_for_its_dependencies() {
-    let mut kit = Kit::new(1);
-    let earlier: String = (0..200).map(|_| format!(":{}", kit.submits())).collect();
+    let mut fixture = Fixture::new(1);
+    let earlier: String = (0..200).map(|_| format!(":{}", fixture.submits())).collect();
     let mut waiting = array(spec());
     waiting.requests.dependency = Some(format!("afterok{earlier}"));
-    let id = kit.try_submit(waiting).unwrap();
-    assert_eq!(kit.grows(&kit.update_of(id, Some("1-20"), JobChanges::default())), (1, 1));
+    let id = fixture.try_submit(waiting).unwrap();
+    assert_eq!(fixture.grows(&fixture.update_of(id, Some("1-20"), JobChanges::default())), (1, 1));
 }
 
 #[test]
 fn a_step_counts_while_it_runs_and_its_retry_is_free() {
-    let mut kit = Kit::new(1);
-    let job = kit.runs("n1");
+    let mut fixture = Fixture::new(1);
+    let job = fixture.runs("n1");
     let spec = Box::new(StepSpec {
         tasks: 1,
         cpus: 1,
@@ -92,9 +92,9 @@ fn a_step_counts_while_it_runs_and_its_retry_is_free() {
         submit_line: Some(text()),
         ..StepSpec::default()
     });
-    let create = Command::CreateStep { at: kit.now, job, key: Some(RequestKey([1; 16])), spec };
-    assert_eq!([kit.grows(&create), kit.grows(&create)], [(1, 1), (0, 0)]);
-    let (at, attempt) = (kit.now, kit.attempt(job));
-    kit.apply(&Command::StepPartEnded { at, job, attempt, step: 0, range: (0, 0), status: 0 });
-    assert_eq!(kit.cluster.data_bytes() / LARGE, 0);
+    let create = Command::CreateStep { at: fixture.now, job, key: Some(RequestKey([1; 16])), spec };
+    assert_eq!([fixture.grows(&create), fixture.grows(&create)], [(1, 1), (0, 0)]);
+    let (at, attempt) = (fixture.now, fixture.attempt(job));
+    fixture.apply(&Command::StepPartEnded { at, job, attempt, step: 0, range: (0, 0), status: 0 });
+    assert_eq!(fixture.cluster.data_bytes() / LARGE, 0);
 }

@@ -4,7 +4,7 @@ use flurm_base::Span;
 
 use super::table::{AGE_MAX, BYTES_MAX, CLOCK_STEP_MAX, USER_BYTES_MAX};
 use super::*;
-use crate::test_support::{ALICE, Kit};
+use crate::test_support::{ALICE, Fixture};
 use crate::{ClusterAct, Errno};
 
 fn id(uid: u32, number: usize) -> RequestId {
@@ -13,7 +13,7 @@ fn id(uid: u32, number: usize) -> RequestId {
 
 #[test]
 fn a_repeated_signal_is_queued_once_even_after_a_snapshot() {
-    let mut site = Kit::new(1);
+    let mut site = Fixture::new(1);
     let (job, at) = (site.runs("n1"), site.now);
     let signal = || Command::Kill { at, job, by: ALICE, signal: 10, flags: 1 };
     let opening = |request: RequestId| request.opening(at, vec![7], Some(signal()));

@@ -6,7 +6,7 @@ use flurm_base::JobId;
 
 use super::{SnapshotDecoder, SnapshotEncoder};
 use crate::codec::{self, KIND_SNAPSHOT};
-use crate::test_support::{ALICE, Kit, spec};
+use crate::test_support::{ALICE, Fixture, spec};
 use crate::{ArrayRequest, Batch, Cluster, Command, JobChanges, JobSpec, TaskAct, TaskSet};
 
 const LARGE: usize = 100_000;
@@ -26,15 +26,21 @@ fn large(argument: &str) -> JobSpec {
 }
 
 /// An array of large jobs in which 50 tasks have been updated individually.
-fn divided_array() -> Kit {
-    let mut kit = Kit::new(1);
+fn divided_array() -> Fixture {
+    let mut fixture = Fixture::new(1);
     let tasks = |text| TaskSet::parse(text, 1001).unwrap();
     let array = ArrayRequest { tasks: tasks("0-50"), running_max: None, step: 1 };
-    let array = kit.try_submit(JobSpec { array: Some(Box::new(array)), ..large("") }).unwrap();
+    let array = fixture.try_submit(JobSpec { array: Some(Box::new(array)), ..large("") }).unwrap();
     let act = TaskAct::Update(Box::new(JobChanges { nice: Some(1), ..JobChanges::default() }));
-    kit.apply(&Command::OfTasks { at: kit.now, by: ALICE, array, tasks: Some(tasks("1-50")), act });
-    assert_eq!(kit.cluster.jobs_count(), 51);
-    kit
+    fixture.apply(&Command::OfTasks {
+        at: fixture.now,
+        by: ALICE,
+        array,
+        tasks: Some(tasks("1-50")),
+        act,
+    });
+    assert_eq!(fixture.cluster.jobs_count(), 51);
+    fixture
 }
 
 fn batch_of(cluster: &Cluster, id: u32) -> &Arc<Batch> {
@@ -51,33 +57,33 @@ fn assert_tasks_share(cluster: &Cluster) {
 
 #[test]
 fn divided_tasks_share_their_spec_in_memory_and_in_a_snapshot() {
-    let kit = divided_array();
-    let bytes = kit.cluster.snapshot();
+    let fixture = divided_array();
+    let bytes = fixture.cluster.snapshot();
     // Four parts, and the command line again in the updated spec.
     assert_eq!(bytes.len() / LARGE, 5);
     let restored = Cluster::restore(&bytes).unwrap();
-    assert!(restored == kit.cluster);
-    assert_eq!(restored.data_bytes(), kit.cluster.data_bytes());
-    assert_tasks_share(&kit.cluster);
+    assert!(restored == fixture.cluster);
+    assert_eq!(restored.data_bytes(), fixture.cluster.data_bytes());
+    assert_tasks_share(&fixture.cluster);
     assert_tasks_share(&restored);
 }
 
 #[test]
 fn a_snapshot_that_repeats_specs_is_shared_when_read() {
-    let kit = divided_array();
+    let fixture = divided_array();
     // The layout before format 13.
-    let bytes = codec::encode(KIND_SNAPSHOT, &kit.cluster);
+    let bytes = codec::encode(KIND_SNAPSHOT, &fixture.cluster);
     assert!(bytes.len() > 200 * LARGE);
     let mut restored: Cluster = codec::decode(KIND_SNAPSHOT, &bytes).unwrap();
     restored.reindex();
     assert_tasks_share(&restored);
-    assert!(restored.snapshot() == kit.cluster.snapshot());
+    assert!(restored.snapshot() == fixture.cluster.snapshot());
 }
 
 #[test]
 fn separate_submissions_share_however_far_apart() {
-    let mut kit = Kit::new(1);
-    let mut submit = |spec| kit.try_submit(spec).unwrap().0;
+    let mut fixture = Fixture::new(1);
+    let mut submit = |spec| fixture.try_submit(spec).unwrap().0;
     let first = submit(large("a"));
     for other in 0..40 {
         let batch = Batch { script: format!("#!/bin/sh\n#{other}"), ..Batch::default() };
@@ -85,9 +91,9 @@ fn separate_submissions_share_however_far_apart() {
     }
     let again = submit(large("a"));
     let other_argument = submit(JobSpec { submit_line: None, ..large("b") });
-    let bytes = kit.cluster.snapshot();
+    let bytes = fixture.cluster.snapshot();
     assert_eq!(bytes.len() / LARGE, 4);
-    for cluster in [&kit.cluster, &Cluster::restore(&bytes).unwrap()] {
+    for cluster in [&fixture.cluster, &Cluster::restore(&bytes).unwrap()] {
         assert!(Arc::ptr_eq(batch_of(cluster, first), batch_of(cluster, again)));
         let environment = |id| std::ptr::from_ref(&*batch_of(cluster, id).environment);
         assert_eq!(environment(first), environment(other_argument));
@@ -97,15 +103,16 @@ fn separate_submissions_share_however_far_apart() {
 
 #[test]
 fn chunks_are_bounded_and_unaffected_by_later_commands() {
-    let mut kit = Kit::new(1);
+    let mut fixture = Fixture::new(1);
     for number in 0..20 {
-        kit.try_submit(JobSpec { name: number.to_string(), ..large("") }).unwrap();
+        fixture.try_submit(JobSpec { name: number.to_string(), ..large("") }).unwrap();
     }
-    let (before, mut encoder) = (kit.cluster.snapshot(), SnapshotEncoder::new(&kit.cluster));
+    let (before, mut encoder) =
+        (fixture.cluster.snapshot(), SnapshotEncoder::new(&fixture.cluster));
     let mut chunks = vec![encoder.next().unwrap()];
-    kit.updates(JobId(19), ALICE, JobChanges { nice: Some(5), ..JobChanges::default() });
-    kit.cancels(JobId(20), ALICE);
-    kit.submits();
+    fixture.updates(JobId(19), ALICE, JobChanges { nice: Some(5), ..JobChanges::default() });
+    fixture.cancels(JobId(20), ALICE);
+    fixture.submits();
     chunks.extend(encoder);
     assert!(chunks.iter().all(|chunk| chunk.len() < 5 * LARGE) && chunks.len() > 5);
     assert!(chunks.concat() == before);
@@ -113,16 +120,22 @@ fn chunks_are_bounded_and_unaffected_by_later_commands() {
 
 #[test]
 fn a_snapshot_decodes_from_any_split_and_only_when_whole() {
-    let mut kit = Kit::new(1);
-    kit.runs("n1");
-    kit.submits();
+    let mut fixture = Fixture::new(1);
+    fixture.runs("n1");
+    fixture.submits();
     let text = Some(String::from("# nothing"));
-    kit.apply(&Command::SetCrontab { at: kit.now, by: ALICE, uid: 7, text, specs: Vec::new() });
-    let bytes = kit.cluster.snapshot();
+    fixture.apply(&Command::SetCrontab {
+        at: fixture.now,
+        by: ALICE,
+        uid: 7,
+        text,
+        specs: Vec::new(),
+    });
+    let bytes = fixture.cluster.snapshot();
     for size in [1, 7, 100] {
         let mut decoder = SnapshotDecoder::default();
         bytes.chunks(size).for_each(|chunk| decoder.push(chunk).unwrap());
-        assert!(decoder.finish().unwrap() == kit.cluster);
+        assert!(decoder.finish().unwrap() == fixture.cluster);
     }
     assert!((0..bytes.len()).all(|length| Cluster::restore(&bytes[..length]).is_err()));
     assert!(Cluster::restore(&[&bytes[..], &[0]].concat()).is_err());

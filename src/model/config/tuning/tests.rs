@@ -4,7 +4,7 @@ use flurm_base::Time;
 
 use super::{Tune, Tuning};
 use crate::Command;
-use crate::test_support::{Kit, config};
+use crate::test_support::{Fixture, config};
 
 #[test]
 fn the_last_change_of_a_flag_wins() {
@@ -16,20 +16,21 @@ fn the_last_change_of_a_flag_wins() {
 
 #[test]
 fn overrides_survive_failover_but_not_reconfigure() {
-    let mut kit = Kit::new(1);
+    let mut fixture = Fixture::new(1);
     let mut config = config(1);
     config.settings.priority = Some(crate::Multifactor { dampening: 1, ..<_>::default() });
-    let factor = |kit: &Kit| kit.cluster.settings().priority.as_ref().unwrap().dampening;
+    let factor =
+        |fixture: &Fixture| fixture.cluster.settings().priority.as_ref().unwrap().dampening;
     let configure = |by_order| {
         let config = Box::new(crate::Config { by_order, ..config.clone() });
         Command::Configure { at: Time(1), config }
     };
-    kit.apply(&configure(false));
-    kit.apply(&Command::Tune { at: Time(2), tune: Tune::Dampening(5) });
-    kit.apply(&Command::Tune { at: Time(2), tune: Tune::LogLevel(6) });
-    assert_eq!(factor(&kit), 5);
-    kit.apply(&configure(false));
-    assert_eq!((factor(&kit), kit.cluster.tuning().log_level), (5, Some(6)));
-    kit.apply(&configure(true));
-    assert_eq!((factor(&kit), kit.cluster.tuning().log_level), (1, None));
+    fixture.apply(&configure(false));
+    fixture.apply(&Command::Tune { at: Time(2), tune: Tune::Dampening(5) });
+    fixture.apply(&Command::Tune { at: Time(2), tune: Tune::LogLevel(6) });
+    assert_eq!(factor(&fixture), 5);
+    fixture.apply(&configure(false));
+    assert_eq!((factor(&fixture), fixture.cluster.tuning().log_level), (5, Some(6)));
+    fixture.apply(&configure(true));
+    assert_eq!((factor(&fixture), fixture.cluster.tuning().log_level), (1, None));
 }

@@ -79,7 +79,7 @@ pub struct ArrayIndex {
     /// The records that represent undivided tasks: the meta record, until its last task.
     pub(crate) undivided: BTreeSet<JobId>,
     pub(crate) tally: Tally,
-    copy: OnceLock<Arc<ArrayUse>>,
+    copy: OnceLock<Arc<ArrayIndexCopy>>,
 }
 
 /// The records of an array by state, so that the end of one task need not read the others.
@@ -111,11 +111,11 @@ impl Tally {
 }
 
 impl ArrayIndex {
-    pub(crate) fn as_use(&self) -> &ArrayUse {
+    pub(crate) fn as_use(&self) -> &ArrayIndexCopy {
         self.copy.get_or_init(|| {
             let records = self.records.iter().copied().collect();
             let tasks = self.tasks.iter().map(|(task, id)| (*task, *id)).collect();
-            Arc::new(ArrayUse { records, tasks, running: self.running })
+            Arc::new(ArrayIndexCopy { records, tasks, running: self.running })
         })
     }
 }
@@ -129,7 +129,7 @@ impl PartialEq for ArrayIndex {
 
 /// A copy of an [`ArrayIndex`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ArrayUse {
+pub struct ArrayIndexCopy {
     /// All records.
     pub records: BTreeSet<JobId>,
     /// Single-task records by task ID.

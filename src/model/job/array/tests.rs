@@ -2,7 +2,7 @@
 
 use flurm_base::JobId;
 
-use crate::test_support::{ALICE, Kit, spec};
+use crate::test_support::{ALICE, Fixture, spec};
 use crate::{
     ArrayRequest, Command, Errno, JobBase, JobChanges, JobSpec, PriorityChange, Reason, Reply,
     StartRefusal, TaskAct, TaskSet,
@@ -17,7 +17,7 @@ fn array(text: &str, running_max: Option<u32>) -> JobSpec {
     JobSpec { array: array.map(Box::new), ..spec() }
 }
 
-impl Kit {
+impl Fixture {
     fn submits_array(&mut self, text: &str, running_max: Option<u32>) -> JobId {
         self.try_submit(array(text, running_max)).expect("the array is accepted")
     }
@@ -65,180 +65,187 @@ fn hold() -> TaskAct {
 
 #[test]
 fn tasks_get_job_ids_at_start_and_the_last_keeps_the_array_id() {
-    let mut kit = Kit::new(2);
-    let id = kit.submits_array("1-5:2", None);
-    let after = kit.submits();
-    assert_eq!(kit.names(), ["1 1_[1-5:2] Pending", "2 2 Pending"]);
-    kit.starts(id, &["n1"]);
-    kit.starts(id, &["n1"]);
-    let between = kit.submits();
-    kit.starts(id, &["n2"]);
+    let mut fixture = Fixture::new(2);
+    let id = fixture.submits_array("1-5:2", None);
+    let after = fixture.submits();
+    assert_eq!(fixture.names(), ["1 1_[1-5:2] Pending", "2 2 Pending"]);
+    fixture.starts(id, &["n1"]);
+    fixture.starts(id, &["n1"]);
+    let between = fixture.submits();
+    fixture.starts(id, &["n2"]);
     assert_eq!((after, between), (JobId(2), JobId(5)));
     let names = ["1 1_5 Running", "2 2 Pending", "3 1_1 Running", "4 1_3 Running", "5 5 Pending"];
-    assert_eq!(kit.names(), names);
+    assert_eq!(fixture.names(), names);
     let attempts: std::collections::BTreeSet<_> =
-        kit.cluster.jobs().map(|job| job.attempt).collect();
+        fixture.cluster.jobs().map(|job| job.attempt).collect();
     assert_eq!(attempts.len(), 5, "every task has an attempt of its own");
-    let start = kit.start_of(id, &["n1"]);
+    let start = fixture.start_of(id, &["n1"]);
     let refused = vec![(id, StartRefusal::NotPending)];
-    assert_eq!(kit.schedule(vec![start]), Reply::Scheduled { started: Vec::new(), refused });
+    assert_eq!(fixture.schedule(vec![start]), Reply::Scheduled { started: Vec::new(), refused });
 }
 
 #[test]
 fn one_command_starts_several_tasks_of_an_array() {
-    let mut kit = Kit::new(2);
-    let id = kit.submits_array("0-9", None);
-    let start = kit.start_of(id, &["n1"]);
-    let Reply::Scheduled { started, .. } = kit.schedule(vec![start.clone(), start]) else {
+    let mut fixture = Fixture::new(2);
+    let id = fixture.submits_array("0-9", None);
+    let start = fixture.start_of(id, &["n1"]);
+    let Reply::Scheduled { started, .. } = fixture.schedule(vec![start.clone(), start]) else {
         panic!("no plan")
     };
     assert_eq!(started.len(), 2);
-    assert_eq!(kit.names(), ["1 1_[2-9] Pending", "2 1_0 Running", "3 1_1 Running"]);
+    assert_eq!(fixture.names(), ["1 1_[2-9] Pending", "2 1_0 Running", "3 1_1 Running"]);
 }
 
 #[test]
 fn throttle_limits_running_tasks() {
-    let mut kit = Kit::new(2);
-    let id = kit.submits_array("1-9", Some(2));
-    let first = kit.starts_one(id, "n1").expect("it starts");
-    kit.starts_one(id, "n1").expect("it starts");
-    assert_eq!(kit.starts_one(id, "n1"), Err(StartRefusal::NotPending));
-    assert_eq!(kit.cluster.startable_tasks(kit.job(id)), 0);
-    kit.launches(first, "n1");
-    kit.ends(first, "n1", 0);
-    assert_eq!(kit.cluster.startable_tasks(kit.job(id)), 1);
+    let mut fixture = Fixture::new(2);
+    let id = fixture.submits_array("1-9", Some(2));
+    let first = fixture.starts_one(id, "n1").expect("it starts");
+    fixture.starts_one(id, "n1").expect("it starts");
+    assert_eq!(fixture.starts_one(id, "n1"), Err(StartRefusal::NotPending));
+    assert_eq!(fixture.cluster.startable_tasks(fixture.job(id)), 0);
+    fixture.launches(first, "n1");
+    fixture.ends(first, "n1", 0);
+    assert_eq!(fixture.cluster.startable_tasks(fixture.job(id)), 1);
     let more = JobChanges { array_running_max: Some(0), ..JobChanges::default() };
-    kit.act_on_tasks(id, None, TaskAct::Update(Box::new(more)));
-    assert_eq!(kit.cluster.startable_tasks(kit.job(id)), 7);
+    fixture.act_on_tasks(id, None, TaskAct::Update(Box::new(more)));
+    assert_eq!(fixture.cluster.startable_tasks(fixture.job(id)), 7);
 }
 
 #[test]
 fn a_task_is_held_alone_and_others_are_not() {
-    let mut kit = Kit::new(2);
-    let id = kit.submits_array("1-7", None);
-    assert_eq!(kit.act_on_tasks(id, Some("2,5"), hold()), ["2", "5"]);
-    assert_eq!(kit.names(), ["1 1_[1,3-4,6-7] Pending", "2 1_2 Pending", "3 1_5 Pending"]);
-    assert_eq!((kit.job(JobId(2)).reason, kit.job(id).reason), (Reason::HeldUser, Reason::None));
-    assert_eq!(kit.act_on_tasks(id, Some("1,3-4,6-7,9"), hold()), ["1,3-4,6-7", "9: InvalidJobId"]);
-    assert_eq!(kit.job(id).reason, Reason::HeldUser);
+    let mut fixture = Fixture::new(2);
+    let id = fixture.submits_array("1-7", None);
+    assert_eq!(fixture.act_on_tasks(id, Some("2,5"), hold()), ["2", "5"]);
+    assert_eq!(fixture.names(), ["1 1_[1,3-4,6-7] Pending", "2 1_2 Pending", "3 1_5 Pending"]);
+    assert_eq!(
+        (fixture.job(JobId(2)).reason, fixture.job(id).reason),
+        (Reason::HeldUser, Reason::None)
+    );
+    assert_eq!(
+        fixture.act_on_tasks(id, Some("1,3-4,6-7,9"), hold()),
+        ["1,3-4,6-7", "9: InvalidJobId"]
+    );
+    assert_eq!(fixture.job(id).reason, Reason::HeldUser);
     let release = Some(PriorityChange::Release);
     let release = JobChanges { priority: release, ..JobChanges::default() };
-    kit.act_on_tasks(id, None, TaskAct::Update(Box::new(release)));
-    assert!(kit.cluster.jobs().all(|job| job.priority > 0), "the whole array is released");
+    fixture.act_on_tasks(id, None, TaskAct::Update(Box::new(release)));
+    assert!(fixture.cluster.jobs().all(|job| job.priority > 0), "the whole array is released");
 }
 
 #[test]
 fn cancel_drops_pending_tasks_and_terminates_running_ones() {
-    let mut kit = Kit::new(2);
-    let id = kit.submits_array("1-7", None);
-    kit.starts(id, &["n1"]);
-    assert_eq!(kit.act_on_tasks(id, Some("1-3"), kill()), ["2-3", "1"]);
-    assert_eq!(kit.state(JobId(2)), "Cancelled+COMPLETING");
-    assert_eq!(kit.job(id).name_in_words(), "1_[4-7]");
+    let mut fixture = Fixture::new(2);
+    let id = fixture.submits_array("1-7", None);
+    fixture.starts(id, &["n1"]);
+    assert_eq!(fixture.act_on_tasks(id, Some("1-3"), kill()), ["2-3", "1"]);
+    assert_eq!(fixture.state(JobId(2)), "Cancelled+COMPLETING");
+    assert_eq!(fixture.job(id).name_in_words(), "1_[4-7]");
     let usr1 = TaskAct::Kill { signal: 10, flags: 0 };
-    assert_eq!(kit.act_on_tasks(id, Some("5"), usr1), ["5: TransitionStateNoUpdate"]);
-    assert_eq!(kit.act_on_tasks(id, None, kill()), ["4-7", "1: AlreadyDone"]);
-    assert_eq!(kit.job(id).base, JobBase::Cancelled);
-    assert_eq!(kit.job(id).name_in_words(), "1_[4-7]");
-    let (at, array) = (kit.now, JobId(99));
+    assert_eq!(fixture.act_on_tasks(id, Some("5"), usr1), ["5: TransitionStateNoUpdate"]);
+    assert_eq!(fixture.act_on_tasks(id, None, kill()), ["4-7", "1: AlreadyDone"]);
+    assert_eq!(fixture.job(id).base, JobBase::Cancelled);
+    assert_eq!(fixture.job(id).name_in_words(), "1_[4-7]");
+    let (at, array) = (fixture.now, JobId(99));
     let command = Command::OfTasks { at, by: ALICE, array, tasks: None, act: kill() };
-    assert_eq!(kit.apply(&command).reply, Reply::Refused(Errno::InvalidJobId.into()));
+    assert_eq!(fixture.apply(&command).reply, Reply::Refused(Errno::InvalidJobId.into()));
 }
 
 #[test]
 fn arrays_over_the_configured_limits_are_refused() {
-    let mut kit = Kit::new(2);
-    let errno = |kit: &mut Kit, spec| kit.try_submit(spec).map_err(|refusal| refusal.errno);
+    let mut fixture = Fixture::new(2);
+    let errno =
+        |fixture: &mut Fixture, spec| fixture.try_submit(spec).map_err(|refusal| refusal.errno);
     let mut config = crate::test_support::config(2);
     config.settings.array_size_max = Some(10);
     config.settings.job_count_max = 8;
-    kit.configure(config.clone());
-    assert_eq!(errno(&mut kit, array("10", None)), Err(Errno::InvalidArray));
-    assert_eq!(errno(&mut kit, array("1-9", None)), Err(Errno::MaxJobCount));
+    fixture.configure(config.clone());
+    assert_eq!(errno(&mut fixture, array("10", None)), Err(Errno::InvalidArray));
+    assert_eq!(errno(&mut fixture, array("1-9", None)), Err(Errno::MaxJobCount));
     let interactive = JobSpec { batch: None, ..array("1-2", None) };
-    assert_eq!(errno(&mut kit, interactive), Err(Errno::InvalidArray));
-    assert_eq!(errno(&mut kit, array("1-8", None)), Ok(JobId(1)));
-    assert_eq!(errno(&mut kit, spec()), Err(Errno::MaxJobCount));
+    assert_eq!(errno(&mut fixture, interactive), Err(Errno::InvalidArray));
+    assert_eq!(errno(&mut fixture, array("1-8", None)), Ok(JobId(1)));
+    assert_eq!(errno(&mut fixture, spec()), Err(Errno::MaxJobCount));
     config.settings.job_count_max = 100;
     config.settings.array_tasks_max = Some(3);
-    kit.configure(config);
-    assert_eq!(errno(&mut kit, array("1-4", None)), Err(Errno::InvalidArray));
+    fixture.configure(config);
+    assert_eq!(errno(&mut fixture, array("1-4", None)), Err(Errno::InvalidArray));
 }
 
 #[test]
 fn an_array_costs_its_started_tasks_only() {
-    let mut kit = Kit::new(2);
-    let before = kit.cluster.snapshot().len();
-    kit.submits_array("0-1000", None);
-    let all = kit.cluster.snapshot().len() - before;
-    let mut other = Kit::new(2);
+    let mut fixture = Fixture::new(2);
+    let before = fixture.cluster.snapshot().len();
+    fixture.submits_array("0-1000", None);
+    let all = fixture.cluster.snapshot().len() - before;
+    let mut other = Fixture::new(2);
     other.submits_array("0-9", None);
     let few = other.cluster.snapshot().len() - before;
     assert!(all <= few + 8, "{all} bytes for a thousand tasks, {few} for ten");
-    assert_eq!(kit.cluster.jobs_count(), 1);
+    assert_eq!(fixture.cluster.jobs_count(), 1);
 }
 
 #[test]
 fn an_array_survives_a_snapshot() {
-    let mut kit = Kit::new(2);
-    let id = kit.submits_array("1-7", Some(3));
-    kit.starts(id, &["n1"]);
-    kit.act_on_tasks(id, Some("4"), hold());
-    let restored = crate::Cluster::restore(&kit.cluster.snapshot()).expect("it is readable");
-    assert!(restored == kit.cluster);
-    kit.cluster = restored;
-    kit.starts(id, &["n2"]);
-    assert_eq!(kit.cluster.array(id).map(|array| array.running), Some(2));
+    let mut fixture = Fixture::new(2);
+    let id = fixture.submits_array("1-7", Some(3));
+    fixture.starts(id, &["n1"]);
+    fixture.act_on_tasks(id, Some("4"), hold());
+    let restored = crate::Cluster::restore(&fixture.cluster.snapshot()).expect("it is readable");
+    assert!(restored == fixture.cluster);
+    fixture.cluster = restored;
+    fixture.starts(id, &["n2"]);
+    assert_eq!(fixture.cluster.array(id).map(|array| array.running), Some(2));
 }
 
 #[test]
 fn the_record_with_the_array_id_is_purged_last() {
-    let mut kit = Kit::new(1);
-    let array = kit.submits_array("1-2", None);
-    let first = kit.starts_one(array, "n1").unwrap();
-    kit.launches(first, "n1");
-    kit.ends(first, "n1", 0);
-    kit.epilog(first, "n1");
-    kit.passes(600);
-    kit.act_on_tasks(array, None, kill());
-    let known = |kit: &Kit| kit.cluster.jobs().map(|job| job.id).collect::<Vec<_>>();
-    assert_eq!(known(&kit).len(), 2);
+    let mut fixture = Fixture::new(1);
+    let array = fixture.submits_array("1-2", None);
+    let first = fixture.starts_one(array, "n1").unwrap();
+    fixture.launches(first, "n1");
+    fixture.ends(first, "n1", 0);
+    fixture.epilog(first, "n1");
+    fixture.passes(600);
+    fixture.act_on_tasks(array, None, kill());
+    let known = |fixture: &Fixture| fixture.cluster.jobs().map(|job| job.id).collect::<Vec<_>>();
+    assert_eq!(known(&fixture).len(), 2);
     for left in [1, 0] {
-        kit.passes(600);
-        kit.apply(&Command::Purge { at: kit.now });
-        assert_eq!(known(&kit).len(), left, "{:?}", kit.names());
-        assert!(left == 0 || known(&kit) == [array]);
+        fixture.passes(600);
+        fixture.apply(&Command::Purge { at: fixture.now });
+        assert_eq!(known(&fixture).len(), left, "{:?}", fixture.names());
+        assert!(left == 0 || known(&fixture) == [array]);
     }
 }
 
 /// An array of `count` tasks with mail, of which all but the last have their own record.
-fn divided(kit: &mut Kit, count: u32) -> JobId {
+fn divided(fixture: &mut Fixture, count: u32) -> JobId {
     let mut spec = array(&format!("1-{count}"), None);
     spec.mail.types = crate::mail_types::END;
-    let id = kit.try_submit(spec).expect("the array is accepted");
+    let id = fixture.try_submit(spec).expect("the array is accepted");
     let changes = Box::new(JobChanges { nice: Some(1), ..JobChanges::default() });
-    kit.act_on_tasks(id, Some(&format!("1-{}", count - 1)), TaskAct::Update(changes));
+    fixture.act_on_tasks(id, Some(&format!("1-{}", count - 1)), TaskAct::Update(changes));
     id
 }
 
 #[test]
 fn the_end_of_a_task_costs_the_same_in_any_array() {
     let work = |count: u32| {
-        let mut kit = Kit::new(1);
-        let id = divided(&mut kit, count);
+        let mut fixture = Fixture::new(1);
+        let id = divided(&mut fixture, count);
         let mut dependent = spec();
         dependent.requests.dependency = Some(format!("afterany:{id}"));
-        let any = kit.try_submit(dependent).expect("the dependent is accepted");
+        let any = fixture.try_submit(dependent).expect("the dependent is accepted");
         let kill = |tasks| {
             let act = TaskAct::Kill { signal: 9, flags: 0 };
-            Command::OfTasks { at: kit.now, by: ALICE, array: id, tasks, act }
+            Command::OfTasks { at: fixture.now, by: ALICE, array: id, tasks, act }
         };
         let (first, all) = (kill(Some(tasks("1"))), kill(None));
-        let (_, work) = flurm_base::work::limit(u64::MAX, || kit.cluster.apply(&first));
-        assert_eq!(kit.job(any).reason, Reason::Dependency);
-        assert!(kit.orders().is_empty(), "no mail before the last task ends");
-        kit.apply(&all);
-        assert_eq!((kit.job(any).reason, kit.orders().len()), (Reason::None, 1));
+        let (_, work) = flurm_base::work::limit(u64::MAX, || fixture.cluster.apply(&first));
+        assert_eq!(fixture.job(any).reason, Reason::Dependency);
+        assert!(fixture.orders().is_empty(), "no mail before the last task ends");
+        fixture.apply(&all);
+        assert_eq!((fixture.job(any).reason, fixture.orders().len()), (Reason::None, 1));
         work
     };
     assert_eq!(work(10), work(1_000));
@@ -246,18 +253,18 @@ fn the_end_of_a_task_costs_the_same_in_any_array() {
 
 #[test]
 fn requeue_mail_of_an_array_is_sent_at_its_end() {
-    let mut kit = Kit::new(2);
+    let mut fixture = Fixture::new(2);
     let act = crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_LIMITS);
-    kit.apply(&Command::OfCluster { at: kit.now, act });
+    fixture.apply(&Command::OfCluster { at: fixture.now, act });
     let mail = crate::Mail { types: crate::mail_types::REQUEUE, user: None }.into();
-    let last = kit.try_submit(JobSpec { mail, ..array("1-2", None) }).unwrap();
-    let first = kit.starts_one(last, "n1").unwrap();
-    kit.launches(first, "n1");
-    kit.requeues(first);
-    kit.epilog(first, "n1");
-    kit.cancels(first, ALICE);
-    assert!(kit.job(first).letters.is_empty());
-    kit.cancels(last, ALICE);
-    let kinds: Vec<_> = kit.job(last).letters.iter().map(|event| event.kind).collect();
+    let last = fixture.try_submit(JobSpec { mail, ..array("1-2", None) }).unwrap();
+    let first = fixture.starts_one(last, "n1").unwrap();
+    fixture.launches(first, "n1");
+    fixture.requeues(first);
+    fixture.epilog(first, "n1");
+    fixture.cancels(first, ALICE);
+    assert!(fixture.job(first).letters.is_empty());
+    fixture.cancels(last, ALICE);
+    let kinds: Vec<_> = fixture.job(last).letters.iter().map(|event| event.kind).collect();
     assert_eq!(kinds, [crate::mail_types::REQUEUE]);
 }

@@ -131,9 +131,11 @@ impl Cluster {
     ) {
         for pair in answers {
             match pair {
-                (Question::Job(asked), Question::Job(result)) if origin_of(asked.job) == peer => {
+                (Question::Job(requested), Question::Job(result))
+                    if origin_of(requested.job) == peer =>
+                {
                     flurm_base::sometimes!("a dependency on another cluster's job was resolved");
-                    self.resolve_condition(at, asked, result, events);
+                    self.resolve_condition(at, requested, result, events);
                 }
                 (Question::Singleton { job, .. }, Question::Singleton { is_clear: true, .. })
                     if self.jobs.get(job).is_some_and(|job| job.depends.is_some()) =>
@@ -149,15 +151,15 @@ impl Cluster {
     fn resolve_condition(
         &mut self,
         at: Time,
-        asked: &Dependency,
+        requested: &Dependency,
         result: &Dependency,
         events: &mut Events,
     ) {
-        let jobs = self.index.dependents.by_job.get(&asked.job).cloned().unwrap_or_default();
+        let jobs = self.index.dependents.by_job.get(&requested.job).cloned().unwrap_or_default();
         for id in jobs {
             self.change_job(at, id, |job, _| {
                 let list = job.depends.iter_mut().flat_map(|depends| &mut depends.list);
-                for one in list.filter(|one| **one == *asked) {
+                for one in list.filter(|one| **one == *requested) {
                     (one.state, one.saw_failure) = (result.state, result.saw_failure);
                 }
                 // Makes the evaluation below derive the reason, and keeps that of a hold.
@@ -173,9 +175,9 @@ impl Cluster {
     /// Fails the conditions on the jobs of a cluster that leaves the federation.
     pub(crate) fn fail_remote_dependencies(&mut self, at: Time, peer: u8, events: &mut Events) {
         for question in self.questions_for(peer) {
-            if let Question::Job(asked) = question {
-                let result = Dependency { state: DependencyState::Failed, ..asked.clone() };
-                self.resolve_condition(at, &asked, &result, events);
+            if let Question::Job(requested) = question {
+                let result = Dependency { state: DependencyState::Failed, ..requested.clone() };
+                self.resolve_condition(at, &requested, &result, events);
             }
         }
     }

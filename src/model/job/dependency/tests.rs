@@ -3,7 +3,7 @@
 use flurm_base::JobId;
 
 use super::Dependencies;
-use crate::test_support::{ALICE, Kit, ROOT, spec};
+use crate::test_support::{ALICE, Fixture, ROOT, spec};
 use crate::{
     ArrayRequest, Cluster, Errno, JobBase, JobChanges, JobSpec, Reason, Refusal, Reply, TaskSet,
 };
@@ -20,7 +20,7 @@ fn array(mut spec: JobSpec, text: &str) -> JobSpec {
     spec
 }
 
-impl Kit {
+impl Fixture {
     fn submit_dependent(&mut self, text: &str) -> JobId {
         self.try_submit(after(text)).expect("the dependency is accepted")
     }
@@ -36,7 +36,7 @@ impl Kit {
     }
 
     fn depends(&self, id: JobId, text: &str) -> Result<Reply, Refusal> {
-        let mut copy = Kit { cluster: self.cluster.clone(), now: self.now };
+        let mut copy = Fixture { cluster: self.cluster.clone(), now: self.now };
         let dependency = Some(text.to_owned());
         match copy.updates(id, ALICE, JobChanges { dependency, ..JobChanges::default() }) {
             Reply::Refused(refusal) => Err(refusal),
@@ -64,187 +64,193 @@ fn never(text: &str) -> (Reason, String) {
 
 #[test]
 fn a_job_waits_for_success_and_for_the_clean_up() {
-    let mut kit = Kit::new(2);
-    let first = kit.submits();
-    let second = kit.submit_dependent("afterok:1");
-    assert_eq!(kit.dependency_status(second), waiting("afterok:1(unfulfilled)"));
-    assert_eq!(kit.job(second).eligible, None);
-    let start = kit.start_of(second, &["n1"]);
-    let Reply::Scheduled { refused, .. } = kit.schedule(vec![start]) else { panic!("no plan") };
+    let mut fixture = Fixture::new(2);
+    let first = fixture.submits();
+    let second = fixture.submit_dependent("afterok:1");
+    assert_eq!(fixture.dependency_status(second), waiting("afterok:1(unfulfilled)"));
+    assert_eq!(fixture.job(second).eligible, None);
+    let start = fixture.start_of(second, &["n1"]);
+    let Reply::Scheduled { refused, .. } = fixture.schedule(vec![start]) else { panic!("no plan") };
     assert_eq!(refused.len(), 1, "a start is refused while it waits");
-    kit.begins(first);
-    kit.launches(first, "n1");
-    kit.ends(first, "n1", 0);
-    assert_eq!(kit.dependency_status(second), waiting("afterok:1(unfulfilled)"));
-    kit.epilog(first, "n1");
-    assert_eq!(kit.dependency_status(second), free());
-    assert_eq!(kit.job(second).eligible, Some(kit.now));
-    kit.begins(second);
+    fixture.begins(first);
+    fixture.launches(first, "n1");
+    fixture.ends(first, "n1", 0);
+    assert_eq!(fixture.dependency_status(second), waiting("afterok:1(unfulfilled)"));
+    fixture.epilog(first, "n1");
+    assert_eq!(fixture.dependency_status(second), free());
+    assert_eq!(fixture.job(second).eligible, Some(fixture.now));
+    fixture.begins(second);
 }
 
 #[test]
 fn failure_satisfies_some_and_leaves_others_waiting_for_ever() {
-    let mut kit = Kit::new(2);
-    let first = kit.submits();
+    let mut fixture = Fixture::new(2);
+    let first = fixture.submits();
     let texts = ["afterok:1", "afternotok:1", "afterany:1", "afterok:1?afternotok:1"];
-    let jobs = texts.map(|text| kit.submit_dependent(text));
-    kit.begins(first);
-    kit.finishes(first, "n1", 256);
-    assert_eq!(kit.dependency_status(jobs[0]), never("afterok:1(failed)"));
-    assert!(jobs[1..].iter().all(|job| kit.dependency_status(*job) == free()));
+    let jobs = texts.map(|text| fixture.submit_dependent(text));
+    fixture.begins(first);
+    fixture.finishes(first, "n1", 256);
+    assert_eq!(fixture.dependency_status(jobs[0]), never("afterok:1(failed)"));
+    assert!(jobs[1..].iter().all(|job| fixture.dependency_status(*job) == free()));
 }
 
 #[test]
 fn kill_on_invalid_dependency_cascades() {
-    let mut kit = Kit::new(2);
-    let first = kit.submits();
+    let mut fixture = Fixture::new(2);
+    let first = fixture.submits();
     let kills = JobSpec { kill_on_invalid_dependency: Some(true), ..after("afterok:1") };
-    let second = kit.try_submit(kills.clone()).expect("accepted");
+    let second = fixture.try_submit(kills.clone()).expect("accepted");
     let mut third = kills;
     third.requests.dependency = Some("afterok:2".to_owned());
-    let third = kit.try_submit(third).expect("accepted");
-    kit.cancels(first, ALICE);
-    assert_eq!(kit.job(second).base, JobBase::Cancelled);
-    assert_eq!(kit.job(third).base, JobBase::Cancelled);
+    let third = fixture.try_submit(third).expect("accepted");
+    fixture.cancels(first, ALICE);
+    assert_eq!(fixture.job(second).base, JobBase::Cancelled);
+    assert_eq!(fixture.job(third).base, JobBase::Cancelled);
     let mut config = crate::test_support::config(2);
     config.settings.kill_invalid_dependency = true;
-    kit.configure(config);
-    assert_eq!(kit.submit_dependent("afterok:1").0, 4);
-    assert_eq!(kit.job(JobId(4)).base, JobBase::Cancelled);
+    fixture.configure(config);
+    assert_eq!(fixture.submit_dependent("afterok:1").0, 4);
+    assert_eq!(fixture.job(JobId(4)).base, JobBase::Cancelled);
 }
 
 #[test]
 fn the_scheduler_wakes_at_the_delay_that_decides_a_list() {
     for (list, secs) in [("after:1+1,after:2+5", 300), ("after:1+1?after:2+5", 60)] {
-        let mut kit = Kit::new(2);
-        for job in [kit.submits(), kit.submits()] {
-            kit.begins(job);
+        let mut fixture = Fixture::new(2);
+        for job in [fixture.submits(), fixture.submits()] {
+            fixture.begins(job);
         }
-        kit.submit_dependent(list);
-        let due = kit.now + flurm_base::Span::secs(secs);
-        kit.passes(secs - 1);
-        assert_eq!(kit.cluster.begin_next(kit.now), Some(due), "{list}");
+        fixture.submit_dependent(list);
+        let due = fixture.now + flurm_base::Span::secs(secs);
+        fixture.passes(secs - 1);
+        assert_eq!(fixture.cluster.begin_next(fixture.now), Some(due), "{list}");
     }
 }
 
 #[test]
 fn after_waits_for_the_start_and_so_many_minutes() {
-    let mut kit = Kit::new(2);
-    let first = kit.submits();
-    let (at_once, later) = (kit.submit_dependent("after:1"), kit.submit_dependent("after:1+5"));
-    kit.begins(first);
-    assert_eq!(kit.dependency_status(at_once), free());
-    assert_eq!(kit.dependency_status(later), waiting("after:1+5(unfulfilled)"));
-    let due = kit.now + flurm_base::Span::secs(300);
-    assert_eq!(kit.cluster.begin_next(kit.now), Some(due));
-    kit.passes(299);
-    assert!(kit.job(later).dependency_reason(kit.now).is_some());
-    kit.passes(1);
-    assert_eq!(kit.job(later).dependency_reason(kit.now), None);
-    kit.begins(later);
+    let mut fixture = Fixture::new(2);
+    let first = fixture.submits();
+    let (at_once, later) =
+        (fixture.submit_dependent("after:1"), fixture.submit_dependent("after:1+5"));
+    fixture.begins(first);
+    assert_eq!(fixture.dependency_status(at_once), free());
+    assert_eq!(fixture.dependency_status(later), waiting("after:1+5(unfulfilled)"));
+    let due = fixture.now + flurm_base::Span::secs(300);
+    assert_eq!(fixture.cluster.begin_next(fixture.now), Some(due));
+    fixture.passes(299);
+    assert!(fixture.job(later).dependency_reason(fixture.now).is_some());
+    fixture.passes(1);
+    assert_eq!(fixture.job(later).dependency_reason(fixture.now), None);
+    fixture.begins(later);
 }
 
 #[test]
 fn a_singleton_waits_for_earlier_jobs_of_its_name_and_user() {
-    let mut kit = Kit::new(2);
-    let first = kit.submits();
-    let second = kit.submit_dependent("singleton");
-    let third = kit.submit_dependent("singleton");
-    let other = kit.submit_with(None, ROOT, JobSpec { uid: 0, ..after("singleton") }).unwrap();
-    assert_eq!(kit.dependency_status(other), free(), "another user's jobs do not count");
-    kit.begins(first);
-    assert_eq!(kit.dependency_status(second), waiting("singleton(unfulfilled)"));
-    kit.finishes(first, "n1", 256);
+    let mut fixture = Fixture::new(2);
+    let first = fixture.submits();
+    let second = fixture.submit_dependent("singleton");
+    let third = fixture.submit_dependent("singleton");
+    let other = fixture.submit_with(None, ROOT, JobSpec { uid: 0, ..after("singleton") }).unwrap();
+    assert_eq!(fixture.dependency_status(other), free(), "another user's jobs do not count");
+    fixture.begins(first);
+    assert_eq!(fixture.dependency_status(second), waiting("singleton(unfulfilled)"));
+    fixture.finishes(first, "n1", 256);
     assert_eq!(
-        (kit.dependency_status(second), kit.dependency_status(third).0),
+        (fixture.dependency_status(second), fixture.dependency_status(third).0),
         (free(), Reason::Dependency)
     );
-    kit.cancels(second, ALICE);
-    assert_eq!(kit.dependency_status(third), free());
+    fixture.cancels(second, ALICE);
+    assert_eq!(fixture.dependency_status(third), free());
 }
 
 #[test]
 fn array_dependency_remembers_purged_failures() {
-    let mut kit = Kit::new(2);
-    let id = kit.try_submit(array(spec(), "1-2")).expect("accepted");
-    let (all, one) = (kit.submit_dependent("afterok:1"), kit.submit_dependent("afterok:1_2"));
-    assert_eq!(kit.dependency_status(all), waiting("afterok:1_*(unfulfilled)"));
-    kit.begins(id);
-    kit.finishes(JobId(4), "n1", 256);
-    kit.passes(301);
-    kit.apply(&crate::Command::Purge { at: kit.now });
-    assert!(kit.cluster.job(JobId(4)).is_none(), "the failed task is purged");
-    kit.begins(id);
-    kit.finishes(id, "n1", 0);
-    assert_eq!(kit.dependency_status(all), never("afterok:1_*(failed)"));
-    assert_eq!(kit.dependency_status(one), free());
+    let mut fixture = Fixture::new(2);
+    let id = fixture.try_submit(array(spec(), "1-2")).expect("accepted");
+    let (all, one) =
+        (fixture.submit_dependent("afterok:1"), fixture.submit_dependent("afterok:1_2"));
+    assert_eq!(fixture.dependency_status(all), waiting("afterok:1_*(unfulfilled)"));
+    fixture.begins(id);
+    fixture.finishes(JobId(4), "n1", 256);
+    fixture.passes(301);
+    fixture.apply(&crate::Command::Purge { at: fixture.now });
+    assert!(fixture.cluster.job(JobId(4)).is_none(), "the failed task is purged");
+    fixture.begins(id);
+    fixture.finishes(id, "n1", 0);
+    assert_eq!(fixture.dependency_status(all), never("afterok:1_*(failed)"));
+    assert_eq!(fixture.dependency_status(one), free());
 }
 
 #[test]
 fn corresponding_tasks_follow_one_by_one() {
-    let mut kit = Kit::new(2);
-    let first = kit.try_submit(array(spec(), "1-3")).expect("accepted");
-    let second = kit.try_submit(array(after("aftercorr:1"), "1-3")).expect("accepted");
-    assert_eq!(kit.dependency_status(second), waiting("aftercorr:1_*(unfulfilled)"));
-    kit.begins(first);
-    kit.begins(first);
-    kit.finishes(JobId(3), "n1", 0);
-    kit.finishes(JobId(4), "n1", 256);
-    let names: Vec<String> = kit.cluster.jobs().map(crate::Job::name_in_words).collect();
+    let mut fixture = Fixture::new(2);
+    let first = fixture.try_submit(array(spec(), "1-3")).expect("accepted");
+    let second = fixture.try_submit(array(after("aftercorr:1"), "1-3")).expect("accepted");
+    assert_eq!(fixture.dependency_status(second), waiting("aftercorr:1_*(unfulfilled)"));
+    fixture.begins(first);
+    fixture.begins(first);
+    fixture.finishes(JobId(3), "n1", 0);
+    fixture.finishes(JobId(4), "n1", 256);
+    let names: Vec<String> = fixture.cluster.jobs().map(crate::Job::name_in_words).collect();
     assert_eq!(names, ["1_[3]", "2_[3]", "1_1", "1_2", "2_1", "2_2"]);
-    assert_eq!(kit.dependency_status(JobId(5)), free());
-    assert_eq!(kit.dependency_status(JobId(6)), never("aftercorr:1_*(failed)"));
-    assert_eq!(kit.dependency_status(second).0, Reason::Dependency);
+    assert_eq!(fixture.dependency_status(JobId(5)), free());
+    assert_eq!(fixture.dependency_status(JobId(6)), never("aftercorr:1_*(failed)"));
+    assert_eq!(fixture.dependency_status(second).0, Reason::Dependency);
 }
 
 #[test]
 fn dependencies_are_updated_and_cycles_are_refused() {
-    let mut kit = Kit::new(2);
-    kit.submits();
-    let (second, third) = (kit.submit_dependent("afterany:1"), kit.submit_dependent("afterany:2"));
-    assert_eq!(kit.depends(second, "afterok:3").unwrap_err().errno, Errno::CircularDependency);
-    assert_eq!(kit.depends(second, "afterok:2").unwrap_err().errno, Errno::Dependency);
-    assert_eq!(kit.depends(second, "nonsense").unwrap_err().errno, Errno::Dependency);
+    let mut fixture = Fixture::new(2);
+    fixture.submits();
+    let (second, third) =
+        (fixture.submit_dependent("afterany:1"), fixture.submit_dependent("afterany:2"));
+    assert_eq!(fixture.depends(second, "afterok:3").unwrap_err().errno, Errno::CircularDependency);
+    assert_eq!(fixture.depends(second, "afterok:2").unwrap_err().errno, Errno::Dependency);
+    assert_eq!(fixture.depends(second, "nonsense").unwrap_err().errno, Errno::Dependency);
     let clear = JobChanges { dependency: Some(String::new()), ..JobChanges::default() };
-    assert_eq!(kit.updates(third, ALICE, clear), Reply::Done);
-    assert_eq!(kit.dependency_status(third), free());
+    assert_eq!(fixture.updates(third, ALICE, clear), Reply::Done);
+    assert_eq!(fixture.dependency_status(third), free());
     let again = JobChanges { dependency: Some("afterok:1".into()), ..JobChanges::default() };
-    assert_eq!(kit.updates(third, ALICE, again), Reply::Done);
-    assert_eq!(kit.dependency_status(third), waiting("afterok:1(unfulfilled)"));
-    assert_eq!(kit.job(third).eligible, None);
+    assert_eq!(fixture.updates(third, ALICE, again), Reply::Done);
+    assert_eq!(fixture.dependency_status(third), waiting("afterok:1(unfulfilled)"));
+    assert_eq!(fixture.job(third).eligible, None);
 }
 
 #[test]
 fn dependency_on_an_unknown_job_is_satisfied() {
-    let mut kit = Kit::new(2);
-    let job = kit.submit_dependent("afterok:4711");
-    assert_eq!(kit.dependency_status(job), free());
+    let mut fixture = Fixture::new(2);
+    let job = fixture.submit_dependent("afterok:4711");
+    assert_eq!(fixture.dependency_status(job), free());
 }
 
 #[test]
 fn the_outcome_of_an_unknown_job_is_refused_from_23_02_on() {
-    let mut kit = Kit::new(2);
-    let accepts = |kit: &mut Kit, client_release, text| {
-        kit.try_submit(JobSpec { client_release, ..after(text) }).is_ok()
+    let mut fixture = Fixture::new(2);
+    let accepts = |fixture: &mut Fixture, client_release, text| {
+        fixture.try_submit(JobSpec { client_release, ..after(text) }).is_ok()
     };
-    assert!(accepts(&mut kit, 39 << 8, "afterok:4711"), "the rule of cluster version 18");
-    kit.apply(&crate::Command::OfCluster { at: kit.now, act: crate::ClusterAct::Finalize(19) });
+    assert!(accepts(&mut fixture, 39 << 8, "afterok:4711"), "the rule of cluster version 18");
+    fixture.apply(&crate::Command::OfCluster {
+        at: fixture.now,
+        act: crate::ClusterAct::Finalize(19),
+    });
     let texts = ["afterok:4711", "afternotok:1:4711", "afterany:4711", "afterok:1"];
-    assert_eq!(texts.map(|text| accepts(&mut kit, 39 << 8, text)), [false, false, true, true]);
-    assert!(accepts(&mut kit, 38 << 8, "afterok:4711"));
+    assert_eq!(texts.map(|text| accepts(&mut fixture, 39 << 8, text)), [false, false, true, true]);
+    assert!(accepts(&mut fixture, 38 << 8, "afterok:4711"));
 }
 
 #[test]
 fn dependencies_survive_a_snapshot() {
-    let mut kit = Kit::new(2);
-    let first = kit.submits();
-    let second = kit.submit_dependent("after:1+5,afterok:1,singleton");
-    kit.begins(first);
-    let restored = Cluster::restore(&kit.cluster.snapshot()).expect("it is readable");
-    assert!(restored == kit.cluster);
-    kit.cluster = restored;
-    kit.finishes(first, "n1", 0);
-    assert_eq!(kit.dependency_status(second), waiting("after:1+5(unfulfilled)"));
+    let mut fixture = Fixture::new(2);
+    let first = fixture.submits();
+    let second = fixture.submit_dependent("after:1+5,afterok:1,singleton");
+    fixture.begins(first);
+    let restored = Cluster::restore(&fixture.cluster.snapshot()).expect("it is readable");
+    assert!(restored == fixture.cluster);
+    fixture.cluster = restored;
+    fixture.finishes(first, "n1", 0);
+    assert_eq!(fixture.dependency_status(second), waiting("after:1+5(unfulfilled)"));
 }
 
 fn shown(text: &str) -> String {
@@ -300,15 +306,16 @@ fn nonsense_is_refused() {
 
 #[test]
 fn cycle_check_handles_a_wide_pipeline_up_to_the_depth_limit() {
-    let mut kit = Kit::new(1);
-    let (first, unrelated) = (kit.submits(), kit.submits());
+    let mut fixture = Fixture::new(1);
+    let (first, unrelated) = (fixture.submits(), fixture.submits());
     let mut stage = format!("afterok:{first}");
     // The last stage has 10^11 paths to the first job.
     for depth in 1..=11 {
-        let ids: Vec<String> = (0..10).map(|_| kit.submit_dependent(&stage).to_string()).collect();
+        let ids: Vec<String> =
+            (0..10).map(|_| fixture.submit_dependent(&stage).to_string()).collect();
         stage = format!("afterok:{}", ids.join(":"));
-        assert_eq!(kit.depends(unrelated, &stage), Ok(Reply::Done));
-        let refusal = kit.depends(first, &stage).err().map(|refusal| refusal.errno);
+        assert_eq!(fixture.depends(unrelated, &stage), Ok(Reply::Done));
+        let refusal = fixture.depends(first, &stage).err().map(|refusal| refusal.errno);
         assert_eq!(refusal, (depth <= 10).then_some(Errno::CircularDependency), "depth {depth}");
     }
 }
@@ -323,64 +330,65 @@ fn many_task_ranges_are_refused_without_expanding_them_all() {
 
 #[test]
 fn cancelling_many_tasks_does_not_evaluate_each_dependent_for_each_task() {
-    let mut kit = Kit::new(1);
-    let id = kit.try_submit(array(spec(), "0-60")).expect("an array");
+    let mut fixture = Fixture::new(1);
+    let id = fixture.try_submit(array(spec(), "0-60")).expect("an array");
     let waiting: Vec<JobId> =
-        (0..60).map(|_| kit.submit_dependent(&format!("afterany:{id}"))).collect();
-    let of_tasks = |kit: &Kit, tasks: &str, act| {
+        (0..60).map(|_| fixture.submit_dependent(&format!("afterany:{id}"))).collect();
+    let of_tasks = |fixture: &Fixture, tasks: &str, act| {
         let tasks = TaskSet::parse(tasks, 1001).ok();
-        crate::Command::OfTasks { at: kit.now, by: ALICE, array: id, tasks, act }
+        crate::Command::OfTasks { at: fixture.now, by: ALICE, array: id, tasks, act }
     };
     let kill = || crate::TaskAct::Kill { signal: 9, flags: 0 };
-    kit.apply(&of_tasks(&kit, "0-59", crate::TaskAct::Update(Box::default())));
-    let cancel = of_tasks(&kit, "0-59", kill());
-    flurm_base::work::limit(60 * 60 * 5, || kit.cluster.apply(&cancel));
-    assert!(waiting.iter().all(|job| kit.job(*job).reason == Reason::Dependency));
-    kit.apply(&of_tasks(&kit, "60", kill()));
-    assert!(waiting.iter().all(|job| kit.job(*job).depends.is_none()));
+    fixture.apply(&of_tasks(&fixture, "0-59", crate::TaskAct::Update(Box::default())));
+    let cancel = of_tasks(&fixture, "0-59", kill());
+    flurm_base::work::limit(60 * 60 * 5, || fixture.cluster.apply(&cancel));
+    assert!(waiting.iter().all(|job| fixture.job(*job).reason == Reason::Dependency));
+    fixture.apply(&of_tasks(&fixture, "60", kill()));
+    assert!(waiting.iter().all(|job| fixture.job(*job).depends.is_none()));
 }
 
 /// A chain of 60 jobs that are cancelled in turn, and 60 jobs that each wait for all of them.
-fn cascade(work_max: Option<u64>) -> (Kit, JobId, Vec<JobId>) {
-    let (mut kit, mut config) = (Kit::new(1), crate::test_support::config(1));
+fn cascade(work_max: Option<u64>) -> (Fixture, JobId, Vec<JobId>) {
+    let (mut fixture, mut config) = (Fixture::new(1), crate::test_support::config(1));
     config.settings.kill_invalid_dependency = true;
     config.settings.dependency_work_max = work_max;
-    kit.configure(config);
-    let mut chain = vec![kit.submits()];
+    fixture.configure(config);
+    let mut chain = vec![fixture.submits()];
     for at in 0..60 {
-        chain.push(kit.submit_dependent(&format!("afterok:{}", chain[at])));
+        chain.push(fixture.submit_dependent(&format!("afterok:{}", chain[at])));
     }
     let all: String = chain.iter().map(|id| format!(":{id}")).collect();
-    let waiting = (0..60).map(|_| kit.submit_dependent(&format!("afterany{all}"))).collect();
-    (kit, chain[0], waiting)
+    let waiting = (0..60).map(|_| fixture.submit_dependent(&format!("afterany{all}"))).collect();
+    (fixture, chain[0], waiting)
 }
 
 #[test]
 fn a_cascade_is_spread_over_commands_and_has_the_same_outcome() {
-    let outcome =
-        |kit: &Kit| -> Vec<_> { kit.cluster.jobs().map(|it| (it.base, it.reason)).collect() };
+    let outcome = |fixture: &Fixture| -> Vec<_> {
+        fixture.cluster.jobs().map(|it| (it.base, it.reason)).collect()
+    };
     let (mut at_once, first, _) = cascade(None);
     let (_, work) = flurm_base::work::limit(u64::MAX, || at_once.cancels(first, ALICE));
     assert!(work > 100_000, "{work}");
 
-    let (mut kit, first, waiting) = cascade(Some(1_000));
-    flurm_base::work::limit(3_000, || kit.cancels(first, ALICE));
-    kit.cluster = Cluster::restore(&kit.cluster.snapshot()).expect("readable");
-    while kit.cluster.has_deferred_dependencies() {
-        let next = crate::Command::EvaluateDependencies { at: kit.now };
-        flurm_base::work::limit(6_000, || kit.cluster.apply(&next));
+    let (mut fixture, first, waiting) = cascade(Some(1_000));
+    flurm_base::work::limit(3_000, || fixture.cancels(first, ALICE));
+    fixture.cluster = Cluster::restore(&fixture.cluster.snapshot()).expect("readable");
+    while fixture.cluster.has_deferred_dependencies() {
+        let next = crate::Command::EvaluateDependencies { at: fixture.now };
+        flurm_base::work::limit(6_000, || fixture.cluster.apply(&next));
     }
-    assert_eq!(outcome(&kit), outcome(&at_once));
-    assert!(waiting.iter().all(|id| kit.job(*id).depends.is_none()));
+    assert_eq!(outcome(&fixture), outcome(&at_once));
+    assert!(waiting.iter().all(|id| fixture.job(*id).depends.is_none()));
 }
 
 #[test]
 fn a_job_is_not_purged_before_its_deferred_dependents_have_seen_it() {
-    let (mut kit, first, _) = cascade(Some(0));
-    kit.cancels(first, ALICE);
-    kit.passes(86_400);
-    kit.apply(&crate::Command::Purge { at: kit.now });
-    assert!(kit.cluster.job(first).is_some());
-    kit.apply(&crate::Command::EvaluateDependencies { at: kit.now });
-    assert_eq!(kit.job(JobId(first.0 + 1)).base, JobBase::Cancelled);
+    let (mut fixture, first, _) = cascade(Some(0));
+    fixture.cancels(first, ALICE);
+    fixture.passes(86_400);
+    fixture.apply(&crate::Command::Purge { at: fixture.now });
+    assert!(fixture.cluster.job(first).is_some());
+    fixture.apply(&crate::Command::EvaluateDependencies { at: fixture.now });
+    assert_eq!(fixture.job(JobId(first.0 + 1)).base, JobBase::Cancelled);
 }

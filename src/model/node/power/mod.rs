@@ -135,8 +135,8 @@ impl Node {
 
     /// Whether a power transition or program may become due.
     pub(crate) fn has_power_due(&self) -> bool {
-        let asked = NodeFlags::POWER_UP | NodeFlags::POWER_DOWN | NodeFlags::REBOOT_REQUESTED;
-        self.is_away() || self.flags.0 & asked != 0 || self.power.untold.is_some()
+        let requested = NodeFlags::POWER_UP | NodeFlags::POWER_DOWN | NodeFlags::REBOOT_REQUESTED;
+        self.is_away() || self.flags.0 & requested != 0 || self.power.untold.is_some()
     }
 
     /// Whether a registration is from before the ordered reboot or power-down. Boot times have a
@@ -146,8 +146,8 @@ impl Node {
         // Comparing the node's own boot times avoids clock skew, but misses two boots in quick
         // succession.
         let is_new = |boot| before.is_some_and(|before| before + BOOT_TIME_JITTER < boot);
-        let booted_before = |asked: Option<Time>| match (facts.boot, asked) {
-            (Some(boot), Some(asked)) => boot.secs() < asked.secs() && !is_new(boot),
+        let booted_before = |requested: Option<Time>| match (facts.boot, requested) {
+            (Some(boot), Some(requested)) => boot.secs() < requested.secs() && !is_new(boot),
             (None, _) | (_, None) => false,
         };
         let boots = self.flags.0 & (NodeFlags::POWERING_UP | NodeFlags::REBOOT_ISSUED) != 0;
@@ -157,7 +157,7 @@ impl Node {
         let same_run = run.is_some() && run == facts.daemon_start;
         // Any boot before the power-down order is about to end.
         let down_asked = facts.boot.zip(self.power.down_asked);
-        let doomed = down_asked.is_some_and(|(boot, asked)| boot.secs() <= asked.secs());
+        let doomed = down_asked.is_some_and(|(boot, requested)| boot.secs() <= requested.secs());
         boots && (same_run || booted_before(self.power.boot_asked)) || goes && (same_run || doomed)
     }
 

@@ -34,14 +34,14 @@ impl Cluster {
             due.entry(PowerStep::Suspend).or_default().extend(idle);
         }
         let rules = &self.settings.power;
-        let asked = |read: fn(&Node) -> Option<Time>| {
+        let requested = |read: fn(&Node) -> Option<Time>| {
             let recent = |node: &&Node| read(node).is_some_and(|at| at + RATE_PERIOD > now);
             self.nodes.values().filter(recent).count()
         };
         let mut throttle = |step, rate: u32, read: fn(&Node) -> Option<Time>| {
             if let (Some(names), true) = (due.get_mut(&step), rate > 0) {
                 let rate = usize::try_from(rate).unwrap_or(usize::MAX);
-                names.truncate(rate.saturating_sub(asked(read)));
+                names.truncate(rate.saturating_sub(requested(read)));
             }
         };
         throttle(PowerStep::Suspend, rules.suspend_rate, |node| node.power.down_asked);
@@ -154,7 +154,8 @@ impl Cluster {
     fn power_step(&self, node: &Node, now: Time) -> Option<PowerStep> {
         let name = &node.conf.name;
         let flags = node.flags;
-        let over = |asked: Option<Time>, limit: Span| asked.is_none_or(|at| at + limit < now);
+        let over =
+            |requested: Option<Time>, limit: Span| requested.is_none_or(|at| at + limit < now);
         let vacant = self.is_vacant(name) && node.orphans.is_empty();
         if flags.has(NodeFlags::REBOOT_ISSUED) || flags.has(NodeFlags::POWERING_UP) {
             let late = over(node.power.boot_asked, self.resume_timeout(name));

@@ -299,14 +299,14 @@ impl<'a> PriorityCalculator<'a> {
         if rules.tres.is_empty() {
             return Vec::new();
         }
-        let asked = self.weighted_amounts(job, rules);
+        let requested = self.weighted_amounts(job, rules);
         let all = self.inputs.tres.get(partition);
         let part = |(nth, (name, weight)): (usize, &(String, u64))| {
             let all = all.and_then(|all| all.get(nth)).map_or(0.0, |all| *all as f64);
-            let asked = asked.of(name) as f64;
+            let requested = requested.of(name) as f64;
             let share = match (rules.has(priority_flags::NO_NORMAL_TRES), all > 0.0) {
-                (true, _) => asked,
-                (false, true) => asked / all,
+                (true, _) => requested,
+                (false, true) => requested / all,
                 (false, false) => 0.0,
             };
             match self.cluster.version() >= CLUSTER_VERSION_LIMITS {

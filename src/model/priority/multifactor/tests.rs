@@ -2,67 +2,67 @@
 
 use flurm_base::{JobId, Span};
 
-use crate::test_support::{ALICE, Kit, ROOT, config, spec};
+use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
     Command, JobChanges, JobSpec, Limit, Memory, Multifactor, PartitionName, PriorityCalculator,
     PriorityChange, priority_flags,
 };
 
 /// Two nodes with multifactor priority.
-fn with_multifactor(change: impl FnOnce(&mut Multifactor)) -> Kit {
-    let mut kit = Kit::new(2);
+fn with_multifactor(change: impl FnOnce(&mut Multifactor)) -> Fixture {
+    let mut fixture = Fixture::new(2);
     let mut config = config(2);
     let mut rules = Multifactor { age_max: Span::secs(1_000), ..Multifactor::default() };
     change(&mut rules);
     config.settings.priority = Some(rules);
-    kit.apply(&Command::Configure { at: kit.now, config: Box::new(config) });
-    kit
+    fixture.apply(&Command::Configure { at: fixture.now, config: Box::new(config) });
+    fixture
 }
 
-fn submits(kit: &mut Kit, change: impl FnOnce(&mut JobSpec)) -> JobId {
+fn submits(fixture: &mut Fixture, change: impl FnOnce(&mut JobSpec)) -> JobId {
     let mut spec = spec();
     change(&mut spec);
-    kit.submit_with(None, ALICE, spec).expect("accepted")
+    fixture.submit_with(None, ALICE, spec).expect("accepted")
 }
 
-fn priority(kit: &Kit, job: JobId) -> u32 {
-    PriorityCalculator::new(&kit.cluster, kit.now).priority(kit.job(job))
+fn priority(fixture: &Fixture, job: JobId) -> u32 {
+    PriorityCalculator::new(&fixture.cluster, fixture.now).priority(fixture.job(job))
 }
 
-fn cpus(kit: &Kit) -> u32 {
-    kit.cluster.nodes().map(|node| node.conf.cpus).sum()
+fn cpus(fixture: &Fixture) -> u32 {
+    fixture.cluster.nodes().map(|node| node.conf.cpus).sum()
 }
 
 #[test]
 fn a_pending_job_ages_until_the_maximum() {
-    let mut kit = with_multifactor(|rules| rules.age = 1_000);
-    let job = submits(&mut kit, |_| {});
-    assert_eq!(priority(&kit, job), 1, "the minimum priority");
-    kit.passes(300);
-    assert_eq!(priority(&kit, job), 300);
-    kit.holds(job, ROOT);
-    assert_eq!(priority(&kit, job), 0);
-    kit.releases(job, ROOT);
-    kit.passes(5_000);
-    assert_eq!(priority(&kit, job), 1_000);
+    let mut fixture = with_multifactor(|rules| rules.age = 1_000);
+    let job = submits(&mut fixture, |_| {});
+    assert_eq!(priority(&fixture, job), 1, "the minimum priority");
+    fixture.passes(300);
+    assert_eq!(priority(&fixture, job), 300);
+    fixture.holds(job, ROOT);
+    assert_eq!(priority(&fixture, job), 0);
+    fixture.releases(job, ROOT);
+    fixture.passes(5_000);
+    assert_eq!(priority(&fixture, job), 1_000);
 }
 
 #[test]
 fn age_counts_from_the_begin_time_unless_it_accrues_always() {
     for (flags, expected) in [(0, 400), (priority_flags::ACCRUE_ALWAYS, 500)] {
-        let mut kit = with_multifactor(|rules| (rules.age, rules.flags) = (1_000, flags));
-        let begin = kit.now + Span::secs(100);
-        let job = submits(&mut kit, |spec| spec.begin = Some(begin));
-        kit.passes(500);
-        assert_eq!(priority(&kit, job), expected);
+        let mut fixture = with_multifactor(|rules| (rules.age, rules.flags) = (1_000, flags));
+        let begin = fixture.now + Span::secs(100);
+        let job = submits(&mut fixture, |spec| spec.begin = Some(begin));
+        fixture.passes(500);
+        assert_eq!(priority(&fixture, job), expected);
     }
 }
 
 #[test]
 fn size_counts_for_large_jobs_or_for_small_ones() {
-    let all = |kit: &mut Kit| {
-        let cpus = cpus(kit);
-        submits(kit, |spec| (spec.size.nodes_min, spec.size.cpus_min) = (2, cpus))
+    let all = |fixture: &mut Fixture| {
+        let cpus = cpus(fixture);
+        submits(fixture, |spec| (spec.size.nodes_min, spec.size.cpus_min) = (2, cpus))
     };
     let mut large = with_multifactor(|rules| rules.size = 1_000);
     let job = all(&mut large);
@@ -86,89 +86,92 @@ fn tres_factors_are_normalized_unless_disabled() {
     let asks = |spec: &mut JobSpec| {
         (spec.size.cpus_min, spec.size.memory) = (2, Some(Memory::PerCpu(50)));
     };
-    let mut kit = with_multifactor(|rules| rules.tres = weights());
-    let job = submits(&mut kit, asks);
-    let factors =
-        PriorityCalculator::new(&kit.cluster, kit.now).factors(kit.job(job), &"main".into());
+    let mut fixture = with_multifactor(|rules| rules.tres = weights());
+    let job = submits(&mut fixture, asks);
+    let factors = PriorityCalculator::new(&fixture.cluster, fixture.now)
+        .factors(fixture.job(job), &"main".into());
     let factors = factors.expect("it is computed");
-    assert_eq!(factors.tres[0], 1_000.0 * 2.0 / f64::from(cpus(&kit)));
+    assert_eq!(factors.tres[0], 1_000.0 * 2.0 / f64::from(cpus(&fixture)));
     let flags = priority_flags::NO_NORMAL_TRES;
-    let mut kit = with_multifactor(|rules| (rules.tres, rules.flags) = (weights(), flags));
-    let job = submits(&mut kit, asks);
-    assert_eq!(priority(&kit, job), 2_050, "2 times 1000 and 100 times a half");
+    let mut fixture = with_multifactor(|rules| (rules.tres, rules.flags) = (weights(), flags));
+    let job = submits(&mut fixture, asks);
+    assert_eq!(priority(&fixture, job), 2_050, "2 times 1000 and 100 times a half");
 }
 
 #[test]
 fn nice_and_explicit_priority_apply() {
-    let mut kit = with_multifactor(|rules| rules.partition = 5_000);
-    let job = submits(&mut kit, |spec| spec.nice = 10);
-    assert_eq!(priority(&kit, job), 4_990);
-    let factors = |kit: &Kit| {
-        let calculator = PriorityCalculator::new(&kit.cluster, kit.now);
-        calculator.factors(kit.job(job), &PartitionName::from("main"))
+    let mut fixture = with_multifactor(|rules| rules.partition = 5_000);
+    let job = submits(&mut fixture, |spec| spec.nice = 10);
+    assert_eq!(priority(&fixture, job), 4_990);
+    let factors = |fixture: &Fixture| {
+        let calculator = PriorityCalculator::new(&fixture.cluster, fixture.now);
+        calculator.factors(fixture.job(job), &PartitionName::from("main"))
     };
-    assert!(factors(&kit).is_some());
+    assert!(factors(&fixture).is_some());
     let set = |priority| JobChanges { priority: Some(priority), ..JobChanges::default() };
-    kit.updates(job, ROOT, set(PriorityChange::Set(70)));
-    assert_eq!((priority(&kit, job), factors(&kit)), (70, None));
-    kit.updates(job, ROOT, set(PriorityChange::Release));
+    fixture.updates(job, ROOT, set(PriorityChange::Set(70)));
+    assert_eq!((priority(&fixture, job), factors(&fixture)), (70, None));
+    fixture.updates(job, ROOT, set(PriorityChange::Release));
     // Setting the priority reset the nice value.
-    assert_eq!(priority(&kit, job), 5_000);
+    assert_eq!(priority(&fixture, job), 5_000);
 }
 
-fn act(kit: &mut Kit, act: crate::ClusterAct) {
-    kit.apply(&Command::OfCluster { at: kit.now, act });
+fn act(fixture: &mut Fixture, act: crate::ClusterAct) {
+    fixture.apply(&Command::OfCluster { at: fixture.now, act });
 }
 
-fn finalize(kit: &mut Kit) {
-    act(kit, crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_LIMITS));
+fn finalize(fixture: &mut Fixture) {
+    act(fixture, crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_LIMITS));
 }
 
 #[test]
 fn a_started_job_keeps_its_priority_also_across_the_upgrade() {
-    let mut kit = with_multifactor(|rules| rules.age = 1_000);
-    let (older, newer) = (kit.runs("n1"), kit.submits());
-    kit.passes(100);
-    finalize(&mut kit);
-    kit.passes(200);
-    kit.starts(newer, &["n2"]);
-    kit.passes(400);
-    assert_eq!([older, newer].map(|job| priority(&kit, job)), [100, 300]);
+    let mut fixture = with_multifactor(|rules| rules.age = 1_000);
+    let (older, newer) = (fixture.runs("n1"), fixture.submits());
+    fixture.passes(100);
+    finalize(&mut fixture);
+    fixture.passes(200);
+    fixture.starts(newer, &["n2"]);
+    fixture.passes(400);
+    assert_eq!([older, newer].map(|job| priority(&fixture, job)), [100, 300]);
 }
 
 #[test]
 fn incr_only_raises_priorities_in_rounds_and_never_lowers_them() {
-    let mut kit =
+    let mut fixture =
         with_multifactor(|rules| (rules.age, rules.flags) = (1_000, priority_flags::INCR_ONLY));
-    finalize(&mut kit);
-    let job = kit.submits();
-    kit.passes(300);
-    assert_eq!((priority(&kit, job), kit.cluster.priorities_to_raise(kit.now)), (1, vec![job]));
-    act(&mut kit, crate::ClusterAct::RaisePriorities(vec![job]));
-    kit.apply(&Command::OfSiteFactor {
-        at: kit.now,
+    finalize(&mut fixture);
+    let job = fixture.submits();
+    fixture.passes(300);
+    assert_eq!(
+        (priority(&fixture, job), fixture.cluster.priorities_to_raise(fixture.now)),
+        (1, vec![job])
+    );
+    act(&mut fixture, crate::ClusterAct::RaisePriorities(vec![job]));
+    fixture.apply(&Command::OfSiteFactor {
+        at: fixture.now,
         act: crate::SiteFactorAct::Set(vec![(job, -200)]),
     });
-    act(&mut kit, crate::ClusterAct::RaisePriorities(vec![job]));
-    assert_eq!(priority(&kit, job), 300);
+    act(&mut fixture, crate::ClusterAct::RaisePriorities(vec![job]));
+    assert_eq!(priority(&fixture, job), 300);
 }
 
 #[test]
 fn top_moves_priority_between_jobs_through_their_nice_values() {
-    let mut kit = with_multifactor(|rules| rules.partition = 1_000);
-    finalize(&mut kit);
-    let jobs = [27, 27, 0].map(|nice| submits(&mut kit, |spec| spec.nice = nice));
-    kit.tops(ALICE, &jobs[1..2]);
-    assert_eq!(jobs.map(|job| priority(&kit, job)), [960, 1_000, 986]);
+    let mut fixture = with_multifactor(|rules| rules.partition = 1_000);
+    finalize(&mut fixture);
+    let jobs = [27, 27, 0].map(|nice| submits(&mut fixture, |spec| spec.nice = nice));
+    fixture.tops(ALICE, &jobs[1..2]);
+    assert_eq!(jobs.map(|job| priority(&fixture, job)), [960, 1_000, 986]);
 }
 
 #[test]
 fn queued_jobs_stay_ahead_after_a_change_to_basic() {
-    let mut kit = with_multifactor(|_| {});
-    finalize(&mut kit);
-    let first = kit.submits();
-    assert_eq!(kit.job(first).priority, 1);
-    kit.configure(config(2));
-    let second = kit.submits();
-    assert!(priority(&kit, first) > priority(&kit, second));
+    let mut fixture = with_multifactor(|_| {});
+    finalize(&mut fixture);
+    let first = fixture.submits();
+    assert_eq!(fixture.job(first).priority, 1);
+    fixture.configure(config(2));
+    let second = fixture.submits();
+    assert!(priority(&fixture, first) > priority(&fixture, second));
 }

@@ -3,7 +3,7 @@
 use flurm_base::{BitSet, JobId};
 
 use super::{CoreMap, CoreRequest, CoreUse, Spread};
-use crate::test_support::{ALICE, Kit, config, spec};
+use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{
     AllocClient, Command, Config, Errno, JobSpec, NodeConf, Reply, SelectUnit, Size, StepSpec,
 };
@@ -19,83 +19,83 @@ fn threaded() -> Config {
     config
 }
 
-fn kit_of(config: Config) -> Kit {
-    let mut kit = Kit::new(1);
-    kit.configure(config);
-    kit
+fn fixture_of(config: Config) -> Fixture {
+    let mut fixture = Fixture::new(1);
+    fixture.configure(config);
+    fixture
 }
 
-fn cores(kit: &Kit, job: JobId) -> Vec<usize> {
-    kit.job(job).allocation.as_ref().unwrap().shares[0].cores.iter().collect()
+fn cores(fixture: &Fixture, job: JobId) -> Vec<usize> {
+    fixture.job(job).allocation.as_ref().unwrap().shares[0].cores.iter().collect()
 }
 
 /// Starts a job with `cpus` CPUs.
-fn runs(kit: &mut Kit, cpus: u32, spec: JobSpec) -> JobId {
-    let id = kit.try_submit(spec).unwrap();
-    let mut start = kit.start_of(id, &["n1"]);
+fn runs(fixture: &mut Fixture, cpus: u32, spec: JobSpec) -> JobId {
+    let id = fixture.try_submit(spec).unwrap();
+    let mut start = fixture.start_of(id, &["n1"]);
     start.placements[0].cpus = cpus;
-    let Reply::Scheduled { refused, .. } = kit.schedule(vec![start]) else { panic!("no plan") };
+    let Reply::Scheduled { refused, .. } = fixture.schedule(vec![start]) else { panic!("no plan") };
     assert_eq!(refused, []);
     id
 }
 
 #[test]
 fn jobs_get_disjoint_cores() {
-    let mut kit = Kit::new(1);
-    let first = runs(&mut kit, 2, spec());
-    let second = runs(&mut kit, 1, spec());
-    assert_eq!((cores(&kit, first), cores(&kit, second)), (vec![0, 1], vec![2]));
-    kit.cancels(first, ALICE);
-    let third = runs(&mut kit, 1, spec());
-    assert_eq!(cores(&kit, third), [3], "the node has not confirmed the end yet");
-    kit.epilog(first, "n1");
-    let fourth = runs(&mut kit, 2, spec());
-    assert_eq!(cores(&kit, fourth), [0, 1]);
+    let mut fixture = Fixture::new(1);
+    let first = runs(&mut fixture, 2, spec());
+    let second = runs(&mut fixture, 1, spec());
+    assert_eq!((cores(&fixture, first), cores(&fixture, second)), (vec![0, 1], vec![2]));
+    fixture.cancels(first, ALICE);
+    let third = runs(&mut fixture, 1, spec());
+    assert_eq!(cores(&fixture, third), [3], "the node has not confirmed the end yet");
+    fixture.epilog(first, "n1");
+    let fourth = runs(&mut fixture, 2, spec());
+    assert_eq!(cores(&fixture, fourth), [0, 1]);
 }
 
 #[test]
 fn a_distribution_chooses_sockets() {
-    let mut kit = kit_of(threaded());
-    let cyclic = runs(&mut kit, 4, spec());
-    assert_eq!(cores(&kit, cyclic), [0, 2]);
-    kit.cancels(cyclic, ALICE);
-    kit.epilog(cyclic, "n1");
+    let mut fixture = fixture_of(threaded());
+    let cyclic = runs(&mut fixture, 4, spec());
+    assert_eq!(cores(&fixture, cyclic), [0, 2]);
+    fixture.cancels(cyclic, ALICE);
+    fixture.epilog(cyclic, "n1");
     let mut in_blocks = spec();
     in_blocks.requests.task_dist = Some(0x0022);
-    let block = runs(&mut kit, 4, in_blocks);
-    assert_eq!(cores(&kit, block), [0, 1]);
+    let block = runs(&mut fixture, 4, in_blocks);
+    assert_eq!(cores(&fixture, block), [0, 1]);
 }
 
 #[test]
 fn the_cores_of_a_suspended_job_go_to_others() {
-    let mut kit = Kit::new(1);
-    let first = runs(&mut kit, 4, spec());
-    kit.suspends(first);
-    let second = runs(&mut kit, 3, spec());
-    assert_eq!(cores(&kit, second), [0, 1, 2]);
-    kit.resumes(first);
-    kit.cancels(second, ALICE);
-    kit.epilog(second, "n1");
-    let id = kit.submits();
-    let start = kit.start_of(id, &["n1"]);
-    let Reply::Scheduled { refused, .. } = kit.schedule(vec![start]) else { panic!("no plan") };
+    let mut fixture = Fixture::new(1);
+    let first = runs(&mut fixture, 4, spec());
+    fixture.suspends(first);
+    let second = runs(&mut fixture, 3, spec());
+    assert_eq!(cores(&fixture, second), [0, 1, 2]);
+    fixture.resumes(first);
+    fixture.cancels(second, ALICE);
+    fixture.epilog(second, "n1");
+    let id = fixture.submits();
+    let start = fixture.start_of(id, &["n1"]);
+    let Reply::Scheduled { refused, .. } = fixture.schedule(vec![start]) else { panic!("no plan") };
     assert_eq!(refused.len(), 1, "the first one has them all again");
 }
 
 #[test]
 fn a_core_with_a_job_is_full_though_its_threads_are_not_all_counted() {
-    let mut kit = kit_of(threaded());
-    let ids = [(); 4].map(|()| runs(&mut kit, 1, spec()));
-    assert_eq!(ids.map(|id| cores(&kit, id)[0]), [0, 1, 2, 3]);
-    let id = kit.submits();
-    let start = kit.start_of(id, &["n1"]);
-    let Reply::Scheduled { refused, .. } = kit.schedule(vec![start]) else { panic!("no plan") };
+    let mut fixture = fixture_of(threaded());
+    let ids = [(); 4].map(|()| runs(&mut fixture, 1, spec()));
+    assert_eq!(ids.map(|id| cores(&fixture, id)[0]), [0, 1, 2, 3]);
+    let id = fixture.submits();
+    let start = fixture.start_of(id, &["n1"]);
+    let Reply::Scheduled { refused, .. } = fixture.schedule(vec![start]) else { panic!("no plan") };
     assert_eq!(refused.len(), 1);
 }
 
 #[test]
 fn steps_divide_the_cores_of_their_job() {
-    let mut kit = kit_of(threaded());
+    let mut fixture = fixture_of(threaded());
     let client = AllocClient {
         host: String::from("login"),
         allocation_port: 1,
@@ -104,20 +104,20 @@ fn steps_divide_the_cores_of_their_job() {
     };
     let size = Size { cpus_min: 6, ..spec().size };
     let spec = Box::new(JobSpec { batch: None, size, ..spec() });
-    let at = kit.now;
+    let at = fixture.now;
     let ask = Command::Allocate { at, key: None, by: ALICE, spec, client: Box::new(client) };
-    let Reply::Submitted { job, .. } = kit.apply(&ask).reply else { panic!("not accepted") };
-    let mut start = kit.start_of(job, &["n1"]);
+    let Reply::Submitted { job, .. } = fixture.apply(&ask).reply else { panic!("not accepted") };
+    let mut start = fixture.start_of(job, &["n1"]);
     start.placements[0].cpus = 6;
-    kit.schedule(vec![start]);
-    assert_eq!(cores(&kit, job), [0, 1, 2]);
+    fixture.schedule(vec![start]);
+    assert_eq!(cores(&fixture, job), [0, 1, 2]);
     let mut step = |cpus: u32| {
         let spec =
             StepSpec { cpus, tasks: 1, nodes_min: Some(1), distribution: 2, ..StepSpec::default() };
         let ask = Command::CreateStep { at, job, key: None, spec: Box::new(spec) };
-        match kit.apply(&ask).reply {
+        match fixture.apply(&ask).reply {
             Reply::StepCreated { step, .. } => {
-                let part = &kit.cluster.step(job, step).unwrap().parts[0];
+                let part = &fixture.cluster.step(job, step).unwrap().parts[0];
                 Ok(part.cores.iter().collect::<Vec<usize>>())
             }
             Reply::Refused(refusal) => Err(refusal.errno),

@@ -27,29 +27,29 @@ impl Cluster {
     /// Assigns a job's label or validates the requested one (`mcs_p_set_mcs_label`).
     pub(crate) fn resolve_mcs_label(&self, spec: &mut JobSpec) -> Result<(), Refusal> {
         let rules = &self.settings.mcs;
-        let asked = spec.requests.mcs_label.take();
+        let requested = spec.requests.mcs_label.take();
         let apart = spec.sharing == Some(Sharing::Mcs);
         let group = |groups: &[(String, u32)]| {
             let is_in = |(name, gid): &&(String, u32)| {
-                let fits = asked.as_ref().is_none_or(|asked| asked == name);
+                let fits = requested.as_ref().is_none_or(|requested| requested == name);
                 fits && spec.groups.contains(gid)
             };
             groups.iter().find(is_in).map(|(name, _)| name.clone())
         };
         let own = match &rules.labels {
-            McsLabels::None | McsLabels::Any => asked.clone(),
+            McsLabels::None | McsLabels::Any => requested.clone(),
             McsLabels::User => spec.user_name.clone(),
             McsLabels::Account => spec.account.clone(),
             McsLabels::Group(groups) => group(groups),
         };
-        if asked.is_some() && own != asked {
+        if requested.is_some() && own != requested {
             return Err(Refusal::from(Errno::InvalidMcsLabel));
         }
         let needed = rules.enforced || apart;
         if needed && own.is_none() && matches!(rules.labels, McsLabels::Group(_)) {
             return Err(Refusal::from(Errno::InvalidMcsLabel));
         }
-        spec.requests.mcs_label = own.filter(|_| asked.is_some() || needed);
+        spec.requests.mcs_label = own.filter(|_| requested.is_some() || needed);
         let labelled = spec.requests.mcs_label.is_some();
         match (rules.select, spec.sharing) {
             (McsSelect::Always, _) if self.version() >= crate::CLUSTER_VERSION_LIMITS => {

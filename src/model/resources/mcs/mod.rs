@@ -51,7 +51,7 @@ pub struct McsRules {
 impl JobSpec {
     /// Whether the job's nodes are exclusive to its [tenant](Self::tenant). `--exclusive=mcs` has
     /// no effect without a label.
-    pub fn keeps_others_off(&self) -> bool {
+    pub fn is_tenant_exclusive(&self) -> bool {
         self.sharing == Some(Sharing::User) || self.exclusive_label().is_some()
     }
 

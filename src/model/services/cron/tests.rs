@@ -3,7 +3,7 @@
 use flurm_base::{Time, Zone, calendar};
 
 use super::Cron;
-use crate::test_support::{ALICE, Kit, spec};
+use crate::test_support::{ALICE, Fixture, spec};
 use crate::{Command, Errno, Hold, JobSpec, Reason, Refusal, Reply};
 
 fn at(text: &str) -> Time {
@@ -31,10 +31,10 @@ fn the_next_time_is_the_first_that_fits() {
     assert_eq!(next(&either, "2026-01-12T12:00:00"), "2026-01-15T02:30");
 }
 
-fn sets(kit: &mut Kit, text: Option<&str>, specs: Vec<JobSpec>) -> Reply {
+fn sets(fixture: &mut Fixture, text: Option<&str>, specs: Vec<JobSpec>) -> Reply {
     let text = text.map(str::to_owned);
-    let (at, by) = (kit.now, ALICE);
-    kit.apply(&Command::SetCrontab { at, by, uid: ALICE.uid, text, specs }).reply
+    let (at, by) = (fixture.now, ALICE);
+    fixture.apply(&Command::SetCrontab { at, by, uid: ALICE.uid, text, specs }).reply
 }
 
 fn each_minute() -> JobSpec {
@@ -44,47 +44,47 @@ fn each_minute() -> JobSpec {
 
 #[test]
 fn a_job_of_a_crontab_runs_again_until_its_line_is_gone() {
-    let mut kit = Kit::new(1);
-    let Reply::Crontab { jobs } = sets(&mut kit, Some("a"), vec![each_minute()]) else {
+    let mut fixture = Fixture::new(1);
+    let Reply::Crontab { jobs } = sets(&mut fixture, Some("a"), vec![each_minute()]) else {
         panic!("refused");
     };
     let id = jobs[0];
-    let begin = kit.job(id).spec.begin.unwrap();
-    assert!(kit.now < begin && begin <= kit.now + flurm_base::Span::secs(60));
-    assert_eq!(kit.job(id).reason, Reason::BeginTime);
-    kit.now = begin;
-    kit.starts(id, &["n1"]);
-    kit.launches(id, "n1");
-    kit.passes(5);
-    kit.ends(id, "n1", 1 << 8);
-    kit.epilog(id, "n1");
-    assert_eq!(kit.state(id), "Pending");
-    let again = kit.job(id);
+    let begin = fixture.job(id).spec.begin.unwrap();
+    assert!(fixture.now < begin && begin <= fixture.now + flurm_base::Span::secs(60));
+    assert_eq!(fixture.job(id).reason, Reason::BeginTime);
+    fixture.now = begin;
+    fixture.starts(id, &["n1"]);
+    fixture.launches(id, "n1");
+    fixture.passes(5);
+    fixture.ends(id, "n1", 1 << 8);
+    fixture.epilog(id, "n1");
+    assert_eq!(fixture.state(id), "Pending");
+    let again = fixture.job(id);
     assert_eq!(again.spec.begin, Some(begin + flurm_base::Span::secs(60)));
     assert_eq!((again.reason, again.hold), (Reason::BeginTime, Hold::None));
     let changes = crate::JobChanges { nice: Some(3), ..crate::JobChanges::default() };
-    let refused = kit.updates(id, ALICE, changes);
+    let refused = fixture.updates(id, ALICE, changes);
     assert_eq!(refused, Reply::Refused(Refusal::from(Errno::CannotModifyCronJob)));
-    let reply = sets(&mut kit, Some("b"), vec![each_minute()]);
+    let reply = sets(&mut fixture, Some("b"), vec![each_minute()]);
     assert!(matches!(reply, Reply::Crontab { .. }), "{reply:?}");
-    assert_eq!(kit.state(id), "Cancelled");
-    assert_eq!(kit.cluster.crontab(ALICE.uid).unwrap().text, "b");
+    assert_eq!(fixture.state(id), "Cancelled");
+    assert_eq!(fixture.cluster.crontab(ALICE.uid).unwrap().text, "b");
 }
 
 #[test]
 fn a_cancelled_job_disables_its_lines_and_a_bad_one_leaves_all_as_it_was() {
-    let mut kit = Kit::new(1);
-    let Reply::Crontab { jobs } = sets(&mut kit, Some("a"), vec![each_minute()]) else {
+    let mut fixture = Fixture::new(1);
+    let Reply::Crontab { jobs } = sets(&mut fixture, Some("a"), vec![each_minute()]) else {
         panic!("refused");
     };
     let bad = JobSpec { partitions: vec!["none".into()], ..each_minute() };
-    let reply = sets(&mut kit, Some("b"), vec![each_minute(), bad]);
+    let reply = sets(&mut fixture, Some("b"), vec![each_minute(), bad]);
     let Reply::CrontabRefused { lines, refusal } = reply else { panic!("{reply:?}") };
     assert_eq!((lines, refusal.errno), ((3, 4), Errno::InvalidPartitionName));
-    assert_eq!(kit.cluster.crontab(ALICE.uid).unwrap().text, "a");
-    kit.cancels(jobs[0], ALICE);
-    assert_eq!(kit.state(jobs[0]), "Cancelled");
-    assert_eq!(kit.cluster.crontab(ALICE.uid).unwrap().disabled, [(3, 4)]);
-    sets(&mut kit, None, Vec::new());
-    assert_eq!(kit.cluster.crontab(ALICE.uid), None);
+    assert_eq!(fixture.cluster.crontab(ALICE.uid).unwrap().text, "a");
+    fixture.cancels(jobs[0], ALICE);
+    assert_eq!(fixture.state(jobs[0]), "Cancelled");
+    assert_eq!(fixture.cluster.crontab(ALICE.uid).unwrap().disabled, [(3, 4)]);
+    sets(&mut fixture, None, Vec::new());
+    assert_eq!(fixture.cluster.crontab(ALICE.uid), None);
 }

@@ -3,69 +3,69 @@
 use flurm_base::JobId;
 
 use super::{JobProgram, ProgramRules};
-use crate::test_support::{ALICE, Kit, config, spec};
+use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{Command, JobFlags, Reply};
 
-fn kit() -> Kit {
-    let mut kit = Kit::new(1);
+fn fixture() -> Fixture {
+    let mut fixture = Fixture::new(1);
     let mut config = config(1);
     config.settings.programs = ProgramRules { prolog: true, epilog: true, node_flags: 0 };
-    kit.configure(config);
-    kit
+    fixture.configure(config);
+    fixture
 }
 
-fn ran(kit: &mut Kit, job: JobId, program: JobProgram, failed: bool) -> Reply {
-    let (at, attempt) = (kit.now, kit.attempt(job));
-    kit.apply(&Command::ProgramRan { at, job, attempt, program, failed }).reply
+fn ran(fixture: &mut Fixture, job: JobId, program: JobProgram, failed: bool) -> Reply {
+    let (at, attempt) = (fixture.now, fixture.attempt(job));
+    fixture.apply(&Command::ProgramRan { at, job, attempt, program, failed }).reply
 }
 
 #[test]
 fn a_job_begins_after_its_prolog_and_is_over_after_its_epilog() {
-    let mut kit = kit();
-    let job = kit.submits();
-    kit.starts(job, &["n1"]);
-    assert_eq!(kit.orders(), ["Prolog 1"]);
-    assert!(kit.job(job).flags.has(JobFlags::CONFIGURING));
-    kit.passes(9);
-    assert_eq!(ran(&mut kit, job, JobProgram::Epilog, false), Reply::Stale);
-    assert_eq!(ran(&mut kit, job, JobProgram::Prolog, false), Reply::Done);
-    assert_eq!(ran(&mut kit, job, JobProgram::Prolog, false), Reply::Stale);
-    assert_eq!(kit.job(job).start, Some(kit.now));
-    assert_eq!(kit.orders(), ["launch 1 n1"]);
-    kit.launches(job, "n1");
-    kit.ends(job, "n1", 0);
-    assert_eq!(kit.orders(), ["terminate 1 n1 Finished", "Epilog 1"]);
-    kit.epilog(job, "n1");
-    assert_eq!(kit.state(job), "Completed+COMPLETING");
-    assert_eq!(kit.cluster.node_use("n1").jobs, 0, "its nodes do not wait");
-    assert_eq!(ran(&mut kit, job, JobProgram::Epilog, true), Reply::Done);
-    assert_eq!(kit.state(job), "Completed");
+    let mut fixture = fixture();
+    let job = fixture.submits();
+    fixture.starts(job, &["n1"]);
+    assert_eq!(fixture.orders(), ["Prolog 1"]);
+    assert!(fixture.job(job).flags.has(JobFlags::CONFIGURING));
+    fixture.passes(9);
+    assert_eq!(ran(&mut fixture, job, JobProgram::Epilog, false), Reply::Stale);
+    assert_eq!(ran(&mut fixture, job, JobProgram::Prolog, false), Reply::Done);
+    assert_eq!(ran(&mut fixture, job, JobProgram::Prolog, false), Reply::Stale);
+    assert_eq!(fixture.job(job).start, Some(fixture.now));
+    assert_eq!(fixture.orders(), ["launch 1 n1"]);
+    fixture.launches(job, "n1");
+    fixture.ends(job, "n1", 0);
+    assert_eq!(fixture.orders(), ["terminate 1 n1 Finished", "Epilog 1"]);
+    fixture.epilog(job, "n1");
+    assert_eq!(fixture.state(job), "Completed+COMPLETING");
+    assert_eq!(fixture.cluster.node_use("n1").jobs, 0, "its nodes do not wait");
+    assert_eq!(ran(&mut fixture, job, JobProgram::Epilog, true), Reply::Done);
+    assert_eq!(fixture.state(job), "Completed");
 }
 
 #[test]
 fn a_failed_prolog_queues_the_job_again_or_ends_it() {
-    let mut kit = kit();
-    let again = kit.submits();
-    let once = kit.try_submit(crate::JobSpec { requeue: Some(false), ..spec() }).unwrap();
+    let mut fixture = fixture();
+    let again = fixture.submits();
+    let once = fixture.try_submit(crate::JobSpec { requeue: Some(false), ..spec() }).unwrap();
     for job in [again, once] {
-        kit.starts(job, &["n1"]);
-        assert_eq!(ran(&mut kit, job, JobProgram::Prolog, true), Reply::Done);
+        fixture.starts(job, &["n1"]);
+        assert_eq!(ran(&mut fixture, job, JobProgram::Prolog, true), Reply::Done);
     }
-    assert_eq!(kit.orders(), ["Epilog 1", "Epilog 2"], "nothing was sent to the node");
-    assert_eq!(kit.state(again), "Pending+COMPLETING");
+    assert_eq!(fixture.orders(), ["Epilog 1", "Epilog 2"], "nothing was sent to the node");
+    assert_eq!(fixture.state(again), "Pending+COMPLETING");
     for job in [again, once] {
-        ran(&mut kit, job, JobProgram::Epilog, false);
+        ran(&mut fixture, job, JobProgram::Epilog, false);
     }
-    assert_eq!((kit.state(again), kit.state(once)), ("Pending".into(), "Cancelled".into()));
-    assert_eq!(kit.job(again).restarts, 1);
+    assert_eq!((fixture.state(again), fixture.state(once)), ("Pending".into(), "Cancelled".into()));
+    assert_eq!(fixture.job(again).restarts, 1);
 }
 
 #[test]
 fn a_job_that_is_cancelled_in_its_prolog_is_over() {
-    let mut kit = kit();
-    let job = kit.submits();
-    kit.starts(job, &["n1"]);
-    kit.cancels(job, ALICE);
-    assert_eq!(kit.orders(), ["Epilog 1"]);
-    assert_eq!(ran(&mut kit, job, JobProgram::Prolog, false), Reply::Stale);
+    let mut fixture = fixture();
+    let job = fixture.submits();
+    fixture.starts(job, &["n1"]);
+    fixture.cancels(job, ALICE);
+    assert_eq!(fixture.orders(), ["Epilog 1"]);
+    assert_eq!(ran(&mut fixture, job, JobProgram::Prolog, false), Reply::Stale);
 }

@@ -276,7 +276,7 @@ impl Cluster {
             };
             let later = self.due_time(standing).is_some_and(|moment| at < moment);
             match due {
-                Some((when, told)) if when <= at => self.fire(at, id, told, over),
+                Some((when, reported)) if when <= at => self.fire(at, id, reported, over),
                 Some(due) => {
                     let standing = self.triggers.standing.get_mut(&id);
                     standing.expect("looked up above").fires = Some(due);
@@ -307,17 +307,17 @@ impl Cluster {
         let concerns = |name: &NodeName| gathered && news(name) & trigger.events != 0;
         match &trigger.of {
             Watched::Job(id) => {
-                let told = TriggerArgument::Job(*id);
+                let reported = TriggerArgument::Job(*id);
                 let job = self.jobs.get(id);
                 if trigger.events & on::FINI != 0 && job.is_none_or(Job::is_finished) {
-                    return Some((after, told));
+                    return Some((after, reported));
                 }
                 if self.limit_of(standing, job?).is_some_and(|limit| limit <= at) {
-                    return Some((at, told));
+                    return Some((at, reported));
                 }
                 let shares = job?.allocation.iter().flat_map(|all| all.all());
                 let concerned = shares.into_iter().any(|share| concerns(&share.node));
-                concerned.then_some((after, told))
+                concerned.then_some((after, reported))
             }
             Watched::Nodes(names) => {
                 let fits = |name: &&NodeName| names.is_empty() || names.contains(name);
@@ -345,7 +345,7 @@ impl Cluster {
         }
     }
 
-    fn fire(&mut self, at: Time, id: u32, told: TriggerArgument, over: bool) {
+    fn fire(&mut self, at: Time, id: u32, reported: TriggerArgument, over: bool) {
         let all = &mut *self.triggers;
         let standing = all.standing.get_mut(&id).expect("the trigger to fire exists");
         let trigger = standing.trigger.clone();
@@ -355,11 +355,11 @@ impl Cluster {
         }
         all.until = Some(at + BATCH_WINDOW);
         all.run_last = all.run_last.wrapping_add(1);
-        all.runs.insert(all.run_last, TriggerRun { id, trigger, told });
+        all.runs.insert(all.run_last, TriggerRun { id, trigger, told: reported });
     }
 
     /// Queues a site program to run as `SlurmUser`, unless it is empty or the queue is full.
-    pub(crate) fn run_for_slurm_user(&mut self, program: String, told: TriggerArgument) {
+    pub(crate) fn run_for_slurm_user(&mut self, program: String, reported: TriggerArgument) {
         if program.is_empty() || self.triggers.runs.len() >= RUNS_MAX {
             return;
         }
@@ -374,7 +374,7 @@ impl Cluster {
         };
         let all = &mut *self.triggers;
         all.run_last = all.run_last.wrapping_add(1);
-        all.runs.insert(all.run_last, TriggerRun { id: 0, trigger, told });
+        all.runs.insert(all.run_last, TriggerRun { id: 0, trigger, told: reported });
     }
 
     /// Orders for the outstanding program runs.

@@ -2,11 +2,11 @@
 
 use flurm_base::JobId;
 
-use crate::test_support::Kit;
+use crate::test_support::Fixture;
 use crate::{CLUSTER_VERSION_SHAPES, Chosen, ClusterAct, Command, GresHeld};
 
-fn finalized() -> Kit {
-    let mut site = Kit::new(1);
+fn finalized() -> Fixture {
+    let mut site = Fixture::new(1);
     let act = ClusterAct::Finalize(CLUSTER_VERSION_SHAPES);
     site.apply(&Command::OfCluster { at: site.now, act });
     site
@@ -17,7 +17,7 @@ fn cores(cores: &[usize]) -> Chosen {
 }
 
 /// Starts a one-CPU job for each selection, in one command, and returns what each got.
-fn start(site: &mut Kit, selections: &[Chosen]) -> Vec<Chosen> {
+fn start(site: &mut Fixture, selections: &[Chosen]) -> Vec<Chosen> {
     let jobs: Vec<JobId> = selections.iter().map(|_| site.submits()).collect();
     let starts = jobs.iter().map(|job| site.start_of(*job, &["n1"])).collect();
     let selected = selections.iter().map(|one| vec![one.clone()]).collect();

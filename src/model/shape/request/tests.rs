@@ -1,7 +1,7 @@
 //! Requests as Slurm 26.05 resolves them. The expected counts are from its `scontrol show job`.
 
 use super::*;
-use crate::test_support::{ALICE, Kit, config, spec};
+use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{
     CLUSTER_VERSION_SHAPES, Cluster, ClusterAct, Command, EnforcePartLimits, Errno, JobChanges,
     JobSpec, MEMORY_SET, Memory, Reply, Size,
@@ -52,27 +52,27 @@ fn counts(size: &Size) -> [u32; 6] {
     [size.nodes_min, max, size.cpus_min, tasks, per_task, per_node.into()]
 }
 
-fn current_cluster() -> Kit {
-    let mut kit = Kit::new(3);
+fn current_cluster() -> Fixture {
+    let mut fixture = Fixture::new(3);
     let act = ClusterAct::Finalize(CLUSTER_VERSION_SHAPES);
-    kit.apply(&Command::OfCluster { at: kit.now, act });
-    kit
+    fixture.apply(&Command::OfCluster { at: fixture.now, act });
+    fixture
 }
 
 /// Partition `main` limits memory per CPU, and `short` per node.
-fn limited_cluster(enforce: EnforcePartLimits) -> Kit {
-    let (mut kit, mut config) = (current_cluster(), config(3));
+fn limited_cluster(enforce: EnforcePartLimits) -> Fixture {
+    let (mut fixture, mut config) = (current_cluster(), config(3));
     config.settings.enforce_part_limits = enforce;
     config.partitions[0].memory_default = Some(Memory::PerCpu(500));
     config.partitions[0].memory_max = Some(Memory::PerCpu(1_000));
     config.partitions[1].memory_max = Some(Memory::PerNode(4_000));
-    kit.configure(config);
-    kit
+    fixture.configure(config);
+    fixture
 }
 
-fn size_in(kit: &Kit, partition: &str, job: &JobSpec) -> Option<Size> {
-    let conf = &kit.cluster.partition(partition).unwrap().conf;
-    kit.cluster.request_in(job, conf).map(|request| request.size.clone())
+fn size_in(fixture: &Fixture, partition: &str, job: &JobSpec) -> Option<Size> {
+    let conf = &fixture.cluster.partition(partition).unwrap().conf;
+    fixture.cluster.request_in(job, conf).map(|request| request.size.clone())
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn contradictory_gres_options_are_refused() {
 
 #[test]
 fn max_mem_per_cpu_adds_cpus() {
-    let kit = limited_cluster(EnforcePartLimits::No);
+    let fixture = limited_cluster(EnforcePartLimits::No);
     for (options, expected, memory) in [
         ("mem=8000", [1, 0, 8, 1, 8, 8], Memory::PerNode(8_000)),
         ("n=2 mem-per-cpu=3000", [1, 2, 6, 2, 3, 1], Memory::PerCpu(1_000)),
@@ -134,7 +134,7 @@ fn max_mem_per_cpu_adds_cpus() {
         ("N=2 n=3 mem=5000", [2, 2, 6, 3, 4, 6], Memory::PerNode(5_000)),
         ("N=2 ntasks-per-node=2 mem=5000", [2, 2, 5, 4, 3, 6], Memory::PerNode(5_000)),
     ] {
-        let size = size_in(&kit, "main", &job(options)).unwrap();
+        let size = size_in(&fixture, "main", &job(options)).unwrap();
         assert_eq!((counts(&size), size.memory), (expected, Some(memory)), "{options}");
     }
 }
@@ -142,40 +142,40 @@ fn max_mem_per_cpu_adds_cpus() {
 #[test]
 fn max_mem_per_node_refuses_only_with_enforced_limits() {
     let large = JobSpec { partitions: vec!["short".into()], ..job("mem=5000") };
-    let mut kit = limited_cluster(EnforcePartLimits::No);
-    assert_eq!(size_in(&kit, "short", &large), None);
-    assert!(size_in(&kit, "short", &job("n=4 mem-per-cpu=2000")).is_some());
-    assert!(kit.try_submit(large.clone()).is_ok());
+    let mut fixture = limited_cluster(EnforcePartLimits::No);
+    assert_eq!(size_in(&fixture, "short", &large), None);
+    assert!(size_in(&fixture, "short", &job("n=4 mem-per-cpu=2000")).is_some());
+    assert!(fixture.try_submit(large.clone()).is_ok());
     let refusal = limited_cluster(EnforcePartLimits::All).try_submit(large).unwrap_err();
     assert_eq!(refusal.errno, Errno::InvalidTaskMemory);
 }
 
 #[test]
 fn a_start_keeps_the_adjusted_request_until_a_requeue() {
-    let mut kit = limited_cluster(EnforcePartLimits::No);
-    let id = kit.try_submit(job("mem-per-cpu=2000")).unwrap();
-    let submitted = kit.job(id).spec.size.clone();
-    let mut start = kit.start_of(id, &["n1"]);
+    let mut fixture = limited_cluster(EnforcePartLimits::No);
+    let id = fixture.try_submit(job("mem-per-cpu=2000")).unwrap();
+    let submitted = fixture.job(id).spec.size.clone();
+    let mut start = fixture.start_of(id, &["n1"]);
     (start.placements[0].cpus, start.placements[0].memory_mb) = (2, 2_000);
-    kit.schedule(vec![start]);
-    kit.configure(config(3));
-    kit.cluster = Cluster::restore(&kit.cluster.snapshot()).unwrap();
-    let size = &kit.job(id).spec.size;
+    fixture.schedule(vec![start]);
+    fixture.configure(config(3));
+    fixture.cluster = Cluster::restore(&fixture.cluster.snapshot()).unwrap();
+    let size = &fixture.job(id).spec.size;
     assert_eq!((size.cpus_per_task, size.memory), (Some(2), Some(Memory::PerCpu(1_000))));
-    let requested = kit.cluster.requested_tres(kit.job(id));
+    let requested = fixture.cluster.requested_tres(fixture.job(id));
     assert_eq!((requested.cpus, requested.memory_mb), (1, 2_000));
-    assert_eq!(kit.requeues(id), Reply::Done);
-    kit.epilog(id, "n1");
-    assert_eq!(kit.job(id).spec.size, submitted);
+    assert_eq!(fixture.requeues(id), Reply::Done);
+    fixture.epilog(id, "n1");
+    assert_eq!(fixture.job(id).spec.size, submitted);
 }
 
 #[test]
 fn tasks_per_node_follow_an_updated_node_count() {
-    let mut kit = current_cluster();
-    let id = kit.try_submit(job("N=2 ntasks-per-node=2")).unwrap();
+    let mut fixture = current_cluster();
+    let id = fixture.try_submit(job("N=2 ntasks-per-node=2")).unwrap();
     for (nodes, expected) in [(3, [3, 3, 6, 6, 1, 2]), (1, [1, 1, 2, 2, 1, 2])] {
         let changes = JobChanges { nodes: Some((nodes, Some(nodes))), ..JobChanges::default() };
-        assert_eq!(kit.updates(id, ALICE, changes), Reply::Done);
-        assert_eq!(counts(&kit.job(id).spec.size), expected);
+        assert_eq!(fixture.updates(id, ALICE, changes), Reply::Done);
+        assert_eq!(counts(&fixture.job(id).spec.size), expected);
     }
 }

@@ -85,13 +85,13 @@ fn cpus_per_task(job: &JobResources<'_>, spec: &StepSpec) -> u32 {
 }
 
 /// A step that names no GRES repeats the job's request. `--gres=none` or a count of 0 prevent that.
-fn inherit(asked: &mut AskedTres, job: &Requests) {
-    let wants_none = asked.per_node.take_if(|list| list.eq_ignore_ascii_case("none")).is_some();
+fn inherit(requested: &mut AskedTres, job: &Requests) {
+    let wants_none = requested.per_node.take_if(|list| list.eq_ignore_ascii_case("none")).is_some();
     let lists = [
-        (&mut asked.per_step, &job.tres_per_job),
-        (&mut asked.per_node, &job.tres_per_node),
-        (&mut asked.per_socket, &job.tres_per_socket),
-        (&mut asked.per_task, &job.tres_per_task),
+        (&mut requested.per_step, &job.tres_per_job),
+        (&mut requested.per_node, &job.tres_per_node),
+        (&mut requested.per_socket, &job.tres_per_socket),
+        (&mut requested.per_task, &job.tres_per_task),
     ];
     let inherits = !wants_none && !lists.iter().any(|(own, _)| entries(own).any(is_gres));
     let stays = |entry: &&str| if wants_none { !is_gres(entry) } else { !entry.ends_with(":0") };
@@ -102,15 +102,15 @@ fn inherit(asked: &mut AskedTres, job: &Requests) {
 }
 
 /// One request for each name and type. Of two counts in one list, the later applies.
-fn parse(asked: &AskedTres, types: &[String]) -> Result<Vec<GresRequest>, Refusal> {
+fn parse(requested: &AskedTres, types: &[String]) -> Result<Vec<GresRequest>, Refusal> {
     type Set = fn(&mut GresRequest, u64);
     let lists: [(&Option<String>, Set); 6] = [
-        (&asked.cpus_each, |request, count| request.cpus_each = saturate(count)),
-        (&asked.per_step, |request, count| request.per_job = count),
-        (&asked.per_node, |request, count| request.per_node = count),
-        (&asked.per_socket, |request, count| request.per_socket = count),
-        (&asked.per_task, |request, count| request.per_task = count),
-        (&asked.memory_each, |request, count| request.memory_each_mb = count),
+        (&requested.cpus_each, |request, count| request.cpus_each = saturate(count)),
+        (&requested.per_step, |request, count| request.per_job = count),
+        (&requested.per_node, |request, count| request.per_node = count),
+        (&requested.per_socket, |request, count| request.per_socket = count),
+        (&requested.per_task, |request, count| request.per_task = count),
+        (&requested.memory_each, |request, count| request.memory_each_mb = count),
     ];
     let mut requests = Vec::new();
     for (list, set) in lists {

@@ -101,8 +101,8 @@ fn binding_is_exported_and_reported() {
     ];
     assert_eq!(variables, expected);
     let cpus = binding.cpus(&topology(), 1).unwrap();
-    let said = binding.said("n1", (3, 1, 77), &cpus).unwrap();
-    assert_eq!(said, "cpu-bind=MASK - n1, task  3  1 [77]: mask 0x10 set");
+    let message = binding.said("n1", (3, 1, 77), &cpus).unwrap();
+    assert_eq!(message, "cpu-bind=MASK - n1, task  3  1 [77]: mask 0x10 set");
     assert_eq!(Binding::default().variables(), []);
 }
 

@@ -612,14 +612,14 @@ impl<F: Fs> Log<F> {
 
 async fn create_segment<F: Fs>(
     fs: &F,
-    folder: &Path,
+    dir: &Path,
     header: &Header,
 ) -> io::Result<(F::File, Position)> {
     let (bytes, chain) = segment::encode_header(header);
-    let file = fs.open(&folder.join(name(header.sequence)), OpenMode::CreateNew).await?;
+    let file = fs.open(&dir.join(name(header.sequence)), OpenMode::CreateNew).await?;
     file.write_at(0, bytes).await?;
     file.sync().await?;
-    fs.sync_dir(folder).await?;
+    fs.sync_dir(dir).await?;
     Ok((file, Position { sequence: header.sequence, offset: SECTOR as u64, chain }))
 }
 

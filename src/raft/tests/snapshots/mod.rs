@@ -9,8 +9,8 @@ use super::*;
 
 const MB: usize = 1 << 20;
 
-fn drafts(folder: &Path) -> usize {
-    let names = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name());
+fn drafts(dir: &Path) -> usize {
+    let names = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name());
     names.filter(|name| name.to_string_lossy().starts_with("snapshot-draft")).count()
 }
 

@@ -50,8 +50,8 @@ async fn start(env: &Tokio, dir: &TempDir, file: &str, role: &str, edition: u64)
     let path = dir.join(file);
     let mut argv = words(["a-program", "--role", "note-start"]);
     argv.push(path.to_string_lossy().into_owned());
-    let nursery = Some(ForkServer { argv: words(["a-fork-server", "--role", role]), edition });
-    let spawn = Spawn { detached: true, nursery, ..Spawn::new(program, argv) };
+    let fork_server = Some(ForkServer { argv: words(["a-fork-server", "--role", role]), edition });
+    let spawn = Spawn { detached: true, nursery: fork_server, ..Spawn::new(program, argv) };
     let child = env.proc().spawn(spawn).await.unwrap();
     eventually("the child writes its record", async || path.exists()).await;
     (child.pid(), dir.text(file))

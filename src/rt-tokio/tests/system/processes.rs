@@ -83,9 +83,9 @@ fn channel() {
         let mut channel = child.take_channel().unwrap();
         assert!(child.take_channel().is_none(), "it can be taken only once");
         channel.write_all(b"this\n").await.unwrap();
-        let mut heard = String::new();
-        channel.read_to_string(&mut heard).await.unwrap();
-        assert_eq!(heard, "heard this\n");
+        let mut received = String::new();
+        channel.read_to_string(&mut received).await.unwrap();
+        assert_eq!(received, "heard this\n");
         assert_eq!(child.wait().await.unwrap(), ExitStatus::exited(0));
     });
 }

@@ -183,9 +183,9 @@ impl<'a> Diagnoser<'a> {
             };
             licenses.take(&taken);
             let Some(ledger) = &mut ledger else { continue };
-            let asked = Amounts::asked(&job.spec);
+            let requested = Amounts::asked(&job.spec);
             if let Some(found) =
-                ledger.violation(&job.spec, &partition, asked.clone(), job.time_limit)
+                ledger.violation(&job.spec, &partition, requested.clone(), job.time_limit)
             {
                 return Some(Blocker {
                     reason: found.reason,
@@ -193,7 +193,7 @@ impl<'a> Diagnoser<'a> {
                     cause: Cause::Limit(found),
                 });
             }
-            ledger.start(&job.spec, &partition, asked, job.time_limit);
+            ledger.start(&job.spec, &partition, requested, job.time_limit);
         }
         let jobs = &together.pending;
         let mut nodes = self.nodes_of(jobs.iter());

@@ -168,11 +168,11 @@ fn lift(alone: &mut Snapshot, limited: &mut bool, reason: Reason) -> bool {
             let out = nodes.iter().any(|node| !node.usable) || !reservations.is_empty();
             nodes.iter_mut().for_each(|node| node.usable = true);
             reservations.clear();
-            let asked = {
+            let requested = {
                 job.elsewhere.clear();
                 change_spec(job, |spec| spec.requests.reserve(None))
             };
-            out || asked
+            out || requested
         }
         // All association and QOS limits are lifted at once.
         _ => std::mem::replace(limited, false) && is_limit(reason),
@@ -252,7 +252,7 @@ impl Trials<'_> {
             ),
             (spec.sharing.is_some(), Suggestion::SharedNodes),
         ];
-        for (_, way) in plain.into_iter().filter(|(asked, _)| *asked) {
+        for (_, way) in plain.into_iter().filter(|(requested, _)| *requested) {
             if self.starts(|job| way.apply(Arc::make_mut(&mut job.spec))) {
                 ways.push(way);
             }

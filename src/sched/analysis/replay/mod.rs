@@ -82,7 +82,11 @@ pub fn replay(config: &Config, recorded: &[RecordedJob]) -> Result<Vec<ReplayOut
         }
     }
     let waits = |at: usize| ReplayOutcome::Waits(world.reason_of(at));
-    Ok(fates.into_iter().enumerate().map(|(at, fate)| fate.unwrap_or_else(|| waits(at))).collect())
+    Ok(fates
+        .into_iter()
+        .enumerate()
+        .map(|(at, outcome)| outcome.unwrap_or_else(|| waits(at)))
+        .collect())
 }
 
 /// The simulated cluster.

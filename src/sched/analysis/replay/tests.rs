@@ -44,7 +44,7 @@ pub(crate) fn job(after_s: i64, tasks: u32, ran_s: u64) -> RecordedJob {
 
 /// Seconds after the beginning at which each started.
 fn starts(fates: &[ReplayOutcome]) -> Vec<Option<i64>> {
-    let start = |fate: &ReplayOutcome| match fate {
+    let start = |outcome: &ReplayOutcome| match outcome {
         ReplayOutcome::Started(at, _) => Some(at.secs() - BEGIN.secs()),
         ReplayOutcome::Refused(_) | ReplayOutcome::Waits(_) => None,
     };

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use flurm_model::shape::allocation::{MemoryNeed, Needs, Rules};
 use flurm_model::shape::request::flags::{SPREAD_JOB, USE_MIN_NODES};
 use flurm_model::{
-    Constraint, Fences, JobSpec, Layout, Limit, NodeName, OverSubscribe, PartitionConf, Select,
-    SelectUnit, Sharing,
+    AvailabilityMap, Constraint, JobSpec, Layout, Limit, NodeName, OverSubscribe, PartitionConf,
+    Select, SelectUnit, Sharing,
 };
 
 use crate::NodeView;
@@ -96,7 +96,7 @@ pub(crate) struct Demand {
     cores_kept: Option<u16>,
     threads_kept: u32,
     /// Availability of partially reserved nodes.
-    fences: Arc<Fences>,
+    fences: Arc<AvailabilityMap>,
     /// The partition's usage per node, for `MaxCPUsPerNode`.
     taken: Arc<Taken>,
 }
@@ -164,7 +164,7 @@ impl Demand {
         }
         let listed = spec.node_counts();
         let spreads = spec.requests.bitflags & SPREAD_JOB != 0;
-        let user_only = spec.keeps_others_off() || conf.exclusive_user;
+        let user_only = spec.is_tenant_exclusive() || conf.exclusive_user;
         if conf.rows(spec) > 1 && select.unit == SelectUnit::Cpu {
             // Oversubscription counts jobs per core.
             select.unit = SelectUnit::Core;
@@ -221,12 +221,12 @@ impl Demand {
     }
 
     /// Returns a copy further restricted by `fences`.
-    pub(crate) fn fenced(&self, fences: &Arc<Fences>) -> Self {
+    pub(crate) fn fenced(&self, fences: &Arc<AvailabilityMap>) -> Self {
         if self.fences.is_empty() {
             return Self { fences: Arc::clone(fences), ..self.clone() };
         }
         let mut all = (**fences).clone();
-        flurm_model::close_too(&mut all, &self.fences);
+        flurm_model::merge_exclusions(&mut all, &self.fences);
         Self { fences: Arc::new(all), ..self.clone() }
     }
 

@@ -289,8 +289,8 @@ const RESOURCES: [(&str, &str); 8] = [
 ];
 
 /// Default replies of a daemon with one empty cluster, whose controller listens on `port`.
-pub(crate) fn fallback(asked: u16, release: Release, port: u16) -> DbdMessage {
-    match asked {
+pub(crate) fn fallback(requested: u16, release: Release, port: u16) -> DbdMessage {
+    match requested {
         names::DBD_GET_TRES => DbdMessage::DbdGotTres(listing(known_tres())),
         names::DBD_GET_QOS => DbdMessage::DbdGotQos(listing(known_qos())),
         names::DBD_GET_CLUSTERS => {
@@ -308,7 +308,7 @@ pub(crate) fn fallback(asked: u16, release: Release, port: u16) -> DbdMessage {
             DbdMessage::DbdGotConfig(Box::default())
         }
         _ => {
-            let answer = PersistRc { comment: None, flags: 0, rc: 0, ret_info: asked };
+            let answer = PersistRc { comment: None, flags: 0, rc: 0, ret_info: requested };
             DbdMessage::PersistRc(answer)
         }
     }

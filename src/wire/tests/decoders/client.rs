@@ -107,8 +107,8 @@ impl Clients {
         }
         // Some clients print the host name, and some write only to stderr.
         let host = hostname();
-        let said = if output.stdout.is_empty() { &output.stderr } else { &output.stdout };
-        Ok(text(said).replace(&format!(" {host} "), " HOST "))
+        let message = if output.stdout.is_empty() { &output.stderr } else { &output.stdout };
+        Ok(text(message).replace(&format!(" {host} "), " HOST "))
     }
 }
 

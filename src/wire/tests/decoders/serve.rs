@@ -72,12 +72,12 @@ fn answer(mut stream: TcpStream, replies: &Replies) -> io::Result<()> {
     stream.set_read_timeout(Some(READ_WAIT_MAX))?;
     let bytes = receive(&mut stream)?;
     let request = frame::split(&bytes).map_err(io::Error::other)?;
-    let asked = request.header.msg_type;
-    if asked == names::REQUEST_PERSIST_INIT {
+    let requested = request.header.msg_type;
+    if requested == names::REQUEST_PERSIST_INIT {
         return serve_persistent(stream, request.header.release, replies);
     }
     let found = replies.iter().find_map(|(kind, answer)| match answer {
-        Answer::Controller(message) if *kind == asked => Some(message.clone()),
+        Answer::Controller(message) if *kind == requested => Some(message.clone()),
         _ => None,
     });
     let message = found.unwrap_or_else(|| fallback(&request));
@@ -94,12 +94,12 @@ fn serve_persistent(mut stream: TcpStream, release: Release, replies: &Replies) 
     for _ in 0..REQUESTS_MAX {
         let bytes = receive(&mut stream)?;
         let parts = persist::split(&bytes).map_err(io::Error::other)?;
-        let asked = parts.msg_type;
+        let requested = parts.msg_type;
         let found = replies.iter().find_map(|(kind, answer)| match answer {
-            Answer::Accounting(message) if *kind == asked => Some(message.clone()),
+            Answer::Accounting(message) if *kind == requested => Some(message.clone()),
             _ => None,
         });
-        let message = found.unwrap_or_else(|| accounting::fallback(asked, release, port));
+        let message = found.unwrap_or_else(|| accounting::fallback(requested, release, port));
         stream.write_all(&persist::build_message(&message, release))?;
     }
     Ok(())
@@ -107,12 +107,12 @@ fn serve_persistent(mut stream: TcpStream, release: Release, replies: &Replies) 
 
 /// Default replies of a minimal cluster.
 fn fallback(request: &Frame<'_>) -> Message {
-    let Header { msg_type: asked, release, .. } = request.header;
+    let Header { msg_type: requested, release, .. } = request.header;
     let default = |kind: u16| {
         let entry = Message::REGISTERED.iter().find(|entry| entry.msg_type == kind);
         entry.expect("only registered answers are named").default()
     };
-    match asked {
+    match requested {
         names::REQUEST_NODE_INFO => nodes::known_nodes(),
         names::REQUEST_PARTITION_INFO => nodes::known_partitions(),
         names::REQUEST_STEP_LAYOUT => nodes::known_layout(release.version()),

@@ -63,8 +63,9 @@ pub(crate) fn faults(evidence: &BTreeMap<(u16, Release), &str>) -> Vec<String> {
         let reason = reasons.iter().find(|reason| reason.covers(*msg_type, *release));
         match (*verdict, reason.map(|reason| reason.verdict)) {
             ("R" | "-", None) => faults.push(format!("{msg_type} {release}: {verdict}, no reason")),
-            (is, Some(said)) if is != said => {
-                faults.push(format!("{msg_type} {release}: {is}, not {said} as reasons.txt says"));
+            (is, Some(message)) if is != message => {
+                faults
+                    .push(format!("{msg_type} {release}: {is}, not {message} as reasons.txt says"));
             }
             _ => {}
         }

@@ -114,8 +114,8 @@ impl Library {
             .current_dir("/")
             .output()
             .unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{}: {}: {said}", self.release, output.status);
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{}: {}: {message}", self.release, output.status);
         answers_in(&output.stdout, questions.len())
     }
 }

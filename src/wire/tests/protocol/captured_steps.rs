@@ -40,16 +40,21 @@ fn text(value: &Option<impl Deref<Target = str>>) -> &str {
 #[test]
 fn step_request_matches_the_command_line() {
     for release in RECORDED {
-        let (_, Message::RequestJobStepCreate(asked)) = read(release, "5001_srun.hex") else {
+        let (_, Message::RequestJobStepCreate(requested)) = read(release, "5001_srun.hex") else {
             panic!("{release}: asks for no step");
         };
-        assert_eq!([asked.num_tasks, asked.min_nodes, asked.max_nodes], [3, 2, 2], "{release}");
-        assert_eq!((asked.cpu_count, asked.pn_min_memory), (3, 20), "{release}");
-        let strings = [&asked.host, &asked.name, &asked.submit_line, &asked.tres_per_step];
+        assert_eq!(
+            [requested.num_tasks, requested.min_nodes, requested.max_nodes],
+            [3, 2, 2],
+            "{release}"
+        );
+        assert_eq!((requested.cpu_count, requested.pn_min_memory), (3, 20), "{release}");
+        let strings =
+            [&requested.host, &requested.name, &requested.submit_line, &requested.tres_per_step];
         let expected = ["vm", "hostname", "srun -n3 -N2 --mem=20 hostname", "cpu:3"];
         assert_eq!(strings.map(text), expected, "{release}");
-        assert_eq!((asked.step_id.job_id, asked.step_id.step_id), (1, NO_VAL), "{release}");
-        assert!(asked.port > 1024, "{release}");
+        assert_eq!((requested.step_id.job_id, requested.step_id.step_id), (1, NO_VAL), "{release}");
+        assert!(requested.port > 1024, "{release}");
     }
 }
 
@@ -159,10 +164,10 @@ fn messages_to_srun_say_what_happened() {
             panic!("{release}: no failure");
         };
         assert_eq!(text(&failed.nodelist), "n2", "{release}");
-        let (_, Message::SrunUserMsg(said)) = read(release, "7005_notify.hex") else {
+        let (_, Message::SrunUserMsg(message)) = read(release, "7005_notify.hex") else {
             panic!("{release}: no text");
         };
-        assert_eq!((text(&said.msg), said.job.0.job_id), ("hello there", 7), "{release}");
+        assert_eq!((text(&message.msg), message.job.0.job_id), ("hello there", 7), "{release}");
         let (_, Message::RequestUpdateJobStep(update)) = read(release, "5007_update.hex") else {
             panic!("{release}: no change");
         };

@@ -92,13 +92,13 @@ fn any_body<M: Registry>(bytes: &[u8]) {
 
 /// PMI requests, which must parse identically in any chunking, and srun's replies.
 fn pmi(bytes: &[u8]) {
-    let said = |piece: usize| {
+    let message = |piece: usize| {
         let (mut inbox, mut all) = (Inbox::default(), Vec::new());
         for piece in bytes.chunks(piece) {
             inbox.add(piece);
             loop {
                 match inbox.read() {
-                    Ok(Some(said)) => all.push(said),
+                    Ok(Some(message)) => all.push(message),
                     Ok(None) => break,
                     Err(error) => return (all, Some(error)),
                 }
@@ -107,7 +107,7 @@ fn pmi(bytes: &[u8]) {
         (all, None)
     };
     if bytes.len() < REQUEST_BYTES_MAX {
-        assert_eq!(said(bytes.len().max(1)), said(7));
+        assert_eq!(message(bytes.len().max(1)), message(7));
     }
     let _ = (FenceResponse::from_bytes(bytes), was_done(bytes), found_port(bytes));
     addressee(&String::from_utf8_lossy(bytes));

@@ -15,8 +15,8 @@ const METRICS: &str = "/metrics/flurm";
 
 fn start(shape: Shape) -> Cluster {
     let shape = shape.nodes(1).line("AuthAltTypes=auth/jwt");
-    Cluster::prepared(&shape.line("AuthAltParameters=jwt_key=FOLDER/jwt.key"), |folder| {
-        let path = folder.join("jwt.key");
+    Cluster::prepared(&shape.line("AuthAltParameters=jwt_key=FOLDER/jwt.key"), |dir| {
+        let path = dir.join("jwt.key");
         fs::write(&path, KEY).expect("write the key");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("chmod");
     })

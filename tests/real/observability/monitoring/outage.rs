@@ -32,8 +32,8 @@ const LABELS: [&str; 13] = [
 const BACKLOG: &str = "flurm_accounting_backlog_records{queue=\"storage\"}";
 
 fn start(shape: Shape) -> Cluster {
-    Cluster::prepared(&shape.line("MetricsType=metrics/openmetrics"), |folder| {
-        append(&folder.join("slurmdbd.conf"), "Parameters=metrics");
+    Cluster::prepared(&shape.line("MetricsType=metrics/openmetrics"), |dir| {
+        append(&dir.join("slurmdbd.conf"), "Parameters=metrics");
     })
 }
 

@@ -32,8 +32,8 @@ pub(super) struct Prometheus {
 impl Prometheus {
     /// Scrapes every second, and lets alerts fire without their delays.
     pub(super) fn start(cluster: &Cluster) -> Self {
-        let folder = cluster.folder.join("prometheus");
-        fs::create_dir(&folder).expect("create a directory");
+        let dir = cluster.folder.join("prometheus");
+        fs::create_dir(&dir).expect("create a directory");
         let mut config = read(CONFIG).replace("15s", "1s");
         for (example, name) in TARGETS {
             config = config.replace(example, &Target::of(cluster, name).0.to_string());
@@ -41,14 +41,14 @@ impl Prometheus {
         let mut targets = config.lines().filter(|line| line.contains("targets:"));
         let is_local = |list: &str| list.split(',').all(|target| target.contains("\"127.0.0."));
         assert!(targets.all(is_local), "TARGETS lacks a target of {CONFIG}");
-        fs::write(folder.join("prometheus.yml"), config).expect("write the configuration");
+        fs::write(dir.join("prometheus.yml"), config).expect("write the configuration");
         let rules = read(RULES);
         let rules: Vec<&str> = rules.lines().filter(|line| !line.contains(" for: ")).collect();
-        fs::write(folder.join("alerts.yml"), rules.join("\n")).expect("write the rules");
+        fs::write(dir.join("alerts.yml"), rules.join("\n")).expect("write the rules");
         let port = ports::hold(ports::STORAGE, 1);
         let mut command = Command::new("prometheus");
-        command.arg(format!("--config.file={}/prometheus.yml", folder.display()));
-        command.arg(format!("--storage.tsdb.path={}/data", folder.display()));
+        command.arg(format!("--config.file={}/prometheus.yml", dir.display()));
+        command.arg(format!("--storage.tsdb.path={}/data", dir.display()));
         command.arg(format!("--web.listen-address=127.0.0.1:{}", port.first));
         Self { daemon: Daemon::start(command, &cluster.log("prometheus")), port }
     }

@@ -44,9 +44,9 @@ fn all_daemons_sample_the_same_jobs() {
     let sampler = ("OTEL_TRACES_SAMPLER", "parentbased_traceidratio");
     // Only the shutdown exports.
     let late = ("OTEL_BSP_SCHEDULE_DELAY", "3600000");
-    let cluster = Cluster::prepared(&Shape::small().nodes(1), |folder| {
+    let cluster = Cluster::prepared(&Shape::small().nodes(1), |dir| {
         let variables = [sampler, ("OTEL_TRACES_SAMPLER_ARG", "0.5"), late];
-        export_to(folder, &collector.endpoint(), &variables);
+        export_to(dir, &collector.endpoint(), &variables);
     });
     let mut contexts: Vec<String> = Vec::new();
     while !["-00", "-01"].iter().all(|flags| contexts.iter().any(|it| it.ends_with(flags))) {
@@ -69,10 +69,10 @@ fn a_failing_collector_or_a_wrong_setting_costs_only_spans() {
     // It takes connections and never answers.
     let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let endpoint = format!("http://{}", silent.local_addr().unwrap());
-    let cluster = Cluster::prepared(&Shape::small().nodes(1), |folder| {
+    let cluster = Cluster::prepared(&Shape::small().nodes(1), |dir| {
         let forever =
             ["OTEL_EXPORTER_OTLP_TIMEOUT", "OTEL_BSP_EXPORT_TIMEOUT"].map(|it| (it, "3600000"));
-        export_to(folder, &endpoint, &[forever[0], forever[1], ("OTEL_BSP_MAX_QUEUE_SIZE", "2")]);
+        export_to(dir, &endpoint, &[forever[0], forever[1], ("OTEL_BSP_MAX_QUEUE_SIZE", "2")]);
     });
     assert!(run_jobs(&cluster, 3).iter().all(|context| context != OUTER));
 

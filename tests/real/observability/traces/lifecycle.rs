@@ -23,13 +23,13 @@ fn one_trace_follows_a_job_across_daemons_and_a_failover() {
     let collector = Collector::start();
     let shape = Shape::replicated().nodes(1).accounting(Accounting::Embedded);
     let shape = shape.line("Prolog=FOLDER/site").line("Epilog=FOLDER/site");
-    let cluster = Cluster::prepared(&shape.line("PrologSlurmctld=FOLDER/site"), |folder| {
-        let output = folder.join("work").join("site.env");
+    let cluster = Cluster::prepared(&shape.line("PrologSlurmctld=FOLDER/site"), |dir| {
+        let output = dir.join("work").join("site.env");
         let script = format!("#!/bin/sh\nenv >> {}\n", output.display());
-        fs::write(folder.join("site"), script).unwrap();
-        fs::set_permissions(folder.join("site"), fs::Permissions::from_mode(0o755)).unwrap();
+        fs::write(dir.join("site"), script).unwrap();
+        fs::set_permissions(dir.join("site"), fs::Permissions::from_mode(0o755)).unwrap();
         let header = ("OTEL_EXPORTER_OTLP_HEADERS", "authorization=Bearer%20secret");
-        export_to(folder, &collector.endpoint(), &[header, ("OTEL_RESOURCE_ATTRIBUTES", "site=x")]);
+        export_to(dir, &collector.endpoint(), &[header, ("OTEL_RESOURCE_ATTRIBUTES", "site=x")]);
     });
     let user = cluster.client().user("nobody").with("TRACEPARENT", OUTER).with("TRACESTATE", "a=b");
     let body = "env > job.env; srun printenv TRACEPARENT > step.env

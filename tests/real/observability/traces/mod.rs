@@ -14,9 +14,9 @@ use flurm_tests::{Cluster, environment, eventually};
 const OUTER: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
 /// Makes the daemons export to `endpoint` without delay.
-fn export_to(folder: &Path, endpoint: &str, more: &[(&str, &str)]) {
+fn export_to(dir: &Path, endpoint: &str, more: &[(&str, &str)]) {
     let own = [("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint), ("OTEL_BSP_SCHEDULE_DELAY", "20")];
-    environment::set(folder, &[&own, more].concat());
+    environment::set(dir, &[&own, more].concat());
 }
 
 /// Waits until a job has written the file, and returns its content.

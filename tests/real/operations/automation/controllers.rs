@@ -63,12 +63,12 @@ fn write_key(path: &Path) {
 }
 
 /// Writes a version of the files, and switches the link `..data` to it, as the kubelet does.
-fn project(folder: &Path, version: &str, slurm_conf: &str) {
-    fs::create_dir(folder.join(version)).unwrap();
-    fs::write(folder.join(version).join("slurm.conf"), slurm_conf).unwrap();
-    write_key(&folder.join(version).join("slurm.key"));
-    symlink(version, folder.join("..new")).unwrap();
-    fs::rename(folder.join("..new"), folder.join("..data")).unwrap();
+fn project(dir: &Path, version: &str, slurm_conf: &str) {
+    fs::create_dir(dir.join(version)).unwrap();
+    fs::write(dir.join(version).join("slurm.conf"), slurm_conf).unwrap();
+    write_key(&dir.join(version).join("slurm.key"));
+    symlink(version, dir.join("..new")).unwrap();
+    fs::rename(dir.join("..new"), dir.join("..data")).unwrap();
 }
 
 #[test]
@@ -77,14 +77,14 @@ fn slurm_user_applies_a_projected_volume_with_only_the_key() {
         return skip("needs flurm");
     }
     let shape = Shape::small().nodes(1).auth_slurm().line(format!("SlurmUser={BOB}"));
-    let cluster = Cluster::prepared(&shape.line("AuthInfo=use_client_ids"), |folder| {
+    let cluster = Cluster::prepared(&shape.line("AuthInfo=use_client_ids"), |dir| {
         for name in ["state", "sack"] {
-            chown(folder.join(name), Some(identity(BOB).0), None).unwrap();
+            chown(dir.join(name), Some(identity(BOB).0), None).unwrap();
         }
-        project(folder, "..1", &fs::read_to_string(folder.join("slurm.conf")).unwrap());
+        project(dir, "..1", &fs::read_to_string(dir.join("slurm.conf")).unwrap());
         for name in ["slurm.conf", "slurm.key"] {
-            fs::remove_file(folder.join(name)).unwrap();
-            symlink(Path::new("..data").join(name), folder.join(name)).unwrap();
+            fs::remove_file(dir.join(name)).unwrap();
+            symlink(Path::new("..data").join(name), dir.join(name)).unwrap();
         }
     });
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();

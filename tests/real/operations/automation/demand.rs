@@ -45,12 +45,12 @@ fn pending_work_is_counted_up_to_the_users_limits() {
         return skip("needs flurm");
     }
     let shape = Shape::small().nodes(1).line("AccountingStorageEnforce=associations,limits");
-    let cluster = Cluster::prepared(&shape, |folder| {
+    let cluster = Cluster::prepared(&shape, |dir| {
         let text = format!(
             "Cluster - 'try'\nParent - 'root'\nAccount - 'lab'\nParent - 'lab'\n\
              User - '{ALICE}':DefaultAccount='lab':MaxJobs=3\n"
         );
-        fs::write(folder.join("associations.conf"), text).unwrap();
+        fs::write(dir.join("associations.conf"), text).unwrap();
     });
     flurm(&cluster.client(), "node drain n1 --reason test").ok();
     alice(&cluster).sbatch(&[], "true");

@@ -66,8 +66,8 @@ fn flurmdbd_reads_its_password_from_a_file() {
     }
     let shape = Shape::small().nodes(1).accounting(Accounting::Postgres);
     let set_mode = |path: &_, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode));
-    let cluster = Cluster::prepared(&shape, |folder| {
-        let (conf, secret) = (folder.join("slurmdbd.conf"), folder.join("password"));
+    let cluster = Cluster::prepared(&shape, |dir| {
+        let (conf, secret) = (dir.join("slurmdbd.conf"), dir.join("password"));
         fs::write(&secret, format!("{}\n", database::PASSWORD)).unwrap();
         fs::set_permissions(&secret, fs::Permissions::from_mode(0o440)).unwrap();
         let text = fs::read_to_string(&conf).unwrap().replace(

@@ -25,8 +25,8 @@ fn the_files_are_valid_and_never_overwritten_unasked() {
     let key = fs::read(dir.join("munge.key")).unwrap();
     fs::remove_file(dir.join("slurm.conf")).unwrap();
     fs::write(dir.join("cgroup.conf"), "# edited\n").unwrap();
-    let said = site.flurm(&root, &HOSTS).refused();
-    assert!(said.contains("cgroup.conf") && said.contains("--force"), "{said}");
+    let message = site.flurm(&root, &HOSTS).refused();
+    assert!(message.contains("cgroup.conf") && message.contains("--force"), "{message}");
     assert!(!dir.join("slurm.conf").exists());
     site.flurm(&root, &[&HOSTS[..], &["--force"]].concat()).ok();
     assert!(fs::read_to_string(dir.join("cgroup.conf")).unwrap().contains("ConstrainCores=yes"));

@@ -152,7 +152,10 @@ impl Config {
             ("cpus", shape.size.cpus.map(u64::from), node.map_or(0, |node| node.cpus.into())),
             ("memory", shape.size.memory.map(u64::from), node.map_or(0, |it| it.real_memory_mib)),
         ];
-        match options.iter().find(|(_, asked, has)| asked.is_some_and(|asked| asked != *has)) {
+        match options
+            .iter()
+            .find(|(_, requested, has)| requested.is_some_and(|requested| requested != *has))
+        {
             None => Ok(()),
             Some((option, _, has)) => Err(format!(
                 "the cluster in {} has --{option} {has}; edit its slurm.conf, or create another \

@@ -48,8 +48,8 @@ impl<E: Env> Accounting<E> {
 pub(super) async fn healthy_peers<E: Env>(controller: &Controller<E>) -> Vec<(u64, Cursor)> {
     let status = controller.raft().status();
     let others = status.voters.iter().filter(|id| **id != status.id);
-    let asked: Vec<_> = others.map(|id| ask(controller, *id)).collect();
-    join_all(asked).await.into_iter().flatten().collect()
+    let requested: Vec<_> = others.map(|id| ask(controller, *id)).collect();
+    join_all(requested).await.into_iter().flatten().collect()
 }
 
 async fn ask<E: Env>(controller: &Controller<E>, id: u64) -> Option<(u64, Cursor)> {

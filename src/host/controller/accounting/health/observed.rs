@@ -59,7 +59,7 @@ impl Snapshot for Observed<Box<dyn Snapshot>> {
             self.inner.read_with(work).await.inspect_err(|error| {
                 self.symptoms.note_error(error);
                 // The scrub tells a bad sector from a query that was cancelled.
-                self.symptoms.suspicion.ring();
+                self.symptoms.suspicion.notify();
             })
         })
     }

@@ -65,7 +65,7 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>) {
         while symptoms.is_damaged() && (clock.monotonic() - ended).duration() < pause {
             E::Rt::sleep(RETRY_DELAY).await;
         }
-        let _ = E::Rt::timeout(pause, symptoms.suspicion.heard()).await;
+        let _ = E::Rt::timeout(pause, symptoms.suspicion.notified()).await;
     }
 }
 

@@ -125,7 +125,7 @@ impl Symptoms {
         let is_copy = self.lock().is_copy;
         match error {
             StoreError::Unreadable(_) if !is_copy => self.declare_damaged(error.clone()),
-            StoreError::Unreadable(_) => self.suspicion.ring(),
+            StoreError::Unreadable(_) => self.suspicion.notify(),
             StoreError::Unavailable(_) | StoreError::RolledBack => {}
         }
     }

@@ -27,7 +27,7 @@ impl PartialEq for Waiter {
 impl Waiter {
     fn decide(&self, is_granted: bool) {
         self.granted.get_or_init(|| is_granted);
-        self.decided.ring();
+        self.decided.notify();
     }
 }
 
@@ -75,7 +75,7 @@ impl Slot<'_> {
     /// Waits for the slot; `false` if the request was dropped from a full queue.
     pub(super) async fn granted(&self) -> bool {
         let Some(waiter) = &self.waiter else { return true };
-        waiter.decided.heard().await;
+        waiter.decided.notified().await;
         waiter.granted.get() == Some(&true)
     }
 }

@@ -128,8 +128,9 @@ async fn catch_up<E: Env>(
     deadline: Span,
 ) -> Result<LeaderView, Unserved> {
     let left = || deadline - controller.env().clock().monotonic();
-    let asked = index::ask(controller, requests::shows_estimates(message));
-    let grant = E::Rt::timeout(left().duration(), asked).await.or(Err(Unserved::NoLeader))??;
+    let requested = index::ask(controller, requests::shows_estimates(message));
+    let grant =
+        E::Rt::timeout(left().duration(), requested).await.or(Err(Unserved::NoLeader))??;
     // Forwarding a large listing is the last resort: it occupies the leader and the connection.
     let is_costly = grant.is_large && requests::is_listing(message);
     let wait = if is_costly { Span(left().0 / 2) } else { CATCH_UP_MAX.get().min(left()) };

@@ -95,8 +95,8 @@ pub const GLOBAL: &[Key] = &[
     key("GetEnvTimeout", U16).defunct(REMOVED),
     key("GpuFreqDef", Text),
     key("GresTypes", Text).honoured(),
-    key("GroupUpdateForce", U16).default("1").given("groups are looked up for each request"),
-    key("GroupUpdateTime", U16).default("600").given("groups are looked up for each request"),
+    key("GroupUpdateForce", U16).default("1").given("groups are cached for 60 s"),
+    key("GroupUpdateTime", U16).default("600").given("groups are cached for 60 s"),
     key("HashPlugin", Text).default("hash/k12").since(V24_05).honoured(),
     key("HealthCheckInterval", U16).default("0").honoured(),
     key("HealthCheckNodeState", LooseFlags(words::HEALTH_CHECK_STATES)).default("ANY").honoured(),
@@ -196,7 +196,7 @@ pub const GLOBAL: &[Key] = &[
     key("PrivateData", LooseFlags(words::PRIVATE_DATA)).default("none").honoured(),
     key("ProctrackType", Text)
         .default("proctrack/cgroup")
-        .given("processes are tracked by cgroup if available, otherwise by session"),
+        .given("processes are tracked by cgroup if available, otherwise by process tree"),
     key("Prolog", Each).honoured(),
     key("PrologEpilogTimeout", U16).honoured(),
     key("PrologFlags", Flags(words::PROLOG_FLAGS)).honoured(),

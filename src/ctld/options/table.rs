@@ -133,7 +133,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "topology::switches_option_waits_up_to_its_max_time";
     "account" ["account"] Honoured,
         "determines limits, priority and partition access (`AllowAccounts`, `DenyAccounts`); with an \
-         `associations.conf` refused: Invalid account or account/partition combination specified",
+         accounting storage or `associations.conf`, refused: Invalid account or account/partition combination specified",
         "accounts::submit_needs_an_allowed_account_and_qos",
         "administration::partition_access_lists_are_updated", "shapes::comments_are_shown";
     "acctg-freq" ["acctg_freq"] Honoured,
@@ -290,7 +290,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "as in Slurm without an `AcctGatherProfileType`",
         "options::recorded_options_are_shown_and_passed_on";
     "qos" ["qos"] Honoured,
-        "with an `associations.conf`; refused: Invalid qos specification; recorded only without it",
+        "with accounting or `associations.conf`, else only recorded; refused: Invalid qos specification",
         "accounts::submit_needs_an_allowed_account_and_qos";
     "requeue" "no-requeue" ["requeue" "bitflags"] Honoured,
         "`=expedite` is refused: Requested operation not supported on this system",

@@ -3,6 +3,7 @@
 //! The inputs are cargo's metadata, `ci/layers.toml` and the files that git does not ignore.
 
 pub mod blank;
+pub mod errors;
 pub mod layers;
 pub mod layout;
 pub mod links;

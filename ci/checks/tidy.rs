@@ -47,6 +47,7 @@ pub fn check(files: &Files) -> Vec<Finding> {
         }
     }
     findings.extend(dependencies_explained(files));
+    findings.extend(crate::errors::check(files));
     findings
 }
 

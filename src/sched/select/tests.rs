@@ -378,3 +378,20 @@ fn alternatives_that_select_the_same_nodes_are_tried_once() {
     let (line, _) = flurm_base::work::limit(100, || crate::test_support::line(&snapshot));
     assert_eq!(line, "1=BadConstraints");
 }
+
+#[test]
+fn a_job_for_all_nodes_starts_whatever_their_weights_and_its_nodelist() {
+    for (heavy, named) in (0..16).flat_map(|heavy| (0..16).map(move |named| (heavy, named))) {
+        let mut snapshot = cluster(&[4; 4]);
+        (0..4).for_each(|at| snapshot.nodes[at].weight = 1 + (heavy >> at & 1));
+        snapshot.partitions[0].nodes.sort_by_key(|at| heavy >> at & 1);
+        let required = (0..4).filter(|at| named >> at & 1 == 1);
+        let required: Vec<_> = required.map(|at: usize| snapshot.nodes[at].name.clone()).collect();
+        add_job(&mut snapshot, 4, |_, spec| {
+            (spec.size.nodes_min, spec.size.nodes_max) = (4, Some(4));
+            spec.sharing = Some(Sharing::Exclusive);
+            spec.nodes_required = required.clone();
+        });
+        assert_eq!(plan(&snapshot).starts.len(), 1, "weights {heavy:04b}, named {named:04b}");
+    }
+}

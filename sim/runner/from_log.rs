@@ -5,6 +5,7 @@
 //! final state, and whether each snapshot matches the replayed state.
 
 mod difference;
+mod json;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -17,6 +18,7 @@ use flurm_raft::{Archive, Archived, ArchivedEntry, ArchivedSnapshot};
 use serde_json::{Value, json};
 
 use self::difference::first_difference;
+use self::json::to_json;
 use super::Exit;
 use super::args::Args;
 
@@ -153,10 +155,6 @@ fn time_of(command: &Value) -> Option<Time> {
 fn name_of(command: &Value) -> &str {
     let name = command.as_object().and_then(|command| command.keys().next());
     name.map_or("?", String::as_str)
-}
-
-fn to_json<T: serde::Serialize>(value: &T) -> Result<Value, String> {
-    serde_json::to_value(value).map_err(|error| format!("could not encode JSON: {error}"))
 }
 
 /// State of a replay.

@@ -21,7 +21,7 @@ pub(in crate::cli) enum Command {
     /// Creates the cluster unless its directory has one, starts the daemons that are not
     /// running, and prints the variable that points Slurm's commands at it:
     ///
-    ///     eval "$(flurm dev up)"
+    ///   eval "$(flurm dev up)"
     ///
     /// The address of the web dashboard, with a token, goes to standard error.
     /// Without root, only the caller can use the cluster. Needs munged to be installed.

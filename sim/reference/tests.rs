@@ -124,7 +124,8 @@ fn an_unknown_setting_limits_the_coverage() {
 #[test]
 fn the_model_uses_none_of_the_logic_that_it_judges() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut paths = vec![root.join("reference"), root.join("oracle/decisions")];
+    let parts = ["reference", "site", "oracle/decisions", "workload/services/catalog/model.rs"];
+    let mut paths = Vec::from(parts.map(|part| root.join(part)));
     while let Some(path) = paths.pop() {
         if path.is_dir() {
             paths.extend(std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));

@@ -16,6 +16,8 @@ struct Drains<'a> {
     since: BTreeMap<&'a str, Nanos>,
     /// Resume requests in flight.
     returning: BTreeMap<&'a str, u32>,
+    /// Drain requests in flight, and whether a resume succeeded meanwhile, which may have come last.
+    draining: BTreeMap<&'a str, (u32, bool)>,
     /// Nodes with an unanswered resume or a removal, which may still take effect.
     unsure: BTreeSet<&'a str>,
 }
@@ -30,6 +32,8 @@ impl<'a> Drains<'a> {
             Effect::Ordered(Order::Resume(node), answer) => {
                 let under_way = self.returning.entry(node).or_default();
                 *under_way = under_way.saturating_sub(1);
+                let (drains, is_overtaken) = self.draining.entry(node).or_default();
+                *is_overtaken |= *drains > 0 && *answer == Answer::Done;
                 if *answer == Answer::None {
                     self.unsure.insert(node);
                 }
@@ -39,7 +43,16 @@ impl<'a> Drains<'a> {
                 self.since.remove(who.as_str());
                 self.unsure.insert(who);
             }
-            Effect::Ordered(Order::Drain(node), Answer::Done) => {
+            Effect::Ordering(Order::Drain(node)) => self.draining.entry(node).or_default().0 += 1,
+            Effect::Ordered(Order::Drain(node), answer) => {
+                let (drains, is_overtaken) =
+                    self.draining.remove(node.as_str()).unwrap_or_default();
+                if drains > 1 {
+                    self.draining.insert(node, (drains - 1, is_overtaken));
+                }
+                if *answer != Answer::Done || is_overtaken {
+                    return;
+                }
                 let returns = self.returning.get(node.as_str()).is_some_and(|count| *count > 0);
                 if !returns && !self.unsure.contains(node.as_str()) {
                     self.since.entry(node).or_insert(at);
@@ -101,6 +114,28 @@ mod tests {
         let history = HistoryBuilder::new().submitted("k7", Answer::Accepted(7));
         let history = history.then(Effect::Ordered(Order::Drain("n1".into()), Answer::Done));
         assert_eq!(history.starts(&on(1, 7, "a")).verdict::<DrainsAreKept>(), "fine");
+    }
+
+    #[test]
+    fn resume_during_a_drain_may_apply_after_it() {
+        let (drain, resume) = (|| Order::Drain("n1".into()), || Order::Resume("n1".into()));
+        let overlapping = |answer| {
+            HistoryBuilder::new()
+                .then(Effect::Ordering(drain()))
+                .then(Effect::Ordering(resume()))
+                .then(Effect::Ordered(resume(), answer))
+                .then(Effect::Ordered(drain(), Answer::Done))
+        };
+        let verdict = |history: HistoryBuilder| {
+            history
+                .submitted("k7", Answer::Accepted(7))
+                .starts(&on(1, 7, "a"))
+                .verdict::<DrainsAreKept>()
+        };
+        assert_eq!(verdict(overlapping(Answer::Done)), "fine");
+        assert_ne!(verdict(overlapping(Answer::Refused(2028))), "fine");
+        let again = overlapping(Answer::Done).then(Effect::Ordering(drain()));
+        assert_ne!(verdict(again.then(Effect::Ordered(drain(), Answer::Done))), "fine");
     }
 
     #[test]

@@ -9,10 +9,10 @@ use crate::{Finding, blank};
 /// signatures or wire formats, which must stay. Lower a number when you remove others.
 const ALLOWED: [(&str, usize); 13] = [
     ("base", 2),
-    ("bin", 220),
+    ("bin", 28),
     ("conf", 26),
     ("ctld", 20),
-    ("host", 356),
+    ("host", 82),
     ("migrate", 19),
     ("model", 15),
     ("node", 27),

@@ -49,6 +49,18 @@ pub fn errors(diagnostics: &[Diagnostic]) -> String {
     errors.map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }
 
+/// A configuration with errors. It is displayed as [`errors`] formats them.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", errors(.0))]
+#[non_exhaustive]
+pub struct InvalidConf(pub Vec<Diagnostic>);
+
+impl From<Vec<Diagnostic>> for InvalidConf {
+    fn from(diagnostics: Vec<Diagnostic>) -> Self {
+        Self(diagnostics)
+    }
+}
+
 /// Applies `LogFormat`. Errors in flurm.conf are reported once the log is open.
 pub fn select_log_format(slurm_conf: &Path, conf: &Conf) {
     let is_json = || flurm_conf(slurm_conf, conf).is_ok_and(|flurm| flurm.log_json);

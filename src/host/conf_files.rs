@@ -5,8 +5,10 @@
 //! same order on a hit and a miss.
 
 use std::cell::RefCell;
+use std::io;
 use std::io::ErrorKind;
 use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use flurm_base::sync::Mutex;
@@ -32,6 +34,23 @@ static CGROUP_CONFS: ParseCache<CgroupConf> = ParseCache::new();
 static BURST_CONFS: ParseCache<BurstConf> = ParseCache::new();
 static OCI_CONFS: ParseCache<OciConf> = ParseCache::new();
 static TOPOLOGIES: ParseCache<Topologies> = ParseCache::new();
+
+/// Why a configuration file cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConfError {
+    #[error("{path}: {source}")]
+    Open { path: PathBuf, source: io::Error },
+    #[error("the configuration includes more than {READS_MAX} files")]
+    TooManyFiles,
+    #[error("{}", joined(.0))]
+    Invalid(Vec<Diagnostic>),
+}
+
+impl From<ConfError> for String {
+    fn from(error: ConfError) -> Self {
+        error.to_string()
+    }
+}
 
 /// A file's path and its text or read error.
 type File = (String, Result<String, String>);
@@ -90,7 +109,7 @@ impl<T> ParseCache<T> {
 }
 
 /// Reads slurm.conf at `path`.
-pub(crate) async fn read_conf<E: Env>(env: &E, path: &Path) -> Result<Arc<Conf>, String> {
+pub(crate) async fn read_conf<E: Env>(env: &E, path: &Path) -> Result<Arc<Conf>, ConfError> {
     let root = path.to_string_lossy().into_owned();
     let parse = |load: Loader<'_>| flurm_conf::parse(load, &root);
     let conf = read(env, &root, None, &CONFS, parse).await?;
@@ -105,13 +124,13 @@ pub(crate) async fn read_flurm_conf<E: Env>(
     env: &E,
     conf_path: &Path,
     conf: &Arc<Conf>,
-) -> Result<Arc<FlurmConf>, String> {
+) -> Result<Arc<FlurmConf>, ConfError> {
     let path = conf_path.with_file_name("flurm.conf");
     if !exists(env, &path).await? {
         if let Next::Whole(flurm) = FLURM_CONFS.after(&[], Some(conf)) {
             return Ok(flurm);
         }
-        let flurm = Arc::new(FlurmConf::without_file(conf).map_err(joined)?);
+        let flurm = Arc::new(FlurmConf::without_file(conf).map_err(ConfError::Invalid)?);
         FLURM_CONFS.keep(Vec::new(), Some(conf), &flurm);
         return Ok(flurm);
     }
@@ -128,7 +147,7 @@ pub(crate) async fn read_flurm_conf<E: Env>(
 pub(crate) async fn read_associations<E: Env>(
     env: &E,
     conf_path: &Path,
-) -> Result<Option<Associations>, String> {
+) -> Result<Option<Associations>, ConfError> {
     let path = conf_path.with_file_name("associations.conf");
     if !exists(env, &path).await? {
         return Ok(None);
@@ -146,7 +165,7 @@ pub(crate) async fn read_associations<E: Env>(
 pub(crate) async fn read_dbd_conf<E: Env>(
     env: &E,
     conf_path: &Path,
-) -> Result<Arc<DbdConf>, String> {
+) -> Result<Arc<DbdConf>, ConfError> {
     let path = conf_path.with_file_name("slurmdbd.conf");
     if !exists(env, &path).await? {
         return Ok(Arc::default());
@@ -155,7 +174,7 @@ pub(crate) async fn read_dbd_conf<E: Env>(
 }
 
 /// Reads slurmdbd.conf at `path`.
-pub(crate) async fn read_dbd_file<E: Env>(env: &E, path: &Path) -> Result<Arc<DbdConf>, String> {
+pub(crate) async fn read_dbd_file<E: Env>(env: &E, path: &Path) -> Result<Arc<DbdConf>, ConfError> {
     let root = path.to_string_lossy().into_owned();
     let conf =
         read(env, &root, None, &DBD_CONFS, |load: Loader<'_>| DbdConf::parse(load, &root)).await?;
@@ -169,7 +188,7 @@ pub(crate) async fn read_dbd_file<E: Env>(env: &E, path: &Path) -> Result<Arc<Db
 pub(crate) async fn read_gres_conf<E: Env>(
     env: &E,
     conf_path: &Path,
-) -> Result<Arc<GresConf>, String> {
+) -> Result<Arc<GresConf>, ConfError> {
     let path = conf_path.with_file_name("gres.conf");
     if !exists(env, &path).await? {
         return Ok(Arc::default());
@@ -183,7 +202,7 @@ pub(crate) async fn read_gres_conf<E: Env>(
 pub(crate) async fn read_cgroup_conf<E: Env>(
     env: &E,
     conf_path: &Path,
-) -> Result<Arc<CgroupConf>, String> {
+) -> Result<Arc<CgroupConf>, ConfError> {
     let path = conf_path.with_file_name("cgroup.conf");
     if !exists(env, &path).await? {
         return Ok(Arc::default());
@@ -197,7 +216,7 @@ pub(crate) async fn read_cgroup_conf<E: Env>(
 pub(crate) async fn read_burst_conf<E: Env>(
     env: &E,
     conf_path: &Path,
-) -> Result<Arc<BurstConf>, String> {
+) -> Result<Arc<BurstConf>, ConfError> {
     for name in ["burst_buffer.conf", "burst_buffer_lua.conf"] {
         let path = conf_path.with_file_name(name);
         if exists(env, &path).await? {
@@ -213,7 +232,7 @@ pub(crate) async fn read_burst_conf<E: Env>(
 pub(crate) async fn read_oci_conf<E: Env>(
     env: &E,
     conf_path: &Path,
-) -> Result<Option<Arc<OciConf>>, String> {
+) -> Result<Option<Arc<OciConf>>, ConfError> {
     let path = conf_path.with_file_name("oci.conf");
     if !exists(env, &path).await? {
         return Ok(None);
@@ -228,7 +247,7 @@ pub(crate) async fn read_job_container_conf<E: Env>(
     env: &E,
     conf_path: &Path,
     node: &str,
-) -> Result<Arc<JobContainerConf>, String> {
+) -> Result<Arc<JobContainerConf>, ConfError> {
     let root = conf_path.with_file_name("job_container.conf").to_string_lossy().into_owned();
     let parse = |load: Loader<'_>| JobContainerConf::parse(load, &root, node);
     // Not cached, because the result depends on the node.
@@ -240,11 +259,11 @@ pub(crate) async fn read_topologies<E: Env>(
     env: &E,
     conf_path: &Path,
     conf: &Arc<Conf>,
-) -> Result<Arc<Topologies>, String> {
+) -> Result<Arc<Topologies>, ConfError> {
     let yaml = conf_path.with_file_name("topology.yaml");
     let is_yaml = exists(env, &yaml).await?;
     if !is_yaml && !flurm_ctld::has_switches(conf) {
-        return Topologies::without_file(conf).map(Arc::new).map_err(joined);
+        return Topologies::without_file(conf).map(Arc::new).map_err(ConfError::Invalid);
     }
     let path = if is_yaml { yaml } else { conf_path.with_file_name("topology.conf") };
     let root = path.to_string_lossy().into_owned();
@@ -260,18 +279,18 @@ pub(crate) async fn read_topology<E: Env>(
     env: &E,
     conf_path: &Path,
     conf: &Arc<Conf>,
-) -> Result<Topology, String> {
+) -> Result<Topology, ConfError> {
     let all = read_topologies(env, conf_path, conf).await?;
     Ok(flurm_ctld::topology(conf, &all.cluster_default().conf))
 }
 
 /// Whether an optional file exists. Other open errors propagate, so that a permission or disk
 /// problem cannot silently drop a site's limits.
-async fn exists<E: Env>(env: &E, path: &Path) -> Result<bool, String> {
+async fn exists<E: Env>(env: &E, path: &Path) -> Result<bool, ConfError> {
     match env.fs().open(path, flurm_rt::OpenMode::Read).await {
         Ok(_) => Ok(true),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(format!("{}: {error}", path.display())),
+        Err(error) => Err(ConfError::Open { path: path.to_path_buf(), source: error }),
     }
 }
 
@@ -282,7 +301,7 @@ async fn read<E: Env, T>(
     basis: Option<&Arc<Conf>>,
     known: &ParseCache<T>,
     parse: impl Fn(Loader<'_>) -> Result<T, Vec<Diagnostic>> + Send,
-) -> Result<Arc<T>, String> {
+) -> Result<Arc<T>, ConfError> {
     let mut files: Vec<File> = Vec::new();
     let mut wanted = root.to_owned();
     for _ in 0..READS_MAX {
@@ -294,14 +313,14 @@ async fn read<E: Env, T>(
             Next::Unknown => match try_parse(&files, &parse) {
                 (_, Some(path)) => path,
                 (parsed, None) => {
-                    let value = Arc::new(parsed.map_err(joined)?);
+                    let value = Arc::new(parsed.map_err(ConfError::Invalid)?);
                     known.keep(files, basis, &value);
                     return Ok(value);
                 }
             },
         };
     }
-    Err(format!("the configuration includes more than {READS_MAX} files"))
+    Err(ConfError::TooManyFiles)
 }
 
 /// Parses from the files read so far; the second value is the first file that was missing.
@@ -327,7 +346,7 @@ async fn read_text<E: Env>(env: &E, path: &str) -> Result<String, String> {
     flurm_conf::decode(&bytes)
 }
 
-fn joined(diagnostics: Vec<Diagnostic>) -> String {
+fn joined(diagnostics: &[Diagnostic]) -> String {
     let lines: Vec<String> = diagnostics.iter().map(Diagnostic::to_string).collect();
     lines.join("\n")
 }

@@ -1,5 +1,6 @@
 //! Reads plugstack.conf and its includes, and defines how a node daemon and its SPANK helper talk.
 
+use std::io;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -14,6 +15,23 @@ pub(crate) const ANSWER: &str = "flurm-spank: ";
 /// The plugins of the slurmd context are initialized.
 pub(crate) const READY: &str = "ready";
 
+/// Why `plugstack.conf` and the files that it includes cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PlugStackError {
+    #[error("{0} includes itself or more than {FILES_MAX} files")]
+    TooManyFiles(String),
+    #[error("could not read {path}: {source}")]
+    Read { path: String, source: io::Error },
+    #[error("could not list {dir}: {source}")]
+    List { dir: String, source: io::Error },
+}
+
+impl From<PlugStackError> for String {
+    fn from(error: PlugStackError) -> Self {
+        error.to_string()
+    }
+}
+
 /// Returns the configured plugins, in order, and the warnings about invalid lines.
 ///
 /// # Errors
@@ -23,6 +41,15 @@ pub async fn read<E: Env>(
     conf: &Conf,
     conf_path: &Path,
 ) -> Result<(Vec<Plugin>, Vec<Diagnostic>), String> {
+    Ok(load(env, conf, conf_path).await?)
+}
+
+/// Like [`read`], with a typed error.
+pub(crate) async fn load<E: Env>(
+    env: &E,
+    conf: &Conf,
+    conf_path: &Path,
+) -> Result<(Vec<Plugin>, Vec<Diagnostic>), PlugStackError> {
     let (mut plugins, mut warnings) = (Vec::new(), Vec::new());
     if env.proc().plugins().is_none() {
         return Ok((plugins, warnings));
@@ -42,12 +69,14 @@ pub async fn read<E: Env>(
         for path in expand(env, &glob).await?.iter().rev() {
             count += 1;
             if count > FILES_MAX {
-                return Err(format!("{root} includes itself or more than {FILES_MAX} files"));
+                return Err(PlugStackError::TooManyFiles(root.clone()));
             }
             let bytes = match env.fs().read(Path::new(path), FILE_BYTES_MAX).await {
                 Ok(bytes) => bytes,
                 Err(error) if is_absent(&error) => continue,
-                Err(error) => return Err(format!("could not read {path}: {error}")),
+                Err(error) => {
+                    return Err(PlugStackError::Read { path: path.clone(), source: error });
+                }
             };
             let file = PlugStack::parse(&flurm_base::text::from_bytes(&bytes), path);
             lines.extend(file.lines.into_iter().rev());
@@ -62,7 +91,7 @@ fn is_absent(error: &std::io::Error) -> bool {
 }
 
 /// Returns the paths that match a glob, sorted. Components without wildcards need not exist.
-async fn expand<E: Env>(env: &E, glob: &str) -> Result<Vec<String>, String> {
+async fn expand<E: Env>(env: &E, glob: &str) -> Result<Vec<String>, PlugStackError> {
     let mut paths = vec![String::new()];
     for component in glob.split_inclusive('/') {
         let pattern = component.trim_end_matches('/');
@@ -75,7 +104,7 @@ async fn expand<E: Env>(env: &E, glob: &str) -> Result<Vec<String>, String> {
             let entries = match env.fs().list(&Path::new(".").join(&dir)).await {
                 Ok(entries) => entries,
                 Err(error) if is_absent(&error) => continue,
-                Err(error) => return Err(format!("could not list {dir}: {error}")),
+                Err(error) => return Err(PlugStackError::List { dir: dir.clone(), source: error }),
             };
             let found = entries.iter().filter(|entry| matches(pattern, &entry.name));
             paths.extend(found.map(|entry| format!("{dir}{}{slash}", entry.name)));

@@ -1,5 +1,6 @@
 //! The configuration, identities, keys and addresses that every daemon loads at startup.
 
+use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,8 +19,11 @@ use sha2::{Digest, Sha256};
 
 use crate::auth::Auth;
 use crate::auth::current::AuthCell;
+use crate::auth::error::KeyError;
+use crate::auth::error::SettingsError;
 use crate::auth::jwt::JwtKeys;
 use crate::auth::settings::{AuthSettings, JwtFiles, Kind, ProcessIdentity, Role};
+use crate::conf_files::ConfError;
 use crate::conf_files::{
     read_associations, read_burst_conf, read_cgroup_conf, read_conf, read_dbd_conf,
     read_flurm_conf, read_topologies,
@@ -32,6 +36,31 @@ use crate::net::rpc::{Controllers, Rpc};
 
 /// Minimum interval between reads of the key files by [`Setup::other_keys`].
 const KEY_CHECK_INTERVAL: Span = Span::secs(1);
+
+/// Why a daemon's configuration, users or keys cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SetupError {
+    #[error("{key}: {source}")]
+    MetricsKeys { key: String, source: KeyError },
+    #[error("{wanted} is not listed in SlurmctldHost: {listed}")]
+    NotAController { wanted: String, listed: String },
+    #[error("{key}={name}: no such user")]
+    UnknownUser { key: String, name: String },
+    #[error("{key}={name}: user lookup failed: {source}")]
+    UserLookup { key: String, name: String, source: io::Error },
+    #[error(transparent)]
+    Conf(#[from] ConfError),
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    #[error(transparent)]
+    Settings(#[from] SettingsError),
+}
+
+impl From<SetupError> for String {
+    fn from(error: SetupError) -> Self {
+        error.to_string()
+    }
+}
 
 /// The parsed configuration files. A reload replaces them atomically.
 pub(crate) struct Files {
@@ -60,7 +89,7 @@ impl Files {
         conf_path: &Path,
         role: Role,
         resolver: &Resolver<E>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, SetupError> {
         let mut conf = read_conf(env, conf_path).await?;
         if role == Role::Node {
             configless::locate_scripts(&mut conf, conf_path);
@@ -106,7 +135,7 @@ async fn read_metrics_keys<E: Env>(
     env: &E,
     conf: &Conf,
     flurm: &FlurmConf,
-) -> Result<Option<JwtKeys>, String> {
+) -> Result<Option<JwtKeys>, SetupError> {
     const KEY: &str = "SlurmctldHttpAuthParameters";
     let (access, parameters) = (MetricsAccess::of(conf), Parameters(conf.text(KEY).to_owned()));
     if parameters.text().is_empty() || !access.is_enabled(flurm) || !access.needs_token() {
@@ -114,7 +143,11 @@ async fn read_metrics_keys<E: Env>(
     }
     let files = JwtFiles::of(&parameters, Some(Path::new(&conf.paths.state_save_location)));
     let slurm_uid = uid_of(env, &conf.slurm_user, "SlurmUser").await?;
-    files.load(env, slurm_uid).await.map(Some).map_err(|text| format!("{KEY}: {text}"))
+    files
+        .load(env, slurm_uid)
+        .await
+        .map(Some)
+        .map_err(|source| SetupError::MetricsKeys { key: KEY.to_owned(), source })
 }
 
 /// The configuration as one daemon sees it. Clones share it.
@@ -144,6 +177,16 @@ impl<E: Env> Setup<E> {
         own: &ProcessIdentity,
         role: Role,
     ) -> Result<Self, String> {
+        Ok(Self::read(env, conf_path, own, role).await?)
+    }
+
+    /// Like [`Self::load`], with a typed error.
+    pub(crate) async fn read(
+        env: E,
+        conf_path: &Path,
+        own: &ProcessIdentity,
+        role: Role,
+    ) -> Result<Self, SetupError> {
         let resolver = Resolver::new(env.clone());
         let read = Files::read(&env, conf_path, role, &resolver).await?;
         let conf = &read.conf;
@@ -345,7 +388,7 @@ impl<E: Env> Setup<E> {
         if self.role == Role::Controller {
             read_associations(&self.env, &self.conf_path).await?;
         }
-        self.adopt(read).await
+        Ok(self.adopt(read).await?)
     }
 
     /// Calls [`Setup::reload`], logs any error, and returns whether it succeeded.
@@ -358,12 +401,12 @@ impl<E: Env> Setup<E> {
     }
 
     /// Reads slurm.conf and flurm.conf again, for [`Setup::adopt`].
-    pub(crate) async fn read_again(&self) -> Result<Files, String> {
+    pub(crate) async fn read_again(&self) -> Result<Files, SetupError> {
         Files::read(&self.env, &self.conf_path, self.role, &self.resolver).await
     }
 
     /// Makes `read` the current configuration and loads its keys.
-    pub(crate) async fn adopt(&self, read: Files) -> Result<(), String> {
+    pub(crate) async fn adopt(&self, read: Files) -> Result<(), SetupError> {
         self.reload_keys(&read.conf).await?;
         self.controllers.move_to(read.endpoints.clone());
         *self.read.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(read);
@@ -371,14 +414,17 @@ impl<E: Env> Setup<E> {
     }
 
     /// Reloads only the controller addresses.
-    pub(crate) async fn find_controllers(&self) -> Result<(), String> {
+    pub(crate) async fn find_controllers(&self) -> Result<(), SetupError> {
         self.controllers.move_to(self.read_again().await?.endpoints);
         Ok(())
     }
 
     /// Builds the replicated part of the configuration from the files alone, with their digest. The
     /// leader adds what depends on its machine: uids, gids, the time zone and the controller list.
-    pub(crate) async fn cluster_config(&self, read: &Files) -> Result<flurm_model::Config, String> {
+    pub(crate) async fn cluster_config(
+        &self,
+        read: &Files,
+    ) -> Result<flurm_model::Config, SetupError> {
         let mut config = flurm_ctld::cluster_config(&read.conf, self.slurm_uid);
         flurm_ctld::add_flurm_settings(&mut config.settings, &read.flurm);
         flurm_ctld::topology_names::configure(&mut config, &read.conf, &read.topologies);
@@ -414,7 +460,7 @@ impl<E: Env> Setup<E> {
     }
 
     /// Reloads only the keys.
-    pub(crate) async fn reread_keys(&self) -> Result<(), String> {
+    pub(crate) async fn reread_keys(&self) -> Result<(), SetupError> {
         self.reload_keys(&self.conf()).await
     }
 
@@ -436,18 +482,18 @@ impl<E: Env> Setup<E> {
         (!found.has_keys_of(&in_force)).then_some(found)
     }
 
-    async fn auth_settings(&self, conf: &Conf) -> Result<AuthSettings, String> {
-        AuthSettings::of(&self.env, conf, &self.conf_path, self.slurm_uid, &self.own, self.role)
-            .await
+    async fn auth_settings(&self, conf: &Conf) -> Result<AuthSettings, SetupError> {
+        Ok(AuthSettings::of(&self.env, conf, &self.conf_path, self.slurm_uid, &self.own, self.role)
+            .await?)
     }
 
-    async fn reload_keys(&self, conf: &Conf) -> Result<(), String> {
-        self.auth.reload(&self.env, self.auth_settings(conf).await?).await
+    async fn reload_keys(&self, conf: &Conf) -> Result<(), SetupError> {
+        Ok(self.auth.reload(&self.env, self.auth_settings(conf).await?).await?)
     }
 
     /// Returns the `SlurmctldHost` index of controller `name` (default: the hostname). The voters
     /// that only flurm.conf names follow that list.
-    pub(crate) fn controller_position(&self, name: Option<&str>) -> Result<usize, String> {
+    pub(crate) fn controller_position(&self, name: Option<&str>) -> Result<usize, SetupError> {
         let conf = self.conf();
         let hostname = self.env.hostname();
         let wanted = name.unwrap_or(&hostname);
@@ -457,7 +503,7 @@ impl<E: Env> Setup<E> {
         });
         found.ok_or_else(|| {
             let names: Vec<&str> = conf.controllers.iter().map(|host| host.name.as_str()).collect();
-            format!("{wanted} is not listed in SlurmctldHost: {}", names.join(", "))
+            SetupError::NotAController { wanted: wanted.to_owned(), listed: names.join(", ") }
         })
     }
 
@@ -493,7 +539,7 @@ impl<E: Env> Setup<E> {
     }
 }
 
-pub(crate) async fn uid_of<E: Env>(env: &E, name: &str, key: &str) -> Result<u32, String> {
+pub(crate) async fn uid_of<E: Env>(env: &E, name: &str, key: &str) -> Result<u32, SetupError> {
     if let Ok(uid) = name.parse::<u32>() {
         return Ok(uid);
     }
@@ -503,7 +549,11 @@ pub(crate) async fn uid_of<E: Env>(env: &E, name: &str, key: &str) -> Result<u32
     }
     match env.ident().user_ids(name).await {
         Ok(Some((uid, _))) => Ok(uid),
-        Ok(None) => Err(format!("{key}={name}: no such user")),
-        Err(error) => Err(format!("{key}={name}: user lookup failed: {error}")),
+        Ok(None) => Err(SetupError::UnknownUser { key: key.to_owned(), name: name.to_owned() }),
+        Err(error) => Err(SetupError::UserLookup {
+            key: key.to_owned(),
+            name: name.to_owned(),
+            source: error,
+        }),
     }
 }

@@ -1,6 +1,7 @@
 //! Runs site-configured job and node programs on behalf of a daemon.
 
 use crate::log_target::SITE_PROGRAM;
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,6 +15,30 @@ static POLL_INTERVAL: Knob<Duration> = Knob::new(
     Duration::from_millis(20),
     Duration::from_secs(2),
 );
+
+/// Why a site's program did not succeed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ProgramError {
+    #[error("{program}: {source}")]
+    Container { program: String, source: io::Error },
+    #[error("{program}: {source}")]
+    Spawn { program: String, source: flurm_rt::SpawnError },
+    #[error("{program} {source}")]
+    Wait { program: String, source: WaitError },
+}
+
+/// How a site's program failed after it had started.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WaitError {
+    #[error("ended with status {0}")]
+    Status(u32),
+    #[error("was cancelled ({killed:?})")]
+    Cancelled { killed: std::io::Result<bool> },
+    #[error("ran longer than {} s ({killed:?})", limit.as_secs())]
+    Timeout { limit: Duration, killed: std::io::Result<bool> },
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
 
 /// One invocation of a site program.
 pub(crate) struct SiteProgram {
@@ -50,7 +75,7 @@ pub(crate) fn as_lua(program: PathBuf, argv: Vec<String>, container: String) -> 
 ///
 /// # Errors
 /// It cannot be started, fails or times out.
-pub(crate) async fn run<E: Env>(env: &E, site: SiteProgram) -> Result<(), String> {
+pub(crate) async fn run<E: Env>(env: &E, site: SiteProgram) -> Result<(), ProgramError> {
     run_while(env, site, || true).await
 }
 
@@ -62,20 +87,20 @@ pub(crate) async fn run_while<E: Env>(
     env: &E,
     site: SiteProgram,
     wanted: impl Fn() -> bool + Send + Sync,
-) -> Result<(), String> {
+) -> Result<(), ProgramError> {
     tracing::debug!(target: SITE_PROGRAM, "running {}", site.command);
     let mut argv: Vec<String> = site.command.split_whitespace().map(str::to_owned).collect();
     let Some(program) = argv.first().cloned() else { return Ok(()) };
     argv.extend(site.arguments);
     let proc = env.proc();
-    let failed = |error: std::io::Error| format!("{program}: {error}");
+    let failed = |source| ProgramError::Container { program: program.clone(), source };
     let container = proc.container(&site.container).await.map_err(failed)?;
     let spawn = as_daemon(PathBuf::from(&program), argv, site.environment, site.container);
     let outcome = match proc.spawn(spawn).await {
-        Err(error) => Err(format!("{program}: {error}")),
+        Err(error) => Err(ProgramError::Spawn { program: program.clone(), source: error }),
         Ok(child) => {
             let waited = waited::<E>(child, &container, site.limit, wanted).await;
-            waited.map_err(|text| format!("{program} {text}"))
+            waited.map_err(|source| ProgramError::Wait { program: program.clone(), source })
         }
     };
     if let Err(error) = container.remove().await {
@@ -89,20 +114,18 @@ async fn waited<E: Env>(
     container: &<E::Proc as Proc>::Container,
     limit: Duration,
     wanted: impl Fn() -> bool + Send + Sync,
-) -> Result<(), String> {
+) -> Result<(), WaitError> {
     let over = async {
         while wanted() {
             E::Rt::sleep(POLL_INTERVAL.get()).await;
         }
     };
     let ends = E::Rt::select2(Box::pin(child.wait()), Box::pin(over));
-    let why = match E::Rt::timeout(limit, Box::pin(ends)).await {
-        Ok(Select2::First(Ok(status))) if status.0 == 0 => return Ok(()),
-        Ok(Select2::First(Ok(status))) => return Err(format!("ended with status {}", status.0)),
-        Ok(Select2::First(Err(error))) => return Err(error.to_string()),
-        Ok(Select2::Second(())) => String::from("was cancelled"),
-        Err(_) => format!("ran longer than {} s", limit.as_secs()),
-    };
-    let killed = container.kill().await;
-    Err(format!("{why} ({killed:?})"))
+    match E::Rt::timeout(limit, Box::pin(ends)).await {
+        Ok(Select2::First(Ok(status))) if status.0 == 0 => Ok(()),
+        Ok(Select2::First(Ok(status))) => Err(WaitError::Status(status.0)),
+        Ok(Select2::First(Err(error))) => Err(error.into()),
+        Ok(Select2::Second(())) => Err(WaitError::Cancelled { killed: container.kill().await }),
+        Err(_) => Err(WaitError::Timeout { limit, killed: container.kill().await }),
+    }
 }

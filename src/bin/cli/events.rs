@@ -13,6 +13,7 @@ use flurm_rt_tokio::Tokio;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 
+use super::operate::error::OperateError;
 use super::operate::with_client;
 
 /// How long the command retries, unless it is already following. A failover takes less.
@@ -55,7 +56,7 @@ enum Failure {
 }
 
 /// Runs the command.
-pub(super) fn run(conf: &Path, options: &Options) -> Result<ExitCode, String> {
+pub(super) fn run(conf: &Path, options: &Options) -> Result<ExitCode, OperateError> {
     let outcome = match options.parse() {
         Err(failure) => Err(failure),
         Ok((since, filter)) => with_client(conf, async |client| {
@@ -67,7 +68,7 @@ pub(super) fn run(conf: &Path, options: &Options) -> Result<ExitCode, String> {
     };
     let error = match outcome {
         Ok(()) => return Ok(ExitCode::SUCCESS),
-        Err(Failure::Other(text)) => return Err(text),
+        Err(Failure::Other(text)) => return Err(OperateError::Request(text)),
         Err(Failure::Events(error)) => error,
     };
     let resync = "; events may be missing: read the current state, and continue with --since \

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use clap_complete::Shell;
 use clap_mangen::Man;
 
+use super::error::CliError;
 use crate::daemon::startup;
 use crate::usage;
 
@@ -29,16 +30,16 @@ pub(super) enum Command {
 
 impl Command {
     /// `flurm` is the declaration of this program's own command line.
-    pub(super) fn run(self, flurm: clap::Command) -> Result<ExitCode, String> {
+    pub(super) fn run(self, flurm: clap::Command) -> Result<ExitCode, CliError> {
         match self {
             Self::Man { dir } => write_manual(flurm, &dir)
-                .map_err(|error| format!("could not write to {}: {error}", dir.display()))?,
+                .map_err(|source| CliError::WriteManual { dir: dir.to_path_buf(), source })?,
             Self::Completions { shell, program } => {
                 let daemon = usage::programs().into_iter().find(|it| it.get_name() == program);
                 let mut script = Vec::new();
                 clap_complete::generate(shell, &mut daemon.unwrap_or(flurm), program, &mut script);
                 let printed = io::stdout().write_all(&script);
-                printed.map_err(|error| format!("could not print the script: {error}"))?;
+                printed.map_err(CliError::PrintScript)?;
             }
         }
         Ok(ExitCode::SUCCESS)

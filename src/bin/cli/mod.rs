@@ -2,6 +2,7 @@
 
 mod conf_check;
 mod console;
+pub(crate) mod error;
 mod events;
 pub mod explain;
 mod generate;
@@ -17,6 +18,7 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 use clap::{Arg, CommandFactory, Parser, Subcommand};
 
+use self::error::CliError;
 use crate::daemon::startup;
 
 const PROGRAM: &str = "flurm";
@@ -199,37 +201,38 @@ fn parse<P: Parser>(
     P::try_parse_from(argv)
 }
 
-fn execute(cli: Cli) -> Result<ExitCode, String> {
-    let conf = startup::conf_path(cli.conf.as_deref()).map_err(|error| error.to_string());
-    match cli.command {
-        Command::Dev(command) => command.run(),
-        Command::Init(options) => setup::init::run(&conf?, &options),
-        Command::Doctor { json } => setup::doctor::run(&conf?, json),
-        Command::Console(options) => console::run(conf, &options),
+fn execute(cli: Cli) -> Result<ExitCode, CliError> {
+    let conf = startup::conf_path(cli.conf.as_deref());
+    Ok(match cli.command {
+        Command::Dev(command) => command.run()?,
+        Command::Init(options) => setup::init::run(&conf?, &options)?,
+        Command::Doctor { json } => setup::doctor::run(&conf?, json)?,
+        Command::Console(options) => console::run(conf, &options)?,
         Command::Explain { job, json } => conf
+            .map_err(Into::into)
             .and_then(|conf| explain::print(&conf, &job, json))
-            .map_err(|text| format!("could not explain job {job}: {text}")),
-        Command::Events(options) => events::run(&conf?, &options),
+            .map_err(|source| CliError::Explain { job: job.clone(), source })?,
+        Command::Events(options) => events::run(&conf?, &options)?,
         Command::Whatif { record, confs } => {
             let confs = if confs.is_empty() { vec![conf?] } else { confs };
-            print!("{}", whatif::run(&record, &confs)?);
-            Ok(ExitCode::SUCCESS)
+            print!("{}", whatif::run(&record, &confs).map_err(CliError::Whatif)?);
+            ExitCode::SUCCESS
         }
-        Command::Status { json } => operate::status::run(&conf?, json),
-        Command::Upgrade(command) => command.run(&conf?),
-        Command::Node(command) => command.run(&conf?),
-        Command::Backup(options) => operate::backup::run(&conf?, &options),
-        Command::Restore { file, options } => operate::recover::restore(&conf?, &options, &file),
+        Command::Status { json } => operate::status::run(&conf?, json)?,
+        Command::Upgrade(command) => command.run(&conf?)?,
+        Command::Node(command) => command.run(&conf?)?,
+        Command::Backup(options) => operate::backup::run(&conf?, &options)?,
+        Command::Restore { file, options } => operate::recover::restore(&conf?, &options, &file)?,
         Command::Recover { options, skip_entry } => {
-            operate::recover::recover(&conf?, &options, &skip_entry)
+            operate::recover::recover(&conf?, &options, &skip_entry)?
         }
-        Command::Conf(ConfCommand::Check(options)) => Ok(conf_check::run(&conf?, options)),
-        Command::Conf(ConfCommand::Replicated(command)) => command.run(&conf?),
-        Command::Migrate(command) => command.run(&conf?),
-        Command::Wire(wire) => wire.execute(),
-        Command::Generate(command) => command.run(Cli::command()),
-        Command::Version => Ok(print_version()),
-    }
+        Command::Conf(ConfCommand::Check(options)) => conf_check::run(&conf?, options),
+        Command::Conf(ConfCommand::Replicated(command)) => command.run(&conf?)?,
+        Command::Migrate(command) => command.run(&conf?)?,
+        Command::Wire(wire) => wire.execute().map_err(CliError::Wire)?,
+        Command::Generate(command) => command.run(Cli::command())?,
+        Command::Version => print_version(),
+    })
 }
 
 fn print_version() -> ExitCode {

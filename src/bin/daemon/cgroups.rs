@@ -6,8 +6,10 @@ use flurm_conf::CgroupConf;
 use flurm_rt::Env;
 use flurm_rt_tokio::{CgroupSettings, Constraints, Tokio};
 
+use super::error::DaemonError;
 use super::startup;
 use crate::conf_files;
+use crate::conf_files::InvalidConf;
 
 /// Creates the cgroups for jobs and step daemons. Call it before the first process is started.
 ///
@@ -33,14 +35,14 @@ pub fn set_up(env: &Tokio, slurm_conf: &Path, is_reloaded: bool) -> Result<(), S
     Ok(())
 }
 
-fn read(slurm_conf: &Path) -> Result<CgroupSettings, String> {
-    let conf = conf_files::slurm_conf(slurm_conf).map_err(|found| conf_files::errors(&found))?;
+fn read(slurm_conf: &Path) -> Result<CgroupSettings, DaemonError> {
+    let conf = conf_files::slurm_conf(slurm_conf).map_err(InvalidConf::from)?;
     let path = slurm_conf.with_file_name("cgroup.conf");
     if !conf_files::is_present(&path) {
         return Ok(CgroupSettings::default());
     }
     let cgroup = CgroupConf::parse(&conf_files::load, &path.to_string_lossy());
-    let cgroup = cgroup.map_err(|found| conf_files::errors(&found))?;
+    let cgroup = cgroup.map_err(InvalidConf::from)?;
     let constrains = conf.task_plugins.iter().any(|name| name.ends_with("cgroup"));
     Ok(CgroupSettings {
         plugin: cgroup.text("CgroupPlugin").unwrap_or_default().to_owned(),

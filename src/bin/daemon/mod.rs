@@ -4,6 +4,7 @@
 mod build_id;
 pub mod cgroups;
 pub mod debug_flags;
+pub(crate) mod error;
 pub mod guard;
 pub mod logging;
 pub mod own_node;
@@ -26,6 +27,7 @@ use flurm_rt_tokio::{Readiness, Tokio, Users, become_user, detach, silence};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
+use self::error::DaemonError;
 use crate::daemon::logging::{Log, Settings};
 use crate::daemon::startup::PidFile;
 
@@ -116,7 +118,7 @@ impl Daemon {
     where
         F: Future<Output = Result<(), String>> + Send + 'static,
     {
-        self.start(Ready::Started, component).unwrap_or_else(|text| self.fail(&text))
+        self.start(Ready::Started, component).unwrap_or_else(|error| self.fail(&error.to_string()))
     }
 
     /// Like [`Daemon::run`], for a component that reports when it serves, through
@@ -125,7 +127,7 @@ impl Daemon {
     where
         F: Future<Output = Result<(), String>> + Send + 'static,
     {
-        self.start(Ready::Serving, component).unwrap_or_else(|text| self.fail(&text))
+        self.start(Ready::Serving, component).unwrap_or_else(|error| self.fail(&error.to_string()))
     }
 
     fn fail(&self, text: &str) -> ! {
@@ -136,21 +138,18 @@ impl Daemon {
         &self,
         ready: Ready,
         component: impl FnOnce(Tokio, Stop) -> F,
-    ) -> Result<ExitCode, String>
+    ) -> Result<ExitCode, DaemonError>
     where
         F: Future<Output = Result<(), String>> + Send + 'static,
     {
         let is_reloaded = reload::is_reloaded();
         let readiness = match self.mode {
             Mode::Background if is_reloaded => None,
-            Mode::Background => {
-                Some(detach().map_err(|error| format!("could not daemonize: {error}"))?)
-            }
+            Mode::Background => Some(detach().map_err(DaemonError::Detach)?),
             Mode::Foreground | Mode::Systemd => None,
         };
         let pid_file = self.pid_file.as_deref().map(PidFile::write);
-        let log = Log::start_with_syslog(self.log.clone(), self.dial.clone());
-        let log = log.map_err(|error| error.to_string())?;
+        let log = Log::start_with_syslog(self.log.clone(), self.dial.clone())?;
         let nice = self.nice.as_deref().filter(|_| !is_reloaded);
         startup::set_nice(nice).unwrap_or_else(|text| tracing::error!("{text}"));
         if is_reloaded {
@@ -162,7 +161,7 @@ impl Daemon {
             tracing::error!("{text}");
         }
         if self.mode != Mode::Background && !self.small {
-            systemd::start().map_err(|error| format!("could not start a thread: {error}"))?;
+            systemd::start().map_err(DaemonError::Thread)?;
         }
         if !self.small {
             telemetry::start(self.program);
@@ -172,7 +171,7 @@ impl Daemon {
             false => tokio::runtime::Builder::new_multi_thread(),
         };
         let runtime = builder.enable_all().build();
-        let runtime = runtime.map_err(|error| format!("could not start the runtime: {error}"))?;
+        let runtime = runtime.map_err(DaemonError::Runtime)?;
         if let Some(name) = &self.user {
             runtime.block_on(switch_user(name, &self.own_files()))?;
         }
@@ -206,11 +205,11 @@ impl Daemon {
         log: &Log,
         ready: Ready,
         readiness: Option<Readiness>,
-    ) -> Result<(), String>
+    ) -> Result<(), DaemonError>
     where
         F: Future<Output = Result<(), String>> + Send + 'static,
     {
-        let mut signals = Signals::listen().map_err(|error| error.to_string())?;
+        let mut signals = Signals::listen()?;
         let (stop, stopped) = oneshot::channel();
         let stopped: Stop = Box::pin(async {
             // A dropped sender also means stop.
@@ -222,17 +221,17 @@ impl Daemon {
             .try_clone_to_owned()
             .map(std::fs::File::from);
         if readiness.is_some() {
-            silence().map_err(|error| error.to_string())?;
+            silence()?;
         }
         let mut running = tokio::spawn(component(env, stopped));
         tokio::select! {
             ended = &mut running => {
-                let ended = ended.map_err(|error| error.to_string())?;
+                let ended = ended?;
                 if let (Err(text), Mode::Background, Ok(mut errors)) = (&ended, self.mode, errors) {
                     // The log gets the message too.
                     let _ = writeln!(errors, "{}: fatal: {text}", self.program);
                 }
-                return ended;
+                return ended.map_err(DaemonError::Component);
             }
             () = tokio::time::sleep(START_WATCH) => drop(errors),
         }
@@ -240,14 +239,14 @@ impl Daemon {
             systemd::ready(None);
         }
         if let Some(readiness) = readiness {
-            readiness.announce().map_err(|error| error.to_string())?;
+            readiness.announce()?;
         }
         tokio::spawn(async {
             tokio::time::sleep(INHERITED_MAX).await;
             flurm_rt_tokio::reload::close_unused_listeners();
         });
         tokio::select! {
-            ended = &mut running => return ended.map_err(|error| error.to_string())?,
+            ended = &mut running => return ended?.map_err(DaemonError::Component),
             () = signals.until_stop(log, self.bell.as_ref(), &self.dial) => {}
         }
         reload::cancel();
@@ -255,7 +254,7 @@ impl Daemon {
         // Fails harmlessly if the component has just exited.
         let _ = stop.send(());
         match tokio::time::timeout(STOP_TIME_MAX, &mut running).await {
-            Ok(ended) => ended.map_err(|error| error.to_string())?,
+            Ok(ended) => ended?.map_err(DaemonError::Component),
             Err(_) => {
                 tracing::warn!("graceful shutdown timed out after {STOP_TIME_MAX:?}");
                 running.abort();
@@ -291,17 +290,17 @@ fn raise_open_files(is_small: bool) {
 pub(crate) async fn drop_privileges(
     name: &str,
     files: [&Option<PathBuf>; 3],
-) -> Result<(), String> {
+) -> Result<(), DaemonError> {
     switch_user(name, &files.into_iter().flatten().cloned().collect::<Vec<_>>()).await
 }
 
-async fn switch_user(name: &str, files: &[PathBuf]) -> Result<(), String> {
+async fn switch_user(name: &str, files: &[PathBuf]) -> Result<(), DaemonError> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
     }
-    let text = |error: io::Error| format!("could not switch to user {name}: {error}");
-    let user = Users.user_by_name(name).await.map_err(text)?;
-    let user = user.ok_or_else(|| format!("unknown user {name}"))?;
+    let failed = |source| DaemonError::SwitchUser { name: name.to_owned(), source };
+    let user = Users.user_by_name(name).await.map_err(failed)?;
+    let user = user.ok_or_else(|| DaemonError::UnknownUser(name.to_owned()))?;
     if user.uid == 0 {
         return Ok(());
     }
@@ -310,7 +309,7 @@ async fn switch_user(name: &str, files: &[PathBuf]) -> Result<(), String> {
             tracing::error!("could not chown {} to {name}: {error}", file.display());
         }
     }
-    become_user(&user).map_err(text)
+    become_user(&user).map_err(failed)
 }
 
 struct Signals {

@@ -12,7 +12,9 @@ use flurm_node::machine;
 use flurm_rt::{Clock, Env, Net};
 use flurm_rt_tokio::Tokio;
 
+use super::error::FetchError;
 use crate::conf_files;
+use crate::conf_files::InvalidConf;
 use crate::daemon::startup;
 
 /// Default port for `--conf-server`.
@@ -159,7 +161,7 @@ pub fn fetch_conf(
     let (env, mut pause) = (Tokio::new(), FETCH_PAUSE_MIN);
     loop {
         match runtime.block_on(fetch_once(&env, &servers, authinfo.value("socket"))) {
-            Ok(files) => return runtime.block_on(write_cache(&env, &files, node)),
+            Ok(files) => return Ok(runtime.block_on(write_cache(&env, &files, node))?),
             Err(text) => eprintln!("flurmd: could not get the configuration: {text}; retrying"),
         }
         std::thread::sleep(pause);
@@ -171,7 +173,7 @@ async fn fetch_once(
     env: &Tokio,
     servers: &[(String, u16)],
     socket: Option<&str>,
-) -> Result<Vec<configless::File>, String> {
+) -> Result<Vec<configless::File>, FetchError> {
     let (own, mut failures) = (startup::own(), Vec::new());
     for (host, port) in servers {
         let addrs = env.net().resolve(host, *port).await;
@@ -183,18 +185,21 @@ async fn fetch_once(
             }
         }
     }
-    Err(failures.join("; "))
+    Err(FetchError::NoServer(failures))
 }
 
 /// Parses a comma-separated list of `host[:port]` or `[address]:port`.
-fn split_servers(servers: &str) -> Result<Vec<(String, u16)>, String> {
+fn split_servers(servers: &str) -> Result<Vec<(String, u16)>, FetchError> {
     let split = |server: &str| {
         if let Ok(addr) = server.parse::<SocketAddr>() {
             return Ok((addr.ip().to_string(), addr.port()));
         }
         match server.split_once(':') {
             Some((host, port)) if !port.contains(':') => {
-                let port = port.parse().map_err(|_| format!("{server}: invalid port {port}"))?;
+                let port = port.parse().map_err(|_| FetchError::InvalidPort {
+                    server: server.to_owned(),
+                    port: port.to_owned(),
+                })?;
                 Ok((host.to_owned(), port))
             }
             _ => Ok((server.to_owned(), PORT_DEFAULT)),
@@ -208,14 +213,14 @@ async fn write_cache(
     env: &Tokio,
     files: &[configless::File],
     node: Option<&str>,
-) -> Result<PathBuf, String> {
+) -> Result<PathBuf, FetchError> {
     let find_file = |name: &str| {
         let base = name.rsplit('/').next().unwrap_or(name);
         let file = files.iter().find(|file| file.name == base);
         file.map(|file| file.text.clone()).ok_or_else(|| "not sent by the controller".to_owned())
     };
     let conf = flurm_conf::parse(&find_file, "slurm.conf");
-    let conf = conf.map_err(|found| crate::conf_files::errors(&found))?;
+    let conf = conf.map_err(InvalidConf::from)?;
     let pattern = &conf.paths.slurmd_spool_pattern;
     let spool = PathBuf::from(match find(&conf, node) {
         Ok(node) => Paths::for_node(pattern, node),
@@ -226,7 +231,7 @@ async fn write_cache(
         }
     });
     let cache = spool.join(configless::CACHE_DIR);
-    configless::write_cache(env, &cache, files).await?;
+    configless::write_cache(env, &cache, files).await.map_err(FetchError::Cache)?;
     Ok(cache.join("slurm.conf"))
 }
 
@@ -242,7 +247,7 @@ mod tests {
         assert_eq!(split("c1:7000, 10.0.0.1").unwrap(), [of("c1", 7000), of("10.0.0.1", 6817)]);
         assert_eq!(split("[::1]:7000,::2").unwrap(), [of("::1", 7000), of("::2", 6817)]);
         assert_eq!(split(",").unwrap(), []);
-        assert!(split("c1:port").unwrap_err().contains("invalid port"));
+        assert!(split("c1:port").unwrap_err().to_string().contains("invalid port"));
     }
 
     #[test]

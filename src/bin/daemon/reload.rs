@@ -20,6 +20,7 @@ use flurm_raft::Pending;
 use flurm_rt_tokio::Tokio;
 use flurm_rt_tokio::reload::{self, Listeners};
 
+use super::error::DaemonError;
 use crate::daemon::{guard, startup, systemd, telemetry};
 
 /// The working directory of the first executable, against which relative paths stay resolved.
@@ -90,7 +91,7 @@ pub fn absolute(path: impl AsRef<Path>) -> io::Result<PathBuf> {
 
 /// Executes the installed binary if the daemon has ended for that. If that fails, the running one
 /// starts again, so that the service goes on.
-pub(super) fn exec_if_prepared() -> Result<(), String> {
+pub(super) fn exec_if_prepared() -> Result<(), DaemonError> {
     let Some(process) = PROCESS.get() else { return Ok(()) };
     let prepared = process.listeners.lock().take();
     let Some(listeners) = prepared else { return Ok(()) };
@@ -98,7 +99,7 @@ pub(super) fn exec_if_prepared() -> Result<(), String> {
     let error = listeners.exec(&mut process.command(&process.installed));
     tracing::error!("could not execute {}: {error}", process.installed.display());
     let error = listeners.exec(&mut process.command(Path::new("/proc/self/exe")));
-    Err(format!("could not execute the running binary either: {error}"))
+    Err(DaemonError::Exec(error))
 }
 
 impl Process {

@@ -1,10 +1,12 @@
 //! `flurmctld`: the controller daemon. Several instances, usually three, replicate the cluster
 //! state.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use flurm_bin::arguments::{Getopt, UsageError};
+use flurm_bin::conf_files::InvalidConf;
 use flurm_bin::daemon::{Daemon, Mode, guard};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, reload, startup, usage};
@@ -19,6 +21,25 @@ use flurm_rt_tokio::Allocator;
 static ALLOCATOR: Allocator = Allocator;
 
 const PROGRAM: &str = "flurmctld";
+
+/// Why `flurmctld` cannot start.
+#[derive(Debug, thiserror::Error)]
+enum StartError {
+    #[error(
+        "-i is not supported: corrupt state is never ignored. Remove this controller's data \
+         directory to restore the state from its peers, or see `flurm recover --help`"
+    )]
+    IgnoreStateErrors,
+    #[error("SlurmctldDebug: unknown level {0:?}")]
+    LogLevel(String),
+    /// No working directory is usable.
+    #[error("{0}")]
+    WorkDir(String),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    InvalidConf(#[from] InvalidConf),
+}
 
 /// The parsed command line; see [`usage::flurmctld`].
 struct Args {
@@ -116,7 +137,7 @@ fn main() -> ExitCode {
                 controller::run_as(env, options, Replicated, process, stop).await
             })
         }
-        Err(text) => startup::fail(PROGRAM, &text),
+        Err(error) => startup::fail(PROGRAM, &error.to_string()),
     }
 }
 
@@ -127,17 +148,13 @@ fn has_slurm_state(path: &Path) -> bool {
 }
 
 /// Returns the daemon settings, the path of slurm.conf and the `--host` name.
-fn prepare(args: &Args) -> Result<(Daemon, PathBuf, Option<String>), String> {
+fn prepare(args: &Args) -> Result<(Daemon, PathBuf, Option<String>), StartError> {
     // With -c, no job or node is recovered, so -i has nothing to ignore.
     if args.ignore_state_errors && !args.clear_state {
-        return Err(
-            "-i is not supported: corrupt state is never ignored. Remove this controller's \
-                    data directory to restore the state from its peers, or see `flurm recover --help`"
-                .to_owned(),
-        );
+        return Err(StartError::IgnoreStateErrors);
     }
-    let path = startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?;
-    let conf = conf_files::slurm_conf(&path).map_err(|found| conf_files::errors(&found))?;
+    let path = startup::conf_path(args.conf.as_deref())?;
+    let conf = conf_files::slurm_conf(&path).map_err(InvalidConf::from)?;
     conf_files::select_log_format(&path, &conf);
     let mode = Mode::of(args.foreground, args.systemd);
     let daemon = Daemon {
@@ -154,16 +171,17 @@ fn prepare(args: &Args) -> Result<(Daemon, PathBuf, Option<String>), String> {
     };
     if args.change_directory || args.systemd {
         let fallback = Some(conf.paths.state_save_location.as_str());
-        startup::change_directory(daemon.log.file.as_deref(), fallback)?;
+        startup::change_directory(daemon.log.file.as_deref(), fallback)
+            .map_err(StartError::WorkDir)?;
     }
     Ok((daemon, path, args.host.clone()))
 }
 
-fn log(args: &Args, conf: &Conf, mode: Mode) -> Result<Settings, String> {
+fn log(args: &Args, conf: &Conf, mode: Mode) -> Result<Settings, StartError> {
     let file = args.log_file.as_deref().unwrap_or(&conf.paths.slurmctld_log_file);
     let level = conf.text("SlurmctldDebug");
     let verbosity = Verbosity::parse(level);
-    let verbosity = verbosity.ok_or_else(|| format!("SlurmctldDebug: unknown level {level:?}"))?;
+    let verbosity = verbosity.ok_or_else(|| StartError::LogLevel(level.to_owned()))?;
     Ok(Settings {
         program: PROGRAM,
         file: startup::file(file),

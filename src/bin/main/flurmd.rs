@@ -1,9 +1,11 @@
 //! `flurmd`: the node daemon. It runs jobs through `flurmstepd`, which survives its restarts.
 
+use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use flurm_bin::arguments::{Getopt, UsageError};
+use flurm_bin::conf_files::InvalidConf;
 use flurm_bin::daemon::{Daemon, Mode, cgroups};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, own_node, reload, startup, usage};
@@ -13,6 +15,27 @@ use flurm_host::{LogControl, Notify, Role, node};
 use rustix::mm::{MlockAllFlags, mlockall};
 
 const PROGRAM: &str = "flurmd";
+
+/// Why `flurmd` cannot start.
+#[derive(Debug, thiserror::Error)]
+enum StartError {
+    #[error("could not find flurmstepd: {0}")]
+    LocateStepd(#[source] io::Error),
+    #[error("step daemon not found at {0}")]
+    StepdMissing(PathBuf),
+    #[error("SlurmdDebug: unknown level {0:?}")]
+    LogLevel(String),
+    /// No working directory is usable.
+    #[error("{0}")]
+    WorkDir(String),
+    /// This node's configuration cannot be fetched, made or found.
+    #[error("{0}")]
+    OwnNode(String),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    InvalidConf(#[from] InvalidConf),
+}
 
 /// The parsed command line; see [`usage::flurmd`].
 struct Args {
@@ -135,7 +158,7 @@ fn main() -> ExitCode {
                 node::run_as(env, options, process, stop).await
             })
         }
-        Err(text) => startup::fail(PROGRAM, &text),
+        Err(error) => startup::fail(PROGRAM, &error.to_string()),
     }
 }
 
@@ -148,19 +171,21 @@ struct Prepared {
     dynamic: Option<String>,
 }
 
-fn prepare(args: &Args) -> Result<(Daemon, Prepared), String> {
+fn prepare(args: &Args) -> Result<(Daemon, Prepared), StartError> {
     let path = match args.conf_server.as_deref() {
         Some(servers) => {
-            own_node::fetch_conf(servers, args.authinfo.as_deref(), args.node.as_deref())?
+            own_node::fetch_conf(servers, args.authinfo.as_deref(), args.node.as_deref())
+                .map_err(StartError::OwnNode)?
         }
-        None => startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?,
+        None => startup::conf_path(args.conf.as_deref())?,
     };
     let (path, dynamic) = match args.dynamic {
         false => (path, None),
-        true => own_node::make(&path, args.node.as_deref(), args.node_conf.as_deref())?,
+        true => own_node::make(&path, args.node.as_deref(), args.node_conf.as_deref())
+            .map_err(StartError::OwnNode)?,
     };
-    let conf = conf_files::slurm_conf(&path).map_err(|found| conf_files::errors(&found))?;
-    let node = own_node::find(&conf, args.node.as_deref())?;
+    let conf = conf_files::slurm_conf(&path).map_err(InvalidConf::from)?;
+    let node = own_node::find(&conf, args.node.as_deref()).map_err(StartError::OwnNode)?;
     conf_files::select_log_format(&path, &conf);
     let mode = Mode::of(args.foreground, args.systemd);
     let daemon = Daemon {
@@ -180,13 +205,14 @@ fn prepare(args: &Args) -> Result<(Daemon, Prepared), String> {
         Some(path) => reload::absolute(path),
         None => std::env::current_exe().map(|own| own.with_file_name("flurmstepd")),
     };
-    let stepd = stepd.map_err(|error| format!("could not find flurmstepd: {error}"))?;
+    let stepd = stepd.map_err(StartError::LocateStepd)?;
     if !stepd.exists() {
-        return Err(format!("step daemon not found at {}", stepd.display()));
+        return Err(StartError::StepdMissing(stepd.to_path_buf()));
     }
     if args.change_directory || args.systemd {
         let spool = conf.paths.slurmd_spool_dir(node);
-        startup::change_directory(daemon.log.file.as_deref(), Some(&spool))?;
+        startup::change_directory(daemon.log.file.as_deref(), Some(&spool))
+            .map_err(StartError::WorkDir)?;
     }
     Ok((
         daemon,
@@ -194,11 +220,11 @@ fn prepare(args: &Args) -> Result<(Daemon, Prepared), String> {
     ))
 }
 
-fn log(args: &Args, conf: &Conf, node: &NodeConf, mode: Mode) -> Result<Settings, String> {
+fn log(args: &Args, conf: &Conf, node: &NodeConf, mode: Mode) -> Result<Settings, StartError> {
     let own = Paths::for_node(&conf.paths.slurmd_log_file, node);
     let level = conf.text("SlurmdDebug");
     let verbosity = Verbosity::parse(level);
-    let verbosity = verbosity.ok_or_else(|| format!("SlurmdDebug: unknown level {level:?}"))?;
+    let verbosity = verbosity.ok_or_else(|| StartError::LogLevel(level.to_owned()))?;
     Ok(Settings {
         program: PROGRAM,
         file: startup::file(args.log_file.as_deref().unwrap_or(&own)),

@@ -1,9 +1,11 @@
 //! `flurmdbd`: the accounting daemon, a replacement for slurmdbd on PostgreSQL or SQLite.
 
+use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use flurm_bin::arguments::{Getopt, UsageError};
+use flurm_bin::conf_files::InvalidConf;
 use flurm_bin::daemon::{Daemon, Mode};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, reload, startup, usage};
@@ -12,6 +14,17 @@ use flurm_host::dbd::daemon;
 use flurm_host::{LogControl, Notify};
 
 const PROGRAM: &str = "flurmdbd";
+
+/// Why `slurmdbd.conf` cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum StartError {
+    #[error("{0}")]
+    Storage(Box<flurm_conf::Diagnostic>),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    InvalidConf(#[from] InvalidConf),
+}
 
 /// The parsed command line; see [`usage::flurmdbd`].
 struct Args {
@@ -65,7 +78,8 @@ fn main() -> ExitCode {
         println!("{text}");
         return ExitCode::SUCCESS;
     }
-    let (path, conf) = read_conf(&args).unwrap_or_else(|text| startup::fail(PROGRAM, &text));
+    let (path, conf) =
+        read_conf(&args).unwrap_or_else(|error| startup::fail(PROGRAM, &error.to_string()));
     if args.check {
         return executable.report(None);
     }
@@ -77,7 +91,7 @@ fn main() -> ExitCode {
     let process = process(&args, &conf);
     if args.change_directory || args.systemd {
         startup::change_directory(process.log.file.as_deref(), None)
-            .unwrap_or_else(|text| startup::fail(PROGRAM, &text));
+            .unwrap_or_else(|error| startup::fail(PROGRAM, &error.to_string()));
     }
     let (reload, log) = (process.bell.clone().unwrap_or_default(), process.dial.clone());
     // Not `serve`: units that are ordered after this one must not wait for a database that is down.
@@ -87,14 +101,14 @@ fn main() -> ExitCode {
     })
 }
 
-fn read_conf(args: &Args) -> Result<(PathBuf, DbdConf), String> {
-    let mut path = startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?;
+fn read_conf(args: &Args) -> Result<(PathBuf, DbdConf), StartError> {
+    let mut path = startup::conf_path(args.conf.as_deref())?;
     if args.conf.is_none() {
         path.set_file_name("slurmdbd.conf");
     }
     let conf = DbdConf::parse(&conf_files::load, &path.to_string_lossy());
-    let conf = conf.map_err(|found| conf_files::errors(&found))?;
-    conf.storage().map_err(|error| error.to_string())?;
+    let conf = conf.map_err(InvalidConf::from)?;
+    conf.storage().map_err(StartError::Storage)?;
     Ok((path, conf))
 }
 

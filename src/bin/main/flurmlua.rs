@@ -15,8 +15,10 @@ fn main() -> ExitCode {
         [option, file] if option == "--check" => {
             lua::Engine::for_script(file).map(|engine| println!("{engine}"))
         }
-        [option, file] if option == "--job-submit" => lua::serve_job_submit(file),
-        [option] if option == "--site-factor" => lua::serve_site_factor(),
+        [option, file] if option == "--job-submit" => {
+            lua::serve_job_submit(file).map_err(String::from)
+        }
+        [option] if option == "--site-factor" => lua::serve_site_factor().map_err(String::from),
         [option] if option == "-h" || option == "--help" => {
             println!("{}", usage::help(usage::flurmlua()));
             Ok(())

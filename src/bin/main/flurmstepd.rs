@@ -2,11 +2,14 @@
 //!
 //! Only `flurmd` starts it; its arguments are an internal interface.
 
+use std::env::VarError;
+use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use flurm_bin::arguments::{Getopt, UsageError};
+use flurm_bin::conf_files::InvalidConf;
 use flurm_bin::daemon::{Daemon, Mode, Stop};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, own_node, startup, usage};
@@ -20,6 +23,31 @@ const PROGRAM: &str = "flurmstepd";
 
 /// Time after which a running step daemon drops the code pages that it used for startup.
 const START_MAX: Duration = Duration::from_secs(2);
+
+/// Why `flurmstepd` cannot start.
+#[derive(Debug, thiserror::Error)]
+enum StartError {
+    #[error("open-file limit: {0}")]
+    OpenFiles(#[source] io::Error),
+    #[error("--spank: `{0}` is not one of slurmd, prolog, epilog")]
+    SpankContext(String),
+    #[error("--spank {context} needs a number in {name}")]
+    SpankVariable { context: String, name: String },
+    #[error("SlurmdDebug: unknown level {0:?}")]
+    LogLevel(String),
+    /// This node's configuration cannot be loaded.
+    #[error("{0}")]
+    Setup(String),
+    /// Reported by the PMIx server.
+    #[error("{0}")]
+    Pmix(String),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Var(#[from] VarError),
+    #[error(transparent)]
+    InvalidConf(#[from] InvalidConf),
+}
 
 /// The parsed command line; see [`usage::flurmstepd`].
 struct Args {
@@ -72,11 +100,12 @@ fn main() -> ExitCode {
     if args.pmix {
         return match serve_pmix() {
             Ok(()) => ExitCode::SUCCESS,
-            Err(text) => startup::fail(PROGRAM, &text),
+            Err(error) => startup::fail(PROGRAM, &error.to_string()),
         };
     }
     if let Some(context) = &args.spank {
-        return run_spank(&args, context).unwrap_or_else(|text| startup::fail(PROGRAM, &text));
+        return run_spank(&args, context)
+            .unwrap_or_else(|error| startup::fail(PROGRAM, &error.to_string()));
     }
     if args.fork_server.is_some() {
         return match run_fork_server(&args) {
@@ -84,7 +113,7 @@ fn main() -> ExitCode {
                 run(daemon, Some(setup), &Args::parse(argv))
             }
             Ok(None) => ExitCode::SUCCESS,
-            Err(text) => startup::fail(PROGRAM, &text),
+            Err(error) => startup::fail(PROGRAM, &error.to_string()),
         };
     }
     if let Ok(connection) = std::env::var(flurm_rt_tokio::HANDED)
@@ -94,7 +123,7 @@ fn main() -> ExitCode {
     }
     match prepare(&args) {
         Ok(daemon) => run(daemon, None, &args),
-        Err(text) => startup::fail(PROGRAM, &text),
+        Err(error) => startup::fail(PROGRAM, &error.to_string()),
     }
 }
 
@@ -145,35 +174,36 @@ struct Forked {
 }
 
 /// Loads the shared configuration and runs the fork server. Returns `Some` in each child.
-fn run_fork_server(args: &Args) -> Result<Option<Forked>, String> {
+fn run_fork_server(args: &Args) -> Result<Option<Forked>, StartError> {
     let daemon = prepare(args)?;
-    let conf = startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| error.to_string())?;
-    let setup = runtime.block_on(stepd::load(Tokio::new(), &conf, &startup::own()))?;
+    let conf = startup::conf_path(args.conf.as_deref())?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let setup = runtime
+        .block_on(stepd::load(Tokio::new(), &conf, &startup::own()))
+        .map_err(StartError::Setup)?;
     setup.env().proc().look();
     // Joins the runtime's threads, which must be gone before forking.
     drop(runtime);
-    let channel = std::env::var(flurm_rt_tokio::NURSERY).map_err(|error| error.to_string())?;
-    let argv = flurm_rt_tokio::serve_as_nursery(&channel, c"flurmstepd");
-    let argv = argv.map_err(|error| error.to_string())?;
+    let channel = std::env::var(flurm_rt_tokio::NURSERY)?;
+    let argv = flurm_rt_tokio::serve_as_nursery(&channel, c"flurmstepd")?;
     Ok(argv.map(|argv| Forked { daemon, setup, argv }))
 }
 
 /// Runs the PMIx server for another step daemon.
-fn serve_pmix() -> Result<(), String> {
+fn serve_pmix() -> Result<(), StartError> {
     // Every task connects to it.
-    flurm_rt_tokio::raise_open_files().map_err(|error| format!("open-file limit: {error}"))?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| error.to_string())?;
+    flurm_rt_tokio::raise_open_files().map_err(StartError::OpenFiles)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (orders, events) = (tokio::io::stdin(), tokio::io::stdout());
-    runtime.block_on(pmix_server::serve::<TokioRuntime, OpenPmix>(orders, events))
+    runtime
+        .block_on(pmix_server::serve::<TokioRuntime, OpenPmix>(orders, events))
+        .map_err(StartError::Pmix)
 }
 
 /// Runs the SPANK plugins in a context without a step.
-fn run_spank(args: &Args, context: &str) -> Result<ExitCode, String> {
-    let path = startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?;
-    let conf = conf_files::slurm_conf(&path).map_err(|found| conf_files::errors(&found))?;
+fn run_spank(args: &Args, context: &str) -> Result<ExitCode, StartError> {
+    let path = startup::conf_path(args.conf.as_deref())?;
+    let conf = conf_files::slurm_conf(&path).map_err(InvalidConf::from)?;
     let daemon = daemon_of(args, &path, &conf)?;
     let callback = match context {
         "prolog" => Callback::JobProlog,
@@ -185,11 +215,14 @@ fn run_spank(args: &Args, context: &str) -> Result<ExitCode, String> {
                     .await
             }));
         }
-        _ => return Err(format!("--spank: `{context}` is not one of slurmd, prolog, epilog")),
+        _ => return Err(StartError::SpankContext(context.to_owned())),
     };
     let number = |name| {
         let value = std::env::var(name).ok().and_then(|text| text.parse().ok());
-        value.ok_or_else(|| format!("--spank {context} needs a number in {name}"))
+        value.ok_or_else(|| StartError::SpankVariable {
+            context: context.to_owned(),
+            name: String::from(name),
+        })
     };
     let job = [number("SLURM_JOB_ID")?, number("SLURM_JOB_UID")?, number("SLURM_JOB_GID")?];
     Ok(daemon.run(move |env, stop| async move {
@@ -216,18 +249,18 @@ async fn parent_ends(stop: Stop) {
 }
 
 /// Builds the daemon settings.
-fn prepare(args: &Args) -> Result<Daemon, String> {
-    let path = startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?;
-    let conf = conf_files::slurm_conf(&path).map_err(|found| conf_files::errors(&found))?;
+fn prepare(args: &Args) -> Result<Daemon, StartError> {
+    let path = startup::conf_path(args.conf.as_deref())?;
+    let conf = conf_files::slurm_conf(&path).map_err(InvalidConf::from)?;
     daemon_of(args, &path, &conf)
 }
 
-fn daemon_of(args: &Args, path: &std::path::Path, conf: &Conf) -> Result<Daemon, String> {
+fn daemon_of(args: &Args, path: &std::path::Path, conf: &Conf) -> Result<Daemon, StartError> {
     conf_files::select_log_format(path, conf);
-    let node = own_node::find(conf, args.node.as_deref())?;
+    let node = own_node::find(conf, args.node.as_deref()).map_err(StartError::Setup)?;
     let level = conf.text("SlurmdDebug");
     let verbosity = Verbosity::parse(level);
-    let verbosity = verbosity.ok_or_else(|| format!("SlurmdDebug: unknown level {level:?}"))?;
+    let verbosity = verbosity.ok_or_else(|| StartError::LogLevel(level.to_owned()))?;
     let log = Settings {
         program: PROGRAM,
         file: startup::file(&Paths::for_node(&conf.paths.slurmd_log_file, node)),

@@ -30,6 +30,32 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// How long a controller may send nothing.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
+/// Why a backup cannot be downloaded or read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BackupError {
+    #[error("not a FLURM backup")]
+    NotABackup,
+    #[error("the backup has the format of a newer release")]
+    NewerFormat,
+    #[error("the backup is damaged or incomplete")]
+    Damaged,
+    #[error("could not write the file: {0}")]
+    Write(#[source] io::Error),
+    #[error("the transfer was interrupted; see the controller's log")]
+    Interrupted,
+    /// A record cannot be decoded.
+    #[error("{0}")]
+    Record(String),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl From<BackupError> for String {
+    fn from(error: BackupError) -> Self {
+        error.to_string()
+    }
+}
+
 /// The first record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
@@ -85,17 +111,15 @@ struct Frames {
     has_ended: bool,
 }
 
-const DAMAGED: &str = "the backup is damaged or incomplete";
-
 impl Frames {
     /// Consumes bytes, and returns the records that they complete, still encoded.
-    fn push(&mut self, bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+    fn push(&mut self, bytes: &[u8]) -> Result<Vec<Vec<u8>>, BackupError> {
         self.buffer.extend_from_slice(bytes);
         if !self.has_begun && PREAMBLE_BYTES <= self.buffer.len() {
             match self.take(PREAMBLE_BYTES).split_at(MAGIC.len()) {
-                (magic, _) if magic != MAGIC => return Err("not a FLURM backup".to_owned()),
+                (magic, _) if magic != MAGIC => return Err(BackupError::NotABackup),
                 (_, format) if format != FORMAT.to_le_bytes() => {
-                    return Err("the backup has the format of a newer release".to_owned());
+                    return Err(BackupError::NewerFormat);
                 }
                 _ => self.has_begun = true,
             }
@@ -107,14 +131,14 @@ impl Frames {
                 break;
             }
             if RECORD_BYTES_MAX < length {
-                return Err(DAMAGED.to_owned());
+                return Err(BackupError::Damaged);
             }
             let record = self.take(4 + length).split_off(4);
             self.has_ended = record == codec::encode(&Record::End);
             records.push(record);
         }
         if self.has_ended && CHECKSUM_BYTES < self.buffer.len() {
-            return Err(DAMAGED.to_owned());
+            return Err(BackupError::Damaged);
         }
         Ok(records)
     }
@@ -125,11 +149,11 @@ impl Frames {
         taken
     }
 
-    fn finish(&self) -> Result<(), String> {
+    fn finish(&self) -> Result<(), BackupError> {
         match self.has_ended && self.hash.clone().finalize()[..] == self.buffer[..] {
             true => Ok(()),
-            false if self.has_begun => Err(DAMAGED.to_owned()),
-            false => Err("not a FLURM backup".to_owned()),
+            false if self.has_begun => Err(BackupError::Damaged),
+            false => Err(BackupError::NotABackup),
         }
     }
 }
@@ -143,16 +167,15 @@ pub(crate) struct Reader<'a, F> {
 
 impl<'a, F: File> Reader<'a, F> {
     /// Reads the whole file to compare its checksum, so that no damaged record is ever decoded.
-    pub(crate) async fn verified(file: &'a F) -> Result<Self, String> {
+    pub(crate) async fn verified(file: &'a F) -> Result<Self, BackupError> {
         let start = || Self { file, offset: 0, frames: Frames::default() };
         let mut reader = start();
         while reader.next_encoded().await?.is_some() {}
         Ok(start())
     }
 
-    async fn next_encoded(&mut self) -> Result<Option<Vec<Vec<u8>>>, String> {
-        let chunk = self.file.read_at(self.offset, CHUNK_BYTES).await;
-        let chunk = chunk.map_err(|error| error.to_string())?;
+    async fn next_encoded(&mut self) -> Result<Option<Vec<Vec<u8>>>, BackupError> {
+        let chunk = self.file.read_at(self.offset, CHUNK_BYTES).await?;
         self.offset += chunk.len() as u64;
         match chunk.is_empty() {
             true => self.frames.finish().map(|()| None),
@@ -161,8 +184,10 @@ impl<'a, F: File> Reader<'a, F> {
     }
 
     /// The next records; `None` at the end of the file.
-    pub(crate) async fn next(&mut self) -> Result<Option<Vec<Record>>, String> {
-        let decode = |all: Vec<Vec<u8>>| all.iter().map(|bytes| codec::decode(bytes)).collect();
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<Record>>, BackupError> {
+        let decode = |all: Vec<Vec<u8>>| {
+            all.iter().map(|bytes| codec::decode(bytes).map_err(BackupError::Record)).collect()
+        };
         self.next_encoded().await?.map(decode).transpose()
     }
 }
@@ -210,16 +235,16 @@ pub async fn download<E: Env>(client: &Client<E>, file: &impl File) -> Result<He
 async fn receive<E: Env>(
     mut stream: <E::Net as flurm_rt::Net>::Stream,
     file: &impl File,
-) -> Result<(), String> {
+) -> Result<(), BackupError> {
     let (mut frames, mut offset) = (Frames::default(), 0);
-    let unwritable = |error: io::Error| format!("could not write the file: {error}");
+    let unwritable = |error: io::Error| BackupError::Write(error);
     file.set_len(0).await.map_err(unwritable)?;
     loop {
         let mut chunk = Vec::with_capacity(CHUNK_BYTES);
         match E::Rt::timeout(SILENCE_MAX, stream.read_buf(&mut chunk)).await {
             Ok(Ok(1..)) => {}
             Ok(Ok(0)) if frames.finish().is_ok() => return file.sync().await.map_err(unwritable),
-            _ => return Err("the transfer was interrupted; see the controller's log".to_owned()),
+            _ => return Err(BackupError::Interrupted),
         }
         frames.push(&chunk)?;
         let len = chunk.len() as u64;
@@ -247,13 +272,13 @@ mod tests {
         records().iter().flat_map(|record| encoder.encode(record).unwrap()).collect()
     }
 
-    fn read(bytes: &[u8]) -> Result<Vec<Record>, String> {
+    fn read(bytes: &[u8]) -> Result<Vec<Record>, BackupError> {
         let (mut frames, mut all) = (Frames::default(), Vec::new());
         for piece in bytes.chunks(5) {
             all.extend(frames.push(piece)?);
         }
         frames.finish()?;
-        all.iter().map(|bytes| codec::decode(bytes)).collect()
+        all.iter().map(|bytes| codec::decode(bytes).map_err(BackupError::Record)).collect()
     }
 
     #[test]
@@ -262,7 +287,7 @@ mod tests {
                       02010a0204666976650100000003d8dab1d732279ddf2937f0d9f9480cc60a10c4228ef3b1870bf7\
                       3049f09e5edf";
         assert_eq!(flurm_base::hex::encode(&file()), golden);
-        assert_eq!(read(&file()), Ok(records()));
+        assert_eq!(read(&file()).unwrap(), records());
     }
 
     #[test]

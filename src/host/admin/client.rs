@@ -208,7 +208,7 @@ impl<E: Env> Client<E> {
         let is_storage = to.port == flurm_ctld::accounting::storage_port(&self.conf);
         let storage = is_storage.then_some(&*self.conf);
         let signed = sign(&self.env, &self.caller, self.settings.clone(), storage, MSG_TYPE, &body);
-        let block = signed.await.map_err(CallError::Unreachable)?;
+        let block = signed.await.map_err(|error| CallError::Unreachable(error.to_string()))?;
         let bytes = frame::build(Header::new(Release::NEWEST, MSG_TYPE), Some(&block), &body);
         match open_with_frame(&self.env, addr, &bytes, wait).await {
             Ok((reply, stream)) => Ok((decode(&reply)?, stream)),

@@ -8,6 +8,7 @@ use flurm_raft::{ApplyProgress, Pending};
 use serde::{Deserialize, Serialize};
 
 use super::DaemonInfo;
+use super::error::RequestError;
 
 /// The identity of an executable.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,17 +115,26 @@ pub(crate) fn describe(executable: &dyn Executable, started: Time, is_ready: boo
 pub(crate) async fn check_installed(
     executable: &dyn Executable,
     cluster_version: u8,
-) -> Result<Build, String> {
-    let (running, build) = (executable.running(), executable.check_installed().await?);
+) -> Result<Build, RequestError> {
+    let (running, build) = (
+        executable.running(),
+        executable.check_installed().await.map_err(RequestError::Executable)?,
+    );
     let Build { program, version, cluster_version_min: min, cluster_version_max: max } = &build;
     if *program != running.program {
-        return Err(format!("the installed executable is {program}, not {}", running.program));
+        return Err(RequestError::OtherProgram {
+            installed: program.clone(),
+            running: running.program.clone(),
+        });
     }
     if !(*min..=*max).contains(&cluster_version) {
-        return Err(format!(
-            "the installed {program} {version} supports cluster versions {min} to {max}, and the \
-             cluster has version {cluster_version}"
-        ));
+        return Err(RequestError::UnsupportedVersion {
+            program: program.clone(),
+            version: version.clone(),
+            min: *min,
+            max: *max,
+            cluster_version,
+        });
     }
     Ok(build)
 }

@@ -5,6 +5,7 @@
 
 pub mod backup;
 mod client;
+pub(crate) mod error;
 pub mod events;
 mod executable;
 pub mod health;

@@ -7,7 +7,7 @@ use flurm_wire::{Frame, Header, Release, frame};
 use serde::{Deserialize, Serialize};
 
 use super::Build;
-use crate::admin::RefusalCode;
+use super::error::RequestError;
 use crate::auth::{Auth, Verified};
 use crate::net::frame_io::write_frame;
 
@@ -197,21 +197,20 @@ pub(crate) fn parse<E: Env>(
     auth: &Auth<E>,
     frame: &Frame<'_>,
     verified: &Verified,
-) -> Result<Request, String> {
+) -> Result<Request, RequestError> {
     if verified.replayed {
-        return Err("replayed credential".to_owned());
+        return Err(RequestError::Replayed);
     }
     let (uid, length) = (verified.identity.uid, frame.body.len());
     let most = if auth.is_slurm_user(uid) { REQUEST_BYTES_MAX } else { USER_REQUEST_BYTES_MAX };
     if length > most {
-        return Err(format!("request: {length} bytes exceed the limit of {most}"));
+        return Err(RequestError::TooLarge { length, max: most });
     }
-    let request: Request =
-        serde_json::from_slice(frame.body).map_err(|_| RefusalCode::UnknownToDaemon.encode())?;
+    let request: Request = serde_json::from_slice(frame.body).map_err(RequestError::Unknown)?;
     if !request.is_public() && !auth.is_slurm_user(uid) {
         let request = format!("{request:?}");
         tracing::warn!(uid, "refused {request:.200}: not SlurmUser or root");
-        return Err("permission denied: only SlurmUser and root may do this".to_owned());
+        return Err(RequestError::PermissionDenied);
     }
     Ok(request)
 }

@@ -20,6 +20,40 @@ const LEADER_WAIT: Duration = Duration::from_secs(90);
 const FANOUT_MAX: usize = 64;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Why a rolling reload stops.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RolloutError {
+    #[error("no state digest from {0}")]
+    NoDigest(String),
+    #[error("after reloading {name}: {source}")]
+    AfterReload { name: String, source: Box<Self> },
+    #[error("the state of {0} differs from the leader's")]
+    Diverged(String),
+    #[error("{name}: {source}")]
+    Daemon { name: String, source: Box<Self> },
+    #[error("it has not reloaded")]
+    NotReloaded,
+    #[error("it has reloaded, but is not ready")]
+    NotReady,
+    #[error("it does not respond after its reload: {0}")]
+    Silent(#[source] CallError),
+    #[error("it could not execute the installed binary; see its log")]
+    ExecFailed,
+    #[error("{}", .0.join("; "))]
+    Unhealthy(Vec<String>),
+    /// No controller answered the request for state digests.
+    #[error("{0}")]
+    Verification(String),
+    #[error(transparent)]
+    Call(#[from] CallError),
+}
+
+impl From<RolloutError> for String {
+    fn from(error: RolloutError) -> Self {
+        error.to_string()
+    }
+}
+
 /// A daemon and its version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Daemon {
@@ -154,7 +188,7 @@ impl<E: Env> Rollout<'_, E> {
         Ok(())
     }
 
-    async fn reload_controllers(&self, mut health: Health) -> Result<(), String> {
+    async fn reload_controllers(&self, mut health: Health) -> Result<(), RolloutError> {
         let mut left: Vec<Endpoint> =
             health.controllers.iter().map(|member| member.endpoint.clone()).collect();
         while !left.is_empty() {
@@ -163,19 +197,31 @@ impl<E: Env> Rollout<'_, E> {
             self.reload(&next, health.cluster_version).await?;
             let healthy = async || {
                 let health = health::survey(self.client).await;
-                if health.healthy { Ok(health) } else { Err(health.problems.join("; ")) }
+                if health.healthy {
+                    Ok(health)
+                } else {
+                    Err(RolloutError::Unhealthy(health.problems))
+                }
             };
-            let verified = async || match self.client.ask(&Request::Verify, LEADER_WAIT).await? {
+            let verified = async || match self
+                .client
+                .ask(&Request::Verify, LEADER_WAIT)
+                .await
+                .map_err(RolloutError::Verification)?
+            {
                 Verification { silent, .. } if !silent.is_empty() => {
-                    Err(format!("no state digest from {}", silent.join(", ")))
+                    Err(RolloutError::NoDigest(silent.join(", ")))
                 }
                 Verification { differing, .. } => Ok(differing),
             };
-            let failed = |text| format!("after reloading {}: {text}", next.name);
+            let failed = |error| RolloutError::AfterReload {
+                name: next.name.clone(),
+                source: Box::new(error),
+            };
             let differing = self.until(verified).await.map_err(failed)?;
             if !differing.is_empty() {
                 let names = differing.join(", ");
-                return Err(failed(format!("the state of {names} differs from the leader's")));
+                return Err(failed(RolloutError::Diverged(names)));
             }
             health = self.until(healthy).await.map_err(failed)?;
         }
@@ -183,20 +229,21 @@ impl<E: Env> Rollout<'_, E> {
     }
 
     /// Reloads one daemon, and waits until it is ready.
-    async fn reload(&self, daemon: &Endpoint, cluster_version: u8) -> Result<(), String> {
-        let failed = |text: String| format!("{}: {text}", daemon.name);
-        let before = info(self.client, daemon).await.map_err(|error| failed(error.to_string()))?;
+    async fn reload(&self, daemon: &Endpoint, cluster_version: u8) -> Result<(), RolloutError> {
+        let failed =
+            |error| RolloutError::Daemon { name: daemon.name.clone(), source: Box::new(error) };
+        let before = info(self.client, daemon).await.map_err(|error| failed(error.into()))?;
         let request = Request::Reload { cluster_version };
         let checked = self.client.call::<Build>(daemon, &request, RELOAD_WAIT).await;
-        let build = checked.map_err(|error| failed(error.to_string()))?;
+        let build = checked.map_err(|error| failed(error.into()))?;
         let ready = async || match info(self.client, daemon).await {
-            Ok(now) if now.started == before.started => Err("it has not reloaded".to_owned()),
-            Ok(now) if !now.is_ready => Err("it has reloaded, but is not ready".to_owned()),
+            Ok(now) if now.started == before.started => Err(RolloutError::NotReloaded),
+            Ok(now) if !now.is_ready => Err(RolloutError::NotReady),
             Ok(now) => Ok(now.build),
-            Err(error) => Err(format!("it does not respond after its reload: {error}")),
+            Err(error) => Err(RolloutError::Silent(error)),
         };
         if self.until(ready).await.map_err(failed)? != build {
-            return Err(failed("it could not execute the installed binary; see its log".into()));
+            return Err(failed(RolloutError::ExecFailed));
         }
         let (program, old) = (&build.program, &before.build.version);
         let (new, max) = (&build.version, build.cluster_version_max);
@@ -208,7 +255,10 @@ impl<E: Env> Rollout<'_, E> {
     }
 
     /// Repeats `attempt` until it succeeds or the time is up.
-    async fn until<T>(&self, attempt: impl AsyncFn() -> Result<T, String>) -> Result<T, String> {
+    async fn until<T>(
+        &self,
+        attempt: impl AsyncFn() -> Result<T, RolloutError>,
+    ) -> Result<T, RolloutError> {
         let clock = self.client.env().clock();
         let deadline = clock.monotonic() + self.wait;
         loop {

@@ -8,6 +8,7 @@ use flurm_rt::{Clock, Env};
 use flurm_wire::messages::NodeAddrs;
 use flurm_wire::{Reader, Release, Wire, WireAddr, token};
 
+use super::error::CredentialError;
 use crate::auth::Auth;
 use crate::auth::munge::UID_ANY;
 use crate::auth::settings::CredentialKind;
@@ -20,7 +21,7 @@ impl<E: Env> Auth<E> {
         nodes: &[(String, SocketAddr)],
         release: Release,
         reader: u32,
-    ) -> Result<String, String> {
+    ) -> Result<String, CredentialError> {
         let names: Vec<String> = nodes.iter().map(|(name, _)| name.clone()).collect();
         let addrs = NodeAddrs {
             node_addrs: nodes.iter().map(|(_, addr)| wire_addr(*addr)).collect(),
@@ -29,11 +30,11 @@ impl<E: Env> Auth<E> {
             node_list: Some(names.join(",")),
         };
         match self.settings.credential {
-            CredentialKind::None => Err("CredType=cred/none cannot carry addresses".to_owned()),
+            CredentialKind::None => Err(CredentialError::Unsigned),
             CredentialKind::Munge => {
                 let bytes = addrs.signed_bytes(release);
                 let sealed = self.munge.make(&bytes, UID_ANY, self.settings.ttl_s).await;
-                sealed.map_err(|error| error.to_string())
+                Ok(sealed?)
             }
             CredentialKind::Slurm => {
                 let grant = self.grant(Context::Net, self.settings.own, reader, &[]);

@@ -6,6 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use flurm_rt::Env;
 
+use super::error::KeyError;
 use crate::auth::Auth;
 use crate::auth::settings::AuthSettings;
 
@@ -41,7 +42,7 @@ impl<E: Env> AuthCell<E> {
     ///
     /// # Errors
     /// A key file is unreadable or invalid. The active state is then unchanged.
-    pub(crate) async fn reload(&self, env: &E, mut settings: AuthSettings) -> Result<(), String> {
+    pub(crate) async fn reload(&self, env: &E, mut settings: AuthSettings) -> Result<(), KeyError> {
         let before = self.now();
         if settings.keep_kinds_of(before.settings()) {
             tracing::warn!(

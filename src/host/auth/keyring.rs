@@ -7,6 +7,7 @@ use flurm_base::Time;
 use flurm_rt::{Env, Fs};
 use serde_json::Value;
 
+use super::error::KeyError;
 use crate::auth::jose::{Claims, TokenError, Unverified, sign_hs256, unbase64};
 
 /// Shortest key accepted, in bytes (Slurm's own limit for keys in `slurm.jwks`).
@@ -49,12 +50,12 @@ impl KeyFiles {
     }
 
     /// Makes the copies that [`KeyFiles::copied_to`] names.
-    pub(crate) async fn copy<E: Env>(&self, env: &E, dir: &Path) -> Result<(), String> {
+    pub(crate) async fn copy<E: Env>(&self, env: &E, dir: &Path) -> Result<(), KeyError> {
         let copies = self.copied_to(dir);
         let pairs = [(&self.key, copies.key), (&self.jwks, copies.jwks)];
         for (from, to) in pairs.iter().filter_map(|(from, to)| Some((from.as_ref()?, to.as_ref()?)))
         {
-            let failed = |e: std::io::Error| format!("could not copy {}: {e}", from.display());
+            let failed = |source| KeyError::Copy { path: from.to_path_buf(), source };
             let bytes = env.fs().read(from, KEY_FILE_BYTES_MAX).await.map_err(failed)?;
             env.fs().replace(to, &bytes, 0o600).await.map_err(failed)?;
         }
@@ -123,14 +124,16 @@ impl Keyring {
         env: &E,
         files: &KeyFiles,
         slurm_uid: u32,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, KeyError> {
         if let Some(path) = &files.jwks {
             let bytes = read_key_file(env, path, slurm_uid, OTHERS).await?;
-            return Self::from_jwks(&bytes).map_err(|text| format!("{}: {text}", path.display()));
+            return Self::from_jwks(&bytes)
+                .map_err(|reason| KeyError::Invalid { path: path.to_path_buf(), reason });
         }
-        let path = files.key.as_ref().ok_or("no slurm.key and no slurm.jwks")?;
+        let path = files.key.as_ref().ok_or(KeyError::NoFile)?;
         let bytes = read_key_file(env, path, slurm_uid, OTHERS).await?;
-        Self::from_key(bytes).map_err(|text| format!("{}: {text}", path.display()))
+        Self::from_key(bytes)
+            .map_err(|reason| KeyError::Invalid { path: path.to_path_buf(), reason })
     }
 
     /// One key without a name.
@@ -157,7 +160,7 @@ impl Keyring {
                 }
             }
             let bytes = text("k").and_then(unbase64).ok_or_else(|| wrong("k is not base64url"))?;
-            let bytes = long_enough(bytes).map_err(|text| wrong(&text))?;
+            let bytes = long_enough(bytes).map_err(|error| wrong(&error.to_string()))?;
             if text("use").is_some_and(|word| word.eq_ignore_ascii_case("default")) {
                 if default.is_some() {
                     return Err(wrong("there are two default keys"));
@@ -201,9 +204,9 @@ impl Keyring {
     }
 }
 
-fn long_enough(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
+fn long_enough(bytes: Vec<u8>) -> Result<Vec<u8>, KeyError> {
     if bytes.len() < KEY_BYTES_MIN {
-        return Err(format!("a key of {} bytes, {KEY_BYTES_MIN} are needed", bytes.len()));
+        return Err(KeyError::TooShort(bytes.len()));
     }
     Ok(bytes)
 }
@@ -215,13 +218,13 @@ fn seconds(value: &Value) -> Option<Time> {
 }
 
 /// The list in a JSON web key set, with the line that each key begins in.
-pub(crate) fn jwk_list(bytes: &[u8]) -> Result<Vec<(usize, Value)>, String> {
+pub(crate) fn jwk_list(bytes: &[u8]) -> Result<Vec<(usize, Value)>, KeyError> {
     let set: Value = serde_json::from_slice(bytes).map_err(|error| {
         let (line, column) = (error.line(), error.column());
-        format!("line {line}, column {column}: invalid JSON: {error}")
+        KeyError::Json { line, column, source: error }
     })?;
     let Some(Value::Array(keys)) = set.get("keys") else {
-        return Err("line 1: no list of keys".into());
+        return Err(KeyError::NoKeyList);
     };
     let mut lines = key_lines(bytes).into_iter();
     Ok(keys.iter().map(|key| (lines.next().unwrap_or(1), key.clone())).collect())
@@ -270,12 +273,12 @@ pub(crate) async fn read_key_file<E: Env>(
     path: &Path,
     slurm_uid: u32,
     closed: u32,
-) -> Result<Vec<u8>, String> {
-    let failed = |error: std::io::Error| format!("could not read {}: {error}", path.display());
+) -> Result<Vec<u8>, KeyError> {
+    let failed = |source| KeyError::Read { path: path.to_path_buf(), source };
     let access = env.fs().access(path).await.map_err(failed)?;
     if access.unix_mode & closed != 0 {
-        let (path, mode) = (path.display(), access.unix_mode & 0o777);
-        return Err(format!("{path}: accessible to other users (mode {mode:04o})"));
+        let mode = access.unix_mode & 0o777;
+        return Err(KeyError::Exposed { path: path.to_path_buf(), mode });
     }
     if access.uid != 0 && access.uid != slurm_uid {
         let (path, uid) = (path.display(), access.uid);

@@ -9,6 +9,7 @@
 
 pub(crate) mod addresses;
 pub(crate) mod current;
+pub(crate) mod error;
 pub mod jose;
 pub mod jwt;
 pub mod keyring;
@@ -34,6 +35,8 @@ use flurm_wire::{AuthBlock, Errno, Reader, Release, StepId, UnixTime, Wire, reco
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
+use self::error::CredentialError;
+use self::error::KeyError;
 use crate::auth::jose::TokenError;
 use crate::auth::jwt::JwtKeys;
 use crate::auth::munge::{Munge, MungeError, UID_ANY};
@@ -158,7 +161,7 @@ impl<E: Env> std::fmt::Debug for Auth<E> {
 
 impl<E: Env> Auth<E> {
     /// Reads the keys that the settings name. The error says which file, and why.
-    pub async fn load(env: E, settings: AuthSettings) -> Result<Self, String> {
+    pub(crate) async fn load(env: E, settings: AuthSettings) -> Result<Self, KeyError> {
         let munge = Munge::new(env.clone(), &settings.munge_socket);
         let jwt = match settings.accepts(Kind::Jwt) {
             true => Some(settings.jwt.load(&env, settings.slurm_uid).await?),
@@ -290,13 +293,13 @@ impl<E: Env> Auth<E> {
     pub async fn check_proof(&self, challenge: &[u8], proof: &str) -> Result<(), String> {
         match self.settings.primary {
             Kind::None | Kind::Jwt => Ok(()),
-            Kind::Munge => self.check_munge_seal(challenge, proof).await,
+            Kind::Munge => Ok(self.check_munge_seal(challenge, proof).await?),
             Kind::Slurm => {
                 let reader = self.settings.own.uid;
                 let now = self.env.clock().wall();
                 let token = self.tokens().verify(proof, &[Context::Peer], reader, now);
                 let token = token.map_err(|error| error.to_string())?;
-                self.check_sealed(token.uid, &token.payload, challenge)
+                Ok(self.check_sealed(token.uid, &token.payload, challenge)?)
             }
         }
     }
@@ -336,7 +339,7 @@ impl<E: Env> Auth<E> {
                 Ok(signed.body.clone())
             }
             (CredentialKind::Slurm, Credential::Token(token)) => {
-                self.open_token_credential(token, release)
+                Ok(self.open_token_credential(token, release)?)
             }
             (kind, _) => Err(format!("the credential type is not {}", kind.name())),
         }
@@ -352,7 +355,7 @@ impl<E: Env> Auth<E> {
         match credential {
             Credential::Signed(signed) => Ok(signed.body.clone()),
             Credential::Token(token) if self.settings.credential == CredentialKind::Slurm => {
-                self.open_token_credential(token, release)
+                Ok(self.open_token_credential(token, release)?)
             }
             Credential::Token(_) => Err("the credential is a token of auth/slurm".into()),
         }
@@ -399,7 +402,7 @@ impl<E: Env> Auth<E> {
                 Ok((**body).clone())
             }
             (CredentialKind::Slurm, SbcastCredential::Token(token)) => {
-                self.open_sbcast_token(token)
+                Ok(self.open_sbcast_token(token)?)
             }
             (kind, _) => Err(format!("the credential type is not {}", kind.name())),
         }
@@ -423,15 +426,14 @@ impl<E: Env> Auth<E> {
         self.tokens().create(&grant, self.env.clock().wall())
     }
 
-    fn open_sbcast_token(&self, token: &str) -> Result<SbcastBody, String> {
+    fn open_sbcast_token(&self, token: &str) -> Result<SbcastBody, CredentialError> {
         let (reader, now) = (self.settings.own.uid, self.env.clock().wall());
-        let opened = self.tokens().verify(token, &[Context::Sbcast], reader, now);
-        let opened = opened.map_err(|error| error.to_string())?;
-        let claim = opened.sbcast.ok_or("the token has no sbcast claim")?;
+        let opened = self.tokens().verify(token, &[Context::Sbcast], reader, now)?;
+        let claim = opened.sbcast.ok_or(CredentialError::NoSbcastClaim)?;
         let number = |name: &str| {
             let number = claim.get(name).and_then(Value::as_u64);
             let number = number.and_then(|number| u32::try_from(number).ok());
-            number.ok_or_else(|| format!("the token has no {name}"))
+            number.ok_or_else(|| CredentialError::MissingClaim(name.to_owned()))
         };
         let (uid, gid) = (opened.uid, opened.gid);
         Ok(SbcastBody {
@@ -570,17 +572,17 @@ impl<E: Env> Auth<E> {
         Ok(verified(Kind::Jwt, user))
     }
 
-    async fn check_munge_seal(&self, bytes: &[u8], seal: &str) -> Result<(), String> {
-        let opened = self.munge.open(seal).await.map_err(|error| error.to_string())?;
+    async fn check_munge_seal(&self, bytes: &[u8], seal: &str) -> Result<(), CredentialError> {
+        let opened = self.munge.open(seal).await?;
         self.check_sealed(opened.uid, &opened.payload, bytes)
     }
 
-    fn check_sealed(&self, uid: u32, sealed: &[u8], bytes: &[u8]) -> Result<(), String> {
+    fn check_sealed(&self, uid: u32, sealed: &[u8], bytes: &[u8]) -> Result<(), CredentialError> {
         if !self.is_slurm_user(uid) {
-            return Err(format!("signed by uid {uid}, not by SlurmUser or root"));
+            return Err(CredentialError::UntrustedSigner(uid));
         }
         if sealed != bytes {
-            return Err("the signature does not match the signed data".into());
+            return Err(CredentialError::SignatureMismatch);
         }
         Ok(())
     }
@@ -589,17 +591,16 @@ impl<E: Env> Auth<E> {
         &self,
         token: &str,
         release: Release,
-    ) -> Result<CredentialBody, String> {
+    ) -> Result<CredentialBody, CredentialError> {
         let (reader, now) = (self.settings.own.uid, self.env.clock().wall());
-        let opened = self.tokens().verify(token, &[Context::Launch], reader, now);
-        let opened = opened.map_err(|error| error.to_string())?;
+        let opened = self.tokens().verify(token, &[Context::Launch], reader, now)?;
         let mut r = Reader::new(release, &opened.payload);
-        let body = CredentialBody::decode(&mut r).map_err(|error| error.to_string())?;
+        let body = CredentialBody::decode(&mut r)?;
         if !r.rest().is_empty() {
-            return Err("bytes after the credential".into());
+            return Err(CredentialError::TrailingBytes);
         }
         if (body.id.uid, body.id.gid) != (opened.uid, opened.gid) {
-            return Err("the credential and its token name two users".into());
+            return Err(CredentialError::UserMismatch);
         }
         Ok(body)
     }

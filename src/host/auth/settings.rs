@@ -8,12 +8,14 @@ use flurm_rt::Env;
 use flurm_wire::AuthBlock;
 use flurm_wire::hash::HashKind;
 
+use super::error::KeyError;
+use super::error::SettingsError;
 use crate::auth::jwt::{self, JwtKeys, PublicKeys};
 use crate::auth::keyring::{KeyFiles, Keyring, OTHERS_WRITE, read_key_file};
 use crate::auth::munge;
 
 /// Longest `AuthInfo=ttl=`, seconds: what munged allows.
-const TTL_MAX_S: u64 = 3_600;
+pub(super) const TTL_MAX_S: u64 = 3_600;
 /// Name of the HS256 key of auth/jwt below StateSaveLocation.
 const JWT_KEY_NAME: &str = "jwt_hs256.key";
 
@@ -139,20 +141,21 @@ impl JwtFiles {
         }
     }
 
-    pub(crate) async fn load<E: Env>(&self, env: &E, slurm_uid: u32) -> Result<JwtKeys, String> {
+    pub(crate) async fn load<E: Env>(&self, env: &E, slurm_uid: u32) -> Result<JwtKeys, KeyError> {
         let user_claim = self.user_claim.clone();
         let mut keys = JwtKeys { shared: None, public: None, user_claim };
         if let Some(path) = &self.jwks {
             let bytes = read_key_file(env, path, slurm_uid, OTHERS_WRITE).await?;
             let public = PublicKeys::from_jwks(&bytes);
-            keys.public = Some(public.map_err(|text| format!("{}: {text}", path.display()))?);
+            keys.public = Some(
+                public.map_err(|reason| KeyError::Invalid { path: path.to_path_buf(), reason })?,
+            );
         }
         if let Some(path) = &self.key {
             let bytes = read_key_file(env, path, slurm_uid, 0o007).await?;
             let (have, need) = (bytes.len(), jwt::KEY_BYTES_MIN);
             if have < need {
-                let path = path.display();
-                return Err(format!("{path}: a key of {have} bytes, {need} are needed"));
+                return Err(KeyError::JwtKeyTooShort { path: path.to_path_buf(), have, need });
             }
             keys.shared = Some(bytes);
         }
@@ -193,14 +196,14 @@ pub struct AuthSettings {
 
 impl AuthSettings {
     /// Derives the settings from the slurm.conf read from `path`, rejecting unsupported options.
-    pub async fn of<E: Env>(
+    pub(crate) async fn of<E: Env>(
         env: &E,
         conf: &Conf,
         path: &Path,
         slurm_uid: u32,
         own: &ProcessIdentity,
         role: Role,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, SettingsError> {
         let primary = primary(&conf.auth_type, &own.keys)?;
         let mut also = Vec::new();
         if role == Role::Controller {
@@ -240,7 +243,7 @@ impl AuthSettings {
         path: &Path,
         slurm_uid: u32,
         own: &ProcessIdentity,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, SettingsError> {
         let text = |key| conf.text(key).unwrap_or_default();
         let info = conf.parameters("AuthInfo");
         refuse_client_ids(&info, &conf.parameters("AuthAltParameters"))?;
@@ -262,7 +265,7 @@ impl AuthSettings {
         };
         if settings.accepts(Kind::Jwt) && settings.jwt.key.is_none() && settings.jwt.jwks.is_none()
         {
-            return Err("AuthAltTypes=auth/jwt needs AuthAltParameters=jwt_key= or jwks=".into());
+            return Err(SettingsError::NoJwtKey);
         }
         if settings.wants_slurm_keys() {
             settings.slurm_keys = own.keys.find(env, path).await;
@@ -313,10 +316,8 @@ impl AuthSettings {
         self.accepts(Kind::Slurm) || self.credential == CredentialKind::Slurm
     }
 
-    pub(crate) async fn load_keyring<E: Env>(&self, env: &E) -> Result<Keyring, String> {
-        let missing = "auth/slurm is configured, but there is no slurm.key and no slurm.jwks beside \
-                       slurm.conf or in /etc/slurm";
-        let files = self.slurm_keys.as_ref().ok_or(missing)?;
+    pub(crate) async fn load_keyring<E: Env>(&self, env: &E) -> Result<Keyring, KeyError> {
+        let files = self.slurm_keys.as_ref().ok_or(KeyError::NotFound)?;
         Keyring::load(env, files, self.slurm_uid).await
     }
 }
@@ -327,64 +328,60 @@ pub(super) fn named_socket(options: &Parameters) -> Option<&Path> {
     options.value("socket").or(path).map(Path::new)
 }
 
-fn refuse_client_ids(info: &Parameters, alternative: &Parameters) -> Result<(), String> {
+fn refuse_client_ids(info: &Parameters, alternative: &Parameters) -> Result<(), SettingsError> {
     for (key, options) in [("AuthAltParameters", alternative), ("AuthInfo", info)] {
         let names = ["use_jwt_client_ids", "use_jwt_client_ids_only"];
         if let Some(name) = names.into_iter().find(|name| options.has(name)) {
-            return Err(format!("{key}={name} is not supported"));
+            return Err(SettingsError::Unsupported { key: key.to_owned(), name: name.to_owned() });
         }
     }
     Ok(())
 }
 
-fn primary(auth_type: &str, keys: &KeyFiles) -> Result<Kind, String> {
+fn primary(auth_type: &str, keys: &KeyFiles) -> Result<Kind, SettingsError> {
     // An explicit key path implies auth/slurm, as in Slurm (`auth_g_init`).
     if keys.any() {
         return Ok(Kind::Slurm);
     }
     let name = if auth_type.is_empty() { Kind::Munge.name() } else { auth_type };
     match Kind::named(name) {
-        Some(Kind::Jwt) => Err("AuthType=auth/jwt: daemons cannot sign with it; use \
-                                AuthAltTypes=auth/jwt"
-            .into()),
+        Some(Kind::Jwt) => Err(SettingsError::JwtAsPrimary),
         Some(kind) => Ok(kind),
-        None => Err(format!("AuthType={name}: unknown type")),
+        None => Err(SettingsError::UnknownAuthType(name.to_owned())),
     }
 }
 
-fn alternative(name: &str) -> Result<Kind, String> {
+fn alternative(name: &str) -> Result<Kind, SettingsError> {
     match Kind::named(name) {
-        Some(Kind::None) => {
-            Err("AuthAltTypes=auth/none: not allowed, it would bypass AuthType".into())
-        }
+        Some(Kind::None) => Err(SettingsError::NoneAsAlternative),
         Some(kind) => Ok(kind),
-        None => Err(format!("AuthAltTypes={name}: unknown type")),
+        None => Err(SettingsError::UnknownAlternative(name.to_owned())),
     }
 }
 
-fn credential(conf: &Conf, primary: Kind) -> Result<CredentialKind, String> {
+fn credential(conf: &Conf, primary: Kind) -> Result<CredentialKind, SettingsError> {
     let name = conf.cred_type.as_str();
     if primary == Kind::None && !conf.is_set("CredType") {
         return Ok(CredentialKind::None);
     }
     let kind =
         if name.is_empty() { Some(CredentialKind::Munge) } else { CredentialKind::named(name) };
-    kind.ok_or_else(|| format!("CredType={name}: unknown type"))
+    kind.ok_or_else(|| SettingsError::UnknownCredType(name.to_owned()))
 }
 
-fn ttl(info: &Parameters) -> Result<u32, String> {
+fn ttl(info: &Parameters) -> Result<u32, SettingsError> {
     let Some(text) = info.value("ttl") else { return Ok(0) };
     let ttl = text.parse::<u64>().ok().filter(|ttl| *ttl <= TTL_MAX_S);
     let ttl = ttl.and_then(|ttl| u32::try_from(ttl).ok());
-    ttl.ok_or_else(|| format!("AuthInfo=ttl={text}: expected seconds up to {TTL_MAX_S}"))
+    ttl.ok_or_else(|| SettingsError::Ttl(text.to_owned()))
 }
 
 /// The hash that this daemon signs with: the first of the list. Both are understood.
-fn hash(list: &str) -> Result<HashKind, String> {
+fn hash(list: &str) -> Result<HashKind, SettingsError> {
     let first = list.split(',').next().unwrap_or_default().trim();
     match first.strip_prefix("hash/").unwrap_or(first) {
         "" | "k12" => Ok(HashKind::K12),
         "sha3" => Ok(HashKind::Sha3),
-        _ => Err(format!("HashPlugin={first}: expected hash/k12 or hash/sha3")),
+        _ => Err(SettingsError::HashPlugin(first.to_owned())),
     }
 }

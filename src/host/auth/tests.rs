@@ -364,18 +364,28 @@ async fn keys_that_everybody_may_read_are_refused() {
         let settings = AuthSettings { also: also.to_vec(), ..world.settings(primary) };
         Auth::load(world.env.clone(), settings).await.err()
     };
-    assert_eq!(load(Kind::Slurm, &[Kind::Jwt]).await, None);
+    assert!(load(Kind::Slurm, &[Kind::Jwt]).await.is_none());
     world.write("slurm.key", KEY, 0o604).await;
     assert!(
-        load(Kind::Slurm, &[]).await.unwrap().contains("accessible to other users (mode 0604)")
+        load(Kind::Slurm, &[])
+            .await
+            .unwrap()
+            .to_string()
+            .contains("accessible to other users (mode 0604)")
     );
-    assert_eq!(load(Kind::Munge, &[]).await, None, "it is not even looked at");
+    assert!(load(Kind::Munge, &[]).await.is_none(), "it is not even looked at");
     world.write("slurm.key", b"too short", 0o600).await;
-    assert!(load(Kind::Munge, &[Kind::Slurm]).await.unwrap().contains("16 are needed"));
+    assert!(load(Kind::Munge, &[Kind::Slurm]).await.unwrap().to_string().contains("16 are needed"));
     world.write("jwt.key", KEY, 0o640).await;
-    assert_eq!(load(Kind::Munge, &[Kind::Jwt]).await, None);
+    assert!(load(Kind::Munge, &[Kind::Jwt]).await.is_none());
     world.write("jwt.key", KEY, 0o644).await;
-    assert!(load(Kind::Munge, &[Kind::Jwt]).await.unwrap().contains("accessible to other users"));
+    assert!(
+        load(Kind::Munge, &[Kind::Jwt])
+            .await
+            .unwrap()
+            .to_string()
+            .contains("accessible to other users")
+    );
 }
 
 #[tokio::test]

@@ -8,6 +8,7 @@ use flurm_rt::{Env, Fs};
 use flurm_wire::Message;
 use flurm_wire::messages::ConfigRequest;
 
+use super::ConfiglessError;
 use crate::configless::{CLIENT_FILES, CONFIG_REQUEST_SLURMD, File, NODE_FILES, files_of};
 use crate::setup::Setup;
 
@@ -35,12 +36,12 @@ pub async fn write_cache<E: Env>(env: &E, cache: &Path, files: &[File]) -> Resul
 }
 
 /// Fetches the files again if this node is configless.
-pub(crate) async fn refresh<E: Env>(setup: &Setup<E>) -> Result<(), String> {
+pub(crate) async fn refresh<E: Env>(setup: &Setup<E>) -> Result<(), ConfiglessError> {
     let Some(cache) = directory(&setup.conf()) else { return Ok(()) };
     let request = Message::RequestConfig(ConfigRequest { flags: CONFIG_REQUEST_SLURMD, port: 0 });
     let reply = setup.controllers().call(&request).await;
-    let files = files_of(reply.map_err(|error| error.to_string())?)?;
-    write_cache(setup.env(), &cache, &files).await
+    let files = files_of(reply?)?;
+    write_cache(setup.env(), &cache, &files).await.map_err(ConfiglessError::Cache)
 }
 
 /// Returns the directory of the copy that `conf` was read from, directly or by an include.

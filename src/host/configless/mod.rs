@@ -5,8 +5,10 @@ pub(crate) mod serve;
 
 pub use self::cache::{CACHE_DIR, write_cache};
 
+use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +25,7 @@ use crate::auth::munge::UID_ANY;
 use crate::auth::settings::{AuthSettings, ProcessIdentity};
 use crate::net::controllers::is_refused;
 use crate::net::rpc::{Rpc, RpcError, return_code};
+use crate::setup::SetupError;
 
 /// Files served to clients and nodes, in addition to slurm.conf and its includes.
 pub const CLIENT_FILES: [&str; 5] =
@@ -40,6 +43,24 @@ pub const NODE_FILES: [&str; 8] = [
 ];
 /// Reply timeout; the controller may hold the request during an election.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
+
+/// Why configuration files cannot be served or fetched.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConfiglessError {
+    #[error("the controller sent a file named {0:?}")]
+    InvalidName(String),
+    #[error("{path}: {source}")]
+    Read { path: PathBuf, source: io::Error },
+    #[error("{0}")]
+    Refused(flurm_wire::Errno),
+    /// The cache cannot be written.
+    #[error("{0}")]
+    Cache(String),
+    #[error(transparent)]
+    Rpc(#[from] RpcError),
+    #[error(transparent)]
+    Setup(#[from] SetupError),
+}
 
 /// One file of the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,12 +101,12 @@ pub async fn fetch<E: Env>(
     files_of(reply.map_err(|error| error.to_string())?).map_err(|text| format!("{addr}: {text}"))
 }
 
-fn files_of(reply: Message) -> Result<Vec<File>, String> {
+fn files_of(reply: Message) -> Result<Vec<File>, ConfiglessError> {
     match reply {
         Message::ResponseConfig(response) => {
             response.config_files.unwrap_or_default().into_iter().filter_map(file).collect()
         }
-        other => Err(return_code(&other).map_or_else(|error| error.to_string(), |e| e.to_string())),
+        other => Err(ConfiglessError::Refused(return_code(&other)?)),
     }
 }
 
@@ -111,13 +132,13 @@ pub(crate) fn locate_scripts(conf: &mut Arc<Conf>, conf_path: &Path) {
 
 /// Converts a received file; `None` if the controller does not have it. An unsafe name fails the
 /// whole fetch.
-fn file(sent: ConfigFile) -> Option<Result<File, String>> {
+fn file(sent: ConfigFile) -> Option<Result<File, ConfiglessError>> {
     if !sent.exists {
         return None;
     }
     let name = sent.file_name.unwrap_or_default();
     if name.is_empty() || name.starts_with('.') || name.contains(['/', '\0']) {
-        return Some(Err(format!("the controller sent a file named {name:?}")));
+        return Some(Err(ConfiglessError::InvalidName(name.clone())));
     }
     let text = sent.file_content.unwrap_or_default();
     Some(Ok(File { name, text, executable: sent.execute }))
@@ -127,7 +148,7 @@ fn file(sent: ConfigFile) -> Option<Result<File, String>> {
 mod tests {
     use super::*;
 
-    fn sent(name: &str, exists: bool) -> Option<Result<File, String>> {
+    fn sent(name: &str, exists: bool) -> Option<Result<File, ConfiglessError>> {
         let file_name = Some(name.to_owned());
         file(ConfigFile { exists, execute: false, file_name, file_content: Some("x".to_owned()) })
     }
@@ -135,7 +156,7 @@ mod tests {
     #[test]
     fn names_cannot_escape_the_directory() {
         assert_eq!(sent("gres.conf", true).unwrap().unwrap().name, "gres.conf");
-        assert_eq!(sent("gres.conf", false), None);
+        assert!(sent("gres.conf", false).is_none());
         for name in ["", "..", ".hidden", "../slurm.conf", "/etc/passwd", "a\0"] {
             assert!(sent(name, true).unwrap().is_err(), "{name:?}");
         }

@@ -7,6 +7,7 @@ use flurm_conf::FILE_BYTES_MAX;
 use flurm_rt::{Env, Fs};
 use flurm_wire::messages::{ConfigFile, ConfigResponse};
 
+use super::ConfiglessError;
 use crate::configless::{CLIENT_FILES, CONFIG_REQUEST_SLURMD, NODE_FILES, scripts};
 use crate::setup::Setup;
 
@@ -15,7 +16,10 @@ use crate::setup::Setup;
 /// # Errors
 /// A file for a node exists but cannot be read. Reporting it as absent would make the node delete its
 /// copy and run without that policy.
-pub(crate) async fn files<E: Env>(setup: &Setup<E>, flags: u32) -> Result<ConfigResponse, String> {
+pub(crate) async fn files<E: Env>(
+    setup: &Setup<E>,
+    flags: u32,
+) -> Result<ConfigResponse, ConfiglessError> {
     let (env, conf) = (setup.env(), setup.conf());
     let beside = |name: &str| setup.conf_path().with_file_name(name);
     let for_node = flags == CONFIG_REQUEST_SLURMD;
@@ -39,10 +43,10 @@ async fn read<E: Env>(
     path: &Path,
     name: &str,
     for_node: bool,
-) -> Result<ConfigFile, String> {
+) -> Result<ConfigFile, ConfiglessError> {
     let bytes = match env.fs().read(path, FILE_BYTES_MAX).await {
         Err(error) if for_node && error.kind() != ErrorKind::NotFound => {
-            return Err(format!("{}: {error}", path.display()));
+            return Err(ConfiglessError::Read { path: path.to_path_buf(), source: error });
         }
         read => read.ok(),
     };

@@ -26,6 +26,15 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Interval at which a voter that clients do not know tries to give leadership back.
 const HAND_BACK_PAUSE: Duration = Duration::from_secs(2);
 
+/// Why this controller did not become the leader.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TakeoverError {
+    #[error("could not take over: this controller's Raft member has stopped")]
+    Stopped,
+    #[error("could not take over: there is no quorum, or this controller is not up to date")]
+    Timeout,
+}
+
 /// The index of this controller's last log entry, unless it is stopping or stalled, cannot sign
 /// requests, or stands aside because of its accounting store.
 pub(crate) async fn candidacy<E: Env>(controller: &Controller<E>) -> Option<u64> {
@@ -77,7 +86,7 @@ pub(crate) async fn step_down<E: Env>(
 }
 
 /// Handles `scontrol takeover`: makes this controller the leader. The former one keeps running.
-pub(crate) async fn take_over<E: Env>(controller: &Controller<E>) -> Result<(), String> {
+pub(crate) async fn take_over<E: Env>(controller: &Controller<E>) -> Result<(), TakeoverError> {
     let (raft, own) = (controller.raft(), controller.raft().status().id);
     let attempts = async {
         while controller.leading().is_none() {
@@ -87,14 +96,14 @@ pub(crate) async fn take_over<E: Env>(controller: &Controller<E>) -> Result<(), 
             let mut watch = raft.watch();
             let elected = watch.until(|now| now.leading().is_some());
             if let Ok(None) = E::Rt::timeout(RETRY_PAUSE, elected).await {
-                return Err("could not take over: this controller's Raft member has stopped");
+                return Err(TakeoverError::Stopped);
             }
         }
         Ok(())
     };
-    let late = "could not take over: there is no quorum, or this controller is not up to date";
+
     let outcome = E::Rt::timeout(controller.hold_max().duration(), attempts).await;
-    outcome.unwrap_or(Err(late)).map_err(str::to_owned)
+    outcome.unwrap_or(Err(TakeoverError::Timeout))
 }
 
 /// Hands over, closes the client ports and finishes the requests in flight.

@@ -14,6 +14,7 @@ use flurm_base::knob::Knob;
 use flurm_raft::{Config as RaftConfig, Member};
 use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Fs, Net};
 
+use super::error::ControllerError;
 use crate::controller::state::Controller;
 use crate::lookup::hosts::Families;
 use crate::lookup::is_literal;
@@ -46,7 +47,10 @@ pub(crate) struct RaftIdentity {
 impl RaftIdentity {
     /// Finds the identity of controller `name` (default: the hostname) in the configuration, or
     /// else in its identity file.
-    pub(crate) async fn find<E: Env>(setup: &Setup<E>, name: Option<&str>) -> Result<Self, String> {
+    pub(crate) async fn find<E: Env>(
+        setup: &Setup<E>,
+        name: Option<&str>,
+    ) -> Result<Self, ControllerError> {
         let unnamed = match setup.controller_position(name) {
             Ok(position) => {
                 let member = with_address(setup, setup.member(position)).await?;
@@ -62,13 +66,14 @@ impl RaftIdentity {
             let Ok(bytes) = setup.env().fs().read(&path, IDENTITY_BYTES_MAX).await else {
                 continue;
             };
-            let member = decode(name, &bytes)
-                .ok_or_else(|| format!("{unnamed}; {} is corrupt", path.display()))?;
+            let Some(member) = decode(name, &bytes) else {
+                return Err(ControllerError::CorruptIdentity { source: unnamed, path });
+            };
             tracing::warn!("{unnamed}; running until removed from the Raft membership");
             flurm_base::sometimes!("a controller went on that its files name no more");
             return Ok(Self { position: None, member });
         }
-        Err(unnamed)
+        Err(unnamed.into())
     }
 
     /// Returns the addresses to serve clients on: flurm.conf's `ListenAddr` if set, the
@@ -77,17 +82,17 @@ impl RaftIdentity {
     pub(crate) async fn listen_addrs<E: Env>(
         &self,
         setup: &Setup<E>,
-    ) -> Result<Vec<SocketAddr>, String> {
+    ) -> Result<Vec<SocketAddr>, ControllerError> {
         let (conf, flurm) = (setup.conf(), setup.flurm());
         let mut addrs = Vec::new();
         for port in conf.slurmctld_ports.iter() {
             if !flurm.listen_addrs.is_empty() {
                 for host in &flurm.listen_addrs {
-                    addrs.push(setup.resolve(host, port).await?);
+                    addrs.push(setup.resolver().resolve(host, port).await?);
                 }
             } else if conf.communication_parameters.has("NoCtldInAddrAny") {
                 let named = match self.position.and_then(|at| conf.controllers.get(at)) {
-                    Some(host) => setup.resolve(&host.addr, port).await.ok(),
+                    Some(host) => setup.resolver().resolve(&host.addr, port).await.ok(),
                     None => None,
                 };
                 addrs.push(named.unwrap_or(SocketAddr::new(self.member.addr.ip(), port)));
@@ -122,7 +127,7 @@ impl RaftIdentity {
     }
 
     /// Writes the identity file, unless it is up to date.
-    pub(crate) async fn save<E: Env>(&self, env: &E, dir: &Path) -> Result<(), String> {
+    pub(crate) async fn save<E: Env>(&self, env: &E, dir: &Path) -> Result<(), ControllerError> {
         let (path, text) = (dir.join(IDENTITY_FILE), encode(&self.member));
         if env
             .fs()
@@ -133,7 +138,7 @@ impl RaftIdentity {
             return Ok(());
         }
         let kept = env.fs().replace(&path, text.as_bytes(), 0o600).await;
-        kept.map_err(|error| format!("could not write {}: {error}", path.display()))
+        kept.map_err(|source| ControllerError::SaveIdentity { path: path.to_path_buf(), source })
     }
 }
 
@@ -154,26 +159,29 @@ pub(crate) async fn await_own_address<E: Env>(setup: &Setup<E>, name: Option<&st
     }
 }
 
-async fn check_own_address<E: Env>(setup: &Setup<E>, name: Option<&str>) -> Result<(), String> {
+async fn check_own_address<E: Env>(
+    setup: &Setup<E>,
+    name: Option<&str>,
+) -> Result<(), ControllerError> {
     let ip = RaftIdentity::find(setup, name).await?.member.addr.ip();
     match setup.env().net().listen(&Addr::Ip(SocketAddr::new(ip, 0))).await {
         Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {
-            Err(format!("{ip} is not an address of this host"))
+            Err(ControllerError::ForeignAddress(ip))
         }
         Ok(_) | Err(_) => Ok(()),
     }
 }
 
 /// Gives this controller the address from its identity file if its own name does not resolve.
-async fn with_address<E: Env>(setup: &Setup<E>, member: Member) -> Result<Member, String> {
+async fn with_address<E: Env>(setup: &Setup<E>, member: Member) -> Result<Member, ControllerError> {
     if member.is_resolved() {
         return Ok(member);
     }
     let path = setup.controller_data_dir(&member.name).join(IDENTITY_FILE);
     let bytes = setup.env().fs().read(&path, IDENTITY_BYTES_MAX).await.ok();
-    let last = bytes.and_then(|bytes| decode(&member.name, &bytes)).ok_or_else(|| {
-        format!("could not resolve the address of {}, which it must listen on", member.name)
-    })?;
+    let last = bytes
+        .and_then(|bytes| decode(&member.name, &bytes))
+        .ok_or_else(|| ControllerError::UnresolvedAddress(member.name.clone()))?;
     tracing::warn!("could not resolve this controller's address; using {}", last.addr);
     Ok(Member { addr: last.addr, ..member })
 }

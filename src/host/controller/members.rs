@@ -13,6 +13,7 @@ use flurm_model::ControllerConf;
 use flurm_raft::{Member, Steered};
 use flurm_rt::{AsyncRuntime, Env};
 
+use super::error::ReconfigureError;
 use crate::controller::state::Controller;
 use crate::lookup::is_literal;
 use crate::task::detach;
@@ -48,7 +49,7 @@ pub(crate) fn wanted<E: Env>(
     controller: &Controller<E>,
     named: &[Member],
     occasion: ReloadCause,
-) -> Result<Vec<ControllerConf>, String> {
+) -> Result<Vec<ControllerConf>, ReconfigureError> {
     let (known, is_configured) = {
         let replica = controller.locked();
         let cluster = replica.cluster();
@@ -59,7 +60,7 @@ pub(crate) fn wanted<E: Env>(
     }
     let next = merge(&known, named)?;
     if occasion == ReloadCause::Order {
-        controller.raft().may_become(named)?;
+        controller.raft().may_become(named).map_err(ReconfigureError::Membership)?;
     }
     Ok(next)
 }
@@ -68,15 +69,16 @@ pub(crate) fn wanted<E: Env>(
 pub(super) fn merge(
     known: &[ControllerConf],
     named: &[Member],
-) -> Result<Vec<ControllerConf>, String> {
+) -> Result<Vec<ControllerConf>, ReconfigureError> {
     let is_named = |id: u64| named.iter().any(|member| member.id == id);
     for member in named {
         let Some(other) = known.iter().find(|one| one.id == member.id) else { continue };
         if other.name != member.name {
-            return Err(format!(
-                "Id {} belonged to {}: give {} its own Id in flurm.conf",
-                member.id, other.name, member.name
-            ));
+            return Err(ReconfigureError::IdReused {
+                id: member.id,
+                former: other.name.clone(),
+                name: member.name.clone(),
+            });
         }
     }
     let left = known.iter().filter(|one| !is_named(one.id));
@@ -191,7 +193,7 @@ mod tests {
         assert_eq!(summary(&two), [(1, "a", false), (2, "b", false), (3, "c", true)]);
         assert_eq!(present(&two).len(), 2);
         let refused = merge(&two, &[member(1, "a"), member(2, "b"), member(3, "d")]).unwrap_err();
-        assert_eq!(refused, "Id 3 belonged to c: give d its own Id in flurm.conf");
+        assert_eq!(refused.to_string(), "Id 3 belonged to c: give d its own Id in flurm.conf");
         assert_eq!(merge(&two, &[member(1, "a"), member(2, "b"), member(3, "c")]).unwrap(), all);
     }
 

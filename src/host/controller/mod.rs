@@ -6,6 +6,7 @@ pub(crate) mod admin;
 pub(crate) mod bulk;
 mod dashboard;
 pub(crate) mod digest;
+pub(crate) mod error;
 pub(crate) mod events;
 pub(crate) mod fan_out;
 mod federation;
@@ -46,6 +47,7 @@ use flurm_raft::{Consensus, Replicated, StateMachine};
 use flurm_rt::{Addr, AsyncRuntime, Clock, Env, FolderLock, Fs, Listener, Net, Select2};
 use futures_util::future::{Either, select};
 
+use self::error::ControllerError;
 use crate::admin::{Executable, Linked};
 use crate::auth::sack;
 use crate::auth::settings::{ProcessIdentity, Role};
@@ -165,25 +167,25 @@ pub async fn run_as<E: Env>(
     controller.executable().serving(Some(Arc::new(controller.clone())));
     let outcome = run_until(&controller, stop).await;
     controller.raft().shutdown().await;
-    outcome
+    Ok(outcome?)
 }
 
 /// Creates the data directory and locks it. A second process would mistake a write in progress for
 /// a torn one, and cut the log there.
-async fn lock_data_dir<E: Env>(env: &E, dir: &Path) -> Result<Option<FolderLock>, String> {
+async fn lock_data_dir<E: Env>(env: &E, dir: &Path) -> Result<Option<FolderLock>, ControllerError> {
     let name = dir.display();
     let created = env.fs().create_folder(dir, 0o700).await;
-    created.map_err(|error| format!("could not create {name}: {error}"))?;
+    created.map_err(|source| ControllerError::CreateDataDir { dir: dir.to_path_buf(), source })?;
     match env.fs().lock_folder(dir).await {
         Ok(lock) => Ok(Some(lock)),
         Err(error) if error.kind() == ErrorKind::WouldBlock => {
-            Err(format!("the data directory {name} is locked: another flurmctld is using it"))
+            Err(ControllerError::DataDirLocked(dir.to_path_buf()))
         }
         Err(error) if error.kind() == ErrorKind::Unsupported => {
             tracing::warn!("{name} cannot be locked; never start a second flurmctld on it");
             Ok(None)
         }
-        Err(error) => Err(format!("could not lock the data directory {name}: {error}")),
+        Err(error) => Err(ControllerError::LockDataDir { dir: dir.to_path_buf(), source: error }),
     }
 }
 
@@ -191,7 +193,7 @@ async fn lock_data_dir<E: Env>(env: &E, dir: &Path) -> Result<Option<FolderLock>
 async fn run_until<E: Env>(
     controller: &Controller<E>,
     stop: impl Future<Output = ()> + Send,
-) -> Result<(), String> {
+) -> Result<(), ControllerError> {
     let retire = async {
         E::Rt::select2(Box::pin(stop), Box::pin(controller.retirement().notified())).await;
         handover::retire(controller).await;
@@ -213,7 +215,9 @@ async fn run_until<E: Env>(
                 flurm_raft::halt_reason(controller.env().fs(), controller.data_dir()).await;
             let reason = halted.ok().flatten().or_else(|| controller.locked().failure());
             let reason = reason.or(status.and_then(|status| status.stopped));
-            Err(format!("replication stopped: {}", reason.unwrap_or("the Raft task exited".into())))
+            Err(ControllerError::ReplicationStopped(
+                reason.unwrap_or("the Raft task exited".into()),
+            ))
         }
     }
 }

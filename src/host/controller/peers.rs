@@ -36,7 +36,7 @@ impl<E: Env> Handshake for PeerProof<E> {
         // receives only over an authenticated connection.
         self.setup.other_keys().await.ok_or(refusal)?.check_proof(challenge, proof).await?;
         flurm_base::sometimes!("a controller learned of other keys from a peer's proof");
-        self.setup.reread_keys().await
+        Ok(self.setup.reread_keys().await?)
     }
 }
 

@@ -16,6 +16,7 @@ use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Message;
 use futures_util::future::join_all;
 
+use super::error::ReconfigureError;
 use crate::auth::current::AuthCell;
 use crate::controller::fan_out::fan_out;
 use crate::controller::leader::uids;
@@ -43,11 +44,13 @@ static TRY_PAUSE: Knob<Duration> = Knob::new(
 ///
 /// # Errors
 /// A file is invalid or the proposal failed. No node is notified then.
-pub(crate) async fn reconfigure<E: Env>(attempt: &Attempt<'_, E>) -> Result<(), String> {
+pub(crate) async fn reconfigure<E: Env>(attempt: &Attempt<'_, E>) -> Result<(), ReconfigureError> {
     let controller = attempt.controller();
     let before = controller.setup().auth_cell().frozen();
     match attempt.earlier_reply(0) {
-        Some(flurm_model::Reply::Refused(refusal)) => return Err(refusal.text.clone()),
+        Some(flurm_model::Reply::Refused(refusal)) => {
+            return Err(ReconfigureError::Refused(refusal.text.clone()));
+        }
         // The earlier leader may not have reached the nodes.
         Some(_) => {}
         None => configure(attempt, ReloadCause::Order).await?,
@@ -98,7 +101,7 @@ pub(crate) async fn follow<E: Env>(controller: &Controller<E>, seen: &mut u64) {
 async fn resolve_groups<E: Env>(
     controller: &Controller<E>,
     groups: &mut Vec<(String, u32)>,
-) -> Result<(), String> {
+) -> Result<(), ReconfigureError> {
     let before = match &controller.locked().cluster().settings().mcs.labels {
         McsLabels::Group(groups) => groups.clone(),
         _ => Vec::new(),
@@ -111,7 +114,7 @@ async fn resolve_groups<E: Env>(
             (Ok(Some(gid)), _) | (Ok(None) | Err(_), Some(&(_, gid))) => groups.push((name, gid)),
             (Ok(None), None) => tracing::warn!("MCSParameters: unknown group {name}"),
             (Err(error), None) => {
-                return Err(format!("MCSParameters: could not look up group {name}: {error}"));
+                return Err(ReconfigureError::GroupLookup { name: name.clone(), source: error });
             }
         }
     }
@@ -122,7 +125,7 @@ async fn resolve_groups<E: Env>(
 pub(crate) async fn configure<E: Env>(
     attempt: &Attempt<'_, E>,
     occasion: ReloadCause,
-) -> Result<(), String> {
+) -> Result<(), ReconfigureError> {
     let controller = attempt.controller();
     // Without the lock, a proposal after a restart could undo the membership change of a
     // concurrent `scontrol reconfigure`.
@@ -139,7 +142,7 @@ pub(crate) async fn configure<E: Env>(
 pub(crate) async fn prepare<E: Env>(
     controller: &Controller<E>,
     occasion: ReloadCause,
-) -> Result<(Files, Box<Config>), String> {
+) -> Result<(Files, Box<Config>), ReconfigureError> {
     let setup = controller.setup();
     setup.expire_lookups();
     let read = setup.read_again().await?;
@@ -154,7 +157,7 @@ pub(crate) async fn prepare<E: Env>(
     if let ReloadCause::Restart { replaces, digest } = occasion
         && (replaces, digest) != (serial, settings.files.digest)
     {
-        return Err("the configuration or the files have changed again".into());
+        return Err(ReconfigureError::Superseded);
     }
     settings.files.serial = serial + 1;
     settings.controllers = members::wanted(controller, read.members(), occasion)?;
@@ -167,17 +170,15 @@ pub(crate) async fn propose<E: Env>(
     attempt: &Attempt<'_, E>,
     plan: &Plan<'_>,
     config: Box<Config>,
-) -> Result<(), String> {
+) -> Result<(), ReconfigureError> {
     let at = attempt.controller().env().clock().wall();
     match attempt.open(plan, Some(&Command::Configure { at, config })).await {
-        Ok(flurm_model::Reply::Refused(refusal)) => Err(refusal.text),
+        Ok(flurm_model::Reply::Refused(refusal)) => Err(ReconfigureError::Refused(refusal.text)),
         Ok(_) => Ok(()),
         Err(ProposeFailure::NotLeader | ProposeFailure::Unknown) => {
-            Err("leadership was lost".into())
+            Err(ReconfigureError::LeadershipLost)
         }
-        Err(ProposeFailure::Busy) => Err("too many proposals are pending".into()),
-        Err(ProposeFailure::TooLarge) => {
-            Err("the configuration exceeds the Raft entry size limit".into())
-        }
+        Err(ProposeFailure::Busy) => Err(ReconfigureError::Busy),
+        Err(ProposeFailure::TooLarge) => Err(ReconfigureError::TooLarge),
     }
 }

@@ -4,6 +4,7 @@ use flurm_rt::Env;
 use flurm_wire::messages::ReturnCode;
 use flurm_wire::{Errno, Message, Release};
 
+use super::error::ReconfigureError;
 use crate::controller::once::fresh_key;
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::rpc::forward;
@@ -22,7 +23,7 @@ pub(crate) async fn run<E: Env>(controller: Controller<E>, sighup: Notify) {
     }
 }
 
-async fn ask_leader<E: Env>(controller: &Controller<E>) -> Result<(), String> {
+async fn ask_leader<E: Env>(controller: &Controller<E>) -> Result<(), ReconfigureError> {
     let (release, message) = (Release::NEWEST, Message::RequestReconfigure);
     let request = Forwarded {
         uid: controller.setup().slurm_uid(),
@@ -37,13 +38,17 @@ async fn ask_leader<E: Env>(controller: &Controller<E>) -> Result<(), String> {
     let wait = controller.hold_max();
     let (msg_type, body) = match forward::ask_leader(controller, &request, wait).await {
         Some(ForwardedAnswer::Reply { msg_type, body }) => (msg_type, body),
-        Some(ForwardedAnswer::NotLeader) | None => return Err("no leader is available".into()),
+        Some(ForwardedAnswer::NotLeader) | None => return Err(ReconfigureError::NoLeader),
     };
     match Message::decode(msg_type, release, &body) {
         Ok(Message::ResponseSlurmRc(ReturnCode { return_code: 0 })) => Ok(()),
-        Ok(Message::ResponseSlurmRc(answer)) => Err(Errno(answer.return_code).to_string()),
-        Ok(Message::ResponseSlurmRcMsg(answer)) => Err(answer.err_msg.unwrap_or_default()),
-        Ok(other) => Err(format!("unexpected reply {}", other.name())),
-        Err(error) => Err(error.to_string()),
+        Ok(Message::ResponseSlurmRc(answer)) => {
+            Err(ReconfigureError::Refused(Errno(answer.return_code).to_string()))
+        }
+        Ok(Message::ResponseSlurmRcMsg(answer)) => {
+            Err(ReconfigureError::Refused(answer.err_msg.unwrap_or_default()))
+        }
+        Ok(other) => Err(ReconfigureError::UnexpectedReply(other.name().to_owned())),
+        Err(error) => Err(error.into()),
     }
 }

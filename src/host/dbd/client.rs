@@ -10,6 +10,7 @@ use flurm_wire::{DbdMessage, Header, Message, Registry, Release, frame};
 use tokio::io::AsyncReadExt;
 
 use super::GREETING;
+use super::error::ExchangeError;
 use crate::auth::Auth;
 use crate::auth::munge::UID_ANY;
 use crate::net::frame_io::{read_frame, write_frame};
@@ -85,32 +86,32 @@ impl<E: Env> Client<E> {
     }
 
     /// Sends a request and returns its reply. After an error the connection is unusable.
-    pub(crate) async fn call(&mut self, request: &DbdMessage) -> Result<DbdMessage, String> {
+    pub(crate) async fn call(&mut self, request: &DbdMessage) -> Result<DbdMessage, ExchangeError> {
         self.call_framed(&persist::build_message(request, self.release)).await
     }
 
     /// Like [`Self::call`], for a request that is framed already.
-    pub(crate) async fn call_framed(&mut self, request: &[u8]) -> Result<DbdMessage, String> {
-        write_frame::<E, _>(&mut self.stream, request, REPLY_MAX)
-            .await
-            .map_err(|error| error.to_string())?;
+    pub(crate) async fn call_framed(
+        &mut self,
+        request: &[u8],
+    ) -> Result<DbdMessage, ExchangeError> {
+        write_frame::<E, _>(&mut self.stream, request, REPLY_MAX).await?;
         let reply = E::Rt::timeout(REPLY_MAX, self.read_reply()).await;
-        decode(&reply.map_err(|_| "no reply in time".to_owned())??, self.release)
+        decode(&reply.map_err(|_| ExchangeError::Timeout)??, self.release)
     }
 
     /// Replies may be larger than the requests that [`read_frame`] is for.
-    async fn read_reply(&mut self) -> Result<Vec<u8>, String> {
+    async fn read_reply(&mut self) -> Result<Vec<u8>, ExchangeError> {
         let mut prefix = [0; 4];
-        self.stream.read_exact(&mut prefix).await.map_err(|error| error.to_string())?;
+        self.stream.read_exact(&mut prefix).await?;
         // slurmdbd writes the length and the body separately.
         <E::Net as Net>::acknowledge(&self.stream);
-        let length =
-            persist::length(prefix, frame::REPLY_BYTES_MAX).map_err(|error| error.to_string())?;
+        let length = persist::length(prefix, frame::REPLY_BYTES_MAX)?;
         let mut reply = Vec::new();
         let read = (&mut self.stream).take(length as u64).read_to_end(&mut reply).await;
-        match read.map_err(|error| error.to_string())? == length {
+        match read? == length {
             true => Ok(reply),
-            false => Err("the connection closed within a reply".into()),
+            false => Err(ExchangeError::Truncated),
         }
     }
 
@@ -120,7 +121,7 @@ impl<E: Env> Client<E> {
     }
 }
 
-fn decode(reply: &[u8], release: Release) -> Result<DbdMessage, String> {
-    let parts = persist::split(reply).map_err(|error| error.to_string())?;
-    parts.message(release).map_err(|error| format!("unreadable reply: {error}"))
+fn decode(reply: &[u8], release: Release) -> Result<DbdMessage, ExchangeError> {
+    let parts = persist::split(reply)?;
+    parts.message(release).map_err(ExchangeError::Unreadable)
 }

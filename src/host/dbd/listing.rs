@@ -14,6 +14,7 @@ use flurm_wire::{Errno, Release, Wire, Writer, names};
 use tokio::io::AsyncWriteExt;
 
 use super::Backend;
+use super::error::ExchangeError;
 use super::server::Server;
 use super::session::{REPLY_MAX, Request};
 use super::store::View;
@@ -101,21 +102,17 @@ async fn stream_pages<E: Env>(
     mut bytes: Vec<u8>,
     rest: Option<(View, JobQuery)>,
     release: Release,
-) -> Result<(), String> {
+) -> Result<(), ExchangeError> {
     let deadline = env.clock().monotonic() + SEND_MAX;
     if let Some((view, mut query)) = rest {
-        while let Some(page) =
-            next_page(&view, query, release).await.map_err(|error| error.to_string())?
-        {
-            write_frame::<E, _>(stream, &bytes, REPLY_MAX)
-                .await
-                .map_err(|error| error.to_string())?;
+        while let Some(page) = next_page(&view, query, release).await? {
+            write_frame::<E, _>(stream, &bytes, REPLY_MAX).await?;
             if env.clock().monotonic() > deadline {
-                return Err("the client reads too slowly".into());
+                return Err(ExchangeError::SlowClient);
             }
             (bytes, query) = (page.bytes, page.rest);
         }
     }
     bytes.extend(0_u32.to_be_bytes());
-    write_frame::<E, _>(stream, &bytes, REPLY_MAX).await.map_err(|error| error.to_string())
+    Ok(write_frame::<E, _>(stream, &bytes, REPLY_MAX).await?)
 }

@@ -5,6 +5,7 @@ pub(crate) mod archive;
 mod backend;
 pub(crate) mod client;
 pub mod daemon;
+pub(crate) mod error;
 mod frames;
 mod introduction;
 mod listing;

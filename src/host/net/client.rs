@@ -13,6 +13,8 @@ use flurm_wire::{AuthBlock, Header, Message, Reader, Release, Wire, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::auth::Auth;
+use crate::auth::error::KeyError;
+use crate::auth::munge::MungeError;
 use crate::auth::munge::UID_ANY;
 use crate::auth::settings::{AuthSettings, Kind, ProcessIdentity, Role};
 use crate::conf_files::read_conf;
@@ -25,6 +27,25 @@ const TOKEN_MAX: Duration = Duration::from_secs(5);
 /// The release whose protocol is spoken: the first that needs no credential in replies and has the
 /// newest way to name jobs.
 const RELEASE: Release = Release::NEWEST;
+
+/// Why a client cannot sign its request.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SignError {
+    #[error("{token}; {source}")]
+    NoKey { token: Box<Self>, source: KeyError },
+    #[error("could not get a token of auth/slurm: {0}")]
+    NoToken(String),
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    #[error(transparent)]
+    Munge(#[from] MungeError),
+}
+
+impl From<SignError> for String {
+    fn from(error: SignError) -> Self {
+        error.to_string()
+    }
+}
 
 /// Credentials of the invoking user.
 #[derive(Clone, Debug)]
@@ -83,7 +104,7 @@ pub(crate) async fn sign<E: Env>(
     storage: Option<&flurm_conf::Conf>,
     msg_type: u16,
     body: &[u8],
-) -> Result<AuthBlock, String> {
+) -> Result<AuthBlock, SignError> {
     if let Some(token) = &caller.jwt {
         return Ok(AuthBlock::Jwt { token: Some(token.clone()), username: None });
     }
@@ -94,20 +115,20 @@ pub(crate) async fn sign<E: Env>(
             Err(text) => text,
         };
         let auth = Auth::load(env.clone(), settings).await;
-        let auth = auth.map_err(|text| format!("{no_token}; {text}"))?;
-        return auth.sign(RELEASE, msg_type, body, UID_ANY).await.map_err(|it| it.to_string());
+        let auth = auth.map_err(|source| SignError::NoKey { token: Box::new(no_token), source })?;
+        return Ok(auth.sign(RELEASE, msg_type, body, UID_ANY).await?);
     }
     let auth = std::sync::Arc::new(Auth::load(env.clone(), settings).await?);
     let auth = storage.map_or_else(|| auth.clone(), |conf| auth.clone().for_storage(conf));
     let signed = auth.sign(RELEASE, msg_type, body, UID_ANY).await;
-    signed.map_err(|error| error.to_string())
+    Ok(signed?)
 }
 
 async fn token_from<E: Env>(
     env: &E,
     sockets: &[PathBuf],
     payload: Vec<u8>,
-) -> Result<String, String> {
+) -> Result<String, SignError> {
     let request = SackRequest::Create { reader: UID_ANY, payload }.to_bytes(RELEASE);
     let mut last = String::from("no SACK socket is configured");
     for path in sockets {
@@ -117,7 +138,7 @@ async fn token_from<E: Env>(
             Err(_) => last = format!("{}: no answer", path.display()),
         }
     }
-    Err(format!("could not get a token of auth/slurm: {last}"))
+    Err(SignError::NoToken(last))
 }
 
 async fn token_at<E: Env>(env: &E, path: &Path, request: &[u8]) -> std::io::Result<String> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use flurm_base::Span;
 use flurm_rt::{AsyncRuntime, Clock, Env, Net};
 
+use crate::admin::error::RequestError;
 use crate::admin::{self, Build, Request, json};
 use crate::node::job::attempts;
 use crate::node::state::NodeDaemon;
@@ -20,7 +21,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) async fn serve<E: Env>(
     daemon: &NodeDaemon<E>,
     stream: &mut <E::Net as Net>::Stream,
-    request: Result<Request, String>,
+    request: Result<Request, RequestError>,
 ) {
     let reloads = matches!(request, Ok(Request::Reload { .. }));
     let reply = match request {
@@ -30,10 +31,10 @@ pub(crate) async fn serve<E: Env>(
         }
         Ok(Request::Clock) => json(daemon.env().clock().wall().0),
         Ok(Request::Reload { cluster_version }) => {
-            prepare_reload(daemon, cluster_version).await.and_then(json)
+            prepare_reload(daemon, cluster_version).await.map_err(String::from).and_then(json)
         }
         Ok(_) => Err("this is a node daemon".to_owned()),
-        Err(text) => Err(text),
+        Err(error) => Err(error.to_string()),
     };
     admin::send_reply::<E>(stream, &reply).await;
     if reloads && reply.is_ok() {
@@ -42,7 +43,10 @@ pub(crate) async fn serve<E: Env>(
 }
 
 /// Stops accepting at a moment when the next executable has nothing to redo.
-async fn prepare_reload<E: Env>(daemon: &NodeDaemon<E>, version: u8) -> Result<Build, String> {
+async fn prepare_reload<E: Env>(
+    daemon: &NodeDaemon<E>,
+    version: u8,
+) -> Result<Build, RequestError> {
     let build = admin::check_installed(daemon.executable(), version).await?;
     let (clock, sessions) = (daemon.env().clock(), daemon.sessions());
     let deadline = clock.monotonic() + BUSY_MAX;
@@ -56,12 +60,12 @@ async fn prepare_reload<E: Env>(daemon: &NodeDaemon<E>, version: u8) -> Result<B
                 return Ok(build);
             }
             sessions.set_closed(false);
-            prepared.transpose()?;
+            prepared.transpose().map_err(RequestError::Executable)?;
         }
         flurm_base::sometimes!("a node was too busy to reload at once");
         E::Rt::sleep(RETRY_PAUSE).await;
     }
-    Err("a prolog, epilog, launch or broadcast is still running; try again later".to_owned())
+    Err(RequestError::NodeBusy)
 }
 
 async fn quiesce<E: Env>(daemon: &NodeDaemon<E>) -> bool {

@@ -8,6 +8,7 @@ use flurm_node::boot::BootRecord;
 use flurm_node::ledger::Ledger;
 use flurm_rt::{Clock, Env, Fs};
 
+use super::error::NodeError;
 use crate::spool::{RECORD_MAX, Spool};
 
 /// Differs in every boot, whatever the clock says (random(4)).
@@ -27,20 +28,19 @@ pub(super) async fn load<E: Env>(
     spool: &Spool,
     ledger: &mut Ledger,
     may_be_stale: bool,
-) -> Result<(Time, Boot), String> {
+) -> Result<(Time, Boot), NodeError> {
     let id = read(env, Path::new(BOOT_ID)).await?.unwrap_or_default();
     let (id, path) = (String::from_utf8_lossy(id.trim_ascii()), spool.boot());
     let stored = read(env, &path).await?.map(|bytes| BootRecord::decode(&bytes)).transpose();
-    let stored = stored.map_err(|error| format!("{}: {error}", path.display()))?;
+    let stored =
+        stored.map_err(|reason| NodeError::BootRecord { path: path.to_path_buf(), reason })?;
     let is_restart = stored.as_ref().is_some_and(|stored| stored.is_of(&id));
     let (is_first, now) = (*ledger == Ledger::default(), env.clock().wall());
     if may_be_stale && !flurm_base::planted::is("host_trusts_a_stale_ledger") {
         tracing::warn!("one copy of {} is damaged; using the other", spool.ledger().display());
         // The lost write may have been that of a start stamp.
         ledger.next_start_stamp(now);
-        adopt_attempts(env, spool, ledger)
-            .await
-            .map_err(|error| format!("could not list the spool: {error}"))?;
+        adopt_attempts(env, spool, ledger).await.map_err(NodeError::ListSpool)?;
     }
     let started = ledger.next_start_stamp(now);
     let record = match &stored {
@@ -56,7 +56,7 @@ pub(super) async fn load<E: Env>(
         true => env.fs().sync_dir(spool.root()).await,
         false => env.fs().replace(&path, &record.encode(), 0o600).await,
     };
-    saved.map_err(|error| format!("could not write {}: {error}", path.display()))?;
+    saved.map_err(|source| NodeError::Write { path: path.to_path_buf(), source })?;
     Ok((started, Boot { record, is_restart }))
 }
 
@@ -80,10 +80,10 @@ async fn adopt_attempts<E: Env>(
     Ok(())
 }
 
-async fn read<E: Env>(env: &E, path: &Path) -> Result<Option<Vec<u8>>, String> {
+async fn read<E: Env>(env: &E, path: &Path) -> Result<Option<Vec<u8>>, NodeError> {
     match env.fs().read(path, RECORD_MAX).await {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(format!("could not read {}: {error}", path.display())),
+        Err(error) => Err(NodeError::Read { path: path.to_path_buf(), source: error }),
     }
 }

@@ -26,6 +26,7 @@ use flurm_wire::records::{BatchJobLaunch, Energy, KillJob};
 use flurm_wire::{Errno, Frame, Header, Message, Release, WireAddr, frame};
 
 use crate::admin::Request;
+use crate::admin::error::RequestError;
 use crate::auth::munge::UID_ANY;
 use crate::auth::{Claim, Unverified, Verified};
 use crate::drain::Active;
@@ -127,9 +128,10 @@ async fn session<E: Env>(
     };
     let verified = request.authenticate::<E>(&mut connection, &mut stream, claim).await;
     if msg_type == crate::admin::MSG_TYPE {
-        let (auth, request) = (daemon.setup().auth(), verified.map_err(|refused| refused.text));
-        let request =
-            request.and_then(|(frame, sender)| crate::admin::parse(&auth, &frame, &sender));
+        let auth = daemon.setup().auth();
+        let request = verified
+            .map_err(|refused| RequestError::Unauthenticated(refused.text))
+            .and_then(|(frame, sender)| crate::admin::parse(&auth, &frame, &sender));
         let _active = Some(active).filter(|_| !matches!(request, Ok(Request::Reload { .. })));
         return Box::pin(admin::serve(daemon, &mut stream, request)).await;
     }
@@ -562,11 +564,11 @@ async fn record_and_start<E: Env>(
     let forgets = flurm_base::planted::is("host_starts_before_it_remembers");
     if !forgets && let Err(text) = daemon.save_ledger().await {
         flurm_base::sometimes!("a node could not record a launch");
-        return Err((Errno::ESLURMD_CREATE_BATCH_DIR_ERROR, text));
+        return Err((Errno::ESLURMD_CREATE_BATCH_DIR_ERROR, text.to_string()));
     }
     tracing::info!(target: NODE_RPC, job = order.job.0, "launching attempt {} for uid {}", order.attempt, order.uid);
     let started = prolog::start_batch(daemon, order).await;
-    started.map_err(|text| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text))
+    started.map_err(|error| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, error.to_string()))
 }
 
 /// Maps the job's state to the pseudo-signal that gives the termination reason.

@@ -8,6 +8,7 @@ mod admin;
 mod boot;
 pub(crate) mod callerid;
 pub(crate) mod dispatch;
+pub(crate) mod error;
 pub(crate) mod forward;
 mod http;
 pub(crate) mod job;
@@ -30,6 +31,7 @@ use std::time::Duration;
 
 use flurm_rt::{Addr, AsyncRuntime, Env, Listener, Net};
 
+use self::error::NodeError;
 use crate::admin::{Executable, Linked};
 use crate::auth::sack;
 use crate::auth::settings::Role;
@@ -86,7 +88,7 @@ pub async fn run_as<E: Env>(
     daemon.failure().map_or(Ok(()), Err)
 }
 
-async fn listen<E: Env>(daemon: &NodeDaemon<E>) -> Result<<E::Net as Net>::Listener, String> {
+async fn listen<E: Env>(daemon: &NodeDaemon<E>) -> Result<<E::Net as Net>::Listener, NodeError> {
     let conf = daemon.setup().conf();
     let node = daemon.conf();
     // No other host can use a loopback `NodeAddr`. `NoInAddrAny` would also affect srun's ports.
@@ -94,11 +96,11 @@ async fn listen<E: Env>(daemon: &NodeDaemon<E>) -> Result<<E::Net as Net>::Liste
     let is_loopback = node.addr.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
         && !conf.communication_parameters.has("EnableIPv6");
     let addr = match is_loopback || conf.communication_parameters.has("NoInAddrAny") {
-        true => daemon.setup().resolve(&node.addr, node.port).await?,
+        true => daemon.setup().resolver().resolve(&node.addr, node.port).await?,
         false => Families::of(&conf).wildcard(node.port),
     };
     let listener = daemon.env().net().listen(&Addr::Ip(addr)).await;
-    let listener = listener.map_err(|error| format!("could not listen on {addr}: {error}"))?;
+    let listener = listener.map_err(|source| NodeError::Listen { addr, source })?;
     let at = listener.local_addr().map(|at| format!("{at:?}")).unwrap_or_default();
     tracing::info!("node {} is listening on {at}", daemon.conf().name);
     Ok(listener)

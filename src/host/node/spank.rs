@@ -6,12 +6,14 @@ use std::time::Duration;
 use flurm_base::spank::Plugin;
 use flurm_base::sync::Mutex;
 use flurm_node::launch::SpankOrder;
+use flurm_rt::SpawnError;
 use flurm_rt::{
     AsyncRuntime, Child, Env, Fs, JobScripts, Mutex as AsyncMutex, Output, Proc, Spawn, Standard,
 };
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 
 use crate::node::state::NodeDaemon;
+use crate::plugstack::PlugStackError;
 use crate::plugstack::{self, ANSWER, READY};
 use crate::spool::AttemptDir;
 use crate::task::detach;
@@ -24,6 +26,26 @@ const INIT_MAX: Duration = Duration::from_secs(60);
 const EXIT_MAX: Duration = Duration::from_secs(4);
 /// The default if the helper reports no callbacks, so that no required callback is skipped.
 const ALL_SCRIPTS: JobScripts = JobScripts { prolog: true, epilog: true };
+
+/// Why the node's SPANK plugins cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SpankError {
+    #[error("spank: {0}")]
+    Spawn(#[source] SpawnError),
+    #[error("spank: the helper has no stdout")]
+    NoOutput,
+    /// Reported by the helper process.
+    #[error("{0}")]
+    Plugin(String),
+    #[error(transparent)]
+    PlugStack(#[from] PlugStackError),
+}
+
+impl From<SpankError> for String {
+    fn from(error: SpankError) -> Self {
+        error.to_string()
+    }
+}
 
 type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
 
@@ -68,7 +90,7 @@ pub(crate) fn helper_argv<E: Env>(daemon: &NodeDaemon<E>, context: &str) -> Vec<
 ///
 /// # Errors
 /// plugstack.conf is unreadable, or a required plugin cannot be loaded or reports a failure.
-pub(crate) async fn start<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), String> {
+pub(crate) async fn start<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), SpankError> {
     let context = daemon.spank();
     context.stop().await;
     let started = start_helper(daemon).await;
@@ -77,10 +99,10 @@ pub(crate) async fn start<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), String> 
     started.map(drop)
 }
 
-async fn start_helper<E: Env>(daemon: &NodeDaemon<E>) -> Result<JobScripts, String> {
+async fn start_helper<E: Env>(daemon: &NodeDaemon<E>) -> Result<JobScripts, SpankError> {
     let setup = daemon.setup();
     let (plugins, warnings) =
-        plugstack::read(daemon.env(), &setup.conf(), setup.conf_path()).await?;
+        plugstack::load(daemon.env(), &setup.conf(), setup.conf_path()).await?;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     if plugins.is_empty() {
         return Ok(JobScripts::default());
@@ -93,8 +115,8 @@ async fn start_helper<E: Env>(daemon: &NodeDaemon<E>) -> Result<JobScripts, Stri
         ..Spawn::new(daemon.stepd(), helper_argv(daemon, "slurmd"))
     };
     let spawned = daemon.env().proc().spawn(spawn).await;
-    let mut helper = spawned.map_err(|error| format!("spank: {error}"))?;
-    let output = helper.take_pipe(Standard::Output).ok_or("spank: the helper has no stdout")?;
+    let mut helper = spawned.map_err(SpankError::Spawn)?;
+    let output = helper.take_pipe(Standard::Output).ok_or(SpankError::NoOutput)?;
     *daemon.spank().helper.lock().await = Some(helper);
     let answer = E::Rt::timeout(INIT_MAX, Box::pin(answer::<E>(output))).await;
     let Some(answer) = answer.ok().flatten() else {
@@ -107,7 +129,7 @@ async fn start_helper<E: Env>(daemon: &NodeDaemon<E>) -> Result<JobScripts, Stri
         [READY, prolog, epilog] => {
             Ok(JobScripts { prolog: prolog == "true", epilog: epilog == "true" })
         }
-        _ => Err(answer.clone()),
+        _ => Err(SpankError::Plugin(answer.clone())),
     }
 }
 
@@ -131,9 +153,9 @@ async fn answer<E: Env>(output: impl AsyncRead + Unpin + Send + 'static) -> Opti
 pub(crate) async fn order<E: Env>(
     daemon: &NodeDaemon<E>,
     build: impl FnOnce(Vec<Plugin>) -> SpankOrder,
-) -> Result<Option<SpankOrder>, String> {
+) -> Result<Option<SpankOrder>, SpankError> {
     let setup = daemon.setup();
-    let (plugins, _) = plugstack::read(daemon.env(), &setup.conf(), setup.conf_path()).await?;
+    let (plugins, _) = plugstack::load(daemon.env(), &setup.conf(), setup.conf_path()).await?;
     Ok((!plugins.is_empty()).then(|| build(plugins)))
 }
 

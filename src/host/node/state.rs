@@ -20,6 +20,7 @@ use flurm_node::replay::ReplayCache;
 use flurm_node::trial::Controller;
 use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as AsyncMutex};
 
+use super::error::NodeError;
 use crate::admin::Executable;
 use crate::auth::keyring::KeyFiles;
 use crate::auth::settings::{Kind, ProcessIdentity, Role};
@@ -183,7 +184,7 @@ async fn address_of<E: Env>(
     conf_path: &Path,
     conf: &Arc<Conf>,
     node: &NodeConf,
-) -> Result<NodeAddress, String> {
+) -> Result<NodeAddress, NodeError> {
     let topology = read_topology(env, conf_path, conf).await?;
     let (names, pattern) = flurm_ctld::address_of(&topology, &node.name);
     Ok(NodeAddress { names, pattern })
@@ -203,8 +204,8 @@ async fn node_run_dir<E: Env>(setup: &Setup<E>, node: &NodeConf, root: &Path) ->
 
 /// Creates a directory and syncs its ancestors, so that a power loss cannot take the ledger with
 /// it.
-async fn create_durably<E: Env>(env: &E, dir: &Path) -> Result<(), String> {
-    let failed = |error: io::Error| format!("could not create {}: {error}", dir.display());
+async fn create_durably<E: Env>(env: &E, dir: &Path) -> Result<(), NodeError> {
+    let failed = |source| NodeError::Create { dir: dir.to_path_buf(), source };
     env.fs().create_folder(dir, 0o755).await.map_err(failed)?;
     for parent in dir.ancestors().skip(1) {
         match env.fs().sync_dir(parent).await {
@@ -217,19 +218,19 @@ async fn create_durably<E: Env>(env: &E, dir: &Path) -> Result<(), String> {
     Ok(())
 }
 
-fn own_node<E: Env>(setup: &Setup<E>, name: Option<&str>) -> Result<NodeConf, String> {
+fn own_node<E: Env>(setup: &Setup<E>, name: Option<&str>) -> Result<NodeConf, NodeError> {
     let conf = setup.conf();
     if let Some(name) = name {
         let found = conf.node(name).cloned();
-        return found.ok_or_else(|| format!("slurm.conf has no NodeName={name}"));
+        return found.ok_or_else(|| NodeError::UnknownName(name.to_owned()));
     }
     let hostname = setup.env().hostname();
     let mine = conf.nodes.iter().find(|node| short(&node.hostname) == short(&hostname));
-    mine.cloned().ok_or_else(|| format!("slurm.conf has no node with NodeHostname={hostname}"))
+    mine.cloned().ok_or_else(|| NodeError::UnknownHost(hostname.clone()))
 }
 
 /// Opens the ledger. It starts empty only if the spool never had one.
-async fn read_ledger<E: Env>(env: &E, spool: &Spool) -> Result<(Ledger, Slots<E>), String> {
+async fn read_ledger<E: Env>(env: &E, spool: &Spool) -> Result<(Ledger, Slots<E>), NodeError> {
     let path = spool.ledger();
     let (slots, newest) = Slots::open(env, &path).await?;
     if flurm_base::planted::is("node_forgets_its_ledger") {
@@ -243,10 +244,11 @@ async fn read_ledger<E: Env>(env: &E, spool: &Spool) -> Result<(Ledger, Slots<E>
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 return Ok((Ledger::default(), slots));
             }
-            Err(error) => return Err(format!("could not read {}: {error}", path.display())),
+            Err(error) => return Err(NodeError::Read { path: path.to_path_buf(), source: error }),
         },
     };
-    let ledger = Ledger::decode(&bytes).map_err(|error| format!("{}: {error}", path.display()))?;
+    let ledger = Ledger::decode(&bytes)
+        .map_err(|reason| NodeError::Ledger { path: path.to_path_buf(), reason })?;
     Ok((ledger, slots))
 }
 
@@ -256,8 +258,8 @@ impl<E: Env> NodeDaemon<E> {
         env: E,
         options: Options,
         executable: Arc<dyn Executable>,
-    ) -> Result<Self, String> {
-        let setup = Setup::load(env.clone(), &options.conf, &options.own, Role::Node).await?;
+    ) -> Result<Self, NodeError> {
+        let setup = Setup::read(env.clone(), &options.conf, &options.own, Role::Node).await?;
         let node = own_node(&setup, options.node_name.as_deref())?;
         let topology = binding::load(&env, &setup.conf(), &node).await;
         let programs = options.stepd.parent().unwrap_or(Path::new("/"));
@@ -396,9 +398,9 @@ impl<E: Env> NodeDaemon<E> {
     }
 
     /// Copies the active keys into the spool for step daemons.
-    pub(crate) async fn copy_keys(&self) -> Result<(), String> {
+    pub(crate) async fn copy_keys(&self) -> Result<(), NodeError> {
         match self.keys_in_force() {
-            Some(files) => files.copy(self.env(), self.spool().root()).await,
+            Some(files) => Ok(files.copy(self.env(), self.spool().root()).await?),
             None => Ok(()),
         }
     }
@@ -513,7 +515,7 @@ impl<E: Env> NodeDaemon<E> {
     }
 
     /// Reloads gres.conf, cgroup.conf and topology.conf. Changes nothing on error.
-    pub(crate) async fn reload_gres(&self) -> Result<(), String> {
+    pub(crate) async fn reload_gres(&self) -> Result<(), NodeError> {
         let (path, conf) = (self.setup().conf_path(), self.setup().conf());
         let programs = self.stepd().parent().unwrap_or(Path::new("/"));
         let topology = self.topology();
@@ -585,7 +587,7 @@ impl<E: Env> NodeDaemon<E> {
 
     /// Persists the current ledger or a later state. Concurrent callers share one write, and an
     /// unchanged ledger is not written.
-    pub(crate) async fn save_ledger(&self) -> Result<(), String> {
+    pub(crate) async fn save_ledger(&self) -> Result<(), NodeError> {
         let own = self.inner.saves_asked.fetch_add(1, Ordering::Relaxed) + 1;
         let mut saved = self.inner.saving.lock().await;
         if saved.upto >= own {
@@ -597,7 +599,7 @@ impl<E: Env> NodeDaemon<E> {
             let begun = self.env().clock().monotonic();
             let written = saved.slots.write(&bytes).await;
             self.inner.metrics.ledger_sync.observe(self.env().clock().monotonic() - begun);
-            written.map_err(|error| format!("could not write the ledger: {error}"))?;
+            written.map_err(NodeError::WriteLedger)?;
         }
         saved.bytes = Some(bytes);
         saved.upto = requested;

@@ -3,6 +3,7 @@
 use flurm_base::CgroupLimits;
 use flurm_rt::{Container, Env, Proc};
 
+use super::error::SpoolError;
 use crate::Setup;
 
 /// Applies cgroup limits to a part and to its job (`scope`) before any process starts.
@@ -15,7 +16,7 @@ pub(crate) async fn apply<E: Env>(
     scope: &str,
     part: &str,
     limits: &CgroupLimits,
-) -> Result<(), String> {
+) -> Result<(), SpoolError> {
     // The part first: its container keeps the job's from being removed.
     for (name, bounds) in [(part, &limits.part), (scope, &limits.job)] {
         if bounds.is_none() {
@@ -26,7 +27,7 @@ pub(crate) async fn apply<E: Env>(
             Err(error) => Err(error),
         };
         if let Err(error) = applied {
-            let text = format!("could not apply cgroup limits to {name}: {error}");
+            let text = SpoolError::Limits { name: name.to_owned(), source: error };
             if setup.own_uid() == 0 {
                 return Err(text);
             }

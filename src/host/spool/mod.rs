@@ -6,6 +6,7 @@
 
 pub(crate) mod cpu_frequency;
 pub(crate) mod energy;
+pub(crate) mod error;
 pub(crate) mod limits;
 pub(crate) mod passwd;
 pub(crate) mod plugins;

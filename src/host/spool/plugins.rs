@@ -10,6 +10,7 @@ use flurm_rt::{Env, Fs, Proc};
 use flurm_wire::messages::{LaunchedTasks, TaskExit};
 use flurm_wire::{Errno, Message, Release, StepId};
 
+use super::error::SpoolError;
 use crate::setup::Setup;
 use crate::spool::{AttemptDir, RECORD_MAX};
 
@@ -77,15 +78,13 @@ pub(crate) async fn required_namespace<E: Env>(
     env: &E,
     conf: &Conf,
     attempt: &AttemptDir,
-) -> Result<Option<JobNamespace>, String> {
-    if !namespace::is_configured(conf)? {
+) -> Result<Option<JobNamespace>, SpoolError> {
+    if !namespace::is_configured(conf).map_err(SpoolError::Setting)? {
         return Ok(None);
     }
     match env.fs().read(&attempt.namespace(), RECORD_MAX).await {
-        Ok(bytes) => JobNamespace::decode(&bytes),
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            Err("the job's private directories (NamespaceType) were not set up".to_owned())
-        }
-        Err(error) => Err(format!("could not read {}: {error}", attempt.namespace().display())),
+        Ok(bytes) => JobNamespace::decode(&bytes).map_err(SpoolError::Undecodable),
+        Err(error) if error.kind() == ErrorKind::NotFound => Err(SpoolError::NoNamespace),
+        Err(error) => Err(SpoolError::Read { path: attempt.namespace(), source: error }),
     }
 }

@@ -10,6 +10,7 @@ use std::path::Path;
 use flurm_node::slot::{self, Slot};
 use flurm_rt::{Env, File, Fs, OpenMode};
 
+use super::error::SpoolError;
 use crate::spool::RECORD_MAX;
 
 type FileOf<E> = <<E as Env>::Fs as Fs>::File;
@@ -30,8 +31,8 @@ impl<E: Env> Slots<E> {
     ///
     /// # Errors
     /// An I/O error, or both files are corrupt.
-    pub(crate) async fn open(env: &E, path: &Path) -> Result<(Self, Option<Vec<u8>>), String> {
-        let failed = |error: io::Error| format!("could not use {}: {error}", path.display());
+    pub(crate) async fn open(env: &E, path: &Path) -> Result<(Self, Option<Vec<u8>>), SpoolError> {
+        let failed = |source| SpoolError::Open { path: path.to_path_buf(), source };
         let (one, other) = (file(env, path, "a").await, file(env, path, "b").await);
         let files = [one.map_err(failed)?, other.map_err(failed)?];
         let dir = path.parent().unwrap_or(Path::new("/"));
@@ -39,7 +40,10 @@ impl<E: Env> Slots<E> {
         let (one, other) = (read::<E>(&files[0]).await, read::<E>(&files[1]).await);
         let slots = [one.map_err(failed)?, other.map_err(failed)?];
         let newest = slot::newest(&slots);
-        let newest = newest.map_err(|text| format!("{}: {text}", path.display()))?;
+        let newest = newest.map_err(|text| SpoolError::Damaged {
+            path: path.to_path_buf(),
+            reason: text.to_owned(),
+        })?;
         let next = newest.map_or(0, |newest| 1 - newest);
         let may_be_stale = slot::may_have_lost_a_write(&slots);
         let [one, other] = slots;

@@ -13,6 +13,7 @@ use flurm_rt::{
 };
 use flurm_wire::{BATCH_STEP, Errno};
 
+use super::error::StepError;
 use crate::setup::Setup;
 use crate::spool::report::{gathers, report_end};
 use crate::spool::{
@@ -50,11 +51,11 @@ pub(crate) async fn run<E: Env>(
     order: &BatchOrder,
     termination: &Termination,
     script: &Script,
-) -> Result<(), String> {
+) -> Result<(), StepError> {
     let env = setup.env();
     let api = api::start(setup, dir, Facts::of_batch(order), None, None);
     let end = match env.fs().read(&dir.end(), RECORD_MAX).await {
-        Ok(bytes) => BatchEnd::decode(&bytes)?,
+        Ok(bytes) => BatchEnd::decode(&bytes).map_err(StepError::Undecodable)?,
         Err(_) => run_and_record(setup, dir, order, termination, script).await?,
     };
     cpu_frequency::restore(env, dir).await;
@@ -99,16 +100,15 @@ async fn run_and_record<E: Env>(
     order: &BatchOrder,
     termination: &Termination,
     script: &Script,
-) -> Result<BatchEnd, String> {
+) -> Result<BatchEnd, StepError> {
     let env = setup.env();
     // A restarted node daemon may have spawned a second step daemon.
     let claimed = env.fs().open(&dir.started(), flurm_rt::OpenMode::CreateNew).await.map(drop);
-    claimed.map_err(|error| format!("could not claim the batch script: {error}"))?;
+    claimed.map_err(StepError::Claim)?;
     let scope = container_name(&setup.cluster_realm(), &order.node_name, order.job, order.attempt);
     let name = batch_container(&scope);
     let container = env.proc().container(&name).await;
-    let container =
-        container.map_err(|error| format!("could not create the container: {error}"))?;
+    let container = container.map_err(StepError::Container)?;
     let (mut wait_status, slurm_rc);
     let mut gather = Gather::new(setup).await;
     let (spank, mut task) = (Spank::new(setup, dir), None);
@@ -173,7 +173,9 @@ async fn start_limited<E: Env>(
     spank: &Spank<E>,
 ) -> Result<Started<E>, Failure> {
     let failed = |text| Failure { errno: Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, status: 0, text };
-    limits::apply(setup, scope, name, &order.holds).await.map_err(failed)?;
+    limits::apply(setup, scope, name, &order.holds)
+        .await
+        .map_err(|error| failed(error.to_string()))?;
     start(setup, dir, order, name, spank).await
 }
 
@@ -253,11 +255,14 @@ async fn start<E: Env>(
 ) -> Result<Started<E>, Failure> {
     let env = setup.env();
     let user = job_user::find(env, (order.uid, order.gid), &order.groups).await;
-    let user =
-        user.map_err(|text| Failure { errno: Errno::ESLURM_USER_ID_MISSING, status: 0, text })?;
+    let user = user.map_err(|error| Failure {
+        errno: Errno::ESLURM_USER_ID_MISSING,
+        status: 0,
+        text: error.to_string(),
+    })?;
     let unset = |text| Failure { errno: Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, status: 0, text };
-    namespace::join(setup, dir).await.map_err(unset)?;
-    pam_session::open(setup, &order.user_name).await.map_err(unset)?;
+    namespace::join(setup, dir).await.map_err(|error| unset(error.to_string()))?;
+    pam_session::open(setup, &order.user_name).await.map_err(|error| unset(error.to_string()))?;
     let script = dir.script();
     let script_path = script.to_string_lossy().into_owned();
     let conf_path = setup.conf_path().to_string_lossy().into_owned();
@@ -299,13 +304,13 @@ async fn start<E: Env>(
     let requested = (order.container.as_deref(), order.work_dir.as_str());
     let oci = match Oci::of(setup, requested, &user, dir.path()).await {
         Ok(oci) => oci,
-        Err(text) => return Err(user_error(env, &mut spawn, text, 1).await),
+        Err(error) => return Err(user_error(env, &mut spawn, error.to_string(), 1).await),
     };
     let outside = spawn.clone();
     if let Some(oci) = &oci
         && let Err(text) = oci.enter(&oci.task(task_of(order, &outside.argv)), &mut spawn).await
     {
-        return Err(user_error(env, &mut spawn, text, 1).await);
+        return Err(user_error(env, &mut spawn, text.to_string(), 1).await);
     }
     let child = match spank.is_active() {
         true => launch_with_plugins(env, spank, spawn, own.of_plugin_task(0, defers)).await?,

@@ -7,6 +7,7 @@
 use flurm_node::step::{StepEnd, StepOrder};
 use flurm_rt::{Callback, Child, Container, Env, ExitStatus, Fs, Proc, Spawn};
 
+use super::error::StepError;
 use crate::notify::Notify;
 use crate::setup::Setup;
 use crate::spool::report::report_step;
@@ -28,10 +29,10 @@ pub(crate) async fn run<E: Env>(
     dir: &AttemptDir,
     order: &StepOrder,
     wake: Notify,
-) -> Result<(), String> {
+) -> Result<(), StepError> {
     let env = setup.env();
     let end = match env.fs().read(&dir.end(), RECORD_MAX).await {
-        Ok(bytes) => StepEnd::decode(&bytes)?,
+        Ok(bytes) => StepEnd::decode(&bytes).map_err(StepError::Undecodable)?,
         Err(_) => run_and_record(setup, dir, order, wake).await?,
     };
     report_step(setup, dir, order, &end).await;
@@ -43,13 +44,12 @@ async fn run_and_record<E: Env>(
     dir: &AttemptDir,
     order: &StepOrder,
     wake: Notify,
-) -> Result<StepEnd, String> {
+) -> Result<StepEnd, StepError> {
     let env = setup.env();
     let scope = container_name(&setup.cluster_realm(), &order.node_name, order.job, order.attempt);
     let name = step_container(&scope, order.step);
     let container = env.proc().container(&name).await;
-    let container =
-        container.map_err(|error| format!("could not create the container: {error}"))?;
+    let container = container.map_err(StepError::Container)?;
     let spank = Spank::new(setup, dir);
     if let Err(text) = prepare(setup, order, (&scope, &name), &spank).await {
         tracing::error!(job = order.job.0, "could not start the extern step: {text}");
@@ -57,7 +57,7 @@ async fn run_and_record<E: Env>(
         return Ok(record(env, dir, order, end).await);
     }
     let mut gather = Gather::new(setup).await;
-    let mut child = env.proc().spawn(sleeper(&name)).await.map_err(|error| error.to_string())?;
+    let mut child = env.proc().spawn(sleeper(&name)).await?;
     if let Some(gather) = &mut gather {
         gather.start(&name, only_task(order.node_id, child.pid()), &[]);
     }
@@ -114,13 +114,17 @@ async fn prepare<E: Env>(
     order: &StepOrder,
     (scope, name): (&str, &str),
     spank: &Spank<E>,
-) -> Result<(), String> {
+) -> Result<(), StepError> {
     limits::apply(setup, scope, name, &order.holds).await?;
     start_plugins(setup.env(), order, spank).await
 }
 
 /// Calls the plugins as for a step without tasks.
-async fn start_plugins<E: Env>(env: &E, order: &StepOrder, spank: &Spank<E>) -> Result<(), String> {
+async fn start_plugins<E: Env>(
+    env: &E,
+    order: &StepOrder,
+    spank: &Spank<E>,
+) -> Result<(), StepError> {
     if !spank.is_ordered().await {
         return Ok(());
     }
@@ -132,7 +136,7 @@ async fn start_plugins<E: Env>(env: &E, order: &StepOrder, spank: &Spank<E>) -> 
     if outcome.failure.is_some() {
         spank.call(Callback::Exit).await;
     }
-    outcome.failure.map_or(Ok(()), |failure| Err(failure.text))
+    outcome.failure.map_or(Ok(()), |failure| Err(StepError::Plugin(failure.text)))
 }
 
 async fn record<E: Env>(env: &E, dir: &AttemptDir, order: &StepOrder, end: StepEnd) -> StepEnd {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use flurm_node::batch::BatchOrder;
 use flurm_node::login;
+use flurm_rt::SpawnError;
 use flurm_rt::{AsyncRuntime, Child, Container, Env, Output, Proc, Spawn, Standard};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
@@ -16,6 +17,21 @@ const LOGIN_MAX: Duration = Duration::from_secs(120);
 const PRINTED_MAX: u64 = 4 << 20;
 /// Timeout for the rest of its output after it has exited.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
+
+/// Why a user's login environment cannot be captured.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LoginError {
+    #[error("the login shell has no output")]
+    NoOutput,
+    #[error("the login shell timed out")]
+    Timeout,
+    #[error("the login shell printed no environment")]
+    NoEnvironment,
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    Spawn(#[from] SpawnError),
+}
 
 /// Returns the job's environment, merged with the login environment if that is requested; `None` if
 /// a required login fails. None is required of a daemon without root's rights.
@@ -40,11 +56,11 @@ pub(crate) async fn environment<E: Env>(
     }
 }
 
-async fn capture<E: Env>(setup: &Setup<E>, order: &BatchOrder) -> Result<Vec<String>, String> {
+async fn capture<E: Env>(setup: &Setup<E>, order: &BatchOrder) -> Result<Vec<String>, LoginError> {
     let env = setup.env();
     let (realm, node) = (setup.cluster_realm(), &order.node_name);
     let name = format!("{}_login", container_name(&realm, node, order.job, order.attempt));
-    let container = env.proc().container(&name).await.map_err(|error| error.to_string())?;
+    let container = env.proc().container(&name).await?;
     let spawn = Spawn {
         environment: vec!["PATH=/usr/sbin:/usr/bin:/sbin:/bin".into()],
         // Never a file: a profile may export secrets.
@@ -52,8 +68,8 @@ async fn capture<E: Env>(setup: &Setup<E>, order: &BatchOrder) -> Result<Vec<Str
         container: Some(name),
         ..Spawn::new(login::PROGRAM, login::arguments(&order.user_name))
     };
-    let mut child = env.proc().spawn(spawn).await.map_err(|error| error.to_string())?;
-    let pipe = child.take_pipe(Standard::Output).ok_or("the login shell has no output")?;
+    let mut child = env.proc().spawn(spawn).await?;
+    let pipe = child.take_pipe(Standard::Output).ok_or(LoginError::NoOutput)?;
     let reading = E::Rt::spawn(read(pipe));
     let waited = E::Rt::timeout(LOGIN_MAX, child.wait()).await;
     // Kill any process that a login script left behind.
@@ -64,11 +80,11 @@ async fn capture<E: Env>(setup: &Setup<E>, order: &BatchOrder) -> Result<Vec<Str
     }
     match waited {
         Ok(Ok(_status)) => {}
-        Ok(Err(error)) => return Err(error.to_string()),
-        Err(_) => return Err("the login shell timed out".to_owned()),
+        Ok(Err(error)) => return Err(error.into()),
+        Err(_) => return Err(LoginError::Timeout),
     }
     let found = E::Rt::timeout(DRAIN_MAX, reading).await.ok().and_then(Result::ok).flatten();
-    found.ok_or_else(|| "the login shell printed no environment".to_owned())
+    found.ok_or(LoginError::NoEnvironment)
 }
 
 /// Reads until the environment is complete. A process that the profile started may hold the pipe

@@ -10,6 +10,7 @@ use flurm_node::machine;
 use flurm_node::step::StepOrder;
 use flurm_rt::{Env, Fs, MemoryPolicy, Proc};
 
+use super::error::StepError;
 use crate::setup::Setup;
 
 const NODES_DIR: &str = "/sys/devices/system/node";
@@ -36,9 +37,9 @@ impl MemoryBinder {
         Some(Self { binding, machine })
     }
 
-    fn nodes(&self, order: &StepOrder, local_id: usize) -> Result<Option<BitSet>, String> {
+    fn nodes(&self, order: &StepOrder, local_id: usize) -> Result<Option<BitSet>, StepError> {
         let cpus = order.cpus.get(local_id).cloned().unwrap_or_default();
-        self.binding.nodes(&self.machine, local_id, &cpus)
+        self.binding.nodes(&self.machine, local_id, &cpus).map_err(StepError::MemoryNodes)
     }
 
     /// Gives a task's policy to the processes that start from now on.
@@ -50,7 +51,7 @@ impl MemoryBinder {
         env: &E,
         order: &StepOrder,
         local_id: usize,
-    ) -> Result<(), String> {
+    ) -> Result<(), StepError> {
         let policy = match self.nodes(order, local_id)? {
             None => return Ok(()),
             Some(nodes) if self.binding.prefers() => MemoryPolicy::Prefer(nodes),
@@ -64,7 +65,7 @@ impl MemoryBinder {
                     ErrorKind::Unsupported | ErrorKind::PermissionDenied
                 ) =>
             {
-                Err(format!("--mem-bind: could not bind local task {local_id}: {error}"))
+                Err(StepError::BindMemory { local_id, source: error })
             }
             _ => Ok(()),
         }

@@ -8,6 +8,7 @@
 pub(crate) mod api;
 pub(crate) mod batch;
 pub(crate) mod directories;
+pub(crate) mod error;
 pub(crate) mod exec_error;
 pub(crate) mod extern_step;
 pub(crate) mod gather;
@@ -73,7 +74,7 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
     };
     if let Some(order) = step.as_ref().filter(|order| order.step == EXTERN_STEP) {
         detach::<E>(reconfigure::run(setup.clone(), wake.clone()));
-        return extern_step::run(&setup, &dir, order, wake).await;
+        return Ok(extern_step::run(&setup, &dir, order, wake).await?);
     }
     let termination = Termination::default();
     let links = step.as_ref().map(|order| Links {
@@ -99,8 +100,8 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
         let api = api::start(&setup, &dir, Facts::of_step(order), hub, None);
         let ran = step::run(&env, &setup, &dir, order, links).await;
         api.close().await;
-        return ran;
+        return Ok(ran?);
     }
     let order = BatchOrder::decode(&record)?;
-    batch::run(&setup, &dir, &order, &termination, &script).await
+    Ok(batch::run(&setup, &dir, &order, &termination, &script).await?)
 }

@@ -1,6 +1,7 @@
 //! Runs tasks in OCI containers (`--container`) with the runtime from oci.conf(5). All commands run
 //! as the task's user.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,6 +11,7 @@ use flurm_rt::{Child, Env, ExitStatus, Fs, Output, Proc, Spawn, Standard, User};
 use regex::Regex;
 use tokio::io::AsyncWriteExt;
 
+use crate::conf_files::ConfError;
 use crate::conf_files::read_oci_conf;
 use crate::setup::Setup;
 use crate::stepd::task_programs::{self, helper_of};
@@ -20,6 +22,30 @@ const SHELL: &str = "/bin/sh";
 const LEAVE_MAX_S: &str = "60";
 /// Creates the directory `$0` and copies stdin to the file `$1` in it.
 const WRITE: &str = r#"umask 077 && mkdir -p "$0" && cat > "$0/$1""#;
+
+/// Why a task cannot enter its OCI container.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OciError {
+    #[error("oci.conf: {0}")]
+    Pattern(#[source] regex::Error),
+    #[error("{path}: {source}")]
+    Directory { path: PathBuf, source: io::Error },
+    #[error("could not read {0}")]
+    Read(String),
+    #[error("could not write {dir}/{name}: {source}")]
+    Write { dir: String, name: String, source: Box<Self> },
+    #[error("status {0}")]
+    Status(u32),
+    /// The bundle's `config.json` or a command of `oci.conf` is invalid.
+    #[error("{0}")]
+    Bundle(String),
+    #[error(transparent)]
+    Conf(#[from] ConfError),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    Spawn(#[from] flurm_rt::SpawnError),
+}
 
 /// OCI settings of a step.
 pub(crate) struct Oci<E: Env> {
@@ -44,7 +70,7 @@ impl<E: Env> Oci<E> {
         (bundle, work_dir): (Option<&str>, &str),
         user: &User,
         dir: &Path,
-    ) -> Result<Option<Self>, String> {
+    ) -> Result<Option<Self>, OciError> {
         let Some(bundle) = bundle else { return Ok(None) };
         let env = setup.env().clone();
         let Some(conf) = read_oci_conf(&env, setup.conf_path()).await? else {
@@ -53,11 +79,11 @@ impl<E: Env> Oci<E> {
         };
         let regex = |pattern: &Option<String>| {
             let compiled = pattern.as_deref().map(Regex::new).transpose();
-            compiled.map_err(|error| format!("oci.conf: {error}"))
+            compiled.map_err(OciError::Pattern)
         };
         let own = dir.join("oci");
         if conf.folder.is_none() {
-            let failed = |error: std::io::Error| format!("{}: {error}", own.display());
+            let failed = |source| OciError::Directory { path: own.to_path_buf(), source };
             env.fs().create_folder(&own, 0o700).await.map_err(failed)?;
             env.fs().set_owner(&own, user.uid, user.gid).await.map_err(failed)?;
         }
@@ -80,14 +106,16 @@ impl<E: Env> Oci<E> {
     ///
     /// # Errors
     /// A message for the user if the bundle is unusable.
-    pub(crate) async fn enter(&self, task: &Task<'_>, spawn: &mut Spawn) -> Result<(), String> {
+    pub(crate) async fn enter(&self, task: &Task<'_>, spawn: &mut Spawn) -> Result<(), OciError> {
         let config = match self.conf.ignores_config {
             true => None,
             false => Some(self.read(&format!("{}/{CONFIG}", self.bundle), spawn).await?),
         };
         let keeps =
             |entry: &str| self.excluded.as_ref().is_none_or(|excluded| !excluded.is_match(entry));
-        let start = task.start(&self.conf, config.as_deref(), &spawn.environment, &keeps)?;
+        let start = task
+            .start(&self.conf, config.as_deref(), &spawn.environment, &keeps)
+            .map_err(OciError::Bundle)?;
         let dir = task.folder(&self.conf);
         // Always write one file, so that the directory exists.
         let runs = ("run", flurm_base::text::to_bytes(&start.command));
@@ -131,11 +159,11 @@ impl<E: Env> Oci<E> {
     }
 
     /// Reads a file as the task's user.
-    async fn read(&self, path: &str, spawn: &Spawn) -> Result<String, String> {
+    async fn read(&self, path: &str, spawn: &Spawn) -> Result<String, OciError> {
         let spawn = Spawn { stdout: Output::Pipe, ..helper_of(spawn, "/bin/cat", "container") };
         let spawn = Spawn { argv: vec!["cat".into(), path.into()], stderr: Output::Null, ..spawn };
         let (status, text) = task_programs::run(&self.env, spawn).await;
-        if status == ExitStatus(0) { Ok(text) } else { Err(format!("could not read {path}")) }
+        if status == ExitStatus(0) { Ok(text) } else { Err(OciError::Read(path.to_owned())) }
     }
 
     /// Writes a file as the task's user.
@@ -145,19 +173,23 @@ impl<E: Env> Oci<E> {
         name: &str,
         bytes: &[u8],
         spawn: &Spawn,
-    ) -> Result<(), String> {
+    ) -> Result<(), OciError> {
         let spawn = Spawn { stdin: Output::Pipe, ..helper_of(spawn, SHELL, "container") };
         let argv = ["sh", "-c", WRITE, dir, name].map(str::to_owned).to_vec();
-        let failed = |error: String| format!("could not write {dir}/{name}: {error}");
+        let failed = |error| OciError::Write {
+            dir: dir.to_owned(),
+            name: name.to_owned(),
+            source: Box::new(error),
+        };
         let started = self.env.proc().spawn(Spawn { argv, ..spawn }).await;
-        let mut child = started.map_err(|error| failed(error.to_string()))?;
+        let mut child = started.map_err(|error| failed(error.into()))?;
         if let Some(mut pipe) = child.take_pipe(Standard::Input) {
-            pipe.write_all(bytes).await.map_err(|error| failed(error.to_string()))?;
+            pipe.write_all(bytes).await.map_err(|error| failed(error.into()))?;
         }
         match child.wait().await {
             Ok(ExitStatus(0)) => Ok(()),
-            Ok(status) => Err(failed(format!("status {}", status.0))),
-            Err(error) => Err(failed(error.to_string())),
+            Ok(status) => Err(failed(OciError::Status(status.0))),
+            Err(error) => Err(failed(error.into())),
         }
     }
 }

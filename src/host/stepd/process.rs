@@ -5,6 +5,8 @@ use std::time::Duration;
 use flurm_base::knob::Knob;
 use flurm_rt::{AsyncRuntime, Child, Container, Env, ExitStatus, Proc};
 
+use super::error::StepError;
+
 /// Interval between SIGKILLs to a container.
 static KILL_INTERVAL: Knob<Duration> = Knob::new(
     "host.stepd.empty_pause",
@@ -16,8 +18,8 @@ static KILL_INTERVAL: Knob<Duration> = Knob::new(
 static KILL_ROUNDS_MAX: Knob<u32> = Knob::new("host.stepd.empty_looks_max", 250, 1, 500);
 
 /// Waits for a process to exit.
-pub(crate) async fn wait<C: Child>(child: &mut C) -> Result<ExitStatus, String> {
-    child.wait().await.map_err(|error| format!("could not wait for the job: {error}"))
+pub(crate) async fn wait<C: Child>(child: &mut C) -> Result<ExitStatus, StepError> {
+    child.wait().await.map_err(StepError::Wait)
 }
 
 /// Kills the processes that remain in a container.

@@ -16,6 +16,7 @@ use flurm_wire::Errno;
 use flurm_wire::io_channel::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::error::StepError;
 use crate::net::frame_io::FRAME_MAX;
 use crate::notify::Notify;
 use crate::setup::Setup;
@@ -130,17 +131,16 @@ pub(crate) async fn listen<E: Env>(
     setup: &Setup<E>,
     dir: &AttemptDir,
     handlers: Handlers<E>,
-) -> Result<<E::Rt as AsyncRuntime>::JoinHandle<()>, String> {
+) -> Result<<E::Rt as AsyncRuntime>::JoinHandle<()>, StepError> {
     let env = setup.env();
     let listener = env.net().listen(&Addr::Local(dir.socket())).await;
-    let listener =
-        listener.map_err(|error| format!("could not listen on the control socket: {error}"))?;
+    let listener = listener.map_err(StepError::Listen)?;
     let restricted = env.fs().set_mode(&dir.socket(), SOCKET_MODE).await;
-    restricted.map_err(|error| format!("could not set the control socket's mode: {error}"))?;
+    restricted.map_err(StepError::SocketMode)?;
     // Check the record only after listening. The node daemon withdraws it before probing the
     // socket, so one side always sees the other.
     let record = env.fs().access(&dir.launch()).await;
-    record.map_err(|error| format!("the launch was withdrawn: {error}"))?;
+    record.map_err(StepError::Withdrawn)?;
     let (setup, handlers) = (setup.clone(), Arc::new(handlers));
     Ok(E::Rt::spawn(async move {
         let answer = |stream, Peer { credential, .. }| {

@@ -13,6 +13,7 @@ use flurm_rt::{
     PluginFailure, PluginStack, Plugins, Proc, RemoteStep, Select2, User,
 };
 
+use super::error::StepError;
 use crate::setup::Setup;
 use crate::spool::plugins::{enter_callback, leave_callback};
 use crate::spool::{AttemptDir, RECORD_MAX};
@@ -76,7 +77,7 @@ impl<E: Env> Spank<E> {
         let SpankOrder { plugins, items, options } = match self.order().await {
             Ok(Some(order)) => order,
             Ok(None) => return CallbackOutcome::default(),
-            Err(text) => return self.failed(text).await,
+            Err(error) => return self.failed(error.to_string()).await,
         };
         self.state().given = environment.iter().cloned().collect();
         let (user, argv, environment) = (user.clone(), argv.to_vec(), environment.to_vec());
@@ -87,8 +88,9 @@ impl<E: Env> Spank<E> {
             slurm_conf: self.0.setup.conf_path().to_path_buf(),
             context: PluginContext::Remote(Box::new(step)),
         };
-        if let Err(text) = self.guarded(|plugins| plugins.load(stack)).await.flatten() {
-            return self.failed(text).await;
+        let loaded = self.guarded(|plugins| plugins.load(stack)).await;
+        if let Err(error) = loaded.and_then(|loaded| loaded.map_err(StepError::Plugin)) {
+            return self.failed(error.to_string()).await;
         }
         self.state().is_active = true;
         for callback in [Callback::Init, Callback::InitPostOpt] {
@@ -131,7 +133,7 @@ impl<E: Env> Spank<E> {
         let called = Box::pin(self.guarded(|plugins| plugins.call(callback))).await;
         let outcome = match called {
             Ok(outcome) => outcome,
-            Err(text) => self.failed(text).await,
+            Err(error) => self.failed(error.to_string()).await,
         };
         self.state().has_failed |= outcome.failure.is_some();
         outcome
@@ -152,14 +154,14 @@ impl<E: Env> Spank<E> {
         CallbackOutcome { messages, failure: Some(PluginFailure { text, blames_job: false }) }
     }
 
-    async fn order(&self) -> Result<Option<SpankOrder>, String> {
+    async fn order(&self) -> Result<Option<SpankOrder>, StepError> {
         if self.plugins().is_none() {
             return Ok(None);
         }
         match self.0.setup.env().fs().read(&self.0.dir.plugins(), RECORD_MAX).await {
-            Ok(bytes) => SpankOrder::decode(&bytes).map(Some),
+            Ok(bytes) => SpankOrder::decode(&bytes).map(Some).map_err(StepError::Undecodable),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(format!("could not read the list of SPANK plugins: {error}")),
+            Err(error) => Err(StepError::PluginList(error)),
         }
     }
 
@@ -167,10 +169,10 @@ impl<E: Env> Spank<E> {
     async fn guarded<T: Send>(
         &self,
         start: impl FnOnce(&dyn Plugins) -> Pending<T> + Send,
-    ) -> Result<T, String> {
+    ) -> Result<T, StepError> {
         let Inner { setup, dir, calling, .. } = &*self.0;
-        let plugins = self.plugins().ok_or("this runtime has no SPANK plugins")?;
-        let unrecorded = |error| format!("could not record a call of SPANK plugins: {error}");
+        let plugins = self.plugins().ok_or(StepError::NoPlugins)?;
+        let unrecorded = |error| StepError::RecordCallback(error);
         let _guard = calling.lock().await;
         enter_callback(setup.env(), dir).await.map_err(unrecorded)?;
         let killed = async {
@@ -183,7 +185,7 @@ impl<E: Env> Spank<E> {
         let ended = E::Rt::select2(start(plugins), Box::pin(killed)).await;
         let Select2::First(done) = ended else {
             self.state().is_active = false;
-            return Err("spank: a plugin did not return within UnkillableStepTimeout".to_owned());
+            return Err(StepError::PluginTimeout);
         };
         leave_callback(setup.env(), dir).await.map_err(unrecorded)?;
         Ok(done)

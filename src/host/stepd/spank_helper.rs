@@ -6,6 +6,7 @@ use std::path::Path;
 use flurm_conf::{Conf, PlugStack};
 use flurm_rt::{Callback, Env, JobScripts, PluginContext, PluginStack, Plugins, Proc};
 
+use super::error::StepError;
 use crate::plugstack::{self, ANSWER, READY};
 
 /// Calls `slurm_spank_init`, gives `answer` a line for the node daemon, and calls
@@ -30,7 +31,7 @@ pub async fn run_slurmd_context<E: Env>(
     });
     let (plugins, _) = started?;
     stop.await;
-    call(plugins, Callback::SlurmdExit).await
+    Ok(call(plugins, Callback::SlurmdExit).await?)
 }
 
 /// Calls [`Callback::JobProlog`] or [`Callback::JobEpilog`] for a job, given by its ID, UID and GID.
@@ -44,20 +45,29 @@ pub async fn run_job_script<E: Env>(
     [job, uid, gid]: [u32; 3],
 ) -> Result<(), String> {
     let (plugins, _) = load(env, conf, PluginContext::JobScript { job, uid, gid }).await?;
-    call(plugins, callback).await
+    Ok(call(plugins, callback).await?)
 }
 
 async fn load<'a, E: Env>(
     env: &'a E,
     (conf, conf_path): (&Conf, &Path),
     context: PluginContext,
-) -> Result<(&'a dyn Plugins, JobScripts), String> {
-    let host = env.proc().plugins().ok_or("this runtime has no SPANK plugins")?;
-    let (plugins, _) = plugstack::read(env, conf, conf_path).await?;
+) -> Result<(&'a dyn Plugins, JobScripts), StepError> {
+    let host = env.proc().plugins().ok_or(StepError::NoPlugins)?;
+    let (plugins, _) = plugstack::load(env, conf, conf_path).await?;
     let (dirs, slurm_conf) = (PlugStack::plugin_dirs(conf), conf_path.to_path_buf());
-    Ok((host, host.load(PluginStack { plugins, dirs, slurm_conf, context }).await?))
+    Ok((
+        host,
+        host.load(PluginStack { plugins, dirs, slurm_conf, context })
+            .await
+            .map_err(StepError::Plugin)?,
+    ))
 }
 
-async fn call(plugins: &dyn Plugins, callback: Callback) -> Result<(), String> {
-    plugins.call(callback).await.failure.map_or(Ok(()), |failure| Err(failure.text))
+async fn call(plugins: &dyn Plugins, callback: Callback) -> Result<(), StepError> {
+    plugins
+        .call(callback)
+        .await
+        .failure
+        .map_or(Ok(()), |failure| Err(StepError::Plugin(failure.text)))
 }

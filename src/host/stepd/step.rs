@@ -20,6 +20,7 @@ use flurm_rt::{
 use flurm_wire::Errno;
 use flurm_wire::io_channel::Stream;
 
+use super::error::StepError;
 use crate::setup::Setup;
 use crate::spool::plugins::fail_tasks;
 use crate::spool::report::report_step;
@@ -95,9 +96,9 @@ pub(crate) async fn run<E: Env>(
     dir: &AttemptDir,
     order: &StepOrder,
     links: &Links<E>,
-) -> Result<(), String> {
+) -> Result<(), StepError> {
     let end = match env.fs().read(&dir.end(), RECORD_MAX).await {
-        Ok(bytes) => StepEnd::decode(&bytes)?,
+        Ok(bytes) => StepEnd::decode(&bytes).map_err(StepError::Undecodable)?,
         Err(_) => run_and_record(env, setup, dir, order, links).await?,
     };
     report_step(setup, dir, order, &end).await;
@@ -110,12 +111,11 @@ async fn run_and_record<E: Env>(
     dir: &AttemptDir,
     order: &StepOrder,
     links: &Links<E>,
-) -> Result<StepEnd, String> {
+) -> Result<StepEnd, StepError> {
     let scope = container_name(&setup.cluster_realm(), &order.node_name, order.job, order.attempt);
     let name = step_container(&scope, order.step);
     let container = env.proc().container(&name).await;
-    let container =
-        container.map_err(|error| format!("could not create the container: {error}"))?;
+    let container = container.map_err(StepError::Container)?;
     let limited = limits::apply(setup, &scope, &name, &order.holds).await;
     // Connect first: srun treats a lost connection as a node failure.
     let joined = links.hub.join_srun(env, order).await;
@@ -124,12 +124,12 @@ async fn run_and_record<E: Env>(
     let begun = match joined {
         Ok(joined) => {
             downlink = Some(joined);
-            match limited.clone() {
+            match &limited {
                 Ok(()) => Step::begin((env, setup), order, links, &name, dir, &mut downlink).await,
-                Err(text) => Err((Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text)),
+                Err(error) => Err((Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, error.to_string())),
             }
         }
-        Err(text) => Err((Errno::ESLURMD_IO_ERROR, text)),
+        Err(error) => Err((Errno::ESLURMD_IO_ERROR, error.to_string())),
     };
     let status = match begun {
         Ok(step) => {
@@ -391,13 +391,13 @@ impl<'a, E: Env> Launcher<'a, E> {
         let env = setup.env();
         let srun = Srun { setup, order };
         let user = job_user::find(env, (order.uid, order.gid), &order.groups).await;
-        let user = user.map_err(|text| (Errno::ESLURM_USER_ID_MISSING, text))?;
+        let user = user.map_err(|error| (Errno::ESLURM_USER_ID_MISSING, error.to_string()))?;
         let joined = namespace::join(setup, &dir.attempt_of_step()).await;
-        joined.map_err(|text| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text))?;
+        joined.map_err(|error| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, error.to_string()))?;
         let outcome = links.spank.init(&user, &order.argv, &order.environment).await;
         settle(order, links, outcome, Errno::SLURM_PLUGIN_NAME_INVALID).await?;
         let opened = pam_session::open(setup, &order.user_name).await;
-        opened.map_err(|text| (Errno::ESLURMD_EXECVE_FAILED, text))?;
+        opened.map_err(|error| (Errno::ESLURMD_EXECVE_FAILED, error.to_string()))?;
         let limits = (order.memory_mb, order.ends_together);
         let watch = MemoryWatch::start(env, &setup.conf(), container, limits);
         let variables = match &links.pmix {
@@ -405,10 +405,11 @@ impl<'a, E: Env> Launcher<'a, E> {
             None => Ok(Vec::new()),
         };
         let unprepared = Errno::SLURM_MPI_PLUGIN_PRELAUNCH_SETUP_FAILED;
-        let variables = variables.map_err(|text| (unprepared, text))?;
+        let variables = variables.map_err(|error| (unprepared, error.to_string()))?;
         let requested = (order.container.as_deref(), order.work_dir.as_str());
         let oci = Oci::of(setup, requested, &user, dir.path()).await;
-        let oci = oci.map_err(|text| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text))?;
+        let oci =
+            oci.map_err(|error| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, error.to_string()))?;
         let (oci, log, ends) =
             (oci.map(Arc::new), StepLog::of(env, order, &links.hub), TaskExits::default());
         let frequency = Request::of_step(&setup.conf(), order);
@@ -461,7 +462,7 @@ impl<'a, E: Env> Launcher<'a, E> {
         if let Some(memory) = &self.memory
             && let Err(text) = memory.bind(env, self.srun.order, local_id).await
         {
-            return Err(self.failed(local_id, &text, 1).await);
+            return Err(self.failed(local_id, &text.to_string(), 1).await);
         }
         let started = self.start(env, local_id, container).await;
         if self.memory.is_some() {
@@ -500,8 +501,8 @@ impl<'a, E: Env> Launcher<'a, E> {
         if let Some(oci) = &self.oci {
             let argv = spawn.argv.clone();
             let task = oci.task(task_of(order, local_id, &argv));
-            if let Err(text) = oci.enter(&task, &mut spawn).await {
-                return Err(self.failed(local_id, &text, 1).await);
+            if let Err(error) = oci.enter(&task, &mut spawn).await {
+                return Err(self.failed(local_id, &error.to_string(), 1).await);
             }
         }
         let opening = Box::pin(Labels::take(env, order, local_id, &mut spawn));

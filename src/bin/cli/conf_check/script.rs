@@ -1,6 +1,8 @@
 //! Checks a Lua script with `flurmlua --check`, which compiles it without running it.
 
 use std::io::{self, Read};
+use std::path::PathBuf;
+use std::process::ExitStatus;
 use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
@@ -10,10 +12,30 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Size limit of the output that is kept, in bytes.
 const OUTPUT_MAX: u64 = 64 << 10;
 
+/// Why a Lua script does not load.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ScriptError {
+    #[error("could not run {program}: {source}")]
+    Run { program: PathBuf, source: io::Error },
+    #[error("did not load within {0} s")]
+    Timeout(u64),
+    #[error("flurmlua failed: {0}")]
+    Status(ExitStatus),
+    /// The interpreter's message.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl From<ScriptError> for String {
+    fn from(error: ScriptError) -> Self {
+        error.to_string()
+    }
+}
+
 /// Returns why the script at `path` cannot be used, if it cannot.
-pub(super) fn check(path: &str) -> Result<(), String> {
+pub(super) fn check(path: &str) -> Result<(), ScriptError> {
     let program = std::env::current_exe().unwrap_or_default().with_file_name("flurmlua");
-    let failed = |error: io::Error| format!("could not run {}: {error}", program.display());
+    let failed = |source| ScriptError::Run { program: program.to_path_buf(), source };
     let mut command = Command::new(&program);
     command.args(["--check", path]).stdin(Stdio::null()).stdout(Stdio::null());
     let mut child = command.stderr(Stdio::piped()).spawn().map_err(failed)?;
@@ -28,12 +50,12 @@ pub(super) fn check(path: &str) -> Result<(), String> {
     });
     let Ok(output) = receiver.recv_timeout(LOAD_TIMEOUT) else {
         child.kill().and_then(|()| child.wait()).map_err(failed)?;
-        return Err(format!("did not load within {} s", LOAD_TIMEOUT.as_secs()));
+        return Err(ScriptError::Timeout(LOAD_TIMEOUT.as_secs()));
     };
     let status = child.wait().map_err(failed)?;
     match String::from_utf8_lossy(&output).trim() {
         _ if status.success() => Ok(()),
-        "" => Err(format!("flurmlua failed: {status}")),
-        text => Err(text.to_owned()),
+        "" => Err(ScriptError::Status(status)),
+        text => Err(ScriptError::Invalid(text.to_owned())),
     }
 }

@@ -36,7 +36,11 @@ impl Site<'_> {
     fn check_script(&self, path: &str) -> Vec<Diagnostic> {
         failure(
             path,
-            if self.files_only { (self.load)(path).map(drop) } else { script::check(path) },
+            if self.files_only {
+                (self.load)(path).map(drop)
+            } else {
+                script::check(path).map_err(String::from)
+            },
         )
     }
 
@@ -227,8 +231,8 @@ pub(super) fn flurmdbd(load: Loader<'_>, path: &str) -> Vec<Diagnostic> {
     })
 }
 
-fn failure(path: &str, result: Result<(), String>) -> Vec<Diagnostic> {
-    result.err().map(|text| about(path, Severity::Error, text)).into_iter().collect()
+fn failure(path: &str, result: Result<(), impl ToString>) -> Vec<Diagnostic> {
+    result.err().map(|error| about(path, Severity::Error, error.to_string())).into_iter().collect()
 }
 
 fn with_warnings(mut found: Vec<Diagnostic>, path: &str, more: Vec<String>) -> Vec<Diagnostic> {

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use flurm_ctld::inspect::{CountQuery, ListQuery, Query, Selection};
 
+use super::error::SyntaxError;
+
 /// Name, arguments and description of each command.
 pub(super) const COMMANDS: [(&str, &str, &str); 19] = [
     ("summary", "", "Totals of jobs and nodes"),
@@ -66,7 +68,7 @@ pub(super) enum Seek {
 }
 
 /// Splits a line at spaces outside quotes. The quotes are kept, for the filter's parser.
-pub(super) fn words(line: &str) -> Result<Vec<&str>, String> {
+pub(super) fn words(line: &str) -> Result<Vec<&str>, SyntaxError> {
     let mut quote = None;
     let is_separator = |character: char| {
         match quote {
@@ -77,18 +79,18 @@ pub(super) fn words(line: &str) -> Result<Vec<&str>, String> {
         quote.is_none() && character.is_whitespace()
     };
     let words = line.split(is_separator).filter(|word| !word.is_empty()).collect();
-    quote.map_or(Ok(words), |open| Err(format!("the quote {open} is not closed")))
+    quote.map_or(Ok(words), |open| Err(SyntaxError::OpenQuote(open)))
 }
 
 /// Parses a line; `None` if it is empty or a comment.
-pub(super) fn parse(line: &str) -> Result<Option<Command>, String> {
+pub(super) fn parse(line: &str) -> Result<Option<Command>, SyntaxError> {
     if line.trim_start().starts_with('#') {
         return Ok(None);
     }
     words(line)?.split_first().map(|(name, rest)| command(name, rest)).transpose()
 }
 
-fn command(name: &str, rest: &[&str]) -> Result<Command, String> {
+fn command(name: &str, rest: &[&str]) -> Result<Command, SyntaxError> {
     let query = |query| Command::Show(View::Query(query));
     Ok(match (name, rest) {
         ("summary", []) => query(Query::Summary),
@@ -118,18 +120,21 @@ fn command(name: &str, rest: &[&str]) -> Result<Command, String> {
 }
 
 /// The usage of a command, or else that it does not exist.
-pub(super) fn misuse(name: &str) -> String {
+pub(super) fn misuse(name: &str) -> SyntaxError {
     match COMMANDS.iter().find(|(known, ..)| *known == name) {
-        Some((name, arguments, _)) => format!("usage: {name} {arguments}").trim_end().to_owned(),
-        None => format!("unknown command {name}; `help` lists the commands"),
+        Some((name, arguments, _)) => {
+            SyntaxError::Usage(format!("{name} {arguments}").trim_end().to_owned())
+        }
+        None => SyntaxError::UnknownCommand(name.to_owned()),
     }
 }
 
-fn number<T: std::str::FromStr>(what: &str, word: &str) -> Result<T, String> {
-    word.parse().map_err(|_| format!("{what} must be a whole number, not {word}"))
+fn number<T: std::str::FromStr>(what: &str, word: &str) -> Result<T, SyntaxError> {
+    word.parse()
+        .map_err(|_| SyntaxError::NotANumber { what: what.to_owned(), word: word.to_owned() })
 }
 
-fn optional(what: &str, words: &[&str], at: usize) -> Result<Option<u64>, String> {
+fn optional(what: &str, words: &[&str], at: usize) -> Result<Option<u64>, SyntaxError> {
     words.get(at).map(|word| number(what, word)).transpose()
 }
 
@@ -137,12 +142,14 @@ fn optional(what: &str, words: &[&str], at: usize) -> Result<Option<u64>, String
 fn selection<'a, const N: usize>(
     words: &[&'a str],
     keywords: [&str; N],
-) -> Result<(Selection, [Option<&'a str>; N]), String> {
+) -> Result<(Selection, [Option<&'a str>; N]), SyntaxError> {
     let (mut values, mut conditions, mut all) = ([None; N], Vec::new(), false);
     let mut words = words.iter().copied();
     while let Some(word) = words.next() {
         match keywords.iter().position(|keyword| *keyword == word) {
-            Some(at) => values[at] = Some(words.next().ok_or(format!("{word} needs a value"))?),
+            Some(at) => {
+                values[at] = Some(words.next().ok_or(SyntaxError::MissingValue(word.to_owned()))?)
+            }
             None if word == "all" => all = true,
             None => conditions.push(word),
         }
@@ -150,7 +157,7 @@ fn selection<'a, const N: usize>(
     Ok((Selection { filter: conditions.join(" "), search: String::new(), all }, values))
 }
 
-fn list(words: &[&str]) -> Result<ListQuery, String> {
+fn list(words: &[&str]) -> Result<ListQuery, SyntaxError> {
     let (selection, [sort, limit, offset]) = selection(words, ["sort", "limit", "offset"])?;
     Ok(ListQuery {
         selection,
@@ -160,27 +167,27 @@ fn list(words: &[&str]) -> Result<ListQuery, String> {
     })
 }
 
-fn count(words: &[&str]) -> Result<CountQuery, String> {
+fn count(words: &[&str]) -> Result<CountQuery, SyntaxError> {
     let (selection, [by]) = selection(words, ["by"])?;
     Ok(CountQuery { selection, by: by.map(str::to_owned) })
 }
 
-fn watch(mut words: &[&str]) -> Result<Command, String> {
+fn watch(mut words: &[&str]) -> Result<Command, SyntaxError> {
     let (mut period, mut count) = (WATCH_PERIOD, None);
     loop {
         match words {
             ["-n", seconds, ..] => {
                 let valid = seconds.parse().ok().filter(|seconds| WATCH_SECONDS.contains(seconds));
-                let invalid = || format!("SECONDS must be from 0.1 to 86400, not {seconds}");
+                let invalid = || SyntaxError::Period((*seconds).to_owned());
                 period = Duration::from_secs_f64(valid.ok_or_else(invalid)?);
             }
             ["-c", times, ..] => {
                 let times = Some(number("COUNT", times)?).filter(|times| *times > 0);
-                count = Some(times.ok_or("COUNT must be at least 1")?);
+                count = Some(times.ok_or(SyntaxError::ZeroCount)?);
             }
             [name, rest @ ..] if !name.starts_with('-') && *name != "watch" => {
                 let Command::Show(view) = command(name, rest)? else {
-                    return Err(format!("{name} cannot be watched"));
+                    return Err(SyntaxError::Unwatchable((*name).to_owned()));
                 };
                 return Ok(Command::Watch { period, count, view });
             }
@@ -201,8 +208,8 @@ mod tests {
         let selection = Selection { filter, search: String::new(), all: true };
         let list = ListQuery { selection, sort: "-cpus".into(), offset: 0, limit: Some(3) };
         let (period, view) = (Duration::from_millis(500), View::Query(Query::Jobs(list)));
-        assert_eq!(parse(line), Ok(Some(Command::Watch { period, count: Some(2), view })));
-        assert_eq!(parse("  # it's a comment"), Ok(None));
+        assert_eq!(parse(line).unwrap(), Some(Command::Watch { period, count: Some(2), view }));
+        assert_eq!(parse("  # it's a comment").unwrap(), None);
     }
 
     #[test]
@@ -218,7 +225,7 @@ mod tests {
             ("watch watch raft", "usage: watch"),
             ("watch next", "cannot be watched"),
         ] {
-            assert!(parse(line).unwrap_err().contains(remedy), "{line}");
+            assert!(parse(line).unwrap_err().to_string().contains(remedy), "{line}");
         }
     }
 }

@@ -3,6 +3,7 @@
 use flurm_ctld::inspect;
 
 use super::command::{COMMANDS, misuse};
+use super::error::SyntaxError;
 
 const FILTERS: &str = "\
 A filter is FIELD OPERATOR VALUE without spaces, and all filters must hold:
@@ -14,7 +15,7 @@ A filter is FIELD OPERATOR VALUE without spaces, and all filters must hold:
 ";
 
 /// Describes all commands, one command or the filters.
-pub(super) fn help(topic: Option<&str>) -> Result<String, String> {
+pub(super) fn help(topic: Option<&str>) -> Result<String, SyntaxError> {
     let filters = || {
         let lists = [
             ("Job fields", inspect::job_fields()),

@@ -8,6 +8,8 @@ use flurm_host::admin::health::{self, Health};
 use flurm_host::admin::{CallError, Client, DaemonInfo, RefusalCode, Request};
 use flurm_rt_tokio::Tokio;
 
+use super::error::ConsoleError;
+
 /// How long a controller may take to show that it is not frozen.
 const PROBE_WAIT: Duration = Duration::from_secs(5);
 /// How long a query may take, including an election.
@@ -37,8 +39,10 @@ pub(in crate::cli) struct Live {
 }
 
 impl Live {
-    pub(in crate::cli) async fn new(conf: &Path) -> Result<Self, String> {
-        let client = Client::new(Tokio::new(), conf, crate::cli::explain::caller()).await?;
+    pub(in crate::cli) async fn new(conf: &Path) -> Result<Self, ConsoleError> {
+        let client = Client::new(Tokio::new(), conf, crate::cli::explain::caller())
+            .await
+            .map_err(ConsoleError::Client)?;
         Ok(Self { client, preferred: 0 })
     }
 

@@ -2,6 +2,7 @@
 
 mod command;
 mod complete;
+pub(crate) mod error;
 mod help;
 pub(super) mod live;
 mod offline;
@@ -18,6 +19,8 @@ use live::Live;
 use offline::Offline;
 use session::{Output, Session, Source, Stop};
 use text::escaped;
+
+use self::error::ConsoleError;
 
 /// Longest line of a script.
 const LINE_BYTES_MAX: u64 = 64 << 10;
@@ -43,12 +46,13 @@ pub(super) struct Options {
 }
 
 /// Runs the console. Only a live one needs `conf`.
-pub(super) fn run(conf: Result<PathBuf, String>, options: &Options) -> Result<ExitCode, String> {
+pub(super) fn run(conf: io::Result<PathBuf>, options: &Options) -> Result<ExitCode, ConsoleError> {
     let is_interactive =
         options.commands.is_empty() && io::stdin().is_terminal() && io::stdout().is_terminal();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| error.to_string())?;
-    let source = runtime.block_on(open(conf, options)).map_err(|text| escaped(&text))?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let source = runtime
+        .block_on(open(conf, options))
+        .map_err(|error| ConsoleError::Start(Box::new(error)))?;
     if let Source::Offline(offline) = &source {
         offline.warnings.iter().for_each(|warning| eprintln!("warning: {}", escaped(warning)));
         let position = offline.position();
@@ -60,7 +64,7 @@ pub(super) fn run(conf: Result<PathBuf, String>, options: &Options) -> Result<Ex
     let mut session = Session { runtime, source, output };
     if is_interactive {
         eprintln!("This console is read-only. `help` lists the commands; Ctrl-D leaves.");
-        repl::run(session).map_err(|error| format!("could not read the terminal: {error}"))?;
+        repl::run(session).map_err(ConsoleError::Terminal)?;
         return Ok(ExitCode::SUCCESS);
     }
     let result = match options.commands.is_empty() {
@@ -72,17 +76,19 @@ pub(super) fn run(conf: Result<PathBuf, String>, options: &Options) -> Result<Ex
     };
     match result {
         Ok(()) | Err(Stop::Quit | Stop::Interrupted) => Ok(ExitCode::SUCCESS),
-        Err(Stop::Failed(text)) => Err(escaped(&text)),
+        Err(Stop::Failed(text)) => Err(ConsoleError::Command(escaped(&text))),
     }
 }
 
-async fn open(conf: Result<PathBuf, String>, options: &Options) -> Result<Source, String> {
+async fn open(conf: io::Result<PathBuf>, options: &Options) -> Result<Source, ConsoleError> {
     let (path, offline): (&Path, _) = match (&options.backup, &options.data_dir) {
         (Some(file), _) => (file, Offline::backup(file).await),
         (None, Some(directory)) => (directory, Offline::directory(directory, options.at).await),
         (None, None) => return Ok(Source::Live(Box::new(Live::new(&conf?).await?))),
     };
-    Ok(Source::Offline(Box::new(offline.map_err(|text| format!("{}: {text}", path.display()))?)))
+    Ok(Source::Offline(Box::new(
+        offline.map_err(|source| ConsoleError::Open { path: path.to_path_buf(), source })?,
+    )))
 }
 
 /// Executes lines as they arrive, and stops at the first that fails.

@@ -14,6 +14,7 @@ use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Context, Editor, Helper};
 
 use super::complete::complete;
+use super::error::ConsoleError;
 use super::session::{Session, Stop};
 use super::text::escaped;
 
@@ -46,13 +47,14 @@ impl Validator for Completion<'_> {}
 impl Helper for Completion<'_> {}
 
 /// Returns the history file, and creates its directory. rustyline gives the file mode 0600.
-fn history_file() -> Result<PathBuf, String> {
+fn history_file() -> Result<PathBuf, ConsoleError> {
     let absolute =
         |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let state = absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")));
-    let directory = state.ok_or("neither XDG_STATE_HOME nor HOME is set")?.join("flurm");
+    let directory = state.ok_or(ConsoleError::NoHome)?.join("flurm");
     let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
-    created.map_err(|error| format!("{}: {error}", directory.display()))?;
+    created
+        .map_err(|source| ConsoleError::History { directory: directory.to_path_buf(), source })?;
     Ok(directory.join("console_history"))
 }
 
@@ -67,7 +69,7 @@ pub(super) fn run(session: Session) -> Result<(), ReadlineError> {
     let config = config.max_history_size(HISTORY_MAX)?.build();
     let mut editor: Editor<Completion<'_>, DefaultHistory> = Editor::with_config(config)?;
     editor.set_helper(Some(Completion(&session)));
-    let mut history = history_file().inspect_err(|cause| warn_of_history(cause)).ok();
+    let mut history = history_file().inspect_err(|cause| warn_of_history(&cause.to_string())).ok();
     if let Some(path) = history.as_ref().filter(|path| path.exists())
         && let Err(error) = editor.load_history(path)
     {

@@ -37,9 +37,9 @@ pub(super) enum Stop {
     Failed(String),
 }
 
-impl From<String> for Stop {
-    fn from(text: String) -> Self {
-        Self::Failed(text)
+impl<T: std::fmt::Display> From<T> for Stop {
+    fn from(error: T) -> Self {
+        Self::Failed(error.to_string())
     }
 }
 

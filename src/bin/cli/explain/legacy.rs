@@ -4,15 +4,15 @@
 use std::path::Path;
 
 use flurm_base::slurm::{SHOW_ALL, job_state};
-use flurm_ctld::explain::{
-    Explanation, Finding, JobExplanation, OBSTACLE, SHOW_FINDINGS, UNKNOWN_JOB, WAY_OUT,
-};
+use flurm_ctld::explain::{Explanation, Finding, JobExplanation, OBSTACLE, SHOW_FINDINGS, WAY_OUT};
 use flurm_host::inquiry;
 use flurm_model::TaskSet;
 use flurm_rt_tokio::Tokio;
 use flurm_wire::messages::{JobQuery, ReturnCode};
 use flurm_wire::records::JobInfo;
 use flurm_wire::{Errno, JobRef, Message, NO_VAL, Text};
+
+use super::ExplainError;
 
 /// Maximum records that are explained, each with a request of its own.
 const RECORDS_MAX: usize = 8;
@@ -39,14 +39,14 @@ fn parse(id: &str) -> Option<(u32, Part)> {
     Some((job.parse().ok()?, part))
 }
 
-pub(super) async fn ask(conf: &Path, id: &str) -> Result<Explanation, String> {
-    let (number, part) = parse(id).ok_or(UNKNOWN_JOB)?;
+pub(super) async fn ask(conf: &Path, id: &str) -> Result<Explanation, ExplainError> {
+    let (number, part) = parse(id).ok_or(ExplainError::UnknownJob)?;
     let records = records(conf, number, SHOW_ALL).await?;
     let selected = records.iter().filter_map(|info| Some((info, selection(info, &part)?)));
     let (mut pending, mut others): (Vec<_>, Vec<_>) =
         selected.partition(|(info, _)| info.job_state & job_state::BASE == 0);
     if pending.is_empty() && others.len() <= 1 {
-        pending.push(others.pop().ok_or(UNKNOWN_JOB)?);
+        pending.push(others.pop().ok_or(ExplainError::UnknownJob)?);
     }
     let mut explanation = Explanation {
         id: id.to_owned(),
@@ -56,21 +56,26 @@ pub(super) async fn ask(conf: &Path, id: &str) -> Result<Explanation, String> {
     };
     for (info, shown) in pending.into_iter().take(RECORDS_MAX) {
         let explained = self::records(conf, info.step_id.job_id, SHOW_FINDINGS).await?;
-        explanation.jobs.push(convert(explained.first().ok_or(UNKNOWN_JOB)?, shown));
+        explanation.jobs.push(convert(explained.first().ok_or(ExplainError::UnknownJob)?, shown));
     }
     Ok(explanation)
 }
 
-async fn records(conf: &Path, job: u32, show_flags: u16) -> Result<Vec<JobInfo>, String> {
+async fn records(conf: &Path, job: u32, show_flags: u16) -> Result<Vec<JobInfo>, ExplainError> {
     let message = Message::RequestJobInfoSingle(JobQuery { job: JobRef::job(job), show_flags });
-    match inquiry::ask(Tokio::new(), conf, &super::caller(), &message).await? {
+    match inquiry::ask(Tokio::new(), conf, &super::caller(), &message)
+        .await
+        .map_err(ExplainError::Controller)?
+    {
         Message::ResponseJobInfo(answer) => Ok(answer.jobs.into_iter().collect()),
         Message::ResponseSlurmRc(ReturnCode { return_code }) => match Errno(return_code) {
-            Errno::ESLURM_INVALID_JOB_ID => Err(UNKNOWN_JOB.to_owned()),
-            other => Err(other.to_string()),
+            Errno::ESLURM_INVALID_JOB_ID => Err(ExplainError::UnknownJob),
+            other => Err(ExplainError::Errno(other)),
         },
-        Message::ResponseSlurmRcMsg(answer) => Err(answer.err_msg.unwrap_or_default()),
-        other => Err(format!("unexpected reply {}", other.name())),
+        Message::ResponseSlurmRcMsg(answer) => {
+            Err(ExplainError::Controller(answer.err_msg.unwrap_or_default()))
+        }
+        other => Err(ExplainError::UnexpectedMessage(other.name().to_owned())),
     }
 }
 

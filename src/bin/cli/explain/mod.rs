@@ -2,6 +2,7 @@
 
 mod legacy;
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -12,6 +13,7 @@ use flurm_host::inquiry::Caller;
 use flurm_rt::Clock;
 use flurm_rt_tokio::SystemClock;
 
+use super::console::error::ConsoleError;
 use super::console::live::{Live, LiveError};
 use super::console::text::{clipped, escaped, json};
 use super::operate::time_text;
@@ -23,19 +25,47 @@ const SOCKETS: [&str; 3] =
 /// Longest job name in a heading, in characters.
 const NAME_MAX: usize = 40;
 
+/// Why a job cannot be explained.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ExplainError {
+    #[error("unexpected reply {0}")]
+    UnexpectedMessage(String),
+    #[error("unexpected reply")]
+    UnexpectedReply,
+    #[error("{}", flurm_ctld::explain::UNKNOWN_JOB)]
+    UnknownJob,
+    #[error("{0}")]
+    Errno(flurm_wire::Errno),
+    #[error("{}", escaped(&.0.to_string()))]
+    Query(#[source] Box<Self>),
+    /// No controller answered, or it refused with this text.
+    #[error("{0}")]
+    Controller(String),
+    #[error(transparent)]
+    Console(#[from] ConsoleError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl From<ExplainError> for String {
+    fn from(error: ExplainError) -> Self {
+        error.to_string()
+    }
+}
+
 /// Prints the explanation for the job ID expression `job`.
 ///
 /// # Errors
 /// The job ID or configuration is invalid, or the request failed.
 pub fn run(conf: &Path, job: &str) -> Result<ExitCode, String> {
-    print(conf, job, false)
+    Ok(print(conf, job, false)?)
 }
 
 /// Like [`run`], optionally as JSON.
-pub(super) fn print(conf: &Path, job: &str, is_json: bool) -> Result<ExitCode, String> {
-    let builder = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = builder.map_err(|error| error.to_string())?;
-    let explanation = runtime.block_on(ask(conf, job)).map_err(|text| escaped(&text))?;
+pub(super) fn print(conf: &Path, job: &str, is_json: bool) -> Result<ExitCode, ExplainError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let explanation =
+        runtime.block_on(ask(conf, job)).map_err(|error| ExplainError::Query(Box::new(error)))?;
     match is_json {
         true => print!("{}", json(&explanation, true)),
         false => print!("{}", render(&explanation, SystemClock.wall())),
@@ -43,12 +73,12 @@ pub(super) fn print(conf: &Path, job: &str, is_json: bool) -> Result<ExitCode, S
     Ok(ExitCode::SUCCESS)
 }
 
-async fn ask(conf: &Path, job: &str) -> Result<Explanation, String> {
+async fn ask(conf: &Path, job: &str) -> Result<Explanation, ExplainError> {
     match Live::new(conf).await?.query(&Query::Explain { id: job.to_owned() }).await {
         Ok(Reply::Explain(explanation)) => Ok(explanation),
-        Ok(_) => Err(String::from("unexpected reply")),
+        Ok(_) => Err(ExplainError::UnexpectedReply),
         Err(LiveError::TooOld(_)) => legacy::ask(conf, job).await,
-        Err(LiveError::Query(error)) => Err(error.message),
+        Err(LiveError::Query(error)) => Err(ExplainError::Controller(error.message)),
     }
 }
 

@@ -9,7 +9,9 @@ use flurm_conf::DbdConf;
 use flurm_host::dbd::migration::{self, Progress};
 use flurm_rt_tokio::Tokio;
 
+use super::error::MigrateError;
 use crate::conf_files;
+use crate::conf_files::InvalidConf;
 use crate::daemon::{drop_privileges, startup};
 
 /// Time between two lines about an unfinished part.
@@ -35,11 +37,11 @@ pub(in crate::cli) struct Options {
     rescan: bool,
 }
 
-pub(super) fn run(conf: &Path, options: &Options) -> Result<ExitCode, String> {
+pub(super) fn run(conf: &Path, options: &Options) -> Result<ExitCode, MigrateError> {
     let target = DbdConf::parse(&conf_files::load, &options.to.to_string_lossy());
-    let target = target.map_err(|found| conf_files::errors(&found))?;
+    let target = target.map_err(InvalidConf::from)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let omissions = runtime.map_err(|error| error.to_string())?.block_on(async {
+    let omissions = runtime?.block_on(async {
         // flurmdbd must be able to open the files of an SQLite database.
         drop_privileges(&target.text("SlurmUser").unwrap_or("root".into()), [&None; 3]).await?;
         let copy = migration::Options {
@@ -52,7 +54,9 @@ pub(super) fn run(conf: &Path, options: &Options) -> Result<ExitCode, String> {
             own: startup::own(),
         };
         let mut printed = None;
-        migration::run(Tokio::new(), &copy, &mut |progress| print(progress, &mut printed)).await
+        migration::run(Tokio::new(), &copy, &mut |progress| print(progress, &mut printed))
+            .await
+            .map_err(MigrateError::Accounting)
     })?;
     omissions.iter().for_each(|omission| println!("Not copied: {omission}."));
     match options.is_final {

@@ -1,6 +1,7 @@
 //! `flurm migrate`: moves a Slurm site to FLURM.
 
 mod accounting;
+pub(crate) mod error;
 mod report;
 mod slurmctld;
 mod state;
@@ -9,6 +10,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Subcommand;
+
+use self::error::MigrateError;
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
@@ -34,7 +37,7 @@ pub(super) enum Command {
 }
 
 impl Command {
-    pub(super) fn run(self, conf: &Path) -> Result<ExitCode, String> {
+    pub(super) fn run(self, conf: &Path) -> Result<ExitCode, MigrateError> {
         match self {
             Self::Accounting(options) => accounting::run(conf, &options),
             Self::Check => state::check(conf),

@@ -6,22 +6,24 @@ use std::time::Duration;
 
 use flurm_conf::Conf;
 
+use super::error::MigrateError;
+
 const CONNECT_WAIT: Duration = Duration::from_secs(3);
 
 /// Fails if a controller accepts connections, or if this host's slurmctld has yet to exit.
-pub(super) fn check_stopped(conf: &Conf) -> Result<(), String> {
+pub(super) fn check_stopped(conf: &Conf) -> Result<(), MigrateError> {
     let port = conf.slurmctld_ports.first;
     for host in &conf.controllers {
         let addresses = (host.addr.as_str(), port).to_socket_addrs();
-        let addresses = addresses.map_err(|error| format!("{}: {error}", host.addr))?;
+        let addresses = addresses
+            .map_err(|source| MigrateError::Resolve { addr: host.addr.clone(), source })?;
         for address in addresses {
             match TcpStream::connect_timeout(&address, CONNECT_WAIT) {
                 Ok(_) => {
-                    return Err(format!(
-                        "a controller is running on {} ({address}); stop slurmctld and flurmctld \
-                         on every SlurmctldHost first",
-                        host.name
-                    ));
+                    return Err(MigrateError::ControllerRunning {
+                        name: host.name.clone(),
+                        address,
+                    });
                 }
                 Err(error) if error.kind() == ErrorKind::ConnectionRefused => {}
                 Err(error) => eprintln!(
@@ -34,7 +36,7 @@ pub(super) fn check_stopped(conf: &Conf) -> Result<(), String> {
     }
     // slurmctld closes its port before it saves its state for the last time.
     match running_pid(&conf.paths.slurmctld_pid_file) {
-        Some(pid) => Err(format!("slurmctld (PID {pid}) has not exited yet; try again")),
+        Some(pid) => Err(MigrateError::NotExited(pid)),
         None => Ok(()),
     }
 }

@@ -15,9 +15,11 @@ use flurm_rt::{Clock, Ident};
 use flurm_rt_tokio::{SystemClock, Tokio, Users};
 use tokio::runtime::Runtime;
 
+use super::error::MigrateError;
 use super::{report, slurmctld};
 use crate::cli::conf_check;
 use crate::conf_files;
+use crate::conf_files::InvalidConf;
 use crate::daemon::{drop_privileges, startup};
 
 /// The options of `flurm migrate import`.
@@ -91,38 +93,39 @@ fn across_save<T>(path: &Path, access: impl Fn(&Path) -> std::io::Result<T>) -> 
     access(path)
 }
 
-fn runtime() -> Result<Runtime, String> {
+fn runtime() -> Result<Runtime, MigrateError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(|error| error.to_string())
+    runtime.map_err(MigrateError::from)
 }
 
-fn convert(runtime: &Runtime, path: &Path, conf: &Conf) -> Result<Converted, String> {
-    let config = runtime.block_on(recovery::initial_config(Tokio::new(), path, &startup::own()))?;
+fn convert(runtime: &Runtime, path: &Path, conf: &Conf) -> Result<Converted, MigrateError> {
+    let config = runtime
+        .block_on(recovery::initial_config(Tokio::new(), path, &startup::own()))
+        .map_err(MigrateError::Import)?;
     let location = &conf.paths.state_save_location;
     let (users, failure) = Default::default();
     let directory = Directory { path: location.into(), runtime, users, failure };
     let converted = import::convert(&directory, config, SystemClock.wall());
     match directory.failure.into_inner() {
-        Some(failure) => Err(failure),
-        None => converted.map_err(|error| format!("{location}: {error}")),
+        Some(failure) => Err(MigrateError::Lookup(failure)),
+        None => {
+            converted.map_err(|source| MigrateError::Convert { location: location.clone(), source })
+        }
     }
 }
 
 /// Checks the configuration, and converts the state without writing it.
-pub(super) fn check(path: &Path) -> Result<ExitCode, String> {
+pub(super) fn check(path: &Path) -> Result<ExitCode, MigrateError> {
     println!("Configuration:");
     let verdict = conf_check::run(path, conf_check::Options::default());
     let Ok(conf) = conf_files::slurm_conf(path) else { return Ok(ExitCode::FAILURE) };
     print!("{}", report::controllers(&conf));
     let jobs = Path::new(&conf.paths.state_save_location).join(SLURM_JOB_STATE);
     if verdict != ExitCode::SUCCESS {
-        return Err("Slurm's state is checked once the configuration has no errors".to_owned());
+        return Err(MigrateError::Unchecked);
     }
     if across_save(&jobs, Path::metadata).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
-        return Err(format!(
-            "{} is missing; run this on slurmctld's host, once it has saved its jobs",
-            jobs.display()
-        ));
+        return Err(MigrateError::JobStateMissing(jobs.to_path_buf()));
     }
     let converted = convert(&runtime()?, path, &conf)?;
     print!("\n{}", report::state(&converted));
@@ -135,30 +138,29 @@ pub(super) fn check(path: &Path) -> Result<ExitCode, String> {
 }
 
 /// Makes Slurm's state that of this host's controller.
-pub(super) fn import(path: &Path, options: &Options) -> Result<ExitCode, String> {
-    let conf = conf_files::slurm_conf(path).map_err(|found| conf_files::errors(&found))?;
+pub(super) fn import(path: &Path, options: &Options) -> Result<ExitCode, MigrateError> {
+    let conf = conf_files::slurm_conf(path).map_err(InvalidConf::from)?;
     slurmctld::check_stopped(&conf)?;
     let runtime = runtime()?;
     let (stopped, digest) = runtime.block_on(async {
         drop_privileges(&conf.slurm_user, [&None; 3]).await?;
         let host = options.host.as_deref();
-        let stopped = Stopped::open(Tokio::new(), path, &startup::own(), host).await?;
-        stopped.check_importable().await?;
-        let digest = stopped.slurm_digest().await?;
-        Ok::<_, String>((stopped, digest))
+        let stopped = Stopped::open(Tokio::new(), path, &startup::own(), host)
+            .await
+            .map_err(MigrateError::Import)?;
+        stopped.check_importable().await.map_err(MigrateError::Import)?;
+        let digest = stopped.slurm_digest().await.map_err(MigrateError::Import)?;
+        Ok::<_, MigrateError>((stopped, digest))
     })?;
     let location = &conf.paths.state_save_location;
-    let digest = digest.ok_or_else(|| format!("{location} holds no state of slurmctld"))?;
+    let digest = digest.ok_or_else(|| MigrateError::NoState(location.clone()))?;
     let converted = convert(&runtime, path, &conf)?;
     print!("{}", report::state(&converted));
     if converted.findings.lost_count() > 0 && !options.accept_losses {
-        return Err(String::from(
-            "nothing was imported. Resolve the losses under Slurm, or pass --accept-losses; a \
-             running job that is not carried will be killed",
-        ));
+        return Err(MigrateError::Losses);
     }
     slurmctld::check_stopped(&conf)?;
-    runtime.block_on(stopped.import(&converted.cluster, &digest))?;
+    runtime.block_on(stopped.import(&converted.cluster, &digest)).map_err(MigrateError::Import)?;
     println!(
         "Imported into {}. Slurm's files are unchanged.\n\
          Start flurmctld on {}, then on the other controllers. Do not start slurmctld again.",

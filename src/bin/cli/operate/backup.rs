@@ -10,6 +10,7 @@ use flurm_host::admin::backup;
 use flurm_rt::{Clock, Env, File, Fs, OpenMode};
 use flurm_rt_tokio::SystemClock;
 
+use super::error::OperateError;
 use super::{size_text, with_client};
 
 /// Options of `flurm backup`.
@@ -26,20 +27,22 @@ pub(in crate::cli) struct Options {
     keep: Option<NonZeroUsize>,
 }
 
-pub(in crate::cli) fn run(conf: &Path, options: &Options) -> Result<ExitCode, String> {
+pub(in crate::cli) fn run(conf: &Path, options: &Options) -> Result<ExitCode, OperateError> {
     let Some(dir) = &options.dir else {
-        return write(conf, options.file.as_deref().ok_or("name a file or --dir")?);
+        return write(conf, options.file.as_deref().ok_or(OperateError::NoDestination)?);
     };
     let cluster = with_client(conf, async |client| {
-        client.find_ready().await.map(|_| client.cluster_name().to_owned())
+        client
+            .find_ready()
+            .await
+            .map(|_| client.cluster_name().to_owned())
+            .map_err(OperateError::Request)
     })?;
     let name = file_name(&cluster, SystemClock.wall());
     let status = write(conf, &dir.join(&name))?;
     if let Some(keep) = options.keep {
         let pruned = prune(dir, &cluster, &name, keep);
-        pruned.map_err(|error| {
-            format!("could not remove old backups in {}: {error}", dir.display())
-        })?;
+        pruned.map_err(|source| OperateError::Prune { dir: dir.to_path_buf(), source })?;
     }
     Ok(status)
 }
@@ -69,10 +72,10 @@ fn prune(dir: &Path, cluster: &str, written: &str, keep: NonZeroUsize) -> io::Re
 }
 
 /// Writes a backup to `path`. An existing file is replaced only by a complete and verified one.
-fn write(conf: &Path, path: &Path) -> Result<ExitCode, String> {
-    let failed = |error: io::Error| format!("could not write {}: {error}", path.display());
+fn write(conf: &Path, path: &Path) -> Result<ExitCode, OperateError> {
+    let failed = |source| OperateError::Write { path: path.to_path_buf(), source };
     if path.metadata().is_ok_and(|found| !found.is_file()) {
-        return Err(format!("{} is not a regular file", path.display()));
+        return Err(OperateError::NotAFile(path.to_path_buf()));
     }
     let path = std::path::absolute(path).map_err(failed)?;
     let mut draft = path.clone().into_os_string();
@@ -82,7 +85,7 @@ fn write(conf: &Path, path: &Path) -> Result<ExitCode, String> {
         let fs = client.env().fs();
         let file = fs.open(&draft, OpenMode::CreateNew).await.map_err(failed)?;
         let written = async {
-            let header = backup::download(client, &file).await?;
+            let header = backup::download(client, &file).await.map_err(OperateError::Request)?;
             fs.rename(&draft, &path).await.map_err(failed)?;
             fs.sync_dir(path.parent().unwrap_or(&path)).await.map_err(failed)?;
             Ok((header, file.len().await.map_err(failed)?))

@@ -11,6 +11,7 @@ use flurm_ctld::conf_diff::{AffectedJob, HistoryEntry, JobEffect, Preview, Rollb
 use flurm_host::admin::{Client, Request};
 use flurm_rt_tokio::Tokio;
 
+use super::error::OperateError;
 use super::{say, table, time_text, with_client};
 
 /// Longer than a follower waits for the leader.
@@ -53,9 +54,12 @@ pub(in crate::cli) enum Command {
 }
 
 impl Command {
-    pub(in crate::cli) fn run(self, conf: &Path) -> Result<ExitCode, String> {
+    pub(in crate::cli) fn run(self, conf: &Path) -> Result<ExitCode, OperateError> {
         with_client(conf, async |client| match self {
-            Self::Apply => client.ask_ready(&Request::ConfApply, APPLY_WAIT).await,
+            Self::Apply => client
+                .ask_ready(&Request::ConfApply, APPLY_WAIT)
+                .await
+                .map_err(OperateError::Request),
             Self::Diff { json: true } => print_json(client, &Request::ConfDiff).await,
             Self::History { json: true } => print_json(client, &Request::ConfHistory).await,
             Self::Diff { json: false } => diff(client).await,
@@ -66,13 +70,17 @@ impl Command {
     }
 }
 
-async fn print_json(client: &Client<Tokio>, request: &Request) -> Result<(), String> {
-    say(&format!("{:#}\n", client.ask::<serde_json::Value>(request, WAIT).await?));
+async fn print_json(client: &Client<Tokio>, request: &Request) -> Result<(), OperateError> {
+    say(&format!(
+        "{:#}\n",
+        client.ask::<serde_json::Value>(request, WAIT).await.map_err(OperateError::Request)?
+    ));
     Ok(())
 }
 
-async fn diff(client: &Client<Tokio>) -> Result<(), String> {
-    let preview: Preview = client.ask(&Request::ConfDiff, WAIT).await?;
+async fn diff(client: &Client<Tokio>) -> Result<(), OperateError> {
+    let preview: Preview =
+        client.ask(&Request::ConfDiff, WAIT).await.map_err(OperateError::Request)?;
     match preview.is_empty() {
         true => say("No changes: the leader's files match the configuration in force.\n"),
         false => say(&preview_text(&preview)),
@@ -108,8 +116,9 @@ fn preview_text(preview: &Preview) -> String {
     text
 }
 
-async fn history(client: &Client<Tokio>) -> Result<(), String> {
-    let entries: Vec<HistoryEntry> = client.ask(&Request::ConfHistory, WAIT).await?;
+async fn history(client: &Client<Tokio>) -> Result<(), OperateError> {
+    let entries: Vec<HistoryEntry> =
+        client.ask(&Request::ConfHistory, WAIT).await.map_err(OperateError::Request)?;
     let row = |entry: &HistoryEntry| {
         let summary = if entry.summary.is_empty() { "-" } else { &entry.summary };
         let same = entry.same_as.map(|number| format!(" (same as {number})")).unwrap_or_default();
@@ -125,24 +134,31 @@ async fn history(client: &Client<Tokio>) -> Result<(), String> {
     Ok(())
 }
 
-async fn rollback(client: &Client<Tokio>, number: Option<u64>, yes: bool) -> Result<(), String> {
-    let mut done: Rollback = client.ask(&Request::ConfRollback(number), WAIT).await?;
+async fn rollback(
+    client: &Client<Tokio>,
+    number: Option<u64>,
+    yes: bool,
+) -> Result<(), OperateError> {
+    let mut done: Rollback =
+        client.ask(&Request::ConfRollback(number), WAIT).await.map_err(OperateError::Request)?;
     say(&preview_text(&done.preview));
     done.warnings.iter().for_each(|warning| say(&format!("Warning: {warning}.\n")));
     if done.applied_as.is_none() {
         if !yes && !confirm()? {
-            return Err(
-                "nothing was changed: the rollback terminates jobs; confirm with --yes".into()
-            );
+            return Err(OperateError::RollbackUnconfirmed);
         }
         let request =
             Request::ConfRollbackConfirmed { number: done.number, replaces: done.replaces };
-        let listed = std::mem::replace(&mut done, client.ask(&request, WAIT).await?).preview;
+        let listed = std::mem::replace(
+            &mut done,
+            client.ask(&request, WAIT).await.map_err(OperateError::Request)?,
+        )
+        .preview;
         if listed != done.preview {
             say(&format!("\nThe cluster changed meanwhile.\n{}", preview_text(&done.preview)));
         }
     }
-    let serial = done.applied_as.ok_or("the leader did not apply the rollback")?;
+    let serial = done.applied_as.ok_or(OperateError::RollbackNotApplied)?;
     say(&format!(
         "\nRolled back to configuration {}, which is in force as number {serial}.\n\
          The files are unchanged: the next `scontrol reconfigure`, or a restart or upgrade of all\n\
@@ -152,11 +168,11 @@ async fn rollback(client: &Client<Tokio>, number: Option<u64>, yes: bool) -> Res
     Ok(())
 }
 
-fn confirm() -> Result<bool, String> {
+fn confirm() -> Result<bool, OperateError> {
     let mut answer = String::new();
     if io::stdin().is_terminal() {
         say("Terminate these jobs and roll back? [y/N] ");
-        io::stdin().read_line(&mut answer).map_err(|error| error.to_string())?;
+        io::stdin().read_line(&mut answer)?;
     }
     Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod backup;
 pub(super) mod conf;
+pub(crate) mod error;
 pub(super) mod node;
 pub(super) mod recover;
 pub(super) mod status;
@@ -14,15 +15,21 @@ use flurm_base::Time;
 use flurm_host::admin::Client;
 use flurm_rt_tokio::{Tokio, local_time};
 
+use self::error::OperateError;
+
 /// Runs `work` with a client for the cluster of `conf`.
 pub(super) fn with_client<T>(
     conf: &Path,
-    work: impl AsyncFnOnce(&Client<Tokio>) -> Result<T, String>,
-) -> Result<T, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| error.to_string())?;
+    work: impl AsyncFnOnce(&Client<Tokio>) -> Result<T, OperateError>,
+) -> Result<T, OperateError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(async {
-        work(&Client::new(Tokio::new(), conf, super::explain::caller()).await?).await
+        work(
+            &Client::new(Tokio::new(), conf, super::explain::caller())
+                .await
+                .map_err(OperateError::Request)?,
+        )
+        .await
     });
     // Dropping it would wait for lookups that a hung name service never answers.
     runtime.shutdown_background();

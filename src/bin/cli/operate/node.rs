@@ -9,6 +9,7 @@ use clap::{Args, Subcommand};
 use flurm_ctld::{Inventory, NodeAction, NodeSummary, PartitionDemand};
 use flurm_host::admin::Request;
 
+use super::error::OperateError;
 use super::{say, table, with_client};
 use crate::cli::console::text::escaped;
 
@@ -65,7 +66,7 @@ pub(in crate::cli) enum Command {
 }
 
 impl Command {
-    pub(in crate::cli) fn run(self, conf: &Path) -> Result<ExitCode, String> {
+    pub(in crate::cli) fn run(self, conf: &Path) -> Result<ExitCode, OperateError> {
         let (nodes, action) = match self {
             Self::List { json } => return list(conf, json),
             Self::Drain { nodes, reason, keep_other } => {
@@ -75,18 +76,21 @@ impl Command {
             Self::Fence(nodes) => (nodes, NodeAction::Fence),
             Self::Delete { nodes, only_reason: prefix } => (nodes, NodeAction::Delete { prefix }),
         };
-        action.validate()?;
+        action.validate().map_err(OperateError::Request)?;
         let request = Request::ChangeNodes { nodes: nodes.names.join(","), action };
-        with_client(conf, async |client| client.ask_ready::<()>(&request, WAIT).await)?;
+        with_client(conf, async |client| {
+            client.ask_ready::<()>(&request, WAIT).await.map_err(OperateError::Request)
+        })?;
         Ok(ExitCode::SUCCESS)
     }
 }
 
-fn list(conf: &Path, json: bool) -> Result<ExitCode, String> {
-    let all: Inventory =
-        with_client(conf, async |client| client.ask_ready(&Request::Nodes, WAIT).await)?;
+fn list(conf: &Path, json: bool) -> Result<ExitCode, OperateError> {
+    let all: Inventory = with_client(conf, async |client| {
+        client.ask_ready(&Request::Nodes, WAIT).await.map_err(OperateError::Request)
+    })?;
     if json {
-        say(&(serde_json::to_string(&all).map_err(|error| error.to_string())? + "\n"));
+        say(&(serde_json::to_string(&all)? + "\n"));
         return Ok(ExitCode::SUCCESS);
     }
     let nodes: Vec<_> = all.nodes.iter().map(node_row).collect();

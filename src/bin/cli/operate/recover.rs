@@ -12,8 +12,10 @@ use flurm_model::Cluster;
 use flurm_rt::{Clock, Env, Fs, OpenMode};
 use flurm_rt_tokio::{SystemClock, Tokio};
 
+use super::error::OperateError;
 use super::{time_text, with_client};
 use crate::conf_files;
+use crate::conf_files::InvalidConf;
 use crate::daemon::{drop_privileges, startup};
 
 /// The options of both commands.
@@ -35,10 +37,10 @@ pub(in crate::cli) fn recover(
     conf: &Path,
     options: &Options,
     skipped: &[u64],
-) -> Result<ExitCode, String> {
+) -> Result<ExitCode, OperateError> {
     with_client(conf, async |client| {
         let (stopped, others) = open(client, conf, options).await?;
-        let replayed = stopped.replay(skipped).await?;
+        let replayed = stopped.replay(skipped).await.map_err(OperateError::Recovery)?;
         let (name, index) = (stopped.name(), replayed.last_index);
         println!("{name} has the log up to index {index}.");
         if replayed.uncommitted > 0 {
@@ -61,7 +63,13 @@ pub(in crate::cli) fn recover(
             }
         }
         let job_id_next = confirm(&replayed.cluster, options.next_job_id, options.yes)?;
-        Ok(finish(&stopped, &stopped.recover(replayed.cluster, job_id_next).await?))
+        Ok(finish(
+            &stopped,
+            &stopped
+                .recover(replayed.cluster, job_id_next)
+                .await
+                .map_err(OperateError::Recovery)?,
+        ))
     })
 }
 
@@ -70,20 +78,27 @@ pub(in crate::cli) fn restore(
     conf: &Path,
     options: &Options,
     path: &Path,
-) -> Result<ExitCode, String> {
-    let failed = |text: String| format!("{}: {text}", path.display());
+) -> Result<ExitCode, OperateError> {
+    let failed = |error| OperateError::Backup { path: path.to_path_buf(), source: Box::new(error) };
     with_client(conf, async |client| {
         // Before privileges are dropped: only its owner can read it.
         let file = client.env().fs().open(path, OpenMode::Read).await;
-        let file = file.map_err(|error| failed(error.to_string()))?;
+        let file = file.map_err(|error| failed(error.into()))?;
         let (stopped, _) = open(client, conf, options).await?;
-        let (header, cluster) = stopped.read_backup(&file).await.map_err(failed)?;
+        let (header, cluster) =
+            stopped.read_backup(&file).await.map_err(OperateError::Recovery).map_err(failed)?;
         let accounting = if header.accounting_schema.is_some() { "with" } else { "without" };
         println!("The backup was taken at {}, {accounting} accounting.", time_text(header.taken));
         // An empty data directory loses nothing.
         let is_empty = std::fs::read_dir(stopped.folder()).is_ok_and(|mut it| it.next().is_none());
         let job_id_next = confirm(&cluster, options.next_job_id, options.yes || is_empty)?;
-        Ok(finish(&stopped, &stopped.restore(&file, (header, cluster), job_id_next).await?))
+        Ok(finish(
+            &stopped,
+            &stopped
+                .restore(&file, (header, cluster), job_id_next)
+                .await
+                .map_err(OperateError::Recovery)?,
+        ))
     })
 }
 
@@ -92,26 +107,23 @@ async fn open(
     client: &Client<Tokio>,
     conf: &Path,
     options: &Options,
-) -> Result<(Stopped<Tokio>, Health), String> {
+) -> Result<(Stopped<Tokio>, Health), OperateError> {
     let health = health::survey(client).await;
     if health.quorum {
-        return Err(String::from(
-            "the cluster has a quorum and is serving; stop all controllers first, or, to repair one \
-             controller, empty its data directory and start it",
-        ));
+        return Err(OperateError::Serving);
     }
-    let slurm_conf = conf_files::slurm_conf(conf).map_err(|found| conf_files::errors(&found))?;
+    let slurm_conf = conf_files::slurm_conf(conf).map_err(InvalidConf::from)?;
     drop_privileges(&slurm_conf.slurm_user, [&None; 3]).await?;
     let stopped = Stopped::open(Tokio::new(), conf, &startup::own(), options.host.as_deref()).await;
-    Ok((stopped?, health))
+    Ok((stopped.map_err(OperateError::Recovery)?, health))
 }
 
 /// Says what may be lost and asks whether to go on. Returns the next job ID.
-fn confirm(cluster: &Cluster, next: Option<u32>, yes: bool) -> Result<u32, String> {
+fn confirm(cluster: &Cluster, next: Option<u32>, yes: bool) -> Result<u32, OperateError> {
     let settings = cluster.settings();
     let next = next.unwrap_or_else(|| cluster.job_id_after_gap(SystemClock.wall()));
     if !(settings.job_id_first..=settings.job_id_max).contains(&next) {
-        return Err(format!("--next-job-id {next} is not from FirstJobId to MaxJobId"));
+        return Err(OperateError::JobIdOutOfRange(next));
     }
     let updated = cluster.updated();
     println!(
@@ -129,11 +141,11 @@ fn confirm(cluster: &Cluster, next: Option<u32>, yes: bool) -> Result<u32, Strin
     if !yes && io::stdin().is_terminal() {
         print!("Continue? [y/N] ");
         let requested = io::stdout().flush().and_then(|()| io::stdin().read_line(&mut answer));
-        requested.map_err(|error| error.to_string())?;
+        requested?;
     }
     match yes || ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
         true => Ok(next),
-        false => Err("nothing was changed; pass --yes to go on".to_owned()),
+        false => Err(OperateError::Unconfirmed),
     }
 }
 

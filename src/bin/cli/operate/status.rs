@@ -5,13 +5,14 @@ use std::process::ExitCode;
 
 use flurm_host::admin::health::{self, Health, Member};
 
+use super::error::OperateError;
 use super::{size_text, table, with_client};
 
 /// Prints the controllers' health, and fails if there is a problem.
-pub(in crate::cli) fn run(conf: &Path, json: bool) -> Result<ExitCode, String> {
+pub(in crate::cli) fn run(conf: &Path, json: bool) -> Result<ExitCode, OperateError> {
     let health = with_client(conf, async |client| Ok(health::survey(client).await))?;
     match json {
-        true => println!("{:#}", serde_json::to_value(&health).map_err(|it| it.to_string())?),
+        true => println!("{:#}", serde_json::to_value(&health)?),
         false => print!("{}", render(&health)),
     }
     Ok(if health.healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })

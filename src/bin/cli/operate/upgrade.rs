@@ -10,6 +10,7 @@ use flurm_host::admin::Client;
 use flurm_host::admin::upgrade::{self, Daemon, Rollout, Versions};
 use flurm_rt_tokio::Tokio;
 
+use super::error::OperateError;
 use super::{table, with_client};
 
 #[derive(Debug, Subcommand)]
@@ -39,7 +40,7 @@ pub(in crate::cli) enum Command {
 }
 
 impl Command {
-    pub(in crate::cli) fn run(self, conf: &Path) -> Result<ExitCode, String> {
+    pub(in crate::cli) fn run(self, conf: &Path) -> Result<ExitCode, OperateError> {
         with_client(conf, async |client| match self {
             Self::Status { json } => status(client, json).await,
             Self::Apply { batch, timeout } => apply(client, batch, timeout).await,
@@ -49,10 +50,10 @@ impl Command {
     }
 }
 
-async fn status(client: &Client<Tokio>, json: bool) -> Result<(), String> {
-    let versions = upgrade::versions(client).await?;
+async fn status(client: &Client<Tokio>, json: bool) -> Result<(), OperateError> {
+    let versions = upgrade::versions(client).await.map_err(OperateError::Request)?;
     if json {
-        println!("{:#}", serde_json::to_value(&versions).map_err(|error| error.to_string())?);
+        println!("{:#}", serde_json::to_value(&versions)?);
         return Ok(());
     }
     let row = |daemon: &Daemon| {
@@ -86,19 +87,19 @@ fn next_step(versions: &Versions) -> String {
     }
 }
 
-async fn apply(client: &Client<Tokio>, batch: u16, timeout: u32) -> Result<(), String> {
+async fn apply(client: &Client<Tokio>, batch: u16, timeout: u32) -> Result<(), OperateError> {
     // A closed pipe must not end the rollout halfway.
     let progress = |line: String| drop(writeln!(std::io::stdout(), "{line}"));
     let wait = Span::secs(timeout.into());
     let done = Rollout { client, batch: batch.into(), wait, progress: &progress }.run().await;
-    done.map_err(|text| format!("the upgrade stopped: {text}"))?;
-    progress(next_step(&upgrade::versions(client).await?));
+    done.map_err(OperateError::UpgradeStopped)?;
+    progress(next_step(&upgrade::versions(client).await.map_err(OperateError::Request)?));
     Ok(())
 }
 
-async fn finalize(client: &Client<Tokio>) -> Result<(), String> {
-    let versions = upgrade::versions(client).await?;
-    match upgrade::finalize(client, &versions).await? {
+async fn finalize(client: &Client<Tokio>) -> Result<(), OperateError> {
+    let versions = upgrade::versions(client).await.map_err(OperateError::Request)?;
+    match upgrade::finalize(client, &versions).await.map_err(OperateError::Request)? {
         same if same == versions.cluster_version => {
             println!("The cluster version is already {same}.")
         }

@@ -8,13 +8,15 @@ use std::path::Path;
 use flurm_rt::Env;
 use flurm_rt_tokio::Tokio;
 
+use super::error::SetupError;
+
 /// Mode of a configuration file, which clients read.
 pub(super) const PUBLIC: u32 = 0o644;
 /// Length of a generated key: the most that munged accepts without a warning.
 const KEY_BYTES: usize = 1024;
 
 /// Replaces the file at `path` atomically. A symbolic link is replaced, not followed.
-pub(super) fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), String> {
+pub(super) fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), SetupError> {
     let temporary = path.with_added_extension(format!("new-{}", std::process::id()));
     let replace = || {
         let mut file =
@@ -27,19 +29,19 @@ pub(super) fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), String> 
     replace().map_err(|error| {
         // The temporary file may not have been created.
         let _ = fs::remove_file(&temporary);
-        format!("could not write {}: {error}", path.display())
+        SetupError::Write { path: path.to_path_buf(), source: error }
     })
 }
 
 /// Writes a random key for MUNGE or auth/slurm that only its owner can read.
-pub(super) fn write_key(path: &Path) -> Result<(), String> {
+pub(super) fn write_key(path: &Path) -> Result<(), SetupError> {
     let mut key = [0; KEY_BYTES];
     Tokio::new().random(&mut key);
     write(path, &key, 0o600)
 }
 
 /// Creates a directory and its missing ancestors, all with `mode`. Existing ones are left alone.
-pub(super) fn create_dir(path: &Path, mode: u32) -> Result<(), String> {
+pub(super) fn create_dir(path: &Path, mode: u32) -> Result<(), SetupError> {
     let missing: Vec<&Path> = path.ancestors().take_while(|dir| !dir.is_dir()).collect();
     for dir in missing.into_iter().rev() {
         let created = match DirBuilder::new().mode(mode).create(dir) {
@@ -47,8 +49,7 @@ pub(super) fn create_dir(path: &Path, mode: u32) -> Result<(), String> {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists && dir.is_dir() => Ok(()),
             Err(error) => Err(error),
         };
-        created
-            .map_err(|error| format!("could not create directory {}: {error}", dir.display()))?;
+        created.map_err(|source| SetupError::CreateDir { dir: dir.to_path_buf(), source })?;
     }
     Ok(())
 }

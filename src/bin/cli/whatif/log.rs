@@ -10,22 +10,22 @@ use flurm_raft::{Archive, Archived};
 use flurm_sched::RecordedJob;
 
 use super::Workload;
+use super::error::WhatifError;
 
 /// Files larger than this many bytes are skipped.
 const FILE_BYTES_MAX: u64 = 4 << 30;
 
 /// Reads every job that started.
-pub(super) fn read(dir: &Path) -> Result<Workload, String> {
-    let archive = Archive::read(&files(dir)?)?;
+pub(super) fn read(dir: &Path) -> Result<Workload, WhatifError> {
+    let archive = Archive::read(&files(dir)?).map_err(WhatifError::Log)?;
     let mut cluster = match &archive.snapshot {
-        Some(snapshot) => Cluster::restore(&snapshot.data)
-            .map_err(|error| format!("invalid snapshot: {error}"))?,
+        Some(snapshot) => Cluster::restore(&snapshot.data).map_err(WhatifError::Snapshot)?,
         None => Cluster::default(),
     };
     let from = archive.snapshot.as_ref().map_or(0, |snapshot| snapshot.index + 1);
     let first = archive.entries.iter().map(|entry| entry.index).find(|index| *index >= from);
     if first.is_some_and(|first| first > from) {
-        return Err(format!("log entry {from} is missing and not covered by a snapshot"));
+        return Err(WhatifError::EntryMissing(from));
     }
     let mut collector = Collector::default();
     let committed = archive.committed.unwrap_or(0);
@@ -36,7 +36,7 @@ pub(super) fn read(dir: &Path) -> Result<Workload, String> {
             continue;
         }
         let command = Command::decode(&bytes)
-            .map_err(|error| format!("could not decode log entry {}: {error}", entry.index))?;
+            .map_err(|source| WhatifError::Undecodable { index: entry.index, source })?;
         for event in cluster.apply(&command).events {
             if let Event::JobEnded(job, _) = event {
                 cluster.job(job).into_iter().for_each(|job| collector.note(job, job.end));
@@ -49,14 +49,13 @@ pub(super) fn read(dir: &Path) -> Result<Workload, String> {
     Ok(collector.workload())
 }
 
-fn files(dir: &Path) -> Result<BTreeMap<String, Vec<u8>>, String> {
-    let wrong = |error: std::io::Error| error.to_string();
+fn files(dir: &Path) -> Result<BTreeMap<String, Vec<u8>>, WhatifError> {
     let mut files = BTreeMap::new();
-    for entry in std::fs::read_dir(dir).map_err(wrong)? {
-        let entry = entry.map_err(wrong)?;
-        let metadata = entry.metadata().map_err(wrong)?;
+    for entry in std::fs::read_dir(dir)? {
+        let entry = entry?;
+        let metadata = entry.metadata()?;
         if metadata.is_file() && metadata.len() <= FILE_BYTES_MAX {
-            let bytes = std::fs::read(entry.path()).map_err(wrong)?;
+            let bytes = std::fs::read(entry.path())?;
             files.insert(entry.file_name().to_string_lossy().into_owned(), bytes);
         }
     }

@@ -1,5 +1,6 @@
 //! `flurm whatif`: replays a recorded workload under other configurations.
 
+pub(crate) mod error;
 mod log;
 mod sacct;
 mod sacct_rows;
@@ -18,7 +19,9 @@ use flurm_ctld::explain::duration;
 use flurm_model::Config;
 use flurm_sched::{CompletedJob, QueueMetrics, RecordedJob, ReplayOutcome, measure, replay};
 
+use self::error::WhatifError;
 use crate::conf_files;
+use crate::conf_files::InvalidConf;
 
 /// Maximum size of an input file. A million jobs need about a tenth of it.
 const RECORD_BYTES_MAX: u64 = 1 << 30;
@@ -54,7 +57,7 @@ struct Column {
 pub fn run(record: &Path, confs: &[PathBuf]) -> Result<String, String> {
     let named = |text: String| format!("{}: {text}", record.display());
     let workload = if record.is_dir() { log::read(record) } else { read_table(record) };
-    let workload = workload.map_err(named)?;
+    let workload = workload.map_err(|error| named(error.to_string()))?;
     if workload.jobs.is_empty() {
         return Err(named(String::from("contains no job that ran")));
     }
@@ -67,15 +70,15 @@ pub fn run(record: &Path, confs: &[PathBuf]) -> Result<String, String> {
 }
 
 /// Reads an SWF trace or `sacct` output.
-fn read_table(path: &Path) -> Result<Workload, String> {
-    let size = std::fs::metadata(path).map_err(|error| error.to_string())?.len();
+fn read_table(path: &Path) -> Result<Workload, WhatifError> {
+    let size = std::fs::metadata(path)?.len();
     if size > RECORD_BYTES_MAX {
-        return Err(format!("longer than {RECORD_BYTES_MAX} bytes"));
+        return Err(WhatifError::TooLong);
     }
-    parse(&std::fs::read(path).map_err(|error| error.to_string())?)
+    parse(&std::fs::read(path)?)
 }
 
-fn parse(bytes: &[u8]) -> Result<Workload, String> {
+fn parse(bytes: &[u8]) -> Result<Workload, WhatifError> {
     let text = text::decode(bytes)?;
     if swf::is_trace(&text) { swf::parse(&text) } else { sacct::parse(&text) }
 }
@@ -95,9 +98,9 @@ fn served(job: &RecordedJob, started: flurm_base::Time, cpus: u32) -> CompletedJ
     CompletedJob { uid: job.spec.uid, arrived: job.arrived, started, ran: job.ran, cpus }
 }
 
-fn simulate(workload: &Workload, path: &Path) -> Result<Column, String> {
+fn simulate(workload: &Workload, path: &Path) -> Result<Column, WhatifError> {
     let config = config(path, &workload.uids)?;
-    let fates = replay(&config, &workload.jobs)?;
+    let fates = replay(&config, &workload.jobs).map_err(WhatifError::Replay)?;
     let (mut ran, mut refused, mut waiting) = (Vec::new(), 0, 0);
     let mut why: BTreeMap<String, usize> = BTreeMap::new();
     for (job, outcome) in workload.jobs.iter().zip(fates) {
@@ -124,14 +127,14 @@ fn simulate(workload: &Workload, path: &Path) -> Result<Column, String> {
 }
 
 /// Builds the configuration as a controller would replicate it.
-fn config(path: &Path, uids: &BTreeMap<String, u32>) -> Result<Config, String> {
-    let conf = conf_files::slurm_conf(path).map_err(|found| conf_files::errors(&found))?;
+fn config(path: &Path, uids: &BTreeMap<String, u32>) -> Result<Config, WhatifError> {
+    let conf = conf_files::slurm_conf(path).map_err(InvalidConf::from)?;
     // The UID of SlurmUser is irrelevant to a replay.
     let mut config = flurm_ctld::cluster_config(&conf, 0);
     let file = path.with_file_name("associations.conf");
     if file.exists() {
         let parsed = associations::parse(&conf_files::load, &file.to_string_lossy());
-        let parsed = parsed.map_err(|found| conf_files::errors(&found))?;
+        let parsed = parsed.map_err(InvalidConf::from)?;
         config.settings.licenses.extend(parsed.associations.resources.iter().cloned());
         config.settings.accounting.source = flurm_model::AssociationSource::File;
         config.settings.accounting.associations = parsed.associations;

@@ -7,6 +7,7 @@ use flurm_model::{JobSpec, Limit, PartitionName, Size};
 use flurm_sched::RecordedJob;
 
 use super::Workload;
+use super::error::WhatifError;
 use super::sacct_rows::{Header, Row};
 use super::sacct_values::{count, duration, memory, time, tres};
 
@@ -44,11 +45,11 @@ const USED: [&str; 23] = [
 const UNSTARTED: [&str; 4] = ["CANCELLED", "DEADLINE", "PENDING", "REVOKED"];
 
 /// Reads every job that ran and ended.
-pub(super) fn parse(text: &str) -> Result<Workload, String> {
+pub(super) fn parse(text: &str) -> Result<Workload, WhatifError> {
     let mut lines = (1..).zip(text.lines()).peekable();
     let header = Header::find(&mut lines)?;
     if CPUS.iter().all(|column| header.position(column).is_none()) {
-        return Err("the header has no column ReqCPUS; add it to --format".into());
+        return Err(WhatifError::NoCpuColumn);
     }
     let mut reader = Reader::default();
     let mut has_jobs = false;
@@ -61,11 +62,9 @@ pub(super) fn parse(text: &str) -> Result<Workload, String> {
             }
             None => Ok(()),
         });
-        read.map_err(|error| format!("line {number}: {error}"))?;
+        read.map_err(|error| WhatifError::Line { number, source: Box::new(error) })?;
     }
-    has_jobs
-        .then_some(reader.workload)
-        .ok_or_else(|| "has no job rows; a JobID with a dot is a step".into())
+    has_jobs.then_some(reader.workload).ok_or(WhatifError::NoJobRows)
 }
 
 /// Without an ID, steps are recognized by the cells that only jobs have.
@@ -93,14 +92,17 @@ struct Reader {
 }
 
 impl Reader {
-    fn add(&mut self, row: &Row<'_>) -> Result<(), String> {
+    fn add(&mut self, row: &Row<'_>) -> Result<(), WhatifError> {
         if let Some(cluster) = row.get("Cluster") {
             let first = self.cluster.get_or_insert_with(|| cluster.to_owned());
             if first != cluster {
-                return Err(format!("has jobs of both {first} and {cluster}; select one with -M"));
+                return Err(WhatifError::SeveralClusters {
+                    first: first.clone(),
+                    cluster: cluster.to_owned(),
+                });
             }
         }
-        let submit = time_in(row, "Submit")?.ok_or("Submit is empty")?;
+        let submit = time_in(row, "Submit")?.ok_or(WhatifError::NoSubmit)?;
         let (start, end) = (time_in(row, "Start")?, time_in(row, "End")?);
         if job_id(row).is_some_and(|id| !self.seen.insert((id.to_owned(), submit, start))) {
             return Ok(());
@@ -134,17 +136,17 @@ fn has_run(row: &Row<'_>, ends_at_start: bool) -> bool {
 }
 
 /// Prefers `Elapsed`, which excludes suspensions and is unaffected by daylight saving time.
-fn run_time(row: &Row<'_>, start: Time, end: Time) -> Result<Span, String> {
+fn run_time(row: &Row<'_>, start: Time, end: Time) -> Result<Span, WhatifError> {
     let raw = value(row, "ElapsedRaw", |text| text.parse::<u32>().ok())?;
     if let Some(seconds) = raw.map(u64::from).or(value(row, "Elapsed", duration)?) {
         return Ok(Span::secs(seconds));
     }
     // Local time goes back an hour when daylight saving time ends.
     let end = if end < start { end + Span::secs(3_600) } else { end };
-    if end < start { Err("End is before Start".into()) } else { Ok(end.since(start)) }
+    if end < start { Err(WhatifError::EndBeforeStart) } else { Ok(end.since(start)) }
 }
 
-fn spec(row: &Row<'_>, uids: &mut BTreeMap<String, u32>) -> Result<JobSpec, String> {
+fn spec(row: &Row<'_>, uids: &mut BTreeMap<String, u32>) -> Result<JobSpec, WhatifError> {
     let text = |column| row.get(column).map(str::to_owned);
     let of_tres =
         |name| row.get("ReqTRES").or(row.get("AllocTRES")).and_then(|list| tres(list, name));
@@ -156,7 +158,7 @@ fn spec(row: &Row<'_>, uids: &mut BTreeMap<String, u32>) -> Result<JobSpec, Stri
     for column in ["NCPUS", "AllocCPUS", "ReqCPUS"] {
         cpus = value(row, column, count)?.filter(|cpus| *cpus > 0).or(cpus);
     }
-    let cpus = cpus.ok_or("the job has no number of CPUs")?.max(1);
+    let cpus = cpus.ok_or(WhatifError::NoCpus)?.max(1);
     let nodes =
         value(row, "NNodes", count)?.or(of_tres("node").and_then(count)).unwrap_or(1).max(1);
     let requested = value(row, "ReqMem", |text| memory(text, nodes))?.flatten();
@@ -200,12 +202,17 @@ fn value<T>(
     row: &Row<'_>,
     column: &str,
     parse: impl Fn(&str) -> Option<T>,
-) -> Result<Option<T>, String> {
-    let parsed = |text| parse(text).ok_or_else(|| format!("invalid {column} {text:?}"));
+) -> Result<Option<T>, WhatifError> {
+    let parsed = |text| {
+        parse(text).ok_or_else(|| WhatifError::InvalidValue {
+            column: column.to_owned(),
+            value: text.to_owned(),
+        })
+    };
     row.get(column).map(parsed).transpose()
 }
 
-fn time_in(row: &Row<'_>, column: &str) -> Result<Option<Time>, String> {
-    let hint = |error| format!("{error}; export with SLURM_TIME_FORMAT=standard");
+fn time_in(row: &Row<'_>, column: &str) -> Result<Option<Time>, WhatifError> {
+    let hint = |error| WhatifError::TimeFormat(Box::new(error));
     value(row, column, time).map_err(hint)
 }

@@ -4,6 +4,7 @@
 
 use std::iter::Peekable;
 
+use super::error::WhatifError;
 use super::sacct_values::time;
 
 /// Columns that must be present.
@@ -67,7 +68,7 @@ impl Header {
     /// Consumes the lines up to and including the header.
     pub(super) fn find<'t>(
         lines: &mut Peekable<impl Iterator<Item = (usize, &'t str)>>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, WhatifError> {
         let is_header = |line: &str| {
             let mut words = line.split(|letter: char| !letter.is_ascii_alphanumeric());
             let is_column = |word: &str| {
@@ -76,11 +77,9 @@ impl Header {
             words.any(is_column) && !line.contains("sacct") && !line.starts_with('#')
         };
         let found = lines.by_ref().take(PREAMBLE_LINES_MAX).find(|(_, line)| is_header(line));
-        let (number, line) = found.ok_or(
-            "has neither the header of sacct -P (omit --noheader and --json) nor the 18 numbers of an SWF line",
-        )?;
+        let (number, line) = found.ok_or(WhatifError::NoHeader)?;
         if lines.peek().is_some_and(|(_, next)| next.starts_with("---")) {
-            return Err("has sacct's fixed-width columns, which cut values off; add -P".into());
+            return Err(WhatifError::FixedWidth);
         }
         let is_name = |letter: char| letter.is_ascii_alphanumeric();
         let after_first =
@@ -91,9 +90,7 @@ impl Header {
         let name = |cell: &str| cell.trim().trim_matches('"').to_lowercase();
         let header = Self { names: line.split(&delimiter).map(name).collect(), delimiter };
         match REQUIRED.iter().find(|name| header.position(name).is_none()) {
-            Some(name) => {
-                Err(format!("line {number}: the header has no column {name}; add it to --format"))
-            }
+            Some(name) => Err(WhatifError::MissingColumn { number, name: (*name).to_owned() }),
             None => Ok(header),
         }
     }
@@ -117,7 +114,7 @@ impl Header {
         line: &str,
         rest: &mut Peekable<impl Iterator<Item = (usize, &'t str)>>,
         used: &[&str],
-    ) -> Result<Option<Row<'_>>, String> {
+    ) -> Result<Option<Row<'_>>, WhatifError> {
         // `sacct -p` ends every line with the delimiter.
         let width = self.names.iter().rposition(|name| !name.is_empty()).map_or(0, |at| at + 1);
         let mut cells = self.split(line);
@@ -157,7 +154,7 @@ impl Header {
                 true => "a value contains the delimiter; export with another --delimiter or fewer columns",
                 false => "the row is cut off",
             };
-            format!("{count} cells, but the header has {width}: {hint}")
+            WhatifError::CellCount { count, width, hint: hint.to_owned() }
         })
     }
 

@@ -9,6 +9,7 @@ use flurm_model::{JobSpec, Limit, Memory, Size};
 use flurm_sched::RecordedJob;
 
 use super::Workload;
+use super::error::WhatifError;
 
 // Columns, from 0.
 const JOB: usize = 0;
@@ -23,7 +24,7 @@ const MEMORY_KB_REQUESTED: usize = 9;
 const STATUS: usize = 10;
 const USER: usize = 11;
 const GROUP: usize = 12;
-const COLUMNS: usize = 18;
+pub(super) const COLUMNS: usize = 18;
 
 /// Returns whether the first line that is not a comment starts with several numbers.
 pub(super) fn is_trace(text: &str) -> bool {
@@ -37,7 +38,7 @@ fn is_comment(line: &str) -> bool {
 }
 
 /// Reads every job that ran.
-pub(super) fn parse(text: &str) -> Result<Workload, String> {
+pub(super) fn parse(text: &str) -> Result<Workload, WhatifError> {
     let begun = text.lines().find_map(|line| {
         let (name, value) = line.trim_start().strip_prefix(';')?.split_once(':')?;
         value.trim().parse::<u32>().ok().filter(|_| name.trim() == "UnixStartTime")
@@ -45,7 +46,7 @@ pub(super) fn parse(text: &str) -> Result<Workload, String> {
     let begun = Time::from_secs(begun.unwrap_or(0).into());
     let (mut workload, mut previous) = (Workload::default(), None);
     for (at, line) in (1..).zip(text.lines()).filter(|(_, line)| !is_comment(line)) {
-        let wrong = |error: String| format!("line {at}: {error}");
+        let wrong = |error| WhatifError::Line { number: at, source: Box::new(error) };
         let columns = numbers(line).map_err(wrong)?;
         // The parts of a checkpointed job (status 2 to 4) follow the line that sums them up.
         let is_same_job = previous.replace(columns[JOB]) == Some(columns[JOB]);
@@ -64,10 +65,10 @@ pub(super) fn parse(text: &str) -> Result<Workload, String> {
 }
 
 /// Returns the job of a line; `None` if it never ran.
-fn job(columns: &[i64; COLUMNS], begun: Time) -> Result<Option<RecordedJob>, String> {
+fn job(columns: &[i64; COLUMNS], begun: Time) -> Result<Option<RecordedJob>, WhatifError> {
     let counted = [SUBMIT, WAIT, RUN, PROCESSORS, PROCESSORS_REQUESTED];
     if let Some(at) = counted.into_iter().find(|at| columns[*at] > u32::MAX.into()) {
-        return Err(format!("column {} is too large: {}", at + 1, columns[at]));
+        return Err(WhatifError::TooLarge { column: at + 1, value: columns[at] });
     }
     let known = |at: usize| u32::try_from(columns[at]).ok();
     let positive = |at: usize| known(at).filter(|value| *value > 0);
@@ -78,7 +79,7 @@ fn job(columns: &[i64; COLUMNS], begun: Time) -> Result<Option<RecordedJob>, Str
     else {
         return Ok(None);
     };
-    let arrived = begun + seconds(SUBMIT).ok_or("the submit time in column 2 is unknown")?;
+    let arrived = begun + seconds(SUBMIT).ok_or(WhatifError::UnknownSubmit)?;
     let memory = positive(MEMORY_KB_REQUESTED).or(positive(MEMORY_KB));
     let size = Size {
         tasks: Some(cpus),
@@ -99,15 +100,14 @@ fn job(columns: &[i64; COLUMNS], begun: Time) -> Result<Option<RecordedJob>, Str
 }
 
 /// Parses the standard columns of a line.
-fn numbers(line: &str) -> Result<[i64; COLUMNS], String> {
+fn numbers(line: &str) -> Result<[i64; COLUMNS], WhatifError> {
     let parse = |(at, word): (usize, &str)| {
-        number(word)
-            .ok_or_else(|| format!("expected {COLUMNS} numbers, but column {at} is {word:?}"))
+        number(word).ok_or_else(|| WhatifError::NotANumber { column: at, word: word.to_owned() })
     };
     let numbers: Vec<i64> =
         (1..=COLUMNS).zip(line.split_whitespace()).map(parse).collect::<Result<_, _>>()?;
     let found = numbers.len();
-    numbers.try_into().map_err(|_| format!("expected {COLUMNS} numbers, but found {found}"))
+    numbers.try_into().map_err(|_| WhatifError::ColumnCount(found))
 }
 
 /// Parses a number, truncating the fraction that some traces contain.

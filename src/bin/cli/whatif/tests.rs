@@ -24,7 +24,7 @@ fn read(text: &str) -> Workload {
 }
 
 fn error(text: &str) -> String {
-    parse(text.as_bytes()).err().unwrap()
+    parse(text.as_bytes()).err().unwrap().to_string()
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn unreadable_input_is_refused_with_its_cause() {
     for (text, cause) in cases {
         assert!(error(&text).contains(cause), "{}", error(&text));
     }
-    assert!(parse(b"\x1f\x8b\x08").err().unwrap().contains("gunzip"));
+    assert!(parse(b"\x1f\x8b\x08").err().unwrap().to_string().contains("gunzip"));
 }
 
 #[test]

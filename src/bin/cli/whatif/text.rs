@@ -1,5 +1,7 @@
 //! Decodes a workload file as editors and shells of any system save it.
 
+use super::error::WhatifError;
+
 /// Signatures of files that are not text, with their remedies.
 const BINARY: [(&[u8], &str); 5] = [
     (b"\x1f\x8b", "is compressed; run gunzip on it"),
@@ -10,9 +12,9 @@ const BINARY: [(&[u8], &str); 5] = [
 ];
 
 /// Returns the text with `\n` as line ends. Names that are not UTF-8 stay distinct.
-pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
+pub(super) fn decode(bytes: &[u8]) -> Result<String, WhatifError> {
     if let Some((_, remedy)) = BINARY.iter().find(|(start, _)| bytes.starts_with(start)) {
-        return Err((*remedy).to_owned());
+        return Err(WhatifError::Binary(remedy));
     }
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
@@ -24,7 +26,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
         _ => flurm_wire::text::from_bytes(bytes),
     };
     if text.contains('\0') {
-        return Err("is not text in UTF-8, or in UTF-16 with a byte order mark".into());
+        return Err(WhatifError::NotText);
     }
     // Concatenated files have several byte order marks.
     let text = text.replace('\u{feff}', "");

@@ -7,6 +7,8 @@ use flurm_base::hex;
 use flurm_wire::Release;
 use flurm_wire::stream::{Framing, Stream, StreamItem};
 
+use super::WireError;
+
 /// Maximum number of bytes read from a capture.
 const CAPTURE_BYTES_MAX: u64 = 1 << 30;
 /// Bytes in a line of a stored capture.
@@ -16,14 +18,14 @@ const LINE_BYTES: usize = 64;
 const PERSISTENT: &str = "persistent ";
 
 /// Reads a capture and splits it into frames. A truncated last frame is included.
-pub(super) fn read(file: &str, framing: Framing) -> Result<Vec<StreamItem>, String> {
+pub(super) fn read(file: &str, framing: Framing) -> Result<Vec<StreamItem>, WireError> {
     let dir = Path::new(file).parent().and_then(Path::file_name);
     let dir = dir.and_then(|name| Release::from_name(&name.to_string_lossy()));
     let bytes = match file {
         "-" => bounded(std::io::stdin().lock()),
         _ => std::fs::File::open(Path::new(file)).and_then(bounded),
     };
-    let bytes = bytes.map_err(|error| format!("could not read {file}: {error}"))?;
+    let bytes = bytes.map_err(|source| WireError::Read { file: file.to_owned(), source })?;
     let parts = match std::str::from_utf8(&bytes).ok().and_then(|text| of_text(text, framing, dir))
     {
         Some(parts) => parts,

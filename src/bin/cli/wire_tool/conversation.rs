@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use flurm_wire::stream::{Framing, Stream, StreamItem};
 use flurm_wire::{Release, Value, names};
 
+use super::WireError;
 use super::{Options, capture, decode};
 
 /// One end of a connection.
@@ -31,10 +32,10 @@ pub(super) struct Recorder {
 
 impl Recorder {
     /// Creates the recorder and its `--save` directory.
-    pub(super) fn new(options: &Options) -> Result<Self, String> {
+    pub(super) fn new(options: &Options) -> Result<Self, WireError> {
         let dir = options.save.as_deref().map(PathBuf::from);
         if let Some(dir) = &dir {
-            let text = |error| format!("could not create {}: {error}", dir.display());
+            let text = |source| WireError::CreateDir { dir: dir.to_path_buf(), source };
             fs::create_dir_all(dir).map_err(text)?;
         }
         let note = options.note.as_deref().map(PathBuf::from);

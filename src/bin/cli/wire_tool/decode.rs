@@ -7,6 +7,7 @@ use flurm_wire::dissect::{self, Dissection};
 use flurm_wire::stream::{Framing, StreamItem};
 use flurm_wire::{Release, Value};
 
+use super::WireError;
 use super::{Options, capture};
 
 /// Decodes and prints each file.
@@ -30,11 +31,13 @@ pub(super) fn run(options: &Options, files: &[String]) -> super::Outcome {
 }
 
 /// Returns the framing selected by `--release`.
-pub(super) fn framing(options: &Options) -> Result<Framing, String> {
+pub(super) fn framing(options: &Options) -> Result<Framing, WireError> {
     let Some(name) = options.release.as_deref() else { return Ok(Framing::Frames) };
     let names = Release::ALL.map(Release::name).join(", ");
     let release = Release::from_name(name);
-    release.map(Framing::Persistent).ok_or_else(|| format!("'{name}' is not one of {names}"))
+    release
+        .map(Framing::Persistent)
+        .ok_or_else(|| WireError::UnknownRelease { name: name.to_owned(), names })
 }
 
 /// Dissects one frame.
@@ -52,7 +55,7 @@ pub(super) fn dissected(piece: &StreamItem) -> Dissection {
 }
 
 /// All messages of a capture, as records.
-pub(super) fn values(file: &str, framing: Framing) -> Result<Vec<Value>, String> {
+pub(super) fn values(file: &str, framing: Framing) -> Result<Vec<Value>, WireError> {
     let pieces = capture::read(file, framing)?;
     Ok(pieces.iter().map(|piece| dissected(piece).to_value(false)).collect())
 }

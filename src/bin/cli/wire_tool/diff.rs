@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use flurm_wire::Value;
 use flurm_wire::difference::{DIFFERENCES_MAX, Difference, differences};
 
+use super::WireError;
 use super::{Options, decode};
 
 /// Exit status for unreadable input, as in diff(1).
@@ -29,7 +30,7 @@ pub(super) fn run(options: &Options, left: &str, right: &str) -> ExitCode {
     }
 }
 
-fn compare(options: &Options, left: &str, right: &str) -> Result<Vec<Difference>, String> {
+fn compare(options: &Options, left: &str, right: &str) -> Result<Vec<Difference>, WireError> {
     let framing = decode::framing(options)?;
     let [ours, theirs] = [decode::values(left, framing)?, decode::values(right, framing)?];
     let ignored = &options.ignore;

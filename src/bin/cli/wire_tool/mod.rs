@@ -10,9 +10,28 @@ mod listen;
 mod proxy;
 mod tcp;
 
+use std::io;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Arg, Args, Parser, Subcommand};
+
+/// Why `flurm wire` cannot read or save messages.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WireError {
+    #[error("could not read {file}: {source}")]
+    Read { file: String, source: io::Error },
+    #[error("could not create {dir}: {source}")]
+    CreateDir { dir: PathBuf, source: std::io::Error },
+    #[error("'{name}' is not one of {names}")]
+    UnknownRelease { name: String, names: String },
+}
+
+impl From<WireError> for String {
+    fn from(error: WireError) -> Self {
+        error.to_string()
+    }
+}
 
 /// An exit status, or an error message for the user.
 type Outcome = Result<ExitCode, String>;

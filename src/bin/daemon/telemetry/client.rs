@@ -11,6 +11,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
 
+use super::error::TelemetryError;
 use super::settings::Settings;
 
 /// The CA bundles of Debian, Red Hat and SUSE.
@@ -31,7 +32,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(settings: &Settings) -> Result<Self, String> {
+    pub(super) fn new(settings: &Settings) -> Result<Self, TelemetryError> {
         // A redirect or a proxy would take the headers to another host.
         let mut config = ureq::Agent::config_builder()
             .max_redirects(0)
@@ -65,20 +66,17 @@ impl HttpClient for Client {
     }
 }
 
-fn tls_config(settings: &Settings) -> Result<TlsConfig, String> {
+fn tls_config(settings: &Settings) -> Result<TlsConfig, TelemetryError> {
     #[expect(deprecated, reason = "the provider with post-quantum key exchange is a large C build")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let system = || SYSTEM_BUNDLES.iter().map(Path::new).find(|path| path.exists());
-    let bundle = settings.certificate.as_deref().or_else(system).ok_or(
-        "this system has no CA bundle; install ca-certificates or set OTEL_EXPORTER_OTLP_CERTIFICATE",
-    )?;
+    let bundle =
+        settings.certificate.as_deref().or_else(system).ok_or(TelemetryError::NoCaBundle)?;
     let client = match (&settings.client_certificate, &settings.client_key) {
         (Some(chain), Some(key)) => Some(client_certificate(chain, key, &provider)?),
         (None, None) => None,
         _ => {
-            return Err("set both OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and \
-                        OTEL_EXPORTER_OTLP_CLIENT_KEY, or neither"
-                .into());
+            return Err(TelemetryError::IncompleteClientCertificate);
         }
     };
     Ok(TlsConfig::builder()
@@ -92,25 +90,28 @@ fn client_certificate(
     chain: &Path,
     key: &Path,
     provider: &CryptoProvider,
-) -> Result<ClientCert, String> {
-    let invalid = |error: &dyn std::fmt::Display| {
-        format!("could not use {} as the key of {}: {error}", key.display(), chain.display())
+) -> Result<ClientCert, TelemetryError> {
+    let invalid = |source| TelemetryError::ClientKey {
+        key: key.to_path_buf(),
+        chain: chain.to_path_buf(),
+        source,
     };
     let certificates = certificates(chain)?;
-    let pem = std::fs::read(key).map_err(|error| invalid(&error))?;
+    let pem = std::fs::read(key).map_err(|error| invalid(error.into()))?;
     // ureq panics at its first connection if rustls refuses the pair.
-    let der = PrivateKeyDer::from_pem_slice(&pem).map_err(|error| invalid(&error))?;
-    CertifiedKey::from_der(certificates.clone(), der, provider).map_err(|error| invalid(&error))?;
-    let private = PrivateKey::from_pem(&pem).map_err(|error| invalid(&error))?;
+    let der = PrivateKeyDer::from_pem_slice(&pem).map_err(|error| invalid(error.into()))?;
+    CertifiedKey::from_der(certificates.clone(), der, provider)
+        .map_err(|error| invalid(error.into()))?;
+    let private = PrivateKey::from_pem(&pem).map_err(|error| invalid(error.into()))?;
     Ok(ClientCert::new_with_certs(&for_ureq(&certificates), private))
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TelemetryError> {
     let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     match read {
-        Ok(found) if found.is_empty() => Err(format!("{} has no PEM certificate", path.display())),
+        Ok(found) if found.is_empty() => Err(TelemetryError::NoCertificate(path.to_path_buf())),
         Ok(found) => Ok(found),
-        Err(error) => Err(format!("could not read certificates from {}: {error}", path.display())),
+        Err(error) => Err(TelemetryError::Certificates { path: path.to_path_buf(), source: error }),
     }
 }
 

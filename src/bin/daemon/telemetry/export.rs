@@ -16,6 +16,7 @@ use opentelemetry_sdk::trace::{
 };
 
 use super::client::Client;
+use super::error::TelemetryError;
 use super::settings::Settings;
 
 /// How long a shutdown or a reload waits for the collector.
@@ -40,7 +41,10 @@ struct Counts {
 }
 
 impl Pipeline {
-    pub(super) fn start(program: &'static str, settings: &Settings) -> Result<Self, String> {
+    pub(super) fn start(
+        program: &'static str,
+        settings: &Settings,
+    ) -> Result<Self, TelemetryError> {
         let (client, counts) = (Arc::new(Client::new(settings)?), Arc::<Counts>::default());
         let otlp = opentelemetry_otlp::SpanExporter::builder()
             .with_http()
@@ -50,7 +54,7 @@ impl Pipeline {
             .with_shared_http_client(client.clone())
             .build();
         let mut exporter = Exporter {
-            otlp: otlp.map_err(|error| error.to_string())?,
+            otlp: otlp?,
             client,
             collector: settings.collector(),
             counts: counts.clone(),

@@ -3,6 +3,7 @@
 //! Spans wait in a bounded queue for one exporter thread, so a failing collector delays nothing.
 
 mod client;
+pub(crate) mod error;
 mod export;
 mod layer;
 mod settings;

@@ -7,6 +7,8 @@ use std::time::Duration;
 use flurm_host::trace::Sampler;
 use http::Uri;
 
+use super::error::TelemetryError;
+
 /// The standard address of a collector, used only with `OTEL_TRACES_EXPORTER=otlp`.
 const ENDPOINT_DEFAULT: &str = "http://localhost:4318";
 /// Most spans in the queue, which is allocated at once.
@@ -55,14 +57,18 @@ impl Variable {
         self.value.eq_ignore_ascii_case(word)
     }
 
-    fn refuse(&self, remedy: &str) -> String {
-        format!("{}={} is not supported; {remedy}", self.name, self.value)
+    fn refuse(&self, remedy: &str) -> TelemetryError {
+        TelemetryError::Unsupported {
+            name: self.name.clone(),
+            value: self.value.clone(),
+            remedy: remedy.to_owned(),
+        }
     }
 }
 
 impl Settings {
     /// Returns `None` if tracing is not asked for.
-    pub(super) fn read(lookup: Lookup<'_>) -> Result<Option<Self>, String> {
+    pub(super) fn read(lookup: Lookup<'_>) -> Result<Option<Self>, TelemetryError> {
         let get = |name| Variable::get(lookup, name);
         let option = |name| Variable::of_exporter(lookup, name);
         let (exporter, endpoint) = (get("OTEL_TRACES_EXPORTER"), option("ENDPOINT"));
@@ -112,7 +118,7 @@ fn number(
     variable: Option<Variable>,
     default: usize,
     range: RangeInclusive<usize>,
-) -> Result<usize, String> {
+) -> Result<usize, TelemetryError> {
     let Some(variable) = variable else { return Ok(default) };
     let number = variable.value.parse().ok().filter(|number| range.contains(number));
     let (min, max) = range.into_inner();
@@ -120,7 +126,7 @@ fn number(
 }
 
 /// Only the general endpoint gets the path of traces. An error omits the URL, which may be secret.
-fn traces_url(variable: Option<Variable>) -> Result<Uri, String> {
+fn traces_url(variable: Option<Variable>) -> Result<Uri, TelemetryError> {
     let (name, url) = variable.map_or(Default::default(), |it| (it.name, Some(it.value)));
     let mut url = url.unwrap_or_else(|| ENDPOINT_DEFAULT.into());
     if !name.contains("_TRACES_") {
@@ -130,11 +136,11 @@ fn traces_url(variable: Option<Variable>) -> Result<Uri, String> {
         matches!(url.scheme_str(), Some("http" | "https")) && !url.host().is_none_or(str::is_empty)
     };
     let url = url.parse().ok().filter(is_valid);
-    url.ok_or_else(|| format!("{name} must be a URL such as http://collector:4318"))
+    url.ok_or_else(|| TelemetryError::Url(name.clone()))
 }
 
 /// An error omits the value, which is usually secret.
-fn check_headers(variable: &Variable) -> Result<(), String> {
+fn check_headers(variable: &Variable) -> Result<(), TelemetryError> {
     let is_valid = |header: &str| {
         header.split_once('=').is_some_and(|(name, value)| {
             http::HeaderName::try_from(name.trim()).is_ok()
@@ -143,12 +149,15 @@ fn check_headers(variable: &Variable) -> Result<(), String> {
     };
     match variable.value.split_terminator(',').all(is_valid) {
         true => Ok(()),
-        false => Err(format!("{} must be a list such as name=value,name=value", variable.name)),
+        false => Err(TelemetryError::Headers(variable.name.clone())),
     }
 }
 
 /// A job's trace has no parent, so a `parentbased_` sampler equals its root sampler.
-fn sampler(name: Option<Variable>, argument: Option<Variable>) -> Result<(f64, Sampler), String> {
+fn sampler(
+    name: Option<Variable>,
+    argument: Option<Variable>,
+) -> Result<(f64, Sampler), TelemetryError> {
     let word = name.as_ref().map_or("always_on".into(), |name| name.value.to_ascii_lowercase());
     let (ratio, remedy) = match word.strip_prefix("parentbased_").unwrap_or(&word) {
         "always_on" => (Some(1.0), None),
@@ -159,7 +168,9 @@ fn sampler(name: Option<Variable>, argument: Option<Variable>) -> Result<(f64, S
         ),
         _ => (None, name.map(|name| name.refuse("use always_on, always_off or traceidratio"))),
     };
-    ratio.zip(ratio.and_then(Sampler::with_ratio)).ok_or_else(|| remedy.unwrap_or_default())
+    ratio
+        .zip(ratio.and_then(Sampler::with_ratio))
+        .ok_or_else(|| remedy.expect("the defaults are valid"))
 }
 
 #[cfg(test)]
@@ -167,7 +178,7 @@ mod tests {
     use super::*;
 
     /// Reads variables that are given without `OTEL_`.
-    fn read(variables: &str) -> Result<Option<Settings>, String> {
+    fn read(variables: &str) -> Result<Option<Settings>, TelemetryError> {
         let lookup = |name: &str| {
             let mut pairs = variables.split(' ').filter_map(|pair| pair.split_once('='));
             pairs.find(|(short, _)| name == format!("OTEL_{short}")).map(|(_, value)| value.into())
@@ -213,7 +224,7 @@ mod tests {
             "BSP_SCHEDULE_DELAY=0",
             "BSP_MAX_QUEUE_SIZE=99999999999",
         ] {
-            let error = read(&format!("{variables} TRACES_EXPORTER=otlp")).unwrap_err();
+            let error = read(&format!("{variables} TRACES_EXPORTER=otlp")).unwrap_err().to_string();
             let name = variables.split('=').next().unwrap();
             assert!(error.starts_with(&format!("OTEL_{name}")), "{error}");
             assert!(!error.contains("secret"), "{error}");

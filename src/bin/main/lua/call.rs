@@ -7,6 +7,7 @@ use flurm_bin::logging::escaped;
 use flurm_ctld::ScriptLevel;
 use flurm_rt_tokio::LuaData;
 
+use super::error::CallError;
 use super::values::{record, sequence, text};
 use super::{Engine, slurm};
 
@@ -26,7 +27,7 @@ pub(crate) fn call(file: &str, function: &str, words: &[String]) -> ExitCode {
                 (succeeded, output) = (*code == 0.0, text.clone());
             }
             ("get_qos_priority", _) => {}
-            (name, arguments) => return slurm::perform(name, arguments, &mut log),
+            (name, arguments) => return Ok(slurm::perform(name, arguments, &mut log)?),
         }
         Ok(LuaData::Nil)
     };
@@ -42,7 +43,7 @@ pub(crate) fn call(file: &str, function: &str, words: &[String]) -> ExitCode {
 }
 
 /// Logged text may come from a user, so control characters are escaped.
-fn log(level: ScriptLevel, text: String) -> Result<(), String> {
+fn log(level: ScriptLevel, text: String) -> Result<(), CallError> {
     let level = match level {
         ScriptLevel::Error => "error",
         ScriptLevel::Info => "info",

@@ -6,6 +6,7 @@ use flurm_ctld::{
 };
 use flurm_rt_tokio::LuaData;
 
+use super::error::CallError;
 use super::pipes::Pipes;
 use super::values::{as_number, as_text, field, kind, text};
 
@@ -20,7 +21,7 @@ impl Description {
         Self { call, result: ScriptResult::default() }
     }
 
-    pub(super) fn get(&mut self, name: &str, pipes: &mut Pipes) -> Result<LuaData, String> {
+    pub(super) fn get(&mut self, name: &str, pipes: &mut Pipes) -> Result<LuaData, CallError> {
         let desc = &mut self.call.desc;
         let is_changed = |name: &str| self.result.changed.contains_key(name);
         let value = |name: &str| match desc.get(name) {
@@ -50,14 +51,17 @@ impl Description {
         name: &str,
         given: &LuaData,
         pipes: &mut Pipes,
-    ) -> Result<(), String> {
+    ) -> Result<(), CallError> {
         let (value, expected) = match settable(name) {
             None => return pipes.log(ScriptLevel::Error, format!("job_desc.{name} cannot be set")),
             Some(FieldKind::Number) => (as_number(given).map(LuaValue::Number), "a number"),
             Some(FieldKind::Text) => (as_text(given).map(LuaValue::Text), "a string"),
         };
-        let value = value
-            .ok_or_else(|| format!("job_desc.{name} must be {expected}, not {}", kind(given)))?;
+        let value = value.ok_or_else(|| CallError::FieldType {
+            name: name.to_owned(),
+            expected: expected.to_owned(),
+            found: kind(given).to_owned(),
+        })?;
         record_write(&mut self.call.desc, &mut self.result.changed, name, value);
         Ok(())
     }
@@ -76,13 +80,14 @@ impl Description {
         name: String,
         given: &LuaData,
         pipes: &mut Pipes,
-    ) -> Result<(), String> {
+    ) -> Result<(), CallError> {
         if self.call.environment.is_empty() {
             let text = format!("{name} is not set: only batch jobs have an environment");
             return pipes.log(ScriptLevel::Info, text);
         }
-        let value = as_text(given).ok_or_else(|| {
-            format!("job_desc.environment.{name} must be a string, not {}", kind(given))
+        let value = as_text(given).ok_or_else(|| CallError::VariableType {
+            name: name.clone(),
+            found: kind(given).to_owned(),
         })?;
         self.result.environment.insert(name, value);
         Ok(())

@@ -3,40 +3,41 @@
 use flurm_rt_tokio::LuaData;
 use serde_json::Value as Json;
 
+use super::error::DocumentError;
 use super::values::{as_text, kind, record, sequence, text};
 use super::yaml;
 
-pub(super) fn from_json(source: &LuaData) -> Result<LuaData, String> {
+pub(super) fn from_json(source: &LuaData) -> Result<LuaData, DocumentError> {
     let parsed = serde_json::from_str(&source_text(source)?);
-    of_json(&parsed.map_err(|error| format!("invalid JSON: {error}"))?, 0)
+    of_json(&parsed.map_err(DocumentError::Json)?, 0)
 }
 
-pub(super) fn to_json(value: &LuaData) -> Result<LuaData, String> {
+pub(super) fn to_json(value: &LuaData) -> Result<LuaData, DocumentError> {
     Ok(text(&json(value)?.to_string()))
 }
 
-pub(super) fn from_yaml(source: &LuaData) -> Result<LuaData, String> {
+pub(super) fn from_yaml(source: &LuaData) -> Result<LuaData, DocumentError> {
     let parsed = yaml::parse(&source_text(source)?);
-    of_json(&parsed.map_err(|error| format!("invalid YAML: {error}"))?, 0)
+    of_json(&parsed.map_err(|error| DocumentError::Yaml(Box::new(error)))?, 0)
 }
 
-pub(super) fn to_yaml(value: &LuaData) -> Result<LuaData, String> {
+pub(super) fn to_yaml(value: &LuaData) -> Result<LuaData, DocumentError> {
     Ok(text(&yaml::write(&json(value)?)))
 }
 
-fn source_text(source: &LuaData) -> Result<String, String> {
-    as_text(source).ok_or_else(|| format!("expected a string, not {}", kind(source)))
+fn source_text(source: &LuaData) -> Result<String, DocumentError> {
+    as_text(source).ok_or_else(|| DocumentError::NotText(kind(source).to_owned()))
 }
 
 /// Returns the depth of a table's entries.
-fn deeper(depth: usize) -> Result<usize, String> {
+fn deeper(depth: usize) -> Result<usize, DocumentError> {
     match depth < LuaData::DEPTH_MAX {
         true => Ok(depth + 1),
-        false => Err(format!("the document is nested deeper than {} levels", LuaData::DEPTH_MAX)),
+        false => Err(DocumentError::TooDeep(LuaData::DEPTH_MAX)),
     }
 }
 
-fn of_json(value: &Json, depth: usize) -> Result<LuaData, String> {
+fn of_json(value: &Json, depth: usize) -> Result<LuaData, DocumentError> {
     let inner = |value| of_json(value, deeper(depth)?);
     Ok(match value {
         Json::Null => LuaData::Nil,
@@ -46,18 +47,18 @@ fn of_json(value: &Json, depth: usize) -> Result<LuaData, String> {
         Json::Array(items) => sequence(1, items.iter().map(inner).collect::<Result<Vec<_>, _>>()?),
         Json::Object(entries) => {
             let entries = entries.iter().map(|(key, value)| Ok((key.as_str(), inner(value)?)));
-            record(entries.collect::<Result<Vec<_>, String>>()?)
+            record(entries.collect::<Result<Vec<_>, DocumentError>>()?)
         }
     })
 }
 
 /// Converts a key to a string, since Slurm's documents have no other keys.
-fn name(key: &LuaData) -> Result<String, String> {
-    as_text(key).ok_or_else(|| format!("a key cannot be {}", kind(key)))
+fn name(key: &LuaData) -> Result<String, DocumentError> {
+    as_text(key).ok_or_else(|| DocumentError::InvalidKey(kind(key).to_owned()))
 }
 
 /// Converts a value. A table is a list if its keys are 1 to its length, so an empty one is too.
-fn json(value: &LuaData) -> Result<Json, String> {
+fn json(value: &LuaData) -> Result<Json, DocumentError> {
     Ok(match value {
         LuaData::Nil => Json::Null,
         LuaData::Boolean(truth) => Json::Bool(*truth),
@@ -74,9 +75,9 @@ fn json(value: &LuaData) -> Result<Json, String> {
                 Json::Array(items.iter().map(|(_, item)| json(item)).collect::<Result<_, _>>()?)
             } else {
                 let entries = entries.iter().map(|(key, value)| Ok((name(key)?, json(value)?)));
-                Json::Object(entries.collect::<Result<_, String>>()?)
+                Json::Object(entries.collect::<Result<_, DocumentError>>()?)
             }
         }
-        LuaData::Opaque => return Err(format!("cannot convert {}", kind(value))),
+        LuaData::Opaque => return Err(DocumentError::Unconvertible(kind(value).to_owned())),
     })
 }

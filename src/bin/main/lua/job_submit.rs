@@ -11,6 +11,7 @@ use flurm_rt_tokio::LuaData;
 use flurm_wire::Errno;
 
 use super::description::Description;
+use super::error::CallError;
 use super::pipes::Pipes;
 use super::values::{as_text, field, fields, record, sequence, text};
 use super::{Engine, slurm};
@@ -19,14 +20,14 @@ use super::{Engine, slurm};
 ///
 /// # Errors
 /// An I/O or protocol error on the pipes.
-pub(crate) fn serve(file: &str) -> Result<(), String> {
-    let mut pipes = Pipes::take_over().map_err(|error| error.to_string())?;
+pub(crate) fn serve(file: &str) -> Result<(), CallError> {
+    let mut pipes = Pipes::take_over()?;
     let Some(call) = pipes.next_call()? else { return Ok(()) };
     let (modified, desc) = (modified(file), Description::new(call));
     let mut server = Server { file, modified, pipes, desc, jobs: BTreeMap::new() };
     let ran = Engine::for_script(file).and_then(|engine| {
         server.pipes.log(ScriptLevel::Info, format!("loading {file} in {engine}"))?;
-        engine.run(include_str!("job_submit.lua"), &mut |request| server.perform(request))
+        engine.run(include_str!("job_submit.lua"), &mut |request| Ok(server.perform(request)?))
     });
     ran.or_else(|error| server.pipes.send(&ScriptEvent::LoadFailed(error)))
 }
@@ -46,7 +47,7 @@ struct Server<'a> {
 }
 
 impl Server<'_> {
-    fn perform(&mut self, request: &[LuaData]) -> Result<LuaData, String> {
+    fn perform(&mut self, request: &[LuaData]) -> Result<LuaData, CallError> {
         let (operation, arguments) = slurm::operation(request)?;
         let name = || arguments.first().and_then(as_text).unwrap_or_default();
         let (desc, pipes) = (&mut self.desc, &mut self.pipes);
@@ -90,12 +91,12 @@ impl Server<'_> {
         ])
     }
 
-    fn fetch(&mut self, table: ScriptTable) -> Result<BTreeMap<String, Fields>, String> {
+    fn fetch(&mut self, table: ScriptTable) -> Result<BTreeMap<String, Fields>, CallError> {
         self.pipes.query(&ScriptEvent::Call(FromScript::Wants(table)))
     }
 
     /// Waits for the next call. Returns false if there will be none.
-    fn next(&mut self) -> Result<bool, String> {
+    fn next(&mut self) -> Result<bool, CallError> {
         while let Some(call) = self.pipes.next_call()? {
             let modified = modified(self.file);
             if std::mem::replace(&mut self.modified, modified) == modified {
@@ -108,7 +109,7 @@ impl Server<'_> {
     }
 
     /// Ends the call. As in Slurm, a result that is not a number accepts the request.
-    fn returned(&mut self, code: &LuaData) -> Result<(), String> {
+    fn returned(&mut self, code: &LuaData) -> Result<(), CallError> {
         let mut result = std::mem::take(&mut self.desc.result);
         match code {
             // -1 becomes `SLURM_ERROR`.
@@ -122,7 +123,7 @@ impl Server<'_> {
     }
 
     /// Ends a call that raised an error. The user sees the error instead of earlier messages.
-    fn failed(&mut self, error: String) -> Result<(), String> {
+    fn failed(&mut self, error: String) -> Result<(), CallError> {
         self.pipes.log(ScriptLevel::Error, format!("{} failed: {error}", self.function()))?;
         let errno = Errno::ESLURM_LUA_FUNC_FAILED_RUNTIME_ERROR.0;
         let result = ScriptResult { errno, said: Some(error), ..ScriptResult::default() };

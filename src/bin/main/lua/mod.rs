@@ -8,6 +8,7 @@ mod call;
 mod description;
 mod documents;
 mod engine;
+pub(crate) mod error;
 mod job_submit;
 mod pipes;
 mod site_factor;

@@ -8,6 +8,7 @@ use flurm_base::{Time, codec};
 use flurm_ctld::{FactorBatch, FactorEvent, FactorScript, ScriptLevel};
 use flurm_rt_tokio::LuaData;
 
+use super::error::CallError;
 use super::pipes::Pipes;
 use super::values::{as_text, fields, kind, record, text};
 use super::{Engine, slurm};
@@ -21,15 +22,15 @@ const BATCH_TIME: Duration = Duration::from_millis(250);
 ///
 /// # Errors
 /// An I/O or protocol error on the pipes.
-pub(crate) fn serve() -> Result<(), String> {
-    let mut pipes = Pipes::take_over().map_err(|error| error.to_string())?;
+pub(crate) fn serve() -> Result<(), CallError> {
+    let mut pipes = Pipes::take_over()?;
     let Some(bytes) = pipes.receive_frame()? else { return Ok(()) };
-    let script: FactorScript = codec::decode(&bytes)?;
+    let script: FactorScript = codec::decode(&bytes).map_err(CallError::Undecodable)?;
     let chosen = Engine::for_text(&script.text);
     let mut server = Server { script, pipes, batch: FactorBatch::default(), began: Instant::now() };
     let ran = chosen.and_then(|(engine, code)| {
         server.script.text = code;
-        engine.run(include_str!("site_factor.lua"), &mut |request| server.perform(request))
+        engine.run(include_str!("site_factor.lua"), &mut |request| Ok(server.perform(request)?))
     });
     ran.or_else(|error| server.send(&FactorEvent::Stopped(error)))
 }
@@ -44,7 +45,7 @@ struct Server {
 }
 
 impl Server {
-    fn perform(&mut self, request: &[LuaData]) -> Result<LuaData, String> {
+    fn perform(&mut self, request: &[LuaData]) -> Result<LuaData, CallError> {
         match slurm::operation(request)? {
             ("script", []) => {
                 return Ok(record([
@@ -73,7 +74,7 @@ impl Server {
     }
 
     /// Waits for the next job. Returns `nil` if there will be none.
-    fn next(&mut self) -> Result<LuaData, String> {
+    fn next(&mut self) -> Result<LuaData, CallError> {
         if self.began.elapsed() > BATCH_TIME {
             self.batch.jobs.clear();
         }
@@ -83,13 +84,13 @@ impl Server {
             }
             self.send(&FactorEvent::Ready)?;
             let Some(bytes) = self.pipes.receive_frame()? else { return Ok(LuaData::Nil) };
-            self.batch = codec::decode(&bytes)?;
+            self.batch = codec::decode(&bytes).map_err(CallError::Undecodable)?;
             self.batch.jobs.reverse();
             self.began = Instant::now();
         }
     }
 
-    fn send(&mut self, event: &FactorEvent) -> Result<(), String> {
+    fn send(&mut self, event: &FactorEvent) -> Result<(), CallError> {
         self.pipes.send_frame(&codec::encode(event))
     }
 }

@@ -5,6 +5,7 @@ use flurm_rt_tokio::LuaData;
 use flurm_wire::Errno;
 
 use super::documents;
+use super::error::CallError;
 use super::values::{as_text, record};
 
 /// Constants of the `slurm` table other than error codes (slurm.h).
@@ -57,12 +58,10 @@ const NUMBERS: &[(&str, f64)] = &[
 ];
 
 /// Splits the arguments of the native function into the operation's name and its arguments.
-pub(super) fn operation(request: &[LuaData]) -> Result<(&str, &[LuaData]), String> {
+pub(super) fn operation(request: &[LuaData]) -> Result<(&str, &[LuaData]), CallError> {
     match request {
-        [LuaData::Text(name), arguments @ ..] => {
-            Ok((str::from_utf8(name).map_err(|error| error.to_string())?, arguments))
-        }
-        _ => Err("the operation has no name".into()),
+        [LuaData::Text(name), arguments @ ..] => Ok((str::from_utf8(name)?, arguments)),
+        _ => Err(CallError::Unnamed),
     }
 }
 
@@ -70,8 +69,8 @@ pub(super) fn operation(request: &[LuaData]) -> Result<(&str, &[LuaData]), Strin
 pub(super) fn perform(
     name: &str,
     arguments: &[LuaData],
-    log: &mut dyn FnMut(ScriptLevel, String) -> Result<(), String>,
-) -> Result<LuaData, String> {
+    log: &mut dyn FnMut(ScriptLevel, String) -> Result<(), CallError>,
+) -> Result<LuaData, CallError> {
     let mut log =
         |level, text| log(level, as_text(text).unwrap_or_default()).map(|()| LuaData::Nil);
     match (name, arguments) {
@@ -88,11 +87,11 @@ pub(super) fn perform(
             3.. => log(ScriptLevel::Trace, text),
         },
         ("time_str2mins", [text]) => Ok(LuaData::Number(minutes(as_text(text).as_deref()))),
-        ("from_json", [text]) => documents::from_json(text),
-        ("to_json", [value]) => documents::to_json(value),
-        ("from_yaml", [text]) => documents::from_yaml(text),
-        ("to_yaml", [value]) => documents::to_yaml(value),
-        _ => Err(format!("invalid arguments for {name}")),
+        ("from_json", [text]) => Ok(documents::from_json(text)?),
+        ("to_json", [value]) => Ok(documents::to_json(value)?),
+        ("from_yaml", [text]) => Ok(documents::from_yaml(text)?),
+        ("to_yaml", [value]) => Ok(documents::to_yaml(value)?),
+        _ => Err(CallError::InvalidArguments(name.to_owned())),
     }
 }
 

@@ -6,9 +6,11 @@ use flurm_rt_tokio::LuaData;
 use saphyr_parser::{Event, Parser, ScalarStyle};
 use serde_json::Value as Json;
 
+use super::error::DocumentError;
+
 /// Limit on a document's memory in bytes, counting each copy that an alias makes. The text may come
 /// from a user.
-const BYTES_MAX: usize = 16 << 20;
+pub(super) const BYTES_MAX: usize = 16 << 20;
 
 /// A list or mapping that has not ended.
 struct Open {
@@ -20,16 +22,16 @@ struct Open {
 }
 
 /// Parses the first document.
-pub(super) fn parse(text: &str) -> Result<Json, String> {
+pub(super) fn parse(text: &str) -> Result<Json, DocumentError> {
     let mut open: Vec<Open> = Vec::new();
     let mut anchors: BTreeMap<usize, (Json, usize)> = BTreeMap::new();
     let mut bytes = 0;
     for event in Parser::new_from_str(text) {
-        let (event, _) = event.map_err(|error| error.to_string())?;
+        let (event, _) = event?;
         let (value, anchor, bytes_before) = match event {
             Event::SequenceStart(anchor, _) | Event::MappingStart(anchor, _) => {
                 if open.len() == LuaData::DEPTH_MAX {
-                    return Err(format!("nested deeper than {} levels", LuaData::DEPTH_MAX));
+                    return Err(DocumentError::YamlTooDeep(LuaData::DEPTH_MAX));
                 }
                 open.push(Open { items: Vec::new(), anchor, bytes_before: bytes });
                 continue;
@@ -45,7 +47,7 @@ pub(super) fn parse(text: &str) -> Result<Json, String> {
             }
             Event::Alias(anchor) => {
                 let (value, size) =
-                    anchors.get(&anchor).cloned().ok_or("an alias contains itself")?;
+                    anchors.get(&anchor).cloned().ok_or(DocumentError::AliasCycle)?;
                 bytes += size;
                 (value, 0, bytes - size)
             }
@@ -53,7 +55,7 @@ pub(super) fn parse(text: &str) -> Result<Json, String> {
         };
         bytes += size_of::<Json>();
         if bytes > BYTES_MAX {
-            return Err(format!("expands to more than {BYTES_MAX} bytes"));
+            return Err(DocumentError::TooLarge);
         }
         if anchor != 0 {
             anchors.insert(anchor, (value.clone(), bytes - bytes_before));

@@ -11,6 +11,7 @@ use flurm_wire::dbd::Fini;
 use flurm_wire::{DbdMessage, Errno, Release};
 
 use super::delivery::Delivery;
+use super::error::AccountingError;
 use super::registration::Registration;
 use super::{Outage, cluster_name, policy, storage};
 use crate::controller::federation::storage::Membership;
@@ -48,9 +49,9 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64) {
     while agent.is_wanted() {
         let served = agent.serve().await;
         controller.accounting().lock().agent_is_ready = false;
-        if let Err(text) = served {
+        if let Err(error) = served {
             controller.accounting().lock().stopped_waiting = true;
-            agent.outage.fail(SUBJECT, text);
+            agent.outage.fail(SUBJECT, error.to_string());
             E::Rt::sleep(RECONNECT_DELAY).await;
         }
     }
@@ -60,25 +61,25 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64) {
 pub(crate) async fn command<E: Env>(
     client: &mut Client<E>,
     request: DbdMessage,
-) -> Result<(), String> {
+) -> Result<(), AccountingError> {
     let is_registration = matches!(request, DbdMessage::DbdRegisterCtld(_));
     let is_id =
         |rc: u32| is_registration && rc & RC_IS_CLUSTER_ID != 0 && rc != Errno::SLURM_ERROR.0;
     match client.call(&request).await? {
         DbdMessage::PersistRc(reply) if reply.rc != 0 && !is_id(reply.rc) => {
             let name = flurm_wire::Registry::name(&request);
-            Err(format!(
-                "{name} failed with {}: {}",
-                Errno(reply.rc),
-                reply.comment.unwrap_or_default()
-            ))
+            Err(AccountingError::CommandFailed {
+                name: name.to_owned(),
+                errno: Errno(reply.rc),
+                comment: reply.comment.unwrap_or_default(),
+            })
         }
         _ => Ok(()),
     }
 }
 
 /// Commits, in case slurmdbd runs with `CommitDelay`.
-pub(crate) async fn commit<E: Env>(client: &mut Client<E>) -> Result<(), String> {
+pub(crate) async fn commit<E: Env>(client: &mut Client<E>) -> Result<(), AccountingError> {
     command(client, DbdMessage::DbdFini(Fini { close_conn: 0, commit: 1 })).await
 }
 
@@ -90,16 +91,16 @@ impl<E: Env> Agent<'_, E> {
 
     /// Connects to `AccountingStorageHost`, or else its backup. slurmdbd refuses releases newer
     /// than its own, so they are tried in descending order.
-    async fn connect(&mut self) -> Result<Client<E>, String> {
+    async fn connect(&mut self) -> Result<Client<E>, AccountingError> {
         let (setup, cluster) = (self.controller.setup(), cluster_name(self.controller));
         let (conf, mut errors) = (setup.conf(), Vec::new());
         let hosts =
             ["AccountingStorageHost", "AccountingStorageBackupHost"].map(|key| conf.text(key));
         for host in hosts.into_iter().filter(|host| !host.is_empty()) {
-            let addr = match setup.resolve(host, storage_port(&conf)).await {
+            let addr = match setup.resolver().resolve(host, storage_port(&conf)).await {
                 Ok(addr) => addr,
-                Err(text) => {
-                    errors.push(text);
+                Err(error) => {
+                    errors.push(AccountingError::Resolve(error));
                     continue;
                 }
             };
@@ -113,21 +114,21 @@ impl<E: Env> Agent<'_, E> {
                         self.release = client.release;
                         return Ok(client);
                     }
-                    Err(OpenError::Refused(text)) => error = error.or(Some(text)),
-                    Err(OpenError::Unreachable(text)) => {
+                    Err(cause @ OpenError::Refused(_)) => error = error.or(Some(cause)),
+                    Err(cause @ OpenError::Unreachable(_)) => {
                         setup.resolver().expire(host);
-                        error = Some(text);
+                        error = Some(cause);
                         break;
                     }
                 }
             }
-            errors.extend(error);
+            errors.extend(error.map(AccountingError::Open));
         }
-        Err(errors.join("; "))
+        Err(AccountingError::NoStorage(errors))
     }
 
     /// Serves one connection, until it fails or the configuration changes.
-    async fn serve(&mut self) -> Result<(), String> {
+    async fn serve(&mut self) -> Result<(), AccountingError> {
         let (controller, clock) = (self.controller, self.controller.env().clock());
         let configured = controller.locked().configured();
         let mut client = self.connect().await?;
@@ -156,13 +157,13 @@ impl<E: Env> Agent<'_, E> {
                 E::Rt::select2(Box::pin(urgent), Box::pin(E::Rt::sleep(LINGER))).await;
             }
             if client.is_closed() {
-                return Err("the server closed the connection".into());
+                return Err(AccountingError::Closed);
             }
         }
         Ok(())
     }
 
-    async fn register(&mut self, client: &mut Client<E>) -> Result<Registration, String> {
+    async fn register(&mut self, client: &mut Client<E>) -> Result<Registration, AccountingError> {
         let registration = Registration::new(self.controller, client).await?;
         // IDs of another database would be wrong here, and this may be one.
         self.ids = Ids::default();
@@ -180,15 +181,15 @@ impl<E: Env> Agent<'_, E> {
         &self,
         client: &mut Client<E>,
         with_deleted: bool,
-    ) -> Result<Tables, String> {
+    ) -> Result<Tables, AccountingError> {
         let mut tables = Tables::default();
         for query in Tables::queries(&cluster_name(self.controller), with_deleted) {
-            tables.absorb(client.call(&query).await?)?;
+            tables.absorb(client.call(&query).await?).map_err(AccountingError::InvalidTables)?;
         }
         Ok(tables)
     }
 
-    async fn refresh(&mut self, client: &mut Client<E>) -> Result<(), String> {
+    async fn refresh(&mut self, client: &mut Client<E>) -> Result<(), AccountingError> {
         // Ends the database transaction of earlier queries, whose snapshot would hide the change.
         commit(client).await?;
         self.membership.refresh(self.controller, client).await?;

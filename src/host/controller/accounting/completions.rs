@@ -10,6 +10,7 @@ use flurm_ctld::accounting::completion::{Completion, Sink};
 use flurm_model::{JobRecord, OutboxAct, Queue, Record};
 use flurm_rt::{AsyncRuntime, Env, File, Fs, OpenMode};
 
+use super::error::AccountingError;
 use super::{Outage, propose};
 use crate::controller::state::Controller;
 use crate::site_program::{self, SiteProgram};
@@ -32,8 +33,8 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64) {
         match log_some(controller).await {
             Ok(true) => outage.end(SUBJECT),
             Ok(false) => E::Rt::sleep(LINGER).await,
-            Err(text) => {
-                outage.fail(SUBJECT, text);
+            Err(error) => {
+                outage.fail(SUBJECT, error.to_string());
                 E::Rt::sleep(RETRY_DELAY).await;
             }
         }
@@ -41,9 +42,8 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64) {
 }
 
 /// Logs and trims the next entries, and returns whether there were any.
-async fn log_some<E: Env>(controller: &Controller<E>) -> Result<bool, String> {
-    let sink = Sink::of(&controller.setup().conf())
-        .ok_or("this controller's slurm.conf has no JobCompType")?;
+async fn log_some<E: Env>(controller: &Controller<E>) -> Result<bool, AccountingError> {
+    let sink = Sink::of(&controller.setup().conf()).ok_or(AccountingError::NoJobCompType)?;
     let (epoch, entries, zone) = {
         let replica = controller.locked();
         let outbox = replica.cluster().outbox(Queue::Completions);
@@ -76,10 +76,10 @@ async fn log_some<E: Env>(controller: &Controller<E>) -> Result<bool, String> {
     if let Sink::File(path) = &sink {
         let appended =
             append(controller.env(), Path::new(path), flurm_wire::text::to_bytes(&lines)).await;
-        appended.map_err(|error| format!("could not write {path}: {error}"))?;
+        appended.map_err(|source| AccountingError::CompletionLog { path: path.clone(), source })?;
     }
     let trim = OutboxAct::Trim { queue: Queue::Completions, epoch, through };
-    propose(controller, trim).await.map_err(|failure| failure.to_string())?;
+    propose(controller, trim).await?;
     Ok(true)
 }
 

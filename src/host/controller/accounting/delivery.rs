@@ -15,6 +15,7 @@ use flurm_wire::messages::SelectedStep;
 use flurm_wire::{DbdMessage, Errno, Registry, Release, StepId, persist};
 
 use super::applier::{self, Entries};
+use super::error::AccountingError;
 use super::{agent, cluster_name, propose, target_flags, window};
 use crate::controller::state::Controller;
 use crate::dbd::SEQUENCED_BATCH;
@@ -49,7 +50,7 @@ impl Delivery {
         controller: &Controller<E>,
         client: &mut Client<E>,
         ids: &Ids,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, AccountingError> {
         let (cluster, is_flurmdbd) = (cluster_name(controller), client.is_flurmdbd);
         let (window, entries) = {
             let replica = controller.locked();
@@ -71,7 +72,7 @@ impl Delivery {
         ) {
             act = OutboxAct::Restart { epoch: window.epoch };
         }
-        propose(controller, act).await.map_err(|failure| failure.to_string())?;
+        propose(controller, act).await?;
         self.may_repeat = false;
         Ok(through < window.last)
     }
@@ -81,7 +82,7 @@ impl Delivery {
         client: &mut Client<E>,
         entries: &Entries,
         target: &Target<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), AccountingError> {
         if let [(_, record)] = &entries[..]
             && let Record::Suspension { key, suspended, .. } = **record
             && self.may_repeat
@@ -108,9 +109,11 @@ impl Delivery {
                     replies
                 }
                 DbdMessage::PersistRc(reply) => {
-                    return Err(reply.comment.unwrap_or_else(|| Errno(reply.rc).to_string()));
+                    return Err(AccountingError::BatchRefused(
+                        reply.comment.unwrap_or_else(|| Errno(reply.rc).to_string()),
+                    ));
                 }
-                other => return Err(format!("unexpected reply {}", other.name())),
+                other => return Err(AccountingError::UnexpectedReply(other.name().to_owned())),
             };
             // slurmdbd stops at the first reply that is not a plain success.
             for ((number, message), reply) in rest.iter().zip(&replies) {
@@ -128,8 +131,8 @@ impl Delivery {
         number: u64,
         message: &DbdMessage,
         reply: &Packed,
-    ) -> Result<(), String> {
-        let Packed::Message(reply) = reply else { return Err("unreadable reply".into()) };
+    ) -> Result<(), AccountingError> {
+        let Packed::Message(reply) = reply else { return Err(AccountingError::UnreadableReply) };
         let rc = match &**reply {
             DbdMessage::PersistRc(reply) => reply.rc,
             DbdMessage::DbdIdRc(reply) => reply.return_code,
@@ -138,7 +141,8 @@ impl Delivery {
         if rc == 0 || rc == Errno::SLURM_NO_CHANGE_IN_DATA.0 || CLUSTER_CHANGED.contains(&rc) {
             return Ok(());
         }
-        let text = format!("slurmdbd refused {} with {}", message.name(), Errno(rc));
+        let text =
+            AccountingError::RecordRefused { name: message.name().to_owned(), errno: Errno(rc) };
         let refusals = match self.refused {
             _ if rc == Errno::ESLURM_DB_CONNECTION.0 => return Err(text),
             // An earlier entry of this batch, which has been given up already.
@@ -160,14 +164,14 @@ async fn is_suspended<E: Env>(
     client: &mut Client<E>,
     cluster: &str,
     key: JobKey,
-) -> Result<bool, String> {
+) -> Result<bool, AccountingError> {
     let job = SelectedStep { step_id: StepId::job(key.job.0), ..SelectedStep::default() };
     let (cluster_list, step_list) = (Some(vec![cluster.to_owned()]), Some(vec![job]));
     let cond = JobCond { cluster_list, step_list, flags: EVERY_RECORD, ..JobCond::default() };
     let DbdMessage::DbdGotJobs(jobs) =
         client.call(&DbdMessage::DbdGetJobsCond(Box::new(cond))).await?
     else {
-        return Err("slurmdbd did not list a suspended job".into());
+        return Err(AccountingError::SuspendedJobMissing);
     };
     let own = jobs
         .records
@@ -184,7 +188,7 @@ async fn send_sequenced<E: Env>(
     window: Window,
     entries: &Entries,
     target: &Target<'_>,
-) -> Result<Cursor, String> {
+) -> Result<Cursor, AccountingError> {
     let (now, release) = (controller.env().clock().wall(), client.release);
     let write = |record| {
         Write::of_daemon(
@@ -201,11 +205,11 @@ async fn send_sequenced<E: Env>(
     let DbdMessage::PersistRc(reply) =
         client.call_framed(&persist::build(SEQUENCED_BATCH, &batch)).await?
     else {
-        return Err("unexpected reply to a batch".into());
+        return Err(AccountingError::UnexpectedBatchReply);
     };
     let comment = reply.comment.unwrap_or_default();
     let cursor = comment.split_once(' ').filter(|_| reply.rc == 0).and_then(|(epoch, sequence)| {
         Some(Cursor { epoch: epoch.parse().ok()?, sequence: sequence.parse().ok()? })
     });
-    cursor.ok_or(comment)
+    cursor.ok_or(AccountingError::BatchRefused(comment))
 }

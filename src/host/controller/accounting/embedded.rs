@@ -13,6 +13,7 @@ use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Net, WatchReceiver};
 use flurm_wire::{DbdMessage, Errno};
 use futures_util::future::join_all;
 
+use super::error::AccountingError;
 use super::peer::{self, Answer, Question};
 use super::{Outage, applier, cluster_name, window};
 use crate::auth::Auth;
@@ -75,8 +76,8 @@ pub(super) async fn serve<E: Env>(controller: &Controller<E>) {
         let bound = port();
         let listeners = match listen(controller, bound).await {
             Ok(listeners) => listeners,
-            Err(text) => {
-                outage.fail(SUBJECT, text);
+            Err(error) => {
+                outage.fail(SUBJECT, error.to_string());
                 E::Rt::sleep(LISTEN_CHECK).await;
                 continue;
             }
@@ -107,11 +108,11 @@ pub(super) async fn serve<E: Env>(controller: &Controller<E>) {
 async fn listen<E: Env>(
     controller: &Controller<E>,
     port: u16,
-) -> Result<Vec<<E::Net as Net>::Listener>, String> {
+) -> Result<Vec<<E::Net as Net>::Listener>, AccountingError> {
     let (addrs, mut listeners) = (controller.accounting().lock().addrs.clone(), Vec::new());
     for addr in addrs.into_iter().map(|ip| SocketAddr::new(ip, port)) {
         let listener = controller.env().net().listen(&Addr::Ip(addr)).await;
-        listeners.push(listener.map_err(|error| format!("could not listen on {addr}: {error}"))?);
+        listeners.push(listener.map_err(|source| AccountingError::Listen { addr, source })?);
         tracing::info!("listening for accounting clients on {addr}");
     }
     Ok(listeners)

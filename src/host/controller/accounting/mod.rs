@@ -11,6 +11,7 @@ mod completions;
 pub(crate) mod copy;
 mod delivery;
 mod embedded;
+pub(crate) mod error;
 mod files;
 mod health;
 mod peer;
@@ -36,6 +37,7 @@ use flurm_dbd::write::Outcome;
 use flurm_model::{Cluster, Command, OutboxAct, Queue, Reply, Storage};
 use flurm_rt::{AsyncRuntime, Clock, Env, Watch, WatchReceiver, WatchSender};
 
+pub(crate) use self::health::Fault;
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::dbd::Store;
 use crate::notify::Notify;

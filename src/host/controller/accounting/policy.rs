@@ -9,12 +9,13 @@ use flurm_model::{AssociationAct, AssociationSource, Command, Reply, Storage};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Release;
 
+use super::error::AccountingError;
 use super::{applier, cluster_name, embedded, window};
 use crate::controller::leader::uids;
 use crate::controller::state::Controller;
 
 /// Most log entries for one difference; enough for millions of associations.
-const PARTS_MAX: usize = 100;
+pub(super) const PARTS_MAX: usize = 100;
 
 /// How long requests wait for the storage's first associations, and how often they look.
 const FIRST_WAIT_MAX: Span = Span::secs(5);
@@ -49,24 +50,25 @@ pub(crate) async fn await_first_associations<E: Env>(controller: &Controller<E>)
 }
 
 /// Enforces the leader's own store once it has every entry. Cheap if the catalog is unchanged.
-pub(super) async fn enforce_embedded<E: Env>(controller: &Controller<E>) -> Result<(), String> {
+pub(super) async fn enforce_embedded<E: Env>(
+    controller: &Controller<E>,
+) -> Result<(), AccountingError> {
     let accounting = controller.accounting();
     let _serialized = accounting.policy.lock().await;
-    let term = controller.leading().ok_or("this controller does not lead")?;
+    let term = controller.leading().ok_or(AccountingError::NotLeader)?;
     let end = window(controller.locked().cluster()).end();
     let cluster = cluster_name(controller);
     let configured = controller.locked().configured();
     let enforced = accounting.lock().enforced;
-    let store =
-        embedded::caught_up(controller, end).await.map_err(|refusal| refusal.to_string())?;
-    let view = store.view().await.map_err(|error| error.to_string())?;
+    let store = embedded::caught_up(controller, end).await?;
+    let view = store.view().await?;
     let read = view.read(move |catalog, tx| {
         let wanted = (catalog.version(), configured, term);
         let tables =
             (enforced != Some(wanted)).then(|| applier::tables(catalog, tx, &cluster, false));
         Ok((wanted, tables.transpose()?))
     });
-    let (wanted, tables) = read.await.map_err(|error| error.to_string())?;
+    let (wanted, tables) = read.await?;
     drop(view);
     if let Some(tables) = tables {
         enforce(controller, term, tables, Release::NEWEST).await?;
@@ -81,7 +83,7 @@ pub(super) async fn enforce<E: Env>(
     term: u64,
     tables: Tables,
     release: Release,
-) -> Result<(), String> {
+) -> Result<(), AccountingError> {
     let wanted = policy::associations(&tables, release);
     controller.accounting().lock().tables = Arc::new(tables);
     let mut users = policy::user_names(&wanted);
@@ -96,7 +98,7 @@ pub(super) async fn enforce<E: Env>(
     // A large difference comes in parts, each of which fits a Raft entry.
     for part in 0..PARTS_MAX {
         if controller.leading() != Some(term) {
-            return Err("leadership was lost".into());
+            return Err(AccountingError::LeadershipLost);
         }
         let act = policy::changes(controller.locked().cluster(), &wanted, &uids);
         let Some(act) = act else { return Ok(()) };
@@ -105,18 +107,18 @@ pub(super) async fn enforce<E: Env>(
         }
         commit(controller, act).await?;
     }
-    Err(format!("the associations still differ after {PARTS_MAX} changes"))
+    Err(AccountingError::NotConverged)
 }
 
 pub(super) async fn commit<E: Env>(
     controller: &Controller<E>,
     act: AssociationAct,
-) -> Result<(), String> {
+) -> Result<(), AccountingError> {
     let command =
         Command::OfAssociations { at: controller.env().clock().wall(), act: Box::new(act) };
     match controller.propose(&command).await {
-        Ok(Reply::Refused(refusal)) => Err(refusal.text),
+        Ok(Reply::Refused(refusal)) => Err(AccountingError::PolicyRefused(refusal.text)),
         Ok(_) => Ok(()),
-        Err(failure) => Err(failure.to_string()),
+        Err(failure) => Err(failure.into()),
     }
 }

@@ -9,6 +9,7 @@ use flurm_wire::dbd::{ClusterCond, RegisterController};
 use flurm_wire::{DbdMessage, persist};
 
 use super::agent::{command, commit};
+use super::error::AccountingError;
 use super::{SELECT_PLUGIN, cluster_name};
 use crate::controller::state::Controller;
 use crate::dbd::INTRODUCTION;
@@ -33,7 +34,7 @@ impl Registration {
     pub(super) async fn new<E: Env>(
         controller: &Controller<E>,
         client: &mut Client<E>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, AccountingError> {
         if client.is_flurmdbd {
             let addrs = controller.accounting().lock().addrs.clone();
             let addrs: Vec<String> = addrs.iter().map(ToString::to_string).collect();
@@ -56,7 +57,7 @@ impl Registration {
         &mut self,
         controller: &Controller<E>,
         client: &mut Client<E>,
-    ) -> Result<(), String> {
+    ) -> Result<(), AccountingError> {
         let now = controller.env().clock().monotonic();
         if now < self.check_due {
             return Ok(());
@@ -75,7 +76,7 @@ impl Registration {
 async fn stored_address<E: Env>(
     controller: &Controller<E>,
     client: &mut Client<E>,
-) -> Result<Address, String> {
+) -> Result<Address, AccountingError> {
     // Ends slurmdbd's transaction: a registration takes effect, and the query sees other changes.
     commit(client).await?;
     let cluster_list = Some(vec![cluster_name(controller)]);

@@ -74,7 +74,7 @@ async fn follow_catalog<E: Env>(controller: &Controller<E>) {
     loop {
         match policy::enforce_embedded(controller).await {
             Ok(()) => outage.end(SUBJECT),
-            Err(text) => outage.fail(SUBJECT, text),
+            Err(error) => outage.fail(SUBJECT, error.to_string()),
         }
         E::Rt::sleep(POLICY_INTERVAL).await;
     }

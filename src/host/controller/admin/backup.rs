@@ -6,7 +6,7 @@ use flurm_dbd::SCHEMA;
 use flurm_model::{SnapshotEncoder, Storage};
 use flurm_rt::{AsyncRuntime, Clock, Env, Net, Snapshot};
 
-use super::NO_QUORUM;
+use super::error::AdminError;
 use crate::admin::backup::{Encoder, Header, Record};
 use crate::admin::{self, json};
 use crate::controller::accounting::copy;
@@ -27,10 +27,10 @@ struct Frozen {
 }
 
 pub(super) async fn send<E: Env>(controller: &Controller<E>, stream: &mut <E::Net as Net>::Stream) {
-    let late = "this controller or its accounting store is behind";
     let frozen = E::Rt::timeout(WAIT_MAX, freeze(controller)).await;
-    let frozen = frozen.unwrap_or_else(|_| Err(late.to_owned()));
-    let reply = frozen.as_ref().map_err(String::clone).and_then(|frozen| json(&frozen.header));
+    let frozen = frozen.unwrap_or_else(|_| Err(AdminError::BackupTimeout));
+    let reply =
+        frozen.as_ref().map_err(ToString::to_string).and_then(|frozen| json(&frozen.header));
     let (true, Ok(frozen)) = (admin::send_reply::<E>(stream, &reply).await, frozen) else { return };
     match write::<E>(stream, frozen).await {
         Ok(()) => tracing::info!("sent a backup"),
@@ -39,18 +39,18 @@ pub(super) async fn send<E: Env>(controller: &Controller<E>, stream: &mut <E::Ne
 }
 
 /// Freezes a state that includes everything acknowledged so far.
-async fn freeze<E: Env>(controller: &Controller<E>) -> Result<Frozen, String> {
-    let index = quorum::confirm(controller).await.ok_or(NO_QUORUM)?;
+async fn freeze<E: Env>(controller: &Controller<E>) -> Result<Frozen, AdminError> {
+    let index = quorum::confirm(controller).await.ok_or(AdminError::NoQuorum)?;
     let mut watch = controller.raft().watch();
-    watch.until(|status| Some(index) <= status.applied).await.ok_or(NO_QUORUM)?;
+    watch.until(|status| Some(index) <= status.applied).await.ok_or(AdminError::NoQuorum)?;
     loop {
         let fault = controller.accounting().fault();
-        let refusal = fault.map(|fault| format!("the accounting store {fault}"));
-        if let Some(text) = refusal.clone().filter(|_| controller.accounting().stands_aside()) {
+        let mut refusal = fault.map(AdminError::StoreFault);
+        if let Some(text) = refusal.take_if(|_| controller.accounting().stands_aside()) {
             return Err(text);
         }
         // The store first: it never gets ahead of the outbox, but the outbox may be trimmed past it.
-        let store = copy::freeze(controller).await.map_err(|error| error.to_string())?;
+        let store = copy::freeze(controller).await?;
         {
             let read = StateRead::begin(controller);
             let cluster = &controller.cluster();
@@ -73,13 +73,16 @@ async fn freeze<E: Env>(controller: &Controller<E>) -> Result<Frozen, String> {
     }
 }
 
-async fn write<E: Env>(stream: &mut <E::Net as Net>::Stream, frozen: Frozen) -> Result<(), String> {
+async fn write<E: Env>(
+    stream: &mut <E::Net as Net>::Stream,
+    frozen: Frozen,
+) -> Result<(), AdminError> {
     let mut encoder = Encoder::default();
     put::<E>(stream, &mut encoder, Record::Header(frozen.header)).await?;
     let mut state = frozen.state;
     loop {
         let encoded = E::Rt::spawn_blocking(move || state.next().map(|chunk| (chunk, state))).await;
-        let Some((chunk, rest)) = encoded.map_err(|error| error.to_string())? else { break };
+        let Some((chunk, rest)) = encoded? else { break };
         state = rest;
         put::<E>(stream, &mut encoder, Record::State(chunk)).await?;
     }
@@ -87,8 +90,7 @@ async fn write<E: Env>(stream: &mut <E::Net as Net>::Stream, frozen: Frozen) -> 
         for &table in SCHEMA.tables {
             let mut after = None;
             loop {
-                let rows = snapshot.read(move |tx| copy::part(tx, table, after)).await;
-                let rows = rows.map_err(|error| error.to_string())?;
+                let rows = snapshot.read(move |tx| copy::part(tx, table, after)).await?;
                 let Some(last) = rows.last().cloned() else { break };
                 after = Some(last);
                 let record = Record::Rows { table: table.name.to_owned(), rows };
@@ -103,7 +105,7 @@ async fn put<E: Env>(
     stream: &mut <E::Net as Net>::Stream,
     encoder: &mut Encoder,
     record: Record,
-) -> Result<(), String> {
-    let bytes = encoder.encode(&record).map_err(|error| error.to_string())?;
-    write_frame::<E, _>(stream, &bytes, WAIT_MAX).await.map_err(|error| error.to_string())
+) -> Result<(), AdminError> {
+    let bytes = encoder.encode(&record)?;
+    Ok(write_frame::<E, _>(stream, &bytes, WAIT_MAX).await?)
 }

@@ -8,6 +8,7 @@ use flurm_ctld::conf_diff::{self, Preview, Rollback};
 use flurm_model::{CLUSTER_VERSION_POLICY, Config, Receipt, Reply};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
+use super::error::AdminError;
 use crate::admin::{Json, json};
 use crate::controller::members::ReloadCause;
 use crate::controller::once::{Attempt, IN_DOUBT, Plan};
@@ -18,7 +19,8 @@ use crate::setup::Files;
 
 pub(super) async fn apply<E: Env>(attempt: &Attempt<'_, E>) -> Json {
     let applied = reconfigure::reconfigure(attempt).await;
-    applied.inspect_err(|text| tracing::error!("could not reconfigure: {text}")).and_then(json)
+    applied.inspect_err(|error| tracing::error!("could not reconfigure: {error}"))?;
+    json(())
 }
 
 pub(super) async fn diff<E: Env>(controller: &Controller<E>) -> Json {
@@ -94,17 +96,17 @@ fn first_rollback_reply(receipt: &Receipt) -> Json {
 async fn check_files<E: Env>(
     controller: &Controller<E>,
     config: &Config,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, AdminError> {
     let setup = controller.setup();
     let read = setup.read_again().await;
     let loaded = keep_loaded_files(controller);
     let check = |files| conf_diff::check_files(config, keys(files), setup.slurm_uid());
-    let of_loaded = check(&loaded)?;
+    let of_loaded = check(&loaded).map_err(AdminError::ConfRefused)?;
     let Ok(read) = &read else {
         let invalid = "the leader's files are invalid; see `flurm conf check`".to_owned();
         return Ok(of_loaded.into_iter().chain([invalid]).collect());
     };
-    let mut warnings = Vec::from_iter(check(read)?);
+    let mut warnings = Vec::from_iter(check(read).map_err(AdminError::ConfRefused)?);
     let edits = conf_diff::file_changes(keys(&loaded), keys(read));
     if !edits.is_empty() {
         let edited: Vec<String> = edits.into_iter().map(|field| field.key).collect();
@@ -127,16 +129,21 @@ fn keys(files: &Files) -> (&Conf, &FlurmConf) {
     (&files.conf, &files.flurm)
 }
 
-async fn preview<E: Env>(controller: &Controller<E>, config: Config) -> Result<Preview, String> {
+async fn preview<E: Env>(
+    controller: &Controller<E>,
+    config: Config,
+) -> Result<Preview, AdminError> {
     let cluster = controller.cluster();
     let at = controller.env().clock().wall();
-    compute::<E, _>(move || Preview::of(&cluster, config, at)).await?
+    compute::<E, _>(move || Preview::of(&cluster, config, at))
+        .await?
+        .map_err(AdminError::ConfRefused)
 }
 
 /// Runs `work` off the async threads. A panic fails only the request.
 async fn compute<E: Env, T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, String> {
+) -> Result<T, AdminError> {
     let done = E::Rt::spawn_blocking(move || contain(work)).await;
-    done.map_err(|error| error.to_string())?.map_err(|panic| format!("internal error: {panic}"))
+    done?.map_err(AdminError::Panic)
 }

@@ -115,7 +115,9 @@ async fn answer<E: Env>(
     let Some(request) = request else { return Some(unknown()) };
     Some(match request {
         Request::Verify => json(digest::verify(controller).await?),
-        Request::Finalize => version::finalize(controller, uid).await.and_then(json),
+        Request::Finalize => {
+            version::finalize(controller, uid).await.map_err(String::from).and_then(json)
+        }
         Request::Nodes | Request::ChangeNodes { .. }
             if !controller.locked().cluster().is_configured() =>
         {

@@ -3,6 +3,7 @@
 
 mod backup;
 mod conf;
+pub(crate) mod error;
 mod leader;
 mod nodes;
 mod status;
@@ -10,6 +11,7 @@ mod version;
 
 use flurm_rt::{Clock, Env, Net};
 
+use crate::admin::error::RequestError;
 use crate::admin::{self, Request, json};
 use crate::auth::Verified;
 use crate::controller::inspect;
@@ -27,16 +29,18 @@ pub(crate) const NO_QUORUM: &str = "the controllers have no quorum; see `flurm s
 pub(crate) async fn serve<E: Env>(
     controller: &Controller<E>,
     stream: &mut <E::Net as Net>::Stream,
-    request: Result<Request, String>,
+    request: Result<Request, RequestError>,
     sender: &Verified,
 ) {
     let uid = sender.identity.uid;
     let reply = match request {
-        Err(text) => Err(text),
+        Err(error) => Err(error.to_string()),
         Ok(Request::Daemon) => json(status::daemon(controller).await),
         Ok(Request::Clock) => json(controller.env().clock().wall().0),
         Ok(Request::Status) => json(status::own(controller, uid).await),
-        Ok(Request::Daemons) => status::daemons(controller, uid).and_then(json),
+        Ok(Request::Daemons) => {
+            status::daemons(controller, uid).map_err(String::from).and_then(json)
+        }
         Ok(Request::Reload { .. }) => return reload(controller, stream).await,
         Ok(Request::Backup) => return backup::send(controller, stream).await,
         Ok(Request::Inspect(query)) => json(inspect::answer(controller, sender, &query).await),
@@ -48,8 +52,11 @@ pub(crate) async fn serve<E: Env>(
 async fn reload<E: Env>(controller: &Controller<E>, stream: &mut <E::Net as Net>::Stream) {
     let (executable, version) = (controller.executable(), controller.locked().cluster().version());
     let checked = admin::check_installed(executable, version).await;
-    let prepared = checked.and_then(|build| executable.prepare_exec().map(|()| build));
-    admin::send_reply::<E>(stream, &prepared.as_ref().map_err(String::clone).and_then(json)).await;
+    let prepared = checked.and_then(|build| {
+        executable.prepare_exec().map(|()| build).map_err(RequestError::Executable)
+    });
+    admin::send_reply::<E>(stream, &prepared.as_ref().map_err(ToString::to_string).and_then(json))
+        .await;
     if prepared.is_ok() {
         controller.retirement().notify();
     }

@@ -9,6 +9,7 @@ use flurm_model::{Cluster, Command, Node, NodeName, Reply};
 use flurm_rt::{AsyncRuntime, Clock, Env, Net};
 use flurm_wire::{Errno, Message};
 
+use super::error::AdminError;
 use crate::admin::{Json, NODE_NAMES_MAX, json};
 use crate::controller::bulk::propose_all;
 use crate::controller::fan_out::fan_out;
@@ -59,7 +60,7 @@ pub(super) async fn change<E: Env>(
 ) -> Option<Json> {
     let controller = attempt.controller();
     let term = controller.leading()?;
-    let mut names = match action.validate().and_then(|()| expand(nodes)) {
+    let mut names = match action.validate().and_then(|()| Ok(expand(nodes)?)) {
         Ok(names) => names,
         Err(text) => return Some(Err(text)),
     };
@@ -101,11 +102,11 @@ pub(super) async fn change<E: Env>(
     Some(outcome(&failures))
 }
 
-fn expand(nodes: &str) -> Result<BTreeSet<String>, String> {
-    let list = Hostlist::parse(nodes).map_err(|error| format!("invalid node list: {error}"))?;
+fn expand(nodes: &str) -> Result<BTreeSet<String>, AdminError> {
+    let list = Hostlist::parse(nodes).map_err(AdminError::NodeList)?;
     match list.len() {
         1..=NODE_NAMES_MAX => Ok(list.iter().collect()),
-        count => Err(format!("{count} nodes are named; expected 1 to {NODE_NAMES_MAX}")),
+        count => Err(AdminError::NodeCount(count)),
     }
 }
 
@@ -168,7 +169,7 @@ async fn answering<E: Env>(
     for (node, silence) in fan_out::<E, _, _>(width, nodes, ping).await {
         match silence {
             Ok(()) => failures.remove(node.as_str()),
-            Err(text) => failures.insert(node.to_string(), text),
+            Err(error) => failures.insert(node.to_string(), error.to_string()),
         };
     }
     failures
@@ -176,7 +177,10 @@ async fn answering<E: Env>(
 
 /// Succeeds if the node's own daemon does not answer. Another node may have taken its address, so
 /// the request is one whose reply names the node.
-async fn ping<E: Env>(controller: Controller<E>, node: NodeName) -> (NodeName, Result<(), String>) {
+async fn ping<E: Env>(
+    controller: Controller<E>,
+    node: NodeName,
+) -> (NodeName, Result<(), AdminError>) {
     let call = Box::pin(call_node(&controller, &node, &Message::RequestDaemonStatus));
     let reply = E::Rt::timeout(PING_WAIT, call).await;
     let is_other = |name: &str| {
@@ -191,10 +195,8 @@ async fn ping<E: Env>(controller: Controller<E>, node: NodeName) -> (NodeName, R
         {
             Ok(())
         }
-        Ok(Ok(_)) => Err("its daemon responds; stop the machine first".to_owned()),
-        Ok(Err(OrderError::Rpc(RpcError::Local(text)))) => {
-            Err(format!("it could not be pinged: {text}"))
-        }
+        Ok(Ok(_)) => Err(AdminError::NodeResponds),
+        Ok(Err(OrderError::Rpc(RpcError::Local(text)))) => Err(AdminError::Ping(text)),
         Ok(Err(_)) | Err(_) => Ok(()),
     };
     (node, silence)

@@ -6,6 +6,7 @@ use flurm_raft::{MembershipPhase, Role, Status};
 use flurm_rt::{Env, Fs};
 use sha2::{Digest, Sha256};
 
+use super::error::AdminError;
 use crate::admin::health::Report;
 use crate::admin::{self, ControllerStatus, DaemonInfo, Daemons, Endpoint};
 use crate::controller::quorum;
@@ -99,14 +100,14 @@ async fn status<E: Env>(controller: &Controller<E>, uid: u32) -> ControllerStatu
     }
 }
 
-pub(super) fn daemons<E: Env>(controller: &Controller<E>, uid: u32) -> Result<Daemons, String> {
+pub(super) fn daemons<E: Env>(controller: &Controller<E>, uid: u32) -> Result<Daemons, AdminError> {
     if !may_see_nodes(controller, uid) {
-        return Err("permission denied: PrivateData hides the nodes".to_owned());
+        return Err(AdminError::NodesHidden);
     }
     let (conf, cluster) = (controller.setup().conf(), controller.cluster());
     // An empty list would let `flurm upgrade finalize` skip the nodes' versions.
     if !cluster.is_configured() {
-        return Err("this controller has no cluster state yet; see `flurm status`".to_owned());
+        return Err(AdminError::NoState);
     }
     let nodes = cluster.nodes().filter(|node| node.base != NodeBase::Future);
     let is_present = |node: &&Node| node.facts.is_some() && node.is_responding() && !node.is_away();

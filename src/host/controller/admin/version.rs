@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use flurm_model::{ClusterAct, Command, NewEpoch};
 use flurm_rt::{Clock, Env};
 
-use crate::controller::once::IN_DOUBT;
+use super::error::AdminError;
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::controller::survey::{self, Answer, Question};
 
@@ -35,7 +35,10 @@ pub(crate) async fn begin_new_cluster<E: Env>(
 }
 
 /// Raises the version to that of this executable if every controller supports it, and returns it.
-pub(super) async fn finalize<E: Env>(controller: &Controller<E>, uid: u32) -> Result<u8, String> {
+pub(super) async fn finalize<E: Env>(
+    controller: &Controller<E>,
+    uid: u32,
+) -> Result<u8, AdminError> {
     let target = controller.executable().running().cluster_version_max;
     let mut members: BTreeSet<u64> = controller.raft().status().voters.into_iter().collect();
     {
@@ -53,13 +56,15 @@ pub(super) async fn finalize<E: Env>(controller: &Controller<E>, uid: u32) -> Re
         match answer {
             _ if flurm_base::planted::is("host_finalizes_unasked") => {}
             Some(Answer::VersionMax(max)) if target <= max => {}
-            Some(_) => return Err(format!("{name} does not support cluster version {target}")),
-            None => return Err(format!("{name} does not respond; start it or remove it first")),
+            Some(_) => {
+                return Err(AdminError::OutdatedMember { name: name.clone(), target });
+            }
+            None => return Err(AdminError::SilentMember(name.clone())),
         }
     }
     propose(controller, ClusterAct::Finalize(target)).await.map_err(|failure| match failure {
-        ProposeFailure::NotLeader | ProposeFailure::Unknown => IN_DOUBT.to_owned(),
-        ProposeFailure::Busy | ProposeFailure::TooLarge => failure.to_string(),
+        ProposeFailure::NotLeader | ProposeFailure::Unknown => AdminError::InDoubt,
+        ProposeFailure::Busy | ProposeFailure::TooLarge => failure.into(),
     })?;
     tracing::info!(uid, "the cluster version is now {target}");
     Ok(target)

@@ -5,6 +5,7 @@ use flurm_base::knob::Knob;
 use flurm_model::{Cluster, FederationAct, Position, Question};
 use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
 
+use super::error::LinkError;
 use super::receive::{self, CONTROLLERS_MAX, QUESTIONS_MAX};
 use super::{commit, exchange_for, sender_of, transport};
 use crate::controller::rpc::decide;
@@ -77,7 +78,7 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64, peer: u8)
         let pause = match link.call(is_due).await {
             Ok(()) if !had_news || link.progress() != before || !link.has_news() => continue,
             Ok(()) => RETRY_DELAY,
-            Err(text) => link.fail(&text).await,
+            Err(error) => link.fail(&error.to_string()).await,
         };
         E::Rt::sleep(pause.duration()).await;
     }
@@ -122,18 +123,18 @@ impl<E: Env> Link<'_, E> {
         all.into_iter().skip(first).take(QUESTIONS_MAX).collect()
     }
 
-    async fn call(&mut self, asks: bool) -> Result<(), String> {
+    async fn call(&mut self, asks: bool) -> Result<(), LinkError> {
         let (controller, peer) = (self.controller, self.peer);
         let questions = if asks { self.questions().await } else { Vec::new() };
         let (endpoint, request) = {
             let cluster = controller.cluster();
             (self.endpoint(&cluster), exchange_for(controller, &cluster, peer, self.position))
         };
-        let (endpoint, mut request) = endpoint.zip(request).ok_or("it has not registered")?;
+        let (endpoint, mut request) = endpoint.zip(request).ok_or(LinkError::NotRegistered)?;
         request.questions = questions;
         let reply = transport::call(controller, &endpoint, &request).await?;
         if sender_of(controller.locked().cluster(), &reply)? != peer {
-            return Err(format!("cluster {} answered instead", reply.from.1));
+            return Err(LinkError::OtherCluster(reply.from.1.clone()));
         }
         controller.contacts().lock().insert(peer, controller.env().clock().monotonic());
         (self.answered, self.failures) = (Some(endpoint.clone()), 0);

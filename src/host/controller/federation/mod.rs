@@ -1,5 +1,6 @@
 //! The calls between the clusters of a federation; see docs/decisions/federation.md.
 
+pub(crate) mod error;
 mod link;
 mod receive;
 pub(crate) mod storage;
@@ -14,6 +15,7 @@ use flurm_base::{JobId, Span};
 use flurm_model::{Cluster, Command, Exchange, FederationAct, Position, Reply, Storage};
 use flurm_rt::{Clock, Env};
 
+use self::error::LinkError;
 pub(crate) use self::receive::{RELEASE, serve, serve_peer};
 pub(crate) use self::transport::MSG_TYPE;
 use crate::controller::state::{Controller, ProposeFailure};
@@ -124,17 +126,23 @@ fn exchange_for<E: Env>(
 }
 
 /// Returns the sender's ID, if the two clusters agree on who they are.
-fn sender_of(cluster: &Cluster, message: &Exchange) -> Result<u8, String> {
+fn sender_of(cluster: &Cluster, message: &Exchange) -> Result<u8, LinkError> {
     let own = &cluster.settings().cluster_name;
     let federation = cluster.federation().filter(|it| it.name == message.federation);
-    let federation = federation
-        .ok_or_else(|| format!("cluster {own} is not in federation {:?}", message.federation))?;
+    let federation = federation.ok_or_else(|| LinkError::OtherFederation {
+        own: own.clone(),
+        federation: message.federation.clone(),
+    })?;
     let (from, to) = (&message.from, &message.to);
     if to.0 != federation.own || federation.id_of(&to.1) != Some(to.0) {
-        return Err(format!("cluster {own} is not member {} ({:?})", to.0, to.1));
+        return Err(LinkError::OtherRecipient { own: own.clone(), id: to.0, name: to.1.clone() });
     }
     if from.0 == federation.own || federation.id_of(&from.1) != Some(from.0) {
-        return Err(format!("cluster {own} has no sibling {} ({:?})", from.0, from.1));
+        return Err(LinkError::UnknownSibling {
+            own: own.clone(),
+            id: from.0,
+            name: from.1.clone(),
+        });
     }
     Ok(from.0)
 }

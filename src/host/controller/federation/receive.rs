@@ -7,6 +7,7 @@ use flurm_model::{
 use flurm_rt::{Clock, Env, Net};
 use flurm_wire::Frame;
 
+use super::error::LinkError;
 use super::transport::{self, MSG_TYPE};
 use super::{commit, exchange_for, sender_of};
 use crate::auth::Verified;
@@ -24,8 +25,7 @@ const ADMISSION_MAX: Span = Span::secs(1);
 pub(super) const QUESTIONS_MAX: usize = 1_000;
 pub(super) const CONTROLLERS_MAX: usize = 16;
 /// Size limit of a call: twice that of the log entry that its batch must fit.
-const CALL_BYTES_MAX: usize = 16 << 20;
-const NO_LEADER: &str = "the cluster has no leader";
+pub(super) const CALL_BYTES_MAX: usize = 16 << 20;
 
 /// Serves a call on any controller.
 pub(crate) async fn serve<E: Env>(
@@ -59,7 +59,7 @@ async fn through_leader<E: Env>(controller: &Controller<E>, uid: u32, body: &[u8
     };
     match answer {
         Some(ForwardedAnswer::Reply { body, .. }) => body,
-        Some(ForwardedAnswer::NotLeader) | None => transport::reply_body(&Err(NO_LEADER.into())),
+        Some(ForwardedAnswer::NotLeader) | None => transport::reply_body(&Err(LinkError::NoLeader)),
     }
 }
 
@@ -69,17 +69,17 @@ pub(crate) async fn serve_peer<E: Env>(controller: &Controller<E>, body: &[u8]) 
     ForwardedAnswer::Reply { msg_type: MSG_TYPE, body }
 }
 
-async fn answer<E: Env>(controller: &Controller<E>, body: &[u8]) -> Result<Exchange, String> {
+async fn answer<E: Env>(controller: &Controller<E>, body: &[u8]) -> Result<Exchange, LinkError> {
     if body.len() > CALL_BYTES_MAX {
-        return Err(format!("the call exceeds {CALL_BYTES_MAX} bytes"));
+        return Err(LinkError::TooLarge);
     }
-    let mut request = Exchange::decode(body).map_err(|error| error.to_string())?;
+    let mut request = Exchange::decode(body)?;
     if request.batch.entries.len() > BATCH_ENTRIES_MAX {
-        return Err(format!("the batch has more than {BATCH_ENTRIES_MAX} entries"));
+        return Err(LinkError::TooManyEntries);
     }
     // A deposed leader would keep the caller from its successor, and take new jobs for purged ones.
     if controller.raft().read_barrier().await.is_err() || controller.leading().is_none() {
-        return Err(NO_LEADER.into());
+        return Err(LinkError::NoLeader);
     }
     let peer = sender_of(controller.locked().cluster(), &request)?;
     controller.contacts().lock().insert(peer, controller.env().clock().monotonic());
@@ -89,17 +89,17 @@ async fn answer<E: Env>(controller: &Controller<E>, body: &[u8]) -> Result<Excha
         let is_first = known.controllers.is_empty();
         let controllers = Some(if is_first { request.controllers } else { known.controllers });
         let linked = commit(controller, FederationAct::Link { peer, controllers }).await;
-        linked.map_err(|failure| failure.to_string())?;
+        linked?;
     }
     let position = request.batch.received;
-    apply(controller, peer, request.batch).await.map_err(|failure| failure.to_string())?;
+    apply(controller, peer, request.batch).await?;
     let cluster = controller.cluster();
-    let mut reply = exchange_for(controller, &cluster, peer, Some(position)).ok_or(NO_LEADER)?;
+    let mut reply =
+        exchange_for(controller, &cluster, peer, Some(position)).ok_or(LinkError::NoLeader)?;
     let questions = request.questions;
     let is_long = decide::is_many(cluster.jobs_count()) && !questions.is_empty();
     let work = move || questions.iter().take(QUESTIONS_MAX).map(|it| cluster.answer(it)).collect();
-    reply.questions =
-        decide::run::<E, _>(is_long, work).await.map_err(|panic| panic.to_string())?;
+    reply.questions = decide::run::<E, _>(is_long, work).await?;
     Ok(reply)
 }
 
@@ -127,7 +127,9 @@ pub(super) async fn apply<E: Env>(
                 _ if known == Some(entry.generation) => Offered::Known,
                 Offered::Submitted(spec) => {
                     let admitted = sibling::admit(controller, spec, offer.client.as_ref(), &origin);
-                    Box::pin(admitted).await.map_or_else(Offered::Refused, Offered::Admitted)
+                    Box::pin(admitted)
+                        .await
+                        .map_or_else(|error| Offered::Refused(error.to_string()), Offered::Admitted)
                 }
                 _ => Offered::Refused("the offer has no job".into()),
             };

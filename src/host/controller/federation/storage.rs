@@ -6,6 +6,7 @@ use flurm_model::{FederationAct, Reply};
 use flurm_rt::{Clock, Env};
 
 use crate::controller::accounting::agent;
+use crate::controller::accounting::error::AccountingError;
 use crate::controller::state::Controller;
 use crate::dbd::client::Client;
 
@@ -26,13 +27,14 @@ impl Membership {
         &mut self,
         controller: &Controller<E>,
         client: &mut Client<E>,
-    ) -> Result<(), String> {
+    ) -> Result<(), AccountingError> {
         let name = controller.locked().cluster().settings().cluster_name.clone();
         self.version = controller.locked().cluster().version();
         let is_local =
             controller.setup().conf().dependency_parameters.has("disable_remote_singleton");
         let reply = client.call(&membership_query(&name)).await?;
-        let next = membership_of(reply, &name, !is_local)?;
+        let next =
+            membership_of(reply, &name, !is_local).map_err(AccountingError::InvalidTables)?;
         if controller.locked().cluster().federation() == next.as_ref() {
             return Ok(());
         }
@@ -44,7 +46,7 @@ impl Membership {
                 );
             }
             Ok(_) => {}
-            Err(failure) => return Err(failure.to_string()),
+            Err(failure) => return Err(failure.into()),
         }
         Ok(())
     }
@@ -54,7 +56,7 @@ impl Membership {
         &mut self,
         controller: &Controller<E>,
         client: &mut Client<E>,
-    ) -> Result<(), String> {
+    ) -> Result<(), AccountingError> {
         let (version, is_member) = {
             let replica = controller.locked();
             (replica.cluster().version(), replica.cluster().federation().is_some())

@@ -10,6 +10,7 @@ use flurm_rt::{Env, Net};
 use flurm_wire::header::flags;
 use flurm_wire::{Header, Release, frame};
 
+use super::error::LinkError;
 use crate::auth::Verified;
 use crate::auth::munge::UID_ANY;
 use crate::controller::state::Controller;
@@ -22,22 +23,22 @@ pub(crate) const MSG_TYPE: u16 = 0xF101;
 const FRAME_RELEASE: Release = Release::V24_11;
 /// Timeout of a call. The receiver's admission of a batch takes at most a part of it.
 pub(super) const CALL_MAX: Duration = Duration::from_secs(5);
-const NOT_FLURM: &str = "a federation cannot include a cluster that runs slurmctld";
+pub(super) const NOT_FLURM: &str = "a federation cannot include a cluster that runs slurmctld";
 const OK: u8 = 0;
 const FAILED: u8 = 1;
 
 /// The body of a reply.
-pub(super) fn reply_body(reply: &Result<Exchange, String>) -> Vec<u8> {
+pub(super) fn reply_body(reply: &Result<Exchange, LinkError>) -> Vec<u8> {
     match reply {
         Ok(exchange) => [&[OK], &exchange.encode()[..]].concat(),
-        Err(text) => [&[FAILED], text.as_bytes()].concat(),
+        Err(error) => [&[FAILED], error.to_string().as_bytes()].concat(),
     }
 }
 
-async fn signed<E: Env>(controller: &Controller<E>, body: &[u8]) -> Result<Vec<u8>, String> {
+async fn signed<E: Env>(controller: &Controller<E>, body: &[u8]) -> Result<Vec<u8>, LinkError> {
     let auth = controller.setup().storage_auth();
     let block = auth.sign(FRAME_RELEASE, MSG_TYPE, body, UID_ANY).await;
-    let block = block.map_err(|error| format!("could not sign: {error}"))?;
+    let block = block.map_err(LinkError::Sign)?;
     let mut header = Header::new(FRAME_RELEASE, MSG_TYPE);
     header.flags |= flags::GLOBAL_AUTH_KEY;
     Ok(frame::build(header, Some(&block), body))
@@ -47,11 +48,11 @@ async fn signed<E: Env>(controller: &Controller<E>, body: &[u8]) -> Result<Vec<u
 pub(super) fn check_sender<E: Env>(
     controller: &Controller<E>,
     sender: &Verified,
-) -> Result<(), String> {
+) -> Result<(), LinkError> {
     let uid = sender.identity.uid;
     match controller.setup().auth().is_slurm_user(uid) {
-        false => Err(format!("uid {uid} is neither root nor this cluster's SlurmUser")),
-        true if sender.replayed => Err("replayed credential".to_owned()),
+        false => Err(LinkError::UntrustedSender(uid)),
+        true if sender.replayed => Err(LinkError::Replayed),
         true => Ok(()),
     }
 }
@@ -60,9 +61,9 @@ pub(super) async fn send_reply<E: Env>(
     controller: &Controller<E>,
     stream: &mut <E::Net as Net>::Stream,
     body: &[u8],
-) -> Result<(), String> {
+) -> Result<(), LinkError> {
     let bytes = signed(controller, body).await?;
-    write_frame::<E, _>(stream, &bytes, CALL_MAX).await.map_err(|error| error.to_string())
+    Ok(write_frame::<E, _>(stream, &bytes, CALL_MAX).await?)
 }
 
 /// Calls one controller of a peer, and verifies its reply.
@@ -70,26 +71,29 @@ pub(super) async fn call<E: Env>(
     controller: &Controller<E>,
     (host, port): &(String, u16),
     request: &Exchange,
-) -> Result<Exchange, String> {
-    let addr = controller.setup().resolve(host, *port).await?;
+) -> Result<Exchange, LinkError> {
+    let addr = controller.setup().resolver().resolve(host, *port).await?;
     let bytes = signed(controller, &request.encode()).await?;
     let reply = exchange_frame(controller.env(), addr, &bytes, CALL_MAX).await;
     let reply = reply.map_err(|error| match error {
-        RpcError::NoReply(text) => format!("{text}; {NOT_FLURM}"),
-        other => other.to_string(),
+        RpcError::NoReply(text) => LinkError::NoReply(text),
+        other => other.into(),
     })?;
     let reply = frame::split(&reply).ok().filter(|frame| frame.header.msg_type == MSG_TYPE);
-    let reply =
-        reply.ok_or_else(|| format!("{addr} refused the call; check the keys; {NOT_FLURM}"))?;
+    let reply = reply.ok_or(LinkError::Rejected(addr))?;
     let auth = controller.setup().storage_auth();
     let sender = auth.verify(reply.auth.as_ref(), MSG_TYPE, reply.body).await;
-    check_sender(controller, &sender.map_err(|error| format!("reply of {addr}: {error}"))?)?;
+    check_sender(
+        controller,
+        &sender.map_err(|error| LinkError::ReplyCredential { addr, refusal: error })?,
+    )?;
     match reply.body {
         [OK, body @ ..] => {
-            Exchange::decode(body).map_err(|error| format!("reply of {addr}: {error}"))
+            Exchange::decode(body).map_err(|source| LinkError::ReplyBody { addr, source })
         }
         body => {
-            Err(String::from_utf8_lossy(body.get(1..).unwrap_or_default()).escape_debug().collect())
+            let text = String::from_utf8_lossy(body.get(1..).unwrap_or_default());
+            Err(LinkError::Remote(text.escape_debug().collect()))
         }
     }
 }

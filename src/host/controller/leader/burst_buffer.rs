@@ -14,6 +14,7 @@ use tokio::io::AsyncReadExt;
 
 use crate::controller::orders::{OrderError, commit};
 use crate::controller::state::Controller;
+use crate::controller::state::script::ScriptError;
 use crate::log_target::BURST_BUFFER;
 
 /// Size limit of a function's output and of the paths file, in bytes.
@@ -28,20 +29,20 @@ async fn call<E: Env>(
     arguments: &[String],
     about: &[String],
     wait: Duration,
-) -> Result<String, String> {
+) -> Result<String, ScriptError> {
     tracing::debug!(target: BURST_BUFFER, "calling {function}");
     let file = controller.setup().conf_path().with_file_name("burst_buffer.lua");
     let proc = controller.env().proc();
     let mut random = [0; 8];
     controller.env().random(&mut random);
     let name = format!("lua_{}", flurm_base::hex::encode(&random));
-    let container = proc.container(&name).await.map_err(|error| error.to_string())?;
+    let container = proc.container(&name).await?;
     let program = controller.lua().to_path_buf();
     let head = ["flurmlua".to_owned(), file.display().to_string(), function.to_owned()];
     let named = std::iter::once("--".to_owned()).chain(about.iter().cloned());
     let argv = head.into_iter().chain(arguments.iter().cloned()).chain(named).collect();
     let spawn = crate::site_program::as_lua(program, argv, name);
-    let mut child = proc.spawn(spawn).await.map_err(|error| error.to_string())?;
+    let mut child = proc.spawn(spawn).await?;
     let pipe = child.take_pipe(Standard::Output);
     let ends = async {
         let mut output = Vec::new();
@@ -59,9 +60,12 @@ async fn call<E: Env>(
     }
     match ended {
         Ok((Ok(status), output)) if status.0 == 0 => Ok(output),
-        Ok((Ok(_), output)) => Err(output),
-        Ok((Err(error), _)) => Err(error.to_string()),
-        Err(_) => Err(format!("{function} timed out after {} s", wait.as_secs())),
+        Ok((Ok(_), output)) => Err(ScriptError::Failed(output)),
+        Ok((Err(error), _)) => Err(error.into()),
+        Err(_) => Err(ScriptError::FunctionTimeout {
+            function: function.to_owned(),
+            seconds: wait.as_secs(),
+        }),
     }
 }
 
@@ -127,19 +131,19 @@ pub(crate) async fn validate<E: Env>(
     let mut random = [0; 8];
     controller.env().random(&mut random);
     let validation = async {
-        let work_dir = work_dir(controller).await.map_err(|error| error.to_string())?;
+        let work_dir = work_dir(controller).await?;
         let path = work_dir.join(flurm_base::hex::encode(&random));
         let script = spec.batch.as_ref().map_or("", |batch| batch.script.as_str());
         let written =
             controller.env().fs().replace(&path, &flurm_base::text::to_bytes(script), 0o600).await;
-        written.map_err(|error| error.to_string())?;
+        written?;
         let arguments = [path.display().to_string(), spec.uid.to_string(), spec.gid.to_string()];
         let output =
             call(controller, "slurm_bb_job_process", &arguments, &[], VALIDATE_TIMEOUT).await;
         let _kept = controller.env().fs().remove(&path).await;
         output
     };
-    validation.await.err().map(|text| flurm_ctld::burst_refused(&text))
+    validation.await.err().map(|error| flurm_ctld::burst_refused(&error.to_string()))
 }
 
 /// Returns the pools that `slurm_bb_pools` reports.
@@ -156,5 +160,5 @@ pub(crate) async fn pools<E: Env>(controller: &Controller<E>) -> Vec<BurstPool> 
 /// `scontrol show bbstat`.
 pub(crate) async fn status<E: Env>(controller: &Controller<E>, words: &[String]) -> String {
     let output = call(controller, "slurm_bb_get_status", words, &[], VALIDATE_TIMEOUT).await;
-    output.unwrap_or_else(|text| text)
+    output.unwrap_or_else(|error| error.to_string())
 }

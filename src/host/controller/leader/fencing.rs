@@ -8,6 +8,7 @@ use flurm_base::{Span, Time};
 use flurm_model::{Cluster, Command, FenceKind, NodeName};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
+use super::error::LeaderError;
 use crate::controller::bulk::propose_all;
 use crate::controller::orders::{OrderError, clock_now, commit};
 use crate::controller::scan::scan;
@@ -110,7 +111,7 @@ async fn fence<E: Env>(
     term: u64,
     outage: &Outage,
     command: String,
-) -> Result<(), String> {
+) -> Result<(), LeaderError> {
     let (node, since) = outage;
     let setup = controller.setup();
     let site = SiteProgram {
@@ -132,10 +133,10 @@ async fn fence<E: Env>(
     let outcome = site_program::run_while(controller.env(), site, wanted).await;
     flurm_base::sometimes!(outcome.is_err(), "FenceProgram failed");
     if !flurm_base::planted::is("host_ignores_fence_failures") {
-        outcome.map_err(|text| format!("FenceProgram {text}"))?;
+        outcome.map_err(LeaderError::FenceProgram)?;
     }
     tracing::info!(target: NODE_PING, "FenceProgram fenced {node}");
-    record(controller, outage.clone(), FenceKind::Program).await.map_err(|error| error.to_string())
+    Ok(record(controller, outage.clone(), FenceKind::Program).await?)
 }
 
 /// Returns the current outage of a node, if it is lost.

@@ -10,6 +10,7 @@ use flurm_rt::{AsyncRuntime, Env};
 use flurm_wire::Message;
 use futures_util::future::join_all;
 
+use super::error::LeaderError;
 use crate::controller::scan::scan;
 use crate::controller::state::Controller;
 use crate::controller::survey::{self, Answer, Question};
@@ -55,13 +56,13 @@ fn sample(cluster: &Cluster) -> Vec<String> {
 pub(crate) async fn check<E: Env>(
     controller: &Controller<E>,
     hosts: &[String],
-) -> Result<(), String> {
+) -> Result<(), LeaderError> {
     let setup = controller.setup();
     let signed = setup.rpc().sign(&Message::RequestPing, setup.slurmd_uid()).await;
-    signed.map_err(|error| error.to_string())?;
-    let lookups: Vec<_> = hosts.iter().map(|host| setup.resolve(host, 0)).collect();
+    signed?;
+    let lookups: Vec<_> = hosts.iter().map(|host| setup.resolver().resolve(host, 0)).collect();
     let found = join_all(lookups).await.into_iter().reduce(Result::or);
-    found.transpose().map(drop)
+    Ok(found.transpose().map(drop)?)
 }
 
 /// Returns those of the controllers `ids` that can send requests to nodes.

@@ -7,6 +7,7 @@ pub(crate) mod agent;
 pub(crate) mod burst_buffer;
 mod deliveries;
 pub(crate) mod energy;
+pub(crate) mod error;
 pub(crate) mod fencing;
 pub(crate) mod fitness;
 pub(crate) mod health_check;
@@ -161,7 +162,7 @@ async fn configure_first<E: Env>(controller: &Controller<E>, term: u64) -> bool 
             return false;
         }
         let configured = async {
-            admin::begin_new_cluster(controller).await.map_err(|error| error.to_string())?;
+            admin::begin_new_cluster(controller).await?;
             reconfigure::configure(&Attempt::unkeyed(controller), ReloadCause::FirstStart).await
         };
         if let Err(text) = configured.await {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use flurm_model::{Command, TriggerAct};
 use flurm_rt::{AsyncRuntime, Child, Clock, Container, Env, Proc, Spawn, User};
 
+use super::error::LeaderError;
 use crate::controller::orders::{OrderError, commit};
 use crate::controller::state::Controller;
 use crate::log_target::TRIGGER;
@@ -41,28 +42,37 @@ async fn start<E: Env>(
     controller: &Controller<E>,
     run: u32,
     call: flurm_ctld::TriggerCall,
-) -> Result<(), String> {
+) -> Result<(), LeaderError> {
     let flurm_ctld::TriggerCall { program, argv, uid, gid } = call;
     let user = controller.setup().users().user_by_id(uid).await;
-    let user = user.map_err(|error| format!("could not look up uid {uid}: {error}"))?;
-    let user = user.ok_or_else(|| format!("unknown uid {uid}"))?;
+    let user = user.map_err(|source| LeaderError::UserLookup { uid, source })?;
+    let user = user.ok_or(LeaderError::UnknownUser(uid))?;
     let gid = if gid == flurm_model::OWN_GROUP { user.gid } else { gid };
     let user = User { gid, ..user };
     tracing::debug!(target: TRIGGER, uid, "trigger {run} runs {program}");
     let own = controller.setup().own_uid();
     if own != 0 && own != uid {
-        return Err(format!("{program} cannot be run as {}", user.name));
+        return Err(LeaderError::Unprivileged {
+            program: program.clone(),
+            user: user.name.clone(),
+        });
     }
     let proc = controller.env().proc();
     let name = controller.container_name(format_args!("trigger_{run}"));
-    let container = proc.container(&name).await.map_err(|error| format!("{program}: {error}"))?;
+    let container = proc
+        .container(&name)
+        .await
+        .map_err(|source| LeaderError::Container { program: program.clone(), source })?;
     let spawn = Spawn {
         environment: environment(controller, &user),
         user: (own != uid).then_some(user),
         container: Some(name),
         ..Spawn::new(&program, argv)
     };
-    let mut child = proc.spawn(spawn).await.map_err(|error| format!("{program}: {error}"))?;
+    let mut child = proc
+        .spawn(spawn)
+        .await
+        .map_err(|source| LeaderError::Spawn { program: program.clone(), source })?;
     tracing::info!(target: TRIGGER, uid, "trigger: started {program}");
     detach::<E>(async move {
         match E::Rt::timeout(PROGRAM_MAX, Box::pin(child.wait())).await {

@@ -14,6 +14,7 @@ use flurm_raft::offline;
 use flurm_rt::{AsyncRuntime, Env, File, Fs, OpenMode};
 use sha2::{Digest, Sha256};
 
+use super::error::RecoveryError;
 use super::{Begun, Stopped};
 use crate::admin::{Client, health};
 use crate::auth::settings::{ProcessIdentity, Role};
@@ -81,12 +82,12 @@ impl<E: Env> Stopped<E> {
         }
     }
 
-    async fn imported_digest(&self) -> Result<Option<String>, String> {
+    async fn imported_digest(&self) -> Result<Option<String>, RecoveryError> {
         let path = self.folder().join(IMPORTED_FILE);
         match self.setup.env().fs().read(&path, IMPORTED_BYTES_MAX).await {
             Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).trim().to_owned())),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(format!("could not read {}: {error}", path.display())),
+            Err(error) => Err(RecoveryError::Read { path: path.to_path_buf(), source: error }),
         }
     }
 
@@ -122,19 +123,19 @@ impl<E: Env> Stopped<E> {
         }
         let replacement = self.begin().await?;
         self.save_digest(digest).await?;
-        self.install(replacement, cluster).await
+        Ok(self.install(replacement, cluster).await?)
     }
 
-    async fn save_digest(&self, digest: &str) -> Result<(), String> {
+    async fn save_digest(&self, digest: &str) -> Result<(), RecoveryError> {
         let (path, text) = (self.folder().join(IMPORTED_FILE), format!("{digest}\n"));
         let written = self.setup.env().fs().replace(&path, text.as_bytes(), 0o600).await;
-        written.map_err(|error| self.unwritable(&error))
+        written.map_err(|error| self.unwritable(error))
     }
 
     /// Forgets the import, so that Slurm's state no longer matters.
-    pub(super) async fn forget_import(&self) -> Result<(), String> {
+    pub(super) async fn forget_import(&self) -> Result<(), RecoveryError> {
         match self.setup.env().fs().remove(&self.folder().join(IMPORTED_FILE)).await {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(self.unwritable(&error)),
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(self.unwritable(error)),
             _ => Ok(()),
         }
     }
@@ -150,7 +151,7 @@ impl<E: Env> Stopped<E> {
         if !has_state.map_err(|error| format!("{}: {error}", dir.display()))? {
             return match self.finds_peer_with_state(own).await? {
                 // The controllers that join have a quorum without the one that imported.
-                true => self.save_digest(&digest).await,
+                true => Ok(self.save_digest(&digest).await?),
                 false => Err(format!(
                     "{} is the state of slurmctld, and FLURM has none: starting would drop the \
                      queue and reuse job IDs. Run `flurm migrate import` on one controller and \
@@ -174,12 +175,14 @@ impl<E: Env> Stopped<E> {
     }
 
     /// An empty controller may join a cluster, but must not help to bootstrap an empty one.
-    async fn finds_peer_with_state(&self, own: &ProcessIdentity) -> Result<bool, String> {
+    async fn finds_peer_with_state(&self, own: &ProcessIdentity) -> Result<bool, RecoveryError> {
         if self.config.members.len() == 1 {
             return Ok(false);
         }
         let caller = Caller { own: own.clone(), jwt: None, sockets: Vec::new() };
-        let client = Client::new(self.setup.env().clone(), self.setup.conf_path(), caller).await?;
+        let client = Client::new(self.setup.env().clone(), self.setup.conf_path(), caller)
+            .await
+            .map_err(RecoveryError::Client)?;
         for _ in 0..PEER_SURVEYS.0 {
             let health = health::survey(&client).await;
             let mut reports = health.controllers.iter().flat_map(|member| &member.status);

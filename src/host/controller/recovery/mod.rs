@@ -3,6 +3,7 @@
 //!
 //! The controller then starts as the only voter, and adds the others once they are empty.
 
+pub(crate) mod error;
 mod import;
 mod replay;
 mod restore;
@@ -18,6 +19,7 @@ use flurm_rt::{Clock, Env, FolderLock};
 pub use import::{SLURM_JOB_STATE, initial_config};
 pub use replay::{Replayed, discarded_entries};
 
+use self::error::RecoveryError;
 use crate::auth::settings::{ProcessIdentity, Role};
 use crate::controller::identity::RaftIdentity;
 use crate::controller::{accounting, lock_data_dir, members};
@@ -75,7 +77,7 @@ impl<E: Env> Stopped<E> {
     /// A file cannot be written. The operation can be repeated.
     pub async fn recover(&self, cluster: Cluster, job_id_next: u32) -> Result<Begun, String> {
         let replacement = self.begin().await?;
-        self.finish(replacement, cluster, Some(job_id_next)).await
+        Ok(self.finish(replacement, cluster, Some(job_id_next)).await?)
     }
 
     /// Handles `flurmctld -c`. The first controller begins an epoch without jobs, which fences the
@@ -89,7 +91,12 @@ impl<E: Env> Stopped<E> {
             tracing::warn!(
                 "-c: joining with empty state; only the first controller clears the queue"
             );
-            return self.begin().await?.finish().await.map_err(|error| self.unwritable(&error));
+            return Ok(self
+                .begin()
+                .await?
+                .finish()
+                .await
+                .map_err(|error| self.unwritable(error))?);
         }
         let former = self.replay(&[]).await.map(|replayed| replayed.cluster.cleared());
         let former = former.inspect_err(|text| tracing::warn!("-c: job IDs are reset: {text}"));
@@ -98,14 +105,14 @@ impl<E: Env> Stopped<E> {
         Ok(())
     }
 
-    fn unwritable(&self, error: &io::Error) -> String {
-        format!("could not write in {}: {error}", self.folder().display())
+    fn unwritable(&self, source: io::Error) -> RecoveryError {
+        RecoveryError::Write { dir: self.folder().to_owned(), source }
     }
 
-    async fn begin(&self) -> Result<Replacement<'_, E>, String> {
+    async fn begin(&self) -> Result<Replacement<'_, E>, RecoveryError> {
         let name = format!("replaced-{}", self.setup.env().clock().wall().0);
         let begun = Replacement::begin(self.setup.env(), &self.config, &name).await;
-        begun.map_err(|error| self.unwritable(&error))
+        begun.map_err(|error| self.unwritable(error))
     }
 
     async fn finish(
@@ -113,7 +120,7 @@ impl<E: Env> Stopped<E> {
         replacement: Replacement<'_, E>,
         mut cluster: Cluster,
         job_id_next: Option<u32>,
-    ) -> Result<Begun, String> {
+    ) -> Result<Begun, RecoveryError> {
         let controllers = members::merge(&[], &self.config.members)?;
         let act = ClusterAct::BeginEpoch(NewEpoch { job_id_next, controllers });
         cluster.apply(&Command::OfCluster { at: self.setup.env().clock().wall(), act });
@@ -124,13 +131,13 @@ impl<E: Env> Stopped<E> {
         &self,
         replacement: Replacement<'_, E>,
         cluster: &Cluster,
-    ) -> Result<Begun, String> {
+    ) -> Result<Begun, RecoveryError> {
         let begun = Begun { epoch: cluster.epoch(), former_files: replacement.copy().to_owned() };
         let written = async {
             replacement.seed(begun.epoch, Box::new(SnapshotEncoder::new(cluster))).await?;
             replacement.finish().await
         };
-        written.await.map_err(|error| self.unwritable(&error))?;
+        written.await.map_err(|error| self.unwritable(error))?;
         flurm_base::sometimes!("a stopped controller began a new epoch");
         Ok(begun)
     }

@@ -7,6 +7,7 @@ use flurm_raft::{Archive, Archived, ArchivedEntry, StateMachine, offline};
 use flurm_rt::Env;
 
 use super::Stopped;
+use super::error::RecoveryError;
 use crate::Replica;
 use crate::controller::replica::cannot_apply;
 
@@ -72,15 +73,15 @@ pub fn discarded_entries<'a>(
     discarded
 }
 
-fn replay(archive: &Archive, skipped: &[u64]) -> Result<Replayed, String> {
+fn replay(archive: &Archive, skipped: &[u64]) -> Result<Replayed, RecoveryError> {
     let mut replica = Replica::default();
     let covered = archive.snapshot.as_ref().map(|snapshot| snapshot.index);
     if let Some(snapshot) = &archive.snapshot {
-        replica.restore(&snapshot.data)?;
+        replica.restore(&snapshot.data).map_err(RecoveryError::Replica)?;
     }
     let entries = || archive.entries.iter().filter(|entry| covered < Some(entry.index));
     if entries().next().is_some_and(|first| first.index != covered.map_or(0, |last| last + 1)) {
-        return Err("the snapshot is missing, or older than the log".to_owned());
+        return Err(RecoveryError::SnapshotMissing);
     }
     let commands = || {
         entries().filter_map(|entry| match &entry.what {
@@ -89,15 +90,15 @@ fn replay(archive: &Archive, skipped: &[u64]) -> Result<Replayed, String> {
         })
     };
     if let Some(index) = skipped.iter().find(|it| commands().all(|(one, _)| one.index != **it)) {
-        return Err(format!("the log holds no command at index {index} after its snapshot"));
+        return Err(RecoveryError::NoSuchCommand(*index));
     }
     let mut left_out = discarded_entries(&archive.entries);
     left_out.extend(skipped);
     for (entry, bytes) in commands().filter(|(entry, _)| !left_out.contains(&entry.index)) {
         replica.apply(entry.index, entry.term, bytes);
-        replica.failure().map_or(Ok(()), Err)?;
+        replica.failure().map_or(Ok(()), Err).map_err(RecoveryError::Replica)?;
         if let Some((index, cause)) = replica.stall() {
-            return Err(cannot_apply(index, &cause));
+            return Err(RecoveryError::Replica(cannot_apply(index, &cause)));
         }
     }
     Ok(Replayed {
@@ -132,8 +133,10 @@ mod tests {
             snapshot: None,
             cut: None,
         };
-        assert!(replay(&archive, &[]).err().unwrap().contains("--skip-entry 0"));
-        assert!(replay(&archive, &[0, 2]).err().unwrap().contains("no command at index 2"));
+        assert!(replay(&archive, &[]).err().unwrap().to_string().contains("--skip-entry 0"));
+        assert!(
+            replay(&archive, &[0, 2]).err().unwrap().to_string().contains("no command at index 2")
+        );
         let replayed = replay(&archive, &[0]).unwrap();
         assert_eq!(
             (replayed.cluster.version(), replayed.last_index, replayed.uncommitted),

@@ -7,6 +7,7 @@ use flurm_dbd::SCHEMA;
 use flurm_model::Cluster;
 use flurm_rt::{Clock, Env, File, Fs, Location};
 
+use super::error::RecoveryError;
 use super::{Begun, Stopped};
 use crate::admin::backup::{Header, Reader, Record, read_state};
 use crate::dbd::Store;
@@ -47,9 +48,9 @@ impl<E: Env> Stopped<E> {
             let path = self.store_path();
             let failed = |text| format!("could not restore {}: {text}", path.display());
             self.move_store_aside(&path).await.map_err(|error| failed(error.to_string()))?;
-            self.load_tables(file, &path).await.map_err(failed)?;
+            self.load_tables(file, &path).await.map_err(|error| failed(error.to_string()))?;
         }
-        self.finish(replacement, cluster, Some(job_id_next)).await
+        Ok(self.finish(replacement, cluster, Some(job_id_next)).await?)
     }
 
     async fn move_store_aside(&self, path: &Path) -> io::Result<()> {
@@ -67,19 +68,18 @@ impl<E: Env> Stopped<E> {
         env.fs().sync_dir(directory).await
     }
 
-    async fn load_tables(&self, file: &impl File, path: &Path) -> Result<(), String> {
-        let store = Store::open(self.setup.env(), &Location::Sqlite(path.to_owned())).await;
-        let store = store.map_err(|error| error.to_string())?;
+    async fn load_tables(&self, file: &impl File, path: &Path) -> Result<(), RecoveryError> {
+        let store = Store::open(self.setup.env(), &Location::Sqlite(path.to_owned())).await?;
         let mut reader = Reader::verified(file).await?;
         while let Some(records) = reader.next().await? {
             for record in records {
                 let Record::Rows { table, rows } = record else { continue };
                 let known = SCHEMA.tables.iter().find(|known| known.name == table);
-                let &table = known.ok_or_else(|| format!("unknown table {table}"))?;
+                let &table = known.ok_or_else(|| RecoveryError::UnknownTable(table.clone()))?;
                 let written = store
                     .database()
                     .write(move |tx| rows.into_iter().try_for_each(|row| tx.put(table, row)));
-                written.await.map_err(|error| error.to_string())?;
+                written.await?;
             }
         }
         Ok(())

@@ -10,6 +10,7 @@ use flurm_ctld::{FromScript, ScriptCall, ScriptEvent, ScriptResult, ToScript};
 use flurm_rt::{AsyncRuntime, Env, Mutex as _};
 
 use crate::controller::state::Controller;
+use crate::controller::state::script::ScriptError;
 use crate::controller::state::script::{Running, kill, log, read, spawn, write};
 
 /// Timeout for one call of the script, including its loading.
@@ -32,13 +33,13 @@ enum Outcome {
 pub(super) async fn call<E: Env>(
     controller: &Controller<E>,
     call: ScriptCall,
-) -> Result<ScriptResult, String> {
+) -> Result<ScriptResult, ScriptError> {
     let request = codec::encode(&ToScript::Call(Box::new(call)));
     let mut slot = controller.script().running.lock().await;
     // Take the process out of the slot: if this future is cancelled it is dropped, so a later call
     // cannot receive this call's result.
     let answer = Box::pin(call_current(controller, slot.take(), &request));
-    let late = || Err(format!("the script took longer than {} s", CALL_TIMEOUT.as_secs()));
+    let late = || Err(ScriptError::Timeout(CALL_TIMEOUT.as_secs()));
     match E::Rt::timeout(CALL_TIMEOUT, answer).await.unwrap_or_else(|_| late()) {
         Ok((running, result)) => {
             *slot = Some(running);
@@ -57,7 +58,7 @@ async fn call_current<E: Env>(
     controller: &Controller<E>,
     mut loaded: Option<Running<E>>,
     request: &[u8],
-) -> Result<(Running<E>, ScriptResult), String> {
+) -> Result<(Running<E>, ScriptResult), ScriptError> {
     let configured = controller.locked().configured();
     loop {
         if let Some(mut running) = loaded.take_if(|running| running.configured == configured) {
@@ -73,7 +74,7 @@ async fn call_current<E: Env>(
             Outcome::FileChanged => String::from("the file changed while it was loaded"),
             Outcome::Failed(error) => error,
         };
-        let Some(previous) = &mut loaded else { return Err(error) };
+        let Some(previous) = &mut loaded else { return Err(ScriptError::Failed(error)) };
         tracing::error!("job_submit/lua: {error}; keeping the previous script");
         previous.configured = configured;
     }
@@ -115,7 +116,7 @@ async fn exchange<E: Env>(
     served.await.unwrap_or_else(|error| Outcome::Failed(ended(error)))
 }
 
-async fn start<E: Env>(controller: &Controller<E>) -> Result<Running<E>, String> {
+async fn start<E: Env>(controller: &Controller<E>) -> Result<Running<E>, ScriptError> {
     let file = controller.setup().conf_path().with_file_name("job_submit.lua");
     let arguments = ["--job-submit", &file.display().to_string()];
     spawn(controller, &controller.container_name(CONTAINER), &arguments).await

@@ -10,6 +10,7 @@ use flurm_rt::{Env, Fs};
 use flurm_wire::Message;
 use futures_util::future::join_all;
 
+use super::error::HandlerError;
 use crate::auth::Verified;
 use crate::controller::peers::Forwarded;
 use crate::controller::state::Controller;
@@ -27,7 +28,7 @@ pub(super) async fn user_of<E: Env>(
     controller: &Controller<E>,
     message: &Message,
     sender: &Verified,
-) -> Result<Option<(String, Vec<u32>)>, String> {
+) -> Result<Option<(String, Vec<u32>)>, HandlerError> {
     let caller = sender.identity.uid;
     let uid = flurm_ctld::lookups(message, caller, controller.locked().cluster()).uid;
     let Some(uid) = uid else { return Ok(None) };
@@ -41,7 +42,7 @@ pub(super) async fn user_of<E: Env>(
         }
         Ok(user) => Ok(user.map(|user| (user.name, user.groups))),
         Err(_) if needs_no_lookup(controller, uid, sender.key) => Ok(None),
-        Err(error) => Err(format!("could not look up uid {uid}: {error}")),
+        Err(error) => Err(HandlerError::UserLookup { uid, source: error }),
     }
 }
 

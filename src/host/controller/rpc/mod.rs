@@ -4,6 +4,7 @@ pub(crate) mod admission;
 pub(crate) mod allocations;
 pub(crate) mod decide;
 mod dispatch;
+pub(crate) mod error;
 mod execute;
 pub(crate) mod forward;
 pub(crate) mod job_submit;

@@ -20,7 +20,7 @@ pub(crate) async fn answer<E: Env>(
     for (name, host, port) in nodes {
         match setup.resolve(&host, port).await {
             Ok(addr) => resolved.push((name.to_string(), addr)),
-            Err(text) => tracing::info!("node {name}: {text}"),
+            Err(error) => tracing::info!("could not resolve the address of node {name}: {error}"),
         }
     }
     if resolved.is_empty() {

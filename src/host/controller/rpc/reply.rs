@@ -13,6 +13,7 @@ use flurm_wire::header::flags;
 use flurm_wire::messages::ReturnCode;
 use flurm_wire::{AuthBlock, Errno, Header, Message, Release, frame};
 
+use super::error::HandlerError;
 use crate::auth::munge::UID_ANY;
 use crate::auth::settings::Kind;
 use crate::controller::rpc::read::listing::Turn;
@@ -140,7 +141,7 @@ async fn sign<E: Env>(
     controller: &Controller<E>,
     response: &Response,
     recipient: Recipient,
-) -> Result<AuthBlock, String> {
+) -> Result<AuthBlock, HandlerError> {
     let setup = controller.setup();
     let (auth, kind, reader) = match recipient {
         Recipient::Unknown => (setup.auth(), setup.auth().settings().primary, UID_ANY),
@@ -153,10 +154,10 @@ async fn sign<E: Env>(
         Body::Streamed { listing, .. } => {
             let listing = Arc::clone(listing);
             let hash = move || k12_block(listing.chunks(), listing.msg_type());
-            E::Rt::spawn_blocking(hash).await.map_err(|error| error.to_string())?
+            E::Rt::spawn_blocking(hash).await?
         }
     };
-    auth.sign_payload(kind, || payload, reader).await.map_err(|error| error.to_string())
+    Ok(auth.sign_payload(kind, || payload, reader).await?)
 }
 
 async fn write_listing<E: Env>(

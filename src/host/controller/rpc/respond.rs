@@ -62,12 +62,12 @@ pub(super) async fn respond<E: Env>(
     }
     let user = match lookup::user_of(controller, &message, &verified).await {
         Ok(user) => user,
-        Err(text) => {
+        Err(error) => {
             flurm_base::sometimes!(
                 "a request was turned away because its user was not found in time"
             );
-            tracing::warn!(target: CONTROLLER_RPC, "refused {}: {text}", message.name());
-            return plain(unavailable(controller, text).message());
+            tracing::warn!(target: CONTROLLER_RPC, "refused {}: {error}", message.name());
+            return plain(unavailable(controller, error.to_string()).message());
         }
     };
     let sender = Forwarded {

@@ -10,6 +10,7 @@ use flurm_wire::header::flags;
 use flurm_wire::{Errno, Frame, Header, Message, Release, frame, names};
 
 use crate::auth::{Claim, Unverified, Verified};
+use crate::controller::error::ControllerError;
 use crate::controller::identity::RaftIdentity;
 use crate::controller::peers::Forwarded;
 use crate::controller::rpc::admission;
@@ -45,11 +46,11 @@ static ACCEPT_PAUSE: Knob<Duration> = Knob::new(
 pub(crate) async fn listen<E: Env>(
     controller: &Controller<E>,
     own_identity: &RaftIdentity,
-) -> Result<Vec<<E::Net as Net>::Listener>, String> {
+) -> Result<Vec<<E::Net as Net>::Listener>, ControllerError> {
     let mut listeners = Vec::new();
     for addr in own_identity.listen_addrs(controller.setup()).await? {
         let listener = controller.env().net().listen(&Addr::Ip(addr)).await;
-        listeners.push(listener.map_err(|error| format!("could not listen on {addr}: {error}"))?);
+        listeners.push(listener.map_err(|source| ControllerError::Listen { addr, source })?);
         tracing::info!(target: CONTROLLER_RPC, "listening for clients on {addr}");
     }
     Ok(listeners)
@@ -209,8 +210,10 @@ async fn tool<E: Env>(
         connection.end_session();
         return events::serve(controller, stream, poll, verified).await;
     }
-    let slot = admission::admit_tool(controller, frame, verified.identity).await;
-    let request = slot.as_ref().map_err(String::clone).and(request);
+    let (_slot, request) = match admission::admit_tool(controller, frame, verified.identity).await {
+        Ok(slot) => (Some(slot), request),
+        Err(error) => (None, Err(error)),
+    };
     admin::serve(controller, stream, request, verified).await;
 }
 

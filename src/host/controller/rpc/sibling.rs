@@ -7,6 +7,7 @@ use flurm_model::{AllocClient, Cluster, Command, JobSpec};
 use flurm_rt::Env;
 use flurm_wire::{Errno, Message, Release};
 
+use super::error::HandlerError;
 use crate::controller::leader::burst_buffer;
 use crate::controller::peers::Forwarded;
 use crate::controller::rpc::decide::{self, Inputs, LeaderView, internal_error};
@@ -32,12 +33,12 @@ pub(crate) async fn admit<E: Env>(
     spec: &JobSpec,
     client: Option<&AllocClient>,
     origin: &str,
-) -> Result<Box<JobSpec>, String> {
+) -> Result<Box<JobSpec>, HandlerError> {
     let uid = spec.uid;
     let user = controller.setup().users().user_by_id(uid).await;
-    let user = user.map_err(|error| format!("could not look up uid {uid}: {error}"))?;
+    let user = user.map_err(|source| HandlerError::UserLookup { uid, source })?;
     let user = user.filter(|user| spec.user_name.as_ref().is_none_or(|name| *name == user.name));
-    let user = user.ok_or_else(|| format!("uid {uid} is unknown, or is another user"))?;
+    let user = user.ok_or(HandlerError::UserMismatch(uid))?;
     let release = Release::from_version(spec.client_release).unwrap_or(Release::NEWEST);
     let message = flurm_ctld::federation::submission(spec, client, origin);
     let sender = Forwarded {
@@ -52,24 +53,26 @@ pub(crate) async fn admit<E: Env>(
         body: Vec::new(),
     };
     let prepared = contain_future(pin!(prepare(controller, &sender, &message))).await;
-    let prepared = prepared.map_err(|panic| text_of(&internal_error(panic)))?;
-    let (resolved, Filtered { message, privileged, .. }) = prepared.map_err(|it| text_of(&it))?;
+    let prepared =
+        prepared.map_err(|panic| text_of(&internal_error(panic))).map_err(HandlerError::Refused)?;
+    let (resolved, Filtered { message, privileged, .. }) =
+        prepared.map_err(|it| text_of(&it)).map_err(HandlerError::Refused)?;
     let inputs = Inputs::new(&sender, release, resolved, LeaderView::own(controller));
     let work = move |message: &Message, cluster: &Cluster| inputs.decide(message, cluster);
     let mut command = match decide::with_state(controller, &message, work).await {
         Ok(Action::Propose(command, _)) => command,
-        Ok(Action::Reply(refusal)) => return Err(text_of(&refusal)),
-        Ok(_) => return Err("the job was not accepted".into()),
-        Err(panic) => return Err(text_of(&internal_error(panic))),
+        Ok(Action::Reply(refusal)) => return Err(HandlerError::Refused(text_of(&refusal))),
+        Ok(_) => return Err(HandlerError::NotAccepted),
+        Err(panic) => return Err(HandlerError::Refused(text_of(&internal_error(panic)))),
     };
     flurm_ctld::PrivilegedFields::apply(&privileged, &mut command);
     if let Some(refusal) = burst_buffer::validate(controller, &command).await {
-        return Err(text_of(&refusal));
+        return Err(HandlerError::Refused(text_of(&refusal)));
     }
     let (Command::Submit { spec: mut admitted, .. } | Command::Allocate { spec: mut admitted, .. }) =
         *command
     else {
-        return Err("the job was not accepted".into());
+        return Err(HandlerError::NotAccepted);
     };
     admitted.submit_host.clone_from(&spec.submit_host);
     Ok(admitted)

@@ -1,14 +1,52 @@
 //! The `flurmlua` processes that keep a script loaded, and the state of the `JobSubmitPlugins`.
 
+use flurm_base::JobId;
 use flurm_ctld::{ScriptLevel, SubmitThrottle};
+use flurm_rt::SpawnError;
 use flurm_rt::{AsyncRuntime, Child, Container, Env, Mutex as _, Output, Proc, Spawn, Standard};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::controller::orders::OrderError;
 use crate::controller::state::Controller;
 use crate::site_program;
 
 /// Size limit of a message from the script, in bytes.
 const ANSWER_MAX: usize = 16 << 20;
+
+/// Why a call of a site's Lua script fails.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ScriptError {
+    #[error("{function} timed out after {seconds} s")]
+    FunctionTimeout { function: String, seconds: u64 },
+    #[error("on a sample job: {0}")]
+    OnSampleJob(String),
+    #[error("on JobId={id}: {reason}")]
+    OnJob { id: JobId, reason: String },
+    #[error("the script took longer than {0} s")]
+    Timeout(u64),
+    #[error("could not open pipes to the script")]
+    NoPipes,
+    /// A message of the interpreter cannot be decoded.
+    #[error("{0}")]
+    Undecodable(String),
+    /// Reported by the script or its interpreter.
+    #[error("{0}")]
+    Failed(String),
+    #[error("the script's process ended: {0}")]
+    Ended(#[source] std::io::Error),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    Spawn(#[from] SpawnError),
+    #[error(transparent)]
+    Order(#[from] OrderError),
+}
+
+impl From<ScriptError> for String {
+    fn from(error: ScriptError) -> Self {
+        error.to_string()
+    }
+}
 
 type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
 
@@ -76,16 +114,16 @@ pub(crate) async fn spawn<E: Env>(
     controller: &Controller<E>,
     container: &str,
     arguments: &[&str],
-) -> Result<Running<E>, String> {
+) -> Result<Running<E>, ScriptError> {
     let proc = controller.env().proc();
-    proc.container(container).await.map_err(|error| error.to_string())?;
+    proc.container(container).await?;
     let argv = ["flurmlua"].iter().chain(arguments).map(|word| (*word).to_owned()).collect();
     let spawn = site_program::as_lua(controller.lua().to_path_buf(), argv, container.to_owned());
     let spawn = Spawn { stdin: Output::Pipe, ..spawn };
-    let mut child = proc.spawn(spawn).await.map_err(|error| error.to_string())?;
+    let mut child = proc.spawn(spawn).await?;
     let (input, output) = (child.take_pipe(Standard::Input), child.take_pipe(Standard::Output));
     let (Some(input), Some(output)) = (input, output) else {
-        return Err("could not open pipes to the script".into());
+        return Err(ScriptError::NoPipes);
     };
     Ok(Running { _child: child, input, output, configured: controller.locked().configured() })
 }

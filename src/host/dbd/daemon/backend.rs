@@ -14,6 +14,7 @@ use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_store::{StoreError, Tx};
 use flurm_wire::{DbdMessage, Errno};
 
+use super::error::DaemonError;
 use super::http::DbdMetrics;
 use super::trace::StoreSpans;
 use super::updates::{self, Undelivered};
@@ -84,7 +85,7 @@ impl<E: Env> Daemon<E> {
         env: E,
         options: Options,
         sampler: Option<Sampler>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, DaemonError> {
         let Options { path, conf, own, log, .. } = options;
         for warning in &conf.warnings {
             tracing::warn!("{warning}");
@@ -110,7 +111,7 @@ impl<E: Env> Daemon<E> {
     }
 
     /// Reads slurmdbd.conf and the keys again. After an error the old settings stay in force.
-    async fn reload(&self) -> Result<(), String> {
+    async fn reload(&self) -> Result<(), DaemonError> {
         let file = conf_files::read_dbd_file(&self.env, &self.path).await?;
         startup::check_files(&self.env, &file).await?;
         let settings =

@@ -4,6 +4,7 @@
 
 mod backend;
 mod config;
+pub(crate) mod error;
 mod http;
 mod process;
 mod startup;
@@ -23,6 +24,7 @@ use futures_util::future::{Either, join4, select};
 use self::backend::Daemon;
 pub use self::config::{config_reply, retention, settings};
 pub(super) use self::config::{connection_flags, effective_config};
+use self::error::DaemonError;
 pub(crate) use self::process::Process;
 pub(super) use self::startup::login;
 use super::server::Server;
@@ -83,7 +85,7 @@ pub async fn run_as<E: Env>(
         sessions.idle_within::<E>(DRAIN_MAX).await;
     };
     match select(pin!(serve(env, options, server, sampler)), pin!(stop)).await {
-        Either::Left((ended, _)) => ended,
+        Either::Left((ended, _)) => Ok(ended?),
         Either::Right(_) => Ok(()),
     }
 }
@@ -93,7 +95,7 @@ async fn serve<E: Env>(
     options: Options,
     server: Server,
     sampler: Option<crate::trace::Sampler>,
-) -> Result<(), String> {
+) -> Result<(), DaemonError> {
     let reload = options.reload.clone();
     let daemon = Daemon::start(env, options, sampler).await?;
     // Listening only now lets clients fail over while the database is unreachable.

@@ -19,6 +19,7 @@ use futures_util::future::join_all;
 use super::backend::Daemon;
 use crate::auth::munge::UID_ANY;
 use crate::dbd::Backend;
+use crate::dbd::error::ExchangeError;
 use crate::lookup::Resolver;
 use crate::net::rpc::exchange;
 
@@ -90,9 +91,13 @@ async fn flush<E: Env>(daemon: Daemon<E>, cluster: String) {
     *has_failed = sent.is_err();
 }
 
-async fn send<E: Env>(daemon: &Daemon<E>, cluster: &str, since: Catalog) -> Result<(), String> {
+async fn send<E: Env>(
+    daemon: &Daemon<E>,
+    cluster: &str,
+    since: Catalog,
+) -> Result<(), ExchangeError> {
     let cluster = cluster.to_owned();
-    let view = daemon.store.view().await.map_err(|error| error.to_string())?;
+    let view = daemon.store.view().await?;
     let read = view.read(move |catalog, _| {
         // A removed cluster is reached at its former address.
         let mut controllers = catalog.controllers().into_iter().chain(since.controllers());
@@ -101,24 +106,24 @@ async fn send<E: Env>(daemon: &Daemon<E>, cluster: &str, since: Catalog) -> Resu
             (host, port, release, catalog.updates_since(&since, &cluster, release))
         }))
     });
-    let update = read.await.map_err(|error| error.to_string())?;
+    let update = read.await?;
     drop(view);
     let Some((host, port, release, updates)) = update.filter(|(.., all)| !all.is_empty()) else {
         return Ok(());
     };
-    let addr = Resolver::new(daemon.env().clone()).resolve(&host, port).await;
-    let addr = addr.map_err(|error| error.to_string())?;
+    let addr = Resolver::new(daemon.env().clone()).resolve(&host, port).await?;
     let message = Message::AccountingUpdateMsg(AccountingUpdate { updates });
     let wait = daemon.conf().file.message_timeout().duration();
     let (msg_type, body) = (message.msg_type(), message.to_bytes(release));
-    let block = daemon.auth().sign(release, msg_type, &body, UID_ANY).await;
-    let block = block.map_err(|error| error.to_string())?;
+    let block = daemon.auth().sign(release, msg_type, &body, UID_ANY).await?;
     // The flag makes the controller verify it with `AccountingStoragePass`.
     let header = Header::new(release, msg_type).with_flags(flags::GLOBAL_AUTH_KEY);
     match exchange(daemon.env(), addr, &frame::build(header, Some(&block), &body), wait).await {
         Ok(Message::ResponseSlurmRc(ReturnCode { return_code: 0 })) => Ok(()),
-        Ok(Message::ResponseSlurmRc(reply)) => Err(Errno(reply.return_code).to_string()),
-        Ok(other) => Err(format!("unexpected reply {}", other.name())),
-        Err(error) => Err(error.to_string()),
+        Ok(Message::ResponseSlurmRc(reply)) => {
+            Err(ExchangeError::Refused(Errno(reply.return_code)))
+        }
+        Ok(other) => Err(ExchangeError::UnexpectedReply(other.name().to_owned())),
+        Err(error) => Err(error.into()),
     }
 }

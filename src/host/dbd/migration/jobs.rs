@@ -15,6 +15,7 @@ use flurm_wire::messages::SelectedStep;
 use flurm_wire::{Errno, NO_VAL, Release, StepId, UnixTime};
 
 use super::Run;
+use super::error::MigrationError;
 use super::records::fitting;
 use super::source::{QueryError, Source, list};
 
@@ -88,20 +89,23 @@ impl<E: Env> Source<E> {
 }
 
 /// Fails unless slurmdbd shows the caller everything. Only operators may ask for runaway jobs.
-pub(super) async fn check_rights<E: Env>(source: &mut Source<E>) -> Result<(), String> {
+pub(super) async fn check_rights<E: Env>(source: &mut Source<E>) -> Result<(), MigrationError> {
     let probe =
         JobCond { flags: job_cond::RUNAWAY, step_list: Some(vec![by_id(1)]), ..JobCond::default() };
     match source.jobs(probe).await {
-        Err(error) if error.errno() == Some(Errno::ESLURM_ACCESS_DENIED) => Err(String::from(
-            "slurmdbd would hide records from this user; run the command as root, as SlurmUser \
-             or as a user with AdminLevel=Operator",
-        )),
+        Err(error) if error.errno() == Some(Errno::ESLURM_ACCESS_DENIED) => {
+            Err(MigrationError::Unprivileged)
+        }
         other => Ok(other.map(drop)?),
     }
 }
 
 impl<E: Env> Run<'_, E> {
-    pub(super) async fn copy_jobs(&mut self, cluster: &str, active: i64) -> Result<(), String> {
+    pub(super) async fn copy_jobs(
+        &mut self,
+        cluster: &str,
+        active: i64,
+    ) -> Result<(), MigrationError> {
         let (earlier, mut tally) =
             (self.checkpoint(cluster, Subject::Jobs).await?, Tally::default());
         // Unfinished jobs come first: one that ends meanwhile is then in the first window.
@@ -148,7 +152,7 @@ impl<E: Env> Run<'_, E> {
         &mut self,
         cluster: &str,
         tally: &mut Tally,
-    ) -> Result<BTreeSet<JobKey>, String> {
+    ) -> Result<BTreeSet<JobKey>, MigrationError> {
         self.source.refresh().await?;
         let mut listed = self.source.jobs(cond(cluster, BRIEF | job_cond::RUNAWAY, (0, 0))).await?;
         listed.retain(|job| !ACTIVE_STATES.contains(&job.state));
@@ -166,7 +170,7 @@ impl<E: Env> Run<'_, E> {
         cluster: &str,
         keys: BTreeSet<JobKey>,
         tally: &mut Tally,
-    ) -> Result<(), String> {
+    ) -> Result<(), MigrationError> {
         for page in Vec::from_iter(keys).chunks(PAGE_JOBS) {
             let step_list = Some(page.iter().map(|(id, _)| by_id(*id)).collect());
             let named = JobCond { step_list, ..cond(cluster, BRIEF, (0, 0)) };
@@ -190,7 +194,7 @@ impl<E: Env> Run<'_, E> {
         cluster: &str,
         mut listed: Vec<JobRecord>,
         tally: &mut Tally,
-    ) -> Result<(), String> {
+    ) -> Result<(), MigrationError> {
         // slurmdbd repeats a job for each row of its reservation that matches.
         listed.sort_by_key(key);
         listed.dedup_by_key(|job| key(job));
@@ -217,7 +221,7 @@ impl<E: Env> Run<'_, E> {
         &mut self,
         cluster: &str,
         page: Vec<JobRecord>,
-    ) -> Result<Vec<JobRecord>, String> {
+    ) -> Result<Vec<JobRecord>, MigrationError> {
         // The record of an array's unstarted tasks has only the array's ID. Its state tells it
         // from most tasks, and it has no steps.
         let mut groups = BTreeMap::<Option<u32>, Vec<&JobRecord>>::new();
@@ -248,8 +252,9 @@ impl<E: Env> Run<'_, E> {
         }
         // The listing came from the same snapshot. slurmdbd answers a failed query with no jobs.
         let whole = |job: &JobRecord| {
-            read.remove(&key(job)).ok_or_else(|| {
-                format!("slurmdbd listed job {} of {cluster} but did not return it", job.jobid)
+            read.remove(&key(job)).ok_or_else(|| MigrationError::JobMissing {
+                job: job.jobid,
+                cluster: cluster.to_owned(),
             })
         };
         page.iter().map(whole).collect()

@@ -4,6 +4,7 @@
 //! slurmdbd. Each of their records is then either in the copy or still in their queue.
 
 mod entities;
+pub(crate) mod error;
 mod jobs;
 mod records;
 mod source;
@@ -23,6 +24,7 @@ use flurm_rt::{Clock, Env};
 use flurm_store::{StoreError, Tx};
 use flurm_wire::dbd::TransactionCond;
 
+use self::error::MigrationError;
 use self::source::{Source, list};
 use super::Store;
 use super::client::OpenError;
@@ -88,7 +90,7 @@ struct Site<E: Env> {
 }
 
 impl<E: Env> Site<E> {
-    async fn load(env: E, options: &Options<'_>) -> Result<Self, String> {
+    async fn load(env: E, options: &Options<'_>) -> Result<Self, MigrationError> {
         let (path, own) = (options.slurm_conf, &options.own);
         let conf = crate::conf_files::read_conf(&env, path).await?;
         let slurm_uid = crate::setup::uid_of(&env, &conf.slurm_user, "SlurmUser").await?;
@@ -105,21 +107,21 @@ impl<E: Env> Site<E> {
         Source::open(&self.env, &self.auth, addr, &self.conf.cluster_name.to_lowercase()).await
     }
 
-    async fn source(&self, options: &Options<'_>) -> Result<Source<E>, String> {
+    async fn source(&self, options: &Options<'_>) -> Result<Source<E>, MigrationError> {
         let configured = Some(self.conf.text("AccountingStorageHost")).filter(|it| !it.is_empty());
         let host = options.host.or(configured).unwrap_or("localhost");
         let port = options.port.unwrap_or_else(|| storage_port(&self.conf));
         let source = self.connect(host, port).await;
-        match source.map_err(|error| format!("could not connect to slurmdbd: {error}"))? {
-            source if source.is_flurmdbd() => Err(format!(
-                "{host}:{port} is flurmdbd; name slurmdbd's address with --host and --port"
-            )),
+        match source.map_err(MigrationError::Connect)? {
+            source if source.is_flurmdbd() => {
+                Err(MigrationError::SourceIsFlurmdbd { host: host.to_owned(), port })
+            }
             source => Ok(source),
         }
     }
 
     /// Fails if the controllers can still deliver records to a slurmdbd.
-    async fn check_fence(&self) -> Result<(), String> {
+    async fn check_fence(&self) -> Result<(), MigrationError> {
         let port = storage_port(&self.conf);
         let backup =
             Some(self.conf.text("AccountingStorageBackupHost")).filter(|it| !it.is_empty());
@@ -129,12 +131,12 @@ impl<E: Env> Site<E> {
                 Err(OpenError::Unreachable(_)) => {}
                 Ok(server) if server.is_flurmdbd() => {}
                 Ok(_) => {
-                    return Err(format!(
-                        "controllers can still write to slurmdbd at {host}:{port}, so a final copy \
-                         would lose records; restart it with another DbdPort and pass that as --port"
-                    ));
+                    return Err(MigrationError::SourceStillWritable {
+                        host: host.to_owned(),
+                        port,
+                    });
                 }
-                Err(error) => return Err(format!("could not identify the storage: {error}")),
+                Err(error) => return Err(MigrationError::Identify(error)),
             }
         }
         Ok(())
@@ -202,29 +204,29 @@ impl<E: Env> Run<'_, E> {
     async fn read<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Catalog, &mut dyn Tx) -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, String> {
+    ) -> Result<T, MigrationError> {
         let read = async { self.store.view().await?.read(work).await };
-        read.await.map_err(|error| error.to_string())
+        Ok(read.await?)
     }
 
     /// Runs a transaction, unless a later run has taken over.
     async fn write_catalog<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Catalog, &mut dyn Tx) -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, String> {
+    ) -> Result<T, MigrationError> {
         let number = self.number;
         let written = self.store.write_unchecked(move |catalog, tx| {
             (copy::current_run(tx)? == number).then(|| work(catalog, tx)).transpose()
         });
-        let result = written.await.map_err(|error| error.to_string())?.result;
-        result.ok_or_else(|| "another run of this command has taken over the target".into())
+        let result = written.await?.result;
+        result.ok_or(MigrationError::Superseded)
     }
 
     async fn write<T: Send + 'static>(
         &self,
         cluster: &str,
         work: impl FnOnce(&mut dyn Tx, &str) -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, String> {
+    ) -> Result<T, MigrationError> {
         let cluster = cluster.to_owned();
         self.write_catalog(move |_, tx| work(tx, &cluster)).await
     }
@@ -234,13 +236,13 @@ impl<E: Env> Run<'_, E> {
     }
 
     /// Fails if the target holds anything but a copy of this source.
-    async fn check_origin(&mut self, entities: &Entities) -> Result<(), String> {
+    async fn check_origin(&mut self, entities: &Entities) -> Result<(), MigrationError> {
         let read = self.read(|catalog, tx| {
             Ok((unsuitable(catalog), catalog.cluster_names(), copy::last_transaction(tx)?))
         });
         let (cause, clusters, last) = read.await?;
         if let Some(cause) = cause {
-            return Err(cause.into());
+            return Err(MigrationError::UnsuitableTarget(cause));
         }
         let is_listed =
             |name| entities.clusters.all.iter().any(|it| it.name.as_ref() == Some(name));
@@ -260,12 +262,16 @@ impl<E: Env> Run<'_, E> {
         }
         match is_same {
             true => Ok(()),
-            false => Err("the target is a copy of another slurmdbd; name an empty database".into()),
+            false => Err(MigrationError::OtherOrigin),
         }
     }
 
     /// Takes over the target and replaces its entities.
-    async fn begin(&mut self, entities: Entities, clusters: Vec<String>) -> Result<(), String> {
+    async fn begin(
+        &mut self,
+        entities: Entities,
+        clusters: Vec<String>,
+    ) -> Result<(), MigrationError> {
         let counts = [
             ("clusters", entities.clusters.all.len()),
             ("TRES", entities.tres.len()),
@@ -279,7 +285,7 @@ impl<E: Env> Run<'_, E> {
         let rescans = self.rescans;
         let written = self.store.write_unchecked(move |catalog, tx| {
             if let Some(cause) = unsuitable(catalog) {
-                return Ok(Err(cause));
+                return Ok(Err(MigrationError::UnsuitableTarget(cause)));
             }
             catalog.replace(&entities);
             catalog.set_copy_state(CopyState::Unfinished);
@@ -293,7 +299,7 @@ impl<E: Env> Run<'_, E> {
             }
             copy::begin_run(tx).map(Ok)
         });
-        self.number = written.await.map_err(|error| error.to_string())?.result?;
+        self.number = written.await?.result?;
         counts.into_iter().for_each(|(subject, count)| self.progress("", subject, count, 100));
         Ok(())
     }
@@ -302,7 +308,7 @@ impl<E: Env> Run<'_, E> {
         &self,
         cluster: &str,
         subject: Subject,
-    ) -> Result<Option<Checkpoint>, String> {
+    ) -> Result<Option<Checkpoint>, MigrationError> {
         let cluster = cluster.to_owned();
         self.read(move |_, tx| Checkpoint::load(tx, &cluster, subject)).await
     }

@@ -9,13 +9,14 @@ use flurm_wire::dbd::{
 use flurm_wire::{Errno, Release, UnixTime};
 
 use super::Run;
+use super::error::MigrationError;
 use super::source::{QueryError, list};
 
 /// Returns the records of a window; `None` if there were too many and the window has been narrowed.
 pub(super) fn fitting<T>(
     walk: &mut Walk,
     reply: Result<T, QueryError>,
-) -> Result<Option<T>, String> {
+) -> Result<Option<T>, MigrationError> {
     match reply {
         Err(error) if error.errno() == Some(Errno::ESLURM_RESULT_TOO_LARGE) && walk.narrow() => {
             Ok(None)
@@ -25,7 +26,7 @@ pub(super) fn fitting<T>(
 }
 
 impl<E: Env> Run<'_, E> {
-    pub(super) async fn copy_transactions(&mut self) -> Result<(), String> {
+    pub(super) async fn copy_transactions(&mut self) -> Result<(), MigrationError> {
         const SUBJECT: Subject = Subject::Transactions;
         let earlier = self.checkpoint("", SUBJECT).await?;
         let (mut walk, mut count) = (Walk::new(self.began, self.began, earlier), 0);
@@ -62,7 +63,11 @@ impl<E: Env> Run<'_, E> {
         }
     }
 
-    pub(super) async fn copy_events(&mut self, cluster: &str, active: i64) -> Result<(), String> {
+    pub(super) async fn copy_events(
+        &mut self,
+        cluster: &str,
+        active: i64,
+    ) -> Result<(), MigrationError> {
         const SUBJECT: Subject = Subject::Events;
         let earlier = self.checkpoint(cluster, SUBJECT).await?;
         let (mut walk, mut count, mut outages) = (Walk::new(self.began, active, earlier), 0, 0);
@@ -126,7 +131,7 @@ impl<E: Env> Run<'_, E> {
         &mut self,
         cluster: &str,
         rolled_until: Option<i64>,
-    ) -> Result<(), String> {
+    ) -> Result<(), MigrationError> {
         let cluster_list = Some(vec![cluster.to_owned()]);
         let cond = ReservationCond { cluster_list, ..ReservationCond::default() };
         let found = list!(self.source, DbdGetResvs(cond) => DbdGotResvs).await?;

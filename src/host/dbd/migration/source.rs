@@ -83,7 +83,7 @@ impl<E: Env> Source<E> {
     ) -> Result<T, QueryError> {
         let request = message.name();
         let failed = |cause| QueryError::Failed { request, cause };
-        match self.0.call(&message).await.map_err(failed)? {
+        match self.0.call(&message).await.map_err(|error| failed(error.to_string()))? {
             DbdMessage::PersistRc(reply) if reply.rc != 0 => {
                 let comment = reply.comment.unwrap_or_default();
                 Err(QueryError::Refused { request, errno: Errno(reply.rc), comment })

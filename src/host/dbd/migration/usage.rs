@@ -13,6 +13,7 @@ use flurm_wire::{DbdMessage, Release, UnixTime};
 
 use super::Run;
 use super::entities::{association_cond, wckey_cond};
+use super::error::MigrationError;
 use super::source::{QueryError, list};
 
 /// A time in 2001, before any accounting.
@@ -44,7 +45,7 @@ struct Tally {
 }
 
 impl<E: Env> Run<'_, E> {
-    pub(super) async fn copy_usage(&mut self, cluster: &str) -> Result<Covered, String> {
+    pub(super) async fn copy_usage(&mut self, cluster: &str) -> Result<Covered, MigrationError> {
         let (zone, now, mut tally) = (self.zone.clone(), self.began, Tally::default());
         let mut covered = Covered { from: now - 2 * DAY_S, until: None };
         for resolution in [Resolution::DAY, Resolution::MONTH] {
@@ -84,7 +85,7 @@ impl<E: Env> Run<'_, E> {
         cluster: &str,
         resolution: Resolution,
         window: (i64, i64),
-    ) -> Result<Periods, String> {
+    ) -> Result<Periods, MigrationError> {
         let [from, until] = [window.0, window.1].map(|time| resolution.start(&self.zone, time));
         let request = Usage {
             rec: Cluster { name: Some(cluster.into()), ..Cluster::default() },
@@ -99,9 +100,7 @@ impl<E: Env> Run<'_, E> {
         });
         let records = reply.await?;
         if resolution.is_misaligned(&records) {
-            return Err("slurmdbd's days do not begin at midnight here; run this command and \
-                        flurmdbd with slurmdbd's time zone in TZ"
-                .into());
+            return Err(MigrationError::TimeZone);
         }
         let mut periods = Periods::new();
         for record in records.into_iter().filter(|it| it.period_start.0 >= from) {
@@ -116,7 +115,7 @@ impl<E: Env> Run<'_, E> {
         resolution: Resolution,
         listed: Periods,
         tally: &mut Tally,
-    ) -> Result<(), String> {
+    ) -> Result<(), MigrationError> {
         let name = cluster.to_owned();
         let compared =
             self.read(move |_, tx| Ok((resolution.differences(tx, &name, &listed)?, listed)));

@@ -19,8 +19,10 @@ use flurm_wire::messages::EpilogComplete;
 use flurm_wire::{EXTERN_STEP, Errno, JobRef, Message, NO_VAL, StepId};
 use tokio::io::AsyncReadExt;
 
+use super::error::PrepareError;
 use crate::auth::keyring::KeyFiles;
 use crate::log_target::ATTEMPT;
+use crate::node::error::NodeError;
 use crate::node::job::trace::OpenSpan;
 use crate::node::job::{namespace, prolog, resume, unallocated, unkillable};
 use crate::node::resources::energy;
@@ -75,11 +77,12 @@ pub(crate) async fn write_order<E: Env>(
     order: &BatchOrder,
     user: &flurm_wire::records::Identity,
     plugins: impl FnOnce(Vec<Plugin>) -> SpankOrder,
-) -> Result<(), String> {
+) -> Result<(), PrepareError> {
     let plugins = spank::order(daemon, plugins).await?;
     let fs = daemon.env().fs();
     let dir = daemon.spool().attempt(order.job, order.attempt);
-    let failed = |what: &str, error: io::Error| format!("could not write {what}: {error}");
+    let failed =
+        |what: &str, error: io::Error| PrepareError::Write { what: what.to_owned(), source: error };
     for part in [dir.durable(), dir.path()] {
         fs.create_folder(part, 0o751).await.map_err(|e| failed("the attempt's directory", e))?;
     }
@@ -102,7 +105,7 @@ pub(crate) async fn write_order<E: Env>(
 pub(crate) async fn start<E: Env>(
     daemon: &NodeDaemon<E>,
     order: &BatchOrder,
-) -> Result<(), String> {
+) -> Result<(), PrepareError> {
     let dir = daemon.spool().attempt(order.job, order.attempt);
     if let Err(error) = spawn_stepd(daemon, &dir, None).await {
         flurm_base::sometimes!("a node could not make a step daemon");
@@ -121,7 +124,7 @@ pub(crate) async fn spawn_stepd<E: Env>(
     daemon: &NodeDaemon<E>,
     dir: &AttemptDir,
     handed: Option<Handed>,
-) -> Result<(), String> {
+) -> Result<(), PrepareError> {
     energy::mark(daemon, dir).await;
     let program = daemon.stepd().clone();
     let conf = daemon.setup().conf_path().to_string_lossy().into_owned();
@@ -141,7 +144,7 @@ pub(crate) async fn spawn_stepd<E: Env>(
         ..Spawn::new(program, own.chain(of_node).collect())
     };
     let started = daemon.env().proc().spawn(spawn).await;
-    started.map(|_| ()).map_err(|error| format!("could not start the step daemon: {error}"))
+    started.map(|_| ()).map_err(PrepareError::SpawnStepd)
 }
 
 /// A batch script or step of an attempt. Each has its own step daemon.
@@ -221,10 +224,10 @@ fn daemon_environment(keys: &KeyFiles) -> Vec<String> {
 }
 
 /// Resumes monitoring the attempts that earlier runs of this daemon started.
-pub(crate) async fn recover<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), String> {
+pub(crate) async fn recover<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), NodeError> {
     let (fs, spool) = (daemon.env().fs(), daemon.spool());
     let entries = fs.list(spool.root()).await;
-    let entries = entries.map_err(|error| format!("could not list the spool: {error}"))?;
+    let entries = entries.map_err(NodeError::ListSpool)?;
     let volatile = fs.list(spool.run()).await.unwrap_or_default();
     let names = entries.iter().chain(&volatile).filter_map(|entry| Spool::parse(&entry.name));
     for (job, attempt) in names.collect::<BTreeSet<_>>() {

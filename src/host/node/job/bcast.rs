@@ -10,6 +10,7 @@ use std::path::PathBuf;
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_ctld::Identity;
+use flurm_node::access::CredentialError;
 use flurm_node::access::check_sbcast_credential;
 use flurm_node::launch::with_overrides;
 use flurm_node::step::StepOrder;
@@ -36,6 +37,18 @@ const LZ4: u16 = 2;
 const UNPACKED_MAX: usize = 1 << 30;
 const EAGAIN: Errno = Errno(11);
 const EINVAL: Errno = Errno(22);
+
+/// Why a block of `sbcast` is not authorized.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BcastError {
+    #[error("the credential has expired")]
+    Expired,
+    #[error("job {job}: {source}")]
+    Mismatch { job: u32, source: CredentialError },
+    /// The credential cannot be verified.
+    #[error("{0}")]
+    Credential(String),
+}
 
 /// Handles one `REQUEST_FILE_BCAST` block.
 pub(crate) async fn receive_block<E: Env>(
@@ -82,7 +95,7 @@ async fn authorize<E: Env>(
     release: Release,
     block: &FileBcast,
     caller: Identity,
-) -> Result<Verified, String> {
+) -> Result<Verified, BcastError> {
     let known = match block.block_no > 1 || block.flags & LIBRARY != 0 {
         true => daemon.broadcasts().known(&block.cred),
         false => None,
@@ -90,16 +103,21 @@ async fn authorize<E: Env>(
     let verified = match known {
         Some(verified) => verified,
         None => {
-            let body = daemon.setup().auth().open_sbcast(&block.cred, release).await?;
+            let body = daemon
+                .setup()
+                .auth()
+                .open_sbcast(&block.cred, release)
+                .await
+                .map_err(BcastError::Credential)?;
             if daemon.env().clock().wall() > Time::from_secs(body.expiration.0) {
-                return Err("the credential has expired".into());
+                return Err(BcastError::Expired);
             }
             Verified { credential: block.cred.clone(), body }
         }
     };
     match check_sbcast_credential(&verified.body, caller.uid, &daemon.conf().name) {
         Ok(()) => Ok(verified),
-        Err(error) => Err(format!("job {}: {error}", verified.body.step().job_id)),
+        Err(error) => Err(BcastError::Mismatch { job: verified.body.step().job_id, source: error }),
     }
 }
 

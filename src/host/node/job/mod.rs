@@ -4,6 +4,7 @@ pub(crate) mod attempts;
 pub(crate) mod bcast;
 pub(crate) mod bcast_state;
 mod bcast_writer;
+pub(crate) mod error;
 pub(crate) mod namespace;
 pub(crate) mod prepare;
 pub(crate) mod programs;

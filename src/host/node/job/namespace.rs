@@ -1,7 +1,6 @@
 //! Private directories (`NamespaceType=namespace/tmpfs`): a mount namespace that is created after
 //! an attempt's prolog and removed before its epilog.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -11,6 +10,7 @@ use flurm_node::namespace::{self, HOLDER, JobNamespace};
 use flurm_node::programs::JobFacts;
 use flurm_rt::{AsyncRuntime, Child, Clock, Env, ExitStatus, Fs, MountNamespace, Proc, Spawn};
 
+use super::error::NamespaceError;
 use crate::conf_files::read_job_container_conf;
 use crate::node::job::{attempts, programs};
 use crate::node::state::NodeDaemon;
@@ -27,15 +27,15 @@ pub(crate) fn is_wanted<E: Env>(daemon: &NodeDaemon<E>) -> bool {
 /// Reads job_container.conf, and returns it with `BasePath` if this node has one.
 async fn settings<E: Env>(
     daemon: &NodeDaemon<E>,
-) -> Result<Option<(Arc<JobContainerConf>, String)>, String> {
+) -> Result<Option<(Arc<JobContainerConf>, String)>, NamespaceError> {
     let (conf, node) = (daemon.setup().conf(), daemon.conf());
-    if !namespace::is_configured(&conf)? {
+    if !namespace::is_configured(&conf).map_err(NamespaceError::Setting)? {
         return Ok(None);
     }
     let own = read_job_container_conf(daemon.env(), daemon.setup().conf_path(), &node.name).await?;
     let Some(pattern) = &own.base_path else { return Ok(None) };
     let (fs, base) = (daemon.env().fs(), namespace::base_path(pattern, &conf, node));
-    let failed = |error| format!("job_container.conf: BasePath={pattern}: {error}");
+    let failed = |source| NamespaceError::BasePath { pattern: pattern.clone(), source };
     if !own.creates_base_path {
         let named = flurm_conf::Paths::for_node(pattern, node);
         fs.access(Path::new(&named)).await.map_err(failed)?;
@@ -48,7 +48,7 @@ async fn settings<E: Env>(
 ///
 /// # Errors
 /// No job could get its private directories.
-pub(crate) async fn recover<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), String> {
+pub(crate) async fn recover<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), NamespaceError> {
     let Some((own, base)) = settings(daemon).await? else { return Ok(()) };
     own.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     for entry in daemon.env().fs().list(Path::new(&base)).await.unwrap_or_default() {
@@ -65,7 +65,10 @@ pub(crate) async fn recover<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), String
 ///
 /// # Errors
 /// The attempt must not run on this node.
-pub(crate) async fn create<E: Env>(daemon: &NodeDaemon<E>, facts: &JobFacts) -> Result<(), String> {
+pub(crate) async fn create<E: Env>(
+    daemon: &NodeDaemon<E>,
+    facts: &JobFacts,
+) -> Result<(), NamespaceError> {
     if !is_wanted(daemon) {
         return Ok(());
     }
@@ -82,7 +85,7 @@ pub(crate) async fn create<E: Env>(daemon: &NodeDaemon<E>, facts: &JobFacts) -> 
     }
     let path = daemon.spool().attempt(facts.job, facts.attempt).namespace();
     let written = daemon.env().fs().put(&path, &JobNamespace::encode(made.as_ref()), 0o600).await;
-    written.map_err(|error| format!("could not write {}: {error}", path.display()))
+    written.map_err(|source| NamespaceError::Write { path: path.to_path_buf(), source })
 }
 
 async fn build<E: Env>(
@@ -90,16 +93,16 @@ async fn build<E: Env>(
     own: &JobContainerConf,
     namespace: &JobNamespace,
     facts: &JobFacts,
-) -> Result<(), String> {
+) -> Result<(), NamespaceError> {
     let (fs, job) = (daemon.env().fs(), facts.job);
-    let namespaces = daemon.env().proc().namespaces().ok_or("this runtime has no namespaces")?;
-    let failed = |error: io::Error| format!("{}: {error}", namespace.dir);
+    let namespaces = daemon.env().proc().namespaces().ok_or(NamespaceError::Unsupported)?;
+    let failed = |source| NamespaceError::Directory { dir: namespace.dir.clone(), source };
     let (dir, holder) = (Path::new(&namespace.dir), PathBuf::from(namespace.holder()));
     let is_new = fs.access(dir).await.is_err();
     fs.create_folder(dir, 0o700).await.map_err(failed)?;
     // `BasePath` may be writable for everyone, and its other contents are not ours to remove.
     if !is_own(daemon, dir).await || !is_new && !fs.list(dir).await.map_err(failed)?.is_empty() {
-        return Err(format!("{} exists and is not a job's private directory", namespace.dir));
+        return Err(NamespaceError::ForeignDirectory(namespace.dir.clone()));
     }
     fs.put(&holder, b"", 0o600).await.map_err(failed)?;
     let mut environment = vec![
@@ -121,7 +124,7 @@ async fn build<E: Env>(
         mounts.push((PathBuf::from(dir), source));
     }
     let wanted = MountNamespace { holder, mounts, follows_machine: own.shared };
-    namespaces.create(wanted).await.map_err(|error| error.to_string())?;
+    namespaces.create(wanted).await?;
     environment.push(format!("SLURM_NS={}", namespace.holder()));
     script(daemon, of, own.clone_script.as_ref(), environment).await
 }
@@ -155,7 +158,7 @@ pub(crate) async fn destroy<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt:
 pub(crate) async fn holder<E: Env>(
     daemon: &NodeDaemon<E>,
     job: JobId,
-) -> Result<Option<PathBuf>, String> {
+) -> Result<Option<PathBuf>, NamespaceError> {
     if !is_wanted(daemon) {
         return Ok(None);
     }
@@ -181,14 +184,14 @@ async fn is_own<E: Env>(daemon: &NodeDaemon<E>, dir: &Path) -> bool {
 }
 
 /// Removes `dir` if it is a job's directory.
-async fn remove<E: Env>(daemon: &NodeDaemon<E>, dir: &str) -> Result<(), String> {
+async fn remove<E: Env>(daemon: &NodeDaemon<E>, dir: &str) -> Result<(), NamespaceError> {
     let (env, holder) = (daemon.env(), Path::new(dir).join(HOLDER));
     let Some(namespaces) = env.proc().namespaces() else { return Ok(()) };
     if !is_own(daemon, Path::new(dir)).await || env.fs().access(&holder).await.is_err() {
         return Ok(());
     }
-    let failed = |cause: String| format!("could not remove {dir}: {cause}");
-    namespaces.release(&holder).map_err(|error| failed(error.to_string()))?;
+    let failed = |cause| NamespaceError::Remove { dir: dir.to_owned(), source: Box::new(cause) };
+    namespaces.release(&holder).map_err(|error| failed(error.into()))?;
     // In a process, because the user chose how deep the tree is. The holder goes last: it marks
     // the directory as a job's if this is interrupted.
     let script = r#"rm -rf --one-file-system "$0"/.[0-9]* && exec rm -rf --one-file-system "$0""#;
@@ -196,10 +199,10 @@ async fn remove<E: Env>(daemon: &NodeDaemon<E>, dir: &str) -> Result<(), String>
         environment: vec!["PATH=/usr/bin:/bin".to_owned()],
         ..Spawn::new("/bin/sh", ["sh", "-c", script, dir].map(str::to_owned).to_vec())
     };
-    let mut child = env.proc().spawn(spawn).await.map_err(|error| failed(error.to_string()))?;
-    match child.wait().await.map_err(|error| failed(error.to_string()))? {
+    let mut child = env.proc().spawn(spawn).await.map_err(|error| failed(error.into()))?;
+    match child.wait().await.map_err(|error| failed(error.into()))? {
         ExitStatus(0) => Ok(()),
-        ExitStatus(status) => Err(failed(format!("rm ended with status {status}"))),
+        ExitStatus(status) => Err(failed(NamespaceError::RemoveStatus(status))),
     }
 }
 
@@ -208,7 +211,7 @@ async fn script<E: Env>(
     (job, attempt): (JobId, AttemptId),
     script: Option<&(String, Span)>,
     mut environment: Vec<String>,
-) -> Result<(), String> {
+) -> Result<(), NamespaceError> {
     let Some((program, limit)) = script else { return Ok(()) };
     environment.extend([
         format!("SLURM_JOB_ID={job}"),
@@ -218,6 +221,6 @@ async fn script<E: Env>(
     let of = (job, attempt, "namespace");
     match programs::run_in_own_container(daemon, program, of, environment, Some(*limit)).await {
         0 => Ok(()),
-        status => Err(format!("job_container.conf: {program} ended with status {status}")),
+        status => Err(NamespaceError::Script { program: program.clone(), status }),
     }
 }

@@ -9,6 +9,7 @@ use flurm_node::step::StepOrder;
 use flurm_rt::{AsyncRuntime, Child, Container, Env, Fs, Mutex as AsyncMutex, Proc, Spawn};
 use flurm_wire::EXTERN_STEP;
 
+use super::error::PrepareError;
 use crate::log_target::NODE_PROGRAM;
 use crate::node::job::attempts;
 use crate::node::job::trace::OpenSpan;
@@ -149,7 +150,7 @@ async fn extern_container<E: Env>(
     daemon: &NodeDaemon<E>,
     job: JobId,
     attempt: AttemptId,
-) -> Result<String, String> {
+) -> Result<String, PrepareError> {
     let step = attempts::Part::of_step(daemon, job, attempt, EXTERN_STEP);
     let order = daemon.env().fs().read(&step.dir.launch(), RECORD_MAX).await.ok();
     match order.and_then(|bytes| StepOrder::decode(&bytes).ok()) {

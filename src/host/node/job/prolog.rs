@@ -18,6 +18,7 @@ use flurm_wire::launch_fields::term_of;
 use flurm_wire::records::{KillJob, UpdateNode};
 use flurm_wire::{Errno, Message, NO_VAL, Release};
 
+use super::error::PrepareError;
 use crate::node::job::{attempts, namespace, programs};
 use crate::node::state::NodeDaemon;
 use crate::node::trial::failure;
@@ -57,13 +58,13 @@ fn has_prolog<E: Env>(daemon: &NodeDaemon<E>) -> bool {
 pub(crate) async fn prepare<E: Env>(
     daemon: &NodeDaemon<E>,
     facts: &JobFacts,
-) -> Result<(), String> {
+) -> Result<(), PrepareError> {
     if !has_prolog(daemon) && !programs::has_epilog(daemon) {
         return Ok(());
     }
     let dir = daemon.spool().attempt(facts.job, facts.attempt);
     let fs = daemon.env().fs();
-    let failed = |error: std::io::Error| format!("could not write the job record: {error}");
+    let failed = |error: std::io::Error| PrepareError::WriteJobRecord(error);
     fs.create_folder(dir.path(), 0o751).await.map_err(failed)?;
     if has_prolog(daemon) {
         fs.put(&dir.prolog(), PENDING, 0o600).await.map_err(failed)?;
@@ -79,7 +80,7 @@ pub(crate) async fn prepare<E: Env>(
 pub(crate) async fn prepare_once<E: Env>(
     daemon: &NodeDaemon<E>,
     facts: &JobFacts,
-) -> Result<(), String> {
+) -> Result<(), PrepareError> {
     let (job, attempt) = (facts.job, facts.attempt);
     if !has_prolog(daemon) && !programs::has_epilog(daemon) {
         return Ok(());
@@ -127,10 +128,10 @@ async fn facts<E: Env>(
     daemon: &NodeDaemon<E>,
     job: JobId,
     attempt: AttemptId,
-) -> Result<JobFacts, String> {
+) -> Result<JobFacts, PrepareError> {
     let dir = daemon.spool().attempt(job, attempt);
     let bytes = attempts::record(daemon, &dir.facts()).await;
-    JobFacts::decode(&bytes.map_err(|error| error.to_string())?)
+    JobFacts::decode(&bytes?).map_err(PrepareError::Undecodable)
 }
 
 /// Runs the prolog. Returns 0 on success.
@@ -196,7 +197,7 @@ async fn after_prolog<E: Env, T>(
 pub(crate) async fn start_batch<E: Env>(
     daemon: &NodeDaemon<E>,
     order: &BatchOrder,
-) -> Result<(), String> {
+) -> Result<(), PrepareError> {
     let (job, attempt) = (order.job, order.attempt);
     if prolog_state(daemon, job, attempt).await == PrologState::Clear {
         return attempts::start(daemon, order).await;

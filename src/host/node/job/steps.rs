@@ -22,6 +22,7 @@ use flurm_wire::messages::{JobAllocInfo, JobNotify, Reattached, SignalTasks, kil
 use flurm_wire::records::{Credential, LaunchTasks, Reattach};
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, Message, Release, StepId};
 
+use super::error::PrepareError;
 use crate::net::rpc::{TRY_AGAIN, return_code};
 use crate::node::job::attempts::Part;
 use crate::node::job::trace::{self, OpenSpan};
@@ -211,7 +212,7 @@ async fn accept<E: Env>(
     // Every step saves the records: the first one may still be writing them, or may have failed.
     let saved = match prolog::prepare_once(daemon, facts).await {
         Ok(()) => daemon.save_ledger().await,
-        Err(text) => Err(text),
+        Err(error) => Err(error.into()),
     };
     if let Err(text) = saved {
         tracing::error!(job = job.0, "{text}");
@@ -302,9 +303,9 @@ async fn write<E: Env>(
     daemon: &NodeDaemon<E>,
     dir: &AttemptDir,
     (order, plugins): Orders<'_>,
-) -> Result<(), String> {
+) -> Result<(), PrepareError> {
     let fs = daemon.env().fs();
-    let failed = |error: std::io::Error| format!("could not write a step's launch record: {error}");
+    let failed = |error: std::io::Error| PrepareError::WriteStepRecord(error);
     fs.create_folder(dir.path(), 0o751).await.map_err(failed)?;
     spank::write(daemon, dir, plugins).await.map_err(failed)?;
     fs.put(&dir.launch(), &order.encode(), 0o600).await.map_err(failed)

@@ -43,7 +43,7 @@ pub(super) async fn launch<E: Env>(
     if daemon.ledger().on_step(job, attempt) != LaunchVerdict::Start {
         return Ok(Errno::ESLURMD_STEP_EXISTS);
     }
-    let errno = match daemon.save_ledger().await.and(plugins) {
+    let errno = match daemon.save_ledger().await.and(plugins.map_err(Into::into)) {
         Ok(plugins) => {
             let dir = daemon.spool().attempt(job, attempt).step(order.step);
             steps::begin(daemon, &dir, (&order, plugins.as_ref()), &body.id).await

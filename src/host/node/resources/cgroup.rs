@@ -7,6 +7,7 @@ use flurm_node::launch::{CgroupRules, NodeGres};
 use flurm_rt::Env;
 
 use crate::conf_files::read_cgroup_conf;
+use crate::node::error::NodeError;
 
 /// Reads cgroup.conf if task/cgroup is enabled.
 pub(crate) async fn load<E: Env>(
@@ -14,7 +15,7 @@ pub(crate) async fn load<E: Env>(
     conf_path: &Path,
     conf: &Conf,
     gres: &NodeGres,
-) -> Result<CgroupRules, String> {
+) -> Result<CgroupRules, NodeError> {
     if !conf.text("TaskPlugin").split(',').any(|name| name.trim().ends_with("cgroup")) {
         return Ok(CgroupRules::default());
     }

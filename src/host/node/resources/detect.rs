@@ -4,12 +4,14 @@
 //! is logged and leaves the node with its configured GPUs.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use flurm_conf::Detect;
 use flurm_node::gpus::{self, GPUS_MAX, Gpu};
 use flurm_node::machine;
+use flurm_rt::SpawnError;
 use flurm_rt::{AsyncRuntime, Child, Env, Fs, Output, Proc, Spawn, Standard};
 use tokio::io::AsyncReadExt;
 
@@ -20,6 +22,26 @@ const NVML_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum size of `/proc/cpuinfo` in bytes; enough for 1,024 CPUs.
 const CPUINFO_MAX: usize = 8 << 20;
+
+/// Why `flurmgpu` gave no list of devices.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DetectError {
+    #[error("{program}: {source}")]
+    Run { program: PathBuf, source: io::Error },
+    #[error("{program} timed out after {seconds} s")]
+    Timeout { program: PathBuf, seconds: u64 },
+    /// Its output.
+    #[error("{0}")]
+    Failed(String),
+    #[error(transparent)]
+    Spawn(#[from] SpawnError),
+}
+
+impl From<DetectError> for String {
+    fn from(error: DetectError) -> Self {
+        error.to_string()
+    }
+}
 
 /// Returns `/proc/cpuinfo` with sockets and cores on every architecture; empty if it is unreadable.
 pub(crate) async fn cpuinfo<E: Env>(env: &E) -> String {
@@ -97,14 +119,14 @@ async fn amd<E: Env>(env: &E, root: &Path) -> Vec<Gpu> {
 }
 
 /// Runs `flurmgpu` and returns its output.
-async fn query_nvml<E: Env>(env: &E, program: &Path) -> Result<String, String> {
+async fn query_nvml<E: Env>(env: &E, program: &Path) -> Result<String, DetectError> {
     let spawn = Spawn {
         environment: vec!["PATH=/usr/bin:/bin".into()],
         stdout: Output::Pipe,
         ..Spawn::new(program.to_path_buf(), vec!["flurmgpu".to_owned()])
     };
-    let failed = |error: std::io::Error| format!("{}: {error}", program.display());
-    let mut child = env.proc().spawn(spawn).await.map_err(|error| error.to_string())?;
+    let failed = |source| DetectError::Run { program: program.to_path_buf(), source };
+    let mut child = env.proc().spawn(spawn).await?;
     let pipe = child.take_pipe(Standard::Output);
     let ended = async {
         let mut output = Vec::new();
@@ -113,10 +135,14 @@ async fn query_nvml<E: Env>(env: &E, program: &Path) -> Result<String, String> {
         }
         let status = child.wait().await.map_err(failed)?;
         let output = String::from_utf8_lossy(&output).into_owned();
-        if status.0 == 0 { Ok(output) } else { Err(output.trim().to_owned()) }
+        if status.0 == 0 { Ok(output) } else { Err(DetectError::Failed(output.trim().to_owned())) }
     };
-    let late =
-        || Err(format!("{} timed out after {} s", program.display(), NVML_TIMEOUT.as_secs()));
+    let late = || {
+        Err(DetectError::Timeout {
+            program: program.to_path_buf(),
+            seconds: NVML_TIMEOUT.as_secs(),
+        })
+    };
     E::Rt::timeout(NVML_TIMEOUT, Box::pin(ended)).await.unwrap_or_else(|_| late())
 }
 

@@ -8,6 +8,7 @@ use flurm_node::launch::{NodeGres, add_detected_gpus};
 use flurm_rt::Env;
 
 use crate::conf_files::read_gres_conf;
+use crate::node::error::NodeError;
 use crate::node::resources::detect;
 
 /// Combines gres.conf, detected GPUs and the counts in slurm.conf. `programs` is the directory of
@@ -18,7 +19,7 @@ pub(crate) async fn load<E: Env>(
     node: &NodeConf,
     topology: &Topology,
     programs: &Path,
-) -> Result<NodeGres, String> {
+) -> Result<NodeGres, NodeError> {
     if node.gres.is_none() {
         return Ok(NodeGres::default());
     }
@@ -35,6 +36,6 @@ pub(crate) async fn load<E: Env>(
         tracing::info!("AutoDetect found {} GPUs", found.len());
         add_detected_gpus(&mut lines, node, topology, detect, &found);
     }
-    let gres = NodeGres::new(lines, node).map_err(|error| error.to_string())?;
+    let gres = NodeGres::new(lines, node)?;
     Ok(gres.numbered_as(&found))
 }

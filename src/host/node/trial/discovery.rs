@@ -6,6 +6,7 @@ use flurm_node::trial::{Controller, served_release};
 use flurm_rt::{Env, Fs};
 
 use crate::net::controllers::Identified;
+use crate::node::error::NodeError;
 use crate::node::state::NodeDaemon;
 use crate::node::trial::slurmctld;
 
@@ -18,8 +19,8 @@ pub(crate) async fn discover<E: Env>(daemon: &NodeDaemon<E>) -> bool {
         Identified::Flurmctld => None,
         Identified::Slurmctld(version) => match check(daemon, &version) {
             Ok(release) => Some(release),
-            Err(text) => {
-                daemon.fail(text);
+            Err(error) => {
+                daemon.fail(error.to_string());
                 return false;
             }
         },
@@ -42,12 +43,10 @@ pub(crate) async fn discover<E: Env>(daemon: &NodeDaemon<E>) -> bool {
     save(daemon).await
 }
 
-fn check<E: Env>(daemon: &NodeDaemon<E>, version: &str) -> Result<flurm_wire::Release, String> {
-    let release = served_release(version).map_err(|error| error.to_string())?;
+fn check<E: Env>(daemon: &NodeDaemon<E>, version: &str) -> Result<flurm_wire::Release, NodeError> {
+    let release = served_release(version)?;
     if daemon.setup().conf().slurmctld_parameters.has("enable_stepmgr") {
-        return Err("flurmd cannot manage steps for slurmctld; remove enable_stepmgr from \
-                    SlurmctldParameters or run slurmd on this node"
-            .to_owned());
+        return Err(NodeError::StepManager);
     }
     Ok(release)
 }
@@ -84,7 +83,7 @@ pub(crate) async fn save<E: Env>(daemon: &NodeDaemon<E>) -> bool {
         false => fs.replace(&path, &controller.encode(), 0o644).await,
     };
     let written = written.map_err(|error| format!("could not write {}: {error}", path.display()));
-    if let Err(text) = written.and(daemon.save_ledger().await) {
+    if let Err(text) = written.and(daemon.save_ledger().await.map_err(String::from)) {
         tracing::error!("{text}");
         return false;
     }

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use flurm_rt::{Addr, Env, Fs, Net};
 
+use crate::node::error::NodeError;
 use crate::spool::Spool;
 
 /// Fails if a slurmstepd of `node` listens in the spool. Changes nothing.
 ///
 /// flurmstepd's sockets have the same names, but their jobs have an attempt directory.
-pub(crate) async fn check<E: Env>(env: &E, spool: &Spool, node: &str) -> Result<(), String> {
+pub(crate) async fn check<E: Env>(env: &E, spool: &Spool, node: &str) -> Result<(), NodeError> {
     let entries = env.fs().list(spool.root()).await.unwrap_or_default();
     let prefix = format!("{node}_");
     let sockets: Vec<(&str, &str)> = entries
@@ -35,10 +36,5 @@ pub(crate) async fn check<E: Env>(env: &E, spool: &Spool, node: &str) -> Result<
         return Ok(());
     }
     let jobs = running.into_iter().collect::<Vec<_>>().join(",");
-    Err(format!(
-        "slurmd's jobs still run on node {node} (JobId={jobs}, with sockets in {}), and flurmd \
-         cannot take them over; keep slurmd running, drain the node, and start flurmd once they \
-         have ended",
-        spool.root().display()
-    ))
+    Err(NodeError::SlurmdJobs { node: node.to_owned(), jobs, spool: spool.root().to_path_buf() })
 }

@@ -9,6 +9,7 @@ use flurm_rt::{Addr, AsyncRuntime, Env, Net, Terminal};
 use flurm_wire::io_channel::{self, HEADER_BYTES, Header};
 use tokio::io::{AsyncRead, AsyncReadExt, ReadHalf, WriteHalf, split};
 
+use super::error::StreamError;
 use crate::stepd::io::hub::{Hub, Source};
 
 /// Connect timeout.
@@ -36,13 +37,13 @@ pub(crate) type Uplink<E> = WriteHalf<StreamOf<E>>;
 pub(crate) async fn connect<E: Env>(
     env: &E,
     addr: SocketAddr,
-) -> Result<(Downlink<E>, Uplink<E>), String> {
+) -> Result<(Downlink<E>, Uplink<E>), StreamError> {
     let target = Addr::Ip(addr);
     let connecting = env.net().connect(&target);
     match E::Rt::timeout(CONNECT_MAX.get(), connecting).await {
         Ok(Ok(stream)) => Ok(split(stream)),
-        Ok(Err(error)) => Err(format!("srun at {addr}: {error}")),
-        Err(_) => Err(format!("srun at {addr}: connection timed out")),
+        Ok(Err(error)) => Err(StreamError::Connect { addr, source: error }),
+        Err(_) => Err(StreamError::ConnectTimeout(addr)),
     }
 }
 

@@ -19,6 +19,7 @@ use flurm_wire::records::Signature;
 use flurm_wire::{Errno, Release};
 use tokio::io::{AsyncWriteExt, WriteHalf};
 
+use super::error::StreamError;
 use crate::stepd::io::channel::{self, Downlink, StreamOf};
 use crate::stepd::io::input::TaskInput;
 use crate::task::detach;
@@ -127,13 +128,13 @@ impl<E: Env> Hub<E> {
         &self,
         env: &E,
         order: &StepOrder,
-    ) -> Result<Downlink<E>, String> {
+    ) -> Result<Downlink<E>, StreamError> {
         if let Some(stream) = env.net().handed() {
             let (downlink, half) = tokio::io::split(stream);
             self.inner.outputs.lock().await.clients.push(Client { half, is_srun: true });
             return Ok(downlink);
         }
-        let addr = order.io_addr().ok_or_else(|| "srun sent no I/O port".to_owned())?;
+        let addr = order.io_addr().ok_or(StreamError::NoPort)?;
         self.join(env, addr, release(order.release), order.io_key.clone(), true).await
     }
 
@@ -152,19 +153,19 @@ impl<E: Env> Hub<E> {
         release: Release,
         io_key: Option<String>,
         is_srun: bool,
-    ) -> Result<Downlink<E>, String> {
+    ) -> Result<Downlink<E>, StreamError> {
         let (downlink, mut half) = channel::connect(env, addr).await?;
         let mut outputs = self.inner.outputs.lock().await;
         if outputs.clients.len() >= CLIENTS_MAX {
-            return Err("too many clients are attached".into());
+            return Err(StreamError::TooManyClients);
         }
         let mut bytes = self.introduction(release, outputs.open, io_key);
         outputs.recent.iter().for_each(|recent| bytes.extend_from_slice(recent));
         let sent = E::Rt::timeout(WRITE_TIMEOUT.get(), half.write_all(&bytes)).await;
         match sent {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => return Err(format!("{addr}: {error}")),
-            Err(_) => return Err(format!("{addr}: timed out writing output")),
+            Ok(Err(error)) => return Err(StreamError::Write { addr, source: error }),
+            Err(_) => return Err(StreamError::WriteTimeout(addr)),
         }
         outputs.clients.push(Client { half, is_srun });
         Ok(downlink)

@@ -1,6 +1,7 @@
 //! Standard streams, exit notifications and X11 forwarding of a step.
 
 pub(crate) mod channel;
+pub(crate) mod error;
 pub(crate) mod hub;
 pub(crate) mod input;
 pub(crate) mod label;

@@ -16,6 +16,7 @@ use flurm_wire::{Errno, JobRef, Message, Release, StepId};
 use futures_util::future::{Either, select};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::error::X11Error;
 use crate::net::local_server::{self, Limits, Served};
 use crate::net::rpc::return_code;
 use crate::setup::Setup;
@@ -50,15 +51,15 @@ pub(crate) async fn open<E: Env>(
     dir: &AttemptDir,
     order: &StepOrder,
     x11: &X11Forwarding,
-) -> Result<Forwarded, String> {
+) -> Result<Forwarded, X11Error> {
     let env = setup.env();
-    let (listener, display) = listen(env).await.ok_or("no free display number")?;
+    let (listener, display) = listen(env).await.ok_or(X11Error::NoDisplay)?;
     let path = xauthority::allow(setup, dir, order, display, &x11.cookie).await?;
-    let failed = |error: std::io::Error| format!("{}: {error}", path.display());
+    let failed = |source| X11Error::File { path: path.to_path_buf(), source };
     let authority = path.to_string_lossy().into_owned();
     let record = flurm_node::x11::record(display, &authority);
     env.fs().put(&dir.display(), record.as_bytes(), 0o600).await.map_err(failed)?;
-    let client = setup.resolve(&x11.host, x11.port).await?;
+    let client = setup.resolver().resolve(&x11.host, x11.port).await?;
     let job = StepId::job(order.job.0).with_sluid(order.attempt.0);
     let release = Release::from_version(order.release).unwrap_or(Release::NEWEST);
     let target = Some(x11.target.clone());
@@ -117,13 +118,13 @@ async fn relay<E: Env>(
     stream: StreamOf<E>,
     route: &Route,
     served: &Served,
-) -> Result<(), String> {
+) -> Result<(), X11Error> {
     let message = Message::SrunNetForward(route.forward.clone());
     let requested = setup.rpc().open_in(route.release, route.client, &message, REPLY_TIMEOUT).await;
-    let (reply, client) = requested.map_err(|error| error.to_string())?;
-    match return_code(&reply).map_err(|error| error.to_string())? {
+    let (reply, client) = requested?;
+    match return_code(&reply)? {
         Errno::SLURM_SUCCESS => {}
-        errno => return Err(format!("the client refused: {errno}")),
+        errno => return Err(X11Error::Refused(errno)),
     }
     let (mut from_program, mut to_program) = tokio::io::split(stream);
     let (mut from_server, mut to_server) = tokio::io::split(client);
@@ -141,5 +142,5 @@ async fn relay<E: Env>(
         Either::Left((_, replies)) => replies.await,
         Either::Right((copied, _)) => copied,
     };
-    copied.map(|_| ()).map_err(|error| error.to_string())
+    Ok(copied.map(|_| ())?)
 }

@@ -8,12 +8,13 @@ use flurm_node::step::StepOrder;
 use flurm_rt::{AsyncRuntime, Child, Env, ExitStatus, Fs, Output, Proc, Spawn, Standard, User};
 use tokio::io::AsyncWriteExt;
 
+use super::error::X11Error;
 use crate::setup::Setup;
 use crate::spool::AttemptDir;
 use crate::stepd::job_user;
 
 /// Edits the user's own file, with the proper locking.
-const XAUTH: &str = "/usr/bin/xauth";
+pub(super) const XAUTH: &str = "/usr/bin/xauth";
 /// Timeout of xauth, as in Slurm.
 const XAUTH_MAX: Duration = Duration::from_secs(10);
 /// Address family of local connections (Xauth.h, `FamilyLocal`).
@@ -31,10 +32,10 @@ pub(crate) async fn allow<E: Env>(
     order: &StepOrder,
     display: u16,
     cookie: &str,
-) -> Result<PathBuf, String> {
+) -> Result<PathBuf, X11Error> {
     let env = setup.env();
     let host = env.hostname();
-    let bytes = flurm_base::hex::decode(cookie).ok_or("the cookie is not hexadecimal")?;
+    let bytes = flurm_base::hex::decode(cookie).ok_or(X11Error::InvalidCookie)?;
     if setup.conf().text("X11Parameters").to_ascii_lowercase().contains(IN_HOME) {
         let user = job_user::look_up(env, (order.uid, order.gid), &order.groups).await?;
         let path = user.home.join(".Xauthority");
@@ -45,7 +46,7 @@ pub(crate) async fn allow<E: Env>(
     let own = dir.x11_dir();
     let path = own.join("Xauthority");
     let record = record(&host, display, &bytes);
-    let failed = |error: std::io::Error| format!("{}: {error}", path.display());
+    let failed = |source| X11Error::File { path: path.to_path_buf(), source };
     env.fs().create_folder(&own, 0o700).await.map_err(failed)?;
     env.fs().put(&path, &record, 0o600).await.map_err(failed)?;
     for ours in [&path, &own] {
@@ -64,7 +65,7 @@ pub(crate) async fn forbid<E: Env>(
     order: &StepOrder,
     display: i32,
     file: &Path,
-) -> Result<(), String> {
+) -> Result<(), X11Error> {
     if file.starts_with(dir.x11_dir()) {
         return Ok(());
     }
@@ -74,8 +75,8 @@ pub(crate) async fn forbid<E: Env>(
 }
 
 /// Runs xauth as the user. The command goes to stdin because arguments are world-readable.
-async fn change<E: Env>(env: &E, file: &Path, user: User, change: &str) -> Result<(), String> {
-    let failed = |error: std::io::Error| format!("{XAUTH}: {error}");
+async fn change<E: Env>(env: &E, file: &Path, user: User, change: &str) -> Result<(), X11Error> {
+    let failed = |error: std::io::Error| X11Error::Xauth(error);
     let name = file.to_string_lossy().into_owned();
     let argv = ["xauth", "-q", "-f", &name, "source", "-"].map(str::to_owned).to_vec();
     let spawn = Spawn {
@@ -85,16 +86,16 @@ async fn change<E: Env>(env: &E, file: &Path, user: User, change: &str) -> Resul
         stdin: Output::Pipe,
         ..Spawn::new(XAUTH, argv)
     };
-    let mut child = env.proc().spawn(spawn).await.map_err(|error| format!("{XAUTH}: {error}"))?;
+    let mut child = env.proc().spawn(spawn).await.map_err(X11Error::XauthSpawn)?;
     if let Some(mut pipe) = child.take_pipe(Standard::Input) {
         pipe.write_all(change.as_bytes()).await.map_err(failed)?;
         pipe.shutdown().await.map_err(failed)?;
     }
     match E::Rt::timeout(XAUTH_MAX, child.wait()).await {
         Ok(Ok(status)) if status == ExitStatus::exited(0) => Ok(()),
-        Ok(Ok(status)) => Err(format!("{XAUTH} could not change {name}: status {}", status.0)),
+        Ok(Ok(status)) => Err(X11Error::XauthStatus { name: name.clone(), status: status.0 }),
         Ok(Err(error)) => Err(failed(error)),
-        Err(_) => Err(format!("{XAUTH} timed out updating {name}")),
+        Err(_) => Err(X11Error::XauthTimeout(name.clone())),
     }
 }
 

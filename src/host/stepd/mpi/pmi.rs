@@ -15,6 +15,7 @@ use flurm_wire::pmi_launcher::ANSWER_BYTES_MAX;
 use flurm_wire::{Message, StepId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
 
+use super::error::MpiError;
 use crate::setup::Setup;
 use crate::spool::report::send_until_acknowledged;
 use crate::task::detach;
@@ -112,8 +113,8 @@ impl<E: Env> Pmi<E> {
             match action {
                 Action::Answer { task, bytes } => self.answer(task, &bytes).await,
                 Action::Tell(bytes) => {
-                    if let Err(text) = self.send_with_retries(&bytes).await {
-                        due.extend(self.space().on_srun_lost(&text));
+                    if let Err(error) = self.send_with_retries(&bytes).await {
+                        due.extend(self.space().on_srun_lost(&error.to_string()));
                     }
                 }
                 Action::Ask { question, bytes } => {
@@ -141,7 +142,7 @@ impl<E: Env> Pmi<E> {
     }
 
     /// Sends srun a one-way message, with retries.
-    async fn send_with_retries(&self, bytes: &[u8]) -> Result<(), String> {
+    async fn send_with_retries(&self, bytes: &[u8]) -> Result<(), MpiError> {
         let mut pause = SRUN_PAUSE;
         for _ in 1..SRUN_TRIES {
             match self.send_to_srun(bytes).await {
@@ -154,24 +155,24 @@ impl<E: Env> Pmi<E> {
         self.send_to_srun(bytes).await.map(drop)
     }
 
-    async fn call_srun(&self, bytes: &[u8]) -> Result<Vec<u8>, String> {
+    async fn call_srun(&self, bytes: &[u8]) -> Result<Vec<u8>, MpiError> {
         let mut stream = self.send_to_srun(bytes).await?;
         let reading = async {
-            let length = stream.read_u32().await.map_err(|error| error.to_string())?;
+            let length = stream.read_u32().await?;
             let length = usize::try_from(length).unwrap_or(usize::MAX);
             if length > ANSWER_BYTES_MAX {
-                return Err(format!("srun's reply is too large: {length} bytes"));
+                return Err(MpiError::ReplyTooLarge(length));
             }
             let mut answer = vec![0; length];
-            stream.read_exact(&mut answer).await.map_err(|error| error.to_string())?;
+            stream.read_exact(&mut answer).await?;
             Ok(answer)
         };
         let answer = E::Rt::timeout(SRUN_TIMEOUT, reading).await;
-        answer.unwrap_or_else(|_| Err("timed out waiting for srun's reply".to_owned()))
+        answer.unwrap_or(Err(MpiError::ReplyTimeout))
     }
 
-    async fn send_to_srun(&self, bytes: &[u8]) -> Result<<E::Net as Net>::Stream, String> {
-        let srun = self.inner.srun.ok_or("SLURM_PMI2_SRUN_PORT is not set")?;
+    async fn send_to_srun(&self, bytes: &[u8]) -> Result<<E::Net as Net>::Stream, MpiError> {
+        let srun = self.inner.srun.ok_or(MpiError::NoSrunPort)?;
         send_to_srun(self.inner.setup.env(), srun, bytes).await
     }
 }
@@ -184,7 +185,7 @@ pub(crate) async fn send_to_srun<E: Env>(
     env: &E,
     srun: SocketAddr,
     bytes: &[u8],
-) -> Result<<E::Net as Net>::Stream, String> {
+) -> Result<<E::Net as Net>::Stream, MpiError> {
     let sending = async {
         let mut stream = env.net().connect(&Addr::Ip(srun)).await?;
         stream.write_all(bytes).await?;
@@ -193,8 +194,8 @@ pub(crate) async fn send_to_srun<E: Env>(
     };
     match E::Rt::timeout(SRUN_TIMEOUT, sending).await {
         Ok(Ok(stream)) => Ok(stream),
-        Ok(Err(error)) => Err(format!("srun at {srun}: {error}")),
-        Err(_) => Err(format!("timed out sending to srun at {srun}")),
+        Ok(Err(error)) => Err(MpiError::Send { srun, source: error }),
+        Err(_) => Err(MpiError::SendTimeout(srun)),
     }
 }
 

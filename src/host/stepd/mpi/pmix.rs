@@ -19,6 +19,7 @@ use flurm_wire::messages::ForwardData;
 use flurm_wire::{Errno, Mem, Message, StepId};
 use tokio::io::AsyncReadExt;
 
+use super::error::MpiError;
 use crate::net::rpc::return_code;
 use crate::setup::Setup;
 use crate::stepd::mpi::pmi::{end_step, send_to_srun};
@@ -117,20 +118,20 @@ impl<E: Env> Pmix<E> {
         user: &User,
         container: &str,
         dir: &Path,
-    ) -> Result<Vec<Vec<String>>, String> {
+    ) -> Result<Vec<Vec<String>>, MpiError> {
         let env = self.inner.setup.env();
         let dir = dir.join("pmix");
-        let failed = |error: std::io::Error| format!("{}: {error}", dir.display());
+        let failed = |source| MpiError::Directory { dir: dir.to_path_buf(), source };
         env.fs().create_folder(&dir, 0o700).await.map_err(failed)?;
         env.fs().set_owner(&dir, user.uid, user.gid).await.map_err(failed)?;
         let spawn = process(user, container, &dir);
-        let mut child = env.proc().spawn(spawn).await.map_err(|error| error.to_string())?;
+        let mut child = env.proc().spawn(spawn).await?;
         if let Some(stderr) = child.take_pipe(Standard::Error) {
             detach::<E>(self.clone().log_stderr(stderr));
         }
         let pipes = (child.take_pipe(Standard::Input), child.take_pipe(Standard::Output));
         let (Some(mut orders), Some(mut events)) = pipes else {
-            return Err("the PMIx server has no pipes".to_owned());
+            return Err(MpiError::NoPipes);
         };
         let job = PmixJob {
             name: format!("slurm.pmix.{}.{}", self.inner.world.0, self.inner.world.1),
@@ -142,10 +143,10 @@ impl<E: Env> Pmix<E> {
         };
         let starting = async {
             write(&mut orders, &job).await?;
-            read::<Ready>(&mut events).await?
+            read::<Ready>(&mut events).await?.map_err(MpiError::Server)
         };
         let started = E::Rt::timeout(START_MAX, starting).await;
-        let variables = started.map_err(|_| "timed out starting the PMIx server".to_owned())??;
+        let variables = started.map_err(|_| MpiError::StartTimeout)??;
         let mut connection = self.inner.library.lock().await;
         if let Connection::Queued(due) = &*connection {
             for order in due {
@@ -250,7 +251,7 @@ impl<E: Env> Pmix<E> {
         for _ in 0..SEND_TRIES {
             match self.call(node, &message).await {
                 Ok(()) => return,
-                Err(text) => last = text,
+                Err(error) => last = error.to_string(),
             }
             if self.inner.is_over.load(Ordering::Relaxed) {
                 return;
@@ -261,18 +262,18 @@ impl<E: Env> Pmix<E> {
         self.end_step(&format!("could not send PMIx data to another node: {last}"));
     }
 
-    async fn call(&self, node: u32, message: &Message) -> Result<(), String> {
+    async fn call(&self, node: u32, message: &Message) -> Result<(), MpiError> {
         let setup = &self.inner.setup;
         let conf = setup.conf();
-        let (name, _) = self.inner.nodes.get(node as usize).ok_or("the step has no such node")?;
+        let (name, _) = self.inner.nodes.get(node as usize).ok_or(MpiError::NoSuchNode)?;
         let found = conf.nodes.iter().find(|conf| conf.name == *name);
-        let found = found.ok_or_else(|| format!("node {name} is not in slurm.conf"))?;
-        let addr = setup.resolve(&found.addr, found.port).await?;
+        let found = found.ok_or_else(|| MpiError::UnknownNode(name.clone()))?;
+        let addr = setup.resolver().resolve(&found.addr, found.port).await?;
         let reply = setup.rpc().call(addr, message, setup.slurmd_uid(), SEND_TIMEOUT).await;
-        match return_code(&reply.map_err(|error| error.to_string())?) {
+        match return_code(&reply?) {
             Ok(Errno::SLURM_SUCCESS) => Ok(()),
-            Ok(errno) => Err(format!("{name}: {errno}")),
-            Err(error) => Err(format!("{name}: {error}")),
+            Ok(errno) => Err(MpiError::NodeRefused { name: name.clone(), errno }),
+            Err(error) => Err(MpiError::NodeReply { name: name.clone(), source: error }),
         }
     }
 

@@ -12,8 +12,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+use super::error::MpiError;
+
 /// Maximum message size in bytes; enough for a fence of all nodes.
-const MESSAGE_BYTES_MAX: usize = 64 << 20;
+pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 /// Environment entries of each local task, or the startup error.
 pub(crate) type Ready = Result<Vec<Vec<String>>, String>;
@@ -79,15 +81,15 @@ pub async fn serve<R: AsyncRuntime, S: PmixServer>(
 /// The read failed, or the message is too large or invalid.
 pub(crate) async fn read<T: DeserializeOwned>(
     stream: &mut (impl AsyncRead + Unpin),
-) -> Result<T, String> {
-    let length = stream.read_u32().await.map_err(|error| error.to_string())?;
+) -> Result<T, MpiError> {
+    let length = stream.read_u32().await?;
     let length = usize::try_from(length).unwrap_or(usize::MAX);
     if length > MESSAGE_BYTES_MAX {
-        return Err(format!("message of {length} bytes exceeds the limit of {MESSAGE_BYTES_MAX}"));
+        return Err(MpiError::MessageTooLarge(length));
     }
     let mut bytes = vec![0; length];
-    stream.read_exact(&mut bytes).await.map_err(|error| error.to_string())?;
-    codec::decode(&bytes)
+    stream.read_exact(&mut bytes).await?;
+    codec::decode(&bytes).map_err(MpiError::Undecodable)
 }
 
 /// Writes a message.
@@ -97,10 +99,10 @@ pub(crate) async fn read<T: DeserializeOwned>(
 pub(crate) async fn write<T: Serialize + Sync>(
     stream: &mut (impl AsyncWrite + Unpin),
     message: &T,
-) -> Result<(), String> {
+) -> Result<(), MpiError> {
     let bytes = codec::encode(message);
-    let length = u32::try_from(bytes.len()).map_err(|error| error.to_string())?;
-    stream.write_u32(length).await.map_err(|error| error.to_string())?;
-    stream.write_all(&bytes).await.map_err(|error| error.to_string())?;
-    stream.flush().await.map_err(|error| error.to_string())
+    let length = u32::try_from(bytes.len())?;
+    stream.write_u32(length).await?;
+    stream.write_all(&bytes).await?;
+    Ok(stream.flush().await?)
 }

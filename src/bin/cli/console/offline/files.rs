@@ -10,6 +10,8 @@ use flurm_raft::Archive;
 use flurm_rt::{Env, Fs, OpenMode};
 use flurm_rt_tokio::Tokio;
 
+use super::error::OfflineError;
+
 const MARK_FILE: &str = "log-mark";
 const SEGMENT_PREFIX: &str = "log-";
 const SNAPSHOT_FILE: &str = "snapshot";
@@ -17,18 +19,16 @@ const SNAPSHOT_FILE: &str = "snapshot";
 const ATTEMPTS: usize = 4;
 
 /// Reads and validates the log and the snapshot.
-pub(super) fn archive(directory: &Path) -> Result<Archive, String> {
+pub(super) fn archive(directory: &Path) -> Result<Archive, OfflineError> {
     let attempt = || {
         let files = read_files(directory).map_err(|error| match error.kind() {
-            io::ErrorKind::PermissionDenied => {
-                format!("{error}; only SlurmUser and root can read it")
-            }
-            _ => error.to_string(),
+            io::ErrorKind::PermissionDenied => OfflineError::Forbidden(error),
+            _ => error.into(),
         })?;
         if files.keys().all(|name| name == MARK_FILE) {
             return Err(without_log(directory));
         }
-        Archive::read(&files)
+        Archive::read(&files).map_err(OfflineError::Damaged)
     };
     (1..ATTEMPTS).fold(attempt(), |result, _| result.or_else(|_| attempt()))
 }
@@ -63,23 +63,23 @@ fn names(directory: &Path) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-fn without_log(directory: &Path) -> String {
+fn without_log(directory: &Path) -> OfflineError {
     let inner = names(directory).unwrap_or_default().into_iter().map(|name| directory.join(name));
     let hint = match inner.into_iter().find(|inner| inner.join(MARK_FILE).is_file()) {
         Some(inner) => format!("try {}", inner.display()),
         None => String::from("give a controller's DataDir"),
     };
-    format!("it holds no Raft log; {hint}")
+    OfflineError::NoLog { hint }
 }
 
 /// Verifies a backup and decodes its state.
-pub(super) async fn backup(path: &Path) -> Result<(Header, Cluster), String> {
-    if !fs::metadata(path).map_err(|error| error.to_string())?.is_file() {
-        return Err(String::from("not a regular file; open a data directory with --data-dir"));
+pub(super) async fn backup(path: &Path) -> Result<(Header, Cluster), OfflineError> {
+    if !fs::metadata(path)?.is_file() {
+        return Err(OfflineError::NotAFile);
     }
     let env = Tokio::new();
-    let file = env.fs().open(path, OpenMode::Read).await.map_err(|error| error.to_string())?;
-    backup::read_state(&file).await
+    let file = env.fs().open(path, OpenMode::Read).await?;
+    backup::read_state(&file).await.map_err(OfflineError::Damaged)
 }
 
 /// Why the directory's controller has halted, if it has.

@@ -7,6 +7,7 @@ use flurm_model::{Applied, Command, Event, Reply};
 use flurm_raft::{Archive, Archived, ArchivedEntry};
 use serde::Serialize;
 
+use super::error::OfflineError;
 use super::replay::{self, State};
 
 /// Maximum effects listed for one entry.
@@ -27,7 +28,10 @@ pub(in crate::cli::console) struct LogRow {
 }
 
 /// Lists the retained entries within `indexes`.
-pub(super) fn rows(archive: &Archive, indexes: RangeInclusive<u64>) -> Result<Vec<LogRow>, String> {
+pub(super) fn rows(
+    archive: &Archive,
+    indexes: RangeInclusive<u64>,
+) -> Result<Vec<LogRow>, OfflineError> {
     let entries = archive.entries.iter().filter(|entry| indexes.contains(&entry.index));
     let mut rows: Vec<LogRow> = entries.map(|entry| row(archive, entry)).collect();
     let Some(last) = rows.last().map(|row| row.index) else { return Ok(rows) };
@@ -38,8 +42,8 @@ pub(super) fn rows(archive: &Archive, indexes: RangeInclusive<u64>) -> Result<Ve
     };
     let mut state = State::first(archive)?;
     let replayed = state.advance(archive, last, |index, applied| note(index, &|| effects(applied)));
-    if let Err(text) = replayed {
-        note(state.index.map_or(0, |last| last + 1), &|| text.clone());
+    if let Err(error) = replayed {
+        note(state.index.map_or(0, |last| last + 1), &|| error.to_string());
     }
     Ok(rows)
 }

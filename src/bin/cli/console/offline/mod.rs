@@ -1,5 +1,6 @@
 //! A backup or a data directory, queried with the controller's own code and root's view.
 
+pub(crate) mod error;
 mod files;
 mod log;
 mod replay;
@@ -14,13 +15,13 @@ use flurm_ctld::inspect::{self, Caller, Context, Query, QueryError, Reply};
 use flurm_raft::Archive;
 use serde::Serialize;
 
+use self::error::OfflineError;
 use super::command::Seek;
 pub(super) use log::LogRow;
 use replay::State;
 
 /// Entries that `log` lists if it is not given both ends.
 const LOG_ROWS: u64 = 20;
-const NO_LOG: &str = "a backup holds one state and no log; open a data directory with --data-dir";
 
 /// A past state of the cluster.
 pub(super) struct Offline {
@@ -65,14 +66,14 @@ fn committed(archive: &Archive) -> Option<u64> {
 }
 
 impl Offline {
-    pub(super) async fn backup(path: &Path) -> Result<Self, String> {
+    pub(super) async fn backup(path: &Path) -> Result<Self, OfflineError> {
         let (header, cluster) = files::backup(path).await?;
         let state = State::of(cluster, header.taken, None);
         Ok(Self { archive: None, state, estimates: OnceCell::new(), warnings: Vec::new() })
     }
 
     /// Opens a data directory at `index`, or else at the last entry that can be applied.
-    pub(super) async fn directory(path: &Path, index: Option<u64>) -> Result<Self, String> {
+    pub(super) async fn directory(path: &Path, index: Option<u64>) -> Result<Self, OfflineError> {
         let archive = files::archive(path)?;
         let halted = files::halt_reason(path).await;
         let mut warnings =
@@ -105,8 +106,11 @@ impl Offline {
     }
 
     /// Moves to another index. After an error the position is unchanged.
-    pub(super) fn seek(&mut self, seek: Seek) -> Result<(), String> {
-        let (archive, here) = (self.archive.as_ref().ok_or(NO_LOG)?, self.state.index.unwrap_or(0));
+    pub(super) fn seek(&mut self, seek: Seek) -> Result<(), OfflineError> {
+        let (archive, here) = (
+            self.archive.as_ref().ok_or(OfflineError::BackupHasNoLog)?,
+            self.state.index.unwrap_or(0),
+        );
         let index = match seek {
             Seek::To(index) => index,
             Seek::Forward(count) => here.saturating_add(count),
@@ -128,18 +132,24 @@ impl Offline {
     }
 
     /// Lists entries; by default those that lead to the current index.
-    pub(super) fn log(&self, from: Option<u64>, to: Option<u64>) -> Result<Vec<LogRow>, String> {
-        let (archive, here) = (self.archive.as_ref().ok_or(NO_LOG)?, self.state.index.unwrap_or(0));
+    pub(super) fn log(
+        &self,
+        from: Option<u64>,
+        to: Option<u64>,
+    ) -> Result<Vec<LogRow>, OfflineError> {
+        let (archive, here) = (
+            self.archive.as_ref().ok_or(OfflineError::BackupHasNoLog)?,
+            self.state.index.unwrap_or(0),
+        );
         let to = to.unwrap_or_else(|| from.map_or(here, |from| from.saturating_add(LOG_ROWS - 1)));
         let from = from.unwrap_or_else(|| here.saturating_sub(LOG_ROWS - 1));
         let rows = log::rows(archive, from..=to)?;
         match archive.entries.first().zip(archive.entries.last()) {
             _ if !rows.is_empty() => Ok(rows),
-            Some((first, last)) => Err(format!(
-                "no entries from {from} to {to}; the log has those from {} to {}",
-                first.index, last.index
-            )),
-            None => Err(String::from("the log has no entries beside its snapshot")),
+            Some((first, last)) => {
+                Err(OfflineError::NoEntries { from, to, first: first.index, last: last.index })
+            }
+            None => Err(OfflineError::OnlySnapshot),
         }
     }
 
@@ -164,7 +174,7 @@ impl Offline {
     }
 }
 
-fn check(archive: &Archive, index: u64) -> Result<u64, String> {
+fn check(archive: &Archive, index: u64) -> Result<u64, OfflineError> {
     let problem = match replay::entry(archive, index) {
         _ if replay::range(archive)?.contains(&index) => return Ok(index),
         Some(_) => format!("entry {index} precedes the snapshot, so only `log` can show it"),
@@ -173,11 +183,9 @@ fn check(archive: &Archive, index: u64) -> Result<u64, String> {
     Err(with_range(archive, &problem))
 }
 
-fn with_range(archive: &Archive, problem: &str) -> String {
+fn with_range(archive: &Archive, problem: &str) -> OfflineError {
     match replay::range(archive).map(RangeInclusive::into_inner) {
-        Ok((first, last)) => {
-            format!("{problem}; the directory has the states from {first} to {last}")
-        }
+        Ok((first, last)) => OfflineError::OutOfRange { problem: problem.to_owned(), first, last },
         Err(text) => text,
     }
 }

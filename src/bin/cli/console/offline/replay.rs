@@ -9,6 +9,8 @@ use flurm_host::controller::recovery::discarded_entries;
 use flurm_model::{Applied, Cluster, Command};
 use flurm_raft::{Archive, Archived, ArchivedEntry};
 
+use super::error::OfflineError;
+
 /// The state after a log entry.
 pub(super) struct State {
     pub(super) cluster: Cluster,
@@ -22,7 +24,7 @@ pub(super) struct State {
 
 /// The indexes whose states can be rebuilt. Entries before the snapshot are of use only while the
 /// log still begins at index 0.
-pub(super) fn range(archive: &Archive) -> Result<RangeInclusive<u64>, String> {
+pub(super) fn range(archive: &Archive) -> Result<RangeInclusive<u64>, OfflineError> {
     let covered = archive.snapshot.as_ref().map(|snapshot| snapshot.index);
     let (first, last) = (archive.entries.first(), archive.entries.last());
     let (first, last) = (first.map(|entry| entry.index), last.map(|entry| entry.index));
@@ -31,10 +33,8 @@ pub(super) fn range(archive: &Archive) -> Result<RangeInclusive<u64>, String> {
         (_, Some(covered)) if first <= Some(covered + 1) => {
             Ok(covered..=covered.max(last.unwrap_or(0)))
         }
-        (None, _) => Err(String::from("the log is empty")),
-        (Some(first), _) => {
-            Err(format!("the log begins at index {first}, and the snapshot before it is missing"))
-        }
+        (None, _) => Err(OfflineError::EmptyLog),
+        (Some(first), _) => Err(OfflineError::SnapshotMissing(first)),
     }
 }
 
@@ -44,14 +44,14 @@ pub(super) fn entry(archive: &Archive, index: u64) -> Option<&ArchivedEntry> {
 }
 
 /// Decodes an entry; `None` if it holds no command.
-pub(super) fn command(entry: &ArchivedEntry) -> Result<Option<Command>, String> {
+pub(super) fn command(entry: &ArchivedEntry) -> Result<Option<Command>, OfflineError> {
     let Archived::Command(bytes) = &entry.what else { return Ok(None) };
-    let failed = |error| format!("log entry {} cannot be decoded: {error}", entry.index);
+    let failed = |source| OfflineError::Undecodable { index: entry.index, source };
     Command::decode(bytes).map(Some).map_err(failed)
 }
 
-fn restore(bytes: &[u8]) -> Result<Cluster, String> {
-    Cluster::restore(bytes).map_err(|error| format!("the snapshot cannot be read: {error}"))
+fn restore(bytes: &[u8]) -> Result<Cluster, OfflineError> {
+    Cluster::restore(bytes).map_err(OfflineError::Snapshot)
 }
 
 impl State {
@@ -64,7 +64,7 @@ impl State {
     }
 
     /// The earliest state of `archive`.
-    pub(super) fn first(archive: &Archive) -> Result<Self, String> {
+    pub(super) fn first(archive: &Archive) -> Result<Self, OfflineError> {
         let start = *range(archive)?.start();
         let Some(snapshot) = archive.snapshot.as_ref().filter(|snapshot| snapshot.index == start)
         else {
@@ -88,14 +88,13 @@ impl State {
         archive: &Archive,
         index: u64,
         mut observe: impl FnMut(u64, &Applied),
-    ) -> Result<(), String> {
+    ) -> Result<(), OfflineError> {
         let discarded = discarded_entries(&archive.entries);
         for next in self.index.map_or(0, |last| last + 1)..=index {
-            let entry =
-                entry(archive, next).ok_or_else(|| format!("log entry {next} is missing"))?;
+            let entry = entry(archive, next).ok_or(OfflineError::EntryMissing(next))?;
             if let Some(command) = command(entry)?.filter(|_| !discarded.contains(&next)) {
                 let applied = contain(|| self.cluster.apply(&command))
-                    .map_err(|panic| format!("log entry {next} cannot be applied: {panic}"))?;
+                    .map_err(|panic| OfflineError::Apply { index: next, source: panic })?;
                 self.events.applied(next, &command, &applied.events, &self.cluster);
                 self.now = command.at().unwrap_or(self.now);
                 observe(next, &applied);

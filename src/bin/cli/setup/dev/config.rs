@@ -13,8 +13,10 @@ use flurm_rt_tokio::Tokio;
 
 use super::Shape;
 use super::directory::Directory;
+use super::error::DevError;
 use crate::cli::setup::files::{self, PUBLIC};
 use crate::conf_files;
+use crate::conf_files::InvalidConf;
 
 const CONTROLLERS_DEFAULT: u8 = 1;
 const NODES_DEFAULT: u8 = 2;
@@ -29,7 +31,7 @@ pub(super) struct Config {
 }
 
 /// Writes the files of a new cluster for `user`.
-pub(super) fn create(dir: &Directory, shape: Shape, user: &str) -> Result<(), String> {
+pub(super) fn create(dir: &Directory, shape: Shape, user: &str) -> Result<(), DevError> {
     let path = dir.path();
     files::write_key(&path.join("munge.key"))?;
     files::write_key(&path.join("jwt.key"))?;
@@ -38,7 +40,7 @@ pub(super) fn create(dir: &Directory, shape: Shape, user: &str) -> Result<(), St
         format!("AccountingStorage=embedded\nDashboard=yes\nRunDir={}/run\n", path.display());
     files::write(&path.join("flurm.conf"), flurm.as_bytes(), PUBLIC)?;
     // Last, because its presence marks the configuration as complete.
-    files::write(&dir.slurm_conf(), slurm_conf(dir, shape, user).as_bytes(), PUBLIC)
+    Ok(files::write(&dir.slurm_conf(), slurm_conf(dir, shape, user).as_bytes(), PUBLIC)?)
 }
 
 fn slurm_conf(dir: &Directory, shape: Shape, user: &str) -> String {
@@ -96,7 +98,7 @@ PartitionName=main Nodes=ALL Default=YES MaxTime=INFINITE State=UP
 }
 
 /// Writes ports.conf with random ports. The Raft port follows from `SlurmctldPort`.
-fn draw_ports(dir: &Directory) -> Result<(), String> {
+fn draw_ports(dir: &Directory) -> Result<(), DevError> {
     let mut random = [0; 2];
     Tokio::new().random(&mut random);
     let first = PORTS.start + u16::from_ne_bytes(random) % (PORTS.end - PORTS.start);
@@ -106,24 +108,24 @@ fn draw_ports(dir: &Directory) -> Result<(), String> {
         first + 1,
         first + 2
     );
-    files::write(&dir.path().join("ports.conf"), text.as_bytes(), PUBLIC)
+    Ok(files::write(&dir.path().join("ports.conf"), text.as_bytes(), PUBLIC)?)
 }
 
 impl Config {
-    pub(super) fn read(dir: &Directory) -> Result<Self, String> {
+    pub(super) fn read(dir: &Directory) -> Result<Self, DevError> {
         let path = dir.slurm_conf();
-        let conf = conf_files::slurm_conf(&path).map_err(|found| conf_files::errors(&found))?;
-        let flurm = conf_files::flurm_conf(&path, &conf).map_err(|it| conf_files::errors(&it))?;
+        let conf = conf_files::slurm_conf(&path).map_err(InvalidConf::from)?;
+        let flurm = conf_files::flurm_conf(&path, &conf).map_err(InvalidConf::from)?;
         Ok(Self { conf, flurm })
     }
 
     /// Moves a stopped cluster to other ports until all are free.
-    pub(super) fn with_free_ports(mut self, dir: &Directory) -> Result<Self, String> {
+    pub(super) fn with_free_ports(mut self, dir: &Directory) -> Result<Self, DevError> {
         let mut tries = 0;
         while let Err(text) = self.check_ports() {
             tries += 1;
             if tries > PORT_TRIES_MAX {
-                return Err(format!("{text}; check the addresses and ports in slurm.conf"));
+                return Err(DevError::NoFreePorts(Box::new(text)));
             }
             draw_ports(dir)?;
             self = Self::read(dir)?;
@@ -131,7 +133,7 @@ impl Config {
         Ok(self)
     }
 
-    fn check_ports(&self) -> Result<(), String> {
+    fn check_ports(&self) -> Result<(), DevError> {
         let Self { conf, flurm } = self;
         let ports = [conf.slurmctld_ports.first, storage_port(conf)];
         let controllers = conf.controllers.iter().flat_map(|it| ports.map(|port| (&it.addr, port)));
@@ -139,12 +141,12 @@ impl Config {
         let nodes = conf.nodes.iter().map(|node| (&node.addr, node.port));
         controllers.chain(peers).chain(nodes).try_for_each(|(host, port)| {
             let bound = TcpListener::bind((host.as_str(), port));
-            bound.map(drop).map_err(|error| format!("could not listen on {host}:{port}: {error}"))
+            bound.map(drop).map_err(|source| DevError::Listen { host: host.clone(), port, source })
         })
     }
 
     /// Refuses options that contradict the existing cluster.
-    pub(super) fn check_shape(&self, dir: &Directory, shape: Shape) -> Result<(), String> {
+    pub(super) fn check_shape(&self, dir: &Directory, shape: Shape) -> Result<(), DevError> {
         let (conf, node) = (&self.conf, self.conf.nodes.first());
         let options = [
             ("controllers", shape.controllers.map(u64::from), conf.controllers.len() as u64),
@@ -157,11 +159,11 @@ impl Config {
             .find(|(_, requested, has)| requested.is_some_and(|requested| requested != *has))
         {
             None => Ok(()),
-            Some((option, _, has)) => Err(format!(
-                "the cluster in {} has --{option} {has}; edit its slurm.conf, or create another \
-                 cluster with --dir",
-                dir.path().display()
-            )),
+            Some((option, _, has)) => Err(DevError::OtherSize {
+                dir: dir.path().to_path_buf(),
+                option: (*option).to_owned(),
+                has: *has,
+            }),
         }
     }
 }

@@ -7,6 +7,7 @@ use flurm_wire::Message;
 use flurm_wire::messages::{TokenRequest, TokenResponse};
 
 use super::directory::Directory;
+use super::error::DevError;
 
 const LIFESPAN_HOURS: u32 = 8;
 
@@ -22,11 +23,14 @@ pub(super) async fn announce(dir: &Directory, conf: &Conf, caller: &Caller) {
     }
 }
 
-async fn token(dir: &Directory, caller: &Caller) -> Result<String, String> {
+async fn token(dir: &Directory, caller: &Caller) -> Result<String, DevError> {
     let request = TokenRequest { lifespan: LIFESPAN_HOURS * 3_600, username: None };
     let request = Message::RequestAuthToken(request);
-    match inquiry::ask(Tokio::new(), &dir.slurm_conf(), caller, &request).await? {
+    match inquiry::ask(Tokio::new(), &dir.slurm_conf(), caller, &request)
+        .await
+        .map_err(DevError::Client)?
+    {
         Message::ResponseAuthToken(TokenResponse { token: Some(token) }) => Ok(token),
-        _ => Err("the controller refused to issue one".to_owned()),
+        _ => Err(DevError::TokenRefused),
     }
 }

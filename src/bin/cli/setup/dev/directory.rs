@@ -7,6 +7,7 @@ use std::path::{Component, Path, PathBuf};
 
 use flurm_base::fnv1a;
 
+use super::error::DevError;
 use crate::cli::setup::files;
 use crate::daemon::startup::{own_gid, own_uid};
 
@@ -15,9 +16,9 @@ const MARKER: &str = ".flurm-dev";
 /// Root's default directory. Other users cannot reach one in root's home.
 const ROOT_DEFAULT: &str = "/var/lib/flurm-dev";
 /// Maximum length of the path of a Unix socket (unix(7)).
-const SOCKET_PATH_MAX: usize = 107;
+pub(super) const SOCKET_PATH_MAX: usize = 107;
 const STICKY: u32 = 0o1000;
-const REMEDY: &str = "choose another directory with --dir";
+pub(super) const REMEDY: &str = "choose another directory with --dir";
 
 /// The canonical path of a cluster's directory, which need not exist.
 #[derive(Debug)]
@@ -30,7 +31,7 @@ pub(super) struct Lock {
 
 impl Directory {
     /// Resolves `--dir`, or the default.
-    pub(super) fn locate(given: Option<PathBuf>) -> Result<Self, String> {
+    pub(super) fn locate(given: Option<PathBuf>) -> Result<Self, DevError> {
         let variable = |name| std::env::var_os(name).map(PathBuf::from).filter(|it| it.has_root());
         let state =
             variable("XDG_STATE_HOME").or(variable("HOME").map(|it| it.join(".local/state")));
@@ -38,10 +39,11 @@ impl Directory {
             (Some(path), _) => path,
             (None, _) if own_uid() == 0 => ROOT_DEFAULT.into(),
             (None, Some(state)) => state.join("flurm/dev"),
-            (None, None) => return Err("HOME is not set; name a directory with --dir".to_owned()),
+            (None, None) => return Err(DevError::NoHome),
         };
         let absolute = std::path::absolute(&path);
-        let absolute = absolute.map_err(|error| format!("{}: {error}", path.display()))?;
+        let absolute =
+            absolute.map_err(|source| DevError::File { path: path.to_path_buf(), source })?;
         let mut canonical = PathBuf::new();
         for part in absolute.components() {
             if part == Component::ParentDir {
@@ -78,18 +80,18 @@ impl Directory {
     }
 
     /// Creates the directory if necessary, and locks it.
-    pub(super) fn create(&self) -> Result<Lock, String> {
+    pub(super) fn create(&self) -> Result<Lock, DevError> {
         self.check_name()?;
         self.check_ancestors()?;
         // Without root, this mode keeps other users from munged, and so from every daemon.
         let mode = if own_uid() == 0 { 0o755 } else { 0o700 };
-        files::create_dir(&self.0, mode).map_err(|text| format!("{text}; {REMEDY}"))?;
+        files::create_dir(&self.0, mode).map_err(DevError::Create)?;
         self.check_owner()?;
         let (marker, shown) = (self.0.join(MARKER), self.0.display());
-        let failed = |error: std::io::Error| format!("{shown}: {error}");
+        let failed = |source| DevError::Directory { dir: self.0.to_path_buf(), source };
         let is_empty = fs::read_dir(&self.0).map_err(failed)?.next().is_none();
         if !is_empty && !files::exists(&marker) {
-            return Err(format!("{shown} is not empty and holds no local cluster; {REMEDY}"));
+            return Err(DevError::NotEmpty(self.0.to_path_buf()));
         }
         fs::set_permissions(&self.0, fs::Permissions::from_mode(mode)).map_err(failed)?;
         let mut options = OpenOptions::new();
@@ -102,13 +104,13 @@ impl Directory {
             writeln!(file, "{shown}").map_err(failed)?;
         } else if Path::new(origin.trim_end()) != self.0 {
             let origin = origin.trim_end();
-            return Err(format!("the cluster in {shown} was created in {origin}; move it back"));
+            return Err(DevError::Moved { dir: self.0.to_path_buf(), origin: origin.to_owned() });
         }
         Ok(Lock { _marker: file })
     }
 
     /// Locks the directory; `None` if it holds no cluster.
-    pub(super) fn open(&self) -> Result<Option<Lock>, String> {
+    pub(super) fn open(&self) -> Result<Option<Lock>, DevError> {
         let marker = self.0.join(MARKER);
         if self.0.exists() {
             self.check_owner()?;
@@ -116,52 +118,52 @@ impl Directory {
         if !files::exists(&marker) {
             return Ok(None);
         }
-        let failed = |error: std::io::Error| format!("{}: {error}", marker.display());
+        let failed = |source| DevError::File { path: marker.to_path_buf(), source };
         let file = OpenOptions::new().write(true).open(&marker).map_err(failed)?;
         file.lock().map_err(failed)?;
         Ok(Some(Lock { _marker: file }))
     }
 
     /// The path appears unquoted in slurm.conf, in lists of options and in a shell command.
-    fn check_name(&self) -> Result<(), String> {
+    fn check_name(&self) -> Result<(), DevError> {
         let text = self.0.to_string_lossy();
         if let Some(bad) = text.chars().find(|c| !c.is_alphanumeric() && !"/._-+@".contains(*c)) {
-            return Err(format!("slurm.conf cannot hold the {bad:?} in {text:?}; {REMEDY}"));
+            return Err(DevError::InvalidCharacter { bad, path: text.to_string() });
         }
         let socket = self.munge_socket();
         match socket.as_os_str().len() {
-            length if length > SOCKET_PATH_MAX => Err(format!(
-                "the socket path {} has {length} bytes, and Linux allows {SOCKET_PATH_MAX}; choose \
-                 a shorter directory with --dir",
-                socket.display()
-            )),
+            length if length > SOCKET_PATH_MAX => {
+                Err(DevError::SocketPathTooLong { socket: socket.to_path_buf(), length })
+            }
             _ => Ok(()),
         }
     }
 
-    fn check_owner(&self) -> Result<(), String> {
-        let shown = self.0.display();
-        match self.0.metadata().map_err(|error| format!("{shown}: {error}"))?.uid() {
+    fn check_owner(&self) -> Result<(), DevError> {
+        match self
+            .0
+            .metadata()
+            .map_err(|source| DevError::Directory { dir: self.0.to_path_buf(), source })?
+            .uid()
+        {
             uid if uid == own_uid() => Ok(()),
-            uid => Err(format!("{shown} belongs to uid {uid}; run this as that user, or {REMEDY}")),
+            uid => Err(DevError::ForeignOwner { dir: self.0.to_path_buf(), uid }),
         }
     }
 
     /// Refuses a parent directory that another user can write to. That user could replace the
     /// configuration, and so run programs as the caller.
-    fn check_ancestors(&self) -> Result<(), String> {
+    fn check_ancestors(&self) -> Result<(), DevError> {
         for dir in self.0.ancestors().skip(1) {
             let Ok(found) = dir.metadata() else { continue };
             let shared_bits = if found.gid() == own_gid() { 0o002 } else { 0o022 };
             let is_shared = found.mode() & shared_bits != 0 && found.mode() & STICKY == 0;
             if is_shared || ![0, own_uid()].contains(&found.uid()) {
-                return Err(format!(
-                    "another user can modify {} (owner {}, mode {:04o}), and could take the \
-                     cluster over; {REMEDY}",
-                    dir.display(),
-                    found.uid(),
-                    found.mode() & 0o7777
-                ));
+                return Err(DevError::SharedAncestor {
+                    dir: dir.to_path_buf(),
+                    uid: found.uid(),
+                    mode: found.mode() & 0o7777,
+                });
             }
         }
         Ok(())

@@ -3,6 +3,7 @@
 mod config;
 mod dashboard;
 mod directory;
+pub(crate) mod error;
 mod members;
 mod start;
 mod stop;
@@ -11,6 +12,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use self::directory::Directory;
+use self::error::DevError;
 use super::hardware::NodeSize;
 
 /// The subcommands of `flurm dev`.
@@ -66,7 +68,7 @@ pub(in crate::cli) struct Shape {
 
 impl Command {
     /// Runs the subcommand.
-    pub(in crate::cli) fn run(self) -> Result<ExitCode, String> {
+    pub(in crate::cli) fn run(self) -> Result<ExitCode, DevError> {
         match self {
             Self::Up { location, shape } => {
                 let dir = Directory::locate(location.dir)?;

@@ -15,6 +15,7 @@ use flurm_rt_tokio::{Tokio, Users};
 
 use super::config::{self, Config};
 use super::directory::Directory;
+use super::error::DevError;
 use super::members::{self, Role};
 use super::{Shape, dashboard, stop};
 use crate::cli::setup::files;
@@ -39,7 +40,7 @@ struct Programs {
 }
 
 /// Creates the cluster if necessary, starts its missing daemons and waits until all are ready.
-pub(super) async fn up(dir: &Directory, shape: Shape) -> Result<(), String> {
+pub(super) async fn up(dir: &Directory, shape: Shape) -> Result<(), DevError> {
     let programs = Programs::find()?;
     let user = user_name().await?;
     let _lock = dir.create()?;
@@ -80,18 +81,17 @@ fn caller() -> Caller {
     Caller { own, jwt: None, sockets: Vec::new() }
 }
 
-async fn user_name() -> Result<String, String> {
+async fn user_name() -> Result<String, DevError> {
     let uid = own_uid();
     let user =
-        Users.user_alone(uid).await.map_err(|it| format!("could not look up uid {uid}: {it}"))?;
-    let missing =
-        || format!("uid {uid} has no user name, which Slurm needs; add it to /etc/passwd");
+        Users.user_alone(uid).await.map_err(|source| DevError::UserLookup { uid, source })?;
+    let missing = || DevError::NoUserName(uid);
     user.map(|user| user.name).ok_or_else(missing)
 }
 
 impl Programs {
     /// Prefers the programs that were installed with this one.
-    fn find() -> Result<Self, String> {
+    fn find() -> Result<Self, DevError> {
         let own = std::env::current_exe().unwrap_or_default();
         let mut dirs = vec![own.with_file_name("")];
         dirs.extend(own.ancestors().nth(2).map(|prefix| prefix.join("sbin")));
@@ -100,7 +100,10 @@ impl Programs {
         dirs.retain(|dir| dir.has_root());
         let find = |name: &str, remedy: &str| {
             let found = dirs.iter().map(|dir| dir.join(name)).find(|path| path.is_file());
-            found.ok_or_else(|| format!("{name} is not in PATH or /usr/sbin; {remedy}"))
+            found.ok_or_else(|| DevError::ProgramMissing {
+                name: name.to_owned(),
+                remedy: remedy.to_owned(),
+            })
         };
         Ok(Self {
             munged: find("munged", "install the package munge, which need not be running")?,
@@ -127,7 +130,7 @@ fn start_missing(
     conf: &Conf,
     programs: &Programs,
     running: &[Role],
-) -> Result<(), String> {
+) -> Result<(), DevError> {
     if !running.contains(&Role::Munged) {
         wait_until_detached(dir, "munged", spawn(dir, "munged", programs.munged(dir))?)?;
     }
@@ -151,9 +154,9 @@ fn start_missing(
 }
 
 /// Starts a daemon, which detaches by itself. Until then its errors go to its log.
-fn spawn(dir: &Directory, name: &str, mut command: Command) -> Result<Child, String> {
+fn spawn(dir: &Directory, name: &str, mut command: Command) -> Result<Child, DevError> {
     let log = OpenOptions::new().create(true).append(true).mode(0o600).open(dir.log(name));
-    let log = log.map_err(|error| format!("{}: {error}", dir.log(name).display()))?;
+    let log = log.map_err(|source| DevError::File { path: dir.log(name), source })?;
     for (variable, _) in std::env::vars_os() {
         if FOREIGN_VARIABLES.iter().any(|it| variable.to_string_lossy().starts_with(it)) {
             command.env_remove(variable);
@@ -161,20 +164,21 @@ fn spawn(dir: &Directory, name: &str, mut command: Command) -> Result<Child, Str
     }
     command.current_dir("/").stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
     let program = command.get_program().display().to_string();
-    command.spawn().map_err(|error| format!("could not run {program}: {error}"))
+    command.spawn().map_err(|source| DevError::Run { program: program.clone(), source })
 }
 
-fn wait_until_detached(dir: &Directory, name: &str, mut child: Child) -> Result<(), String> {
+fn wait_until_detached(dir: &Directory, name: &str, mut child: Child) -> Result<(), DevError> {
     match child.wait() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(with_log(dir, name, &format!("did not start ({status})"))),
-        Err(error) => Err(format!("could not wait for {name}: {error}")),
+        Err(error) => Err(DevError::Wait { name: name.to_owned(), source: error }),
     }
 }
 
 /// Waits until every controller has a quorum and serves accounting, and every node has registered.
-async fn wait_until_ready(dir: &Directory, conf: &Conf) -> Result<(), String> {
-    let client = Client::new(Tokio::new(), &dir.slurm_conf(), caller()).await?;
+async fn wait_until_ready(dir: &Directory, conf: &Conf) -> Result<(), DevError> {
+    let client =
+        Client::new(Tokio::new(), &dir.slurm_conf(), caller()).await.map_err(DevError::Client)?;
     let nodes = conf.nodes.iter().map(|node| {
         let endpoint =
             Endpoint { name: node.name.clone(), host: node.addr.clone(), port: node.port };
@@ -197,24 +201,29 @@ async fn wait_until_ready(dir: &Directory, conf: &Conf) -> Result<(), String> {
     Ok(())
 }
 
-async fn is_ready(client: &Client<Tokio>, conf: &Conf, daemon: &Endpoint) -> Result<(), String> {
+async fn is_ready(client: &Client<Tokio>, conf: &Conf, daemon: &Endpoint) -> Result<(), DevError> {
     let info = client.call::<DaemonInfo>(daemon, &Request::Daemon, CALL_MAX).await;
-    if !info.map_err(|error| error.to_string())?.is_ready {
-        return Err("no leader".to_owned());
+    if !info?.is_ready {
+        return Err(DevError::NoLeader);
     }
     if daemon.host == conf.text("AccountingStorageHost") {
         let port = flurm_ctld::accounting::storage_port(conf);
         let connected = std::net::TcpStream::connect((daemon.host.as_str(), port));
-        connected.map_err(|error| format!("accounting: {error}"))?;
+        connected.map_err(DevError::Accounting)?;
     }
     Ok(())
 }
 
 /// Formats a daemon's failure with the end of its log.
-fn with_log(dir: &Directory, name: &str, failure: &str) -> String {
+fn with_log(dir: &Directory, name: &str, failure: &str) -> DevError {
     let bytes = fs::read(dir.log(name)).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     let lines: Vec<&str> = text.lines().collect();
     let tail = lines[lines.len().saturating_sub(LOG_TAIL)..].join("\n  ");
-    format!("{name} {failure}; {} ends with:\n  {tail}", dir.log(name).display())
+    DevError::Daemon {
+        name: name.to_owned(),
+        failure: failure.to_owned(),
+        log: dir.log(name),
+        tail,
+    }
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use super::directory::Directory;
+use super::error::DevError;
 use super::members::{self, Role};
 use crate::cli::setup::processes::Process;
 
@@ -20,19 +21,19 @@ const POLL_PAUSE: Duration = Duration::from_millis(20);
 const CGROUP_DEPTH_MAX: u32 = 10;
 
 /// Stops the cluster in `dir`, even if the directory has been removed.
-pub(super) fn down(dir: &Directory) -> Result<(), String> {
+pub(super) fn down(dir: &Directory) -> Result<(), DevError> {
     let lock = dir.open()?;
     let shown = dir.path().display();
     match (stop_all(dir)?, lock) {
         (true, _) => eprintln!("Stopped the cluster in {shown}."),
         (false, Some(_)) => eprintln!("The cluster in {shown} is not running."),
-        (false, None) => return Err(format!("no local cluster in {shown}; select one with --dir")),
+        (false, None) => return Err(DevError::NoCluster(dir.path().to_path_buf())),
     }
     Ok(())
 }
 
 /// Ends every process of the cluster. Returns whether there were any.
-pub(super) fn stop_all(dir: &Directory) -> Result<bool, String> {
+pub(super) fn stop_all(dir: &Directory) -> Result<bool, DevError> {
     // Orphans are recognized only while their ancestors live, so remember every process.
     let mut known = members::find(dir);
     if known.is_empty() {
@@ -59,10 +60,7 @@ pub(super) fn stop_all(dir: &Directory) -> Result<bool, String> {
         std::thread::sleep(POLL_PAUSE);
     }
     let pids: Vec<String> = known.iter().map(|(_, process)| process.pid.to_string()).collect();
-    Err(format!(
-        "processes {} survived SIGKILL; they belong to another user or wait for a file system",
-        pids.join(", ")
-    ))
+    Err(DevError::Survivors(pids.join(", ")))
 }
 
 /// Sends SIGTERM to the processes with a role, and waits for them for at most [`GRACE`].

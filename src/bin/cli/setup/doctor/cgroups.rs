@@ -7,8 +7,10 @@ use std::path::Path;
 use flurm_conf::CgroupConf;
 
 use super::report::Section;
+use super::site::SiteError;
 use super::site::{Kind, Site};
 use crate::conf_files;
+use crate::conf_files::InvalidConf;
 
 /// The cgroup file systems of this host.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -98,14 +100,14 @@ pub(super) fn check(site: &Site, out: &mut Section<'_>) {
 }
 
 /// The constraints that are switched on, each with its controller.
-fn needed(site: &Site) -> Result<Vec<(&'static str, &'static str)>, String> {
+fn needed(site: &Site) -> Result<Vec<(&'static str, &'static str)>, SiteError> {
     let path = site.path.with_file_name("cgroup.conf");
     let has_plugin = site.conf.task_plugins.iter().any(|name| name.ends_with("cgroup"));
     if !has_plugin || !conf_files::is_present(&path) {
         return Ok(Vec::new());
     }
     let conf = CgroupConf::parse(&conf_files::load, &path.to_string_lossy());
-    let conf = conf.map_err(|found| conf_files::errors(&found))?;
+    let conf = conf.map_err(InvalidConf::from)?;
     let all = [
         (conf.constrain_cores, "ConstrainCores", "cpuset"),
         (conf.constrain_ram, "ConstrainRAMSpace", "memory"),

@@ -17,10 +17,11 @@ use std::process::ExitCode;
 use self::report::{Check, Report};
 use self::site::Site;
 use self::survey::Survey;
+use super::error::SetupError;
 
 /// Prints the findings, and fails if one is a failure.
-pub(in crate::cli) fn run(conf: &Path, json: bool) -> Result<ExitCode, String> {
-    let report = super::block_on(async { Ok(examine(conf).await) })?;
+pub(in crate::cli) fn run(conf: &Path, json: bool) -> Result<ExitCode, SetupError> {
+    let report = super::block_on(async { Ok::<_, SetupError>(examine(conf).await) })?;
     match json {
         true => println!("{:#}", report.json()),
         false => print!("{}", report.text()),

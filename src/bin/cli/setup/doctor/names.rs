@@ -9,10 +9,10 @@ use super::report::Section;
 use super::site::{Daemon, Site, is_own_address};
 
 pub(super) fn check(site: &Site, out: &mut Section<'_>) {
-    let mut unresolved: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut unresolved: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (host, found) in &site.addresses {
         if let Err(cause) = found {
-            unresolved.entry(cause).or_default().push(host);
+            unresolved.entry(cause.to_string()).or_default().push(host);
         }
     }
     for (cause, hosts) in unresolved {

@@ -1,6 +1,7 @@
 //! The configuration, the daemons that it names, and which of them belong on this host.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,9 +15,31 @@ use flurm_rt_tokio::{Tokio, Users};
 use super::report::Section;
 use super::survey::concurrently;
 use crate::conf_files;
+use crate::conf_files::InvalidConf;
 
 /// Timeout for one lookup of a host or user.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);
+
+/// Why the configuration or a host's address is not known.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SiteError {
+    #[error("{path}: {source}")]
+    Missing { path: PathBuf, source: io::Error },
+    #[error("no answer within {LOOKUP_MAX:?}")]
+    LookupTimeout,
+    #[error("no address")]
+    NoAddress,
+    #[error(transparent)]
+    InvalidConf(#[from] InvalidConf),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl From<SiteError> for String {
+    fn from(error: SiteError) -> Self {
+        error.to_string()
+    }
+}
 
 /// The kinds of daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +66,7 @@ pub(super) struct Site {
     /// The controllers, then the nodes that are expected to exist.
     pub(super) daemons: Vec<Daemon>,
     /// The address of each configured host. Hosts for which there was no time are missing.
-    pub(super) addresses: BTreeMap<String, Result<IpAddr, String>>,
+    pub(super) addresses: BTreeMap<String, Result<IpAddr, SiteError>>,
     /// The account of SlurmUser, if this host knows it.
     pub(super) slurm_user: Option<User>,
     /// The account of SlurmdUser.
@@ -82,10 +105,11 @@ pub(super) fn is_own_address(ip: IpAddr) -> bool {
 
 impl Site {
     /// Reads the configuration and resolves its names.
-    pub(super) async fn load(path: &Path) -> Result<Self, String> {
-        path.metadata().map_err(|error| format!("{}: {error}", path.display()))?;
-        let conf = conf_files::slurm_conf(path).map_err(|found| conf_files::errors(&found))?;
-        let flurm = conf_files::flurm_conf(path, &conf).map_err(|it| conf_files::errors(&it))?;
+    pub(super) async fn load(path: &Path) -> Result<Self, SiteError> {
+        path.metadata()
+            .map_err(|source| SiteError::Missing { path: path.to_path_buf(), source })?;
+        let conf = conf_files::slurm_conf(path).map_err(InvalidConf::from)?;
+        let flurm = conf_files::flurm_conf(path, &conf).map_err(InvalidConf::from)?;
         let user = async |name: &str| {
             tokio::time::timeout(LOOKUP_MAX, Users.user_by_name(name)).await.ok()?.ok()?
         };
@@ -189,11 +213,10 @@ impl Site {
 }
 
 /// Chooses among a name's addresses as the daemons do.
-async fn resolve(host: &str, has_ipv6: bool) -> Result<IpAddr, String> {
+async fn resolve(host: &str, has_ipv6: bool) -> Result<IpAddr, SiteError> {
     let env = Tokio::new();
     let found = tokio::time::timeout(LOOKUP_MAX, env.net().resolve(host, 0)).await;
-    let found = found.map_err(|_| format!("no answer within {LOOKUP_MAX:?}"))?;
-    let found = found.map_err(|error| error.to_string())?;
+    let found = found.map_err(|_| SiteError::LookupTimeout)??;
     let chosen = found.iter().find(|addr| has_ipv6 || addr.is_ipv4()).or(found.first());
-    chosen.map(|addr| addr.ip()).ok_or_else(|| "no address".to_owned())
+    chosen.map(|addr| addr.ip()).ok_or(SiteError::NoAddress)
 }

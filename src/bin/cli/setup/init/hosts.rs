@@ -5,6 +5,8 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use flurm_base::Hostlist;
 
+use super::error::InitError;
+
 /// Distinct hosts in the given order; at least one.
 #[derive(Debug)]
 pub(super) struct Hosts {
@@ -16,26 +18,32 @@ pub(super) struct Hosts {
 
 impl Hosts {
     /// Parses the values of `--KINDs` and `--KIND-addrs`. A qualified name is also the address.
-    pub(super) fn parse(kind: &str, names: &str, addrs: Option<&str>) -> Result<Self, String> {
+    pub(super) fn parse(kind: &str, names: &str, addrs: Option<&str>) -> Result<Self, InitError> {
         let (names_option, addrs_option) = (format!("--{kind}s"), format!("--{kind}-addrs"));
         let given = expand(&names_option, names)?;
         if let Some(address) = given.iter().find(|name| name.parse::<IpAddr>().is_ok()) {
-            return Err(format!(
-                "{names_option}: {address} is an address; give the names that `hostname -s` \
-                 prints, and the addresses with {addrs_option}"
-            ));
+            return Err(InitError::AddressAsName {
+                names_option: names_option.clone(),
+                address: address.clone(),
+                addrs_option: addrs_option.clone(),
+            });
         }
         let short = |name: &String| name.split('.').next().unwrap_or(name).to_owned();
         let names: Vec<String> = given.iter().map(short).collect();
         let addrs = addrs.map_or(Ok(given), |addrs| expand(&addrs_option, addrs))?;
         if addrs.len() != names.len() {
             let (addrs, names) = (addrs.len(), names.len());
-            return Err(format!("{addrs_option} has {addrs} entries, and {names_option} {names}"));
+            return Err(InitError::CountMismatch {
+                addrs_option: addrs_option.clone(),
+                addrs,
+                names_option: names_option.clone(),
+                names,
+            });
         }
         for (option, list) in [(&names_option, &names), (&addrs_option, &addrs)] {
             let mut seen = BTreeSet::new();
             if let Some(twice) = list.iter().find(|one| !seen.insert(*one)) {
-                return Err(format!("{option} lists {twice} twice"));
+                return Err(InitError::Duplicate { option: option.clone(), host: twice.clone() });
             }
         }
         Ok(Self { names, addrs })
@@ -72,8 +80,9 @@ fn expression(hosts: &[String]) -> String {
     if fits { list.to_string() } else { hosts.join(",") }
 }
 
-fn expand(option: &str, expression: &str) -> Result<Vec<String>, String> {
-    let list = Hostlist::parse(expression).map_err(|error| format!("{option}: {error}"))?;
+fn expand(option: &str, expression: &str) -> Result<Vec<String>, InitError> {
+    let list = Hostlist::parse(expression)
+        .map_err(|source| InitError::Hostlist { option: option.to_owned(), source })?;
     let hosts: Vec<String> = list.iter().collect();
     let is_valid = |host: &String| {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
@@ -82,8 +91,8 @@ fn expand(option: &str, expression: &str) -> Result<Vec<String>, String> {
         is_name && host.chars().all(is_plain) || host.parse::<IpAddr>().is_ok()
     };
     match hosts.iter().find(|host| !is_valid(host)) {
-        Some(host) => Err(format!("{option}: {host:?} is not a valid host name")),
-        None if hosts.is_empty() => Err(format!("{option} names no host")),
+        Some(host) => Err(InitError::HostName { option: option.to_owned(), host: host.clone() }),
+        None if hosts.is_empty() => Err(InitError::NoHosts(option.to_owned())),
         None => Ok(hosts),
     }
 }

@@ -1,5 +1,6 @@
 //! `flurm init`: writes the configuration and the key of a new cluster.
 
+pub(crate) mod error;
 mod hosts;
 mod text;
 
@@ -9,10 +10,10 @@ use std::process::ExitCode;
 use flurm_rt::Ident;
 use flurm_rt_tokio::Users;
 
+use self::error::InitError;
 use self::hosts::Hosts;
 use super::files::{self, PUBLIC};
 use super::hardware::NodeSize;
-use crate::conf_files;
 use crate::daemon::startup::own_uid;
 
 /// Maximum length of `ClusterName` with accounting (slurm.conf(5)).
@@ -61,19 +62,19 @@ pub(in crate::cli) struct Options {
     force: bool,
 }
 
-fn cluster_name(text: &str) -> Result<String, String> {
+fn cluster_name(text: &str) -> Result<String, InitError> {
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-".contains(c);
     match text.chars().all(is_plain) && (1..=CLUSTER_NAME_MAX).contains(&text.len()) {
         true => Ok(text.to_owned()),
-        false => Err(format!("use 1 to {CLUSTER_NAME_MAX} lowercase letters, digits, _ and -")),
+        false => Err(InitError::ClusterName),
     }
 }
 
-fn user_name(text: &str) -> Result<String, String> {
+fn user_name(text: &str) -> Result<String, InitError> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-.@".contains(c);
     match text.chars().all(is_plain) && !text.is_empty() {
         true => Ok(text.to_owned()),
-        false => Err("not a user name".to_owned()),
+        false => Err(InitError::UserName),
     }
 }
 
@@ -87,15 +88,15 @@ impl Auth {
 }
 
 /// Writes the files beside `conf`, or in `--dir`, and prints the next steps.
-pub(in crate::cli) fn run(conf: &Path, options: &Options) -> Result<ExitCode, String> {
+pub(in crate::cli) fn run(conf: &Path, options: &Options) -> Result<ExitCode, InitError> {
     let controllers =
         Hosts::parse("controller", &options.controllers, options.controller_addrs.as_deref())?;
     let nodes = Hosts::parse("node", &options.nodes, options.node_addrs.as_deref())?;
     let conf = options.dir.as_ref().map_or_else(|| conf.to_owned(), |dir| dir.join("slurm.conf"));
-    let conf = std::path::absolute(&conf).map_err(|error| format!("--dir: {error}"))?;
+    let conf = std::path::absolute(&conf).map_err(InitError::Dir)?;
     let slurm_conf = text::slurm_conf(options, &controllers, &nodes);
     let parsed = flurm_conf::parse(&|_| Ok(slurm_conf.clone()), "slurm.conf");
-    parsed.map_err(|found| format!("invalid configuration:\n{}", conf_files::errors(&found)))?;
+    parsed.map_err(|found| InitError::Invalid(found.into()))?;
     let contents = [
         (conf.with_file_name("flurm.conf"), text::FLURM_CONF),
         (conf.with_file_name("cgroup.conf"), text::CGROUP_CONF),
@@ -104,13 +105,10 @@ pub(in crate::cli) fn run(conf: &Path, options: &Options) -> Result<ExitCode, St
     let present = contents.iter().filter(|(path, _)| files::exists(path));
     let present: Vec<String> = present.map(|(path, _)| path.display().to_string()).collect();
     if !present.is_empty() && !options.force {
-        return Err(format!(
-            "refusing to overwrite {}; pass --force, or write elsewhere with --dir",
-            present.join(", ")
-        ));
+        return Err(InitError::Overwrite(present.join(", ")));
     }
     let dir = conf.parent().unwrap_or(Path::new("/"));
-    let with_remedy = |text: String| format!("{text}; run as root, or write elsewhere with --dir");
+    let with_remedy = InitError::Unwritable;
     files::create_dir(dir, 0o755).map_err(with_remedy)?;
     let key = dir.join(options.auth.key_file());
     if files::exists(&key) {
@@ -132,12 +130,15 @@ pub(in crate::cli) fn run(conf: &Path, options: &Options) -> Result<ExitCode, St
 }
 
 /// Controllers read slurm.key as SlurmUser. The next steps cover hosts that lack the user so far.
-fn give_key_to_slurm_user(key: &Path, options: &Options) -> Result<(), String> {
+fn give_key_to_slurm_user(key: &Path, options: &Options) -> Result<(), InitError> {
     if options.auth != Auth::Slurm || own_uid() != 0 {
         return Ok(());
     }
-    let failed =
-        |error| format!("could not give {} to {}: {error}", key.display(), options.slurm_user);
+    let failed = |source| InitError::Chown {
+        key: key.to_path_buf(),
+        slurm_user: options.slurm_user.clone(),
+        source,
+    };
     let ids = super::block_on(async { Users.user_ids(&options.slurm_user).await.map_err(failed) })?;
     let Some((uid, gid)) = ids else { return Ok(()) };
     std::os::unix::fs::lchown(key, Some(uid), Some(gid)).map_err(failed)

@@ -19,7 +19,8 @@ use super::{Accounting, window};
 use crate::controller::state::Controller;
 
 pub(super) use observed::open;
-pub(super) use symptoms::{Fault, Symptoms};
+pub(crate) use symptoms::Fault;
+pub(super) use symptoms::Symptoms;
 
 /// Watches the store. Never returns.
 pub(super) async fn run<E: Env>(controller: &Controller<E>) {

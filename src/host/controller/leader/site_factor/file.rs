@@ -6,6 +6,7 @@ use flurm_rt::{Clock, Env, Fs};
 
 use super::process::Process;
 use crate::controller::state::Controller;
+use crate::controller::state::script::ScriptError;
 
 /// Interval between two reads of the file.
 const READ_INTERVAL: Span = Span::secs(1);
@@ -66,7 +67,7 @@ impl ScriptFile {
         }
         let tried = match &content {
             Ok(text) => trial(controller, term, text).await,
-            Err(cause) => Err(cause.clone()),
+            Err(cause) => Err(ScriptError::Failed(cause.clone())),
         };
         self.awaits_jobs = tried.is_err() && !has_jobs;
         // A text that works is settled once it is in force, so a failed proposal is repeated.
@@ -90,7 +91,11 @@ async fn read<E: Env>(controller: &Controller<E>) -> Content {
 }
 
 /// Loads `text` in a process of its own and calls it for one batch. The results are discarded.
-async fn trial<E: Env>(controller: &Controller<E>, term: u64, text: &str) -> Result<(), String> {
+async fn trial<E: Env>(
+    controller: &Controller<E>,
+    term: u64,
+    text: &str,
+) -> Result<(), ScriptError> {
     let mut process = Process::start(controller, &format!("site_trial_{term}"), text).await?;
     let batch = controller.with_tables(FactorBatch::trial);
     let results = process.call(&batch).await;
@@ -98,8 +103,8 @@ async fn trial<E: Env>(controller: &Controller<E>, term: u64, text: &str) -> Res
     let failed = results.returned.into_iter().find_map(|(id, one)| Some((Some(id), one.err()?)));
     match failed.or(results.fatal) {
         None => Ok(()),
-        Some((None, cause)) => Err(cause),
-        Some((Some(id), cause)) if id.0 == 0 => Err(format!("on a sample job: {cause}")),
-        Some((Some(id), cause)) => Err(format!("on JobId={id}: {cause}")),
+        Some((None, cause)) => Err(ScriptError::Failed(cause)),
+        Some((Some(id), cause)) if id.0 == 0 => Err(ScriptError::OnSampleJob(cause)),
+        Some((Some(id), cause)) => Err(ScriptError::OnJob { id, reason: cause }),
     }
 }

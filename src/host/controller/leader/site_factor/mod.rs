@@ -183,7 +183,7 @@ impl<E: Env> Task<E> {
                 Ok(process) => self.process = Some(process),
                 Err(cause) => {
                     self.load_at = self.controller.env().clock().monotonic() + LOAD_RETRY_DELAY;
-                    self.report(None, cause);
+                    self.report(None, cause.to_string());
                 }
             }
         }

@@ -7,6 +7,7 @@ use flurm_ctld::{FactorBatch, FactorEvent, FactorScript};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
 use crate::controller::state::Controller;
+use crate::controller::state::script::ScriptError;
 use crate::controller::state::script::{self, Running};
 
 /// Time limit for starting the process and running the script's top level.
@@ -37,7 +38,7 @@ impl<E: Env> Process<E> {
         controller: &Controller<E>,
         name: &str,
         text: &str,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ScriptError> {
         let conf = controller.setup().conf();
         let request = codec::encode(&FactorScript {
             text: text.to_owned(),
@@ -63,7 +64,7 @@ impl<E: Env> Process<E> {
     pub(super) async fn call(&mut self, batch: &FactorBatch) -> Results {
         let mut results = Results::default();
         if let Err(cause) = self.send(&codec::encode(batch), CALL_TIMEOUT).await {
-            results.fatal = Some((None, cause));
+            results.fatal = Some((None, cause.to_string()));
         }
         let mut jobs = batch.jobs.iter().map(|(id, _)| *id);
         while results.fatal.is_none() {
@@ -71,7 +72,7 @@ impl<E: Env> Process<E> {
                 (Ok(None), _) => break,
                 (Ok(Some(result)), Some(id)) => results.returned.push((id, result)),
                 (Ok(Some(_)), None) => results.fatal = Some((None, "too many results".into())),
-                (Err(cause), id) => results.fatal = Some((id, cause)),
+                (Err(cause), id) => results.fatal = Some((id, cause.to_string())),
             }
         }
         results
@@ -82,35 +83,34 @@ impl<E: Env> Process<E> {
         script::kill(controller, &self.container).await;
     }
 
-    async fn send(&mut self, bytes: &[u8], limit: Duration) -> Result<(), String> {
-        let sent = async { script::write(&mut self.running.input, bytes).await.map_err(ended) };
-        E::Rt::timeout(limit, Box::pin(sent)).await.unwrap_or_else(|_| Err(late(limit)))
+    async fn send(&mut self, bytes: &[u8], limit: Duration) -> Result<(), ScriptError> {
+        let sent = async {
+            script::write(&mut self.running.input, bytes).await.map_err(ScriptError::Ended)
+        };
+        E::Rt::timeout(limit, Box::pin(sent))
+            .await
+            .unwrap_or(Err(ScriptError::Timeout(limit.as_secs())))
     }
 
     /// Waits for the next job's result; `None` when the process is ready for a batch.
     async fn receive(
         &mut self,
         limit: Duration,
-    ) -> Result<Option<Result<Option<i32>, String>>, String> {
+    ) -> Result<Option<Result<Option<i32>, String>>, ScriptError> {
         let received = async {
             loop {
-                let bytes = script::read(&mut self.running.output).await.map_err(ended)?;
-                match codec::decode(&bytes)? {
+                let bytes =
+                    script::read(&mut self.running.output).await.map_err(ScriptError::Ended)?;
+                match codec::decode(&bytes).map_err(ScriptError::Undecodable)? {
                     FactorEvent::Ready => return Ok(None),
                     FactorEvent::Returned(result) => return Ok(Some(result)),
-                    FactorEvent::Stopped(cause) => return Err(cause),
+                    FactorEvent::Stopped(cause) => return Err(ScriptError::Failed(cause)),
                     FactorEvent::Log(level, text) => script::log(level, &text),
                 }
             }
         };
-        E::Rt::timeout(limit, Box::pin(received)).await.unwrap_or_else(|_| Err(late(limit)))
+        E::Rt::timeout(limit, Box::pin(received))
+            .await
+            .unwrap_or(Err(ScriptError::Timeout(limit.as_secs())))
     }
-}
-
-fn ended(error: std::io::Error) -> String {
-    format!("the script's process ended: {error}")
-}
-
-fn late(limit: Duration) -> String {
-    format!("the script took longer than {} s", limit.as_secs())
 }

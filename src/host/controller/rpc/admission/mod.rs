@@ -17,6 +17,7 @@ use prometheus_client::metrics::counter::Counter;
 use self::rate_limit::Buckets;
 pub(crate) use self::slots::Slot;
 use self::slots::Slots;
+use crate::admin::error::RequestError;
 use crate::auth::Verified;
 use crate::controller::peers::Forwarded;
 use crate::controller::rpc::reply::code;
@@ -172,11 +173,11 @@ pub(super) async fn admit_tool<'a, E: Env>(
     controller: &'a Controller<E>,
     frame: &Frame<'_>,
     sender: Identity,
-) -> Result<Slot<'a>, String> {
+) -> Result<Slot<'a>, RequestError> {
     let (uid, level) = (sender.uid, level(controller, sender));
     let class = Class::verified(uid, level, frame.header.msg_type, frame.header.release);
     let slot = take(controller, &class, frame.body.len(), |timeout| class.wait_max(timeout)).await;
-    slot.map_err(|_| format!("uid {uid} has too many requests in progress; try again later"))
+    slot.map_err(|_| RequestError::TooManyRequests(uid))
 }
 
 /// Takes a slot for a client's request that another controller has forwarded, so that a user's

@@ -1,0 +1,52 @@
+//! The errors of `cli::migrate`.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use flurm_migrate::import::ImportError;
+
+use crate::conf_files::InvalidConf;
+use crate::daemon::error::DaemonError;
+
+/// Why `flurm migrate` stops.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MigrateError {
+    #[error("{addr}: {source}")]
+    Resolve { addr: String, source: io::Error },
+    #[error(
+        "a controller is running on {name} ({address}); stop slurmctld and flurmctld on every \
+         SlurmctldHost first"
+    )]
+    ControllerRunning { name: String, address: SocketAddr },
+    #[error("slurmctld (PID {0}) has not exited yet; try again")]
+    NotExited(u32),
+    #[error("{location}: {source}")]
+    Convert { location: String, source: ImportError },
+    #[error("Slurm's state is checked once the configuration has no errors")]
+    Unchecked,
+    #[error("{0} is missing; run this on slurmctld's host, once it has saved its jobs")]
+    JobStateMissing(PathBuf),
+    #[error("{0} holds no state of slurmctld")]
+    NoState(String),
+    #[error(
+        "nothing was imported. Resolve the losses under Slurm, or pass --accept-losses; a running \
+         job that is not carried will be killed"
+    )]
+    Losses,
+    /// Reported by the copy of the accounting records.
+    #[error("{0}")]
+    Accounting(String),
+    /// Reported by the stopped controller.
+    #[error("{0}")]
+    Import(String),
+    /// A lookup failed during the conversion.
+    #[error("{0}")]
+    Lookup(String),
+    #[error(transparent)]
+    InvalidConf(#[from] InvalidConf),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Daemon(#[from] DaemonError),
+}

@@ -1,0 +1,51 @@
+//! The errors of `cli::operate`.
+
+use std::io;
+use std::path::PathBuf;
+
+use crate::conf_files::InvalidConf;
+use crate::daemon::error::DaemonError;
+
+/// Why an operation on the cluster fails.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OperateError {
+    #[error("name a file or --dir")]
+    NoDestination,
+    #[error("could not remove old backups in {dir}: {source}")]
+    Prune { dir: PathBuf, source: io::Error },
+    #[error("could not write {path}: {source}")]
+    Write { path: PathBuf, source: io::Error },
+    #[error("{0} is not a regular file")]
+    NotAFile(PathBuf),
+    #[error("nothing was changed: the rollback terminates jobs; confirm with --yes")]
+    RollbackUnconfirmed,
+    #[error("the leader did not apply the rollback")]
+    RollbackNotApplied,
+    #[error("{path}: {source}")]
+    Backup { path: PathBuf, source: Box<Self> },
+    #[error("--next-job-id {0} is not from FirstJobId to MaxJobId")]
+    JobIdOutOfRange(u32),
+    #[error("nothing was changed; pass --yes to go on")]
+    Unconfirmed,
+    #[error("the upgrade stopped: {0}")]
+    UpgradeStopped(String),
+    #[error(
+        "the cluster has a quorum and is serving; stop all controllers first, or, to repair one \
+         controller, empty its data directory and start it"
+    )]
+    Serving,
+    /// Reported by the stopped controller.
+    #[error("{0}")]
+    Recovery(String),
+    /// A request was invalid or refused, or reached no controller.
+    #[error("{0}")]
+    Request(String),
+    #[error(transparent)]
+    InvalidConf(#[from] InvalidConf),
+    #[error(transparent)]
+    Daemon(#[from] DaemonError),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}

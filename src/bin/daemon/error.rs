@@ -1,0 +1,59 @@
+//! The errors of `daemon`.
+
+use std::io;
+
+use tokio::task::JoinError;
+
+use crate::conf_files::InvalidConf;
+
+/// Why a daemon's process cannot start, or ends with a failure.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DaemonError {
+    #[error("could not daemonize: {0}")]
+    Detach(#[source] io::Error),
+    #[error("could not start a thread: {0}")]
+    Thread(#[source] io::Error),
+    #[error("could not start the runtime: {0}")]
+    Runtime(#[source] io::Error),
+    #[error("could not switch to user {name}: {source}")]
+    SwitchUser { name: String, source: io::Error },
+    #[error("unknown user {0}")]
+    UnknownUser(String),
+    #[error("could not execute the running binary either: {0}")]
+    Exec(#[source] io::Error),
+    /// The fatal error of the component that the process runs.
+    #[error("{0}")]
+    Component(String),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Join(#[from] JoinError),
+    #[error(transparent)]
+    InvalidConf(#[from] InvalidConf),
+}
+
+impl From<DaemonError> for String {
+    fn from(error: DaemonError) -> Self {
+        error.to_string()
+    }
+}
+
+/// Why `--conf-server` yields no configuration.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FetchError {
+    #[error("{server}: invalid port {port}")]
+    InvalidPort { server: String, port: String },
+    #[error("{}", .0.join("; "))]
+    NoServer(Vec<String>),
+    /// The cache cannot be written.
+    #[error("{0}")]
+    Cache(String),
+    #[error(transparent)]
+    InvalidConf(#[from] InvalidConf),
+}
+
+impl From<FetchError> for String {
+    fn from(error: FetchError) -> Self {
+        error.to_string()
+    }
+}

@@ -1,0 +1,105 @@
+//! The errors of `auth`.
+
+use std::io;
+use std::path::PathBuf;
+
+use flurm_wire::DecodeError;
+
+use super::jose::TokenError;
+use super::keyring::KEY_BYTES_MIN;
+use super::munge::MungeError;
+use super::settings::TTL_MAX_S;
+
+/// Why authentication keys cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum KeyError {
+    #[error("could not copy {path}: {source}")]
+    Copy { path: PathBuf, source: io::Error },
+    #[error("{path}: {reason}")]
+    Invalid { path: PathBuf, reason: String },
+    #[error("no slurm.key and no slurm.jwks")]
+    NoFile,
+    #[error("a key of {0} bytes, {KEY_BYTES_MIN} are needed")]
+    TooShort(usize),
+    #[error("line {line}, column {column}: invalid JSON: {source}")]
+    Json { line: usize, column: usize, source: serde_json::Error },
+    #[error("line 1: no list of keys")]
+    NoKeyList,
+    #[error("could not read {path}: {source}")]
+    Read { path: PathBuf, source: io::Error },
+    #[error("{path}: accessible to other users (mode {mode:04o})")]
+    Exposed { path: PathBuf, mode: u32 },
+    #[error("{path}: a key of {have} bytes, {need} are needed")]
+    JwtKeyTooShort { path: PathBuf, have: usize, need: usize },
+    #[error(
+        "auth/slurm is configured, but there is no slurm.key and no slurm.jwks beside slurm.conf \
+         or in /etc/slurm"
+    )]
+    NotFound,
+}
+
+impl From<KeyError> for String {
+    fn from(error: KeyError) -> Self {
+        error.to_string()
+    }
+}
+
+/// An invalid or unsupported authentication setting.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SettingsError {
+    #[error("AuthAltTypes=auth/jwt needs AuthAltParameters=jwt_key= or jwks=")]
+    NoJwtKey,
+    #[error("{key}={name} is not supported")]
+    Unsupported { key: String, name: String },
+    #[error("AuthType=auth/jwt: daemons cannot sign with it; use AuthAltTypes=auth/jwt")]
+    JwtAsPrimary,
+    #[error("AuthType={0}: unknown type")]
+    UnknownAuthType(String),
+    #[error("AuthAltTypes=auth/none: not allowed, it would bypass AuthType")]
+    NoneAsAlternative,
+    #[error("AuthAltTypes={0}: unknown type")]
+    UnknownAlternative(String),
+    #[error("CredType={0}: unknown type")]
+    UnknownCredType(String),
+    #[error("AuthInfo=ttl={0}: expected seconds up to {TTL_MAX_S}")]
+    Ttl(String),
+    #[error("HashPlugin={0}: expected hash/k12 or hash/sha3")]
+    HashPlugin(String),
+}
+
+impl From<SettingsError> for String {
+    fn from(error: SettingsError) -> Self {
+        error.to_string()
+    }
+}
+
+/// Why a credential cannot be signed or verified.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CredentialError {
+    #[error("CredType=cred/none cannot carry addresses")]
+    Unsigned,
+    #[error("the token has no sbcast claim")]
+    NoSbcastClaim,
+    #[error("the token has no {0}")]
+    MissingClaim(String),
+    #[error("signed by uid {0}, not by SlurmUser or root")]
+    UntrustedSigner(u32),
+    #[error("the signature does not match the signed data")]
+    SignatureMismatch,
+    #[error("bytes after the credential")]
+    TrailingBytes,
+    #[error("the credential and its token name two users")]
+    UserMismatch,
+    #[error(transparent)]
+    Munge(#[from] MungeError),
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+}
+
+impl From<CredentialError> for String {
+    fn from(error: CredentialError) -> Self {
+        error.to_string()
+    }
+}

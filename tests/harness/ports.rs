@@ -1,18 +1,23 @@
 //! Port reservation among the clusters of one host.
 //!
 //! A port is reserved by listening on it at a loopback address that clusters do not use, so the
-//! kernel releases the reservation when its owner exits.
+//! kernel releases the reservation when its owner exits. Each search begins behind the last result:
+//! a step daemon or client that outlives its cluster must not reach the next one.
+//!
+//! The ranges avoid the recorders' fixed ports (17001 to 17005), those of `flurm dev up` (from 23000)
+//! and the ephemeral ones.
 
+use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
 /// Controller ports of tests.
-pub const CONTROLLERS: Range<u16> = 21_500..22_000;
+pub const CONTROLLERS: Range<u16> = 10_000..17_000;
 /// Node daemon ports of tests.
-pub const NODES: Range<u16> = 17_001..17_101;
+pub const NODES: Range<u16> = 17_100..20_000;
 /// Ports of accounting daemons and database servers.
-pub const STORAGE: Range<u16> = 22_000..22_200;
+pub const STORAGE: Range<u16> = 20_000..21_900;
 
 const HOLDER: &str = "127.0.0.99";
 const USED: [&str; 5] = ["127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4", "127.0.0.5"];
@@ -25,26 +30,23 @@ pub struct Held {
     _holders: Vec<TcpListener>,
 }
 
-/// Serializes searches: concurrent ones could block each other through the whole range.
-static SEARCH: Mutex<()> = Mutex::new(());
+/// Where the next search begins, by the start of its range. The lock also serializes searches:
+/// concurrent ones could block each other through the whole range.
+static NEXT: Mutex<BTreeMap<u16, u16>> = Mutex::new(BTreeMap::new());
 
 /// Reserves `count` consecutive free ports in `range`; panics if there are none.
 pub fn hold(range: Range<u16>, count: u16) -> Held {
     assert!(count > 0, "count must be positive");
-    let _alone = SEARCH.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut first = range.start;
-    while first + count <= range.end {
-        let mut holders = Vec::new();
-        for port in first..first + count {
-            match held(port) {
-                Some(holder) => holders.push(holder),
-                None => break,
-            }
-        }
+    let mut next = NEXT.lock().unwrap_or_else(PoisonError::into_inner);
+    // Processes begin far apart, even if their IDs are consecutive.
+    let offset = std::process::id() as usize * 1_103 % range.len().max(1);
+    let next = next.entry(range.start).or_insert(range.start + offset as u16);
+    for first in (*next..range.end).chain(range.start..*next) {
+        let holders: Vec<_> = (first..range.end).take(count.into()).map_while(held).collect();
         if holders.len() == usize::from(count) {
+            *next = first + count;
             return Held { first, _holders: holders };
         }
-        first += 1 + u16::try_from(holders.len()).unwrap_or(0);
     }
     panic!("no {count} consecutive ports are free in {range:?}")
 }
@@ -57,23 +59,14 @@ fn held(port: u16) -> Option<TcpListener> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::eventually;
 
     #[test]
-    fn two_holders_never_share_a_port() {
-        let range = 21_990..22_000;
-        let one = hold(range.clone(), 3);
-        let two = hold(range.clone(), 3);
-        assert!(two.first >= one.first + 3);
-        drop(one);
-        // A child forked by another test inherits the listeners until it calls exec, so the ports
-        // may stay bound briefly.
-        eventually("released ports are free again", || {
-            let again = hold(range.clone(), 3);
-            assert!(again.first + 3 <= two.first || again.first >= two.first + 3);
-            let lowest = again.first;
-            if lowest < two.first { Ok(()) } else { Err(format!("the lowest is {lowest}")) }
-        });
+    fn held_ports_are_skipped_and_released_ones_come_last() {
+        let range = 21_900..21_980;
+        let kept = hold(range.clone(), 3);
+        let others: Vec<u16> = (0..100).map(|_| hold(range.clone(), 3).first).collect();
+        assert!(others.iter().all(|first| first.abs_diff(kept.first) >= 3), "{others:?}");
+        assert!(others[1..20].iter().all(|first| first.abs_diff(others[0]) >= 3), "{others:?}");
     }
 
     #[test]

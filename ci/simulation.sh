@@ -24,7 +24,7 @@ seeds_engines="${FLURM_SEEDS_ENGINES:-${FLURM_SEEDS_JUDGED:-1}}"
 paired=(
     scenarios/fast/{first_job,history_survives_failures,log_survives_crashes,members_change}.toml
     scenarios/fast/{power_fails_everywhere,steps_in_allocations,the_network_misbehaves}.toml
-    scenarios/rare/{anything_befalls_jobs,anything_befalls_the_planner,clocks_disagree}.toml
+    scenarios/rare/{random_faults_batch_jobs,random_faults_scheduler,clocks_disagree}.toml
     scenarios/upgrade/upgrade_under_faults.toml scenarios/micro/{commit_to_reply,record_to_fork}.toml
 )
 compared=("${paired[@]}")
@@ -38,7 +38,7 @@ slow_to_catch=(
     a_retry_after_a_snapshot_is_a_second_job a_stale_report_ends_the_next_attempt
     an_unfenced_job_is_requeued
 )
-# Only --deep searches for the marks that a scenario lists as `seldom`.
+# Only --deep searches for the marks that a scenario lists as `rarely_reached`.
 required_marks=common
 [ -z "${deep[*]}" ] || slow_to_catch=() required_marks=all
 

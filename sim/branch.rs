@@ -57,7 +57,7 @@ mod tests {
         let text = r#"
             description = "Entries are appended."
             cluster = { system = "log", controllers = 3, nodes = 0 }
-            trouble_for = "6s"
+            faults_for = "6s"
             workload = [{ name = "submit_with_retry", jobs = 8 }]
             expect = {}
         "#;

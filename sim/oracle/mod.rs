@@ -8,6 +8,7 @@ use crate::world::history::{Effect, History, SeenJob};
 use crate::world::job_state as state;
 
 mod accounting;
+mod afterok_needs_success;
 mod arrays_are_whole;
 mod cancel_is_final;
 mod changes_apply_once;
@@ -17,7 +18,7 @@ mod drains_are_kept;
 mod estimates_are_kept;
 mod events_are_exact;
 mod every_job_ends;
-mod exit_code_is_told;
+mod exit_code_is_reported;
 mod features_are_met;
 mod federation;
 mod healthy_nodes_are_spared;
@@ -25,20 +26,19 @@ mod holds_are_kept;
 mod job_exists_once;
 mod limits_hold;
 mod no_double_launch;
+mod no_process_after_job_end;
 mod nothing_is_disturbed;
+mod only_idle_nodes_power_down;
 mod others_are_served;
 mod output_is_whole;
-mod over_means_gone;
+mod preemption_honours_grace_time;
 mod purging;
 mod queue_is_fair;
 mod reads_never_go_back;
 mod requeues_back_off;
 mod reservations_are_kept;
 mod resources;
-mod room_is_made_in_time;
 mod selection;
-mod sleep_comes_last;
-mod success_comes_first;
 mod suspended_jobs_rest;
 mod time_limits_hold;
 mod turns_are_taken;
@@ -55,10 +55,22 @@ pub trait Oracle {
     fn judge(history: &History) -> Result<(), (Nanos, String)>;
 }
 
+/// Released names with the present ones. A scenario that lists the former gets it in its reports.
+const ALIASES: [(&str, &str); 5] = [
+    ("over_means_gone", "no_process_after_job_end"),
+    ("room_is_made_in_time", "preemption_honours_grace_time"),
+    ("sleep_comes_last", "only_idle_nodes_power_down"),
+    ("success_comes_first", "afterok_needs_success"),
+    ("exit_code_is_told", "exit_code_is_reported"),
+];
+
+/// Whether an oracle has this name or alias.
+pub(crate) fn is_known(name: &str) -> bool {
+    NAMES.contains(&name) || ALIASES.iter().any(|(alias, _)| *alias == name)
+}
+
 macro_rules! oracles {
     ($($file:ident::$oracle:ident $(+ $other:ident)*),* $(,)?) => {
-
-
         /// Names of all oracles.
         pub const NAMES: &[&str] = &[$($file::$oracle::NAME, $($file::$other::NAME,)*)*];
 
@@ -67,6 +79,9 @@ macro_rules! oracles {
         /// # Panics
         /// If the name is unknown; scenario files are validated on load.
         pub fn judge(name: &str, history: &History) -> Option<Violation> {
+            if let Some(&(oracle, present)) = ALIASES.iter().find(|(alias, _)| *alias == name) {
+                return judge(present, history).map(|violation| Violation { oracle, ..violation });
+            }
             match name {
                 $(
                     $file::$oracle::NAME => one::<$file::$oracle>(history),
@@ -88,7 +103,7 @@ oracles! {
     every_job_ends::EveryJobEnds,
     reads_never_go_back::ReadsNeverGoBack,
     cancel_is_final::CancelIsFinal,
-    over_means_gone::OverMeansGone,
+    no_process_after_job_end::NoProcessAfterJobEnd,
     queue_is_fair::QueueIsFair,
     time_limits_hold::TimeLimitsHold,
     holds_are_kept::HoldsAreKept,
@@ -97,9 +112,9 @@ oracles! {
     healthy_nodes_are_spared::HealthyNodesAreSpared,
     others_are_served::OthersAreServed,
     output_is_whole::OutputIsWhole,
-    exit_code_is_told::ExitCodeIsTold,
+    exit_code_is_reported::ExitCodeIsReported,
     arrays_are_whole::ArraysAreWhole,
-    success_comes_first::SuccessComesFirst,
+    afterok_needs_success::AfterokNeedsSuccess,
     drains_are_kept::DrainsAreKept,
     features_are_met::FeaturesAreMet,
     limits_hold::LimitsHold,
@@ -107,8 +122,8 @@ oracles! {
     components_start_together::ComponentsStartTogether,
     reservations_are_kept::ReservationsAreKept,
     suspended_jobs_rest::SuspendedJobsRest,
-    room_is_made_in_time::RoomIsMadeInTime,
-    sleep_comes_last::SleepComesLast,
+    preemption_honours_grace_time::PreemptionHonoursGraceTime,
+    only_idle_nodes_power_down::OnlyIdleNodesPowerDown,
     turns_are_taken::TurnsAreTaken,
     events_are_exact::EventsAreExact,
     accounting::AttemptsAreRecorded + RollupsAddUp + StoresAgree,

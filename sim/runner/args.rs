@@ -105,8 +105,8 @@ pub struct Files {
     #[arg(long, value_name = "DIR")]
     pub corpus: Option<PathBuf>,
     /// Require the marks in this file, or `all`. A missing mark is searched for in the scenarios
-    /// that list it as `seldom`; `--seeds 0` runs only that search. `common` requires the marks
-    /// that no scenario lists as `seldom`.
+    /// that list it as `rarely_reached`; `--seeds 0` runs only that search. `common` requires the marks
+    /// that no scenario lists as `rarely_reached`.
     #[arg(long, value_name = "FILE")]
     pub marks: Option<PathBuf>,
     /// Accumulate reached marks in this file across runs.
@@ -207,7 +207,7 @@ impl Args {
             if path.is_dir() {
                 collect(path, &mut found)?;
             } else {
-                found.push(path.clone());
+                found.push(crate::scenario::renamed::locate(path));
             }
         }
         let mut scenarios = Vec::new();

@@ -86,17 +86,17 @@ fn span(table: &Table, key: &str) -> Option<Nanos> {
     parse_span(text.rsplit("..").next()?).ok()
 }
 
-/// Shortens `trouble_for` and `settles_within`.
+/// Shortens `faults_for` and `settles_within`.
 fn times(table: &Table, found: &mut Vec<Candidate>) {
     let last_fault = plan(table).iter().filter_map(|fault| span(fault.as_table()?, "at")).max();
-    let trouble = span(table, "trouble_for").unwrap_or(0);
+    let trouble = span(table, "faults_for").unwrap_or(0);
     for shorter in [SECOND, trouble / 8, trouble / 4, trouble / 2, trouble * 3 / 4] {
         // Round up to seconds, and keep the last fault inside the fault phase.
         let shorter = shorter.max(last_fault.unwrap_or(0)).div_ceil(SECOND) * SECOND;
         if shorter < trouble {
             let text = span_text(shorter);
             found.push(changed(table, format!("trouble for {text} only"), |table| {
-                table.insert("trouble_for".into(), Value::String(text.clone()));
+                table.insert("faults_for".into(), Value::String(text.clone()));
             }));
         }
     }
@@ -208,7 +208,7 @@ fn world_settings(table: &Table, found: &mut Vec<Candidate>) {
         "description",
         "story",
         "cluster",
-        "trouble_for",
+        "faults_for",
         "world",
         "workload",
         "expect",
@@ -267,7 +267,7 @@ mod tests {
     const FILE: &str = r#"
         description = "Small."
         seed = 3
-        trouble_for = "40s"
+        faults_for = "40s"
         cluster = { controllers = 3, nodes = 4 }
         plan = [
             { at = "9.25s", lasts = "2s", act = { node = { machine = "n4", power = true } } },

@@ -142,7 +142,7 @@ fn size(table: &Table) -> Result<String, String> {
     let scenario = Scenario::parse(&text)?;
     let (faults, workloads) = (plan(table).len(), scenario.workload.len());
     let cluster = &scenario.cluster;
-    let trouble = table.get("trouble_for").map_or_else(String::new, Value::to_string);
+    let trouble = table.get("faults_for").map_or_else(String::new, Value::to_string);
     Ok(format!(
         "{faults} faults, {workloads} workloads, {} controllers, {} nodes, trouble for {trouble}",
         cluster.controllers, cluster.nodes

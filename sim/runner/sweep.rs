@@ -153,7 +153,7 @@ impl<'a> Sweep<'a> {
         Ok(worst)
     }
 
-    /// Runs the scenarios that list `mark` as `seldom` until one reaches it.
+    /// Runs the scenarios that list `mark` as `rarely_reached` until one reaches it.
     fn search_for_mark(
         &mut self,
         mark: &String,
@@ -480,7 +480,7 @@ fn print_sweep(path: &Path, args: &Args, tally: &Tally) {
 }
 
 /// Reads the marks listed in a file. `all` stands for every known mark, and `common` for those that
-/// no scenario lists as `seldom`.
+/// no scenario lists as `rarely_reached`.
 fn marks_of(path: &Path, scenarios: &[(PathBuf, Scenario)]) -> Result<Vec<String>, String> {
     let known = marks::KNOWN.iter().map(|mark| (*mark).to_owned());
     let is_seldom = |mark: &String| scenarios.iter().any(|(_, it)| it.expect.seldom.contains(mark));

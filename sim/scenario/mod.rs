@@ -2,6 +2,7 @@
 
 mod explicit;
 pub(crate) mod regression;
+pub(crate) mod renamed;
 mod swarm;
 
 use std::borrow::Cow;
@@ -29,8 +30,8 @@ pub struct Scenario {
     /// Cluster size and configuration.
     #[serde(default)]
     pub cluster: ClusterSpec,
-    /// Length of the fault phase, after which the cluster is healed.
-    #[serde(default = "default_trouble")]
+    /// Length of the fault phase, after which the cluster is healed: key `faults_for`.
+    #[serde(rename = "faults_for", alias = "trouble_for", default = "default_trouble")]
     pub trouble_for: SpanRange,
     /// Network, disk and clock behaviour without faults.
     #[serde(default)]
@@ -64,7 +65,7 @@ pub struct Expect {
     #[serde(default)]
     pub reached: Vec<String>,
     /// Marks that few seeds reach. `--marks` runs more seeds of this scenario if one is missing.
-    #[serde(default)]
+    #[serde(rename = "rarely_reached", alias = "seldom", default)]
     pub seldom: Vec<String>,
     /// Time after healing within which all work must finish.
     #[serde(default = "default_settle")]
@@ -250,7 +251,7 @@ impl Scenario {
 
     /// Reads a scenario file.
     pub fn load(path: &Path) -> Result<Self, String> {
-        let text = std::fs::read_to_string(path)
+        let text = std::fs::read_to_string(renamed::locate(path))
             .map_err(|error| format!("could not read {}: {error}", path.display()))?;
         Self::parse(&text).map_err(|error| format!("{}: {error}", path.display()))
     }
@@ -315,7 +316,7 @@ impl Scenario {
         }
         let late = |planned: &Planned| planned.at > self.trouble_for.high();
         if self.planned()?.unwrap_or_default().iter().any(late) {
-            return Err("a planned fault starts after `trouble_for` has elapsed".into());
+            return Err("a planned fault starts after `faults_for` has elapsed".into());
         }
         if let Some(core) = self.expect.core {
             let all = self.cluster.controllers;
@@ -336,7 +337,7 @@ impl Scenario {
             crate::steps::NAME,
             crate::replicas::NAME,
         ];
-        let is_kind = |kind: &str| kinds.contains(&kind) || crate::oracle::NAMES.contains(&kind);
+        let is_kind = |kind: &str| kinds.contains(&kind) || crate::oracle::is_known(kind);
         if let Some(kind) = self.expect.caught_by.as_deref().filter(|kind| !is_kind(kind)) {
             return Err(format!("unknown failure kind `{kind}` in `caught_by`"));
         }

@@ -10,7 +10,7 @@ const KEY: &str = "regression_seeds";
 
 /// Reads the regression seeds of a scenario file.
 pub(crate) fn load(path: &Path) -> Result<Vec<u64>, String> {
-    let text = std::fs::read_to_string(path)
+    let text = std::fs::read_to_string(super::renamed::locate(path))
         .map_err(|error| format!("could not read {}: {error}", path.display()))?;
     Ok(extract(&text)?.1)
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 const SHORT: &str = r#"
     description = "A short life of the replicated log."
     cluster = { system = "log", controllers = 3, nodes = 0 }
-    trouble_for = "6s..8s"
+    faults_for = "6s..8s"
     [[workload]]
     name = "submit_with_retry"
     clients = 2
@@ -111,7 +111,7 @@ fn unreached_mark_is_reported() {
 #[test]
 fn common_marks_leave_out_the_seldom_ones() {
     let (seldom, other) = ("a damaged log was noticed", "a change of controllers was refused");
-    let text = format!("{SHORT}\nseldom = [{seldom:?}]\n");
+    let text = format!("{SHORT}\nrarely_reached = [{seldom:?}]\n");
     let scenario = TestDir::new("common").file("short.toml", &text);
     let (code, text) = sim(&["run", &scenario, "--seeds", "0", "--marks", "common"]);
     assert_eq!(code, Some(14), "{text}");
@@ -187,7 +187,7 @@ fn regression_seeds_run_once_inside_or_outside_the_range() {
 const WORK: &str = r#"
     description = "A few jobs on one node."
     cluster = { controllers = 1, nodes = 1 }
-    trouble_for = "4s"
+    faults_for = "4s"
     [[workload]]
     name = "submit_with_retry"
     jobs = 2

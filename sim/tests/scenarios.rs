@@ -50,7 +50,7 @@ fn every_oracle_has_a_negative_scenario() {
 const SHORT: &str = r#"
     description = "A short life of the replicated log."
     cluster = { system = "log", controllers = 3, nodes = 0 }
-    trouble_for = "8s"
+    faults_for = "8s"
     [[workload]]
     name = "submit_with_retry"
     clients = 2

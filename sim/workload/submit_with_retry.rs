@@ -55,7 +55,8 @@ pub(super) struct SubmitWithRetry {
     output: CountRange,
     /// Percent of jobs that ignore SIGTERM.
     #[serde(default)]
-    stubborn_percent: u8,
+    #[serde(alias = "stubborn_percent")]
+    ignores_sigterm_percent: u8,
     /// Percent of jobs that fail.
     #[serde(default)]
     failing_percent: u8,
@@ -85,7 +86,7 @@ impl SubmitWithRetry {
         let plan = Plan {
             run: self.run.draw(rng),
             exit: if fails { rng.range(1..=99) as u8 } else { 0 },
-            ignore_term: percent(rng, self.stubborn_percent),
+            ignore_term: percent(rng, self.ignores_sigterm_percent),
             unkillable: if percent(rng, self.stuck_percent) { STUCK_FOR.draw(rng) } else { 0 },
             output: if floods { FLOOD_BYTES } else { self.output.draw(rng) },
             leave: if percent(rng, self.leaving_percent) { self.run.draw(rng) } else { 0 },

@@ -102,8 +102,11 @@ impl<'h> Run<'h> {
             }
             "local_work_continues" => is_federation && is_faultless,
             // A federated job has a record in several clusters, and a recovery loses commits.
-            "job_exists_once" | "no_double_launch" | "over_means_gone" | "holds_are_kept"
-            | "exit_code_is_told" => !is_federation,
+            "job_exists_once"
+            | "no_double_launch"
+            | "no_process_after_job_end"
+            | "holds_are_kept"
+            | "exit_code_is_reported" => !is_federation,
             "reads_never_go_back" | "cancel_is_final" | "attempts_are_recorded" => {
                 !is_federation && !self.declares(RECOVERED)
             }
@@ -122,7 +125,7 @@ impl<'h> Run<'h> {
                 self.history.left_broken.is_empty()
                     && evidence.faults.iter().map(|it| it.lasts).sum::<Nanos>() < 20 * SECOND
             }
-            "sleep_comes_last" => !evidence.fences_by_power_down,
+            "only_idle_nodes_power_down" => !evidence.fences_by_power_down,
             // A job also times out at the end of a reservation that has attracted it.
             "time_limits_hold" => {
                 !self.has(|it| matches!(it, Effect::Ordering(Order::Attract | Order::Book { .. })))
@@ -133,7 +136,7 @@ impl<'h> Run<'h> {
                     .any(|it| self.sets(&format!("PriorityWeight{it}")));
                 site.coverage == Coverage::Queue && !has_weights && self.spares_jobs()
             }
-            "room_is_made_in_time" => self.declares(URGENT) || !self.sets("PreemptType"),
+            "preemption_honours_grace_time" => self.declares(URGENT) || !self.sets("PreemptType"),
             _ => true,
         }
     }

@@ -84,7 +84,8 @@ pub(in crate::workload) struct SubmitFederated {
     failing_percent: u8,
     /// Percent of jobs that ignore SIGTERM.
     #[serde(default)]
-    stubborn_percent: u8,
+    #[serde(alias = "stubborn_percent")]
+    ignores_sigterm_percent: u8,
     /// Pause between submissions.
     #[serde(default = "pause")]
     pause: SpanRange,
@@ -120,7 +121,7 @@ impl User {
         let plan = Plan {
             run: self.spec.run.draw(rng),
             exit: if percent(rng, self.spec.failing_percent) { 3 } else { 0 },
-            ignore_term: percent(rng, self.spec.stubborn_percent),
+            ignore_term: percent(rng, self.spec.ignores_sigterm_percent),
             key: Some(key.clone()),
             ..Plan::default()
         };

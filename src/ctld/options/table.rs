@@ -76,11 +76,11 @@ pub(crate) const ROWS: &[Row] = rows! {
         "power::reboot_option_reboots_nodes_before_the_job";
     "network" ["network"] Recorded,
         "as in Slurm without a `SwitchType`",
-        "shapes::comments_are_shown";
+        "job_geometry::comments_are_shown";
     "core-spec" "thread-spec" ["core_spec"] Honoured,
         "with `AllowSpecResourcesUsage=yes`: the job gets whole nodes minus that many cores; ignored \
          otherwise, as in Slurm",
-        "shapes::core_spec_reserves_cores";
+        "job_geometry::core_spec_reserves_cores";
     "context" ["req_context"] refused!(ESLURM_NOT_SUPPORTED, desc: is_set(&desc.req_context), ""),
         "clients without SELinux refuse it themselves";
     "segment" ["segment_size"] Honoured, "with `TopologyPlugin=topology/block`",
@@ -127,7 +127,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "with an `MCSPlugin`; refused: Invalid mcs_label specified", "sharing::mcs_labels_by_user",
         "sharing::mcs_labels_by_account_group_or_label";
     "spread-job" ["bitflags"] Honoured, "evenly, over as many nodes as there are tasks",
-        "shapes::a_job_spreads_over_many_nodes";
+        "job_geometry::a_job_spreads_over_many_nodes";
     "switches" ["req_switch" "wait4switch"] Honoured,
         "with `TopologyPlugin=topology/tree`; else all nodes are on one switch",
         "topology::switches_option_waits_up_to_its_max_time";
@@ -135,11 +135,11 @@ pub(crate) const ROWS: &[Row] = rows! {
         "determines limits, priority and partition access (`AllowAccounts`, `DenyAccounts`); with an \
          accounting storage or `associations.conf`, refused: Invalid account or account/partition combination specified",
         "accounts::submit_needs_an_allowed_account_and_qos",
-        "administration::partition_access_lists_are_updated", "shapes::comments_are_shown";
+        "administration::partition_access_lists_are_updated", "job_geometry::comments_are_shown";
     "acctg-freq" ["acctg_freq"] Honoured,
         "the `task` interval; refused with a memory limit if less frequent than \
          `JobAcctGatherFrequency`: Invalid accounting frequency requested",
-        "shapes::acctg_freq_is_bounded_with_a_memory_limit";
+        "job_geometry::acctg_freq_is_bounded_with_a_memory_limit";
     "array" ["array_inx"] Honoured, "with `1-7:2,20` and `%N`",
         "arrays::each_task_has_its_id_environment_and_output",
         "arrays::array_throttle_limits_running_tasks",
@@ -153,24 +153,24 @@ pub(crate) const ROWS: &[Row] = rows! {
         "mod::three_clusters_schedule_jobs_together";
     "comment" ["comment"] Recorded,
         "a label, as in Slurm",
-        "shapes::comments_are_shown";
+        "job_geometry::comments_are_shown";
     "constraint" ["features"] Honoured,
         "with `&`, `,`, `\\|`, `( )`, `*N`, `[a*1&b*2]`, `[a\\|b]`; refused: Invalid feature \
          specification, Requested node configuration is not available",
         "constraints::a_constraint_chooses_the_nodes",
         "constraints::invalid_constraint_is_refused";
     "contiguous" ["contiguous"] Honoured, "adjacent in slurm.conf order",
-        "shapes::resource_requests_select_nodes";
+        "job_geometry::resource_requests_select_nodes";
     "cores-per-socket" "sockets-per-node" "threads-per-core" "extra-node-info"
         ["cores_per_socket" "sockets_per_node" "threads_per_core"] Honoured,
-        "selects nodes with at least that many", "shapes::resource_requests_select_nodes";
+        "selects nodes with at least that many", "job_geometry::resource_requests_select_nodes";
     "cpu-freq" ["cpu_freq_min" "cpu_freq_max" "cpu_freq_gov"] Honoured,
         "for bound or confined steps on nodes with cpufreq, as in Slurm: [CPU \
          frequency](../guide/steps.md#cpu-frequency)",
         "frequency::steps_set_and_restore_cpu_frequencies",
         "frequency::latest_request_applies_to_a_shared_cpu";
     "cpus-per-task" ["cpus_per_task" "min_cpus" "max_cpus"] Honoured, "",
-        "shapes::a_job_gets_the_cpus_and_tasks_it_asks_for";
+        "job_geometry::a_job_gets_the_cpus_and_tasks_it_asks_for";
     "deadline" ["deadline"] Honoured,
         "refused: Requested time limit is invalid (missing or exceeds some limit)",
         "times::job_that_would_miss_its_deadline_is_refused_or_ended",
@@ -207,7 +207,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "options::recorded_options_are_shown_and_passed_on";
     "gid" "uid" ["group_id" "user_id"] Honoured,
         "for root and SlurmUser; refused by clients or with Invalid user id",
-        "shapes::root_submits_for_others",
+        "job_geometry::root_submits_for_others",
         "ownership::an_ordinary_user_cannot_submit_for_another_or_raise_a_priority";
     "gpu-bind" "tres-bind" ["tres_bind"] Honoured,
         "for steps: sets each task's `CUDA_VISIBLE_DEVICES` and similar variables",
@@ -257,15 +257,15 @@ pub(crate) const ROWS: &[Row] = rows! {
     "mail-type" "mail-user" ["mail_type" "mail_user"] Honoured,
         "by `MailProg`, run by the leading controller",
         "mail::job_events_send_mail";
-    "mem" "mem-per-cpu" ["pn_min_memory"] Honoured, "", "shapes::requests_that_exceed_every_node_are_refused",
+    "mem" "mem-per-cpu" ["pn_min_memory"] Honoured, "", "job_geometry::requests_that_exceed_every_node_are_refused",
         "releases::clients_of_every_release_run_a_job";
     "cpu-bind" ["cpu_bind" "cpu_bind_type"] Honoured, "for steps, with `TaskPlugin=task/affinity`",
         "binding::tasks_are_bound_to_disjoint_cpus",
         "binding::batch_script_is_bound_to_its_allocation";
     "mem-bind" ["mem_bind" "mem_bind_type"] Honoured, "for steps, with `TaskPlugin=task/affinity`",
         "binding::mem_bind_selects_numa_nodes";
-    "mincpus" ["pn_min_cpus"] Honoured, "", "shapes::a_job_gets_the_cpus_and_tasks_it_asks_for";
-    "nice" ["nice"] Honoured, "negative values need an operator; refused: Invalid --nice value", "shapes::users_cannot_set_a_negative_nice";
+    "mincpus" ["pn_min_cpus"] Honoured, "", "job_geometry::a_job_gets_the_cpus_and_tasks_it_asks_for";
+    "nice" ["nice"] Honoured, "negative values need an operator; refused: Invalid --nice value", "job_geometry::users_cannot_set_a_negative_nice";
     "no-kill" ["kill_on_node_fail"] Honoured, "", "model: a_job_may_go_on_without_a_failed_node";
     "nodes" "use-min-nodes" ["min_nodes" "max_nodes" "job_size_str" "bitflags"] Honoured,
         "0 is refused: Node count specification invalid; \
@@ -273,11 +273,11 @@ pub(crate) const ROWS: &[Row] = rows! {
          gets its largest count that fits",
         "requests::a_node_count_list_gets_its_largest_count_that_fits",
         "control::a_held_job_waits_until_it_is_released",
-        "shapes::a_job_gets_the_cpus_and_tasks_it_asks_for";
+        "job_geometry::a_job_gets_the_cpus_and_tasks_it_asks_for";
     "ntasks" "ntasks-per-node" "tasks-per-node" "ntasks-per-core" "ntasks-per-socket"
         ["num_tasks" "ntasks_per_node" "ntasks_per_core" "ntasks_per_socket" "bitflags"] Honoured,
-        "", "shapes::a_job_gets_the_cpus_and_tasks_it_asks_for";
-    "overcommit" ["overcommit"] Honoured, "", "shapes::a_job_gets_the_cpus_and_tasks_it_asks_for";
+        "", "job_geometry::a_job_gets_the_cpus_and_tasks_it_asks_for";
+    "overcommit" ["overcommit"] Honoured, "", "job_geometry::a_job_gets_the_cpus_and_tasks_it_asks_for";
     "partition" ["partition"] Honoured, "one or several",
         "constraints::job_starts_in_the_first_partition_that_fits",
         "releases::clients_of_every_release_get_the_same_errors";
@@ -301,11 +301,11 @@ pub(crate) const ROWS: &[Row] = rows! {
         "reservations::only_allowed_users_run_on_reserved_nodes",
         "model: its_own_jobs_run_within_it";
     "signal" ["warn_flags" "warn_signal" "warn_time"] Honoured, "",
-        "shapes::warning_signal_precedes_the_time_limit";
+        "job_geometry::warning_signal_precedes_the_time_limit";
     "time" ["time_limit"] Honoured, "", "control::a_job_over_its_time_limit_is_ended";
     "time-min" ["time_min"] Honoured, "the job gets the longest limit that delays no other job",
         "backfill::time_min_job_is_shortened_to_fit";
-    "tmp" ["pn_min_tmp_disk"] Honoured, "", "shapes::requests_that_exceed_every_node_are_refused";
+    "tmp" ["pn_min_tmp_disk"] Honoured, "", "job_geometry::requests_that_exceed_every_node_are_refused";
     "wait-all-nodes" ["wait_all_nodes"] Recorded,
         "as in Slurm, a job waits until all its nodes have booted, even with `=0`",
         "options::recorded_options_are_shown_and_passed_on";
@@ -318,7 +318,7 @@ pub(crate) const ROWS: &[Row] = rows! {
          as the submission would be",
         "times::test_only_reports_start_time_and_nodes";
     "wait" [] Client, "sbatch ends with the job's exit code; for srun it is a step option",
-        "shapes::sbatch_waits_for_the_end";
+        "job_geometry::sbatch_waits_for_the_end";
     "autocomplete" "bell" "no-bell" "help" "hint" "ignore-pbs" "kill-command" "no-shell" "parsable"
         "quiet" "usage" "verbose" "version" "wrap" [] Client, "";
     "accel-bind" "async" "bcast" "bcast-exclude" "compress" "cpu_bind" "debugger-test"

@@ -9,7 +9,7 @@ use flurm_tests::{
     Accounting, Client, Cluster, Daemons, Release, Shape, eventually, full_matrix, releases,
 };
 
-use crate::compatibility::alike::on_both;
+use crate::compatibility::lockstep::on_both;
 use crate::scheduling::gres;
 use crate::{ALICE, BOB, UNTIL_FINISHED, alice, ended, finish, first_text, reaches};
 

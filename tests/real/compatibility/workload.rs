@@ -10,7 +10,7 @@ use flurm_tests::{Client, Cluster, Shape, eventually, full_matrix, seed, skip};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
-use crate::compatibility::alike::{converged, on_both};
+use crate::compatibility::lockstep::{converged, on_both};
 use crate::scheduling::gres::prepare;
 use crate::{ALICE, alice};
 

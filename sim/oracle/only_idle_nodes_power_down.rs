@@ -9,10 +9,10 @@ use crate::world::history::{Effect, History};
 
 /// No job runs on a node when `SuspendProgram` powers it down. Source: `SuspendTime` in
 /// slurm.conf(5).
-pub(super) struct SleepComesLast;
+pub(super) struct OnlyIdleNodesPowerDown;
 
-impl Oracle for SleepComesLast {
-    const NAME: &'static str = "sleep_comes_last";
+impl Oracle for OnlyIdleNodesPowerDown {
+    const NAME: &'static str = "only_idle_nodes_power_down";
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut running: BTreeMap<&str, u32> = BTreeMap::new();
@@ -51,9 +51,9 @@ mod tests {
     fn a_busy_node_keeps_its_power() {
         let history = || HistoryBuilder::new().starts(&on(1, 7, "a"));
         let ill = history().then(off("n1"));
-        assert_eq!(ill.verdict::<SleepComesLast>(), "n1 is powered down with 1 jobs");
-        assert_eq!(history().then(off("n2")).verdict::<SleepComesLast>(), "fine");
+        assert_eq!(ill.verdict::<OnlyIdleNodesPowerDown>(), "n1 is powered down with 1 jobs");
+        assert_eq!(history().then(off("n2")).verdict::<OnlyIdleNodesPowerDown>(), "fine");
         let over = history().ends(&on(1, 7, "a"), 0).then(off("n1"));
-        assert_eq!(over.verdict::<SleepComesLast>(), "fine");
+        assert_eq!(over.verdict::<OnlyIdleNodesPowerDown>(), "fine");
     }
 }

@@ -9,12 +9,12 @@ use crate::world::{Nanos, SECOND};
 
 /// A job is preempted only once a job of a higher tier exists, and only after the configured grace
 /// time, unless its script exits earlier. Source: `PreemptType` and `GraceTime` in slurm.conf(5).
-pub(super) struct RoomIsMadeInTime;
+pub(super) struct PreemptionHonoursGraceTime;
 
 const PREEMPTED: u32 = 8;
 
-impl Oracle for RoomIsMadeInTime {
-    const NAME: &'static str = "room_is_made_in_time";
+impl Oracle for PreemptionHonoursGraceTime {
+    const NAME: &'static str = "preemption_honours_grace_time";
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut urgent: BTreeSet<&str> = BTreeSet::new();
@@ -68,7 +68,7 @@ mod tests {
         let gone = SeenJob { notice_s: Some(notice_s), ..seen(job, PREEMPTED) };
         let history =
             HistoryBuilder::new().then(observed("", GRACE, 9)).then(observed("k2", URGENT, 1));
-        history.listed(1, &[gone]).verdict::<RoomIsMadeInTime>()
+        history.listed(1, &[gone]).verdict::<PreemptionHonoursGraceTime>()
     }
 
     #[test]
@@ -82,7 +82,7 @@ mod tests {
         assert_eq!(verdict(2, 9), "job 2 of the highest tier was preempted");
         let history = HistoryBuilder::new().listed(1, &[seen(1, PREEMPTED)]);
         assert_eq!(
-            history.verdict::<RoomIsMadeInTime>(),
+            history.verdict::<PreemptionHonoursGraceTime>(),
             "job 1 was preempted without a preemptor"
         );
     }

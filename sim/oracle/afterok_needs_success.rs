@@ -10,10 +10,10 @@ use crate::world::{Nanos, SECOND};
 /// A job with `afterok` starts only after the other job's last process has exited 0. Source:
 /// `--dependency` in sbatch(1). As in Slurm 22.05, a client of that release may name a job that is
 /// already purged (`MinJobAge`), which counts as met. An array with a cancelled task never succeeds.
-pub(super) struct SuccessComesFirst;
+pub(super) struct AfterokNeedsSuccess;
 
-impl Oracle for SuccessComesFirst {
-    const NAME: &'static str = "success_comes_first";
+impl Oracle for AfterokNeedsSuccess {
+    const NAME: &'static str = "afterok_needs_success";
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut waits: BTreeMap<&str, u32> = BTreeMap::new();
@@ -89,12 +89,12 @@ mod tests {
         let (first, second) = (on(1, 7, "a"), on(2, 8, "a"));
         let early = "job 8 starts before job 7 succeeded";
         let well = pair().starts(&first).ends(&first, 0).starts(&second);
-        assert_eq!(well.verdict::<SuccessComesFirst>(), "fine");
+        assert_eq!(well.verdict::<AfterokNeedsSuccess>(), "fine");
         let ill = pair().starts(&first).ends(&first, 256).starts(&second);
-        assert_eq!(ill.verdict::<SuccessComesFirst>(), early);
+        assert_eq!(ill.verdict::<AfterokNeedsSuccess>(), early);
         let live = pair().starts(&first).starts(&second);
-        assert_eq!(live.verdict::<SuccessComesFirst>(), early);
-        assert_eq!(pair().starts(&second).verdict::<SuccessComesFirst>(), early);
+        assert_eq!(live.verdict::<AfterokNeedsSuccess>(), early);
+        assert_eq!(pair().starts(&second).verdict::<AfterokNeedsSuccess>(), early);
     }
 
     #[test]
@@ -104,7 +104,7 @@ mod tests {
             let note = Effect::Observed { who: "k8".into(), what: what.to_owned(), value: 1 };
             let failed = pair().purging_after(5).then(note).starts(&first).ends(&first, 256);
             let history = failed.later(submitted_after).submitted("k8", Answer::Accepted(8));
-            history.later(500).starts(&second).verdict::<SuccessComesFirst>() == "fine"
+            history.later(500).starts(&second).verdict::<AfterokNeedsSuccess>() == "fine"
         };
         assert!(passes(ACCEPTS_PURGED, 10));
         assert!(!passes(ACCEPTS_PURGED, 0));

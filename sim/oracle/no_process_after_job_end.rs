@@ -9,7 +9,7 @@ use crate::world::{MachineId, Nanos};
 /// Once a job is listed as finished and not COMPLETING, none of its processes is alive, including
 /// background ones. Exempt are nodes that an operator set DOWN, and lost nodes that the job's record
 /// names as unconfirmed. Source: COMPLETING and SlurmdTimeout in slurm.conf(5).
-pub(super) struct OverMeansGone;
+pub(super) struct NoProcessAfterJobEnd;
 
 /// Whether the node of a process went out of service, with cause, while its job held it.
 fn was_down_under(history: &History, process: &JobProcess) -> bool {
@@ -27,8 +27,8 @@ fn was_down_under(history: &History, process: &JobProcess) -> bool {
     })
 }
 
-impl Oracle for OverMeansGone {
-    const NAME: &'static str = "over_means_gone";
+impl Oracle for NoProcessAfterJobEnd {
+    const NAME: &'static str = "no_process_after_job_end";
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut live: BTreeMap<u32, Vec<(Nanos, &JobProcess)>> = BTreeMap::new();
@@ -94,9 +94,9 @@ mod tests {
     fn a_completing_job_may_still_have_processes_and_an_ended_one_not() {
         let history =
             HistoryBuilder::new().starts(&on(1, 7, "a")).listed(1, &[seen(7, 4 | 0x8000)]);
-        assert_eq!(history.verdict::<OverMeansGone>(), "fine");
+        assert_eq!(history.verdict::<NoProcessAfterJobEnd>(), "fine");
         let text = "job 7 is CANCELLED and process 107 still runs on n1";
-        assert_eq!(history.listed(1, &[seen(7, 4)]).verdict::<OverMeansGone>(), text);
+        assert_eq!(history.listed(1, &[seen(7, 4)]).verdict::<NoProcessAfterJobEnd>(), text);
     }
 
     #[test]
@@ -105,7 +105,7 @@ mod tests {
             |requested| Effect::Listed { client: 1, asked: requested, jobs: vec![seen(7, 3)] };
         let verdict = |ordered, requested| {
             let history = HistoryBuilder::new().then(Effect::Ordering(Order::Requeue(ordered)));
-            history.starts(&on(1, 7, "b")).then(listed(requested)).verdict::<OverMeansGone>()
+            history.starts(&on(1, 7, "b")).then(listed(requested)).verdict::<NoProcessAfterJobEnd>()
         };
         assert_eq!(verdict(7, 0), "fine");
         assert_ne!(verdict(7, Nanos::MAX), "fine");
@@ -119,7 +119,7 @@ mod tests {
         let history =
             HistoryBuilder::new().starts(&on(1, 7, "a")).starts(&child).ends(&on(1, 7, "a"), 0);
         let text = "job 7 is COMPLETED and process 900 still runs on n1";
-        assert_eq!(history.listed(1, &[seen(7, 3)]).verdict::<OverMeansGone>(), text);
+        assert_eq!(history.listed(1, &[seen(7, 3)]).verdict::<NoProcessAfterJobEnd>(), text);
     }
 
     #[test]
@@ -130,7 +130,7 @@ mod tests {
             HistoryBuilder::new()
                 .starts(&on(1, 7, "a"))
                 .listed(1, &[job])
-                .verdict::<OverMeansGone>()
+                .verdict::<NoProcessAfterJobEnd>()
         };
         assert_eq!(verdict("n1"), "fine");
         assert_eq!(verdict("n2"), "job 7 is CANCELLED and process 107 still runs on n1");
@@ -141,6 +141,6 @@ mod tests {
         let history = HistoryBuilder::new()
             .starts(&on(1, 7, "a"))
             .then(Effect::Ordering(Order::Down("n1".into())));
-        assert_eq!(history.listed(1, &[seen(7, 4)]).verdict::<OverMeansGone>(), "fine");
+        assert_eq!(history.listed(1, &[seen(7, 4)]).verdict::<NoProcessAfterJobEnd>(), "fine");
     }
 }

@@ -8,13 +8,13 @@ use crate::world::history::{Effect, Gone, History};
 
 /// A FAILED job is listed with the exit code of its last script. If the code is lost with the step
 /// daemon, the job counts as killed. Source: `ExitCode` in squeue(1) and sacct(1).
-pub(super) struct ExitCodeIsTold;
+pub(super) struct ExitCodeIsReported;
 
 /// Wait status reported when the real one is lost.
 const KILLED: u32 = 9;
 
-impl Oracle for ExitCodeIsTold {
-    const NAME: &'static str = "exit_code_is_told";
+impl Oracle for ExitCodeIsReported {
+    const NAME: &'static str = "exit_code_is_reported";
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut last: BTreeMap<u32, (Nanos, u32)> = BTreeMap::new();
@@ -53,7 +53,7 @@ mod tests {
         let reported = |exit| {
             let history = HistoryBuilder::new().starts(&on(1, 7, "a")).ends(&on(1, 7, "a"), 3 << 8);
             let failed = SeenJob { exit, ..seen(7, 5) };
-            history.then(Effect::Healed).listed(1, &[failed]).verdict::<ExitCodeIsTold>()
+            history.then(Effect::Healed).listed(1, &[failed]).verdict::<ExitCodeIsReported>()
         };
         assert_eq!(reported(3 << 8), "fine");
         assert_eq!(reported(9), "fine");

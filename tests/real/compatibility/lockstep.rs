@@ -1,4 +1,4 @@
-//! Runs the scripts in `tests/alike` against FLURM and Slurm in lockstep and compares the clients'
+//! Runs the scripts in `tests/lockstep` against FLURM and Slurm in lockstep and compares the clients'
 //! output word by word, except for times and the entries of `docs/reference/slurm-differences.md`.
 //!
 //! A line is a shell command, run once as an unprivileged user. Read-only queries are polled until
@@ -218,7 +218,7 @@ fn compare(name: &str) {
 }
 
 fn compare_with(name: &str, release: Release) {
-    let path = client::repository().join("tests/alike").join(name).with_extension("txt");
+    let path = client::repository().join("tests/lockstep").join(name).with_extension("txt");
     let script = fs::read_to_string(path).expect("read the script");
     let shapes =
         [Shape { daemons: Daemons::Flurm, ..shape(&script) }, shape(&script).real_of(release)];

@@ -4,6 +4,7 @@
 //! The crate is pure: the caller supplies file contents through a [`Loader`].
 
 mod audit;
+mod compat;
 mod diagnostic;
 mod files;
 mod keys;

@@ -62,7 +62,7 @@ pub use lookups::{LookupFailure, Lookups, groups_to_name, is_for_groups, lookups
 pub use node::control::NodeAction;
 pub use node::fence::{END_UNCONFIRMED, fences_needed, losses_due};
 pub use node::gres::found_in as gres_found_in;
-pub use node::health_check::{checks_at_start, nodes_to_check, takes_turns};
+pub use node::health_check::{checks_at_start, is_cycled, nodes_to_check};
 pub use node::inventory::{Inventory, NodeSummary, PartitionDemand};
 pub use node::power::{ResumedFor, is_for_run};
 pub use node::topology::{address_of, has_switches, topology};

@@ -23,3 +23,21 @@ impl crate::JobSpec {
         self.is_tenant_exclusive()
     }
 }
+
+impl crate::Cluster {
+    #[doc(hidden)]
+    pub fn takes_turns(&self, job: &crate::Job) -> bool {
+        self.is_gang_scheduled(job)
+    }
+}
+
+impl crate::NodeBounds {
+    #[doc(hidden)]
+    pub fn fences(
+        &self,
+        parts: &crate::ReservedParts,
+        at: Option<flurm_base::Time>,
+    ) -> crate::AvailabilityMap {
+        self.availability(parts, at)
+    }
+}

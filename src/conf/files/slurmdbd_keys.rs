@@ -28,10 +28,10 @@ pub const SLURMDBD: &[Key] = &[
     key("AuthAltTypes", Text).honoured(),
     key("AuthInfo", Text).partly(&["socket", "ttl", "use_client_ids"]),
     key("AuthType", Text).default("auth/munge").honoured(),
-    key("CommitDelay", U16).default("0").given("every batch is committed before its reply"),
+    key("CommitDelay", U16).default("0").unnecessary("every batch is committed before its reply"),
     key("CommunicationParameters", Text).partly(&["disable_http", "EnableIPv6", "NoInAddrAny"]),
     key("DbdAddr", Text).honoured(),
-    key("DbdBackupHost", Text).given("all instances are active"),
+    key("DbdBackupHost", Text).unnecessary("all instances are active"),
     key("DbdHost", Text).default("localhost").honoured(),
     key("DbdPort", U16).default("6819").honoured(),
     key("DebugFlags", Text),
@@ -45,7 +45,10 @@ pub const SLURMDBD: &[Key] = &[
     key("JobPurge", U16).renamed("PurgeJobAfter").honoured(),
     key("LogFile", Text).honoured(),
     key("LogTimeFormat", LooseFlags(words::LOG_TIME_FORMATS)).default("iso8601_ms"),
-    key("MaxPurgeLimit", U32).default("50000").since(V25_05).given("purges run in small batches"),
+    key("MaxPurgeLimit", U32)
+        .default("50000")
+        .since(V25_05)
+        .unnecessary("purges run in small batches"),
     key("MaxQueryTimeRange", Time).default("UNLIMITED").honoured(),
     key("MessageTimeout", U16).default("10").honoured(),
     key("Parameters", Text).partly(&[
@@ -56,7 +59,7 @@ pub const SLURMDBD: &[Key] = &[
         "metrics_ignore_private_data",
     ]),
     key("PidFile", Text).default("/var/run/slurmdbd.pid").honoured(),
-    key("PluginDir", Text).default("/usr/lib/slurm").given("flurmdbd loads no plugins"),
+    key("PluginDir", Text).default("/usr/lib/slurm").unnecessary("flurmdbd loads no plugins"),
     key("PrivateData", Flags(words::PRIVATE_DATA)).honoured(),
     key("PurgeEventAfter", Text).honoured(),
     key("PurgeEventMonths", U16).renamed("PurgeEventAfter").honoured(),

@@ -110,7 +110,7 @@ impl Key {
     }
 
     /// Sets [`Status::Given`].
-    pub const fn given(mut self, reason: &'static str) -> Self {
+    pub const fn unnecessary(mut self, reason: &'static str) -> Self {
         self.status = Status::Given(reason);
         self
     }

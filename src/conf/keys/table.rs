@@ -81,7 +81,7 @@ pub const GLOBAL: &[Key] = &[
     key("EioTimeout", U16).default("60").by_clients(),
     key("EnforcePartLimits", OneOf(words::ENFORCE_PART_LIMITS)).default("NO").honoured(),
     key("Epilog", Each).honoured(),
-    key("EpilogMsgTime", U32).default("2000").given("epilog messages need no staggering"),
+    key("EpilogMsgTime", U32).default("2000").unnecessary("epilog messages need no staggering"),
     key("EpilogSlurmctld", Each).honoured(),
     key("EpilogTimeout", U16).since(V25_05).honoured(),
     key("ExtSensorsFreq", U16).default("0").defunct(REMOVED),
@@ -95,14 +95,14 @@ pub const GLOBAL: &[Key] = &[
     key("GetEnvTimeout", U16).defunct(REMOVED),
     key("GpuFreqDef", Text),
     key("GresTypes", Text).honoured(),
-    key("GroupUpdateForce", U16).default("1").given("groups are cached for 60 s"),
-    key("GroupUpdateTime", U16).default("600").given("groups are cached for 60 s"),
+    key("GroupUpdateForce", U16).default("1").unnecessary("groups are cached for 60 s"),
+    key("GroupUpdateTime", U16).default("600").unnecessary("groups are cached for 60 s"),
     key("HashPlugin", Text).default("hash/k12").since(V24_05).honoured(),
     key("HealthCheckInterval", U16).default("0").honoured(),
     key("HealthCheckNodeState", LooseFlags(words::HEALTH_CHECK_STATES)).default("ANY").honoured(),
     key("HealthCheckProgram", Text).honoured(),
     key("HealthCheckTimeout", U16).default("60").since(V26_05).honoured(),
-    key("HttpParserType", Text).since(V25_11).given("the HTTP parser is built in"),
+    key("HttpParserType", Text).since(V25_11).unnecessary("the HTTP parser is built in"),
     key("InactiveLimit", U16).default("0").honoured(),
     key("InteractiveStepOptions", Text)
         .default("--interactive --preserve-env --pty $SHELL")
@@ -196,7 +196,7 @@ pub const GLOBAL: &[Key] = &[
     key("PrivateData", LooseFlags(words::PRIVATE_DATA)).default("none").honoured(),
     key("ProctrackType", Text)
         .default("proctrack/cgroup")
-        .given("processes are tracked by cgroup if available, otherwise by process tree"),
+        .unnecessary("processes are tracked by cgroup if available, otherwise by process tree"),
     key("Prolog", Each).honoured(),
     key("PrologEpilogTimeout", U16).honoured(),
     key("PrologFlags", Flags(words::PROLOG_FLAGS)).honoured(),
@@ -293,7 +293,9 @@ pub const GLOBAL: &[Key] = &[
     key("SlurmctldPrimaryOffProg", Text).honoured(),
     key("SlurmctldPrimaryOnProg", Text).honoured(),
     key("SlurmctldSyslogDebug", OneOf(words::LOG_LEVELS)).honoured(),
-    key("SlurmctldTimeout", U16).default("120").given("Raft elects a new leader within a second"),
+    key("SlurmctldTimeout", U16)
+        .default("120")
+        .unnecessary("Raft elects a new leader within a second"),
     key("SlurmdDebug", OneOf(words::LOG_LEVELS)).default("info").honoured(),
     key("SlurmdHttpAuthParameters", Text).since(V26_05),
     key("SlurmdLogFile", Text).honoured(),
@@ -348,7 +350,7 @@ pub const GLOBAL: &[Key] = &[
     key("TreeWidth", U16).default("16").honoured(),
     key("UnkillableStepProgram", Text).honoured(),
     key("UnkillableStepTimeout", U16).default("60").honoured(),
-    key("UrlParserType", Text).since(V25_11).given("the URL parser is built in"),
+    key("UrlParserType", Text).since(V25_11).unnecessary("the URL parser is built in"),
     key("UsePAM", Flag).default("no").honoured(),
     key("VSizeFactor", U16).default("0"),
     key("WaitTime", U16).default("0").by_clients(),
@@ -511,7 +513,7 @@ pub const BLOCK: &[Key] = &[key("Nodes", Text).honoured()];
 
 /// The keys of a `SwitchName=` line.
 pub const SWITCH: &[Key] = &[
-    key("LinkSpeed", U32).default("1").given("it is only shown, as in Slurm"),
+    key("LinkSpeed", U32).default("1").unnecessary("it is only shown, as in Slurm"),
     key("Nodes", Text).honoured(),
     key("Switches", Text).honoured(),
 ];
@@ -540,7 +542,7 @@ pub const CGROUP: &[Key] = &[
     key("SystemdTimeout", U64)
         .default("1000")
         .since(V24_05)
-        .given("the node daemon waits until systemd has started the scope"),
+        .unnecessary("the node daemon waits until systemd has started the scope"),
     key("AllowedDevicesFile", Text).defunct(REMOVED),
     key("AllowedKmemSpace", Text).until(V23_02).defunct(REMOVED),
     key("CgroupAutomount", Flag).default("no").until(V23_02).defunct(REMOVED),
@@ -616,7 +618,7 @@ pub const FLURM: &[Key] = &[
     key("FenceTimeout", Span).default("60s").honoured(),
     key("GroupCommitDelay", Span)
         .default("0s")
-        .given("entries that arrive during one sync share the next"),
+        .unnecessary("entries that arrive during one sync share the next"),
     key("HeartbeatInterval", Span).default("100ms").honoured(),
     key("HoldTime", Span).default("8s").honoured(),
     key("ListenAddr", Text).honoured(),

@@ -5,7 +5,7 @@ use flurm_base::slurm::health_check;
 use flurm_model::{Cluster, Node, NodeBase, NodeFlags, NodeName};
 
 /// Returns whether `CYCLE` is set.
-pub fn takes_turns(states: u64) -> bool {
+pub fn is_cycled(states: u64) -> bool {
     states & health_check::CYCLE != 0
 }
 

@@ -214,7 +214,7 @@ impl Cluster {
     /// Per-node availability under reservations and the partition's `MaxCPUsPerSocket`.
     fn availability_for(&self, bounds: &NodeBounds, partition: &PartitionName) -> AvailabilityMap {
         let mut fences = match bounds.has_parts() {
-            true => bounds.fences(&self.reserved_parts(), None),
+            true => bounds.availability(&self.reserved_parts(), None),
             false => AvailabilityMap::new(),
         };
         crate::merge_exclusions(&mut fences, &self.socket_fences(partition));

@@ -60,7 +60,7 @@ impl Job {
 
 impl Cluster {
     /// Whether a job is gang scheduled. As in Slurm, hetjob components are not.
-    pub fn takes_turns(&self, job: &Job) -> bool {
+    pub fn is_gang_scheduled(&self, job: &Job) -> bool {
         let shares = job.allocation.iter().flat_map(|all| &all.shares);
         self.settings.preemption.gang
             && job.het.is_none()
@@ -80,13 +80,13 @@ impl Cluster {
     ) -> Vec<&Job> {
         let held = job.allocation.iter().flat_map(|all| &all.shares).filter(|own| own.is_open());
         let mut found: BTreeSet<JobId> = BTreeSet::new();
-        let turns = self.takes_turns(job);
+        let turns = self.is_gang_scheduled(job);
         for own in held {
             for other in self.jobs_on(&own.node).filter(|other| other.id != job.id) {
                 let theirs = other.allocation.as_ref().and_then(|all| all.share(&own.node));
                 let Some(theirs) = theirs.filter(|theirs| theirs.is_open()) else { continue };
                 let together = own.is_shared() && theirs.is_shared();
-                let together = together && !(turns && self.takes_turns(other));
+                let together = together && !(turns && self.is_gang_scheduled(other));
                 if !together && theirs.cores.intersects(&own.cores) && counts(other, theirs) {
                     found.insert(other.id);
                 }
@@ -98,7 +98,7 @@ impl Cluster {
     /// Whether an allocated job must wait for a time slice, because other jobs run on its cores or
     /// have waited for them longer.
     pub(crate) fn needs_time_slice(&self, job: &Job) -> bool {
-        if !self.takes_turns(job) || flurm_base::planted::is("model_runs_all_at_once") {
+        if !self.is_gang_scheduled(job) || flurm_base::planted::is("model_runs_all_at_once") {
             return false;
         }
         let ranks = self.ranks();
@@ -234,7 +234,7 @@ impl Cluster {
         let mut reply = Reply::Stale;
         for (id, attempt) in stop {
             let job = self.jobs.get(id).filter(|job| job.attempt == *attempt);
-            if job.is_some_and(|job| job.base == JobBase::Running && self.takes_turns(job)) {
+            if job.is_some_and(|job| job.base == JobBase::Running && self.is_gang_scheduled(job)) {
                 flurm_base::sometimes!("a job had its turn");
                 self.stop(at, *id, StopCause::Turn, events);
                 reply = Reply::Done;

@@ -141,7 +141,7 @@ fn part_held<'p>(part: &'p Chosen, of: &GresPart) -> Option<&'p GresHeld> {
 
 impl NodeBounds {
     /// The availability of partly reserved nodes, currently (`None`) or at `at`.
-    pub fn fences(&self, parts: &ReservedParts, at: Option<Time>) -> AvailabilityMap {
+    pub fn availability(&self, parts: &ReservedParts, at: Option<Time>) -> AvailabilityMap {
         let mut fences = AvailabilityMap::new();
         let others = self.parts_kept.iter().filter_map(|name| parts.left(name, at));
         for (node, part) in others.flatten() {

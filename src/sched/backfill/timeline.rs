@@ -320,9 +320,11 @@ impl WindowSearch<'_> {
         let open = suiting.iter().copied().filter(|node| rooms.cpus[*node] > 0);
         let open: Vec<usize> = open.filter(allows).collect();
         match bounds.has_parts() {
-            true => {
-                place(&self.demand.fenced(&gate.fences(&bounds, at).into()), self.window, &open)
-            }
+            true => place(
+                &self.demand.fenced(&gate.availability(&bounds, at).into()),
+                self.window,
+                &open,
+            ),
             false => place(self.demand, self.window, &open),
         }
     }

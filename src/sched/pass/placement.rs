@@ -114,7 +114,7 @@ impl<'a> Pass<'a> {
         if !bounds.has_parts() && closed.is_empty() {
             return Cow::Borrowed(demands);
         }
-        let mut fences = bounds.fences(&self.snapshot.parts, at);
+        let mut fences = bounds.availability(&self.snapshot.parts, at);
         flurm_model::merge_exclusions(&mut fences, closed);
         let fences = Arc::new(fences);
         Cow::Owned(demands.iter().map(|demand| demand.fenced(&fences)).collect())

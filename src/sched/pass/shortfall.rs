@@ -65,7 +65,7 @@ impl<'a> Pass<'a> {
             let useful = matching().filter(|node| lost(node) && demand.is_helped_by(node));
             useful.filter(|_| supply != Supply::Configured).map(|node| node.name.clone()).collect()
         };
-        let parts = bounds.fences(&self.snapshot.parts, Some(VACANT));
+        let parts = bounds.availability(&self.snapshot.parts, Some(VACANT));
         let is_reserved = |node: &NodeView| {
             node.usable
                 && (!bounds.allow(&node.name) || !confined && parts.contains_key(&node.name))

@@ -119,7 +119,7 @@ fn stops(cluster: &Cluster, running: &Job, waiting: &Job) -> Stops {
         return Stops::Soon;
     }
     let (own, other) = (tier(cluster, running), tier(cluster, waiting));
-    if !cluster.takes_turns(running) || !cluster.takes_turns(waiting) || own > other {
+    if !cluster.is_gang_scheduled(running) || !cluster.is_gang_scheduled(waiting) || own > other {
         return Stops::Never;
     }
     let began = running.suspend.or(running.start).unwrap_or(Time(0));
@@ -137,7 +137,7 @@ fn stop_surplus(cluster: &Cluster, turns: &mut TimeSlices) {
     if !cluster.settings().preemption.gang || flurm_base::planted::is("model_runs_all_at_once") {
         return;
     }
-    let runs = |job: &&Job| job.base == JobBase::Running && cluster.takes_turns(job);
+    let runs = |job: &&Job| job.base == JobBase::Running && cluster.is_gang_scheduled(job);
     let mut running: Vec<&Job> = cluster.holding().filter(runs).collect();
     running.sort_by_key(|job| (std::cmp::Reverse(tier(cluster, job)), job.start, job.id));
     let mut taken = Cores::default();

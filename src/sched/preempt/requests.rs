@@ -48,8 +48,10 @@ impl<'p> PreemptRequest<'p> {
         let gone = victims.iter().flat_map(|one| &one.parts).chain(&snapshot.room.going);
         let mut demands = Cow::Borrowed(self.demands);
         if self.bounds.has_parts() {
-            let fences =
-                self.bounds.fences(&reserved_parts_without(snapshot, gone.clone()), None).into();
+            let fences = self
+                .bounds
+                .availability(&reserved_parts_without(snapshot, gone.clone()), None)
+                .into();
             demands = self.demands.iter().map(|demand| demand.fenced(&fences)).collect();
         }
         if demands.iter().any(|demand| demand.overlapping.is_some()) {

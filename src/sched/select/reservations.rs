@@ -54,7 +54,7 @@ impl<'a> ReservationFilter<'a> {
     }
 
     /// Returns the availability of partially reserved nodes at `at`.
-    pub(crate) fn fences(&self, bounds: &NodeBounds, at: Time) -> AvailabilityMap {
-        bounds.fences(self.parts, Some(at))
+    pub(crate) fn availability(&self, bounds: &NodeBounds, at: Time) -> AvailabilityMap {
+        bounds.availability(self.parts, Some(at))
     }
 }

@@ -64,7 +64,7 @@ impl Leader {
                 let at_start = flurm_ctld::checks_at_start(states, false);
                 format!(
                     "nodes={nodes} in_turn={} at_start={at_start}",
-                    flurm_ctld::takes_turns(states)
+                    flurm_ctld::is_cycled(states)
                 )
             }
             _ => panic!("unknown command {words:?}"),

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use flurm_ctld::{nodes_to_check, takes_turns};
+use flurm_ctld::{is_cycled, nodes_to_check};
 use flurm_model::{Cluster, NodeName};
 use flurm_rt::{AsyncRuntime, Env};
 use flurm_wire::Message;
@@ -43,7 +43,7 @@ async fn round<E: Env>(controller: &Controller<E>, term: u64) {
     let states = conf.number("HealthCheckNodeState").unwrap_or(0);
     let select = move |cluster: &Cluster| nodes_to_check(cluster, states);
     let nodes = scan(controller, Cluster::nodes_count, select).await.unwrap_or_default();
-    let turns = u32::try_from(nodes.len()).ok().filter(|count| takes_turns(states) && *count > 0);
+    let turns = u32::try_from(nodes.len()).ok().filter(|count| is_cycled(states) && *count > 0);
     let Some(turns) = turns else {
         let controller = controller.clone();
         detach::<E>(async move {

@@ -172,11 +172,12 @@ async fn start_limited<E: Env>(
     (scope, name): (&str, &str),
     spank: &Spank<E>,
 ) -> Result<Started<E>, Failure> {
-    let failed = |text| Failure { errno: Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, status: 0, text };
-    limits::apply(setup, scope, name, &order.holds)
-        .await
-        .map_err(|error| failed(error.to_string()))?;
+    limits::apply(setup, scope, name, &order.holds).await.map_err(setup_failure)?;
     start(setup, dir, order, name, spank).await
+}
+
+fn setup_failure(error: impl ToString) -> Failure {
+    Failure { errno: Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, status: 0, text: error.to_string() }
 }
 
 /// Writes `lines`, if there are any, to the output of a script that has not started.
@@ -257,12 +258,10 @@ async fn start<E: Env>(
     let user = job_user::find(env, (order.uid, order.gid), &order.groups).await;
     let user = user.map_err(|error| Failure {
         errno: Errno::ESLURM_USER_ID_MISSING,
-        status: 0,
-        text: error.to_string(),
+        ..setup_failure(error)
     })?;
-    let unset = |text| Failure { errno: Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, status: 0, text };
-    namespace::join(setup, dir).await.map_err(|error| unset(error.to_string()))?;
-    pam_session::open(setup, &order.user_name).await.map_err(|error| unset(error.to_string()))?;
+    namespace::join(setup, dir).await.map_err(setup_failure)?;
+    pam_session::open(setup, &order.user_name).await.map_err(setup_failure)?;
     let script = dir.script();
     let script_path = script.to_string_lossy().into_owned();
     let conf_path = setup.conf_path().to_string_lossy().into_owned();

@@ -107,12 +107,6 @@ fn trigger_survives_and_reports_a_failover() {
     let (client, root) = (alice(&cluster), cluster.client());
     let job = client.sbatch(&["-t5"], UNTIL_FINISHED);
     set(&cluster, &client, &[&format!("--jobid={job}"), "--fini"], "");
-    // The leader records itself only in the timer poll after the first trigger is set, and an
-    // earlier failover goes unreported. A trigger that fires shows that the poll has run.
-    let probe = client.sbatch(&["-t5"], UNTIL_FINISHED);
-    set(&cluster, &client, &[&format!("--jobid={probe}"), "--fini"], "");
-    finish(&cluster, probe);
-    wait_calls(&cluster, &format!("backup {probe}"));
     let leader = cluster.wait_leader();
     let moves = ["--backup_slurmctld_assumed_control", "--primary_slurmctld_resumed_control"];
     let event = if leader == "c1" { moves[0] } else { moves[1] };

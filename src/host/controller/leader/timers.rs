@@ -104,19 +104,11 @@ impl Timers {
         if !controller.locked().cluster().is_watched_by_triggers() {
             return Ok(());
         }
-        let at = controller.env().clock().wall();
-        let leader = u32::try_from(controller.position()).unwrap_or(u32::MAX);
         let silent = self.peers.unreachable(controller);
-        let acts = {
-            let replica = controller.locked();
-            let cluster = replica.cluster();
-            [
-                cluster.triggers_miss_leader(leader).then_some(TriggerAct::Leads(leader)),
-                cluster.triggers_miss_silence(&silent).then_some(TriggerAct::Silent(silent)),
-            ]
-        };
-        for act in acts.into_iter().flatten() {
-            controller.propose(&Command::OfTriggers { at, act: Box::new(act) }).await?;
+        super::trigger::record_leader(controller).await?;
+        if controller.locked().cluster().triggers_miss_silence(&silent) {
+            let (at, act) = (controller.env().clock().wall(), Box::new(TriggerAct::Silent(silent)));
+            controller.propose(&Command::OfTriggers { at, act }).await?;
         }
         Ok(())
     }

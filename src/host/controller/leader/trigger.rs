@@ -10,12 +10,25 @@ use flurm_rt::{AsyncRuntime, Child, Clock, Container, Env, Proc, Spawn, User};
 
 use super::error::LeaderError;
 use crate::controller::orders::{OrderError, commit};
-use crate::controller::state::Controller;
+use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::TRIGGER;
 use crate::task::detach;
 
 /// How long a program may run (`MAX_PROG_TIME`).
 const PROGRAM_MAX: Duration = Duration::from_secs(300);
+
+/// Records this controller as the leader that triggers know. Only a change from a recorded leader
+/// fires them.
+pub(crate) async fn record_leader<E: Env>(
+    controller: &Controller<E>,
+) -> Result<(), ProposeFailure> {
+    let leader = u32::try_from(controller.position()).unwrap_or(u32::MAX);
+    if controller.locked().cluster().triggers_miss_leader(leader) {
+        let (at, act) = (controller.env().clock().wall(), Box::new(TriggerAct::Leads(leader)));
+        controller.propose(&Command::OfTriggers { at, act }).await?;
+    }
+    Ok(())
+}
 
 /// Starts a program that is due.
 pub(crate) async fn run<E: Env>(

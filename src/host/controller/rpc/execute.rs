@@ -7,7 +7,7 @@ use flurm_rt::{Clock, Env};
 use flurm_wire::records::BurstBufferStatus;
 use flurm_wire::{Errno, Message};
 
-use crate::controller::leader::burst_buffer;
+use crate::controller::leader::{burst_buffer, trigger};
 use crate::controller::once::{Attempt, Plan};
 use crate::controller::rpc::decide::{self, internal_error};
 use crate::controller::rpc::leadership::Leadership;
@@ -56,7 +56,13 @@ pub(super) async fn execute<E: Env>(
         Action::Reply(reply) => reply,
         Action::Replay(kind, earlier) => reply_for(controller, &kind, &earlier).await?,
         Action::Propose(command, kind) => {
-            commit(attempt, leadership, &command, (&kind, additions), began).await?
+            let reply = commit(attempt, leadership, &command, (&kind, additions), began).await?;
+            if matches!(*command, Command::OfTriggers { .. }) {
+                // A failover after the reply must fire the trigger. The trigger is set even if this
+                // fails, and the leader's timers try again.
+                let _failure = trigger::record_leader(controller).await;
+            }
+            reply
         }
         Action::ProposeMany(commands, gather) => {
             let commands = commands.into_iter().map(|command| *command).collect();

@@ -7,7 +7,7 @@ use std::fs;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use flurm_tests::{Client, Cluster, Shape, process::Daemon};
+use flurm_tests::{Client, Cluster, ClusterSpec, process::Daemon};
 
 /// Node daemons of the larger cluster.
 const NODES: u16 = 8;
@@ -188,7 +188,7 @@ fn memory(cluster: &Cluster, client: &Client, name: &str, figures: &mut Figures)
 
 fn measured(real: bool) -> Figures {
     let shape = |nodes| {
-        let shape = Shape::small().nodes(nodes).cpus(CPUS).memory(32_000);
+        let shape = ClusterSpec::small().nodes(nodes).cpus(CPUS).memory(32_000);
         if real { shape.real() } else { shape }
     };
     let mut figures = Figures::default();

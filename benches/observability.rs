@@ -15,7 +15,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use flurm_tests::collector::Collector;
-use flurm_tests::{Client, Cluster, Shape, environment, process};
+use flurm_tests::{Client, Cluster, ClusterSpec, environment, process};
 
 /// Names, and the sampling ratio of those with metrics and tracing.
 const VARIANTS: [(&str, Option<f64>); 4] = [
@@ -50,7 +50,7 @@ struct Turn {
 
 /// Starts a cluster in which no job can run.
 fn start(ratio: Option<f64>, collector: &Collector) -> Cluster {
-    let mut shape = Shape::replicated().nodes(1).line("MaxJobCount=1000000");
+    let mut shape = ClusterSpec::replicated().nodes(1).line("MaxJobCount=1000000");
     if ratio.is_some() {
         shape = shape.line(METRICS);
     }

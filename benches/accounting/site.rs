@@ -8,7 +8,7 @@ use std::process::Command;
 use flurm_tests::accounting::{DATABASE, DBD};
 use flurm_tests::database::Server;
 use flurm_tests::process::Daemon;
-use flurm_tests::{Accounting, Cluster, Shape, eventually};
+use flurm_tests::{Accounting, Cluster, ClusterSpec, eventually};
 
 pub(crate) struct Site {
     pub(crate) cluster: Cluster,
@@ -19,10 +19,10 @@ impl Site {
     pub(crate) fn start(kind: Accounting) -> Self {
         let (shape, server) = match kind {
             Accounting::Slurmdbd(release) => {
-                (Shape::small().real_of(release), Some(Server::Mariadb))
+                (ClusterSpec::small().real_of(release), Some(Server::Mariadb))
             }
-            Accounting::Postgres => (Shape::small(), Some(Server::Postgres)),
-            _ => (Shape::small(), None),
+            Accounting::Postgres => (ClusterSpec::small(), Some(Server::Postgres)),
+            _ => (ClusterSpec::small(), None),
         };
         let name = format!("flurm-bench-{}-{}", std::process::id(), kind.name());
         let shape = shape.nodes(1).accounting(kind).line("MaxJobCount=100000");

@@ -5,7 +5,7 @@ use std::fs;
 use flurm_benches::process_cpu_s;
 use flurm_tests::accounting::DATABASE;
 use flurm_tests::process::Daemon;
-use flurm_tests::{Accounting, Client, Cluster, Release, Shape, eventually};
+use flurm_tests::{Accounting, Client, Cluster, ClusterSpec, Release, eventually};
 
 use crate::command::{is_interrupted, succeed};
 use crate::load;
@@ -61,9 +61,9 @@ impl Site {
         jobs: u32,
     ) -> Result<Self, String> {
         let mut shape = match system {
-            System::Slurm => Shape::small().real_of(releases[0]),
-            System::FlurmThree => Shape::replicated(),
-            System::FlurmOne => Shape::small(),
+            System::Slurm => ClusterSpec::small().real_of(releases[0]),
+            System::FlurmThree => ClusterSpec::replicated(),
+            System::FlurmOne => ClusterSpec::small(),
         };
         shape = shape.nodes(1).cpus(1).line(format!("MaxJobCount={}", jobs + SPARE_JOBS));
         if variant == Variant::Accounting {

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use flurm_tests::{Client, Cluster, Release, Shape, http};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, http};
 
 use crate::nodes::{self, CPUS, MEMORY_MB, PER_SUBNET};
 use crate::options::Options;
@@ -41,7 +41,7 @@ impl Site {
     pub(crate) fn lay_out(options: &Options, jobs: u32) -> Self {
         // Records of finished jobs count until `MinJobAge` has passed.
         let records = 2 * (jobs + options.tasks) + options.completions.min(jobs);
-        let shape = Shape { daemons: flurm_tests::Daemons::Flurm, ..Shape::small() }
+        let shape = ClusterSpec { daemons: flurm_tests::Daemons::Flurm, ..ClusterSpec::small() }
             .controllers(3)
             .nodes(1)
             .auth_slurm()

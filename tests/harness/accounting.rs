@@ -11,7 +11,7 @@ use std::process::Command;
 
 use crate::client::{self, Release};
 use crate::cluster::{Cluster, Daemons};
-use crate::conf::{self, Shape};
+use crate::conf::{self, ClusterSpec};
 use crate::database::{self, Server};
 use crate::munge;
 use crate::process::Daemon;
@@ -106,7 +106,7 @@ impl Accounting {
 }
 
 /// Returns `shape` with the slurm.conf lines for its storage at `port`, except those it overrides.
-pub(crate) fn configured(shape: &Shape, dir: &Path, port: u16) -> Shape {
+pub(crate) fn configured(shape: &ClusterSpec, dir: &Path, port: u16) -> ClusterSpec {
     let kind = shape.storage();
     let mut lines = vec![
         "AccountingStorageType=accounting_storage/slurmdbd".to_owned(),
@@ -123,7 +123,7 @@ pub(crate) fn configured(shape: &Shape, dir: &Path, port: u16) -> Shape {
         lines.push(format!("AccountingStoragePass={}", socket.display()));
     }
     lines.retain(|line| shape.lines.iter().all(|own| conf::key(own) != conf::key(line)));
-    lines.into_iter().fold(shape.clone(), Shape::line)
+    lines.into_iter().fold(shape.clone(), ClusterSpec::line)
 }
 
 impl Cluster {

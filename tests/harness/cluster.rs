@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::accounting::{self, Accounting, DATABASE};
 use crate::client::{self, Client, Release};
-use crate::conf::{self, Shape};
+use crate::conf::{self, ClusterSpec};
 use crate::database::Server;
 use crate::process::{self, Daemon};
 use crate::selection::stable_hash;
@@ -68,12 +68,12 @@ pub struct Cluster {
 
 impl Cluster {
     /// Starts a cluster in a new temporary directory and waits until its nodes are idle.
-    pub fn start(shape: &Shape) -> Self {
+    pub fn start(shape: &ClusterSpec) -> Self {
         Self::prepared(shape, |_| {})
     }
 
     /// Like [`Cluster::start`], but first lets `prepare` add files to the cluster's directory.
-    pub fn prepared(shape: &Shape, prepare: impl FnOnce(&Path)) -> Self {
+    pub fn prepared(shape: &ClusterSpec, prepare: impl FnOnce(&Path)) -> Self {
         let cluster = Self::lay_out(shape, &temporary_folder());
         prepare(&cluster.folder);
         cluster.start_all();
@@ -82,7 +82,7 @@ impl Cluster {
     }
 
     /// Writes the configuration and starts munged, but no other daemon.
-    pub fn lay_out(shape: &Shape, dir: &Path) -> Self {
+    pub fn lay_out(shape: &ClusterSpec, dir: &Path) -> Self {
         let cluster = Self::write_files(shape, dir);
         if shape.auth_slurm {
             cluster.lay_out_auth_slurm();
@@ -93,7 +93,7 @@ impl Cluster {
     }
 
     /// Reserves the ports and writes the configuration, except for the keys.
-    pub(crate) fn write_files(shape: &Shape, dir: &Path) -> Self {
+    pub(crate) fn write_files(shape: &ClusterSpec, dir: &Path) -> Self {
         let controller_port = ports::hold(ports::CONTROLLERS, CONTROLLER_PORTS);
         let node_port = ports::hold(ports::NODES, shape.nodes);
         let accounting = shape.storage();

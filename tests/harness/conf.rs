@@ -7,9 +7,12 @@ use crate::client::Release;
 use crate::cluster::Daemons;
 use crate::munge;
 
+#[doc(hidden)]
+pub use crate::compat::Shape;
+
 /// Size and configuration of a cluster.
 #[derive(Clone, Debug)]
-pub struct Shape {
+pub struct ClusterSpec {
     /// The implementation whose daemons run.
     pub daemons: Daemons,
     /// Number of controllers, 1 to 5. Real Slurm gets one.
@@ -30,7 +33,7 @@ pub struct Shape {
     pub node_words: String,
 }
 
-impl Shape {
+impl ClusterSpec {
     /// One controller and two nodes of four CPUs, for tests that do not involve failover.
     ///
     /// `FLURM_AGAINST=slurm` selects Debian's Slurm 26.05 instead, to verify that a test describes
@@ -50,7 +53,7 @@ impl Shape {
         if against_slurm() { flurm.real() } else { flurm }
     }
 
-    /// Like [`Shape::small`], with three controllers.
+    /// Like [`ClusterSpec::small`], with three controllers.
     pub fn replicated() -> Self {
         Self::small().controllers(3)
     }
@@ -181,7 +184,7 @@ pub(crate) fn key(line: &str) -> &str {
 }
 
 /// The text of `slurm.conf`.
-pub fn slurm_conf(shape: &Shape, dir: &Path, controller_port: u16, node_port: u16) -> String {
+pub fn slurm_conf(shape: &ClusterSpec, dir: &Path, controller_port: u16, node_port: u16) -> String {
     let own: Vec<&str> = shape.lines.iter().map(|line| key(line)).collect();
     let mut lines = default_lines(shape, dir, controller_port);
     lines.retain(|line| !own.contains(&key(line)));
@@ -201,8 +204,8 @@ pub fn slurm_conf(shape: &Shape, dir: &Path, controller_port: u16, node_port: u1
     lines.join("\n") + "\n"
 }
 
-/// Default lines, which [`Shape::line`] can override.
-fn default_lines(shape: &Shape, dir: &Path, controller_port: u16) -> Vec<String> {
+/// Default lines, which [`ClusterSpec::line`] can override.
+fn default_lines(shape: &ClusterSpec, dir: &Path, controller_port: u16) -> Vec<String> {
     let controllers = (1..=shape.controllers).map(|number| controller(shape.daemons, number));
     let mut lines: Vec<String> =
         controllers.map(|(name, address)| format!("SlurmctldHost={name}({address})")).collect();
@@ -241,9 +244,9 @@ mod tests {
     #[test]
     fn one_node_has_no_brackets_and_several_have() {
         let dir = Path::new("/f");
-        let one = slurm_conf(&Shape::replicated().nodes(1), dir, 21_500, 17_001);
+        let one = slurm_conf(&ClusterSpec::replicated().nodes(1), dir, 21_500, 17_001);
         assert!(one.contains("NodeName=n1 ") && one.contains(" Port=17001 "), "{one}");
-        let many = slurm_conf(&Shape::replicated().nodes(9), dir, 21_500, 17_001);
+        let many = slurm_conf(&ClusterSpec::replicated().nodes(9), dir, 21_500, 17_001);
         assert!(many.contains("NodeName=n[1-9] ") && many.contains(" Port=[17001-17009] "));
         assert!(many.contains("SlurmctldHost=c3(127.0.0.3)\n"));
     }

@@ -8,6 +8,7 @@ pub mod accounting;
 pub mod client;
 pub mod cluster;
 pub mod collector;
+mod compat;
 pub mod conf;
 pub mod database;
 pub mod environment;
@@ -26,8 +27,11 @@ pub mod wait;
 pub use accounting::Accounting;
 pub use client::{Client, Ran, Release};
 pub use cluster::{Cluster, Daemons};
-pub use conf::Shape;
+pub use conf::ClusterSpec;
 pub use record::Record;
 pub use selection::{full_matrix, releases, seed, skip};
 pub use site::Site;
 pub use wait::{eventually, eventually_within};
+
+#[doc(hidden)]
+pub use crate::compat::Shape;

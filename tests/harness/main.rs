@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use flurm_tests::{
-    Accounting, Cluster, Daemons, Release, Shape, Site, eventually_within, ports, site,
+    Accounting, Cluster, ClusterSpec, Daemons, Release, Site, eventually_within, ports, site,
 };
 
 /// Time to wait for idle nodes or for a leader.
@@ -75,7 +75,7 @@ fn run(arguments: &[String]) -> Result<(), String> {
 }
 
 fn start(dir: &Path, options: &[&str]) -> Result<(), String> {
-    let mut shape = Shape::replicated();
+    let mut shape = ClusterSpec::replicated();
     if !options.iter().any(|option| option.starts_with("AccountingStorageType=")) {
         shape = shape.accounting(Accounting::Embedded);
     }
@@ -139,7 +139,11 @@ fn start(dir: &Path, options: &[&str]) -> Result<(), String> {
 }
 
 /// Checks that several clusters of this shape can run, and selects flurmdbd by default.
-fn with_shared_storage(shape: Shape, clusters: u16, is_chosen: bool) -> Result<Shape, String> {
+fn with_shared_storage(
+    shape: ClusterSpec,
+    clusters: u16,
+    is_chosen: bool,
+) -> Result<ClusterSpec, String> {
     if usize::from(clusters * shape.nodes) > ports::NODES.len() {
         return Err(format!("all clusters together can have {} nodes", ports::NODES.len()));
     }
@@ -152,7 +156,12 @@ fn with_shared_storage(shape: Shape, clusters: u16, is_chosen: bool) -> Result<S
     }
 }
 
-fn launch(mut shape: Shape, clusters: u16, dir: &Path, has_dashboard: bool) -> Result<(), String> {
+fn launch(
+    mut shape: ClusterSpec,
+    clusters: u16,
+    dir: &Path,
+    has_dashboard: bool,
+) -> Result<(), String> {
     if dir.join("slurm.conf").exists() {
         return Err(format!("{} holds a cluster already", dir.display()));
     }

@@ -1,6 +1,6 @@
 //! Clusters that mix Slurm's daemons with FLURM's.
 //!
-//! A daemon runs the program of [`Shape::daemons`] unless a file in the cluster's `kind` directory
+//! A daemon runs the program of [`ClusterSpec::daemons`] unless a file in the cluster's `kind` directory
 //! selects another. All of Slurm's daemons in a cluster share one `cgroup.conf`, so 22.05 cannot be
 //! mixed with a later release.
 
@@ -9,13 +9,13 @@ use std::path::Path;
 
 use crate::client::Release;
 use crate::cluster::{Cluster, Daemons};
-use crate::conf::{self, Shape};
+use crate::conf::{self, ClusterSpec};
 
 const CONTROLLER_KEY: &str = "SlurmctldHost=";
 
 impl Cluster {
     /// Like [`Cluster::start`], but the named daemons run the given implementation.
-    pub fn mixed(shape: &Shape, kinds: &[(&str, Daemons)]) -> Self {
+    pub fn mixed(shape: &ClusterSpec, kinds: &[(&str, Daemons)]) -> Self {
         Self::prepared(shape, |dir| {
             for (name, kind) in kinds {
                 select(dir, name, *kind);

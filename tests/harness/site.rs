@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use crate::accounting::Accounting;
 use crate::cluster::{self, Cluster};
-use crate::conf::{self, Shape};
+use crate::conf::{self, ClusterSpec};
 use crate::wait::eventually;
 
 /// The names of a site's clusters, in order.
@@ -29,12 +29,12 @@ pub struct Site {
 
 impl Site {
     /// Starts one cluster per shape in a new temporary directory. The first selects the storage.
-    pub fn start(shapes: &[Shape]) -> Self {
+    pub fn start(shapes: &[ClusterSpec]) -> Self {
         Self::prepared(shapes, |_| {})
     }
 
     /// Like [`Site::start`], but first lets `prepare` add files to each cluster's directory.
-    pub fn prepared(shapes: &[Shape], prepare: impl Fn(&Path)) -> Self {
+    pub fn prepared(shapes: &[ClusterSpec], prepare: impl Fn(&Path)) -> Self {
         let site = Self::lay_out(shapes, &cluster::temporary_folder());
         site.clusters.iter().for_each(|cluster| prepare(&cluster.folder));
         site.start_all();
@@ -42,7 +42,7 @@ impl Site {
     }
 
     /// Writes the configurations and starts munged, but no other daemon.
-    pub fn lay_out(shapes: &[Shape], dir: &Path) -> Self {
+    pub fn lay_out(shapes: &[ClusterSpec], dir: &Path) -> Self {
         assert!((1..=NAMES.len()).contains(&shapes.len()), "unsupported number of clusters");
         assert!(!shapes[0].storage().dbd_names().is_empty(), "a site needs flurmdbd or slurmdbd");
         assert!(shapes.iter().all(|shape| !shape.auth_slurm), "a site uses MUNGE");

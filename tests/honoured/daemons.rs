@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 use flurm_tests::cluster::binary;
-use flurm_tests::{Accounting, Cluster, Shape, eventually};
+use flurm_tests::{Accounting, Cluster, ClusterSpec, eventually};
 
 use crate::case::{Case, Step};
 
@@ -43,8 +43,8 @@ fn patience() -> Duration {
     seconds.map_or(flurm_tests::wait::PATIENCE, Duration::from_secs)
 }
 
-fn shape(case: &Case) -> Shape {
-    let mut shape = Shape::small().nodes(1).node_words(&case.line("node"));
+fn shape(case: &Case) -> ClusterSpec {
+    let mut shape = ClusterSpec::small().nodes(1).node_words(&case.line("node"));
     for word in case.file("cluster").split_whitespace() {
         shape = match word {
             "two-nodes" => shape.nodes(2),
@@ -53,7 +53,7 @@ fn shape(case: &Case) -> Shape {
             storage => shape.accounting(Accounting::named(storage).expect("a kind of storage")),
         };
     }
-    case.file("slurm.conf").lines().fold(shape, Shape::line)
+    case.file("slurm.conf").lines().fold(shape, ClusterSpec::line)
 }
 
 /// Adds text to a file in the cluster's directory. Those in `bin` are shell scripts.

@@ -21,7 +21,7 @@ use std::path::Path;
 use std::process::Command;
 
 use flurm_tests::conf::{against_slurm, slurm_release};
-use flurm_tests::{Client, Cluster, Record, Release, Shape, eventually, releases};
+use flurm_tests::{Client, Cluster, ClusterSpec, Record, Release, eventually, releases};
 
 /// An unprivileged user that exists on every Debian system.
 const ALICE: &str = "backup";
@@ -73,7 +73,7 @@ fn first_text(path: &Path) -> String {
 }
 
 /// Starts a cluster and runs a test with each client release that [`releases`] selects.
-fn each_release(shape: &Shape, test: impl Fn(&Cluster, &Client)) {
+fn each_release(shape: &ClusterSpec, test: impl Fn(&Cluster, &Client)) {
     each_release_on(Cluster::start(shape), test);
 }
 
@@ -83,7 +83,7 @@ fn each_release_on(cluster: Cluster, test: impl Fn(&Cluster, &Client)) {
 }
 
 /// Like [`each_release`], but with all three releases regardless of `FLURM_MATRIX`.
-fn all_releases(shape: &Shape, test: impl Fn(&Cluster, &Client)) {
+fn all_releases(shape: &ClusterSpec, test: impl Fn(&Cluster, &Client)) {
     let all = if against_slurm() { vec![slurm_release()] } else { Release::ALL.to_vec() };
     with_releases(&all, Cluster::start(shape), test);
 }

@@ -5,13 +5,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually};
+use flurm_tests::{Cluster, ClusterSpec, eventually};
 
 use crate::{ALICE, alice};
 
 fn start(plugin: &str, prepare: impl FnOnce(&Path)) -> Cluster {
     Cluster::prepared(
-        &Shape::small().nodes(1).line(format!("JobCompType=jobcomp/{plugin}")),
+        &ClusterSpec::small().nodes(1).line(format!("JobCompType=jobcomp/{plugin}")),
         |dir| {
             let conf = fs::read_to_string(dir.join("slurm.conf")).unwrap();
             let location = dir.join("completions");

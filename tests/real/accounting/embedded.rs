@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Accounting, Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Accounting, Client, Cluster, ClusterSpec, eventually, skip};
 
 use crate::{ALICE, alice, ended};
 
@@ -44,7 +44,7 @@ fn history_and_accounts_survive_dead_and_wiped_controllers() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let shape = Shape::replicated().nodes(1).accounting(Accounting::Embedded);
+    let shape = ClusterSpec::replicated().nodes(1).accounting(Accounting::Embedded);
     let cluster = Cluster::start(&shape.line("AccountingStorageEnforce=associations"));
     let (root, user) = (cluster.client(), alice(&cluster));
     assert!(user.try_sbatch(&[], "true").refused().contains("Invalid account"));
@@ -102,7 +102,7 @@ fn associations_conf_is_authoritative_until_it_is_removed() {
     if against_slurm() {
         return skip("Slurm has no associations.conf");
     }
-    let shape = Shape::small().nodes(1).accounting(Accounting::Embedded);
+    let shape = ClusterSpec::small().nodes(1).accounting(Accounting::Embedded);
     let text =
         format!("Parent - root\nAccount - art:Description='a # b'\nParent - art\nUser - {ALICE}\n");
     let cluster = Cluster::prepared(&shape.line("AccountingStorageEnforce=associations"), |dir| {

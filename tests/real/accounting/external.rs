@@ -6,7 +6,7 @@ use std::time::Instant;
 use flurm_tests::accounting::DBD;
 use flurm_tests::conf::{against_slurm, slurm_release};
 use flurm_tests::{
-    Accounting, Client, Cluster, Daemons, Release, Shape, eventually, full_matrix, releases,
+    Accounting, Client, Cluster, ClusterSpec, Daemons, Release, eventually, full_matrix, releases,
 };
 
 use crate::compatibility::lockstep::on_both;
@@ -165,7 +165,7 @@ fn records_are_those_of_slurmctld_and_slurmdbd() {
         .line("AccountingStorageTRES=gres/gpu")
         .line("AccountingStoreFlags=job_comment,job_script")
         .line("SchedulerParameters=batch_sched_delay=0,sched_interval=1,bf_interval=1");
-    let shapes = [Shape { daemons: Daemons::Flurm, ..shape.clone() }, shape.real()];
+    let shapes = [ClusterSpec { daemons: Daemons::Flurm, ..shape.clone() }, shape.real()];
     let clusters = on_both(&shapes, |shape| Cluster::prepared(shape, gres::prepare));
     on_both(&clusters, |cluster| {
         let root = cluster.client().release(slurm_release());

@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use flurm_tests::accounting::{BACKUP_DBD, DATABASE, DBD};
 use flurm_tests::cluster::binary;
-use flurm_tests::{Accounting, Client, Cluster, Shape, database, eventually, munge, token};
+use flurm_tests::{Accounting, Client, Cluster, ClusterSpec, database, eventually, munge, token};
 
 /// slurmctld 26.05 does not resolve the name `nobody`.
 const USER: &str = "daemon";
@@ -45,7 +45,7 @@ fn edit(file: &Path, change: impl FnOnce(String) -> String) {
 
 #[test]
 fn two_instances_outlive_a_killed_peer_and_a_database_crash() {
-    let shape = Shape::small().nodes(1).accounting(Accounting::PostgresPair).line(ENFORCE);
+    let shape = ClusterSpec::small().nodes(1).accounting(Accounting::PostgresPair).line(ENFORCE);
     let cluster = Cluster::prepared(
         &shape.line("AccountingStoragePass=FOLDER/global/munge.socket.2"),
         |dir| {
@@ -84,7 +84,7 @@ fn two_instances_outlive_a_killed_peer_and_a_database_crash() {
 
 #[test]
 fn slurmctld_takes_updates_and_stores_its_jobs() {
-    let shape = Shape::small().nodes(1).real().accounting(Accounting::Sqlite);
+    let shape = ClusterSpec::small().nodes(1).real().accounting(Accounting::Sqlite);
     let cluster =
         Cluster::start(&shape.line(ENFORCE).line("SchedulerParameters=batch_sched_delay=0"));
     let (admin, user) = (cluster.client(), cluster.client().user(USER));
@@ -107,7 +107,7 @@ fn slurmctld_takes_updates_and_stores_its_jobs() {
 fn tokens_reload_and_shutdown() {
     const KEY: &[u8] = b"a key of thirty-two bytes or more";
     let shape =
-        Shape::small().nodes(1).accounting(Accounting::Sqlite).line("AuthAltTypes=auth/jwt");
+        ClusterSpec::small().nodes(1).accounting(Accounting::Sqlite).line("AuthAltTypes=auth/jwt");
     let shape = shape.line("AuthAltParameters=jwt_key=FOLDER/jwt.key");
     let cluster = Cluster::prepared(&shape, |dir| {
         fs::write(dir.join("jwt.key"), KEY).expect("write the key");
@@ -143,7 +143,7 @@ fn tokens_reload_and_shutdown() {
 #[test]
 fn a_bad_configuration_stops_it_with_the_cause() {
     let dir = std::env::temp_dir().join(format!("flurm-dbd-conf-{}", std::process::id()));
-    let cluster = Cluster::lay_out(&Shape::small().accounting(Accounting::Postgres), &dir);
+    let cluster = Cluster::lay_out(&ClusterSpec::small().accounting(Accounting::Postgres), &dir);
     cluster.start_daemon(DATABASE);
     let path = cluster.slurmdbd_conf(DBD);
     let good = fs::read_to_string(&path).expect("read slurmdbd.conf");

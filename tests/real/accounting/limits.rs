@@ -1,6 +1,6 @@
 //! Associations, QOS and wckeys that sacctmgr changes, as the scheduler enforces them.
 
-use flurm_tests::{Accounting, Client, Cluster, Shape, eventually};
+use flurm_tests::{Accounting, Client, Cluster, ClusterSpec, eventually};
 
 use crate::{ALICE, BOB, reaches};
 
@@ -35,7 +35,7 @@ fn shows(client: &Client, id: u32, key: &str, wanted: &str) {
 
 #[test]
 fn changes_of_limits_reach_the_scheduler() {
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .accounting(Accounting::Embedded)
         .line("AccountingStorageEnforce=limits,qos,wckeys")
         .line("TrackWCKey=yes")
@@ -84,7 +84,7 @@ fn changes_of_limits_reach_the_scheduler() {
 
 #[test]
 fn tracked_resources_are_billed_until_usage_is_reset() {
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .accounting(Accounting::Embedded)
         .node_words("Gres=widget:2")
         .line("GresTypes=widget")
@@ -134,7 +134,7 @@ fn tracked_resources_are_billed_until_usage_is_reset() {
 }
 
 /// A cluster in which Alice is in the account `lab` below `science`, with a QOS for each of `qos`.
-fn with_qos(shape: Shape, qos: &[&str]) -> Cluster {
+fn with_qos(shape: ClusterSpec, qos: &[&str]) -> Cluster {
     let cluster = Cluster::start(&shape.accounting(Accounting::Embedded));
     qos.iter().for_each(|words| sacctmgr(&cluster, &format!("add qos {words}")));
     sacctmgr(&cluster, "add account science");
@@ -145,7 +145,7 @@ fn with_qos(shape: Shape, qos: &[&str]) -> Cluster {
 
 #[test]
 fn limits_apply_to_the_resources_that_a_job_gets() {
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .node_words("Gres=widget:2")
         .line("GresTypes=widget")
         .line("AccountingStorageEnforce=limits")
@@ -182,7 +182,7 @@ fn a_job_waits_until_its_partition_admits_it() {
             "AllowGroups=backup",
         ),
     ];
-    let shape = Shape::small().line("AccountingStorageEnforce=associations");
+    let shape = ClusterSpec::small().line("AccountingStorageEnforce=associations");
     let cluster = with_qos(shape.partition("PartitionName=side Nodes=ALL"), &[]);
     sacctmgr(&cluster, "add account arts");
     let alice = cluster.client().user(ALICE);

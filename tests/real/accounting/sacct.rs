@@ -1,13 +1,13 @@
 //! sacct shows the jobs and steps of an unprivileged user.
 
-use flurm_tests::{Accounting, Client, Cluster, Release, Shape, eventually};
+use flurm_tests::{Accounting, Client, Cluster, ClusterSpec, Release, eventually};
 
 use super::external::{prints, run};
 use crate::{ALICE, BOB, UNTIL_FINISHED, alice, each_release, each_release_on, finish, reaches};
 
-fn embedded() -> Shape {
+fn embedded() -> ClusterSpec {
     // Slurm starts heterogeneous jobs only in a backfill pass.
-    Shape::small().accounting(Accounting::Embedded).line("SchedulerParameters=bf_interval=1")
+    ClusterSpec::small().accounting(Accounting::Embedded).line("SchedulerParameters=bf_interval=1")
 }
 
 /// Waits until `sacct -nP` with these words prints these lines, in any order.
@@ -162,7 +162,7 @@ fn energy_is_unknown_until_it_is_measured_or_set() {
 #[test]
 fn a_record_follows_an_early_start_and_an_automatic_requeue() {
     let lines = ["PriorityWeightQOS=1000", "RequeueExitHold=7", "AccountingStorageEnforce=qos"];
-    let cluster = Cluster::start(&lines.into_iter().fold(embedded().nodes(1), Shape::line));
+    let cluster = Cluster::start(&lines.into_iter().fold(embedded().nodes(1), ClusterSpec::line));
     let (root, user) = (cluster.client(), alice(&cluster).release(Release::V26_05));
     run(&root, "sacctmgr -i add qos high priority=10");
     run(&root, &format!("sacctmgr -i add user {ALICE} account=root qos+=high"));

@@ -5,7 +5,7 @@ use std::fs;
 use flurm_tests::accounting::DBD;
 use flurm_tests::conf::against_slurm;
 use flurm_tests::{
-    Accounting, Client, Cluster, Daemons, Ran, Release, Shape, eventually, releases, skip,
+    Accounting, Client, Cluster, ClusterSpec, Daemons, Ran, Release, eventually, releases, skip,
 };
 
 use super::external::prints;
@@ -13,8 +13,8 @@ use crate::{ALICE, alice};
 
 const SESSION: &str = include_str!("sacctmgr/session.sh");
 
-fn shape() -> Shape {
-    Shape::small().nodes(1).accounting(Accounting::Embedded)
+fn shape() -> ClusterSpec {
+    ClusterSpec::small().nodes(1).accounting(Accounting::Embedded)
 }
 
 fn sacctmgr(client: &Client, words: &str) -> Ran {
@@ -64,7 +64,8 @@ fn session_prints_the_same_as_with_slurmdbd() {
     }
     for release in releases(&Release::ALL) {
         let shape = shape().line("TrackWCKey=yes");
-        let shapes = [Shape { daemons: Daemons::Flurm, ..shape.clone() }, shape.real_of(release)];
+        let shapes =
+            [ClusterSpec { daemons: Daemons::Flurm, ..shape.clone() }, shape.real_of(release)];
         let clusters = shapes.each_ref().map(Cluster::start);
         let clients = clusters.each_ref().map(|cluster| cluster.client().release(release));
         let [ours, theirs] = std::thread::scope(|scope| {
@@ -125,7 +126,7 @@ fn dump_and_load_round_trip_and_a_declined_change_is_rolled_back() {
 #[test]
 fn rights_follow_the_catalog_and_jobs_hold_their_association() {
     let lines = ["PrivateData=users,accounts", "AccountingStorageEnforce=associations,limits"];
-    let cluster = Cluster::start(&lines.into_iter().fold(shape(), Shape::line));
+    let cluster = Cluster::start(&lines.into_iter().fold(shape(), ClusterSpec::line));
     for release in releases(&[Release::V24_11, Release::V26_05]).into_iter().take(1) {
         let (root, user) = (cluster.client().release(release), alice(&cluster).release(release));
         sacctmgr(&root, "add account lab,other maxjobs=10").ok();

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use flurm_tests::client::Ran;
 use flurm_tests::cluster::binary;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Accounting, Client, Cluster, Shape, eventually, full_matrix, http, skip};
+use flurm_tests::{Accounting, Client, Cluster, ClusterSpec, eventually, full_matrix, http, skip};
 
 use crate::{ALICE, alice, ended};
 
@@ -19,8 +19,8 @@ const PAGE_BYTES: usize = 8_192;
 /// The number of jobs that [`record_history`] records.
 const JOBS: usize = 12;
 
-fn shape() -> Shape {
-    Shape::replicated().nodes(1).accounting(Accounting::Embedded)
+fn shape() -> ClusterSpec {
+    ClusterSpec::replicated().nodes(1).accounting(Accounting::Embedded)
 }
 
 fn store(cluster: &Cluster, name: &str) -> PathBuf {
@@ -157,7 +157,7 @@ impl Drop for SmallDisk {
 }
 
 /// Starts a cluster whose controllers each have a small disk for the Raft log and the store.
-fn on_small_disks(shape: &Shape) -> (Cluster, Vec<SmallDisk>) {
+fn on_small_disks(shape: &ClusterSpec) -> (Cluster, Vec<SmallDisk>) {
     let mut disks = Vec::new();
     let cluster = Cluster::prepared(shape, |dir| {
         disks.extend(NAMES.map(|name| SmallDisk::mount(dir.join(format!("state/flurm-{name}")))));

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::wait::avoid_turn_of;
-use flurm_tests::{Accounting, Client, Cluster, Release, Shape, releases};
+use flurm_tests::{Accounting, Client, Cluster, ClusterSpec, Release, releases};
 
 use super::external::{prints, run};
 use crate::{ALICE, alice};
 
 #[test]
 fn reports_sum_the_jobs_by_account_user_wckey_and_qos() {
-    let shape = Shape::small().accounting(Accounting::Embedded).line("TrackWCKey=yes");
+    let shape = ClusterSpec::small().accounting(Accounting::Embedded).line("TrackWCKey=yes");
     let cluster = Cluster::start(&shape.line("AccountingStorageEnforce=associations"));
     let (root, client) = (cluster.client(), alice(&cluster));
     run(&root, "sacctmgr -i add account science");

@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use flurm_tests::client::{cache, repository};
 use flurm_tests::process::Daemon;
 use flurm_tests::{
-    Accounting, Client, Cluster, Release, Shape, eventually, full_matrix, releases, skip,
+    Accounting, Client, Cluster, ClusterSpec, Release, eventually, full_matrix, releases, skip,
 };
 
 use super::external::{prints, run};
 use crate::{ALICE, alice, each_release, ended};
 
-fn embedded() -> Shape {
-    Shape::small().accounting(Accounting::Embedded)
+fn embedded() -> ClusterSpec {
+    ClusterSpec::small().accounting(Accounting::Embedded)
 }
 
 /// Copies a file of tests/real/tools to the working directory, which the jobs' user can read.

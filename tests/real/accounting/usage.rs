@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use flurm_tests::{Accounting, Client, Cluster, Shape, eventually};
+use flurm_tests::{Accounting, Client, Cluster, ClusterSpec, eventually};
 
 use crate::{alice, first_text};
 
@@ -42,7 +42,7 @@ fn bytes(row: &Row, column: &str) -> f64 {
 
 #[test]
 fn finished_steps_report_their_usage() {
-    let shape = Shape::small().accounting(Accounting::Embedded).line("PrologFlags=Contain");
+    let shape = ClusterSpec::small().accounting(Accounting::Embedded).line("PrologFlags=Contain");
     let cluster = Cluster::start(&shape);
     let client = alice(&cluster);
 

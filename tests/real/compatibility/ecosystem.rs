@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use flurm_tests::{Client, Cluster, Release, Shape, eventually};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, eventually};
 
 use crate::{ALICE, alice, each_release, ended, reaches};
 
@@ -24,7 +24,7 @@ fn lines(client: &Client, program: &str, arguments: &[&str]) -> Vec<String> {
 /// Nextflow: `SlurmExecutor.groovy`.
 #[test]
 fn nextflow_submits_polls_and_cancels() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let script = "#!/bin/bash\n#SBATCH -J nf-task_(1)\n#SBATCH -o .command.log\n\
                       #SBATCH --no-requeue\n#SBATCH --signal B:USR2@30\n#SBATCH -c 2\n\
                       #SBATCH -t 01:00:00\n#SBATCH --mem 200M\n#SBATCH -p main\nsleep 300\n";
@@ -56,7 +56,7 @@ fn nextflow_submits_polls_and_cancels() {
 /// Snakemake: `snakemake-executor-plugin-slurm`.
 #[test]
 fn snakemake_submits_with_its_script_on_standard_input() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let name = "0a1b2c3d-run";
         let log = cluster.work().join("%j.log").display().to_string();
         let options = [
@@ -99,7 +99,7 @@ fn snakemake_submits_with_its_script_on_standard_input() {
 /// dask-jobqueue, submitit and torchx: files with `#SBATCH` lines, in-job variables, signals.
 #[test]
 fn python_tools_submit_files_and_send_signals() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let script = "#!/usr/bin/env bash\n\n#SBATCH -J dask-worker\n#SBATCH -e dask-worker-%J.err\n\
             #SBATCH -o dask-worker-%J.out\n#SBATCH -n 1\n#SBATCH -N 1\n#SBATCH --cpus-per-task=2\n\
             #SBATCH --mem=300M\n#SBATCH -t 00:30:00\n#SBATCH --open-mode=append\n\
@@ -125,7 +125,7 @@ fn python_tools_submit_files_and_send_signals() {
 /// AiiDA, toil, cylc, ReFrame and SkyPilot: polls with many fields.
 #[test]
 fn polls_with_many_fields_are_answered() {
-    each_release(&Shape::small(), |_, client| {
+    each_release(&ClusterSpec::small(), |_, client| {
         let id = client.sbatch(&["-J", "poll", "-t", "5"], "sleep 300");
         reaches(client, id, "RUNNING");
         let standard = client.clone().with("SLURM_TIME_FORMAT", "standard");
@@ -168,7 +168,7 @@ fn polls_with_many_fields_are_answered() {
 /// Open OnDemand (`ood_core`), FireCREST, and exporters of metrics.
 #[test]
 fn portals_and_exporters_are_answered() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let id = parsable(
             &client
                 .run_with_input(
@@ -225,7 +225,7 @@ fn portals_and_exporters_are_answered() {
 /// Runs the actual Python packages, which parse the clients' output themselves.
 #[test]
 fn python_tools_run_jobs_of_their_own() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let expected = [
         ("run_submitit.py", "12 [1, 4, 9]"),

@@ -21,8 +21,8 @@ use std::time::{Duration, Instant};
 use flurm_tests::site::NAMES;
 use flurm_tests::wait::{PATIENCE, avoid_midnight};
 use flurm_tests::{
-    Accounting, Client, Cluster, Daemons, Ran, Release, Shape, Site, client, conf, eventually,
-    full_matrix, skip,
+    Accounting, Client, Cluster, ClusterSpec, Daemons, Ran, Release, Site, client, conf,
+    eventually, full_matrix, skip,
 };
 
 use crate::ALICE;
@@ -61,11 +61,11 @@ const PROGRESS: &[&str] = &[
 ];
 const WEEKDAYS: &[&str] = &["Mon ", "Tue ", "Wed ", "Thu ", "Fri ", "Sat ", "Sun "];
 
-fn shape(script: &str) -> Shape {
+fn shape(script: &str) -> ClusterSpec {
     // A backfill pass changes what Slurm shows of pending jobs, so none may run at an arbitrary
     // point of a script.
     let backfill_s = if script.lines().any(|line| line == "backfill") { 1 } else { 10_800 };
-    Shape::small()
+    ClusterSpec::small()
         .line(format!("SchedulerParameters=sched_interval=1,bf_interval={backfill_s}"))
         .line("Licenses=tool:4")
         .line("MinJobAge=3600")
@@ -75,7 +75,7 @@ fn shape(script: &str) -> Shape {
 }
 
 /// Starts one side of a script.
-fn start(script: &str, shape: &Shape) -> Site {
+fn start(script: &str, shape: &ClusterSpec) -> Site {
     let Some(count) = script.lines().find_map(|line| line.strip_prefix("clusters ")) else {
         return Cluster::start(shape).into();
     };
@@ -220,8 +220,10 @@ fn compare(name: &str) {
 fn compare_with(name: &str, release: Release) {
     let path = client::repository().join("tests/lockstep").join(name).with_extension("txt");
     let script = fs::read_to_string(path).expect("read the script");
-    let shapes =
-        [Shape { daemons: Daemons::Flurm, ..shape(&script) }, shape(&script).real_of(release)];
+    let shapes = [
+        ClusterSpec { daemons: Daemons::Flurm, ..shape(&script) },
+        shape(&script).real_of(release),
+    ];
     let sites = on_both(&shapes, |shape| start(&script, shape));
     let (mut differences, mut varying) = (String::new(), VARYING.to_vec());
     for line in script.lines().filter(|line| !line.starts_with('#')) {

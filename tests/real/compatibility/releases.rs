@@ -2,13 +2,13 @@
 
 use std::fs;
 
-use flurm_tests::{Record, Shape};
+use flurm_tests::{ClusterSpec, Record};
 
 use crate::{all_releases, ended, first_text, reaches};
 
 #[test]
 fn clients_of_every_release_run_a_job() {
-    all_releases(&Shape::replicated(), |cluster, client| {
+    all_releases(&ClusterSpec::replicated(), |cluster, client| {
         let go = cluster.work().join("go");
         let options = ["-J", "through", "-o", "out-%j", "-n", "2", "-t", "9", "--mem=200"];
         let body = "echo $SLURM_JOB_ID; while [ ! -e go ]; do sleep 0.1; done; exit 3";
@@ -33,7 +33,7 @@ fn clients_of_every_release_run_a_job() {
 
 #[test]
 fn clients_of_every_release_see_nodes_partitions_and_configuration() {
-    all_releases(&Shape::replicated(), |cluster, client| {
+    all_releases(&ClusterSpec::replicated(), |cluster, client| {
         let text = client.run("sinfo", &["-h", "-o", "%P|%a|%l|%D|%T|%N|%C|%m"]).ok();
         assert_eq!(text.trim(), "main*|up|infinite|2|idle|n[1-2]|0/8/0/8|4000");
         let node = client.node("n2");
@@ -52,7 +52,7 @@ fn clients_of_every_release_see_nodes_partitions_and_configuration() {
 
 #[test]
 fn clients_of_every_release_cancel_hold_release_update_and_requeue() {
-    all_releases(&Shape::replicated(), |cluster, client| {
+    all_releases(&ClusterSpec::replicated(), |cluster, client| {
         let id = client.sbatch(&["-H", "-t", "5"], "echo x >> lines; sleep 300");
         let number = id.to_string();
         let control = |arguments: &[&str]| client.run("scontrol", arguments).ok();
@@ -75,7 +75,7 @@ fn clients_of_every_release_cancel_hold_release_update_and_requeue() {
 
 #[test]
 fn clients_of_every_release_get_the_same_errors() {
-    all_releases(&Shape::replicated(), |_, client| {
+    all_releases(&ClusterSpec::replicated(), |_, client| {
         let stderr = client.try_sbatch(&["-p", "nowhere"], "exit 0").refused();
         assert!(stderr.contains("Invalid partition name specified"), "{stderr}");
         let stderr = client.find_job(4_000_000).unwrap_err();

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use flurm_tests::{Client, Cluster, Shape, eventually, full_matrix, seed, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, full_matrix, seed, skip};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
@@ -85,8 +85,8 @@ const QUEUED: &[&[&str]] = &[
     &["-t7", "-t31", "-t95", "-t400", "-t1000"],
 ];
 
-fn shape() -> Shape {
-    Shape::small()
+fn shape() -> ClusterSpec {
+    ClusterSpec::small()
         .nodes(4)
         .cpus(16)
         .line("SelectTypeParameters=CR_Core_Memory")
@@ -104,7 +104,7 @@ fn shape() -> Shape {
         .partition("PartitionName=rooted Nodes=n[1-4] RootOnly=YES")
 }
 
-fn start(shape: &Shape) -> Cluster {
+fn start(shape: &ClusterSpec) -> Cluster {
     let cluster = Cluster::prepared(shape, |dir| {
         prepare(dir);
         let path = dir.join("gres.conf");

@@ -1,14 +1,14 @@
 //! Core allocation, CPU binding and `OverMemoryKill`.
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape};
+use flurm_tests::{Client, Cluster, ClusterSpec};
 
 use crate::{each_release, ended, first_text, reaches};
 
 /// Two nodes of two sockets with four cores.
-fn sockets() -> Shape {
+fn sockets() -> ClusterSpec {
     let core = "SelectTypeParameters=CR_Core_Memory";
-    Shape::small().cpus(8).node_words("Sockets=2 CoresPerSocket=4").line(core)
+    ClusterSpec::small().cpus(8).node_words("Sockets=2 CoresPerSocket=4").line(core)
 }
 
 /// A job's CPU IDs and memory per node, such as `n1 0-1,4 300`.
@@ -36,7 +36,7 @@ fn cancel(client: &Client, ids: &[u32]) {
     ids.iter().for_each(|id| drop(ended(client, *id)));
 }
 
-fn run_test(shape: &Shape, test: impl Fn(&Cluster, &Client)) {
+fn run_test(shape: &ClusterSpec, test: impl Fn(&Cluster, &Client)) {
     each_release(shape, |cluster, client| {
         test(cluster, client);
         cluster.wait_idle();
@@ -74,7 +74,7 @@ fn jobs_get_disjoint_cores() {
 fn the_threads_of_a_core_stay_together() {
     let words = "Sockets=2 CoresPerSocket=4 ThreadsPerCore=2";
     let core = "SelectTypeParameters=CR_Core_Memory";
-    let shape = Shape::small().nodes(1).cpus(16).node_words(words).line(core);
+    let shape = ClusterSpec::small().nodes(1).cpus(16).node_words(words).line(core);
     run_test(&shape, |_, client| {
         let (a, has) = starts(client, &["-n1", "--mem=10"]);
         assert_eq!(has, ["n1 0-1 10"]);
@@ -88,8 +88,8 @@ fn the_threads_of_a_core_stay_together() {
 }
 
 /// One node with two cores and `task/affinity`.
-fn bound() -> Shape {
-    let shape = Shape::small().nodes(1).cpus(2).node_words("Sockets=1 CoresPerSocket=2");
+fn bound() -> ClusterSpec {
+    let shape = ClusterSpec::small().nodes(1).cpus(2).node_words("Sockets=1 CoresPerSocket=2");
     shape.line("SelectTypeParameters=CR_Core_Memory").line("TaskPlugin=task/affinity")
 }
 
@@ -156,7 +156,7 @@ fn batch_script_is_bound_to_its_allocation() {
 
 #[test]
 fn over_memory_kill_ends_jobs_and_steps() {
-    let shape = Shape::small().nodes(1).line("JobAcctGatherType=jobacct_gather/linux");
+    let shape = ClusterSpec::small().nodes(1).line("JobAcctGatherType=jobacct_gather/linux");
     let shape = shape.line("JobAcctGatherFrequency=1").line("JobAcctGatherParams=OverMemoryKill");
     run_test(&shape, |cluster, client| {
         let eats = "perl -e '$x = q(a) x 200000000; sleep 600'; echo went on";

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Release, Shape, eventually, releases, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, eventually, releases, skip};
 
 use crate::execution::programs::program;
 use crate::{UNTIL_FINISHED, alice, each_release_on, ended, finish, first_text, with_releases};
@@ -14,14 +14,14 @@ const ALLOCATE: &str = "perl -e '$n = 200000000; $x = q(a) x $n; print qq(ate\\n
 /// Prints the CPU affinity of the process.
 const CPUS: &str = "sed -n 's/Cpus_allowed_list:\\t//p' /proc/self/status";
 
-fn constrained(conf: &str, shape: &Shape, test: impl Fn(&Cluster, &Client)) {
+fn constrained(conf: &str, shape: &ClusterSpec, test: impl Fn(&Cluster, &Client)) {
     constrained_with(&Release::ALL, conf, shape, test);
 }
 
 fn constrained_with(
     applicable: &[Release],
     conf: &str,
-    shape: &Shape,
+    shape: &ClusterSpec,
     test: impl Fn(&Cluster, &Client),
 ) {
     let conf = format!("CgroupPlugin=cgroup/v1\n{conf}\n");
@@ -34,8 +34,8 @@ fn constrained_with(
     });
 }
 
-fn node() -> Shape {
-    Shape::small().nodes(1).line("TaskPlugin=task/cgroup")
+fn node() -> ClusterSpec {
+    ClusterSpec::small().nodes(1).line("TaskPlugin=task/cgroup")
 }
 
 #[test]

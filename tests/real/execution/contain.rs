@@ -7,7 +7,7 @@ use std::net::TcpListener;
 use std::process::{Child, Stdio};
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, skip};
 
 use crate::execution::programs::prepared;
 use crate::{BOB, alice, each_release, ended, first_text, reaches};
@@ -57,7 +57,7 @@ fn ssh_session_is_adopted_and_ends_with_the_job() {
     if against_slurm() {
         return skip("slurmd needs its own cgroups for pam_slurm_adopt");
     }
-    let cluster = Cluster::start(&Shape::small().line("PrologFlags=Contain"));
+    let cluster = Cluster::start(&ClusterSpec::small().line("PrologFlags=Contain"));
     let client = alice(&cluster);
     let id = client.sbatch(&["-w", "n1"], "echo up > up; sleep 1000");
     first_text(&cluster.work().join("up"));
@@ -90,7 +90,7 @@ fn ssh_session_is_adopted_and_ends_with_the_job() {
 
 #[test]
 fn step_daemons_answer_listpids_and_getent() {
-    let shape = Shape::small().line("PrologFlags=Contain");
+    let shape = ClusterSpec::small().line("PrologFlags=Contain");
     let shape = shape.line("LaunchParameters=enable_nss_slurm");
     each_release(&shape, |cluster, client| {
         let id = client.sbatch(&["-w", "n1"], "srun sh -c 'echo up > up; sleep 1000'");
@@ -114,7 +114,7 @@ fn step_daemons_answer_listpids_and_getent() {
 
 #[test]
 fn prologs_run_on_all_nodes_before_an_allocation_is_used() {
-    let shape = Shape::small().line("PrologFlags=Alloc").line("Prolog=FOLDER/prolog");
+    let shape = ClusterSpec::small().line("PrologFlags=Alloc").line("Prolog=FOLDER/prolog");
     let prolog = "while [ ! -e WORK/go ]; do sleep 0.1; done; \
                   sleep 2; echo $SLURMD_NODENAME >> WORK/order; chmod 666 WORK/order";
     let cluster = prepared(&shape, &[("prolog", prolog)]);
@@ -147,7 +147,7 @@ const SPAWN_BACKGROUND: &str =
 #[test]
 fn prologs_and_epilogs_may_belong_to_their_job() {
     // 22.05 clients reject this flag in slurm.conf; auth/slurm selects 24.11 clients.
-    let shape = Shape::small().auth_slurm().line("PrologFlags=RunInJob");
+    let shape = ClusterSpec::small().auth_slurm().line("PrologFlags=RunInJob");
     let shape = shape.line("Prolog=FOLDER/prolog").line("Epilog=FOLDER/epilog");
     let programs = ["prolog", "epilog"].map(|name| (name, SPAWN_BACKGROUND.replace("NAME", name)));
     let programs = programs.each_ref().map(|(name, body)| (*name, body.as_str()));
@@ -181,7 +181,7 @@ fn is_alive(pid: i32) -> bool {
 
 #[test]
 fn a_node_stays_in_service_when_a_job_is_cancelled_during_its_prolog() {
-    let shape = Shape::small().line("PrologFlags=Alloc").line("Prolog=FOLDER/prolog");
+    let shape = ClusterSpec::small().line("PrologFlags=Alloc").line("Prolog=FOLDER/prolog");
     let prolog = "echo up > WORK/begun; while [ ! -e WORK/go ]; do sleep 0.1; done; sleep 1";
     let cluster = prepared(&shape, &[("prolog", prolog)]);
     let client = alice(&cluster);
@@ -196,7 +196,7 @@ fn a_node_stays_in_service_when_a_job_is_cancelled_during_its_prolog() {
 
 #[test]
 fn a_node_whose_prolog_fails_takes_the_allocation_with_it() {
-    let shape = Shape::small().line("PrologFlags=Alloc").line("Prolog=FOLDER/prolog");
+    let shape = ClusterSpec::small().line("PrologFlags=Alloc").line("Prolog=FOLDER/prolog");
     let cluster = prepared(&shape, &[("prolog", "[ $SLURMD_NODENAME = n1 ]")]);
     let client = alice(&cluster);
     let ran = client.run("salloc", &["-N2", "sleep", "1000"]);
@@ -240,8 +240,8 @@ fn run_x11_client(cluster: &Cluster, client: Client, cookie: &str) -> String {
 }
 
 /// A cluster with X11 forwarding.
-fn with_x11() -> Shape {
-    Shape::small().line("PrologFlags=X11").line("ProctrackType=proctrack/pgid")
+fn with_x11() -> ClusterSpec {
+    ClusterSpec::small().line("PrologFlags=X11").line("ProctrackType=proctrack/pgid")
 }
 
 #[test]
@@ -266,7 +266,7 @@ fn x11_forwarding_supports_home_xauthority() {
 
 #[test]
 fn x11_forwarding_is_rejected_when_disabled() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let authority = cluster.work().join("authority").display().to_string();
     let client = alice(&cluster).with("DISPLAY", "localhost:5").with("XAUTHORITY", &authority);
     client.run("xauth", &["add", "localhost:5", ".", "0123456789abcdef"]).ok();
@@ -276,7 +276,7 @@ fn x11_forwarding_is_rejected_when_disabled() {
 
 #[test]
 fn steps_start_in_a_contained_job_with_constrained_cores() {
-    let shape = flurm_tests::Shape::small().nodes(1).cpus(2).line("PrologFlags=Contain");
+    let shape = flurm_tests::ClusterSpec::small().nodes(1).cpus(2).line("PrologFlags=Contain");
     let shape = shape.line("ProctrackType=proctrack/cgroup").line("TaskPlugin=task/cgroup");
     if flurm_tests::conf::against_slurm() {
         return flurm_tests::skip("slurmd needs systemd for cgroups");

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use crate::{ALICE, alice, each_release_on, ended, first_text};
 
@@ -27,7 +27,7 @@ RunTimeStart=\"runc --rootless=true --root WORK/runc.%u start %n.%j.%s.%t\"
 const PROGRAMS: [&str; 6] = ["cat", "echo", "id", "ls", "sh", "sleep"];
 
 fn cluster(how: &str) -> Cluster {
-    Cluster::prepared(&Shape::small(), |dir| {
+    Cluster::prepared(&ClusterSpec::small(), |dir| {
         let work = dir.join("work").display().to_string();
         let conf = format!("{OCI_CONF}{how}").replace("WORK", &work);
         fs::write(dir.join("oci.conf"), conf).unwrap();

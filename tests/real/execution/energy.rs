@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use crate::each_release_on;
 
@@ -29,7 +29,7 @@ fn nodes_and_steps_report_energy() {
     if against_slurm() {
         return skip("tests FLURM only");
     }
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .line("AcctGatherEnergyType=acct_gather_energy/rapl")
         .line("AcctGatherNodeFreq=1")
         .line("JobAcctGatherType=jobacct_gather/linux");

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use flurm_tests::cluster::binary;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use crate::execution::programs::program;
 use crate::scheduling::gres;
@@ -43,8 +43,8 @@ fn prepare(dir: &Path) {
     program(&dir.join("bin/flurmd"), &script);
 }
 
-fn shape() -> Shape {
-    Shape::small().nodes(1).cpus(1).line("TaskPlugin=task/affinity")
+fn shape() -> ClusterSpec {
+    ClusterSpec::small().nodes(1).cpus(1).line("TaskPlugin=task/affinity")
 }
 
 fn attribute(cluster: &Cluster, cpu: u32, file: &str) -> String {

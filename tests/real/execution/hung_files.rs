@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::selection::skip;
-use flurm_tests::{Cluster, Shape, eventually};
+use flurm_tests::{Cluster, ClusterSpec, eventually};
 
 use crate::{BOB, UNTIL_FINISHED, alice, ended, first_text, reaches};
 
@@ -29,7 +29,7 @@ fn a_stalled_sbcast_blocks_only_itself() {
     if against_slurm() {
         return skip("observes FLURM's writer processes");
     }
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let (alice, bob) = (alice(&cluster), cluster.client().user(BOB));
     // More than a pipe holds.
     fs::write(cluster.work().join("source"), vec![7; 1 << 20]).unwrap();
@@ -60,7 +60,7 @@ fn scancel_ends_a_job_whose_output_file_hangs() {
     if against_slurm() {
         return skip("slurmstepd blocks on such a file");
     }
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let alice = alice(&cluster);
     // The cancellation message is appended to whatever has the output file's name by then.
     let body = format!("rm out; mkfifo out; echo > up; {UNTIL_FINISHED}");

@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::process::{Command, Stdio};
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Release, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, eventually, skip};
 
 use crate::{alice, all_releases, each_release, first_text};
 
@@ -42,7 +42,7 @@ fn script(cluster: &Cluster, name: &str, text: &str) {
 
 #[test]
 fn the_first_task_has_a_terminal_as_large_as_sruns() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let body = "test -t 0 && test -t 1 && test -t 2 && echo all; stty size; ps -o tty= -p $$; \
             stat -c %U $(tty); echo error >&2; exit 3\n";
         script(cluster, "task.sh", body);
@@ -60,7 +60,7 @@ fn the_first_task_has_a_terminal_as_large_as_sruns() {
 
 #[test]
 fn only_the_first_task_has_the_terminal() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let body = "if test -t 0; then tty=yes; else tty=no; fi; \
             echo $SLURM_PROCID $tty > tty.$SLURM_PROCID; echo out\n";
         script(cluster, "task.sh", body);
@@ -75,7 +75,7 @@ fn only_the_first_task_has_the_terminal() {
 
 #[test]
 fn a_window_that_grows_is_seen_by_the_task() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let body = "trap 'stty size; touch seen; exit 0' WINCH; \
             echo up > up; while :; do sleep 0.1; done\n";
         script(cluster, "task.sh", body);
@@ -96,7 +96,7 @@ fn a_window_that_grows_is_seen_by_the_task() {
 
 #[test]
 fn pty_forwards_input_and_signals() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let body = "stty noflsh; trap 'echo caught; exit 5' INT; echo ready > up; read line; \
                     echo \"got $line\"; echo yes > got; while :; do sleep 0.1; done\n";
         script(cluster, "task.sh", body);
@@ -122,7 +122,7 @@ fn pty_forwards_input_and_signals() {
 
 #[test]
 fn unbuffered_output_is_written_to_a_terminal() {
-    each_release(&Shape::small(), |_, client| {
+    each_release(&ClusterSpec::small(), |_, client| {
         let body = "test -t 1 && echo terminal; test -t 0 || echo pipe; printf 'a\\nb\\n'";
         let ran = client.run("srun", &["-u", "sh", "-c", body]);
         assert_eq!(ran.ok(), "terminal\npipe\na\nb\n");
@@ -144,7 +144,7 @@ fn start_step(cluster: &Cluster, client: &Client) -> (std::process::Child, Strin
 
 #[test]
 fn sattach_shows_what_was_written_before_and_after_it_came() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let (step, id) = start_step(cluster, client);
         let layout = client.run("sattach", &["--layout", &id]).ok();
         assert!(layout.contains("1 tasks, 1 nodes"), "{layout}");
@@ -169,7 +169,7 @@ fn sattach_shows_what_was_written_before_and_after_it_came() {
 
 #[test]
 fn sattach_accepts_a_sluid() {
-    all_releases(&Shape::small(), |cluster, client| {
+    all_releases(&ClusterSpec::small(), |cluster, client| {
         if client.of_release() < Release::V26_05 {
             return;
         }
@@ -191,7 +191,7 @@ fn sattach_accepts_a_sluid() {
 
 #[test]
 fn sattach_of_another_user_or_of_no_step_is_refused() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let (step, id) = start_step(&cluster, &client);
     let bob = cluster.client().user(crate::BOB);
@@ -210,7 +210,7 @@ fn dead_sattach_does_not_block_the_task() {
     if against_slurm() {
         return skip("tests FLURM only");
     }
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let (step, id) = start_step(&cluster, &client);
     let mut attach = client.command("sattach", &[&id]);
@@ -232,7 +232,7 @@ fn dead_sattach_does_not_block_the_task() {
 
 #[test]
 fn salloc_gives_a_shell_on_the_first_node_as_an_interactive_step() {
-    let shape = Shape::small().line("LaunchParameters=use_interactive_step");
+    let shape = ClusterSpec::small().line("LaunchParameters=use_interactive_step");
     each_release(&shape, |cluster, client| {
         let mut child = terminal(client, "salloc -w n2 -N1 -n4; echo status $?").spawn().unwrap();
         let mut stdin = child.stdin.take().unwrap();

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener};
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, full_matrix, proxy, skip};
+use flurm_tests::{Cluster, ClusterSpec, full_matrix, proxy, skip};
 
 use crate::{alice, ended, first_text};
 
@@ -31,7 +31,7 @@ fn srun_does_not_wait_behind_its_own_first_try() {
     if against_slurm() || !full_matrix() {
         return skip("nightly only, against FLURM: srun pauses for a minute");
     }
-    let cluster = Cluster::start(&Shape::small().line("SlurmctldTimeout=60"));
+    let cluster = Cluster::start(&ClusterSpec::small().line("SlurmctldTimeout=60"));
     let conf = fs::read_to_string(cluster.slurm_conf()).unwrap();
     let port = conf.lines().find_map(|line| line.strip_prefix("SlurmctldPort=")).unwrap();
     let controller = SocketAddr::from(([127, 0, 0, 1], port.parse().unwrap()));

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Release, Shape};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release};
 
 use crate::{alice, ended};
 
@@ -82,7 +82,7 @@ const SUMS: [&str; 4] = ["0 of 4: 10 n1", "1 of 4: 10 n1", "2 of 4: 10 n2", "3 o
 
 #[test]
 fn mpirun_reaches_all_nodes_of_allocations_and_batch_jobs() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster).with("OMPI_MCA_btl", NO_SHARED_MEMORY);
     for library in ["openmpi", "mpich"] {
         build(&cluster, &format!("mpicc.{library}"), SUM, library, &[]);
@@ -105,7 +105,7 @@ fn mpirun_reaches_all_nodes_of_allocations_and_batch_jobs() {
 
 #[test]
 fn srun_starts_programs_of_mpich_and_an_abort_ends_them() {
-    let cluster = Cluster::start(&Shape::small().line("MpiDefault=pmi2"));
+    let cluster = Cluster::start(&ClusterSpec::small().line("MpiDefault=pmi2"));
     build(&cluster, "mpicc.mpich", SUM, "sum", &[]);
     crate::each_release_on(cluster, |cluster, client| {
         let ran = client.run("srun", &[FOUR[0], FOUR[1], "./sum"]);
@@ -121,7 +121,7 @@ fn srun_starts_programs_of_mpich_and_an_abort_ends_them() {
 
 #[test]
 fn pmi2_tasks_exchange_data() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     crate::each_release_on(cluster, exchange_data);
 }
 
@@ -141,7 +141,7 @@ pub(crate) fn exchange_data(cluster: &Cluster, client: &Client) {
 
 #[test]
 fn pmi2_works_beyond_tree_width() {
-    let cluster = Cluster::start(&Shape::small().nodes(5).line("TreeWidth=2"));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(5).line("TreeWidth=2"));
     build(&cluster, "mpicc.mpich", SUM, "sum", &[]);
     crate::each_release_on(cluster, |cluster, client| {
         let ran = client.run("srun", &["--mpi=pmi2", "-N5", "--mem=10", "./sum"]);
@@ -153,7 +153,7 @@ fn pmi2_works_beyond_tree_width() {
 
 #[test]
 fn srun_starts_programs_of_openmpi_and_ends_with_the_code_of_an_abort() {
-    let cluster = Cluster::start(&Shape::small().line("MpiDefault=pmix"));
+    let cluster = Cluster::start(&ClusterSpec::small().line("MpiDefault=pmix"));
     // The side roots have no PMIx plugin.
     let client = alice(&cluster).release(Release::V22_05).with("OMPI_MCA_btl", NO_SHARED_MEMORY);
     build(&cluster, "mpicc.openmpi", SUM, "sum", &[]);
@@ -175,7 +175,7 @@ fn srun_starts_programs_of_openmpi_and_ends_with_the_code_of_an_abort() {
 /// agent. It then hangs, so only PMI2 in a hetjob is run.
 #[test]
 fn the_components_of_a_heterogeneous_step_form_one_mpi_world() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     build(&cluster, "mpicc.mpich", SUM, "sum", &[]);
     let step = "srun --mpi=pmi2 -N1 -n2 ./sum : -N1 -n2 ./sum";
     let ran = alice(&cluster).run("salloc", &["-wn1", "-n2", ":", "-wn2", "-n2", "sh", "-c", step]);

@@ -5,14 +5,14 @@ use std::os::unix::net::UnixDatagram;
 use std::sync::mpsc;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Accounting, Cluster, Shape, eventually, skip};
+use flurm_tests::{Accounting, Cluster, ClusterSpec, eventually, skip};
 
 use crate::execution::programs::{prepared, program};
 use crate::{alice, first_text};
 
 #[test]
 fn cred_expire_limits_the_age_of_a_step_credential() {
-    let cluster = Cluster::prepared(&Shape::small().nodes(1), |dir| {
+    let cluster = Cluster::prepared(&ClusterSpec::small().nodes(1), |dir| {
         program(&dir.join("wait"), "sleep 7");
         let conf = fs::read_to_string(dir.join("slurm.conf")).unwrap();
         fs::write(dir.join("slurm.conf"), conf.replace("AuthInfo=", "AuthInfo=cred_expire=5,"))
@@ -26,7 +26,7 @@ fn cred_expire_limits_the_age_of_a_step_credential() {
 
 #[test]
 fn max_tasks_per_node_can_be_raised() {
-    let shape = Shape::small().nodes(1).line("MaxTasksPerNode=1024");
+    let shape = ClusterSpec::small().nodes(1).line("MaxTasksPerNode=1024");
     let cluster = prepared(&shape, &[("stop", "squeue -hs -o %A > tasks; kill -9 $PPID")]);
     // The prolog ends srun once the step exists, which saves starting the tasks.
     let prolog = cluster.folder.join("stop");
@@ -57,7 +57,7 @@ fn use_pss_and_no_share_discount_shared_memory() {
         return skip("the root of Slurm's daemons has no Python");
     }
     for (option, expected_mb) in [("UsePss", 64..128), ("NoShare", 1..64), ("NoShared", 1..64)] {
-        let shape = Shape::small().nodes(1).line("JobAcctGatherType=jobacct_gather/linux");
+        let shape = ClusterSpec::small().nodes(1).line("JobAcctGatherType=jobacct_gather/linux");
         let cluster = Cluster::start(&shape.line(format!("JobAcctGatherParams={option}")));
         let client = alice(&cluster);
         let step = format!("-j{}.batch", client.sbatch(&["-oready"], SHARE_MEMORY));
@@ -73,7 +73,7 @@ fn daemons_log_to_syslog_at_their_syslog_level() {
     if against_slurm() {
         return skip("Slurm logs only to the machine's syslog");
     }
-    let shape = Shape::small().nodes(1).accounting(Accounting::named("sqlite").unwrap());
+    let shape = ClusterSpec::small().nodes(1).accounting(Accounting::named("sqlite").unwrap());
     let shape = shape.line("SlurmctldSyslogDebug=info").line("SlurmdSyslogDebug=info");
     let (sender, messages) = mpsc::channel();
     let cluster = Cluster::prepared(&shape, |dir| {

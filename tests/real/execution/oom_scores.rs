@@ -3,7 +3,7 @@
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, environment, skip};
+use flurm_tests::{Cluster, ClusterSpec, environment, skip};
 
 use crate::execution::programs::program;
 use crate::{alice, ended, first_text};
@@ -16,7 +16,7 @@ fn step_daemons_have_their_own_oom_score_and_users_do_not_inherit_it() {
         return skip("slurmstepd has no fallback without CAP_SYS_RESOURCE");
     }
     let node = ("SLURMD_OOM_ADJ", "700");
-    let cluster = Cluster::prepared(&Shape::small().nodes(1), |dir| {
+    let cluster = Cluster::prepared(&ClusterSpec::small().nodes(1), |dir| {
         environment::set(dir, &[node]);
         program(&dir.join("work/epilog"), "cat /proc/self/oom_score_adj > epilog.out");
     });

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use crate::execution::programs::program;
 use crate::{UNTIL_FINISHED, alice, ended, finish, first_text};
@@ -12,7 +12,7 @@ use crate::{UNTIL_FINISHED, alice, ended, finish, first_text};
 /// Starts a cluster with this job_container.conf. The cluster lies in /tmp, so its batch scripts
 /// would be hidden by a private /tmp.
 fn contained(nodes: u16, text: &str) -> Cluster {
-    let shape = Shape::small().nodes(nodes).line("PrologFlags=Contain");
+    let shape = ClusterSpec::small().nodes(nodes).line("PrologFlags=Contain");
     Cluster::prepared(&shape.line("JobContainerType=job_container/tmpfs"), |dir| {
         let folder = dir.display().to_string();
         let scratch = dir.join("work").join("scratch").display().to_string();

@@ -1,6 +1,6 @@
 //! The environments of prologs, epilogs and `MailProg`, compared with those of Slurm 26.05.
 
-use flurm_tests::{Release, Shape};
+use flurm_tests::{ClusterSpec, Release};
 
 use crate::execution::programs::{prepared, seen};
 use crate::{alice, ended};
@@ -12,7 +12,7 @@ const RECORD: &str = "name=${0##*/}.$SLURM_JOB_ID$SLURMD_NODENAME
 /// Parts of the names of variables whose values vary.
 const VARYING: [&str; 4] = ["_TIME", "_SLUID", "_PID", "RLIMIT_"];
 
-fn environments(shape: Shape) -> Vec<(String, Vec<String>)> {
+fn environments(shape: ClusterSpec) -> Vec<(String, Vec<String>)> {
     let shape = KEYS.iter().fold(shape, |shape, key| shape.line(format!("{key}=FOLDER/{key}")));
     let cluster = prepared(&shape.line("Licenses=lic:2"), &KEYS.map(|key| (key, RECORD)));
     let client = alice(&cluster).release(Release::V26_05);
@@ -37,8 +37,8 @@ fn environments(shape: Shape) -> Vec<(String, Vec<String>)> {
 
 #[test]
 fn site_programs_get_the_environment_of_slurm() {
-    let real = environments(Shape::small().real_of(Release::V26_05));
-    for (ours, real) in environments(Shape::small()).into_iter().zip(real) {
+    let real = environments(ClusterSpec::small().real_of(Release::V26_05));
+    for (ours, real) in environments(ClusterSpec::small()).into_iter().zip(real) {
         assert_eq!(ours, real);
     }
 }

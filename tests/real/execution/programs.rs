@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use crate::{alice, each_release, ended, first_text, reaches};
 
 /// Starts a cluster with these scripts in its directory. `WORK` and `FOLDER` expand to its paths.
-pub(crate) fn prepared(shape: &Shape, programs: &[(&str, &str)]) -> Cluster {
+pub(crate) fn prepared(shape: &ClusterSpec, programs: &[(&str, &str)]) -> Cluster {
     Cluster::prepared(shape, |dir| {
         for (name, body) in programs {
             let body = body.replace("WORK", &dir.join("work").display().to_string());
@@ -47,7 +47,7 @@ pub(crate) fn seen(cluster: &Cluster, name: &str) -> Vec<String> {
 #[test]
 fn a_job_starts_after_its_prolog_and_a_prolog_runs_once_for_all_steps() {
     let body = "sleep 1; echo prolog >> WORK/order";
-    let shape = Shape::small().line("Prolog=FOLDER/prolog");
+    let shape = ClusterSpec::small().line("Prolog=FOLDER/prolog");
     let cluster = prepared(&shape, &[("prolog", body)]);
     let order = cluster.work().join("order");
     fs::write(&order, "").unwrap();
@@ -66,7 +66,7 @@ fn a_job_starts_after_its_prolog_and_a_prolog_runs_once_for_all_steps() {
 
 #[test]
 fn a_failed_prolog_drains_its_node_and_holds_the_job() {
-    let shape = Shape::small().line("Prolog=FOLDER/prolog");
+    let shape = ClusterSpec::small().line("Prolog=FOLDER/prolog");
     let cluster = prepared(&shape, &[("prolog", "[ $SLURMD_NODENAME = n2 ]")]);
     let client = alice(&cluster);
     let id = client.sbatch(&["-w", "n1"], "echo ran > ran");
@@ -89,7 +89,7 @@ fn a_failed_prolog_drains_its_node_and_holds_the_job() {
 
 #[test]
 fn a_failed_prolog_fails_the_step_that_came_first() {
-    let shape = Shape::small().line("Prolog=FOLDER/prolog");
+    let shape = ClusterSpec::small().line("Prolog=FOLDER/prolog");
     let cluster = prepared(&shape, &[("prolog", "exit 1")]);
     let client = alice(&cluster);
     let ran = client.run("srun", &["-w", "n1", "true"]);
@@ -105,7 +105,7 @@ fn a_failed_prolog_fails_the_step_that_came_first() {
 
 #[test]
 fn a_failed_epilog_drains_its_node() {
-    let shape = Shape::small().line("Epilog=FOLDER/epilog");
+    let shape = ClusterSpec::small().line("Epilog=FOLDER/epilog");
     let cluster = prepared(&shape, &[("epilog", "exit 2")]);
     let client = alice(&cluster);
     let id = client.sbatch(&["-w", "n1"], "true");
@@ -120,7 +120,7 @@ fn a_failed_epilog_drains_its_node() {
 
 #[test]
 fn a_job_that_is_cancelled_in_its_prolog_never_runs() {
-    let shape = Shape::small().line("Prolog=FOLDER/prolog").line("Epilog=FOLDER/epilog");
+    let shape = ClusterSpec::small().line("Prolog=FOLDER/prolog").line("Epilog=FOLDER/epilog");
     let prolog = "echo up > WORK/up; while [ ! -e WORK/go ]; do sleep 0.1; done; \
                   sleep 1; echo prolog >> WORK/order";
     let programs = [("prolog", prolog), ("epilog", "echo epilog >> WORK/order")];
@@ -139,7 +139,7 @@ fn a_job_that_is_cancelled_in_its_prolog_never_runs() {
 
 #[test]
 fn a_prolog_that_takes_too_long_has_failed() {
-    let shape = Shape::small().line("Prolog=FOLDER/prolog").line("PrologEpilogTimeout=2");
+    let shape = ClusterSpec::small().line("Prolog=FOLDER/prolog").line("PrologEpilogTimeout=2");
     let cluster = prepared(&shape, &[("prolog", "sleep 1000")]);
     let client = alice(&cluster);
     let id = client.sbatch(&["-w", "n1"], "true");
@@ -155,7 +155,7 @@ fn a_prolog_begins_again_where_its_node_daemon_died() {
     if against_slurm() {
         return skip("tests FLURM only");
     }
-    let shape = Shape::small().line("Prolog=FOLDER/prolog");
+    let shape = ClusterSpec::small().line("Prolog=FOLDER/prolog");
     let body = "[ -e WORK/go ] || delay=1000; echo begun >> WORK/begun; sleep ${delay:-0}";
     let cluster = prepared(&shape, &[("prolog", body)]);
     let client = alice(&cluster);
@@ -171,7 +171,7 @@ fn a_prolog_begins_again_where_its_node_daemon_died() {
 
 #[test]
 fn prolog_glob_runs_in_reverse_order() {
-    let shape = Shape::small().line("Prolog=FOLDER/prolog.d/*.sh");
+    let shape = ClusterSpec::small().line("Prolog=FOLDER/prolog.d/*.sh");
     let cluster = Cluster::prepared(&shape, |dir| {
         fs::create_dir(dir.join("prolog.d")).unwrap();
         for name in ["a.sh", "b.sh", "c.sh", "d.txt"] {
@@ -190,7 +190,8 @@ const TASK_PROLOG: &str = "echo print hello from $SLURM_SCRIPT_CONTEXT $(id -un)
 
 #[test]
 fn task_prolog_changes_the_environment() {
-    let shape = Shape::small().line("TaskProlog=FOLDER/prolog").line("TaskEpilog=FOLDER/epilog");
+    let shape =
+        ClusterSpec::small().line("TaskProlog=FOLDER/prolog").line("TaskEpilog=FOLDER/epilog");
     let epilog = "echo $SLURM_SCRIPT_CONTEXT $SLURM_PROCID $(id -un) >> epilogs";
     let programs = [("prolog", TASK_PROLOG), ("epilog", epilog)];
     let cluster = prepared(&shape, &programs);
@@ -212,7 +213,7 @@ fn task_prolog_changes_the_environment() {
 
 #[test]
 fn a_users_own_task_prolog_and_epilog_run_and_a_failure_ends_the_task() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         program(&cluster.work().join("mine"), "echo print mine; echo export ADDED=x");
         program(&cluster.work().join("after"), "echo after > after.out");
         program(&cluster.work().join("fails"), "exit 4");
@@ -236,7 +237,8 @@ fn a_users_own_task_prolog_and_epilog_run_and_a_failure_ends_the_task() {
 
 #[test]
 fn srun_runs_its_own_prolog_and_epilog() {
-    let shape = Shape::small().line("SrunProlog=FOLDER/before").line("SrunEpilog=FOLDER/after");
+    let shape =
+        ClusterSpec::small().line("SrunProlog=FOLDER/before").line("SrunEpilog=FOLDER/after");
     let programs = [
         ("before", "echo before >> order"),
         ("after", "echo after >> order; echo $SLURM_SCRIPT_CONTEXT >> order"),
@@ -297,7 +299,7 @@ impl Drop for Frozen {
 
 #[test]
 fn unkillable_step_drains_the_node_and_runs_the_program() {
-    let shape = Shape::small().line("UnkillableStepTimeout=2").line("KillWait=1");
+    let shape = ClusterSpec::small().line("UnkillableStepTimeout=2").line("KillWait=1");
     let shape = shape.line("UnkillableStepProgram=FOLDER/unkillable");
     let cluster =
         prepared(&shape, &[("unkillable", "env > WORK/told.new; mv WORK/told.new WORK/told")]);
@@ -357,7 +359,7 @@ impl Drop for PamConfig {
 
 #[test]
 fn jobs_run_in_pam_sessions() {
-    let cluster = Cluster::start(&Shape::small().line("UsePAM=yes"));
+    let cluster = Cluster::start(&ClusterSpec::small().line("UsePAM=yes"));
     let (limits, reported) = (cluster.folder.join("limits.conf"), cluster.folder.join("sessions"));
     fs::write(&limits, "backup hard nofile 444\n").expect("write the file");
     let recorder = cluster.folder.join("teller");
@@ -386,7 +388,7 @@ fn jobs_run_in_pam_sessions() {
 
 #[test]
 fn denied_pam_session_fails_the_launch_and_drains_the_node() {
-    let cluster = Cluster::start(&Shape::small().nodes(1).line("UsePAM=yes"));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1).line("UsePAM=yes"));
     let _rules = PamConfig::set("auth required pam_permit.so\nsession required pam_deny.so\n");
     let client = alice(&cluster);
     let ran = client.run("srun", &["-t1", "sh", "-c", "echo ran"]);

@@ -3,7 +3,7 @@
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use crate::alice;
 
@@ -32,7 +32,7 @@ fn each_node_gets_a_signal_once_despite_a_hung_node_and_a_controller_restart() {
     if against_slurm() {
         return skip("Slurm does not repeat signals");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(3));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(3));
     let client = alice(&cluster);
     let job = client.sbatch(&["-N3"], &format!("srun {LOG_SIGNALS}")).to_string();
     let step = format!("{job}.0");

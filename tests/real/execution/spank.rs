@@ -9,7 +9,7 @@ use std::process::Command;
 use flurm_tests::client::Release;
 use flurm_tests::conf::{against_slurm, slurm_release};
 use flurm_tests::selection::releases;
-use flurm_tests::{Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, skip};
 
 use crate::execution::programs::program;
 use crate::{alice, ended, first_text};
@@ -30,7 +30,7 @@ fn compile(dir: &Path, name: &str, source: &str, release: Release) {
 
 /// Starts a one-node cluster with the probe, and with `stack` as its plugstack.conf.
 fn probed(
-    shape: Shape,
+    shape: ClusterSpec,
     release: Release,
     stack: &str,
     more: impl FnOnce(&Path),
@@ -70,7 +70,7 @@ fn wait_for_calls(cluster: &Cluster, name: &str, count: usize) {
 #[test]
 fn callbacks_have_the_order_identity_and_items_of_slurmd() {
     for release in releases(&Release::ALL) {
-        let observe = |shape: Shape| {
+        let observe = |shape: ClusterSpec| {
             let (cluster, client) = probed(shape, release, REQUIRED, |_| {});
             let step = ["-n2", "--mem=30", "--probe=step", "sh", "-c", "exit $SLURM_PROCID"];
             assert_eq!(client.run("srun", &step).status, 1);
@@ -85,8 +85,8 @@ fn callbacks_have_the_order_identity_and_items_of_slurmd() {
             calls(&cluster)
         };
         let (ours, real) = std::thread::scope(|scope| {
-            let real = scope.spawn(|| observe(Shape::small().real_of(release)));
-            (observe(Shape::small()), real.join().unwrap())
+            let real = scope.spawn(|| observe(ClusterSpec::small().real_of(release)));
+            (observe(ClusterSpec::small()), real.join().unwrap())
         });
         assert_eq!(ours.keys().collect::<Vec<_>>(), real.keys().collect::<Vec<_>>());
         for (subject, calls) in &ours {
@@ -98,7 +98,7 @@ fn callbacks_have_the_order_identity_and_items_of_slurmd() {
 #[test]
 fn options_and_variables_reach_tasks_and_prologs() {
     for release in releases(&Release::ALL) {
-        let shape = Shape::small().line("Prolog=FOLDER/prolog").line("Epilog=FOLDER/epilog");
+        let shape = ClusterSpec::small().line("Prolog=FOLDER/prolog").line("Epilog=FOLDER/epilog");
         let shape = shape.line("TaskProlog=FOLDER/task").line("PrologFlags=Contain");
         let (cluster, client) = probed(shape, release, REQUIRED, |dir| {
             let body = r#"echo "$SPANK_PROBE" > "$SLURM_JOB_WORK_DIR/${0##*/}.$SLURM_JOB_ID""#;
@@ -142,7 +142,7 @@ fn a_required_plugin_that_fails_or_crashes_fails_only_its_step() {
     if against_slurm() {
         return skip("under Slurm, srun exits with 0 after some of these");
     }
-    let (cluster, client) = probed(Shape::small(), Release::V22_05, REQUIRED, |_| {});
+    let (cluster, client) = probed(ClusterSpec::small(), Release::V22_05, REQUIRED, |_| {});
     for name in
         ["init_post_opt", "user_init", "task_init_privileged", "task_post_fork", "task_init"]
     {
@@ -166,7 +166,7 @@ fn a_required_plugin_that_fails_or_crashes_fails_only_its_step() {
 
 #[test]
 fn a_failure_before_a_batch_script_drains_the_node() {
-    let (cluster, client) = probed(Shape::small(), slurm_release(), REQUIRED, |_| {});
+    let (cluster, client) = probed(ClusterSpec::small(), slurm_release(), REQUIRED, |_| {});
     for word in ["fail:user_init", "fail:job_prolog"] {
         client.sbatch(&["--no-requeue", &format!("--probe={word}")], "touch ran");
         eventually("the node is drained", || {
@@ -192,7 +192,7 @@ fn includes_and_plugin_dir_are_followed_and_optional_plugins_may_fail() {
         return skip("the installed header is that of 22.05");
     }
     let own = format!("/usr/lib/{}-linux-gnu/slurm-wlm", std::env::consts::ARCH);
-    let shape = Shape::small().line(format!("PluginDir={own}:FOLDER"));
+    let shape = ClusterSpec::small().line(format!("PluginDir={own}:FOLDER"));
     let shape = shape.line("PlugStackConfig=FOLDER/d/main");
     let (cluster, client) = probed(shape, Release::V22_05, "required unused.so", |dir| {
         compile(dir, "hosts", HOSTS, Release::V22_05);

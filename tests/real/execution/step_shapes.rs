@@ -1,6 +1,6 @@
 //! A step's share of its job: nodes, ranks, CPUs and GPUs, with the values of Slurm 26.05.
 
-use flurm_tests::{Client, Cluster, Release, Shape, releases};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, releases};
 
 use crate::scheduling::gres::prepare;
 use crate::with_releases;
@@ -21,7 +21,7 @@ fn check(cases: &[(&str, String, &str)]) {
 fn check_with(release: Release, cases: &[(&str, String, &str)]) {
     let node =
         "Sockets=2 CoresPerSocket=4 ThreadsPerCore=2 Gres=gpu:tesla:2,gpu:kepler:2,craynet:3";
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .cpus(16)
         .node_words(node)
         .line("SelectTypeParameters=CR_Core_Memory")

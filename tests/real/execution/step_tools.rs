@@ -5,13 +5,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 use std::time::Instant;
 
-use flurm_tests::{Client, Cluster, Release, Shape, eventually};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, eventually};
 
 use crate::{alice, each_release, ended, first_text};
 
 /// A cluster with `jobacct_gather/linux`, which sstat requires.
-fn with_accounting() -> Shape {
-    Shape::small().line("JobAcctGatherType=jobacct_gather/linux").line("JobAcctGatherFrequency=1")
+fn with_accounting() -> ClusterSpec {
+    ClusterSpec::small()
+        .line("JobAcctGatherType=jobacct_gather/linux")
+        .line("JobAcctGatherFrequency=1")
 }
 
 /// Rows of sstat with the given columns.
@@ -86,7 +88,7 @@ fn sstat_shows_the_batch_step_only_to_its_owner() {
 
 #[test]
 fn sbcast_copies_a_file_to_every_node_of_a_job_as_its_user() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let source = cluster.work().join("source");
         let content: Vec<u8> =
             (0..9_000_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
@@ -117,7 +119,7 @@ fn sbcast_copies_a_file_to_every_node_of_a_job_as_its_user() {
 
 #[test]
 fn sbcast_supports_compression() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let (source, target) = (cluster.work().join("source"), cluster.work().join("target"));
         let content: Vec<u8> = (0..400_000u32).flat_map(|n| (n / 7).to_le_bytes()).collect();
         fs::write(&source, &content).unwrap();
@@ -133,7 +135,7 @@ fn sbcast_supports_compression() {
 
 #[test]
 fn srun_broadcasts_its_program_and_libraries() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let there = cluster.work().join("there");
         fs::create_dir_all(&there).unwrap();
         std::os::unix::fs::chown(&there, Some(34), Some(34)).unwrap();
@@ -167,7 +169,7 @@ fn srun_broadcasts_its_program_and_libraries() {
 
 #[test]
 fn sbcast_writes_nothing_that_its_user_could_not_and_only_in_ones_own_job() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     fs::write(cluster.work().join("source"), "text").unwrap();
     let forbidden = cluster.folder.join("forbidden").display().to_string();
@@ -187,7 +189,7 @@ fn sbcast_writes_nothing_that_its_user_could_not_and_only_in_ones_own_job() {
 
 #[test]
 fn pidinfo_finds_the_job_of_a_process() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = cluster.client();
     let body = "scontrol pidinfo $$; srun sh -c 'scontrol pidinfo $$'; scontrol pidinfo 1";
     let submitted = Instant::now();
@@ -207,7 +209,7 @@ fn pidinfo_finds_the_job_of_a_process() {
 
 #[test]
 fn the_job_of_a_connection_is_known_to_its_user() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let body = format!("bash -c 'exec 3<>/dev/tcp/127.0.0.1/{port}; sleep 1000'");
@@ -236,7 +238,7 @@ fn the_job_of_a_connection_is_known_to_its_user() {
 
 #[test]
 fn show_slurmd_reports_status() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let output = client.run("srun", &["-n1", "-wn1", "scontrol", "show", "slurmd"]).ok();
         let reported = |key: &str| {
             let mut lines = output.lines().filter_map(|line| line.split_once(" = "));

@@ -7,14 +7,14 @@ use std::process::Stdio;
 
 use flurm_tests::conf::{against_slurm, slurm_release};
 use flurm_tests::process::{self, Daemon};
-use flurm_tests::{Client, Cluster, Release, Shape, eventually, full_matrix, releases, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, eventually, full_matrix, releases, skip};
 
 use crate::compatibility::workload::numbers;
 use crate::{alice, all_releases, first_text};
 
 /// Runs a test on four nodes with each selected client release.
 fn each_release(test: impl Fn(&Cluster, &Client)) {
-    crate::each_release(&Shape::small().nodes(4), |cluster, client| {
+    crate::each_release(&ClusterSpec::small().nodes(4), |cluster, client| {
         test(cluster, client);
         cluster.wait_idle();
     });
@@ -164,7 +164,7 @@ fn different_programs_run_as_one_step() {
 
 #[test]
 fn nothing_of_a_step_outlives_its_cancelled_job() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let body =
         "setsid sh -c 'echo $$ > hidden; trap \"\" TERM; while :; do sleep 0.1; done' & wait";
@@ -186,7 +186,7 @@ fn a_step_runs_on_through_the_death_of_its_node_daemon_and_of_the_leader() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let client = alice(&cluster);
     let body = "echo up > up; while [ ! -e go ]; do sleep 0.1; done; echo finished; exit 5";
     let mut step = client.command("srun", &["-w", "n1", "sh", "-c", body]);
@@ -210,7 +210,7 @@ fn a_killed_step_daemon_ends_its_step() {
     if against_slurm() {
         return skip("tests FLURM only");
     }
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let body = "srun sh -c 'echo $$ > pid; sleep 1000'; echo after > after";
     let id = client.sbatch(&["-n1"], body);
@@ -233,7 +233,7 @@ fn a_killed_step_daemon_ends_its_step() {
 
 #[test]
 fn another_user_gets_no_step_in_a_job_and_cannot_end_one() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-n1"], "srun sh -c 'echo up > up; sleep 1000'").to_string();
     first_text(&cluster.work().join("up"));
@@ -251,7 +251,7 @@ fn unconfigured_gres_is_rejected() {
     if against_slurm() {
         return skip("tests FLURM only");
     }
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let options = [["--gres=gpu:1", "true"]];
     for option in &options {
@@ -262,7 +262,7 @@ fn unconfigured_gres_is_rejected() {
 
 #[test]
 fn file_names_have_the_node_name_from_25_11_and_the_host_name_before() {
-    all_releases(&Shape::small(), |cluster, client| {
+    all_releases(&ClusterSpec::small(), |cluster, client| {
         let id = client.sbatch(&["-w", "n2", "-o", "job-%j-%N"], "true");
         assert_eq!(crate::ended(client, id).get("JobState"), "COMPLETED");
         let name = match client.of_release() {
@@ -277,7 +277,7 @@ fn file_names_have_the_node_name_from_25_11_and_the_host_name_before() {
 
 #[test]
 fn slurmd_debug_sets_the_forwarded_log_level() {
-    all_releases(&Shape::small(), |cluster, client| {
+    all_releases(&ClusterSpec::small(), |cluster, client| {
         // Later releases restrict `--slurmd-debug` to root.
         let root = cluster.client().release(client.of_release());
         let message = |level: &str| {
@@ -322,7 +322,7 @@ fn simultaneous_task_exits_are_batched() {
 
 #[test]
 fn steps_reserve_disjoint_ports() {
-    let cluster = Cluster::start(&Shape::small().line("MpiParams=ports=12000-12005"));
+    let cluster = Cluster::start(&ClusterSpec::small().line("MpiParams=ports=12000-12005"));
     crate::each_release_on(cluster, |cluster, client| {
         // Ports are written as `12000,12004-12005`.
         let span = |part: &str| {
@@ -351,7 +351,7 @@ fn steps_reserve_disjoint_ports() {
 
 #[test]
 fn inactive_limit_ends_an_allocation_whose_client_died() {
-    let cluster = Cluster::start(&Shape::small().line("InactiveLimit=10"));
+    let cluster = Cluster::start(&ClusterSpec::small().line("InactiveLimit=10"));
     crate::each_release_on(cluster, |cluster, client| {
         // The command prints its job ID and salloc's PID, then runs until stdin is closed.
         let salloc = || {
@@ -381,7 +381,7 @@ fn an_external_job_has_its_nodes_and_no_steps() {
     if against_slurm() && slurm_release() != Release::V26_05 {
         return skip("needs a newer release of Slurm");
     }
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster).release(Release::V26_05);
     let id = flurm_tests::client::submitted(&client.run("sbatch", &["--external", "-n2"]).ok());
     let id = id.expect("a job");
@@ -466,8 +466,8 @@ fn variables(cluster: &Cluster, options: &[&str]) -> Vec<String> {
 
 #[test]
 fn the_environment_of_a_task_is_that_of_slurm() {
-    let ours = Cluster::start(&Shape::small());
-    let real = Cluster::start(&Shape::small().real());
+    let ours = Cluster::start(&ClusterSpec::small());
+    let real = Cluster::start(&ClusterSpec::small().real());
     for options in [
         [].as_slice(),
         &["-n", "2"],
@@ -485,7 +485,7 @@ fn the_time_limit_of_a_step_is_kept_and_can_be_changed() {
     if !full_matrix() {
         return skip("nightly only: waits for a one-minute time limit");
     }
-    let cluster = Cluster::start(&Shape::small().cpus(4));
+    let cluster = Cluster::start(&ClusterSpec::small().cpus(4));
     let client = alice(&cluster);
     let body = "srun -t5 sleep 600 || echo step ended; echo job goes on";
     let id = client.sbatch(&["-t9", "-o", "out"], body);
@@ -585,7 +585,7 @@ fn tasks_stop_for_a_debugger() {
 
 #[test]
 fn a_stopped_task_does_not_run_again_at_the_time_limit() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let (root, client) = (cluster.client(), alice(&cluster));
     // The end of a reservation is a time limit that can be shorter than a minute.
     let users = format!("Users={}", crate::ALICE);
@@ -613,12 +613,12 @@ fn tasks_that_are_killed_together_are_reported_together() {
 
 #[test]
 fn only_root_and_slurm_user_run_steps_without_an_allocation() {
-    all_releases(&Shape::small(), |cluster, client| {
+    all_releases(&ClusterSpec::small(), |cluster, client| {
         let refused = client.run("srun", &["-Z", "-w", "n1", "touch", "ran"]);
         assert!(refused.status != 0 && refused.err.contains("denied"), "{refused:?}");
         assert!(!cluster.work().join("ran").exists());
     });
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     for release in releases(&Release::ALL) {
         let root = cluster.client().release(release);
         let ran = root.run("srun", &["-Z", "-w", "n[1-2]", "printenv", "SLURMD_NODENAME"]);

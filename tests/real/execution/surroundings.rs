@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use flurm_tests::{Client, Release, Shape};
+use flurm_tests::{Client, ClusterSpec, Release};
 
 use crate::{each_release, ended, first_text, reaches};
 
@@ -14,7 +14,7 @@ fn shell(client: &Client, script: &str) -> String {
 
 #[test]
 fn tasks_open_their_standard_streams_by_name() {
-    each_release(&Shape::small(), |_, client| {
+    each_release(&ClusterSpec::small(), |_, client| {
         let script = "echo a > /dev/stdout; echo b > /dev/stderr; head -n1 /dev/stdin";
         let ran = client.run_with_input("srun", &["-Q", "sh", "-c", script], "c\n");
         assert_eq!((ran.out.as_str(), ran.err.as_str()), ("a\nc\n", "b\n"));
@@ -23,7 +23,7 @@ fn tasks_open_their_standard_streams_by_name() {
 
 #[test]
 fn a_task_that_ignores_its_input_does_not_starve_another() {
-    each_release(&Shape::small(), |_, client| {
+    each_release(&ClusterSpec::small(), |_, client| {
         let task = "if [ $SLURM_PROCID = 0 ]; then wc -c; touch read; \
             else until [ -e read ]; do sleep 0.1; done; fi";
         let script =
@@ -34,7 +34,7 @@ fn a_task_that_ignores_its_input_does_not_starve_another() {
 
 #[test]
 fn tasks_that_share_a_file_keep_every_line() {
-    each_release(&Shape::small().cpus(4), |cluster, client| {
+    each_release(&ClusterSpec::small().cpus(4), |cluster, client| {
         let read = |name: &str| fs::read_to_string(cluster.work().join(name)).unwrap();
         shell(client, "echo old > out.0; srun -Q -N1 -n4 -o out.%n seq 1000");
         assert_eq!(read("out.0").lines().count(), 4_000);
@@ -53,7 +53,7 @@ fn tasks_that_share_a_file_keep_every_line() {
 
 #[test]
 fn open_mode_holds_for_tasks_and_after_a_requeue() {
-    each_release(&Shape::small().line("JobFileAppend=1"), |cluster, client| {
+    each_release(&ClusterSpec::small().line("JobFileAppend=1"), |cluster, client| {
         let script = "echo old > task.0; srun -Q -o task.%t echo new; cat task.0; \
             srun -Q --open-mode=truncate -o task.%t echo only; cat task.0";
         assert_eq!(shell(client, script), "old\nnew\nonly\n");
@@ -70,7 +70,7 @@ fn open_mode_holds_for_tasks_and_after_a_requeue() {
 
 #[test]
 fn bytes_that_are_not_utf8_reach_the_job() {
-    each_release(&Shape::small(), |_, client| {
+    each_release(&ClusterSpec::small(), |_, client| {
         let script = r#"w=$'gr\xfcn'; mkdir -p "$w"; cd "$w"
             printf '#!/bin/sh\ncp "$0" copy; echo "$1" # %s\n' "$w" > script
             sbatch -Q -W -o "$w.out" script "$w"; [ "$(cat script)" = "$(cat copy)" ]; cat "$w.out" > seen
@@ -83,7 +83,7 @@ fn bytes_that_are_not_utf8_reach_the_job() {
 
 #[test]
 fn a_missing_working_directory_never_moves_the_output() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         if flurm_tests::conf::against_slurm() && client.of_release() == Release::V22_05 {
             return flurm_tests::skip("22.05 creates no directories");
         }
@@ -102,7 +102,7 @@ fn a_missing_working_directory_never_moves_the_output() {
 
 #[test]
 fn tmpdir_is_created_or_replaced() {
-    each_release(&Shape::small(), |_, client| {
+    each_release(&ClusterSpec::small(), |_, client| {
         let made = r#"rm -rf own; srun -Q --export=ALL,TMPDIR="$PWD/own" stat -c '%U %a' own"#;
         assert_eq!(shell(client, made), "backup 700\n");
         let replaced =
@@ -115,7 +115,7 @@ fn tmpdir_is_created_or_replaced() {
 
 #[test]
 fn allocated_memory_is_the_rss_limit() {
-    each_release(&Shape::small(), |_, client| {
+    each_release(&ClusterSpec::small(), |_, client| {
         assert_eq!(shell(client, "srun -Q --mem=100 bash -c 'ulimit -m'"), "102400\n");
     });
 }

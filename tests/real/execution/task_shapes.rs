@@ -1,6 +1,6 @@
 //! The ranks, task counts and GPUs that scripts and tasks find in their environment.
 
-use flurm_tests::{Client, Cluster, Shape};
+use flurm_tests::{Client, Cluster, ClusterSpec};
 
 use crate::scheduling::gres::{prepare, with_devices};
 use crate::{each_release, each_release_on, ended, first_text};
@@ -15,7 +15,8 @@ fn output(cluster: &Cluster, client: &Client, options: &str, script: &str) -> St
 
 #[test]
 fn a_batch_scripts_tasks_per_node_are_balanced() {
-    let shape = Shape::small().cpus(16).node_words("Sockets=2 CoresPerSocket=4 ThreadsPerCore=2");
+    let shape =
+        ClusterSpec::small().cpus(16).node_words("Sockets=2 CoresPerSocket=4 ThreadsPerCore=2");
     each_release(&shape.line("SelectTypeParameters=CR_Core_Memory"), |cluster, client| {
         for (options, expected) in [
             ("-N2 --ntasks-per-node=4 --exclusive", "4(x2)"),
@@ -31,7 +32,7 @@ fn a_batch_scripts_tasks_per_node_are_balanced() {
 
 #[test]
 fn the_components_of_a_step_share_one_range_of_ranks() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let script = "srun -N1 -n1 printenv SLURM_PROCID : -N1 -n2 printenv SLURM_PROCID | sort";
         assert_eq!(output(cluster, client, "-N2 --exclusive", script), "0 1 2");
     });

@@ -1,12 +1,12 @@
 //! Steps on more nodes than `TreeWidth`, where nodes forward requests to other nodes.
 
-use flurm_tests::{Cluster, Shape};
+use flurm_tests::{Cluster, ClusterSpec};
 
 use crate::{alice, each_release, ended, first_text};
 
 /// srun contacts two nodes; each forwards to one or two others.
-fn tree() -> Shape {
-    Shape::small().nodes(5).line("TreeWidth=2")
+fn tree() -> ClusterSpec {
+    ClusterSpec::small().nodes(5).line("TreeWidth=2")
 }
 
 #[test]

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Accounting, Cluster, Release, Shape, eventually, seed, skip};
+use flurm_tests::{Accounting, Cluster, ClusterSpec, Release, eventually, seed, skip};
 
 use self::client::{Dice, Violations, Workload};
 use self::faults::Faults;
@@ -75,8 +75,8 @@ fn upgrade(cluster: &Cluster, faults: &mut Faults) {
     assert!(status.starts_with(&format!("Cluster version: {new}\n")), "{status}");
 }
 
-fn shape(storage: Accounting) -> Shape {
-    Shape::replicated().nodes(3).cpus(8).accounting(storage).line("MinJobAge=86400")
+fn shape(storage: Accounting) -> ClusterSpec {
+    ClusterSpec::replicated().nodes(3).cpus(8).accounting(storage).line("MinJobAge=86400")
 }
 
 fn run(storage: Accounting) {

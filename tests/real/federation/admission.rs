@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use flurm_tests::cluster::binary;
-use flurm_tests::{Shape, eventually, munge};
+use flurm_tests::{ClusterSpec, eventually, munge};
 
 use super::{Session, prints, sh};
 use crate::BOB;
@@ -23,12 +23,12 @@ function slurm_job_modify() return slurm.SUCCESS end
 "#;
 
 /// Adds what both clusters have.
-pub(super) fn origin(shape: Shape) -> Shape {
+pub(super) fn origin(shape: ClusterSpec) -> ClusterSpec {
     shape.partition("PartitionName=near Nodes=ALL AllocNodes=localhost,127.0.0.1")
 }
 
 /// Adds the settings of beta, for a directory that [`prepare`] fills.
-pub(super) fn sibling(shape: Shape) -> Shape {
+pub(super) fn sibling(shape: ClusterSpec) -> ClusterSpec {
     origin(shape)
         .line("AuthInfo=socket=FOLDER/munge/munge.socket.2")
         .line("JobSubmitPlugins=lua")

@@ -13,7 +13,7 @@ mod with_slurm;
 
 use std::fs;
 
-use flurm_tests::{Accounting, Client, Ran, Release, Shape, Site, eventually, releases};
+use flurm_tests::{Accounting, Client, ClusterSpec, Ran, Release, Site, eventually, releases};
 
 use crate::{ALICE, UNTIL_FINISHED, alice, finish};
 
@@ -21,8 +21,8 @@ use crate::{ALICE, UNTIL_FINISHED, alice, finish};
 const LOCAL_ID_BITS: u32 = 26;
 
 /// One node of two CPUs, and flurmdbd if it is the first cluster.
-pub(crate) fn shape() -> Shape {
-    let shape = Shape::small().nodes(1).cpus(2).line("MinJobAge=3600");
+pub(crate) fn shape() -> ClusterSpec {
+    let shape = ClusterSpec::small().nodes(1).cpus(2).line("MinJobAge=3600");
     let shape = shape.line("SchedulerParameters=sched_interval=1,batch_sched_delay=0");
     let is_slurm = shape.daemons.release().is_some();
     shape.accounting(if is_slurm { Accounting::Embedded } else { Accounting::Sqlite })

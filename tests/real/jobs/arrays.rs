@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-use flurm_tests::{Client, Cluster, Record, Shape, eventually};
+use flurm_tests::{Client, Cluster, ClusterSpec, Record, eventually};
 
 use crate::{alice, each_release, first_text};
 
@@ -33,7 +33,7 @@ fn all_ended(client: &Client, id: u32) {
 
 #[test]
 fn each_task_has_its_id_environment_and_output() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let body = "echo $SLURM_ARRAY_JOB_ID $SLURM_ARRAY_TASK_ID $SLURM_ARRAY_TASK_COUNT \
             $SLURM_ARRAY_TASK_MIN $SLURM_ARRAY_TASK_MAX $SLURM_ARRAY_TASK_STEP $SLURM_JOB_ID";
         let id = client.sbatch(&["--array=1-7:2,20"], body);
@@ -56,7 +56,7 @@ fn each_task_has_its_id_environment_and_output() {
 
 #[test]
 fn pending_array_is_one_line_unless_expanded() {
-    each_release(&Shape::small(), |_, client| {
+    each_release(&ClusterSpec::small(), |_, client| {
         let id = client.sbatch(&["-H", "--array=1-4,9%2", "-J", "many"], "exit 0");
         assert_eq!(queue(client, id, &[]), [format!("{id}_[1-4,9%2] PENDING JobHeldUser")]);
         let each = [1, 2, 3, 4, 9].map(|task| format!("{id}_{task} PENDING JobHeldUser"));
@@ -74,7 +74,7 @@ fn pending_array_is_one_line_unless_expanded() {
 
 #[test]
 fn tasks_are_held_released_changed_and_cancelled_alone() {
-    each_release(&Shape::small(), |_, client| {
+    each_release(&ClusterSpec::small(), |_, client| {
         let id = client.sbatch(&["--begin=now+1hour", "--array=1-6"], "exit 0");
         let control = |arguments: &[&str]| client.run("scontrol", arguments).ok();
         control(&["hold", &format!("{id}_2")]);
@@ -103,7 +103,7 @@ fn tasks_are_held_released_changed_and_cancelled_alone() {
 
 #[test]
 fn array_throttle_limits_running_tasks() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let body = "echo x > began-$SLURM_ARRAY_TASK_ID; while [ ! -e go ]; do sleep 0.1; done";
     let id = client.sbatch(&["--array=0-4%2"], body);
@@ -124,7 +124,7 @@ fn array_throttle_limits_running_tasks() {
 
 #[test]
 fn a_running_task_is_requeued_and_cancelled_alone() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let body = "echo $SLURM_ARRAY_TASK_ID ${SLURM_RESTART_COUNT:-0} >> runs; sleep 300";
     let id = client.sbatch(&["--array=1-3"], body);
@@ -154,7 +154,7 @@ fn a_running_task_is_requeued_and_cancelled_alone() {
 
 #[test]
 fn invalid_arrays_get_slurms_errors() {
-    let cluster = Cluster::start(&Shape::small().line("MaxArraySize=20"));
+    let cluster = Cluster::start(&ClusterSpec::small().line("MaxArraySize=20"));
     let client = alice(&cluster);
     for bad in ["20", "1-", "5-3", "x", "1-9:0"] {
         let stderr = client.try_sbatch(&[&format!("--array={bad}")], "exit 0").refused();
@@ -166,7 +166,7 @@ fn invalid_arrays_get_slurms_errors() {
 
 #[test]
 fn a_throttle_may_be_empty_or_follow_any_range() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     for (array, shown) in [("1-3%", "1-3"), ("1-3%2,7-8%5", "1-3,7-8%2"), ("[1-3%2]", "1-3%2")] {
         let id = client.sbatch(&["-H", &format!("--array={array}")], "exit 0");
@@ -176,7 +176,7 @@ fn a_throttle_may_be_empty_or_follow_any_range() {
 
 #[test]
 fn another_user_cannot_touch_an_array() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-H", "--array=1-3"], "exit 0");
     let bob = cluster.client().user(crate::BOB);

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::process::{self, Daemon};
-use flurm_tests::{Cluster, Shape, eventually, eventually_within, full_matrix, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, eventually_within, full_matrix, skip};
 
 use crate::{alice, each_release, ended, first_text, reaches};
 
 #[test]
 fn scancel_ends_the_whole_process_tree() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let tree = "\
         trap '' TERM HUP\n\
@@ -39,7 +39,7 @@ fn scancel_ends_the_whole_process_tree() {
 
 #[test]
 fn a_cancelled_job_has_kill_wait_to_tidy_up() {
-    let cluster = Cluster::start(&Shape::small().line("KillWait=120"));
+    let cluster = Cluster::start(&ClusterSpec::small().line("KillWait=120"));
     let client = alice(&cluster);
     let body = "trap 'echo tidied > tidy; exit 3' TERM\necho begun > begun\nsleep 600 & wait";
     let id = client.sbatch(&[], body);
@@ -52,7 +52,7 @@ fn a_cancelled_job_has_kill_wait_to_tidy_up() {
 
 #[test]
 fn a_pending_job_is_cancelled_and_never_runs() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-H"], "touch ran");
     client.run("scancel", &[&id.to_string()]).ok();
@@ -66,7 +66,7 @@ fn a_pending_job_is_cancelled_and_never_runs() {
 
 #[test]
 fn a_chosen_signal_reaches_the_batch_script() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let body = "trap 'echo got > got' USR1\necho begun > begun\n\
         while [ ! -e got ]; do sleep 0.1; done";
@@ -79,7 +79,7 @@ fn a_chosen_signal_reaches_the_batch_script() {
 
 #[test]
 fn scancel_by_user_and_state_takes_only_those_jobs() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let held = client.sbatch(&["-H"], "exit 0");
     let running = client.sbatch(&[], "sleep 300");
@@ -96,7 +96,7 @@ fn scancel_by_user_and_state_takes_only_those_jobs() {
 
 #[test]
 fn a_held_job_waits_until_it_is_released() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let blocker = client.sbatch(&["-N", "2", "--exclusive"], "sleep 300");
     reaches(&client, blocker, "RUNNING");
@@ -114,7 +114,7 @@ fn a_held_job_waits_until_it_is_released() {
 
 #[test]
 fn a_job_held_by_root_is_not_released_by_its_owner() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["--begin=now+1hour"], "exit 0");
     let number = id.to_string();
@@ -127,7 +127,7 @@ fn a_job_held_by_root_is_not_released_by_its_owner() {
 
 #[test]
 fn a_requeued_job_runs_again_with_its_restart_counted() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let body =
         "[ -e second ] || delay=300; echo ${SLURM_RESTART_COUNT:-0} >> runs; sleep ${delay:-0}";
@@ -146,7 +146,7 @@ fn a_requeued_job_runs_again_with_its_restart_counted() {
 
 #[test]
 fn a_job_requeued_and_held_waits_in_the_state_it_was_given() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     for (state, shown) in
         [(&["requeuehold"][..], "PENDING"), (&["requeuehold", "State=SpecialExit"], "SPECIAL_EXIT")]
@@ -169,7 +169,7 @@ fn a_job_requeued_and_held_waits_in_the_state_it_was_given() {
 
 #[test]
 fn pending_jobs_can_be_changed_by_their_owner() {
-    let cluster = Cluster::start(&Shape::small().partition("PartitionName=side Nodes=n2"));
+    let cluster = Cluster::start(&ClusterSpec::small().partition("PartitionName=side Nodes=n2"));
     let client = alice(&cluster);
     let id = client.sbatch(&["-H", "-t", "5"], "exit 0");
     let number = id.to_string();
@@ -189,7 +189,7 @@ fn pending_jobs_can_be_changed_by_their_owner() {
 
 #[test]
 fn pending_job_resources_can_be_updated() {
-    let shape = Shape::small().line("GresTypes=gpu").node_words("Gres=gpu:2 Features=fast");
+    let shape = ClusterSpec::small().line("GresTypes=gpu").node_words("Gres=gpu:2 Features=fast");
     let shape = shape.line("AllowSpecResourcesUsage=yes").line("PriorityType=priority/multifactor");
     let prepare = |dir: &std::path::Path| {
         fs::write(dir.join("gres.conf"), "Name=gpu File=/dev/full\nName=gpu File=/dev/zero\n")
@@ -227,7 +227,7 @@ fn pending_job_resources_can_be_updated() {
 
 #[test]
 fn a_job_over_its_time_limit_is_ended() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-t", "1"], "trap '' TERM; sleep 1000 & wait; sleep 1000");
     reaches(&client, id, "RUNNING");
@@ -247,7 +247,7 @@ fn a_job_over_its_time_limit_is_ended() {
 
 #[test]
 fn a_job_waits_for_its_begin_time() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["--begin=now+1hour"], "exit 0");
     let record = client.job(id);
@@ -261,7 +261,7 @@ fn a_job_waits_for_its_begin_time() {
 
 #[test]
 fn shrinking_a_job_releases_its_nodes() {
-    each_release(&Shape::small().nodes(3), |cluster, client| {
+    each_release(&ClusterSpec::small().nodes(3), |cluster, client| {
         let body = "
             resize() {
                 scontrol update JobId=$SLURM_JOB_ID $1 > /dev/null || exit 9
@@ -306,7 +306,7 @@ fn termination_messages(text: &str) -> Vec<String> {
 
 #[test]
 fn termination_message_goes_to_stderr() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let errors = cluster.work().join("errors");
         let options = ["-e", "errors", "-w", "n1"];
         let runs = cluster.work().join("runs");
@@ -344,7 +344,7 @@ fn termination_message_names_the_time_limit() {
     if !full_matrix() {
         return skip("nightly only: waits for a one-minute time limit");
     }
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-e", "errors", "-t1", "-w", "n1"], "sleep 600");
     eventually_within(Duration::from_secs(300), "it is ended", || {
@@ -358,7 +358,7 @@ fn termination_message_names_the_time_limit() {
 
 #[test]
 fn srun_in_a_script_is_notified_of_cancellation() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let id = client.sbatch(&["-o", "out"], "trap '' TERM; srun sh -c 'echo up; sleep 1000'");
         first_text(&cluster.work().join("out"));
         client.run("scancel", &[&id.to_string()]).ok();
@@ -372,7 +372,7 @@ fn srun_in_a_script_is_notified_of_cancellation() {
 
 #[test]
 fn scontrol_notify_reaches_batch_output() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let id = client.sbatch(&["-o", "out"], "echo up; while [ ! -e go ]; do sleep 0.1; done");
         first_text(&cluster.work().join("out"));
         client.run("scontrol", &["notify", &id.to_string(), "the", "disk", "is", "full"]).ok();
@@ -394,7 +394,7 @@ fn scontrol_notify_reaches_batch_output() {
 
 #[test]
 fn pending_srun_prints_the_reason() {
-    each_release(&Shape::small().nodes(1), |cluster, client| {
+    each_release(&ClusterSpec::small().nodes(1), |cluster, client| {
         let root = cluster.client().release(client.of_release());
         let becomes = |state: &str| {
             root.run("scontrol", &["update", "PartitionName=main", &format!("State={state}")]).ok();

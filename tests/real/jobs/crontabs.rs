@@ -1,13 +1,13 @@
 //! Recurring jobs with `scrontab`, which Debian's 22.05 package lacks.
 
 use flurm_tests::{
-    Client, Cluster, Record, Release, Shape, eventually, full_matrix, releases, skip,
+    Client, Cluster, ClusterSpec, Record, Release, eventually, full_matrix, releases, skip,
 };
 
 use crate::{alice, reaches};
 
 fn cluster(parameters: &str) -> Cluster {
-    Cluster::start(&Shape::replicated().line(format!("ScronParameters={parameters}")))
+    Cluster::start(&ClusterSpec::replicated().line(format!("ScronParameters={parameters}")))
 }
 
 /// Looks up a job by name.
@@ -94,7 +94,7 @@ fn cron_job_recurs_across_a_failover() {
 
 #[test]
 fn scrontab_is_rejected_when_disabled() {
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let client = alice(&cluster).release(Release::V24_11);
     let output = client.run("scrontab", &["-l"]).refused();
     assert!(output.contains("scrontab is disabled on this cluster"), "{output}");

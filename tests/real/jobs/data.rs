@@ -5,14 +5,14 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use crate::{BOB, alice, first_text};
 
 const SCRIPT_BYTES: usize = 700_000;
 
 fn start(flurm_conf: &str) -> Cluster {
-    Cluster::prepared(&Shape::small().nodes(1).line("MinJobAge=2"), |dir| {
+    Cluster::prepared(&ClusterSpec::small().nodes(1).line("MinJobAge=2"), |dir| {
         let text = fs::read_to_string(dir.join("flurm.conf")).unwrap() + flurm_conf;
         fs::write(dir.join("flurm.conf"), text).unwrap();
     })

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, eventually_within, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, eventually_within, skip};
 
 use crate::execution::programs::prepared;
 use crate::scheduling::gres::{prepare, with_devices};
@@ -57,7 +57,7 @@ fn partition_defaults_per_gpu_apply() {
 
 #[test]
 fn batch_jobs_are_queued_again_by_their_exit_code() {
-    let shape = Shape::small().line("RequeueExit=3-4,9").line("RequeueExitHold=20");
+    let shape = ClusterSpec::small().line("RequeueExit=3-4,9").line("RequeueExitHold=20");
     each_release(&shape, |cluster, client| {
         let body = "if [ ${SLURM_RESTART_COUNT:-0} = 0 ]; then exit 4; else exit 5; fi";
         let again = client.sbatch(&["--requeue", "-o", "/dev/null"], body);
@@ -85,7 +85,7 @@ fn batch_jobs_are_queued_again_by_their_exit_code() {
 
 #[test]
 fn jobs_go_to_the_alternate_of_a_partition_that_takes_none() {
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .partition("PartitionName=old Nodes=n1 State=DRAIN Alternate=older")
         .partition("PartitionName=older Nodes=n1 State=INACTIVE Alternate=main")
         .partition("PartitionName=closed Nodes=n1 State=DRAIN");
@@ -101,7 +101,7 @@ fn jobs_go_to_the_alternate_of_a_partition_that_takes_none() {
 
 #[test]
 fn max_step_count_and_max_tasks_per_node_are_enforced() {
-    let shape = Shape::small().line("MaxStepCount=2").line("MaxTasksPerNode=3");
+    let shape = ClusterSpec::small().line("MaxStepCount=2").line("MaxTasksPerNode=3");
     each_release(&shape, |cluster, client| {
         let line = "srun -N1 -O -n4 true; srun -N1 -n3 true && srun -n1 true; srun -n1 true";
         let ran = client.run("salloc", &["-N1", "-n4", "sh", "-c", line]);
@@ -118,7 +118,7 @@ fn leader_runs_primary_on_prog() {
     if against_slurm() {
         return skip("Slurm runs the program only when a backup takes over");
     }
-    let shape = Shape::small().line("SlurmctldPrimaryOnProg=FOLDER/on");
+    let shape = ClusterSpec::small().line("SlurmctldPrimaryOnProg=FOLDER/on");
     let writes = "echo $0 | sed 's,.*/,,' > WORK/leads";
     let cluster = prepared(&shape, &[("on", writes)]);
     assert_eq!(first_text(&cluster.work().join("leads")), "on\n");
@@ -126,7 +126,7 @@ fn leader_runs_primary_on_prog() {
 
 #[test]
 fn jobs_get_no_cores_that_are_kept_for_the_system() {
-    let shape = Shape::small().nodes(1).node_words("CPUSpecList=0,2");
+    let shape = ClusterSpec::small().nodes(1).node_words("CPUSpecList=0,2");
     each_release(&shape, |cluster, client| {
         let node = client.node("n1");
         let seen = ["CPUEfctv", "CoreSpecCount", "CPUSpecList"].map(|key| node.get(key));

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use flurm_tests::{Client, Shape, eventually};
+use flurm_tests::{Client, ClusterSpec, eventually};
 
 use crate::{each_release, ended, reaches};
 
@@ -27,7 +27,7 @@ fn after(client: &Client, text: &str, more: &[&str]) -> u32 {
 
 #[test]
 fn dependency_chain_runs_in_order_and_stops_at_a_failure() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let body = "while [ ! -e go ]; do sleep 0.1; done; exit 3";
         let first = client.sbatch(&[], body);
         let ok = after(client, &format!("afterok:{first}"), &[]);
@@ -57,7 +57,7 @@ fn dependency_chain_runs_in_order_and_stops_at_a_failure() {
 
 #[test]
 fn singletons_run_one_after_the_other() {
-    each_release(&Shape::small(), |_, client| {
+    each_release(&ClusterSpec::small(), |_, client| {
         let first = client.sbatch(&["-J", "alone"], "sleep 300");
         reaches(client, first, "RUNNING");
         let second = after(client, "singleton", &["-J", "alone"]);
@@ -69,7 +69,7 @@ fn singletons_run_one_after_the_other() {
 
 #[test]
 fn arrays_depend_as_a_whole_and_task_by_task() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let body = "while [ ! -e go-$SLURM_ARRAY_TASK_ID ]; do sleep 0.1; done";
         let go = |task: u32| cluster.work().join(format!("go-{task}"));
         let id = client.sbatch(&["--array=1-2"], body);
@@ -96,7 +96,7 @@ fn arrays_depend_as_a_whole_and_task_by_task() {
 
 #[test]
 fn kill_on_invalid_dep_cancels_the_job() {
-    each_release(&Shape::small(), |_, client| {
+    each_release(&ClusterSpec::small(), |_, client| {
         let first = client.sbatch(&["-H"], "exit 0");
         let second = after(client, &format!("afterok:{first}"), &["--kill-on-invalid-dep=yes"]);
         client.run("scancel", &[&first.to_string()]).ok();
@@ -106,7 +106,7 @@ fn kill_on_invalid_dep_cancels_the_job() {
 
 #[test]
 fn circular_and_malformed_dependencies_get_slurms_errors() {
-    each_release(&Shape::small(), |_, client| {
+    each_release(&ClusterSpec::small(), |_, client| {
         let first = client.sbatch(&["-H"], "exit 0");
         let second = after(client, &format!("afterany:{first}"), &[]);
         let circle = format!("Dependency=afterany:{second}");

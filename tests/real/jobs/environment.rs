@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-use flurm_tests::{Cluster, Shape};
+use flurm_tests::{Cluster, ClusterSpec};
 
 use crate::{alice, ended};
 
@@ -71,8 +71,8 @@ fn differences(ours: &Variables, real: &Variables) -> Vec<String> {
 
 #[test]
 fn the_environment_of_a_batch_job_is_that_of_slurm() {
-    let ours = Cluster::start(&Shape::small());
-    let real = Cluster::start(&Shape::small().real());
+    let ours = Cluster::start(&ClusterSpec::small());
+    let real = Cluster::start(&ClusterSpec::small().real());
     for options in [
         [].as_slice(),
         &["-n", "3"],
@@ -89,12 +89,12 @@ fn the_environment_of_a_batch_job_is_that_of_slurm() {
 
 #[test]
 fn environment_with_two_threads_per_core_matches_slurm() {
-    let shape = |shape: Shape| {
+    let shape = |shape: ClusterSpec| {
         let words = "Sockets=1 CoresPerSocket=4 ThreadsPerCore=2";
         shape.cpus(8).node_words(words).line("SelectTypeParameters=CR_Core_Memory")
     };
-    let ours = Cluster::start(&shape(Shape::small()));
-    let real = Cluster::start(&shape(Shape::small().real()));
+    let ours = Cluster::start(&shape(ClusterSpec::small()));
+    let real = Cluster::start(&shape(ClusterSpec::small().real()));
     let mut lines = Vec::new();
     for options in [
         ["-n3", "--hint=nomultithread"].as_slice(),
@@ -119,7 +119,7 @@ fn environment_with_two_threads_per_core_matches_slurm() {
 
 #[test]
 fn a_variable_may_hold_anything_but_a_nul() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let long = "x".repeat(100_000);
     let odd = "line one\nline two\t=\"quoted\" \u{e9}";
     let client = alice(&cluster).with("ODD", odd).with("LONG", &long).with("EMPTY", "");
@@ -135,7 +135,7 @@ fn a_variable_may_hold_anything_but_a_nul() {
 
 #[test]
 fn a_job_that_needs_a_login_does_not_run_without_one() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     // This user's shell is nologin.
     let client = alice(&cluster).release(flurm_tests::Release::V26_05);
     let held = client.sbatch(&["--export=NONE"], "true");

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use flurm_tests::client::repository;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Release, Shape};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release};
 
 use crate::{alice, ended};
 
@@ -57,7 +57,7 @@ fn submit(client: &Client, dir: &Path, pattern: &str, kind: &str) -> (u32, Strin
 
 #[test]
 fn files_are_named_and_shown_as_by_slurm() {
-    let cluster = Cluster::start(&Shape::small().cpus(32));
+    let cluster = Cluster::start(&ClusterSpec::small().cpus(32));
     let client = alice(&cluster).release(Release::V26_05);
     let cases = patterns().flat_map(|pattern| ["-t5", "-a13"].map(|kind| (pattern.clone(), kind)));
     let jobs = cases.enumerate().map(|(number, (pattern, kind))| {

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Record, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Record, eventually, skip};
 
 use crate::{alice, each_release, first_text};
 
-fn shape() -> Shape {
+fn shape() -> ClusterSpec {
     // Slurm starts heterogeneous jobs only through backfill.
-    Shape::small().nodes(3).line("SchedulerParameters=bf_interval=1")
+    ClusterSpec::small().nodes(3).line("SchedulerParameters=bf_interval=1")
 }
 
 /// Sorted squeue lines, one per component.

@@ -2,15 +2,15 @@
 
 use std::time::Instant;
 
-use flurm_tests::{Client, Cluster, Shape};
+use flurm_tests::{Client, Cluster, ClusterSpec};
 
 use crate::{alice, each_release, ended, first_text, reaches};
 
 const UNAVAILABLE: &str = "Requested node configuration is not available";
 
 /// Four nodes of four CPUs.
-fn shape() -> Shape {
-    Shape::small().nodes(4)
+fn shape() -> ClusterSpec {
+    ClusterSpec::small().nodes(4)
 }
 
 #[track_caller]
@@ -188,7 +188,7 @@ fn a_job_spreads_over_many_nodes() {
 
 #[test]
 fn acctg_freq_is_bounded_with_a_memory_limit() {
-    each_release(&Shape::small(), |_, client| {
+    each_release(&ClusterSpec::small(), |_, client| {
         for often in ["0", "60", "task=31,energy=5"] {
             let ran = client.run("sbatch", &["--acctg-freq", often, "--mem=10", "--wrap=true"]);
             assert_eq!(ran.status, 1, "{often}");
@@ -201,7 +201,7 @@ fn acctg_freq_is_bounded_with_a_memory_limit() {
 
 #[test]
 fn core_spec_reserves_cores() {
-    let shape = Shape::small().nodes(1).line("AllowSpecResourcesUsage=yes");
+    let shape = ClusterSpec::small().nodes(1).line("AllowSpecResourcesUsage=yes");
     each_release(&shape, |cluster, client| {
         let shows = "echo $SLURM_CPUS_ON_NODE $SLURM_JOB_CPUS_PER_NODE";
         let id = client.sbatch(&["--core-spec=1", "-o", "cpus"], shows);

@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::process::Stdio;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Release, Shape, eventually, full_matrix, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, eventually, full_matrix, skip};
 
 use crate::{ALICE, BOB, alice, each_release};
 
@@ -45,7 +45,7 @@ fn unchanged(count: usize) -> Vec<(usize, String)> {
 
 #[test]
 fn a_large_listing_shows_each_change() {
-    each_release(&Shape::small().nodes(1), |_, client| {
+    each_release(&ClusterSpec::small().nodes(1), |_, client| {
         let id = divided_array(client, TASKS);
         let mut expected = unchanged(TASKS);
         assert_eq!(tasks(client, &[]), expected);
@@ -64,7 +64,7 @@ fn a_large_listing_shows_each_change() {
 
 #[test]
 fn clients_of_22_05_accept_the_credential_of_a_large_listing() {
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     let client = alice(&cluster).release(Release::V22_05);
     divided_array(&client, TASKS);
     // With this option, the client refuses a credential that does not cover the body.
@@ -76,7 +76,7 @@ fn clients_of_22_05_accept_the_credential_of_a_large_listing() {
 
 #[test]
 fn an_unchanged_listing_is_not_sent_again() {
-    each_release(&Shape::small().nodes(1), |_, client| {
+    each_release(&ClusterSpec::small().nodes(1), |_, client| {
         let id = client.sbatch(&["-H", "-J", "old"], "true");
         // An interactive scontrol keeps its copy between commands.
         let session = |input: &str| client.run_with_input("scontrol", &["-v"], input).ok();
@@ -123,7 +123,7 @@ fn stalled_readers_do_not_block_another_users_listing() {
     if against_slurm() || !full_matrix() {
         return skip("slow; tests a limit of FLURM");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     divided_array(&alice(&cluster), 1_000);
     let stalled: Vec<TcpStream> = (0..8).map(|_| stalled_reader(&cluster)).collect();
     assert_eq!(tasks(&cluster.client().user(BOB), &[]), unchanged(1_000));

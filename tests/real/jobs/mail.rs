@@ -4,13 +4,14 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use crate::{UNTIL_FINISHED, alice, each_release_on, finish};
 
 /// A cluster whose `MailProg` logs recipient, mail type, job state and subject, one line per mail.
 fn cluster() -> Cluster {
-    let shape = Shape::replicated().line("MailProg=FOLDER/mail").line("MailDomain=example.org");
+    let shape =
+        ClusterSpec::replicated().line("MailProg=FOLDER/mail").line("MailDomain=example.org");
     Cluster::prepared(&shape, |dir| {
         let mails = dir.join("letters").display().to_string();
         let output = "$3 $SLURM_JOB_MAIL_TYPE $SLURM_JOB_STATE $2";

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use flurm_tests::client::repository;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Release, Shape, skip};
+use flurm_tests::{Cluster, ClusterSpec, Release, skip};
 
 use crate::alice;
 
@@ -64,7 +64,7 @@ fn options_of(help: &str) -> BTreeSet<String> {
 #[test]
 fn the_table_leaves_out_no_option_of_any_client() {
     let table = table();
-    let cluster = Cluster::start(&Shape::small().nodes(1).controllers(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1).controllers(1));
     let mut seen = 0;
     for release in Release::ALL {
         for program in ["sbatch", "salloc", "srun"] {
@@ -91,7 +91,7 @@ fn unsupported_options_are_refused() {
     let rows = table.lines().filter(|row| {
         row.starts_with('|') && row.contains("options::unsupported_options_are_refused")
     });
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     let mut requested = 0;
     for row in rows {
         let (_, after) = row.split_once("| refused: ").expect("the row gives the error message");
@@ -120,7 +120,7 @@ const OUTPUT_VARIABLES: &[&str] = &["SRUN_DEBUG", "SALLOC_NOTIFY_JOB_SIGNAL"];
 #[test]
 fn the_table_leaves_out_no_variable_of_any_client() {
     let table = table();
-    let cluster = Cluster::start(&Shape::small().nodes(1).controllers(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1).controllers(1));
     let mut seen = BTreeSet::new();
     for release in Release::ALL {
         for program in ["sbatch", "salloc", "srun"] {
@@ -153,7 +153,7 @@ fn input_variables_set_options() {
         ("SBATCH_SIGNAL", "--signal", "USR1@90"),
         ("SBATCH_OUTPUT", "--output", "/dev/null"),
     ];
-    let shape = Shape { node_words: " Feature=fast".into(), ..Shape::small() };
+    let shape = ClusterSpec { node_words: " Feature=fast".into(), ..ClusterSpec::small() };
     crate::each_release(&shape, |_, client| {
         let shown = |client: &flurm_tests::Client, options: &[&str]| -> Vec<String> {
             let job = client.sbatch(&[&["--hold"], options].concat(), "exit 0");
@@ -195,7 +195,8 @@ fn unsupported_values_are_refused_by_name() {
     if against_slurm() {
         return skip("tests FLURM only");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1).line("ProctrackType=proctrack/cgroup"));
+    let cluster =
+        Cluster::start(&ClusterSpec::small().nodes(1).line("ProctrackType=proctrack/cgroup"));
     let client = alice(&cluster).release(Release::V26_05);
     client.sbatch(&["--nodes=0-1"], "exit 0");
     for option in ["--nodes=0", "--mem-update=20@1", "--requeue=expedite"] {
@@ -217,7 +218,7 @@ fn recorded_options_are_shown_and_passed_on() {
     if against_slurm() {
         return skip("needs clients of 26.05");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     let client = alice(&cluster).release(Release::V26_05);
     let options = "--container-id=c --container-type=t --delay-boot=2 --extra=e --profile=task \
                    --stepmgr --wait-all-nodes=1 --output=out";

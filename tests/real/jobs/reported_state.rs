@@ -2,13 +2,13 @@
 
 use std::fs;
 
-use flurm_tests::{Cluster, Shape, eventually};
+use flurm_tests::{Cluster, ClusterSpec, eventually};
 
 use crate::{alice, ended, first_text, reaches};
 
 #[test]
 fn job_is_shown_pending_then_running_then_completed() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let options = ["-H", "-J", "story", "-o", "story", "-n", "2", "-t", "7"];
     let id = client.sbatch(&options, "echo begun; while [ ! -e go ]; do sleep 0.1; done");
@@ -64,7 +64,7 @@ fn job_is_shown_pending_then_running_then_completed() {
 
 #[test]
 fn sinfo_counts_cpus_and_states_as_jobs_come_and_go() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let cpus = || client.run("sinfo", &["-h", "-p", "main", "-o", "%C %D"]).ok();
     assert_eq!(cpus().trim(), "0/8/0/8 2");
@@ -83,7 +83,7 @@ fn sinfo_counts_cpus_and_states_as_jobs_come_and_go() {
 
 #[test]
 fn jobs_wait_for_resources_and_start_in_order() {
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     let client = alice(&cluster);
     let body = "echo $SLURM_JOB_ID >> order; while [ ! -e go ]; do sleep 0.1; done";
     let ids: Vec<u32> = (0..3).map(|_| client.sbatch(&["-n", "4"], body)).collect();
@@ -104,7 +104,7 @@ fn jobs_wait_for_resources_and_start_in_order() {
 
 #[test]
 fn memory_is_consumed_and_never_oversubscribed() {
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     let client = alice(&cluster);
     let options = ["-n", "1", "--mem=2500"];
     let first = client.sbatch(&options, "sleep 300");
@@ -122,7 +122,7 @@ fn memory_is_consumed_and_never_oversubscribed() {
 #[test]
 fn partitions_and_nodes_are_shown_as_configured() {
     let line = "PartitionName=small Nodes=n2 MaxTime=30 DefaultTime=10 State=UP";
-    let cluster = Cluster::start(&Shape::small().partition(line));
+    let cluster = Cluster::start(&ClusterSpec::small().partition(line));
     let client = alice(&cluster);
     let show = |what: &[&str]| {
         let mut arguments = vec!["show"];
@@ -164,7 +164,7 @@ fn partitions_and_nodes_are_shown_as_configured() {
 
 #[test]
 fn the_configuration_is_shown_and_every_controller_answers_ping() {
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let client = alice(&cluster);
     let config = client.run("scontrol", &["show", "config"]).ok();
     let value = |key: &str| {
@@ -184,7 +184,7 @@ fn the_configuration_is_shown_and_every_controller_answers_ping() {
 
 #[test]
 fn unknown_jobs_nodes_and_partitions_are_named_as_unknown() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let refusal = client.find_job(4_000_000).unwrap_err();
     assert!(refusal.contains("Invalid job id specified"), "{refusal}");

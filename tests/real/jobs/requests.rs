@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use flurm_tests::{Client, Cluster, Release, Shape, eventually};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, eventually};
 
 use crate::scheduling::gres::{prepare, with_devices};
 use crate::{ended, reaches, with_releases};
@@ -28,7 +28,7 @@ fn assert_runs_with(cluster: &Cluster, client: &Client, options: &str, expected:
 
 #[test]
 fn partition_memory_limits_add_cpus_or_keep_the_job_pending() {
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .partition("PartitionName=cpu Nodes=ALL MaxMemPerCPU=100")
         .partition("PartitionName=node Nodes=ALL MaxMemPerNode=200");
     with_releases(&[Release::V26_05], Cluster::start(&shape), |cluster, client| {
@@ -69,7 +69,7 @@ fn cpus_per_gpu_adds_no_tasks_nodes_or_gpus() {
 
 #[test]
 fn shards_are_requested_by_gpu_type_or_per_task() {
-    let shape = Shape::small().line("GresTypes=gpu,shard");
+    let shape = ClusterSpec::small().line("GresTypes=gpu,shard");
     let shape = shape.node_words("Gres=gpu:tesla:2,gpu:kepler:2,shard:8");
     let with_shards = |dir: &Path| {
         prepare(dir);
@@ -88,7 +88,7 @@ fn shards_are_requested_by_gpu_type_or_per_task() {
 
 #[test]
 fn unimplemented_option_values_are_refused() {
-    with_releases(&[Release::V26_05], Cluster::start(&Shape::small()), |cluster, client| {
+    with_releases(&[Release::V26_05], Cluster::start(&ClusterSpec::small()), |cluster, client| {
         let refusal = client.try_sbatch(&["--requeue=expedite"], "true").refused();
         assert!(refusal.contains("Requested operation not supported"), "{refusal}");
         assert_runs_with(cluster, client, "--spread-segments", "NumNodes=1");
@@ -100,7 +100,7 @@ fn unimplemented_option_values_are_refused() {
 fn a_node_count_list_gets_its_largest_count_that_fits() {
     with_releases(
         &[Release::V26_05],
-        Cluster::start(&Shape::small().nodes(3)),
+        Cluster::start(&ClusterSpec::small().nodes(3)),
         |cluster, client| {
             for (list, count) in [("-N1,3", "3\n"), ("-N1,4", "1\n"), ("-N2-8:2", "2\n")] {
                 assert_eq!(client.run("salloc", &[list, "printenv", "SLURM_NNODES"]).ok(), count);

@@ -1,7 +1,7 @@
 //! When a requeued job may start again, and when an early warning arrives.
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use crate::{alice, ended, first_text, unix_time};
 
@@ -10,7 +10,7 @@ fn a_job_that_requeues_itself_backs_off() {
     if against_slurm() {
         return skip("Slurm delays every requeue by two minutes");
     }
-    let cluster = Cluster::start(&Shape::small().line("RequeueExit=7"));
+    let cluster = Cluster::start(&ClusterSpec::small().line("RequeueExit=7"));
     let client = alice(&cluster);
     let script = "date +%s >> starts; [ \"$SLURM_RESTART_COUNT\" = 3 ] || exit 7; echo > done";
     let id = client.sbatch(&[], script);
@@ -24,7 +24,7 @@ fn a_job_that_requeues_itself_backs_off() {
 
 #[test]
 fn scontrol_requeue_leaves_time_to_update_the_job() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["--requeue"], "sleep 300");
     let started = unix_time(&crate::reaches(&client, id, "RUNNING"), "StartTime");
@@ -42,7 +42,8 @@ fn requeue_delay_holds_for_the_first_requeue() {
     if against_slurm() {
         return skip("needs 25.11");
     }
-    let shape = Shape::small().line("RequeueExit=7").line("SchedulerParameters=requeue_delay=600");
+    let shape =
+        ClusterSpec::small().line("RequeueExit=7").line("SchedulerParameters=requeue_delay=600");
     let cluster = Cluster::start(&shape);
     let client = alice(&cluster);
     let id = client.sbatch(&[], "exit 7");
@@ -55,7 +56,7 @@ fn requeue_delay_holds_for_the_first_requeue() {
 
 #[test]
 fn a_warning_longer_than_the_time_limit_reaches_the_step() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let step = "srun bash -c 'trap \"echo warned; exit\" USR1; sleep 120 & wait'";
     let id = client.sbatch(&["-t2", "--signal=USR1@150", "-o", "out"], step);

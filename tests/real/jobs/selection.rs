@@ -3,7 +3,7 @@
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Release, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, eventually, skip};
 
 use crate::{UNTIL_FINISHED, alice, all_releases, each_release, ended, reaches, with_releases};
 
@@ -17,7 +17,7 @@ fn queue_is_empty(client: &Client) {
 
 #[test]
 fn filters_reach_throttled_arrays() {
-    all_releases(&Shape::small(), |_, client| {
+    all_releases(&ClusterSpec::small(), |_, client| {
         let name = format!("held-{}", client.of_release().number());
         let id = client.sbatch(&["-J", &name, "--begin=now+600", "--array=1-6%2"], "true");
         client.run("scontrol", &["hold", &format!("jobname={name}")]).ok();
@@ -35,7 +35,7 @@ fn filters_of_the_controller_spare_other_jobs() {
     if against_slurm() {
         return skip("scancel --ctld needs 24.05");
     }
-    let shape = Shape::small().partition("PartitionName=other Nodes=ALL");
+    let shape = ClusterSpec::small().partition("PartitionName=other Nodes=ALL");
     with_releases(&[Release::V24_11, Release::V26_05], Cluster::start(&shape), |_, client| {
         let cancel = |words: &[&str]| client.run("scancel", &[&["--ctld"], words].concat());
         let [first, second] = ["n1", "n2"].map(|node| client.sbatch(&["-w", node], UNTIL_FINISHED));
@@ -73,7 +73,7 @@ fn filters_of_the_controller_spare_other_jobs() {
 
 #[test]
 fn jobs_of_a_removed_partition_stay_within_reach() {
-    let cluster = Cluster::start(&Shape::small().partition("PartitionName=old Nodes=ALL"));
+    let cluster = Cluster::start(&ClusterSpec::small().partition("PartitionName=old Nodes=ALL"));
     let client = alice(&cluster);
     let running = client.sbatch(&["-p", "old"], UNTIL_FINISHED);
     reaches(&client, running, "RUNNING");
@@ -88,7 +88,7 @@ fn jobs_of_a_removed_partition_stay_within_reach() {
 
 #[test]
 fn a_job_larger_than_its_partition_waits() {
-    each_release(&Shape::small(), |_, client| {
+    each_release(&ClusterSpec::small(), |_, client| {
         for (option, reason) in [("-c99", "PartitionConfig"), ("-N9", "Partition")] {
             let id = client.sbatch(&[option], "true");
             eventually("the reason names the partition", || {
@@ -105,7 +105,7 @@ fn a_long_nodelist_names_candidates() {
     if against_slurm() {
         return skip("needs 23.02");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(3));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(3));
     cluster.client().run("scontrol", &["update", "NodeName=n2", "State=DRAIN", "Reason=x"]).ok();
     with_releases(&[Release::V24_11, Release::V26_05], cluster, |_, client| {
         let one = client.sbatch(&["-N1", "-w", "n[2-3]"], "true");
@@ -117,7 +117,7 @@ fn a_long_nodelist_names_candidates() {
 
 #[test]
 fn a_sluid_selects_one_attempt_of_one_record() {
-    with_releases(&[Release::V26_05], Cluster::start(&Shape::small()), |cluster, client| {
+    with_releases(&[Release::V26_05], Cluster::start(&ClusterSpec::small()), |cluster, client| {
         let field = |job: &str, format: &str| client.run("squeue", &["-hj", job, "-o", format]);
         let array = client.sbatch(&["--array=0-1"], UNTIL_FINISHED).to_string();
         // The last task has the job ID of the whole array.
@@ -151,7 +151,7 @@ fn a_sluid_selects_one_attempt_of_one_record() {
 
 #[test]
 fn a_state_query_lists_all_components_and_a_held_job_has_an_estimate() {
-    with_releases(&[Release::V26_05], Cluster::start(&Shape::small()), |_, client| {
+    with_releases(&[Release::V26_05], Cluster::start(&ClusterSpec::small()), |_, client| {
         let het = client.sbatch(&["--hold", "-n1", ":", "-n1"], "true").to_string();
         let listed = client.run("squeue", &["-h", "--only-job-state", "-o%i", "-j", &het]).ok();
         assert_eq!(listed.lines().count(), 2, "{listed}");

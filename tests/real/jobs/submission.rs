@@ -4,13 +4,13 @@ use std::fs;
 
 use flurm_tests::client::identity;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, skip};
+use flurm_tests::{Cluster, ClusterSpec, skip};
 
 use crate::{ALICE, alice, all_releases, ended};
 
 #[test]
 fn job_runs_as_its_user_in_the_submit_directory() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-J", "mine"], "id -u; id -g; id -G; pwd; umask; echo $0 >&2");
     let record = ended(&client, id);
@@ -31,7 +31,7 @@ fn job_runs_as_its_user_in_the_submit_directory() {
 
 #[test]
 fn output_patterns_name_the_files() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let out = "o-%j-%x-%N-%u-%A-%%-%4j.txt";
     let id = client.sbatch(&["-J", "pat", "-o", out, "-e", "e-%J.txt"], "echo out; echo err >&2");
@@ -46,7 +46,7 @@ fn output_patterns_name_the_files() {
 
 #[test]
 fn open_mode_decides_whether_output_is_kept() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let path = cluster.work().join("kept");
     let run = |mode: &str, word: &str| {
@@ -62,7 +62,7 @@ fn open_mode_decides_whether_output_is_kept() {
 
 #[test]
 fn exit_codes_and_signals_match_slurm() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     for (body, state, code) in [
         ("exit 0", "COMPLETED", "0:0"),
@@ -79,7 +79,7 @@ fn exit_codes_and_signals_match_slurm() {
 
 #[test]
 fn script_arguments_directory_and_stdin_reach_the_job() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let script = cluster.work().join("job.sh");
     fs::write(&script, "#!/bin/sh\necho \"$# $1 $3\"; pwd; cat\n").unwrap();
@@ -97,7 +97,7 @@ fn script_arguments_directory_and_stdin_reach_the_job() {
 
 #[test]
 fn standard_input_is_empty_unless_named() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-o", "in"], "wc -c");
     ended(&client, id);
@@ -106,7 +106,7 @@ fn standard_input_is_empty_unless_named() {
 
 #[test]
 fn the_submitters_limits_and_umask_reach_the_job() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let script = "#!/bin/sh\nulimit -S -n; ulimit -S -c; umask\n";
     fs::write(cluster.work().join("limits.sh"), script).unwrap();
@@ -122,7 +122,7 @@ fn output_directories_are_created() {
     if against_slurm() {
         return skip("Slurm creates output directories from 24.11");
     }
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-o", "logs/%x/%j.out", "-J", "fit"], "echo here");
     assert_eq!(ended(&client, id).get("JobState"), "COMPLETED");
@@ -135,7 +135,7 @@ fn output_directories_are_created() {
 /// Before 24.11 sbatch sets these variables; from then on the controller does.
 #[test]
 fn submit_options_are_exported_with_every_release() {
-    all_releases(&Shape::small(), |cluster, client| {
+    all_releases(&ClusterSpec::small(), |cluster, client| {
         let options = ["-J", "fit", "--open-mode=append", "--acctg-freq=20", "-o", "%x.out"];
         let id = client.sbatch(&options, "echo $SLURM_JOB_NAME $SLURM_OPEN_MODE $SLURM_ACCTG_FREQ");
         ended(client, id);
@@ -147,7 +147,7 @@ fn submit_options_are_exported_with_every_release() {
 
 #[test]
 fn a_burst_of_jobs_all_run() {
-    let cluster = Cluster::start(&Shape::small().nodes(1).cpus(64).memory(32_000));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1).cpus(64).memory(32_000));
     let client = alice(&cluster);
     let script = "#!/bin/sh\necho $SLURM_JOB_ID >> ran\n";
     fs::write(cluster.work().join("burst.sh"), script).unwrap();
@@ -168,7 +168,7 @@ fn a_burst_of_jobs_all_run() {
 
 #[test]
 fn a_job_whose_output_cannot_be_opened_fails_and_the_node_stays_up() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let record = ended(&client, client.sbatch(&["-o", "/nonexistent/out"], "echo lost"));
     assert_eq!(record.get("JobState"), "FAILED");
@@ -178,7 +178,7 @@ fn a_job_whose_output_cannot_be_opened_fails_and_the_node_stays_up() {
 
 #[test]
 fn job_with_a_missing_work_directory_runs_in_tmp() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let output = cluster.work().join("where").display().to_string();
     let id = client.sbatch(&["-D", "/nonexistent/folder", "-o", &output], "pwd");
@@ -189,7 +189,7 @@ fn job_with_a_missing_work_directory_runs_in_tmp() {
 
 #[test]
 fn a_program_that_cannot_be_executed_fails_the_job() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let script = "#!/nonexistent/interpreter\n";
     let printed = client.run_with_input("sbatch", &[], script).ok();
@@ -200,7 +200,7 @@ fn a_program_that_cannot_be_executed_fails_the_job() {
 
 #[test]
 fn requests_that_can_never_run_are_refused_with_slurms_words() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     for (options, words) in [
         (["-p", "nowhere"].as_slice(), "Invalid partition name specified"),

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, skip};
 
 use crate::{alice, each_release, ended, reaches};
 
@@ -47,7 +47,7 @@ fn remove(cluster: &Cluster, names: &[&str]) {
 
 #[test]
 fn suspended_job_stops_releases_its_cpus_and_resumes() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let (root, ticks) = (root(cluster, client), cluster.work().join("ticks"));
         let id = client.sbatch(&["-n4", "-w", "n1"], TICKS);
         let name = id.to_string();
@@ -75,7 +75,7 @@ fn suspended_job_stops_releases_its_cpus_and_resumes() {
 
 #[test]
 fn only_running_jobs_can_be_suspended() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let root = root(cluster, client);
         let refused = |what: &str, id: u32, words: &str| {
             let output = root.run("scontrol", &[what, &id.to_string()]).refused();
@@ -99,7 +99,7 @@ fn only_running_jobs_can_be_suspended() {
 
 #[test]
 fn a_suspended_job_is_cancelled_or_requeued_like_any_other() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let root = root(cluster, client);
         let suspend = |id: u32| {
             reaches(client, id, "RUNNING");
@@ -123,7 +123,7 @@ fn a_suspended_job_is_cancelled_or_requeued_like_any_other() {
 
 #[test]
 fn tasks_of_an_array_are_suspended_alone_or_all_at_once() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let root = root(cluster, client);
         let id = client.sbatch(&["--array=1-3%2"], "sleep 300");
         let states = || {
@@ -152,7 +152,7 @@ fn tasks_of_an_array_are_suspended_alone_or_all_at_once() {
 
 #[test]
 fn suspend_stops_steps_on_every_node() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let root = root(cluster, client);
         let ticks = |node: u32| cluster.work().join(format!("ticks-{node}"));
         let task = "while [ ! -e go ]; do echo x >> ticks-$((SLURM_NODEID+1)); sleep 0.1; done";
@@ -174,7 +174,7 @@ fn a_suspended_job_stays_so_when_daemons_and_leaders_die() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::small().controllers(3));
+    let cluster = Cluster::start(&ClusterSpec::small().controllers(3));
     let (client, root) = (alice(&cluster), cluster.client());
     let ticks = cluster.work().join("ticks");
     let id = client.sbatch(&["-w", "n1"], TICKS);

@@ -1,7 +1,7 @@
 //! Start times and order: `--test-only`, `--begin`, `--deadline`, `--immediate`, `scontrol top`.
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, skip};
 
 use crate::{alice, each_release, ended, reaches, unix_time};
 
@@ -26,7 +26,7 @@ fn parse_estimate(output: &str) -> (String, String, String) {
 
 #[test]
 fn test_only_reports_start_time_and_nodes() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let (_, cpus, nodes) =
             parse_estimate(&client.try_sbatch(&["--test-only", "-n2"], "exit 0").err);
         assert_eq!((&*cpus, &*nodes), ("2", "n[1-2]"));
@@ -53,7 +53,7 @@ fn test_only_reports_start_time_and_nodes() {
 
 #[test]
 fn a_begin_time_can_be_changed_while_a_job_waits() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let id = client.sbatch(&["-b", "now+1hour"], "exit 0");
         let wait_reason = |wanted: &str| {
             eventually("the reason", || {
@@ -76,7 +76,7 @@ fn a_begin_time_can_be_changed_while_a_job_waits() {
 
 #[test]
 fn job_that_would_miss_its_deadline_is_refused_or_ended() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         if !against_slurm() {
             let ran = client.try_sbatch(&["-t", "10", "--deadline=now+5minutes"], "exit 0");
             let output = ran.refused();
@@ -104,7 +104,7 @@ fn job_that_would_miss_its_deadline_is_refused_or_ended() {
 
 #[test]
 fn a_deadline_shortens_the_time_limit_of_a_job_that_starts() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let root = cluster.client().release(client.of_release());
         let run = |options: &[&str]| ended(&root, client.sbatch(options, "exit 0"));
         for options in
@@ -123,7 +123,7 @@ fn a_deadline_shortens_the_time_limit_of_a_job_that_starts() {
 
 #[test]
 fn immediate_allocation_is_granted_or_refused_at_once() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         assert_eq!(client.run("srun", &["--immediate=120", "-n1", "echo", "ran"]).ok(), "ran\n");
         let id = busy(client, "10");
         let ran = client.run("salloc", &["--immediate=1", "-n1", "true"]);
@@ -141,7 +141,7 @@ fn queue(client: &Client) -> Vec<u32> {
 
 #[test]
 fn top_reorders_a_users_jobs() {
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .line("PriorityType=priority/basic")
         .line("SchedulerParameters=enable_user_top");
     each_release(&shape, |cluster, client| {
@@ -168,7 +168,7 @@ fn top_reorders_a_users_jobs() {
 
 #[test]
 fn top_needs_an_operator_or_enable_user_top() {
-    let cluster = Cluster::start(&Shape::small().line("PriorityWeightPartition=1000"));
+    let cluster = Cluster::start(&ClusterSpec::small().line("PriorityWeightPartition=1000"));
     let client = alice(&cluster);
     let [a, b] = [(); 2].map(|()| client.sbatch(&["-b", "now+1hour"], "exit 0"));
     let denied = client.run("scontrol", &["top", &b.to_string()]).refused();

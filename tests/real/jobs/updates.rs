@@ -1,6 +1,6 @@
 //! Errors and effects of `scontrol update job`, as in Slurm 26.05.
 
-use flurm_tests::{Client, Cluster, Shape, eventually};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually};
 
 use crate::{BOB, alice, reaches, unix_time};
 
@@ -11,7 +11,7 @@ fn update(client: &Client, job: impl std::fmt::Display, change: &str) -> String 
 
 #[test]
 fn running_job_takes_an_exact_end_time_and_refuses_new_requests() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-t60"], "exec sleep 3000");
     let end = unix_time(&reaches(&client, id, "RUNNING"), "StartTime") + 1_810;
@@ -36,7 +36,7 @@ fn running_job_takes_an_exact_end_time_and_refuses_new_requests() {
 
 #[test]
 fn pending_job_may_become_infeasible_and_a_refused_one_has_a_record() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-H", "-t10", "--begin=now+1hour", "--mem=9T"], "true");
     let shown = client.job(id);
@@ -57,7 +57,7 @@ fn pending_job_may_become_infeasible_and_a_refused_one_has_a_record() {
 
 #[test]
 fn array_reports_errors_by_task_and_fails_with_a_cancelled_one() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-H", "-a1-7:2"], "true");
     let task = |number: u32| format!("{id}_{number}");

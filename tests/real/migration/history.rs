@@ -11,7 +11,9 @@ use std::process::Stdio;
 use flurm_tests::accounting::DBD;
 use flurm_tests::cluster::binary;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Accounting, Cluster, Release, Shape, eventually, full_matrix, releases, skip};
+use flurm_tests::{
+    Accounting, Cluster, ClusterSpec, Release, eventually, full_matrix, releases, skip,
+};
 
 use self::past::submit;
 use self::site::{Site, prints, run};
@@ -20,8 +22,8 @@ use crate::{ALICE, BOB, UNTIL_FINISHED, alice, ended, finish, reaches};
 /// Tables of slurmdbd that an idle controller does not write to.
 const CHECKSUMS: &str = "checksum table cluster_table, txn_table, try_assoc_table, try_wckey_table";
 
-fn shape(release: Release) -> Shape {
-    Shape::small()
+fn shape(release: Release) -> ClusterSpec {
+    ClusterSpec::small()
         .cpus(4)
         .accounting(Accounting::Slurmdbd(release))
         .line("AccountingStorageEnforce=associations,qos")
@@ -192,7 +194,7 @@ fn a_copy_of_a_slurm_site_agrees_with_its_source_and_replaces_it() {
 }
 
 /// Returns a FLURM cluster on slurmdbd, with unfinished jobs in a first copy.
-fn flurm_site(shape: &Shape, uses_postgres: bool) -> (Site, Spanning) {
+fn flurm_site(shape: &ClusterSpec, uses_postgres: bool) -> (Site, Spanning) {
     let site = Site::new(Cluster::start(shape), uses_postgres);
     let root = site.cluster.client();
     prints(&root, "sacctmgr -nP show cluster format=cluster,nodecount", "try|2");

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use flurm_tests::{
-    Accounting, Client, Cluster, Release, Shape, eventually, eventually_within, releases,
+    Accounting, Client, Cluster, ClusterSpec, Release, eventually, eventually_within, releases,
 };
 
 use super::guide::{Site, blocks};
@@ -71,7 +71,7 @@ fn listings(root: &Client) -> Vec<Vec<String>> {
 
 /// A cluster with slurmdbd, an account with usage, a drained node and a reservation.
 fn accounted_site(release: Release) -> Site {
-    let shape = Shape::small().nodes(3).cpus(8).memory(8000).real_of(release);
+    let shape = ClusterSpec::small().nodes(3).cpus(8).memory(8000).real_of(release);
     let shape = shape.accounting(Accounting::Slurmdbd(release));
     let shape = shape.line("AccountingStorageEnforce=associations,limits");
     let shape = shape.line("PriorityType=priority/multifactor").line("PriorityDecayHalfLife=0");
@@ -219,7 +219,7 @@ fn assert_each_job_ran_once(site: &Site, first: u32, cancelled: u32) {
 }
 
 fn small_site(release: Release) -> Site {
-    Site::new(Cluster::start(&Shape::small().nodes(1).real_of(release)), release)
+    Site::new(Cluster::start(&ClusterSpec::small().nodes(1).real_of(release)), release)
 }
 
 #[test]

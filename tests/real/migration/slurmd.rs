@@ -7,14 +7,14 @@ use std::process::Command;
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::{
-    Client, Cluster, Daemons, Release, Shape, eventually, full_matrix, releases, skip,
+    Client, Cluster, ClusterSpec, Daemons, Release, eventually, full_matrix, releases, skip,
 };
 
 use crate::{UNTIL_FINISHED, alice, ended, finish, first_text, reaches};
 
 /// Runs a test once per selected release, on a cluster whose `nodes` run that release's slurmd.
 fn with_slurmd(
-    shape: &Shape,
+    shape: &ClusterSpec,
     nodes: &[&str],
     prepare: impl Fn(&Path),
     test: impl Fn(&Cluster, &Client),
@@ -68,7 +68,7 @@ fn sorted(text: &str) -> Vec<&str> {
 }
 
 /// A prolog and an epilog that log to `work/programs`. The prolog fails if `work/fail` exists.
-fn with_programs(shape: Shape) -> Shape {
+fn with_programs(shape: ClusterSpec) -> ClusterSpec {
     shape.line("Prolog=FOLDER/prolog").line("Epilog=FOLDER/epilog")
 }
 
@@ -84,7 +84,7 @@ fn write_programs(dir: &Path) {
 
 #[test]
 fn jobs_run_and_are_cancelled_signalled_and_requeued() {
-    let shape = with_programs(Shape::small().nodes(1));
+    let shape = with_programs(ClusterSpec::small().nodes(1));
     with_slurmd(&shape, &["n1"], write_programs, |cluster, client| {
         let id =
             client.sbatch(&["-o", "plain"], "id -un; srun echo step; env | grep FLURM; exit 3");
@@ -113,7 +113,7 @@ fn jobs_run_and_are_cancelled_signalled_and_requeued() {
 
 #[test]
 fn a_launch_in_flight_during_a_failover_runs_once() {
-    let shape = Shape::replicated().nodes(1).line("BatchStartTimeout=2");
+    let shape = ClusterSpec::replicated().nodes(1).line("BatchStartTimeout=2");
     with_slurmd(
         &shape,
         &["n1"],
@@ -152,7 +152,7 @@ fn write_gres_conf(dir: &Path) {
 
 #[test]
 fn steps_span_both_kinds_of_node() {
-    let shape = Shape::small().line("GresTypes=gpu").node_words("Gres=gpu:2");
+    let shape = ClusterSpec::small().line("GresTypes=gpu").node_words("Gres=gpu:2");
     with_slurmd(&shape, &["n1"], write_gres_conf, |cluster, client| {
         let holder = client.sbatch(
             &["-w", "n1", "--gres=gpu:1", "-o", "held"],
@@ -185,7 +185,7 @@ fn steps_span_both_kinds_of_node() {
 #[test]
 fn a_node_changes_its_daemon_once_its_jobs_have_ended() {
     with_slurmd(
-        &Shape::small().nodes(1),
+        &ClusterSpec::small().nodes(1),
         &["n1"],
         |_| {},
         |cluster, client| {
@@ -221,7 +221,7 @@ fn a_new_controller_finds_a_slurmd_that_does_not_register() {
         return skip("runs with FLURM_MATRIX=full");
     }
     with_slurmd(
-        &Shape::small().nodes(1),
+        &ClusterSpec::small().nodes(1),
         &["n1"],
         |_| {},
         |cluster, client| {
@@ -243,7 +243,7 @@ fn prologs_at_allocation_run_once_and_a_failure_drains_the_node() {
         return skip("runs with FLURM_MATRIX=full");
     }
     for flags in ["", "Alloc", "Alloc,NoHold"] {
-        let shape = with_programs(Shape::small());
+        let shape = with_programs(ClusterSpec::small());
         let shape =
             if flags.is_empty() { shape } else { shape.line(format!("PrologFlags={flags}")) };
         with_slurmd(&shape, &["n1"], write_programs, |cluster, client| {
@@ -271,7 +271,7 @@ fn time_limits_end_jobs_and_steps() {
         return skip("waits a minute; runs with FLURM_MATRIX=full");
     }
     with_slurmd(
-        &Shape::small().nodes(1),
+        &ClusterSpec::small().nodes(1),
         &["n1"],
         |_| {},
         |cluster, client| {
@@ -293,7 +293,7 @@ fn jobs_survive_suspension_reconfiguration_and_a_restart_of_slurmd() {
         return skip("runs with FLURM_MATRIX=full");
     }
     with_slurmd(
-        &Shape::small().nodes(1),
+        &ClusterSpec::small().nodes(1),
         &["n1"],
         |_| {},
         |cluster, client| {
@@ -329,7 +329,7 @@ fn wide_mixed_steps_complete_through_the_reverse_tree() {
     }
     for nodes in [["n1", "n3", "n4", "n7", "n9"], ["n2", "n3", "n5", "n8", "n10"]] {
         with_slurmd(
-            &Shape::small().nodes(10),
+            &ClusterSpec::small().nodes(10),
             &nodes,
             |_| {},
             |cluster, client| {

@@ -11,8 +11,8 @@ use std::path::Path;
 use flurm_tests::client::{cache, repository};
 use flurm_tests::cluster::binary;
 use flurm_tests::{
-    Accounting, Client, Cluster, Daemons, Release, Shape, eventually, full_matrix, munge, releases,
-    skip,
+    Accounting, Client, Cluster, ClusterSpec, Daemons, Release, eventually, full_matrix, munge,
+    releases, skip,
 };
 
 use crate::{UNTIL_FINISHED, alice, ended, finish, first_text, reaches};
@@ -20,8 +20,8 @@ use crate::{UNTIL_FINISHED, alice, ended, finish, first_text, reaches};
 const ON_FLURMD: [&str; 2] = ["-w", "n1"];
 
 /// Two nodes and a slurmctld that starts and requeues jobs without delay.
-fn shape() -> Shape {
-    Shape::small()
+fn shape() -> ClusterSpec {
+    ClusterSpec::small()
         .line("SchedulerParameters=batch_sched_delay=0,sched_interval=1,sched_min_interval=0")
 }
 
@@ -50,7 +50,7 @@ fn install_flurmd(dir: &Path, release: Release) {
 }
 
 /// Starts Slurm's daemons of `release`, with flurmd on the `trial` nodes.
-fn start(release: Release, shape: &Shape, trial: &[&str], prepare: fn(&Path)) -> Cluster {
+fn start(release: Release, shape: &ClusterSpec, trial: &[&str], prepare: fn(&Path)) -> Cluster {
     println!("slurmctld {}", release.number());
     Cluster::prepared(&shape.clone().real_of(release), |dir| {
         fs::create_dir_all(dir.join("kind")).unwrap();
@@ -61,7 +61,12 @@ fn start(release: Release, shape: &Shape, trial: &[&str], prepare: fn(&Path)) ->
 }
 
 /// Runs `test` under each selected release, then checks that no daemon has ended.
-fn each_slurmctld(shape: &Shape, trial: &[&str], prepare: fn(&Path), test: fn(&Cluster, &Client)) {
+fn each_slurmctld(
+    shape: &ClusterSpec,
+    trial: &[&str],
+    prepare: fn(&Path),
+    test: fn(&Cluster, &Client),
+) {
     for release in releases(&Release::ALL) {
         let cluster = start(release, shape, trial, prepare);
         test(&cluster, &alice(&cluster).release(release));
@@ -70,7 +75,7 @@ fn each_slurmctld(shape: &Shape, trial: &[&str], prepare: fn(&Path), test: fn(&C
 }
 
 /// Like [`each_slurmctld`], but only in the nightly run.
-fn nightly(shape: &Shape, trial: &[&str], prepare: fn(&Path), test: fn(&Cluster, &Client)) {
+fn nightly(shape: &ClusterSpec, trial: &[&str], prepare: fn(&Path), test: fn(&Cluster, &Client)) {
     if !full_matrix() {
         return skip("nightly only: starts Slurm's daemons of three releases");
     }
@@ -187,7 +192,7 @@ fn flurmd_refuses_a_spool_with_running_jobs_of_slurmd_and_each_accepts_the_other
 
 #[test]
 fn a_controller_that_speaks_no_known_protocol_is_named() {
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     cluster.stop("n1");
     cluster.stop("c1");
     let conf = fs::read_to_string(cluster.slurm_conf()).unwrap();

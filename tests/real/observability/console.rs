@@ -7,7 +7,7 @@ use std::process::Child;
 use std::sync::{Arc, Mutex};
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Ran, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Ran, eventually, skip};
 use serde_json::Value;
 
 use super::explain::program;
@@ -100,7 +100,7 @@ fn console_answers_scripts_and_terminals_through_failures() {
     if against_slurm() {
         return skip("Slurm has no such feature");
     }
-    let cluster = Cluster::start(&Shape::replicated().line("PrivateData=jobs"));
+    let cluster = Cluster::start(&ClusterSpec::replicated().line("PrivateData=jobs"));
     let client = alice(&cluster);
     let running = client.sbatch(&["-N2", "--exclusive", "-t10", "-J", "first"], "sleep 300");
     reaches(&client, running, "RUNNING");

@@ -11,7 +11,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use flurm_tests::client::Ran;
 use flurm_tests::cluster::binary;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, full_matrix, http, process, skip, token};
+use flurm_tests::{
+    Client, Cluster, ClusterSpec, eventually, full_matrix, http, process, skip, token,
+};
 use serde_json::Value;
 
 use crate::{ALICE, BOB, UNTIL_FINISHED, alice, ended, finish, reaches};
@@ -20,7 +22,7 @@ const KEY: &[u8] = b"a key of thirty-two bytes, or more";
 const HOSTILE: &str = "a\"<b>\n\ndata: {}\r\x1b[2J";
 
 /// Starts a cluster that accepts tokens and has a `flurm` that every user can run.
-fn start(shape: Shape, flurm_conf: &str) -> Option<Cluster> {
+fn start(shape: ClusterSpec, flurm_conf: &str) -> Option<Cluster> {
     if against_slurm() {
         skip("Slurm has no event stream");
         return None;
@@ -117,7 +119,7 @@ fn data(stream: impl BufRead) -> impl Iterator<Item = Value> {
 
 #[test]
 fn a_user_follows_events_through_the_loss_of_any_controller() {
-    let Some(cluster) = start(Shape::replicated(), "") else { return };
+    let Some(cluster) = start(ClusterSpec::replicated(), "") else { return };
     let (root, alice, token) = (cluster.client(), alice(&cluster), bearer(ALICE, 600));
     let follower = Follower::start(&cluster, &alice, "followed");
     let script = format!("srun true; {UNTIL_FINISHED}; exit 3");
@@ -174,7 +176,7 @@ fn a_user_follows_events_through_the_loss_of_any_controller() {
 
 #[test]
 fn readers_see_only_their_own_and_are_told_of_gaps() {
-    let shape = Shape::small().nodes(1).line("PrivateData=jobs,nodes,partitions,usage");
+    let shape = ClusterSpec::small().nodes(1).line("PrivateData=jobs,nodes,partitions,usage");
     let Some(cluster) = start(shape, "SnapshotEvery=10\n") else { return };
     let (root, alice, bob) = (cluster.client(), alice(&cluster), cluster.client().user(BOB));
     let token = bearer(ALICE, 600);
@@ -238,7 +240,7 @@ fn streams_end_without_a_quorum_and_obey_a_reconfigure() {
     if !full_matrix() {
         return skip("waits for timeouts");
     }
-    let Some(cluster) = start(Shape::replicated().line("MinJobAge=2"), "") else { return };
+    let Some(cluster) = start(ClusterSpec::replicated().line("MinJobAge=2"), "") else { return };
     let (root, alice, token) = (cluster.client(), alice(&cluster), bearer(ALICE, 600));
     let bob = cluster.client().user(BOB);
     let purged = bob.sbatch(&["-o", "/dev/null"], "true");
@@ -286,7 +288,7 @@ fn a_reader_that_stalls_is_disconnected_and_can_resume() {
     if !full_matrix() {
         return skip("waits for the write timeout");
     }
-    let shape = Shape::small().line("MaxArraySize=10001").line("MaxJobCount=50000");
+    let shape = ClusterSpec::small().line("MaxArraySize=10001").line("MaxJobCount=50000");
     let Some(cluster) = start(shape, "") else { return };
     let (alice, token) = (alice(&cluster), bearer(ALICE, 600));
     let stalled: Vec<_> = (0..16).map(|_| subscribe(&cluster, "c1", "since=now", &token)).collect();

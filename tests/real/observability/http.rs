@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::skip;
-use flurm_tests::{Cluster, Shape, http};
+use flurm_tests::{Cluster, ClusterSpec, http};
 
 use crate::alice;
 
@@ -24,7 +24,7 @@ fn bad_requests_are_refused_and_unfinished_ones_block_nobody() {
     if against_slurm() {
         return skip("22.05 serves no HTTP");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     let address = http::controller(&cluster, "c1");
     assert_eq!(status(address, &["GE", "T /livez HTTP/1.1\r", "\n\r", "\n"])[9..10], *"2");
     assert_eq!(status(address, &["GET /nothing HTTP/1.1\n\n"]), "HTTP/1.1 404");

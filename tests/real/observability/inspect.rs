@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Ran, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Ran, eventually, skip};
 use serde_json::Value;
 
 use super::explain::program;
@@ -76,7 +76,7 @@ fn queries_agree_with_squeue_and_sinfo_under_private_data() {
     if against_slurm() {
         return skip("Slurm has no such feature");
     }
-    let shape = Shape::replicated().nodes(3).line("PrivateData=jobs,nodes,partitions,usage");
+    let shape = ClusterSpec::replicated().nodes(3).line("PrivateData=jobs,nodes,partitions,usage");
     let cluster = Cluster::start(&shape.partition("PartitionName=cellar Nodes=n2 Hidden=YES"));
     let readers = [cluster.client(), alice(&cluster), cluster.client().user(BOB)];
     let [root, alice, bob] = readers.map(|client| Reader(&cluster, client));

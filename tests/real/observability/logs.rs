@@ -4,7 +4,7 @@ use std::fs;
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::skip;
-use flurm_tests::{Cluster, Shape, eventually};
+use flurm_tests::{Cluster, ClusterSpec, eventually};
 use serde_json::{Value, json};
 
 use crate::{alice, ended};
@@ -29,10 +29,11 @@ fn json_logs_describe_each_job_once_across_restarts() {
     if against_slurm() {
         return skip("LogFormat is FLURM's");
     }
-    let cluster = Cluster::prepared(&Shape::small().nodes(1).line("SlurmdDebug=debug"), |dir| {
-        let text = format!("RunDir={}/run\nLogFormat=json\n", dir.display());
-        fs::write(dir.join("flurm.conf"), text).unwrap();
-    });
+    let cluster =
+        Cluster::prepared(&ClusterSpec::small().nodes(1).line("SlurmdDebug=debug"), |dir| {
+            let text = format!("RunDir={}/run\nLogFormat=json\n", dir.display());
+            fs::write(dir.join("flurm.conf"), text).unwrap();
+        });
     let client = alice(&cluster);
     let failed = client.sbatch(&["-J", "a\"}\n{\"b"], "srun true; exit 3");
     ended(&client, failed);
@@ -59,7 +60,7 @@ fn a_repeated_warning_and_a_node_failure_are_logged_once() {
     if against_slurm() {
         return skip("slurmctld logs every one");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1).line("SlurmdTimeout=6"));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1).line("SlurmdTimeout=6"));
     let client = alice(&cluster).with("SLURM_JWT", "a.b.c");
     for _ in 0..3 {
         client.run("squeue", &[]).refused();

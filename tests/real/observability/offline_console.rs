@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use flurm_tests::client::repository;
 use flurm_tests::cluster::binary;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Ran, Shape, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Ran, skip};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
@@ -54,7 +54,7 @@ fn console_reads_every_retained_index_and_changes_nothing() {
     if against_slurm() {
         return skip("needs FLURM's data directories");
     }
-    let cluster = Cluster::prepared(&Shape::small().nodes(1), |dir| {
+    let cluster = Cluster::prepared(&ClusterSpec::small().nodes(1), |dir| {
         let conf = format!("RunDir={}/run\nSnapshotEvery=10\n", dir.display());
         fs::write(dir.join("flurm.conf"), conf).unwrap();
     });

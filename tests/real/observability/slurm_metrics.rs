@@ -8,7 +8,7 @@ use std::path::Path;
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::{
-    Accounting, Client, Cluster, Release, Shape, eventually, full_matrix, http, skip, token,
+    Accounting, Client, Cluster, ClusterSpec, Release, eventually, full_matrix, http, skip, token,
 };
 
 use crate::scheduling::gres;
@@ -94,9 +94,9 @@ fn is_comparable(path: &str, series: &str, tracks_gpus: bool) -> bool {
     }
 }
 
-fn compare_with_slurmctld(shape: &Shape, tracks_gpus: bool) -> Series {
+fn compare_with_slurmctld(shape: &ClusterSpec, tracks_gpus: bool) -> Series {
     flurm_tests::wait::avoid_midnight();
-    let start = |shape: &Shape| {
+    let start = |shape: &ClusterSpec| {
         let cluster = Cluster::prepared(shape, gres_on_all_nodes);
         if tracks_gpus {
             add_accounts(&cluster);
@@ -154,8 +154,8 @@ fn add_accounts(cluster: &Cluster) {
     root.run("sacctmgr", &["-i", "add", "user", &users, "account=physics,chemistry"]).ok();
 }
 
-fn compared_shape() -> Shape {
-    let shape = Shape::small().nodes(6).line(ENABLED).line("GresTypes=gpu");
+fn compared_shape() -> ClusterSpec {
+    let shape = ClusterSpec::small().nodes(6).line(ENABLED).line("GresTypes=gpu");
     // The PLANNED flag of nodes would depend on when backfill last ran.
     let shape = shape.line("SchedulerType=sched/builtin");
     let shape = shape.line("SchedulerParameters=batch_sched_delay=0,sched_interval=1");
@@ -206,7 +206,7 @@ fn signed(key: &[u8], user: &str) -> String {
 }
 
 /// A cluster with tokens, whose metrics settings are in the file that [`configure`] writes.
-fn start_with_keys(shape: Shape) -> Cluster {
+fn start_with_keys(shape: ClusterSpec) -> Cluster {
     let shape = shape.nodes(1).line("AuthAltTypes=auth/jwt").line("Include FOLDER/metrics.conf");
     Cluster::prepared(&shape.line("AuthAltParameters=jwt_key=FOLDER/rpc.key"), |dir| {
         fs::write(dir.join("metrics.conf"), "").unwrap();
@@ -268,7 +268,7 @@ fn slurmctld_has_the_same_access_rules() {
     if !full_matrix() {
         return skip("reconfigures slurmctld often; needs FLURM_MATRIX=full");
     }
-    let cluster = start_with_keys(Shape::small().real_of(Release::V26_05));
+    let cluster = start_with_keys(ClusterSpec::small().real_of(Release::V26_05));
     check_access_rules(&cluster, http::controller(&cluster, "c1"));
 }
 
@@ -302,7 +302,7 @@ fn metrics_follow_the_configuration_and_the_leader() {
     if against_slurm() {
         return skip("needs three controllers");
     }
-    let cluster = start_with_keys(Shape::replicated());
+    let cluster = start_with_keys(ClusterSpec::replicated());
     let alice = cluster.client().release(Release::V26_05).user(ALICE);
     let leader = || http::controller(&cluster, &cluster.wait_leader());
     alice.sbatch(&["--hold", "--array=1-3"], "true");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use flurm_tests::conf::{against_slurm, slurm_release};
-use flurm_tests::{Client, Cluster, Record, Release, Shape, eventually, releases, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Record, Release, eventually, releases, skip};
 
 use crate::{
     UNTIL_FINISHED, alice, each_release, ended, finish, first_text, reaches, with_releases,
@@ -49,7 +49,7 @@ fn is_in(client: &Client, state: &str) {
 fn resume_after_returns_a_node_to_service() {
     // 22.05 has no ResumeAfter.
     let releases = releases(&[Release::V24_11, Release::V26_05]);
-    with_releases(&releases, Cluster::start(&Shape::small()), |cluster, client| {
+    with_releases(&releases, Cluster::start(&ClusterSpec::small()), |cluster, client| {
         let root = root(cluster, client);
         change(&root, &["NodeName=n1", "State=DRAIN", "Reason=a new disk", "ResumeAfter=3600"]);
         is_in(client, "IDLE+DRAIN");
@@ -72,7 +72,7 @@ fn resume_after_returns_a_node_to_service() {
 
 #[test]
 fn node_gres_is_updated_at_run_time() {
-    let shape = Shape::small().line("GresTypes=craynet").node_words("Gres=craynet:3");
+    let shape = ClusterSpec::small().line("GresTypes=craynet").node_words("Gres=craynet:3");
     each_release(&shape, |cluster, client| {
         let root = root(cluster, client);
         change(&root, &["NodeName=n1", "Gres=craynet:1"]);
@@ -87,7 +87,7 @@ fn node_gres_is_updated_at_run_time() {
 
 #[test]
 fn scontrol_sets_every_node_state() {
-    each_release(&Shape::small().line("ReturnToService=0"), |cluster, client| {
+    each_release(&ClusterSpec::small().line("ReturnToService=0"), |cluster, client| {
         let root = root(cluster, client);
         change(&root, &["NodeName=n1", "State=DRAIN", "Reason=a new disk"]);
         is_in(client, "IDLE+DRAIN");
@@ -121,7 +121,7 @@ fn scontrol_sets_every_node_state() {
 
 #[test]
 fn node_weight_features_and_comment_are_updated() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let root = root(cluster, client);
         let shown = |key: &str| client.node("n1").get(key).to_owned();
         change(&root, &["NodeName=n[1-2]", "Weight=7"]);
@@ -165,7 +165,7 @@ fn node_weight_features_and_comment_are_updated() {
 
 #[test]
 fn only_an_administrator_changes_nodes_and_partitions() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         for change in [
             vec!["update", "NodeName=n1", "State=DRAIN", "Reason=mine"],
             vec!["update", "PartitionName=main", "State=DOWN"],
@@ -188,7 +188,7 @@ fn only_an_administrator_changes_nodes_and_partitions() {
 
 #[test]
 fn no_requeue_job_fails_with_its_node() {
-    let cluster = Cluster::start(&Shape::small().line("ReturnToService=0"));
+    let cluster = Cluster::start(&ClusterSpec::small().line("ReturnToService=0"));
     let (client, root) = (alice(&cluster), cluster.client());
     let lost = client.sbatch(&["-w", "n1", "--no-requeue"], "sleep 300");
     let kept = client.sbatch(&["-w", "n2", "--no-requeue"], "sleep 300");
@@ -205,7 +205,7 @@ fn no_requeue_job_fails_with_its_node() {
 
 #[test]
 fn partitions_are_created_updated_and_deleted() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let root = root(cluster, client);
         let create = ["create", "PartitionName=side", "Nodes=n2", "MaxTime=60", "MaxNodes=1"];
         root.run("scontrol", &create).ok();
@@ -260,7 +260,7 @@ fn waits_for(client: &Client, id: u32, reason: &str) {
 
 #[test]
 fn partition_limits_keep_jobs_pending() {
-    let cluster = Cluster::start(&Shape::small().partition("PartitionName=side Nodes=ALL"));
+    let cluster = Cluster::start(&ClusterSpec::small().partition("PartitionName=side Nodes=ALL"));
     let (client, root) = (alice(&cluster), cluster.client());
     change(&root, &["PartitionName=side", "MaxTime=10", "MaxNodes=1"]);
     let long = client.sbatch(&["-p", "side", "-t", "20"], "exit 0");
@@ -278,7 +278,7 @@ fn partition_limits_keep_jobs_pending() {
 
 #[test]
 fn partition_access_lists_are_updated() {
-    let shape = Shape::small().line("EnforcePartLimits=ALL");
+    let shape = ClusterSpec::small().line("EnforcePartLimits=ALL");
     each_release(&shape.partition("PartitionName=side Nodes=ALL"), |cluster, client| {
         let root = root(cluster, client);
         let tries = |client: &Client, options: &[&str]| {
@@ -318,7 +318,7 @@ fn changes_of_nodes_and_partitions_outlive_their_controllers() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let (client, root) = (alice(&cluster), cluster.client());
     change(&root, &["NodeName=n1", "AvailableFeatures=fast,big"]);
     change(&root, &["NodeName=n1", "ActiveFeatures=big", "Extra=kept"]);
@@ -343,7 +343,7 @@ fn changes_of_nodes_and_partitions_outlive_their_controllers() {
 fn a_reconfiguration_changes_back_what_operators_changed() {
     let side = "PartitionName=side Nodes=ALL MaxTime=30";
     let keeps = |flags: Option<&str>| {
-        let shape = Shape::small().partition(side);
+        let shape = ClusterSpec::small().partition(side);
         let shape = match flags {
             Some(flags) => shape.line(format!("ReconfigFlags={flags}")),
             None => shape,
@@ -379,7 +379,7 @@ fn configured(client: &Client, key: &str) -> String {
 #[test]
 fn log_settings_last_until_reconfigure() {
     let sched_log = std::env::temp_dir().join(format!("flurm-sched-{}", std::process::id()));
-    let shape = Shape::small().line("PriorityType=priority/multifactor");
+    let shape = ClusterSpec::small().line("PriorityType=priority/multifactor");
     let shape = shape.line(format!("SlurmSchedLogFile={}", sched_log.display()));
     each_release(&shape, |cluster, client| {
         let root = cluster.client().release(client.of_release());
@@ -411,7 +411,7 @@ fn setdebug_and_schedloglevel_change_the_logs() {
     let name = format!("flurm-own-sched-{}", std::process::id());
     let own = std::env::temp_dir().join(name);
     let cluster =
-        Cluster::start(&Shape::small().line(format!("SlurmSchedLogFile={}", own.display())));
+        Cluster::start(&ClusterSpec::small().line(format!("SlurmSchedLogFile={}", own.display())));
     let (root, client) = (cluster.client(), alice(&cluster));
     let count_lines = |text: &str| {
         let log = std::fs::read_to_string(cluster.log("c1")).unwrap();
@@ -451,7 +451,7 @@ fn runs(cluster: &Cluster, name: &str) -> bool {
 
 #[test]
 fn steps_survive_scontrol_shutdown() {
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let (root, client) = (cluster.client(), alice(&cluster));
     let job =
         client.sbatch(&[], &format!("echo up > up; {UNTIL_FINISHED}; echo through > through"));
@@ -490,7 +490,7 @@ fn max_cpus_per_socket_is_enforced() {
     }
     // The harness polls with 22.05 clients, which reject `MaxCPUsPerSocket` in slurm.conf.
     let line = "PartitionName=gpu Nodes=n1";
-    let shape = Shape::small().nodes(1).cpus(4).node_words("Sockets=2 CoresPerSocket=2");
+    let shape = ClusterSpec::small().nodes(1).cpus(4).node_words("Sockets=2 CoresPerSocket=2");
     let cluster = Cluster::start(&shape.partition(line));
     let client = alice(&cluster).release(Release::V26_05);
     let root = cluster.client().release(Release::V26_05);

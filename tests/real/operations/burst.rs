@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Record, Shape, eventually};
+use flurm_tests::{Cluster, ClusterSpec, Record, eventually};
 
 use crate::{UNTIL_FINISHED, each_release_on, finish, reaches};
 
@@ -49,7 +49,7 @@ function slurm_bb_get_status(uid, gid) return slurm.SUCCESS, "all is well for " 
 "#;
 
 fn cluster() -> Cluster {
-    let shape = Shape::small().line("BurstBufferType=burst_buffer/lua");
+    let shape = ClusterSpec::small().line("BurstBufferType=burst_buffer/lua");
     Cluster::prepared(&shape, |dir| {
         let log = dir.join("work/burst").display().to_string();
         let text = FUNCTIONS.replace("LOG", &log);
@@ -122,7 +122,7 @@ fn each_array_task_has_its_own_buffer() {
 
 #[test]
 fn access_is_restricted_and_failed_stage_out_keeps_the_buffer() {
-    let shape = Shape::small().line("BurstBufferType=burst_buffer/lua");
+    let shape = ClusterSpec::small().line("BurstBufferType=burst_buffer/lua");
     let cluster = Cluster::prepared(&shape, |dir| {
         let log = dir.join("work/burst").display().to_string();
         fs::write(dir.join("burst_buffer.lua"), FUNCTIONS.replace("LOG", &log)).unwrap();

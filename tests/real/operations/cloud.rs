@@ -5,7 +5,7 @@ use std::net::{Ipv6Addr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Release, Shape, eventually, munge, skip};
+use flurm_tests::{Cluster, ClusterSpec, Release, eventually, munge, skip};
 
 use crate::alice;
 
@@ -19,7 +19,7 @@ fn setting(cluster: &Cluster, key: &str) -> u16 {
     text.split_whitespace().find_map(|word| word.strip_prefix(key)?.parse().ok()).unwrap()
 }
 
-fn reaches_dynamic_nodes(shape: Shape, releases: &[Release]) {
+fn reaches_dynamic_nodes(shape: ClusterSpec, releases: &[Release]) {
     if against_slurm() {
         return skip("slurmd takes no port for a dynamic node");
     }
@@ -43,12 +43,12 @@ fn reaches_dynamic_nodes(shape: Shape, releases: &[Release]) {
 
 #[test]
 fn srun_reaches_dynamic_nodes_through_the_tree() {
-    reaches_dynamic_nodes(Shape::small(), &Release::ALL);
+    reaches_dynamic_nodes(ClusterSpec::small(), &Release::ALL);
 }
 
 #[test]
 fn dynamic_nodes_find_the_key_beside_slurm_conf() {
-    reaches_dynamic_nodes(Shape::small().auth_slurm(), &[Release::V24_11, Release::V26_05]);
+    reaches_dynamic_nodes(ClusterSpec::small().auth_slurm(), &[Release::V24_11, Release::V26_05]);
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn configless_nodes_get_changed_files_and_scripts() {
     if against_slurm() {
         return skip("22.05 sends no scripts");
     }
-    let shape = Shape::small().nodes(1).line("SlurmctldParameters=enable_configless");
+    let shape = ClusterSpec::small().nodes(1).line("SlurmctldParameters=enable_configless");
     let cluster = Cluster::start(&shape);
     let server = format!("127.0.0.1:{}", setting(&cluster, "SlurmctldPort="));
     let authinfo = format!("socket={}", munge::socket(&cluster.folder.join("munge")).display());
@@ -100,7 +100,7 @@ fn daemons_accept_both_families_with_enable_ipv6() {
     // The harness reserves its ports by listening on them, which excludes the wildcard address.
     let is_free = |port: u16| TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)).is_ok();
     let port = (22_300..23_000).find(|port| (*port..port + 14).all(is_free)).unwrap();
-    let shape = Shape::small().nodes(1).line("CommunicationParameters=EnableIPv6");
+    let shape = ClusterSpec::small().nodes(1).line("CommunicationParameters=EnableIPv6");
     let cluster = Cluster::prepared(&shape.line(format!("SlurmctldPort={port}")), |dir| {
         let text = fs::read_to_string(dir.join("slurm.conf")).unwrap();
         let held = text.split(' ').find(|word| word.starts_with("Port=")).unwrap();

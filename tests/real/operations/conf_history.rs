@@ -5,7 +5,7 @@ use std::fs;
 use flurm_tests::client::Ran;
 use flurm_tests::cluster::binary;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, skip};
 
 use super::members::replace;
 use crate::{alice, ended, reaches};
@@ -48,7 +48,7 @@ fn conf_diff_predicts_a_reconfigure_and_changes_nothing() {
     if against_slurm() {
         return skip("needs FLURM's controller");
     }
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let (root, alice) = (cluster.client(), alice(&cluster));
     for line in ["diff", "history", "rollback --yes"] {
         has(&conf(&cluster, &alice, line).refused(), &["permission denied"]);
@@ -92,7 +92,7 @@ fn conf_rollback_needs_confirmation_and_survives_failover() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let (root, alice) = (cluster.client(), alice(&cluster));
     let original = remove_n2(&cluster);
     root.run("scontrol", &["reconfigure"]).ok();

@@ -3,19 +3,19 @@
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Shape, eventually, skip};
+use flurm_tests::{ClusterSpec, eventually, skip};
 
 use crate::execution::programs::prepared;
 use crate::{UNTIL_FINISHED, alice, each_release_on, ended, finish, first_text, reaches};
 
-fn shape(shape: Shape) -> Shape {
+fn shape(shape: ClusterSpec) -> ClusterSpec {
     shape.line("PrologSlurmctld=FOLDER/prolog").line("EpilogSlurmctld=FOLDER/epilog")
 }
 
 #[test]
 fn a_job_is_configuring_in_its_prolog_and_completing_in_its_epilog() {
     let waits = "echo begun > WORK/$(basename $0); while [ ! -e WORK/go ]; do sleep 0.1; done";
-    let cluster = prepared(&shape(Shape::small()), &[("prolog", waits), ("epilog", waits)]);
+    let cluster = prepared(&shape(ClusterSpec::small()), &[("prolog", waits), ("epilog", waits)]);
     each_release_on(cluster, |cluster, client| {
         let go = cluster.work().join("go");
         let id = client.sbatch(&["-w", "n1"], &format!("echo ran > ran; {UNTIL_FINISHED}"));
@@ -48,7 +48,7 @@ fn a_failed_prolog_of_the_controller_requeues_a_job_and_ends_an_allocation() {
         return skip("Slurm delays a requeued job by two minutes");
     }
     let once = "[ -e WORK/failed ] && exit 0; echo $SLURM_JOB_ID > WORK/failed; exit 1";
-    let shape = Shape::small().line("PrologSlurmctld=FOLDER/prolog");
+    let shape = ClusterSpec::small().line("PrologSlurmctld=FOLDER/prolog");
     let cluster = prepared(&shape, &[("prolog", once)]);
     let client = alice(&cluster);
     let id = client.sbatch(&[], "echo $SLURM_RESTART_COUNT > ran");
@@ -68,7 +68,7 @@ fn a_failed_prolog_of_the_controller_requeues_a_job_and_ends_an_allocation() {
 fn a_job_that_is_cancelled_in_the_controllers_prolog_never_runs() {
     let waits = "echo $$ > WORK/new; mv WORK/new WORK/prolog; exec sleep 1000";
     let epilog = "echo epilog > WORK/epilog";
-    let cluster = prepared(&shape(Shape::small()), &[("prolog", waits), ("epilog", epilog)]);
+    let cluster = prepared(&shape(ClusterSpec::small()), &[("prolog", waits), ("epilog", epilog)]);
     let client = alice(&cluster);
     let id = client.sbatch(&[], "echo ran > ran");
     let pid = first_text(&cluster.work().join("prolog"));
@@ -89,7 +89,7 @@ fn the_next_leader_runs_a_prolog_that_was_not_over() {
         return skip("needs replicated controllers");
     }
     let body = "[ -e WORK/go ] || delay=1000; echo begun >> WORK/begun; sleep ${delay:-0}";
-    let shape = Shape::replicated().line("PrologSlurmctld=FOLDER/prolog");
+    let shape = ClusterSpec::replicated().line("PrologSlurmctld=FOLDER/prolog");
     let cluster = prepared(&shape, &[("prolog", body)]);
     let client = alice(&cluster);
     let id = client.sbatch(&[], "echo ran > ran");

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::SystemTime;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use crate::alice;
 
@@ -33,7 +33,7 @@ fn a_second_flurmctld_exits_and_changes_nothing() {
     if against_slurm() {
         return skip("needs a Raft data directory");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     let client = alice(&cluster);
     let id = client.sbatch(&["-H"], "true");
     let (first, dir) = (cluster.daemon("c1").unwrap(), cluster.folder.join("state/flurm-c1"));

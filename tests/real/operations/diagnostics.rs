@@ -1,6 +1,6 @@
 //! Controller statistics (sdiag).
 
-use flurm_tests::{Client, Shape, eventually};
+use flurm_tests::{Client, ClusterSpec, eventually};
 
 use crate::{each_release, ended};
 
@@ -14,7 +14,7 @@ fn counted(client: &Client, label: &str) -> Result<u64, String> {
 
 #[test]
 fn sdiag_counts_jobs_and_requests() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let root = cluster.client().release(client.of_release());
         flurm_tests::wait::avoid_midnight();
         root.run("sdiag", &["--reset"]).ok();

@@ -4,7 +4,7 @@ use std::fs;
 
 use flurm_tests::client::identity;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use super::environment::{start, with_own_names};
 use crate::{ALICE, UNTIL_FINISHED, alice, ended, finish, first_text, reaches};
@@ -33,7 +33,7 @@ fn a_vanished_user_keeps_access_and_limits_until_the_name_is_reassigned() {
     if against_slurm() {
         return skip("Slurm needs slurmdbd for associations");
     }
-    let shape = Shape::small().nodes(1).line("AccountingStorageEnforce=associations,limits");
+    let shape = ClusterSpec::small().nodes(1).line("AccountingStorageEnforce=associations,limits");
     let cluster = with_own_names(&shape, "vanished-user");
     let associations = format!(
         "Cluster - 'try'\nParent - 'root'\nAccount - 'lab'\nParent - 'lab'\n\
@@ -75,7 +75,7 @@ fn a_vanished_group_stays_but_a_removed_member_does_not() {
     if against_slurm() {
         return skip("FLURM's own cache");
     }
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .nodes(1)
         .line("EnforcePartLimits=ALL")
         .partition("PartitionName=lab Nodes=ALL AllowGroups=lab");

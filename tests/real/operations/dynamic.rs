@@ -3,12 +3,12 @@
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use crate::{alice, ended, reaches};
 
 fn cluster() -> Cluster {
-    let shape = Shape::replicated().nodes(1).line("MaxNodeCount=5");
+    let shape = ClusterSpec::replicated().nodes(1).line("MaxNodeCount=5");
     // Slurm otherwise hides powered-down cloud nodes.
     let shape = shape.line("PrivateData=cloud");
     let shape = shape.partition("NodeSet=large Feature=big");

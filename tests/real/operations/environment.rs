@@ -9,7 +9,7 @@ use std::process::Command;
 use flurm_tests::cluster::binary;
 use flurm_tests::conf::against_slurm;
 use flurm_tests::process::Daemon;
-use flurm_tests::{Client, Cluster, Shape, eventually, munge, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, munge, skip};
 
 use crate::operations::members::replace;
 use crate::{ALICE, UNTIL_FINISHED, alice, ended, finish, first_text};
@@ -40,7 +40,7 @@ fn completes_undisturbed(client: &Client, id: u32) {
 
 /// Lays out a cluster whose daemons find hosts and users only in files of its directory, so that
 /// no query leaves the machine. They read `named.conf`, which lists the controllers by name.
-pub(super) fn with_own_names(shape: &Shape, name: &str) -> Cluster {
+pub(super) fn with_own_names(shape: &ClusterSpec, name: &str) -> Cluster {
     let dir = std::env::temp_dir().join(format!("flurm-{}-{name}", std::process::id()));
     let cluster = Cluster::lay_out(shape, &dir);
     fs::write(dir.join("nsswitch.conf"), "hosts: files\npasswd: files\ngroup: files\n").unwrap();
@@ -85,7 +85,7 @@ fn edited_files_take_effect_after_all_restarts_and_not_at_an_election() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let client = alice(&cluster);
     let id = running_on(&cluster, "n2");
     let conf = fs::read_to_string(cluster.slurm_conf()).unwrap();
@@ -116,7 +116,7 @@ fn daemons_start_without_a_controllers_name_and_find_its_new_address() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = with_own_names(&Shape::replicated().nodes(1), "hosts");
+    let cluster = with_own_names(&ClusterSpec::replicated().nodes(1), "hosts");
     let client = alice(&cluster);
     start(&cluster, &["c1", "c2", "c3", "n1"]);
     cluster.wait_idle();
@@ -144,7 +144,7 @@ fn a_user_is_found_later_and_kept_across_an_election() {
     if against_slurm() {
         return skip("Slurm needs slurmdbd for associations");
     }
-    let shape = Shape::replicated().nodes(1).line("AccountingStorageEnforce=associations");
+    let shape = ClusterSpec::replicated().nodes(1).line("AccountingStorageEnforce=associations");
     let cluster = with_own_names(&shape, "users");
     let associations = format!(
         "Cluster - 'try'\nParent - 'root'\nAccount - 'lab'\nParent - 'lab'\n\
@@ -186,7 +186,7 @@ fn a_munged_outage_beyond_slurmd_timeout_ends_no_job() {
     if against_slurm() {
         return skip("waits for a message of flurmctld");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1).line("SlurmdTimeout=2"));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1).line("SlurmdTimeout=2"));
     let id = running_on(&cluster, "n1");
     cluster.stop("munged");
     wait_logged(&cluster, "c1", "this controller cannot send requests to nodes");

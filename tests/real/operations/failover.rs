@@ -11,7 +11,9 @@ use std::time::Duration;
 use flurm_tests::client::submitted;
 use flurm_tests::conf::against_slurm;
 use flurm_tests::process::Daemon;
-use flurm_tests::{Client, Cluster, Release, Shape, eventually, eventually_within, releases, skip};
+use flurm_tests::{
+    Client, Cluster, ClusterSpec, Release, eventually, eventually_within, releases, skip,
+};
 
 use crate::operations::members::Stop;
 use crate::{alice, ended, first_text, reaches};
@@ -63,7 +65,7 @@ fn acknowledged_jobs_run_once_across_leader_kills() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::replicated().cpus(16).line("MinJobAge=3600"));
+    let cluster = Cluster::start(&ClusterSpec::replicated().cpus(16).line("MinJobAge=3600"));
     let client = alice(&cluster);
     let parse = |text: String| text.parse().expect("FLURM_KILLS must be an unsigned integer");
     let kills = std::env::var("FLURM_KILLS").map_or(DEFAULT_KILLS, parse);
@@ -158,7 +160,7 @@ fn a_submission_right_after_the_leaders_death_is_held_and_accepted() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     for release in releases(&Release::ALL) {
         let client = alice(&cluster).release(release);
         let leader = cluster.wait_leader();
@@ -175,7 +177,7 @@ fn every_controller_takes_any_request() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
     for number in 1..=cluster.controllers {
         // A configuration that lists only this controller.
@@ -199,7 +201,7 @@ fn a_running_job_neither_stops_nor_restarts_when_all_controllers_die() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let client = alice(&cluster);
     let body = "echo $$ >> pids; while [ ! -e go ]; do sleep 0.1; done; exit 4";
     let id = client.sbatch(&[], body);
@@ -233,7 +235,7 @@ fn a_cluster_of_one_controller_keeps_everything_over_its_death() {
     if against_slurm() {
         return skip("tests FLURM only");
     }
-    let cluster = Cluster::start(&Shape::small().controllers(1));
+    let cluster = Cluster::start(&ClusterSpec::small().controllers(1));
     let client = alice(&cluster);
     let held = client.sbatch(&["-H", "-J", "kept"], "exit 0");
     let running = client.sbatch(&[], "while [ ! -e go ]; do sleep 0.1; done");
@@ -253,7 +255,7 @@ fn a_cluster_of_five_controllers_works_with_two_of_them_dead() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::small().controllers(5));
+    let cluster = Cluster::start(&ClusterSpec::small().controllers(5));
     let client = alice(&cluster);
     let first = cluster.wait_leader();
     cluster.kill(&first);
@@ -276,7 +278,7 @@ fn a_minority_accepts_nothing() {
         return skip("needs replicated controllers");
     }
     // After a standby reply, a client waits half of `SlurmctldTimeout` before it retries.
-    let cluster = Cluster::start(&Shape::replicated().line("SlurmctldTimeout=10"));
+    let cluster = Cluster::start(&ClusterSpec::replicated().line("SlurmctldTimeout=10"));
     let client = alice(&cluster);
     let before = client.sbatch(&["-H"], "exit 0");
     // The survivor is a follower: a leader that has not yet noticed the loss of its quorum may

@@ -5,7 +5,7 @@
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, skip};
 
 use crate::execution::programs::program;
 use crate::scheduling::explain::explain;
@@ -17,7 +17,7 @@ const FIRST_ATTEMPT_HANGS: &str =
 /// Logs its arguments, and succeeds once the file `off` exists.
 const SWITCH: &str = "echo $* >> WORK/calls; test -e WORK/off";
 
-fn start(shape: Shape, flurm_conf: &str) -> Cluster {
+fn start(shape: ClusterSpec, flurm_conf: &str) -> Cluster {
     Cluster::prepared(&shape.line("SlurmdTimeout=6"), |dir| {
         let work = dir.join("work").display().to_string();
         program(&dir.join("switch"), &SWITCH.replace("WORK", &work));
@@ -50,7 +50,7 @@ fn runs_again_on_n2(client: &Client, id: u32) {
 
 #[test]
 fn a_job_on_a_dead_node_fails_and_releases_its_license_and_dependants() {
-    let cluster = start(Shape::small().line("Licenses=cad:1"), "");
+    let cluster = start(ClusterSpec::small().line("Licenses=cad:1"), "");
     let client = alice(&cluster);
     let id = run_on_n1(&cluster, &client, &["-N2", "--exclusive", "--no-requeue", "-L", "cad"]);
     let after = client.sbatch(&["-d", &format!("afterany:{id}"), "-L", "cad"], "exit 0");
@@ -64,7 +64,7 @@ fn requeueable_jobs_wait_until_an_operator_fences_their_node() {
     if against_slurm() {
         return skip("Slurm requeues on timeout");
     }
-    let cluster = start(Shape::small(), "");
+    let cluster = start(ClusterSpec::small(), "");
     let client = alice(&cluster);
     let waiting = run_on_n1(&cluster, &client, &["--requeue"]);
     let cancelled = run_on_n1(&cluster, &client, &["--requeue", "-w", "n1"]);
@@ -89,7 +89,7 @@ fn fence_program_is_retried_until_it_succeeds() {
     if against_slurm() {
         return skip("Slurm has no such feature");
     }
-    let cluster = start(Shape::small(), "FenceProgram=FOLDER/switch\n");
+    let cluster = start(ClusterSpec::small(), "FenceProgram=FOLDER/switch\n");
     let client = alice(&cluster);
     let id = run_on_n1(&cluster, &client, &["--requeue"]);
     cluster.kill("n1");
@@ -104,7 +104,7 @@ fn fence_program_is_retried_until_it_succeeds() {
 
 /// Powers n1 down under a requeueable job, with a `SuspendProgram` that succeeds and stops nothing.
 fn power_down_lost_node(flurm_conf: &str) -> (Cluster, u32) {
-    let shape = Shape::small().line("SuspendProgram=/bin/true").line("SuspendTime=10000");
+    let shape = ClusterSpec::small().line("SuspendProgram=/bin/true").line("SuspendTime=10000");
     let cluster = start(shape.line("ResumeProgram=/bin/true").line("SuspendTimeout=1"), flurm_conf);
     let client = alice(&cluster);
     let id = run_on_n1(&cluster, &client, &["--requeue"]);
@@ -146,7 +146,7 @@ fn requeue_on_timeout_needs_no_fence_and_a_returning_node_ends_the_old_attempt()
     if against_slurm() {
         return skip("Slurm has no such option");
     }
-    let cluster = start(Shape::small().line("ReturnToService=2"), "RequeueOnTimeout=yes\n");
+    let cluster = start(ClusterSpec::small().line("ReturnToService=2"), "RequeueOnTimeout=yes\n");
     let client = alice(&cluster);
     let id = run_on_n1(&cluster, &client, &["--requeue"]);
     cluster.kill("n1");

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use flurm_tests::{Cluster, Shape};
+use flurm_tests::{Cluster, ClusterSpec};
 
 use crate::{UNTIL_FINISHED, alice, ended, finish, first_text};
 
@@ -10,7 +10,8 @@ use crate::{UNTIL_FINISHED, alice, ended, finish, first_text};
 fn clusters_with_the_same_base_name_are_independent() {
     let parent = std::env::temp_dir().join(format!("flurm-twins-{}", std::process::id()));
     let [(stopped, _), (survivor, id)] = ["a", "b"].map(|name| {
-        let cluster = Cluster::lay_out(&Shape::small().nodes(1), &parent.join(name).join("try"));
+        let cluster =
+            Cluster::lay_out(&ClusterSpec::small().nodes(1), &parent.join(name).join("try"));
         cluster.start_all();
         cluster.wait_idle();
         let body = format!("echo up > up; {UNTIL_FINISHED}; srun true");

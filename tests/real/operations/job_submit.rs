@@ -3,7 +3,7 @@
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, skip};
+use flurm_tests::{Cluster, ClusterSpec, skip};
 
 use crate::{alice, each_release_on, ended};
 
@@ -53,7 +53,7 @@ return slurm.SUCCESS
 "#;
 
 pub(super) fn cluster(plugins: &str, rules: &str) -> Cluster {
-    let shape = Shape::small().line(format!("JobSubmitPlugins={plugins}"));
+    let shape = ClusterSpec::small().line(format!("JobSubmitPlugins={plugins}"));
     let shape = shape.partition("PartitionName=second Nodes=n1 MaxTime=60");
     Cluster::prepared(&shape, |dir| fs::write(dir.join("job_submit.lua"), rules).unwrap())
 }
@@ -177,7 +177,7 @@ fn rules_without_a_script_choose_partitions_and_demand_time_limits() {
 
 #[test]
 fn throttle_limits_each_users_submissions_per_hour() {
-    let shape = Shape::small().line("JobSubmitPlugins=throttle");
+    let shape = ClusterSpec::small().line("JobSubmitPlugins=throttle");
     let cluster = Cluster::start(&shape.line("SchedulerParameters=jobs_per_user_per_hour=2"));
     let client = alice(&cluster);
     let ids = [(); 2].map(|()| client.sbatch(&["-H"], "exit 0"));
@@ -190,7 +190,7 @@ fn throttle_limits_each_users_submissions_per_hour() {
 
 #[test]
 fn partition_plugin_skips_partitions_with_too_little_memory() {
-    let shape = Shape::small().line("JobSubmitPlugins=partition");
+    let shape = ClusterSpec::small().line("JobSubmitPlugins=partition");
     let shape = shape.partition("PartitionName=small Nodes=n1 PriorityTier=9 MaxMemPerNode=20");
     let cluster = Cluster::start(&shape);
     let client = alice(&cluster);

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use flurm_tests::cluster::binary;
 use flurm_tests::conf::{against_slurm, slurm_release};
-use flurm_tests::{Cluster, Release, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, Release, eventually, skip};
 
 use super::job_submit::cluster;
 use crate::{ALICE, alice, each_release_on, ended};
@@ -174,7 +174,7 @@ fn association_fields_follow_the_account_that_the_script_sets() {
          Parent - 'poor'\nUser - '{ALICE}':DefaultAccount='poor'\n\
          Parent - 'rich'\nUser - '{ALICE}':DefaultAccount='poor'\n"
     );
-    let cluster = Cluster::prepared(&Shape::small().line("JobSubmitPlugins=lua"), |dir| {
+    let cluster = Cluster::prepared(&ClusterSpec::small().line("JobSubmitPlugins=lua"), |dir| {
         fs::write(dir.join("job_submit.lua"), on_submit(body)).unwrap();
         fs::write(dir.join("associations.conf"), &accounts).unwrap();
     });

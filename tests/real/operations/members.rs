@@ -11,7 +11,7 @@ use std::thread;
 use flurm_tests::client::submitted;
 use flurm_tests::cluster::Daemons;
 use flurm_tests::conf::{against_slurm, controller};
-use flurm_tests::{Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, skip};
 
 use crate::{alice, ended, first_text};
 
@@ -96,7 +96,7 @@ fn membership_changes_under_load() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let mut cluster = Cluster::start(&Shape::replicated().cpus(8).line("MinJobAge=3600"));
+    let mut cluster = Cluster::start(&ClusterSpec::replicated().cpus(8).line("MinJobAge=3600"));
     let client = alice(&cluster);
     let long =
         client.sbatch(&[], "echo on >> began; while [ ! -e go ]; do sleep 0.1; done; exit 5");
@@ -167,7 +167,7 @@ fn unsafe_membership_changes_are_rejected() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let root = cluster.client();
     let leader = cluster.wait_leader();
     let numbered = |name: &String| name[1..].parse::<u16>().expect("controllers are numbered");
@@ -203,7 +203,7 @@ fn unlisted_controller_runs_until_its_removal_commits() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let (root, client) = (cluster.client(), alice(&cluster));
     let stops = |text: &str| {
         eventually("c3 stops", || {

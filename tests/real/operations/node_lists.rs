@@ -1,10 +1,10 @@
 //! Node lists in `scontrol`: `ALL`, node sets, paired values and relative changes.
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Release, Shape, skip};
+use flurm_tests::{Cluster, ClusterSpec, Release, skip};
 
 fn cluster() -> Cluster {
-    Cluster::start(&Shape::small().nodes(3).partition("NodeSet=rack Nodes=n[2-3]"))
+    Cluster::start(&ClusterSpec::small().nodes(3).partition("NodeSet=rack Nodes=n[2-3]"))
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, eventually_within, proxy, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, eventually_within, proxy, skip};
 
 use crate::{alice, reaches};
 
@@ -43,7 +43,7 @@ fn the_late_registration_of_a_dead_daemon_does_not_stall_launches() {
     if against_slurm() {
         return skip("reads FLURM's log");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     let client = alice(&cluster);
     cluster.kill("n1");
     let deliver = delay_registration(&cluster);
@@ -72,7 +72,7 @@ fn srun_waits_for_a_restarted_node_to_register() {
     if against_slurm() {
         return skip("reads FLURM's log");
     }
-    let shape = Shape::small().nodes(1).line("SlurmdDebug=debug").line("MessageTimeout=60");
+    let shape = ClusterSpec::small().nodes(1).line("SlurmdDebug=debug").line("MessageTimeout=60");
     let cluster = Cluster::start(&shape);
     let wait_for = |path: &std::path::Path, text: &str| {
         eventually(text, || {

@@ -4,7 +4,7 @@ use std::fs;
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::process::{self, Daemon};
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use crate::{alice, ended, first_text, reaches};
 
@@ -13,7 +13,7 @@ const UNTIL_GO: &str = "echo $$ > pid; while [ ! -e go ]; do sleep 0.1; done; ec
 
 #[test]
 fn a_restarted_node_daemon_finds_its_running_job_again() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-w", "n1"], UNTIL_GO);
     first_text(&cluster.work().join("pid"));
@@ -29,7 +29,7 @@ fn a_restarted_node_daemon_finds_its_running_job_again() {
 
 #[test]
 fn a_job_that_ends_while_its_node_daemon_is_dead_is_reported_once_it_is_back() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-w", "n1"], &format!("{UNTIL_GO}; exit 5"));
     first_text(&cluster.work().join("pid"));
@@ -48,7 +48,7 @@ fn a_job_whose_node_daemon_is_killed_during_the_launch_runs_once() {
     if against_slurm() {
         return skip("slurmd has no fork server");
     }
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     ended(&client, client.sbatch(&["-w", "n1"], "true"));
     cluster.wait_idle();
@@ -79,7 +79,7 @@ fn a_job_whose_node_daemon_is_killed_during_the_launch_runs_once() {
 
 #[test]
 fn a_job_is_cancelled_after_its_node_daemon_was_killed_and_came_back() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-w", "n1"], UNTIL_GO);
     let pid: u32 = first_text(&cluster.work().join("pid")).trim().parse().unwrap();
@@ -98,7 +98,7 @@ fn a_killed_step_daemon_ends_its_job_and_frees_the_node() {
     if against_slurm() {
         return skip("Slurm notices a lost slurmstepd only when it next polls the node");
     }
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-w", "n1", "--no-requeue"], "echo $$ > pid; sleep 1000");
     first_text(&cluster.work().join("pid"));
@@ -115,7 +115,7 @@ fn a_killed_step_daemon_ends_its_job_and_frees_the_node() {
 
 #[test]
 fn a_drained_node_gets_no_job_and_a_resumed_one_does() {
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     let (client, root) = (alice(&cluster), cluster.client());
     let running = client.sbatch(&[], UNTIL_GO);
     reaches(&client, running, "RUNNING");
@@ -138,7 +138,7 @@ fn a_drained_node_gets_no_job_and_a_resumed_one_does() {
 #[test]
 fn a_job_of_a_node_set_down_is_requeued_and_runs_elsewhere() {
     // The node daemon keeps running; with another value its next registration would clear DOWN.
-    let cluster = Cluster::start(&Shape::small().line("ReturnToService=0"));
+    let cluster = Cluster::start(&ClusterSpec::small().line("ReturnToService=0"));
     let (client, root) = (alice(&cluster), cluster.client());
     let id = client.sbatch(&["--requeue"], "[ ${SLURM_RESTART_COUNT:-0} = 1 ] || sleep 600");
     let first = reaches(&client, id, "RUNNING").get("NodeList").to_owned();

@@ -5,7 +5,7 @@ use std::process::{Child, Stdio};
 
 use flurm_tests::client::identity;
 use flurm_tests::conf::{against_slurm, slurm_release};
-use flurm_tests::{Client, Cluster, Release, Shape, eventually, http, releases, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, eventually, http, releases, skip};
 
 use crate::{ALICE, BOB, alice, each_release};
 
@@ -43,7 +43,7 @@ fn rl_enable_makes_a_user_without_tokens_retry_until_a_reconfigure_refills_them(
         return skip("Slurm has rate limits since 23.02");
     }
     let line = "SlurmctldParameters=rl_enable,rl_bucket_size=2,rl_refill_period=2000000000";
-    let cluster = Cluster::start(&Shape::small().nodes(1).line(line));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1).line(line));
     let exceeded = format!(
         "RPC rate limit exceeded by uid {} with REQUEST_SUBMIT_BATCH_JOB from ",
         identity(ALICE).0
@@ -74,7 +74,8 @@ fn a_client_of_22_05_waits_for_its_token_and_an_invalid_limit_is_refused() {
         return skip("slurmctld sends 22.05 a code that it does not know");
     }
     let line = "SlurmctldParameters=rl_enable,rl_bucket_size=1,rl_refill_rate=1";
-    let cluster = Cluster::start(&Shape::small().nodes(1).line(line).line("MessageTimeout=60"));
+    let cluster =
+        Cluster::start(&ClusterSpec::small().nodes(1).line(line).line("MessageTimeout=60"));
     let old = alice(&cluster).release(Release::V22_05);
     let both = "seq 2 | xargs -P 2 -I @ scontrol show partition";
     eventually("a request exceeds the limit", || {
@@ -96,7 +97,7 @@ fn a_flood_queues_behind_itself_and_leaves_slots_to_users_administrators_and_nod
     if against_slurm() {
         return skip("tests FLURM's admission");
     }
-    let shape = Shape::replicated().nodes(1).line("MessageTimeout=100");
+    let shape = ClusterSpec::replicated().nodes(1).line("MessageTimeout=100");
     let cluster = Cluster::prepared(&shape, |dir| {
         let conf = fs::read_to_string(dir.join("flurm.conf")).unwrap();
         fs::write(dir.join("flurm.conf"), conf + "HoldTime=90s\nMetrics=yes\n").unwrap();
@@ -131,7 +132,7 @@ fn a_burst_of_one_user_is_served_in_full() {
     if !flurm_tests::selection::full_matrix() {
         return skip("starts 400 clients; runs with FLURM_MATRIX=full");
     }
-    each_release(&Shape::small().line("MessageTimeout=60"), |_, alice| {
+    each_release(&ClusterSpec::small().line("MessageTimeout=60"), |_, alice| {
         finish_submissions(start_submissions(alice, 200), 200);
         let steps = "for _ in $(seq 200); do srun -Q --overlap -n1 echo ran & done; wait";
         let printed = alice.run("salloc", &["-Q", "-n1", "sh", "-c", steps]).ok();

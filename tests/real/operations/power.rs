@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, skip};
 
 use crate::execution::programs::prepared;
 use crate::{alice, each_release_on, ended, first_text, reaches};
@@ -16,7 +16,7 @@ const LOG_CALL: &str = "echo $(basename $0) $* >> WORK/told";
 
 /// A cluster whose nodes reboot and power down only on request.
 fn cluster(nodes: u16) -> Cluster {
-    let shape = Shape::replicated().nodes(nodes).line("RebootProgram=FOLDER/reboot");
+    let shape = ClusterSpec::replicated().nodes(nodes).line("RebootProgram=FOLDER/reboot");
     let shape = shape.line("SuspendProgram=FOLDER/suspend").line("ResumeProgram=FOLDER/resume");
     let shape =
         shape.line("SuspendTime=10000").line("SuspendTimeout=600").line("ResumeTimeout=600");
@@ -97,7 +97,7 @@ fn a_node_restarts_once_its_job_has_ended_and_serves_again() {
 
 #[test]
 fn reboot_option_reboots_nodes_before_the_job() {
-    let shape = Shape::small().nodes(2).line("RebootProgram=FOLDER/reboot");
+    let shape = ClusterSpec::small().nodes(2).line("RebootProgram=FOLDER/reboot");
     let cluster = prepared(&shape.line("ResumeTimeout=600"), &[("reboot", LOG_CALL)]);
     each_release_on(cluster, |cluster, client| {
         let rejection = client.try_sbatch(&["--reboot"], "exit 0").refused();
@@ -208,7 +208,7 @@ fn a_node_that_is_not_powered_up_in_time_is_down_and_its_job_waits_again() {
 
 #[test]
 fn idle_nodes_are_powered_down_but_for_those_that_are_spared() {
-    let shape = Shape::small().nodes(3).line("SuspendProgram=FOLDER/suspend");
+    let shape = ClusterSpec::small().nodes(3).line("SuspendProgram=FOLDER/suspend");
     let shape = shape.line("ResumeProgram=FOLDER/resume").line("SuspendExcNodes=n2");
     let shape = shape.line("SuspendTime=600").line("SuspendTimeout=600").line("ResumeTimeout=600");
     let cluster = prepared(&shape, &[("suspend", LOG_CALL), ("resume", LOG_CALL)]);
@@ -267,7 +267,7 @@ fn a_new_leader_restarts_and_wakes_nodes_as_the_old_one_would_have() {
 fn health_check_drains_a_node() {
     let body = "date >> WORK/checked.$SLURMD_NODENAME; [ ! -e WORK/sick.$SLURMD_NODENAME ] || \
         SLURM_CONF=FOLDER/slurm.conf scontrol update NodeName=$SLURMD_NODENAME State=DRAIN Reason=sick";
-    let shape = Shape::small().line("HealthCheckProgram=FOLDER/check");
+    let shape = ClusterSpec::small().line("HealthCheckProgram=FOLDER/check");
     let shape = shape.line("HealthCheckInterval=2").line("HealthCheckNodeState=IDLE,CYCLE");
     let cluster = prepared(&shape, &[("check", body)]);
     let client = alice(&cluster);

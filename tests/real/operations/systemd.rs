@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use flurm_tests::cluster::binary;
 use flurm_tests::conf::against_slurm;
 use flurm_tests::process::Daemon;
-use flurm_tests::{Accounting, Cluster, Shape, eventually, skip};
+use flurm_tests::{Accounting, Cluster, ClusterSpec, eventually, skip};
 
 use crate::{UNTIL_FINISHED, alice, ended, finish, first_text};
 
@@ -119,7 +119,7 @@ fn a_controller_without_a_quorum_is_ready_and_pings_unless_it_is_frozen() {
     if against_slurm() {
         return skip("slurmctld has no watchdog");
     }
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     ["c1", "c2", "c3"].into_iter().for_each(|name| cluster.kill(name));
     let c1 = Service::start(&cluster, "c1", &["--systemd"]);
     c1.until(Some("READY=1"));
@@ -147,7 +147,7 @@ fn a_slow_start_extends_the_timeout_and_a_failed_one_is_never_ready() {
     if against_slurm() {
         return skip("slurmctld does not extend the timeout");
     }
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     cluster.stop("c1");
     // Reading a FIFO blocks the start until the test opens its other end.
     let (slow, draft) = (cluster.folder.join("flurm.conf"), cluster.folder.join("draft"));
@@ -178,7 +178,7 @@ fn services_are_ready_again_after_a_reload_and_jobs_inherit_nothing() {
     if against_slurm() {
         return skip("needs hot reloads");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1).accounting(Accounting::Sqlite));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1).accounting(Accounting::Sqlite));
     let services = ["dbd", "c1", "n1"].map(|name| {
         cluster.stop(name);
         let service = Service::start(&cluster, name, &["--systemd"]);
@@ -210,7 +210,7 @@ fn daemons_take_the_options_of_older_units_and_reopen_rotated_logs() {
     if against_slurm() {
         return skip("starts FLURM's daemons");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     let dir = cluster.folder.join("rotated");
     fs::create_dir(&dir).unwrap();
     for (name, own) in [("c1", "-R"), ("n1", "-M")] {

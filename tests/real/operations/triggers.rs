@@ -4,13 +4,13 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, skip};
 
 use crate::{UNTIL_FINISHED, alice, each_release_on, ended, finish};
 
 /// A cluster with a trigger program that logs its user and arguments.
 fn cluster() -> Cluster {
-    let shape = Shape::replicated().line("SlurmctldParameters=allow_user_triggers");
+    let shape = ClusterSpec::replicated().line("SlurmctldParameters=allow_user_triggers");
     Cluster::prepared(&shape, |dir| {
         let reported = dir.join("work/told");
         fs::write(&reported, "").unwrap();

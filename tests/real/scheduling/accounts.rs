@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Release, Shape, eventually, releases, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, eventually, releases, skip};
 
 use crate::{ALICE, BOB, ended, reaches};
 
@@ -25,8 +25,8 @@ Parent - 'biology'
 User - 'daemon':Fairshare=parent
 ";
 
-fn accounted() -> Shape {
-    Shape::small()
+fn accounted() -> ClusterSpec {
+    ClusterSpec::small()
         .line("PriorityType=priority/multifactor")
         .line("PriorityWeightFairshare=1000")
         .line("PriorityWeightQOS=500")
@@ -34,13 +34,17 @@ fn accounted() -> Shape {
 }
 
 /// Runs a test with this associations.conf and each selected client release.
-pub(crate) fn each_release(shape: &Shape, associations: &str, test: impl Fn(&Cluster, Release)) {
+pub(crate) fn each_release(
+    shape: &ClusterSpec,
+    associations: &str,
+    test: impl Fn(&Cluster, Release),
+) {
     with_releases(&releases(&Release::ALL), shape, associations, test);
 }
 
 fn with_releases(
     releases: &[Release],
-    shape: &Shape,
+    shape: &ClusterSpec,
     associations: &str,
     test: impl Fn(&Cluster, Release),
 ) {
@@ -185,7 +189,7 @@ User - 'backup'
 
 #[test]
 fn limits_keep_jobs_pending_with_their_reason() {
-    let shape = Shape::small().cpus(8).line("AccountingStorageEnforce=limits,qos");
+    let shape = ClusterSpec::small().cpus(8).line("AccountingStorageEnforce=limits,qos");
     each_release(&shape, LIMITED, |cluster, release| {
         let (alice, bob) = (of(cluster, ALICE, release), of(cluster, BOB, release));
         let minutes = ["-t", "5"];
@@ -250,7 +254,7 @@ User - 'daemon'
 
 #[test]
 fn gpus_count_for_limits_shares_and_priorities() {
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .line("AccountingStorageEnforce=limits,qos")
         .line("GresTypes=gpu")
         .node_words("Gres=gpu:4")
@@ -325,7 +329,7 @@ fn assoc_mgr(client: &Client, options: &[&str]) -> String {
 
 #[test]
 fn scontrol_shows_limits_and_usage() {
-    let shape = Shape::small().cpus(8).line("AccountingStorageEnforce=limits,qos");
+    let shape = ClusterSpec::small().cpus(8).line("AccountingStorageEnforce=limits,qos");
     each_release(&shape, LIMITED, |cluster, release| {
         let alice = of(cluster, ALICE, release);
         let submitted = Instant::now();
@@ -366,7 +370,7 @@ fn root_cancels(cluster: &Cluster, release: Release, ids: &[u32]) {
 
 #[test]
 fn job_update_is_validated_against_associations() {
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .line("AccountingStorageEnforce=associations,limits,qos")
         .line("PartitionName=side Nodes=n1");
     let associations = format!(
@@ -443,7 +447,7 @@ User - 'daemon':DefaultAccount='chem':Fairshare=1:MaxJobsAccrue=3:QOS='-high,-no
 
 #[test]
 fn a_dump_is_enforced_and_its_absence_refuses_jobs() {
-    let shape = Shape::small().line("AccountingStorageEnforce=limits,qos");
+    let shape = ClusterSpec::small().line("AccountingStorageEnforce=limits,qos");
     with_releases(&[Release::ALL[0]], &shape, DUMPED, |cluster, release| {
         let (alice, bob) = (of(cluster, ALICE, release), of(cluster, BOB, release));
         for (client, qos) in [(&alice, "--qos=high"), (&bob, "--qos=high"), (&bob, "--qos=normal")]

@@ -1,7 +1,7 @@
 //! Backfill: smaller jobs fill gaps without delaying the highest-priority job.
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, skip};
 
 use crate::execution::programs::prepared;
 use crate::{BOB, UNTIL_FINISHED, alice, each_release, ended, finish, reaches, unix_time};
@@ -41,14 +41,15 @@ pub(super) fn pending(client: &Client, options: &str, reason: &str) -> u32 {
 }
 
 /// Two nodes with these `SchedulerParameters`, and intervals that keep Slurm's daemons quick.
-pub(super) fn with_parameters(options: &str) -> Shape {
+pub(super) fn with_parameters(options: &str) -> ClusterSpec {
     let quick = "batch_sched_delay=0,sched_interval=1,bf_interval=1";
-    Shape::small().line(format!("SchedulerParameters={quick},{options}").trim_end_matches(','))
+    ClusterSpec::small()
+        .line(format!("SchedulerParameters={quick},{options}").trim_end_matches(','))
 }
 
 #[test]
 fn short_jobs_fill_the_gap_before_the_job_that_comes_first() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let long = client.sbatch(&["-w", "n1", "--exclusive", "-t", "10"], "sleep 300");
         reaches(client, long, "RUNNING");
         let first = client.sbatch(&["-N2", "--exclusive", "-t", "5"], "exit 0");
@@ -76,7 +77,7 @@ fn short_jobs_fill_the_gap_before_the_job_that_comes_first() {
 
 #[test]
 fn sched_builtin_does_not_backfill() {
-    let mut shape = Shape::small();
+    let mut shape = ClusterSpec::small();
     shape.lines.push("SchedulerType=sched/builtin".into());
     each_release(&shape, |cluster, client| {
         let long = client.sbatch(&["-w", "n1", "--exclusive", "-t", "10"], "sleep 300");
@@ -95,7 +96,7 @@ fn sched_builtin_does_not_backfill() {
 
 #[test]
 fn time_min_job_is_shortened_to_fit() {
-    let mut shape = Shape::small();
+    let mut shape = ClusterSpec::small();
     shape.lines.push("SchedulerParameters=bf_interval=1,bf_resolution=1".into());
     each_release(&shape, |cluster, client| {
         let long = client.sbatch(&["-w", "n1", "--exclusive", "-t", "30"], "sleep 300");
@@ -125,7 +126,7 @@ fn time_min_job_is_shortened_to_fit() {
 
 #[test]
 fn backfill_tries_only_so_many_jobs_of_one_user() {
-    let shape = Shape::small().line("SchedulerParameters=bf_max_job_user=1,bf_interval=1");
+    let shape = ClusterSpec::small().line("SchedulerParameters=bf_max_job_user=1,bf_interval=1");
     let cluster = Cluster::start(&shape);
     let (client, other) = (alice(&cluster), cluster.client().user(BOB));
     let long = client.sbatch(&["-w", "n1", "--exclusive", "-t", "10"], UNTIL_FINISHED);
@@ -143,7 +144,7 @@ fn backfill_tries_only_so_many_jobs_of_one_user() {
 
 /// Starts a cluster whose epilog on n1 lasts until the file `go` exists, and a job that is then
 /// completing there.
-fn completing(shape: Shape) -> (Cluster, Client) {
+fn completing(shape: ClusterSpec) -> (Cluster, Client) {
     let epilog = "while [ $SLURMD_NODENAME = n1 -a ! -e WORK/go ]; do sleep 0.1; done";
     let cluster = prepared(&shape.line("Epilog=FOLDER/epilog"), &[("epilog", epilog)]);
     let client = alice(&cluster);
@@ -151,8 +152,8 @@ fn completing(shape: Shape) -> (Cluster, Client) {
     (cluster, client)
 }
 
-fn with_complete_wait(seconds: u32) -> Shape {
-    let shape = Shape::small().line(format!("CompleteWait={seconds}"));
+fn with_complete_wait(seconds: u32) -> ClusterSpec {
+    let shape = ClusterSpec::small().line(format!("CompleteWait={seconds}"));
     shape.partition("PartitionName=one Nodes=n1").partition("PartitionName=two Nodes=n2")
 }
 

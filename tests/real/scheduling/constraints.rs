@@ -1,6 +1,6 @@
 //! Node selection: features, node lists, partition lists and exclusive allocation.
 
-use flurm_tests::{Client, Cluster, Shape};
+use flurm_tests::{Client, Cluster, ClusterSpec};
 
 use crate::{BOB, each_release, ended, reaches};
 
@@ -31,7 +31,7 @@ const UNAVAILABLE: &str = "Requested node configuration is not available";
 
 #[test]
 fn a_constraint_chooses_the_nodes() {
-    each_release(&Shape::small().nodes(4), |cluster, client| {
+    each_release(&ClusterSpec::small().nodes(4), |cluster, client| {
         featured(cluster);
         for (options, nodes) in [
             (&["-C", "z"][..], "n4"),
@@ -64,7 +64,7 @@ fn a_constraint_chooses_the_nodes() {
 
 #[test]
 fn invalid_constraint_is_refused() {
-    each_release(&Shape::small().nodes(4), |cluster, client| {
+    each_release(&ClusterSpec::small().nodes(4), |cluster, client| {
         featured(cluster);
         for odd in
             ["nope", "a&nope", "a&&b", "[a", "(a", "a)", "[a&b]", "[a*1|b]", "a*0", "[a]&[b]"]
@@ -83,7 +83,7 @@ fn invalid_constraint_is_refused() {
 
 #[test]
 fn preferred_features_are_used_if_available() {
-    each_release(&Shape::small().nodes(4), |cluster, client| {
+    each_release(&ClusterSpec::small().nodes(4), |cluster, client| {
         featured(cluster);
         assert_eq!(runs_on(client, &["--prefer=z"]), "n4");
         let busy = client.sbatch(&["-w", "n4", "--exclusive"], "sleep 300");
@@ -97,7 +97,7 @@ fn preferred_features_are_used_if_available() {
 
 #[test]
 fn nodelist_and_exclude_are_honoured() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         assert_eq!(runs_on(client, &["-w", "n2"]), "n2");
         assert_eq!(runs_on(client, &["-x", "n1"]), "n2");
         assert_eq!(runs_on(client, &["-N2", "-w", "n2"]), "n[1-2]");
@@ -110,7 +110,7 @@ fn nodelist_and_exclude_are_honoured() {
 
 #[test]
 fn job_starts_in_the_first_partition_that_fits() {
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .partition("PartitionName=one Nodes=n1")
         .partition("PartitionName=two Nodes=n2");
     each_release(&shape, |cluster, client| {
@@ -131,7 +131,7 @@ fn job_starts_in_the_first_partition_that_fits() {
 
 #[test]
 fn an_exclusive_job_has_its_node_to_itself() {
-    each_release(&Shape::small().nodes(1), |cluster, client| {
+    each_release(&ClusterSpec::small().nodes(1), |cluster, client| {
         let alone = client.sbatch(&["-n1", "--exclusive"], "sleep 300");
         let record = reaches(client, alone, "RUNNING");
         assert_eq!((record.get("NumCPUs"), record.get("OverSubscribe")), ("4", "NO"));
@@ -146,7 +146,7 @@ fn an_exclusive_job_has_its_node_to_itself() {
 
 #[test]
 fn exclusive_user_keeps_other_users_off() {
-    each_release(&Shape::small().nodes(1), |cluster, client| {
+    each_release(&ClusterSpec::small().nodes(1), |cluster, client| {
         let bob = cluster.client().release(client.of_release()).user(BOB);
         let apart = client.sbatch(&["-n1", "--exclusive=user"], "sleep 300");
         let record = reaches(client, apart, "RUNNING");

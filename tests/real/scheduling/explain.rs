@@ -4,7 +4,7 @@ use std::fs;
 
 use flurm_tests::cluster::binary;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, skip};
 
 use crate::{ALICE, UNTIL_FINISHED, alice, each_release_on, finish, reaches};
 
@@ -32,7 +32,7 @@ fn explain_shows_reasons_start_estimate_and_suggestions() {
     if against_slurm() {
         return skip("Slurm has no such feature");
     }
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let (long, first) = both_nodes(&cluster, &client);
     let late = client.sbatch(&["-N1", "--exclusive", "-t", "60", "-H"], "exit 0");
@@ -78,7 +78,7 @@ fn explain_authenticates_through_sack() {
     if against_slurm() {
         return skip("Slurm has no such feature");
     }
-    let cluster = Cluster::start(&Shape::small().auth_slurm());
+    let cluster = Cluster::start(&ClusterSpec::small().auth_slurm());
     let socket = cluster.sack_folder().join("sack.socket");
     let client = alice(&cluster).with("SLURM_SACK_SOCKET", &socket.display().to_string());
     let job = client.release(flurm_tests::Release::V24_11).sbatch(&["-H"], "exit 0");
@@ -92,7 +92,7 @@ fn explain_in_queue_extends_squeue_reasons() {
     if against_slurm() {
         return skip("Slurm has no such feature");
     }
-    let cluster = Cluster::prepared(&Shape::small(), |dir| {
+    let cluster = Cluster::prepared(&ClusterSpec::small(), |dir| {
         fs::write(dir.join("flurm.conf"), "ExplainInQueue=yes\n").expect("write flurm.conf");
     });
     each_release_on(cluster, |cluster, client| {
@@ -112,7 +112,7 @@ fn whatif_replays_history_with_another_configuration() {
     if against_slurm() {
         return skip("Slurm has no such feature");
     }
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);
     let whole = ["--exclusive", "-t", "5"];
     let body = format!("{UNTIL_FINISHED}; sleep 1");

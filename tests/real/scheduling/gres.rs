@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, skip};
 
 use crate::{alice, each_release_on, ended, first_text, reaches};
 
@@ -17,9 +17,9 @@ const SHOW: &str = "env | grep -E '^(CUDA_VISIBLE_DEVICES|GPU_DEVICE_ORDINAL|ROC
                     SLURM_GPUS_PER_TASK)=' | sort";
 
 /// Two nodes, each with four GPUs of two types and a count-only GRES.
-pub(crate) fn with_devices() -> Shape {
+pub(crate) fn with_devices() -> ClusterSpec {
     let gres = "Gres=gpu:tesla:2,gpu:kepler:2,craynet:3";
-    Shape::small().line("GresTypes=gpu,craynet").node_words(gres)
+    ClusterSpec::small().line("GresTypes=gpu,craynet").node_words(gres)
 }
 
 pub(crate) fn prepare(dir: &Path) {
@@ -239,7 +239,7 @@ fn devices_stay_with_their_job_through_failover() {
 /// Nodes with two sockets, each with two cores and two GPUs. `more` and `types` add other GRES.
 fn with_sockets(more: &str, types: &str) -> Cluster {
     let words = format!("Sockets=2 CoresPerSocket=2 ThreadsPerCore=1 Gres=gpu:4{more}");
-    let shape = Shape::small().line(format!("GresTypes=gpu{types}")).node_words(&words);
+    let shape = ClusterSpec::small().line(format!("GresTypes=gpu{types}")).node_words(&words);
     Cluster::prepared(&shape, |dir| {
         prepare(dir);
         let devices = dir.join("devices");
@@ -392,7 +392,7 @@ fn gpu_variables(cluster: &Cluster, name: &str) -> Vec<String> {
 
 #[test]
 fn prolog_and_epilog_gpu_variables_match_slurm() {
-    let found = [Shape::small(), Shape::small().real()].map(|shape| {
+    let found = [ClusterSpec::small(), ClusterSpec::small().real()].map(|shape| {
         let shape = shape.line("GresTypes=gpu,craynet");
         let shape = shape.node_words("Gres=gpu:tesla:2,gpu:kepler:2,craynet:3");
         let shape = shape.line("Prolog=FOLDER/site").line("Epilog=FOLDER/site");
@@ -434,7 +434,8 @@ fn steps_show_what_they_asked_for_and_memory_goes_with_every_device() {
 
 #[test]
 fn jobs_and_steps_do_not_use_up_a_no_consume_resource() {
-    let shape = Shape::small().line("GresTypes=disk").node_words("Gres=disk:ssd:no_consume:2");
+    let shape =
+        ClusterSpec::small().line("GresTypes=disk").node_words("Gres=disk:ssd:no_consume:2");
     let cluster = Cluster::start(&shape);
     let client = alice(&cluster);
     let options = ["-wn1", "--gres=disk:2", "--mem=10"];

@@ -3,12 +3,12 @@
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Shape, eventually, skip};
+use flurm_tests::{Client, ClusterSpec, eventually, skip};
 
 use crate::{alice, each_release, ended, reaches};
 
-fn licensed() -> Shape {
-    Shape::small().line("Licenses=sim:3,cad")
+fn licensed() -> ClusterSpec {
+    ClusterSpec::small().line("Licenses=sim:3,cad")
 }
 
 /// Used and total count of each license, such as `sim 1/3`.

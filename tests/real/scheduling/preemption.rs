@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Record, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Record, eventually, skip};
 
 use crate::jobs::suspend::{grows, stops_growing};
 use crate::{
@@ -13,8 +13,8 @@ use crate::{
 };
 
 /// One node with four CPUs. `urgent` preempts `main`; `safe` has the tier of `main` but is exempt.
-fn shape(mode: &str) -> Shape {
-    Shape::small()
+fn shape(mode: &str) -> ClusterSpec {
+    ClusterSpec::small()
         .nodes(1)
         .line("PreemptType=preempt/partition_prio")
         .line(format!("PreemptMode={mode}"))
@@ -155,8 +155,8 @@ fn exempt_time_delays_preemption() {
 const TICKS: &str = "while [ ! -e go ]; do echo x >> ticks; sleep 0.1; done";
 
 /// Preemption by suspension, for which Slurm requires `OverSubscribe=FORCE:1` on the partitions.
-fn suspending() -> Shape {
-    Shape::small()
+fn suspending() -> ClusterSpec {
+    ClusterSpec::small()
         .nodes(1)
         .line("PreemptType=preempt/partition_prio")
         .line("PreemptMode=SUSPEND,GANG")
@@ -262,7 +262,7 @@ fn qos_preempts() {
                QOS - modest:Preempt=safe:PreemptMode=priority,cancel\n\
                Cluster - 'try':Fairshare=1:QOS='normal,urgent,safe,modest'\n\
                Parent - 'root'\nUser - 'backup':DefaultAccount='root':Fairshare=1\n";
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .nodes(1)
         .line("AccountingStorageEnforce=associations,qos")
         .line("PreemptType=preempt/qos")

@@ -3,13 +3,13 @@
 use std::time::Instant;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Shape, eventually, skip};
+use flurm_tests::{Client, ClusterSpec, eventually, skip};
 
 use crate::{each_release, ended, reaches};
 
 /// Two nodes with four CPUs and 4,000 MB each; `DefMemPerCPU` is 100 MB.
-fn multifactor() -> Shape {
-    Shape::small()
+fn multifactor() -> ClusterSpec {
+    ClusterSpec::small()
         .line("PriorityType=priority/multifactor")
         .line("PriorityWeightJobSize=1000")
         .line("PriorityWeightPartition=2000")
@@ -126,7 +126,7 @@ fn age_raises_priority() {
     if against_slurm() {
         return skip("Slurm needs slurmdbd for the age factor");
     }
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .line("PriorityType=priority/multifactor")
         .line("PriorityWeightAge=100000")
         .line("PriorityMaxAge=0-01");
@@ -152,7 +152,7 @@ fn age_raises_priority() {
 
 #[test]
 fn without_factors_there_is_nothing_to_show() {
-    let shape = Shape::small().line("PriorityType=priority/basic");
+    let shape = ClusterSpec::small().line("PriorityType=priority/basic");
     each_release(&shape, |cluster, client| {
         let refused = client.run("sprio", &[]).refused();
         assert!(refused.contains("priority/basic"), "{refused}");

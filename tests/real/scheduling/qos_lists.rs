@@ -1,12 +1,12 @@
 //! Lists of QOS and partitions, the priorities that jobs keep, and the reset of usage.
 
-use flurm_tests::{Accounting, Client, Cluster, Shape, eventually};
+use flurm_tests::{Accounting, Client, Cluster, ClusterSpec, eventually};
 
 use crate::{ALICE, reaches};
 
 /// Alice may run one job under `high` and one under `mid`.
 fn start(line: &str) -> (Cluster, Client) {
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .accounting(Accounting::Embedded)
         .line("AccountingStorageEnforce=limits,qos")
         .line("PriorityWeightQOS=1000")

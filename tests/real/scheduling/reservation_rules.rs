@@ -2,7 +2,7 @@
 
 use flurm_tests::client::Ran;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Record, Release, Shape, eventually, releases, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Record, Release, eventually, releases, skip};
 
 use crate::{ALICE, BOB, each_release, ended, reaches, with_releases};
 
@@ -37,7 +37,7 @@ fn a_reservation_recurs_in_one_way_and_overlaps_in_any_occurrence() {
     if against_slurm() {
         return skip("Slurm 22.05 accepts some of these");
     }
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let root = root_of(cluster, client);
         refused(create(&root, "r", "Users=root Nodes=n1 Flags=TIME_FLOAT,DAILY"), "not supported");
         // 2040-01-07 is a Saturday, so the first occurrence of one meets none of the other.
@@ -58,7 +58,7 @@ fn a_reservation_recurs_in_one_way_and_overlaps_in_any_occurrence() {
 
 #[test]
 fn nodes_of_an_overlap_reservation_are_selected_last() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let root = root_of(cluster, client);
         create(&root, "open", "Users=root Nodes=n1 Flags=OVERLAP").ok();
         create(&root, "r", "Users=root NodeCnt=1").ok();
@@ -77,7 +77,7 @@ fn nodes_of_an_overlap_reservation_are_selected_last() {
 
 #[test]
 fn feature_counts_and_alternatives_select_and_replace_nodes() {
-    let cluster = Cluster::start(&Shape::small().nodes(5));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(5));
     let root = cluster.client();
     for (nodes, feature) in [("n[1-2]", "a"), ("n[3-5]", "b")] {
         let features = format!("AvailableFeatures={feature} ActiveFeatures={feature}");
@@ -98,7 +98,7 @@ fn feature_counts_and_alternatives_select_and_replace_nodes() {
 
 #[test]
 fn a_completing_job_holds_neither_its_reservation_nor_its_nodes() {
-    each_release(&Shape::small().nodes(1).line("KillWait=5"), |cluster, client| {
+    each_release(&ClusterSpec::small().nodes(1).line("KillWait=5"), |cluster, client| {
         let root = root_of(cluster, client);
         create(&root, "r", &format!("Users={ALICE} Nodes=n1")).ok();
         let script = "trap '' TERM; scontrol update JobId=$SLURM_JOB_ID Comment=up; sleep 300";
@@ -120,7 +120,7 @@ fn a_magnetic_reservation_takes_the_jobs_that_fit_in_it() {
     if against_slurm() {
         return skip("Slurm 22.05 also attracts jobs that outlast the reservation");
     }
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let root = root_of(cluster, client);
         let bob = root_of(cluster, client).user(BOB);
         let place = |client: &Client, options: &[&str]| {
@@ -149,8 +149,9 @@ fn a_magnetic_reservation_takes_the_jobs_that_fit_in_it() {
 
 #[test]
 fn allowed_partitions_are_validated_edited_and_enforced() {
-    let shape =
-        Shape::small().partition("PartitionName=a Nodes=ALL").partition("PartitionName=b Nodes=n2");
+    let shape = ClusterSpec::small()
+        .partition("PartitionName=a Nodes=ALL")
+        .partition("PartitionName=b Nodes=n2");
     with_releases(&releases(&[Release::V26_05]), Cluster::start(&shape), |cluster, client| {
         let root = root_of(cluster, client);
         refused(create(&root, "r", "NodeCnt=1 AllowedPartitions=a,-b"), "Invalid partition");
@@ -175,7 +176,7 @@ fn allowed_partitions_are_validated_edited_and_enforced() {
 
 #[test]
 fn a_job_that_does_not_fit_in_its_active_reservation_is_refused() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let root = root_of(cluster, client);
         create(&root, "r", &format!("Users={ALICE} Nodes=n1")).ok();
         for option in ["-N2", "-wn2"] {
@@ -191,7 +192,7 @@ fn a_job_that_does_not_fit_in_its_active_reservation_is_refused() {
 
 #[test]
 fn root_may_use_any_reservation() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let root = root_of(cluster, client);
         create(&root, "r", &format!("Users={ALICE} Nodes=n2")).ok();
         let options = ["--reservation=r", "-t5"];
@@ -205,7 +206,7 @@ fn the_accounts_of_a_reservation_cover_their_subaccounts() {
     if against_slurm() {
         return skip("Slurm needs slurmdbd for associations");
     }
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .accounting(flurm_tests::Accounting::Embedded)
         .line("AccountingStorageEnforce=associations");
     let cluster = Cluster::start(&shape);

@@ -4,7 +4,7 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Record, Release, Shape, eventually, releases, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Record, Release, eventually, releases, skip};
 
 use crate::{ALICE, BOB, alice, each_release, ended, reaches, unix_time, with_releases};
 
@@ -39,7 +39,7 @@ fn wait_reason(client: &Client, id: u32, reason: &str) {
 
 #[test]
 fn only_allowed_users_run_on_reserved_nodes() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let (root, bob) = others(cluster, client);
         let for_alice = format!("Users={ALICE}");
         let words = ["ReservationName=r", "StartTime=now", "Duration=60", &for_alice, "Nodes=n1"];
@@ -80,7 +80,7 @@ fn only_allowed_users_run_on_reserved_nodes() {
 
 #[test]
 fn a_job_names_several_reservations_and_runs_in_one() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let (root, _) = others(cluster, client);
         let users = format!("Users={ALICE}");
         for (name, nodes) in [("r", "Nodes=n1"), ("s", "Nodes=n2")] {
@@ -111,7 +111,7 @@ fn a_job_names_several_reservations_and_runs_in_one() {
 
 #[test]
 fn no_job_is_started_that_would_run_into_a_reservation() {
-    each_release(&Shape::small().nodes(1), |cluster, client| {
+    each_release(&ClusterSpec::small().nodes(1), |cluster, client| {
         let (root, _) = others(cluster, client);
         let words = ["ReservationName=later", "StartTime=now+20minutes", "Duration=60"];
         create(&root, &[&words[..], &["Users=root", "Nodes=ALL", "Flags=MAINT"]].concat()).ok();
@@ -136,7 +136,7 @@ fn no_job_is_started_that_would_run_into_a_reservation() {
 
 #[test]
 fn invalid_reservations_are_refused() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let (root, _) = others(cluster, client);
         let times = ["StartTime=now", "Duration=10"];
         let refused = |by: &Client, words: &[&str], wanted: &str| {
@@ -174,7 +174,7 @@ fn a_reservation_is_kept_through_failover_and_ends_in_time() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::small().controllers(3));
+    let cluster = Cluster::start(&ClusterSpec::small().controllers(3));
     let (client, root) = (alice(&cluster), cluster.client());
     let words = ["ReservationName=r", "StartTime=now", "Duration=60", "Users=root", "Nodes=n1"];
     create(&root, &words).ok();
@@ -196,7 +196,7 @@ fn a_reservation_is_kept_through_failover_and_ends_in_time() {
 
 #[test]
 fn jobs_run_until_their_reservation_ends_whatever_their_limit() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let (root, _) = others(cluster, client);
         let user = format!("Users={ALICE}");
         let words = ["ReservationName=r", "StartTime=now", "Duration=60", &user, "Nodes=n1"];
@@ -214,7 +214,7 @@ fn jobs_run_until_their_reservation_ends_whatever_their_limit() {
 
 #[test]
 fn a_job_may_outlast_its_reservation_where_the_site_lets_it() {
-    let shape = Shape::small().line("ResvOverRun=UNLIMITED");
+    let shape = ClusterSpec::small().line("ResvOverRun=UNLIMITED");
     each_release(&shape, |cluster, client| {
         let (root, _) = others(cluster, client);
         let user = format!("Users={ALICE}");
@@ -233,7 +233,7 @@ fn a_job_may_outlast_its_reservation_where_the_site_lets_it() {
 
 #[test]
 fn max_start_delay_lets_other_jobs_use_reserved_nodes() {
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .nodes(1)
         .line("PreemptType=preempt/partition_prio")
         .line("PreemptMode=REQUEUE");
@@ -259,7 +259,7 @@ fn max_start_delay_lets_other_jobs_use_reserved_nodes() {
 
 #[test]
 fn flags_of_reservations_have_their_effect() {
-    each_release(&Shape::small(), |cluster, client| {
+    each_release(&ClusterSpec::small(), |cluster, client| {
         let (root, _) = others(cluster, client);
         let user = format!("Users={ALICE}");
         let words = ["ReservationName=m", "StartTime=now", "Duration=10", &user, "Nodes=n1"];
@@ -285,7 +285,7 @@ fn flags_of_reservations_have_their_effect() {
 
 #[test]
 fn reservations_support_licenses_time_float_and_purge_comp() {
-    let shape = Shape::small().nodes(3).line("Licenses=app:2");
+    let shape = ClusterSpec::small().nodes(3).line("Licenses=app:2");
     each_release(&shape, |cluster, client| {
         let (root, bob) = others(cluster, client);
         let user = format!("Users={ALICE}");
@@ -328,7 +328,8 @@ fn reservations_support_licenses_time_float_and_purge_comp() {
 
 #[test]
 fn user_resv_delete_lets_only_its_users_delete_a_reservation() {
-    let cluster = Cluster::start(&Shape::small().line("SlurmctldParameters=user_resv_delete"));
+    let cluster =
+        Cluster::start(&ClusterSpec::small().line("SlurmctldParameters=user_resv_delete"));
     let words = ["ReservationName=r", "StartTime=now", "Duration=60", "Users=daemon", "NodeCnt=1"];
     create(&cluster.client(), &words).ok();
     crate::alice(&cluster).run("scontrol", &["delete", "ReservationName=r"]).refused();
@@ -337,7 +338,7 @@ fn user_resv_delete_lets_only_its_users_delete_a_reservation() {
 
 #[test]
 fn nodes_of_reservations_are_replaced() {
-    each_release(&Shape::small().nodes(3), |cluster, client| {
+    each_release(&ClusterSpec::small().nodes(3), |cluster, client| {
         let (root, _) = others(cluster, client);
         let words = ["ReservationName=r", "StartTime=now", "Duration=60", "Groups=daemon"];
         // 22.05 has no `USER_DELETE`.
@@ -373,7 +374,7 @@ fn nodes_of_reservations_are_replaced() {
 
 #[test]
 fn cores_of_a_node_are_reserved() {
-    each_release(&Shape::small().nodes(1), |cluster, client| {
+    each_release(&ClusterSpec::small().nodes(1), |cluster, client| {
         let (root, bob) = others(cluster, client);
         let user = format!("Users={ALICE}");
         let words = ["ReservationName=r", "StartTime=now", "Duration=60", &user, "Nodes=n1"];
@@ -410,7 +411,7 @@ fn cores_of_a_node_are_reserved() {
 fn core_counts_apply_per_node() {
     // Later clients send only the total number of cores.
     let releases = releases(&[Release::V22_05]);
-    with_releases(&releases, Cluster::start(&Shape::small()), |cluster, client| {
+    with_releases(&releases, Cluster::start(&ClusterSpec::small()), |cluster, client| {
         let (root, _) = others(cluster, client);
         let words = ["ReservationName=r", "StartTime=now", "Duration=60", "Users=root"];
         let create = |cores: &str| create(&root, &[&words[..], &["Nodes=n[1-2]", cores]].concat());
@@ -440,7 +441,7 @@ fn devices_of_a_node_are_reserved() {
     if against_slurm() {
         return skip("Slurm 22.05 cannot reserve GRES");
     }
-    let shape = Shape::small().nodes(1).line("GresTypes=gpu").node_words("Gres=gpu:3");
+    let shape = ClusterSpec::small().nodes(1).line("GresTypes=gpu").node_words("Gres=gpu:3");
     let releases = releases(&[Release::V24_11, Release::V26_05]);
     with_releases(&releases, Cluster::start(&shape), |cluster, client| {
         let (root, bob) = others(cluster, client);
@@ -473,7 +474,7 @@ fn reservation_prolog_and_epilog_run() {
     }
     std::fs::set_permissions(&directory, Permissions::from_mode(0o777)).unwrap();
     let programs = directory.display();
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .line(format!("ResvProlog={programs}/begins"))
         .line(format!("ResvEpilog={programs}/ends"));
     let cluster = Cluster::start(&shape);

@@ -1,7 +1,7 @@
 //! Oversubscription, gang scheduling, MCS labels and placement policies.
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Shape, eventually};
+use flurm_tests::{Client, ClusterSpec, eventually};
 
 use crate::{BOB, each_release, ended, reaches};
 
@@ -16,7 +16,7 @@ fn cancel(client: &Client, jobs: &[u32]) {
 
 #[test]
 fn oversubscribe_lets_jobs_share_cpus() {
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .nodes(1)
         .partition("PartitionName=force Nodes=n1 OverSubscribe=FORCE:2")
         .partition("PartitionName=may Nodes=n1 OverSubscribe=YES:2");
@@ -56,7 +56,7 @@ fn oversubscribe_lets_jobs_share_cpus() {
 
 #[test]
 fn gang_scheduling_alternates_jobs() {
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .nodes(1)
         .line("PreemptMode=GANG")
         .line("SchedulerTimeSlice=5")
@@ -83,7 +83,7 @@ fn gang_scheduling_alternates_jobs() {
 
 #[test]
 fn mcs_labels_by_user() {
-    let shape = Shape::small().nodes(1).line("MCSPlugin=mcs/user");
+    let shape = ClusterSpec::small().nodes(1).line("MCSPlugin=mcs/user");
     each_release(&shape, |cluster, client| {
         let bob = cluster.client().release(client.of_release()).user(BOB);
         let apart = client.sbatch(&["-n1", "--exclusive=mcs"], "sleep 300");
@@ -104,7 +104,7 @@ fn mcs_labels_by_user() {
 
 #[test]
 fn private_jobs_are_visible_by_mcs_label() {
-    let shape = Shape::small().line("PrivateData=jobs").line("MCSPlugin=mcs/user");
+    let shape = ClusterSpec::small().line("PrivateData=jobs").line("MCSPlugin=mcs/user");
     let shape = shape.line("MCSParameters=ondemand,ondemandselect,privatedata");
     each_release(&shape, |cluster, client| {
         let bob = cluster.client().release(client.of_release()).user(BOB);
@@ -136,7 +136,7 @@ fn mcs_labels_by_account_group_or_label() {
         if plugin == "label" && against_slurm() {
             continue;
         }
-        let shape = Shape::small().nodes(1).line(&format!("MCSPlugin=mcs/{plugin}"));
+        let shape = ClusterSpec::small().nodes(1).line(&format!("MCSPlugin=mcs/{plugin}"));
         let shape = shape.line(&format!("MCSParameters={parameters}"));
         each_release(&shape, |cluster, client| {
             let bob = cluster.client().release(client.of_release()).user(BOB);
@@ -155,7 +155,7 @@ fn mcs_labels_by_account_group_or_label() {
 
 #[test]
 fn batch_features_select_the_batch_host() {
-    let shape = Shape::small().nodes(3).node_words("Features=small,big");
+    let shape = ClusterSpec::small().nodes(3).node_words("Features=small,big");
     each_release(&shape, |cluster, client| {
         let root = cluster.client().release(client.of_release());
         let change = |node: &str, features: &str| {
@@ -181,7 +181,7 @@ fn batch_features_select_the_batch_host() {
 
 #[test]
 fn cr_lln_selects_the_least_loaded_node() {
-    let shape = Shape::small().line("SelectTypeParameters=CR_Core_Memory,CR_LLN");
+    let shape = ClusterSpec::small().line("SelectTypeParameters=CR_Core_Memory,CR_LLN");
     each_release(&shape, |_, client| {
         let start = |tasks: &str| {
             let job = client.sbatch(&["-n", tasks, "--mem=10"], "sleep 300");
@@ -196,7 +196,7 @@ fn cr_lln_selects_the_least_loaded_node() {
 
 #[test]
 fn cr_pack_nodes_fills_nodes_in_order() {
-    let shape = Shape::small().line("SelectTypeParameters=CR_Core_Memory,CR_Pack_Nodes");
+    let shape = ClusterSpec::small().line("SelectTypeParameters=CR_Core_Memory,CR_Pack_Nodes");
     each_release(&shape, |_, client| {
         let line = ["-N2", "--exclusive", "-n5", "sh", "-c", "echo $SLURMD_NODENAME"];
         let output = client.run("srun", &line).ok();
@@ -208,7 +208,7 @@ fn cr_pack_nodes_fills_nodes_in_order() {
 
 #[test]
 fn cr_one_task_per_core_is_applied() {
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .node_words("CoresPerSocket=2 ThreadsPerCore=2")
         .line("SelectTypeParameters=CR_Core_Memory,CR_ONE_TASK_PER_CORE");
     each_release(&shape, |_, client| {

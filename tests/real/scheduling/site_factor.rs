@@ -3,7 +3,7 @@
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Release, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, eventually, skip};
 
 use crate::{UNTIL_FINISHED, alice, ended, finish, reaches};
 
@@ -81,7 +81,8 @@ fn the_site_factor_script_orders_jobs_and_is_replaced_only_by_one_that_works() {
     if against_slurm() {
         return skip("Slurm has no site_factor/lua");
     }
-    let shape = Shape::replicated().nodes(1).line(PLUGIN).line("PrioritySiteFactorParameters=100");
+    let shape =
+        ClusterSpec::replicated().nodes(1).line(PLUGIN).line("PrioritySiteFactorParameters=100");
     let cluster = Cluster::prepared(&shape, |dir| {
         fs::write(dir.join("site_factor.lua"), script(0)).unwrap();
     });

@@ -1,7 +1,7 @@
 //! Later jobs do not postpone the start of a wide job at the head of the queue.
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, skip};
 
 use super::backfill::{pending, running, submit};
 use crate::execution::programs::prepared;
@@ -9,7 +9,7 @@ use crate::{alice, ended, finish, reaches};
 
 /// Starts a cluster whose program `key` runs until the file `go` exists.
 fn with_slow_program(key: &str) -> Cluster {
-    let shape = Shape::small().cpus(1).line(format!("{key}=FOLDER/slow"));
+    let shape = ClusterSpec::small().cpus(1).line(format!("{key}=FOLDER/slow"));
     prepared(&shape, &[("slow", "while [ ! -e WORK/go ]; do sleep 0.1; done")])
 }
 
@@ -43,7 +43,7 @@ fn configuring_job_has_an_expected_end() {
 
 #[test]
 fn time_limits_count_despite_unlimited_overtime() {
-    let cluster = Cluster::start(&Shape::small().cpus(1).line("OverTimeLimit=UNLIMITED"));
+    let cluster = Cluster::start(&ClusterSpec::small().cpus(1).line("OverTimeLimit=UNLIMITED"));
     let client = alice(&cluster);
     wide_job_goes_first(&cluster, &client, running(&client, "-t10"), "-t20");
 }
@@ -53,7 +53,7 @@ fn jobs_without_time_limits_do_not_refill_freed_nodes_at_once() {
     if against_slurm() {
         return skip("Slurm would not backfill the second job before bf_interval");
     }
-    let shape = Shape::small().cpus(1).line("SchedulerParameters=bf_interval=4000000000");
+    let shape = ClusterSpec::small().cpus(1).line("SchedulerParameters=bf_interval=4000000000");
     let cluster = Cluster::start(&shape);
     let client = alice(&cluster);
     let first = running(&client, "-t0");

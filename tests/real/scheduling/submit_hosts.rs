@@ -1,7 +1,7 @@
 //! `AllocNodes`: the hosts from which a partition takes jobs.
 
 use flurm_tests::conf::{against_slurm, hostname};
-use flurm_tests::{Client, Shape};
+use flurm_tests::{Client, ClusterSpec};
 
 use crate::{each_release, ended};
 
@@ -15,7 +15,7 @@ fn assert_denied(client: &Client, program: &str, arguments: &[&str]) {
 fn a_partition_takes_jobs_only_from_its_alloc_nodes() {
     // Slurm 22.05 names a local client by its address, and later releases by its name.
     let here = format!("localhost,127.0.0.1,{}", hostname());
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .partition(format!("PartitionName=here Nodes=ALL AllocNodes={here}"))
         .partition("PartitionName=away Nodes=ALL AllocNodes=127.0.0.[8-9]");
     each_release(&shape, |cluster, client| {

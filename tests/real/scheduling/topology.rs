@@ -1,7 +1,7 @@
 //! Topology-aware placement (`TopologyPlugin=topology/tree` and `topology/block`).
 
 use flurm_tests::conf::{against_slurm, slurm_release};
-use flurm_tests::{Client, Cluster, Release, Shape, eventually, releases, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, eventually, releases, skip};
 
 use crate::{alice, each_release_on, ended, reaches, unix_time};
 
@@ -9,7 +9,7 @@ use crate::{alice, each_release_on, ended, reaches, unix_time};
 const SWITCHES: &str = "SwitchName=top Switches=s[0-1]\nSwitchName=s0 Nodes=n[1-4]\n\
     SwitchName=s1 Nodes=n[5-6]\n";
 
-fn connected(shape: Shape) -> Cluster {
+fn connected(shape: ClusterSpec) -> Cluster {
     let shape = shape.nodes(6).line("TopologyPlugin=topology/tree");
     Cluster::prepared(&shape, |dir| {
         std::fs::write(dir.join("topology.conf"), SWITCHES).unwrap();
@@ -23,7 +23,7 @@ fn nodes_of(client: &Client, options: &[&str]) -> String {
 
 #[test]
 fn jobs_use_as_few_switches_as_possible() {
-    let cluster = connected(Shape::small());
+    let cluster = connected(ClusterSpec::small());
     let client = alice(&cluster);
     assert_eq!(nodes_of(&client, &["-N2"]), "n[5-6]", "the best-fitting switch");
     assert_eq!(nodes_of(&client, &["-N1"]), "n1");
@@ -38,7 +38,7 @@ fn jobs_use_as_few_switches_as_possible() {
 
 #[test]
 fn switches_option_waits_up_to_its_max_time() {
-    let cluster = connected(Shape::small());
+    let cluster = connected(ClusterSpec::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-N5", "--switches=1@0:10"], "true");
     let record = ended(&client, id);
@@ -51,7 +51,7 @@ fn switches_option_waits_up_to_its_max_time() {
 
 #[test]
 fn switches_are_shown_and_exported_to_jobs() {
-    each_release_on(connected(Shape::small()), |cluster, client| {
+    each_release_on(connected(ClusterSpec::small()), |cluster, client| {
         let shown = client.run("scontrol", &["show", "topology"]).ok();
         let lines: Vec<&str> = shown.lines().map(str::trim).collect();
         let expected = [
@@ -75,7 +75,7 @@ fn scontrol_moves_a_node_to_another_switch() {
     if against_slurm() && slurm_release() == Release::V22_05 {
         return skip("needs a newer release of Slurm");
     }
-    let cluster = connected(Shape::small());
+    let cluster = connected(ClusterSpec::small());
     let root = cluster.client().release(Release::V26_05);
     let place = |node: &str| root.node(node).find("Topology").unwrap_or_default().to_owned();
     assert_eq!(place("n4"), "");
@@ -96,7 +96,7 @@ fn scontrol_moves_a_node_to_another_switch() {
 fn blocks() -> Cluster {
     let blocks = "BlockName=b1 Nodes=n[1-2]\nBlockName=b2 Nodes=n[3-4]\nBlockName=b3 Nodes=n[5-6]\n\
         BlockSizes=2,4\n";
-    let shape = Shape::small().nodes(6).line("TopologyPlugin=topology/block");
+    let shape = ClusterSpec::small().nodes(6).line("TopologyPlugin=topology/block");
     Cluster::prepared(&shape, |dir| {
         std::fs::write(dir.join("topology.conf"), blocks).unwrap();
     })

@@ -1,7 +1,7 @@
 //! Named topologies in topology.yaml, which Slurm reads since 25.05.
 
 use flurm_tests::conf::{against_slurm, slurm_release};
-use flurm_tests::{Client, Cluster, Release, Shape, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, skip};
 
 use crate::{alice, ended};
 
@@ -34,7 +34,7 @@ const FABRIC: [&str; 4] = [
     "SwitchName=s1 Level=0 LinkSpeed=0 Nodes=n[2-3]",
 ];
 
-fn start(shape: Shape) -> Cluster {
+fn start(shape: ClusterSpec) -> Cluster {
     Cluster::prepared(&shape.nodes(3), |dir| {
         std::fs::write(dir.join("topology.yaml"), TOPOLOGIES).unwrap();
     })
@@ -50,7 +50,7 @@ fn the_default_topology_places_jobs_and_all_are_shown() {
     if against_slurm() && slurm_release() != Release::V26_05 {
         return skip("needs a newer release of Slurm");
     }
-    let cluster = start(Shape::small());
+    let cluster = start(ClusterSpec::small());
     let root = cluster.client().release(Release::V26_05);
     let client = alice(&cluster).release(Release::V26_05);
     assert_eq!(shown(&client, &[]), FABRIC);
@@ -74,7 +74,7 @@ fn older_clients_see_the_topology_if_they_can_decode_it() {
     if against_slurm() {
         return skip("Slurm does not serve clients that old");
     }
-    let cluster = start(Shape::small());
+    let cluster = start(ClusterSpec::small());
     assert_eq!(shown(&alice(&cluster).release(Release::V22_05), &[]), FABRIC);
     let flat = alice(&cluster).release(Release::V24_11);
     assert_eq!(shown(&flat, &[]), [""; 0], "it has loaded only the flat plugin");

@@ -1,12 +1,12 @@
 //! Which jobs are preempted, and what becomes of one that exits in its grace time.
 
-use flurm_tests::{Client, Cluster, Shape};
+use flurm_tests::{Client, Cluster, ClusterSpec};
 
 use super::backfill::{pending, running, submit, with_parameters};
 use crate::{alice, first_text, reaches};
 
 /// `urgent` preempts all other partitions.
-fn shape(scheduler_parameters: &str) -> Shape {
+fn shape(scheduler_parameters: &str) -> ClusterSpec {
     with_parameters(scheduler_parameters)
         .cpus(1)
         .line("PreemptType=preempt/partition_prio")

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use flurm_tests::token::{self, Issuer};
-use flurm_tests::{Client, Cluster, Release, Shape, releases};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, releases};
 
 use crate::{ALICE, BOB, ended};
 
@@ -19,7 +19,7 @@ fn cluster_with_tokens() -> (Cluster, Client) {
 
 /// Like [`cluster_with_tokens`], with the given `AuthAltParameters`.
 fn cluster_with(parameters: &str, prepare: impl FnOnce(&Path)) -> (Cluster, Client) {
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .line("AuthAltTypes=auth/jwt")
         .line(format!("AuthAltParameters={parameters}"));
     let cluster = Cluster::prepared(&shape, |dir| {
@@ -176,7 +176,7 @@ fn a_site_may_keep_users_from_making_tokens() {
 
 #[test]
 fn a_token_where_none_is_configured_is_refused() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let token = token::signed(KEY, ALICE, now_s(), now_s() + 600);
     for release in releases(&Release::ALL) {
         let client = cluster.client().release(release).user(ALICE).with("SLURM_JWT", &token);
@@ -188,7 +188,8 @@ fn a_token_where_none_is_configured_is_refused() {
 
 #[test]
 fn clients_without_a_configuration_fetch_it_from_a_controller() {
-    let cluster = Cluster::start(&Shape::small().line("SlurmctldParameters=enable_configless"));
+    let cluster =
+        Cluster::start(&ClusterSpec::small().line("SlurmctldParameters=enable_configless"));
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
     let port = text.lines().find_map(|line| line.strip_prefix("SlurmctldPort=")).unwrap();
     for address in cluster.controller_addresses() {

@@ -1,7 +1,7 @@
 //! Ways to the data of others, and to the options of `MailProg`, that Slurm leaves open.
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Accounting, Cluster, Release, Shape, skip};
+use flurm_tests::{Accounting, Cluster, ClusterSpec, Release, skip};
 
 use super::write_cost::{recorded_array, sacctmgr, site};
 use crate::{BOB, alice};
@@ -11,7 +11,7 @@ fn a_mail_user_that_resembles_an_option_is_refused() {
     if against_slurm() {
         return skip("Slurm accepts it");
     }
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let alice = alice(&cluster);
     let id = alice.sbatch(&["-H", "--mail-type=END", "--mail-user=a-b@c-d"], "true");
     for ran in [
@@ -32,8 +32,9 @@ fn a_coordinator_sees_nothing_of_other_accounts() {
     if against_slurm() {
         return skip("slurmdbd shows it");
     }
-    let cluster =
-        site(Shape::small().accounting(Accounting::Embedded).line("PrivateData=jobs,accounts"));
+    let cluster = site(
+        ClusterSpec::small().accounting(Accounting::Embedded).line("PrivateData=jobs,accounts"),
+    );
     let (root, alice, bob) = (cluster.client(), alice(&cluster), cluster.client().user(BOB));
     sacctmgr(&root, "add account secret").ok();
     sacctmgr(&root, &format!("add user {BOB} account=secret")).ok();

@@ -1,6 +1,6 @@
 //! Valid requests with extreme values: whether accepted or refused, other users are still served.
 
-use flurm_tests::{Cluster, Release, Shape};
+use flurm_tests::{Cluster, ClusterSpec, Release};
 
 use crate::{BOB, alice, ended};
 
@@ -25,7 +25,7 @@ fn assert_serving(cluster: &Cluster) {
 
 #[test]
 fn extreme_job_updates_leave_the_cluster_serving() {
-    let cluster = Cluster::start(&Shape::small().nodes(3));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(3));
     let alice = alice(&cluster);
     for change in [
         "MinMemoryNode=9000000000000000000",
@@ -47,14 +47,15 @@ fn extreme_job_updates_leave_the_cluster_serving() {
 
 #[test]
 fn two_billion_overcommitted_tasks_leave_the_cluster_serving() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     alice(&cluster).try_sbatch(&["-O", "-N2", "-n2000000000", "--spread-job"], "true");
     assert_serving(&cluster);
 }
 
 #[test]
 fn requests_beyond_the_limits_are_refused() {
-    let cluster = Cluster::start(&Shape::small().line("SchedulerParameters=max_script_size=2000"));
+    let cluster =
+        Cluster::start(&ClusterSpec::small().line("SchedulerParameters=max_script_size=2000"));
     let alice = alice(&cluster);
     let name = |bytes: usize| format!("--job-name={}", "x".repeat(bytes));
     let id = alice.sbatch(&["-H", &name(1_024)], &"#".repeat(1_900));
@@ -80,7 +81,7 @@ fn requests_beyond_the_limits_are_refused() {
 
 #[test]
 fn expanding_lists_leave_the_cluster_serving() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let alice = alice(&cluster);
     let ranges: String = (1..8_000).map(|job| format!(":{job}_[0-998]")).collect();
     let printed = alice.try_sbatch(&[&format!("--dependency=afterok{ranges}")], "true").refused();
@@ -96,7 +97,7 @@ fn expanding_lists_leave_the_cluster_serving() {
 
 #[test]
 fn dependency_update_on_a_wide_pipeline_is_answered() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let alice = alice(&cluster);
     let mut stage = format!(":{}", alice.sbatch(&["-H"], "true"));
     // A walk along every path would take 8^10 steps.
@@ -114,7 +115,7 @@ fn dependency_update_on_a_wide_pipeline_is_answered() {
 
 #[test]
 fn submitter_cannot_set_the_fencing_term() {
-    for shape in [Shape::small(), Shape::small().line("PrologFlags=Alloc")] {
+    for shape in [ClusterSpec::small(), ClusterSpec::small().line("PrologFlags=Alloc")] {
         let cluster = Cluster::start(&shape);
         let work = cluster.work();
         let path = |name: &str| work.join(name).display().to_string();

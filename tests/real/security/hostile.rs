@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::proxy::{Recorder, exchange};
-use flurm_tests::{Client, Cluster, Release, Shape, munge, seed, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, munge, seed, skip};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
@@ -92,7 +92,7 @@ fn job_count(cluster: &Cluster) -> usize {
 
 #[test]
 fn garbage_is_survived_by_controllers_and_node_daemons() {
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let mut noise = Noise::new();
     for target in [controller(&cluster), node(&cluster)] {
         send_raw(target, b"");
@@ -114,7 +114,7 @@ fn garbage_is_survived_by_controllers_and_node_daemons() {
 
 #[test]
 fn a_real_request_cut_or_changed_anywhere_is_refused_and_survived() {
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let (id, bytes) = recorded_submission(&cluster);
     ended(&alice(&cluster), id);
     let target = controller(&cluster);
@@ -138,7 +138,7 @@ fn a_request_sent_a_second_time_is_refused() {
     if against_slurm() {
         return skip("Debian's multiple-slurmd build accepts replays");
     }
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let (id, bytes) = recorded_submission(&cluster);
     ended(&alice(&cluster), id);
     for address in cluster.controller_addresses() {
@@ -156,7 +156,7 @@ fn a_request_sent_a_second_time_is_refused() {
 
 #[test]
 fn a_credential_made_with_another_key_is_refused() {
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let other = cluster.folder.join("foreign");
     let munged = munge::start(&other);
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
@@ -176,7 +176,7 @@ fn a_credential_made_with_another_key_is_refused() {
 /// Slurm 22.05 rejects the same requests, but closes the connection or returns other error codes.
 #[test]
 fn invalid_munge_credentials_are_rejected() {
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let request = Recorded::submission_of(&cluster, Release::V22_05, MUNGE);
     let socket = munge::socket(&cluster.folder.join("munge")).display().to_string();
     let client = cluster.client().user(ALICE);
@@ -233,7 +233,7 @@ fn a_thousand_idle_connections_keep_nobody_out() {
     if against_slurm() {
         return skip("Slurm 22.05 serves at most 256 connections");
     }
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let target = controller(&cluster);
     let idle: Vec<TcpStream> = (0..1000).map_while(|_| TcpStream::connect(target).ok()).collect();
     let client = alice(&cluster);

@@ -5,7 +5,7 @@ use std::fs;
 use flurm_tests::accounting::DBD;
 use flurm_tests::cluster::binary;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Accounting, Cluster, Shape, skip};
+use flurm_tests::{Accounting, Cluster, ClusterSpec, skip};
 
 #[test]
 fn daemons_refuse_use_jwt_client_ids() {
@@ -13,7 +13,7 @@ fn daemons_refuse_use_jwt_client_ids() {
         return skip("Slurm supports the option");
     }
     let dir = std::env::temp_dir().join(format!("flurm-{}-jwt-options", std::process::id()));
-    let cluster = Cluster::lay_out(&Shape::small().accounting(Accounting::Sqlite), &dir);
+    let cluster = Cluster::lay_out(&ClusterSpec::small().accounting(Accounting::Sqlite), &dir);
     let daemons = [
         ("flurmdbd", &["-D"][..], cluster.slurmdbd_conf(DBD)),
         ("flurmctld", &["-D", "--host", "c1"], cluster.slurm_conf()),

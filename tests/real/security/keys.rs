@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use flurm_tests::conf::against_slurm;
 use flurm_tests::token::{self, Issuer};
-use flurm_tests::{Cluster, Release, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, Release, eventually, skip};
 
 use crate::security::slurm_auth::{REFUSED, Recorded, SUBMITTED, now_s};
 use crate::{ALICE, ended, reaches};
@@ -44,7 +44,7 @@ fn a_key_of_auth_slurm_is_replaced_while_jobs_run() {
     if against_slurm() {
         return skip("tests key reloading in FLURM only");
     }
-    let cluster = Cluster::prepared(&Shape::replicated().auth_slurm(), |dir| {
+    let cluster = Cluster::prepared(&ClusterSpec::replicated().auth_slurm(), |dir| {
         jwks(&dir.join("slurm.jwks"), &[("old", OLD)]);
     });
     let file = cluster.folder.join("slurm.jwks");
@@ -89,7 +89,7 @@ fn a_second_key_is_added_and_the_first_is_taken_away() {
     if against_slurm() {
         return skip("tests key reloading in FLURM only");
     }
-    let cluster = Cluster::prepared(&Shape::replicated().auth_slurm(), |dir| {
+    let cluster = Cluster::prepared(&ClusterSpec::replicated().auth_slurm(), |dir| {
         jwks(&dir.join("slurm.jwks"), &[("old", OLD)]);
     });
     let file = cluster.folder.join("slurm.jwks");
@@ -119,7 +119,7 @@ fn a_key_of_auth_jwt_is_replaced() {
     if against_slurm() {
         return skip("tests key reloading in FLURM only");
     }
-    let shape = Shape::replicated().line("AuthAltTypes=auth/jwt");
+    let shape = ClusterSpec::replicated().line("AuthAltTypes=auth/jwt");
     let shape = shape.line("AuthAltParameters=jwt_key=FOLDER/jwt.key");
     let cluster = Cluster::prepared(&shape, |dir| write(&dir.join("jwt.key"), OLD));
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
@@ -150,7 +150,7 @@ fn the_keys_of_an_outside_issuer_are_read_again() {
     if against_slurm() {
         return skip("tests key reloading in FLURM only");
     }
-    let shape = Shape::replicated().line("AuthAltTypes=auth/jwt");
+    let shape = ClusterSpec::replicated().line("AuthAltTypes=auth/jwt");
     let shape = shape.line("AuthAltParameters=jwks=FOLDER/issuers.jwks");
     let mut issuers = Vec::new();
     let cluster = Cluster::prepared(&shape, |dir| {
@@ -187,7 +187,7 @@ fn stopped_daemons_load_rotated_keys_on_resuming() {
     if against_slurm() {
         return skip("tests key reloading in FLURM only");
     }
-    let cluster = Cluster::prepared(&Shape::replicated().auth_slurm(), |dir| {
+    let cluster = Cluster::prepared(&ClusterSpec::replicated().auth_slurm(), |dir| {
         jwks(&dir.join("slurm.jwks"), &[("old", OLD)]);
     });
     let request = Recorded::submission(&cluster);
@@ -229,7 +229,7 @@ fn changed_cred_type_needs_a_restart() {
     if against_slurm() {
         return skip("tests key reloading in FLURM only");
     }
-    let cluster = Cluster::start(&Shape::replicated());
+    let cluster = Cluster::start(&ClusterSpec::replicated());
     let conf = cluster.slurm_conf();
     let text = fs::read_to_string(&conf).unwrap();
     fs::write(&conf, text.replace("CredType=cred/munge", "CredType=cred/none")).unwrap();

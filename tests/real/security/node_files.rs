@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::selection::skip;
-use flurm_tests::{Cluster, Shape};
+use flurm_tests::{Cluster, ClusterSpec};
 
 use crate::{BOB, UNTIL_FINISHED, alice, ended, finish, first_text};
 
@@ -19,7 +19,7 @@ fn write(path: &Path, text: &str, mode: u32) {
 
 #[test]
 fn path_is_searched_as_the_user() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let work = cluster.work();
     let tool = |dir: &str, mode| {
         write(&work.join(dir).join("tool"), &format!("#!/bin/sh\necho {dir}\n"), mode);
@@ -47,7 +47,7 @@ fn path_is_searched_as_the_user() {
 
 #[test]
 fn a_missing_interpreter_is_named_only_to_a_user_who_can_read_the_script() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     write(&cluster.work().join("bin/open"), "#!/no/such/shell\n", 0o755);
     write(&cluster.work().join("bin/closed"), "#!/no/such/secret\n", 0o711);
     let path = format!("{}/bin:/usr/bin:/bin", cluster.work().display());
@@ -76,7 +76,7 @@ fn no_file_of_a_job_in_the_spool_is_readable_by_other_users() {
     if against_slurm() {
         return skip("inspects FLURM's spool");
     }
-    let cluster = Cluster::start(&Shape::small().line("PrologFlags=Contain"));
+    let cluster = Cluster::start(&ClusterSpec::small().line("PrologFlags=Contain"));
     let (alice, bob) = (alice(&cluster), cluster.client().user(BOB));
     let body = format!("/usr/bin/srun /bin/sh -c 'echo > up; {UNTIL_FINISHED}'");
     let id = alice.sbatch(&["-w", "n1"], &body);
@@ -99,7 +99,7 @@ fn no_file_of_a_job_in_the_spool_is_readable_by_other_users() {
 
 #[test]
 fn the_login_environment_reaches_the_job() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     // Root, because no other account of a plain system has a login shell.
     let root = cluster.client().with("SHELL", "/not/exported");
     ended(&root, root.sbatch(&["--export=NONE", "-o", "out"], "/usr/bin/printenv SHELL"));

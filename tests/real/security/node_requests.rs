@@ -7,7 +7,7 @@ use std::fs;
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::proxy::exchange;
-use flurm_tests::{Client, Cluster, Shape, munge, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, munge, skip};
 use k12::{CustomRefKt128, ExtendableOutput, Update, XofReader};
 
 use crate::security::hostile::node;
@@ -74,7 +74,7 @@ fn a_node_serves_requests_about_a_step_to_its_owner_and_root_only() {
     if against_slurm() {
         return skip("Slurm needs slurmdbd for operators");
     }
-    let cluster = Cluster::prepared(&Shape::small(), |dir| {
+    let cluster = Cluster::prepared(&ClusterSpec::small(), |dir| {
         fs::write(dir.join("associations.conf"), ASSOCIATIONS).unwrap();
     });
     let (owner, root) = (alice(&cluster), cluster.client());

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::selection::skip;
-use flurm_tests::{Cluster, Shape, eventually};
+use flurm_tests::{Cluster, ClusterSpec, eventually};
 
 use crate::{alice, ended, first_text};
 
@@ -18,7 +18,7 @@ fn daemons_raise_their_limit_and_children_do_not_inherit_it() {
     if against_slurm() {
         return skip("slurmd passes its raised limit on");
     }
-    let shape = Shape::small().line("PropagateResourceLimits=NONE");
+    let shape = ClusterSpec::small().line("PropagateResourceLimits=NONE");
     let cluster = Cluster::prepared(&shape, |dir| {
         let prolog = dir.join("prolog");
         fs::write(
@@ -55,7 +55,7 @@ fn a_flood_of_connections_leaves_descriptors_for_the_log_and_the_peers() {
     if against_slurm() {
         return skip("tests FLURM's replication");
     }
-    let cluster = Cluster::prepared(&Shape::replicated(), |dir| {
+    let cluster = Cluster::prepared(&ClusterSpec::replicated(), |dir| {
         let conf = fs::read_to_string(dir.join("flurm.conf")).unwrap();
         // Every entry then opens files.
         fs::write(dir.join("flurm.conf"), conf + "SnapshotEvery=1\n").unwrap();
@@ -95,7 +95,7 @@ fn idle_connections_beyond_the_limits_are_closed_for_requests() {
         return skip("Slurm serves a fixed number of connections");
     }
     // The idle connections fill the port eight times; at 10 s each, they would outlast this timeout.
-    let cluster = Cluster::start(&Shape::small().nodes(1).line("MessageTimeout=60"));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1).line("MessageTimeout=60"));
     let conf = fs::read_to_string(cluster.slurm_conf()).unwrap();
     let port = conf.lines().find_map(|line| line.strip_prefix("SlurmctldPort=")).unwrap();
     let target = SocketAddr::new(cluster.controller_addresses()[0], port.parse().unwrap());

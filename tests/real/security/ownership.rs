@@ -1,6 +1,6 @@
 //! Permissions of job owners, other users and root.
 
-use flurm_tests::{Cluster, Release, Shape};
+use flurm_tests::{Cluster, ClusterSpec, Release};
 
 use crate::{ALICE, BOB, alice, ended, reaches};
 
@@ -11,7 +11,7 @@ fn denied(stderr: &str) -> bool {
 
 #[test]
 fn another_user_can_neither_cancel_nor_change_a_job() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let (alice, bob) = (alice(&cluster), cluster.client().user(BOB));
     let id = alice.sbatch(&["-t", "10"], "sleep 300");
     reaches(&alice, id, "RUNNING");
@@ -37,7 +37,7 @@ fn another_user_can_neither_cancel_nor_change_a_job() {
 
 #[test]
 fn root_may_cancel_any_job() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let alice = alice(&cluster);
     let id = alice.sbatch(&[], "sleep 300");
     reaches(&alice, id, "RUNNING");
@@ -48,7 +48,7 @@ fn root_may_cancel_any_job() {
 
 #[test]
 fn an_ordinary_user_cannot_change_nodes_or_partitions() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let alice = alice(&cluster);
     for change in [
         vec!["update", "NodeName=n1", "State=DRAIN", "Reason=mine"],
@@ -65,7 +65,7 @@ fn an_ordinary_user_cannot_change_nodes_or_partitions() {
 
 #[test]
 fn an_ordinary_user_cannot_submit_for_another_or_raise_a_priority() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let alice = alice(&cluster);
     let stderr = alice.try_sbatch(&["--uid=root"], "id").refused();
     assert!(!stderr.is_empty());
@@ -80,7 +80,7 @@ fn an_ordinary_user_cannot_submit_for_another_or_raise_a_priority() {
 
 #[test]
 fn a_user_cannot_extend_a_running_jobs_time_limit_but_may_lower_it() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let alice = alice(&cluster);
     let id = alice.sbatch(&["-t", "10"], "sleep 300");
     reaches(&alice, id, "RUNNING");
@@ -96,7 +96,7 @@ fn a_user_cannot_extend_a_running_jobs_time_limit_but_may_lower_it() {
 
 #[test]
 fn job_gid_must_match_the_credential() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let root = cluster.client().release(Release::V22_05);
     // A 22.05 client requests its real gid, while munged certifies its effective gid.
     let run = |gid: &str, command: &[&str]| {

@@ -4,13 +4,13 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use crate::{ALICE, BOB, UNTIL_FINISHED, alice, each_release, ended, finish, reaches};
 
 #[test]
 fn private_reservations_are_shown_to_their_users_only() {
-    each_release(&Shape::small().line("PrivateData=reservations"), |cluster, client| {
+    each_release(&ClusterSpec::small().line("PrivateData=reservations"), |cluster, client| {
         let root = cluster.client();
         let create = ["create", "ReservationName=r", "StartTime=now+1hours", "Duration=10"];
         let users = format!("Users={ALICE}");
@@ -25,7 +25,7 @@ fn private_reservations_are_shown_to_their_users_only() {
 
 #[test]
 fn configuration_is_not_served_without_enable_configless() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&ClusterSpec::small());
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
     let port = text.lines().find_map(|line| line.strip_prefix("SlurmctldPort=")).unwrap();
     let server = format!("{}:{port}", cluster.controller_addresses()[0]);
@@ -39,7 +39,7 @@ fn invalid_update_is_refused() {
     if against_slurm() {
         return skip("without accounting, Slurm 26.05 fails every change of partition");
     }
-    let shape = Shape::small()
+    let shape = ClusterSpec::small()
         .line("EnforcePartLimits=ALL")
         .partition("PartitionName=closed Nodes=ALL State=DRAIN")
         .partition("PartitionName=brief Nodes=ALL MaxTime=5");
@@ -62,7 +62,7 @@ fn invalid_update_is_refused() {
 
 #[test]
 fn administrative_requests_fail_with_slurms_errors() {
-    each_release(&Shape::small(), |_, client| {
+    each_release(&ClusterSpec::small(), |_, client| {
         let id = client.sbatch(&["-H"], "true").to_string();
         let bob = client.clone().user(BOB);
         for words in [&["reconfigure"][..], &["write", "batch_script", &id, "-"]] {
@@ -86,7 +86,7 @@ fn step_daemon_control_socket_serves_only_the_node_daemon() {
     if against_slurm() {
         return skip("Slurm has no such socket");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     let (root, owner) = (cluster.client(), alice(&cluster));
     let id = owner.sbatch(&[], &format!("touch started; {UNTIL_FINISHED}"));
     reaches(&owner, id, "RUNNING");
@@ -114,7 +114,7 @@ fn job_names_cannot_forge_log_lines() {
     }
     let script = "function slurm_job_submit(job) slurm.log_info('%s', job.name) return 0 end\n\
                   function slurm_job_modify() return 0 end\n";
-    let shape = Shape::small().nodes(1).line("JobSubmitPlugins=logging,lua");
+    let shape = ClusterSpec::small().nodes(1).line("JobSubmitPlugins=logging,lua");
     let cluster =
         Cluster::prepared(&shape, |dir| fs::write(dir.join("job_submit.lua"), script).unwrap());
     let client = alice(&cluster);

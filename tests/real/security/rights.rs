@@ -1,7 +1,7 @@
 //! Permissions of coordinators, operators and administrators. Skipped against Slurm, since they are
 //! defined in associations.conf.
 
-use flurm_tests::{Client, Shape, eventually};
+use flurm_tests::{Client, ClusterSpec, eventually};
 
 use crate::scheduling::accounts::{each_release, of};
 use crate::{ALICE, BOB, ended, reaches};
@@ -41,7 +41,7 @@ fn queue(client: &Client) -> Vec<u32> {
 #[test]
 fn coordinators_act_for_jobs_of_their_accounts() {
     let shape =
-        Shape::small().line("PrivateData=jobs").line("AccountingStorageEnforce=associations");
+        ClusterSpec::small().line("PrivateData=jobs").line("AccountingStorageEnforce=associations");
     each_release(&shape, ASSOCIATIONS, |cluster, release| {
         let [alice, bob] = [ALICE, BOB].map(|user| of(cluster, user, release));
         let games = of(cluster, COORDINATOR, release);
@@ -76,7 +76,7 @@ fn coordinators_act_for_jobs_of_their_accounts() {
 
 #[test]
 fn operators_manage_jobs_and_administrators_also_nodes() {
-    let shape = Shape::small().line("PrivateData=jobs,nodes,partitions");
+    let shape = ClusterSpec::small().line("PrivateData=jobs,nodes,partitions");
     each_release(&shape, ASSOCIATIONS, |cluster, release| {
         let bob = of(cluster, BOB, release);
         let [mail, news] = [OPERATOR, ADMINISTRATOR].map(|user| of(cluster, user, release));

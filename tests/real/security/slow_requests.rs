@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::proxy::exchange;
-use flurm_tests::{Accounting, Cluster, Shape, eventually, http, munge, skip};
+use flurm_tests::{Accounting, Cluster, ClusterSpec, eventually, http, munge, skip};
 
 use super::hostile;
 use super::slurm_auth::{INCOMPLETE_PACKET, REFUSED};
@@ -55,7 +55,8 @@ fn stalled_requests_take_bounded_memory_and_keep_nobody_out() {
     if against_slurm() {
         return skip("Slurm has no such budget");
     }
-    let shape = Shape::small().nodes(1).accounting(Accounting::Embedded).line("MessageTimeout=60");
+    let shape =
+        ClusterSpec::small().nodes(1).accounting(Accounting::Embedded).line("MessageTimeout=60");
     let cluster = Cluster::start(&shape);
     let (client, controller) = (alice(&cluster), http::controller(&cluster, "c1"));
     let socket = munge::socket(&cluster.folder.join("munge"));
@@ -94,7 +95,7 @@ fn long_heads_and_large_refused_requests_get_a_reply() {
     if against_slurm() {
         return skip("Slurm decodes the replies in a request");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     for port in [http::controller(&cluster, "c1"), hostile::port(&cluster, " Port=")] {
         for (credential, replies, errno) in [
             (9, 0, REFUSED),
@@ -115,7 +116,7 @@ fn idle_connections_to_a_step_daemon_are_displaced() {
     if against_slurm() {
         return skip("slurmstepd starts a thread for each");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     let client = alice(&cluster);
     let id = client.sbatch(&["-o", "/dev/null"], "sleep 600");
     reaches(&client, id, "RUNNING");

@@ -15,7 +15,7 @@ use flurm_tests::conf::{against_slurm, hostname};
 use flurm_tests::process::Daemon;
 use flurm_tests::proxy::{Recorder, exchange};
 use flurm_tests::token::{self, SlurmClaims};
-use flurm_tests::{Client, Cluster, Release, Shape, eventually, ports, releases, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, eventually, ports, releases, skip};
 
 use crate::{ALICE, ended};
 
@@ -49,7 +49,7 @@ fn sbcast_works_with_auth_slurm() {
     if against_slurm() {
         return skip("tests auth/slurm in FLURM only");
     }
-    let cluster = Cluster::start(&Shape::small().auth_slurm());
+    let cluster = Cluster::start(&ClusterSpec::small().auth_slurm());
     fs::write(cluster.work().join("source"), "text").unwrap();
     for release in releases(&RELEASES) {
         let target = cluster.work().join(format!("target{}", release.number()));
@@ -64,7 +64,7 @@ fn clients_of_2311_and_later_need_no_munge() {
     if against_slurm() {
         return skip("tests auth/slurm in FLURM only");
     }
-    let cluster = Cluster::start(&Shape::replicated().auth_slurm());
+    let cluster = Cluster::start(&ClusterSpec::replicated().auth_slurm());
     assert!(!cluster.folder.join("munge").exists(), "no munged runs");
     for release in releases(&RELEASES) {
         let client = alice(&cluster, release);
@@ -102,7 +102,7 @@ fn tokens_are_still_made_when_the_daemon_that_made_them_dies() {
     if against_slurm() {
         return skip("tests auth/slurm in FLURM only");
     }
-    let cluster = Cluster::start(&Shape::replicated().auth_slurm());
+    let cluster = Cluster::start(&ClusterSpec::replicated().auth_slurm());
     let serving = |name: &String| {
         let log = fs::read_to_string(cluster.log(name)).unwrap_or_default();
         log.contains("serving tokens on")
@@ -133,7 +133,7 @@ fn jwks_keys_are_selected_by_id_and_expire() {
         let bytes = URL_SAFE_NO_PAD.encode(bytes);
         format!(r#"{{"alg":"HS256","kty":"oct","kid":"{name}","k":"{bytes}"{more}}}"#)
     };
-    let cluster = Cluster::prepared(&Shape::small().auth_slurm(), |dir| {
+    let cluster = Cluster::prepared(&ClusterSpec::small().auth_slurm(), |dir| {
         let path = dir.join("slurm.jwks");
         let ended = key("ended", b"a key whose time is over", r#","exp":1000"#);
         let current = key("current", b"the key that is in use", r#","use":"default""#);
@@ -165,7 +165,7 @@ fn tokens_that_do_not_hold_are_refused() {
     if against_slurm() {
         return skip("tests auth/slurm in FLURM only");
     }
-    let cluster = Cluster::start(&Shape::small().auth_slurm());
+    let cluster = Cluster::start(&ClusterSpec::small().auth_slurm());
     let request = Recorded::submission(&cluster);
     assert_eq!(job_count(&cluster), 1);
     let (now, payload) = (now_s(), request.payload());
@@ -207,7 +207,7 @@ fn replays_are_detected_for_unique_tokens() {
     if against_slurm() {
         return skip("tests auth/slurm in FLURM only");
     }
-    let cluster = Cluster::start(&Shape::small().auth_slurm());
+    let cluster = Cluster::start(&ClusterSpec::small().auth_slurm());
     let request = Recorded::submission(&cluster);
     // FLURM's tokens are unique, so every controller recognizes a replay.
     for address in cluster.controller_addresses() {
@@ -229,7 +229,7 @@ fn a_node_daemon_takes_no_orders_from_a_user() {
     if against_slurm() {
         return skip("tests auth/slurm in FLURM only");
     }
-    let cluster = Cluster::start(&Shape::small().auth_slurm());
+    let cluster = Cluster::start(&ClusterSpec::small().auth_slurm());
     let request = Recorded::submission(&cluster);
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
     let (_, after) = text.split_once(" Port=[").unwrap();
@@ -247,7 +247,7 @@ fn use_client_ids_and_sha3_are_supported() {
     if against_slurm() {
         return skip("tests auth/slurm in FLURM only");
     }
-    let shape = Shape::small().auth_slurm().line("AuthInfo=use_client_ids,ttl=120");
+    let shape = ClusterSpec::small().auth_slurm().line("AuthInfo=use_client_ids,ttl=120");
     let cluster = Cluster::start(&shape.line("HashPlugin=hash/sha3"));
     for release in releases(&RELEASES) {
         let client = alice(&cluster, release);
@@ -267,7 +267,7 @@ fn a_node_with_nothing_but_the_key_gets_its_configuration() {
     if against_slurm() {
         return skip("tests auth/slurm in FLURM only");
     }
-    let shape = Shape::replicated().nodes(1).auth_slurm();
+    let shape = ClusterSpec::replicated().nodes(1).auth_slurm();
     let cluster = Cluster::start(&shape.line("SlurmctldParameters=enable_configless"));
     cluster.stop("n1");
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
@@ -306,7 +306,7 @@ fn tokens_of_slurms_own_sackd_are_taken() {
     if against_slurm() {
         return skip("tests auth/slurm in FLURM only");
     }
-    let cluster = Cluster::start(&Shape::small().auth_slurm());
+    let cluster = Cluster::start(&ClusterSpec::small().auth_slurm());
     for release in releases(&RELEASES) {
         let dir = cluster.folder.join(format!("sackd-{}", release.number()));
         fs::create_dir(&dir).unwrap();
@@ -331,7 +331,7 @@ fn tokens_of_flurm_are_taken_by_slurms_own_controller() {
     if against_slurm() {
         return skip("tests auth/slurm in FLURM only");
     }
-    let cluster = Cluster::start(&Shape::small().auth_slurm());
+    let cluster = Cluster::start(&ClusterSpec::small().auth_slurm());
     for release in releases(&RELEASES) {
         // The previous slurmctld may still be saving its state.
         let port = ports::hold(ports::CONTROLLERS, 1);

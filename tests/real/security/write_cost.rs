@@ -1,7 +1,7 @@
 //! Small requests that expand to much data are charged to their user.
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Accounting, Client, Cluster, Ran, Release, Shape, eventually, skip};
+use flurm_tests::{Accounting, Client, Cluster, ClusterSpec, Ran, Release, eventually, skip};
 
 use crate::{ALICE, BOB, alice};
 
@@ -10,7 +10,7 @@ pub(super) fn sacctmgr(client: &Client, words: &str) -> Ran {
 }
 
 /// A cluster in which [`ALICE`] coordinates the account `lab`.
-pub(super) fn site(shape: Shape) -> Cluster {
+pub(super) fn site(shape: ClusterSpec) -> Cluster {
     let cluster = Cluster::start(&shape.nodes(1));
     let root = cluster.client();
     eventually("the cluster has registered", || {
@@ -50,7 +50,7 @@ fn sacctmgr_changes_are_charged_for_each_copy_of_their_text() {
         return skip("slurmdbd has no allowances");
     }
     for storage in [Accounting::Embedded, Accounting::Sqlite] {
-        let cluster = site(Shape::small().accounting(storage));
+        let cluster = site(ClusterSpec::small().accounting(storage));
         let (alice, bob) = (alice(&cluster).release(Release::V24_11), cluster.client().user(BOB));
         let comment = |client: &Client, id: u32, bytes: usize| {
             sacctmgr(
@@ -81,7 +81,7 @@ fn an_array_is_charged_for_the_record_of_each_task() {
     if against_slurm() {
         return skip("slurmctld has no allowances");
     }
-    let cluster = site(Shape::small().accounting(Accounting::Embedded));
+    let cluster = site(ClusterSpec::small().accounting(Accounting::Embedded));
     let alice = alice(&cluster);
     let paths = ["-i", "-o", "-e", "-D"].map(|option| format!("{option}/{}", "x".repeat(4_000)));
     let long = [&["-H", "--array=1-900"][..], &paths.each_ref().map(String::as_str)].concat();

@@ -5,7 +5,7 @@ use std::path::Path;
 use flurm_tests::accounting::Accounting;
 use flurm_tests::cluster::binary;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, http, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, http, skip};
 
 use super::rolling::put_script;
 use super::{flurm, healthy};
@@ -61,7 +61,7 @@ fn a_panic_on_every_controller_affects_one_request_or_job() {
     if against_slurm() {
         return skip("needs planted panics");
     }
-    let shape = Shape::replicated()
+    let shape = ClusterSpec::replicated()
         .nodes(1)
         .cpus(4)
         .line("MinJobAge=2")
@@ -120,7 +120,7 @@ fn the_outcome_at_the_leader_holds_for_another_build() {
     if against_slurm() {
         return skip("needs planted panics");
     }
-    let shape = Shape::replicated().nodes(1).accounting(Accounting::Embedded);
+    let shape = ClusterSpec::replicated().nodes(1).accounting(Accounting::Embedded);
     let cluster = Cluster::prepared(&shape, |dir| install(dir, FAULTY));
     let client = alice(&cluster);
     healthy(&cluster);

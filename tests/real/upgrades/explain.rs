@@ -3,7 +3,7 @@
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
-use flurm_tests::{Cluster, Shape, skip};
+use flurm_tests::{Cluster, ClusterSpec, skip};
 
 use super::flurm;
 use crate::alice;
@@ -13,7 +13,7 @@ fn explain_falls_back_to_the_request_of_older_controllers() {
     let Some(released) = std::env::var_os("FLURM_RELEASED_BIN_DIR").map(PathBuf::from) else {
         return skip("ci/upgrade builds release 0.1.0");
     };
-    let cluster = Cluster::prepared(&Shape::small().nodes(1), |dir| {
+    let cluster = Cluster::prepared(&ClusterSpec::small().nodes(1), |dir| {
         symlink(&released, dir.join("bin")).unwrap();
     });
     let root = cluster.client();

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::process::Daemon;
-use flurm_tests::{Accounting, Cluster, Release, Shape, eventually, http, skip};
+use flurm_tests::{Accounting, Cluster, ClusterSpec, Release, eventually, http, skip};
 
 use super::{flurm, healthy};
 use crate::{alice, reaches};
@@ -44,7 +44,7 @@ fn clients_get_past_a_frozen_first_controller() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let shape = Shape::replicated().nodes(1).accounting(Accounting::Embedded);
+    let shape = ClusterSpec::replicated().nodes(1).accounting(Accounting::Embedded);
     // The accounting clients know only the frozen controller.
     let shape = shape.line("MessageTimeout=60").line("AccountingStorageBackupHost=127.0.0.1");
     let cluster = Cluster::start(&shape);
@@ -90,7 +90,7 @@ fn the_guard_issues_tokens_for_a_frozen_controller() {
         return skip("needs replicated controllers");
     }
     let cluster =
-        Cluster::start(&Shape::replicated().nodes(1).auth_slurm().line("MessageTimeout=60"));
+        Cluster::start(&ClusterSpec::replicated().nodes(1).auth_slurm().line("MessageTimeout=60"));
     // The daemons share one SACK socket, and c1 is to serve it.
     ["n1", "c2", "c3"].into_iter().for_each(|name| cluster.kill(name));
     eventually("c1 serves tokens", || {
@@ -119,7 +119,7 @@ fn nodes_avoid_a_frozen_controller_without_its_guard() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::replicated().nodes(1).cpus(1));
+    let cluster = Cluster::start(&ClusterSpec::replicated().nodes(1).cpus(1));
     let (client, first) = (alice(&cluster), cluster.daemon("c1").unwrap());
     guard_of(&first).kill();
     let guard = guard_of(&first);

@@ -1,7 +1,7 @@
 //! Transfers of leadership, and the voter that only flurm.conf names.
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use super::{flurm, healthy, runbook, under_load};
 use crate::{alice, reaches};
@@ -15,7 +15,7 @@ fn takeover_and_sigterm_fail_no_client() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::replicated().nodes(1).cpus(4));
+    let cluster = Cluster::start(&ClusterSpec::replicated().nodes(1).cpus(4));
     healthy(&cluster);
     alice(&cluster).run("scontrol", &["takeover"]).refused();
     under_load(&cluster, || {
@@ -40,7 +40,7 @@ fn a_third_voter_in_flurm_conf_keeps_a_pair_available() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1).controllers(2));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1).controllers(2));
     let (root, client) = (cluster.client(), alice(&cluster));
     let checked = flurm(&root, &["conf", "check"]);
     assert!((checked.out + &checked.err).contains("exactly two controllers"));
@@ -66,7 +66,7 @@ fn a_frozen_first_controller_is_reported_and_bypassed() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::replicated().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::replicated().nodes(1));
     let (root, first) = (cluster.client(), cluster.daemon("c1").unwrap());
     healthy(&cluster);
     assert!(first.signal("STOP"));

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use flurm_tests::accounting::Accounting;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, skip};
 
 use super::{flurm, healthy, runbook};
 use crate::{UNTIL_FINISHED, alice, ended, finish, first_text, reaches};
@@ -31,7 +31,7 @@ fn a_lagging_survivor_recovers_and_an_old_member_is_fenced() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::replicated().nodes(1).cpus(4));
+    let cluster = Cluster::start(&ClusterSpec::replicated().nodes(1).cpus(4));
     let (root, client) = (cluster.client(), alice(&cluster));
     let running = client.sbatch(&["--no-requeue"], UNTIL_FINISHED);
     reaches(&client, running, "RUNNING");
@@ -86,7 +86,7 @@ fn a_backup_restores_jobs_and_accounting_on_other_hosts() {
     if against_slurm() {
         return skip("needs FLURM's backups");
     }
-    let shape = Shape::small().nodes(1).accounting(Accounting::Embedded);
+    let shape = ClusterSpec::small().nodes(1).accounting(Accounting::Embedded);
     let source = Cluster::start(&shape);
     let (root, client) = (source.client(), alice(&source));
     root.run("sacctmgr", &["-i", "add", "account", "physics"]).ok();
@@ -128,7 +128,7 @@ fn nodes_accept_a_cleared_cluster_and_a_wiped_one() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&Shape::replicated().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::replicated().nodes(1));
     let (client, names) = (alice(&cluster), cluster.controller_names());
     runs_a_job(&client);
     let held = client.sbatch(&["-H"], "exit 0");

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use flurm_tests::client::repository;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, skip};
+use flurm_tests::{Cluster, ClusterSpec, skip};
 
 use super::{flurm, healthy};
 use crate::{UNTIL_FINISHED, alice, ended, finish, first_text, reaches};
@@ -18,7 +18,8 @@ fn the_data_and_spool_directories_of_0_1_0_open_whole() {
         return skip("needs FLURM's data directories");
     }
     let dir = std::env::temp_dir().join(format!("flurm-{}-released", std::process::id()));
-    let cluster = Cluster::lay_out(&Shape::small().nodes(2).line("MinJobAge=2000000000"), &dir);
+    let cluster =
+        Cluster::lay_out(&ClusterSpec::small().nodes(2).line("MinJobAge=2000000000"), &dir);
     let mut tar = Command::new("tar");
     tar.arg("-xzf").arg(repository().join("tests/real/upgrades/0.1.0.tar.gz")).arg("-C").arg(&dir);
     assert!(tar.args(["state", "spool"]).status().unwrap().success());
@@ -46,7 +47,7 @@ fn jobs_keep_running_while_0_1_0_is_replaced() {
     let Some(released) = std::env::var_os("FLURM_RELEASED_BIN_DIR").map(PathBuf::from) else {
         return skip("ci/upgrade builds release 0.1.0");
     };
-    let cluster = Cluster::prepared(&Shape::replicated().nodes(1).cpus(4), |dir| {
+    let cluster = Cluster::prepared(&ClusterSpec::replicated().nodes(1).cpus(4), |dir| {
         symlink(&released, dir.join("bin")).unwrap();
     });
     let (root, client) = (cluster.client(), alice(&cluster));

@@ -6,7 +6,7 @@ use std::{fs, thread};
 
 use flurm_tests::accounting::Accounting;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Release, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, eventually, skip};
 
 use super::flurm;
 use crate::operations::members::Stop;
@@ -59,7 +59,8 @@ fn under_kills<const N: usize>(cluster: &Cluster, commands: [&(dyn Fn() + Sync);
 
 /// Leaves time for an election on an overloaded machine.
 fn start(accounting: Accounting) -> Cluster {
-    let shape = Shape::replicated().nodes(1).line("MessageTimeout=60").line("MaxNodeCount=64");
+    let shape =
+        ClusterSpec::replicated().nodes(1).line("MessageTimeout=60").line("MaxNodeCount=64");
     Cluster::prepared(&shape.accounting(accounting), |dir| {
         append(&dir.join("flurm.conf"), "HoldTime=50s\n")
     })
@@ -143,7 +144,7 @@ fn identical_commands_all_apply_with_auth_slurm() {
     if against_slurm() {
         return skip("tests request keys");
     }
-    let cluster = Cluster::start(&Shape::small().auth_slurm());
+    let cluster = Cluster::start(&ClusterSpec::small().auth_slurm());
     let root = cluster.client().release(Release::V24_11);
     reserve(&root, " reservationname=long");
     let lines = "update reservationname=long duration+=1\n".repeat(10);

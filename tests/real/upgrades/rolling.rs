@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use flurm_tests::accounting::Accounting;
 use flurm_tests::cluster::binary;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use super::{flurm, healthy, runbook, under_load};
 use crate::{UNTIL_FINISHED, alice, ended, finish, first_text, reaches};
@@ -95,8 +95,11 @@ fn upgrade_rollback_and_finalize_disturb_no_client() {
         return skip("needs hot reloads");
     }
     let (old, new) = versions();
-    let shape =
-        Shape::replicated().nodes(2).cpus(4).accounting(Accounting::Embedded).line("Licenses=gate");
+    let shape = ClusterSpec::replicated()
+        .nodes(2)
+        .cpus(4)
+        .accounting(Accounting::Embedded)
+        .line("Licenses=gate");
     let cluster = Cluster::prepared(&shape, |dir| install(dir, old));
     let client = alice(&cluster);
     let step = format!("srun sh -c 'echo > began; {UNTIL_FINISHED}; exit 7'");
@@ -154,8 +157,10 @@ fn an_upgrade_stops_at_a_broken_binary_and_waits_for_a_prolog() {
         return skip("needs hot reloads");
     }
     let (old, new) = versions();
-    let shape =
-        Shape::small().nodes(2).accounting(Accounting::Sqlite).line("Prolog=FOLDER/bin/prolog");
+    let shape = ClusterSpec::small()
+        .nodes(2)
+        .accounting(Accounting::Sqlite)
+        .line("Prolog=FOLDER/bin/prolog");
     let cluster = Cluster::prepared(&shape, |dir| {
         let work = dir.join("work");
         let line = "echo ran >> prologs; until [ -e go ]; do sleep 0.1; done";

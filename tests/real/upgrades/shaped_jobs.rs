@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::Path;
 use std::process::Command;
 
-use flurm_tests::{Cluster, Shape, eventually};
+use flurm_tests::{Cluster, ClusterSpec, eventually};
 
 use crate::{alice, ended};
 
@@ -25,10 +25,10 @@ const REQUESTS: [(&str, &str, usize, usize); 9] = [
 ];
 
 /// Two nodes with room for three [`JobSet`]s, however they are placed.
-pub(super) fn cluster_shape() -> Shape {
+pub(super) fn cluster_shape() -> ClusterSpec {
     let node =
         format!("Sockets=2 CoresPerSocket=32 ThreadsPerCore=2 Gres=gpu:a100:{GPUS_PER_NODE}");
-    let shape = Shape::replicated().nodes(2).cpus(128).memory(32_000).node_words(&node);
+    let shape = ClusterSpec::replicated().nodes(2).cpus(128).memory(32_000).node_words(&node);
     shape.line("GresTypes=gpu").line("SelectTypeParameters=CR_Core_Memory")
 }
 

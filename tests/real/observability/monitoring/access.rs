@@ -6,14 +6,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use flurm_tests::accounting::DBD;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Accounting, Cluster, Release, Shape, full_matrix, skip, token};
+use flurm_tests::{Accounting, Cluster, ClusterSpec, Release, full_matrix, skip, token};
 
 use super::target::{Target, append};
 
 const KEY: &[u8] = b"a key of thirty-two bytes, or more";
 const METRICS: &str = "/metrics/flurm";
 
-fn start(shape: Shape) -> Cluster {
+fn start(shape: ClusterSpec) -> Cluster {
     let shape = shape.nodes(1).line("AuthAltTypes=auth/jwt");
     Cluster::prepared(&shape.line("AuthAltParameters=jwt_key=FOLDER/jwt.key"), |dir| {
         let path = dir.join("jwt.key");
@@ -35,7 +35,7 @@ fn metrics_are_off_by_default_and_follow_private_data() {
     if against_slurm() {
         return skip("Slurm has no /metrics/flurm");
     }
-    let cluster = start(Shape::small().accounting(Accounting::Sqlite));
+    let cluster = start(ClusterSpec::small().accounting(Accounting::Sqlite));
     let [controller, node, dbd] = ["c1", "n1", DBD].map(|name| Target::of(&cluster, name));
     for target in [controller, node, dbd] {
         target.wait_status("/readyz", 204);
@@ -83,7 +83,7 @@ fn controller_reports_its_embedded_accounting_store() {
     if against_slurm() {
         return skip("Slurm has no /metrics/flurm");
     }
-    let shape = Shape::small().accounting(Accounting::Embedded);
+    let shape = ClusterSpec::small().accounting(Accounting::Embedded);
     let cluster = start(shape.line("MetricsType=metrics/openmetrics"));
     let controller = Target::of(&cluster, "c1");
     controller.wait_for("flurm_accounting_store_up", |is_up| is_up == 1.0);
@@ -99,7 +99,7 @@ fn probes_have_the_status_codes_of_slurm() {
         return skip("starts both kinds of daemons; needs FLURM_MATRIX=full");
     }
     for line in ["PrivateData=jobs", "KillWait=3"] {
-        let observe = |shape: Shape| {
+        let observe = |shape: ClusterSpec| {
             // slurmctld ignores `AuthAltParameters` for HTTP.
             let keys = "SlurmctldHttpAuthParameters=jwt_key=FOLDER/jwt.key";
             // It selects the clients of 26.05, which know that key.
@@ -110,10 +110,10 @@ fn probes_have_the_status_codes_of_slurm() {
             ["/livez", "/healthz", "/readyz", "/readyz?verbose", "/readyz?other"]
                 .map(|path| (path, statuses(controller, path), statuses(node, path)))
         };
-        let mut expected = observe(Shape::small().real_of(Release::V26_05));
+        let mut expected = observe(ClusterSpec::small().real_of(Release::V26_05));
         // slurmctld refuses a user with 500, which also means "not ready".
         let verbose_for_user = &mut expected[3].1[2];
         assert_eq!(std::mem::replace(verbose_for_user, 403), 500);
-        assert_eq!(observe(Shape::small()), expected);
+        assert_eq!(observe(ClusterSpec::small()), expected);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, skip};
 
 use super::target::{Target, append};
 use crate::{UNTIL_FINISHED, alice, reaches};
@@ -86,7 +86,7 @@ fn a_follower_answers_reads_like_the_leader() {
         return skip("needs replicated controllers");
     }
     let cluster =
-        Cluster::start(&Shape::replicated().nodes(1).line("MetricsType=metrics/openmetrics"));
+        Cluster::start(&ClusterSpec::replicated().nodes(1).line("MetricsType=metrics/openmetrics"));
     reads_own_write_without_forwarding(&cluster);
     sdiag_counts_the_reads_of_followers(&cluster);
     followers_show_the_start_estimates(&cluster);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_tests::accounting::{DATABASE, DBD};
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Accounting, Cluster, Shape, full_matrix, skip};
+use flurm_tests::{Accounting, Cluster, ClusterSpec, full_matrix, skip};
 
 use super::packaged::{self, promtool};
 use super::prometheus::{CLUSTER, Prometheus};
@@ -31,7 +31,7 @@ const LABELS: [&str; 13] = [
 ];
 const BACKLOG: &str = "flurm_accounting_backlog_records{queue=\"storage\"}";
 
-fn start(shape: Shape) -> Cluster {
+fn start(shape: ClusterSpec) -> Cluster {
     Cluster::prepared(&shape.line("MetricsType=metrics/openmetrics"), |dir| {
         append(&dir.join("slurmdbd.conf"), "Parameters=metrics");
     })
@@ -106,7 +106,7 @@ fn prometheus_follows_jobs_a_failover_and_the_loss_of_the_quorum() {
     if against_slurm() {
         return skip("Slurm has no /metrics/flurm");
     }
-    let cluster = start(Shape::replicated().nodes(2).accounting(Accounting::Sqlite));
+    let cluster = start(ClusterSpec::replicated().nodes(2).accounting(Accounting::Sqlite));
     let prometheus = Prometheus::start(&cluster);
     run_jobs(&cluster);
     check_exposition(&cluster);
@@ -156,7 +156,7 @@ fn probes_and_backlog_show_the_loss_of_the_database_and_of_munged() {
     if against_slurm() || !full_matrix() {
         return skip("needs FLURM's daemons and FLURM_MATRIX=full");
     }
-    let cluster = start(Shape::small().nodes(1).accounting(Accounting::Postgres));
+    let cluster = start(ClusterSpec::small().nodes(1).accounting(Accounting::Postgres));
     let [controller, node, dbd] = ["c1", "n1", DBD].map(|name| Target::of(&cluster, name));
     let failure = |target: Target| {
         target.wait_status("/readyz", 500);

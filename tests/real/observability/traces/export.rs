@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use flurm_tests::collector::Collector;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually, full_matrix, ports, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, full_matrix, ports, skip};
 
 use super::{COMMIT, OUTER, SUBMIT, batch_tree, export_to, stop_daemons, tree, written};
 
@@ -44,7 +44,7 @@ fn all_daemons_sample_the_same_jobs() {
     let sampler = ("OTEL_TRACES_SAMPLER", "parentbased_traceidratio");
     // Only the shutdown exports.
     let late = ("OTEL_BSP_SCHEDULE_DELAY", "3600000");
-    let cluster = Cluster::prepared(&Shape::small().nodes(1), |dir| {
+    let cluster = Cluster::prepared(&ClusterSpec::small().nodes(1), |dir| {
         let variables = [sampler, ("OTEL_TRACES_SAMPLER_ARG", "0.5"), late];
         export_to(dir, &collector.endpoint(), &variables);
     });
@@ -69,7 +69,7 @@ fn a_failing_collector_or_a_wrong_setting_costs_only_spans() {
     // It takes connections and never answers.
     let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let endpoint = format!("http://{}", silent.local_addr().unwrap());
-    let cluster = Cluster::prepared(&Shape::small().nodes(1), |dir| {
+    let cluster = Cluster::prepared(&ClusterSpec::small().nodes(1), |dir| {
         let forever =
             ["OTEL_EXPORTER_OTLP_TIMEOUT", "OTEL_BSP_EXPORT_TIMEOUT"].map(|it| (it, "3600000"));
         export_to(dir, &endpoint, &[forever[0], forever[1], ("OTEL_BSP_MAX_QUEUE_SIZE", "2")]);
@@ -101,7 +101,7 @@ fn https_verifies_the_collector_and_presents_a_client_certificate() {
     if against_slurm() || !full_matrix() {
         return skip("only for FLURM in the full matrix");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     let path = |name: &str| cluster.folder.join(name).display().to_string();
     let openssl = |arguments: &str| {
         let mut command = Command::new("openssl");

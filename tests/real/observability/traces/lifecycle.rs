@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use flurm_tests::collector::{Collector, Span};
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Accounting, Cluster, Release, Shape, eventually, releases, skip};
+use flurm_tests::{Accounting, Cluster, ClusterSpec, Release, eventually, releases, skip};
 
 use super::{
     COMMIT, OUTER, SUBMIT, await_span, batch_tree, export_to, stop_daemons, tree, written,
@@ -21,7 +21,7 @@ fn one_trace_follows_a_job_across_daemons_and_a_failover() {
         return skip("Slurm exports no traces");
     }
     let collector = Collector::start();
-    let shape = Shape::replicated().nodes(1).accounting(Accounting::Embedded);
+    let shape = ClusterSpec::replicated().nodes(1).accounting(Accounting::Embedded);
     let shape = shape.line("Prolog=FOLDER/site").line("Epilog=FOLDER/site");
     let cluster = Cluster::prepared(&shape.line("PrologSlurmctld=FOLDER/site"), |dir| {
         let output = dir.join("work").join("site.env");
@@ -100,7 +100,7 @@ fn arrays_hetjobs_requeues_and_allocations_have_complete_traces() {
         return skip("Slurm exports no traces");
     }
     let collector = Collector::start();
-    let shape = Shape::small().nodes(2).accounting(Accounting::Sqlite);
+    let shape = ClusterSpec::small().nodes(2).accounting(Accounting::Sqlite);
     let cluster = Cluster::prepared(&shape, |dir| export_to(dir, &collector.endpoint(), &[]));
     let user = cluster.client().user("nobody").with("TRACEPARENT", "00-$(id)\n<b>");
     let root_of = |job| await_span(&collector, job, "job");

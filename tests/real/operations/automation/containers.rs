@@ -6,7 +6,7 @@ use std::process::Command;
 use flurm_tests::cluster::binary;
 use flurm_tests::conf::against_slurm;
 use flurm_tests::process::Daemon;
-use flurm_tests::{Cluster, Release, Shape, eventually, munge, ports, skip};
+use flurm_tests::{Cluster, ClusterSpec, Release, eventually, munge, ports, skip};
 use serde_json::json;
 
 use super::{assert_node, becomes, flurm, hanging};
@@ -28,8 +28,8 @@ fn start_pod(cluster: &Cluster, name: &str, (host, port): (u8, u16), line: &str)
     becomes(cluster, name, &json!({"address": format!("127.0.0.{host}"), "responding": true}));
 }
 
-fn pool() -> Shape {
-    let shape = Shape::small().nodes(1).line("SlurmdTimeout=3000").line("TreeWidth=1");
+fn pool() -> ClusterSpec {
+    let shape = ClusterSpec::small().nodes(1).line("SlurmdTimeout=3000").line("TreeWidth=1");
     let shape = shape.line("MaxNodeCount=9").partition("NodeSet=pool Feature=pool");
     let shape = shape.partition("NodeSet=large Feature=large");
     shape.partition("PartitionName=p Nodes=pool").partition("PartitionName=q Nodes=large")
@@ -140,7 +140,7 @@ fn a_controller_waits_until_its_name_has_its_new_address() {
     if against_slurm() {
         return skip("needs flurmctld");
     }
-    let cluster = with_own_names(&Shape::small().nodes(1), "stale");
+    let cluster = with_own_names(&ClusterSpec::small().nodes(1), "stale");
     // A documentation address (RFC 5737). The controller only tries to bind it.
     fs::write(cluster.folder.join("hosts"), "203.0.113.1 c1\n").unwrap();
     start(&cluster, &["c1"]);

@@ -7,7 +7,7 @@ use std::path::Path;
 use flurm_tests::client::identity;
 use flurm_tests::cluster::SLURM_KEY;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, ClusterSpec, eventually, skip};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -34,7 +34,7 @@ fn status_follows_a_change_of_members() {
     if against_slurm() {
         return skip("needs flurm");
     }
-    let mut cluster = Cluster::start(&Shape::replicated().nodes(1));
+    let mut cluster = Cluster::start(&ClusterSpec::replicated().nodes(1));
     let root = cluster.client();
     let settled = |voters: &[&str]| json!({"voters": voters, "changing_members": false});
     let three = settled(&["c1", "c2", "c3"]);
@@ -76,7 +76,7 @@ fn slurm_user_applies_a_projected_volume_with_only_the_key() {
     if against_slurm() {
         return skip("needs flurm");
     }
-    let shape = Shape::small().nodes(1).auth_slurm().line(format!("SlurmUser={BOB}"));
+    let shape = ClusterSpec::small().nodes(1).auth_slurm().line(format!("SlurmUser={BOB}"));
     let cluster = Cluster::prepared(&shape.line("AuthInfo=use_client_ids"), |dir| {
         for name in ["state", "sack"] {
             chown(dir.join(name), Some(identity(BOB).0), None).unwrap();
@@ -119,7 +119,7 @@ fn a_backup_directory_keeps_the_newest_of_this_cluster() {
     if against_slurm() {
         return skip("needs flurm");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     let (root, dir) = (cluster.client(), cluster.work().join("saved"));
     fs::create_dir(&dir).unwrap();
     let kept = ["notes", "try-2-20200101T000000Z.bak", "try-20200103T000000Z.bak"];

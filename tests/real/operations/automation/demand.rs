@@ -3,7 +3,7 @@
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, skip};
+use flurm_tests::{Cluster, ClusterSpec, skip};
 
 use super::{flurm, inventory, named};
 use crate::{ALICE, alice, ended};
@@ -19,7 +19,7 @@ fn a_partition_without_nodes_takes_jobs_and_reports_those_that_could_start() {
     if against_slurm() {
         return skip("needs flurm");
     }
-    let shape = Shape::small().nodes(1).partition("NodeSet=pool Feature=pool");
+    let shape = ClusterSpec::small().nodes(1).partition("NodeSet=pool Feature=pool");
     let cluster = Cluster::start(&shape.partition("PartitionName=p Nodes=pool MaxTime=60"));
     let client = alice(&cluster);
     let submit = |options: &[&str]| client.sbatch(&[&["-p", "p"], options].concat(), "true");
@@ -44,7 +44,7 @@ fn pending_work_is_counted_up_to_the_users_limits() {
     if against_slurm() {
         return skip("needs flurm");
     }
-    let shape = Shape::small().nodes(1).line("AccountingStorageEnforce=associations,limits");
+    let shape = ClusterSpec::small().nodes(1).line("AccountingStorageEnforce=associations,limits");
     let cluster = Cluster::prepared(&shape, |dir| {
         let text = format!(
             "Cluster - 'try'\nParent - 'root'\nAccount - 'lab'\nParent - 'lab'\n\

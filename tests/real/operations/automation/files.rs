@@ -6,7 +6,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use flurm_tests::accounting::DBD;
 use flurm_tests::cluster::binary;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Accounting, Client, Cluster, Shape, database, eventually, skip};
+use flurm_tests::{Accounting, Client, Cluster, ClusterSpec, database, eventually, skip};
 use serde_json::{Value, json};
 
 use super::{fails, flurm};
@@ -64,7 +64,7 @@ fn flurmdbd_reads_its_password_from_a_file() {
     if against_slurm() {
         return skip("needs flurmdbd");
     }
-    let shape = Shape::small().nodes(1).accounting(Accounting::Postgres);
+    let shape = ClusterSpec::small().nodes(1).accounting(Accounting::Postgres);
     let set_mode = |path: &_, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode));
     let cluster = Cluster::prepared(&shape, |dir| {
         let (conf, secret) = (dir.join("slurmdbd.conf"), dir.join("password"));

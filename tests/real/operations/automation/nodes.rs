@@ -1,7 +1,7 @@
 //! `flurm node drain`, `resume`, `fence` and `delete`.
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, skip};
+use flurm_tests::{Cluster, ClusterSpec, skip};
 use serde_json::json;
 
 use super::{assert_node, becomes, fails, flurm, hanging, node};
@@ -12,7 +12,7 @@ fn an_administrators_reason_is_never_replaced_or_resumed() {
     if against_slurm() {
         return skip("needs flurm");
     }
-    let cluster = Cluster::start(&Shape::replicated().nodes(3).line("ReturnToService=1"));
+    let cluster = Cluster::start(&ClusterSpec::replicated().nodes(3).line("ReturnToService=1"));
     let root = cluster.client();
     root.run("scontrol", &["update", "NodeName=n2", "State=DRAIN", "Reason=fan"]).ok();
     root.run("scontrol", &["update", "NodeName=n3", "State=DOWN", "Reason=disk"]).ok();
@@ -45,7 +45,7 @@ fn users_and_bad_arguments_are_refused() {
     if against_slurm() {
         return skip("needs flurm");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
     let changes = ["node drain n1 --reason x", "node resume n1", "node fence n1", "node delete n1"];
     for line in changes.into_iter().chain(["node list", "conf apply", "backup --dir ."]) {
         fails(&alice(&cluster), line, "permission denied");
@@ -66,7 +66,7 @@ fn a_fence_frees_jobs_at_once_and_keeps_the_drain() {
     if against_slurm() {
         return skip("needs flurm");
     }
-    let cluster = Cluster::start(&Shape::small().line("SlurmdTimeout=3000"));
+    let cluster = Cluster::start(&ClusterSpec::small().line("SlurmdTimeout=3000"));
     let (root, client) = (cluster.client(), alice(&cluster));
     let [again, once] = ["--requeue", "--no-requeue"].map(|option| hanging(&cluster, &[option]));
     fails(&root, "node fence n1", "n1: its daemon responds");
@@ -103,7 +103,7 @@ fn a_lost_node_is_unfenced_until_its_fence_and_can_then_be_deleted() {
     if against_slurm() {
         return skip("needs flurm");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1).line("SlurmdTimeout=6"));
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1).line("SlurmdTimeout=6"));
     let root = cluster.client();
     let _ports = ["d1", "d2"].map(|name| cluster.join(name, "CPUs=1 RealMemory=500"));
     for name in ["d1", "d2"] {

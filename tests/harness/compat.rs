@@ -1,0 +1,3 @@
+//! Released names of renamed items.
+
+pub use crate::conf::ClusterSpec as Shape;

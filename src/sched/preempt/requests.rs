@@ -86,8 +86,8 @@ pub(crate) enum PreemptOutcome {
     Nobody,
 }
 
-/// Cache key of a request that no set of victims satisfies.
-type FailedRequest = (PartitionName, Rank, Demand, Limit, LicenseCounts);
+/// Cache key of a request that no set of victims satisfies. It ends with the number of allowed nodes.
+type FailedRequest = (PartitionName, Rank, Demand, Limit, LicenseCounts, usize);
 
 /// Preemption state of one pass.
 pub(crate) struct PreemptPlanner<'a> {
@@ -195,6 +195,9 @@ impl<'a> PreemptPlanner<'a> {
                 };
                 return summary.map_or(promised, PreemptOutcome::Preempt);
             };
+            if let Some(preempt) = self.avoid_bookings(request, &demands, &aside, nth) {
+                return PreemptOutcome::Preempt(preempt);
+            }
             let later = self.later.as_mut().expect("initialized above");
             later.promise(&placed);
             self.claimed.extend(reservation);
@@ -208,6 +211,27 @@ impl<'a> PreemptPlanner<'a> {
             }
         }
         PreemptOutcome::Promised
+    }
+
+    /// Chooses victims on unbooked nodes for a job that fits only where it would delay an earlier one.
+    fn avoid_bookings(
+        &mut self,
+        request: &PreemptRequest<'_>,
+        demands: &[Demand],
+        suspended: &[&Victim],
+        nth: u32,
+    ) -> Option<Preempt> {
+        let allowed = request.unbooked;
+        if allowed.is_empty()
+            || allowed.len() == request.allowed.len()
+            || self.later.as_mut()?.place_without(demands, allowed, suspended).is_some()
+        {
+            return None;
+        }
+        let preempt =
+            self.choose_victims(&PreemptRequest { allowed, missing: &[], ..*request }, nth)?;
+        // The job may end before the booking begins, and wait only for jobs that are leaving.
+        self.dry_run(request, suspended, nth, true).is_none().then_some(preempt)
     }
 
     /// The part of `missing` that ending jobs do not release.
@@ -254,8 +278,14 @@ impl<'a> PreemptPlanner<'a> {
         let PreemptRequest { job, partition, demands, missing, .. } = *request;
         let rank = request.rank(self.snapshot);
         let last = demands.last()?.clone();
-        let vain =
-            (partition.conf.name.clone(), rank.clone(), last, job.time_limit, missing.to_vec());
+        let vain = (
+            partition.conf.name.clone(),
+            rank.clone(),
+            last,
+            job.time_limit,
+            missing.to_vec(),
+            request.allowed.len(),
+        );
         if request.bounds.is_open() && self.vain.contains(&vain) {
             return None;
         }

@@ -196,6 +196,22 @@ fn a_job_behind_a_booking_keeps_no_licenses() {
 }
 
 #[test]
+fn an_idle_node_that_is_booked_does_not_prevent_preemption_elsewhere() {
+    for (minutes, preempts) in [(70, true), (50, false)] {
+        let mut s = cluster_with_ranks(&[4, 4, 4]);
+        add_partition(&mut s, "pair", 0..2, |conf| conf.priority_tier = 10);
+        runs_for(&mut s, 0, 10, 60);
+        let victim = runs_for(&mut s, 2, 1, 600);
+        asks(&mut s, 8);
+        s.pending[0].partitions = vec!["pair".into()];
+        asks(&mut s, 4);
+        s.pending[1].time_limit = Limit::Max(minutes);
+        assert_eq!(summary(&s) == format!("2: {victim}"), preempts, "{}", summary(&s));
+        assert_eq!(plan(&s).starts.is_empty(), preempts);
+    }
+}
+
+#[test]
 fn each_task_of_an_array_asks_for_itself() {
     let mut s = cluster_with_ranks(&[4, 4]);
     let going = runs(&mut s, &[(0, 4)], 1, 5);

@@ -76,7 +76,8 @@ fn stalled_requests_take_bounded_memory_and_keep_nobody_out() {
             stalled.push(stall(port, &[b"GET /", &[b'x'; 60_000]]));
         }
         // They have sent up to 392 MiB. Bob's share is 64 MiB, and that of long heads 32 MiB.
-        let grown = peak_mib(&cluster, name) - before;
+        // The kernel counts resident pages approximately, so even the peak can fall a little.
+        let grown = peak_mib(&cluster, name).saturating_sub(before);
         assert!(grown < 150, "{name} grew by {grown} MiB on {port}");
         if port == accounting {
             client.run("sacct", &[]).ok();

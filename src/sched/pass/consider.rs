@@ -215,6 +215,7 @@ impl<'a> Pass<'a> {
         if job.spec.requests.is_attracted() {
             return;
         }
+        self.halt_if_licenses_are_withheld(job, partition);
         if self.policy.preemption.reclaims_licenses
             && let Some(list) = job.spec.requests.licenses.as_deref().and_then(LicenseList::parse)
             && !list.any

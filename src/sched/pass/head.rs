@@ -164,6 +164,20 @@ impl<'a> Pass<'a> {
         self.halt(partition);
     }
 
+    /// Handles a job that lacks licenses. If `wait_in_head` has only set them aside, a full pass may
+    /// book its nodes.
+    pub(super) fn halt_if_licenses_are_withheld(
+        &mut self,
+        job: &JobView,
+        partition: &'a PartitionView,
+    ) {
+        let may_be_withheld =
+            self.hints.is_some() && !self.halted.is_empty() && !self.snapshot.room.ranks.is_off();
+        if may_be_withheld && self.snapshot.licenses.choose(&job.spec).is_some() {
+            self.halt(partition);
+        }
+    }
+
     fn halt(&mut self, partition: &'a PartitionView) {
         self.halted.insert(partition.conf.name.as_str());
         self.reserved.extend(&partition.nodes);

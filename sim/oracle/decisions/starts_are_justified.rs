@@ -101,7 +101,7 @@ fn respects_reservations(
             if name == request.reservation() {
                 ensure!(reservation.overlaps(node, from, now), "it starts outside of {name}");
             } else {
-                let end = (from + length).min(model.reserved_until(request)).saturating_sub(SECOND);
+                let end = (from + length).saturating_sub(SECOND);
                 ensure!(!reservation.overlaps(node, now, end), "it runs into reservation {name}");
             }
         }

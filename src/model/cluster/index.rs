@@ -417,7 +417,12 @@ pub(crate) fn end_due(job: &Job, over_time: Limit) -> Option<Time> {
     let is_late = flurm_base::planted::is("model_ends_jobs_late");
     let limit = limit.map(|end| if is_late { end + Span::secs(60) } else { end });
     let room = job.making_room.map(|room| room.until);
-    [limit, job.deadline_due(), room, job.leaves_by].into_iter().flatten().min()
+    let is_spared = || {
+        job.base == JobBase::Suspended
+            && job.spec.requests.annotation(crate::Annotation::SparedWhileSuspended).is_some()
+    };
+    let reserved = job.leaves_by.filter(|_| !is_spared());
+    [limit, job.deadline_due(), room, reserved].into_iter().flatten().min()
 }
 
 /// A job's effective `OverTimeLimit` in minutes.

@@ -75,6 +75,8 @@ pub enum Annotation {
     GrantedTres,
     /// The owner's groups at submission, separated by commas, if a partition has `AllowGroups`.
     Groups,
+    /// Present if the end of its reservation does not terminate the job while it is suspended.
+    SparedWhileSuspended,
 }
 
 impl Annotation {
@@ -86,6 +88,7 @@ impl Annotation {
             Self::ImposedTime => "=imposed_time=",
             Self::GrantedTres => "=granted_tres=",
             Self::Groups => "=groups=",
+            Self::SparedWhileSuspended => "=spared_while_suspended=",
             Self::NodeEstimate => "=node_estimate=",
             Self::Unselected => "=unselected=",
             Self::LastTried => "=last_tried=",

@@ -370,6 +370,18 @@ impl NodeBounds {
         self.only.is_none() && self.barred.is_empty() && !self.has_parts()
     }
 
+    /// Like [`crate::node_bounds`], but also avoids reservations that begin after the job's own has
+    /// ended and within its time limit (`job_test_resv` in Slurm). `apply` does not require that,
+    /// because released logs contain such starts.
+    pub fn for_whole_limit<'a>(
+        reservations: impl Iterator<Item = &'a Reservation> + Clone,
+        spec: &JobSpec,
+        limit: Limit,
+        now: Time,
+    ) -> Result<Self, Reason> {
+        bounds_until(reservations, spec, limit, now, false)
+    }
+
     /// Whether some nodes are only partly available.
     pub fn has_parts(&self) -> bool {
         !self.parts_kept.is_empty() || self.parts_own.is_some()
@@ -387,6 +399,16 @@ pub fn bounds<'a>(
     limit: Limit,
     now: Time,
 ) -> Result<NodeBounds, Reason> {
+    bounds_until(reservations, spec, limit, now, true)
+}
+
+fn bounds_until<'a>(
+    reservations: impl Iterator<Item = &'a Reservation> + Clone,
+    spec: &JobSpec,
+    limit: Limit,
+    now: Time,
+    ends_with_own: bool,
+) -> Result<NodeBounds, Reason> {
     let mut bounds = NodeBounds::default();
     let mut until = match limit {
         Limit::Max(minutes) => now + Span::secs(u64::from(minutes) * 60),
@@ -402,8 +424,9 @@ pub fn bounds<'a>(
                 if spec.requests.is_attracted() && until > own.end {
                     return Err(Reason::Reservation);
                 }
-                // The job is terminated when the reservation ends.
-                until = until.min(own.end);
+                if ends_with_own {
+                    until = until.min(own.end);
+                }
                 let at_any_time = flurm_base::planted::is("model_starts_reserved_jobs_at_any_time");
                 if !own.is_active(now) && !at_any_time {
                     return Err(Reason::Reservation);

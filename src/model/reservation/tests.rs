@@ -152,6 +152,36 @@ fn jobs_end_after_the_reservation_and_resv_over_run() {
 }
 
 #[test]
+fn a_suspended_job_outlasts_its_reservation_until_it_resumes() {
+    let mut fixture = Fixture::new(1);
+    let soon = reserve(&fixture, "n1", 0, 600);
+    put(&mut fixture, soon);
+    let job = fixture.try_submit(of("bob", Some("r"), 60)).unwrap();
+    assert_eq!(starts(&mut fixture, job, "n1"), Ok(()));
+    assert_eq!(fixture.suspends(job), Reply::Done);
+    fixture.passes(700);
+    fixture.apply(&Command::ReservationOver { at: fixture.now, name: "r".into() });
+    assert_eq!(check_time_limit(&mut fixture, job), JobBase::Suspended);
+    fixture.resumes(job);
+    assert_eq!(check_time_limit(&mut fixture, job), JobBase::Timeout);
+}
+
+#[test]
+fn the_whole_time_limit_counts_against_the_next_reservation() {
+    let fixture = Fixture::new(1);
+    let next = Reservation { name: "next".into(), ..reserve(&fixture, "n1", 900, 1_200) };
+    let all = [reserve(&fixture, "n1", 0, 600), next];
+    let barred = [14, 16].map(|minutes| {
+        let (spec, limit) = (of("bob", Some("r"), minutes), Limit::Max(minutes));
+        crate::NodeBounds::for_whole_limit(all.iter(), &spec, limit, fixture.now)
+            .unwrap()
+            .barred
+            .len()
+    });
+    assert_eq!(barred, [0, 1]);
+}
+
+#[test]
 fn max_start_delay_lends_nodes() {
     let borrows = |before_s| {
         let warning = Some(Warning { signal: 10, before_s, flags: 1 << 8 });

@@ -382,15 +382,18 @@ impl Cluster {
                     && flurm_base::planted::is("model_spares_attracted_jobs"))
         };
         let running: Vec<_> = self.jobs.values().filter(runs).map(|job| job.id).collect();
-        let end = if self.version() >= CLUSTER_VERSION_LIMITS {
-            self.reservations[name].expiry().min(at)
-        } else {
-            at
-        };
+        let is_revised = self.version() >= CLUSTER_VERSION_LIMITS;
+        let end = if is_revised { self.reservations[name].expiry().min(at) } else { at };
         let leaves_by = Some(at.max(end + self.settings.reservation_over_run));
         for id in running {
             flurm_base::sometimes!("a job ran when its reservation ended");
-            self.change_job(at, id, |job, _| job.leaves_by = leaves_by);
+            self.change_job(at, id, |job, _| {
+                job.leaves_by = leaves_by;
+                if is_revised {
+                    let requests = &mut Arc::make_mut(&mut job.spec).requests;
+                    requests.annotate(crate::Annotation::SparedWhileSuspended, Some(""));
+                }
+            });
             events.push(Event::JobChanged(id));
         }
     }
@@ -403,6 +406,7 @@ impl Cluster {
         // Running jobs also lose the reservation, so that a requeue does not request it.
         let waits = |job: &&Job| {
             let ends_now = job.leaves_by.is_some_and(|end| end <= at)
+                && job.base != JobBase::Suspended
                 && self.version() >= CLUSTER_VERSION_LIMITS;
             !ends_now
                 && !job.base.is_terminal()

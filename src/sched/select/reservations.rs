@@ -46,7 +46,7 @@ impl<'a> ReservationFilter<'a> {
             return Ok(NodeBounds::default());
         }
         let mut bounds =
-            flurm_model::node_bounds(self.reservations.iter(), self.spec, self.limit, at)?;
+            NodeBounds::for_whole_limit(self.reservations.iter(), self.spec, self.limit, at)?;
         if !self.enters_magnetic {
             bounds.exclude_magnetic(self.reservations.iter(), self.spec, at);
         }

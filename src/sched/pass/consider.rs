@@ -21,7 +21,13 @@ impl<'a> Pass<'a> {
     pub(super) fn consider(&mut self, job: &'a JobView, partition: &'a PartitionView) {
         let has_reason =
             job.spec.requests.is_attracted().then(|| self.reasons.contains_key(&job.id));
+        // Licenses that were set aside for it in another partition serve here too.
+        let (withheld, starts) = (self.withheld.remove(&job.id), self.starts.len());
+        withheld.iter().for_each(|licenses| self.licenses.give_back(licenses));
         self.start_or_explain(job, partition);
+        if let Some(licenses) = withheld.filter(|_| self.starts.len() == starts) {
+            self.withheld.entry(job.id).or_insert_with(|| self.licenses.take_free(&licenses));
+        }
         // The pending reason of an attracted job is the one that it has outside the reservation.
         if has_reason == Some(false) {
             self.reasons.remove(&job.id);
@@ -265,7 +271,7 @@ impl<'a> Pass<'a> {
                 let is_leaving =
                     || !room.going.is_empty() || room.victims.iter().any(|it| it.is_aside);
                 if !licenses.is_empty() && is_leaving() {
-                    self.licenses.take(licenses);
+                    self.withheld.insert(job.id, self.licenses.take_free(licenses));
                 }
             }
             PreemptOutcome::Nobody => {}

@@ -56,6 +56,15 @@ impl Licenses {
         }
     }
 
+    /// Takes as many of `licenses` as are free, and returns those.
+    pub(crate) fn take_free(&mut self, licenses: &[(String, u32)]) -> Vec<(String, u32)> {
+        let free = |name: &str| self.0.get(name).copied().unwrap_or(0);
+        let taken: Vec<_> =
+            licenses.iter().map(|(name, count)| (name.clone(), free(name).min(*count))).collect();
+        self.take(&taken);
+        taken
+    }
+
     /// Releases licenses.
     pub(crate) fn give_back(&mut self, licenses: &[(String, u32)]) {
         for (name, count) in licenses {

@@ -99,6 +99,8 @@ pub(crate) struct Pass<'a> {
     pub(super) preempt: Option<Preempt>,
     /// Jobs waiting for resources that are already being released.
     pub(super) awaited: BTreeSet<JobId>,
+    /// The licenses that are set aside for those jobs.
+    pub(super) withheld: BTreeMap<JobId, Vec<(String, u32)>>,
     /// A job starts on the cores of suspended jobs.
     pub(super) starts_on_suspended: bool,
     pub(super) infeasible: Infeasible,
@@ -143,6 +145,7 @@ impl<'a> Pass<'a> {
             backfill: (snapshot.planned_max > 0).then(|| Backfill::new(snapshot, policy)),
             preempt: None,
             awaited: BTreeSet::new(),
+            withheld: BTreeMap::new(),
             starts_on_suspended: false,
             infeasible: Infeasible::new(),
             hints: None,

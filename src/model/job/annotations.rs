@@ -77,6 +77,8 @@ pub enum Annotation {
     Groups,
     /// Present if the end of its reservation does not terminate the job while it is suspended.
     SparedWhileSuspended,
+    /// Present from an update that can bring other limits into play until the next proposed start.
+    UncheckedLimits,
 }
 
 impl Annotation {
@@ -88,6 +90,7 @@ impl Annotation {
             Self::ImposedTime => "=imposed_time=",
             Self::GrantedTres => "=granted_tres=",
             Self::Groups => "=groups=",
+            Self::UncheckedLimits => "=unchecked_limits=",
             Self::SparedWhileSuspended => "=spared_while_suspended=",
             Self::NodeEstimate => "=node_estimate=",
             Self::Unselected => "=unselected=",

@@ -50,14 +50,18 @@ impl Cluster {
         reasons: &[(JobId, Reason)],
         events: &mut Events,
     ) -> Reply {
-        let mut started = Vec::new();
-        let mut refused = Vec::new();
-        let mut rest = starts;
+        let (mut started, mut refused, mut rest) = (Vec::new(), Vec::new(), starts);
+        let over_limits = self.recheck_limits(at, starts);
         let mut places = self.accrue_before_starts(at, starts);
         while let Some(start) = rest.first() {
             let selected = selected.get(starts.len() - rest.len()..).unwrap_or_default();
             let (group, later) = rest.split_at(self.starts_together(rest));
             rest = later;
+            if group.iter().any(|start| over_limits.contains(&start.job)) {
+                refused.push((start.job, StartRefusal::NotPending));
+                events.push(Event::JobChanged(start.job));
+                continue;
+            }
             if self.jobs.get(&start.job).is_some_and(|job| job.het.is_some()) {
                 group.iter().for_each(|start| self.take_partition_time_limit(at, start));
                 match self.start_all(at, group, selected, events) {
@@ -71,14 +75,7 @@ impl Cluster {
             }
             let selected = selected.first().map_or(&[][..], Vec::as_slice);
             let start = &*self.enter_qos(at, start);
-            if self.settings.preemption.kind != crate::PreemptType::None
-                && !self.priorities_only_rise()
-            {
-                // The priority can decide whose suspended CPUs the job may use.
-                self.store_start_priority(at, start.job, &start.partition);
-            }
-            self.take_partition_time_limit(at, start);
-            self.enter_reservation(at, start, selected);
+            self.prepare_start(at, start, selected);
             match self.check_start(at, start, selected) {
                 Ok(()) if !self.claim(at, start.job) => {
                     refused.push((start.job, StartRefusal::NotPending));
@@ -110,6 +107,16 @@ impl Cluster {
             self.set_pending_reason(at, *id, *reason, events);
         }
         Reply::Scheduled { started, refused }
+    }
+
+    fn prepare_start(&mut self, at: Time, start: &Start, selected: &[Chosen]) {
+        if self.settings.preemption.kind != crate::PreemptType::None && !self.priorities_only_rise()
+        {
+            // The priority can decide whose suspended CPUs the job may use.
+            self.store_start_priority(at, start.job, &start.partition);
+        }
+        self.take_partition_time_limit(at, start);
+        self.enter_reservation(at, start, selected);
     }
 
     fn set_pending_reason(&mut self, at: Time, id: JobId, reason: Reason, events: &mut Events) {

@@ -79,6 +79,7 @@ impl Cluster {
         let (eligible, mut accrue) = (job.eligible.filter(|_| !job.is_blocked(at)), job.accrue);
         let before = job.clone();
         self.update_and_resize(at, id, by, &effective, events)?;
+        self.require_limit_check(at, &before);
         if self.jobs[&id].spec.name != before.spec.name {
             self.defer_singletons(id, &before.spec);
         }

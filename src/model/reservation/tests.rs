@@ -154,6 +154,8 @@ fn jobs_end_after_the_reservation_and_resv_over_run() {
 #[test]
 fn a_suspended_job_outlasts_its_reservation_until_it_resumes() {
     let mut fixture = Fixture::new(1);
+    let act = crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_LIMITS);
+    fixture.apply(&Command::OfCluster { at: fixture.now, act });
     let soon = reserve(&fixture, "n1", 0, 600);
     put(&mut fixture, soon);
     let job = fixture.try_submit(of("bob", Some("r"), 60)).unwrap();

@@ -13,6 +13,7 @@ mod partition;
 #[cfg(test)]
 mod policy_tests;
 pub(crate) mod reasons;
+mod recheck;
 mod runnable;
 mod submission;
 #[cfg(test)]

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use flurm_base::JobId;
 
 use crate::test_support::{ALICE, Fixture, config, spec};
-use crate::{Accounting, Amounts, Command, Errno, JobSpec, Limit, LimitUsage, Reason, enforce};
+use crate::{
+    Accounting, Amounts, Command, Errno, JobBase, JobSpec, Limit, LimitUsage, Reason, enforce,
+};
 
 /// Alice in accounts `a` and `a/b`, with the given options for `a`, `b` and QOS `q`.
 fn limited(of_a: &str, of_b: &str, of_q: &str) -> Fixture {
@@ -67,6 +69,22 @@ const TEN: Limit = Limit::Max(10);
 fn limits_are_ignored_unless_enforced() {
     let fixture = limited_with(enforce::ASSOCIATIONS, "MaxTRESPerJob=cpu=1", "", "");
     assert_eq!(refuses(&fixture, "a", None, 9, Limit::Unlimited), None);
+}
+
+#[test]
+fn a_start_that_was_planned_before_an_update_respects_the_new_limits() {
+    for (limit, expected) in [("GrpJobs=1", JobBase::Pending), ("GrpJobs=2", JobBase::Running)] {
+        let mut fixture = limited("", limit, "");
+        let (at, act) = (fixture.now, crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_LIMITS));
+        fixture.apply(&Command::OfCluster { at, act });
+        let [job, other] = ["a", "b"]
+            .map(|account| fixture.submit_with(None, ALICE, asks(account, None, 1)).unwrap());
+        let starts = vec![fixture.start_of(job, &["n1"]), fixture.start_of(other, &["n2"])];
+        let changes = crate::JobChanges { account: Some("b".into()), ..Default::default() };
+        fixture.apply(&Command::Update { at, job, by: ALICE, changes: changes.into() });
+        fixture.schedule(starts);
+        assert_eq!([job, other].map(|id| fixture.job(id).base), [expected, JobBase::Running]);
+    }
 }
 
 #[test]

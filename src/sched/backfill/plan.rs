@@ -71,6 +71,9 @@ pub(crate) struct Backfill<'a> {
     bookings: BTreeMap<JobId, Vec<Booking>>,
     planned: u32,
     bookings_made: usize,
+    last_booked: Option<JobId>,
+    /// Whether the timeline still has the booking of a job that has started.
+    pub(crate) has_stale_booking: bool,
     learnt: BTreeMap<&'a str, BTreeMap<Demand, DemandCache>>,
     floors: BTreeMap<&'a str, StartBounds>,
 }
@@ -88,6 +91,8 @@ impl<'a> Backfill<'a> {
             bookings: BTreeMap::new(),
             planned: 0,
             bookings_made: 0,
+            last_booked: None,
+            has_stale_booking: false,
             learnt: BTreeMap::new(),
             floors: BTreeMap::new(),
         }
@@ -149,9 +154,12 @@ impl<'a> Backfill<'a> {
                 timeline.book(self.snapshot.now, length, placed.clone(), user);
             }
         }
-        // Cancel its booking in another partition.
-        if self.bookings.contains_key(&job) {
+        // Cancel its booking in another partition. If other jobs have been planned around that, the
+        // time is theirs first, so it stays taken until the next pass.
+        if self.last_booked == Some(job) {
             self.give_back(job);
+        } else {
+            self.has_stale_booking |= self.remove_booking(job).is_some();
         }
     }
 
@@ -176,20 +184,25 @@ impl<'a> Backfill<'a> {
         first.into_iter().flat_map(|booking| booking.placed.iter().map(|(at, _)| *at))
     }
 
-    pub(crate) fn give_back(&mut self, job: JobId) {
-        let Some(bookings) = self.bookings.get_mut(&job) else { return };
-        let (booking, timeline) = (bookings.pop(), self.timeline.as_mut());
+    fn remove_booking(&mut self, job: JobId) -> Option<Booking> {
+        let bookings = self.bookings.get_mut(&job)?;
+        let booking = bookings.pop();
         if bookings.is_empty() {
             self.bookings.remove(&job);
         }
-        if let (Some(booking), Some(timeline)) = (booking, timeline) {
+        self.planned -= 1;
+        booking
+    }
+
+    pub(crate) fn give_back(&mut self, job: JobId) {
+        let Some(booking) = self.remove_booking(job) else { return };
+        if let Some(timeline) = &mut self.timeline {
             timeline.unbook(&booking);
             let booked = self.booked_licenses.get_mut(&job).and_then(Vec::pop);
             if let (Some((counts, length)), Some(licenses)) = (booked, &mut self.licenses) {
                 licenses.unbook(&counts, booking.from, length);
             }
         }
-        self.planned -= 1;
         for learnt in self.learnt.values_mut().flat_map(BTreeMap::values_mut) {
             learnt.hopeless = None;
         }
@@ -300,6 +313,7 @@ impl<'a> Backfill<'a> {
         self.bookings.entry(request.job).or_default().push(booking);
         self.planned += 1;
         self.bookings_made += 1;
+        self.last_booked = Some(request.job);
     }
 
     fn earliest(

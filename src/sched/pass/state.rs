@@ -175,6 +175,9 @@ impl<'a> Pass<'a> {
         let user = (job.spec.tenant(), is_tenant_exclusive(job, partition));
         if let Some(backfill) = &mut self.backfill {
             backfill.start(job.id, &placed, length, user);
+            if backfill.has_stale_booking {
+                self.again_at = Some(self.snapshot.now);
+            }
         }
         self.preemption.start(job, &placed);
         for (at, part) in &placed {

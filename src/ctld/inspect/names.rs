@@ -106,7 +106,7 @@ const NODE_SUFFIXES: [(u32, &str); 8] = [
     (NodeFlags::NO_RESPOND, "*"),
 ];
 
-/// The names that [`node_state`] returns.
+/// The names that [`node_state()`] returns.
 pub(super) const NODE_STATES: [&str; 16] = [
     "allocated",
     "completing",

@@ -1,5 +1,5 @@
 //! `sacctmgr` commands by users of every role. After each, the listings must equal the
-//! [model](self::model).
+//! [model].
 
 mod listings;
 mod model;

@@ -294,7 +294,7 @@ impl Edit<'_> {
         }
     }
 
-    /// Returns [`line`] for a user, and the account with its parent otherwise.
+    /// Returns [`line()`] for a user, and the account with its parent otherwise.
     fn place(&self, cluster: &str, id: u32, width: usize) -> String {
         let mut ancestry =
             self.catalog.trees.get(cluster).into_iter().flat_map(|it| it.ancestry(id));

@@ -45,7 +45,7 @@ pub(super) fn decide(own: Stall, confirmed: u64, reports: &[(u64, Report)]) -> D
 /// The task of one controller.
 pub(crate) struct Supervisor<E: Env> {
     pub(crate) controller: Controller<E>,
-    /// The log below the [`super::StampedLog`].
+    /// The log below the [`super::log::StampedLog`].
     pub(crate) log: Arc<dyn OrderedLog<E>>,
     pub(crate) replica: Arc<RwLock<Replica>>,
 }

@@ -1,4 +1,4 @@
-//! The controller's part of a job's [trace](crate::trace). With tracing off, nothing here reads the
+//! The controller's part of a job's [trace]. With tracing off, nothing here reads the
 //! clock or the state.
 
 mod lifecycle;

@@ -1,4 +1,4 @@
-//! A node's part of a job's [trace](crate::trace). The node daemon reports for the step daemons,
+//! A node's part of a job's [trace]. The node daemon reports for the step daemons,
 //! which never contact a collector.
 
 use flurm_base::{AttemptId, JobId, Time, steps};

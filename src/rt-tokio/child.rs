@@ -497,7 +497,8 @@ impl<'a> Prepared<'a> {
             if !has_streams {
                 self.open_streams();
             }
-            // Late, so that the limits cannot break the earlier steps.
+            // Apply the job's rlimits only now: a low RLIMIT_NOFILE or RLIMIT_AS could make the
+            // set-up above fail.
             if !self.plan.limits.apply() || !self.choose_descriptors() {
                 self.fail(SpawnStage::Exec);
             }

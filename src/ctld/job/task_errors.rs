@@ -26,18 +26,21 @@ pub fn refusal_reply(message: &Message, refused: &Refused, cluster: &Cluster) ->
 
 /// Builds the reply to an invalid update.
 pub(super) fn invalid_update(
-    (caller, desc): (Identity, &flurm_wire::records::JobDesc),
-    (found, job): (&Found, &Job),
+    caller: Identity,
+    desc: &flurm_wire::records::JobDesc,
+    found: &Found,
+    job: &Job,
     refused: &Refused,
     cluster: &Cluster,
     now: Time,
 ) -> Message {
-    reply(found, job, cluster, |job| update_error((caller, desc), job, refused, cluster, now))
+    reply(found, job, cluster, |job| update_error(caller, desc, job, refused, cluster, now))
 }
 
 /// Returns one job's error. Where its state rules the update out, that is the error.
 pub(super) fn update_error(
-    (caller, desc): (Identity, &flurm_wire::records::JobDesc),
+    caller: Identity,
+    desc: &flurm_wire::records::JobDesc,
     job: &Job,
     refused: &Refused,
     cluster: &Cluster,

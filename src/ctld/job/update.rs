@@ -42,21 +42,21 @@ pub(crate) fn answer(
         _ => None,
     };
     let (found, job) = own.map_or((found, job), |own| (Found::Job(own.id), own));
-    propose(request, desc, (found.clone(), job), cluster, now).or_else(|mut refused| {
+    propose(request, desc, found.clone(), job, cluster, now).or_else(|mut refused| {
         let reprioritized = reprioritized(&found, cluster).filter(|_| {
             refused.errno != Errno::UserIdMissing.number()
                 && desc.array_inx.is_none()
                 && desc.burst_buffer.is_none()
         });
         if let Some(job) = reprioritized {
-            refused = update_error((caller, desc), job, &refused, cluster, now);
+            refused = update_error(caller, desc, job, &refused, cluster, now);
         }
         if reprioritized.is_some() || splits_despite(&refused, &found, cluster) {
             let nothing = TaskAct::Update(Box::default());
             let (command, _) = found.command(now, caller.actor(cluster.settings()), nothing);
             return Ok(Decision::Propose(Box::new(command), ReplyKind::But(refused.errno)));
         }
-        Ok(Decision::Reply(invalid_update((caller, desc), (&found, job), &refused, cluster, now)))
+        Ok(Decision::Reply(invalid_update(caller, desc, &found, job, &refused, cluster, now)))
     })
 }
 
@@ -91,7 +91,8 @@ pub(crate) fn updatable_target<'a>(
 fn propose(
     request: &Request<'_>,
     desc: &JobDesc,
-    (found, job): (Found, &Job),
+    found: Found,
+    job: &Job,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {

@@ -72,7 +72,8 @@ pub(crate) fn of_daemon(
 /// exists with another address or definition. `is_replaced` tells that the daemon has another spool
 /// than its predecessor, and so none of its jobs.
 pub(super) fn of_successor(
-    (registration, peer): (&NodeRegistration, &str),
+    registration: &NodeRegistration,
+    peer: &str,
     node: &Node,
     is_replaced: bool,
     cluster: &Cluster,

@@ -46,8 +46,7 @@ pub(crate) fn register(
         if let Some(first_run) = spool.first_run {
             let is_lost = |before| lost_spool::is_lost(before, &facts, first_run);
             let is_replaced = node.facts.as_ref().is_some_and(is_lost);
-            let first =
-                dynamic::of_successor((registration, peer), node, is_replaced, cluster, now)?;
+            let first = dynamic::of_successor(registration, peer, node, is_replaced, cluster, now)?;
             if !first.is_empty() {
                 let commands = first.into_iter().map(Box::new).collect();
                 return Ok(Decision::ProposeMany(commands, Gather::Again));

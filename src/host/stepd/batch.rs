@@ -112,7 +112,7 @@ async fn run_and_record<E: Env>(
     let (mut wait_status, slurm_rc);
     let mut gather = Gather::new(setup).await;
     let (spank, mut task) = (Spank::new(setup, dir), None);
-    match start_limited(setup, dir, order, (&scope, &name), &spank).await {
+    match start_limited(setup, dir, order, &scope, &name, &spank).await {
         Ok(Started { mut child, spawn, oci }) => {
             script.runs(&spawn);
             if let Some(gather) = &mut gather {
@@ -169,7 +169,8 @@ async fn start_limited<E: Env>(
     setup: &Setup<E>,
     dir: &AttemptDir,
     order: &BatchOrder,
-    (scope, name): (&str, &str),
+    scope: &str,
+    name: &str,
     spank: &Spank<E>,
 ) -> Result<Started<E>, Failure> {
     limits::apply(setup, scope, name, &order.holds).await.map_err(setup_failure)?;
@@ -278,7 +279,7 @@ async fn start<E: Env>(
     let order = &BatchOrder { environment, ..order.clone() };
     let start = order.start(&facts);
     let mut spawn = spawn_of(&start, order, user.clone(), &script, container);
-    init_plugins(env, spank, (&user, &order.work_dir), &mut spawn).await?;
+    init_plugins(env, spank, &user, &order.work_dir, &mut spawn).await?;
     let conf = setup.conf();
     show_first(env, &cpu_frequency::apply(env, dir, frequency).await, &mut spawn).await;
     let programs = Programs { site: &conf.paths.task_prolog, user: None };
@@ -322,7 +323,8 @@ async fn start<E: Env>(
 async fn init_plugins<E: Env>(
     env: &E,
     spank: &Spank<E>,
-    (user, work_dir): (&User, &str),
+    user: &User,
+    work_dir: &str,
     spawn: &mut Spawn,
 ) -> Result<(), Failure> {
     check(env, &spank.init(user, &spawn.argv, &spawn.environment).await, spawn).await?;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use flurm_base::{JobId, Time};
 use flurm_conf::associations::Limits;
 
-use crate::cluster::apply::Events;
+use crate::cluster::apply::{Context, Events};
 use crate::{CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, Start, enforce, priority_flags};
 
 /// Array tasks that one command gives a place and a record of their own; the rest follow later.
@@ -155,7 +155,8 @@ impl Cluster {
                 (Change::Split(count), Some(events)) => {
                     let count = count.min(splits_left);
                     splits_left -= count;
-                    (0..count).for_each(|_| self.split_accruing_task(at, id, events));
+                    (0..count)
+                        .for_each(|_| self.split_accruing_task(&mut Context::new(at, events), id));
                 }
                 (Change::Split(count), None) => _ = places.insert(id, count),
             }
@@ -177,10 +178,10 @@ impl Cluster {
         }
     }
 
-    fn split_accruing_task(&mut self, at: Time, id: JobId, events: &mut Events) {
+    fn split_accruing_task(&mut self, cx: &mut Context<'_>, id: JobId) {
         let task = self.jobs[&id].array.as_ref().and_then(|array| array.undivided.first());
-        if let Some(own) = task.and_then(|task| self.split_task(at, id, task, events).ok()) {
-            self.change_job(at, own, |job, _| job.accrue = Some(at));
+        if let Some(own) = task.and_then(|task| self.split_task(cx, id, task).ok()) {
+            self.change_job(cx.at, own, |job, _| job.accrue = Some(cx.at));
         }
     }
 

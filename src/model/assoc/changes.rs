@@ -7,7 +7,7 @@ use flurm_conf::associations::{Account, Association, Associations, Qos, ROOT, Re
 use serde::{Deserialize, Serialize};
 
 use crate::assoc::association::{Directory, Key, key_of};
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::{Accounting, AssociationSource, Cluster, Event, Reply, Settings};
 
 /// Encoded size at which a difference is cut; half of the largest Raft entry.
@@ -236,10 +236,10 @@ impl Settings {
 impl Cluster {
     pub(crate) fn act_on_associations(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         act: &AssociationAct,
-        events: &mut Events,
     ) -> Outcome {
+        let at = cx.at;
         match act {
             // A reconfiguration overtook the proposal.
             AssociationAct::Change(_)
@@ -249,8 +249,8 @@ impl Cluster {
             }
             AssociationAct::Change(changes) => self.change_associations(at, changes),
             AssociationAct::Review { exhausted } => {
-                self.end_exhausted(at, exhausted, events);
-                self.settle_accrual(at, Some(events));
+                self.end_exhausted(cx, exhausted);
+                self.settle_accrual(at, Some(cx.events));
                 return Ok(Reply::Done);
             }
             AssociationAct::ResetUsage { associations, qos } => {
@@ -260,7 +260,7 @@ impl Cluster {
         self.updated.config = self.updated.config.max(at);
         // Priorities are computed when jobs are listed.
         self.updated.jobs = self.updated.jobs.max(at);
-        events.push(Event::Configured);
+        cx.events.push(Event::Configured);
         Ok(Reply::Done)
     }
 

@@ -55,6 +55,18 @@ pub(crate) type Events = Vec<Event>;
 /// The table of nodes.
 pub(crate) type Nodes = crate::cluster::table::Table<NodeName, Node>;
 
+/// The time of the command being applied, and the events that it has emitted so far.
+pub(crate) struct Context<'a> {
+    pub(crate) at: Time,
+    pub(crate) events: &'a mut Events,
+}
+
+impl<'a> Context<'a> {
+    pub(crate) const fn new(at: Time, events: &'a mut Events) -> Self {
+        Self { at, events }
+    }
+}
+
 impl Cluster {
     /// Applies a committed command. Never fails: an invalid command gets a refusal and changes
     /// nothing.
@@ -75,9 +87,11 @@ impl Cluster {
         self.record_report(command, usage);
         let stored_priorities = self.stores_priorities();
         let prices = self.prices_before(command);
-        let outcome = self.dispatch(command, &mut events);
+        // The handlers of commands without a time do not read it.
+        let at = command.at().unwrap_or(self.updated.jobs);
+        let outcome = self.dispatch(&mut Context::new(at, &mut events), command);
         if let Some((at, earlier)) = command.at().zip(prices) {
-            self.keep_earlier_prices(at, &earlier, &mut events);
+            self.keep_earlier_prices(&mut Context::new(at, &mut events), &earlier);
         }
         let reply = outcome.unwrap_or_else(Reply::Refused);
         // Re-evaluate the dependents of each job that started or ended. This can append events, so
@@ -91,7 +105,11 @@ impl Cluster {
             | Event::JobRequeued(id, _)
             | Event::BurstOver(id) = *event
             {
-                self.evaluate_dependents(self.updated.jobs, id, &mut settled, &mut events);
+                self.evaluate_dependents(
+                    &mut Context::new(self.updated.jobs, &mut events),
+                    id,
+                    &mut settled,
+                );
             }
         }
         self.settle_federation(&mut events);
@@ -176,27 +194,26 @@ impl Cluster {
     /// Changes a node. It must exist.
     pub(crate) fn change_node<R>(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         name: &NodeName,
-        events: &mut Events,
         change: impl FnOnce(&mut Node) -> R,
     ) -> R {
         let node = self.nodes.get_mut(name).expect("the node to change exists");
         let before = node.clone();
         let result = change(node);
         if *node != before {
-            self.touch_node(at, name, events);
+            self.touch_node(cx, name);
         }
         result
     }
 
     /// Records that a node changed: updates its index entries and emits an event.
-    pub(crate) fn touch_node(&mut self, at: Time, name: &NodeName, events: &mut Events) {
-        self.updated.nodes = self.updated.nodes.max(at);
+    pub(crate) fn touch_node(&mut self, cx: &mut Context<'_>, name: &NodeName) {
+        self.updated.nodes = self.updated.nodes.max(cx.at);
         if let Some(node) = self.nodes.get(name) {
             self.index.update_node(node);
         }
-        events.push(Event::NodeChanged(name.clone()));
+        cx.events.push(Event::NodeChanged(name.clone()));
     }
 
     /// Allocates a strictly increasing attempt ID. As in Slurm, it consists of the cluster ID, a

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::{Cluster, Command, ControllerConf, Event, Node, NodeBase, NodeName};
 
 /// Job IDs that are skipped for each day, or part of one, since the state last changed.
@@ -88,23 +88,23 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn begin_cluster_epoch(&mut self, at: Time, new: &NewEpoch, events: &mut Events) {
-        let now = u32::try_from(at.secs().max(0)).unwrap_or(u32::MAX);
+    pub(crate) fn begin_cluster_epoch(&mut self, cx: &mut Context<'_>, new: &NewEpoch) {
+        let now = u32::try_from(cx.at.secs().max(0)).unwrap_or(u32::MAX);
         self.epoch.number = now.max(self.epoch.number.saturating_add(1));
         let nodes = self.nodes.values().filter(|node| is_in_service(node));
         self.epoch.awaited = nodes.map(|node| (node.conf.name.clone(), false)).collect();
         self.job_id_next = new.job_id_next.unwrap_or(self.job_id_next);
         self.settings.controllers.clone_from(&new.controllers);
-        self.begin_federation_epoch(at, events);
+        self.begin_federation_epoch(cx);
         // A node that has run a pending attempt in the lost history would refuse it.
         let pending = self.pending().chain(self.revoked_pending());
         for id in pending.map(|job| job.id).collect::<Vec<JobId>>() {
-            let attempt = self.next_attempt(at);
-            self.change_job(at, id, |job, _| job.attempt = attempt);
+            let attempt = self.next_attempt(cx.at);
+            self.change_job(cx.at, id, |job, _| job.attempt = attempt);
             self.tracker.rename_attempt(id, attempt);
-            events.push(Event::JobChanged(id));
+            cx.events.push(Event::JobChanged(id));
         }
-        self.fail_federated_launches(at, events);
+        self.fail_federated_launches(cx);
     }
 
     /// Stops waiting for nodes that have registered and are clean, or have left service.

@@ -6,6 +6,7 @@
 
 use flurm_base::{JobId, Time};
 
+use crate::cluster::apply::Context;
 use crate::{
     Actor, Cluster, ClusterAct, Command, Config, Crontab, FORMAT_VERSION, Job, JobBase, JobKey,
     JobSpec, JobSteps, NewEpoch, Node, NodeName, PartitionName, Refusal, Reply, Reservation, Usage,
@@ -65,7 +66,7 @@ impl Import {
         change: impl FnOnce(&mut Node),
     ) -> Result<(), Refusal> {
         self.cluster.find_node(name)?;
-        self.cluster.change_node(self.at, name, &mut Vec::new(), change);
+        self.cluster.change_node(&mut Context::new(self.at, &mut Vec::new()), name, change);
         Ok(())
     }
 
@@ -153,9 +154,9 @@ impl Import {
         let waiting: Vec<JobId> = cluster.jobs().filter(waits).map(|job| job.id).collect();
         let mut events = Vec::new();
         for id in waiting {
-            cluster.evaluate_dependencies(at, id, &mut events);
+            cluster.evaluate_dependencies(&mut Context::new(at, &mut events), id);
         }
-        cluster.hold_unrunnable(at, &mut events);
+        cluster.hold_unrunnable(&mut Context::new(at, &mut events));
         cluster.record_imported_changes(at);
         cluster.check()?;
         Ok(cluster)
@@ -168,7 +169,7 @@ impl Import {
         if !std::mem::replace(&mut self.has_epoch, true) {
             let controllers = self.cluster.settings.controllers.clone();
             let epoch = NewEpoch { job_id_next: None, controllers };
-            self.cluster.begin_cluster_epoch(self.at, &epoch, &mut Vec::new());
+            self.cluster.begin_cluster_epoch(&mut Context::new(self.at, &mut Vec::new()), &epoch);
         }
     }
 }

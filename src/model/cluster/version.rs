@@ -4,10 +4,10 @@
 //! replicas of different releases stay equal until [`ClusterAct::Finalize`] raises it. To change a
 //! stored type or a rule of `apply`, see docs/development/versions.md.
 
-use flurm_base::{JobId, Time};
+use flurm_base::JobId;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::codec::{self, KIND_COMMAND};
 use crate::{Cluster, Command, Errno, FORMAT_VERSION, NewEpoch, Refusal, Reply};
 
@@ -73,19 +73,14 @@ impl Cluster {
         self.version.max(CLUSTER_VERSION_OLDEST)
     }
 
-    pub(crate) fn act_on_cluster(
-        &mut self,
-        at: Time,
-        act: &ClusterAct,
-        events: &mut Events,
-    ) -> Outcome {
+    pub(crate) fn act_on_cluster(&mut self, cx: &mut Context<'_>, act: &ClusterAct) -> Outcome {
         match act {
             ClusterAct::Checkpoint | ClusterAct::Confirm | ClusterAct::Discard { .. } => {}
-            ClusterAct::RaisePriorities(jobs) => self.raise_priorities(at, jobs, events),
-            ClusterAct::StoreEvaluations(all) => self.store_evaluations(at, all, events),
-            ClusterAct::PurgeExpired => self.purge_expired(at),
-            ClusterAct::PurgeJob(id) => return Ok(self.purge_job(at, *id, events)),
-            ClusterAct::EvaluateJob(id) => return Ok(self.evaluate_deferred_job(at, *id, events)),
+            ClusterAct::RaisePriorities(jobs) => self.raise_priorities(cx, jobs),
+            ClusterAct::StoreEvaluations(all) => self.store_evaluations(cx, all),
+            ClusterAct::PurgeExpired => self.purge_expired(cx.at),
+            ClusterAct::PurgeJob(id) => return Ok(self.purge_job(cx, *id)),
+            ClusterAct::EvaluateJob(id) => return Ok(self.evaluate_deferred_job(cx, *id)),
             ClusterAct::Finalize(version) if *version <= self.version() => return Ok(Reply::Stale),
             ClusterAct::Finalize(version) if FORMAT_VERSION < *version => {
                 return Err(Refusal::from(Errno::NotSupported));
@@ -93,9 +88,9 @@ impl Cluster {
             ClusterAct::Finalize(version) => {
                 flurm_base::sometimes!(self.is_configured(), "an upgrade was finalized");
                 self.version = *version;
-                self.begin_config_history(at);
+                self.begin_config_history(cx.at);
             }
-            ClusterAct::BeginEpoch(epoch) => self.begin_cluster_epoch(at, epoch, events),
+            ClusterAct::BeginEpoch(epoch) => self.begin_cluster_epoch(cx, epoch),
         }
         Ok(Reply::Done)
     }

@@ -3,7 +3,7 @@
 
 use flurm_base::{JobId, Time};
 
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::{
     AssociationAct, Chosen, Cluster, ClusterAct, Command, Event, Reason, Reply, SiteFactorAct,
     Start,
@@ -98,16 +98,16 @@ impl Cluster {
     }
 
     /// Purges one job if that is due.
-    pub(crate) fn purge_job(&mut self, at: Time, id: JobId, events: &mut Events) -> Reply {
+    pub(crate) fn purge_job(&mut self, cx: &mut Context<'_>, id: JobId) -> Reply {
         let finished = self.index.finished.iter();
         let is_due = finished
-            .take_while(|(ended, _)| self.is_past_min_age(*ended, at))
+            .take_while(|(ended, _)| self.is_past_min_age(*ended, cx.at))
             .any(|(_, other)| *other == id);
         if !is_due || !self.may_purge(id) {
             return Reply::Stale;
         }
-        self.remove_job(at, id);
-        events.push(Event::JobPurged(id));
+        self.remove_job(cx.at, id);
+        cx.events.push(Event::JobPurged(id));
         Reply::Done
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use flurm_base::{JobId, Time, fnv1a};
 
-use crate::cluster::apply::{Events, Outcome, PRIORITY_FIRST};
+use crate::cluster::apply::{Context, Events, Outcome, PRIORITY_FIRST};
 use crate::job::lifecycle::hold_for;
 use crate::{
     Cluster, Config, Errno, Event, InitialState, KeepPartitions, Node, NodeBase, NodeConf,
@@ -21,7 +21,8 @@ use crate::{
 pub(crate) const PURGE_MAX: usize = 10_000;
 
 impl Cluster {
-    pub(crate) fn configure(&mut self, at: Time, config: &Config, events: &mut Events) -> Outcome {
+    pub(crate) fn configure(&mut self, cx: &mut Context<'_>, config: &Config) -> Outcome {
+        let at = cx.at;
         check_config(config)?;
         if self.cluster_id == 0 {
             self.cluster_id = cluster_id_of(&config.settings.cluster_name);
@@ -37,9 +38,9 @@ impl Cluster {
             self.undo_changes();
         }
         self.apply_tuning();
-        self.configure_nodes(at, &config.nodes, events);
+        self.configure_nodes(cx, &config.nodes);
         self.place_nodes();
-        self.configure_partitions(&config.partitions, events);
+        self.configure_partitions(&config.partitions, cx.events);
         self.join_partitions();
         self.reindex_tables();
         if self.settings.accounting.is_current() {
@@ -47,19 +48,19 @@ impl Cluster {
         }
         self.reset_usage_now(at, &before.0, config.by_order);
         self.follow_max_times(at, &max_times);
-        self.end_on_removed_nodes(at, events);
-        self.hold_unrunnable(at, events);
+        self.end_on_removed_nodes(cx);
+        self.hold_unrunnable(cx);
         if before.0.licenses != self.settings.licenses {
             let licensed = self.pending().filter(|job| job.spec.requests.licenses.is_some());
             for id in Vec::from_iter(licensed.map(|job| job.id)) {
-                self.hold_for_invalid_licenses(at, id, events);
+                self.hold_for_invalid_licenses(cx, id);
             }
         }
         if before != (self.settings.clone(), self.nodes.clone(), self.partitions.clone()) {
             self.updated.config = self.updated.config.max(at);
             self.updated.nodes = self.updated.nodes.max(at);
             self.updated.partitions = self.updated.partitions.max(at);
-            events.push(Event::Configured);
+            cx.events.push(Event::Configured);
             self.note_reconfiguration(at);
         }
         Ok(Reply::Done)
@@ -87,19 +88,20 @@ impl Cluster {
         }
     }
 
-    fn configure_nodes(&mut self, at: Time, confs: &[NodeConf], events: &mut Events) {
+    fn configure_nodes(&mut self, cx: &mut Context<'_>, confs: &[NodeConf]) {
+        let at = cx.at;
         let named: BTreeSet<&NodeName> = confs.iter().map(|conf| &conf.name).collect();
         let gone: Vec<NodeName> = self.unconfigured(&named);
         for name in gone {
             if self.is_vacant(&name) {
                 self.nodes.remove(&name);
-                events.push(Event::NodeRemoved(name));
+                cx.events.push(Event::NodeRemoved(name));
                 continue;
             }
             flurm_base::sometimes!("a node was removed from the configuration under a live job");
             let uid = self.settings.slurm_uid;
             let last = u32::try_from(confs.len() + self.nodes.len()).unwrap_or(u32::MAX);
-            self.change_node(at, &name, events, |node| {
+            self.change_node(cx, &name, |node| {
                 if !node.removed {
                     node.removed = true;
                     node.base = NodeBase::Down;
@@ -117,12 +119,12 @@ impl Cluster {
                     node.index = index;
                     reconfigure(node, conf, (used.cpus, used.memory_mb));
                     if *node != before {
-                        self.touch_node(at, &conf.name, events);
+                        self.touch_node(cx, &conf.name);
                     }
                 }
                 None => {
                     self.nodes.insert(conf.name.clone(), new_node(at, conf, index));
-                    self.touch_node(at, &conf.name, events);
+                    self.touch_node(cx, &conf.name);
                 }
             }
         }
@@ -167,16 +169,16 @@ impl Cluster {
     }
 
     /// Attempts on nodes that are no longer configured end as on a failed node.
-    fn end_on_removed_nodes(&mut self, at: Time, events: &mut Events) {
+    fn end_on_removed_nodes(&mut self, cx: &mut Context<'_>) {
         let removed: Vec<NodeName> =
             self.nodes.values().filter(|node| node.removed).map(|n| n.conf.name.clone()).collect();
         for name in removed {
-            self.fail_jobs_on(at, &name, events);
+            self.fail_jobs_on(cx, &name);
         }
     }
 
     /// Holds pending jobs whose partitions or required nodes no longer exist.
-    pub(crate) fn hold_unrunnable(&mut self, at: Time, events: &mut Events) {
+    pub(crate) fn hold_unrunnable(&mut self, cx: &mut Context<'_>) {
         let mut unrunnable: Vec<(JobId, Reason, String)> = Vec::new();
         for job in self.pending() {
             let gone = |name: &&PartitionName| !self.partitions.contains_key(*name);
@@ -198,13 +200,13 @@ impl Cluster {
                 continue;
             }
             flurm_base::sometimes!("a job lost its partition or node and was held");
-            self.change_job(at, id, |job, _| hold_for(job, reason, &text));
-            events.push(Event::JobChanged(id));
+            self.change_job(cx.at, id, |job, _| hold_for(job, reason, &text));
+            cx.events.push(Event::JobChanged(id));
         }
     }
 
     /// Deletes a node that was removed from the configuration, once it has no jobs.
-    pub(crate) fn purge_removed_node(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+    pub(crate) fn purge_removed_node(&mut self, cx: &mut Context<'_>, name: &NodeName) {
         let removed = self.nodes.get(name).is_some_and(|node| node.removed);
         if removed && self.is_vacant(name) {
             self.nodes.remove(name);
@@ -215,17 +217,16 @@ impl Cluster {
             self.index.orphaned.remove(name);
             self.index.resuming.remove(name);
             self.index.powered.remove(name);
-            self.updated.nodes = self.updated.nodes.max(at);
-            events.push(Event::NodeRemoved(name.clone()));
+            self.updated.nodes = self.updated.nodes.max(cx.at);
+            cx.events.push(Event::NodeRemoved(name.clone()));
         }
     }
 
     pub(crate) fn update_partition(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         create: bool,
         conf: &PartitionConf,
-        events: &mut Events,
     ) -> Outcome {
         let known = self.partitions.contains_key(&conf.name);
         if conf.name.is_empty() || known == create {
@@ -253,17 +254,16 @@ impl Cluster {
             }
         }
         self.reindex_tables();
-        self.updated.partitions = self.updated.partitions.max(at);
-        self.follow_max_times(at, &max_times);
-        events.push(Event::PartitionChanged(conf.name.clone()));
+        self.updated.partitions = self.updated.partitions.max(cx.at);
+        self.follow_max_times(cx.at, &max_times);
+        cx.events.push(Event::PartitionChanged(conf.name.clone()));
         Ok(Reply::Done)
     }
 
     pub(crate) fn delete_partition(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         name: &PartitionName,
-        events: &mut Events,
     ) -> Outcome {
         if !self.partitions.contains_key(name) {
             return Err(Refusal::from(Errno::InvalidPartitionName));
@@ -278,8 +278,8 @@ impl Cluster {
         }
         self.partitions.remove(name);
         self.reindex_tables();
-        self.updated.partitions = self.updated.partitions.max(at);
-        events.push(Event::PartitionRemoved(name.clone()));
+        self.updated.partitions = self.updated.partitions.max(cx.at);
+        cx.events.push(Event::PartitionRemoved(name.clone()));
         Ok(Reply::Done)
     }
 
@@ -289,18 +289,18 @@ impl Cluster {
         self.purge_decayed_usage(at);
     }
 
-    pub(crate) fn purge(&mut self, at: Time, events: &mut Events) -> Reply {
-        self.purge_expired(at);
+    pub(crate) fn purge(&mut self, cx: &mut Context<'_>) -> Reply {
+        self.purge_expired(cx.at);
         let age = self.settings.job_age_min;
         if age.0 == 0 {
             return Reply::Done;
         }
-        let due = self.index.finished.iter().take_while(|(ended, _)| *ended + age <= at);
+        let due = self.index.finished.iter().take_while(|(ended, _)| *ended + age <= cx.at);
         let due = due.map(|(_, id)| *id).filter(|id| self.may_purge(*id));
         let ids: Vec<JobId> = due.take(PURGE_MAX).collect();
         for id in ids {
-            self.remove_job(at, id);
-            events.push(Event::JobPurged(id));
+            self.remove_job(cx.at, id);
+            cx.events.push(Event::JobPurged(id));
         }
         Reply::Done
     }

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use flurm_base::Time;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::{Cluster, Event, Reply};
 
 /// Identifies the files of a configuration. Both fields are 0 in state of an older format.
@@ -21,17 +20,16 @@ impl Cluster {
     /// Records uids. Ignores users who have lost their associations since the lookup.
     pub(crate) fn users_found(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         uids: &BTreeMap<String, u32>,
-        events: &mut Events,
     ) -> Reply {
         let accounting = &mut self.settings.accounting;
         let users = crate::user_names(&accounting.associations);
         let known = uids.iter().filter(|(name, _)| users.contains(name));
         accounting.uids.extend(known.map(|(name, uid)| (name.clone(), *uid)));
         self.reindex();
-        self.updated.config = self.updated.config.max(at);
-        events.push(Event::Configured);
+        self.updated.config = self.updated.config.max(cx.at);
+        cx.events.push(Event::Configured);
         Reply::Done
     }
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use flurm_base::{JobId, Time};
+use flurm_base::JobId;
 use serde::{Deserialize, Serialize};
 
 use super::State;
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::{Cluster, Errno, Event, Refusal, Reply};
 
 /// Width of a job ID's local part; the origin's ID is above it.
@@ -169,9 +169,8 @@ impl Cluster {
 
     pub(super) fn set_membership(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         next: Option<&Federation>,
-        events: &mut Events,
     ) -> Outcome {
         if let Some(next) = next
             && (!next.members.contains_key(&next.own)
@@ -185,56 +184,56 @@ impl Cluster {
                 |federation: &Federation, id| Some(federation.members.get(&id)?.name.clone());
             for peer in before.peers() {
                 if kept.and_then(|next| name(next, peer)) != name(&before, peer) {
-                    self.remove_peer(at, peer, events);
+                    self.remove_peer(cx, peer);
                 }
             }
             if kept.is_none() {
-                self.leave_federation(at, before.own, events);
+                self.leave_federation(cx, before.own);
             }
         }
         if self.is_inactive() {
             // Makes the scheduler run, in case the cluster is active again.
-            events.extend(self.pending().next().map(|job| Event::JobChanged(job.id)));
+            cx.events.extend(self.pending().next().map(|job| Event::JobChanged(job.id)));
         }
         if self.federation().is_none() && next.is_some() {
-            self.federation.begin_epoch(at);
+            self.federation.begin_epoch(cx.at);
         }
         for peer in next.into_iter().flat_map(Federation::peers) {
             self.federation.peers.entry(peer).or_default();
         }
         *self.federation.membership = next.cloned();
-        self.evaluate_singletons(at, events);
+        self.evaluate_singletons(cx);
         Ok(Reply::Done)
     }
 
     /// Started copies of the peer's jobs continue as local jobs.
-    fn remove_peer(&mut self, at: Time, peer: u8, events: &mut Events) {
-        self.fail_remote_dependencies(at, peer, events);
+    fn remove_peer(&mut self, cx: &mut Context<'_>, peer: u8) {
+        self.fail_remote_dependencies(cx, peer);
         for id in self.federation.jobs_of(peer) {
             let record = self.federation.take(id);
             match record.is_some_and(|record| record.is_unstarted_copy()) {
-                true => self.remove_copy(at, id, events),
-                false => self.keep_as_local(at, id, events),
+                true => self.remove_copy(cx, id),
+                false => self.keep_as_local(cx, id),
             }
         }
         let own = self.federation().map(|federation| self.federation.jobs_of(federation.own));
-        own.into_iter().flatten().for_each(|id| self.forget_sibling(at, id, peer, events));
+        own.into_iter().flatten().for_each(|id| self.forget_sibling(cx, id, peer));
         self.federation.peers.remove(&peer);
         self.federation.awaited &= !member_bit(peer);
-        self.touch_own_jobs(at, events);
+        self.touch_own_jobs(cx);
     }
 
     /// A finished copy cannot be requeued, because its origin may run the job again.
-    fn keep_as_local(&mut self, at: Time, id: JobId, events: &mut Events) {
+    fn keep_as_local(&mut self, cx: &mut Context<'_>, id: JobId) {
         if self.jobs.get(&id).is_some_and(|job| job.base.is_terminal()) {
-            self.change_job(at, id, |job, _| Arc::make_mut(&mut job.spec).requeue = Some(false));
+            self.change_job(cx.at, id, |job, _| Arc::make_mut(&mut job.spec).requeue = Some(false));
         }
-        self.touch_federated(at, id, events);
+        self.touch_federated(cx, id);
     }
 
-    fn leave_federation(&mut self, at: Time, own: u8, events: &mut Events) {
+    fn leave_federation(&mut self, cx: &mut Context<'_>, own: u8) {
         for id in self.federation.jobs_of(own) {
-            self.make_local(at, id, events);
+            self.make_local(cx, id);
         }
         self.federation = State { clock: self.federation.clock, ..State::default() };
     }

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use self::exchange::{JobBatch, Position};
 use self::membership::{Federation, origin_of};
 use self::record::{FederatedJob, Role};
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Events, Outcome};
 use crate::{Cluster, Command, Errno, Event, Launch, Question, Refusal, Reply};
 
 /// The cluster version that adds federations, and the format of the calls between clusters.
@@ -206,28 +206,25 @@ impl Cluster {
 
     pub(crate) fn act_on_federation(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         act: &FederationAct,
-        events: &mut Events,
     ) -> Outcome {
         self.require_version(CLUSTER_VERSION_FEDERATION, "a federation")?;
         match act {
-            FederationAct::Membership(next) => self.set_membership(at, next.as_ref(), events),
+            FederationAct::Membership(next) => self.set_membership(cx, next.as_ref()),
             FederationAct::WithClusters { clusters, command } => {
-                self.with_clusters(clusters, command, events)
+                self.with_clusters(clusters, command, cx.events)
             }
-            FederationAct::Receive { peer, batch } => Ok(self.receive(at, *peer, batch, events)),
+            FederationAct::Receive { peer, batch } => Ok(self.receive(cx, *peer, batch)),
             FederationAct::Link { peer, controllers } => {
-                Ok(self.set_link(at, *peer, controllers.as_deref(), events))
+                Ok(self.set_link(cx, *peer, controllers.as_deref()))
             }
-            FederationAct::ReturnGrants(grants) => Ok(self.return_grants(at, grants, events)),
+            FederationAct::ReturnGrants(grants) => Ok(self.return_grants(cx, grants)),
             FederationAct::Answers { peer, answers } => {
-                self.apply_answers(at, *peer, answers, events);
+                self.apply_answers(cx, *peer, answers);
                 Ok(Reply::Done)
             }
-            FederationAct::RemoveSibling { job, cluster } => {
-                self.remove_sibling(at, *job, cluster, events)
-            }
+            FederationAct::RemoveSibling { job, cluster } => self.remove_sibling(cx, *job, cluster),
         }
     }
 
@@ -235,15 +232,16 @@ impl Cluster {
         let clusters = Some(clusters);
         match command {
             Command::Submit { at, key, by, spec } => {
-                self.submit_to(*at, *key, *by, (spec, clusters), events)
+                self.submit_to(&mut Context::new(*at, events), *key, *by, spec, clusters)
             }
             Command::Allocate { at, key, by, spec, client } => {
-                let reply = self.submit_to(*at, *key, *by, (spec, clusters), events)?;
+                let reply =
+                    self.submit_to(&mut Context::new(*at, events), *key, *by, spec, clusters)?;
                 self.attach_client(*at, &reply, client);
                 Ok(reply)
             }
             Command::Update { at, job, by, changes } => {
-                self.update_federated(*at, *job, *by, (changes, clusters), events)
+                self.update_federated(&mut Context::new(*at, events), *job, *by, changes, clusters)
             }
             _ => Err(Refusal::from(Errno::NotSupported)),
         }
@@ -265,49 +263,53 @@ impl Cluster {
                 self.federation.singletons.remove(&id);
             }
             match self.federated(id).map(|record| &record.role) {
-                Some(Role::Origin(_)) => self.settle_origin(at, id, requeued.contains(&id), events),
-                Some(Role::Sibling(_)) => self.settle_copy(at, id, requeued.contains(&id), events),
+                Some(Role::Origin(_)) => {
+                    self.settle_origin(&mut Context::new(at, events), id, requeued.contains(&id))
+                }
+                Some(Role::Sibling(_)) => {
+                    self.settle_copy(&mut Context::new(at, events), id, requeued.contains(&id))
+                }
                 None => {}
             }
         }
     }
 
     /// Marks a job as changed, because listings show its record.
-    fn touch_federated(&mut self, at: Time, id: JobId, events: &mut Events) {
+    fn touch_federated(&mut self, cx: &mut Context<'_>, id: JobId) {
         if self.jobs.contains_key(&id) {
-            self.change_job(at, id, |_, _| {});
-            events.push(Event::JobChanged(id));
+            self.change_job(cx.at, id, |_, _| {});
+            cx.events.push(Event::JobChanged(id));
         }
     }
 
     /// After a recovery, grants in the state may be stale, and others may be missing.
-    pub(crate) fn begin_federation_epoch(&mut self, at: Time, events: &mut Events) {
+    pub(crate) fn begin_federation_epoch(&mut self, cx: &mut Context<'_>) {
         let Some(federation) = self.federation().cloned() else { return };
-        self.federation.begin_epoch(at);
+        self.federation.begin_epoch(cx.at);
         for peer in federation.peers() {
-            self.drop_unstarted_copies(at, peer, events);
+            self.drop_unstarted_copies(cx, peer);
             let state = self.federation.peers.entry(peer).or_default();
             *state =
                 Peer { controllers: std::mem::take(&mut state.controllers), ..Peer::default() };
             self.federation.awaited |= membership::member_bit(peer);
         }
         for id in self.federation.jobs_of(federation.own) {
-            self.mark_recovered(at, id, events);
+            self.mark_recovered(cx, id);
         }
     }
 
     /// After a recovery, an unconfirmed launch is not repeated: the lost history may have requeued
     /// the job and granted it to another cluster.
-    pub(crate) fn fail_federated_launches(&mut self, at: Time, events: &mut Events) {
+    pub(crate) fn fail_federated_launches(&mut self, cx: &mut Context<'_>) {
         let jobs = self.federation.records.keys().filter_map(|id| self.jobs.get(id));
         let unconfirmed = jobs.filter(|job| matches!(job.launch, Launch::Needed { .. }));
         for id in Vec::from_iter(unconfirmed.map(|job| job.id)) {
-            self.fail_launch(at, id, 0, 0, events);
+            self.fail_launch(cx, id, 0, 0);
         }
     }
 
-    fn touch_own_jobs(&mut self, at: Time, events: &mut Events) {
+    fn touch_own_jobs(&mut self, cx: &mut Context<'_>) {
         let own = self.federation().map(|federation| self.federation.jobs_of(federation.own));
-        own.into_iter().flatten().for_each(|id| self.touch_federated(at, id, events));
+        own.into_iter().flatten().for_each(|id| self.touch_federated(cx, id));
     }
 }

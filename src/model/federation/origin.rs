@@ -7,7 +7,7 @@ use flurm_base::{JobId, Time, planted};
 use super::exchange::{Notice, Offer, Offered};
 use super::membership::member_bit;
 use super::record::{FederatedJob, Origin, RemoteEnd, RemoteRequeue, Role, Stage};
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::job::dependency::dependents::Settled;
 use crate::job::lifecycle::hold_for;
 use crate::signals::SIGKILL;
@@ -116,18 +116,18 @@ impl Cluster {
     }
 
     /// Publishes the origin's state if it has changed.
-    fn put_origin(&mut self, at: Time, id: JobId, next: (u32, Origin), events: &mut Events) {
+    fn put_origin(&mut self, cx: &mut Context<'_>, id: JobId, next: (u32, Origin)) {
         if self.origin(id).as_ref() != Some(&next) {
             let record =
                 FederatedJob { generation: next.0, changed: 0, role: Role::Origin(next.1) };
             self.federation.put(id, record, true);
-            self.touch_federated(at, id, events);
+            self.touch_federated(cx, id);
         }
     }
 
-    pub(super) fn mark_recovered(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(super) fn mark_recovered(&mut self, cx: &mut Context<'_>, id: JobId) {
         if let Some((generation, origin)) = self.origin(id) {
-            self.put_origin(at, id, (generation, Origin { is_recovered: true, ..origin }), events);
+            self.put_origin(cx, id, (generation, Origin { is_recovered: true, ..origin }));
         }
     }
 
@@ -160,13 +160,7 @@ impl Cluster {
 
     /// Derives the offer and the REVOKED flag from the job. That flag is what keeps the origin from
     /// starting a job that is granted to another cluster.
-    pub(super) fn settle_origin(
-        &mut self,
-        at: Time,
-        id: JobId,
-        is_requeued: bool,
-        events: &mut Events,
-    ) {
+    pub(super) fn settle_origin(&mut self, cx: &mut Context<'_>, id: JobId, is_requeued: bool) {
         let (Some(federation), Some((mut generation, mut origin))) =
             (self.federation(), self.origin(id))
         else {
@@ -216,15 +210,15 @@ impl Cluster {
             && (job.start.is_some() || !planted::is("model_origin_starts_granted_jobs"));
         let is_revoked = is_granted_away || is_awaiting || is_offered && !runs_here;
         if is_unplaced || is_revoked != job.flags.has(JobFlags::REVOKED) {
-            self.change_job(at, id, |job, _| {
+            self.change_job(cx.at, id, |job, _| {
                 job.flags.set(JobFlags::REVOKED, is_revoked);
                 if is_unplaced {
                     hold_unplaced(job, &format!("no cluster accepts the job{}", origin.refusal));
                 }
             });
-            events.push(Event::JobChanged(id));
+            cx.events.push(Event::JobChanged(id));
         }
-        self.put_origin(at, id, (generation, origin), events);
+        self.put_origin(cx, id, (generation, origin));
     }
 
     /// Refuses an update or requeue of a job that another cluster controls.
@@ -251,11 +245,11 @@ impl Cluster {
     /// Updates a job, and offers it again if it is pending on its origin.
     pub(crate) fn update_federated(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         by: Actor,
-        (changes, clusters): (&JobChanges, Option<&str>),
-        events: &mut Events,
+        changes: &JobChanges,
+        clusters: Option<&str>,
     ) -> Outcome {
         self.check_controlled_here(id, false)?;
         let job = self.find_job(id)?;
@@ -263,7 +257,7 @@ impl Cluster {
         else {
             return match clusters {
                 Some(_) => Err(Refusal::from(Errno::JobNotFederated)),
-                None => self.update_job(at, id, by, changes, events),
+                None => self.update_job(cx, id, by, changes),
             };
         };
         if let Some(list) = clusters {
@@ -283,31 +277,30 @@ impl Cluster {
             origin.viable =
                 federation.viable(origin.clusters.as_deref(), constraint.map(String::as_str))?;
         }
-        let reply = self.update_job(at, id, by, changes, events)?;
+        let reply = self.update_job(cx, id, by, changes)?;
         origin.defaults &= !fields_where(|field| (field.is_changed)(changes));
         origin.is_offered = false;
-        self.put_origin(at, id, (generation, origin), events);
+        self.put_origin(cx, id, (generation, origin));
         Ok(reply)
     }
 
     /// Passes the cancellation of a pending job to the cluster that has its grant, if one has.
-    pub(crate) fn cancel_remotely(&mut self, at: Time, id: JobId, events: &mut Events) -> bool {
+    pub(crate) fn cancel_remotely(&mut self, cx: &mut Context<'_>, id: JobId) -> bool {
         let origin = self.origin(id).filter(|_| self.remote_holder(id).is_some());
         let Some((generation, mut origin)) = origin else { return false };
         flurm_base::sometimes!("a cancellation was passed to the cluster with the grant");
         if !planted::is("model_drops_remote_cancellations") {
             origin.cancel = Some(self.jobs[&id].ended_by.unwrap_or(self.settings.slurm_uid));
         }
-        self.put_origin(at, id, (generation, origin), events);
+        self.put_origin(cx, id, (generation, origin));
         true
     }
 
     pub(super) fn remove_sibling(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         cluster: &str,
-        events: &mut Events,
     ) -> Outcome {
         let is_pending = self.find_job(id)?.base == JobBase::Pending;
         let (generation, mut origin) = self.origin(id).ok_or(Errno::JobNotFederated)?;
@@ -317,12 +310,12 @@ impl Cluster {
             return Err(Refusal::from(Errno::JobNotPending));
         }
         origin.declined |= member_bit(member);
-        self.put_origin(at, id, (generation, origin), events);
+        self.put_origin(cx, id, (generation, origin));
         Ok(Reply::Done)
     }
 
     /// Whether a report shows a grant that this cluster has lost in a recovery.
-    fn was_forgotten(&self, peer: u8, (id, reported): (JobId, u32), stage: &Stage) -> bool {
+    fn was_forgotten(&self, peer: u8, id: JobId, reported: u32, stage: &Stage) -> bool {
         let is_awaited = self.federation.awaited & member_bit(peer) != 0;
         let known = is_awaited.then(|| self.origin(id).zip(self.jobs.get(&id))).flatten();
         let Some(((generation, origin), job)) = known else { return false };
@@ -338,15 +331,15 @@ impl Cluster {
 
     pub(super) fn on_report(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         peer: u8,
-        (id, reported): (JobId, u32),
+        id: JobId,
+        reported: u32,
         stage: &Stage,
-        events: &mut Events,
     ) {
         let Some((mut generation, mut origin)) = self.origin(id) else { return };
         let is_pending = self.jobs[&id].is_pending_without_nodes();
-        if self.was_forgotten(peer, (id, reported), stage) {
+        if self.was_forgotten(peer, id, reported, stage) {
             (generation, origin.holder, origin.is_offered) = (reported, Some(peer), false);
             origin.is_unfenced = !is_pending;
         }
@@ -361,13 +354,11 @@ impl Cluster {
                     (origin.holder, origin.is_offered) = (Some(peer), false);
                 }
             }
-            Stage::Started(start) if holds && is_pending => {
-                self.start_remotely(at, id, *start, events)
-            }
+            Stage::Started(start) if holds && is_pending => self.start_remotely(cx, id, *start),
             Stage::Ended(end) if holds => {
                 origin.is_unfenced = end.is_unfenced;
                 if is_pending {
-                    self.end_remotely(at, id, end, events);
+                    self.end_remotely(cx, id, end);
                 }
             }
             Stage::Declined(text) if is_current && !holds => {
@@ -380,7 +371,7 @@ impl Cluster {
                 flurm_base::sometimes!("a sibling returned a grant");
                 origin.holder = None;
                 let requeue = if let Stage::Returned(it) = stage { it.as_deref() } else { None };
-                self.requeue_returned(at, id, requeue, events);
+                self.requeue_returned(cx, id, requeue);
             }
             Stage::Returned(_) if holds => origin.is_unfenced = false,
             _ => {}
@@ -392,49 +383,48 @@ impl Cluster {
         let was_busy = matches!(stage, Stage::Cancelled(_) | Stage::Returned(_) | Stage::Ended(_));
         let is_repeated =
             was_busy && reported < generation && origin.is_offered && cancel.is_none();
-        self.put_origin(at, id, (generation, origin), events);
+        self.put_origin(cx, id, (generation, origin));
         // The sibling may have skipped the offer while it owed this report.
         if let Some(record) = self.federated(id).filter(|_| is_repeated).cloned() {
             self.federation.put(id, record, true);
         }
         if let Some(uid) = cancel {
             // A job that has ended meanwhile needs no cancellation.
-            _ = self.kill(at, id, Actor { uid, privileged: false }, SIGKILL, 0, events);
+            _ = self.kill(cx, id, Actor { uid, privileged: false }, SIGKILL, 0);
         }
     }
 
-    fn start_remotely(&mut self, at: Time, id: JobId, start: Time, events: &mut Events) {
-        self.change_job(at, id, |job, _| {
+    fn start_remotely(&mut self, cx: &mut Context<'_>, id: JobId, start: Time) {
+        self.change_job(cx.at, id, |job, _| {
             job.flags.set(JobFlags::REVOKED, true);
             (job.start, job.reason, job.depends) = (Some(start), Reason::None, None);
         });
         // The sibling tells the client of an allocation.
-        self.change_steps(at, id, |steps| steps.client = None);
-        events.push(Event::JobChanged(id));
-        self.evaluate_dependents(at, id, &mut Settled::default(), events);
+        self.change_steps(cx.at, id, |steps| steps.client = None);
+        cx.events.push(Event::JobChanged(id));
+        self.evaluate_dependents(cx, id, &mut Settled::default());
     }
 
-    fn end_remotely(&mut self, at: Time, id: JobId, end: &RemoteEnd, events: &mut Events) {
-        self.change_job(at, id, |job, _| {
+    fn end_remotely(&mut self, cx: &mut Context<'_>, id: JobId, end: &RemoteEnd) {
+        self.change_job(cx.at, id, |job, _| {
             job.flags.set(JobFlags::REVOKED, true);
             job.base = if end.base.is_terminal() { end.base } else { JobBase::Failed };
             // The purge counts from the end, and the job's dependents elsewhere ask for it.
-            (job.start, job.end) = (Some(end.start), Some(at.max(end.start)));
+            (job.start, job.end) = (Some(end.start), Some(cx.at.max(end.start)));
             (job.reason, job.exit_status, job.depends) = (end.reason, end.exit_status, None);
         });
-        self.change_steps(at, id, |steps| steps.client = None);
-        events.push(Event::JobEnded(id, self.jobs[&id].attempt));
+        self.change_steps(cx.at, id, |steps| steps.client = None);
+        cx.events.push(Event::JobEnded(id, self.jobs[&id].attempt));
     }
 
     fn requeue_returned(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         requeue: Option<&RemoteRequeue>,
-        events: &mut Events,
     ) {
         if let Some(requeue) = requeue {
-            self.change_job(at, id, |job, _| {
+            self.change_job(cx.at, id, |job, _| {
                 job.restarts = requeue.restarts;
                 if job.spec.begin < requeue.begin {
                     Arc::make_mut(&mut job.spec).begin = requeue.begin;
@@ -447,12 +437,12 @@ impl Cluster {
             });
         }
         if requeue.is_some() || self.jobs[&id].start.is_some() {
-            self.queue_new_attempt(at, id, events);
+            self.queue_new_attempt(cx, id);
         }
     }
 
     /// Stops tracking a job on a cluster that has left the federation.
-    pub(super) fn forget_sibling(&mut self, at: Time, id: JobId, peer: u8, events: &mut Events) {
+    pub(super) fn forget_sibling(&mut self, cx: &mut Context<'_>, id: JobId, peer: u8) {
         let Some((generation, mut origin)) = self.origin(id) else { return };
         let (job, name) = (&self.jobs[&id], self.member_name(peer));
         origin.viable &= !member_bit(peer);
@@ -460,28 +450,34 @@ impl Cluster {
             origin.is_unfenced = job.start.is_some();
             if let Some(start) = job.start {
                 let (base, reason) = (JobBase::Cancelled, Reason::None);
-                let end =
-                    RemoteEnd { base, reason, start, end: at, exit_status: 0, is_unfenced: true };
-                self.end_remotely(at, id, &end, events);
+                let end = RemoteEnd {
+                    base,
+                    reason,
+                    start,
+                    end: cx.at,
+                    exit_status: 0,
+                    is_unfenced: true,
+                };
+                self.end_remotely(cx, id, &end);
             } else {
                 origin.holder = None;
                 let text =
                     format!("granted to {name}, which left; release it if it did not run there");
-                self.change_job(at, id, |job, _| hold_unplaced(job, &text));
+                self.change_job(cx.at, id, |job, _| hold_unplaced(job, &text));
             }
         }
         let cancel = origin.cancel.filter(|_| origin.holder.is_none());
-        self.put_origin(at, id, (generation, origin), events);
+        self.put_origin(cx, id, (generation, origin));
         if let Some(uid) = cancel {
-            _ = self.kill(at, id, Actor { uid, privileged: false }, SIGKILL, 0, events);
+            _ = self.kill(cx, id, Actor { uid, privileged: false }, SIGKILL, 0);
         }
     }
 
     /// Turns a job of a cluster that leaves its federation into a local one.
-    pub(super) fn make_local(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(super) fn make_local(&mut self, cx: &mut Context<'_>, id: JobId) {
         let Some((_, origin)) = self.origin(id) else { return };
         let runs_here = origin.viable & member_bit(crate::origin_of(id)) != 0;
-        self.change_job(at, id, |job, _| {
+        self.change_job(cx.at, id, |job, _| {
             if origin.is_unfenced || job.base.is_terminal() {
                 Arc::make_mut(&mut job.spec).requeue = Some(false);
             }
@@ -492,6 +488,6 @@ impl Cluster {
                 }
             }
         });
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
     }
 }

@@ -1,12 +1,12 @@
 //! Applies a peer's batches in order, and each change once.
 
-use flurm_base::{JobId, Time, planted};
+use flurm_base::{JobId, planted};
 
 use super::Peer;
 use super::exchange::{BatchEntry, JobBatch, Notice, Position};
 use super::membership::{job_ids_of, member_bit, origin_of};
 use super::record::Stage;
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::{Cluster, Job, Reply};
 
 /// No job has that many offers; a report of a later one is ignored.
@@ -63,13 +63,7 @@ impl Cluster {
             && batch.through == batch.clock.cursor
     }
 
-    pub(super) fn receive(
-        &mut self,
-        at: Time,
-        peer: u8,
-        batch: &JobBatch,
-        events: &mut Events,
-    ) -> Reply {
+    pub(super) fn receive(&mut self, cx: &mut Context<'_>, peer: u8, batch: &JobBatch) -> Reply {
         let Some(after) = self.wanted_after(peer, batch) else { return Reply::Stale };
         let mut state = self.federation.peers[&peer].clone();
         // First, because an offer replaces only a copy whose report is acknowledged.
@@ -82,19 +76,19 @@ impl Cluster {
                 state.position.cursor > 0,
                 "a sibling read its origin's records from the beginning"
             );
-            self.drop_unstarted_copies(at, peer, events);
+            self.drop_unstarted_copies(cx, peer);
             state.position = Position { epoch: batch.clock.epoch, cursor: 0 };
             state.base = batch.clock.cursor;
         }
         state.seen = batch.clock.cursor;
         if batch.after <= state.position.cursor {
             let mut entries = batch.entries.iter().filter(|entry| entry.changed > after);
-            let unapplied = entries.find(|entry| !self.apply_entry(at, peer, entry, events));
+            let unapplied = entries.find(|entry| !self.apply_entry(cx, peer, entry));
             let through = unapplied.map_or(batch.through, |entry| entry.changed - 1);
             state.position.cursor = after.max(through);
             if unapplied.is_none() && self.ends_wait(peer, batch) {
                 self.federation.awaited &= !member_bit(peer);
-                self.touch_own_jobs(at, events);
+                self.touch_own_jobs(cx);
             }
         }
         self.federation.peers.insert(peer, state);
@@ -102,20 +96,20 @@ impl Cluster {
     }
 
     /// Returns false if the entry must be sent again.
-    fn apply_entry(&mut self, at: Time, peer: u8, entry: &BatchEntry, events: &mut Events) -> bool {
+    fn apply_entry(&mut self, cx: &mut Context<'_>, peer: u8, entry: &BatchEntry) -> bool {
         let (id, generation) = (entry.job, entry.generation);
         match &entry.notice {
             // The report must find the recovered job after its cleanup, or both would run.
             Notice::Report(Stage::Started(_)) if self.is_recovering(peer, id) => return false,
             Notice::Report(_) if generation > GENERATION_MAX => {}
-            Notice::Report(stage) => self.on_report(at, peer, (id, generation), stage, events),
+            Notice::Report(stage) => self.on_report(cx, peer, id, generation, stage),
             // Only a job's origin decides about it.
             _ if origin_of(id) != peer => {}
-            Notice::Offer(offer) => return self.on_offer(at, (id, generation), offer, events),
+            Notice::Offer(offer) => return self.on_offer(cx, id, generation, offer),
             Notice::Grant { is_started, cancel } => {
-                self.on_grant(at, (id, generation), *is_started, *cancel, events);
+                self.on_grant(cx, id, generation, *is_started, *cancel);
             }
-            Notice::Withdraw => self.drop_if_unstarted(at, id, events),
+            Notice::Withdraw => self.drop_if_unstarted(cx, id),
         }
         true
     }

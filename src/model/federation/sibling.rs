@@ -5,7 +5,7 @@ use flurm_base::{JobId, Time, planted};
 use super::exchange::{Offer, Offered};
 use super::membership::{member_bit, origin_of};
 use super::record::{FederatedJob, RemoteEnd, RemoteRequeue, Role, Sibling, Stage};
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::job::lifecycle::hold_for;
 use crate::signals::SIGKILL;
 use crate::{
@@ -44,7 +44,7 @@ fn hold_for_origin(job: &mut Job) {
 
 impl Cluster {
     /// Moves a copy to `stage`, which the origin is told unless it is the origin's own doing.
-    fn set_stage(&mut self, at: Time, job: (JobId, u32), stage: Stage, events: &mut Events) {
+    fn set_stage(&mut self, cx: &mut Context<'_>, job: (JobId, u32), stage: Stage) {
         let (id, generation) = job;
         let (viable, mut active) = match self.federated(id).map(|record| &record.role) {
             Some(Role::Sibling(copy)) => (copy.viable, copy.active),
@@ -55,42 +55,42 @@ impl Cluster {
         }
         let is_published = !matches!(stage, Stage::Offered | Stage::Granted(_));
         if matches!(stage, Stage::Returned(_) | Stage::Declined(_)) {
-            self.remove_copy(at, id, events);
+            self.remove_copy(cx, id);
         }
         let role = Role::Sibling(Sibling { stage, viable, active });
         self.federation.put(id, FederatedJob { generation, changed: 0, role }, is_published);
-        self.touch_federated(at, id, events);
+        self.touch_federated(cx, id);
     }
 
     /// Removes the job of a copy that holds no nodes.
-    pub(super) fn remove_copy(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(super) fn remove_copy(&mut self, cx: &mut Context<'_>, id: JobId) {
         let Some(spec) = self.jobs.get(&id).map(|job| job.spec.clone()) else { return };
-        self.change_job(at, id, |job, _| job.flags.set(JobFlags::REVOKED, true));
-        self.remove_job(at, id);
-        events.extend([Event::JobChanged(id), Event::JobPurged(id)]);
-        self.evaluate_singleton(at, &spec, events);
+        self.change_job(cx.at, id, |job, _| job.flags.set(JobFlags::REVOKED, true));
+        self.remove_job(cx.at, id);
+        cx.events.extend([Event::JobChanged(id), Event::JobPurged(id)]);
+        self.evaluate_singleton(cx, &spec);
     }
 
-    pub(super) fn drop_if_unstarted(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(super) fn drop_if_unstarted(&mut self, cx: &mut Context<'_>, id: JobId) {
         if self.federated(id).is_some_and(FederatedJob::is_unstarted_copy) {
             self.federation.take(id);
-            self.remove_copy(at, id, events);
+            self.remove_copy(cx, id);
         }
     }
 
-    pub(super) fn drop_unstarted_copies(&mut self, at: Time, origin: u8, events: &mut Events) {
+    pub(super) fn drop_unstarted_copies(&mut self, cx: &mut Context<'_>, origin: u8) {
         for id in self.federation.jobs_of(origin) {
-            self.drop_if_unstarted(at, id, events);
+            self.drop_if_unstarted(cx, id);
         }
     }
 
     /// Returns false if the offer needs an admission that it has not had.
     pub(super) fn on_offer(
         &mut self,
-        at: Time,
-        (id, generation): (JobId, u32),
+        cx: &mut Context<'_>,
+        id: JobId,
+        generation: u32,
         offer: &Offer,
-        events: &mut Events,
     ) -> bool {
         let record = self.federated(id).cloned();
         let (viable, active) = (offer.viable, offer.active);
@@ -99,7 +99,7 @@ impl Cluster {
                 (copy.viable, copy.active) = (viable, active);
             }
             self.federation.put(id, record, false);
-            self.touch_federated(at, id, events);
+            self.touch_federated(cx, id);
             return true;
         }
         let is_replaceable = match record.as_ref().and_then(FederatedJob::stage) {
@@ -115,13 +115,11 @@ impl Cluster {
             Offered::Refused(text) => Err(text.clone()),
         };
         self.federation.take(id);
-        self.remove_copy(at, id, events);
+        self.remove_copy(cx, id);
         let added = admitted.and_then(|spec| {
-            self.add_copy(at, id, spec, offer, events).map_err(|refusal| {
-                match refusal.text.is_empty() {
-                    true => format!("{:?}", refusal.errno),
-                    false => refusal.text,
-                }
+            self.add_copy(cx, id, spec, offer).map_err(|refusal| match refusal.text.is_empty() {
+                true => format!("{:?}", refusal.errno),
+                false => refusal.text,
             })
         });
         let stage = match added {
@@ -139,12 +137,12 @@ impl Cluster {
 
     fn add_copy(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         spec: &JobSpec,
         offer: &Offer,
-        events: &mut Events,
     ) -> Result<(), Refusal> {
+        let at = cx.at;
         if self.federation.offered >= self.settings.job_count_max.div_ceil(2) {
             let text = "other clusters' pending jobs fill half of MaxJobCount";
             return Err(Refusal::new(Errno::MaxJobCount, text));
@@ -167,18 +165,19 @@ impl Cluster {
         if let Some(client) = &offer.client {
             self.attach_client(at, &submitted, client);
         }
-        events.push(Event::JobSubmitted(id));
+        cx.events.push(Event::JobSubmitted(id));
         Ok(())
     }
 
     pub(super) fn on_grant(
         &mut self,
-        at: Time,
-        (id, generation): (JobId, u32),
+        cx: &mut Context<'_>,
+        id: JobId,
+        generation: u32,
         is_started: bool,
         cancel: Option<u32>,
-        events: &mut Events,
     ) {
+        let at = cx.at;
         let record = self.federated(id);
         let stage = record.filter(|it| it.generation == generation).and_then(FederatedJob::stage);
         let job = self.jobs.get(&id);
@@ -191,7 +190,7 @@ impl Cluster {
             None if has_run => Some(Stage::Started(job.and_then(|job| job.start).unwrap_or(at))),
             // This cluster was recovered from a state before the start.
             None if is_started => {
-                self.drop_if_unstarted(at, id, events);
+                self.drop_if_unstarted(cx, id);
                 let (base, reason, exit_status) = (JobBase::NodeFail, Reason::System, 1);
                 let end =
                     RemoteEnd { base, reason, start: at, end: at, exit_status, is_unfenced: false };
@@ -200,11 +199,11 @@ impl Cluster {
             None => Some(Stage::Returned(None)),
         };
         if let Some(next) = next {
-            self.set_stage(at, (id, generation), next, events);
+            self.set_stage(cx, (id, generation), next);
         }
         if let Some(uid) = cancel {
             // A job that has ended meanwhile needs no cancellation.
-            _ = self.kill(at, id, Actor { uid, privileged: false }, SIGKILL, 0, events);
+            _ = self.kill(cx, id, Actor { uid, privileged: false }, SIGKILL, 0);
         }
     }
 
@@ -216,20 +215,18 @@ impl Cluster {
             Some(Stage::Requested) if planted::is("model_starts_copies_without_a_grant") => true,
             Some(Stage::Offered) => {
                 // The scheduler need not run again before the grant.
-                self.set_stage(at, (id, record.generation), Stage::Requested, &mut Vec::new());
+                self.set_stage(
+                    &mut Context::new(at, &mut Vec::new()),
+                    (id, record.generation),
+                    Stage::Requested,
+                );
                 false
             }
             Some(_) => false,
         }
     }
 
-    pub(super) fn settle_copy(
-        &mut self,
-        at: Time,
-        id: JobId,
-        is_requeued: bool,
-        events: &mut Events,
-    ) {
+    pub(super) fn settle_copy(&mut self, cx: &mut Context<'_>, id: JobId, is_requeued: bool) {
         let record = &self.federation.records[&id];
         let Some(job) = self.jobs.get(&id) else {
             if !self.awaits_origin(id) {
@@ -249,7 +246,7 @@ impl Cluster {
                 return self.federation.put(id, record, true);
             }
             _ if !record.is_unstarted_copy() || job.base == JobBase::Pending => return,
-            _ if !job.base.is_terminal() => Stage::Started(job.start.unwrap_or(at)),
+            _ if !job.base.is_terminal() => Stage::Started(job.start.unwrap_or(cx.at)),
             _ => match job.ended_by {
                 Some(uid) => Stage::Cancelled(uid),
                 None => Stage::Declined(job.reason.text().to_owned()),
@@ -261,21 +258,16 @@ impl Cluster {
         let generation = record.generation;
         if matches!(next, Stage::Cancelled(_)) {
             // The origin accounts for a job that never ran.
-            self.change_job(at, id, |job, _| job.flags.set(JobFlags::REVOKED, true));
+            self.change_job(cx.at, id, |job, _| job.flags.set(JobFlags::REVOKED, true));
         }
-        self.set_stage(at, (id, generation), next, events);
+        self.set_stage(cx, (id, generation), next);
     }
 
-    pub(super) fn return_grants(
-        &mut self,
-        at: Time,
-        grants: &[(JobId, u32)],
-        events: &mut Events,
-    ) -> Reply {
+    pub(super) fn return_grants(&mut self, cx: &mut Context<'_>, grants: &[(JobId, u32)]) -> Reply {
         for &(id, generation) in grants {
             let record = self.federated(id).filter(|record| record.generation == generation);
             if record.and_then(FederatedJob::granted_since).is_some() {
-                self.set_stage(at, (id, generation), Stage::Returned(None), events);
+                self.set_stage(cx, (id, generation), Stage::Returned(None));
             }
         }
         Reply::Done
@@ -284,11 +276,11 @@ impl Cluster {
     /// Holds the ungranted copies of an origin that is unreachable, and releases them afterwards.
     pub(super) fn set_link(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         peer: u8,
         controllers: Option<&[(String, u16)]>,
-        events: &mut Events,
     ) -> Reply {
+        let at = cx.at;
         let Some(state) = self.federation.peers.get_mut(&peer) else { return Reply::Stale };
         let is_down = controllers.is_none();
         if let Some(controllers) = controllers {
@@ -315,7 +307,7 @@ impl Cluster {
             } else {
                 continue;
             }
-            events.push(Event::JobChanged(id));
+            cx.events.push(Event::JobChanged(id));
         }
         Reply::Done
     }

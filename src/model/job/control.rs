@@ -2,7 +2,7 @@
 
 use flurm_base::{AttemptId, JobId, Time};
 
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Events, Outcome};
 use crate::job::lifecycle::{Ending, hold_for};
 use crate::signals::{SIGCONT, SIGKILL, SIGSTOP};
 use crate::{
@@ -27,42 +27,41 @@ pub(crate) fn is_whole(flags: u16) -> bool {
 impl Cluster {
     pub(crate) fn kill(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         by: Actor,
         signal: u16,
         flags: u16,
-        events: &mut Events,
     ) -> Outcome {
         self.find_job(id)?;
         let kills = signal == SIGKILL;
         let whole = is_whole(flags);
-        if flags & KILL_HURRY != 0 && kills && self.hurry_burst(at, id, events) {
+        if flags & KILL_HURRY != 0 && kills && self.hurry_burst(cx, id) {
             return Ok(Reply::Done);
         }
         let job = self.find_job(id)?;
         let ends = kills && whole && !job.base.is_terminal();
         if ends && job.is_cron() {
-            self.disable_cron(at, id, flags)?;
+            self.disable_cron(cx.at, id, flags)?;
         }
         let job = self.find_job(id)?;
         match job.base {
             // A pending hetjob can only be cancelled as a whole.
             JobBase::Pending if job.is_led() => Err(Refusal::from(Errno::NotWholeHetJob)),
             JobBase::Pending if kills => {
-                self.change_job(at, id, |job, _| job.ended_by = Some(by.uid));
-                Ok(self.cancel_pending(at, id, JobBase::Cancelled, events))
+                self.change_job(cx.at, id, |job, _| job.ended_by = Some(by.uid));
+                Ok(self.cancel_pending(cx, id, JobBase::Cancelled))
             }
             JobBase::Pending => Err(Refusal::from(Errno::TransitionStateNoUpdate)),
             JobBase::Running | JobBase::Suspended if kills && whole => {
                 let unconfirmed = matches!(job.launch, Launch::Needed { .. });
                 flurm_base::sometimes!(unconfirmed, "a job was cancelled while it was launched");
-                self.change_job(at, id, |job, _| job.ended_by = Some(by.uid));
+                self.change_job(cx.at, id, |job, _| job.ended_by = Some(by.uid));
                 let ending = Ending::new(JobBase::Cancelled, EndCause::Killed, Reason::None);
-                self.end_attempt(at, id, ending, events);
+                self.end_attempt(cx, id, ending);
                 Ok(Reply::Done)
             }
-            JobBase::Running => self.send_signal(at, id, signal, flags, events),
+            JobBase::Running => self.send_signal(cx, id, signal, flags),
             JobBase::Suspended => Err(Refusal::from(Errno::TransitionStateNoUpdate)),
             _ => Err(Refusal::from(Errno::AlreadyDone)),
         }
@@ -72,12 +71,12 @@ impl Cluster {
     /// cleanup but does not run again.
     pub(crate) fn cancel_pending(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         base: JobBase,
-        events: &mut Events,
     ) -> Reply {
-        if self.cancel_remotely(at, id, events) {
+        let at = cx.at;
+        if self.cancel_remotely(cx, id) {
             return Reply::Done;
         }
         self.store_final_priority(at, id);
@@ -92,18 +91,18 @@ impl Cluster {
                 job.end = Some(at);
             }
         });
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
         self.queue_end_mail(at, id);
-        self.complete_cleanup(at, id, events);
-        self.cancel_components(at, id, events);
+        self.complete_cleanup(cx, id);
+        self.cancel_components(cx, id);
         Reply::Done
     }
 
     /// Ends a pending job that can no longer finish before its deadline.
-    pub(crate) fn miss_deadline(&mut self, at: Time, id: JobId, events: &mut Events) -> Reply {
-        let reply = self.cancel_pending(at, id, JobBase::Deadline, events);
+    pub(crate) fn miss_deadline(&mut self, cx: &mut Context<'_>, id: JobId) -> Reply {
+        let reply = self.cancel_pending(cx, id, JobBase::Deadline);
         let is_current = self.version() >= crate::CLUSTER_VERSION_LIMITS;
-        self.change_job(at, id, |job, _| {
+        self.change_job(cx.at, id, |job, _| {
             job.reason = Reason::Deadline;
             if is_current {
                 job.reason_text.clear();
@@ -113,32 +112,21 @@ impl Cluster {
         reply
     }
 
-    pub(crate) fn warn(
-        &mut self,
-        at: Time,
-        id: JobId,
-        attempt: AttemptId,
-        events: &mut Events,
-    ) -> Reply {
+    pub(crate) fn warn(&mut self, cx: &mut Context<'_>, id: JobId, attempt: AttemptId) -> Reply {
         let job = self.jobs.get(&id).filter(|job| job.attempt == attempt);
-        let Some(warning) = job.and_then(|job| job.spec.warning.filter(|_| is_due(job, at))) else {
+        let Some(warning) = job.and_then(|job| job.spec.warning.filter(|_| is_due(job, cx.at)))
+        else {
             return Reply::Stale;
         };
-        self.change_job(at, id, |job, _| job.warned = true);
-        events.push(Event::JobChanged(id));
+        self.change_job(cx.at, id, |job, _| job.warned = true);
+        cx.events.push(Event::JobChanged(id));
         // The warning is dropped if it is refused, as for a job without a batch script.
-        let _ = self.send_signal(at, id, warning.signal, warning.flags, events);
+        let _ = self.send_signal(cx, id, warning.signal, warning.flags);
         Reply::Done
     }
 
-    fn send_signal(
-        &mut self,
-        at: Time,
-        id: JobId,
-        signal: u16,
-        flags: u16,
-        events: &mut Events,
-    ) -> Outcome {
+    fn send_signal(&mut self, cx: &mut Context<'_>, id: JobId, signal: u16, flags: u16) -> Outcome {
+        let at = cx.at;
         let job = self.find_job(id)?;
         if flags & KILL_JOB_BATCH != 0 && !job.is_batch() {
             return Err(Refusal::from(Errno::JobScriptMissing));
@@ -155,7 +143,7 @@ impl Cluster {
             job.signals.push(SignalRequest { sequence, signal, flags, at });
             job.flags.set(JobFlags::SIGNALING, stops || job.flags.has(JobFlags::SIGNALING));
         });
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
         Ok(Reply::Done)
     }
 
@@ -191,25 +179,24 @@ impl Cluster {
     /// Handles `scontrol requeue`.
     pub(crate) fn requeue_job(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         flags: RequeueFlags,
-        events: &mut Events,
     ) -> Outcome {
-        let earliest = self.settings.requeue_delay.after_command(at);
+        let earliest = self.settings.requeue_delay.after_command(cx.at);
         let earliest = earliest.filter(|_| self.settings.revised_job_control);
-        self.requeue_job_from(at, id, flags, earliest, events)
+        self.requeue_job_from(cx, id, flags, earliest)
     }
 
     /// Requeues a job, which starts no sooner than `earliest`.
     pub(crate) fn requeue_job_from(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         flags: RequeueFlags,
         earliest: Option<Time>,
-        events: &mut Events,
     ) -> Outcome {
+        let at = cx.at;
         let job = self.find_job(id)?;
         let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
         if flags.incomplete_only && !runs {
@@ -230,7 +217,7 @@ impl Cluster {
         }
 
         if runs {
-            self.requeue_attempt(at, id, Reason::Cleaning, events);
+            self.requeue_attempt(cx, id, Reason::Cleaning);
         } else {
             if self.jobs[&id].is_finished() {
                 self.remember_tres(at, id);
@@ -240,13 +227,13 @@ impl Cluster {
                 job.base = JobBase::Pending;
                 job.reason = Reason::Cleaning;
             });
-            self.complete_cleanup(at, id, events);
+            self.complete_cleanup(cx, id);
         }
         if held {
             self.change_job(at, id, |job, _| mark_requeue_hold(job, flags));
             self.update_eligibility(at, id);
         }
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
         Ok(Reply::Done)
     }
 

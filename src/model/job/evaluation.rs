@@ -7,7 +7,7 @@ use std::sync::Arc;
 use flurm_base::{AttemptId, JobId, Time};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::{
     Annotation, CLUSTER_VERSION_LIMITS, Cluster, Event, Job, JobSpec, PartitionName, Start,
 };
@@ -61,21 +61,16 @@ impl JobSpec {
 
 impl Cluster {
     /// Skips the jobs that have started or ended since their evaluation.
-    pub(crate) fn store_evaluations(
-        &mut self,
-        at: Time,
-        evaluations: &[Evaluation],
-        events: &mut Events,
-    ) {
+    pub(crate) fn store_evaluations(&mut self, cx: &mut Context<'_>, evaluations: &[Evaluation]) {
         if flurm_base::planted::is("model_drops_estimates") {
             return;
         }
         for one in evaluations {
             if self.job(one.job).is_some_and(|job| job.attempt == one.attempt && job.is_startable())
             {
-                self.set_last_tried(at, one.job, &one.target);
-                self.set_estimates(at, one.job, one.nodes, one.cpus);
-                events.push(Event::JobChanged(one.job));
+                self.set_last_tried(cx.at, one.job, &one.target);
+                self.set_estimates(cx.at, one.job, one.nodes, one.cpus);
+                cx.events.push(Event::JobChanged(one.job));
             }
         }
     }

@@ -6,7 +6,7 @@
 use flurm_base::slurm::signal::SIG_OOM;
 use flurm_base::{AttemptId, JobId, Time};
 
-use crate::cluster::apply::{Events, Nodes};
+use crate::cluster::apply::{Context, Nodes};
 use crate::cluster::index::{end_due, over_time_limit_of};
 use crate::{
     BatchEnd, Cluster, EndCause, Event, Hold, Job, JobBase, JobFlags, Launch, NodeAllocationState,
@@ -49,7 +49,8 @@ impl Cluster {
     }
 
     /// Ends the attempt of a job that holds resources, and starts termination on its nodes.
-    pub(crate) fn end_attempt(&mut self, at: Time, id: JobId, ending: Ending, events: &mut Events) {
+    pub(crate) fn end_attempt(&mut self, cx: &mut Context<'_>, id: JobId, ending: Ending) {
+        let at = cx.at;
         self.store_final_priority(at, id);
         let is_revised = self.version() >= crate::CLUSTER_VERSION_LIMITS;
         let open = open_nodes(&self.jobs[&id]);
@@ -88,41 +89,36 @@ impl Cluster {
             }
         });
         self.record_job(at, id);
-        self.orphan_unconfirmed(at, id, &open, events);
+        self.orphan_unconfirmed(cx, id, &open);
         self.charge_usage(id, is_revised.then_some(at));
         self.queue_end_mail(at, id);
         self.end_steps(at, id);
-        self.complete_freed_steps(at, id, events);
+        self.complete_freed_steps(cx, id);
         let attempt = self.jobs[&id].attempt;
-        events.push(Event::JobEnding(id, attempt));
-        self.touch_nodes_of(at, id, events);
-        self.complete_cleanup(at, id, events);
-        self.end_components(at, id, events);
+        cx.events.push(Event::JobEnding(id, attempt));
+        self.touch_nodes_of(cx, id);
+        self.complete_cleanup(cx, id);
+        self.end_components(cx, id);
     }
 
     /// Ends the attempt and requeues the job once its nodes have confirmed.
-    pub(crate) fn requeue_attempt(
-        &mut self,
-        at: Time,
-        id: JobId,
-        reason: Reason,
-        events: &mut Events,
-    ) {
+    pub(crate) fn requeue_attempt(&mut self, cx: &mut Context<'_>, id: JobId, reason: Reason) {
         let ending = Ending::new(JobBase::Pending, EndCause::Killed, reason);
-        self.change_job(at, id, |job, _| job.restarts = job.restarts.saturating_add(1));
-        self.end_attempt(at, id, ending, events);
+        self.change_job(cx.at, id, |job, _| job.restarts = job.restarts.saturating_add(1));
+        self.end_attempt(cx, id, ending);
     }
 
-    pub(crate) fn touch_nodes_of(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn touch_nodes_of(&mut self, cx: &mut Context<'_>, id: JobId) {
         let shares = self.jobs[&id].allocation.iter().flat_map(|all| all.all());
         let names: Vec<NodeName> = shares.map(|share| share.node.clone()).collect();
         for name in names {
-            self.touch_node(at, &name, events);
+            self.touch_node(cx, &name);
         }
     }
 
     /// If cleanup is complete, finishes the job or requeues it with a new attempt.
-    pub(crate) fn complete_cleanup(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn complete_cleanup(&mut self, cx: &mut Context<'_>, id: JobId) {
+        let at = cx.at;
         let job = &self.jobs[&id];
         let open = job.allocation.as_deref().is_some_and(crate::Allocation::is_open);
         let early = flurm_base::planted::is("model_requeues_before_confirmation");
@@ -133,30 +129,31 @@ impl Cluster {
         match job.base {
             JobBase::Running | JobBase::Suspended => {}
             JobBase::Pending => {
-                self.end_burst(at, id, false, events);
+                self.end_burst(cx, id, false);
                 self.clear_steps(at, id);
-                self.queue_new_attempt(at, id, events);
+                self.queue_new_attempt(cx, id);
             }
-            JobBase::Cancelled | JobBase::Deadline => self.finish_job(at, id, events),
+            JobBase::Cancelled | JobBase::Deadline => self.finish_job(cx, id),
             _ if job.is_cron() => {
                 self.record_automatic_requeue(at, id);
                 self.change_job(at, id, |job, _| job.restarts = job.restarts.saturating_add(1));
-                self.end_burst(at, id, true, events);
+                self.end_burst(cx, id, true);
                 self.clear_steps(at, id);
-                self.queue_new_attempt(at, id, events);
+                self.queue_new_attempt(cx, id);
             }
-            _ => self.finish_job(at, id, events),
+            _ => self.finish_job(cx, id),
         }
     }
 
-    fn finish_job(&mut self, at: Time, id: JobId, events: &mut Events) {
-        self.end_burst(at, id, true, events);
-        self.clear_steps(at, id);
-        events.push(Event::JobEnded(id, self.jobs[&id].attempt));
+    fn finish_job(&mut self, cx: &mut Context<'_>, id: JobId) {
+        self.end_burst(cx, id, true);
+        self.clear_steps(cx.at, id);
+        cx.events.push(Event::JobEnded(id, self.jobs[&id].attempt));
     }
 
     /// Queues a new attempt after the previous one is cleaned up on all nodes.
-    pub(crate) fn queue_new_attempt(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn queue_new_attempt(&mut self, cx: &mut Context<'_>, id: JobId) {
+        let at = cx.at;
         self.record_last(at, id, false);
         self.remember_billing(at, id);
         self.remember_selection(at, id);
@@ -217,20 +214,20 @@ impl Cluster {
         } else {
             self.refresh_time_limit(at, id)
         }
-        self.hold_for_invalid_licenses(at, id, events);
+        self.hold_for_invalid_licenses(cx, id);
         self.update_eligibility(at, id);
         self.defer_dependencies(id);
-        events.push(Event::JobRequeued(id, attempt));
+        cx.events.push(Event::JobRequeued(id, attempt));
     }
 
     pub(crate) fn launch_confirmed(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         attempt: AttemptId,
         node: &NodeName,
-        events: &mut Events,
     ) -> Reply {
+        let at = cx.at;
         let Some(job) = self.current(id, attempt) else { return Reply::Stale };
         let awaited = matches!(job.launch, Launch::Needed { .. });
         if !awaited && !flurm_base::planted::is("model_confirms_what_is_not_launched") {
@@ -240,38 +237,30 @@ impl Cluster {
             return Reply::Stale;
         }
         self.change_job(at, id, |job, _| job.launch = Launch::Confirmed { at });
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
         Reply::Done
     }
 
     pub(crate) fn launch_failed(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         attempt: AttemptId,
         node: &NodeName,
         errno: u32,
-        events: &mut Events,
     ) -> Reply {
         let Some(job) = self.current(id, attempt) else { return Reply::Stale };
         let Launch::Needed { .. } = job.launch else { return Reply::Stale };
         if batch_host(job) != Some(node) {
             return Reply::Stale;
         }
-        self.drain_at_fault(at, node, errno, events);
-        self.fail_launch(at, id, errno, 0, events);
+        self.drain_at_fault(cx, node, errno);
+        self.fail_launch(cx, id, errno, 0);
         Reply::Done
     }
 
     /// Handles a launch failure: requeues, holds or fails the job.
-    pub(crate) fn fail_launch(
-        &mut self,
-        at: Time,
-        id: JobId,
-        errno: u32,
-        status: u32,
-        events: &mut Events,
-    ) {
+    pub(crate) fn fail_launch(&mut self, cx: &mut Context<'_>, id: JobId, errno: u32, status: u32) {
         let job = &self.jobs[&id];
         let forced = self.settings.programs.has(crate::prolog_flags::FORCE_REQUEUE)
             && errno == ERRNO_PROLOG_FAILED
@@ -281,20 +270,20 @@ impl Cluster {
             && !flurm_base::planted::is("model_retries_failed_logins");
         if lacks_login && !self.may_requeue(job) {
             let ending = Ending::new(JobBase::Cancelled, EndCause::Killed, Reason::None);
-            return self.end_attempt(at, id, ending, events);
+            return self.end_attempt(cx, id, ending);
         }
         if !self.may_requeue(job) && !forced {
             let mut ending = Ending::new(JobBase::Failed, EndCause::Killed, Reason::Launch);
             ending.exit_status = if status == 0 { 1 << 8 } else { status };
-            self.end_attempt(at, id, ending, events);
+            self.end_attempt(cx, id, ending);
             return;
         }
         flurm_base::sometimes!("a job was requeued because its launch failed");
         let failures_max = self.settings.batch_requeue_max;
-        self.change_job(at, id, |job, _| {
+        self.change_job(cx.at, id, |job, _| {
             job.launch_failures = job.launch_failures.saturating_add(1);
         });
-        self.requeue_attempt(at, id, Reason::Launch, events);
+        self.requeue_attempt(cx, id, Reason::Launch);
         let failures = self.jobs[&id].launch_failures;
         flurm_base::sometimes!(
             failures > failures_max,
@@ -311,7 +300,7 @@ impl Cluster {
         } else {
             return;
         };
-        self.change_job(at, id, |job, _| {
+        self.change_job(cx.at, id, |job, _| {
             hold_for(job, reason, text);
             job.hold = Hold::User;
             if reason == Reason::MaxRequeue {
@@ -322,13 +311,7 @@ impl Cluster {
     }
 
     /// Drains a node if `errno` indicates that it cannot run jobs.
-    pub(crate) fn drain_at_fault(
-        &mut self,
-        at: Time,
-        node: &NodeName,
-        errno: u32,
-        events: &mut Events,
-    ) {
+    pub(crate) fn drain_at_fault(&mut self, cx: &mut Context<'_>, node: &NodeName, errno: u32) {
         let harmless = ERRNOS_OF_RACES.contains(&errno) || ERRNOS_OF_REQUESTS.contains(&errno);
         let blind = flurm_base::planted::is("model_keeps_bad_nodes");
         if errno == 0 || harmless || blind {
@@ -339,16 +322,17 @@ impl Cluster {
             _ => "batch job complete failure",
         };
         flurm_base::sometimes!("a node was drained because it failed a job");
-        self.drain(at, node, reason, events);
+        self.drain(cx, node, reason);
     }
 
     /// Drains a node as `SlurmUser`. A node that is already drained keeps its reason.
-    pub(crate) fn drain(&mut self, at: Time, name: &NodeName, reason: &str, events: &mut Events) {
+    pub(crate) fn drain(&mut self, cx: &mut Context<'_>, name: &NodeName, reason: &str) {
+        let at = cx.at;
         if !self.nodes.contains_key(name) {
             return;
         }
         let uid = self.settings.slurm_uid;
-        self.change_node(at, name, events, |node| {
+        self.change_node(cx, name, |node| {
             if !node.flags.has(NodeFlags::DRAIN) {
                 node.flags.set(NodeFlags::DRAIN, true);
                 node.set_reason(at, uid, reason);
@@ -356,39 +340,34 @@ impl Cluster {
         });
     }
 
-    pub(crate) fn batch_complete(
-        &mut self,
-        at: Time,
-        end: &BatchEnd,
-        events: &mut Events,
-    ) -> Reply {
+    pub(crate) fn batch_complete(&mut self, cx: &mut Context<'_>, end: &BatchEnd) -> Reply {
         let Some(job) = self.current(end.job, end.attempt) else { return Reply::Stale };
         let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
         if batch_host(job) != Some(&end.node) {
             return Reply::Stale;
         }
         if !runs {
-            return self.late_end(at, end, events);
+            return self.late_end(cx, end);
         }
         if end.node_restarted {
             flurm_base::sometimes!("a node reported a batch script lost in its restart");
-            self.fail_on_node(at, end.job, &end.node, events);
+            self.fail_on_node(cx, end.job, &end.node);
             return Reply::Done;
         }
         let failed = end.errno != 0 && !ERRNOS_OF_RACES.contains(&end.errno);
         if failed {
-            self.drain_at_fault(at, &end.node, end.errno, events);
-            self.fail_launch(at, end.job, end.errno, end.status, events);
+            self.drain_at_fault(cx, &end.node, end.errno);
+            self.fail_launch(cx, end.job, end.errno, end.status);
             return Reply::Done;
         }
         let ending = ending_of(end);
-        self.change_job(at, end.job, |job, _| job.launch_failures = 0);
+        self.change_job(cx.at, end.job, |job, _| job.launch_failures = 0);
         if self.exits_as_preempted(end.job) {
-            self.finish_preemption(at, end.job, events);
+            self.finish_preemption(cx, end.job);
             return Reply::Done;
         }
-        self.end_attempt(at, end.job, ending, events);
-        self.requeue_by_exit(at, end, events);
+        self.end_attempt(cx, end.job, ending);
+        self.requeue_by_exit(cx, end);
         Reply::Done
     }
 
@@ -399,7 +378,7 @@ impl Cluster {
     }
 
     /// Applies `RequeueExit` and `RequeueExitHold` (`_set_job_requeue_exit_value`).
-    fn requeue_by_exit(&mut self, at: Time, end: &BatchEnd, events: &mut Events) {
+    fn requeue_by_exit(&mut self, cx: &mut Context<'_>, end: &BatchEnd) {
         let code = (end.status >> 8 & 0xff) as usize;
         let settings = &self.settings;
         let again = settings.requeue_exit.contains(code);
@@ -409,17 +388,17 @@ impl Cluster {
         if !may || !(again || special_exit) {
             return;
         }
-        self.record_automatic_requeue(at, end.job);
+        self.record_automatic_requeue(cx.at, end.job);
         let flags = crate::RequeueFlags { special_exit, ..crate::RequeueFlags::default() };
-        _ = self.requeue_job_from(at, end.job, flags, None, events);
+        _ = self.requeue_job_from(cx, end.job, flags, None);
         if special_exit && self.version() >= crate::CLUSTER_VERSION_LIMITS {
             // Only `scontrol requeuehold` describes the hold.
-            self.change_job(at, end.job, |job, _| job.reason_text.clear());
+            self.change_job(cx.at, end.job, |job, _| job.reason_text.clear());
         }
     }
 
     /// Records the script's exit status for an attempt that is already being terminated.
-    fn late_end(&mut self, at: Time, end: &BatchEnd, events: &mut Events) -> Reply {
+    fn late_end(&mut self, cx: &mut Context<'_>, end: &BatchEnd) -> Reply {
         let job = self.jobs.get(&end.job).expect("the caller found the job");
         let is_new = matches!(job.base, JobBase::Cancelled | JobBase::Timeout | JobBase::Preempted)
             && job.flags.has(JobFlags::COMPLETING)
@@ -429,36 +408,34 @@ impl Cluster {
             return Reply::Stale;
         }
         flurm_base::sometimes!("a cancelled script told how it ended");
-        self.change_job(at, end.job, |job, _| job.exit_status = end.status);
-        events.push(Event::JobChanged(end.job));
+        self.change_job(cx.at, end.job, |job, _| job.exit_status = end.status);
+        cx.events.push(Event::JobChanged(end.job));
         Reply::Done
     }
 
     pub(crate) fn epilog_complete(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         attempt: AttemptId,
         node: &NodeName,
         rc: u32,
-        events: &mut Events,
     ) -> Reply {
-        let reply = self.epilog_of_share(at, id, attempt, node, rc, events);
+        let reply = self.epilog_of_share(cx, id, attempt, node, rc);
         // Must come second: on a node that an operator set DOWN, the call above can orphan the
         // attempt.
-        let was_orphan = self.remove_orphan(at, node, (id, attempt), events);
+        let was_orphan = self.remove_orphan(cx, node, (id, attempt));
         flurm_base::sometimes!(was_orphan, "a node has ended what nobody wanted");
         if was_orphan { Reply::Done } else { reply }
     }
 
     fn epilog_of_share(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         attempt: AttemptId,
         node: &NodeName,
         rc: u32,
-        events: &mut Events,
     ) -> Reply {
         let any = self.jobs.get(&id).filter(|_| flurm_base::planted::is("model_takes_any_epilog"));
         let Some(job) = any.or(self.current(id, attempt)) else { return Reply::Stale };
@@ -467,50 +444,45 @@ impl Cluster {
         match state {
             NodeAllocationState::Freed => return Reply::Stale,
             // The attempt should be running on the node, so it was lost.
-            NodeAllocationState::Held => self.fail_on_node(at, id, node, events),
+            NodeAllocationState::Held => self.fail_on_node(cx, id, node),
             NodeAllocationState::Ending { .. } => {}
         }
         if rc != 0 {
-            self.drain(at, node, "Epilog error", events);
+            self.drain(cx, node, "Epilog error");
         }
-        self.free_share(at, id, node, events);
+        self.free_share(cx, id, node);
         Reply::Done
     }
 
     /// Frees a job's allocation on one node.
-    pub(crate) fn free_share(&mut self, at: Time, id: JobId, node: &NodeName, events: &mut Events) {
+    pub(crate) fn free_share(&mut self, cx: &mut Context<'_>, id: JobId, node: &NodeName) {
+        let at = cx.at;
         if !self.release_share(at, id, node) {
             return;
         }
-        events.push(Event::JobChanged(id));
-        self.complete_freed_steps(at, id, events);
+        cx.events.push(Event::JobChanged(id));
+        self.complete_freed_steps(cx, id);
         if self.nodes.contains_key(node) {
             let partition = self.partitions.get(&self.jobs[&id].partition);
             let off = partition.is_some_and(|partition| partition.conf.power_down_on_idle)
                 && self.settings.power.saves;
-            self.stamp_if_idle(at, node, events);
+            self.stamp_if_idle(cx, node);
             let stamp = self.stamps_busy_nodes().then_some(at);
-            self.change_node(at, node, events, |node| {
+            self.change_node(cx, node, |node| {
                 node.last_busy = stamp.or(node.last_busy);
                 if off {
                     node.flags.set(NodeFlags::POWER_DOWN, true);
                 }
             });
-            self.touch_node(at, node, events);
+            self.touch_node(cx, node);
         }
-        self.complete_cleanup(at, id, events);
-        self.purge_removed_node(at, node, events);
+        self.complete_cleanup(cx, id);
+        self.purge_removed_node(cx, node);
     }
 
     /// Handles the failure of a node of a running job: the attempt ends, or continues without the
     /// node (`--no-kill`).
-    pub(crate) fn fail_on_node(
-        &mut self,
-        at: Time,
-        id: JobId,
-        node: &NodeName,
-        events: &mut Events,
-    ) {
+    pub(crate) fn fail_on_node(&mut self, cx: &mut Context<'_>, id: JobId, node: &NodeName) {
         let job = &self.jobs[&id];
         if !matches!(job.base, JobBase::Running | JobBase::Suspended) {
             return;
@@ -520,28 +492,28 @@ impl Cluster {
         let survives = !job.spec.kill_on_node_fail && shares.len() > 1;
         let has_no_script = self.settings.revised_job_control && !job.is_batch();
         if gone || (survives && (has_no_script || batch_host(job) != Some(node))) {
-            return self.shrink_job(at, id, std::slice::from_ref(node), events);
+            return self.shrink_job(cx, id, std::slice::from_ref(node));
         }
         let again = self.may_requeue(job);
-        self.change_job(at, id, |job, _| job.failed_node = Some(node.clone()));
+        self.change_job(cx.at, id, |job, _| job.failed_node = Some(node.clone()));
         if again {
             flurm_base::sometimes!("a job was requeued because its node failed");
-            self.remember_tres(at, id);
-            self.requeue_attempt(at, id, Reason::NodeDown, events);
+            self.remember_tres(cx.at, id);
+            self.requeue_attempt(cx, id, Reason::NodeDown);
         } else {
             let mut ending = Ending::new(JobBase::NodeFail, EndCause::Killed, Reason::NodeDown);
             ending.exit_status = 1;
-            self.end_attempt(at, id, ending, events);
+            self.end_attempt(cx, id, ending);
         }
     }
 
     pub(crate) fn time_limit_reached(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         attempt: AttemptId,
-        events: &mut Events,
     ) -> Reply {
+        let at = cx.at;
         let Some(job) = self.jobs.get(&id).filter(|job| job.attempt == attempt) else {
             return Reply::Stale;
         };
@@ -551,12 +523,12 @@ impl Cluster {
             return Reply::Stale;
         }
         if job.making_room.is_some_and(|room| room.until <= at) {
-            self.finish_preemption(at, id, events);
+            self.finish_preemption(cx, id);
             return Reply::Done;
         }
         let late = job.deadline_due().is_some_and(|due| due <= at);
         if job.base == JobBase::Pending {
-            return self.miss_deadline(at, id, events);
+            return self.miss_deadline(cx, id);
         }
         let (base, reason) = match late {
             true => (JobBase::Deadline, Reason::Deadline),
@@ -569,7 +541,7 @@ impl Cluster {
             self.queue_mail(at, id, crate::mail_types::TIME_LIMIT);
         }
         let ending = Ending::new(base, EndCause::TimeLimit, reason);
-        self.end_attempt(at, id, ending, events);
+        self.end_attempt(cx, id, ending);
         Reply::Done
     }
 }

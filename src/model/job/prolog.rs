@@ -4,9 +4,9 @@
 //! `Prolog` until all nodes have confirmed. The batch script starts once the batch host is ready
 //! or, with `DeferBatch`, once all nodes are.
 
-use flurm_base::{AttemptId, JobId, Time};
+use flurm_base::{AttemptId, JobId};
 
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::{Cluster, Event, Job, JobBase, JobFlags, NodeName, Order, ProgramRules, Reason, Reply};
 
 /// `PrologFlags` (slurm.h, `PROLOG_FLAG_*`).
@@ -96,11 +96,11 @@ impl Cluster {
     /// Handles the result of a node's prolog.
     pub(crate) fn node_prepared(
         &mut self,
-        at: Time,
-        (id, attempt): (JobId, AttemptId),
+        cx: &mut Context<'_>,
+        id: JobId,
+        attempt: AttemptId,
         node: &NodeName,
         errno: u32,
-        events: &mut Events,
     ) -> Reply {
         let job = self.jobs.get(&id).filter(|job| job.attempt == attempt);
         if !job.is_some_and(|job| job.unready.contains(node)) {
@@ -108,16 +108,16 @@ impl Cluster {
         }
         if errno != 0 {
             flurm_base::sometimes!("a node could not be made ready for a job");
-            self.drain_at_fault(at, node, errno, events);
-            self.fail_launch(at, id, errno, 0, events);
+            self.drain_at_fault(cx, node, errno);
+            self.fail_launch(cx, id, errno, 0);
             return Reply::Done;
         }
         let rules = self.settings.programs;
-        self.change_job(at, id, |job, _| {
+        self.change_job(cx.at, id, |job, _| {
             job.unready.retain(|name| name != node);
             job.update_prolog_reason(rules);
         });
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
         Reply::Done
     }
 }

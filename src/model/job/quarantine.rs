@@ -1,8 +1,8 @@
 //! The hold on a pending job that makes the scheduler panic.
 
-use flurm_base::{AttemptId, JobId, Time};
+use flurm_base::{AttemptId, JobId};
 
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::job::lifecycle::hold_for;
 use crate::{Cluster, Event, Hold, Job, Reason, Reply};
 
@@ -34,16 +34,15 @@ impl Cluster {
 
     pub(crate) fn quarantine(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         attempt: AttemptId,
-        events: &mut Events,
     ) -> Reply {
         if !self.jobs.get(&id).is_some_and(|job| job.attempt == attempt && job.is_startable()) {
             return Reply::Stale;
         }
-        self.change_job(at, id, |job, _| hold(job));
-        events.push(Event::JobChanged(id));
+        self.change_job(cx.at, id, |job, _| hold(job));
+        cx.events.push(Event::JobChanged(id));
         Reply::Done
     }
 }

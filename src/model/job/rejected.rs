@@ -2,9 +2,9 @@
 //!
 //! As in Slurm, such a job gets an ID and a FAILED record, so that `sacct` shows the attempt.
 
-use flurm_base::{JobId, Time};
+use flurm_base::JobId;
 
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::{Annotation, Cluster, Errno, JobBase, JobSpec, Reason, Refusal};
 
 /// The errors of node selection. Any other refusal precedes the job's record.
@@ -44,7 +44,8 @@ impl crate::Job {
 
 impl Cluster {
     /// Ends a pending job whose client gets a refusal.
-    pub(crate) fn reject_job(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn reject_job(&mut self, cx: &mut Context<'_>, id: JobId) {
+        let at = cx.at;
         self.store_choice_priorities(at, id);
         let job = &self.jobs[&id];
         if let Some(depends) =
@@ -72,6 +73,6 @@ impl Cluster {
             job.eligible
                 .take_if(|since| *since <= at && (job.array.is_some() || job.depends.is_some()));
         });
-        self.cancel_pending(at, id, JobBase::Failed, events);
+        self.cancel_pending(cx, id, JobBase::Failed);
     }
 }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use flurm_base::{JobId, Time};
+use flurm_base::JobId;
 
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::job::lifecycle::{end_shares, open_nodes};
 use crate::{Actor, Cluster, Errno, Event, Job, JobBase, JobChanges, NodeName, Refusal};
 
@@ -48,15 +48,14 @@ impl Cluster {
     /// Applies an update, including the nodes and licenses of a running job.
     pub(super) fn update_and_resize(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         by: Actor,
         changes: &JobChanges,
-        events: &mut Events,
     ) -> Outcome {
         let job = self.find_job(id)?;
         if !matches!(job.base, JobBase::Running | JobBase::Suspended) {
-            return self.update_fields(at, id, by, changes, events);
+            return self.update_fields(cx, id, by, changes);
         }
         let gone = released_nodes(job, changes)?;
         let mut others = JobChanges { nodes: None, nodes_required: None, ..changes.clone() };
@@ -65,9 +64,9 @@ impl Cluster {
             && job.base == JobBase::Running;
         let licenses = others.licenses.take_if(|_| may_change);
         let licenses = licenses.map(|text| self.running_licenses(job, by, text)).transpose()?;
-        let reply = self.update_fields(at, id, by, &others, events)?;
+        let reply = self.update_fields(cx, id, by, &others)?;
         if let Some((text, held)) = licenses {
-            self.change_job(at, id, |job, _| {
+            self.change_job(cx.at, id, |job, _| {
                 Arc::make_mut(&mut job.spec).requests.licenses = text;
                 job.licenses = held;
             });
@@ -75,25 +74,20 @@ impl Cluster {
         if !gone.is_empty() {
             flurm_base::sometimes!("a running job gave nodes back");
             let has_shrunk = self.jobs[&id].requests_its_allocation();
-            self.shrink_job(at, id, &gone, events);
+            self.shrink_job(cx, id, &gone);
             if changes.nodes.is_none()
                 && !has_shrunk
                 && self.version() >= crate::CLUSTER_VERSION_LIMITS
             {
-                self.annotate(at, id, crate::Annotation::KeptRequest, "");
+                self.annotate(cx.at, id, crate::Annotation::KeptRequest, "");
             }
         }
         Ok(reply)
     }
 
     /// Removes `nodes` from a running attempt and terminates the attempt on them.
-    pub(crate) fn shrink_job(
-        &mut self,
-        at: Time,
-        id: JobId,
-        nodes: &[NodeName],
-        events: &mut Events,
-    ) {
+    pub(crate) fn shrink_job(&mut self, cx: &mut Context<'_>, id: JobId, nodes: &[NodeName]) {
+        let at = cx.at;
         if self.version() >= crate::CLUSTER_VERSION_LIMITS {
             if !flurm_base::planted::is("model_forgets_usage_at_a_resize") {
                 self.charge_usage(id, Some(at));
@@ -119,9 +113,9 @@ impl Cluster {
                 }
             }
         });
-        self.orphan_unconfirmed(at, id, &open, events);
-        self.complete_freed_steps(at, id, events);
-        self.touch_nodes_of(at, id, events);
-        events.push(Event::JobChanged(id));
+        self.orphan_unconfirmed(cx, id, &open);
+        self.complete_freed_steps(cx, id);
+        self.touch_nodes_of(cx, id);
+        cx.events.push(Event::JobChanged(id));
     }
 }

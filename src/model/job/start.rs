@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{BitSet, JobId, Time, planted};
 
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::priority::gang::Preempted;
 use crate::resources::cores::CoreRequest;
 use crate::shape::{allocation, request};
@@ -44,12 +44,12 @@ impl NodeContext<'_> {
 impl Cluster {
     pub(crate) fn schedule(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         starts: &[Start],
         selected: &[Vec<Chosen>],
         reasons: &[(JobId, Reason)],
-        events: &mut Events,
     ) -> Reply {
+        let at = cx.at;
         let (mut started, mut refused, mut rest) = (Vec::new(), Vec::new(), starts);
         let over_limits = self.recheck_limits(at, starts);
         let mut places = self.accrue_before_starts(at, starts);
@@ -59,12 +59,12 @@ impl Cluster {
             rest = later;
             if group.iter().any(|start| over_limits.contains(&start.job)) {
                 refused.push((start.job, StartRefusal::NotPending));
-                events.push(Event::JobChanged(start.job));
+                cx.events.push(Event::JobChanged(start.job));
                 continue;
             }
             if self.jobs.get(&start.job).is_some_and(|job| job.het.is_some()) {
                 group.iter().for_each(|start| self.take_partition_time_limit(at, start));
-                match self.start_all(at, group, selected, events) {
+                match self.start_all(cx, group, selected) {
                     Ok(()) => started.extend(group.iter().map(|start| start.job)),
                     Err(refusal) => {
                         self.starts_refused = self.starts_refused.saturating_add(1);
@@ -80,10 +80,10 @@ impl Cluster {
                 Ok(()) if !self.claim(at, start.job) => {
                     refused.push((start.job, StartRefusal::NotPending));
                 }
-                Ok(()) => match self.take_task(at, start, events) {
+                Ok(()) => match self.take_task(cx, start) {
                     Ok(task) => {
                         self.take_place(at, task.job, places.get_mut(&start.job));
-                        self.start(at, &task, selected, events);
+                        self.start(cx, &task, selected);
                         started.push(task.job);
                         if task.job != start.job {
                             self.note_queued(at, start.job);
@@ -101,10 +101,10 @@ impl Cluster {
             self.leave_qos(at, start.job);
         }
         if self.limits_accrual() {
-            self.settle_accrual(at, Some(events));
+            self.settle_accrual(at, Some(cx.events));
         }
         for (id, reason) in reasons {
-            self.set_pending_reason(at, *id, *reason, events);
+            self.set_pending_reason(cx, *id, *reason);
         }
         Reply::Scheduled { started, refused }
     }
@@ -119,7 +119,8 @@ impl Cluster {
         self.enter_reservation(at, start, selected);
     }
 
-    fn set_pending_reason(&mut self, at: Time, id: JobId, reason: Reason, events: &mut Events) {
+    fn set_pending_reason(&mut self, cx: &mut Context<'_>, id: JobId, reason: Reason) {
+        let at = cx.at;
         let Some(job) = self.jobs.get(&id) else { return };
         if !job.is_startable() || job.hold != Hold::None || job.reason == reason {
             return;
@@ -134,7 +135,7 @@ impl Cluster {
         if self.jobs[&id].eligible.is_some_and(|since| since <= at) && reason != Reason::None {
             self.note_queued(at, id);
         }
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
     }
 
     pub(crate) fn check_start(
@@ -520,13 +521,8 @@ impl Cluster {
     }
 
     /// Allocates resources to a job. The start must have passed `check_start`.
-    pub(crate) fn start(
-        &mut self,
-        at: Time,
-        start: &Start,
-        selected: &[Chosen],
-        events: &mut Events,
-    ) {
+    pub(crate) fn start(&mut self, cx: &mut Context<'_>, start: &Start, selected: &[Chosen]) {
+        let at = cx.at;
         self.leave_queue(at, start);
         let conf = &self.partitions[&start.partition].conf;
         let job = &self.jobs[&start.job];
@@ -582,29 +578,24 @@ impl Cluster {
         self.store_unused_cpus(at, start.job);
         self.begin_steps(at, start.job);
         if self.needs_time_slice(&self.jobs[&start.job]) {
-            self.start_suspended(at, start.job, events);
+            self.start_suspended(cx, start.job);
         }
         self.queue_mail(at, start.job, crate::mail_types::BEGIN);
-        start.placements.iter().for_each(|it| self.occupy_node(at, &it.node, restarts, events));
-        events.push(Event::JobStarted(start.job, start.attempt));
+        start.placements.iter().for_each(|it| self.occupy_node(cx, &it.node, restarts));
+        cx.events.push(Event::JobStarted(start.job, start.attempt));
     }
 
     /// Updates a node on which a job starts, and reboots it if the job `restarts` its nodes.
-    fn occupy_node(
-        &mut self,
-        at: Time,
-        name: &crate::NodeName,
-        restarts: bool,
-        events: &mut Events,
-    ) {
+    fn occupy_node(&mut self, cx: &mut Context<'_>, name: &crate::NodeName, restarts: bool) {
+        let at = cx.at;
         let stamp = self.stamps_busy_nodes().then_some(at);
-        self.change_node(at, name, events, |node| {
+        self.change_node(cx, name, |node| {
             node.last_busy = stamp.or(node.last_busy);
             if restarts && !node.boots_for_jobs() {
                 node.restart_for_job(at);
             }
         });
-        self.touch_node(at, name, events);
+        self.touch_node(cx, name);
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use flurm_base::{JobId, RequestKey, Span, Time};
 
 use crate::cluster::Accepted;
-use crate::cluster::apply::{Events, Outcome, PRIORITY_MAX};
+use crate::cluster::apply::{Context, Outcome, PRIORITY_MAX};
 use crate::federation::membership::{LOCAL_ID_MAX, job_ids_of};
 use crate::shape::request::{self, flags::NTASKS_SET, flags::SPREAD_JOB};
 use crate::{
@@ -28,24 +28,24 @@ pub(crate) const REQUEST_AGE_MAX: Span = Span::secs(3_600);
 impl Cluster {
     pub(crate) fn submit(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         key: Option<RequestKey>,
         by: Actor,
         spec: &JobSpec,
-        events: &mut Events,
     ) -> Outcome {
-        self.submit_to(at, key, by, (spec, None), events)
+        self.submit_to(cx, key, by, spec, None)
     }
 
     /// Submits a job that may name the clusters of the federation that may run it.
     pub(crate) fn submit_to(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         key: Option<RequestKey>,
         by: Actor,
-        (spec, clusters): (&JobSpec, Option<&str>),
-        events: &mut Events,
+        spec: &JobSpec,
+        clusters: Option<&str>,
     ) -> Outcome {
+        let at = cx.at;
         let repeats = !flurm_base::planted::is("model_forgets_request_keys");
         if let Some(earlier) = key.and_then(|key| self.requests.get(&key)).filter(|_| repeats) {
             flurm_base::sometimes!("a submission was repeated and answered with the same job");
@@ -63,9 +63,9 @@ impl Cluster {
         self.set_first_priority(at, &mut job);
         self.add_job(at, job);
         origin.into_iter().for_each(|origin| self.add_origin(id, origin));
-        events.push(Event::JobSubmitted(id));
+        cx.events.push(Event::JobSubmitted(id));
         if let Some(refusal) = self.jobs[&id].spec.rejection() {
-            self.reject_job(at, id, events);
+            self.reject_job(cx, id);
             if let Some(key) = key
                 && !flurm_base::planted::is("model_forgets_rejections")
             {
@@ -74,10 +74,10 @@ impl Cluster {
             }
             return Err(refusal);
         }
-        self.evaluate_dependencies(at, id, events);
+        self.evaluate_dependencies(cx, id);
         self.update_eligibility(at, id);
         if self.jobs[&id].burst.is_some() {
-            self.split_all_tasks(at, id, events);
+            self.split_all_tasks(cx, id);
         }
         if let Some(key) = key.filter(|_| repeats) {
             self.remember(key, Accepted { job: id, attempt, at, rejection: None });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use flurm_base::{JobId, Time};
 
-use crate::cluster::apply::{Events, Outcome, PRIORITY_MAX};
+use crate::cluster::apply::{Context, Outcome, PRIORITY_MAX};
 use crate::job::lifecycle::hold_for;
 use crate::job::submit::check_shape;
 use crate::{
@@ -19,12 +19,12 @@ impl Cluster {
     /// Applies an update, except for resizing a running job.
     pub(crate) fn update_fields(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         by: Actor,
         changes: &JobChanges,
-        events: &mut Events,
     ) -> Outcome {
+        let at = cx.at;
         let job = self.find_job(id)?;
         // Later versions have passed `check_update`.
         let is_checked = self.version() >= crate::CLUSTER_VERSION_LIMITS;
@@ -75,13 +75,13 @@ impl Cluster {
         self.follow_update(at, id, by, changes, &before);
 
         if changes.dependency.is_some() {
-            self.evaluate_dependencies(at, id, events);
+            self.evaluate_dependencies(cx, id);
         }
 
         if let Some(priority) = changes.priority {
             self.change_priority(at, id, by, priority);
         }
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
         Ok(Reply::Done)
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use flurm_base::{JobId, Time};
 
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::{
     Actor, Cluster, Errno, Event, Hold, JobBase, JobChanges, PriorityCalculator, PriorityChange,
     Reason, Reply,
@@ -48,18 +48,18 @@ impl Cluster {
     /// Validates and applies an update.
     pub(crate) fn update_job(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         by: Actor,
         changes: &JobChanges,
-        events: &mut Events,
     ) -> Outcome {
+        let at = cx.at;
         if self.version() < crate::CLUSTER_VERSION_LIMITS {
-            return self.update_and_resize(at, id, by, changes, events);
+            return self.update_and_resize(cx, id, by, changes);
         }
         let job = self.find_job(id)?;
         if let (Some(most), true) = (changes.array_running_max, job.base.is_terminal()) {
-            return self.throttle_finished(at, id, most, events);
+            return self.throttle_finished(cx, id, most);
         }
         self.check_update(at, by, job, changes)?;
         let mut effective = job.effective_changes(changes);
@@ -78,7 +78,7 @@ impl Cluster {
         });
         let (eligible, mut accrue) = (job.eligible.filter(|_| !job.is_blocked(at)), job.accrue);
         let before = job.clone();
-        self.update_and_resize(at, id, by, &effective, events)?;
+        self.update_and_resize(cx, id, by, &effective)?;
         self.require_limit_check(at, &before);
         if self.jobs[&id].spec.name != before.spec.name {
             self.defer_singletons(id, &before.spec);
@@ -134,19 +134,13 @@ impl Cluster {
 
     /// A finished task follows `ArrayTaskThrottle`, because it may be requeued. As in Slurm, only
     /// the record with the array's ID reports success.
-    fn throttle_finished(
-        &mut self,
-        at: Time,
-        id: JobId,
-        most: u32,
-        events: &mut Events,
-    ) -> Outcome {
+    fn throttle_finished(&mut self, cx: &mut Context<'_>, id: JobId, most: u32) -> Outcome {
         let array =
             self.jobs[&id].array.as_ref().map(|array| array.job).ok_or(Errno::JobFinished)?;
-        self.change_job(at, id, |job, _| {
+        self.change_job(cx.at, id, |job, _| {
             job.array.iter_mut().for_each(|array| array.running_max = (most > 0).then_some(most));
         });
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
         if array == id { Ok(Reply::Done) } else { Err(Errno::JobFinished.into()) }
     }
 

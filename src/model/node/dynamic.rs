@@ -6,21 +6,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use flurm_base::{Hostlist, Time};
+use flurm_base::Hostlist;
 
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::config::configure::new_node;
 use crate::{
     Cluster, Errno, Event, Node, NodeConf, NodeFlags, NodeName, PartitionConf, Refusal, Reply,
 };
 
 impl Cluster {
-    pub(crate) fn create_nodes(
-        &mut self,
-        at: Time,
-        confs: &[NodeConf],
-        events: &mut Events,
-    ) -> Outcome {
+    pub(crate) fn create_nodes(&mut self, cx: &mut Context<'_>, confs: &[NodeConf]) -> Outcome {
         let names: BTreeSet<&NodeName> = confs.iter().map(|conf| &conf.name).collect();
         if let Some(known) = names.iter().find(|name| self.nodes.contains_key(**name)) {
             let text = format!("node {known} already exists");
@@ -37,25 +32,20 @@ impl Cluster {
         }
         let last = self.nodes.values().map(|node| node.index).max();
         for (index, conf) in (last.map_or(0, |last| last.saturating_add(1))..).zip(confs) {
-            let mut node = new_node(at, conf, index);
+            let mut node = new_node(cx.at, conf, index);
             node.flags.set(NodeFlags::DYNAMIC_NORM, true);
             self.nodes.insert(conf.name.clone(), node);
-            events.push(Event::NodeChanged(conf.name.clone()));
+            cx.events.push(Event::NodeChanged(conf.name.clone()));
         }
-        self.updated.nodes = self.updated.nodes.max(at);
-        self.updated.partitions = self.updated.partitions.max(at);
+        self.updated.nodes = self.updated.nodes.max(cx.at);
+        self.updated.partitions = self.updated.partitions.max(cx.at);
         self.place_nodes();
         self.join_partitions();
         self.reindex_tables();
         Ok(Reply::Done)
     }
 
-    pub(crate) fn delete_node(
-        &mut self,
-        at: Time,
-        name: &NodeName,
-        events: &mut Events,
-    ) -> Outcome {
+    pub(crate) fn delete_node(&mut self, cx: &mut Context<'_>, name: &NodeName) -> Outcome {
         let node = self.find_node(name)?;
         if !node.flags.has(NodeFlags::DYNAMIC_NORM) {
             let text = format!("{name} is in slurm.conf: remove it there and reconfigure");
@@ -73,11 +63,11 @@ impl Cluster {
         for partition in self.partitions.values_mut() {
             Arc::make_mut(&mut partition.conf).nodes.retain(|member| member != name);
         }
-        self.updated.nodes = self.updated.nodes.max(at);
-        self.updated.partitions = self.updated.partitions.max(at);
+        self.updated.nodes = self.updated.nodes.max(cx.at);
+        self.updated.partitions = self.updated.partitions.max(cx.at);
         self.reindex_tables();
-        events.push(Event::NodeRemoved(name.clone()));
-        self.hold_unrunnable(at, events);
+        cx.events.push(Event::NodeRemoved(name.clone()));
+        self.hold_unrunnable(cx);
         Ok(Reply::Done)
     }
 

@@ -1,8 +1,8 @@
 //! `LastBusyTime`: when a node last became idle. `SuspendTime` and idle triggers count from it.
 
-use flurm_base::{JobId, Time};
+use flurm_base::JobId;
 
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::{CLUSTER_VERSION_LIMITS, Cluster, JobBase, NodeFlags, NodeName};
 
 impl Cluster {
@@ -12,19 +12,20 @@ impl Cluster {
     }
 
     /// Sets the time of a node that is powered up, unless a job runs there.
-    pub(crate) fn stamp_if_idle(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+    pub(crate) fn stamp_if_idle(&mut self, cx: &mut Context<'_>, name: &NodeName) {
+        let at = cx.at;
         let is_on = self.nodes.get(name).is_some_and(|it| !it.flags.has(NodeFlags::POWERED_DOWN));
         if is_on
             && !self.stamps_busy_nodes()
             && self.jobs_on(name).all(|job| job.base != JobBase::Running)
         {
-            self.change_node(at, name, events, |node| node.last_busy = Some(at));
+            self.change_node(cx, name, |node| node.last_busy = Some(at));
         }
     }
 
     /// Calls [`Self::stamp_if_idle`] for the nodes of a job that was suspended.
-    pub(crate) fn stamp_idle_nodes_of(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn stamp_idle_nodes_of(&mut self, cx: &mut Context<'_>, id: JobId) {
         let Some(allocation) = self.jobs[&id].allocation.clone() else { return };
-        allocation.shares.iter().for_each(|share| self.stamp_if_idle(at, &share.node, events));
+        allocation.shares.iter().for_each(|share| self.stamp_if_idle(cx, &share.node));
     }
 }

@@ -2,7 +2,7 @@
 
 use flurm_base::{AttemptId, JobId, Span, Time};
 
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::node::BOOT_TIME_JITTER;
 use crate::node::power::transitions::change_power;
 use crate::node::resume::resume_at;
@@ -23,12 +23,12 @@ pub(crate) const REBOOTED: &str = "Node unexpectedly rebooted";
 impl Cluster {
     pub(crate) fn node_registered(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         name: &NodeName,
         facts: &NodeFacts,
         running: &[(JobId, AttemptId)],
-        events: &mut Events,
     ) -> Outcome {
+        let at = cx.at;
         let node = self.find_node(name)?;
         if node.is_stale_registration(facts) {
             return Ok(Reply::Registered { orphans: Vec::new() });
@@ -38,14 +38,14 @@ impl Cluster {
         let rebooted = !awaited && has_rebooted(node, facts);
         let restarted = rebooted || !awaited && has_restarted(node, facts);
         if node.is_away() {
-            self.finish_boot(at, name, events);
+            self.finish_boot(cx, name);
         }
         let node = &self.nodes[name];
         let shortage = self.shortage(&node.conf, facts);
         let slurm_uid = self.settings.slurm_uid;
         let returns = self.settings.return_to_service;
         let stored = self.with_shard_types(name, facts);
-        self.change_node(at, name, events, |node| {
+        self.change_node(cx, name, |node| {
             node.facts = Some(stored);
             node.registered = Some(at);
             node.flags.set(NodeFlags::NO_RESPOND, false);
@@ -62,16 +62,16 @@ impl Cluster {
             }
         });
         if rebooted && self.nodes[name].base == NodeBase::Down {
-            self.fail_jobs_on(at, name, events);
+            self.fail_jobs_on(cx, name);
         }
-        self.reconcile_attempts(at, name, running, rebooted, restarted, events);
+        self.reconcile_attempts(cx, name, running, rebooted, restarted);
         let leaves = flurm_base::planted::is("model_leaves_orphans_alone");
         let orphan = |(job, attempt): &(JobId, AttemptId)| {
             !leaves && !self.is_allocated_on(*job, *attempt, name)
         };
         let orphans: Vec<_> = running.iter().copied().filter(orphan).collect();
-        self.note_orphans(at, name, &orphans, events);
-        self.configure_jobs_on(at, name, events);
+        self.note_orphans(cx, name, &orphans);
+        self.configure_jobs_on(cx, name);
         Ok(Reply::Registered { orphans })
     }
 
@@ -79,30 +79,28 @@ impl Cluster {
     /// jobs until they are terminated.
     pub(crate) fn note_orphans(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         name: &NodeName,
         orphans: &[(JobId, AttemptId)],
-        events: &mut Events,
     ) {
         if orphans.is_empty() || !self.nodes.contains_key(name) {
             return;
         }
         flurm_base::sometimes!("a node may have an attempt that nobody wants");
-        self.change_node(at, name, events, |node| node.orphans.extend(orphans));
+        self.change_node(cx, name, |node| node.orphans.extend(orphans));
     }
 
     /// Removes an attempt from a node's orphans and returns whether it was one.
     pub(crate) fn remove_orphan(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         name: &NodeName,
         orphan: (JobId, AttemptId),
-        events: &mut Events,
     ) -> bool {
         let known = self.nodes.get(name).is_some_and(|node| node.orphans.contains(&orphan));
         if known {
-            self.change_node(at, name, events, |node| node.orphans.remove(&orphan));
-            self.confirm_orphan(at, name, orphan, events);
+            self.change_node(cx, name, |node| node.orphans.remove(&orphan));
+            self.confirm_orphan(cx, name, orphan);
         }
         known
     }
@@ -112,10 +110,9 @@ impl Cluster {
     /// change.
     pub(crate) fn orphan_unconfirmed(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         open: &[NodeName],
-        events: &mut Events,
     ) {
         let job = &self.jobs[&id];
         let orphan = (id, job.attempt);
@@ -124,7 +121,7 @@ impl Cluster {
         let names: Vec<NodeName> = freed.map(|share| share.node.clone()).collect();
         for name in names {
             if self.nodes.get(&name).is_some_and(Node::is_answered_for) {
-                self.note_orphans(at, &name, &[orphan], events);
+                self.note_orphans(cx, &name, &[orphan]);
             }
         }
     }
@@ -140,13 +137,13 @@ impl Cluster {
     /// launches that the node reports.
     fn reconcile_attempts(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         name: &NodeName,
         running: &[(JobId, AttemptId)],
         rebooted: bool,
         restarted: bool,
-        events: &mut Events,
     ) {
+        let at = cx.at;
         let ids: Vec<JobId> = self.jobs_on(name).map(|job| job.id).collect();
         for id in ids {
             let job = &self.jobs[&id];
@@ -157,7 +154,7 @@ impl Cluster {
             }
             if !job.is_batch() || crate::job::lifecycle::batch_host(job) != Some(name) {
                 if rebooted {
-                    self.fail_on_node(at, id, name, events);
+                    self.fail_on_node(cx, id, name);
                 }
                 continue;
             }
@@ -165,7 +162,7 @@ impl Cluster {
             match job.launch {
                 Launch::Needed { .. } if there => {
                     self.change_job(at, id, |job, _| job.launch = Launch::Confirmed { at });
-                    events.push(Event::JobChanged(id));
+                    cx.events.push(Event::JobChanged(id));
                 }
                 Launch::Confirmed { at: confirmed } if !there => {
                     let anew = restarted
@@ -173,7 +170,7 @@ impl Cluster {
                     let early = flurm_base::planted::is("model_believes_early_registrations");
                     if anew || confirmed + REGISTRATION_DELAY_MAX < at || early {
                         flurm_base::sometimes!("a registration showed that an attempt was lost");
-                        self.fail_on_node(at, id, name, events);
+                        self.fail_on_node(cx, id, name);
                     }
                 }
                 Launch::Needed { .. } | Launch::Confirmed { .. } | Launch::None => {}
@@ -226,35 +223,29 @@ impl Cluster {
         found.join(", ")
     }
 
-    pub(crate) fn node_not_responding(
-        &mut self,
-        at: Time,
-        name: &NodeName,
-        events: &mut Events,
-    ) -> Outcome {
+    pub(crate) fn node_not_responding(&mut self, cx: &mut Context<'_>, name: &NodeName) -> Outcome {
         self.find_node(name)?;
-        self.change_node(at, name, events, |node| node.flags.set(NodeFlags::NO_RESPOND, true));
+        self.change_node(cx, name, |node| node.flags.set(NodeFlags::NO_RESPOND, true));
         if flurm_base::planted::is("model_requeues_on_suspicion") {
-            self.fail_jobs_on(at, name, events);
+            self.fail_jobs_on(cx, name);
             let ids: Vec<JobId> = self.jobs_on(name).map(|job| job.id).collect();
             for id in ids {
-                self.free_share(at, id, name, events);
+                self.free_share(cx, id, name);
             }
         }
-        self.free_on_operator_down(at, name, events);
+        self.free_on_operator_down(cx, name);
         Ok(Reply::Done)
     }
 
     pub(crate) fn node_responding(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         name: &NodeName,
         cpu_load: Option<u32>,
         free_memory_mb: Option<u64>,
-        events: &mut Events,
     ) -> Outcome {
         self.find_node(name)?;
-        self.change_node(at, name, events, |node| {
+        self.change_node(cx, name, |node| {
             node.flags.set(NodeFlags::NO_RESPOND, false);
             node.operator_down = false;
             // A reply that was in flight does not end the outage of a node that is powering down.
@@ -268,14 +259,13 @@ impl Cluster {
 
     pub(crate) fn energy_used(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         readings: &[(NodeName, PowerUse)],
-        events: &mut Events,
     ) -> Reply {
         for (name, used) in readings {
             // The node may have been deleted since the reading.
             if self.nodes.contains_key(name) {
-                self.change_node(at, name, events, |node| node.energy = Some(*used));
+                self.change_node(cx, name, |node| node.energy = Some(*used));
             }
         }
         Reply::Done
@@ -283,14 +273,14 @@ impl Cluster {
 
     pub(crate) fn node_down(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         name: &NodeName,
         cause: DownCause,
-        events: &mut Events,
     ) -> Outcome {
+        let at = cx.at;
         self.find_node(name)?;
         let uid = self.settings.slurm_uid;
-        self.change_node(at, name, events, |node| {
+        self.change_node(cx, name, |node| {
             let reason = match cause {
                 DownCause::Silence => {
                     node.flags.set(NodeFlags::NO_RESPOND, true);
@@ -306,27 +296,27 @@ impl Cluster {
             }
         });
         if !flurm_base::planted::is("model_leaves_jobs_on_lost_nodes") {
-            self.fail_jobs_on(at, name, events);
+            self.fail_jobs_on(cx, name);
         }
-        self.free_on_operator_down(at, name, events);
+        self.free_on_operator_down(cx, name);
         Ok(Reply::Done)
     }
 
     /// Fails all attempts on a node. Their resources stay allocated until termination is confirmed.
-    pub(crate) fn fail_jobs_on(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+    pub(crate) fn fail_jobs_on(&mut self, cx: &mut Context<'_>, name: &NodeName) {
         let ids: Vec<JobId> = self.jobs_on(name).map(|job| job.id).collect();
         for id in ids {
-            self.fail_on_node(at, id, name, events);
+            self.fail_on_node(cx, id, name);
         }
     }
 
     /// Frees the terminating allocations of a node that an operator set DOWN while it was not
     /// responding.
-    pub(crate) fn free_on_operator_down(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+    pub(crate) fn free_on_operator_down(&mut self, cx: &mut Context<'_>, name: &NodeName) {
         if !self.nodes.get(name).is_some_and(Node::is_answered_for) {
             return;
         }
-        self.confirm_orphans(at, name, events);
+        self.confirm_orphans(cx, name);
         let ending = |job: &&crate::Job| {
             let share = job.allocation.as_ref().and_then(|all| all.share(name));
             share.is_some_and(|share| share.state != NodeAllocationState::Held)
@@ -334,19 +324,19 @@ impl Cluster {
         let ids: Vec<JobId> = self.jobs_on(name).filter(ending).map(|job| job.id).collect();
         for id in ids {
             flurm_base::sometimes!("an operator answered for a silent node");
-            self.note_orphans(at, name, &[(id, self.jobs[&id].attempt)], events);
-            self.free_share(at, id, name, events);
+            self.note_orphans(cx, name, &[(id, self.jobs[&id].attempt)]);
+            self.free_share(cx, id, name);
         }
     }
 
     pub(crate) fn update_node(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         name: &NodeName,
         by: Actor,
         changes: &NodeChanges,
-        events: &mut Events,
     ) -> Outcome {
+        let at = cx.at;
         let node = self.find_node(name)?;
         if let Some(state) = changes.state {
             self.check_state_change(at, node, state)?;
@@ -363,7 +353,7 @@ impl Cluster {
         }
         let idle = self.is_vacant(name);
 
-        self.change_node(at, name, events, |node| {
+        self.change_node(cx, name, |node| {
             change_fields(node, changes);
             if let Some(reason) = changes.reason.as_ref().filter(|_| !is_repeated) {
                 match reason.as_str() {
@@ -389,17 +379,17 @@ impl Cluster {
         if changes.state.is_some_and(|state| returns.contains(&state))
             && !self.nodes[name].is_down()
         {
-            self.stamp_if_idle(at, name, events);
+            self.stamp_if_idle(cx, name);
         }
         let ends =
             [NodeStateChange::Down, NodeStateChange::Future, NodeStateChange::PowerDownForce];
         if changes.state.is_some_and(|state| ends.contains(&state)) {
-            self.fail_jobs_on(at, name, events);
+            self.fail_jobs_on(cx, name);
         }
         if self.nodes.get(name).is_some_and(Node::is_fenced) {
-            self.confirm_orphans(at, name, events);
+            self.confirm_orphans(cx, name);
         }
-        self.free_on_operator_down(at, name, events);
+        self.free_on_operator_down(cx, name);
         self.note_reconfiguration(at);
         Ok(Reply::Done)
     }

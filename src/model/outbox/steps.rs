@@ -183,14 +183,14 @@ impl Cluster {
                 {
                     seen.has_exited = true;
                 }
-                let is_whole = self.add_usage((end.job, end.attempt), BATCH_STEP, (0, 0), usage);
+                let is_whole = self.add_usage(end.job, end.attempt, BATCH_STEP, (0, 0), usage);
                 let status = if end.out_of_memory { SIG_OOM } else { end.status };
                 if is_whole {
                     self.record_step_end(*at, end.job, BATCH_STEP, status);
                 }
             }
             Command::StepPartEnded { at, job, attempt, step, range, .. } => {
-                let is_whole = self.add_usage((*job, *attempt), *step, *range, usage);
+                let is_whole = self.add_usage(*job, *attempt, *step, *range, usage);
                 if is_whole && *step == EXTERN_STEP {
                     self.record_step_end(*at, *job, EXTERN_STEP, 0);
                 }
@@ -202,7 +202,8 @@ impl Cluster {
     /// Returns whether all nodes of the step have now reported.
     fn add_usage(
         &mut self,
-        (id, attempt): (JobId, AttemptId),
+        id: JobId,
+        attempt: AttemptId,
         step: u32,
         (first, last): (u32, u32),
         usage: Option<&StepUsage>,

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use flurm_base::{AttemptId, BitSet, JobId, Span, Time};
 
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::{
     Cluster, Event, Job, JobBase, Launch, NodeAllocation, NodeAllocationState, NodeName, NodeUse,
     PartitionName, PreemptMode, Reply, StopCause, Suspension, Tenants,
@@ -210,33 +210,32 @@ impl Cluster {
     }
 
     /// Suspends a newly allocated job until its first time slice.
-    pub(crate) fn start_suspended(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn start_suspended(&mut self, cx: &mut Context<'_>, id: JobId) {
         flurm_base::sometimes!("a job got its nodes and waits for its turn");
-        self.change_job(at, id, |job, _| {
+        self.change_job(cx.at, id, |job, _| {
             let cause = StopCause::Turn;
             let (ran, untold) = (Span(0), Vec::new());
             job.suspension = Some(Box::new(Suspension { sequence: 0, ran, untold, cause }));
-            job.suspend = Some(at);
+            job.suspend = Some(cx.at);
             job.base = JobBase::Suspended;
         });
-        self.pause_steps(at, id, false);
-        events.push(Event::JobSuspended(id, self.jobs[&id].attempt));
+        self.pause_steps(cx.at, id, false);
+        cx.events.push(Event::JobSuspended(id, self.jobs[&id].attempt));
     }
 
     /// Suspends `stop` and resumes `go`, skipping entries that are no longer valid.
     pub(crate) fn rotate_time_slices(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         stop: &[(JobId, AttemptId)],
         go: &[(JobId, AttemptId)],
-        events: &mut Events,
     ) -> Reply {
         let mut reply = Reply::Stale;
         for (id, attempt) in stop {
             let job = self.jobs.get(id).filter(|job| job.attempt == *attempt);
             if job.is_some_and(|job| job.base == JobBase::Running && self.is_gang_scheduled(job)) {
                 flurm_base::sometimes!("a job had its turn");
-                self.stop(at, *id, StopCause::Turn, events);
+                self.stop(cx, *id, StopCause::Turn);
                 reply = Reply::Done;
             }
         }
@@ -245,7 +244,7 @@ impl Cluster {
             let stands = |job: &&Job| job.stands_aside() && job.is_told();
             if job.filter(stands).is_some_and(|job| self.in_the_way(job).is_empty()) {
                 flurm_base::sometimes!("a job that stood aside goes on");
-                self.resume_attempt(at, *id, events);
+                self.resume_attempt(cx, *id);
                 reply = Reply::Done;
             }
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::{
     Actor, Batch, CLUSTER_VERSION_POLICY, Cluster, Event, Job, JobBase, JobSpec, Limit, Memory,
     PartitionName, Reply, Size,
@@ -49,9 +49,8 @@ impl Cluster {
 
     pub(crate) fn act_on_site_factor(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         act: &SiteFactorAct,
-        events: &mut Events,
     ) -> Outcome {
         self.require_version(CLUSTER_VERSION_POLICY, "the site factor script")?;
         match act {
@@ -60,10 +59,10 @@ impl Cluster {
                 for &(id, factor) in factors {
                     let job = self.jobs.get(&id).filter(|job| job.base == JobBase::Pending);
                     if job.is_some_and(|job| job.spec.requests.site_factor != factor) {
-                        self.change_job(at, id, |job, _| {
+                        self.change_job(cx.at, id, |job, _| {
                             Arc::make_mut(&mut job.spec).requests.site_factor = factor;
                         });
-                        events.push(Event::JobChanged(id));
+                        cx.events.push(Event::JobChanged(id));
                     }
                 }
             }

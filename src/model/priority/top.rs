@@ -2,21 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use flurm_base::{JobId, Time};
+use flurm_base::JobId;
 
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::{Actor, Cluster, Errno, Event, Hold, Job, JobBase, Refusal, Reply};
 
 impl Cluster {
     /// Gives jobs the highest priorities among those of their user, partition, account and QOS; the
     /// others come after them (`_set_top` in slurmctld).
-    pub(crate) fn top(
-        &mut self,
-        at: Time,
-        by: Actor,
-        wanted: &[JobId],
-        events: &mut Events,
-    ) -> Outcome {
+    pub(crate) fn top(&mut self, cx: &mut Context<'_>, by: Actor, wanted: &[JobId]) -> Outcome {
         let (jobs, skipped) = self.movable_jobs(by, wanted)?;
         let Some(first) = jobs.first().map(|id| &self.jobs[id]) else {
             return Err(Refusal::from(skipped.unwrap_or(Errno::InvalidJobId)));
@@ -32,7 +26,7 @@ impl Cluster {
             mine && job.base == JobBase::Pending && is_movable && !jobs.contains(&job.id)
         };
         let mut others: Vec<&Job> = self.jobs.values().filter(beside).collect();
-        let calculator = crate::PriorityCalculator::new(self, at);
+        let calculator = crate::PriorityCalculator::new(self, cx.at);
         let named = jobs.iter().map(|id| &self.jobs[id]).chain(others.iter().copied());
         let before: BTreeMap<JobId, u32> =
             named.map(|job| (job.id, calculator.priority(job))).collect();
@@ -54,7 +48,7 @@ impl Cluster {
             let gain = i64::from(next) - i64::from(before[id]);
             let nice = if is_revised { gain } else { gain.min(job.spec.nice.into()) };
             owed += nice;
-            self.move_in_queue(at, *id, next, -nice, events);
+            self.move_in_queue(cx, *id, next, -nice);
         }
         let mut last = i64::from(last.expect("at least one job was given a priority"));
         for (nth, id) in others.iter().enumerate() {
@@ -65,7 +59,7 @@ impl Cluster {
             last = if is_revised { last } else { next };
             owed -= priority - next;
             let next = u32::try_from(next).unwrap_or(1);
-            self.move_in_queue(at, *id, next, priority - i64::from(next), events);
+            self.move_in_queue(cx, *id, next, priority - i64::from(next));
         }
         Ok(Reply::Done)
     }
@@ -95,19 +89,12 @@ impl Cluster {
         Ok((jobs, skipped))
     }
 
-    fn move_in_queue(
-        &mut self,
-        at: Time,
-        id: JobId,
-        priority: u32,
-        nice: i64,
-        events: &mut Events,
-    ) {
-        self.change_job(at, id, |job, _| {
+    fn move_in_queue(&mut self, cx: &mut Context<'_>, id: JobId, priority: u32, nice: i64) {
+        self.change_job(cx.at, id, |job, _| {
             job.priority = priority.max(1);
             let spec = std::sync::Arc::make_mut(&mut job.spec);
             spec.nice = i32::try_from(i64::from(spec.nice) + nice).unwrap_or(spec.nice);
         });
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
     }
 }

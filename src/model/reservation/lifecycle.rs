@@ -3,7 +3,7 @@
 
 use flurm_base::{Span, Time};
 
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::reservation_flags as flags;
 use crate::{Cluster, Errno, Event, JobSpec, Limit, NodeName, Refusal, Reply, Reservation};
 
@@ -87,12 +87,8 @@ impl Cluster {
         Some(nodes)
     }
 
-    pub(crate) fn evaluate_reservation(
-        &mut self,
-        at: Time,
-        name: &str,
-        events: &mut Events,
-    ) -> Reply {
+    pub(crate) fn evaluate_reservation(&mut self, cx: &mut Context<'_>, name: &str) -> Reply {
+        let at = cx.at;
         let Some(one) = self.reservations.get(name) else { return Reply::Stale };
         if self.is_prolog_due(one, at) {
             self.queue_reservation_program(name, true);
@@ -102,10 +98,10 @@ impl Cluster {
         if idle.is_none() && self.is_purge_due(one, at) {
             flurm_base::sometimes!("a reservation without jobs ended early");
             return match one.has(flags::COMES_AGAIN) {
-                true => self.advance_reservation(at, name, events),
+                true => self.advance_reservation(cx, name),
                 false => {
                     self.queue_reservation_program(name, false);
-                    self.drop_reservation(at, name, events);
+                    self.drop_reservation(cx, name);
                     Reply::Done
                 }
             };
@@ -123,30 +119,29 @@ impl Cluster {
             flurm_base::sometimes!("a node of a reservation was replaced");
             one.nodes = nodes;
             let after = one.nodes.clone();
-            before.iter().chain(&after).for_each(|node| self.touch_node(at, node, events));
+            before.iter().chain(&after).for_each(|node| self.touch_node(cx, node));
         }
         self.updated.config = self.updated.config.max(at);
-        events.push(Event::Configured);
+        cx.events.push(Event::Configured);
         Reply::Done
     }
 
-    fn advance_reservation(&mut self, at: Time, name: &str, events: &mut Events) -> Reply {
+    fn advance_reservation(&mut self, cx: &mut Context<'_>, name: &str) -> Reply {
         self.queue_reservation_program(name, false);
         let one = self.reservations.get_mut(name).expect("the reservation exists");
         one.advance(&self.settings.zone);
         let nodes = one.nodes.clone();
-        nodes.iter().for_each(|node| self.touch_node(at, node, events));
-        self.updated.config = self.updated.config.max(at);
-        events.push(Event::Configured);
+        nodes.iter().for_each(|node| self.touch_node(cx, node));
+        self.updated.config = self.updated.config.max(cx.at);
+        cx.events.push(Event::Configured);
         Reply::Done
     }
 
     /// `Flags=SKIP`: skips the current or next occurrence of a recurring reservation.
     pub(crate) fn skip_reservation(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         wanted: Reservation,
-        events: &mut Events,
     ) -> Outcome {
         if !wanted.has(flags::COMES_AGAIN) {
             return Err(Refusal::from(Errno::ReservationNoSkip));
@@ -161,7 +156,7 @@ impl Cluster {
         }
         let name = wanted.name.clone();
         self.reservations.insert(name.clone(), wanted);
-        Ok(self.advance_reservation(at, &name, events))
+        Ok(self.advance_reservation(cx, &name))
     }
 
     /// Day of the week by local time, 0 for Sunday.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use flurm_base::Time;
 
 use super::{PERIODS_MAX, Reservation, reservation_flags as flags};
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::{
     CLUSTER_VERSION_LIMITS, Cluster, Errno, Event, Hold, Job, JobBase, JobFlags, JobSpec, NodeName,
     Reason, Refusal, Reply,
@@ -77,10 +77,9 @@ impl Cluster {
 
     pub(crate) fn put_reservation(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         create: bool,
         wanted: &Reservation,
-        events: &mut Events,
     ) -> Outcome {
         let known = self.reservations.contains_key(&wanted.name);
         match (create, known) {
@@ -107,18 +106,18 @@ impl Cluster {
         wanted.weekday = self.weekday(wanted.start);
         if wanted.has(flags::SKIP) {
             wanted.flags &= !flags::SKIP;
-            return self.skip_reservation(at, wanted, events);
+            return self.skip_reservation(cx, wanted);
         }
         self.place_reservation(&mut wanted)?;
         if create {
             self.number_reservation(&wanted.name);
         }
         for name in &wanted.nodes {
-            self.touch_node(at, name, events);
+            self.touch_node(cx, name);
         }
         self.reservations.insert(wanted.name.clone(), wanted);
-        self.updated.config = self.updated.config.max(at);
-        events.push(Event::Configured);
+        self.updated.config = self.updated.config.max(cx.at);
+        cx.events.push(Event::Configured);
         Ok(Reply::Done)
     }
 
@@ -321,12 +320,7 @@ impl Cluster {
         Ok(self.nodes().filter(suits).collect())
     }
 
-    pub(crate) fn delete_reservation(
-        &mut self,
-        at: Time,
-        name: &str,
-        events: &mut Events,
-    ) -> Outcome {
+    pub(crate) fn delete_reservation(&mut self, cx: &mut Context<'_>, name: &str) -> Outcome {
         let Some(one) = self.reservations.get(name) else {
             return Err(Refusal::from(Errno::ReservationInvalid));
         };
@@ -339,42 +333,43 @@ impl Cluster {
         if self.jobs.values().any(uses) && !blind {
             return Err(Refusal::from(Errno::ReservationBusy));
         }
-        self.drop_reservation(at, name, events);
+        self.drop_reservation(cx, name);
         Ok(Reply::Done)
     }
 
     /// Handles a reservation's end: advances a recurring one, or deletes it and holds its pending
     /// jobs.
-    pub(crate) fn reservation_over(&mut self, at: Time, name: &str, events: &mut Events) -> Reply {
+    pub(crate) fn reservation_over(&mut self, cx: &mut Context<'_>, name: &str) -> Reply {
         let early = flurm_base::planted::is("model_ends_reservations_early");
-        let over = |one: &&mut Reservation| one.end <= at || early;
+        let over = |one: &&mut Reservation| one.end <= cx.at || early;
         let Some(one) = self.reservations.get_mut(name).filter(over) else {
             return Reply::Stale;
         };
         let (recurs, flexible) = (one.has(flags::COMES_AGAIN), one.has(flags::FLEX));
         self.queue_reservation_program(name, false);
         if !flexible {
-            self.end_with_reservation(at, name, events);
+            self.end_with_reservation(cx, name);
         }
         if recurs {
             let one = self.reservations.get_mut(name).expect("looked up above");
             for _ in 0..PERIODS_MAX {
-                if one.end > at || !one.advance(&self.settings.zone) {
+                if one.end > cx.at || !one.advance(&self.settings.zone) {
                     break;
                 }
             }
             let nodes = one.nodes.clone();
-            nodes.iter().for_each(|node| self.touch_node(at, node, events));
-            self.updated.config = self.updated.config.max(at);
-            events.push(Event::Configured);
+            nodes.iter().for_each(|node| self.touch_node(cx, node));
+            self.updated.config = self.updated.config.max(cx.at);
+            cx.events.push(Event::Configured);
             return Reply::Done;
         }
-        self.drop_reservation(at, name, events);
+        self.drop_reservation(cx, name);
         Reply::Done
     }
 
     /// Sets the reservation's running jobs to end after `ResvOverRun` (`job_time_limit` in Slurm).
-    fn end_with_reservation(&mut self, at: Time, name: &str, events: &mut Events) {
+    fn end_with_reservation(&mut self, cx: &mut Context<'_>, name: &str) {
+        let at = cx.at;
         let runs = |job: &&Job| {
             matches!(job.base, JobBase::Running | JobBase::Suspended)
                 && job.spec.requests.reservation.as_deref() == Some(name)
@@ -394,18 +389,18 @@ impl Cluster {
                     requests.annotate(crate::Annotation::SparedWhileSuspended, Some(""));
                 }
             });
-            events.push(Event::JobChanged(id));
+            cx.events.push(Event::JobChanged(id));
         }
     }
 
-    pub(crate) fn drop_reservation(&mut self, at: Time, name: &str, events: &mut Events) {
+    pub(crate) fn drop_reservation(&mut self, cx: &mut Context<'_>, name: &str) {
         let gone = self.reservations.remove(name).expect("the reservation to drop exists");
         for node in &gone.nodes {
-            self.touch_node(at, node, events);
+            self.touch_node(cx, node);
         }
         // Running jobs also lose the reservation, so that a requeue does not request it.
         let waits = |job: &&Job| {
-            let ends_now = job.leaves_by.is_some_and(|end| end <= at)
+            let ends_now = job.leaves_by.is_some_and(|end| end <= cx.at)
                 && job.base != JobBase::Suspended
                 && self.version() >= CLUSTER_VERSION_LIMITS;
             !ends_now
@@ -419,7 +414,7 @@ impl Cluster {
         let text =
             if is_revised { format!("Reservation {name} was deleted") } else { String::new() };
         for id in waiting {
-            self.change_job(at, id, |job, _| {
+            self.change_job(cx.at, id, |job, _| {
                 let requested = !job.spec.requests.is_attracted();
                 let has_other = Arc::make_mut(&mut job.spec).requests.leave_reservation(name);
                 let replaces_hold = job.hold == Hold::None || is_revised && job.hold == Hold::User;
@@ -431,10 +426,10 @@ impl Cluster {
                     job.eligible = eligible;
                 }
             });
-            events.push(Event::JobChanged(id));
+            cx.events.push(Event::JobChanged(id));
         }
-        self.updated.config = self.updated.config.max(at);
-        events.push(Event::Configured);
+        self.updated.config = self.updated.config.max(cx.at);
+        cx.events.push(Event::Configured);
     }
 
     /// Removes the reservations that no longer exist from a job that returns to the queue.

@@ -6,7 +6,7 @@ use flurm_base::steps::{COMPONENTS_MAX, WITH_COMPONENTS, of_component, split};
 use flurm_base::{JobId, RequestKey, Span, Time};
 
 use super::v19;
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::shape::step::{JobResources, NotPlaced, StepOptions, place};
 use crate::{
     Cluster, CoreMap, Errno, Event, INTERACTIVE_STEP, Job, JobBase, JobSteps, NodeBase, NodeConf,
@@ -26,11 +26,11 @@ impl Cluster {
     /// Creates a step. Without `options`, it is placed by the rules of cluster version 19.
     pub(crate) fn create_step(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         key: Option<RequestKey>,
-        (spec, options): (&StepSpec, Option<&StepOptions>),
-        events: &mut Events,
+        spec: &StepSpec,
+        options: Option<&StepOptions>,
     ) -> Outcome {
         let job = self.find_job(id)?;
         check_runs(job)?;
@@ -50,7 +50,7 @@ impl Cluster {
             Some(options) => match place(&JobResources::of(self, job), spec, options) {
                 Err(NotPlaced::Refused(errno)) => return Err(errno.into()),
                 Err(NotPlaced::Failed { errno, next_node }) => {
-                    self.use_step_id(at, id, (number, next_node), None);
+                    self.use_step_id(cx.at, id, number, next_node, None);
                     return Ok(Reply::StepFailed(errno.into()));
                 }
                 Ok(placed) => {
@@ -67,7 +67,7 @@ impl Cluster {
             number,
             spec: Arc::new(spec),
             key,
-            start: at,
+            start: cx.at,
             cpus_per_task,
             parts,
             status: 0,
@@ -77,9 +77,9 @@ impl Cluster {
             paused: Span(0),
             ports,
         };
-        self.use_step_id(at, id, (number, next_node), Some(step));
+        self.use_step_id(cx.at, id, number, next_node, Some(step));
         self.step_details.insert(id, number, details);
-        events.push(Event::StepChanged(id, number));
+        cx.events.push(Event::StepChanged(id, number));
         Ok(Reply::StepCreated { job: id, step: number })
     }
 
@@ -88,7 +88,8 @@ impl Cluster {
         &mut self,
         at: Time,
         id: JobId,
-        (number, next_node): (u32, u32),
+        number: u32,
+        next_node: u32,
         step: Option<Step>,
     ) {
         let attempt = self.jobs[&id].attempt;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use flurm_base::slurm::signal::SIG_TIME_LIMIT;
 use flurm_base::{AttemptId, JobId, RequestKey, Time};
 
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::job::control::SIGNALS_MAX;
 use crate::job::lifecycle::{Ending, ending_of_status};
 use crate::signals::SIGKILL;
@@ -89,15 +89,14 @@ impl Cluster {
 
     pub(crate) fn allocate(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         key: Option<RequestKey>,
         by: Actor,
         spec: &JobSpec,
         client: &AllocClient,
-        events: &mut Events,
     ) -> Outcome {
-        let reply = self.submit(at, key, by, spec, events)?;
-        self.attach_client(at, &reply, client);
+        let reply = self.submit(cx, key, by, spec)?;
+        self.attach_client(cx.at, &reply, client);
         Ok(reply)
     }
 
@@ -183,28 +182,26 @@ impl Cluster {
     /// Ends an allocation whose client has not responded for `InactiveLimit`.
     pub(crate) fn client_timed_out(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         attempt: AttemptId,
-        events: &mut Events,
     ) -> Reply {
         let runs = |job: &&Job| job.attempt == attempt && job.base == JobBase::Running;
         if self.jobs.get(&id).filter(runs).is_none_or(Job::is_batch) {
             return Reply::Stale;
         }
         let ending = Ending::new(JobBase::Timeout, EndCause::TimeLimit, Reason::InactiveLimit);
-        self.end_attempt(at, id, ending, events);
+        self.end_attempt(cx, id, ending);
         Reply::Done
     }
 
     /// Handles a client's release of its allocation.
     pub(crate) fn allocation_over(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         by: Actor,
         status: u32,
-        events: &mut Events,
     ) -> Outcome {
         let job = self.find_job(id)?;
         match job.base {
@@ -213,16 +210,16 @@ impl Cluster {
                     && job.het.is_none()
                     && self.version() >= crate::CLUSTER_VERSION_LIMITS =>
             {
-                self.reject_job(at, id, events);
+                self.reject_job(cx, id);
                 Ok(Reply::Done)
             }
-            JobBase::Pending => self.kill(at, id, by, SIGKILL, 0, events),
+            JobBase::Pending => self.kill(cx, id, by, SIGKILL, 0),
             JobBase::Running | JobBase::Suspended if self.exits_as_preempted(id) => {
-                self.finish_preemption(at, id, events);
+                self.finish_preemption(cx, id);
                 Ok(Reply::Done)
             }
             JobBase::Running | JobBase::Suspended => {
-                self.end_attempt(at, id, ending_of_status(status, false), events);
+                self.end_attempt(cx, id, ending_of_status(status, false));
                 Ok(Reply::Done)
             }
             _ => Err(Refusal::from(Errno::AlreadyDone)),
@@ -232,12 +229,11 @@ impl Cluster {
     /// Handles the completion of a step on a range of its nodes.
     pub(crate) fn step_part_ended(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         attempt: AttemptId,
         (number, first, last): (u32, u32, u32),
         status: u32,
-        events: &mut Events,
     ) -> Reply {
         let steps = self.steps.get(&id).filter(|steps| steps.attempt == attempt);
         let Some(step) = steps.and_then(|steps| steps.running.get(&number)) else {
@@ -250,7 +246,7 @@ impl Cluster {
         if step.parts[first..=last].iter().all(|part| part.ended) {
             return Reply::Stale;
         }
-        self.end_parts(at, id, &[(number, first..=last)], status, events);
+        self.end_parts(cx, id, &[(number, first..=last)], status);
         Reply::Done
     }
 
@@ -258,11 +254,10 @@ impl Cluster {
     /// reindexes every step of the job.
     fn end_parts(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         parts: &[(u32, RangeInclusive<usize>)],
         status: u32,
-        events: &mut Events,
     ) {
         let end = |steps: &mut JobSteps, (number, range): &(u32, RangeInclusive<usize>)| {
             let step = steps.running.get_mut(number).expect("the step is running");
@@ -272,24 +267,24 @@ impl Cluster {
             let over = step.parts.iter().rev().all(|part| part.ended);
             (*number, over.then(|| steps.running.remove(number).map_or(0, |step| step.status)))
         };
-        let ended: Vec<(u32, Option<u32>)> =
-            self.change_steps(at, id, |steps| parts.iter().map(|part| end(steps, part)).collect());
+        let ended: Vec<(u32, Option<u32>)> = self
+            .change_steps(cx.at, id, |steps| parts.iter().map(|part| end(steps, part)).collect());
         for (number, highest) in ended {
             if let Some(status) = highest {
                 self.step_details.remove(id, number);
-                self.record_step_end(at, id, number, status);
+                self.record_step_end(cx.at, id, number, status);
                 if status > self.jobs[&id].derived_exit_status {
-                    self.change_job(at, id, |job, _| job.derived_exit_status = status);
-                    events.push(Event::JobChanged(id));
+                    self.change_job(cx.at, id, |job, _| job.derived_exit_status = status);
+                    cx.events.push(Event::JobChanged(id));
                 }
-                events.push(Event::StepEnded(id, number));
+                cx.events.push(Event::StepEnded(id, number));
             }
-            events.push(Event::StepChanged(id, number));
+            cx.events.push(Event::StepChanged(id, number));
         }
     }
 
     /// Completes steps on the nodes that the job has freed.
-    pub(crate) fn complete_freed_steps(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn complete_freed_steps(&mut self, cx: &mut Context<'_>, id: JobId) {
         let steps = self.steps.get(&id).filter(|steps| !steps.running.is_empty());
         let Some(steps) = steps else { return };
         let shares = self.jobs[&id].allocation.iter().flat_map(|all| all.all());
@@ -302,18 +297,17 @@ impl Cluster {
         };
         let lost: Vec<_> = steps.running.values().flat_map(lost_of).collect();
         if !lost.is_empty() {
-            self.end_parts(at, id, &lost, u32::from(SIGKILL), events);
+            self.end_parts(cx, id, &lost, u32::from(SIGKILL));
         }
     }
 
     pub(crate) fn signal_step(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         number: u32,
         signal: u16,
         flags: u16,
-        events: &mut Events,
     ) -> Outcome {
         let job = self.find_job(id)?;
         if job.base.is_terminal() {
@@ -324,11 +318,11 @@ impl Cluster {
             let text = "earlier signals have not been delivered yet";
             return Err(Refusal::new(Errno::TransitionStateNoUpdate, text));
         }
-        self.change_steps(at, id, |steps| {
+        self.change_steps(cx.at, id, |steps| {
             let step = steps.running.get_mut(&number).expect("looked up above");
-            push_signal(step, at, signal, flags);
+            push_signal(step, cx.at, signal, flags);
         });
-        events.push(Event::StepChanged(id, number));
+        cx.events.push(Event::StepChanged(id, number));
         Ok(Reply::Done)
     }
 
@@ -356,11 +350,10 @@ impl Cluster {
     /// Sets the time limit of one step or of all running steps (`update_step` in step_mgr.c).
     pub(crate) fn update_step(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         number: Option<u32>,
         limit: Limit,
-        events: &mut Events,
     ) -> Outcome {
         self.find_job(id)?;
         let running = self.steps.get(&id).into_iter().flat_map(|steps| steps.running.keys());
@@ -373,39 +366,38 @@ impl Cluster {
             return Ok(Reply::Done);
         }
         // One change for all steps, because each change reindexes them all.
-        self.change_steps(at, id, |steps| {
+        self.change_steps(cx.at, id, |steps| {
             for number in &chosen {
                 let step = steps.running.get_mut(number).expect("looked up above");
                 Arc::make_mut(&mut step.spec).time_limit = Some(limit);
             }
         });
-        events.extend(chosen.into_iter().map(|number| Event::StepChanged(id, number)));
+        cx.events.extend(chosen.into_iter().map(|number| Event::StepChanged(id, number)));
         Ok(Reply::Done)
     }
 
     pub(crate) fn step_limit_reached(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         attempt: AttemptId,
         number: u32,
-        events: &mut Events,
     ) -> Reply {
         let steps = self.steps.get(&id).filter(|steps| steps.attempt == attempt);
         let step = steps.and_then(|steps| steps.running.get(&number));
         let end = step.and_then(Step::time_limit_end);
-        if end.is_none_or(|end| end > at) {
+        if end.is_none_or(|end| end > cx.at) {
             return Reply::Stale;
         }
         flurm_base::sometimes!("a step ran out of time");
         self.record_step_timeout(id, number);
-        self.change_steps(at, id, |steps| {
+        self.change_steps(cx.at, id, |steps| {
             let step = steps.running.get_mut(&number).expect("looked up above");
             step.timed_out = true;
             step.signals.clear();
-            push_signal(step, at, SIG_TIME_LIMIT, 0);
+            push_signal(step, cx.at, SIG_TIME_LIMIT, 0);
         });
-        events.push(Event::StepChanged(id, number));
+        cx.events.push(Event::StepChanged(id, number));
         Reply::Done
     }
 

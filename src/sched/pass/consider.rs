@@ -189,7 +189,7 @@ impl<'a> Pass<'a> {
     ) {
         let demand = demands.last().expect("the caller checked that there is a demand");
         if let Some(hints) = self.hints {
-            return self.wait_in_head(hints, (job, partition), demand, bounds, (nth, licenses));
+            return self.wait_in_head(hints, (job, partition), demand, bounds, nth, licenses);
         }
         // No job is preempted for one that a limit would then keep from starting.
         let is_limited =
@@ -253,7 +253,7 @@ impl<'a> Pass<'a> {
         bounds: &NodeBounds,
         (nth, licenses): (u32, &[(String, u32)]),
     ) -> bool {
-        match self.request_preemption(job, partition, demands, bounds, (nth, licenses)) {
+        match self.request_preemption(job, partition, demands, bounds, nth, licenses) {
             PreemptOutcome::Preempt(preempt) => {
                 self.preempt = Some(preempt);
                 let text = String::from("waiting for preempted jobs to release resources");
@@ -291,7 +291,7 @@ impl<'a> Pass<'a> {
             true => {
                 let tasks = job.tasks_startable - nth;
                 let booked = self.depth.book(job, partition, tasks);
-                self.plan_backfill(job, partition, demand, bounds, (booked, tasks));
+                self.plan_backfill(job, partition, demand, bounds, booked, tasks);
             }
             false => self.find_blocked(job, partition, demand, bounds),
         }
@@ -304,7 +304,8 @@ impl<'a> Pass<'a> {
         partition: &'a PartitionView,
         demands: &[Demand],
         bounds: &NodeBounds,
-        (started, licenses): (u32, &[(String, u32)]),
+        started: u32,
+        licenses: &[(String, u32)],
     ) -> PreemptOutcome {
         if self.preemption.is_idle() {
             return PreemptOutcome::Nobody;

@@ -137,7 +137,8 @@ impl<'a> Pass<'a> {
         (job, partition): (&'a JobView, &'a PartitionView),
         demand: &Demand,
         bounds: &NodeBounds,
-        (nth, licenses): (u32, &[(String, u32)]),
+        nth: u32,
+        licenses: &[(String, u32)],
     ) {
         if hints.is_infeasible(job, partition) {
             return;
@@ -150,7 +151,7 @@ impl<'a> Pass<'a> {
         } else if self.backfill.is_some() && hints.is_booked(job) {
             let tasks = job.tasks_startable - nth;
             let booked = self.depth.book(job, partition, tasks);
-            self.plan_backfill(job, partition, demand, bounds, (booked, tasks));
+            self.plan_backfill(job, partition, demand, bounds, booked, tasks);
             // On the nodes of a halted partition, an earlier job may need the same time.
             let is_safe = self.backfill.as_ref().is_some_and(|it| {
                 it.start_of(job.id).is_some()

@@ -116,7 +116,8 @@ impl<'a> Pass<'a> {
         partition: &'a PartitionView,
         demand: &Demand,
         bounds: &NodeBounds,
-        (tasks, waiting): (u32, u32),
+        tasks: u32,
+        waiting: u32,
     ) {
         let name = partition.conf.name.as_str();
         let length = length(job.time_limit_in(partition), self.over(partition));

@@ -123,11 +123,12 @@ impl<'t> Leader<'t> {
 
     /// Returns `message` as a request of the current caller.
     pub(super) fn envelope<'a>(&'a self, message: &'a Message) -> Request<'a> {
-        Self::sent_by((self.caller, self.release), message, &self.estimates)
+        Self::sent_by(self.caller, self.release, message, &self.estimates)
     }
 
     fn sent_by<'a>(
-        (uid, release): (u32, Release),
+        uid: u32,
+        release: Release,
         message: &'a Message,
         estimates: &'a StartEstimates,
     ) -> Request<'a> {
@@ -148,7 +149,7 @@ impl<'t> Leader<'t> {
     }
 
     fn decide(&mut self, message: &Message) -> Action {
-        let request = Self::sent_by((self.caller, self.release), message, &self.estimates);
+        let request = Self::sent_by(self.caller, self.release, message, &self.estimates);
         let (cluster, now) = (&self.cluster, self.now);
         // The budgets do not hold for a handler that runs without the limits.
         if self.mode == Mode::Unchecked

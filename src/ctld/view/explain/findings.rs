@@ -59,7 +59,7 @@ impl ViewContext<'_> {
         let reason = blocker.reason;
         let finding = match &blocker.cause {
             Cause::Shortfall(found) => {
-                return self.shortfall_findings(job, (reason, found), visibility);
+                return self.shortfall_findings(job, reason, found, visibility);
             }
             Cause::Limit(found) => self.limit_finding(found, visibility),
             Cause::License { name, needed, available } => {

@@ -47,7 +47,8 @@ impl ViewContext<'_> {
     pub(super) fn shortfall_findings(
         &self,
         job: &Job,
-        (reason, found): (Reason, &Shortfall),
+        reason: Reason,
+        found: &Shortfall,
         visibility: Visibility<'_>,
     ) -> Vec<Finding> {
         let names = visibility.nodes().is_ok();

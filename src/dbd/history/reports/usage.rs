@@ -87,7 +87,8 @@ fn records(catalog: &Catalog, ids: &[u32], sums: Sums) -> ById {
 fn subtree_usage(
     catalog: &Catalog,
     tx: &mut dyn Tx,
-    (cluster, ids): (&str, &[u32]),
+    cluster: &str,
+    ids: &[u32],
     qos: Option<&[u32]>,
     range: Range,
 ) -> Result<ById, StoreError> {
@@ -123,7 +124,7 @@ pub fn association_usage(
     end: i64,
 ) -> Result<ById, StoreError> {
     let range = range(cx, AssociationUsage::TABLE, cluster, start, end);
-    subtree_usage(catalog, tx, (cluster, ids), None, range)
+    subtree_usage(catalog, tx, cluster, ids, None, range)
 }
 
 /// Like [`association_usage`], but by QOS, which is in `id_alt`. Empty `qos_ids` stand for all.
@@ -139,7 +140,7 @@ pub fn qos_usage(
     end: i64,
 ) -> Result<ById, StoreError> {
     let range = range(cx, AssociationUsage::TABLE, cluster, start, end);
-    subtree_usage(catalog, tx, (cluster, ids), Some(qos_ids), range)
+    subtree_usage(catalog, tx, cluster, ids, Some(qos_ids), range)
 }
 
 /// Returns the usage of wckeys.
@@ -208,7 +209,7 @@ pub(super) fn of_association(
     let qos = Numbers::new(&request.rec.qos_list).0.map(Vec::from_iter);
     let range = range(cx, AssociationUsage::TABLE, &cluster, request.start.0, request.end.0);
     reply.rec.accounting_list =
-        subtree_usage(catalog, tx, (&cluster, &[id]), qos.as_deref(), range)?.remove(&id);
+        subtree_usage(catalog, tx, &cluster, &[id], qos.as_deref(), range)?.remove(&id);
     Ok(DbdMessage::DbdGotAssocUsage(Box::new(reply)))
 }
 

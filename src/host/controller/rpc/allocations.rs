@@ -336,7 +336,7 @@ pub(crate) fn on_answer<E: Env>(
                 Some((attempt, steps.running.get(step)?.spec.clone()))
             });
             if let Some((attempt, spec)) = ended {
-                notify_srun(controller, (*job, attempt), *step, &spec);
+                notify_srun(controller, *job, attempt, *step, &spec);
             }
         }
         _ => {}
@@ -424,14 +424,15 @@ pub(crate) fn notify_steps<E: Env>(
         Some(sruns.map(|step| (step.number, step.spec.clone())).collect::<Vec<_>>())
     });
     for (number, spec) in steps.ok().flatten().flatten().into_iter().flatten() {
-        notify_srun(controller, (job, attempt), number, &spec);
+        notify_srun(controller, job, attempt, number, &spec);
     }
 }
 
 /// Notifies an srun that its step is being terminated.
 fn notify_srun<E: Env>(
     controller: &Controller<E>,
-    (job, attempt): (JobId, AttemptId),
+    job: JobId,
+    attempt: AttemptId,
     number: u32,
     spec: &StepSpec,
 ) {

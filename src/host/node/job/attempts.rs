@@ -294,8 +294,8 @@ pub(super) async fn watch<E: Env>(
     is_new: bool,
 ) {
     let dir = daemon.spool().attempt(job, attempt);
-    let span = OpenSpan::of_stepd(&daemon, &dir, (job, attempt), is_new).await;
-    wait_for_stepd_exit(&daemon, &dir, (job, attempt), is_new).await;
+    let span = OpenSpan::of_stepd(&daemon, &dir, job, attempt, is_new).await;
+    wait_for_stepd_exit(&daemon, &dir, job, attempt, is_new).await;
     if let Some(span) = span {
         span.end_batch(&daemon, &dir).await;
     }
@@ -330,7 +330,8 @@ pub(crate) async fn repeat_completions<E: Env>(daemon: NodeDaemon<E>) {
 pub(crate) async fn wait_for_stepd_exit<E: Env>(
     daemon: &NodeDaemon<E>,
     dir: &AttemptDir,
-    (job, attempt): (JobId, AttemptId),
+    job: JobId,
+    attempt: AttemptId,
     is_new: bool,
 ) {
     let clock = daemon.env().clock();

@@ -125,7 +125,7 @@ async fn run<E: Env>(
     let (job, attempt) = (facts.job, facts.attempt);
     if !run_in_job(daemon) {
         let container = own_container(daemon, (job, attempt, kind));
-        return run_at(daemon, argv, (job, &container), environment, limit).await;
+        return run_at(daemon, argv, job, &container, environment, limit).await;
     }
     if matches!(context, ScriptContext::Prolog) {
         attempts::wait_for_extern_step(daemon, job, attempt).await;
@@ -137,7 +137,7 @@ async fn run<E: Env>(
             return STATUS_FAILED;
         }
     };
-    let status = run_at(daemon, argv, (job, &container), environment, limit).await;
+    let status = run_at(daemon, argv, job, &container, environment, limit).await;
     if matches!(context, ScriptContext::Epilog(_)) {
         // No later cleanup would kill processes that the epilog leaves behind.
         attempts::kill_all(daemon, (job, attempt), Some(EXTERN_STEP), &container).await;
@@ -174,7 +174,7 @@ pub(crate) async fn run_in_own_container<E: Env>(
     limit: Option<Span>,
 ) -> u32 {
     let container = own_container(daemon, (job, attempt, kind));
-    run_at(daemon, vec![program.to_owned()], (job, &container), environment, limit).await
+    run_at(daemon, vec![program.to_owned()], job, &container, environment, limit).await
 }
 
 fn own_container<E: Env>(
@@ -188,7 +188,8 @@ fn own_container<E: Env>(
 async fn run_at<E: Env>(
     daemon: &NodeDaemon<E>,
     argv: Vec<String>,
-    (job, name): (JobId, &str),
+    job: JobId,
+    name: &str,
     environment: Vec<String>,
     limit: Option<Span>,
 ) -> u32 {

@@ -329,8 +329,8 @@ pub(crate) async fn watch<E: Env>(
     is_new: bool,
 ) {
     let part = Part::of_step(&daemon, job, attempt, step);
-    let span = OpenSpan::of_stepd(&daemon, &part.dir, (job, attempt), is_new).await;
-    attempts::wait_for_stepd_exit(&daemon, &part.dir, (job, attempt), false).await;
+    let span = OpenSpan::of_stepd(&daemon, &part.dir, job, attempt, is_new).await;
+    attempts::wait_for_stepd_exit(&daemon, &part.dir, job, attempt, false).await;
     if let Some(span) = span {
         span.end_step(&daemon, &part.dir, step).await;
     }

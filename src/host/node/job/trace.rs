@@ -52,7 +52,8 @@ impl OpenSpan {
     pub(crate) async fn of_stepd<E: Env>(
         daemon: &NodeDaemon<E>,
         dir: &AttemptDir,
-        (job, attempt): (JobId, AttemptId),
+        job: JobId,
+        attempt: AttemptId,
         is_new: bool,
     ) -> Option<Self> {
         let span = Self::begin(daemon, job, attempt)?;

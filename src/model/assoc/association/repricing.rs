@@ -5,7 +5,7 @@
 
 use flurm_base::{JobId, Time};
 
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::{
     Amounts, Annotation, CLUSTER_VERSION_LIMITS, Cluster, Command, Event, Job, JobSpec,
     PartitionName,
@@ -69,13 +69,13 @@ impl Cluster {
     }
 
     /// Keeps the running jobs' usage up to `at` as the `earlier` rules have counted it.
-    pub(crate) fn keep_earlier_prices(&mut self, at: Time, earlier: &Self, events: &mut Events) {
+    pub(crate) fn keep_earlier_prices(&mut self, cx: &mut Context<'_>, earlier: &Self) {
         if earlier.prices() == self.prices() {
             return;
         }
         for id in Vec::from_iter(self.holding().filter(|job| job.end.is_none()).map(|job| job.id)) {
-            if self.fix_billing(at, id, earlier) | self.charge_past(at, id, earlier) {
-                events.push(Event::JobChanged(id));
+            if self.fix_billing(cx.at, id, earlier) | self.charge_past(cx.at, id, earlier) {
+                cx.events.push(Event::JobChanged(id));
             }
         }
     }

@@ -8,7 +8,7 @@ use flurm_base::{AttemptId, JobId, Time};
 use super::bounds::Kind::{GrpMins, GrpWall, MinsPerJob};
 use super::bounds::Stage;
 use super::{LimitOwner, LimitUsage};
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::job::lifecycle::Ending;
 use crate::{AssociationAct, Cluster, EndCause, Job, JobBase, Reason, enforce};
 
@@ -57,19 +57,14 @@ impl Cluster {
         (accrual_changes || !exhausted.is_empty()).then_some(AssociationAct::Review { exhausted })
     }
 
-    pub(crate) fn end_exhausted(
-        &mut self,
-        at: Time,
-        jobs: &[(JobId, AttemptId)],
-        events: &mut Events,
-    ) {
+    pub(crate) fn end_exhausted(&mut self, cx: &mut Context<'_>, jobs: &[(JobId, AttemptId)]) {
         for (id, attempt) in jobs {
             if self
                 .job(*id)
                 .is_some_and(|job| job.attempt == *attempt && job.base == JobBase::Running)
             {
                 let ending = Ending::new(JobBase::Timeout, EndCause::TimeLimit, Reason::TimeLimit);
-                self.end_attempt(at, *id, ending, events);
+                self.end_attempt(cx, *id, ending);
             }
         }
     }

@@ -3,9 +3,9 @@
 //! An action on all tasks of the meta record changes that record; a subset is split off first
 //! (slurmctld's `update_job_str`). A cancelled subset leaves no records (`job_str_signal`).
 
-use flurm_base::{JobId, Time};
+use flurm_base::JobId;
 
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::job::dependency::dependents::Settled;
 use crate::signals::SIGKILL;
 use crate::{
@@ -15,12 +15,11 @@ use crate::{
 impl Cluster {
     pub(crate) fn act_on_tasks(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         by: Actor,
         array: JobId,
         tasks: Option<&TaskSet>,
         act: &TaskAct,
-        events: &mut Events,
     ) -> Outcome {
         let known = self.index.arrays.get(&array);
         let known = known.ok_or_else(|| Refusal::from(Errno::InvalidJobId))?;
@@ -28,7 +27,7 @@ impl Cluster {
         let Some(tasks) = tasks else {
             for id in Vec::from_iter(known.records.iter().copied()) {
                 let names = task_ids_of(&self.jobs[&id]);
-                let outcome = self.act_on(at, by, id, act, events);
+                let outcome = self.act_on(cx, by, id, act);
                 outcomes.push(TaskOutcome { tasks: names, refusal: outcome.err() });
             }
             return Ok(Reply::Tasks { array, outcomes });
@@ -38,7 +37,7 @@ impl Cluster {
             known.undivided.iter().copied().find(|id| is_current || self.is_meta_record(*id));
         let mut left = tasks.clone();
         if let Some(id) = undivided {
-            let done = self.act_on_meta_record(at, by, id, tasks, act, events);
+            let done = self.act_on_meta_record(cx, by, id, tasks, act);
             for outcome in &done {
                 outcome.tasks.common(tasks).iter().for_each(|task| _ = left.remove(task));
             }
@@ -51,7 +50,7 @@ impl Cluster {
                 unknown.push(task);
                 continue;
             };
-            let refusal = self.act_on(at, by, id, act, events).err();
+            let refusal = self.act_on(cx, by, id, act).err();
             outcomes.push(TaskOutcome { tasks: [task].into_iter().collect(), refusal });
         }
         // One outcome for all: a request can name `MaxArraySize` tasks that do not exist.
@@ -70,12 +69,11 @@ impl Cluster {
     /// Applies `act` to those of `tasks` that are still in the meta record.
     fn act_on_meta_record(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         by: Actor,
         id: JobId,
         tasks: &TaskSet,
         act: &TaskAct,
-        events: &mut Events,
     ) -> Vec<TaskOutcome> {
         let all = task_ids_of(&self.jobs[&id]);
         let selected = all.common(tasks);
@@ -88,18 +86,18 @@ impl Cluster {
         if selected.count() == all.count()
             || !divides && self.version() >= crate::CLUSTER_VERSION_LIMITS
         {
-            let refusal = self.act_on(at, by, id, act, events).err();
+            let refusal = self.act_on(cx, by, id, act).err();
             if refusal.is_none()
                 && matches!(act, TaskAct::Kill { .. })
                 && self.version() >= crate::CLUSTER_VERSION_LIMITS
             {
-                self.annotate(at, id, crate::Annotation::CancelledTasks, "all");
+                self.annotate(cx.at, id, crate::Annotation::CancelledTasks, "all");
             }
             return vec![TaskOutcome { tasks: all, refusal }];
         }
         if let TaskAct::Kill { signal, .. } = act {
             let refusal = match *signal == SIGKILL {
-                true => self.drop_pending_tasks(at, id, &selected, events),
+                true => self.drop_pending_tasks(cx, id, &selected),
                 false => Some(Refusal::from(Errno::TransitionStateNoUpdate)),
             };
             return vec![TaskOutcome { tasks: selected, refusal }];
@@ -110,8 +108,8 @@ impl Cluster {
         }
         let mut outcomes = Vec::new();
         for task in selected.iter() {
-            let split = self.split_task(at, id, task, events);
-            let done = split.and_then(|own| self.act_on(at, by, own, act, events));
+            let split = self.split_task(cx, id, task);
+            let done = split.and_then(|own| self.act_on(cx, by, own, act));
             let tasks = [task].into_iter().collect();
             outcomes.push(TaskOutcome { tasks, refusal: done.err() });
         }
@@ -121,14 +119,13 @@ impl Cluster {
     /// Cancels a proper subset of the meta record's tasks.
     fn drop_pending_tasks(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         tasks: &TaskSet,
-        events: &mut Events,
     ) -> Option<Refusal> {
         let fails_array = self.version() >= crate::CLUSTER_VERSION_LIMITS
             && !flurm_base::planted::is("model_forgets_cancelled_tasks");
-        self.change_job(at, id, |job, _| {
+        self.change_job(cx.at, id, |job, _| {
             if fails_array {
                 let requests = &mut std::sync::Arc::make_mut(&mut job.spec).requests;
                 requests.annotate(crate::Annotation::CancelledTasks, Some(""));
@@ -139,26 +136,19 @@ impl Cluster {
             }
             assert!(!array.undivided.is_empty(), "the meta record must keep a task");
         });
-        events.push(Event::JobChanged(id));
-        self.evaluate_dependents(at, id, &mut Settled::default(), events);
+        cx.events.push(Event::JobChanged(id));
+        self.evaluate_dependents(cx, id, &mut Settled::default());
         None
     }
 
-    fn act_on(
-        &mut self,
-        at: Time,
-        by: Actor,
-        id: JobId,
-        act: &TaskAct,
-        events: &mut Events,
-    ) -> Outcome {
+    fn act_on(&mut self, cx: &mut Context<'_>, by: Actor, id: JobId, act: &TaskAct) -> Outcome {
         match act {
             TaskAct::Update(changes) => self
-                .update_job(at, id, by, changes, events)
-                .inspect_err(|_| self.recompute_priority(at, id)),
-            TaskAct::Requeue(flags) => self.requeue_job(at, id, *flags, events),
-            TaskAct::Kill { signal, flags } => self.kill(at, id, by, *signal, *flags, events),
-            TaskAct::Suspend { resume } => self.suspend(at, id, *resume, events),
+                .update_job(cx, id, by, changes)
+                .inspect_err(|_| self.recompute_priority(cx.at, id)),
+            TaskAct::Requeue(flags) => self.requeue_job(cx, id, *flags),
+            TaskAct::Kill { signal, flags } => self.kill(cx, id, by, *signal, *flags),
+            TaskAct::Suspend { resume } => self.suspend(cx, id, *resume),
         }
     }
 }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use flurm_base::{JobId, Time};
+use flurm_base::JobId;
 
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::{Cluster, Errno, Event, Job, JobSpec, Refusal, Start, StartRefusal, TaskSet};
 
 impl Cluster {
@@ -53,27 +53,26 @@ impl Cluster {
     /// task.
     pub(crate) fn take_task(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         start: &Start,
-        events: &mut Events,
     ) -> Result<Start, StartRefusal> {
         let array = self.jobs[&start.job].array.as_ref();
         let Some(task) = array.and_then(|array| array.undivided.first()) else {
             return Ok(start.clone());
         };
-        self.keep_time_limit(at, start.job);
-        let job = self.split_task(at, start.job, task, events);
+        self.keep_time_limit(cx.at, start.job);
+        let job = self.split_task(cx, start.job, task);
         let job = job.map_err(|_| StartRefusal::NotPending)?;
         let attempt = self.jobs[&job].attempt;
         Ok(Start { job, attempt, ..start.clone() })
     }
 
     /// Splits off every task, because each needs its own burst buffer.
-    pub(crate) fn split_all_tasks(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn split_all_tasks(&mut self, cx: &mut Context<'_>, id: JobId) {
         let array = self.jobs[&id].array.as_ref();
         let tasks: Vec<u32> = array.into_iter().flat_map(|array| array.undivided.iter()).collect();
         for task in tasks {
-            if self.split_task(at, id, task, events).is_err() {
+            if self.split_task(cx, id, task).is_err() {
                 // Job IDs are exhausted: the remaining tasks stay in the meta record.
                 return;
             }
@@ -84,11 +83,11 @@ impl Cluster {
     /// takes over the meta record instead.
     pub(crate) fn split_task(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         task: u32,
-        events: &mut Events,
     ) -> Result<JobId, Refusal> {
+        let at = cx.at;
         let last = self.jobs[&id].tasks_waiting() == 1;
         let new = if last { id } else { self.next_job_id()? };
         let attempt = if last { self.jobs[&id].attempt } else { self.next_attempt(at) };
@@ -101,7 +100,7 @@ impl Cluster {
             }
             array.task = last.then_some(task);
         });
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
         if last {
             return Ok(id);
         }
@@ -113,7 +112,7 @@ impl Cluster {
         array.undivided = TaskSet::default();
         array.task = Some(task);
         self.add_job(at, own);
-        events.push(Event::JobChanged(new));
+        cx.events.push(Event::JobChanged(new));
         Ok(new)
     }
 }

@@ -4,11 +4,11 @@
 //! of them could stall every replica for minutes. Dependents beyond the bound are recorded instead,
 //! and the leader has them evaluated by further commands.
 
-use flurm_base::{JobId, Time};
+use flurm_base::JobId;
 use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::{Cluster, Dependency, DependencyKind, DependencyTasks, Job, Reply};
 
 /// Jobs that a singleton check compares in the time that one condition takes.
@@ -38,12 +38,12 @@ impl Cluster {
     }
 
     /// Evaluates deferred jobs up to the bound, and at least one.
-    pub(crate) fn evaluate_deferred(&mut self, at: Time, events: &mut Events) -> Reply {
+    pub(crate) fn evaluate_deferred(&mut self, cx: &mut Context<'_>) -> Reply {
         let (mut reply, mut spent) = (Reply::Stale, 0);
         while let Some(id) = self.deferred.pop() {
             flurm_base::sometimes!("a dependency was evaluated by a later command");
             reply = Reply::Done;
-            spent += self.evaluate_counted(at, id, events);
+            spent += self.evaluate_counted(cx, id);
             if self.is_over_dependency_work(spent) {
                 break;
             }
@@ -63,16 +63,11 @@ impl Cluster {
     }
 
     /// Evaluates one job if it is deferred.
-    pub(crate) fn evaluate_deferred_job(
-        &mut self,
-        at: Time,
-        id: JobId,
-        events: &mut Events,
-    ) -> Reply {
+    pub(crate) fn evaluate_deferred_job(&mut self, cx: &mut Context<'_>, id: JobId) -> Reply {
         if self.deferred.jobs.remove(&id).is_none() {
             return Reply::Stale;
         }
-        self.evaluate_counted(at, id, events);
+        self.evaluate_counted(cx, id);
         Reply::Done
     }
 
@@ -81,11 +76,11 @@ impl Cluster {
     }
 
     /// Evaluates a job's dependencies, if it exists, and returns the work in conditions.
-    pub(super) fn evaluate_counted(&mut self, at: Time, id: JobId, events: &mut Events) -> u64 {
+    pub(super) fn evaluate_counted(&mut self, cx: &mut Context<'_>, id: JobId) -> u64 {
         let Some(job) = self.jobs.get(&id) else { return 1 };
         let conditions = job.depends.iter().flat_map(|depends| &depends.list);
         let work: usize = conditions.map(|one| 1 + self.records_read(one)).sum();
-        self.evaluate_dependencies(at, id, events);
+        self.evaluate_dependencies(cx, id);
         work as u64
     }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use flurm_base::{JobId, Time, work};
 use imbl::{OrdMap, OrdSet};
 
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::job::array::Tally;
 use crate::job::dependency::{Progress, evaluate};
 use crate::{
@@ -195,8 +195,9 @@ impl Cluster {
     }
 
     /// Re-evaluates a job's dependencies. The job may become eligible, be split or be cancelled.
-    pub(crate) fn evaluate_dependencies(&mut self, at: Time, id: JobId, events: &mut Events) {
-        self.split_corresponding(at, id, events);
+    pub(crate) fn evaluate_dependencies(&mut self, cx: &mut Context<'_>, id: JobId) {
+        let at = cx.at;
+        self.split_corresponding(cx, id);
         let job = &self.jobs[&id];
         let Some(depends) = job.depends.clone().filter(|_| job.base == JobBase::Pending) else {
             return;
@@ -228,14 +229,14 @@ impl Cluster {
                 job.reason_text.clear();
             }
         });
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
         self.update_eligibility(at, id);
         if newly_failed {
             self.queue_mail(at, id, crate::mail_types::INVALID_DEPEND);
         }
         if never && kills {
             flurm_base::sometimes!("a job was cancelled because its dependency cannot be met");
-            self.cancel_pending(at, id, JobBase::Cancelled, events);
+            self.cancel_pending(cx, id, JobBase::Cancelled);
         }
     }
 
@@ -374,7 +375,7 @@ impl Cluster {
     }
 
     /// For `aftercorr`: splits off the tasks whose counterparts have finished.
-    fn split_corresponding(&mut self, at: Time, id: JobId, events: &mut Events) {
+    fn split_corresponding(&mut self, cx: &mut Context<'_>, id: JobId) {
         let job = &self.jobs[&id];
         let (Some(depends), Some(array)) = (&job.depends, &job.array) else { return };
         let corresponds = |one: &&Dependency| {
@@ -406,8 +407,8 @@ impl Cluster {
                 break;
             }
             // Without a free job ID the task falls back to waiting for the whole array.
-            let Ok(own) = self.split_task(at, id, task, events) else { return };
-            self.evaluate_dependencies(at, own, events);
+            let Ok(own) = self.split_task(cx, id, task) else { return };
+            self.evaluate_dependencies(cx, own);
         }
     }
 
@@ -415,10 +416,9 @@ impl Cluster {
     /// beyond `MaxDependencyWork`.
     pub(crate) fn evaluate_dependents(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         settled: &mut Settled,
-        events: &mut Events,
     ) {
         let Some(job) = self.jobs.get(&id) else { return };
         for dependent in self.index.dependents.of(job) {
@@ -428,7 +428,7 @@ impl Cluster {
             if self.is_over_dependency_work(settled.work) {
                 self.deferred.jobs.insert(dependent);
             } else {
-                settled.work += self.evaluate_counted(at, dependent, events);
+                settled.work += self.evaluate_counted(cx, dependent);
             }
         }
     }

@@ -6,7 +6,7 @@ use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use super::evaluate;
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::federation::membership::{job_ids_of, member_bit, origin_of};
 use crate::{
     Cluster, Dependency, DependencyKind, DependencyState, DependencyTasks, Event, Job, JobBase,
@@ -45,7 +45,7 @@ impl Cluster {
     }
 
     /// Whether a job that was submitted here, wherever it runs, is in the way of a singleton.
-    fn blocks_singleton(&self, id: JobId, (uid, name): (u32, &str), submit: Time) -> bool {
+    fn blocks_singleton(&self, id: JobId, uid: u32, name: &str, submit: Time) -> bool {
         let counts_copies = self.federation().is_some_and(|it| !it.remote_singleton);
         let is_copy = |other: &Job| self.federated(other.id).is_some_and(|it| it.stage().is_some());
         let is_ahead = |other: &Job| match other.base {
@@ -65,7 +65,7 @@ impl Cluster {
 
     pub(super) fn blocked_in_federation(&self, job: &Job) -> bool {
         self.singleton_peers(job.id) != 0
-            || self.blocks_singleton(job.id, (job.spec.uid, &job.spec.name), job.submit)
+            || self.blocks_singleton(job.id, job.spec.uid, &job.spec.name, job.submit)
     }
 
     /// The open questions to `peer`, without duplicates.
@@ -86,7 +86,7 @@ impl Cluster {
         let singletons = first.filter_map(|(key, job)| {
             let submit = self.jobs[&job].submit;
             let is_due = self.singleton_peers(job) & member_bit(peer) != 0
-                && !self.blocks_singleton(job, (key.0, &key.1), submit);
+                && !self.blocks_singleton(job, key.0, &key.1, submit);
             is_due.then(|| Question::Singleton { job, key: key.clone(), submit, is_clear: false })
         });
         conditions.into_values().map(Question::Job).chain(singletons).collect()
@@ -97,7 +97,7 @@ impl Cluster {
         let mut answer = question.clone();
         match &mut answer {
             Question::Singleton { job, key, submit, is_clear } => {
-                *is_clear = !self.blocks_singleton(*job, (key.0, &key.1), *submit);
+                *is_clear = !self.blocks_singleton(*job, key.0, &key.1, *submit);
             }
             Question::Job(one) => (one.state, one.saw_failure) = self.remote_state_of(one),
         }
@@ -124,10 +124,9 @@ impl Cluster {
 
     pub(crate) fn apply_answers(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         peer: u8,
         answers: &[(Question, Question)],
-        events: &mut Events,
     ) {
         for pair in answers {
             match pair {
@@ -135,13 +134,13 @@ impl Cluster {
                     if origin_of(requested.job) == peer =>
                 {
                     flurm_base::sometimes!("a dependency on another cluster's job was resolved");
-                    self.resolve_condition(at, requested, result, events);
+                    self.resolve_condition(cx, requested, result);
                 }
                 (Question::Singleton { job, .. }, Question::Singleton { is_clear: true, .. })
                     if self.jobs.get(job).is_some_and(|job| job.depends.is_some()) =>
                 {
                     *self.federation.singletons.entry(*job).or_default() |= member_bit(peer);
-                    self.evaluate_dependencies(at, *job, events);
+                    self.evaluate_dependencies(cx, *job);
                 }
                 _ => {}
             }
@@ -150,14 +149,13 @@ impl Cluster {
 
     fn resolve_condition(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         requested: &Dependency,
         result: &Dependency,
-        events: &mut Events,
     ) {
         let jobs = self.index.dependents.by_job.get(&requested.job).cloned().unwrap_or_default();
         for id in jobs {
-            self.change_job(at, id, |job, _| {
+            self.change_job(cx.at, id, |job, _| {
                 let list = job.depends.iter_mut().flat_map(|depends| &mut depends.list);
                 for one in list.filter(|one| **one == *requested) {
                     (one.state, one.saw_failure) = (result.state, result.saw_failure);
@@ -167,39 +165,34 @@ impl Cluster {
                     job.reason = Reason::None;
                 }
             });
-            events.push(Event::JobChanged(id));
-            self.evaluate_dependencies(at, id, events);
+            cx.events.push(Event::JobChanged(id));
+            self.evaluate_dependencies(cx, id);
         }
     }
 
     /// Fails the conditions on the jobs of a cluster that leaves the federation.
-    pub(crate) fn fail_remote_dependencies(&mut self, at: Time, peer: u8, events: &mut Events) {
+    pub(crate) fn fail_remote_dependencies(&mut self, cx: &mut Context<'_>, peer: u8) {
         for question in self.questions_for(peer) {
             if let Question::Job(requested) = question {
                 let result = Dependency { state: DependencyState::Failed, ..requested.clone() };
-                self.resolve_condition(at, &requested, &result, events);
+                self.resolve_condition(cx, &requested, &result);
             }
         }
     }
 
     /// Evaluates the first singleton that a removed job may have blocked.
-    pub(crate) fn evaluate_singleton(
-        &mut self,
-        at: Time,
-        removed: &crate::JobSpec,
-        events: &mut Events,
-    ) {
+    pub(crate) fn evaluate_singleton(&mut self, cx: &mut Context<'_>, removed: &crate::JobSpec) {
         let waiting = self.index.dependents.by_name.get(&(removed.uid, removed.name.clone()));
         if let Some(id) = waiting.and_then(|jobs| jobs.get_min().copied()) {
-            self.evaluate_dependencies(at, id, events);
+            self.evaluate_dependencies(cx, id);
         }
     }
 
     /// Evaluates the first singleton of each name, after the members have changed.
-    pub(crate) fn evaluate_singletons(&mut self, at: Time, events: &mut Events) {
+    pub(crate) fn evaluate_singletons(&mut self, cx: &mut Context<'_>) {
         let names = self.index.dependents.by_name.values();
         for id in Vec::from_iter(names.filter_map(|jobs| jobs.get_min().copied())) {
-            self.evaluate_dependencies(at, id, events);
+            self.evaluate_dependencies(cx, id);
         }
     }
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use flurm_base::{JobId, RequestKey, Time};
+use flurm_base::{JobId, RequestKey};
 
 use super::{COMPONENTS_MAX, Het};
 use crate::cluster::Accepted;
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Events, Outcome};
 use crate::job::lifecycle::Ending;
 use crate::signals::SIGKILL;
 use crate::{
@@ -37,13 +37,13 @@ impl Cluster {
 
     pub(crate) fn submit_het(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         key: Option<RequestKey>,
         by: Actor,
         specs: &[JobSpec],
         client: Option<&AllocClient>,
-        events: &mut Events,
     ) -> Outcome {
+        let at = cx.at;
         if let Some(earlier) = key.and_then(|key| self.requests.get(&key)) {
             return self.repeat_outcome(earlier);
         }
@@ -76,7 +76,7 @@ impl Cluster {
             job.depends = depends.map(Box::new);
             job.het = Some(Box::new(Het { leader, offset, members: members.clone() }));
             self.add_job(at, job);
-            events.push(Event::JobSubmitted(*id));
+            cx.events.push(Event::JobSubmitted(*id));
         }
         let attempt = self.jobs[&leader].attempt;
         if let Some(key) = key {
@@ -88,7 +88,7 @@ impl Cluster {
                 steps.client = Some(client.clone());
             });
         }
-        members.iter().for_each(|id| self.evaluate_dependencies(at, *id, events));
+        members.iter().for_each(|id| self.evaluate_dependencies(cx, *id));
         Ok(Reply::Submitted { job: leader, attempt, repeated: false })
     }
 
@@ -108,11 +108,10 @@ impl Cluster {
     /// Applies an action to all components of a hetjob.
     pub(crate) fn act_on_het(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         by: Actor,
         leader: JobId,
         act: &TaskAct,
-        events: &mut Events,
     ) -> Outcome {
         let job = self.find_job(leader)?;
         let Some(het) = job.het.as_ref().filter(|het| het.leader == leader) else {
@@ -121,25 +120,24 @@ impl Cluster {
         let members: Vec<JobId> =
             het.members.iter().copied().filter(|id| self.jobs.contains_key(id)).collect();
         match act {
-            TaskAct::Update(changes) => self
-                .for_each(&members, |cluster, id| cluster.update_job(at, id, by, changes, events)),
+            TaskAct::Update(changes) => {
+                self.for_each(&members, |cluster, id| cluster.update_job(cx, id, by, changes))
+            }
             TaskAct::Suspend { resume } => {
-                self.for_each(&members, |cluster, id| cluster.suspend(at, id, *resume, events))
+                self.for_each(&members, |cluster, id| cluster.suspend(cx, id, *resume))
             }
             // Cancelling the leader cancels all components.
             TaskAct::Kill { signal: SIGKILL, flags } if crate::job::control::is_whole(*flags) => {
-                self.kill(at, leader, by, SIGKILL, *flags, events)
+                self.kill(cx, leader, by, SIGKILL, *flags)
             }
             TaskAct::Kill { signal, flags } => {
                 let running: Vec<JobId> = members
                     .into_iter()
                     .filter(|id| self.jobs[id].base == JobBase::Running || *id == leader)
                     .collect();
-                self.for_each(&running, |cluster, id| {
-                    cluster.kill(at, id, by, *signal, *flags, events)
-                })
+                self.for_each(&running, |cluster, id| cluster.kill(cx, id, by, *signal, *flags))
             }
-            TaskAct::Requeue(flags) => self.requeue_het(at, leader, &members, *flags, events),
+            TaskAct::Requeue(flags) => self.requeue_het(cx, leader, &members, *flags),
         }
     }
 
@@ -160,22 +158,21 @@ impl Cluster {
 
     fn requeue_het(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         leader: JobId,
         members: &[JobId],
         flags: RequeueFlags,
-        events: &mut Events,
     ) -> Outcome {
         let whole = self.jobs[&leader].het.as_ref().map_or(0, |het| het.members.len());
         if members.len() < whole {
             return Err(Refusal::new(Errno::Disabled, "a hetjob component was already purged"));
         }
-        let reply = self.requeue_job(at, leader, flags, events)?;
+        let reply = self.requeue_job(cx, leader, flags)?;
         let again = self.jobs[&leader].base == JobBase::Pending;
         for id in members.iter().filter(|id| again && **id != leader) {
-            self.requeue_component(at, *id, Reason::Cleaning, events);
+            self.requeue_component(cx, *id, Reason::Cleaning);
             if flags.hold || flags.special_exit {
-                self.change_job(at, *id, |job, _| {
+                self.change_job(cx.at, *id, |job, _| {
                     crate::job::control::mark_requeue_hold(job, flags)
                 });
             }
@@ -184,18 +181,18 @@ impl Cluster {
     }
 
     /// Requeues a component along with its leader.
-    fn requeue_component(&mut self, at: Time, id: JobId, reason: Reason, events: &mut Events) {
+    fn requeue_component(&mut self, cx: &mut Context<'_>, id: JobId, reason: Reason) {
         match self.jobs[&id].base {
             JobBase::Pending => {}
-            JobBase::Running | JobBase::Suspended => self.requeue_attempt(at, id, reason, events),
+            JobBase::Running | JobBase::Suspended => self.requeue_attempt(cx, id, reason),
             _ => {
-                self.change_job(at, id, |job, _| {
+                self.change_job(cx.at, id, |job, _| {
                     job.restarts = job.restarts.saturating_add(1);
                     job.base = JobBase::Pending;
                     job.reason = Reason::Cleaning;
                 });
-                self.complete_cleanup(at, id, events);
-                events.push(Event::JobChanged(id));
+                self.complete_cleanup(cx, id);
+                cx.events.push(Event::JobChanged(id));
             }
         }
     }
@@ -209,7 +206,7 @@ impl Cluster {
 
     /// Propagates the end of a component's attempt. The leader ends all others; a component that
     /// was requeued or lost a node ends the leader.
-    pub(crate) fn end_components(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn end_components(&mut self, cx: &mut Context<'_>, id: JobId) {
         let job = &self.jobs[&id];
         let Some(het) = job.het.clone() else { return };
         let base = job.base;
@@ -218,7 +215,7 @@ impl Cluster {
             let leads = self.jobs.get(&het.leader).is_some_and(runs);
             if lost && leads {
                 flurm_base::sometimes!("a component was lost and took its whole job with it");
-                self.end_like(at, id, het.leader, events);
+                self.end_like(cx, id, het.leader);
             }
             return;
         }
@@ -227,42 +224,42 @@ impl Cluster {
             match (base, runs(other)) {
                 (JobBase::Pending, _) => {
                     let reason = self.jobs[&id].reason;
-                    self.requeue_component(at, member, reason, events);
+                    self.requeue_component(cx, member, reason);
                 }
-                (_, true) => self.end_like(at, id, member, events),
+                (_, true) => self.end_like(cx, id, member),
                 (_, false) => {}
             }
         }
     }
 
     /// Ends the attempt of `id` in the same way as that of `like`.
-    fn end_like(&mut self, at: Time, like: JobId, id: JobId, events: &mut Events) {
+    fn end_like(&mut self, cx: &mut Context<'_>, like: JobId, id: JobId) {
         let model = &self.jobs[&like];
         let (base, reason) = (model.base, model.reason);
         let (ended_by, failed_node) = (model.ended_by, model.failed_node.clone());
         let cause = model.end_cause.unwrap_or(crate::EndCause::Killed);
         let mut ending = Ending::new(base, cause, reason);
         ending.exit_status = model.exit_status;
-        self.change_job(at, id, |job, _| {
+        self.change_job(cx.at, id, |job, _| {
             job.ended_by = job.ended_by.or(ended_by);
             job.failed_node = failed_node;
         });
         match base {
-            JobBase::Pending => self.requeue_attempt(at, id, reason, events),
-            _ => self.end_attempt(at, id, ending, events),
+            JobBase::Pending => self.requeue_attempt(cx, id, reason),
+            _ => self.end_attempt(cx, id, ending),
         }
     }
 
     /// Cancels the other pending components once one is cancelled.
-    pub(crate) fn cancel_components(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn cancel_components(&mut self, cx: &mut Context<'_>, id: JobId) {
         let job = &self.jobs[&id];
         let (base, ended_by) = (job.base, job.ended_by);
         let Some(het) = job.het.clone() else { return };
         for member in het.members {
             let waits = |job: &Job| job.base == JobBase::Pending;
             if self.jobs.get(&member).is_some_and(waits) {
-                self.change_job(at, member, |job, _| job.ended_by = ended_by);
-                self.cancel_pending(at, member, base, events);
+                self.change_job(cx.at, member, |job, _| job.ended_by = ended_by);
+                self.cancel_pending(cx, member, base);
             }
         }
     }
@@ -307,10 +304,9 @@ impl Cluster {
     /// Starts all components of a job, or none.
     pub(crate) fn start_all(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         starts: &[Start],
         selected: &[Vec<crate::Chosen>],
-        events: &mut Events,
     ) -> Result<(), (JobId, StartRefusal)> {
         let first = starts[0].job;
         let known = self.jobs.get(&first).ok_or((first, StartRefusal::NotPending))?;
@@ -326,14 +322,14 @@ impl Cluster {
         if names.len() < places.count() {
             return Err((first, StartRefusal::Node));
         }
-        let before = self.checkpoint(starts, events);
+        let before = self.checkpoint(starts, cx.events);
         for (nth, start) in starts.iter().enumerate() {
             let selected = selected.get(nth).map_or(&[][..], Vec::as_slice);
-            if let Err(refusal) = self.check_start(at, start, selected) {
-                self.roll_back(at, before, events);
+            if let Err(refusal) = self.check_start(cx.at, start, selected) {
+                self.roll_back(cx, before);
                 return Err((start.job, refusal));
             }
-            self.start(at, start, selected, events);
+            self.start(cx, start, selected);
         }
         Ok(())
     }
@@ -354,7 +350,8 @@ impl Cluster {
         }
     }
 
-    fn roll_back(&mut self, at: Time, before: Checkpoint, events: &mut Events) {
+    fn roll_back(&mut self, cx: &mut Context<'_>, before: Checkpoint) {
+        let at = cx.at;
         flurm_base::sometimes!("a start of several components was taken back");
         for saved in before.jobs {
             self.change_job(at, saved.id, |job, _| *job = saved);
@@ -364,9 +361,9 @@ impl Cluster {
         }
         for saved in before.nodes {
             let name = saved.conf.name.clone();
-            self.change_node(at, &name, events, |node| *node = saved);
+            self.change_node(cx, &name, |node| *node = saved);
         }
-        events.truncate(before.events);
+        cx.events.truncate(before.events);
     }
 }
 

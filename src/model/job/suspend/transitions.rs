@@ -3,7 +3,7 @@
 use flurm_base::{AttemptId, JobId, Span, Time};
 
 use super::StopCause;
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::{
     Cluster, Errno, Event, JobBase, Launch, NodeAllocationState, NodeName, Order, Refusal, Reply,
 };
@@ -11,29 +11,23 @@ use crate::{
 impl Cluster {
     /// Suspends or resumes a job on request (`job_suspend` in slurmctld). Resuming a job that the
     /// scheduler suspended has no effect; suspending it stops the scheduler from resuming it.
-    pub(crate) fn suspend(
-        &mut self,
-        at: Time,
-        id: JobId,
-        resume: bool,
-        events: &mut Events,
-    ) -> Outcome {
+    pub(crate) fn suspend(&mut self, cx: &mut Context<'_>, id: JobId, resume: bool) -> Outcome {
         let job = self.find_job(id)?;
         let by_scheduler = job.stands_aside();
         match (job.base, resume) {
-            (JobBase::Running, false) => self.stop(at, id, StopCause::Asked, events),
+            (JobBase::Running, false) => self.stop(cx, id, StopCause::Asked),
             (JobBase::Suspended, true) if by_scheduler => {}
             (JobBase::Suspended, true)
                 if self.needs_time_slice(job) || self.has_running_preemptor(job) =>
             {
-                self.set_stop_cause(at, id, StopCause::Turn, events);
+                self.set_stop_cause(cx, id, StopCause::Turn);
             }
             (JobBase::Suspended, true) => {
-                self.resume_attempt(at, id, events);
-                self.recompute_priority(at, id);
+                self.resume_attempt(cx, id);
+                self.recompute_priority(cx.at, id);
             }
             (JobBase::Suspended, false) if by_scheduler => {
-                self.set_stop_cause(at, id, StopCause::Asked, events);
+                self.set_stop_cause(cx, id, StopCause::Asked);
             }
             (JobBase::Suspended, false) => {}
             (JobBase::Running, true) => return Err(Refusal::from(Errno::JobNotSuspended)),
@@ -44,16 +38,17 @@ impl Cluster {
     }
 
     /// Changes the cause of an existing suspension.
-    fn set_stop_cause(&mut self, at: Time, id: JobId, cause: StopCause, events: &mut Events) {
-        self.change_job(at, id, |job, _| {
+    fn set_stop_cause(&mut self, cx: &mut Context<'_>, id: JobId, cause: StopCause) {
+        self.change_job(cx.at, id, |job, _| {
             job.suspension.as_mut().expect("the job is suspended").cause = cause;
         });
-        self.touch_nodes_of(at, id, events);
-        events.push(Event::JobChanged(id));
+        self.touch_nodes_of(cx, id);
+        cx.events.push(Event::JobChanged(id));
     }
 
     /// Suspends a running job.
-    pub(crate) fn stop(&mut self, at: Time, id: JobId, cause: StopCause, events: &mut Events) {
+    pub(crate) fn stop(&mut self, cx: &mut Context<'_>, id: JobId, cause: StopCause) {
+        let at = cx.at;
         self.change_job(at, id, |job, _| {
             let start = job.start.expect("a job that runs has started");
             let ran = at.since(job.counts_from(start));
@@ -63,15 +58,16 @@ impl Cluster {
         self.pause_steps(at, id, false);
         // A job that the scheduler suspends leaves its CPUs to another.
         if cause == StopCause::Asked {
-            self.stamp_idle_nodes_of(at, id, events);
+            self.stamp_idle_nodes_of(cx, id);
         }
-        self.touch_nodes_of(at, id, events);
-        events.push(Event::JobSuspended(id, self.jobs[&id].attempt));
-        events.push(Event::JobChanged(id));
+        self.touch_nodes_of(cx, id);
+        cx.events.push(Event::JobSuspended(id, self.jobs[&id].attempt));
+        cx.events.push(Event::JobChanged(id));
     }
 
     /// Resumes a suspended job.
-    pub(crate) fn resume_attempt(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn resume_attempt(&mut self, cx: &mut Context<'_>, id: JobId) {
+        let at = cx.at;
         self.change_job(at, id, |job, _| {
             job.base = JobBase::Running;
             job.clear_end_offset();
@@ -89,9 +85,9 @@ impl Cluster {
             }
         });
         self.pause_steps(at, id, true);
-        self.touch_nodes_of(at, id, events);
-        events.push(Event::JobResumed(id, self.jobs[&id].attempt));
-        events.push(Event::JobChanged(id));
+        self.touch_nodes_of(cx, id);
+        cx.events.push(Event::JobResumed(id, self.jobs[&id].attempt));
+        cx.events.push(Event::JobChanged(id));
     }
 
     /// Pauses or resumes the time limits of a job's steps.
@@ -114,12 +110,11 @@ impl Cluster {
     /// Handles a node's confirmation of a suspend or resume order.
     pub(crate) fn suspension_confirmed(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         attempt: AttemptId,
         node: &NodeName,
         sequence: u32,
-        events: &mut Events,
     ) -> Reply {
         let job = self.jobs.get(&id).filter(|job| job.attempt == attempt);
         let suspension = job.and_then(|job| job.suspension.as_ref());
@@ -129,11 +124,11 @@ impl Cluster {
         if !awaited {
             return Reply::Stale;
         }
-        self.change_job(at, id, |job, _| {
+        self.change_job(cx.at, id, |job, _| {
             let suspension = job.suspension.as_mut().expect("checked above");
             suspension.untold.retain(|untold| untold != node);
         });
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
         Reply::Done
     }
 

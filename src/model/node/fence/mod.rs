@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use flurm_base::{AttemptId, JobId, Time};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::{
     Cluster, Errno, Event, Job, JobBase, JobFlags, Node, NodeAllocationState, NodeFlags, NodeName,
     Refusal, Reply,
@@ -80,19 +80,20 @@ impl Cluster {
     }
 
     /// Declares a node lost, and releases the allocations that need not wait for it.
-    pub(crate) fn node_lost(&mut self, at: Time, name: &NodeName, events: &mut Events) -> Reply {
+    pub(crate) fn node_lost(&mut self, cx: &mut Context<'_>, name: &NodeName) -> Reply {
+        let at = cx.at;
         let Some(node) = self.nodes.get(name) else { return Reply::Stale };
         if node.loss.is_none() {
             if !may_be_lost(node) {
                 return Reply::Stale;
             }
-            self.change_node(at, name, events, |node| {
+            self.change_node(cx, name, |node| {
                 let fence = node.is_answered_for().then_some(FenceKind::Operator);
                 node.loss = Some(NodeLoss { since: at, fence });
                 node.last_busy = Some(at);
             });
         }
-        self.release_lost(at, name, events);
+        self.release_lost(cx, name);
         Reply::Done
     }
 
@@ -100,41 +101,41 @@ impl Cluster {
     /// nothing: the node may have started jobs in between.
     pub(crate) fn node_fenced(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         name: &NodeName,
-        (since, fence): (Time, FenceKind),
-        events: &mut Events,
+        since: Time,
+        fence: FenceKind,
     ) -> Reply {
         let is_open = |node: &Node| node.loss.is_some_and(|loss| loss.since == since);
         if !self.nodes.get(name).is_some_and(|node| is_open(node) && !node.is_fenced()) {
             return Reply::Stale;
         }
         let loss = Some(NodeLoss { since, fence: Some(fence) });
-        self.change_node(at, name, events, |node| node.loss = loss);
-        self.release_lost(at, name, events);
+        self.change_node(cx, name, |node| node.loss = loss);
+        self.release_lost(cx, name);
         Reply::Done
     }
 
     /// Frees the releasable allocations on a lost node. Their attempts become its orphans, so a
     /// node that returns terminates them before it gets new jobs.
-    fn release_lost(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+    fn release_lost(&mut self, cx: &mut Context<'_>, name: &NodeName) {
         let node = &self.nodes[name];
         let unfenced = !self.allows_requeue_from(node);
         let attempts: Vec<_> = self.releasable(node).map(|job| (job.id, job.attempt)).collect();
-        self.note_orphans(at, name, &attempts, events);
+        self.note_orphans(cx, name, &attempts);
         for (id, _) in attempts {
             flurm_base::sometimes!(unfenced, "a job ended on a lost node without a fence");
             flurm_base::sometimes!(!unfenced, "a job was released by a fence");
-            self.set_unfenced(at, id, name, unfenced, events);
-            self.free_share(at, id, name, events);
+            self.set_unfenced(cx, id, name, unfenced);
+            self.free_share(cx, id, name);
         }
         if !unfenced {
-            self.confirm_orphans(at, name, events);
+            self.confirm_orphans(cx, name);
         }
         if self.nodes.get(name).is_some_and(is_off_and_fenced) {
             flurm_base::sometimes!("a lost node was fenced by a power-down");
             // With orphans the node would never be selected, and so never be powered up to confirm.
-            self.change_node(at, name, events, |node| {
+            self.change_node(cx, name, |node| {
                 node.orphans.clear();
                 node.loss = None;
             });
@@ -160,33 +161,32 @@ impl Cluster {
     }
 
     /// Treats all orphans of a node as dead, so that their jobs may be requeued.
-    pub(crate) fn confirm_orphans(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+    pub(crate) fn confirm_orphans(&mut self, cx: &mut Context<'_>, name: &NodeName) {
         let orphans = self.nodes.get(name).map(|node| node.orphans.clone()).unwrap_or_default();
         for orphan in orphans {
-            self.confirm_orphan(at, name, orphan, events);
+            self.confirm_orphan(cx, name, orphan);
         }
     }
 
     /// Treats one orphan as dead.
     pub(crate) fn confirm_orphan(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         name: &NodeName,
         (id, attempt): (JobId, AttemptId),
-        events: &mut Events,
     ) {
         let job = self.jobs.get(&id).filter(|job| job.attempt == attempt);
         if job.is_some_and(|job| job.unfenced_nodes().any(|node| node == name)) {
-            self.set_unfenced(at, id, name, false, events);
+            self.set_unfenced(cx, id, name, false);
         }
     }
 
-    fn set_unfenced(&mut self, at: Time, id: JobId, on: &NodeName, to: bool, events: &mut Events) {
-        self.change_job(at, id, |job, _| {
+    fn set_unfenced(&mut self, cx: &mut Context<'_>, id: JobId, on: &NodeName, to: bool) {
+        self.change_job(cx.at, id, |job, _| {
             let shares = job.allocation.iter_mut().flat_map(|all| all.all_mut());
             shares.filter(|share| share.node == *on).for_each(|share| share.unfenced = to);
         });
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
     }
 
     /// Refuses to requeue a finished job that may still be alive on a lost node.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use flurm_base::{JobId, Span, Time};
 
 use super::{PowerProgram, PowerStep, next_states};
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::{
     Actor, Cluster, Errno, JobFlags, Limit, Node, NodeBase, NodeFlags, NodeName, NodeStateChange,
     Order, PartitionName, Refusal, Reply,
@@ -181,33 +181,33 @@ impl Cluster {
     /// Applies `step` to the nodes for which it is still valid.
     pub(crate) fn power(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         step: PowerStep,
         names: &[NodeName],
-        events: &mut Events,
     ) -> Reply {
         let mut done = false;
         for name in names {
             let Some(node) = self.nodes.get(name) else { continue };
             let idle = step == PowerStep::Suspend && self.may_power_down(node);
-            if !idle && self.power_step(node, at) != Some(step) {
+            if !idle && self.power_step(node, cx.at) != Some(step) {
                 continue;
             }
             done = true;
             match step {
-                PowerStep::Reboot => self.reboot_now(at, name, events),
-                PowerStep::Suspend => self.power_down_now(at, name, events),
-                PowerStep::Asleep => self.mark_powered_down(at, name, events),
-                PowerStep::Resume => self.power_up_now(at, name, events),
-                PowerStep::Late => self.boot_failed(at, name, events),
+                PowerStep::Reboot => self.reboot_now(cx, name),
+                PowerStep::Suspend => self.power_down_now(cx, name),
+                PowerStep::Asleep => self.mark_powered_down(cx, name),
+                PowerStep::Resume => self.power_up_now(cx, name),
+                PowerStep::Late => self.boot_failed(cx, name),
             }
         }
         if done { Reply::Done } else { Reply::Stale }
     }
 
-    fn reboot_now(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+    fn reboot_now(&mut self, cx: &mut Context<'_>, name: &NodeName) {
+        let at = cx.at;
         let uid = self.settings.slurm_uid;
-        self.change_node(at, name, events, |node| {
+        self.change_node(cx, name, |node| {
             node.base = NodeBase::Down;
             node.flags.set(NodeFlags::REBOOT_REQUESTED, false);
             node.flags.set(NodeFlags::REBOOT_ISSUED, true);
@@ -217,9 +217,10 @@ impl Cluster {
         });
     }
 
-    fn power_down_now(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+    fn power_down_now(&mut self, cx: &mut Context<'_>, name: &NodeName) {
+        let at = cx.at;
         let heals = self.settings.power.heals;
-        self.change_node(at, name, events, |node| {
+        self.change_node(cx, name, |node| {
             // Clear the DRAIN set by POWER_DOWN_ASAP.
             if node.flags.has(NodeFlags::POWER_DOWN | NodeFlags::DRAIN) {
                 node.flags.set(NodeFlags::DRAIN, false);
@@ -240,16 +241,17 @@ impl Cluster {
         });
     }
 
-    fn mark_powered_down(&mut self, at: Time, name: &NodeName, events: &mut Events) {
-        self.change_node(at, name, events, |node| {
+    fn mark_powered_down(&mut self, cx: &mut Context<'_>, name: &NodeName) {
+        self.change_node(cx, name, |node| {
             node.flags.set(NodeFlags::POWERING_DOWN | NodeFlags::INVALID_REG, false);
             node.flags.set(NodeFlags::POWERED_DOWN, true);
             node.last_busy = None;
         });
     }
 
-    fn power_up_now(&mut self, at: Time, name: &NodeName, events: &mut Events) {
-        self.change_node(at, name, events, |node| {
+    fn power_up_now(&mut self, cx: &mut Context<'_>, name: &NodeName) {
+        let at = cx.at;
+        self.change_node(cx, name, |node| {
             node.flags.set(NodeFlags::POWER_UP | NodeFlags::POWERED_DOWN, false);
             node.flags.set(NodeFlags::POWERING_UP | NodeFlags::NO_RESPOND, true);
             node.power.boot_asked = Some(at);
@@ -258,11 +260,12 @@ impl Cluster {
     }
 
     /// Handles a node that did not reboot or power up within `ResumeTimeout`.
-    fn boot_failed(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+    fn boot_failed(&mut self, cx: &mut Context<'_>, name: &NodeName) {
+        let at = cx.at;
         flurm_base::sometimes!("a node did not boot in time");
         let uid = self.settings.slurm_uid;
         let has_fail_program = self.settings.power.tells_failures;
-        self.change_node(at, name, events, |node| {
+        self.change_node(cx, name, |node| {
             let powered = node.flags.has(NodeFlags::POWERING_UP);
             node.base = NodeBase::Down;
             node.flags.set(NodeFlags::REBOOT_ISSUED | NodeFlags::POWERING_UP, false);
@@ -279,13 +282,14 @@ impl Cluster {
                 node.add_reason(at, uid, "reboot timed out");
             }
         });
-        self.fail_jobs_on(at, name, events);
+        self.fail_jobs_on(cx, name);
     }
 
     /// Handles the first registration after a power-up or reboot, applying `NextState`.
-    pub(crate) fn finish_boot(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+    pub(crate) fn finish_boot(&mut self, cx: &mut Context<'_>, name: &NodeName) {
+        let at = cx.at;
         let uid = self.settings.slurm_uid;
-        self.change_node(at, name, events, |node| {
+        self.change_node(cx, name, |node| {
             let rebooted = node.flags.has(NodeFlags::REBOOT_ISSUED);
             let away = NodeFlags::POWERED_DOWN
                 | NodeFlags::POWERING_DOWN
@@ -314,11 +318,11 @@ impl Cluster {
     }
 
     /// Ends CONFIGURING for the node's jobs whose nodes have all booted.
-    pub(crate) fn configure_jobs_on(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+    pub(crate) fn configure_jobs_on(&mut self, cx: &mut Context<'_>, name: &NodeName) {
         let waits = |job: &&crate::Job| job.flags.has(JobFlags::CONFIGURING);
         let ids: Vec<JobId> = self.jobs_on(name).filter(waits).map(|job| job.id).collect();
         for id in ids {
-            self.configured(at, id, events);
+            self.configured(cx, id);
             let waits = self.jobs[&id].flags.has(JobFlags::CONFIGURING);
             flurm_base::sometimes!(!waits, "a job went on when its nodes had booted");
         }
@@ -327,19 +331,19 @@ impl Cluster {
     /// `scontrol reboot`.
     pub(crate) fn reboot(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         name: &NodeName,
         by: Actor,
         (asap, next, reason): (bool, Option<u32>, Option<&str>),
-        events: &mut Events,
     ) -> Outcome {
+        let at = cx.at;
         let node = self.find_node(name)?;
         let busy = NodeFlags::REBOOT_REQUESTED | NodeFlags::POWER_DOWN;
         let changes = node.is_away() || node.flags.0 & busy != 0;
         if changes || node.base == NodeBase::Future || node.removed {
             return Err(Refusal::from(Errno::InvalidNodeState));
         }
-        self.change_node(at, name, events, |node| {
+        self.change_node(cx, name, |node| {
             node.flags.set(NodeFlags::REBOOT_REQUESTED, true);
             node.power.next_state = next;
             if let Some(reason) = reason {
@@ -399,17 +403,16 @@ impl Cluster {
 
     pub(crate) fn power_program_ran(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         confirmed: (PowerProgram, Time),
         names: &[NodeName],
-        events: &mut Events,
     ) -> Reply {
         let mut done = false;
         for name in names {
             let due = self.nodes.get(name).is_some_and(|node| node.power.untold == Some(confirmed));
             if due {
                 done = true;
-                self.change_node(at, name, events, |node| node.power.untold = None);
+                self.change_node(cx, name, |node| node.power.untold = None);
             }
         }
         if done { Reply::Done } else { Reply::Stale }

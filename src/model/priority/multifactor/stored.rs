@@ -10,7 +10,7 @@ use flurm_base::{JobId, Time};
 
 use super::inputs::Inputs;
 use super::priority_flags;
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::{
     CLUSTER_VERSION_LIMITS, Cluster, Command, Event, Hold, Job, JobBase, PartitionName,
     PriorityCalculator,
@@ -50,19 +50,19 @@ impl Cluster {
         self.pending().chain(self.holding()).filter(rises).map(|job| job.id).collect()
     }
 
-    pub(crate) fn raise_priorities(&mut self, at: Time, jobs: &[JobId], events: &mut Events) {
+    pub(crate) fn raise_priorities(&mut self, cx: &mut Context<'_>, jobs: &[JobId]) {
         if !self.priorities_only_rise() {
             return;
         }
-        self.refresh_priority_inputs(at);
+        self.refresh_priority_inputs(cx.at);
         for &id in jobs {
-            let calculator = PriorityCalculator::cached(self, at);
+            let calculator = PriorityCalculator::cached(self, cx.at);
             let job = self.jobs.get(&id).filter(|job| calculator.follows_factors(job));
             let Some(job) = job else { continue };
             let priority = calculator.sum(job, &job.partition);
             if priority > job.priority {
-                self.change_job(at, id, |job, _| job.priority = priority);
-                events.push(Event::JobChanged(id));
+                self.change_job(cx.at, id, |job, _| job.priority = priority);
+                cx.events.push(Event::JobChanged(id));
             }
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use flurm_base::{AttemptId, JobId, Span, Time};
 
 use super::{PreemptGrace, PreemptMode, PreemptType, mode_bits};
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::job::lifecycle::Ending;
 use crate::signals::{SIGCONT, SIGTERM};
 use crate::{
@@ -108,11 +108,10 @@ impl Cluster {
     /// Preempts all `victims` for a pending job, or none if any is no longer preemptable.
     pub(crate) fn preempt(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         preemptor: (JobId, AttemptId),
         partition: &PartitionName,
         victims: &[(JobId, AttemptId)],
-        events: &mut Events,
     ) -> Reply {
         let (id, attempt) = preemptor;
         let Some(job) = self.jobs.get(&id).filter(|job| job.attempt == attempt) else {
@@ -123,15 +122,15 @@ impl Cluster {
         let held =
             job.hold != Hold::None && !flurm_base::planted::is("model_makes_room_for_what_is_held");
         let waits = job.is_startable() && !held && !self.is_inactive();
-        if !waits || !job.partitions.contains(partition) || !self.claim(at, id) {
+        if !waits || !job.partitions.contains(partition) || !self.claim(cx.at, id) {
             return Reply::Stale;
         }
         let job = &self.jobs[&id];
         let ranks = self.ranks();
-        let rank = self.preemptor_rank(at, &ranks, &job.under_qos(qos), partition);
+        let rank = self.preemptor_rank(cx.at, &ranks, &job.under_qos(qos), partition);
         let all: BTreeMap<JobId, AttemptId> = victims.iter().copied().collect();
         let yields = |(id, attempt): (&JobId, &AttemptId)| {
-            self.is_preemptable(at, *id, *attempt, &ranks, &rank)
+            self.is_preemptable(cx.at, *id, *attempt, &ranks, &rank)
         };
         if all.is_empty() || !all.iter().all(yields) {
             return Reply::Stale;
@@ -139,18 +138,19 @@ impl Cluster {
         for victim in all.into_keys() {
             // Ending one component of a hetjob may have ended the others.
             if self.jobs[&victim].base == JobBase::Running {
-                self.begin_preemption(at, victim, id, events);
+                self.begin_preemption(cx, victim, id);
             }
         }
         Reply::Done
     }
 
-    fn begin_preemption(&mut self, at: Time, id: JobId, preemptor: JobId, events: &mut Events) {
+    fn begin_preemption(&mut self, cx: &mut Context<'_>, id: JobId, preemptor: JobId) {
+        let at = cx.at;
         let job = &self.jobs[&id];
         let mode = self.preempt_mode(job).expect("victims are preemptable");
         if mode == PreemptMode::Suspend {
             flurm_base::sometimes!("a job stood aside for another");
-            return self.stop(at, id, StopCause::Room(preemptor), events);
+            return self.stop(cx, id, StopCause::Room(preemptor));
         }
         let lent = self.jobs.get(&preemptor).is_some_and(|preemptor| self.is_lent(job, preemptor));
         let grace = job.spec.borrows().filter(|_| lent).unwrap_or_else(|| self.grace(job));
@@ -175,9 +175,9 @@ impl Cluster {
                 job.signals.push(SignalRequest { sequence, signal, flags, at });
             }
         });
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
         if grace.0 == 0 {
-            self.finish_preemption(at, id, events);
+            self.finish_preemption(cx, id);
         } else {
             flurm_base::sometimes!("a job got time to make room");
         }
@@ -192,7 +192,7 @@ impl Cluster {
     }
 
     /// Cancels or requeues a job that has exited in its grace time, or outlasted it.
-    pub(crate) fn finish_preemption(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn finish_preemption(&mut self, cx: &mut Context<'_>, id: JobId) {
         let Some(grace) = self.jobs[&id].making_room else { return };
         flurm_base::sometimes!("a job made room for another");
         // `scontrol update Requeue=` is possible during the grace time.
@@ -202,12 +202,12 @@ impl Cluster {
         match current.unwrap_or(grace.mode) {
             PreemptMode::Cancel => {
                 let ending = Ending::new(JobBase::Preempted, EndCause::Preempted, Reason::None);
-                self.end_attempt(at, id, ending, events);
+                self.end_attempt(cx, id, ending);
             }
             PreemptMode::Requeue => {
                 let ending = Ending::new(JobBase::Pending, EndCause::Preempted, Reason::None);
-                self.change_job(at, id, |job, _| job.restarts = job.restarts.saturating_add(1));
-                self.end_attempt(at, id, ending, events);
+                self.change_job(cx.at, id, |job, _| job.restarts = job.restarts.saturating_add(1));
+                self.end_attempt(cx, id, ending);
             }
             PreemptMode::Suspend => {}
         }

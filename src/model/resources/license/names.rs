@@ -1,9 +1,9 @@
 //! License requests that omit the server, or that the configuration no longer allows.
 
-use flurm_base::{JobId, Time};
+use flurm_base::JobId;
 
 use super::LicenseList;
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::job::lifecycle::hold_for;
 use crate::{CLUSTER_VERSION_LIMITS, Cluster, Event, Hold, Reason, prolog_flags};
 
@@ -42,7 +42,7 @@ impl Cluster {
 
     /// Holds a pending job that requests more than is configured (`restore_job_licenses`). Remote
     /// licenses are spared, because they are unknown until the accounting storage has answered.
-    pub(crate) fn hold_for_invalid_licenses(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn hold_for_invalid_licenses(&mut self, cx: &mut Context<'_>, id: JobId) {
         let job = &self.jobs[&id];
         if self.version() >= CLUSTER_VERSION_LIMITS
             && job.hold == Hold::None
@@ -51,8 +51,8 @@ impl Cluster {
             && self.check_licenses(&job.spec).is_err()
         {
             let text = format!("License request '{request}' is no longer valid, holding job");
-            self.change_job(at, id, |job, _| hold_for(job, Reason::HeldAdmin, &text));
-            events.push(Event::JobChanged(id));
+            self.change_job(cx.at, id, |job, _| hold_for(job, Reason::HeldAdmin, &text));
+            cx.events.push(Event::JobChanged(id));
         }
     }
 }

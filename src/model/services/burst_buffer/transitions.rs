@@ -3,7 +3,7 @@
 use flurm_base::{JobId, Time};
 
 use super::{Burst, BurstAct, BurstStage};
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::job::lifecycle::hold_for;
 use crate::{Cluster, Event, Hold, Job, JobBase, JobFlags, JobSpec, Launch, Order, Reason, Reply};
 
@@ -68,19 +68,18 @@ impl Cluster {
 
     pub(crate) fn act_on_burst(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         act: &BurstAct,
-        events: &mut Events,
     ) -> Outcome {
         let job = self.find_job(id)?;
         match act {
-            BurstAct::Begin if self.may_stage(job, at) => {
+            BurstAct::Begin if self.may_stage(job, cx.at) => {
                 let again = job.burst.as_ref().is_some_and(|burst| burst.failed);
                 let stage = if again { BurstStage::Teardown } else { BurstStage::In };
                 let skips = flurm_base::planted::is("model_skips_stage_in");
                 let stage = if skips { BurstStage::Staged } else { stage };
-                self.enter_stage(at, id, stage, events);
+                self.enter_stage(cx, id, stage);
             }
             BurstAct::Begin => return Ok(Reply::Stale),
             BurstAct::Done { turn, error, environment } => {
@@ -89,32 +88,31 @@ impl Cluster {
                 };
                 let stage = burst.stage;
                 if error.is_some() {
-                    self.note_burst_failure(at);
+                    self.note_burst_failure(cx.at);
                 }
-                self.end_stage(at, id, stage, error.as_deref(), environment, events);
+                self.end_stage(cx, id, stage, error.as_deref(), environment);
             }
         }
         Ok(Reply::Done)
     }
 
-    fn enter_stage(&mut self, at: Time, id: JobId, stage: BurstStage, events: &mut Events) {
-        self.change_job(at, id, |job, _| {
+    fn enter_stage(&mut self, cx: &mut Context<'_>, id: JobId, stage: BurstStage) {
+        self.change_job(cx.at, id, |job, _| {
             job.flags.set(JobFlags::STAGE_OUT, stage == BurstStage::Out);
             if let Some(burst) = &mut job.burst {
-                burst.enter(at, stage);
+                burst.enter(cx.at, stage);
             }
         });
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
     }
 
     fn end_stage(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         stage: BurstStage,
         error: Option<&str>,
         environment: &[String],
-        events: &mut Events,
     ) {
         let waits = self.jobs[&id].base == JobBase::Pending;
         let tears_down = self.settings.burst.as_ref().is_some_and(|it| it.tears_down_failures);
@@ -134,14 +132,14 @@ impl Cluster {
         let has_ended = self.jobs[&id].base.is_terminal()
             || waits && self.version() >= crate::CLUSTER_VERSION_LIMITS;
         if stage == BurstStage::Before && error.is_some() && !has_ended {
-            self.requeue_attempt(at, id, Reason::BurstBufferOperation, events);
+            self.requeue_attempt(cx, id, Reason::BurstBufferOperation);
         }
-        self.enter_stage(at, id, next, events);
-        self.change_job(at, id, |job, _| {
+        self.enter_stage(cx, id, next);
+        self.change_job(cx.at, id, |job, _| {
             if next == BurstStage::Running
                 && let Launch::Needed { .. } = job.launch
             {
-                job.launch = Launch::Needed { since: at };
+                job.launch = Launch::Needed { since: cx.at };
             }
             if let Some(burst) = job.burst.as_mut().filter(|_| next == BurstStage::Running) {
                 burst.environment = environment.to_vec();
@@ -156,13 +154,13 @@ impl Cluster {
             }
         });
         if next == BurstStage::Over {
-            self.queue_mail(at, id, crate::mail_types::STAGE_OUT);
-            events.push(Event::BurstOver(id));
+            self.queue_mail(cx.at, id, crate::mail_types::STAGE_OUT);
+            cx.events.push(Event::BurstOver(id));
         }
     }
 
     /// Starts stage-out if `out` is set and the job ran; otherwise releases the buffer.
-    pub(crate) fn end_burst(&mut self, at: Time, id: JobId, out: bool, events: &mut Events) {
+    pub(crate) fn end_burst(&mut self, cx: &mut Context<'_>, id: JobId, out: bool) {
         let Some(burst) = &self.jobs[&id].burst else { return };
         let next = match burst.stage {
             BurstStage::Over | BurstStage::Out | BurstStage::Teardown => return,
@@ -171,18 +169,18 @@ impl Cluster {
             BurstStage::Running if out && !burst.hurried => BurstStage::Out,
             _ => BurstStage::Teardown,
         };
-        self.enter_stage(at, id, next, events);
+        self.enter_stage(cx, id, next);
     }
 
     /// Skips stage-out (`scancel --hurry`). Returns whether it was in progress, in which case
     /// nothing else is left to cancel.
-    pub(crate) fn hurry_burst(&mut self, at: Time, id: JobId, events: &mut Events) -> bool {
+    pub(crate) fn hurry_burst(&mut self, cx: &mut Context<'_>, id: JobId) -> bool {
         let Some(burst) = &self.jobs[&id].burst else { return false };
         if burst.stage == BurstStage::Out {
-            self.enter_stage(at, id, BurstStage::Teardown, events);
+            self.enter_stage(cx, id, BurstStage::Teardown);
             return true;
         }
-        self.change_job(at, id, |job, _| {
+        self.change_job(cx.at, id, |job, _| {
             job.burst.iter_mut().for_each(|burst| burst.hurried = true);
         });
         false

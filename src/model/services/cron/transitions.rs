@@ -3,7 +3,7 @@
 use flurm_base::{JobId, Time};
 
 use super::{CRON_JOB, Crontab};
-use crate::cluster::apply::{Events, Outcome};
+use crate::cluster::apply::{Context, Outcome};
 use crate::{Actor, Cluster, Errno, Event, Job, JobBase, JobSpec, Refusal, Reply};
 
 /// Cancels jobs of crontabs too (slurm.h, `KILL_CRON`).
@@ -23,12 +23,11 @@ impl Cluster {
 
     pub(crate) fn set_crontab(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         by: Actor,
         uid: u32,
         text: Option<&str>,
         specs: &[JobSpec],
-        events: &mut Events,
     ) -> Outcome {
         let refuse = |lines: (u32, u32), refusal: Refusal| Reply::CrontabRefused { lines, refusal };
         if specs.len() > JOBS_MAX {
@@ -41,7 +40,7 @@ impl Cluster {
         let mut settled = Vec::with_capacity(specs.len());
         for spec in specs {
             let lines = spec.cron.as_ref().map_or((0, 0), |cron| cron.lines);
-            match self.resolve_cron_job(at, spec) {
+            match self.resolve_cron_job(cx.at, spec) {
                 Ok(resolved) => settled.push(resolved),
                 Err(refusal) => return Ok(refuse(lines, refusal)),
             }
@@ -50,13 +49,13 @@ impl Cluster {
             Ok(ids) => ids,
             Err(refusal) => return Ok(refuse((0, 0), refusal)),
         };
-        self.end_crontab(at, uid, events);
+        self.end_crontab(cx, uid);
         for ((spec, partitions, depends), id) in settled.into_iter().zip(&ids) {
-            let mut job = self.new_job(at, *id, by, spec, partitions);
+            let mut job = self.new_job(cx.at, *id, by, spec, partitions);
             job.depends = depends.map(Box::new);
-            self.add_job(at, job);
-            events.push(Event::JobSubmitted(*id));
-            self.evaluate_dependencies(at, *id, events);
+            self.add_job(cx.at, job);
+            cx.events.push(Event::JobSubmitted(*id));
+            self.evaluate_dependencies(cx, *id);
         }
         match text {
             None => _ = self.crontabs.remove(&uid),
@@ -82,14 +81,14 @@ impl Cluster {
     }
 
     /// Cancels a user's pending cron jobs and stops running ones from recurring.
-    fn end_crontab(&mut self, at: Time, uid: u32, events: &mut Events) {
+    fn end_crontab(&mut self, cx: &mut Context<'_>, uid: u32) {
         let mine = |job: &&Job| job.spec.uid == uid && job.is_cron();
         let ids: Vec<JobId> = self.jobs.values().filter(mine).map(|job| job.id).collect();
         for id in ids {
-            self.change_job(at, id, |job, _| clear_cron_flag(job));
-            events.push(Event::JobChanged(id));
+            self.change_job(cx.at, id, |job, _| clear_cron_flag(job));
+            cx.events.push(Event::JobChanged(id));
             if self.jobs[&id].base == JobBase::Pending {
-                self.cancel_pending(at, id, JobBase::Cancelled, events);
+                self.cancel_pending(cx, id, JobBase::Cancelled);
             }
         }
     }

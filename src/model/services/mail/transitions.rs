@@ -3,7 +3,7 @@
 use flurm_base::{AttemptId, JobId, Span, Time, work};
 
 use super::{MAIL_QUEUE_MAX, MailEvent, mail_types};
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::{CLUSTER_VERSION_LIMITS, Cluster, EndCause, Event, Job, JobBase, Order, Reason, Reply};
 
 impl Cluster {
@@ -132,18 +132,17 @@ impl Cluster {
 
     pub(crate) fn mail_sent(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         kind: u16,
         written: Time,
-        events: &mut Events,
     ) -> Reply {
         let first = self.jobs.get(&id).and_then(|job| job.letters.first());
         if first.is_none_or(|event| (event.kind, event.at) != (kind, written)) {
             return Reply::Stale;
         }
-        self.change_job(at, id, |job, _| job.letters.remove(0));
-        events.push(Event::JobChanged(id));
+        self.change_job(cx.at, id, |job, _| job.letters.remove(0));
+        cx.events.push(Event::JobChanged(id));
         Reply::Done
     }
 }

@@ -1,9 +1,9 @@
 //! Ordering `PrologSlurmctld` and `EpilogSlurmctld`, and handling their results.
 
-use flurm_base::{AttemptId, JobId, Time};
+use flurm_base::{AttemptId, JobId};
 
 use super::JobProgram;
-use crate::cluster::apply::Events;
+use crate::cluster::apply::Context;
 use crate::job::lifecycle::Ending;
 use crate::{Cluster, EndCause, Event, Job, JobBase, JobFlags, Order, Reason, Reply};
 
@@ -21,11 +21,11 @@ impl Cluster {
     /// Handles the result of a program.
     pub(crate) fn program_ran(
         &mut self,
-        at: Time,
+        cx: &mut Context<'_>,
         id: JobId,
         attempt: AttemptId,
-        (program, failed): (JobProgram, bool),
-        events: &mut Events,
+        program: JobProgram,
+        failed: bool,
     ) -> Reply {
         let job = self.jobs.get(&id).filter(|job| job.attempt == attempt);
         if job.and_then(|job| job.programs.since(program)).is_none() {
@@ -33,44 +33,44 @@ impl Cluster {
         }
         match program {
             JobProgram::Epilog => {
-                self.change_job(at, id, |job, _| job.programs.epilog = None);
-                events.push(Event::JobChanged(id));
-                self.complete_cleanup(at, id, events);
+                self.change_job(cx.at, id, |job, _| job.programs.epilog = None);
+                cx.events.push(Event::JobChanged(id));
+                self.complete_cleanup(cx, id);
             }
-            JobProgram::Prolog if failed => self.fail_prolog(at, id, events),
+            JobProgram::Prolog if failed => self.fail_prolog(cx, id),
             JobProgram::Prolog => {
-                self.change_job(at, id, |job, _| job.programs.prolog = None);
-                self.configured(at, id, events);
+                self.change_job(cx.at, id, |job, _| job.programs.prolog = None);
+                self.configured(cx, id);
             }
         }
         Reply::Done
     }
 
     /// Requeues the job if allowed; otherwise cancels it.
-    fn fail_prolog(&mut self, at: Time, id: JobId, events: &mut Events) {
+    fn fail_prolog(&mut self, cx: &mut Context<'_>, id: JobId) {
         if self.may_requeue(&self.jobs[&id]) {
             flurm_base::sometimes!("a job was requeued because the controller's prolog failed");
-            self.requeue_attempt(at, id, Reason::None, events);
+            self.requeue_attempt(cx, id, Reason::None);
         } else {
             let ending = Ending::new(JobBase::Cancelled, EndCause::Killed, Reason::None);
-            self.end_attempt(at, id, ending, events);
+            self.end_attempt(cx, id, ending);
         }
     }
 
     /// Clears CONFIGURING once the job's nodes have booted and `PrologSlurmctld` has finished.
-    pub(crate) fn configured(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn configured(&mut self, cx: &mut Context<'_>, id: JobId) {
         let job = &self.jobs[&id];
         if !job.flags.has(JobFlags::CONFIGURING) || self.boots(job) || job.programs.prolog.is_some()
         {
             return;
         }
         let rules = self.settings.programs;
-        self.change_job(at, id, |job, _| {
+        self.change_job(cx.at, id, |job, _| {
             job.flags.set(JobFlags::CONFIGURING, false);
-            job.start = Some(at);
+            job.start = Some(cx.at);
             job.update_prolog_reason(rules);
         });
-        events.push(Event::JobChanged(id));
+        cx.events.push(Event::JobChanged(id));
     }
 
     fn boots(&self, job: &Job) -> bool {

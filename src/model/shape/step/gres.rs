@@ -103,7 +103,8 @@ pub(super) struct Grant {
 pub(super) fn grant(
     step: Request<'_>,
     node: &JobNode<'_>,
-    (tasks, later): (u32, u64),
+    tasks: u32,
+    later: u64,
     missing: &mut [u64],
 ) -> Result<Grant, Errno> {
     let mut grant = Grant::default();

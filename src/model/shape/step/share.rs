@@ -34,7 +34,7 @@ pub(super) fn assign(
     let mut missing: Vec<u64> = step.spec.gres.iter().map(|request| request.per_job).collect();
     let mut grants = Vec::new();
     for ((node, ranks), later) in nodes().zip(&ranks).zip((0..ranks.len() as u64).rev()) {
-        grants.push(gres::grant(step, node, (ranks.len() as u32, later), &mut missing)?);
+        grants.push(gres::grant(step, node, ranks.len() as u32, later, &mut missing)?);
     }
     let has_all_cores = !step.spec.has(step_flags::OVERCOMMIT)
         && selection.cpus == sum(step.job.nodes.iter().map(|node| node.share.cpus))

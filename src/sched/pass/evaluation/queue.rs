@@ -104,7 +104,8 @@ impl<'a> Pass<'a> {
                     };
                     self.add_entries(
                         cluster,
-                        (jobs.len(), &job),
+                        jobs.len(),
+                        &job,
                         JobView { priority, elsewhere: Vec::new(), ..view.clone() },
                         partition,
                         &mut entries,
@@ -155,7 +156,8 @@ impl<'a> Pass<'a> {
     fn add_entries(
         &mut self,
         cluster: &Cluster,
-        (position, job): (usize, &Job),
+        position: usize,
+        job: &Job,
         mut view: JobView,
         partition: &'a PartitionView,
         entries: &mut Vec<Entry<'a>>,

@@ -166,7 +166,7 @@ impl<'a> Pass<'a> {
                 return self.explain(job, Reason::Licenses, String::new());
             }
             match self.backfill.is_some() {
-                true => self.plan_backfill(job, partition, last, &bounds, (1, 1)),
+                true => self.plan_backfill(job, partition, last, &bounds, 1, 1),
                 false => self.find_blocked(job, partition, last, &bounds),
             }
         }

@@ -1,185 +1,393 @@
-//! Routes each command to its handler.
+//! One row for each command. Every column becomes one exhaustive `match`, and none has a default.
+//!
+//! | Column | Gives |
+//! |---|---|
+//! | `time` | [`Command::at`] |
+//! | `since` | [`Command::version_needed`]. A new command must name a version that no release has |
+//! | `data` | The user and the bytes for [`Cluster::data_growth`], if a user's request stores data |
+//! | `apply` | The handler |
+
+use std::slice::from_ref;
+
+use flurm_base::Time;
 
 use crate::cluster::apply::{Context, Outcome};
-use crate::{Cluster, Command, Errno, Refusal};
+use crate::{
+    CLUSTER_VERSION_FAULTS as FAULTS, CLUSTER_VERSION_FEDERATION as FEDERATION,
+    CLUSTER_VERSION_OLDEST as OLDEST, CLUSTER_VERSION_POLICY as POLICY,
+    CLUSTER_VERSION_SHAPES as SHAPES, Cluster, Command, Errno,
+};
 
-impl Cluster {
-    #[deny(clippy::wildcard_enum_match_arm)]
-    pub(super) fn dispatch(&mut self, cx: &mut Context<'_>, command: &Command) -> Outcome {
-        match command {
-            // Submission and job control.
-            Command::Submit { at: _, key, by, spec } => self.submit(cx, *key, *by, spec),
-            Command::SubmitHet { at: _, key, by, specs, client } => {
-                self.submit_het(cx, *key, *by, specs, client.as_deref())
-            }
-            Command::SetCrontab { at: _, by, uid, text, specs } => {
-                self.set_crontab(cx, *by, *uid, text.as_deref(), specs)
-            }
-            Command::Update { at: _, job, by, changes } => {
-                self.update_federated(cx, *job, *by, changes, None)
-            }
-            Command::Requeue { at: _, job, by: _, flags } => {
-                self.check_controlled_here(*job, true)?;
-                self.requeue_job(cx, *job, *flags)
-            }
-            Command::Kill { at: _, job, by, signal, flags } => {
-                self.kill(cx, *job, *by, *signal, *flags)
-            }
-            // A hetjob can only be suspended as a whole.
-            Command::Suspend { job, .. }
-                if self.jobs.get(job).is_some_and(|job| job.het.is_some()) =>
-            {
-                Err(Refusal::from(Errno::NotWholeHetJob))
-            }
-            Command::Suspend { at: _, job, by: _, resume } => self.suspend(cx, *job, *resume),
-            Command::Top { at: _, by, jobs } => self.top(cx, *by, jobs),
-            Command::OfTasks { at: _, by, array, tasks, act } => {
-                self.act_on_tasks(cx, *by, *array, tasks.as_ref(), act)
-            }
-            Command::OfHet { at: _, by, leader, act } => self.act_on_het(cx, *by, *leader, act),
-
-            // Scheduling and timers.
-            Command::Schedule { at: _, starts, reasons } => {
-                Ok(self.schedule(cx, starts, &[], reasons))
-            }
-            Command::ScheduleSelected { at: _, starts, selected, reasons } => {
-                Ok(self.schedule(cx, starts, selected, reasons))
-            }
-            Command::Preempt { at: _, job, attempt, partition, victims } => {
-                Ok(self.preempt(cx, (*job, *attempt), partition, victims))
-            }
-            Command::TakeTurns { at: _, stop, go } => Ok(self.rotate_time_slices(cx, stop, go)),
-            Command::EvaluateDependencies { at: _ } => Ok(self.evaluate_deferred(cx)),
-            Command::Warn { at: _, job, attempt } => Ok(self.warn(cx, *job, *attempt)),
-            Command::MarkPassed { at: _, job, attempt } => {
-                Ok(self.mark_passed(cx.at, *job, *attempt))
-            }
-            Command::TimeLimitReached { at: _, job, attempt } => {
-                Ok(self.time_limit_reached(cx, *job, *attempt))
-            }
-            Command::Quarantine { at: _, job, attempt } => Ok(self.quarantine(cx, *job, *attempt)),
-            Command::Purge { at: _ } => Ok(self.purge(cx)),
-
-            // Reports about jobs.
-            Command::NodePrepared { at: _, job, attempt, node, errno } => {
-                Ok(self.node_prepared(cx, *job, *attempt, node, *errno))
-            }
-            Command::LaunchConfirmed { at: _, job, attempt, node } => {
-                Ok(self.launch_confirmed(cx, *job, *attempt, node))
-            }
-            Command::LaunchFailed { at: _, job, attempt, node, errno } => {
-                Ok(self.launch_failed(cx, *job, *attempt, node, *errno))
-            }
-            Command::BatchComplete { at: _, end } => Ok(self.batch_complete(cx, end)),
-            Command::EpilogComplete { at: _, job, attempt, node, rc } => {
-                Ok(self.epilog_complete(cx, *job, *attempt, node, *rc))
-            }
-            Command::SignalDelivered { job, attempt, sequence } => {
-                Ok(self.signal_delivered(*job, *attempt, *sequence, cx.events))
-            }
-            Command::SuspensionTold { at: _, job, attempt, node, sequence } => {
-                Ok(self.suspension_confirmed(cx, *job, *attempt, node, *sequence))
-            }
-            Command::MailSent { at: _, job, kind, written } => {
-                Ok(self.mail_sent(cx, *job, *kind, *written))
-            }
-            Command::ProgramRan { at: _, job, attempt, program, failed } => {
-                Ok(self.program_ran(cx, *job, *attempt, *program, *failed))
-            }
-            Command::OfBurst { at: _, job, act } => self.act_on_burst(cx, *job, act),
-
-            // Allocations and steps.
-            Command::Allocate { at: _, key, by, spec, client } => {
-                self.allocate(cx, *key, *by, spec, client)
-            }
-            Command::AllocationOver { at: _, job, by, status } => {
-                self.allocation_over(cx, *job, *by, *status)
-            }
-            Command::ClientSilent { at: _, job, attempt } => {
-                Ok(self.client_timed_out(cx, *job, *attempt))
-            }
-            Command::NewsTold { at: _, job, attempt, news } => {
-                Ok(self.notice_delivered(cx.at, *job, *attempt, *news))
-            }
-            Command::CreateStep { at: _, job, key, spec } => {
-                self.create_step(cx, *job, *key, spec, None)
-            }
-            Command::PlaceStep { at: _, job, key, spec, options } => {
-                self.require_version(crate::CLUSTER_VERSION_SHAPES, "this step")?;
-                self.create_step(cx, *job, *key, spec, Some(options))
-            }
-            Command::StepPartEnded { at: _, job, attempt, step, range, status } => {
-                let part = (*step, range.0, range.1);
-                Ok(self.step_part_ended(cx, *job, *attempt, part, *status))
-            }
-            Command::SignalStep { at: _, job, step, signal, flags } => {
-                self.signal_step(cx, *job, *step, *signal, *flags)
-            }
-            Command::StepSignalDelivered { job, attempt, step, sequence } => {
-                Ok(self.step_signal_delivered(*job, *attempt, *step, *sequence))
-            }
-            Command::UpdateStep { at: _, job, step, time_limit } => {
-                self.update_step(cx, *job, *step, *time_limit)
-            }
-            Command::StepTimeLimitReached { at: _, job, attempt, step } => {
-                Ok(self.step_limit_reached(cx, *job, *attempt, *step))
+macro_rules! commands {
+    (
+        |$cluster:ident, $cx:ident, $room:ident|
+        $($variant:ident $fields:tt {
+            time: $time:expr,
+            since: $since:expr,
+            data: $data:expr,
+            apply: $apply:expr,
+        })*
+    ) => {
+        #[expect(unused_variables, reason = "a row binds the fields of all its columns")]
+        impl Command {
+            /// The time at which the leader proposed the command, if it records one.
+            pub fn at(&self) -> Option<Time> {
+                match self {
+                    $(Self::$variant $fields => $time,)*
+                }
             }
 
-            // Nodes.
-            Command::NodeRegistered { at: _, node, facts, running } => {
-                self.node_registered(cx, node, facts, running)
+            /// The least cluster version at which this command may be proposed.
+            pub fn version_needed(&self) -> u8 {
+                match self {
+                    $(Self::$variant $fields => $since,)*
+                }
             }
-            Command::NodeResponding { at: _, node, cpu_load, free_memory_mb } => {
-                self.node_responding(cx, node, *cpu_load, *free_memory_mb)
-            }
-            Command::NodeNotResponding { at: _, node } => self.node_not_responding(cx, node),
-            Command::NodeDown { at: _, node, cause } => self.node_down(cx, node, *cause),
-            Command::NodeLost { at: _, node } => Ok(self.node_lost(cx, node)),
-            Command::NodeFenced { at: _, node, since, fence } => {
-                Ok(self.node_fenced(cx, node, *since, *fence))
-            }
-            Command::UpdateNode { at: _, node, by, changes } => {
-                self.update_node(cx, node, *by, changes)
-            }
-            Command::CreateNodes { at: _, nodes } => self.create_nodes(cx, nodes),
-            Command::DeleteNode { at: _, node } => self.delete_node(cx, node),
-            Command::Reboot { at: _, node, by, asap, next_state, reason } => {
-                let request = (*asap, *next_state, reason.as_deref());
-                self.reboot(cx, node, *by, request)
-            }
-            Command::Power { at: _, step, nodes } => Ok(self.power(cx, *step, nodes)),
-            Command::PowerTold { at: _, program, since, nodes } => {
-                Ok(self.power_program_ran(cx, (*program, *since), nodes))
-            }
-            Command::EnergyUsed { at: _, readings } => Ok(self.energy_used(cx, readings)),
-
-            // Partitions and reservations.
-            Command::UpdatePartition { at: _, by: _, create, partition } => {
-                self.update_partition(cx, *create, partition)
-            }
-            Command::DeletePartition { at: _, by: _, partition } => {
-                self.delete_partition(cx, partition)
-            }
-            Command::PutReservation { at: _, by: _, create, reservation } => {
-                self.put_reservation(cx, *create, reservation)
-            }
-            Command::DeleteReservation { at: _, by: _, name } => self.delete_reservation(cx, name),
-            Command::JudgeReservation { at: _, name } => Ok(self.evaluate_reservation(cx, name)),
-            Command::ReservationOver { at: _, name } => Ok(self.reservation_over(cx, name)),
-
-            // The cluster as a whole.
-            Command::Configure { at: _, config } => self.configure(cx, config),
-            Command::Tune { at: _, tune } => self.tune(cx.at, *tune),
-            Command::UsersFound { at: _, uids } => Ok(self.users_found(cx, uids)),
-            Command::OfAssociations { at: _, act } => self.act_on_associations(cx, act),
-            Command::OfSiteFactor { at: _, act } => self.act_on_site_factor(cx, act),
-            Command::OfTriggers { at: _, act } => self.act_on_triggers(cx.at, act),
-            Command::OfOutbox { at: _, act } => self.act_on_outbox(cx.at, act),
-            Command::OfFederation { at: _, act } => self.act_on_federation(cx, act),
-            Command::OfCluster { at: _, act } => self.act_on_cluster(cx, act),
-
-            // `apply` has removed these wrappers, unless they are nested.
-            Command::WithUsage { .. } | Command::Once { .. } => Err(Errno::NotSupported.into()),
         }
+
+        #[expect(unused_variables, reason = "a row binds the fields of all its columns")]
+        impl Cluster {
+            pub(super) fn added_data(
+                &self,
+                command: &Command,
+                $room: &dyn Fn(u32) -> u64,
+            ) -> Option<(u32, u64)> {
+                let $cluster = self;
+                match command {
+                    $(Command::$variant $fields => $data,)*
+                }
+            }
+
+            pub(super) fn dispatch(&mut self, $cx: &mut Context<'_>, command: &Command) -> Outcome {
+                let $cluster = self;
+                match command {
+                    $(Command::$variant $fields => $apply,)*
+                }
+            }
+        }
+    };
+}
+
+commands! {
+    |cluster, cx, room|
+
+    // Submission and job control.
+    Submit { at, key, by, spec } {
+        time: Some(*at), since: OLDEST, data: cluster.submission_growth(*key, from_ref(spec), room),
+        apply: cluster.submit(cx, *key, *by, spec),
+    }
+    SubmitHet { at, key, by, specs, client } {
+        time: Some(*at), since: OLDEST, data: cluster.submission_growth(*key, specs, room),
+        apply: cluster.submit_het(cx, *key, *by, specs, client.as_deref()),
+    }
+    SetCrontab { at, by, uid, text, specs } {
+        time: Some(*at), since: OLDEST,
+        data: Some(cluster.crontab_growth(*uid, text.as_deref(), specs, room)),
+        apply: cluster.set_crontab(cx, *by, *uid, text.as_deref(), specs),
+    }
+    Update { at, job, by, changes } {
+        time: Some(*at), since: OLDEST, data: cluster.update_growth(*job, changes, room),
+        apply: cluster.update_federated(cx, *job, *by, changes, None),
+    }
+    Requeue { at, job, by: _, flags } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: {
+            cluster.check_controlled_here(*job, true)?;
+            cluster.requeue_job(cx, *job, *flags)
+        },
+    }
+    Kill { at, job, by, signal, flags } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.kill(cx, *job, *by, *signal, *flags),
+    }
+    Suspend { at, job, by: _, resume } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: if cluster.job(*job).is_some_and(|job| job.het.is_some()) {
+            // A hetjob can only be suspended as a whole.
+            Err(Errno::NotWholeHetJob.into())
+        } else {
+            cluster.suspend(cx, *job, *resume)
+        },
+    }
+    Top { at, by, jobs } {
+        time: Some(*at), since: OLDEST, data: cluster.top_growth(jobs),
+        apply: cluster.top(cx, *by, jobs),
+    }
+    OfTasks { at, by, array, tasks, act } {
+        time: Some(*at), since: OLDEST,
+        data: cluster.tasks_growth(*array, tasks.as_ref(), act, room),
+        apply: cluster.act_on_tasks(cx, *by, *array, tasks.as_ref(), act),
+    }
+    OfHet { at, by, leader, act } {
+        time: Some(*at), since: OLDEST, data: cluster.hetjob_growth(*leader, act, room),
+        apply: cluster.act_on_het(cx, *by, *leader, act),
+    }
+
+    // Scheduling and timers.
+    Schedule { at, starts, reasons } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.schedule(cx, starts, &[], reasons)),
+    }
+    ScheduleSelected { at, starts, selected, reasons } {
+        time: Some(*at), since: SHAPES, data: None,
+        apply: Ok(cluster.schedule(cx, starts, selected, reasons)),
+    }
+    Preempt { at, job, attempt, partition, victims } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.preempt(cx, (*job, *attempt), partition, victims)),
+    }
+    TakeTurns { at, stop, go } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.rotate_time_slices(cx, stop, go)),
+    }
+    EvaluateDependencies { at } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.evaluate_deferred(cx)),
+    }
+    Warn { at, job, attempt } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.warn(cx, *job, *attempt)),
+    }
+    MarkPassed { at, job, attempt } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.mark_passed(cx.at, *job, *attempt)),
+    }
+    TimeLimitReached { at, job, attempt } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.time_limit_reached(cx, *job, *attempt)),
+    }
+    Quarantine { at, job, attempt } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.quarantine(cx, *job, *attempt)),
+    }
+    Purge { at } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.purge(cx)),
+    }
+
+    // Reports about jobs.
+    NodePrepared { at, job, attempt, node, errno } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.node_prepared(cx, *job, *attempt, node, *errno)),
+    }
+    LaunchConfirmed { at, job, attempt, node } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.launch_confirmed(cx, *job, *attempt, node)),
+    }
+    LaunchFailed { at, job, attempt, node, errno } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.launch_failed(cx, *job, *attempt, node, *errno)),
+    }
+    BatchComplete { at, end } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.batch_complete(cx, end)),
+    }
+    EpilogComplete { at, job, attempt, node, rc } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.epilog_complete(cx, *job, *attempt, node, *rc)),
+    }
+    SignalDelivered { job, attempt, sequence } {
+        time: None, since: OLDEST, data: None,
+        apply: Ok(cluster.signal_delivered(*job, *attempt, *sequence, cx.events)),
+    }
+    SuspensionTold { at, job, attempt, node, sequence } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.suspension_confirmed(cx, *job, *attempt, node, *sequence)),
+    }
+    MailSent { at, job, kind, written } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.mail_sent(cx, *job, *kind, *written)),
+    }
+    ProgramRan { at, job, attempt, program, failed } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.program_ran(cx, *job, *attempt, *program, *failed)),
+    }
+    OfBurst { at, job, act } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.act_on_burst(cx, *job, act),
+    }
+
+    // Allocations and steps.
+    Allocate { at, key, by, spec, client } {
+        time: Some(*at), since: OLDEST, data: cluster.submission_growth(*key, from_ref(spec), room),
+        apply: cluster.allocate(cx, *key, *by, spec, client),
+    }
+    AllocationOver { at, job, by, status } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.allocation_over(cx, *job, *by, *status),
+    }
+    ClientSilent { at, job, attempt } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.client_timed_out(cx, *job, *attempt)),
+    }
+    NewsTold { at, job, attempt, news } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.notice_delivered(cx.at, *job, *attempt, *news)),
+    }
+    CreateStep { at, job, key, spec } {
+        time: Some(*at), since: OLDEST, data: cluster.step_growth(*job, *key, spec),
+        apply: cluster.create_step(cx, *job, *key, spec, None),
+    }
+    PlaceStep { at, job, key, spec, options } {
+        time: Some(*at), since: SHAPES, data: cluster.step_growth(*job, *key, spec),
+        apply: {
+            cluster.require_version(SHAPES, "this step")?;
+            cluster.create_step(cx, *job, *key, spec, Some(options))
+        },
+    }
+    StepPartEnded { at, job, attempt, step, range, status } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: {
+            let part = (*step, range.0, range.1);
+            Ok(cluster.step_part_ended(cx, *job, *attempt, part, *status))
+        },
+    }
+    SignalStep { at, job, step, signal, flags } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.signal_step(cx, *job, *step, *signal, *flags),
+    }
+    StepSignalDelivered { job, attempt, step, sequence } {
+        time: None, since: OLDEST, data: None,
+        apply: Ok(cluster.step_signal_delivered(*job, *attempt, *step, *sequence)),
+    }
+    UpdateStep { at, job, step, time_limit } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.update_step(cx, *job, *step, *time_limit),
+    }
+    StepTimeLimitReached { at, job, attempt, step } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.step_limit_reached(cx, *job, *attempt, *step)),
+    }
+
+    // Nodes.
+    NodeRegistered { at, node, facts, running } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.node_registered(cx, node, facts, running),
+    }
+    NodeResponding { at, node, cpu_load, free_memory_mb } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.node_responding(cx, node, *cpu_load, *free_memory_mb),
+    }
+    NodeNotResponding { at, node } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.node_not_responding(cx, node),
+    }
+    NodeDown { at, node, cause } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.node_down(cx, node, *cause),
+    }
+    NodeLost { at, node } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.node_lost(cx, node)),
+    }
+    NodeFenced { at, node, since, fence } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.node_fenced(cx, node, *since, *fence)),
+    }
+    UpdateNode { at, node, by, changes } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.update_node(cx, node, *by, changes),
+    }
+    CreateNodes { at, nodes } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.create_nodes(cx, nodes),
+    }
+    DeleteNode { at, node } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.delete_node(cx, node),
+    }
+    Reboot { at, node, by, asap, next_state, reason } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: {
+            let request = (*asap, *next_state, reason.as_deref());
+            cluster.reboot(cx, node, *by, request)
+        },
+    }
+    Power { at, step, nodes } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.power(cx, *step, nodes)),
+    }
+    PowerTold { at, program, since, nodes } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.power_program_ran(cx, (*program, *since), nodes)),
+    }
+    EnergyUsed { at, readings } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.energy_used(cx, readings)),
+    }
+
+    // Partitions and reservations.
+    UpdatePartition { at, by: _, create, partition } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.update_partition(cx, *create, partition),
+    }
+    DeletePartition { at, by: _, partition } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.delete_partition(cx, partition),
+    }
+    PutReservation { at, by: _, create, reservation } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.put_reservation(cx, *create, reservation),
+    }
+    DeleteReservation { at, by: _, name } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.delete_reservation(cx, name),
+    }
+    JudgeReservation { at, name } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.evaluate_reservation(cx, name)),
+    }
+    ReservationOver { at, name } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.reservation_over(cx, name)),
+    }
+
+    // The cluster as a whole.
+    Configure { at, config } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.configure(cx, config),
+    }
+    Tune { at, tune } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.tune(cx.at, *tune),
+    }
+    UsersFound { at, uids } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: Ok(cluster.users_found(cx, uids)),
+    }
+    OfAssociations { at, act } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.act_on_associations(cx, act),
+    }
+    OfSiteFactor { at, act } {
+        time: Some(*at), since: POLICY, data: None,
+        apply: cluster.act_on_site_factor(cx, act),
+    }
+    OfTriggers { at, act } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.act_on_triggers(cx.at, act),
+    }
+    OfOutbox { at, act } {
+        time: Some(*at), since: OLDEST, data: None,
+        apply: cluster.act_on_outbox(cx.at, act),
+    }
+    OfFederation { at, act } {
+        time: Some(*at), since: FEDERATION, data: None,
+        apply: cluster.act_on_federation(cx, act),
+    }
+    OfCluster { at, act } {
+        time: Some(*at), since: act.version_needed(), data: None,
+        apply: cluster.act_on_cluster(cx, act),
+    }
+
+    // `apply` has removed these wrappers, unless they are nested.
+    WithUsage { report, .. } {
+        time: report.at(), since: OLDEST, data: None,
+        apply: Err(Errno::NotSupported.into()),
+    }
+    Once { at, command, .. } {
+        time: Some(*at), since: command.as_deref().map_or(0, Command::version_needed).max(FAULTS),
+        data: None,
+        apply: Err(Errno::NotSupported.into()),
     }
 }

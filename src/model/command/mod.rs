@@ -4,7 +4,6 @@
 
 pub(crate) mod changes;
 mod endings;
-mod header;
 mod parts;
 pub(crate) mod reply;
 pub(crate) mod stamp;

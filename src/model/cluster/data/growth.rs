@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use flurm_base::JobId;
+use flurm_base::{JobId, RequestKey};
 
 use super::{LIST_ITEM_BYTES, record_bytes, step_bytes};
 use crate::cluster::pool::Part;
 use crate::job::update::changed_spec;
-use crate::{Cluster, Command, Job, JobChanges, JobSpec, TaskAct, TaskSet};
+use crate::{Cluster, Command, Job, JobChanges, JobSpec, StepSpec, TaskAct, TaskSet};
 
 /// A step or a copy of stored data up to this size is not counted as growth, so that the jobs of a
 /// full cluster can still run and be managed. The limits on their number bound the sum.
@@ -47,59 +47,77 @@ impl Cluster {
     /// `room` gives the bytes that a user may add. It only saves work: an upper bound is returned
     /// if that fits, and counting stops once the room is exceeded.
     pub fn data_growth(&self, command: &Command, room: impl Fn(u32) -> u64) -> Option<DataGrowth> {
-        let (uid, bytes) = match command {
-            Command::Submit { key: Some(key), .. }
-            | Command::Allocate { key: Some(key), .. }
-            | Command::SubmitHet { key: Some(key), .. }
-                if self.submitted(key).is_some() =>
-            {
-                return None;
-            }
-            Command::Submit { spec, .. } | Command::Allocate { spec, .. } => {
-                (spec.uid, self.new_jobs_bytes(std::slice::from_ref(spec), room(spec.uid)))
-            }
-            Command::SubmitHet { specs, .. } => {
-                let uid = specs.first()?.uid;
-                (uid, self.new_jobs_bytes(specs, room(uid)))
-            }
-            Command::SetCrontab { uid, text, specs, .. } => {
-                let text = text.as_ref().map_or(0, |text| text.len() as u64);
-                let text = text.saturating_sub(self.crontab_bytes(*uid));
-                (*uid, text + self.new_jobs_bytes(specs, room(*uid).saturating_sub(text)))
-            }
-            Command::Update { job, changes, .. } => {
-                let job = self.job(*job)?;
-                (job.spec.uid, self.update_bytes(&[(job, 0)], changes, room(job.spec.uid)))
-            }
-            Command::OfHet { leader, act: TaskAct::Update(changes), .. } => {
-                let leader = self.job(*leader)?;
-                let members = leader.het.as_ref()?.members.iter();
-                let jobs: Vec<_> = members.filter_map(|id| Some((self.job(*id)?, 0))).collect();
-                (leader.spec.uid, self.update_bytes(&jobs, changes, room(leader.spec.uid)))
-            }
-            Command::OfTasks { array, tasks, act, .. } => {
-                self.tasks_bytes(*array, tasks.as_ref(), act, room)?
-            }
-            Command::Top { jobs, .. } => {
-                // Every pending job of the user may get its own nice value, and thus its own spec.
-                let uid = self.job(*jobs.first()?)?.spec.uid;
-                let own = self.pending().filter(|job| job.spec.uid == uid);
-                let usage = |job: &Job| self.jobs.pool().usage(uid, &Part::Spec(job.spec.clone()));
-                let shared = own.map(usage).filter(|(_, references)| *references > 1);
-                (uid, shared.map(|(bytes, _)| unless_small(bytes)).sum())
-            }
-            Command::CreateStep { job, key, spec, .. }
-            | Command::PlaceStep { job, key, spec, .. } => {
-                let mut running =
-                    self.steps.get(job).into_iter().flat_map(|it| it.running.values());
-                if key.is_some() && running.any(|step| step.key == *key) {
-                    return None;
-                }
-                (self.job(*job)?.spec.uid, unless_small(step_bytes(spec)))
-            }
-            _ => return None,
-        };
+        let (uid, bytes) = self.added_data(command, &room)?;
         (bytes > 0).then_some(DataGrowth { uid, bytes })
+    }
+
+    pub(crate) fn submission_growth(
+        &self,
+        key: Option<RequestKey>,
+        specs: &[JobSpec],
+        room: impl Fn(u32) -> u64,
+    ) -> Option<(u32, u64)> {
+        if key.is_some_and(|key| self.submitted(&key).is_some()) {
+            return None;
+        }
+        let uid = specs.first()?.uid;
+        Some((uid, self.new_jobs_bytes(specs, room(uid))))
+    }
+
+    pub(crate) fn crontab_growth(
+        &self,
+        uid: u32,
+        text: Option<&str>,
+        specs: &[JobSpec],
+        room: impl Fn(u32) -> u64,
+    ) -> (u32, u64) {
+        let text = text.map_or(0, |text| text.len() as u64).saturating_sub(self.crontab_bytes(uid));
+        (uid, text + self.new_jobs_bytes(specs, room(uid).saturating_sub(text)))
+    }
+
+    pub(crate) fn update_growth(
+        &self,
+        id: JobId,
+        changes: &JobChanges,
+        room: impl Fn(u32) -> u64,
+    ) -> Option<(u32, u64)> {
+        let job = self.job(id)?;
+        Some((job.spec.uid, self.update_bytes(&[(job, 0)], changes, room(job.spec.uid))))
+    }
+
+    pub(crate) fn hetjob_growth(
+        &self,
+        leader: JobId,
+        act: &TaskAct,
+        room: impl Fn(u32) -> u64,
+    ) -> Option<(u32, u64)> {
+        let TaskAct::Update(changes) = act else { return None };
+        let leader = self.job(leader)?;
+        let members = leader.het.as_ref()?.members.iter();
+        let jobs: Vec<_> = members.filter_map(|id| Some((self.job(*id)?, 0))).collect();
+        Some((leader.spec.uid, self.update_bytes(&jobs, changes, room(leader.spec.uid))))
+    }
+
+    /// Every pending job of the user may get its own nice value, and thus its own spec.
+    pub(crate) fn top_growth(&self, jobs: &[JobId]) -> Option<(u32, u64)> {
+        let uid = self.job(*jobs.first()?)?.spec.uid;
+        let own = self.pending().filter(|job| job.spec.uid == uid);
+        let usage = |job: &Job| self.jobs.pool().usage(uid, &Part::Spec(job.spec.clone()));
+        let shared = own.map(usage).filter(|(_, references)| *references > 1);
+        Some((uid, shared.map(|(bytes, _)| unless_small(bytes)).sum()))
+    }
+
+    pub(crate) fn step_growth(
+        &self,
+        job: JobId,
+        key: Option<RequestKey>,
+        spec: &StepSpec,
+    ) -> Option<(u32, u64)> {
+        let mut running = self.steps.get(&job).into_iter().flat_map(|it| it.running.values());
+        if key.is_some() && running.any(|step| step.key == key) {
+            return None;
+        }
+        Some((self.job(job)?.spec.uid, unless_small(step_bytes(spec))))
     }
 
     fn new_jobs_bytes(&self, specs: &[JobSpec], room: u64) -> u64 {
@@ -124,7 +142,7 @@ impl Cluster {
     }
 
     /// The owner of an array, and the growth from dividing and updating the selected tasks.
-    fn tasks_bytes(
+    pub(crate) fn tasks_growth(
         &self,
         array: JobId,
         tasks: Option<&TaskSet>,

@@ -2,11 +2,12 @@
 //! treat it as if its owner had submitted it there. The inverse of [`crate::job::submit`].
 
 use flurm_base::Time;
-use flurm_model::{AllocClient, Annotation, JobSpec, Limit, OpenMode, Requests, Sharing, Size};
+use flurm_model::{AllocClient, Annotation, JobSpec, Limit, OpenMode, Sharing, Size};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL16, NO_VAL64, Text, UnixTime};
 
 use crate::job::submit::NICE_OFFSET;
+use crate::options::stored;
 
 fn text(value: &Option<String>) -> Option<Text> {
     value.as_deref().map(Text::from)
@@ -39,7 +40,6 @@ pub fn submission(spec: &JobSpec, client: Option<&AllocClient>, origin: &str) ->
     desc.origin_cluster = Some(origin.into());
     desc.spank_job_env = spec.spank_variables().map(|entry| entry.as_str().into()).collect();
     desc.argv = spec.requests.annotation(Annotation::Command).map(Text::from).into_iter().collect();
-    desc.job_size_str = spec.requests.annotation(Annotation::NodeCounts).map(Text::from);
     if let Some(hosts) = spec.requests.annotation(Annotation::TaskHosts) {
         desc.req_nodes = Some(hosts.into());
     }
@@ -108,7 +108,8 @@ fn job(spec: &JobSpec) -> JobDesc {
         alloc_node: text(&spec.submit_host),
         submit_line: text(&spec.submit_line),
         alloc_sid: spec.alloc_sid,
-        ..with_size(&spec.size, requests(&spec.requests))
+        reservation: text(&spec.requests.reservation_text()),
+        ..with_size(&spec.size, stored::write(&spec.requests))
     }
 }
 
@@ -136,59 +137,6 @@ fn with_size(size: &Size, desc: JobDesc) -> JobDesc {
         overcommit: size.overcommit.into(),
         core_spec: count(size.core_spec),
         ..desc
-    }
-}
-
-fn requests(requests: &Requests) -> JobDesc {
-    let [cpu_freq_min, cpu_freq_max, cpu_freq_gov] =
-        requests.cpu_freq.map(|it| it.unwrap_or(NO_VAL));
-    let (mem_update_margin, mem_update_delay) = requests.mem_update.unwrap_or((0, 0));
-    let display = requests.display.as_ref();
-    JobDesc {
-        licenses: text(&requests.licenses),
-        reservation: text(&requests.reservation_text()),
-        wckey: text(&requests.wckey),
-        prefer: text(&requests.prefer),
-        mcs_label: text(&requests.mcs_label),
-        batch_features: text(&requests.batch_features),
-        req_switch: requests.switches.map_or(NO_VAL, |(count, _)| count),
-        wait4switch: requests.switches.and_then(|(_, wait)| wait).unwrap_or(NO_VAL),
-        cluster_features: text(&requests.cluster_features),
-        extra: text(&requests.extra),
-        container: text(&requests.container),
-        container_id: text(&requests.container_id),
-        container_type: text(&requests.container_type),
-        network: text(&requests.network),
-        segment_size: count(Some(requests.segment).filter(|size| *size > 0)),
-        oom_kill_step: flag(requests.oom_kill_step),
-        mem_update_margin,
-        mem_update_delay,
-        tres_bind: text(&requests.tres_bind),
-        tres_freq: text(&requests.tres_freq),
-        tres_per_job: text(&requests.tres_per_job),
-        tres_per_node: text(&requests.tres_per_node),
-        tres_per_socket: text(&requests.tres_per_socket),
-        tres_per_task: text(&requests.tres_per_task),
-        cpus_per_tres: text(&requests.cpus_per_tres),
-        mem_per_tres: text(&requests.mem_per_tres),
-        acctg_freq: text(&requests.acctg_freq),
-        cpu_bind: text(&requests.cpu_bind),
-        cpu_bind_type: count(requests.cpu_bind_type),
-        mem_bind: text(&requests.mem_bind),
-        mem_bind_type: count(requests.mem_bind_type),
-        cpu_freq_min,
-        cpu_freq_max,
-        cpu_freq_gov,
-        task_dist: requests.task_dist.unwrap_or(NO_VAL),
-        plane_size: count(requests.plane_size),
-        profile: requests.profile.unwrap_or(NO_VAL),
-        delay_boot: requests.delay_boot_s.unwrap_or(NO_VAL),
-        x11: requests.x11,
-        x11_magic_cookie: display.map(|it| it.cookie.as_str().into()),
-        x11_target: display.map(|it| it.target.as_str().into()),
-        x11_target_port: display.map_or(0, |it| it.port),
-        bitflags: requests.bitflags,
-        ..JobDesc::default()
     }
 }
 

@@ -11,19 +11,16 @@ use flurm_base::hostlist::Hostlist;
 pub(crate) use flurm_base::slurm::MEM_PER_CPU;
 pub(crate) use flurm_base::slurm::NICE_OFFSET;
 use flurm_model::shape::layout::Distribution;
-use flurm_model::shape::request::{self, flags::NTASKS_SET};
+use flurm_model::shape::request::{self};
 use flurm_model::{
-    Annotation, ArrayRequest, Batch, Display, Errno, JobSpec, Limit, Mail, Memory,
-    NODES_ARE_CANDIDATES, NodeName, OpenMode, PartitionName, Requests, Sharing, Size, Streams,
-    TaskSet, Warning,
+    Annotation, ArrayRequest, Batch, Errno, JobSpec, Limit, Mail, Memory, NODES_ARE_CANDIDATES,
+    NodeName, OpenMode, PartitionName, Requests, Sharing, Size, Streams, TaskSet, Warning,
 };
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno as WireErrno, INFINITE, NO_VAL, NO_VAL16, NO_VAL64, Text, UnixTime};
 
 use crate::access::identity::{Identity, Level};
-use crate::job::remote::REMOTE_CLIENT;
-use crate::options::refuse_unsupported;
-use crate::options::values::node_counts;
+use crate::options::{refuse_unsupported, stored};
 use crate::refused::Refused;
 use crate::view::context::clipped;
 
@@ -94,10 +91,10 @@ fn job(
 ) -> Result<JobSpec, Refused> {
     let (uid, gid) = owner(desc, submitter)?;
     let (nodes_required, nodes_excluded) = named_nodes(desc)?;
-    let mut requests = if batch.is_some() { requests(desc) } else { allocation_requests(desc) };
+    let mut requests = if batch.is_some() { stored::read(desc) } else { allocation_requests(desc) };
     requests.reserve(desc.reservation.as_deref());
     requests.annotate(Annotation::TaskHosts, task_hosts(desc, submitter, &nodes_required)?);
-    requests.annotate(Annotation::NodeCounts, node_counts(desc)?.as_deref());
+    stored::annotate(desc, &mut requests)?;
     super::tres_per_task::check(desc.tres_per_task.as_deref())?;
     super::tres_bind::check(desc.tres_bind.as_deref(), submitter.client_release)?;
     let mut size = size(desc, &nodes_required)?;
@@ -157,7 +154,7 @@ fn job(
 /// The requests of srun or salloc, which have no [`Batch`] for their command and SPANK variables.
 fn allocation_requests(desc: &JobDesc) -> Requests {
     let mut requests =
-        Requests { spank_environment: strings(&desc.spank_job_env), ..requests(desc) };
+        Requests { spank_environment: strings(&desc.spank_job_env), ..stored::read(desc) };
     requests.clear_annotations();
     requests.annotate(Annotation::Command, desc.argv.first().map(|it| clipped(it)).as_deref());
     requests
@@ -435,57 +432,6 @@ fn warning(desc: &JobDesc) -> Option<Warning> {
         before_s: desc.warn_time,
         flags: desc.warn_flags,
     })
-}
-
-fn requests(desc: &JobDesc) -> Requests {
-    Requests {
-        licenses: text(&desc.licenses),
-        wckey: text(&desc.wckey).map(|name| name.to_lowercase()),
-        prefer: text(&desc.prefer),
-        mcs_label: text(&desc.mcs_label),
-        batch_features: text(&desc.batch_features),
-        switches: number(desc.req_switch)
-            .filter(|count| *count > 0)
-            .map(|count| (count, number(desc.wait4switch))),
-        cluster_features: text(&desc.cluster_features),
-        dependency: text(&desc.dependency),
-        extra: text(&desc.extra),
-        container: text(&desc.container),
-        container_id: text(&desc.container_id),
-        container_type: text(&desc.container_type),
-        network: text(&desc.network),
-        segment: count(desc.segment_size).unwrap_or(0),
-        oom_kill_step: flag(desc.oom_kill_step),
-        mem_update: (desc.mem_update_delay != 0)
-            .then_some((desc.mem_update_margin, desc.mem_update_delay)),
-        tres_bind: text(&desc.tres_bind),
-        tres_freq: text(&desc.tres_freq),
-        tres_per_job: text(&desc.tres_per_job),
-        tres_per_node: text(&desc.tres_per_node),
-        tres_per_socket: text(&desc.tres_per_socket),
-        tres_per_task: text(&desc.tres_per_task),
-        cpus_per_tres: text(&desc.cpus_per_tres),
-        mem_per_tres: text(&desc.mem_per_tres),
-        acctg_freq: text(&desc.acctg_freq),
-        cpu_bind: text(&desc.cpu_bind),
-        cpu_bind_type: count(desc.cpu_bind_type),
-        mem_bind: text(&desc.mem_bind),
-        mem_bind_type: count(desc.mem_bind_type),
-        cpu_freq: [desc.cpu_freq_min, desc.cpu_freq_max, desc.cpu_freq_gov].map(number),
-        task_dist: number(desc.task_dist),
-        plane_size: count(desc.plane_size),
-        profile: number(desc.profile),
-        delay_boot_s: number(desc.delay_boot),
-        x11: desc.x11,
-        bitflags: (desc.bitflags | number(desc.num_tasks).map_or(0, |_| NTASKS_SET))
-            & !(flurm_model::QOS_GRANTED | NODES_ARE_CANDIDATES | REMOTE_CLIENT),
-        display: (desc.x11 != 0).then(|| Display {
-            cookie: text(&desc.x11_magic_cookie).unwrap_or_default(),
-            target: text(&desc.x11_target).unwrap_or_default(),
-            port: desc.x11_target_port,
-        }),
-        ..Requests::default()
-    }
 }
 
 /// Copies strings, so that they do not keep the message buffer alive.

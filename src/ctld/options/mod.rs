@@ -3,6 +3,8 @@
 //! The table drives the refusal of unsupported options and generates `docs/reference/options.md`.
 //! Tests check that it covers every client option and every field of a submission.
 
+mod declare;
+pub(crate) mod stored;
 pub(crate) mod table;
 #[cfg(test)]
 mod tests;

@@ -2,12 +2,13 @@
 
 use flurm_base::Span;
 use flurm_base::panics::{Place, fault_point};
-use flurm_model::{Annotation, Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason, Requests};
+use flurm_model::{Annotation, Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason};
 use flurm_wire::records::JobInfo;
-use flurm_wire::{NO_VAL16, Release, StepId, Text, UnixTime};
+use flurm_wire::{Release, StepId, Text, UnixTime};
 
 use crate::job::submit::NICE_OFFSET;
-use crate::view::context::{SHOWN_BYTES_MAX, ViewContext, clipped, given, limit, seconds, unix};
+use crate::options::stored;
+use crate::view::context::{SHOWN_BYTES_MAX, ViewContext, clipped, limit, seconds, unix};
 use crate::view::estimates::Expected;
 
 /// Slurm shows an unlimited job's end one year after its start.
@@ -30,50 +31,8 @@ pub(crate) enum Stability {
     Volatile,
 }
 
-pub(super) fn shown(text: &str) -> Text {
+pub(crate) fn shown(text: &str) -> Text {
     Text::from(&*clipped(text))
-}
-
-/// Fills in the options that are shown verbatim.
-fn asked(requests: &Requests) -> JobInfo {
-    let text = |value: &Option<String>| value.as_deref().map(shown);
-    JobInfo {
-        cpus_per_tres: text(&requests.cpus_per_tres),
-        mem_per_tres: text(&requests.mem_per_tres),
-        tres_per_job: text(&requests.tres_per_job),
-        tres_per_node: text(&requests.tres_per_node),
-        tres_per_socket: text(&requests.tres_per_socket),
-        tres_per_task: text(&requests.tres_per_task),
-        burst_buffer: text(&requests.burst_buffer),
-        extra: text(&requests.extra),
-        container: text(&requests.container),
-        container_again: text(&requests.container),
-        container_id: text(&requests.container_id),
-        container_type: text(&requests.container_type),
-        network: text(&requests.network),
-        segment_size: requests.segment,
-        oom_kill_step: requests.oom_kill_step.map_or(NO_VAL16, u16::from),
-        mem_update_margin: requests.mem_update.map_or(0, |(margin, _)| margin),
-        mem_update_delay: requests.mem_update.map_or(0, |(_, delay)| delay),
-        prefer: text(&requests.prefer),
-        selinux_context: text(&requests.selinux_context),
-        cluster_features: text(&requests.cluster_features),
-        profile: requests.profile.unwrap_or(0),
-        batch_features: text(&requests.batch_features),
-        mcs_label: text(&requests.mcs_label),
-        tres_bind: text(&requests.tres_bind),
-        tres_freq: text(&requests.tres_freq),
-        wckey: text(&requests.wckey),
-        bitflags: requests.bitflags
-            & !(flurm_model::QOS_GRANTED
-                | flurm_model::NODES_ARE_CANDIDATES
-                | crate::job::remote::REMOTE_CLIENT),
-        cpu_freq_min: given(requests.cpu_freq[0]),
-        cpu_freq_max: given(requests.cpu_freq[1]),
-        cpu_freq_gov: given(requests.cpu_freq[2]),
-        delay_boot: requests.delay_boot_s.unwrap_or(0),
-        ..JobInfo::default()
-    }
 }
 
 impl ViewContext<'_> {
@@ -190,7 +149,7 @@ impl ViewContext<'_> {
             dependency: job.depends.as_ref().map(|depends| depends.to_string()).map(Text::from),
             burst_buffer_state: crate::plugins::burst_buffer::shown(job).map(Text::from),
             reboot: spec.reboot.into(),
-            ..asked(requests)
+            ..stored::list(requests)
         }
     }
 

@@ -1,0 +1,57 @@
+//! The macro that turns each column of the table of [stored options](super::stored) into a function.
+
+macro_rules! stored_options {
+    (
+        |$desc:ident, $value:ident|
+        listed_text: $($listed:ident)*;
+        unlisted_text: $($unlisted:ident)*;
+        $($field:ident {
+            read: $read:expr,
+            write: { $($to_desc:ident: $written:expr),* $(,)? },
+            list: { $($to_info:ident: $shown:expr),* $(,)? } $(,)?
+        })*
+        $([$kind:path] {
+            read: $read_text:expr,
+            write: { $($text_to_desc:ident: $written_text:expr),* $(,)? },
+            list: { $($text_to_info:ident: $shown_text:expr),* $(,)? } $(,)?
+        })*
+    ) => {
+        /// The options of a submission that have a field.
+        pub(crate) fn read($desc: &JobDesc) -> Requests {
+            Requests {
+                $($listed: text(&$desc.$listed),)*
+                $($unlisted: text(&$desc.$unlisted),)*
+                $($field: $read,)*
+            }
+        }
+
+        /// Adds the options of a submission that are annotations.
+        pub(crate) fn annotate($desc: &JobDesc, requests: &mut Requests) -> Result<(), Refused> {
+            $(requests.annotate($kind, $read_text.as_deref());)*
+            Ok(())
+        }
+
+        /// The inverse of [`read`] and [`annotate`].
+        pub(crate) fn write(requests: &Requests) -> JobDesc {
+            JobDesc {
+                $($listed: requests.$listed.as_deref().map(Text::from),)*
+                $($unlisted: requests.$unlisted.as_deref().map(Text::from),)*
+                $($($to_desc: { let $value = &requests.$field; $written },)*)*
+                $($($text_to_desc: { let $value = requests.annotation($kind); $written_text },)*)*
+                ..JobDesc::default()
+            }
+        }
+
+        /// The part of a job's listing that depends on its options alone.
+        pub(crate) fn list(requests: &Requests) -> JobInfo {
+            JobInfo {
+                $($listed: requests.$listed.as_deref().map(shown),)*
+                $($($to_info: { let $value = &requests.$field; $shown },)*)*
+                $($($text_to_info: { let $value = requests.annotation($kind); $shown_text },)*)*
+                ..JobInfo::default()
+            }
+        }
+    };
+}
+
+pub(super) use stored_options;

@@ -509,7 +509,8 @@ impl Drop for Cluster {
 pub fn binary(name: &str) -> PathBuf {
     let dir = std::env::var_os("FLURM_BIN_DIR")
         .map_or_else(|| client::repository().join("target/release"), PathBuf::from);
-    dir.join(name)
+    // Daemons start in their cluster's directory.
+    std::path::absolute(dir.join(name)).expect("the working directory exists")
 }
 
 /// A path for a cluster's directory that no other test uses.

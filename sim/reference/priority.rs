@@ -68,7 +68,7 @@ impl Model<'_> {
         let age_max = site.options.number("PriorityMaxAge").unwrap_or(7 * 24 * 60) * MINUTE;
         // A pending job counts with its request until a scheduler has tried to place it.
         let [requested, placed] =
-            [request.asked_of(&site.nodes[0]), request.allocated_on(&site.nodes[0])]
+            [request.needed_on(&site.nodes[0]), request.allocated_on(&site.nodes[0])]
                 .map(|each| each.map(|amount| amount * request.nodes as u64));
         let size = |cpus: u64| {
             let all_cpus = site.nodes.iter().map(|node| node.size[0]).sum();

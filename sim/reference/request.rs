@@ -223,7 +223,7 @@ impl Request {
     }
 
     /// The requested TRES per node.
-    pub(crate) fn asked_of(&self, node: &Node) -> Amount {
+    pub(crate) fn needed_on(&self, node: &Node) -> Amount {
         self.amount(node, self.cpus_per_node, self.gpus_per_node)
     }
 

@@ -122,7 +122,7 @@ fn an_unknown_setting_limits_the_coverage() {
 }
 
 #[test]
-fn the_model_uses_none_of_the_logic_that_it_judges() {
+fn the_model_is_independent_of_the_product() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
     let parts = ["reference", "site", "oracle/decisions", "workload/services/catalog/model.rs"];
     let mut paths = Vec::from(parts.map(|part| root.join(part)));

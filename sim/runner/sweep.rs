@@ -483,10 +483,10 @@ fn print_sweep(path: &Path, args: &Args, tally: &Tally) {
 /// no scenario lists as `rarely_reached`.
 fn marks_of(path: &Path, scenarios: &[(PathBuf, Scenario)]) -> Result<Vec<String>, String> {
     let known = marks::KNOWN.iter().map(|mark| (*mark).to_owned());
-    let is_seldom = |mark: &String| scenarios.iter().any(|(_, it)| it.expect.seldom.contains(mark));
+    let is_rare = |mark: &String| scenarios.iter().any(|(_, it)| it.expect.seldom.contains(mark));
     match path.to_str() {
         Some("all") => Ok(known.collect()),
-        Some("common") => Ok(known.filter(|mark| !is_seldom(mark)).collect()),
+        Some("common") => Ok(known.filter(|mark| !is_rare(mark)).collect()),
         _ => lines_of(path),
     }
 }

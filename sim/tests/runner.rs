@@ -109,7 +109,7 @@ fn unreached_mark_is_reported() {
 }
 
 #[test]
-fn common_marks_leave_out_the_seldom_ones() {
+fn common_marks_exclude_rarely_reached_ones() {
     let (seldom, other) = ("a damaged log was noticed", "a change of controllers was refused");
     let text = format!("{SHORT}\nrarely_reached = [{seldom:?}]\n");
     let scenario = TestDir::new("common").file("short.toml", &text);

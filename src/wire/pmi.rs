@@ -285,7 +285,7 @@ impl Reply {
 mod tests {
     use super::*;
 
-    fn said(bytes: &[u8]) -> Result<Vec<Said>, PmiError> {
+    fn parse_all(bytes: &[u8]) -> Result<Vec<Said>, PmiError> {
         let mut inbox = Inbox::default();
         let mut all = Vec::new();
         // One byte at a time: a request may come in any pieces.
@@ -299,10 +299,11 @@ mod tests {
     }
 
     fn requests(bytes: &[u8]) -> Vec<Request> {
-        let requests = said(bytes).unwrap().into_iter().filter_map(|said| match said {
-            Said::Request(request) => Some(request),
-            Said::Opening(_) => None,
-        });
+        let requests =
+            parse_all(bytes).unwrap().into_iter().filter_map(|parse_all| match parse_all {
+                Said::Request(request) => Some(request),
+                Said::Opening(_) => None,
+            });
         requests.collect()
     }
 
@@ -345,7 +346,7 @@ mod tests {
             b"cmd=init pmi_version=2 pmi_subversion=0\n5     cmd=a",
             b"cmd=init pmi_version=2 pmi_subversion=0\n12    cmd=a;k=\0\0\0;",
         ] {
-            assert!(said(wrong).is_err(), "{}", String::from_utf8_lossy(wrong));
+            assert!(parse_all(wrong).is_err(), "{}", String::from_utf8_lossy(wrong));
         }
         let mut inbox = Inbox::default();
         inbox.add(&vec![b'a'; REQUEST_BYTES_MAX + 7]);

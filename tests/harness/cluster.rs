@@ -74,7 +74,7 @@ impl Cluster {
 
     /// Like [`Cluster::start`], but first lets `prepare` add files to the cluster's directory.
     pub fn prepared(shape: &ClusterSpec, prepare: impl FnOnce(&Path)) -> Self {
-        let cluster = Self::lay_out(shape, &temporary_folder());
+        let cluster = Self::lay_out(shape, &temporary_dir());
         prepare(&cluster.folder);
         cluster.start_all();
         cluster.wait_idle();
@@ -514,7 +514,7 @@ pub fn binary(name: &str) -> PathBuf {
 }
 
 /// A path for a cluster's directory that no other test uses.
-pub(crate) fn temporary_folder() -> PathBuf {
+pub(crate) fn temporary_dir() -> PathBuf {
     static NUMBER: AtomicU32 = AtomicU32::new(0);
     let number = NUMBER.fetch_add(1, Ordering::Relaxed);
     std::env::temp_dir().join(format!("flurm-{}-{number:04}", std::process::id()))

@@ -188,8 +188,8 @@ pub fn slurm_conf(shape: &ClusterSpec, dir: &Path, controller_port: u16, node_po
     let own: Vec<&str> = shape.lines.iter().map(|line| key(line)).collect();
     let mut lines = default_lines(shape, dir, controller_port);
     lines.retain(|line| !own.contains(&key(line)));
-    let folder_name = dir.display().to_string();
-    lines.extend(shape.lines.iter().map(|line| line.replace("FOLDER", &folder_name)));
+    let dir_name = dir.display().to_string();
+    lines.extend(shape.lines.iter().map(|line| line.replace("FOLDER", &dir_name)));
     lines.push(format!(
         "NodeName={} NodeHostname={} NodeAddr=127.0.0.1 Port={} CPUs={} RealMemory={}{}",
         range("n", first_node(shape.lines.iter().map(String::as_str)), shape.nodes),

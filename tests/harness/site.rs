@@ -35,7 +35,7 @@ impl Site {
 
     /// Like [`Site::start`], but first lets `prepare` add files to each cluster's directory.
     pub fn prepared(shapes: &[ClusterSpec], prepare: impl Fn(&Path)) -> Self {
-        let site = Self::lay_out(shapes, &cluster::temporary_folder());
+        let site = Self::lay_out(shapes, &cluster::temporary_dir());
         site.clusters.iter().for_each(|cluster| prepare(&cluster.folder));
         site.start_all();
         site

@@ -49,11 +49,12 @@ fn has_cause(
     request: &Request,
 ) -> Result<(), String> {
     let (now, after) = (change.commit.at, change.after);
-    let was_asked = |action: Action<'_>| {
+    let was_requested = |action: Action<'_>| {
         let mut open = model.actions_on(change.job, before).filter(|it| it.action == action);
         open.any(|it| (it.exchange.sent..=it.exchange.answered()).contains(&now))
     };
-    let was_requeued = [false, true].into_iter().any(|holds| was_asked(Action::Requeue { holds }));
+    let was_requeued =
+        [false, true].into_iter().any(|holds| was_requested(Action::Requeue { holds }));
     let is_victim = before.grace_end.is_some()
         || matches!(&change.commit.kind, CommitKind::Preemption { victims, .. } if victims.contains(&change.job));
     let node_failed = || before.nodes().into_iter().any(|node| model.may_have_failed(node, now));
@@ -67,15 +68,15 @@ fn has_cause(
     }
     if after.is_held != before.is_held && !after.is_finished() {
         let action = if after.is_held { Action::Hold } else { Action::Release };
-        let is_caused = was_asked(action) || was_requeued || is_reserved || node_failed();
+        let is_caused = was_requested(action) || was_requeued || is_reserved || node_failed();
         ensure!(is_caused, "nobody has asked for {action:?}");
     }
     let is_caused = match (before.base(), after.base()) {
         (from, to) if from == to => true,
         (PENDING, RUNNING) => true,
-        (_, SUSPENDED) => was_asked(Action::Suspend) || is_gang,
-        (SUSPENDED, RUNNING) => was_asked(Action::Resume) || is_gang,
-        (_, CANCELLED) if was_asked(Action::Cancel) => true,
+        (_, SUSPENDED) => was_requested(Action::Suspend) || is_gang,
+        (SUSPENDED, RUNNING) => was_requested(Action::Resume) || is_gang,
+        (_, CANCELLED) if was_requested(Action::Cancel) => true,
         (PENDING, CANCELLED) => {
             let next = model.moment(now);
             let is_unmet = |task| model.dependencies_met(before, request, task, next) != Truth::Yes;

@@ -67,12 +67,12 @@ mod tests {
         JobProcess { devices: Some(devices.to_owned()), ..on(node, job, "a") }
     }
 
-    fn asked(job: u32, value: u64) -> Effect {
+    fn device_request(job: u32, value: u64) -> Effect {
         Effect::Observed { who: format!("k{job}"), what: DEVICES.to_owned(), value }
     }
 
     fn two() -> HistoryBuilder {
-        let history = HistoryBuilder::new().then(asked(7, 2)).then(asked(8, 1));
+        let history = HistoryBuilder::new().then(device_request(7, 2)).then(device_request(8, 1));
         history.starts(&with(7, 1, "0,1"))
     }
 

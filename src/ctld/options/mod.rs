@@ -38,7 +38,7 @@ pub(crate) struct Unsupported {
     /// The error that Slurm returns when the feature is not configured, if it has one.
     pub(crate) errno: Errno,
     /// Returns whether a submission uses the option.
-    pub(crate) asked: fn(&JobDesc) -> bool,
+    pub(crate) is_used: fn(&JobDesc) -> bool,
     /// Example arguments that work with all client releases; empty if there are none.
     #[cfg_attr(not(test), expect(dead_code, reason = "read by the documentation generator"))]
     pub(crate) example: &'static str,
@@ -66,7 +66,7 @@ pub(crate) struct Row {
 pub(crate) fn refuse_unsupported(desc: &JobDesc) -> Result<(), Refused> {
     for row in crate::options::table::ROWS {
         let Effect::Refused(rule) = row.effect else { continue };
-        if (rule.asked)(desc) {
+        if (rule.is_used)(desc) {
             let text = format!("--{}: not supported by this controller", row.names.join(", --"));
             return Err(Refused::because(rule.errno.0, text));
         }

@@ -6,10 +6,10 @@ use crate::options::{Effect, Row, Unsupported, is_nonzero, is_set};
 
 /// Refused with one of Slurm's errors.
 macro_rules! refused {
-    ($errno:ident, $desc:ident: $asked:expr, $example:literal) => {
+    ($errno:ident, $desc:ident: $is_used:expr, $example:literal) => {
         Effect::Refused(Unsupported {
             errno: Errno::$errno,
-            asked: |$desc| $asked,
+            is_used: |$desc| $is_used,
             example: $example,
         })
     };

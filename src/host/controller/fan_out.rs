@@ -65,14 +65,14 @@ mod tests {
     #[tokio::test]
     async fn hung_requests_do_not_hold_up_later_ones() {
         const HUNG: usize = 4;
-        let bells: Arc<Vec<Notify>> = Arc::new((0..HUNG).map(|_| Notify::default()).collect());
+        let notifiers: Arc<Vec<Notify>> = Arc::new((0..HUNG).map(|_| Notify::default()).collect());
         // The first requests fill the window twice and end only after the last one has run.
         let request = |at: usize| {
-            let bells = bells.clone();
+            let notifiers = notifiers.clone();
             async move {
-                match bells.get(at) {
+                match notifiers.get(at) {
                     Some(wake) => wake.notified().await,
-                    None => bells.iter().for_each(Notify::notify),
+                    None => notifiers.iter().for_each(Notify::notify),
                 }
                 at
             }

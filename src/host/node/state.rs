@@ -131,7 +131,7 @@ struct Inner<E: Env> {
     ledger: Mutex<Ledger>,
     /// Held while the ledger is written, so that an older state never follows a newer one.
     saving: SaveLock<E>,
-    saves_asked: AtomicU64,
+    saves_requested: AtomicU64,
     /// Number of configuration reloads.
     edition: AtomicU64,
     registrar: Registrar,
@@ -282,7 +282,7 @@ impl<E: Env> NodeDaemon<E> {
                 boot,
                 ledger: Mutex::new(ledger),
                 saving: AsyncMutex::new(Saved { upto: 0, bytes: None, slots }),
-                saves_asked: AtomicU64::new(0),
+                saves_requested: AtomicU64::new(0),
                 edition: AtomicU64::new(0),
                 registrar: Registrar::default(),
                 bell: options.bell,
@@ -588,12 +588,12 @@ impl<E: Env> NodeDaemon<E> {
     /// Persists the current ledger or a later state. Concurrent callers share one write, and an
     /// unchanged ledger is not written.
     pub(crate) async fn save_ledger(&self) -> Result<(), NodeError> {
-        let own = self.inner.saves_asked.fetch_add(1, Ordering::Relaxed) + 1;
+        let own = self.inner.saves_requested.fetch_add(1, Ordering::Relaxed) + 1;
         let mut saved = self.inner.saving.lock().await;
         if saved.upto >= own {
             return Ok(());
         }
-        let requested = self.inner.saves_asked.load(Ordering::Relaxed);
+        let requested = self.inner.saves_requested.load(Ordering::Relaxed);
         let bytes = self.ledger().encode();
         if saved.bytes.take().is_none_or(|durable| durable != bytes) {
             let begun = self.env().clock().monotonic();

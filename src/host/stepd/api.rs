@@ -393,9 +393,9 @@ impl<E: Env> Session<E> {
         let name = self.text().await?;
         let Some(user) = self.api.user().await else { return self.put(&[0]).await };
         let mut groups = user.groups;
-        let is_asked = |group: &(String, u32)| group.1 == gid || group.0 == name;
+        let is_requested = |group: &(String, u32)| group.1 == gid || group.0 == name;
         if !matches!(mode, getpw_mode::ALWAYS | getpw_mode::PROCESSES) {
-            groups.retain(is_asked);
+            groups.retain(is_requested);
         }
         if groups.is_empty() || !self.may_see(mode, true).await {
             return self.put(&[0]).await;

@@ -347,9 +347,9 @@ impl Cluster {
         let holds = is_current && origin.holder == Some(peer);
         match stage {
             Stage::Requested | Stage::Granted(_) if is_current => {
-                let is_asked = origin.viable & !origin.declined & member_bit(peer) != 0;
+                let is_requested = origin.viable & !origin.declined & member_bit(peer) != 0;
                 let regrants = planted::is("model_grants_a_job_twice") && is_pending;
-                if is_asked && (origin.is_offered || regrants) {
+                if is_requested && (origin.is_offered || regrants) {
                     flurm_base::sometimes!("a job was granted to a sibling");
                     (origin.holder, origin.is_offered) = (Some(peer), false);
                 }

@@ -247,8 +247,8 @@ impl Cluster {
     /// Whether the nodes have the features that the job asks for, or would prefer.
     fn check_features(&self, job: &Job, start: &Start) -> Result<(), StartRefusal> {
         let requested = [&job.spec.features, &job.spec.requests.prefer];
-        let asked = job.spec.features.is_some();
-        if !asked || planted::is("model_ignores_constraints") {
+        let has_constraint = job.spec.features.is_some();
+        if !has_constraint || planted::is("model_ignores_constraints") {
             return Ok(());
         }
         let nodes = start.placements.iter().map(|part| self.nodes[&part.node].features_active());

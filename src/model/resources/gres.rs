@@ -489,9 +489,10 @@ fn by_tasks(requested: &mut Vec<GresRequest>, size: &Size) -> Result<(), GresFau
     let Some(each) = size.tasks_per_tres.filter(|each| *each > 0).map(u32::from) else {
         return Ok(());
     };
-    let mut asked = requested.iter_mut().filter(|request| request.name == SHARING).peekable();
-    if asked.peek().is_some() {
-        asked.for_each(|request| request.tasks_each = each);
+    let mut shared_requests =
+        requested.iter_mut().filter(|request| request.name == SHARING).peekable();
+    if shared_requests.peek().is_some() {
+        shared_requests.for_each(|request| request.tasks_each = each);
         return Ok(());
     }
     let fixed = size.nodes_max == Some(size.nodes_min);

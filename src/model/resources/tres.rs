@@ -35,7 +35,7 @@ impl Amounts {
     /// The minimum TRES that a job requests, by the rules before cluster version 20. See
     /// [`Cluster::minimum_tres`].
     pub fn asked(spec: &JobSpec) -> Self {
-        let mut all = Self::asked_without_gres(spec);
+        let mut all = Self::requested_without_gres(spec);
         let tasks = u64::from(spec.size.tasks.unwrap_or(1));
         for request in GresRequest::of(&spec.requests, &spec.size).unwrap_or_default() {
             let on_nodes = request.per_node.max(request.per_socket).saturating_mul(all.nodes);
@@ -45,7 +45,7 @@ impl Amounts {
         all
     }
 
-    pub(crate) fn asked_without_gres(spec: &JobSpec) -> Self {
+    pub(crate) fn requested_without_gres(spec: &JobSpec) -> Self {
         let cpus = u64::from(spec.size.cpus_min);
         let nodes = u64::from(spec.size.nodes_min.max(1));
         let memory_mb = match spec.size.memory {

@@ -100,9 +100,9 @@ pub(super) fn of_step(
     tasks: usize,
 ) -> Result<(Binding, Vec<BitSet>), BindError> {
     let param = local.conf.number("TaskPluginParam").unwrap_or(0);
-    let asked = requested(launch, param);
+    let requested_binding = requested(launch, param);
     if !binds(local.conf) || launch.step_id.step_id == INTERACTIVE_STEP {
-        return Ok((asked, Vec::new()));
+        return Ok((requested_binding, Vec::new()));
     }
     let (cores, cores_said) = granted(body, in_job, true);
     let auto = AUTO.iter().find(|(bit, _)| param & bit != 0).map_or(0, |(_, to)| *to);
@@ -112,8 +112,8 @@ pub(super) fn of_step(
         Runs { values: launch.cpt_compact_array.clone(), repeats: launch.cpt_compact_reps.clone() };
     let decided = of_nodes.at(in_step).or_else(|| task_cpus_of(body).at(in_step));
     let request = BindRequest {
-        kind: asked.kind,
-        list: asked.list,
+        kind: requested_binding.kind,
+        list: requested_binding.list,
         tasks: u32::try_from(tasks).unwrap_or(u32::MAX),
         cpus_per_task: decided.unwrap_or(launch.cpus_per_task).max(1).into(),
         tasks_per_core: given(launch.ntasks_per_core),

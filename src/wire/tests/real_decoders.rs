@@ -127,8 +127,8 @@ fn verdicts(
         if field.is_empty() {
             continue;
         }
-        let is_asked = every || (nth + release as u64 / 2).is_multiple_of(ONE_IN);
-        let printed = is_asked.then(|| match ask(server, clients, case, message) {
+        let is_requested = every || (nth + release as u64 / 2).is_multiple_of(ONE_IN);
+        let printed = is_requested.then(|| match ask(server, clients, case, message) {
             Ok(new) => {
                 let changes = output::changes(&shown, &new, case.volatile);
                 let lines: Vec<_> = changes.iter().map(|one| format!("    {one}\n")).collect();

@@ -14,9 +14,9 @@ use crate::{UNTIL_FINISHED, alice, ended, finish, first_text};
 fn contained(nodes: u16, text: &str) -> Cluster {
     let shape = ClusterSpec::small().nodes(nodes).line("PrologFlags=Contain");
     Cluster::prepared(&shape.line("JobContainerType=job_container/tmpfs"), |dir| {
-        let folder = dir.display().to_string();
+        let dir_name = dir.display().to_string();
         let scratch = dir.join("work").join("scratch").display().to_string();
-        let text = text.replace("FOLDER", &folder).replace("SCRATCH", &scratch);
+        let text = text.replace("FOLDER", &dir_name).replace("SCRATCH", &scratch);
         fs::write(dir.join("job_container.conf"), text).unwrap();
         fs::create_dir(&scratch).unwrap();
         let seed = format!(r#"nsenter --mount="$SLURM_NS" touch {scratch}/seed"#);

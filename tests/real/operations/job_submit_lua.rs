@@ -19,7 +19,7 @@ fn on_submit(body: &str) -> String {
 }
 
 /// Returns the script's messages for a submission.
-fn told(cluster: &Cluster, options: &[&str]) -> String {
+fn user_message(cluster: &Cluster, options: &[&str]) -> String {
     alice(cluster).try_sbatch(&[&["-H"], options].concat(), "true").err.replace("sbatch: ", "")
 }
 
@@ -31,7 +31,7 @@ fn a_lua_51_script_loads_c_modules_after_a_shebang() {
     let body = r#"slurm.log_user("%s %d %s", _VERSION, job.time_limit / 60, lfs.attributes("/").mode)
         slurm.log_user("%s %s", debug.getinfo(1).what, setfenv ~= nil and slurm.time_str2mins("UNLIMITED"))"#;
     let script = format!("#!/usr/bin/lua\nlocal lfs = require 'lfs'\n{}", on_submit(body));
-    assert_eq!(told(&cluster("lua", &script), &["-t90"]), "Lua 5.1 1 directory\nLua -1\n");
+    assert_eq!(user_message(&cluster("lua", &script), &["-t90"]), "Lua 5.1 1 directory\nLua -1\n");
 }
 
 #[test]
@@ -44,9 +44,9 @@ fn the_script_decides_the_lua_version_at_each_reload() {
     let cluster = cluster("lua", &on_submit(either));
     let becomes = |script: &str, expected: &str| {
         fs::write(cluster.folder.join("job_submit.lua"), script).unwrap();
-        assert_eq!(told(&cluster, &[]), expected);
+        assert_eq!(user_message(&cluster, &[]), expected);
     };
-    assert_eq!(told(&cluster, &[]), "Lua 5.1 1 nil 7\n");
+    assert_eq!(user_message(&cluster, &[]), "Lua 5.1 1 nil 7\n");
     becomes(&format!("#!/usr/bin/env lua5.4\n{}", on_submit(either)), "Lua 5.4 1 nil 7\n");
     becomes(&on_submit("slurm.log_user('%s', 7 // 2 | slurm.SPREAD_JOB)"), "259\n");
     becomes("error('unfinished edit')", "259\n");
@@ -65,7 +65,7 @@ fn reconfiguration_reloads_required_files() {
     for word in ["first", "second"] {
         fs::write(&module, format!("return '{word}'")).unwrap();
         cluster.client().run("scontrol", &["reconfigure"]).ok();
-        assert_eq!(told(&cluster, &[]), format!("{word}\n"));
+        assert_eq!(user_message(&cluster, &[]), format!("{word}\n"));
     }
 }
 
@@ -157,8 +157,12 @@ fn a_script_reads_job_records_and_keeps_bytes() {
     let id = client.sbatch(&["-o", "out-%j", "--mem=10"], "echo $SEEN");
     ended(&client, id);
     assert!(fs::read(cluster.work().join("out-1")).unwrap().starts_with(b"true\n"));
-    let told = told(&cluster, &[]);
-    assert!(told.starts_with("1 /") && told.ends_with("/out-%j - 10 1=1,2=10,4=1,5=1\n"), "{told}");
+    let user_message = user_message(&cluster, &[]);
+    assert!(
+        user_message.starts_with("1 /")
+            && user_message.ends_with("/out-%j - 10 1=1,2=10,4=1,5=1\n"),
+        "{user_message}"
+    );
 }
 
 #[test]
@@ -178,7 +182,7 @@ fn association_fields_follow_the_account_that_the_script_sets() {
         fs::write(dir.join("job_submit.lua"), on_submit(body)).unwrap();
         fs::write(dir.join("associations.conf"), &accounts).unwrap();
     });
-    assert_eq!(told(&cluster, &[]), "poor low\nhigh high,low 9\n");
+    assert_eq!(user_message(&cluster, &[]), "poor low\nhigh high,low 9\n");
 }
 
 /// Runs `flurmlua` with the path of a file that holds `script` in place of `FILE`.

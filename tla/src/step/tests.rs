@@ -104,9 +104,9 @@ impl Followed {
 
     fn check(&mut self, command: &Command, spec: &StepSpec) -> Result<usize, String> {
         let steps = self.steps.after(command, &self.cluster, ScanScope::Touched);
-        let mut judge = spec.judge().unwrap();
+        let mut checker = spec.judge().unwrap();
         for (_, step) in &steps {
-            judge.judge(step)?;
+            checker.judge(step)?;
         }
         Ok(steps.len())
     }
@@ -161,7 +161,7 @@ fn a_step_that_no_command_allows_is_refused_with_the_conjunct() {
 #[test]
 fn every_refusal_names_an_action() {
     let spec = StepSpec::read().unwrap();
-    let mut judge = spec.judge().unwrap();
+    let mut checker = spec.judge().unwrap();
     let job = Followed::new();
     let before = crate::JobView::of(job.cluster.job(JOB).unwrap());
     let mut world = Followed::new();
@@ -178,7 +178,7 @@ fn every_refusal_names_an_action() {
             marks: BTreeSet::new(),
         };
         let (before, after) = (Some(before.clone()), after.clone());
-        let refused = judge.judge(&Step { before, about, after, again: false }).unwrap_err();
+        let refused = checker.judge(&Step { before, about, after, again: false }).unwrap_err();
         assert!(refused.starts_with(&format!("{action}: \"")), "{refused}");
         assert!(STEP.contains(&format!("\n{action}(c) ==")), "{action}");
     }

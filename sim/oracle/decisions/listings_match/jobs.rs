@@ -26,7 +26,7 @@ pub(super) fn listing(
         };
         let shown = listed.iter().find(|job| job_id(job) == id);
         let fields = |shown| {
-            asked(shown, status, request)
+            check_request(shown, status, request)
                 .and(options(model, shown, request))
                 .and(decided(model, shown, status, request))
         };
@@ -41,7 +41,7 @@ pub(super) fn listing(
     Ok(())
 }
 
-fn asked(shown: &JobInfo, status: &JobStatus, request: &Request) -> Result<(), String> {
+fn check_request(shown: &JobInfo, status: &JobStatus, request: &Request) -> Result<(), String> {
     let desc = &request.desc;
     same("the owner", (shown.user_id, shown.group_id), (desc.user_id, desc.group_id))?;
     same("JobName", text(&shown.name), text(&desc.name))?;
@@ -87,13 +87,13 @@ fn decided(
     same("JobState", shown.job_state & 0xff, status.base())?;
     same("Restarts", shown.restart_cnt, status.restarts)?;
     if status.state == PENDING {
-        let (mut named, mut asked): (Vec<_>, _) = (
+        let (mut named, mut check_request): (Vec<_>, _) = (
             text(&shown.partition).split(',').map(String::from).collect(),
             request.partitions.clone(),
         );
         named.sort();
-        asked.sort();
-        same("Partition", named, asked)?;
+        check_request.sort();
+        same("Partition", named, check_request)?;
         same("NumNodes", shown.num_nodes as usize, request.nodes)?;
         if status.tasks.len() > 1 {
             same(
@@ -127,7 +127,9 @@ fn decided(
 /// The options that have a default, and those that no known request sets.
 fn options(model: &Model<'_>, shown: &JobInfo, request: &Request) -> Result<(), String> {
     let desc = &request.desc;
-    let or = |asked: u16, default| if asked == NO_VAL16 { default } else { asked };
+    let or = |check_request: u16, default| {
+        if check_request == NO_VAL16 { default } else { check_request }
+    };
     same("CPUs/Task", shown.cpus_per_task, or(desc.cpus_per_task, 1))?;
     same("NtasksPerN", shown.ntasks_per_node, or(desc.ntasks_per_node, shown.ntasks_per_node))?;
     same("TimeMin", u64::from(shown.time_min), request.time_min().unwrap_or(0))?;

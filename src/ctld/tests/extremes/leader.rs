@@ -290,13 +290,13 @@ fn due(cluster: &Cluster, at: Time) -> Vec<Command> {
     }
     let over = cluster.reservations_over(at).into_iter();
     all.extend(over.map(|name| Command::ReservationOver { at, name }));
-    let judged = cluster.reservations_to_judge(at).into_iter();
-    all.extend(judged.map(|name| Command::JudgeReservation { at, name }));
+    let due_reservations = cluster.reservations_to_judge(at).into_iter();
+    all.extend(due_reservations.map(|name| Command::JudgeReservation { at, name }));
     let bursts = cluster.bursts_to_begin(at).into_iter();
     all.extend(bursts.map(|job| Command::OfBurst { at, job, act: BurstAct::Begin.into() }));
     let is_due = |next: &Time| *next <= at;
-    let judge = Command::OfTriggers { at, act: TriggerAct::Judge.into() };
-    all.extend(cluster.trigger_next().filter(is_due).map(|_| judge));
+    let evaluate = Command::OfTriggers { at, act: TriggerAct::Judge.into() };
+    all.extend(cluster.trigger_next().filter(is_due).map(|_| evaluate));
     all.extend(cluster.has_deferred_dependencies().then_some(Command::EvaluateDependencies { at }));
     all.extend(cluster.purge_next().filter(is_due).map(|_| Command::Purge { at }));
     all

@@ -64,7 +64,7 @@ pub(crate) async fn begin<E: Env>(controller: &Controller<E>, term: u64) {
     };
     let (signals, deliveries, ended, wake) = Default::default();
     let controller = controller.clone();
-    let agent = Agent { controller, term, to_slurmd, signals, deliveries, ended, bell: wake };
+    let agent = Agent { controller, term, to_slurmd, signals, deliveries, ended, wake };
     detach::<E>(agent.run());
 }
 
@@ -80,7 +80,7 @@ struct Agent<E: Env> {
     /// The tries that have ended, and whether each completed its order.
     ended: Arc<Mutex<Vec<(Order, bool)>>>,
     /// Notified when a try ends.
-    bell: Notify,
+    wake: Notify,
 }
 
 impl<E: Env> Agent<E> {
@@ -101,7 +101,7 @@ impl<E: Env> Agent<E> {
             }
             self.start_ready();
             let wait = self.scan_wait(scan_due, pace).max(Span::millis(1));
-            let woken = Box::pin(E::Rt::timeout(wait.duration(), Box::pin(self.bell.notified())));
+            let woken = Box::pin(E::Rt::timeout(wait.duration(), Box::pin(self.wake.notified())));
             if scan_due == Span(0) {
                 // Further changes cannot make the scan any earlier.
                 let _ = woken.await;
@@ -150,7 +150,7 @@ impl<E: Env> Agent<E> {
                 let is_done = execute(&agent, &order, failures).await;
                 if is_done || !flurm_base::planted::is("host_never_repeats_an_order") {
                     agent.ended.lock().push((order, is_done));
-                    agent.bell.notify();
+                    agent.wake.notify();
                 }
             });
         }

@@ -22,7 +22,7 @@ const READINGS_MAX: usize = 1024;
 /// Time of the last poll, and whether it is still running.
 #[derive(Default)]
 pub(crate) struct EnergyPoller {
-    asked: Option<Span>,
+    polled_at: Option<Span>,
     busy: Arc<AtomicBool>,
 }
 
@@ -33,11 +33,11 @@ impl EnergyPoller {
         let every = conf.number("AcctGatherNodeFreq").filter(|seconds| *seconds > 0);
         let Some(every) = every.filter(|_| controller.setup().gathers_energy()) else { return };
         let now = controller.env().clock().monotonic();
-        let due = self.asked.is_none_or(|requested| requested + Span::secs(every) <= now);
+        let due = self.polled_at.is_none_or(|requested| requested + Span::secs(every) <= now);
         if !due || self.busy.swap(true, Ordering::AcqRel) {
             return;
         }
-        self.asked = Some(now);
+        self.polled_at = Some(now);
         let (controller, busy) = (controller.clone(), Arc::clone(&self.busy));
         detach::<E>(async move {
             poll_all(&controller, term).await;

@@ -182,10 +182,10 @@ fn due_by_scan(cluster: &Cluster, at: Time) -> (Vec<Command>, Option<Time>) {
     };
     let mut due: Vec<Command> = cluster.nodes_to_resume(at).into_iter().map(resume).collect();
     let over = cluster.reservations_over(at);
-    let mut judged = cluster.reservations_to_judge(at);
-    judged.retain(|name| !over.contains(name));
+    let mut to_evaluate = cluster.reservations_to_judge(at);
+    to_evaluate.retain(|name| !over.contains(name));
     due.extend(over.into_iter().map(|name| Command::ReservationOver { at, name }));
-    due.extend(judged.into_iter().map(|name| Command::JudgeReservation { at, name }));
+    due.extend(to_evaluate.into_iter().map(|name| Command::JudgeReservation { at, name }));
     let stage_in = |job| Command::OfBurst { at, job, act: Box::new(BurstAct::Begin) };
     due.extend(cluster.bursts_to_begin(at).into_iter().map(stage_in));
     let trigger = cluster.trigger_next();

@@ -42,7 +42,7 @@ impl Cluster {
     /// A request for all memory of a node counts as `node_mb`.
     pub(crate) fn tres_with(&self, spec: &JobSpec, node_mb: u64) -> Amounts {
         let gres = gres_requests(spec);
-        let mut all = Amounts::asked_without_gres(spec);
+        let mut all = Amounts::requested_without_gres(spec);
         if self.version() >= crate::CLUSTER_VERSION_LIMITS {
             all.add_alternative_licenses(spec);
         }

@@ -118,7 +118,9 @@ fn fallback(request: &Frame<'_>) -> Message {
         names::REQUEST_STEP_LAYOUT => nodes::known_layout(release.version()),
         names::REQUEST_JOB_INFO => default(names::RESPONSE_JOB_INFO),
         names::REQUEST_JOB_INFO_SINGLE => nodes::known_jobs(),
-        names::REQUEST_JOB_STEP_INFO => nodes::known_steps(release.version(), asked_step(request)),
+        names::REQUEST_JOB_STEP_INFO => {
+            nodes::known_steps(release.version(), requested_step(request))
+        }
         names::REQUEST_JOB_READY => {
             Message::ResponseJobReady(ReturnCode { return_code: actions::READY })
         }
@@ -134,7 +136,7 @@ fn fallback(request: &Frame<'_>) -> Message {
 }
 
 /// The step that a client wants to know about, if it names one.
-fn asked_step(request: &Frame<'_>) -> StepId {
+fn requested_step(request: &Frame<'_>) -> StepId {
     match request.message() {
         Ok(Message::RequestJobStepInfo(query)) if query.step_id.step_id != NO_VAL => query.step_id,
         _ => StepId::step(1, 2),

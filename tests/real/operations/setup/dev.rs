@@ -149,8 +149,8 @@ fn unsuitable_directories_and_a_missing_munged_are_refused() {
         ("../open/dev", "another user can modify"),
         ("../dev", "Permission denied"),
     ] {
-        let said = site.flurm(&alice, &["dev", "up", "--dir", dir]).refused();
-        assert!(said.contains(message) && said.contains("--dir"), "{said}");
+        let refusal = site.flurm(&alice, &["dev", "up", "--dir", dir]).refused();
+        assert!(refusal.contains(message) && refusal.contains("--dir"), "{refusal}");
     }
     assert_eq!(fs::read_dir(site.0.join("home/full")).unwrap().count(), 1);
     assert!(
@@ -159,7 +159,7 @@ fn unsuitable_directories_and_a_missing_munged_are_refused() {
 
     let hidden = "mount -t tmpfs none /usr/sbin && exec \"$0\" dev up --dir \"$1\"";
     let arguments = ["--mount", "sh", "-c", hidden, &site.path("bin/flurm"), &site.path("dev")];
-    let said = site.root("dev").run("unshare", &arguments).refused();
-    assert!(said.contains("install the package munge"), "{said}");
+    let refusal = site.root("dev").run("unshare", &arguments).refused();
+    assert!(refusal.contains("install the package munge"), "{refusal}");
     assert!(!Path::new(&site.path("dev")).exists());
 }

@@ -65,8 +65,8 @@ fn invalid_host_lists_write_nothing() {
         (&["--nodes=n[1-3]", "--node-addrs=192.0.2.1"], "has 1 entries"),
     ] {
         let arguments = [&["init", "--controllers=c1"], options].concat();
-        let said = site.flurm(&site.root("etc"), &arguments).refused();
-        assert!(said.contains(message), "{options:?}: {said}");
+        let refusal = site.flurm(&site.root("etc"), &arguments).refused();
+        assert!(refusal.contains(message), "{options:?}: {refusal}");
         assert!(!site.0.join("etc").exists());
     }
 }

@@ -99,6 +99,27 @@ impl ClientContext {
         }
     }
 
+    /// Like [`Self::submit_with`], for a job that the workload cannot do without.
+    ///
+    /// If the only controller dies between decoding a credential and committing the job, every
+    /// retry is refused as a replay. A user then runs sbatch again, which makes a new credential.
+    pub(super) async fn submit_required(
+        &mut self,
+        wanted: &JobRequest,
+        edit: &(dyn Fn(&mut JobDesc) + Sync),
+    ) -> Option<u32> {
+        let prepared = self.prepare_with(wanted, edit).await;
+        let mut answer = self.submit_until_answered(&wanted.key, &prepared, 0).await;
+        if answer == Answer::None {
+            let prepared = self.api.prepare_with(wanted, edit).await?;
+            answer = self.submit_until_answered(&wanted.key, &prepared, 0).await;
+        }
+        match answer {
+            Answer::Accepted(job) => Some(job),
+            Answer::Done | Answer::Refused(_) | Answer::None => None,
+        }
+    }
+
     /// Cancels a job.
     pub(super) async fn cancel(&mut self, job: u32) {
         self.tell(Effect::Cancelling { job });

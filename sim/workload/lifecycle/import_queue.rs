@@ -138,7 +138,8 @@ fn request(name: &str, run: Nanos) -> JobRequest {
 }
 
 async fn submit(admin: &mut Admin, request: JobRequest) -> Result<u32, String> {
-    admin.ctx.submit(&request).await.ok_or_else(|| format!("{} was not accepted", request.key))
+    let job = admin.ctx.submit_required(&request, &|_| ()).await;
+    job.ok_or_else(|| format!("{} was not accepted", request.key))
 }
 
 /// Waits until job `id` is in `state`, without having been requeued.

@@ -32,11 +32,11 @@ impl CompeteForShares {
         ctx.rng.shuffle(&mut users);
         let owner = |uid| move |desc: &mut JobDesc| set_owner(desc, uid);
         let usage = JobRequest { held: true, ..ctx.plain_job(USAGE.into(), self.cpus, self.run) };
-        let first = ctx.submit_with(&usage, &owner(users[0])).await?;
+        let first = ctx.submit_required(&usage, &owner(users[0])).await?;
         for (key, uid) in [(OVER_SERVED, users[0]), (UNDER_SERVED, users[1])] {
             let mut wanted = ctx.plain_job(key.into(), self.cpus, self.run);
             wanted.dependency = Some(format!("afterany:{first}"));
-            ctx.submit_with(&wanted, &owner(uid)).await?;
+            ctx.submit_required(&wanted, &owner(uid)).await?;
         }
         while ctx.order(Order::Release(first)).await == Answer::None {}
         Some(())

@@ -37,8 +37,8 @@ macro_rules! commands {
                 }
             }
 
-            /// The least cluster version at which this command may be proposed.
-            pub fn version_needed(&self) -> u8 {
+            /// The cluster version that introduced the command, whatever it wraps.
+            pub(super) fn since(&self) -> u8 {
                 match self {
                     $(Self::$variant $fields => $since,)*
                 }
@@ -385,9 +385,8 @@ commands! {
         time: report.at(), since: OLDEST, data: None,
         apply: Err(Errno::NotSupported.into()),
     }
-    Once { at, command, .. } {
-        time: Some(*at), since: command.as_deref().map_or(0, Command::version_needed).max(FAULTS),
-        data: None,
+    Once { at, .. } {
+        time: Some(*at), since: FAULTS, data: None,
         apply: Err(Errno::NotSupported.into()),
     }
 }

@@ -113,6 +113,18 @@ impl Cluster {
 }
 
 impl Command {
+    /// The least cluster version at which this command may be proposed.
+    pub fn version_needed(&self) -> u8 {
+        // Not recursive: Rust 1.95 can miscompile `f(inner).max(N)` in tail position, and then
+        // assumes that every result of `f` is at least N.
+        let (mut command, mut version) = (self, self.since());
+        while let Self::Once { command: Some(inner), .. } = command {
+            command = inner;
+            version = version.max(command.since());
+        }
+        version
+    }
+
     /// Serializes the command for the log of `cluster`, without the fields of later versions.
     ///
     /// # Errors
@@ -134,7 +146,7 @@ impl Command {
 mod tests {
     use super::*;
     use crate::test_support::{Fixture, config};
-    use crate::{SiteFactorAct, codec::HEADER_BYTES};
+    use crate::{RequestId, RequestKey, SiteFactorAct, codec::HEADER_BYTES};
 
     fn finalize(fixture: &mut Fixture, version: u8) -> Reply {
         fixture
@@ -156,6 +168,18 @@ mod tests {
         assert!(matches!(fixture.apply(&new).reply, Reply::Refused(_)));
         assert_eq!(finalize(&mut fixture, 18), Reply::Done);
         assert_eq!(formats(&fixture.cluster), (18, Some(18), Some(18)));
+    }
+
+    #[test]
+    fn a_wrapped_command_needs_the_later_of_both_versions() {
+        let at = Fixture::new(1).now;
+        let once = |inner| RequestId::new(0, RequestKey([0; 16])).opening(at, Vec::new(), inner);
+        let old = Command::Purge { at };
+        let new = Command::OfCluster { at, act: ClusterAct::RaisePriorities(Vec::new()) };
+        assert_eq!(old.version_needed(), 17);
+        assert_eq!(once(None).version_needed(), 21);
+        assert_eq!(once(Some(old)).version_needed(), 21);
+        assert_eq!(once(Some(once(Some(new)))).version_needed(), 22);
     }
 
     #[test]

@@ -52,11 +52,13 @@ pub fn drained_update(cluster: &Cluster) -> Option<DbdMessage> {
     if !is_draining || cluster.has_federated_work() {
         return None;
     }
-    let mut record = dbd::Cluster::default();
-    match leaves {
-        true => record.fed_name = Some(String::new()),
-        false => record.fed_state = member_states::INACTIVE | member_states::DRAIN,
-    }
+    // The flags tell flurmdbd which drain has ended. Leaving clears the state all the same.
+    let flags = own.state & (member_states::DRAIN | member_states::REMOVE);
+    let record = dbd::Cluster {
+        fed_name: leaves.then(String::new),
+        fed_state: member_states::INACTIVE | flags,
+        ..dbd::Cluster::default()
+    };
     let cond = ClusterCond { cluster_list: Some(vec![own.name.clone()]), ..ClusterCond::default() };
     Some(DbdMessage::DbdModifyClusters(Modify { cond, rec: record }.into()))
 }

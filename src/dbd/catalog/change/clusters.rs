@@ -56,7 +56,8 @@ impl Edit<'_> {
         if record.classification == 0 && !sets_membership(record) {
             return Err(no_change());
         }
-        let clusters = self.live_clusters(cond);
+        let mut clusters = self.live_clusters(cond);
+        clusters.retain(|name| !self.is_stale_drain_report(name, record));
         for name in &clusters {
             let mut info = Vec::new();
             if record.classification != 0

@@ -185,6 +185,15 @@ impl Edit<'_> {
         Ok(id)
     }
 
+    /// Returns whether `record` reports the end of a drain that has since been cancelled or changed.
+    /// Only a controller sends `INACTIVE` with a flag; sacctmgr has no name for that state.
+    pub(super) fn is_stale_drain_report(&self, name: &str, record: &wire::Cluster) -> bool {
+        let flags = record.fed_state & DRAIN_AND_REMOVE;
+        let is_report = flags != 0 && record.fed_state == INACTIVE | flags;
+        let current = self.catalog.clusters.get(name).map(|it| it.fed_state & DRAIN_AND_REMOVE);
+        is_report && current != Some(flags)
+    }
+
     /// Applies the federation, state and features of a request to a cluster, and returns them for
     /// the transaction log. An empty name leaves the federation.
     pub(super) fn change_membership(

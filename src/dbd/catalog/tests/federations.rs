@@ -122,6 +122,25 @@ fn members_keep_their_id_and_state_and_others_get_a_free_id() {
 }
 
 #[test]
+fn a_drain_report_does_not_overwrite_a_later_state() {
+    let (drained, left) = (state(0x12), wire::Cluster { fed_state: 0x32, ..member_of("") });
+    for (current, after_drained, after_left) in [
+        (1, " b:2:1", " b:2:1"),
+        (2, " b:2:2", " b:2:2"),
+        (DRAIN, " b:2:12", " b:2:11"),
+        (0x31, " b:2:31", ""),
+    ] {
+        for (report, expected) in [(&drained, after_drained), (&left, after_left)] {
+            let mut site = Site::with_clusters();
+            site.ok(&add("fed", "a,b"));
+            site.ok(&set("b", state(current)));
+            site.send(&set("b", report.clone()));
+            assert_eq!(site.members("fed"), format!("a:1:1{expected}"));
+        }
+    }
+}
+
+#[test]
 fn removing_a_federation_or_a_cluster_ends_the_membership() {
     let mut site = Site::with_clusters();
     site.ok(&add("fed", "a,b"));

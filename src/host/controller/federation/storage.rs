@@ -69,6 +69,11 @@ impl Membership {
             return Ok(());
         }
         self.drain_due = now + DRAIN_INTERVAL;
+        if drained_update(&controller.cluster()).is_none() {
+            return Ok(());
+        }
+        // slurmdbd applies the update even if an administrator has cancelled the drain.
+        self.refresh(controller, client).await?;
         let Some(update) = drained_update(&controller.cluster()) else { return Ok(()) };
         if let Err(text) = agent::command(client, update).await {
             tracing::error!("could not record that this cluster is drained: {text}");

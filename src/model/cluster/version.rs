@@ -144,9 +144,11 @@ impl Command {
 
 #[cfg(test)]
 mod tests {
+    use flurm_base::RequestKey;
+
     use super::*;
     use crate::test_support::{Fixture, config};
-    use crate::{RequestId, RequestKey, SiteFactorAct, codec::HEADER_BYTES};
+    use crate::{RequestId, SiteFactorAct, codec::HEADER_BYTES};
 
     fn finalize(fixture: &mut Fixture, version: u8) -> Reply {
         fixture

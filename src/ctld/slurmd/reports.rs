@@ -98,11 +98,13 @@ fn registration(
     now: Time,
     start_timeout: Span,
 ) -> Option<NodeRegistration> {
-    release_in(report.version.as_deref()?)?;
+    let release = release_in(report.version.as_deref()?)?;
     let node = cluster.node(report.node_name.as_deref()?)?;
     let mut report = report.clone();
     report.step_id.retain(|step| step.job_id < NO_ALLOCATE_FIRST);
-    for step in report.step_id.iter_mut().filter(|step| step.sluid == 0) {
+    // slurmd 24.11 already sends the field, but leaves it uninitialized.
+    let has_attempts = release >= Release::V25_11;
+    for step in report.step_id.iter_mut().filter(|step| !has_attempts || step.sluid == 0) {
         let is_open = |state| state != NodeAllocationState::Freed;
         step.sluid = attempt_on(cluster, node, JobId(step.job_id), is_open).map_or(0, |it| it.0);
     }

@@ -1,10 +1,10 @@
 //! Tests of the translation for slurmd.
 
 use flurm_base::{JobId, Span, Time};
-use flurm_model::{Actor, Command, JobBase, Placement, RequeueFlags, Start};
+use flurm_model::{Actor, ClusterAct, Command, JobBase, Placement, RequeueFlags, Start};
 use flurm_wire::messages::EpilogComplete;
 use flurm_wire::records::{JobDesc, NodeRegistration};
-use flurm_wire::{JobRef, Message, StepId, UnixTime};
+use flurm_wire::{BATCH_STEP, JobRef, Message, StepId, UnixTime};
 
 use super::*;
 use crate::{Action, Identity, Request, StartEstimates, cluster_config, decide};
@@ -40,9 +40,14 @@ impl Site {
     }
 
     fn start(&mut self) {
+        self.schedule();
+        self.confirm_launch();
+    }
+
+    fn schedule(&mut self) {
         let (at, attempt, node) = (self.now, self.job().attempt, NodeName::from("n1"));
         let placements = vec![Placement {
-            node: node.clone(),
+            node,
             cpus: 1,
             memory_mb: 10,
             tasks: 1,
@@ -53,11 +58,28 @@ impl Site {
         let partition = self.job().partition.clone();
         let starts = vec![Start { job: JOB, attempt, partition, placements, time_limit: None }];
         self.cluster.apply(&Command::Schedule { at, starts, reasons: Vec::new() });
+    }
+
+    fn confirm_launch(&mut self) {
+        let (at, attempt, node) = (self.now, self.job().attempt, NodeName::from("n1"));
         self.cluster.apply(&Command::LaunchConfirmed { at, job: JOB, attempt, node });
         assert_eq!(self.job().base, JobBase::Running);
     }
 
+    fn requeue(&mut self) {
+        let (at, by) = (self.now, Actor { uid: 0, privileged: true });
+        self.cluster.apply(&Command::Requeue { at, job: JOB, by, flags: RequeueFlags::default() });
+        self.end_epilog(JOB.0);
+        assert!(self.job().allocation.is_none());
+        self.now = self.now + Span::secs(600);
+    }
+
     fn send(&mut self, message: &Message) {
+        let command = self.command_for(message);
+        self.cluster.apply(&command);
+    }
+
+    fn command_for(&self, message: &Message) -> Command {
         let release = Release::V22_05.version();
         let report = with_attempts(message, release, &self.cluster, self.now, Span::secs(10));
         let request = Request {
@@ -76,19 +98,24 @@ impl Site {
         };
         let action = decide(&request, &self.cluster, self.now);
         let Action::Propose(command, _) = action else { panic!("{action:?}") };
-        self.cluster.apply(&command);
+        *command
     }
 
     fn register(&mut self, daemon_start: i64, jobs: &[u32]) {
-        self.send(&Message::MessageNodeRegistrationStatus(Box::new(NodeRegistration {
+        let steps = jobs.iter().map(|job| StepId::step(*job, 0)).collect();
+        self.send(&self.registration("22.05.8", daemon_start, steps));
+    }
+
+    fn registration(&self, version: &str, daemon_start: i64, step_id: Vec<StepId>) -> Message {
+        Message::MessageNodeRegistrationStatus(Box::new(NodeRegistration {
             timestamp: UnixTime(self.now.secs()),
             up_time: u32::try_from(self.now.secs()).unwrap(),
             slurmd_start_time: UnixTime(daemon_start),
             node_name: Some("n1".to_owned()),
-            version: Some("22.05.8".to_owned()),
-            step_id: jobs.iter().map(|job| StepId::step(*job, 0)).collect(),
+            version: Some(version.to_owned()),
+            step_id,
             ..NodeRegistration::default()
-        })));
+        }))
     }
 
     fn end_epilog(&mut self, job: u32) {
@@ -104,11 +131,7 @@ impl Site {
 #[test]
 fn a_repeated_epilog_report_spares_the_next_attempt() {
     let mut site = Site::new();
-    let (at, by) = (site.now, Actor { uid: 0, privileged: true });
-    site.cluster.apply(&Command::Requeue { at, job: JOB, by, flags: RequeueFlags::default() });
-    site.end_epilog(JOB.0);
-    assert!(site.job().allocation.is_none());
-    site.now = site.now + Span::secs(600);
+    site.requeue();
     site.start();
     site.end_epilog(JOB.0);
     assert_eq!(site.job().base, JobBase::Running);
@@ -124,6 +147,42 @@ fn an_unlisted_script_is_lost_only_after_the_start_timeout() {
     assert_eq!(site.job().base, JobBase::Running);
     site.register(2, &[]);
     assert_eq!(site.job().base, JobBase::Pending);
+}
+
+#[test]
+fn a_launch_confirmed_during_the_first_registration_is_not_lost() {
+    // Version 21 must decide as the controllers of earlier releases do.
+    for (version, expected) in [(21, JobBase::Pending), (22, JobBase::Running)] {
+        let mut site = Site::new();
+        let act = ClusterAct::Finalize(version);
+        site.cluster.apply(&Command::OfCluster { at: site.now, act });
+        site.requeue();
+        site.schedule();
+        let registered = site.command_for(&site.registration("22.05.8", 2, Vec::new()));
+        site.confirm_launch();
+        site.cluster.apply(&registered);
+        assert_eq!(site.job().base, expected);
+        site.now = site.now + Span::secs(61);
+        site.register(2, &[]);
+        assert_eq!(site.job().base, JobBase::Pending);
+    }
+}
+
+#[test]
+fn a_registration_names_attempts_only_from_25_11() {
+    for (version, expected) in [
+        ("24.11.5", (JobBase::Running, 0)),
+        ("25.05.3", (JobBase::Running, 0)),
+        ("25.11.1", (JobBase::Pending, 1)),
+    ] {
+        let mut site = Site::new();
+        site.now = site.now + Span::secs(61);
+        // This value came from a real slurmd 24.11.5.
+        let script = StepId::step(JOB.0, BATCH_STEP).with_sluid(0x9008_4211);
+        site.send(&site.registration(version, 1, vec![script]));
+        let orphans = site.cluster.node("n1").unwrap().orphans.len();
+        assert_eq!((site.job().base, orphans), expected, "{version}");
+    }
 }
 
 #[test]

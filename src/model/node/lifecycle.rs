@@ -166,6 +166,7 @@ impl Cluster {
                 }
                 Launch::Confirmed { at: confirmed } if !there => {
                     let anew = restarted
+                        && !self.may_start_unlisted(name, confirmed)
                         && !flurm_base::planted::is("model_trusts_daemons_that_restarted");
                     let early = flurm_base::planted::is("model_believes_early_registrations");
                     if anew || confirmed + REGISTRATION_DELAY_MAX < at || early {
@@ -176,6 +177,15 @@ impl Cluster {
                 Launch::Needed { .. } | Launch::Confirmed { .. } | Launch::None => {}
             }
         }
+    }
+
+    /// Whether a launch may have reached the node's new daemon and still be missing from its first
+    /// registration. Unlike flurmd, slurmd accepts launches before it has registered.
+    fn may_start_unlisted(&self, name: &NodeName, confirmed: Time) -> bool {
+        let Some(facts) = &self.nodes[name].facts else { return false };
+        self.version() >= crate::CLUSTER_VERSION_LIMITS
+            && facts.version.as_deref().is_some_and(is_slurm_version)
+            && facts.boot.is_none_or(|boot| boot <= confirmed)
     }
 
     /// Describes, with Slurm's texts, the resources reported below the configuration; empty if
@@ -433,6 +443,11 @@ impl Cluster {
 fn has_restarted(node: &Node, facts: &NodeFacts) -> bool {
     let before = node.facts.as_ref().and_then(|before| before.daemon_start);
     before.is_some_and(|before| facts.daemon_start.is_some_and(|start| before < start))
+}
+
+/// Whether a daemon's version has the form `YY.MM.N`, without flurmd's suffix.
+fn is_slurm_version(version: &str) -> bool {
+    matches!(version.as_bytes(), [_, _, b'.', _, _, b'.', ..]) && !version.contains("flurm")
 }
 
 /// Whether the node rebooted since its last registration. A clock step also moves the boot time,

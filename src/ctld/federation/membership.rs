@@ -57,6 +57,8 @@ pub fn drained_update(cluster: &Cluster) -> Option<DbdMessage> {
     let record = dbd::Cluster {
         fed_name: leaves.then(String::new),
         fed_state: member_states::INACTIVE | flags,
+        // slurmdbd 22.05 takes any other value for an incomplete registration.
+        plugin_id_select: 0,
         ..dbd::Cluster::default()
     };
     let cond = ClusterCond { cluster_list: Some(vec![own.name.clone()]), ..ClusterCond::default() };

@@ -3,10 +3,10 @@
 use std::fs;
 
 use flurm_tests::conf::{against_slurm, slurm_release};
-use flurm_tests::{Accounting, Site, eventually, skip};
+use flurm_tests::{Accounting, Release, Site, eventually, skip};
 
 use super::multi_cluster::{commands_reach, the_earliest_start_wins};
-use super::{Session, sh, shape};
+use super::{Session, prints, sh, shape};
 
 #[test]
 fn flurmdbd_refuses_a_federation_with_slurmctld() {
@@ -23,6 +23,23 @@ fn flurmdbd_refuses_a_federation_with_slurmctld() {
     }
     assert_eq!(sh(&root, "sacctmgr -nP show federation").ok(), "");
     site.assert_healthy();
+}
+
+#[test]
+fn slurmdbd_records_the_end_of_a_drain() {
+    if against_slurm() {
+        return skip("runs both implementations");
+    }
+    for release in [Release::V22_05, Release::V26_05] {
+        let site = Site::start(&[shape().accounting(Accounting::Slurmdbd(release)), shape()]);
+        let session = Session { site: &site, release };
+        site.federate();
+        let show = "sacctmgr -nP show cluster beta format=Federation,ID,FedState";
+        for (state, expected) in [("DRAIN", "union|2|DRAINED"), ("DRAIN+REMOVE", "|0|NA")] {
+            session.sacctmgr(&format!("modify cluster beta set fedstate={state}"));
+            prints(&session.on("alpha"), show, expected);
+        }
+    }
 }
 
 #[test]

@@ -43,7 +43,9 @@ pub(super) fn before_registration(
     now: Time,
 ) -> Option<Command> {
     let before = node.facts.as_ref()?;
-    if node.is_down()
+    // A slurmd had no ledger to lose, and `drain_instead` protects the jobs that it has started.
+    if crate::slurmd::release_of(node).is_some()
+        || node.is_down()
         || node.is_away()
         || !is_lost(before, facts, first_run?)
         || flurm_base::planted::is("ctld_ignores_lost_spools")

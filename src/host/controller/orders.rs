@@ -13,7 +13,7 @@ use flurm_wire::{Errno, Message, Release};
 use crate::auth::munge::MungeError;
 use crate::controller::replica::isolate::is_discarded;
 use crate::controller::state::{Controller, ProposeFailure};
-use crate::net::rpc::{Rpc, RpcError};
+use crate::net::rpc::{Rpc, RpcError, TRY_AGAIN, return_code};
 
 /// The reason an order is not complete. The agent retries it while it is outstanding.
 #[derive(Debug, thiserror::Error)]
@@ -115,6 +115,21 @@ pub(crate) async fn call_node_with<E: Env>(
             Box::pin(super::slurmd::call(release, rpc, controller, node, message)).await
         }
         None => call_node_in(Release::NEWEST, rpc, controller, node, message).await,
+    }
+}
+
+/// Sends a batch or prolog launch in the protocol that it was built for, even if the node has
+/// changed its daemon since. That daemon's refusal is [`OrderError::NotReady`], not a failed launch.
+pub(crate) async fn send_launch<E: Env>(
+    release: Release,
+    controller: &Controller<E>,
+    node: &NodeName,
+    request: &Message,
+) -> Result<Message, OrderError> {
+    let reply = call_node_in(release, &controller.setup().rpc(), controller, node, request).await?;
+    match return_code(&reply) {
+        Ok(TRY_AGAIN | Errno::SLURM_PROTOCOL_VERSION_ERROR) => Err(OrderError::NotReady),
+        _ => Ok(reply),
     }
 }
 

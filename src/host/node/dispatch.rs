@@ -472,7 +472,7 @@ async fn launch_batch<E: Env>(
     mut launch: BatchJobLaunch,
 ) -> Errno {
     let is_slurmctld = Box::pin(orders::adapt(daemon, &mut launch.spank_job_env)).await;
-    if !is_slurmctld && !daemon.registrar().is_registered() {
+    if !is_slurmctld && !register::accepts_launch(daemon, &launch.spank_job_env) {
         return TRY_AGAIN;
     }
     if names_other_spool(&launch.spank_job_env, daemon.boot().record.spool_id()) {

@@ -9,7 +9,7 @@ use flurm_base::{AttemptId, JobId};
 use flurm_node::launch::is_unallocated;
 use flurm_node::machine;
 use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as _, Proc};
-use flurm_wire::launch_fields::SpoolEntry;
+use flurm_wire::launch_fields::{SpoolEntry, term_of};
 use flurm_wire::messages::SlurmdStatus;
 use flurm_wire::records::NodeRegistration;
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, Message, StepId, UnixTime};
@@ -124,6 +124,12 @@ pub(crate) async fn register_now<E: Env>(daemon: NodeDaemon<E>) {
     }
     register(&daemon).await;
     daemon.registrar().busy.store(false, Ordering::Release);
+}
+
+/// Returns whether a launch from flurmctld may run now. One without a term was built for the slurmd
+/// that this daemon has replaced, and the controller sends it again in flurmd's form.
+pub(crate) fn accepts_launch<E: Env>(daemon: &NodeDaemon<E>, spank_job_env: &[String]) -> bool {
+    daemon.registrar().is_registered() && term_of(spank_job_env) != 0
 }
 
 /// Answers a launch that is addressed to another run of this daemon. The controllers may have

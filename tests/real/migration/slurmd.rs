@@ -216,6 +216,35 @@ fn a_node_changes_its_daemon_once_its_jobs_have_ended() {
 }
 
 #[test]
+fn jobs_scheduled_before_a_converted_node_registers_run_once() {
+    // flurmd listens during its first health check, and registers after it.
+    let shape = ClusterSpec::small().nodes(1).cpus(4).line("ReturnToService=0");
+    let shape = shape.line("HealthCheckProgram=FOLDER/health").line("HealthCheckInterval=3600");
+    let prepare = |dir: &Path| {
+        write_programs(dir);
+        write_program(&dir.join("health"), "true");
+    };
+    for shape in [shape.clone(), with_programs(shape).line("PrologFlags=Alloc")] {
+        with_slurmd(&shape, &["n1"], prepare, |cluster, client| {
+            write_program(&cluster.folder.join("health"), "sleep 2");
+            for daemon in [Daemons::Flurm, cluster.kind("n1")] {
+                cluster.wait_idle();
+                cluster.stop("n1");
+                let options = ["--no-requeue", "--mem=10"];
+                let script = "echo run >> runs.$SLURM_JOB_ID";
+                let jobs = [(); 4].map(|()| client.sbatch(&options, script));
+                reaches(client, jobs[0], "RUNNING");
+                cluster.switch("n1", daemon);
+                for id in jobs {
+                    assert_eq!(ended(client, id).get("JobState"), "COMPLETED", "{daemon:?}");
+                    assert_eq!(read(cluster, &format!("runs.{id}")), "run\n", "{daemon:?}");
+                }
+            }
+        });
+    }
+}
+
+#[test]
 fn a_new_controller_finds_a_slurmd_that_does_not_register() {
     if !full_matrix() {
         return skip("runs with FLURM_MATRIX=full");

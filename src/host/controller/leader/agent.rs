@@ -37,14 +37,14 @@ use flurm_wire::{Errno, Message, Release};
 use crate::controller::leader::deliveries::Deliveries;
 use crate::controller::leader::signals::Signals;
 use crate::controller::leader::{burst_buffer, job_programs, mail, power, trigger};
-use crate::controller::orders::{OrderError, call_node, commit, current};
+use crate::controller::orders::{OrderError, call_node, commit, current, send_launch};
 use crate::controller::rpc::allocations;
 use crate::controller::scan::{Pace, scan};
 use crate::controller::slurmd::orders::{Sent, Try};
 use crate::controller::state::Controller;
 use crate::controller::trace;
 use crate::log_target::AGENT;
-use crate::net::rpc::{TRY_AGAIN, return_code};
+use crate::net::rpc::return_code;
 use crate::notify::Notify;
 use crate::task::{contain_future, detach};
 
@@ -236,14 +236,12 @@ async fn launch<E: Env>(
     let Some(mut unsigned) = unsigned.flatten() else { return Ok(()) };
     trace::export_to_script(controller, attempt, &mut unsigned.launch.environment);
     let message = sign(controller, unsigned).await?;
-    let reply = call_node(controller, node, &message).await?;
+    let reply = send_launch(Release::NEWEST, controller, node, &message).await?;
     let errno = return_code(&reply)?;
     let at = controller.env().clock().wall();
     let node = node.clone();
     let command = if errno == Errno::SLURM_SUCCESS {
         Command::LaunchConfirmed { at, job, attempt, node }
-    } else if errno == TRY_AGAIN {
-        return Err(OrderError::NotReady);
     } else {
         tracing::warn!(target: AGENT, job = job.0, "{node} refused the launch: {errno}");
         Command::LaunchFailed { at, job, attempt, node, errno: errno.0 }
@@ -287,11 +285,10 @@ async fn prepare<E: Env>(
         return Ok(());
     };
     launch.cred = Box::new(sign_credential(controller, credential, Release::NEWEST).await?);
-    let reply =
-        call_node(controller, node, &Message::RequestLaunchProlog(Box::new(launch))).await?;
+    let request = Message::RequestLaunchProlog(Box::new(launch));
+    let reply = send_launch(Release::NEWEST, controller, node, &request).await?;
     match return_code(&reply)? {
         Errno::SLURM_SUCCESS => Err(OrderError::InProgress),
-        TRY_AGAIN => Err(OrderError::NotReady),
         errno => {
             tracing::warn!(target: AGENT, job = job.0, "{node} refused the prolog launch: {errno}");
             let (at, node) = (controller.env().clock().wall(), node.clone());

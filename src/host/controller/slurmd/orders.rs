@@ -18,7 +18,7 @@ use flurm_rt::{Clock, Env};
 use flurm_wire::{Errno, Message, Release};
 
 use crate::controller::leader::agent::{end, sign_credential};
-use crate::controller::orders::{OrderError, call_node, commit, current};
+use crate::controller::orders::{OrderError, call_node, commit, current, send_launch};
 use crate::controller::rpc::allocations;
 use crate::controller::state::Controller;
 use crate::log_target::AGENT;
@@ -125,6 +125,10 @@ impl<'a, E: Env> Try<'a, E> {
         }
     }
 
+    async fn send_launch(&self, request: &Message) -> Result<Message, OrderError> {
+        send_launch(self.release, self.controller, self.node, request).await
+    }
+
     async fn launch(&self) -> Result<(), OrderError> {
         let Self { controller, term, job, attempt, node, .. } = *self;
         if let Some(sent_at) = self.sent_at() {
@@ -143,8 +147,7 @@ impl<'a, E: Env> Try<'a, E> {
         };
         crate::controller::trace::export_to_script(controller, attempt, &mut launch.environment);
         launch.cred = sign_credential(controller, credential, self.release).await?.into();
-        let reply =
-            call_node(controller, node, &Message::RequestBatchJobLaunch(Box::new(launch))).await;
+        let reply = self.send_launch(&Message::RequestBatchJobLaunch(Box::new(launch))).await;
         if matches!(reply, Ok(_) | Err(OrderError::Rpc(RpcError::NoReply(_)))) {
             self.mark_sent();
         }
@@ -199,7 +202,7 @@ impl<'a, E: Env> Try<'a, E> {
         };
         launch.cred = Box::new(sign_credential(controller, credential, self.release).await?);
         let request = Message::RequestLaunchProlog(Box::new(launch));
-        let errno = return_code(&call_node(controller, node, &request).await?)?;
+        let errno = return_code(&self.send_launch(&request).await?)?;
         // With `NoHold`, slurmd reports no completion.
         let reports = !controller.locked().cluster().settings().programs.has(prolog_flags::NO_HOLD);
         if errno == Errno::SLURM_SUCCESS && reports {

@@ -28,7 +28,7 @@ pub(crate) async fn launch_prolog<E: Env>(
     mut launch: PrologLaunch,
 ) -> Errno {
     let is_slurmctld = Box::pin(orders::adapt(daemon, &mut launch.spank_job_env)).await;
-    if !is_slurmctld && !daemon.registrar().is_registered() {
+    if !is_slurmctld && !register::accepts_launch(daemon, &launch.spank_job_env) {
         return TRY_AGAIN;
     }
     if names_other_spool(&launch.spank_job_env, daemon.boot().record.spool_id()) {

@@ -32,7 +32,7 @@ pub(crate) fn record(command: &Command, cluster: &Cluster) {
         let job = |id| cluster.job(id).map(|job| status(history, job));
         let state = |name: &str| match cluster.node(name) {
             Some(node) if node.orphans.is_empty() => cluster.node_state_number(node),
-            Some(node) => cluster.node_state_number(node) | node_state::NO_RESPOND,
+            Some(node) => cluster.node_state_number(node) | node_state::HAS_ORPHANS,
             None => node_state::DOWN,
         };
         let commit = Commit {

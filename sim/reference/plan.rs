@@ -78,8 +78,10 @@ impl<'q> Plan<'q> {
                     false => !it.overlaps(*node, from, to),
                 });
             let amount = request.allocated_on(&queue.model.site.nodes[*node]);
+            // Orphans are expected to end at any moment.
+            let ignored = if queue.now < from { node_state::HAS_ORPHANS } else { 0 };
             is_allowed
-                && node_state::is_in_service(queue.nodes[*node])
+                && node_state::is_in_service(queue.nodes[*node] & !ignored)
                 && request.suitable.contains(node)
                 && self.has_room(*node, amount, from, to)
         };
@@ -98,6 +100,9 @@ impl<'q> Plan<'q> {
         let mut times: Vec<Nanos> = self.bookings.iter().map(|it| it.to).chain(reserved).collect();
         times.retain(|at| now < *at && *at < NEVER);
         times.push(now);
+        if self.queue.nodes.iter().any(|state| state & node_state::HAS_ORPHANS != 0) {
+            times.push(now + SECOND);
+        }
         times.sort_unstable();
         times.dedup();
         times

@@ -23,7 +23,8 @@ pub(crate) mod node_state {
     pub(crate) const DOWN: u32 = 1;
     pub(crate) const IDLE: u32 = 2;
     pub(crate) const COMPLETING: u32 = 1 << 10;
-    pub(crate) const NO_RESPOND: u32 = 1 << 11;
+    /// Not one of Slurm's: the node has yet to terminate an orphaned attempt.
+    pub(crate) const HAS_ORPHANS: u32 = 1 << 31;
     /// RESERVED, MAINT and PLANNED.
     const INFORMATIVE: u32 = 1 << 5 | 1 << 15 | 1 << 21;
 

@@ -330,9 +330,15 @@ impl Node {
     /// Whether new jobs may start here. Orphans prevent it, because they may still use resources.
     pub fn is_usable(&self) -> bool {
         let careless = flurm_base::planted::is("model_starts_beside_orphans");
-        if !self.orphans.is_empty() && !careless {
-            return false;
-        }
+        (self.orphans.is_empty() || careless) && self.is_in_service()
+    }
+
+    /// Whether the node becomes usable as soon as its orphans have been terminated.
+    pub fn is_ending_orphans(&self) -> bool {
+        !self.orphans.is_empty() && self.is_responding() && self.is_in_service()
+    }
+
+    fn is_in_service(&self) -> bool {
         let blind = flurm_base::planted::is("model_starts_on_drained_nodes");
         let drained = if blind { 0 } else { NodeFlags::DRAIN };
         let deaf = flurm_base::planted::is("model_starts_on_silent_nodes");

@@ -11,6 +11,7 @@ use crate::backfill::timeline::{Booking, Placed, Timeline, User};
 use crate::select::demand::Demand;
 use crate::select::place::place;
 use crate::select::reservations::ReservationFilter;
+use crate::snapshot::build::ENDING;
 use crate::{NodeView, PlannedStart, Policy, Snapshot};
 
 /// With `bf_busy_nodes`, jobs that end within the same interval of this length end together.
@@ -327,6 +328,8 @@ impl<'a> Backfill<'a> {
         // The job failed to start now on core or device layout, which the timeline's counts do not
         // show.
         let from = match demand.is_particular && request.from <= now {
+            // A node that is terminating orphans returns without a change in the timeline.
+            true if usable.iter().any(|at| !self.snapshot.nodes[*at].usable) => now + ENDING,
             true => self.timeline().change_after(now)?,
             false => request.from,
         };

@@ -270,6 +270,37 @@ fn a_blocked_partition_halts_only_its_own_nodes() {
 }
 
 #[test]
+fn a_wide_job_keeps_its_nodes_while_one_terminates_an_orphan() {
+    for backfills in [true, false] {
+        let mut site = Site::new(config(2, backfills));
+        let job = site.submit(4, 5, |_| {});
+        site.schedule();
+        let wide = site.submit(8, 5, |_| {});
+        site.submit(4, 60, |_| {});
+        let hints = site.schedule();
+        let starts = |site: &Site| {
+            let policy = Policy::default().with_state(&site.cluster);
+            let backlog = Backlog::of(site.version());
+            let full = backlog.plan(site.now, &policy, USUAL).0.unwrap().plan.starts;
+            assert_eq!(backlog.plan_head(site.now, &policy, &hints, 1).starts, full);
+            full.iter().map(|start| start.job).collect::<Vec<_>>()
+        };
+
+        // The job's end overtakes a registration that lists it.
+        let record = site.cluster.job(job).unwrap();
+        let (at, attempt) = (site.now, record.attempt);
+        let node = record.allocation.as_ref().unwrap().batch_host().clone();
+        let facts = Box::new(site.cluster.node(&node).unwrap().facts.clone().unwrap());
+        site.finish(job);
+        let running = vec![(job, attempt)];
+        site.cluster.apply(&Command::NodeRegistered { at, node: node.clone(), facts, running });
+        assert_eq!(starts(&site), []);
+        site.cluster.apply(&Command::EpilogComplete { at, job, attempt, node, rc: 0 });
+        assert_eq!(starts(&site), [wide]);
+    }
+}
+
+#[test]
 fn a_job_that_can_never_fit_halts_nothing() {
     let mut site = Site::new(config(1, true));
     site.submit(8, 60, |_| {});

@@ -311,7 +311,7 @@ impl<'a> Pass<'a> {
             return PreemptOutcome::Nobody;
         }
         let usable = self.usable(partition);
-        let open = |at: &usize| !self.reserved.contains(at);
+        let open = |at: &usize| self.nodes[*at].usable && !self.reserved.contains(at);
         let allowed = within(&self.nodes, bounds, &usable);
         let allowed: Vec<usize> = allowed.iter().copied().filter(open).collect();
         let fenced = self.fenced(demands, partition, bounds, Some(self.snapshot.now));

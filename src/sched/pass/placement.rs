@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use flurm_base::panics::{Place, fault_point};
 use flurm_base::{Span, Time};
-use flurm_model::{Limit, NodeBounds, Reason};
+use flurm_model::{Limit, Node, NodeBounds, Reason};
 
 use crate::backfill::timeline::Placed;
 use crate::pass::state::Pass;
@@ -176,12 +176,17 @@ impl<'a> Pass<'a> {
         elsewhere.or(Some(placed))
     }
 
-    /// The nodes of a partition that are in service.
+    /// The nodes of a partition that a job can wait for. Like a completing node, one that is
+    /// terminating orphans can be booked, but starts nothing yet.
     pub(super) fn usable(&mut self, partition: &'a PartitionView) -> Rc<Vec<usize>> {
-        let nodes = &self.nodes;
+        let (nodes, cluster) = (&self.nodes, self.policy.cluster());
+        let is_bookable = |view: &NodeView| {
+            view.usable
+                || cluster.and_then(|it| it.node(&view.name)).is_some_and(Node::is_ending_orphans)
+        };
         let known = self.usable.entry(partition.conf.name.as_str()).or_insert_with(|| {
             let members = partition.nodes.iter();
-            Rc::new(members.filter(|at| nodes[**at].usable).copied().collect())
+            Rc::new(members.filter(|at| is_bookable(&nodes[**at])).copied().collect())
         });
         Rc::clone(known)
     }

@@ -212,7 +212,7 @@ fn gres_used(cluster: &Cluster, name: &NodeName) -> Vec<u64> {
 
 /// Assumed remaining time of a job that is completing or past its limit. It is shorter than any
 /// time limit: otherwise every job that ends would open a gap for the next, and wide jobs starve.
-const ENDING: Span = Span::secs(1);
+pub(crate) const ENDING: Span = Span::secs(1);
 
 /// Expected releases of `jobs` on `nodes`.
 fn leaves(cluster: &Cluster, now: Time, nodes: &[&Node], jobs: &[&Job]) -> Vec<ExpectedRelease> {

@@ -45,8 +45,9 @@ impl Exchange {
             Some(_) if errors.contains(&0) => Outcome::Unknown,
             Some(error) if REDIRECTIONS.contains(&error) => Outcome::Redirected,
             // As in Slurm, an update that leaves the job beyond its partition's limits is applied.
-            Some(Errno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE)
-                if matches!(self.request, Message::RequestUpdateJob(_)) =>
+            Some(_)
+                if matches!(self.request, Message::RequestUpdateJob(_))
+                    && errors.contains(&Errno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE.0) =>
             {
                 Outcome::Unknown
             }

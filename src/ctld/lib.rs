@@ -46,7 +46,7 @@ pub use flurm_wire::launch_fields::{
     CLIENT_ENTRY, GRES_CONF_HAS_FILE, GRES_CONF_ONE_SHARING, GRES_CONF_SHARED, RUN_ENTRY,
     TERM_ENTRY, attempt_of, gres_plugin_id, run_of, term_of,
 };
-pub use job::admission::{accepted_before, is_accepted};
+pub use job::admission::{accepted_before, is_accepted, rejected_before};
 pub use job::allocate::{immediate_refusal, not_now};
 pub use job::cron::{refused as crontab_refused, times as cron_of};
 pub use job::kill::committed_many;

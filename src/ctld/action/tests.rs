@@ -125,6 +125,29 @@ fn retry_of_accepted_submission_is_never_refused() {
 }
 
 #[test]
+fn retry_of_rejected_submission_gets_the_recorded_error() {
+    let (mut cluster, key) = (cluster(), Some(RequestKey([2; 16])));
+    let message = Message::RequestResourceAllocation(desc(1));
+    let Action::Propose(mut command, _) = action(&cluster, ALICE, key, &message) else {
+        panic!("the job was not admitted")
+    };
+    let Command::Allocate { spec, .. } = &mut *command else { panic!("{command:?}") };
+    let unavailable = Errno::RequestedNodeConfigUnavailable;
+    assert!(spec.reject(&flurm_model::Refusal::new(unavailable, "no such disk")));
+    let later = code(Errno::InvalidTimeLimit.number());
+    assert_eq!(crate::rejected_before(Some(&later), key, &cluster), None);
+    cluster.apply(&command);
+
+    let replacement = |reply: Option<&Message>, key| crate::rejected_before(reply, key, &cluster);
+    let refusal = |text: &str| crate::Refused::because(unavailable.number(), text).message();
+    assert_eq!(replacement(Some(&later), key), Some(refusal("no such disk")));
+    assert_eq!(replacement(None, key), Some(refusal("no such disk")));
+    assert_eq!(replacement(Some(&refusal("from a plugin")), key), None);
+    assert_eq!(replacement(Some(&later), Some(KEY)), None);
+    assert_eq!(replacement(Some(&later), None), None);
+}
+
+#[test]
 fn reconfigure_and_statistics_reset_need_privilege() {
     assert_refused(send(ALICE, &Message::RequestReconfigure), Errno::UserIdMissing);
     assert!(matches!(send(SLURM_UID, &Message::RequestReconfigure), Action::Reconfigure));

@@ -139,3 +139,21 @@ pub fn accepted_before(
     flurm_base::sometimes!("a submission was repeated that would be refused by now");
     Some((kind, Reply::Submitted { job, attempt, repeated: true }))
 }
+
+/// Returns the reply that replaces the failure of a retry whose first attempt left a FAILED record,
+/// so that the client's error agrees with that record. `reply` is the retry's own, if it has one.
+/// It is kept if it has the same error, because it may include a plugin's message.
+pub fn rejected_before(
+    reply: Option<&Message>,
+    key: Option<RequestKey>,
+    cluster: &Cluster,
+) -> Option<Message> {
+    let errno = match reply {
+        Some(Message::ResponseSlurmRc(reply)) => Some(reply.return_code),
+        Some(Message::ResponseSlurmRcMsg(reply)) => Some(reply.return_code),
+        Some(_) => return None,
+        None => None,
+    };
+    let first = Refused::from(cluster.recorded_rejection(&key?)?);
+    (errno != Some(first.errno)).then(|| first.message())
+}

@@ -2,7 +2,7 @@
 //!
 //! As in Slurm, such a job gets an ID and a FAILED record, so that `sacct` shows the attempt.
 
-use flurm_base::JobId;
+use flurm_base::{JobId, RequestKey};
 
 use crate::cluster::apply::Context;
 use crate::{Annotation, Cluster, Errno, JobBase, JobSpec, Reason, Refusal};
@@ -43,6 +43,11 @@ impl crate::Job {
 }
 
 impl Cluster {
+    /// The refusal of an earlier submission with this key, if that left a record.
+    pub fn recorded_rejection(&self, key: &RequestKey) -> Option<Refusal> {
+        self.repeat_outcome(self.requests.get(key)?).err()
+    }
+
     /// Ends a pending job whose client gets a refusal.
     pub(crate) fn reject_job(&mut self, cx: &mut Context<'_>, id: JobId) {
         let at = cx.at;

@@ -155,6 +155,12 @@ async fn answer<E: Env>(
             return Ok(allocations::with_lookups(controller, request.release, reply).await);
         }
     }
+    let reply = result.as_ref().ok();
+    let rejected =
+        || flurm_ctld::rejected_before(reply, request.key(), controller.locked().cluster());
+    if let Some(first) = has_failed.then(rejected).flatten() {
+        return Ok(first);
+    }
     attempt.finish(result)
 }
 

@@ -84,7 +84,9 @@ impl Cluster {
         ensure(!prepares || runs && job.flags.has(JobFlags::CONFIGURING), || {
             String::from("PrologSlurmctld pending outside CONFIGURING")
         })?;
-        ensure((job.priority == 0) == (job.hold != Hold::None), || {
+        // As in Slurm, a job that ends while suspended keeps priority 0 without a hold.
+        let ended_suspended = !runs && job.suspension.is_some() && job.priority == 0;
+        ensure(ended_suspended || (job.priority == 0) == (job.hold != Hold::None), || {
             String::from("held and priority disagree")
         })?;
         let waits = job.base == JobBase::Pending && !completing;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use flurm_base::{JobId, Time};
 use flurm_conf::associations::Limits;
 
+use super::accrual_index::{AccrualIndex, Status};
 use crate::cluster::apply::{Context, Events};
 use crate::{CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, Start, enforce, priority_flags};
 
@@ -26,10 +27,24 @@ enum Group<'a> {
     Association(usize),
 }
 
+/// The places that are taken in each group.
+#[derive(Default)]
+struct Taken<'a>(BTreeMap<Group<'a>, u32>);
+
+impl<'a> Taken<'a> {
+    fn add(&mut self, groups: &[(Group<'a>, Option<u32>)], places: u32) {
+        for (group, _) in groups {
+            let count = self.0.entry(*group).or_default();
+            *count = count.saturating_add(places);
+        }
+    }
+}
+
 /// Free places for the tasks of array records.
 type Places = BTreeMap<JobId, u32>;
 
 /// A change that the limits require of a job record.
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     /// It gains or loses its place.
     Since(Time),
@@ -104,41 +119,81 @@ impl Cluster {
 
     /// The changes that the limits require at `now`.
     pub(crate) fn accrual_plan(&self, now: Time) -> Vec<(JobId, Change)> {
+        if !self.limits_accrual() {
+            let waiting = self.pending().filter(|job| Status::of(job) == Status::Waiting);
+            let change = |job: &Job| (job.id, Change::Since(self.unlimited_since(job, now)));
+            return waiting.map(change).collect();
+        }
+        match self.index.accrual.as_ref().filter(|_| self.version() >= CLUSTER_VERSION_LIMITS) {
+            Some(index) => self.plan_from_index(index, now),
+            None => self.plan_from_queue(now),
+        }
+    }
+
+    /// The accrue time of a job without any limit. The time that it has waited for a place counts too.
+    fn unlimited_since(&self, job: &Job, now: Time) -> Time {
+        job.eligible.filter(|_| self.version() >= CLUSTER_VERSION_LIMITS).unwrap_or(now)
+    }
+
+    /// Plans from all eligible jobs. Below cluster version 22 no place is kept, so any can change.
+    pub(super) fn plan_from_queue(&self, now: Time) -> Vec<(JobId, Change)> {
         let is_eligible = |job: &&Job| {
             let is_due = job.eligible.is_some_and(|since| since <= now);
             is_due && job.hold == Hold::None && job.dependency_reason(now).is_none()
         };
-        let waits = |job: &Job| job.accrue == Some(NOT_ACCRUING);
-        let is_current = self.version() >= CLUSTER_VERSION_LIMITS;
-        // Without any limit, the time that a job has waited for a place counts too.
-        let unlimited_since = |job: &Job| job.eligible.filter(|_| is_current).unwrap_or(now);
-        if !self.limits_accrual() {
-            let waiting = self.pending().filter(|job| waits(job));
-            return waiting.map(|job| (job.id, Change::Since(unlimited_since(job)))).collect();
+        self.assign_places(self.pending().filter(is_eligible).collect(), Taken::default(), now)
+    }
+
+    /// Gives the result of [`Self::plan_from_queue`], and reads only the jobs that can change.
+    fn plan_from_index(&self, index: &AccrualIndex, now: Time) -> Vec<(JobId, Change)> {
+        let (mut taken, mut classes) = (Taken::default(), Vec::new());
+        for class in index.classes() {
+            let groups = self.accrual_groups(class.representative(self));
+            taken.add(&groups, class.kept_places(self, now));
+            classes.push((class, groups));
         }
-        // A place that has outlasted a pass is kept, even if the limit is lowered.
-        let keeps =
-            |job: &Job| is_current && !waits(job) && job.last_sched > job.accrue.max(job.eligible);
-        let mut jobs: Vec<&Job> = self.pending().filter(is_eligible).collect();
+        let mut jobs = Vec::new();
+        for (class, groups) in classes {
+            let waiting = class.eligible(self, Status::Waiting, now);
+            match free_places(&groups, &taken, true) {
+                // Each waiting job takes a place while one is free, so those behind them get none.
+                Some(room) => {
+                    jobs.extend(class.eligible(self, Status::Provisional, now));
+                    jobs.extend(waiting.take(room as usize));
+                }
+                // No group of this class has a limit, so its counts concern no other class.
+                None => jobs.extend(waiting),
+            }
+        }
+        self.assign_places(jobs, taken, now)
+    }
+
+    /// Gives the places that are not `taken` to eligible `jobs`.
+    fn assign_places<'a>(
+        &self,
+        mut jobs: Vec<&'a Job>,
+        mut taken: Taken<'a>,
+        now: Time,
+    ) -> Vec<(JobId, Change)> {
+        let is_current = self.version() >= CLUSTER_VERSION_LIMITS;
+        let waits = |job: &Job| Status::of(job) == Status::Waiting;
+        let keeps = |job: &Job| is_current && Status::of(job).is_kept();
         // A job that has just become eligible does not overtake those that wait for a place.
         jobs.sort_by_key(|job| (!keeps(job), job.eligible, is_current && waits(job), job.id));
-        let mut counts: BTreeMap<Group<'_>, u32> = BTreeMap::new();
         let mut changes = Vec::new();
         for job in jobs {
+            flurm_base::work::tick();
             let (groups, tasks) = (self.accrual_groups(job), job.tasks_waiting().max(1));
-            let room = free_places(&groups, &counts, is_current).filter(|_| !keeps(job));
+            let room = free_places(&groups, &taken, is_current).filter(|_| !keeps(job));
             let splits = room.filter(|_| is_current).map(|room| room.min(job.tasks_waiting()));
             let splits = splits.unwrap_or(0);
             let accrues = room != Some(0) && splits == 0;
             if accrues == waits(job) {
-                let since = if room.is_none() { unlimited_since(job) } else { now };
+                let since = if room.is_none() { self.unlimited_since(job, now) } else { now };
                 changes.push((job.id, Change::Since(if accrues { since } else { NOT_ACCRUING })));
             }
             changes.extend((splits > 0).then_some((job.id, Change::Split(splits))));
-            for (group, _) in groups {
-                let count = counts.entry(group).or_default();
-                *count = count.saturating_add(if accrues { tasks } else { splits });
-            }
+            taken.add(&groups, if accrues { tasks } else { splits });
         }
         changes
     }
@@ -199,12 +254,12 @@ impl Cluster {
 /// counts, as in Slurm: the lowest of the QOS, or else that of the nearest association.
 fn free_places<'a>(
     groups: &[(Group<'a>, Option<u32>)],
-    counts: &BTreeMap<Group<'a>, u32>,
+    taken: &Taken<'a>,
     is_single: bool,
 ) -> Option<u32> {
     let limited = groups.iter().filter_map(|(group, most)| Some((group, (*most)?)));
     let room = |(group, most): (&Group<'a>, u32)| {
-        most.saturating_sub(counts.get(group).copied().unwrap_or(0))
+        most.saturating_sub(taken.0.get(group).copied().unwrap_or(0))
     };
     let rank = |(group, most): &(&Group<'a>, u32)| {
         if matches!(group, Group::Association(_)) { 0 } else { *most }

@@ -6,7 +6,7 @@ use flurm_base::{AttemptId, JobId, Time};
 use flurm_conf::associations::{Account, Association, Associations, Qos, ROOT, Resource, User};
 use serde::{Deserialize, Serialize};
 
-use crate::assoc::association::{Directory, Key, key_of};
+use crate::assoc::association::{Key, key_of};
 use crate::cluster::apply::{Context, Outcome};
 use crate::{Accounting, AssociationSource, Cluster, Event, Reply, Settings};
 
@@ -268,7 +268,9 @@ impl Cluster {
         let earlier = self.settings.accounting.associations.clone();
         changes.apply_to(&mut self.settings.accounting);
         self.settings.replace_remote_licenses(&earlier.remote);
-        self.index.directory = Directory::of(&self.settings.accounting).into();
+        let mut index = std::mem::take(&mut self.index);
+        index.rebuild_associations(self);
+        self.index = index;
         self.follow_associations(at, &earlier);
     }
 

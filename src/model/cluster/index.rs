@@ -7,8 +7,12 @@ use std::sync::Arc;
 use flurm_base::{AttemptId, JobId, RequestKey, Shared, Span, Time};
 use imbl::{OrdMap, OrdSet};
 
+use crate::assoc::accrual_index::AccrualIndex;
+use crate::assoc::association::Directory;
+use crate::assoc::limits::submitted::SubmittedJobs;
 use crate::cluster::data;
 use crate::job::dependency::dependents::Dependents;
+use crate::job::dependency::singleton::JobsByName;
 use crate::resources::cores::CoreUse;
 use crate::{
     ArrayIndex, Cluster, GresPart, GresUses, Job, JobBase, JobSteps, Launch, Limit, Node,
@@ -84,7 +88,12 @@ pub(crate) struct Index {
     pub(crate) places: Shared<BTreeMap<PartitionName, Vec<u32>>>,
     pub(crate) arrays: OrdMap<JobId, ArrayIndex>,
     pub(crate) dependents: Dependents,
-    pub(crate) directory: Shared<crate::assoc::association::Directory>,
+    pub(crate) names: JobsByName,
+    pub(crate) directory: Shared<Directory>,
+    /// Maintained only while a limit on pending and running jobs exists.
+    pub(crate) submitted: Option<SubmittedJobs>,
+    /// Maintained only while a limit on accrual exists.
+    pub(crate) accrual: Option<AccrualIndex>,
     /// Jobs whose burst buffer is not yet torn down.
     pub(crate) bursting: OrdSet<JobId>,
     /// Jobs that await `PrologSlurmctld` or `EpilogSlurmctld`.
@@ -124,8 +133,7 @@ impl Index {
     /// Rebuilds the indexes of nodes, partitions and associations. Those of jobs must be current.
     fn rebuild_tables(&mut self, cluster: &Cluster) {
         self.order_tables(cluster);
-        self.directory =
-            crate::assoc::association::Directory::of(&cluster.settings.accounting).into();
+        self.rebuild_associations(cluster);
         (self.orphaned, self.powered, self.resuming, self.gres_parts) = Default::default();
         cluster.nodes.values().for_each(|node| self.update_node(node));
         let watched = cluster.nodes.iter().filter(|_| cluster.triggers.is_watching());
@@ -136,7 +144,20 @@ impl Index {
         self.node_marks = marks.filter(|(_, marks)| *marks != 0).collect();
     }
 
-    /// Follows a change of the settings, nodes or partitions without visiting every job.
+    /// Follows a change of the associations and QOS. Visits every job only for the first limit of a
+    /// kind that needs an index.
+    pub(crate) fn rebuild_associations(&mut self, cluster: &Cluster) {
+        self.directory = Directory::of(&cluster.settings.accounting).into();
+        let (submitted, accrual) = (self.submitted.take(), self.accrual.take());
+        if self.directory.limits_submissions {
+            self.submitted = submitted.or_else(|| Some(SubmittedJobs::of(cluster)));
+        }
+        if self.directory.limits_accrual {
+            self.accrual = accrual.or_else(|| Some(AccrualIndex::of(cluster)));
+        }
+    }
+
+    /// Follows a change of the settings, nodes or partitions without reindexing every job.
     pub(crate) fn reconfigure(&mut self, cluster: &Cluster) {
         self.rebuild_tables(cluster);
         // `OverTimeLimit` moves the ends of running jobs, and adds or removes some.
@@ -234,6 +255,13 @@ impl Index {
     pub(crate) fn update_record(&mut self, job: &Job, over_time: Limit, add: bool) {
         self.update_sets(job, over_time, add);
         self.count(job, add);
+        self.names.count(job, add);
+        if let Some(submitted) = &mut self.submitted {
+            submitted.count(job, add);
+        }
+        if let Some(accrual) = &mut self.accrual {
+            accrual.count(job, add);
+        }
     }
 
     /// Adds or removes the entries for a job's steps.

@@ -102,6 +102,8 @@ pub(crate) struct Directory {
     names: BTreeMap<u32, String>,
     /// Whether any association or QOS limits the number of accruing jobs.
     pub(crate) limits_accrual: bool,
+    /// Whether any limits the number of pending and running jobs.
+    pub(crate) limits_submissions: bool,
     /// Whether any has `GrpTRESMins`, `GrpWall` or `MaxTRESMinsPerJob`.
     pub(crate) limits_usage: bool,
     /// Whether any has a `MinPrioThreshold`.
@@ -127,6 +129,9 @@ impl Directory {
             parents,
             names,
             limits_accrual: all.clone().any(crate::assoc::accrual::limits_accrual),
+            limits_submissions: all
+                .clone()
+                .any(crate::assoc::limits::submitted::limits_submissions),
             limits_usage: all.clone().any(|one| {
                 one.grp_wall_min.is_some()
                     || !one.grp_tres_mins.is_empty()

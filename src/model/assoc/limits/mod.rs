@@ -16,6 +16,7 @@ pub(crate) mod reasons;
 mod recheck;
 mod runnable;
 mod submission;
+pub(crate) mod submitted;
 #[cfg(test)]
 mod tests;
 mod time_limit;

@@ -1,20 +1,16 @@
 //! The limits that refuse a submission or an update, and the time limit that they impose on a job
 //! without one (`acct_policy_validate`).
 
-use flurm_base::work;
 use flurm_conf::associations::qos_flags;
 
+use super::LimitUsage;
 use super::bounds::Kind::{
     Grp, GrpJobs, GrpMins, GrpRunMins, GrpSubmit, GrpWall, Jobs, JobsPerAccount, MinPerJob,
     MinsPerJob, PerAccount, PerJob, PerNode, PerUser, RunMinsPerAccount, RunMinsPerUser, Submit,
     SubmitPerAccount, Wall,
 };
 use super::bounds::{Bound, Scope, Stage};
-use super::{LimitOwner, LimitUsage};
-use crate::{
-    Amounts, CLUSTER_VERSION_LIMITS, Cluster, Errno, Job, JobBase, JobSpec, Limit, PartitionName,
-    Reason, Refusal,
-};
+use crate::{Amounts, CLUSTER_VERSION_LIMITS, Cluster, Errno, JobSpec, Limit, Reason, Refusal};
 
 const SUBMISSION: Stage = Stage {
     of_qos: &[
@@ -114,62 +110,6 @@ impl Cluster {
             usage.forget_accounts();
         }
         Ok(())
-    }
-
-    /// Whether a job counts against the submit limits of the QOS with index `at`. While it is
-    /// pending, it counts in all of its partitions. Of a list of QOS, the highest counts.
-    pub(crate) fn is_submitted_to(&self, job: &Job, at: usize) -> bool {
-        let name = self.qos_all()[at].name.as_str();
-        let has_it = |partition: &PartitionName| {
-            let own = self.partition(partition).and_then(|it| it.conf.qos.as_deref());
-            own.is_some_and(|own| own.eq_ignore_ascii_case(name))
-        };
-        job.spec.qos_choices().next() == Some(name)
-            || match job.base == JobBase::Pending && self.version() >= CLUSTER_VERSION_LIMITS {
-                true => job.partitions.iter().any(has_it),
-                false => has_it(&job.partition),
-            }
-    }
-}
-
-impl Scope<'_> {
-    /// Whether `more` jobs like `spec` would exceed a limit on pending and running jobs.
-    pub(super) fn exceeds_submit_limit(
-        &self,
-        bound: &Bound<'_>,
-        spec: &JobSpec,
-        more: u32,
-    ) -> bool {
-        let (cluster, is_per_user) = (self.cluster, bound.kind == Submit);
-        let candidates = match is_per_user {
-            true => cluster.index.users.get(&spec.uid).map_or(0, |user| user.tasks),
-            false => cluster.index.jobs_with_tasks,
-        };
-        if candidates + u64::from(more) <= bound.limit {
-            return false;
-        }
-        let shares_limit = |job: &Job| match bound.owner {
-            LimitOwner::Qos(at) => {
-                (bound.kind != SubmitPerAccount || job.spec.account == spec.account)
-                    && cluster.is_submitted_to(job, at)
-            }
-            LimitOwner::Association(_) if is_per_user => {
-                cluster.association_of(job) == self.association
-            }
-            LimitOwner::Association(at) => cluster
-                .association_of(job)
-                .is_some_and(|own| cluster.associations_up(own).any(|up| up == at)),
-        };
-        let tasks = |job: &Job| {
-            work::tick();
-            let counts = !job.base.is_terminal() && shares_limit(job);
-            if counts { u64::from(job.tasks_waiting().max(1)) } else { 0 }
-        };
-        let jobs: u64 = match is_per_user {
-            true => cluster.jobs_of_user(spec.uid).map(tasks).sum(),
-            false => cluster.jobs.values().map(tasks).sum(),
-        };
-        jobs + u64::from(more) > bound.limit
     }
 }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::apply::Context;
 use crate::{Cluster, Dependency, DependencyKind, DependencyTasks, Job, Reply};
 
-/// Jobs that a singleton check compares in the time that one condition takes.
+/// Jobs per condition that a singleton check is charged, in a federation or below cluster version 22.
 const JOBS_PER_CONDITION: usize = 16;
 
 /// Jobs whose dependencies are due to be evaluated.
@@ -87,6 +87,7 @@ impl Cluster {
     /// The most job records that a condition reads beyond its first.
     fn records_read(&self, one: &Dependency) -> usize {
         match (one.kind, one.tasks, self.index.arrays.get(&one.job)) {
+            (DependencyKind::Singleton, ..) if self.singletons_are_ordered() => 0,
             (DependencyKind::Singleton, ..) => self.jobs.len() / JOBS_PER_CONDITION,
             (_, DependencyTasks::One(task), Some(array)) if array.tasks.contains_key(&task) => 0,
             (_, DependencyTasks::One(_) | DependencyTasks::All, Some(array)) => array.records.len(),

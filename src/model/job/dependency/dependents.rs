@@ -58,15 +58,6 @@ impl Dependents {
         let ids = [Some(job.id), job.array.as_ref().map(|array| array.job)];
         ids.into_iter().filter_map(|id| self.by_job.get(&id?)).flatten().copied()
     }
-
-    fn of(&self, job: &Job) -> BTreeSet<JobId> {
-        let mut found: BTreeSet<JobId> = self.naming(job).collect();
-        if !self.by_name.is_empty() {
-            let name = (job.spec.uid, job.spec.name.clone());
-            found.extend(self.by_name.get(&name).into_iter().flatten());
-        }
-        found
-    }
 }
 
 fn put<K: Ord + Clone>(map: &mut OrdMap<K, OrdSet<JobId>>, key: K, job: JobId, add: bool) {
@@ -347,20 +338,6 @@ impl Cluster {
         })
     }
 
-    /// Whether another job with the same name and user is running, or pending with a lower ID.
-    fn blocked_by_singleton(&self, job: &Job) -> bool {
-        if self.federation().is_some() {
-            return self.blocked_in_federation(job);
-        }
-        let same = |other: &&Job| {
-            other.id != job.id && other.spec.uid == job.spec.uid && other.spec.name == job.spec.name
-        };
-        let runs = |other: &Job| matches!(other.base, JobBase::Running | JobBase::Suspended);
-        let earlier = |other: &Job| other.base == JobBase::Pending && other.id < job.id;
-        let holding = self.holding().filter(same).any(|other| runs(other) || earlier(other));
-        holding || self.pending().filter(same).any(earlier)
-    }
-
     /// Schedules an evaluation of the `singleton` jobs that a new name may have released: the job
     /// itself, and the first other one with its former name.
     pub(crate) fn defer_singletons(&mut self, id: JobId, before: &crate::JobSpec) {
@@ -421,7 +398,9 @@ impl Cluster {
         settled: &mut Settled,
     ) {
         let Some(job) = self.jobs.get(&id) else { return };
-        for dependent in self.index.dependents.of(job) {
+        let mut dependents: BTreeSet<JobId> = self.index.dependents.naming(job).collect();
+        dependents.extend(self.singletons_behind(job));
+        for dependent in dependents {
             if !settled.insert(dependent, self.touched().len()) {
                 continue;
             }

@@ -6,6 +6,9 @@
 pub(crate) mod deferred;
 pub(crate) mod dependents;
 pub(crate) mod remote;
+pub(crate) mod singleton;
+#[cfg(test)]
+mod singleton_tests;
 #[cfg(test)]
 mod tests;
 

@@ -59,7 +59,7 @@ impl Cluster {
             }
             base => !base.is_terminal(),
         };
-        let mut others = self.jobs_of_user(uid).filter(|it| it.id != id && it.spec.name == name);
+        let mut others = self.jobs_named(uid, name, JobId(u32::MAX)).filter(|it| it.id != id);
         others.any(|other| (counts_copies || !is_copy(other)) && is_ahead(other))
     }
 

@@ -101,3 +101,12 @@ fn with_releases(releases: &[Release], cluster: Cluster, test: impl Fn(&Cluster,
 fn alice(cluster: &Cluster) -> Client {
     cluster.client().user(ALICE)
 }
+
+/// Copies a program in a child process. If this process wrote it, a child that another test forks
+/// meanwhile would inherit the open file, and executing the copy would fail with `ETXTBSY`.
+#[track_caller]
+fn copy_executable(from: &std::path::Path, to: &std::path::Path) {
+    let mut copy = std::process::Command::new("cp");
+    let status = copy.arg("--preserve=mode").args([from, to]).status().expect("cp starts");
+    assert!(status.success(), "could not copy {} to {}", from.display(), to.display());
+}

@@ -40,7 +40,7 @@ fn bundle(cluster: &Cluster) {
     for dir in ["bin", "dev", "proc", "sys", "tmp"] {
         fs::create_dir_all(bundle.join("rootfs").join(dir)).unwrap();
     }
-    fs::copy("/usr/bin/busybox", bundle.join("rootfs/bin/busybox")).unwrap();
+    crate::copy_executable("/usr/bin/busybox".as_ref(), &bundle.join("rootfs/bin/busybox"));
     for program in PROGRAMS {
         symlink("busybox", bundle.join("rootfs/bin").join(program)).unwrap();
     }

@@ -113,7 +113,7 @@ fn interrupt(site: &Site, subject: &str) {
 
 fn refuses_a_user_who_sees_only_some_jobs(site: &Site) {
     let [program, conf] = ["flurm", "readable.conf"].map(|name| site.cluster.folder.join(name));
-    fs::copy(binary("flurm"), &program).unwrap();
+    crate::copy_executable(&binary("flurm"), &program);
     fs::copy(site.cluster.folder.join("flurmdbd.conf"), &conf).unwrap();
     fs::set_permissions(&conf, fs::Permissions::from_mode(0o644)).unwrap();
     let arguments = ["migrate", "accounting", "--to", conf.to_str().unwrap()];

@@ -40,7 +40,9 @@ fn install_flurmd(dir: &Path, release: Release) {
     fs::create_dir_all(&own).unwrap();
     for name in ["flurmd", "flurmstepd"] {
         let (from, to) = (binary(name), own.join(name));
-        fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop)).unwrap();
+        if fs::hard_link(&from, &to).is_err() {
+            crate::copy_executable(&from, &to);
+        }
     }
     let (side_root, root) =
         (repository().join("ci/side-root"), cache().join(format!("side-{}", release.number())));

@@ -35,7 +35,7 @@ fn start(shape: ClusterSpec, flurm_conf: &str) -> Option<Cluster> {
         let conf = fs::read_to_string(dir.join("flurm.conf")).unwrap();
         fs::write(dir.join("flurm.conf"), conf + flurm_conf).unwrap();
         if fs::hard_link(binary("flurm"), dir.join("flurm")).is_err() {
-            fs::copy(binary("flurm"), dir.join("flurm")).unwrap();
+            crate::copy_executable(&binary("flurm"), &dir.join("flurm"));
         }
     }))
 }

@@ -29,9 +29,8 @@ User - 'daemon':DefaultAccount='open'
 /// The path of a copy of `flurm` that any user can execute.
 pub(super) fn program(cluster: &Cluster) -> String {
     let program = cluster.work().join("flurm");
-    if !program.exists() {
-        let copy = || fs::copy(binary("flurm"), &program).map(drop);
-        fs::hard_link(binary("flurm"), &program).or_else(|_| copy()).expect("copy flurm");
+    if !program.exists() && fs::hard_link(binary("flurm"), &program).is_err() {
+        crate::copy_executable(&binary("flurm"), &program);
     }
     program.display().to_string()
 }

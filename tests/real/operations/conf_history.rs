@@ -14,7 +14,7 @@ use crate::{alice, ended, reaches};
 fn conf(cluster: &Cluster, client: &Client, line: &str) -> Ran {
     let program = cluster.work().join("flurm");
     if !program.exists() {
-        fs::copy(binary("flurm"), &program).unwrap();
+        crate::copy_executable(&binary("flurm"), &program);
     }
     let arguments: Vec<&str> = ["conf"].into_iter().chain(line.split(' ')).collect();
     client.run(&program.display().to_string(), &arguments)

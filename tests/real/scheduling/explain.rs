@@ -13,7 +13,7 @@ use crate::{ALICE, UNTIL_FINISHED, alice, each_release_on, finish, reaches};
 pub(crate) fn explain(cluster: &Cluster, client: &Client, job: u32) -> String {
     let program = cluster.work().join("flurm");
     if !program.exists() {
-        fs::copy(binary("flurm"), &program).expect("copy flurm to where users may run it");
+        crate::copy_executable(&binary("flurm"), &program);
     }
     client.run(&program.display().to_string(), &["explain", &job.to_string()]).ok()
 }

@@ -40,7 +40,7 @@ impl Status {
     }
 }
 
-/// What decides the limits that apply to a job: UID, account, QOS and partition.
+/// UID, account, QOS and partition. Jobs with equal values have the same accrue limits.
 type Class = (u32, Option<String>, Option<String>, PartitionName);
 
 /// The jobs of one class that are eligible, or will be as time passes. Never empty.

@@ -107,7 +107,7 @@ fn draw_change(rng: &mut Rng, fixture: &mut Fixture) {
     }
 }
 
-/// What the limits of a job, or of a submission, depend on.
+/// The user of a job or submission, and whether it counts in account `a` and QOS `q`.
 struct Member {
     uid: u32,
     in_a: bool,

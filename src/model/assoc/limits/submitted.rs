@@ -17,7 +17,7 @@ pub(crate) fn limits_submissions(limits: &Limits) -> bool {
     limits.grp_submit.or(limits.max_submit).or(limits.max_submit_per_account).is_some()
 }
 
-/// What decides the limits that a job of a given user counts against.
+/// Account, QOS and partitions. Jobs of one user with equal values count against the same limits.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Class {
     account: Option<String>,

@@ -230,9 +230,12 @@ fn controlled_jobs(cluster: &Cluster, root: &Client, alice: &Client) {
     prints(alice, "sacct -nPX -o state -S now-1hour --name=suspended", "SUSPENDED");
     run(root, &format!("scontrol resume {suspended}"));
     reaches(alice, requeued, "PENDING");
-    // slurmd refuses a credential from the second in which it revoked the previous one.
-    run(root, &format!("scontrol update job {requeued} StartTime=now+2"));
+    // slurmctld records the reason that a scheduling pass finds, so one must precede the begin time.
+    run(root, &format!("scontrol update job {requeued} StartTime=now+1hour"));
     run(root, &format!("scontrol release {requeued}"));
+    prints(alice, &format!("squeue -h -j {requeued} -o %r"), "BeginTime");
+    // slurmd refuses a credential from the second in which it revoked the previous one.
+    run(root, &format!("scontrol update job {requeued} StartTime=now+3"));
     reaches(alice, requeued, "COMPLETED");
     // slurmdbd merges two records of a job that begin in the same second, so this comes late.
     run(root, &format!("scontrol update job {resized} NodeList=n1"));

@@ -1,7 +1,7 @@
 //! Streams the reply to a job query with bounded memory.
 //!
-//! A reply begins with its length. A listing that outgrows the buffer is therefore read twice from
-//! one snapshot: first to measure it, then to send it.
+//! A reply begins with its length, so its pages are buffered, compressed. Those that outgrow the
+//! buffer are read twice from one snapshot: first to measure them, then to send them.
 
 use flurm_base::Span;
 use flurm_dbd::Refusal;
@@ -20,8 +20,10 @@ use super::session::{REPLY_MAX, Request};
 use super::store::View;
 use crate::net::frame_io::write_frame;
 
-/// The part of a listing that is kept from the first pass.
-const BUFFER_BYTES_MAX: usize = 8 << 20;
+/// The compressed size of the part of a listing that is kept from the first pass.
+const BUFFER_BYTES_MAX: usize = 24 << 20;
+/// Pages are sent together up to this size.
+const WRITE_BYTES: usize = 1 << 20;
 /// Concurrent listings of one user. Each holds one of the database's few snapshots.
 const USER_LISTINGS_MAX: usize = 2;
 /// How long one listing may take to send, however slowly its client reads.
@@ -66,7 +68,7 @@ pub(super) async fn send<E: Env>(
     let mut query = view
         .read(move |catalog, _| Ok(JobQuery::new(&request.context(), catalog, &cond)))
         .await??;
-    let (mut head, mut overflow) = (Vec::new(), None);
+    let (mut head, mut buffered, mut overflow) = (Vec::new(), 0, None);
     let (mut count, mut length) = (0, ENVELOPE_BYTES);
     while let Some(page) = next_page(&view, query, release).await? {
         (count, length) = (count + page.count, length + page.bytes.len());
@@ -79,16 +81,19 @@ pub(super) async fn send<E: Env>(
             return Ok(());
         }
         if overflow.is_none() {
-            head.extend(page.bytes);
-            overflow = (head.len() > BUFFER_BYTES_MAX).then(|| page.rest.clone());
+            let mut compressed = lz4_flex::compress_prepend_size(&page.bytes);
+            compressed.shrink_to_fit();
+            buffered += compressed.len();
+            head.push(compressed);
+            overflow = (buffered > BUFFER_BYTES_MAX).then(|| page.rest.clone());
         }
         query = page.rest;
     }
     let (length, count) = ((length as u32).to_be_bytes(), (count as u32).to_be_bytes());
-    let first = [&length[..], &names::DBD_GOT_JOBS.to_be_bytes(), &count, &head].concat();
+    let first = [&length[..], &names::DBD_GOT_JOBS.to_be_bytes(), &count].concat();
     // A short listing releases its snapshot before it is sent, so a slow client cannot hold it.
     let rest = overflow.map(|query| (view, query));
-    if let Err(text) = stream_pages(backend.env(), stream, first, rest, release).await {
+    if let Err(text) = stream_pages(backend.env(), stream, (first, head), rest, release).await {
         tracing::info!("could not send a job listing: {text}");
         // The client sees a truncated reply whether or not this succeeds.
         let _ = stream.shutdown().await;
@@ -96,21 +101,32 @@ pub(super) async fn send<E: Env>(
     Ok(())
 }
 
+/// Sends `bytes`, the compressed pages `head`, the pages of `rest`, and the return code.
 async fn stream_pages<E: Env>(
     env: &E,
     stream: &mut <E::Net as Net>::Stream,
-    mut bytes: Vec<u8>,
-    rest: Option<(View, JobQuery)>,
+    (mut bytes, head): (Vec<u8>, Vec<Vec<u8>>),
+    mut rest: Option<(View, JobQuery)>,
     release: Release,
 ) -> Result<(), ExchangeError> {
-    let deadline = env.clock().monotonic() + SEND_MAX;
-    if let Some((view, mut query)) = rest {
-        while let Some(page) = next_page(&view, query, release).await? {
-            write_frame::<E, _>(stream, &bytes, REPLY_MAX).await?;
+    let (deadline, mut head) = (env.clock().monotonic() + SEND_MAX, head.into_iter());
+    loop {
+        if let Some(compressed) = head.next() {
+            let page = lz4_flex::decompress_size_prepended(&compressed);
+            bytes.extend(page.expect("this function's caller compressed it"));
+        } else if let Some((view, query)) = rest.take()
+            && let Some(page) = next_page(&view, query, release).await?
+        {
+            bytes.extend(page.bytes);
+            rest = Some((view, page.rest));
+        } else {
+            break;
+        }
+        if bytes.len() >= WRITE_BYTES {
+            write_frame::<E, _>(stream, &std::mem::take(&mut bytes), REPLY_MAX).await?;
             if env.clock().monotonic() > deadline {
                 return Err(ExchangeError::SlowClient);
             }
-            (bytes, query) = (page.bytes, page.rest);
         }
     }
     bytes.extend(0_u32.to_be_bytes());

@@ -97,6 +97,9 @@ pub(super) struct Position {
 impl Position {
     /// Sorts before the position of every job.
     pub(super) const FIRST: Self = Self { rank: i64::MIN, submit: Time(i64::MIN), job: JobId(0) };
+    /// No job's position sorts after it.
+    pub(super) const LAST: Self =
+        Self { rank: i64::MAX, submit: Time(i64::MAX), job: JobId(u32::MAX) };
 }
 
 /// The sort key of a class's members. Their computed priorities differ only in the age factor, so

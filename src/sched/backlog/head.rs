@@ -9,6 +9,7 @@ use flurm_base::{JobId, Time};
 use flurm_model::{Cluster, Job, LimitUsage, Node, NodeName, PriorityCalculator};
 
 use super::class::Position;
+use super::fronts::Front;
 use super::sample::{GROWTH, Sample};
 use super::{Backlog, Class};
 use crate::pass::head::{HeadHints, HeadPass, Horizon, plan_head};
@@ -16,30 +17,55 @@ use crate::{Policy, STARTS_MAX, Snapshot};
 
 /// No more classes of a lane are read once this many did not block it.
 const CLASSES_MAX: usize = 2 * STARTS_MAX;
+/// Number of classes of a lane that are sorted at first.
+const SORTED_MIN: usize = 128;
 
-/// The eligible classes of one lane.
+/// The eligible classes of one lane, in queue order.
 struct Lane<'b> {
-    /// Each with the place of its first job in the queue. The first `read` are in the sample, and
-    /// the one that follows precedes all others.
-    classes: Vec<(Position, &'b Class)>,
+    /// The first class that is not in the sample.
+    next: Option<&'b Class>,
+    rest: Box<dyn Iterator<Item = &'b Class> + 'b>,
+    /// Number of classes in the sample.
     read: usize,
 }
 
 impl<'b> Lane<'b> {
+    /// Returns `None` if there is no class.
+    fn of(mut classes: impl Iterator<Item = &'b Class> + 'b) -> Option<Self> {
+        Some(Self { next: Some(classes.next()?), rest: Box::new(classes), read: 0 })
+    }
+
+    /// Sorts only as many classes as are read.
+    fn of_unsorted(mut classes: Vec<(Position, &'b Class)>) -> Option<Self> {
+        let (mut at, mut sorted) = (0, 0);
+        Self::of(std::iter::from_fn(move || {
+            if at == sorted {
+                let rest = &mut classes[at..];
+                let count = (at * GROWTH).max(SORTED_MIN).min(rest.len());
+                if count < rest.len() {
+                    rest.select_nth_unstable_by_key(count, |(position, _)| *position);
+                }
+                rest[..count].sort_unstable_by_key(|(position, _)| *position);
+                sorted += count;
+            }
+            let (_, class) = classes.get(at)?;
+            at += 1;
+            Some(*class)
+        }))
+    }
+
     /// Adds the next `count` classes to the sample, which `lanes` lanes share.
     fn read(&mut self, count: usize, lanes: usize, sample: &mut Sample<'b>) {
-        let unread = &mut self.classes[self.read..];
-        if count < unread.len() {
-            unread.select_nth_unstable_by_key(count, |(position, _)| *position);
-        }
-        let count = count.min(unread.len());
-        sample.add(unread[..count].iter().map(|(_, class)| *class), count * lanes);
-        self.read += count;
+        let mut unread = self.next.into_iter().chain(&mut self.rest);
+        let classes: Vec<&Class> = unread.by_ref().take(count).collect();
+        self.next = unread.next();
+        self.read += classes.len();
+        sample.add(classes.iter().copied(), classes.len() * lanes);
     }
 
     /// The first job of the classes that are not in the sample.
     fn first_unread(&self) -> Option<JobId> {
-        self.classes.get(self.read).map(|(position, _)| position.job)
+        self.next.map(|class| class.front.job)
     }
 }
 
@@ -91,24 +117,30 @@ impl Backlog {
     }
 
     fn lanes(&self, now: Time, calculator: &PriorityCalculator<'_>) -> Vec<Lane<'_>> {
-        let mut lanes: Vec<Lane<'_>> = Vec::new();
+        let is_eligible = move |class: &&Class| {
+            flurm_base::work::tick();
+            class.is_eligible(now)
+        };
+        if calculator.rules().is_none() {
+            let lane = |fronts| {
+                let classes = Iterator::map(fronts, |front: &Front| &self.classes[&front.key]);
+                Lane::of(classes.filter(is_eligible))
+            };
+            return self.fronts.lanes().filter_map(lane).collect();
+        }
+        let mut lanes: Vec<Vec<(Position, &Class)>> = Vec::new();
         let mut current: &[u8] = &[];
-        for (key, class) in &self.classes {
-            if class.eligible_from > now || class.is_overdue(now) {
-                continue;
-            }
-            let mut position = class.front;
-            if calculator.rules().is_some() {
-                let job = self.cluster.job(position.job).expect("indexed jobs exist");
-                position.rank = -i64::from(calculator.queue_priority(job));
-            }
+        for (key, class) in self.classes.iter().filter(|(_, class)| is_eligible(class)) {
+            let job = self.cluster.job(class.front.job).expect("indexed jobs exist");
+            let position =
+                Position { rank: -i64::from(calculator.queue_priority(job)), ..class.front };
             match lanes.last_mut().filter(|_| key.lane() == current) {
-                Some(lane) => lane.classes.push((position, class)),
-                None => lanes.push(Lane { classes: vec![(position, class)], read: 0 }),
+                Some(lane) => lane.push((position, class)),
+                None => lanes.push(vec![(position, class)]),
             }
             current = key.lane();
         }
-        lanes
+        lanes.into_iter().filter_map(Lane::of_unsorted).collect()
     }
 }
 

@@ -7,6 +7,7 @@
 
 pub(crate) mod capacity;
 mod class;
+mod fronts;
 pub(crate) mod full;
 pub(crate) mod head;
 mod sample;
@@ -20,6 +21,7 @@ use flurm_model::{Cluster, Job};
 use imbl::{OrdMap, OrdSet};
 
 use self::class::{ClassKey, Order, Position, eligible_from};
+use self::fronts::Fronts;
 
 /// Pending jobs with the same [`ClassKey`]; never empty.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +36,11 @@ struct Class {
 }
 
 impl Class {
+    /// Whether its members may start.
+    fn is_eligible(&self, now: Time) -> bool {
+        self.eligible_from <= now && !self.is_overdue(now)
+    }
+
     /// Whether the leader is about to end its job, which must not start meanwhile.
     fn is_overdue(&self, now: Time) -> bool {
         self.deadline_due.is_some_and(|due| due <= now)
@@ -48,6 +55,8 @@ pub struct Backlog {
     classes: OrdMap<ClassKey, Class>,
     /// Members by [`Class::id`].
     members: OrdSet<(u64, Position)>,
+    /// Empty unless the order is [`Order::Priority`].
+    fronts: Fronts,
     id_next: u64,
 }
 
@@ -73,6 +82,7 @@ impl Backlog {
             order: Order::of(&cluster),
             classes: OrdMap::new(),
             members: OrdSet::new(),
+            fronts: Fronts::default(),
             id_next: 0,
         };
         for job in cluster.pending().take(most).filter(is_indexed) {
@@ -102,22 +112,23 @@ impl Backlog {
     fn insert(&mut self, job: &Job) {
         flurm_base::work::tick();
         let (key, position) = (ClassKey::of(job), self.order.position(job));
-        let id = match self.classes.get_mut(&key) {
+        let (class, old_front) = match self.classes.get_mut(&key) {
             Some(class) => {
-                class.len += 1;
-                class.front = class.front.min(position);
-                class.id
+                let old_front = class.front;
+                (class.len, class.front) = (class.len + 1, old_front.min(position));
+                (*class, Some(old_front))
             }
             None => {
                 let (eligible_from, deadline_due) = (eligible_from(job), job.deadline_due());
                 let id = self.id_next;
                 self.id_next += 1;
                 let class = Class { id, len: 1, front: position, eligible_from, deadline_due };
-                self.classes.insert(key, class);
-                id
+                self.classes.insert(key.clone(), class);
+                (class, None)
             }
         };
-        self.members.insert((id, position));
+        self.members.insert((class.id, position));
+        self.update_front(&key, &class, old_front);
     }
 
     fn remove(&mut self, job: &Job) {
@@ -125,12 +136,24 @@ impl Backlog {
         let (key, position) = (ClassKey::of(job), self.order.position(job));
         let class = self.classes.get_mut(&key).expect("an indexed job has a class");
         self.members.remove(&(class.id, position)).expect("an indexed job is a member");
+        let old_front = class.front;
         class.len -= 1;
-        if class.len == 0 {
-            self.classes.remove(&key);
-        } else if class.front == position {
+        if class.len > 0 && old_front == position {
             let next = self.members.get_next(&(class.id, Position::FIRST));
             class.front = next.expect("the class has another member").1;
+        }
+        let class = *class;
+        if class.len == 0 {
+            self.classes.remove(&key);
+        }
+        self.update_front(&key, &class, Some(old_front));
+    }
+
+    /// Follows a change of the members of a class.
+    fn update_front(&mut self, key: &ClassKey, class: &Class, old: Option<Position>) {
+        let new = (class.len > 0).then_some(class.front);
+        if self.order == Order::Priority && class.eligible_from < Time(i64::MAX) && old != new {
+            self.fronts.update(key, old, new);
         }
     }
 

@@ -338,3 +338,20 @@ fn the_work_after_a_job_ends_does_not_depend_on_the_length_of_the_queue() {
     };
     assert_eq!(work_with(600), work_with(3_000));
 }
+
+#[test]
+fn the_work_of_a_head_pass_does_not_depend_on_the_number_of_classes() {
+    let work_with = |classes: u32| {
+        let mut site = Site::new(config(2, true));
+        let first = site.submit(4, 10, |_| ());
+        for minutes in 0..classes {
+            site.submit(4, 20 + minutes, |_| ());
+        }
+        let backlog = Backlog::of(site.version());
+        let pass = || backlog.plan_head(site.now, &Policy::default(), &HeadHints::default(), 10);
+        let (pass, work) = work::limit(u64::MAX, pass);
+        assert_eq!(Vec::from_iter(pass.starts.iter().map(|it| it.job.0)), [first.0, first.0 + 1]);
+        work
+    };
+    assert_eq!(work_with(100), work_with(1_000));
+}

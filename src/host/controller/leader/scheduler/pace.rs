@@ -26,6 +26,10 @@ const HEAD_FREE: Span = Span::millis(1);
 const HEAD_IDLE: (Span, Span) = (Span::millis(10), Span::millis(100));
 /// Cooldown multiplier that leaves a twentieth of the time to passes that start nothing.
 const IDLE_FACTOR: u64 = 19;
+/// Above this many pending jobs, a pass can outlast the longest cooldown.
+const HUGE_QUEUE: usize = 10_000;
+/// Cooldown multiplier that then leaves a fifth of the time to passes that only follow submissions.
+const HUGE_IDLE_FACTOR: u64 = 4;
 
 /// Pause after a panic that no job explains. It doubles with each further one.
 const PANIC_PAUSE: (Span, Span) = (Span::secs(1), Span::secs(30));
@@ -53,6 +57,11 @@ pub(super) struct Moment {
 impl Moment {
     fn is_long(&self) -> bool {
         self.pending > LONG_QUEUE.get()
+    }
+
+    /// The least cooldown after a pass that achieved nothing, while no resources are freed.
+    fn idle_cooldown_min(&self, took: Span) -> Span {
+        if self.pending > HUGE_QUEUE { times(took, HUGE_IDLE_FACTOR) } else { Span(0) }
     }
 
     fn queue_version(&self) -> u64 {
@@ -164,7 +173,10 @@ impl Pace {
             true => [IDLE_FACTOR / 2, IDLE_FACTOR],
         };
         let most = COOLDOWN_MAX.get().max(took);
-        let spans = factors.map(|factor| times(took, factor).min(most).max(COOLDOWN_MIN.get()));
+        let mut spans = factors.map(|factor| times(took, factor).min(most).max(COOLDOWN_MIN.get()));
+        if factors[1] == IDLE_FACTOR {
+            spans[1] = spans[1].max(begun.idle_cooldown_min(took));
+        }
         self.full = Cooldown::new(begun, ended, spans);
         self.is_exclusive = progress.is_lost;
         self.panic_pause = Span(0);
@@ -185,7 +197,7 @@ impl Pace {
             false => Span(0),
         };
         let idle = match begun.is_long() && !starts {
-            true => times(took, IDLE_FACTOR).clamp(least, most),
+            true => times(took, IDLE_FACTOR).clamp(least, most).max(begun.idle_cooldown_min(took)),
             false => busy,
         };
         self.head = Cooldown::new(begun, ended, [busy, idle]);
@@ -285,7 +297,8 @@ mod tests {
             (LONG, 4, idle, [36, 76]),
             (LONG, 4, starts, [4, 4]),
             (LONG, 4, Progress { is_unfinished: true, ..idle }, [4, 4]),
-            (LONG, 3_000, idle, [3_000, 3_000]),
+            (HUGE_QUEUE, 3_000, idle, [3_000, 3_000]),
+            (LONG, 3_000, idle, [3_000, 12_000]),
         ] {
             let pace = after_full(pending, took, progress);
             let found = waits(pending, Span::millis(took), |now| pace.full_wait(now));
@@ -311,6 +324,9 @@ mod tests {
         let mut pace = Pace::default();
         pace.end_head(&begun(LONG), Span(100), false);
         assert_eq!(waits(LONG, Span(100), |now| pace.head_wait(now)), [Some(0), Some(10)]);
+        let took = Span::millis(500);
+        pace.end_head(&begun(LONG), took, false);
+        assert_eq!(waits(LONG, took, |now| pace.head_wait(now)), [Some(100), Some(2_000)]);
     }
 
     #[test]

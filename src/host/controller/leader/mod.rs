@@ -31,6 +31,7 @@ use flurm_base::Span;
 use flurm_base::knob::Knob;
 use flurm_ctld::StartEstimates;
 use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
+use flurm_sched::Backlog;
 
 use crate::controller::federation::FederationTasks;
 use crate::controller::leader::energy::EnergyPoller;
@@ -59,6 +60,7 @@ const PRIMARY_PROGRAM_MAX: Duration = Duration::from_secs(60);
 pub(crate) async fn run<E: Env>(controller: Controller<E>) {
     let mut watch = controller.raft().watch();
     let mut configured = controller.locked().configured();
+    let mut standby = scheduler::Standby::default();
     loop {
         let status = watch.current();
         controller.update_log_levels();
@@ -66,6 +68,7 @@ pub(crate) async fn run<E: Env>(controller: Controller<E>) {
         let Some(term) = status.leading() else {
             reconfigure::follow(&controller, &mut configured).await;
             accounting::poll(&controller);
+            standby.poll(&controller);
             if !watch.changed().await {
                 return;
             }
@@ -77,7 +80,7 @@ pub(crate) async fn run<E: Env>(controller: Controller<E>) {
         // The reload for a configuration that was applied just before the election.
         let follower = controller.clone();
         detach::<E>(async move { reconfigure::follow(&follower, &mut configured).await });
-        lead(&controller, term).await;
+        lead(&controller, term, standby.take()).await;
         configured = controller.locked().configured();
         tracing::info!(term, "this controller no longer leads");
         run_primary_program(&controller, "SlurmctldPrimaryOffProg", term);
@@ -110,7 +113,7 @@ fn run_primary_program<E: Env>(controller: &Controller<E>, key: &'static str, te
     });
 }
 
-async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
+async fn lead<E: Env>(controller: &Controller<E>, term: u64, backlog: Option<Backlog>) {
     if !configure_first(controller, term).await {
         return;
     }
@@ -126,7 +129,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
     priorities::begin(controller, term);
     digest::begin(controller, term);
     handover::hand_back(controller, term);
-    scheduler::begin(controller, term);
+    scheduler::begin(controller, term, backlog);
     let mut membership = MembershipReconciler::default();
     let mut energy = EnergyPoller::default();
     let mut accounting = accounting::LeaderTasks::default();

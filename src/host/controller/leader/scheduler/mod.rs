@@ -9,6 +9,7 @@
 //! growing time.
 
 mod pace;
+mod standby;
 mod work;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
 use flurm_sched::{Backlog, Culprit, HeadHints};
 
 use self::pace::{Moment, Pace, Progress};
+pub(crate) use self::standby::Standby;
 use self::work::{Decisions, FullOutcome, Input};
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::SCHEDULER;
@@ -36,13 +38,14 @@ const RESERVATION_WAIT_MAX: Span = Span::secs(10);
 /// With an empty queue and at most this many running jobs, a pass needs no thread.
 const INLINE_RUNNING_MAX: usize = 256;
 
-/// Starts the task, which ends with `term`.
-pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
+/// Starts the task, which ends with `term`. `backlog` is the index of an earlier version.
+pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64, backlog: Option<Backlog>) {
+    flurm_base::sometimes!(backlog.is_some(), "a new leader had an index of the queue");
     let task = Task {
         controller: controller.clone(),
         term,
         pace: Pace::default(),
-        backlog: None,
+        backlog,
         pinned_at: Span(0),
         hints: Arc::default(),
     };

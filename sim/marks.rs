@@ -5,6 +5,7 @@
 pub const KNOWN: &[&str] = &[
     "FenceProgram failed",
     "a MAGNETIC reservation attracted a job",
+    "a base was freed before its delta was applied",
     "a batch on which apply panicked was divided",
     "a broadcast was aborted because its file hung",
     "a cancellation was passed to the cluster with the grant",
@@ -88,6 +89,7 @@ pub const KNOWN: &[&str] = &[
     "a member stopped because its disk failed",
     "a member with an empty folder caught up",
     "a name did not resolve",
+    "a new leader had an index of the queue",
     "a node could not be made ready for a job",
     "a node could not make a step daemon",
     "a node could not record a launch",

@@ -26,6 +26,7 @@ mod submit_for_devices;
 mod submit_licensed;
 mod submit_placed;
 mod submit_related;
+mod submit_similar;
 mod submit_together;
 mod submit_twice;
 mod submit_urgent;
@@ -179,6 +180,7 @@ kinds! {
     "submit_together" => submit_together::SubmitTogether,
     "submit_urgent" => submit_urgent::SubmitUrgent,
     "submit_twice" => submit_twice::SubmitTwice,
+    "submit_similar" => submit_similar::SubmitSimilar,
     "submit_placed" => submit_placed::SubmitPlaced,
     "create_federation" => federation::CreateFederation,
     "submit_federated" => federation::SubmitFederated,

@@ -23,6 +23,7 @@ pub mod rng;
 mod shared;
 pub mod slurm;
 pub mod spank;
+pub mod spill;
 pub mod steps;
 pub mod sync;
 pub mod text;

@@ -17,6 +17,7 @@ mod job;
 mod names;
 mod node;
 mod outbox;
+mod packing;
 mod priority;
 mod reason;
 mod refusal;
@@ -44,8 +45,8 @@ pub use cluster::orders::Order;
 pub use cluster::receipts::{Receipt, RequestId, RequestPart};
 pub use cluster::snapshot::{SnapshotDecoder, SnapshotEncoder};
 pub use cluster::version::{
-    CLUSTER_VERSION_FAULTS, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_OLDEST, CLUSTER_VERSION_POLICY,
-    CLUSTER_VERSION_SHAPES, ClusterAct,
+    CLUSTER_VERSION_FAULTS, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_OLDEST,
+    CLUSTER_VERSION_PACKING, CLUSTER_VERSION_POLICY, CLUSTER_VERSION_SHAPES, ClusterAct,
 };
 pub use cluster::{Cluster, Updated};
 pub use codec::{CodecError, FORMAT_VERSION};
@@ -106,6 +107,7 @@ pub use outbox::record::{
 };
 pub use outbox::usage::{StepUsage, TaskUsage, TresUsage};
 pub use outbox::{OUTBOX_BYTES_MAX, Outbox, OutboxAct, Queue, Recording, Storage, store_flags};
+pub use packing::{CommandTexts, Packing};
 pub use priority::fairshare::{FairShare, standings};
 pub use priority::multifactor::calculator::{Factors, PriorityCalculator};
 pub use priority::multifactor::{Multifactor, priority_flags};

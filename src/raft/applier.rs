@@ -145,7 +145,8 @@ async fn restore<F: File, S: StateMachine>(
     snapshot: &SnapshotFile<F>,
 ) -> io::Result<()> {
     let failed = |text| damaged(format!("could not restore the snapshot: {text}"));
-    let (mut reader, mut restorer) = (snapshot.reader(), S::restorer());
+    let mut restorer = machine.read().map_err(|_| panicked())?.begin_restore();
+    let mut reader = snapshot.reader();
     while !reader.is_done() {
         let chunk = reader.next(CHUNK_BYTES).await?;
         restorer.push(&chunk).map_err(failed)?;

@@ -54,6 +54,15 @@ pub trait StateMachine: Send + Sync + 'static {
     {
         Box::new(Collected(Vec::new()))
     }
+
+    /// Like [`StateMachine::restorer`], for a new state that takes resources over from this one.
+    /// Runs under the read lock.
+    fn begin_restore(&self) -> Box<dyn Restorer<Self>>
+    where
+        Self: Sized,
+    {
+        Self::restorer()
+    }
 }
 
 /// Builds a new state from a snapshot while the old one stays readable. An error stops the member.

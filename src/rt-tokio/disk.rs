@@ -12,9 +12,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use flurm_base::spill::SpillStore;
 use flurm_rt::{Access, Entry, File, FolderLock, Fs, OpenMode};
 use rustix::fs::FlockOperation;
 use tokio::runtime::{Handle, RuntimeFlavor};
+
+use crate::spill::SpillFile;
 
 /// Suffix of the temporary files of [`Fs::replace`]. A crash may leave one behind, so listings skip
 /// them.
@@ -143,6 +146,11 @@ impl Fs for Disk {
             Ok(FolderLock::new(dir))
         })
         .await
+    }
+
+    async fn create_spill_store(&self, path: &Path) -> io::Result<Option<Arc<dyn SpillStore>>> {
+        let path = os_path(path);
+        Ok(Some(Arc::new(blocking(move || SpillFile::create(path)).await?)))
     }
 
     async fn list(&self, path: &Path) -> io::Result<Vec<Entry>> {

@@ -32,6 +32,7 @@ mod procfs;
 pub mod reload;
 mod spank;
 mod spawner;
+mod spill;
 mod terminal;
 mod tree;
 mod wait;

@@ -4,6 +4,9 @@
 use std::future::Future;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use flurm_base::spill::SpillStore;
 
 /// How to open a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,6 +100,14 @@ pub trait Fs: Send + Sync + 'static {
     /// `WouldBlock` if it is locked, and with `Unsupported` if the implementation has no locks.
     fn lock_folder(&self, _path: &Path) -> impl Future<Output = io::Result<FolderLock>> + Send {
         async { Err(io::ErrorKind::Unsupported.into()) }
+    }
+    /// Creates a [`SpillStore`] on the file system of a directory, without an entry in it. There is
+    /// none in simulation.
+    fn create_spill_store(
+        &self,
+        _path: &Path,
+    ) -> impl Future<Output = io::Result<Option<Arc<dyn SpillStore>>>> + Send {
+        async { Ok(None) }
     }
     /// Lists a directory, sorted by name.
     fn list(&self, path: &Path) -> impl Future<Output = io::Result<Vec<Entry>>> + Send;

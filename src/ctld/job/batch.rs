@@ -31,10 +31,10 @@ pub(crate) fn submit(
 
 pub(crate) fn script(caller: Identity, id: u32, cluster: &Cluster) -> Result<Decision, Refused> {
     let job = owned_job(caller, cluster, id)?;
-    let batch = job.spec.batch.as_ref().ok_or_else(|| {
+    let script = cluster.script_of(&job.spec).ok_or_else(|| {
         let text = format!("job {id} has no batch script");
         Refused::because(Errno::ESLURM_JOB_SCRIPT_MISSING.0, text)
     })?;
-    let script = Some(batch.script.clone());
+    let script = Some(script.into_owned());
     Ok(Decision::Reply(Message::ResponseBatchScript(BatchScript { script })))
 }

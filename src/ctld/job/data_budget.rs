@@ -1,6 +1,6 @@
 //! Refuses requests that would exceed `MaxJobDataMB` or `MaxUserJobDataMB`.
 //!
-//! Every controller holds all job data in memory. The check precedes the proposal, so requests that
+//! Every controller holds all job data. The check precedes the proposal, so requests that
 //! are decided at the same time can exceed a limit by their own size.
 
 use flurm_model::{Cluster, Command, DataGrowth, Errno};

@@ -69,14 +69,14 @@ impl ViewContext<'_> {
             job_core_spec: spec.size.core_spec.unwrap_or(NO_VAL16),
             cpus_per_node: self.cpu_runs(job, &allocation.shares),
             nodes: Some(nodes.clone()),
-            script: Some(batch.script.clone()),
+            script: self.cluster.script_of(spec).map(Into::into),
             work_dir: Some(spec.work_dir.clone()),
             std_err: spec.streams.std_err.clone(),
             std_in: spec.streams.std_in.clone(),
             std_out: spec.streams.std_out.clone(),
             argv: batch.argv.clone(),
             spank_job_env: spank,
-            environment: self.batch_environment(job, &batch.environment),
+            environment: self.batch_environment(job),
             array_job_id: array.map_or(0, |array| array.job.0),
             array_task_id: array.and_then(|array| array.task).unwrap_or(NO_VAL),
             job_mem: allocation.share(allocation.batch_host()).map_or(0, |share| share.memory_mb),
@@ -97,8 +97,8 @@ impl ViewContext<'_> {
     }
 
     /// Returns the submitted environment plus the controller's variables.
-    fn batch_environment(&self, job: &Job, own: &[String]) -> Vec<String> {
-        let mut environment = own.to_vec();
+    fn batch_environment(&self, job: &Job) -> Vec<String> {
+        let mut environment = self.cluster.environment_of(&job.spec).into_owned();
         let array = job.spec.array.as_deref().into_iter();
         environment.extend(array.flat_map(crate::view::array::environment));
         environment.extend(self.het_environment(job));

@@ -199,7 +199,7 @@ impl ViewContext<'_> {
             format!("account={}", spec.account.as_deref().unwrap_or("")),
             format!("partition={}", job.partition),
         ];
-        let text = spec.batch.as_ref().map_or(String::new(), |batch| batch.script.clone());
+        let text = self.cluster.script_of(spec).unwrap_or_default().into_owned();
         Some(BurstWork { script: text, about, calls })
     }
 

@@ -137,7 +137,7 @@ pub(super) fn job_fields(job: &Job, view: &ViewContext<'_>) -> Fields {
         "argv",
         &LuaValue::List(1, batch.map(|batch| batch.argv.clone()).unwrap_or_default()),
     );
-    put(fields, "script", &batch.map(|batch| batch.script.as_str()));
+    put(fields, "script", &view.cluster.script_of(spec).as_deref());
     let spank: Vec<String> = spec.spank_variables().cloned().collect();
     put(fields, "spank_job_env", &list(&spank));
     put(fields, "spank_job_env_size", &spank.len());

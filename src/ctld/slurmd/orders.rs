@@ -93,7 +93,8 @@ fn gres_prep(states: &[GresJobState]) -> List<GresPrep> {
 }
 
 /// Whether slurmd may hold an accepted batch launch for an unbounded time without listing the job:
-/// while it runs the prolog, or loads the user's login environment.
+/// while it runs the prolog, or loads the user's login environment. The job's batch must be
+/// [unpacked](flurm_model::Cluster::batch_of).
 pub fn may_be_starting(job: &Job, settings: &Settings, has_prolog: bool) -> bool {
     let rules = settings.programs;
     let prolog_has_ended = rules.has(prolog_flags::ALLOC) && !rules.has(prolog_flags::NO_HOLD);

@@ -121,7 +121,8 @@ pub async fn run_as<E: Env>(
     let _lock = lock_data_dir(&env, &dir).await?;
     let config = accounting::reserve::fit_log(&env, config).await;
     own_identity.save(&env, &dir).await?;
-    let replica = Replica::of(&*executable);
+    let mut replica = Replica::of(&*executable);
+    enable_spilling(&env, &dir, &mut replica).await;
     replica.observers().spans.enable(executable.trace_sampler());
     let replica = Arc::new(RwLock::new(replica));
     let sighup = options.bell.clone();
@@ -186,6 +187,17 @@ async fn lock_data_dir<E: Env>(env: &E, dir: &Path) -> Result<Option<FolderLock>
             Ok(None)
         }
         Err(error) => Err(ControllerError::LockDataDir { dir: dir.to_path_buf(), source: error }),
+    }
+}
+
+/// Lets the replica keep scripts and environments in a temporary file in the data directory.
+async fn enable_spilling<E: Env>(env: &E, dir: &Path, replica: &mut Replica) {
+    match env.fs().create_spill_store(dir).await {
+        Ok(store) => store.into_iter().for_each(|store| replica.spill_to(store)),
+        Err(error) => tracing::warn!(
+            "all job data stays in memory: could not create a temporary file in {}: {error}",
+            dir.display()
+        ),
     }
 }
 

@@ -73,11 +73,19 @@ impl Cluster {
     pub fn apply(&mut self, command: &Command) -> Applied {
         // Sizes and fingerprints of encoded values are part of the state.
         flurm_base::codec::in_version(self.version(), || match command {
+            Command::Packed { texts, command } => self.apply_packed(texts, command),
+            other => self.apply_unpacked(other),
+        })
+    }
+
+    /// Applies a command that is not a [`Command::Packed`].
+    pub(crate) fn apply_unpacked(&mut self, command: &Command) -> Applied {
+        match command {
             Command::Once { at, request, part, command } => {
                 self.apply_once(*at, *request, part, command.as_deref())
             }
             plain => self.apply_command(plain),
-        })
+        }
     }
 
     pub(super) fn apply_command(&mut self, command: &Command) -> Applied {

@@ -14,8 +14,8 @@ use flurm_base::Time;
 use crate::cluster::apply::{Context, Outcome};
 use crate::{
     CLUSTER_VERSION_FAULTS as FAULTS, CLUSTER_VERSION_FEDERATION as FEDERATION,
-    CLUSTER_VERSION_OLDEST as OLDEST, CLUSTER_VERSION_POLICY as POLICY,
-    CLUSTER_VERSION_SHAPES as SHAPES, Cluster, Command, Errno,
+    CLUSTER_VERSION_OLDEST as OLDEST, CLUSTER_VERSION_PACKING as PACKING,
+    CLUSTER_VERSION_POLICY as POLICY, CLUSTER_VERSION_SHAPES as SHAPES, Cluster, Command, Errno,
 };
 
 macro_rules! commands {
@@ -387,6 +387,10 @@ commands! {
     }
     Once { at, .. } {
         time: Some(*at), since: FAULTS, data: None,
+        apply: Err(Errno::NotSupported.into()),
+    }
+    Packed { command, .. } {
+        time: command.at(), since: PACKING, data: None,
         apply: Err(Errno::NotSupported.into()),
     }
 }

@@ -12,6 +12,7 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::cluster::pool::Pool;
+use crate::packing::Texts;
 use crate::{Job, JobSpec};
 
 /// Jobs by ID. Serialized as a map.
@@ -70,6 +71,14 @@ impl Jobs {
         &self.pool
     }
 
+    pub(crate) fn texts(&self) -> &Texts {
+        &self.pool.texts
+    }
+
+    pub(crate) fn texts_mut(&mut self) -> &mut Texts {
+        &mut self.pool.texts
+    }
+
     pub(crate) fn last(&self) -> Option<JobId> {
         self.records.get_max().map(|(id, _)| *id)
     }
@@ -104,9 +113,13 @@ impl fmt::Debug for Jobs {
     }
 }
 
+/// Unpacks each job, because this form has no place for the texts.
 impl Serialize for Jobs {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.records.serialize(serializer)
+        serializer.collect_map(self.records.iter().map(|(id, job)| {
+            let spec = JobSpec { batch: self.texts().unpacked(&job.spec), ..(*job.spec).clone() };
+            (id, Job { spec: Arc::new(spec), ..(**job).clone() })
+        }))
     }
 }
 

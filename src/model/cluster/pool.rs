@@ -12,13 +12,14 @@ use flurm_base::{Shared, codec, kangaroo_twelve};
 use imbl::OrdMap;
 
 use crate::cluster::data::{LIST_ITEM_BYTES, Totals};
-use crate::cluster::table::Table;
+use crate::packing::{PackedBatch, TextKey, Texts};
 use crate::{Batch, JobSpec, Mail, Requests, Streams};
 
 /// A spec with nothing set, whose parts stand in for parts that are stored elsewhere.
 pub(crate) static BLANK: LazyLock<Arc<JobSpec>> = LazyLock::new(Arc::default);
 
-type Digest = [u8; 32];
+/// The first 128 bits of a KT128 digest.
+type Digest = [u8; 16];
 /// The owner's UID and the address of a part.
 pub(crate) type Key = (u32, usize);
 
@@ -76,6 +77,12 @@ impl Part {
         }
     }
 
+    /// The stored texts that this part refers to.
+    fn texts(&self, uid: u32) -> impl Iterator<Item = TextKey> {
+        let batch = if let Self::Batch(batch) = self { Some(&**batch) } else { None };
+        batch.into_iter().flat_map(move |batch| PackedBatch::keys(uid, batch))
+    }
+
     /// Replaces a child with the equal `child`, copying this part if it is shared.
     fn adopt(&mut self, child: Self) {
         match (self, child) {
@@ -123,7 +130,7 @@ impl Part {
             Self::Streams(streams) => codec::encode(&(4u8, streams)),
             Self::Mail(mail) => codec::encode(&(5u8, mail)),
         };
-        kangaroo_twelve(&bytes, b"")
+        *kangaroo_twelve(&bytes, b"").first_chunk().expect("a digest has 32 bytes")
     }
 
     /// Whether the values are equal.
@@ -160,15 +167,16 @@ struct Entry {
     references: u64,
 }
 
-/// The parts of all stored specs. Derived from the jobs.
+/// The parts of all stored specs, which are derived from the jobs, and the texts that they refer to.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pool {
-    entries: Table<Key, Entry>,
+    entries: OrdMap<Key, Entry>,
     addresses: OrdMap<(u32, Digest), usize>,
     /// The last address stored, by kind. Successive values are often equal, and comparing them is
     /// much faster than hashing.
     recent: [usize; 6],
     totals: Totals,
+    pub(crate) texts: Texts,
 }
 
 impl Pool {
@@ -215,9 +223,11 @@ impl Pool {
         }
         let (key, bytes) = (part.key(uid), part.bytes());
         self.totals.count(uid, bytes, true);
+        part.texts(uid).for_each(|key| self.texts.acquire(&key));
         self.addresses.insert((uid, digest), key.1);
-        self.entries.insert(key, Entry { part, digest, bytes, references: 0 });
-        self.refer(key)
+        self.entries.insert(key, Entry { part: part.clone(), digest, bytes, references: 1 });
+        self.recent[kind] = key.1;
+        (part, digest)
     }
 
     fn refer(&mut self, key: Key) -> (Part, Digest) {
@@ -237,6 +247,7 @@ impl Pool {
         self.addresses.remove(&(uid, entry.digest));
         self.totals.count(uid, entry.bytes, false);
         self.entries.remove(&key);
+        part.texts(uid).for_each(|key| self.texts.release(&key));
         part.children().iter().for_each(|child| self.release_part(uid, child));
     }
 
@@ -275,6 +286,7 @@ impl Pool {
         }
         let stored = self.entries.iter().map(|(key, entry)| (*key, entry.references));
         let is_distinct = self.addresses.len() == self.entries.len();
-        is_distinct && totals == self.totals && stored.eq(references)
+        let texts = self.entries.iter().flat_map(|((uid, _), entry)| entry.part.texts(*uid));
+        is_distinct && totals == self.totals && stored.eq(references) && self.texts.matches(texts)
     }
 }

@@ -134,6 +134,8 @@ impl<K: Ord, V: PartialEq> PartialEq for Table<K, V> {
     }
 }
 
+impl<K: Ord, V: Eq> Eq for Table<K, V> {}
+
 impl<K: Ord + fmt::Debug, V: fmt::Debug> fmt::Debug for Table<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

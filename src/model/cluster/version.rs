@@ -21,6 +21,8 @@ pub const CLUSTER_VERSION_SHAPES: u8 = 20;
 pub const CLUSTER_VERSION_FAULTS: u8 = 21;
 /// The version from which limits, job control and accounting follow Slurm 26.05.
 pub const CLUSTER_VERSION_LIMITS: u8 = 22;
+/// The version from which scripts and environments are [packed](Cluster::pack).
+pub const CLUSTER_VERSION_PACKING: u8 = 23;
 
 /// A change of the cluster as a whole. Stored: append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,7 +120,9 @@ impl Command {
         // Not recursive: Rust 1.95 can miscompile `f(inner).max(N)` in tail position, and then
         // assumes that every result of `f` is at least N.
         let (mut command, mut version) = (self, self.since());
-        while let Self::Once { command: Some(inner), .. } = command {
+        while let Self::Once { command: Some(inner), .. } | Self::Packed { command: inner, .. } =
+            command
+        {
             command = inner;
             version = version.max(command.since());
         }

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Golden files, oldest first; the last is the current format.
-const GOLDEN: [&str; 22] = [
+const GOLDEN: [&str; 23] = [
     include_str!("../golden/v1.txt"),
     include_str!("../golden/v2.txt"),
     include_str!("../golden/v3.txt"),
@@ -40,6 +40,7 @@ const GOLDEN: [&str; 22] = [
     include_str!("../golden/v20.txt"),
     include_str!("../golden/v21.txt"),
     include_str!("../golden/v22.txt"),
+    include_str!("../golden/v23.txt"),
 ];
 
 fn golden(version: usize) -> BTreeMap<&'static str, Vec<u8>> {
@@ -59,6 +60,7 @@ fn commands() -> Vec<(&'static str, Command)> {
     all.extend(storage(at, job, attempt));
     all.extend(whole_cluster(at, job));
     all.push(("schedule_selected", schedule_selected(at, job)));
+    all.push(("packed", crate::packing::tests::golden_command()));
     all.push(("place_step", place_step(at, job)));
     all.extend(crate::federation::tests::golden_commands(at, job));
     let part = Placement {
@@ -508,7 +510,9 @@ fn written(version: u8) -> BTreeMap<&'static str, Vec<u8>> {
         ("snapshot", plain.snapshot()),
         ("backlog", with_receipt(finalized(backlog, version)).snapshot()),
     ];
-    commands.chain(snapshots).collect()
+    let packed = (version >= crate::CLUSTER_VERSION_PACKING)
+        .then(|| ("texts", crate::packing::tests::golden_cluster(version).snapshot()));
+    commands.chain(snapshots).chain(packed).collect()
 }
 
 /// During an upgrade, this release must write exactly what the previous one does.
@@ -576,6 +580,10 @@ fn all_formats_decode() {
                     expected
                 };
                 assert!(restored == expected, "the snapshot of version {version}");
+                continue;
+            }
+            if name == "texts" {
+                crate::packing::tests::check_golden_cluster(&Cluster::restore(&bytes).unwrap());
                 continue;
             }
             if name == "backlog" {

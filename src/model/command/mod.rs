@@ -7,10 +7,12 @@ mod endings;
 mod parts;
 pub(crate) mod reply;
 pub(crate) mod stamp;
+mod task_act;
 
 pub use endings::{BatchEnd, DownCause, RequeueFlags};
 use flurm_base::{AttemptId, JobId, RequestKey, Time};
 use serde::{Deserialize, Serialize};
+pub use task_act::TaskAct;
 
 use crate::{
     AllocClient, AllocationNotice, Config, JobChanges, JobSpec, Limit, NodeChanges, NodeFacts,
@@ -773,25 +775,11 @@ pub enum Command {
         /// `None` only opens the receipt.
         command: Option<Box<Command>>,
     },
-}
-
-/// An action on array tasks or hetjob components.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TaskAct {
-    /// Update, hold or release.
-    Update(Box<JobChanges>),
-    /// Requeue.
-    Requeue(RequeueFlags),
-    /// Signal; SIGKILL without flags cancels.
-    Kill {
-        /// Signal number.
-        signal: u16,
-        /// Slurm's `KILL_*` flags.
-        flags: u16,
-    },
-    /// Suspend or resume.
-    Suspend {
-        /// Resume instead of suspend.
-        resume: bool,
+    /// Applies a command whose jobs have [packed](crate::Cluster::pack) batches.
+    Packed {
+        /// The texts to which those refer.
+        texts: crate::CommandTexts,
+        /// A command that adds jobs, or a [`Command::Once`] with one.
+        command: Box<Command>,
     },
 }

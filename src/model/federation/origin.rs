@@ -150,7 +150,10 @@ impl Cluster {
             return Notice::Withdraw;
         }
         Notice::Offer(Box::new(Offer {
-            job: Offered::Submitted(Box::new(offered_spec(job, origin))),
+            job: Offered::Submitted(Box::new(JobSpec {
+                batch: self.batch_of(&job.spec),
+                ..offered_spec(job, origin)
+            })),
             client: self.steps_of(job.id).and_then(|steps| steps.client.clone()),
             restarts: job.restarts,
             viable: origin.viable,

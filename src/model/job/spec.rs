@@ -54,6 +54,9 @@ pub struct Streams {
 }
 
 /// The batch step's script, arguments and environment. Shared by all copies of a job.
+///
+/// A controller [packs](crate::Cluster::pack) large scripts and environments. Read those of a stored
+/// job with [`crate::Cluster::batch_of`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
     /// The script's text.

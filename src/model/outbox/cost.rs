@@ -81,10 +81,10 @@ impl Cluster {
                 0
             }
             Command::Submit { spec, .. } | Command::Allocate { spec, .. } => {
-                self.submission_cost(command, std::slice::from_ref(spec), 1)
+                self.submission_cost(std::slice::from_ref(spec), 1)
             }
-            Command::SubmitHet { specs, .. } => self.submission_cost(command, specs, 1),
-            Command::SetCrontab { specs, .. } => self.submission_cost(command, specs, CRON_RUNS),
+            Command::SubmitHet { specs, .. } => self.submission_cost(specs, 1),
+            Command::SetCrontab { specs, .. } => self.submission_cost(specs, CRON_RUNS),
             Command::CreateStep { spec, .. } | Command::PlaceStep { spec, .. } => step_cost(spec),
             Command::Update { job, by, changes, .. } => {
                 let tasks = self.job(*job).map_or(1, |job| job.tasks_waiting().max(1));
@@ -108,7 +108,7 @@ impl Cluster {
         }
     }
 
-    fn submission_cost(&self, command: &Command, specs: &[JobSpec], runs: u64) -> u64 {
+    fn submission_cost(&self, specs: &[JobSpec], runs: u64) -> u64 {
         let stored =
             |flag, bytes| if self.settings.recording.flags & flag == 0 { 0 } else { bytes };
         let (mut records, mut scripts) = (0, 0);
@@ -122,8 +122,8 @@ impl Cluster {
             scripts += (bytes as u64).saturating_sub(FREE_SCRIPT_BYTES);
         }
         if scripts > 0 {
-            // Like the state, the storage has equal scripts once.
-            let new = self.data_growth(command, |_| 0).map_or(0, |growth| growth.bytes);
+            // The storage has equal scripts once, but similar ones in full.
+            let new = self.distinct_batch_bytes(specs);
             scripts = scripts.min(new.saturating_sub(FREE_SCRIPT_BYTES));
         }
         records + scripts

@@ -252,8 +252,8 @@ impl Cluster {
         }
         let related = earlier.or_else(|| self.tracker.jobs.get(&job.array.as_ref()?.job));
         let digests = related.map_or_else(|| self.digests(job), |related| related.digests);
-        let batch =
-            job.spec.batch.clone().filter(|_| related.is_none() && digests != Digests::default());
+        let is_stored = related.is_none() && digests != Digests::default();
+        let batch = is_stored.then(|| self.batch_of(&job.spec)).flatten();
         let submit_s = job.submit.secs().max(earlier.map_or(1, |earlier| earlier.key.submit_s + 1));
         let array = related.filter(|_| earlier.is_none());
         let seen = array.and_then(|it| it.seen).map(Seen::of_task);
@@ -287,13 +287,14 @@ impl Cluster {
     }
 
     fn digests(&self, job: &Job) -> Digests {
-        let Some(batch) = job.spec.batch.as_deref() else { return Digests::default() };
-        let stores = |flag| self.has_storage() && self.settings.recording.flags & flag != 0;
+        let flags = self.settings.recording.flags;
+        let stores = |flag| job.is_batch() && self.has_storage() && flags & flag != 0;
+        let script = stores(store_flags::SCRIPT).then(|| self.script_of(&job.spec)).flatten();
         let digest = |text: &str| kangaroo_twelve(text.as_bytes(), b"");
         Digests {
-            script: stores(store_flags::SCRIPT).then(|| digest(&batch.script)),
+            script: script.as_deref().map(digest),
             environment: stores(store_flags::ENVIRONMENT)
-                .then(|| digest(&batch.environment[..].join("\n"))),
+                .then(|| digest(&self.environment_of(&job.spec).join("\n"))),
         }
     }
 

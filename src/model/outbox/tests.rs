@@ -79,7 +79,7 @@ fn a_job_is_recorded_at_submission_start_and_end_only() {
     assert_eq!((step.status, step.usage.as_ref().unwrap().user_us), (3 << 8, 7));
     assert_eq!(ends(&records), [JobBase::Failed.number()]);
     assert_eq!(fixture.cluster.outbox(Queue::Completions).backlog(), 1);
-    assert!(fixture.cluster.tracker.jobs.is_empty(), "a purged job leaves nothing behind");
+    assert_eq!(fixture.cluster.tracker.jobs.len(), 0, "a purged job leaves nothing behind");
 }
 
 #[test]

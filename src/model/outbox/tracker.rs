@@ -11,6 +11,7 @@ use super::cluster_records::TrackedReservation;
 use super::jobs::TrackedJob;
 use super::triggers::Update;
 use crate::cluster::apply::Outcome;
+use crate::cluster::table::Table;
 use crate::{
     Amounts, Cluster, Command, Errno, Event, NodeName, Outbox, OutboxAct, Queue, Record, Refusal,
     Reply, Storage, TresCounts,
@@ -23,7 +24,7 @@ pub(crate) struct Tracker {
     pub(super) completions: Outbox,
     /// The storage that `accounting` is numbered for.
     storage: Storage,
-    pub(super) jobs: OrdMap<JobId, TrackedJob>,
+    pub(super) jobs: Table<JobId, TrackedJob>,
     /// Nodes that are out of service.
     pub(super) nodes: OrdMap<NodeName, u64>,
     pub(super) reservations: flurm_base::Shared<BTreeMap<String, TrackedReservation>>,
@@ -47,7 +48,9 @@ impl Tracker {
 
     /// Keeps the record of a pending job whose attempt gets another ID.
     pub(crate) fn rename_attempt(&mut self, job: JobId, attempt: AttemptId) {
-        _ = self.jobs.entry(job).and_modify(|tracked| tracked.attempt = attempt);
+        if let Some(tracked) = self.jobs.get_mut(&job) {
+            tracked.attempt = attempt;
+        }
     }
 }
 
@@ -155,7 +158,7 @@ impl Cluster {
             self.tracker.accounting.trim(u64::MAX);
         }
         if !self.is_recording() {
-            self.tracker.jobs.clear();
+            self.tracker.jobs = Table::default();
             return;
         }
         self.record_everything(at);
@@ -188,9 +191,7 @@ impl Cluster {
         (tracker.registered, tracker.resources, tracker.import) = (None, None, None);
         tracker.nodes.clear();
         tracker.reservations.clear();
-        for id in Vec::from_iter(tracker.jobs.keys().copied()) {
-            tracker.jobs[&id].forget_recorded();
-        }
+        tracker.jobs.update_all(TrackedJob::forget_recorded);
     }
 
     pub(crate) fn act_on_outbox(&mut self, at: Time, act: &OutboxAct) -> Outcome {

@@ -20,6 +20,7 @@ use crate::planted_panics::PlantedPanics;
 use std::sync::{Arc, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use flurm_base::panics::contain;
+use flurm_base::spill::SpillStore;
 use flurm_base::sync::Mutex;
 use flurm_base::{Time, codec};
 use flurm_ctld::Diagnostics;
@@ -82,6 +83,11 @@ impl Replica {
             containment: Containment::new(executable.build_id(), executable.planted_panics()),
             ..Self::default()
         }
+    }
+
+    /// Lets the state, and any that replaces it, move job data to `store`.
+    pub(crate) fn spill_to(&mut self, store: Arc<dyn SpillStore>) {
+        self.cluster.spill_to(store);
     }
 
     /// Notes that Raft has applied the committed part of the local log.
@@ -238,7 +244,9 @@ impl StateMachine for Replica {
     }
 
     fn restore(&mut self, bytes: &[u8]) -> Result<(), String> {
-        self.install(Cluster::restore(bytes).map_err(|error| unreadable(&error))?).map(drop)
+        let mut decoder = SnapshotDecoder::replacing(&self.cluster);
+        let cluster = decoder.push(bytes).and_then(|()| decoder.finish());
+        self.install(cluster.map_err(|error| unreadable(&error))?).map(drop)
     }
 
     fn restored_at(&mut self, index: u64) {
@@ -252,6 +260,10 @@ impl StateMachine for Replica {
 
     fn restorer() -> Box<dyn Restorer<Self>> {
         Box::new(Decoding::default())
+    }
+
+    fn begin_restore(&self) -> Box<dyn Restorer<Self>> {
+        Box::new(Decoding(SnapshotDecoder::replacing(&self.cluster)))
     }
 }
 

@@ -98,7 +98,7 @@ pub(super) async fn copy<E: Env>(
     let Response::Begun(mut id) = ask(controller, leader, Request::Begin, CHUNK_WAIT).await? else {
         return None;
     };
-    let mut decoder = Box::<SnapshotDecoder>::default();
+    let mut decoder = Box::new(SnapshotDecoder::replacing(controller.locked().cluster()));
     let decoded = loop {
         let bytes = match ask(controller, leader, Request::Chunk(id), CHUNK_WAIT).await? {
             Response::Chunk(bytes) => bytes,

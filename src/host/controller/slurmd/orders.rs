@@ -180,7 +180,9 @@ impl<'a, E: Env> Try<'a, E> {
         let has_prolog = !self.controller.setup().conf().paths.prolog.is_empty();
         let found = current(self.controller, self.term, self.job, self.attempt, |view, job| {
             let is_needed = matches!(job.launch, Launch::Needed { .. });
-            is_needed && may_be_starting(job, view.cluster.settings(), has_prolog)
+            let mut job = job.clone();
+            Arc::make_mut(&mut job.spec).batch = view.cluster.batch_of(&job.spec);
+            is_needed && may_be_starting(&job, view.cluster.settings(), has_prolog)
         })?;
         Ok(found == Some(true))
     }

@@ -15,7 +15,7 @@ use flurm_base::knob::Knob;
 use flurm_base::sync::Mutex;
 use flurm_ctld::overload::RecordAllowances;
 use flurm_ctld::{NodeLiveness, StartEstimates, ViewContext};
-use flurm_model::{Cluster, Command, Reply};
+use flurm_model::{Cluster, Command, Packing, Reply};
 use flurm_raft::{OrderedLog, ProposeError, Status};
 use flurm_rt::{AsyncRuntime, Clock, Env, Net};
 
@@ -457,8 +457,22 @@ impl<E: Env> Controller<E> {
         isolate::propose(self, command).await
     }
 
-    /// Commits exactly this command.
+    /// Commits this command as one entry, with its scripts and environments packed.
     pub(super) async fn append(&self, command: &Command) -> Result<Reply, ProposeFailure> {
+        let mut packing = Packing::Incremental;
+        loop {
+            let packed = self.locked().cluster().pack(command, packing);
+            let requires_texts = packed.as_ref().is_some_and(Command::requires_texts);
+            let reply = self.append_entry(packed.as_ref().unwrap_or(command)).await?;
+            if !requires_texts || reply != Reply::Stale {
+                return Ok(reply);
+            }
+            flurm_base::sometimes!("a base was freed before its delta was applied");
+            packing = Packing::SelfContained;
+        }
+    }
+
+    async fn append_entry(&self, command: &Command) -> Result<Reply, ProposeFailure> {
         let encoded = command.encode_for(self.locked().cluster());
         let bytes = match encoded {
             Ok(bytes) => bytes,

@@ -115,7 +115,7 @@ fn report_end(sampler: Sampler, cluster: &Cluster, job: &Job, next: Option<Attem
     let submitted_as = array.map(|array| array.job).or(het_job).filter(|id| *id != job.id);
     let root_of = |attempt| trace_of(attempt).context(Phase::Job);
     let links = Links {
-        submitter: job.spec.batch.as_ref().and_then(|batch| trace::submitter(&batch.environment)),
+        submitter: trace::submitter(&cluster.environment_of(&job.spec)),
         submission: submitted_as.and_then(|id| cluster.job(id)).map(|job| root_of(job.attempt)),
         requeue: next.map(root_of),
     };

@@ -8,7 +8,10 @@ use flurm_base::{JobId, RequestKey};
 use super::{LIST_ITEM_BYTES, record_bytes, step_bytes};
 use crate::cluster::pool::Part;
 use crate::job::update::changed_spec;
-use crate::{Cluster, Command, Job, JobChanges, JobSpec, StepSpec, TaskAct, TaskSet};
+use crate::packing::Packer;
+use crate::{
+    CLUSTER_VERSION_PACKING, Cluster, Command, Job, JobChanges, JobSpec, StepSpec, TaskAct, TaskSet,
+};
 
 /// A step or a copy of stored data up to this size is not counted as growth, so that the jobs of a
 /// full cluster can still run and be managed. The limits on their number bound the sum.
@@ -131,14 +134,36 @@ impl Cluster {
             (partitions + dependencies + burst.unwrap_or(0)).saturating_mul(records)
         };
         let records = specs.iter().map(record).fold(0, u64::saturating_add);
-        let parts = || specs.iter().map(|spec| (spec.uid, Part::Spec(Arc::new(spec.clone()))));
-        let most = records.saturating_add(parts().map(|(_, part)| whole_bytes(&part)).sum());
+        let whole = specs.iter().map(|spec| whole_bytes(&Part::Spec(Arc::new(spec.clone()))));
+        let most = records.saturating_add(whole.sum());
         if most <= room {
             return most;
         }
-        let mut seen = BTreeSet::new();
-        let missing = parts().map(|(uid, part)| self.jobs.pool().missing(uid, &part, &mut seen).1);
-        records.saturating_add(missing.sum())
+        let packed = self.trial_packing(specs);
+        let packed = packed.map(|(specs, packer)| self.missing_bytes(&specs) + packer.new_bytes());
+        records.saturating_add(self.missing_bytes(specs).min(packed.unwrap_or(u64::MAX)))
+    }
+
+    /// An upper bound on the size of the scripts and environments of `specs` that no job has.
+    pub(crate) fn distinct_batch_bytes(&self, specs: &[JobSpec]) -> u64 {
+        let packed = self.trial_packing(specs).and_then(|(_, packer)| packer.distinct_bytes());
+        self.missing_bytes(specs).min(packed.unwrap_or(u64::MAX))
+    }
+
+    /// The size of the parts of `specs` that are not stored.
+    fn missing_bytes(&self, specs: &[JobSpec]) -> u64 {
+        let (pool, mut seen) = (self.jobs.pool(), BTreeSet::new());
+        let part = |spec: &JobSpec| Part::Spec(Arc::new(spec.clone()));
+        specs.iter().map(|spec| pool.missing(spec.uid, &part(spec), &mut seen).1).sum()
+    }
+
+    /// Packs copies of `specs` as the leader will, if the cluster version allows that.
+    fn trial_packing(&self, specs: &[JobSpec]) -> Option<(Vec<JobSpec>, Packer<'_>)> {
+        (self.version() >= CLUSTER_VERSION_PACKING).then(|| {
+            let (mut specs, mut packer) = (specs.to_vec(), Packer::trial(self));
+            specs.iter_mut().for_each(|spec| _ = packer.pack(spec));
+            (specs, packer)
+        })
     }
 
     /// The owner of an array, and the growth from dividing and updating the selected tasks.

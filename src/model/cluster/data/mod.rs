@@ -39,6 +39,10 @@ impl Totals {
         }
     }
 
+    pub(crate) fn all(&self) -> u64 {
+        self.all
+    }
+
     fn of(&self, uid: u32) -> u64 {
         self.users.get(&uid).copied().unwrap_or(0)
     }
@@ -74,12 +78,16 @@ impl Cluster {
     /// The size of all job data, in bytes. What several jobs of a user share counts once.
     pub fn data_bytes(&self) -> u64 {
         let crontabs: usize = self.crontabs.values().map(|crontab| crontab.text.len()).sum();
-        self.jobs.pool().totals().all + self.index.data.all + crontabs as u64
+        self.data_totals().map(Totals::all).iter().sum::<u64>() + crontabs as u64
     }
 
     /// One user's part of [`Self::data_bytes`].
     pub fn user_data_bytes(&self, uid: u32) -> u64 {
-        self.jobs.pool().totals().of(uid) + self.index.data.of(uid) + self.crontab_bytes(uid)
+        self.data_totals().iter().map(|it| it.of(uid)).sum::<u64>() + self.crontab_bytes(uid)
+    }
+
+    fn data_totals(&self) -> [&Totals; 3] {
+        [self.jobs.pool().totals(), self.jobs.texts().totals(), &self.index.data]
     }
 
     fn crontab_bytes(&self, uid: u32) -> u64 {

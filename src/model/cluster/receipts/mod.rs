@@ -137,9 +137,10 @@ impl Cluster {
 }
 
 impl Command {
-    /// The command within a [`Command::Once`], or else this one.
+    /// The command within a [`Command::Packed`] and a [`Command::Once`], or else this one.
     pub fn unwrapped(&self) -> &Self {
         match self {
+            Self::Packed { command, .. } => command.unwrapped(),
             Self::Once { command: Some(command), .. } => command,
             other => other,
         }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use flurm_base::spill::SpillStore;
+
 use super::{FORMAT_RECORDS, LENGTH_BYTES, PartNumber, Record, Script, Spec};
 use crate::cluster::pool::Part;
 use crate::codec::{self, HEADER_BYTES, KIND_SNAPSHOT};
@@ -19,6 +21,7 @@ pub struct SnapshotDecoder {
     cluster: Option<Box<Cluster>>,
     parts: Vec<Part>,
     has_ended: bool,
+    spill: Option<Arc<dyn SpillStore>>,
 }
 
 fn corrupt(text: &str) -> CodecError {
@@ -36,6 +39,12 @@ fn split_record(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 impl SnapshotDecoder {
+    /// A decoder whose state [spills](Cluster::spill_to) to the same store as `cluster`, also
+    /// while it is decoded.
+    pub fn replacing(cluster: &Cluster) -> Self {
+        Self { spill: cluster.jobs.texts().store(), ..Self::default() }
+    }
+
     /// Consumes the next bytes of the snapshot.
     ///
     /// # Errors
@@ -72,6 +81,7 @@ impl SnapshotDecoder {
             (Some(_), Some(cluster)) if is_whole => *cluster,
             (Some(_), _) => return Err(corrupt("the snapshot does not end with its end mark")),
         };
+        self.spill.into_iter().for_each(|store| cluster.spill_to(store));
         cluster.apply_planted_bugs();
         cluster.reindex();
         if flurm_base::planted::is("model_snapshot_forgets_request_ages") {
@@ -85,7 +95,11 @@ impl SnapshotDecoder {
             return Err(corrupt("a record is out of place"));
         }
         match record {
-            Record::Head(cluster) => self.cluster = Some(cluster),
+            Record::Head(mut cluster) => {
+                self.spill.take().into_iter().for_each(|store| cluster.spill_to(store));
+                self.cluster = Some(cluster);
+            }
+            Record::Text(key, text) => self.cluster().jobs.texts_mut().insert_as(key, &text),
             Record::Requests(requests) => self.parts.push(Part::Requests(requests)),
             Record::Streams(streams) => self.parts.push(Part::Streams(streams)),
             Record::Mail(mail) => self.parts.push(Part::Mail(mail)),

@@ -11,6 +11,7 @@ use super::{LENGTH_BYTES, PartNumber, Record, Script, Spec};
 use crate::cluster::pool::{BLANK, Key, Part, without_parts};
 use crate::cluster::table::Table;
 use crate::codec::KIND_SNAPSHOT;
+use crate::packing::{Text, TextKey};
 use crate::{Batch, Cluster, Crontab, Job, JobSteps};
 
 /// Size at which a chunk is closed. The last job in it may add the size of one request.
@@ -21,6 +22,7 @@ pub struct SnapshotEncoder {
     /// The format, which is the cluster version.
     version: u8,
     head: Option<Box<Cluster>>,
+    texts: <OrdMap<TextKey, Text> as IntoIterator>::IntoIter,
     /// Held to the end, so that the addresses in `parts` and `specs` stay valid.
     _jobs: OrdMap<JobId, Arc<Job>>,
     jobs_left: <OrdMap<JobId, Arc<Job>> as IntoIterator>::IntoIter,
@@ -97,6 +99,7 @@ impl SnapshotEncoder {
         Self {
             version: cluster.version(),
             head: Some(Box::new(head)),
+            texts: cluster.jobs.texts().entries().clone().into_iter(),
             _jobs: cluster.jobs.records().clone(),
             jobs_left: cluster.jobs.records().clone().into_iter(),
             steps: cluster.steps.clone().into_iter(),
@@ -113,6 +116,8 @@ impl SnapshotEncoder {
         let record = if let Some(head) = self.head.take() {
             chunk.extend([KIND_SNAPSHOT, self.version]);
             Record::Head(head)
+        } else if let Some((key, text)) = self.texts.next() {
+            Record::Text(key, text.read().into_owned())
         } else if let Some((_, job)) = self.jobs_left.next() {
             self.job_record(&job, chunk)
         } else if let Some((id, steps)) = self.steps.next() {

@@ -3,9 +3,10 @@
 //! ```text
 //! kind u8  version u8  (length u64  record)...
 //! ```
-//! The records are a head, then jobs in ID order, steps, crontabs and an end mark. Each distinct
-//! part of a user's specs is stored once, before the first job that has it, so the bytes depend
-//! only on the state. Before format 13 the version is followed by one serialized [`Cluster`].
+//! The records are a head, the texts of packed batches, jobs in ID order, steps, crontabs and an
+//! end mark. Each distinct part of a user's specs is stored once, before the first job that has it,
+//! so the bytes depend only on the state. Before format 13 the version is followed by one
+//! serialized [`Cluster`].
 
 mod decode;
 mod encode;
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 pub use decode::SnapshotDecoder;
 pub use encode::SnapshotEncoder;
 
+use crate::packing::TextKey;
 use crate::{Cluster, CodecError, Crontab, Job, JobSteps, Mail, Requests, Streams};
 
 /// The first format that consists of records.
@@ -47,6 +49,8 @@ enum Record {
     Steps(JobId, JobSteps),
     Crontab(u32, Crontab),
     End,
+    /// From format 23.
+    Text(TextKey, String),
 }
 
 /// The script of a [`Record::Batch`].

@@ -4,6 +4,10 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+/// The slurm.conf lines for the priorities of the workflow load.
+pub const MULTIFACTOR: [&str; 3] =
+    ["PriorityType=priority/multifactor", "PriorityWeightAge=1000", "PriorityWeightJobSize=1000"];
+
 /// Counts every allocation of the process.
 #[derive(Debug)]
 pub struct Counting;

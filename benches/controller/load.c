@@ -4,6 +4,8 @@
  *
  *   ping                  ARGUMENT is ignored
  *   submit                a job with ARGUMENT bytes of random environment besides a few fixed variables
+ *   workflow              a job with 6 KB of environment and 4 KB of script, of which three variables and
+ *                         two lines are its own. Needs root: each client becomes one of eight users
  *   job, user             loads the job with the ID ARGUMENT, or the jobs of that UID
  *
  * CLIENTS processes share CALLS requests. With 0 CALLS, each sends one request every PAUSE_US until a
@@ -13,6 +15,7 @@
 /* Newer headers then accept a job ID where they take a step ID. */
 #define SLURM_BACKWARD_COMPAT
 #include <slurm/slurm.h>
+#include <pwd.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,6 +27,16 @@
 #include <unistd.h>
 
 enum { PAUSE_US = 20000, VARIABLE_BYTES = 128, VARIABLES_MAX = 256, FIXED_VARIABLES = 4 };
+enum { COMMON_VARIABLES = 80, OWN_VARIABLES = 3, COMMON_SCRIPT_BYTES = 4000 };
+
+static const char *const users[] = { "daemon", "bin", "sys", "games", "man", "lp", "mail", "news" };
+
+/* The script and environment of a client's workflow jobs, which begin with the common part. */
+static struct {
+	char script[COMMON_SCRIPT_BYTES + 3 * VARIABLE_BYTES];
+	int common_bytes;
+	char variables[COMMON_VARIABLES + OWN_VARIABLES][VARIABLE_BYTES];
+} workflow;
 
 /* The results of one client. */
 struct tally {
@@ -40,13 +53,17 @@ static double now(void)
 	return (double) time.tv_sec + (double) time.tv_nsec / 1e9;
 }
 
+static unsigned draw(void)
+{
+	random_state = random_state * 6364136223846793005u + 1442695040888963407u;
+	return (unsigned) (random_state >> 32);
+}
+
 /* Writes a variable whose value no other has. */
 static void draw_variable(char *text, int number)
 {
-	for (int at = sprintf(text, "V%d=", number); at < VARIABLE_BYTES - 1; at++) {
-		random_state = random_state * 6364136223846793005u + 1442695040888963407u;
-		text[at] = (char) ('0' + (random_state >> 58));
-	}
+	for (int at = sprintf(text, "V%d=", number); at < VARIABLE_BYTES - 1; at++)
+		text[at] = (char) ('0' + (draw() >> 26));
 	text[VARIABLE_BYTES - 1] = '\0';
 }
 
@@ -54,6 +71,18 @@ static int ping(uint32_t ignored)
 {
 	(void) ignored;
 	return slurm_ping(0);
+}
+
+static int send_job(job_desc_msg_t *job)
+{
+	submit_response_msg_t *reply = NULL;
+	job->std_out = "/dev/null";
+	job->user_id = getuid();
+	job->group_id = getgid();
+	int status = slurm_submit_batch_job(job, &reply);
+	if (status == SLURM_SUCCESS)
+		slurm_free_submit_response_response_msg(reply);
+	return status;
 }
 
 static int submit(uint32_t environment_bytes)
@@ -70,21 +99,56 @@ static int submit(uint32_t environment_bytes)
 		environment[FIXED_VARIABLES + number] = drawn[number];
 	}
 	job_desc_msg_t job;
-	submit_response_msg_t *reply = NULL;
 	slurm_init_job_desc_msg(&job);
 	job.name = "bench";
 	job.script = "#!/bin/sh\ntrue\n";
 	job.work_dir = "/tmp";
-	job.std_out = "/dev/null";
 	job.time_limit = 10;
-	job.user_id = getuid();
-	job.group_id = getgid();
 	job.environment = environment;
 	job.env_size = (uint32_t) (FIXED_VARIABLES + variables);
-	int status = slurm_submit_batch_job(&job, &reply);
-	if (status == SLURM_SUCCESS)
-		slurm_free_submit_response_response_msg(reply);
-	return status;
+	return send_job(&job);
+}
+
+/* Becomes the client's user, and draws the text that all jobs of that user have. */
+static int begin_workflow(long client)
+{
+	random_state = (uint64_t) client % (sizeof(users) / sizeof(*users));
+	const struct passwd *user = getpwnam(users[random_state]);
+	if (!user || setgid(user->pw_gid) || setuid(user->pw_uid))
+		return -1;
+	for (int nth = 0; nth < COMMON_VARIABLES; nth++)
+		sprintf(workflow.variables[nth], "PACKAGE_%d_HOME=/apps/spack/linux-x86_64/%08x%08x/%u/install",
+			nth, draw(), draw(), draw() % 400);
+	int length = sprintf(workflow.script, "#!/bin/sh\n");
+	while (length < COMMON_SCRIPT_BYTES)
+		length += sprintf(workflow.script + length, "step_%x() { ./convert < part.%x || exit; }\n",
+				  draw(), draw());
+	workflow.common_bytes = length;
+	return 0;
+}
+
+static int submit_workflow(uint32_t ignored)
+{
+	(void) ignored;
+	char directory[64], name[32], *environment[COMMON_VARIABLES + OWN_VARIABLES + 1] = { NULL };
+	sprintf(directory, "/scratch/flow/%02x/%08x%08x", draw() % 256, draw(), draw());
+	sprintf(name, "process_chunk_%u", draw() % 1000000);
+	sprintf(workflow.variables[COMMON_VARIABLES], "PWD=%s", directory);
+	sprintf(workflow.variables[COMMON_VARIABLES + 1], "SLURM_SUBMIT_DIR=%s", directory);
+	sprintf(workflow.variables[COMMON_VARIABLES + 2], "SLURM_JOB_NAME=%s", name);
+	sprintf(workflow.script + workflow.common_bytes, "cd %s\necho %s\n", directory, name);
+	for (int nth = 0; nth < COMMON_VARIABLES + OWN_VARIABLES; nth++)
+		environment[nth] = workflow.variables[nth];
+	job_desc_msg_t job;
+	slurm_init_job_desc_msg(&job);
+	job.name = name;
+	job.script = workflow.script;
+	job.work_dir = directory;
+	job.time_limit = 10 * (1 + draw() % 24);
+	job.pn_min_memory = 10 * (1 + draw() % 8);
+	job.environment = environment;
+	job.env_size = COMMON_VARIABLES + OWN_VARIABLES;
+	return send_job(&job);
 }
 
 /* A listing without a job counts as a failure. */
@@ -114,7 +178,10 @@ static int load_user(uint32_t uid)
 static const struct request {
 	const char *name;
 	int (*send)(uint32_t argument);
-} requests[] = { { "ping", ping }, { "submit", submit }, { "job", load_job }, { "user", load_user } };
+} requests[] = {
+	{ "ping", ping }, { "submit", submit }, { "workflow", submit_workflow },
+	{ "job", load_job }, { "user", load_user },
+};
 
 static void send_one(const struct request *request, uint32_t argument, struct tally *tally)
 {
@@ -158,6 +225,8 @@ int main(int argc, char **argv)
 			return 1;
 		if (child > 0)
 			continue;
+		if (request->send == submit_workflow && begin_workflow(client))
+			_exit(1);
 		random_state = (uint64_t) (started * 1e6) * (uint64_t) clients + (uint64_t) client;
 		for (long call = client; call < calls; call += clients)
 			send_one(request, argument, &tallies[client]);

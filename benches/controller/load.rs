@@ -26,6 +26,22 @@ fn program(release: Release) -> String {
     format!("./load-{}", release.number())
 }
 
+/// The words that run the program on this machine. That of a side root needs the root's dynamic
+/// loader and libraries, like its clients.
+fn command_line(release: Release) -> Vec<String> {
+    let Some(root) = release.root() else { return vec![program(release)] };
+    let root = root.display();
+    let libraries = format!("{root}/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
+    vec![
+        format!("{root}/host/loader/sbatch"),
+        "--library-path".into(),
+        format!("{libraries}/slurm-wlm:{libraries}"),
+        "--preload".into(),
+        format!("{root}/host/plugin_dir.so"),
+        program(release),
+    ]
+}
+
 /// Compiles the program into the clients' working directory.
 pub(crate) fn build(directory: &Path, release: Release) -> Result<(), String> {
     std::fs::write(directory.join("load.c"), include_str!("load.c")).expect("write load.c");
@@ -46,9 +62,11 @@ pub(crate) fn send(
     request: &str,
     [clients, calls, argument]: [u32; 3],
 ) -> Result<Load, String> {
-    let [clients, calls, argument] = [clients, calls, argument].map(|number| number.to_string());
-    let arguments = [request, &clients, &calls, &argument];
-    let ran = succeed(client, &program(client.of_release()), &arguments)?;
+    let mut words = command_line(client.of_release());
+    words.push(request.to_owned());
+    words.extend([clients, calls, argument].map(|number| number.to_string()));
+    let arguments: Vec<&str> = words[1..].iter().map(String::as_str).collect();
+    let ran = succeed(client, &words[0], &arguments)?;
     eprint!("{}", ran.err);
     let numbers: Vec<f64> = ran.out.split_whitespace().flat_map(str::parse).collect();
     let [calls, failed, elapsed_s, longest_s, client_cpu_s] = numbers[..] else {

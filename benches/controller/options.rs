@@ -5,9 +5,9 @@ use flurm_tests::Release;
 pub(crate) const USAGE: &str = "\
 usage: ci/bench controller [--jobs N] [--variants LIST] [--systems LIST] [--releases LIST]
   --jobs      pending jobs; 100000 by default, and at least 100
-  --variants  some of plain,environment,accounting
+  --variants  some of workflow,plain,environment,accounting; workflow by default
   --systems   some of slurm,flurm3,flurm1
-  --releases  some of 22.05,26.05: the release of the clients, and of slurmctld";
+  --releases  some of 22.05,26.05: the release of the clients, and of slurmctld; 26.05 by default";
 
 const JOBS: u32 = 100_000;
 const JOBS_MIN: u32 = 100;
@@ -16,6 +16,9 @@ const RELEASES: [Release; 2] = [Release::V22_05, Release::V26_05];
 /// The workload and configuration of a run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Variant {
+    /// Jobs of eight users whose scripts and environments differ in a few lines, with multifactor
+    /// priority and accounting.
+    Workflow,
     Plain,
     /// Every job has its own environment.
     Environment,
@@ -24,14 +27,19 @@ pub(crate) enum Variant {
 }
 
 impl Variant {
-    const ALL: [Self; 3] = [Self::Plain, Self::Environment, Self::Accounting];
+    const ALL: [Self; 4] = [Self::Workflow, Self::Plain, Self::Environment, Self::Accounting];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
+            Self::Workflow => "workflow",
             Self::Plain => "plain",
             Self::Environment => "environment",
             Self::Accounting => "accounting",
         }
+    }
+
+    pub(crate) fn has_accounting(self) -> bool {
+        matches!(self, Self::Workflow | Self::Accounting)
     }
 }
 
@@ -64,8 +72,8 @@ pub(crate) struct Options {
 
 impl Options {
     pub(crate) fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Self, String> {
-        let (variants, systems) = (Variant::ALL.to_vec(), System::ALL.to_vec());
-        let mut options = Self { jobs: JOBS, variants, systems, releases: RELEASES.to_vec() };
+        let (variants, systems) = (vec![Variant::Workflow], System::ALL.to_vec());
+        let mut options = Self { jobs: JOBS, variants, systems, releases: vec![Release::V26_05] };
         while let Some(option) = arguments.next() {
             let mut value = || arguments.next().ok_or_else(|| format!("{option} needs a value"));
             match option.as_str() {

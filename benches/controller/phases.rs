@@ -17,7 +17,7 @@ const BATCH_MAX: u32 = 12_500;
 const ENVIRONMENT_BYTES: u32 = 5 << 10;
 const PINGS_MAX: u32 = 8_000;
 /// The owner of [`FEW_JOBS`], whom the query by user names.
-const SMALL_USER: &str = "daemon";
+const SMALL_USER: &str = "uucp";
 const FEW_JOBS: u32 = 10;
 const QUERIES: u32 = 50;
 const IDLE: Duration = Duration::from_secs(2);
@@ -62,7 +62,7 @@ impl Run<'_> {
         let small_user = self.site.user(self.releases[0]).user(SMALL_USER);
         self.failed_submissions += load::send(&small_user, "submit", [1, FEW_JOBS, 0])?.failed;
         self.fill_queue()?;
-        if self.variant == Variant::Accounting {
+        if self.variant.has_accounting() {
             self.record_for_all("accounting records queued", self.site.accounting_backlog()?);
         }
         let ((), cpu) = self.site.cost(|| {
@@ -94,8 +94,15 @@ impl Run<'_> {
         self.releases.iter().for_each(|release| self.record(*release, row, value));
     }
 
-    fn environment_bytes(&self) -> u32 {
-        if self.variant == Variant::Environment { ENVIRONMENT_BYTES } else { 0 }
+    /// Submits `calls` jobs of the variant from `clients` processes.
+    fn submit(&self, release: Release, clients: u32, calls: u32) -> Result<Load, String> {
+        let (client, request, argument) = match self.variant {
+            // Each process becomes one of the users.
+            Variant::Workflow => (self.site.cluster.client().release(release), "workflow", 0),
+            Variant::Environment => (self.site.user(release), "submit", ENVIRONMENT_BYTES),
+            Variant::Plain | Variant::Accounting => (self.site.user(release), "submit", 0),
+        };
+        load::send(&client, request, [clients, calls, argument])
     }
 
     /// The floor: a request that needs a connection and two credentials, but no state.
@@ -118,9 +125,14 @@ impl Run<'_> {
         let mut sums = vec![(Load::default(), Cpu::default()); self.releases.len()];
         for batch in 0..batches {
             let turn = batch.div_ceil(2) as usize % self.releases.len();
-            let client = self.site.user(self.releases[turn]);
-            let numbers = [CLIENTS, (self.jobs + batch) / batches, self.environment_bytes()];
-            let (load, cpu) = self.site.cost(|| load::send(&client, "submit", numbers))?;
+            let (release, calls) = (self.releases[turn], (self.jobs + batch) / batches);
+            let (load, cpu) = self.site.cost(|| self.submit(release, CLIENTS, calls))?;
+            let rate = (load.calls - load.failed) / load.elapsed_s;
+            if batch == 0 {
+                self.record(release, "submissions/s, first batch", rate);
+            } else if batch == batches - 1 {
+                self.record(release, "submissions/s, last batch", rate);
+            }
             self.failed_submissions += load.failed;
             let (total, total_cpu) = &mut sums[turn];
             total.calls += load.calls - load.failed;
@@ -167,13 +179,12 @@ impl Run<'_> {
     /// One client submits for as long as the readers list the queue.
     fn submit_beside_listings(&mut self, release: Release) -> Result<(), String> {
         let (client, stop) = (self.site.user(release), self.site.cluster.work().join("stop"));
-        let numbers = [1, 0, self.environment_bytes()];
         let read = || -> Result<usize, String> {
             let listing = || run(&client, "sh", &["-c", "exec squeue --noheader > /dev/null"]);
             (0..LISTINGS_PER_READER).map(|_| Ok(usize::from(listing()?.status != 0))).sum()
         };
         let (load, failed_listings) = std::thread::scope(|scope| {
-            let submitter = scope.spawn(|| load::send(&client, "submit", numbers));
+            let submitter = scope.spawn(|| self.submit(release, 1, 0));
             let readers = [(); READERS].map(|()| scope.spawn(read));
             let failed = readers.map(|reader| reader.join().expect("a reader returns"));
             std::fs::write(&stop, "").expect("create the stop file");

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use flurm_benches::process_cpu_s;
+use flurm_benches::{MULTIFACTOR, process_cpu_s};
 use flurm_tests::accounting::DATABASE;
 use flurm_tests::process::Daemon;
 use flurm_tests::{Accounting, Client, Cluster, ClusterSpec, Release, eventually};
@@ -66,7 +66,10 @@ impl Site {
             System::FlurmOne => ClusterSpec::small(),
         };
         shape = shape.nodes(1).cpus(1).line(format!("MaxJobCount={}", jobs + SPARE_JOBS));
-        if variant == Variant::Accounting {
+        if variant == Variant::Workflow {
+            shape = MULTIFACTOR.into_iter().fold(shape, ClusterSpec::line);
+        }
+        if variant.has_accounting() {
             shape = shape.accounting(Accounting::Embedded);
         }
         let mut site = Self { cluster: Cluster::start(&shape), step_daemon: None };

@@ -12,6 +12,7 @@ mod rpc;
 mod run;
 mod site;
 mod token;
+mod workflow;
 mod workload;
 
 use std::process::ExitCode;

@@ -29,6 +29,25 @@ impl Phase {
     ];
 }
 
+/// The kind of jobs, and the configuration that goes with it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Load {
+    /// Eight users, 10 KB of script and environment per job, multifactor priority and accounting
+    Workflow,
+    /// One user, and one short script and environment for all jobs
+    Plain,
+}
+
+impl Load {
+    /// The owners of the jobs. `scancel --user` refuses the name `nobody`.
+    pub(crate) fn users(self) -> &'static [&'static str] {
+        match self {
+            Self::Workflow => &["daemon", "bin", "sys", "games", "man", "lp", "mail", "news"],
+            Self::Plain => &["daemon"],
+        }
+    }
+}
+
 /// Measures three flurmctld from FLURM_BIN_DIR (default: target/release) with emulated nodes.
 ///
 /// FLURM_KEEP=1 keeps each cluster's directory, with the controllers' logs.
@@ -42,6 +61,9 @@ pub(crate) struct Options {
     #[arg(long, value_delimiter = ',', default_value = "100000,1000000")]
     #[arg(value_parser = value_parser!(u32).range(1..=10_000_000))]
     pub(crate) jobs: Vec<u32>,
+    /// The jobs to submit
+    #[arg(long, value_enum, default_value_t = Load::Workflow)]
+    pub(crate) load: Load,
     /// Phases to run once the queue is full [default: all]
     #[arg(long, value_delimiter = ',')]
     phases: Vec<Phase>,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::report::{Sample, Unit};
 use crate::run::Run;
-use crate::site::{CONTROLLERS, USER};
+use crate::site::CONTROLLERS;
 
 /// Longest wait for idle controllers. It outlasts a snapshot or a digest of the largest queue.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -137,31 +137,37 @@ pub(crate) fn array(run: &mut Run<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// Cancels every job with Slurm's `scancel --ctld`.
+/// Cancels every job with Slurm's `scancel --ctld`, one user after the other.
 pub(crate) fn scancel(run: &mut Run<'_>) -> Result<(), String> {
     prepare(run)?;
     let goal = run.site.metrics(run.leader)?.get(CANCELLED)? + u64::from(run.queued());
     run.nodes.ledger().is_cancelling = true;
-    let log = run.site.data_directory(run.leader).with_file_name("scancel.log");
-    let errors = File::create(&log).map_err(|error| format!("{}: {error}", log.display()))?;
-    let mut command = run.site.client(run.leader).command("scancel", &["--ctld", "--user", USER]);
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(errors);
     let began = Instant::now();
-    let mut scancel = Running(command.spawn().map_err(|error| format!("scancel: {error}"))?);
-    let status =
-        run.wait(|| scancel.0.try_wait().ok().flatten().ok_or("scancel runs".to_owned()))?;
+    run.options.load.users().iter().try_for_each(|user| cancel_jobs_of(run, user))?;
     let returned = began.elapsed();
-    if !status.success() {
-        let errors = fs::read_to_string(log).unwrap_or_default();
-        let first: Vec<&str> = errors.lines().take(5).collect();
-        return Err(format!("scancel: {status}: {}", first.join("; ")));
-    }
     run.wait_for_series(CANCELLED, goal)?;
     run.wait_for_nodes(|counts| counts.running == 0)?;
     run.wait_for_series("flurm_jobs_pending", 0)?;
     let ended = began.elapsed();
     run.record_time("`scancel` of all jobs: command returns", returned);
     run.record_time("`scancel` of all jobs: last job ended", ended);
+    Ok(())
+}
+
+fn cancel_jobs_of(run: &Run<'_>, user: &str) -> Result<(), String> {
+    let log = run.site.data_directory(run.leader).with_file_name("scancel.log");
+    let errors = File::create(&log).map_err(|error| format!("{}: {error}", log.display()))?;
+    let mut command =
+        run.site.client(run.leader, user).command("scancel", &["--ctld", "--user", user]);
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(errors);
+    let mut scancel = Running(command.spawn().map_err(|error| format!("scancel: {error}"))?);
+    let status =
+        run.wait(|| scancel.0.try_wait().ok().flatten().ok_or("scancel runs".to_owned()))?;
+    if !status.success() {
+        let errors = fs::read_to_string(log).unwrap_or_default();
+        let first: Vec<&str> = errors.lines().take(5).collect();
+        return Err(format!("scancel: {status}: {}", first.join("; ")));
+    }
     Ok(())
 }
 

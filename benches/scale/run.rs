@@ -88,7 +88,7 @@ impl<'a> Run<'a> {
         Ok(Self {
             options,
             nodes: runtime.block_on(nodes)?,
-            workload: Arc::new(Workload::new(controllers.clone(), options.clients)),
+            workload: Arc::new(Workload::new(controllers.clone(), options.clients, options.load)),
             controllers,
             outcome: Outcome { jobs, ..Outcome::default() },
             leader: 0,

@@ -4,14 +4,13 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use flurm_tests::{Client, Cluster, ClusterSpec, Release, http};
+use flurm_benches::MULTIFACTOR;
+use flurm_tests::{Accounting, Client, Cluster, ClusterSpec, Release, http};
 
 use crate::nodes::{self, CPUS, MEMORY_MB, PER_SUBNET};
-use crate::options::Options;
+use crate::options::{Load, Options};
 
 pub(crate) const CONTROLLERS: [&str; 3] = ["c1", "c2", "c3"];
-/// The owner of all jobs. `scancel --user` refuses the name `nobody`.
-pub(crate) const USER: &str = "daemon";
 /// Has all nodes, and precedes the default partition.
 pub(crate) const ARRAY_PARTITION: &str = "urgent";
 /// `USER_HZ`, the unit of times in `/proc`.
@@ -41,16 +40,21 @@ impl Site {
     pub(crate) fn lay_out(options: &Options, jobs: u32) -> Self {
         // Records of finished jobs count until `MinJobAge` has passed.
         let records = 2 * (jobs + options.tasks) + options.completions.min(jobs);
-        let shape = ClusterSpec { daemons: flurm_tests::Daemons::Flurm, ..ClusterSpec::small() }
-            .controllers(3)
-            .nodes(1)
-            .auth_slurm()
-            .line(format!("MaxJobCount={records}"))
-            .line(format!("MaxArraySize={}", options.tasks + 1))
-            .line("SlurmdTimeout=120")
-            // A node that is marked DOWN stays so, and the next check finds it.
-            .line("ReturnToService=0")
-            .partition(format!("PartitionName={ARRAY_PARTITION} Nodes=ALL PriorityTier=2"));
+        let mut shape =
+            ClusterSpec { daemons: flurm_tests::Daemons::Flurm, ..ClusterSpec::small() }
+                .controllers(3)
+                .nodes(1)
+                .auth_slurm()
+                .line(format!("MaxJobCount={records}"))
+                .line(format!("MaxArraySize={}", options.tasks + 1))
+                .line("SlurmdTimeout=120")
+                // A node that is marked DOWN stays so, and the next check finds it.
+                .line("ReturnToService=0")
+                .partition(format!("PartitionName={ARRAY_PARTITION} Nodes=ALL PriorityTier=2"));
+        if options.load == Load::Workflow {
+            shape = MULTIFACTOR.into_iter().fold(shape, ClusterSpec::line);
+            shape = shape.accounting(Accounting::Embedded);
+        }
         let name = format!("flurm-scale-{}-{jobs}", std::process::id());
         let mut cluster = Cluster::lay_out(&shape, &std::env::temp_dir().join(name));
         cluster.nodes = 0;
@@ -141,9 +145,9 @@ impl Site {
         self.pids().filter_map(kib).fold(0.0, f64::max) * 1_024.0 / 1e6
     }
 
-    /// Returns Slurm's 26.05 commands for [`USER`], configured to ask only one controller and to
+    /// Returns Slurm's 26.05 commands for a user, configured to ask only one controller and to
     /// wait long for its reply.
-    pub(crate) fn client(&self, controller: usize) -> Client {
+    pub(crate) fn client(&self, controller: usize, user: &str) -> Client {
         let own = format!("SlurmctldHost={}(", CONTROLLERS[controller]);
         let conf = fs::read_to_string(self.cluster.slurm_conf()).expect("read slurm.conf");
         let is_kept = |line: &&str| !line.starts_with("SlurmctldHost=") || line.starts_with(&own);
@@ -151,7 +155,7 @@ impl Site {
         let path = self.cluster.folder.join("client.conf");
         fs::write(&path, lines.join("\n") + "\nMessageTimeout=100\n").expect("write client.conf");
         let client = Client::new(&path, &self.cluster.work()).release(Release::V26_05);
-        client.sack_at_default(&self.cluster.sack_folder()).user(USER)
+        client.sack_at_default(&self.cluster.sack_folder()).user(user)
     }
 }
 

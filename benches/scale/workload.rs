@@ -11,9 +11,11 @@ use tokio::io::{self, AsyncReadExt, BufReader};
 use tokio::task::JoinSet;
 
 use crate::nodes::CPUS;
+use crate::options::Load;
 use crate::rpc::{self, Controllers};
-use crate::site::{ARRAY_PARTITION, USER};
+use crate::site::ARRAY_PARTITION;
 use crate::token::{self, ROOT, Sender};
+use crate::workflow::Workflow;
 
 /// Delay between two tries of a submission that times an outage.
 const PROBE_PAUSE: Duration = Duration::from_millis(10);
@@ -23,7 +25,8 @@ const LISTING_BUFFER: usize = 1 << 20;
 
 pub(crate) struct Workload {
     controllers: Arc<Controllers>,
-    user: Sender,
+    /// They take turns to submit. The first sends all queries.
+    users: Vec<(Sender, Option<Workflow>)>,
     clients: u32,
     /// Accepted jobs, without arrays.
     submitted: AtomicU32,
@@ -31,10 +34,14 @@ pub(crate) struct Workload {
 }
 
 impl Workload {
-    pub(crate) fn new(controllers: Arc<Controllers>, clients: u32) -> Self {
+    pub(crate) fn new(controllers: Arc<Controllers>, clients: u32, load: Load) -> Self {
         let (submitted, newest_job) = Default::default();
-        let user = flurm_tests::client::identity(USER);
-        Self { controllers, user, clients, submitted, newest_job }
+        let user = |(name, seed): (&&str, u64)| {
+            let workflow = (load == Load::Workflow).then(|| Workflow::new(seed));
+            (flurm_tests::client::identity(name), workflow)
+        };
+        let users = load.users().iter().zip(0..).map(user).collect();
+        Self { controllers, users, clients, submitted, newest_job }
     }
 
     pub(crate) fn submitted(&self) -> u32 {
@@ -72,7 +79,7 @@ impl Workload {
     pub(crate) async fn submit(self: &Arc<Self>, count: u32) -> Result<(), String> {
         let first = self.submitted();
         let submit = move |workload: Arc<Self>, number: u32| async move {
-            let request = workload.submission(job(first + number));
+            let request = workload.submission(first + number, job(first + number));
             workload.accepted(&workload.controllers.ask(|| request.clone()).await)
         };
         self.concurrently(count, submit).await
@@ -80,7 +87,7 @@ impl Workload {
 
     /// Submits one job without backing off.
     pub(crate) async fn probe(&self) -> Result<(), String> {
-        let request = self.submission(job(self.submitted()));
+        let request = self.submission(self.submitted(), job(self.submitted()));
         loop {
             match self.controllers.ask_each(|| request.clone()).await {
                 Some(reply) => return self.accepted(&reply),
@@ -90,16 +97,21 @@ impl Workload {
     }
 
     pub(crate) async fn submit_array(&self, tasks: u32) -> Result<(), String> {
-        let request = self.submission(JobDesc {
-            array_inx: Some(format!("0-{}", tasks - 1).into()),
-            partition: Some(ARRAY_PARTITION.into()),
-            ..job(0)
-        });
+        let request = self.submission(
+            0,
+            JobDesc {
+                array_inx: Some(format!("0-{}", tasks - 1).into()),
+                partition: Some(ARRAY_PARTITION.into()),
+                ..job(0)
+            },
+        );
         job_id(&self.controllers.ask(|| request.clone()).await).map(drop)
     }
 
-    fn submission(&self, job: JobDesc) -> Vec<u8> {
-        token::signed(&Message::RequestSubmitBatchJob(Box::new(job)), self.user)
+    fn submission(&self, number: u32, mut job: JobDesc) -> Vec<u8> {
+        let (user, workflow) = &self.users[number as usize % self.users.len()];
+        workflow.iter().for_each(|workflow| workflow.describe(number, &mut job));
+        token::signed(&Message::RequestSubmitBatchJob(Box::new(job)), *user)
     }
 
     fn accepted(&self, reply: &Message) -> Result<(), String> {
@@ -133,7 +145,7 @@ impl Workload {
         let mut times = Vec::new();
         for id in (0..QUERIES).map(|number| 1 + number * stride) {
             let query = JobQuery { job: JobRef::job(id), show_flags: 0 };
-            let request = token::signed(&Message::RequestJobInfoSingle(query), self.user);
+            let request = token::signed(&Message::RequestJobInfoSingle(query), self.users[0].0);
             let began = Instant::now();
             match self.controllers.ask(|| request.clone()).await {
                 Message::ResponseJobInfo(_) => times.push(began.elapsed()),
@@ -147,7 +159,7 @@ impl Workload {
     /// Requests all jobs, as `squeue` does, and returns the size of the reply, which is discarded.
     pub(crate) async fn list(&self) -> io::Result<u64> {
         let all = JobInfoRequest { last_update: UnixTime(0), show_flags: 0, job_ids: None };
-        let request = token::signed(&Message::RequestJobInfo(all), self.user);
+        let request = token::signed(&Message::RequestJobInfo(all), self.users[0].0);
         let stream = rpc::send(self.controllers.preferred(), &request).await?;
         let mut reply = BufReader::with_capacity(LISTING_BUFFER, stream);
         let length = u64::from(reply.read_u32().await?);

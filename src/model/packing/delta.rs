@@ -15,6 +15,8 @@ use flurm_base::work;
 const MATCH_BYTES_MIN: usize = 12;
 /// Limit on the lines of a base that can be found out of order. It bounds the cost of the index.
 const INDEXED_LINES_MAX: usize = 1 << 14;
+/// Limit on the differing lines and the runs of equal ones. The rest of a text becomes a literal.
+const STEPS_MAX: usize = 1 << 13;
 /// How much longer than a line the one that it replaces may be. It keeps the search linear.
 const LINE_RATIO_MAX: usize = 8;
 /// Number of lookups after which sorting the lines pays.
@@ -118,7 +120,10 @@ pub(super) fn encode(base: &str, text: &str) -> String {
     let mut writer = Writer { text, delta: String::new(), copy: 0..0, literal_start: 0 };
     let (base, text) = (base.as_bytes(), text.as_bytes());
     let (mut at, mut source, mut index) = (0, 0, None);
-    while at < text.len() {
+    for _ in 0..STEPS_MAX {
+        if at == text.len() {
+            break;
+        }
         let line = &text[at..][..line_length(&text[at..])];
         if !base[source..].starts_with(line) {
             source = index.get_or_insert_with(|| LineIndex::of(base)).find(line).unwrap_or(source);

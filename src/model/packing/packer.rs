@@ -23,6 +23,8 @@ const RECENT_JOBS: usize = 64;
 const BASES_MAX: usize = 8;
 /// Limit on the size of a text times the bases that are tried for it, after the first.
 const SEARCH_BYTES_MAX: usize = 1 << 20;
+/// The search stops once this much has been compared for one command: it holds the replica's lock.
+const COMMAND_SEARCH_BYTES_MAX: usize = 8 << 20;
 /// A base may be this many times as long as the text.
 const BASE_RATIO_MAX: usize = 4;
 /// A base is replaced once its deltas add up to about this multiple of its size.
@@ -40,11 +42,13 @@ pub(crate) struct Packer<'a> {
     /// The unpacked size of the scripts and environments that are not known to repeat stored ones.
     /// Only a trial counts it.
     distinct_bytes: Option<u64>,
+    /// The size of the texts and bases that were compared.
+    searched_bytes: usize,
 }
 
 impl<'a> Packer<'a> {
     pub(super) fn new(cluster: &'a Cluster, packing: Packing) -> Self {
-        Self { cluster, packing, texts: BTreeMap::new(), distinct_bytes: None }
+        Self { cluster, packing, texts: BTreeMap::new(), distinct_bytes: None, searched_bytes: 0 }
     }
 
     /// A packer that predicts sizes.
@@ -154,8 +158,13 @@ impl<'a> Packer<'a> {
     }
 
     /// The stored text with the shortest delta to `text`. There is no delta if they are equal.
-    fn best_base(&self, uid: u32, text: &str, field: Field) -> Option<(TextId, Option<String>)> {
-        if text.len() <= INLINE_BYTES_MAX {
+    fn best_base(
+        &mut self,
+        uid: u32,
+        text: &str,
+        field: Field,
+    ) -> Option<(TextId, Option<String>)> {
+        if text.len() <= INLINE_BYTES_MAX || self.searched_bytes > COMMAND_SEARCH_BYTES_MAX {
             return None;
         }
         let tries = (SEARCH_BYTES_MAX / text.len()).clamp(1, BASES_MAX);
@@ -166,6 +175,7 @@ impl<'a> Packer<'a> {
             let Some(base) = base.filter(|_| !tried.contains(&id)).map(|it| it.read()) else {
                 continue;
             };
+            self.searched_bytes += base.len() + text.len();
             if base == text {
                 return Some((id, None));
             }

@@ -164,6 +164,19 @@ fn encoding_takes_linear_work() {
     }
 }
 
+#[test]
+fn the_search_for_one_command_is_bounded() {
+    let large = |seed| with_batch(lines(seed, 500).join("\n"), vec!["A=1".into()]);
+    let mut fixture = fixture_at(CLUSTER_VERSION_PACKING);
+    (0..8).for_each(|seed| _ = submit(&mut fixture, large(seed)));
+    let work_for = |count: u64| {
+        let (at, specs) = (fixture.now, (100..100 + count).map(large).collect());
+        let command = Command::SubmitHet { at, key: None, by: ALICE, specs, client: None };
+        work::limit(u64::MAX, || fixture.cluster.pack(&command, Packing::Incremental)).1
+    };
+    assert!(work_for(1) > 0 && work_for(20) == work_for(40));
+}
+
 fn draw_spec(rng: &mut Rng) -> JobSpec {
     let mut spec = workflow_job(rng.below(3), rng.below(4));
     let batch = Arc::make_mut(spec.batch.as_mut().unwrap());

@@ -80,7 +80,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 64, value_parser = value_parser!(u32).range(1..=512))]
     pub(crate) clients: u32,
     /// Time limit of each phase, in seconds
-    #[arg(long, default_value_t = 1_200)]
+    #[arg(long, default_value_t = 3_600)]
     pub(crate) limit: u32,
     /// The SVG file to write
     #[arg(long, default_value = "target/bench-scale.svg")]

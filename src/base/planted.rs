@@ -14,7 +14,7 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("host_ignores_begin_times", "no scheduling pass runs at a job's begin time"),
     ("host_keeps_exit_status_in_memory", "an unreported exit status is not made durable"),
     ("model_accepts_any_dependency", "one dependency of a list satisfies all of it"),
-    ("model_frees_a_shared_text", "a base is freed with the first job that refers to it"),
+    ("model_frees_a_shared_text", "a stored text is freed when any reference to it ends"),
     ("model_ends_jobs_late", "the time limit is enforced a minute late"),
     ("node_launches_task_zero", "every array task is launched as task 0"),
     ("sched_ignores_bookings", "backfill books no resources for waiting jobs"),

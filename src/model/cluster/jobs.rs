@@ -11,7 +11,7 @@ use imbl::OrdMap;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::cluster::pool::Pool;
+use crate::cluster::pool::{Pool, PoolLoader};
 use crate::packing::Texts;
 use crate::{Job, JobSpec};
 
@@ -87,6 +87,20 @@ impl Jobs {
     pub(crate) fn insert(&mut self, mut job: Job) -> Option<Arc<Job>> {
         job.spec = self.pool.acquire(job.spec);
         self.records.insert(job.id, Arc::new(job)).inspect(|old| self.pool.release(&old.spec))
+    }
+
+    /// Like [`Self::insert`], for a spec that [`Self::load_pool`] adds to the pool later.
+    pub(crate) fn insert_unpooled(&mut self, job: Arc<Job>) -> Option<Arc<Job>> {
+        self.records.insert(job.id, job)
+    }
+
+    /// Builds the pool after all jobs were added by [`Self::insert_unpooled`].
+    pub(crate) fn load_pool(&mut self, loader: PoolLoader) {
+        if !loader.fill(&mut self.pool) {
+            for (_, job) in std::mem::take(&mut self.records) {
+                self.insert(Arc::unwrap_or_clone(job));
+            }
+        }
     }
 
     pub(crate) fn remove(&mut self, id: &JobId) -> Option<Arc<Job>> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use flurm_base::spill::SpillStore;
 
 use super::{FORMAT_RECORDS, LENGTH_BYTES, PartNumber, Record, Script, Spec};
-use crate::cluster::pool::Part;
+use crate::cluster::pool::{Part, PoolLoader};
 use crate::codec::{self, HEADER_BYTES, KIND_SNAPSHOT};
 use crate::{Batch, Cluster, CodecError, Job};
 
@@ -19,7 +19,7 @@ pub struct SnapshotDecoder {
     buffer: Vec<u8>,
     version: Option<u8>,
     cluster: Option<Box<Cluster>>,
-    parts: Vec<Part>,
+    parts: PoolLoader,
     has_ended: bool,
     spill: Option<Arc<dyn SpillStore>>,
 }
@@ -30,6 +30,11 @@ fn corrupt(text: &str) -> CodecError {
 
 fn wrong_part() -> CodecError {
     corrupt("a record refers to a missing part")
+}
+
+/// No part has the position of a number that is out of range.
+fn position(number: PartNumber) -> usize {
+    usize::try_from(number).unwrap_or(usize::MAX)
 }
 
 /// Splits off the first record, if it is complete.
@@ -78,7 +83,10 @@ impl SnapshotDecoder {
         let mut cluster = match (self.version, self.cluster) {
             (None, _) => return Err(CodecError::Kind { found: self.buffer.first().copied() }),
             (Some(old @ ..FORMAT_RECORDS), _) => codec::decode_value(old, &self.buffer)?,
-            (Some(_), Some(cluster)) if is_whole => *cluster,
+            (Some(_), Some(mut cluster)) if is_whole => {
+                cluster.jobs.load_pool(self.parts);
+                *cluster
+            }
             (Some(_), _) => return Err(corrupt("the snapshot does not end with its end mark")),
         };
         self.spill.into_iter().for_each(|store| cluster.spill_to(store));
@@ -100,20 +108,21 @@ impl SnapshotDecoder {
                 self.cluster = Some(cluster);
             }
             Record::Text(key, text) => self.cluster().jobs.texts_mut().insert_as(key, &text),
-            Record::Requests(requests) => self.parts.push(Part::Requests(requests)),
-            Record::Streams(streams) => self.parts.push(Part::Streams(streams)),
-            Record::Mail(mail) => self.parts.push(Part::Mail(mail)),
-            Record::Environment(entries) => self.parts.push(Part::Environment(entries)),
+            Record::Requests(requests) => self.parts.push(Part::Requests(requests), None),
+            Record::Streams(streams) => self.parts.push(Part::Streams(streams), None),
+            Record::Mail(mail) => self.parts.push(Part::Mail(mail), None),
+            Record::Environment(entries) => self.parts.push(Part::Environment(entries), None),
             Record::Batch { script, argv, environment, spank_environment } => {
                 let script = match script {
                     Script::Text(text) => text,
                     Script::SameAs(number) => self.batch(number)?.script.clone(),
                 };
+                let child = Some(position(environment));
                 let Some(Part::Environment(environment)) = self.part(environment) else {
                     return Err(wrong_part());
                 };
                 let batch = Batch { script, argv, environment, spank_environment };
-                self.parts.push(Part::Batch(Arc::new(batch)));
+                self.parts.push(Part::Batch(Arc::new(batch)), child);
             }
             Record::Job(job, spec) => self.add_job(*job, &spec)?,
             Record::Steps(id, steps) => self.cluster().steps.insert(id, steps),
@@ -127,9 +136,11 @@ impl SnapshotDecoder {
         match *spec {
             Spec::SameAs(id) => {
                 job.spec = Arc::clone(&self.cluster().jobs.get(&id).ok_or_else(wrong_part)?.spec);
+                self.parts.repeat_spec(&job.spec);
             }
             Spec::Parts { requests, streams, mail, batch } => {
-                let parts = [requests, streams, mail].map(|number| self.part(number));
+                let numbers = [requests, streams, mail];
+                let parts = numbers.map(|number| self.part(number));
                 let [
                     Some(Part::Requests(requests)),
                     Some(Part::Streams(streams)),
@@ -141,9 +152,10 @@ impl SnapshotDecoder {
                 let spec = Arc::make_mut(&mut job.spec);
                 (spec.requests, spec.streams, spec.mail) = (requests, streams, mail);
                 spec.batch = batch.map(|number| self.batch(number)).transpose()?;
+                self.parts.add_spec(&job.spec, numbers.into_iter().chain(batch).map(position));
             }
         }
-        match self.cluster().jobs.insert(job) {
+        match self.cluster().jobs.insert_unpooled(Arc::new(job)) {
             None => Ok(()),
             Some(_) => Err(corrupt("a job is stored twice")),
         }
@@ -154,7 +166,7 @@ impl SnapshotDecoder {
     }
 
     fn part(&self, number: PartNumber) -> Option<Part> {
-        self.parts.get(usize::try_from(number).ok()?).cloned()
+        self.parts.part(position(number)).cloned()
     }
 
     fn batch(&self, number: PartNumber) -> Result<Arc<Batch>, CodecError> {

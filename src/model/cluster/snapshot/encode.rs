@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flurm_base::{JobId, codec};
+use flurm_base::{JobId, codec, fnv1a};
 use imbl::OrdMap;
 
 use super::{LENGTH_BYTES, PartNumber, Record, Script, Spec};
@@ -31,7 +31,8 @@ pub struct SnapshotEncoder {
     has_ended: bool,
     parts: BTreeMap<Key, PartNumber>,
     specs: BTreeMap<Key, JobId>,
-    scripts: BTreeMap<ByScript, PartNumber>,
+    /// A hash leads the key, so that a search rarely reads another script.
+    scripts: BTreeMap<(u32, ByScript), PartNumber>,
 }
 
 /// Orders batches by their script alone.
@@ -171,7 +172,8 @@ impl SnapshotEncoder {
         let Batch { script, argv, environment, spank_environment } = &**batch;
         let environment = self.number_of(uid, Part::Environment(environment.clone()), chunk);
         let number = self.parts.len() as PartNumber;
-        let first = *self.scripts.entry(ByScript(Arc::clone(batch))).or_insert(number);
+        let key = (fnv1a(script.bytes()), ByScript(Arc::clone(batch)));
+        let first = *self.scripts.entry(key).or_insert(number);
         Record::Batch {
             script: match first == number {
                 true => Script::Text(script.clone()),

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use flurm_base::JobId;
 
-use super::{SnapshotDecoder, SnapshotEncoder};
-use crate::codec::{self, KIND_SNAPSHOT};
+use super::{LENGTH_BYTES, Record, SnapshotDecoder, SnapshotEncoder, Spec};
+use crate::codec::{self, HEADER_BYTES, KIND_SNAPSHOT};
 use crate::test_support::{ALICE, Fixture, spec};
 use crate::{ArrayRequest, Batch, Cluster, Command, JobChanges, JobSpec, TaskAct, TaskSet};
 
@@ -78,6 +78,56 @@ fn a_snapshot_that_repeats_specs_is_shared_when_read() {
     restored.reindex();
     assert_tasks_share(&restored);
     assert!(restored.snapshot() == fixture.cluster.snapshot());
+}
+
+#[test]
+fn submissions_after_a_restore_share_the_restored_parts() {
+    let mut fixture = Fixture::new(1);
+    let first = fixture.try_submit(large("a")).unwrap().0;
+    fixture.submits();
+    fixture.cluster = Cluster::restore(&fixture.cluster.snapshot()).unwrap();
+    let again = fixture.try_submit(large("a")).unwrap().0;
+    let spec = |id| &fixture.cluster.job(JobId(id)).unwrap().spec;
+    assert!(Arc::ptr_eq(spec(first), spec(again)));
+    assert_eq!(fixture.cluster.check(), Ok(()));
+}
+
+/// Returns the snapshot of `cluster` after `edit` has changed the spec of its second job.
+fn edited_snapshot(cluster: &Cluster, edit: fn(&mut JobSpec)) -> Vec<u8> {
+    let bytes = cluster.snapshot();
+    let (header, mut rest) = bytes.split_at(HEADER_BYTES);
+    let mut edited = header.to_vec();
+    while let Some((length, after)) = rest.split_first_chunk::<LENGTH_BYTES>() {
+        let encoded;
+        (encoded, rest) = after.split_at(u64::from_le_bytes(*length) as usize);
+        let mut record = codec::decode_value(cluster.version(), encoded).unwrap();
+        if let Record::Job(job, Spec::Parts { .. }) = &mut record
+            && job.id == JobId(2)
+        {
+            edit(Arc::make_mut(&mut job.spec));
+        }
+        let encode = || flurm_base::codec::encode(&record);
+        let encoded = flurm_base::codec::in_version(cluster.version(), encode);
+        edited.extend((encoded.len() as u64).to_le_bytes().into_iter().chain(encoded));
+    }
+    edited
+}
+
+#[test]
+fn equal_specs_and_a_part_of_two_users_are_pooled_again() {
+    let mut fixture = Fixture::new(1);
+    for name in ["one", "two"] {
+        fixture.try_submit(JobSpec { name: name.to_owned(), ..large("") }).unwrap();
+    }
+    let restore = |edit| Cluster::restore(&edited_snapshot(&fixture.cluster, edit)).unwrap();
+    let equal = restore(|spec| spec.name = "one".to_owned());
+    let spec = |id| &equal.job(JobId(id)).unwrap().spec;
+    assert!(Arc::ptr_eq(spec(1), spec(2)));
+    assert_eq!(equal.check(), Ok(()));
+    let two_users = restore(|spec| spec.uid += 1);
+    assert!(two_users.jobs.pool().matches(two_users.jobs().map(|job| &job.spec)));
+    // The second user is charged for the script, the environment and `--extra` too.
+    assert_eq!((two_users.data_bytes() - fixture.cluster.data_bytes()) as usize / LARGE, 3);
 }
 
 #[test]

@@ -5,12 +5,15 @@
 //! reference to every part, so a part is never modified in place. Addresses and digests affect only
 //! speed and memory use, never a result.
 
+mod load;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
 use flurm_base::{Shared, codec, kangaroo_twelve};
 use imbl::OrdMap;
 
+pub(crate) use self::load::PoolLoader;
 use crate::cluster::data::{LIST_ITEM_BYTES, Totals};
 use crate::packing::{PackedBatch, TextKey, Texts};
 use crate::{Batch, JobSpec, Mail, Requests, Streams};

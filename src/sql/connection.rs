@@ -32,6 +32,14 @@ pub(crate) trait Connection {
     /// Returns the rows that start with one of the sorted `prefixes`, in key order.
     fn get(&mut self, table: &'static Table, prefixes: &[&Row]) -> Result<Vec<Row>, StoreError>;
     fn scan(&mut self, table: &'static Table, range: &Range<'_>) -> Result<Vec<Row>, StoreError>;
+    /// See [`Tx::scan_keys`].
+    fn scan_keys(
+        &mut self,
+        table: &'static Table,
+        range: &Range<'_>,
+    ) -> Result<Vec<Row>, StoreError> {
+        Ok(table.keys_of(range.shape.index, &self.scan(table, range)?))
+    }
     fn put(&mut self, table: &'static Table, row: Row) -> Result<(), StoreError>;
     fn delete(&mut self, table: &'static Table, prefix: &[Value]) -> Result<(), StoreError>;
 
@@ -99,6 +107,15 @@ impl Tx for Transaction<'_> {
     fn scan(&mut self, table: &'static Table, scan: &Scan<'_>) -> Result<Vec<Row>, StoreError> {
         let Some(range) = Range::of(table, scan) else { return Ok(Vec::new()) };
         self.run(|connection| connection.scan(table, &range))
+    }
+
+    fn scan_keys(
+        &mut self,
+        table: &'static Table,
+        scan: &Scan<'_>,
+    ) -> Result<Vec<Row>, StoreError> {
+        let Some(range) = Range::of(table, scan) else { return Ok(Vec::new()) };
+        self.run(|connection| connection.scan_keys(table, &range))
     }
 
     fn put(&mut self, table: &'static Table, row: Row) -> Result<(), StoreError> {

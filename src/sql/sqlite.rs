@@ -257,6 +257,16 @@ impl Connection for Sqlite {
         })
     }
 
+    fn scan_keys(
+        &mut self,
+        table: &'static Table,
+        range: &Range<'_>,
+    ) -> Result<Vec<Row>, StoreError> {
+        let mut range = range.clone();
+        range.shape.keys_only = true;
+        self.scan(table, &range)
+    }
+
     fn put(&mut self, table: &'static Table, row: Row) -> Result<(), StoreError> {
         self.with(table, Statement::Put, |statement| {
             bind(statement, &row)?;

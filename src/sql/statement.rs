@@ -27,7 +27,9 @@ pub(crate) enum Statement {
 /// A scan without its values: the number of columns in each condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Shape {
-    index: Option<&'static str>,
+    pub(crate) index: Option<&'static str>,
+    /// Whether only the columns that order the scan are selected.
+    pub(crate) keys_only: bool,
     prefix: usize,
     lower: usize,
     excludes_lower: bool,
@@ -36,6 +38,7 @@ pub(crate) struct Shape {
 }
 
 /// A scan with at most one bound at each end, so that the engine seeks to the tighter one.
+#[derive(Clone)]
 pub(crate) struct Range<'a> {
     pub(crate) shape: Shape,
     /// The prefix, the lower bound and the upper bound.
@@ -71,6 +74,7 @@ impl<'a> Range<'a> {
         }
         let shape = Shape {
             index: scan.index,
+            keys_only: false,
             prefix: scan.prefix.len(),
             lower: lower.0.len(),
             excludes_lower: lower.1,
@@ -185,7 +189,8 @@ impl Dialect {
                 conditions.push(compare(&rest[..count], operator));
             }
         }
-        let mut sql = format!("SELECT {} FROM \"{}\"", names(table.columns), table.name);
+        let columns = if shape.keys_only { terms.join(", ") } else { names(table.columns) };
+        let mut sql = format!("SELECT {columns} FROM \"{}\"", table.name);
         if let (Self::Sqlite, Some(index)) = (self, shape.index) {
             sql += &format!(" INDEXED BY {}", index_name(table, index));
         }
@@ -201,8 +206,15 @@ impl Dialect {
 impl Shape {
     /// The scan of all rows with a key prefix of `length` columns.
     pub(crate) const fn of_key(length: usize) -> Self {
-        let (lower, upper) = (0, 0);
-        Self { index: None, prefix: length, lower, excludes_lower: false, upper, descending: false }
+        Self {
+            index: None,
+            keys_only: false,
+            prefix: length,
+            lower: 0,
+            excludes_lower: false,
+            upper: 0,
+            descending: false,
+        }
     }
 
     /// The number of parameters.

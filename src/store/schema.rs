@@ -1,6 +1,6 @@
 //! Declarations of tables.
 
-use crate::{StoreError, Tx, Value};
+use crate::{Row, StoreError, Tx, Value};
 
 /// The type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +75,12 @@ impl Table {
         let rest: Vec<usize> = (0..self.key).filter(|at| !order.contains(at)).collect();
         order.extend(rest);
         order
+    }
+
+    /// Returns the columns of [`Self::order`] of each row.
+    pub fn keys_of(&self, index: Option<&str>, rows: &[Row]) -> Vec<Row> {
+        let order = self.order(index);
+        rows.iter().map(|row| order.iter().map(|at| row[*at].clone()).collect()).collect()
     }
 
     /// Asserts that `row` has the table's types, and no null in a key or an index.

@@ -46,6 +46,16 @@ pub trait Tx {
     /// Returns a page of rows.
     fn scan(&mut self, table: &'static Table, scan: &Scan<'_>) -> Result<Vec<Row>, StoreError>;
 
+    /// Like [`Self::scan`], but returns only the columns of [`Table::order`], in that order. An
+    /// engine may read them from the index alone.
+    fn scan_keys(
+        &mut self,
+        table: &'static Table,
+        scan: &Scan<'_>,
+    ) -> Result<Vec<Row>, StoreError> {
+        Ok(table.keys_of(scan.index, &self.scan(table, scan)?))
+    }
+
     /// Inserts a row, or replaces the row with its key.
     fn put(&mut self, table: &'static Table, row: Row) -> Result<(), StoreError>;
 

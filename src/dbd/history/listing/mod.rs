@@ -2,7 +2,8 @@
 //!
 //! Jobs are listed by ID, because that is how earlier attempts are recognized, but the indexes find
 //! them in another order. So a listing first collects what matches: the records if they are few,
-//! else their IDs, and if those are too many as well it walks the whole table.
+//! else their IDs, and if those are too many as well it walks the whole table. If most records match,
+//! the IDs come from the index alone, so that a record is read only once.
 
 mod filter;
 mod search;

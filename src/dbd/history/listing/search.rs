@@ -19,11 +19,21 @@ const IDS_MAX: usize = if cfg!(test) { 32 } else { 1 << 20 };
 const USERS_MAX: usize = 64;
 /// Scans in one step.
 const SCANS_MAX: usize = 64;
+/// Rows that one step collects, or up to twice as many.
+const COLLECT_ROWS: usize = if cfg!(test) { 10 } else { PAGE_ROWS };
 
 #[derive(Clone, Debug)]
 enum Phase {
-    /// Reads the indexes.
-    Collect { ranges: Vec<Range>, ids: BTreeSet<u32>, records: Option<BTreeMap<(u32, i64), Job>> },
+    /// Reads the records that the indexes point to. `surplus` is the number of those that matched,
+    /// less the others.
+    Collect {
+        ranges: Vec<Range>,
+        ids: BTreeSet<u32>,
+        records: Option<BTreeMap<(u32, i64), Job>>,
+        surplus: i64,
+    },
+    /// Reads only the indexes, because most records match and will be read later.
+    CollectIds { ranges: Vec<Range>, ids: BTreeSet<u32> },
     /// Reads the jobs with these IDs.
     Fetch(BTreeSet<u32>),
     /// Reads all jobs. The matching records of the last ID wait for the rest of them.
@@ -56,7 +66,7 @@ impl Search {
         };
         let ids = found.iter().map(|job| job.job_id).collect();
         let records = found.into_iter().map(|job| ((job.job_id, job.time_submit), job));
-        search.phase = Phase::Collect { ranges, ids, records: Some(records.collect()) };
+        search.phase = Phase::Collect { ranges, ids, records: Some(records.collect()), surplus: 0 };
         Ok(search)
     }
 
@@ -134,10 +144,12 @@ impl Search {
     ) -> Result<Vec<Job>, StoreError> {
         let matching = |tx: &mut dyn Tx, jobs| filter.matching(catalog, tx, &self.whole, jobs);
         match &mut self.phase {
-            Phase::Collect { ranges, ids, records } => {
-                let read = read_ranges(tx, ranges)?;
-                let is_complete = ranges.is_empty();
+            Phase::Collect { ranges, ids, records, surplus } => {
+                let read = read_ranges(ranges, |range| range.rows(tx, COLLECT_ROWS))?;
+                let read = read.into_iter().map(Job::from_row).collect::<Result<Vec<_>, _>>()?;
+                let (is_complete, count) = (ranges.is_empty(), read.len());
                 let read = matching(tx, read)?;
+                *surplus += 2 * read.len() as i64 - count as i64;
                 ids.extend(read.iter().map(|job| job.job_id));
                 if let Some(kept) = records {
                     kept.extend(read.into_iter().map(|job| ((job.job_id, job.time_submit), job)));
@@ -151,6 +163,18 @@ impl Search {
                 if ids.len() > IDS_MAX {
                     self.phase = walk(&self.cluster);
                 } else if is_complete {
+                    self.phase = Phase::Fetch(std::mem::take(ids));
+                } else if records.is_none() && *surplus > 0 {
+                    let (ranges, ids) = (std::mem::take(ranges), std::mem::take(ids));
+                    self.phase = Phase::CollectIds { ranges, ids };
+                }
+                Ok(Vec::new())
+            }
+            Phase::CollectIds { ranges, ids } => {
+                ids.extend(read_ranges(ranges, |it| it.keys::<u32>(tx, "job_id", COLLECT_ROWS))?);
+                if ids.len() > IDS_MAX {
+                    self.phase = walk(&self.cluster);
+                } else if ranges.is_empty() {
                     self.phase = Phase::Fetch(std::mem::take(ids));
                 }
                 Ok(Vec::new())
@@ -181,11 +205,14 @@ fn walk(cluster: &str) -> Phase {
 }
 
 /// Reads about one page from `ranges`, and removes those that are exhausted.
-fn read_ranges(tx: &mut dyn Tx, ranges: &mut Vec<Range>) -> Result<Vec<Job>, StoreError> {
+fn read_ranges<T>(
+    ranges: &mut Vec<Range>,
+    mut page: impl FnMut(&mut Range) -> Result<Vec<T>, StoreError>,
+) -> Result<Vec<T>, StoreError> {
     let mut jobs = Vec::new();
     for _ in 0..SCANS_MAX {
-        let Some(range) = ranges.last_mut().filter(|_| jobs.len() < PAGE_ROWS) else { break };
-        jobs.extend(range.page::<Job>(tx)?);
+        let Some(range) = ranges.last_mut().filter(|_| jobs.len() < COLLECT_ROWS) else { break };
+        jobs.extend(page(range)?);
         ranges.pop_if(|range| range.is_done());
     }
     Ok(jobs)

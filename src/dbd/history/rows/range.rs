@@ -7,6 +7,7 @@
 use flurm_store::{Row, Scan, StoreError, Table, Tx, Value};
 
 use super::Record;
+use super::record::{Field, read};
 use crate::history::period::TIME_MAX;
 
 /// Rows per read.
@@ -94,6 +95,30 @@ impl Range {
         self.is_done = rows.len() < limit;
         self.after = rows.last().filter(|_| !self.is_done).cloned();
         Ok(rows)
+    }
+
+    /// Returns one column of the primary key of the next rows, without reading the whole rows.
+    pub(crate) fn keys<T: Field>(
+        &mut self,
+        tx: &mut dyn Tx,
+        column: &str,
+        limit: usize,
+    ) -> Result<Vec<T>, StoreError> {
+        if self.is_done || limit == 0 {
+            return Ok(Vec::new());
+        }
+        let keys = tx.scan_keys(self.table, &self.scan(limit))?;
+        let order = self.table.order(self.index);
+        self.is_done = keys.len() < limit;
+        // A scan reads only the columns of its order from the row that it continues after.
+        self.after = keys.last().filter(|_| !self.is_done).map(|last| {
+            let mut row = vec![Value::Null; self.table.columns.len()];
+            order.iter().zip(last).for_each(|(at, value)| row[*at] = value.clone());
+            row
+        });
+        let at = order.iter().position(|at| self.table.columns[*at].name == column);
+        let at = at.expect("an order has every column of the primary key");
+        keys.into_iter().map(|key| read(key.into_iter().nth(at), column)).collect()
     }
 
     /// Returns the next page of records.

@@ -44,7 +44,7 @@ fn every_plan_lists_the_latest_eligible_records_of_a_window() {
     }
 }
 
-/// Counts the rows that are read.
+/// Counts the whole rows that are read.
 struct Counting<'a>(&'a mut Memory, usize);
 
 impl Tx for Counting<'_> {
@@ -54,6 +54,14 @@ impl Tx for Counting<'_> {
 
     fn scan(&mut self, table: &'static Table, scan: &Scan<'_>) -> Result<Vec<Row>, StoreError> {
         self.0.scan(table, scan).inspect(|rows| self.1 += rows.len())
+    }
+
+    fn scan_keys(
+        &mut self,
+        table: &'static Table,
+        scan: &Scan<'_>,
+    ) -> Result<Vec<Row>, StoreError> {
+        self.0.scan_keys(table, scan)
     }
 
     fn put(&mut self, table: &'static Table, row: Row) -> Result<(), StoreError> {
@@ -94,6 +102,8 @@ fn small_queries_read_few_rows_and_large_ones_come_in_pages() {
     assert_eq!(read(by_id(700)), (1, 2));
     let old_day = JobCond { userid_list: Some(vec!["2".into()]), ..window(T0 + DAY, T0 + 2 * DAY) };
     assert_eq!(read(old_day), (4, 8));
+    // Two records for each job. Only the first ten are read while the IDs are collected.
+    assert_eq!(read(window(T0 + DAY - HOUR, T0 + 68 * HOUR + 60)), (23, 10 + 2 * 23));
     assert_eq!(read(window(1, 0)), (1500, 3000));
 }
 

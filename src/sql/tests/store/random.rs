@@ -50,7 +50,8 @@ fn scan(rng: &mut Rng, table: &'static Table, both: [&mut dyn Tx; 2]) {
         descending: below(rng, 2) == 0,
         limit: below(rng, 12),
     };
-    let [found, expected] = both.map(|tx| tx.scan(table, &scan).unwrap());
+    let [found, expected] =
+        both.map(|tx| (tx.scan(table, &scan).unwrap(), tx.scan_keys(table, &scan).unwrap()));
     assert_eq!(found, expected, "{scan:?}");
 }
 

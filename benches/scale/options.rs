@@ -34,6 +34,8 @@ impl Phase {
 pub(crate) enum Load {
     /// Eight users, 10 KB of script and environment per job, multifactor priority and accounting
     Workflow,
+    /// Like `workflow`, but no two jobs request the same memory and time
+    Distinct,
     /// One user, and one short script and environment for all jobs
     Plain,
 }
@@ -42,7 +44,9 @@ impl Load {
     /// The owners of the jobs. `scancel --user` refuses the name `nobody`.
     pub(crate) fn users(self) -> &'static [&'static str] {
         match self {
-            Self::Workflow => &["daemon", "bin", "sys", "games", "man", "lp", "mail", "news"],
+            Self::Workflow | Self::Distinct => {
+                &["daemon", "bin", "sys", "games", "man", "lp", "mail", "news"]
+            }
             Self::Plain => &["daemon"],
         }
     }

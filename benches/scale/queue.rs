@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::report::{Sample, Unit};
 use crate::run::Run;
-use crate::site::CONTROLLERS;
+use crate::site::{self, CONTROLLERS};
 
 /// Longest wait for idle controllers. It outlasts a snapshot or a digest of the largest queue.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -108,13 +108,22 @@ pub(crate) fn complete(run: &mut Run<'_>) -> Result<(), String> {
     let nodes = run.options.nodes;
     let count = run.options.completions.min(run.options.jobs[0] - nodes);
     let goal = run.counts().jobs_completed + count;
+    let fixed = || run.site.system_seconds() + site::cpu_seconds(std::process::id()).unwrap_or(0.0);
+    let mut floor = 0.0;
     let (time, cpu) = completing(run, || {
+        let before = fixed();
         run.nodes.release(count);
-        run.wait_for_nodes(|it| (it.jobs_completed, it.completing, it.running) == (goal, 0, nodes))
+        run.wait_for_nodes(|it| {
+            (it.jobs_completed, it.completing, it.running) == (goal, 0, nodes)
+        })?;
+        floor = fixed() - before;
+        Ok(())
     })?;
     run.record_time(format!("Start and completion of {count} jobs"), time);
     run.record("Completed jobs", Unit::PerSecond, f64::from(count) / time.as_secs_f64());
     run.record("CPU time per completed job", Unit::Milliseconds, cpu * 1e3 / f64::from(count));
+    let floor_ms = floor * 1e3 / f64::from(count);
+    run.record("Kernel and emulated nodes per completed job", Unit::Milliseconds, floor_ms);
     Ok(())
 }
 

@@ -107,6 +107,9 @@ pub(crate) fn restart(run: &mut Run<'_>) -> Result<(), String> {
     }
     run.finish(run.workload.probe())?;
     run.record_time("Restart of all controllers: submission accepted", began.elapsed());
+    let (cpu, system) = (run.site.cpu_seconds(), run.site.system_seconds());
+    run.record("CPU time of the controllers for the restart", Unit::Seconds, cpu);
+    run.record("Its part in the kernel", Unit::Seconds, system);
     run.audit()?;
     let committed = commit_index(run)?;
     for controller in 0..CONTROLLERS.len() {

@@ -51,7 +51,7 @@ impl Site {
                 // A node that is marked DOWN stays so, and the next check finds it.
                 .line("ReturnToService=0")
                 .partition(format!("PartitionName={ARRAY_PARTITION} Nodes=ALL PriorityTier=2"));
-        if options.load == Load::Workflow {
+        if options.load != Load::Plain {
             shape = MULTIFACTOR.into_iter().fold(shape, ClusterSpec::line);
             shape = shape.accounting(Accounting::Embedded);
         }
@@ -135,6 +135,11 @@ impl Site {
         self.pids().filter_map(cpu_seconds).sum()
     }
 
+    /// The part of [`Self::cpu_seconds`] that was spent in the kernel.
+    pub(crate) fn system_seconds(&self) -> f64 {
+        self.pids().filter_map(cpu_times).map(|(_, system)| system).sum()
+    }
+
     /// The largest value among the controllers of a size in `/proc/PID/status`, in MB.
     pub(crate) fn memory_mb(&self, field: &str) -> f64 {
         let kib = |pid: u32| {
@@ -159,11 +164,16 @@ impl Site {
     }
 }
 
-/// Returns `utime` plus `stime` of proc_pid_stat(5).
+/// Returns the CPU time of a process.
 pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
+    cpu_times(pid).map(|(user, system)| user + system)
+}
+
+/// Returns `utime` and `stime` of proc_pid_stat(5), in seconds.
+fn cpu_times(pid: u32) -> Option<(f64, f64)> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let mut ticks = stat.rsplit_once(')')?.1.split_whitespace().skip(11).map(str::parse::<f64>);
-    Some((ticks.next()?.ok()? + ticks.next()?.ok()?) / TICKS_PER_SECOND)
+    Some((ticks.next()?.ok()? / TICKS_PER_SECOND, ticks.next()?.ok()? / TICKS_PER_SECOND))
 }
 
 fn node_lines(count: usize, port: u16) -> String {

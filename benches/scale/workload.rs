@@ -10,7 +10,7 @@ use flurm_wire::{Errno, JobRef, Message, UnixTime, names};
 use tokio::io::{self, AsyncReadExt, BufReader};
 use tokio::task::JoinSet;
 
-use crate::nodes::CPUS;
+use crate::nodes::{CPUS, MEMORY_MB};
 use crate::options::Load;
 use crate::rpc::{self, Controllers};
 use crate::site::ARRAY_PARTITION;
@@ -27,6 +27,7 @@ pub(crate) struct Workload {
     controllers: Arc<Controllers>,
     /// They take turns to submit. The first sends all queries.
     users: Vec<(Sender, Option<Workflow>)>,
+    load: Load,
     clients: u32,
     /// Accepted jobs, without arrays.
     submitted: AtomicU32,
@@ -37,11 +38,11 @@ impl Workload {
     pub(crate) fn new(controllers: Arc<Controllers>, clients: u32, load: Load) -> Self {
         let (submitted, newest_job) = Default::default();
         let user = |(name, seed): (&&str, u64)| {
-            let workflow = (load == Load::Workflow).then(|| Workflow::new(seed));
+            let workflow = (load != Load::Plain).then(|| Workflow::new(seed));
             (flurm_tests::client::identity(name), workflow)
         };
         let users = load.users().iter().zip(0..).map(user).collect();
-        Self { controllers, users, clients, submitted, newest_job }
+        Self { controllers, users, load, clients, submitted, newest_job }
     }
 
     pub(crate) fn submitted(&self) -> u32 {
@@ -111,6 +112,10 @@ impl Workload {
     fn submission(&self, number: u32, mut job: JobDesc) -> Vec<u8> {
         let (user, workflow) = &self.users[number as usize % self.users.len()];
         workflow.iter().for_each(|workflow| workflow.describe(number, &mut job));
+        if self.load == Load::Distinct {
+            // The period of the time limits is coprime to this one.
+            job.pn_min_memory = 1 + u64::from(number) % MEMORY_MB;
+        }
         token::signed(&Message::RequestSubmitBatchJob(Box::new(job)), *user)
     }
 

@@ -164,6 +164,7 @@ pub const KNOWN: &[&str] = &[
     "an attempt was lost with its machine or step daemon",
     "an event cursor expired",
     "an exit from before a boot was reported",
+    "an hour was rolled up in the background",
     "an interrupted import was repeated",
     "an interrupted recovery was repeated",
     "an operator answered for a silent node",

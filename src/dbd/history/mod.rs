@@ -30,7 +30,7 @@ pub use listing::JobQuery;
 pub use reports::{
     association_usage, cluster_usage, log_transactions, qos_usage, query, wckey_usage,
 };
-pub use rollup::roll_up;
+pub use rollup::{DeferredHour, HourUsage, RollupPiece, roll_up, roll_up_or_defer};
 pub(crate) use rows::TABLES;
 
 use self::rows::Record as _;

@@ -1,9 +1,11 @@
 //! An accounting database with its catalog cached in memory.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use flurm_base::sync::Mutex;
 use flurm_dbd::catalog::CopyState;
+use flurm_dbd::history::{DeferredHour, RollupPiece};
 use flurm_dbd::{Caller, Catalog, Context, SCHEMA, Settings, history};
 use flurm_rt::{Clock, Database, Env, Location, Snapshot};
 use flurm_store::{StoreError, Tx};
@@ -13,7 +15,12 @@ use flurm_store::{StoreError, Tx};
 pub(crate) struct Store {
     database: Arc<dyn Database>,
     cache: Cache,
+    /// The number of rollup transactions that this process has begun.
+    rollups: Arc<AtomicU64>,
 }
+
+/// An hour for [`Store::finish_rollup`], with the number of the transaction that deferred it.
+pub(crate) struct DeferredRollup(DeferredHour, u64);
 
 /// The newest committed catalog that this process has seen. Every transaction validates it, because
 /// another process may share the database.
@@ -69,7 +76,7 @@ impl Store {
     }
 
     pub(crate) fn new(database: Arc<dyn Database>) -> Self {
-        Self { database, cache: Cache::default() }
+        Self { database, cache: Cache::default(), rollups: Arc::default() }
     }
 
     /// The database, for work that bypasses the catalog. Call [`Self::forget_catalog`] after
@@ -124,11 +131,52 @@ impl Store {
         env: &E,
         settings: &Settings,
     ) -> Result<bool, StoreError> {
-        let (settings, now) = (settings.clone(), env.clock().wall());
-        let piece = move |catalog: &mut Catalog, tx: &mut dyn Tx| {
-            let cx = Context { caller: &Caller::daemon(""), settings: &settings, now };
-            Ok(catalog.copy_state() != CopyState::Unfinished && history::roll_up(&cx, catalog, tx)?)
+        Ok(self.run_rollup(env, settings, history::roll_up).await?.0)
+    }
+
+    /// Like [`Self::roll_up`], but leaves an hour with more than `jobs_max` jobs to
+    /// [`Self::finish_rollup`]. No other process may use the database.
+    pub(crate) async fn roll_up_or_defer<E: Env>(
+        &self,
+        env: &E,
+        settings: &Settings,
+        jobs_max: usize,
+    ) -> Result<(bool, Option<DeferredRollup>), StoreError> {
+        let piece = move |cx: &Context, _: &Catalog, tx: &mut dyn Tx| {
+            history::roll_up_or_defer(cx, tx, jobs_max)
         };
-        Ok(self.write_unchecked(piece).await?.result)
+        let (RollupPiece { has_more, deferred, .. }, number) =
+            self.run_rollup(env, settings, piece).await?;
+        Ok((has_more, deferred.map(|hour| DeferredRollup(hour, number))))
+    }
+
+    /// Reads the jobs of an hour while records are stored, and then stores its usage. Does nothing
+    /// if another rollup has overtaken it.
+    pub(crate) async fn finish_rollup(&self, rollup: DeferredRollup) -> Result<(), StoreError> {
+        let (DeferredRollup(hour, number), rollups) = (rollup, self.rollups.clone());
+        let usage = self.view().await?.read(move |_, tx| hour.read(tx)).await?;
+        let save = move |_: &mut Catalog, tx: &mut dyn Tx| {
+            if rollups.load(Ordering::Relaxed) == number { usage.save(tx) } else { Ok(()) }
+        };
+        self.write(save).await.map(drop)
+    }
+
+    /// Runs `piece` unless the store is an unfinished copy. Also returns the transaction's number.
+    async fn run_rollup<E: Env, T: Default + Send + 'static>(
+        &self,
+        env: &E,
+        settings: &Settings,
+        piece: impl FnOnce(&Context, &Catalog, &mut dyn Tx) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<(T, u64), StoreError> {
+        let (settings, now, rollups) = (settings.clone(), env.clock().wall(), self.rollups.clone());
+        let transaction = move |catalog: &mut Catalog, tx: &mut dyn Tx| {
+            let cx = Context { caller: &Caller::daemon(""), settings: &settings, now };
+            let number = rollups.fetch_add(1, Ordering::Relaxed) + 1;
+            match catalog.copy_state() {
+                CopyState::Unfinished => Ok((T::default(), number)),
+                _ => Ok((piece(&cx, catalog, tx)?, number)),
+            }
+        };
+        Ok(self.write_unchecked(transaction).await?.result)
     }
 }

@@ -5,6 +5,7 @@
 //! often [`roll_up`] runs.
 
 mod changes;
+mod deferred;
 mod hour;
 mod piece;
 
@@ -13,6 +14,7 @@ use flurm_base::calendar::DAY_S;
 use flurm_store::{StoreError, Tx};
 
 pub(super) use changes::Changes;
+pub use deferred::{DeferredHour, HourUsage, RollupPiece, roll_up_or_defer};
 
 use super::period::{Period, TIME_MAX, seconds};
 use super::rows::{self, Progress, Range, Record};
@@ -27,8 +29,7 @@ const LONG_REDO_S: i64 = 7 * DAY_S;
 pub fn roll_up(cx: &Context, _catalog: &Catalog, tx: &mut dyn Tx) -> Result<bool, StoreError> {
     let zone = &cx.settings.zone;
     let hour = Period::Hour.start(zone, seconds(cx.now)).max(0);
-    let all = [Range::of(Progress::TABLE, Vec::new())];
-    let mut due = rows::select(tx, all, |progress| is_due(progress, hour))?.into_iter();
+    let mut due = due(tx, hour)?.into_iter();
     let Some(mut progress) = due.next() else { return Ok(false) };
     step(zone, tx, &mut progress, hour)?;
     Ok(due.next().is_some() || is_due(&progress, hour))
@@ -121,6 +122,43 @@ fn is_due(progress: &Progress, hour: i64) -> bool {
         || is_stale && !(is_long(progress) && progress.long_redo_hour == hour)
 }
 
+/// Returns the clusters that have a rollup to do before `hour`.
+fn due(tx: &mut dyn Tx, hour: i64) -> Result<Vec<Progress>, StoreError> {
+    rows::select(tx, [Range::of(Progress::TABLE, Vec::new())], |it| is_due(it, hour))
+}
+
+/// Returns the start of the first hour that has never been rolled up and is not too old for it.
+fn first_new_hour(zone: &Zone, progress: &Progress, hour: i64) -> i64 {
+    let from = progress.rolled_until.max(Period::Hour.start(zone, hour - LOOKBACK_S));
+    from.max(progress.final_until.min(hour))
+}
+
+/// Begins to repeat the stale hours, unless a repetition is in progress.
+fn begin_redo(progress: &mut Progress, hour: i64) {
+    if progress.redo_from >= progress.redo_until {
+        if is_long(progress) {
+            progress.long_redo_hour = hour;
+        }
+        progress.redo_from = std::mem::take(&mut progress.stale_from);
+        progress.redo_until = std::mem::take(&mut progress.stale_until);
+    }
+}
+
+/// Notes that the repetition has reached `end`, and sums the day and the month if they are complete.
+fn advance_redo(
+    zone: &Zone,
+    tx: &mut dyn Tx,
+    progress: &mut Progress,
+    hour: i64,
+    end: i64,
+) -> Result<(), StoreError> {
+    let (from, until) = (progress.redo_from, progress.redo_until.min(hour));
+    let is_last = end >= until;
+    piece::roll_periods(zone, tx, &progress.cluster, from, if is_last { hour } else { end })?;
+    (progress.redo_from, progress.redo_until) = if is_last { (0, 0) } else { (end, until) };
+    Ok(())
+}
+
 /// Rolls up one piece before `hour`. New hours come first, so that late records cannot delay them.
 fn step(
     zone: &Zone,
@@ -133,26 +171,17 @@ fn step(
         // The clock was set back.
         progress.rolled_until = hour;
     } else if progress.rolled_until < hour {
-        let from = progress.rolled_until.max(Period::Hour.start(zone, hour - LOOKBACK_S));
-        let from = from.max(progress.final_until.min(hour));
+        let from = first_new_hour(zone, progress, hour);
         let end =
             if from < hour { piece::roll_hours(zone, tx, &cluster, from, hour)? } else { hour };
         piece::roll_periods(zone, tx, &cluster, from, end)?;
         progress.rolled_until = end;
     } else {
-        if progress.redo_from >= progress.redo_until {
-            if is_long(progress) {
-                progress.long_redo_hour = hour;
-            }
-            progress.redo_from = std::mem::take(&mut progress.stale_from);
-            progress.redo_until = std::mem::take(&mut progress.stale_until);
-        }
+        begin_redo(progress, hour);
         let (from, until) = (progress.redo_from, progress.redo_until.min(hour));
         let end =
             if from < until { piece::roll_hours(zone, tx, &cluster, from, until)? } else { from };
-        let is_last = end >= until;
-        piece::roll_periods(zone, tx, &cluster, from, if is_last { hour } else { end })?;
-        (progress.redo_from, progress.redo_until) = if is_last { (0, 0) } else { (end, until) };
+        advance_redo(zone, tx, progress, hour, end)?;
     }
     progress.put(tx)
 }

@@ -22,6 +22,34 @@ pub(super) fn roll_hours(
     from: i64,
     until: i64,
 ) -> Result<i64, StoreError> {
+    let (hours, end) = read_hours(zone, tx, cluster, from, until)?;
+    save_hours(tx, cluster, hours)?;
+    Ok(end)
+}
+
+/// Whether the rollup of the hour at `from` reads more than `count` jobs.
+pub(super) fn has_more_jobs(
+    zone: &Zone,
+    tx: &mut dyn Tx,
+    cluster: &str,
+    from: i64,
+    count: usize,
+) -> Result<bool, StoreError> {
+    let mut missing = count.saturating_add(1);
+    for mut range in Job::by_end(cluster).overlapping(from, Period::Hour.end(zone, from)) {
+        missing -= range.keys::<u32>(tx, "job_id", missing)?.len();
+    }
+    Ok(missing == 0)
+}
+
+/// Sums the hours of [`roll_hours`], and returns them with their end.
+pub(super) fn read_hours(
+    zone: &Zone,
+    tx: &mut dyn Tx,
+    cluster: &str,
+    from: i64,
+    until: i64,
+) -> Result<(Vec<Hour>, i64), StoreError> {
     let first_end = Period::Hour.end(zone, from);
     let mut until = until.min(Period::Day.end(zone, from)).max(first_end);
     let mut ranges = Job::by_end(cluster).overlapping(from, until);
@@ -57,11 +85,20 @@ pub(super) fn roll_hours(
             add_jobs(tx, &mut hours, &jobs)?;
         }
     }
+    Ok((hours, start))
+}
+
+/// Replaces the stored usage of `hours`.
+pub(super) fn save_hours(
+    tx: &mut dyn Tx,
+    cluster: &str,
+    hours: Vec<Hour>,
+) -> Result<(), StoreError> {
     for hour in hours {
         clear(tx, cluster, Period::Hour, hour.start())?;
         hour.save(tx, cluster)?;
     }
-    Ok(start)
+    Ok(())
 }
 
 fn add_jobs(tx: &mut dyn Tx, hours: &mut [Hour], jobs: &[Job]) -> Result<(), StoreError> {

@@ -8,6 +8,7 @@ use flurm_wire::dbd::{DbdMessage as M, JobStart, ReservationCond, RollUsage};
 
 use super::workload::*;
 use super::*;
+use crate::history::rollup::{HourUsage, finalize, roll_up_or_defer};
 use crate::history::rows::{AssociationUsage, ClusterUsage, Job};
 use crate::history::{association_usage, cluster_usage, tres};
 
@@ -72,6 +73,62 @@ fn usage_does_not_depend_on_when_records_arrive_or_rollups_run() {
         }
         store.assert_same_rows(&mut once, &format!("seed {seed}"));
     }
+}
+
+/// Runs a piece in which every hour with more than two jobs is deferred. Returns whether more is
+/// due, and the usage of a deferred hour.
+fn defer(store: &mut Store) -> (bool, Option<HourUsage>) {
+    let piece = store.with(|cx, _, tx| roll_up_or_defer(cx, tx, 2)).unwrap();
+    (piece.has_more, piece.deferred.map(|hour| hour.read(&mut store.tx).unwrap()))
+}
+
+#[test]
+fn deferred_hours_get_the_usage_of_one_rollup_despite_late_records_and_crashes() {
+    let mut saved_late = 0;
+    for seed in 0..6 {
+        let (mut store, mut rng) = (Store::new(), Rng::from_seed(seed));
+        let (mut once, mut unsaved) = (store.clone(), None::<HourUsage>);
+        let (start, end) = (T0 + DAY / 2, T0 + 2 * DAY);
+        for (time, report) in generate(seed, &store.owners, 14, start, end) {
+            let delay = if rng.below(12) == 0 { rng.below(6).cast_signed() * HOUR } else { 0 };
+            store.now = store.now.max(time + delay).min(end);
+            once.now = store.now;
+            store.record(std::slice::from_ref(&report));
+            once.record(&[report]);
+            for _ in 0..rng.below(5) {
+                match unsaved.take() {
+                    Some(_) if rng.below(5) == 0 => {}
+                    Some(usage) => usage.save(&mut store.tx).map(|()| saved_late += 1).unwrap(),
+                    None => unsaved = defer(&mut store).1,
+                }
+            }
+        }
+        (store.now, once.now) = (end + HOUR, end + HOUR);
+        let mut has_more = true;
+        while has_more {
+            unsaved.into_iter().for_each(|usage| usage.save(&mut store.tx).unwrap());
+            (has_more, unsaved) = defer(&mut store);
+        }
+        once.roll_up();
+        store.assert_same_rows(&mut once, &format!("seed {seed}"));
+    }
+    assert!(saved_late > 20, "{saved_late}");
+}
+
+#[test]
+fn a_deferred_hour_does_not_replace_usage_that_has_become_final() {
+    let mut store = Store::new();
+    let job = |id, store: &Store| start(&started(&submitted(id, T0, store.owners[0]), T0, 1));
+    store.now = T0;
+    store.record(&[1, 2, 3].map(|id| job(id, &store)));
+    store.now = T0 + HOUR;
+    let usage = (0..2).find_map(|_| defer(&mut store).1).unwrap();
+    store.record(&[job(4, &store)]);
+    let cluster = store.all::<Progress>().remove(0).cluster;
+    store.with(|cx, _, tx| finalize(&cx.settings.zone, tx, &cluster, T0 + HOUR)).unwrap();
+    let mut expected = store.clone();
+    usage.save(&mut store.tx).unwrap();
+    store.assert_same_rows(&mut expected, "after the purge");
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! Applies the outbox to this controller's store, and rolls its usage up.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use flurm_base::knob::Knob;
 use flurm_base::{Span, Time};
 use flurm_ctld::accounting::{Ids, Tables, Target, messages, tres_to_add};
 use flurm_dbd::journal::{self, Batch, Outcomes};
@@ -23,6 +24,7 @@ use super::{
 use crate::controller::replica::finality::StateRead;
 use crate::controller::state::Controller;
 use crate::dbd::Store;
+use crate::task::detach;
 
 /// Pause between transactions when nobody waits, so that they are few and large.
 const LINGER: Duration = Duration::from_millis(200);
@@ -35,6 +37,9 @@ const PROBE_INTERVAL: Span = Span::secs(5);
 const ROLLUP_INTERVAL: Span = Span::secs(60);
 /// Pause between the pieces of a rollup. Without it they would chase a backlog batch by batch.
 const ROLLUP_PAUSE: Span = Span::millis(200);
+/// An hour with more jobs is rolled up in the background, so that records are stored meanwhile.
+static ROLLUP_JOBS_MAX: Knob<usize> =
+    Knob::new("host.accounting.rollup_jobs_max", 20_000, 1, 20_000);
 /// Limits of one batch.
 const BATCH_ENTRIES_MAX: usize = 2_000;
 const BATCH_BYTES_MAX: u64 = 8 << 20;
@@ -165,14 +170,22 @@ struct Applier<'a, E: Env> {
     cursor: Option<Cursor>,
     ids: KnownIds,
     rollup_due: Span,
+    /// Alive while a rollup runs in the background.
+    rollup_task: Weak<()>,
     probe_due: Span,
 }
 
 /// Runs until the storage is no longer embedded or Raft has stopped.
 pub(super) async fn run<E: Env>(controller: &Controller<E>) {
     const SUBJECT: &str = "the accounting store";
-    let mut applier =
-        Applier { controller, cursor: None, ids: None, rollup_due: Span(0), probe_due: Span(0) };
+    let mut applier = Applier {
+        controller,
+        cursor: None,
+        ids: None,
+        rollup_due: Span(0),
+        rollup_task: Weak::new(),
+        probe_due: Span(0),
+    };
     let (mut outage, mut repair) = (Outage::default(), Repair::default());
     let clock = controller.env().clock();
     // An interrupted copy only takes space. The next one reports a failure to remove it.
@@ -299,13 +312,32 @@ impl<E: Env> Applier<'_, E> {
     /// records are still stored.
     async fn roll_up(&mut self, store: &Store) -> Result<(), StoreError> {
         let (env, clock) = (self.controller.env(), self.controller.env().clock());
-        if clock.monotonic() < self.rollup_due {
+        if clock.monotonic() < self.rollup_due || self.rollup_task.strong_count() > 0 {
             return Ok(());
         }
         self.rollup_due = clock.monotonic() + ROLLUP_INTERVAL;
         let conf = super::embedded::server_conf(self.controller);
-        if !conf.file.flag("DisableRollups") && store.roll_up(env, &conf.settings).await? {
+        if conf.file.flag("DisableRollups") {
+            return Ok(());
+        }
+        let (has_more, deferred) =
+            store.roll_up_or_defer(env, &conf.settings, ROLLUP_JOBS_MAX.get()).await?;
+        if has_more {
             self.rollup_due = clock.monotonic() + ROLLUP_PAUSE;
+        }
+        if let Some(deferred) = deferred {
+            let (store, task) = (store.clone(), Arc::new(()));
+            self.rollup_task = Arc::downgrade(&task);
+            detach::<E>(async move {
+                let _task = task;
+                match store.finish_rollup(deferred).await {
+                    Ok(()) => flurm_base::sometimes!("an hour was rolled up in the background"),
+                    Err(error) => {
+                        tracing::warn!("could not roll up usage: {error}; retrying");
+                        E::Rt::sleep(ROLLUP_INTERVAL.duration()).await;
+                    }
+                }
+            });
         }
         Ok(())
     }

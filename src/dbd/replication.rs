@@ -4,6 +4,9 @@
 //! rows that it covers. The outbox keeps an entry until a majority has stored it. A store that needs
 //! a trimmed entry takes it from a peer.
 
+use std::collections::VecDeque;
+
+use flurm_base::Span;
 use serde::{Deserialize, Serialize};
 
 /// The last outbox entry that a store has applied. An empty store has the default.
@@ -101,6 +104,34 @@ pub fn stored_by_majority(window: Window, voters: &[Option<Cursor>]) -> u64 {
     stored.get(voters.len() / 2).map_or(0, |stored| window.last.min(*stored))
 }
 
+/// How long the outbox keeps an entry for a slower store, once a majority has stored it.
+const TRIM_GRACE: Span = Span::secs(5);
+
+/// Delays trimming for the slowest store. Under a steady load, one that had to recover from a peer
+/// would never catch up with the outbox.
+#[derive(Debug, Default)]
+pub struct TrimDelay {
+    /// The newest entry on a majority at recent times, oldest first.
+    recent: VecDeque<(Span, u64)>,
+    /// The same, for the last time that is no longer recent.
+    overdue: u64,
+}
+
+impl TrimDelay {
+    /// Returns the newest entry that need not wait at the monotonic time `now`. Stores that did
+    /// not answer, or that must recover anyway, are not waited for.
+    pub fn limit(&mut self, now: Span, window: Window, voters: &[Option<Cursor>]) -> u64 {
+        let stored = stored_by_majority(window, voters);
+        self.recent.push_back((now, stored));
+        while let Some((_, old)) = self.recent.pop_front_if(|(at, _)| *at + TRIM_GRACE <= now) {
+            self.overdue = old;
+        }
+        let progress = voters.iter().flatten().map(|cursor| window.progress(*cursor));
+        let slowest = progress.filter(|done| *done >= window.trimmed).min();
+        stored.min(self.overdue.max(slowest.unwrap_or(stored)))
+    }
+}
+
 /// Whether a store has entries that the leader's outbox never had. New entries would reuse their
 /// numbers and be skipped, so the outbox must begin a new epoch.
 pub fn is_ahead(cursor: Cursor, window: Window) -> bool {
@@ -134,6 +165,21 @@ mod tests {
         assert_eq!(stored_by_majority(WINDOW, &[Some(at(9)), None, None]), 0);
         assert_eq!(stored_by_majority(WINDOW, &[Some(at(9)), Some(at(4))]), 4);
         assert_eq!(stored_by_majority(WINDOW, &[Some(Cursor { epoch: 6, sequence: 9 })]), 0);
+    }
+
+    #[test]
+    fn trimming_waits_for_a_slow_store_but_not_for_long() {
+        let mut delay = TrimDelay::default();
+        let mut limit = |seconds, majority, third: Option<u64>| {
+            let voters = [Some(at(majority)), Some(at(majority)), third.map(at)];
+            delay.limit(Span::secs(seconds), WINDOW, &voters)
+        };
+        assert_eq!(limit(10, 6, Some(4)), 4);
+        assert_eq!(limit(14, 8, Some(5)), 5);
+        assert_eq!(limit(15, 9, Some(5)), 6);
+        assert_eq!(limit(16, 9, None), 9);
+        assert_eq!(limit(16, 9, Some(2)), 9, "it lacks trimmed entries");
+        assert_eq!(limit(16, 7, Some(9)), 7, "a majority is still required");
     }
 
     #[test]

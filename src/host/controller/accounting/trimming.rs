@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use flurm_dbd::replication;
-use flurm_model::{OutboxAct, Queue, Storage};
-use flurm_rt::{AsyncRuntime, Env};
+use flurm_dbd::replication::{self, TrimDelay};
+use flurm_model::{Cluster, OUTBOX_BYTES_MAX, OutboxAct, Queue, Storage};
+use flurm_rt::{AsyncRuntime, Clock, Env};
 
 use super::embedded::Embedded;
 use super::{Outage, peer, policy, propose, storage, window};
@@ -30,6 +30,7 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64) {
 async fn trim<E: Env>(controller: &Controller<E>, term: u64) {
     // Trimming lags by a round, so that a healthy follower need not recover from a peer.
     let (mut stored_before, mut is_first) = (0, true);
+    let mut delay = TrimDelay::default();
     while controller.leading() == Some(term) && storage(controller) == Storage::Embedded {
         let before = window(controller.locked().cluster());
         let is_busy =
@@ -45,7 +46,10 @@ async fn trim<E: Env>(controller: &Controller<E>, term: u64) {
                 is_any_ahead(current) && controller.raft().read_barrier().await.is_ok();
             let window = window(controller.locked().cluster());
             let stored = replication::stored_by_majority(window, &cursors);
-            let through = std::mem::replace(&mut stored_before, stored).min(stored);
+            let limit = delay.limit(controller.env().clock().monotonic(), window, &cursors);
+            let may_wait = has_room(controller.locked().cluster(), limit, stored);
+            let limit = if may_wait { limit } else { stored };
+            let through = std::mem::replace(&mut stored_before, stored).min(limit);
             let act = match is_any_ahead(window) {
                 true if !is_confirmed => {
                     is_first = true;
@@ -64,6 +68,15 @@ async fn trim<E: Env>(controller: &Controller<E>, term: u64) {
         }
         E::Rt::sleep(if is_busy { BUSY_INTERVAL } else { INTERVAL }).await;
     }
+}
+
+/// Whether the outbox can keep the entries after `from` and up to `through` for a slow store. A full
+/// one would discard new records.
+fn has_room(cluster: &Cluster, from: u64, through: u64) -> bool {
+    let outbox = cluster.outbox(Queue::Accounting);
+    let kept = outbox.after(from).take_while(|(number, _)| *number <= through);
+    outbox.backlog() < cluster.settings().recording.backlog_max as usize / 2
+        && kept.map(|(_, record)| record.bytes()).sum::<u64>() <= OUTBOX_BYTES_MAX / 16
 }
 
 /// Puts the catalog in force after an election or a reconfiguration, and after a commit whose

@@ -10,6 +10,8 @@ use crate::site::{self, CONTROLLERS};
 
 /// Longest wait for idle controllers. It outlasts a snapshot or a digest of the largest queue.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// Listings with this flag have cached records of their own.
+const SHOW_DETAIL: u16 = 2;
 const COMPLETED: &str = r#"flurm_jobs_ended_total{state="COMPLETED"}"#;
 const CANCELLED: &str = r#"flurm_jobs_ended_total{state="CANCELLED"}"#;
 
@@ -52,22 +54,32 @@ pub(crate) fn fill(run: &mut Run<'_>) -> Result<(), String> {
     run.record("CPU time of the controllers for that", Unit::Seconds, total_cpu);
     run.record("Submissions", Unit::PerSecond, f64::from(jobs) / total_time.as_secs_f64());
     run.record("Resident memory of a controller", Unit::Megabytes, last.resident_mb);
-    run.record("CPU time for a listing of all jobs", Unit::Seconds, last.listing_cpu_s);
+    let (first_cpu_s, _) = list(run, SHOW_DETAIL)?;
+    run.record("CPU time for a first listing of all jobs", Unit::Seconds, first_cpu_s);
+    run.record("CPU time for a repeated listing", Unit::Seconds, last.listing_cpu_s);
     run.record("Query for one job", Unit::Milliseconds, last.query_ms);
     Ok(())
+}
+
+/// Lists all jobs, and returns the controllers' CPU time and the size of the reply.
+fn list(run: &mut Run<'_>, show_flags: u16) -> Result<(f64, u64), String> {
+    let before = run.site.cpu_seconds();
+    let listing = run.finish(async { Ok(run.workload.list(show_flags).await) })?;
+    let cpu_s = run.site.cpu_seconds() - before;
+    let bytes = listing.unwrap_or_else(|error| {
+        run.fail(&format!("listing of {} jobs: {error}", run.queued()));
+        0
+    });
+    Ok((cpu_s, bytes))
 }
 
 fn sample(run: &mut Run<'_>, submission_cpu_s: f64) -> Result<Sample, String> {
     run.await_idle(PATIENCE)?;
     let resident_mb = run.site.memory_mb("VmRSS");
     let query = run.finish(run.workload.query())?;
-    let before = run.site.cpu_seconds();
-    let listing = run.finish(async { Ok(run.workload.list().await) })?;
-    let listing_cpu_s = run.site.cpu_seconds() - before;
-    let bytes = listing.unwrap_or_else(|error| {
-        run.fail(&format!("listing of {} jobs: {error}", run.queued()));
-        0
-    });
+    // The cached records may have expired since the last sample, depending on the machine's speed.
+    list(run, 0)?;
+    let (listing_cpu_s, bytes) = list(run, 0)?;
     Ok(Sample {
         jobs: run.queued(),
         submission_us: submission_cpu_s * 1e6,

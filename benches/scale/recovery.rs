@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
+use crate::options::Load;
 use crate::queue::prepare;
 use crate::report::Unit;
 use crate::run::Run;
@@ -21,8 +22,18 @@ const MISSED_BYTES: usize = 100;
 /// Odd, so that the median is one of them.
 const FAILOVERS: usize = 3;
 
-/// Writes to the log until the leader begins a snapshot, and times that by the file's timestamps.
+/// Times two snapshots. The replicas' periodic digest costs as much as one, and may run beside it.
 pub(crate) fn snapshot(run: &mut Run<'_>) -> Result<(), String> {
+    let ((first, _), (second, bytes)) = (time_snapshot(run)?, time_snapshot(run)?);
+    println!("  snapshots of {first:.1?} and {second:.1?}");
+    run.record_time("Snapshot", first.min(second));
+    run.record("Size of the snapshot", Unit::Megabytes, bytes as f64 / 1e6);
+    Ok(())
+}
+
+/// Writes to the log until the leader begins a snapshot, and returns its duration by the file's
+/// timestamps, and its size.
+fn time_snapshot(run: &mut Run<'_>) -> Result<(Duration, u64), String> {
     prepare(run)?;
     let (directory, since) = (run.site.data_directory(run.leader), SystemTime::now());
     while !has_snapshot_begun(&directory, since)? {
@@ -36,9 +47,7 @@ pub(crate) fn snapshot(run: &mut Run<'_>) -> Result<(), String> {
     // The last change of the inode is the rename of the synced draft.
     let renamed = Duration::new(file.ctime().unsigned_abs(), file.ctime_nsec() as u32);
     let time = (SystemTime::UNIX_EPOCH + renamed).duration_since(created).unwrap_or_default();
-    run.record_time("Snapshot", time);
-    run.record("Size of the snapshot", Unit::Megabytes, file.len() as f64 / 1e6);
-    Ok(())
+    Ok((time, file.len()))
 }
 
 fn has_snapshot_begun(directory: &Path, since: SystemTime) -> Result<bool, String> {
@@ -69,6 +78,15 @@ pub(crate) fn catch_up(run: &mut Run<'_>) -> Result<(), String> {
     run.site.wipe(follower);
     let time = rejoin(run, follower)?;
     run.record_time("Catch-up of a follower without data", time);
+    if run.options.load != Load::Plain {
+        // Until then it would hand leadership on, if the next phase elected it.
+        let began = Instant::now();
+        run.wait(|| match run.site.metrics(follower)?.get("flurm_accounting_store_up")? {
+            1 => Ok(()),
+            _ => Err(format!("{} copies the accounting store", CONTROLLERS[follower])),
+        })?;
+        run.record_time("Catch-up of its accounting store", time + began.elapsed());
+    }
     Ok(())
 }
 

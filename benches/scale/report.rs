@@ -67,7 +67,7 @@ impl fmt::Display for Sample {
         write!(
             f,
             "{jobs} jobs: {submission_us:.0} µs CPU per submission, {resident_mb:.0} MB resident, \
-             {listing_cpu_s:.2} s CPU for a listing of {listing_mb:.0} MB, \
+             {listing_cpu_s:.2} s CPU for a repeated listing of {listing_mb:.0} MB, \
              {query_ms:.2} ms per query"
         )
     }

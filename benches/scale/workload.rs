@@ -162,8 +162,8 @@ impl Workload {
     }
 
     /// Requests all jobs, as `squeue` does, and returns the size of the reply, which is discarded.
-    pub(crate) async fn list(&self) -> io::Result<u64> {
-        let all = JobInfoRequest { last_update: UnixTime(0), show_flags: 0, job_ids: None };
+    pub(crate) async fn list(&self, show_flags: u16) -> io::Result<u64> {
+        let all = JobInfoRequest { last_update: UnixTime(0), show_flags, job_ids: None };
         let request = token::signed(&Message::RequestJobInfo(all), self.users[0].0);
         let stream = rpc::send(self.controllers.preferred(), &request).await?;
         let mut reply = BufReader::with_capacity(LISTING_BUFFER, stream);

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Job, LimitUsage, Node, NodeName, PriorityCalculator};
+use flurm_model::{Cluster, Job, LimitUsage, Node, PriorityCalculator};
 
 use super::class::Position;
 use super::fronts::Front;
@@ -147,16 +147,16 @@ impl Backlog {
 /// Copies the nodes on which a job could start or has a booking in `hints`; `None` if all are full.
 fn head_snapshot(cluster: &Cluster, now: Time, hints: &HeadHints) -> Option<Snapshot> {
     let shares = cluster.partitions().any(|partition| partition.conf.rows_max() > 1);
-    let with = |booked: &BTreeSet<NodeName>| -> Vec<&Node> {
-        if shares { cluster.nodes().collect() } else { cluster.nodes_with_room(booked) }
-    };
-    let mut nodes = with(&BTreeSet::new());
+    let mut nodes: Vec<&Node> =
+        if shares { cluster.nodes().collect() } else { cluster.nodes_with_room(&BTreeSet::new()) };
     if nodes.is_empty() {
         return None;
     }
     let booked = hints.booked_nodes(cluster);
-    if !booked.is_empty() {
-        nodes = with(&booked);
+    if !shares && !booked.is_empty() {
+        nodes.extend(booked.iter().filter_map(|name| cluster.node(name)));
+        nodes.sort_by_key(|node| (node.index, &node.conf.name));
+        nodes.dedup_by(|one, other| std::ptr::eq(*one, *other));
     }
     // Only bookings depend on when the running jobs end.
     let there = nodes.iter().filter(|_| !booked.is_empty());

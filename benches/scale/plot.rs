@@ -20,7 +20,7 @@ const PANELS: [Panel; 4] = [
     ("CPU time per submission, three controllers (µs)", |sample| sample.submission_us),
     ("Latency of a query for one job (ms)", |sample| sample.query_ms),
     ("Resident memory of a controller (MB)", |sample| sample.resident_mb),
-    ("CPU time for a repeated listing of all jobs (s)", |sample| sample.listing_cpu_s),
+    ("Leader's CPU time for a repeated listing (s)", |sample| sample.listing_cpu_s),
 ];
 
 pub(crate) fn svg(nodes: u32, samples: &[Sample]) -> String {

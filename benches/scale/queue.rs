@@ -4,14 +4,17 @@ use std::fs::{self, File};
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
+use flurm_wire::Release;
+
 use crate::report::{Sample, Unit};
 use crate::run::Run;
 use crate::site::{self, CONTROLLERS};
+use crate::token::RELEASE;
 
 /// Longest wait for idle controllers. It outlasts a snapshot or a digest of the largest queue.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Listings with this flag have cached records of their own.
-const SHOW_DETAIL: u16 = 2;
+/// Each release has cached records of its own, and no other request uses these.
+const UNCACHED_RELEASES: [Release; 3] = [Release::V24_11, Release::V25_05, Release::V25_11];
 const COMPLETED: &str = r#"flurm_jobs_ended_total{state="COMPLETED"}"#;
 const CANCELLED: &str = r#"flurm_jobs_ended_total{state="CANCELLED"}"#;
 
@@ -54,18 +57,28 @@ pub(crate) fn fill(run: &mut Run<'_>) -> Result<(), String> {
     run.record("CPU time of the controllers for that", Unit::Seconds, total_cpu);
     run.record("Submissions", Unit::PerSecond, f64::from(jobs) / total_time.as_secs_f64());
     run.record("Resident memory of a controller", Unit::Megabytes, last.resident_mb);
-    let (first_cpu_s, _) = list(run, SHOW_DETAIL)?;
+    let (first_cpu_s, _) = median_listing(run, UNCACHED_RELEASES)?;
     run.record("CPU time for a first listing of all jobs", Unit::Seconds, first_cpu_s);
     run.record("CPU time for a repeated listing", Unit::Seconds, last.listing_cpu_s);
     run.record("Query for one job", Unit::Milliseconds, last.query_ms);
     Ok(())
 }
 
-/// Lists all jobs, and returns the controllers' CPU time and the size of the reply.
-fn list(run: &mut Run<'_>, show_flags: u16) -> Result<(f64, u64), String> {
-    let before = run.site.cpu_seconds();
-    let listing = run.finish(async { Ok(run.workload.list(show_flags).await) })?;
-    let cpu_s = run.site.cpu_seconds() - before;
+/// Returns the median of three listings, because a digest or a snapshot may run beside one.
+fn median_listing(run: &mut Run<'_>, releases: [Release; 3]) -> Result<(f64, u64), String> {
+    let mut listings = Vec::new();
+    for release in releases {
+        listings.push(list(run, release)?);
+    }
+    listings.sort_by(|one, other| one.0.total_cmp(&other.0));
+    Ok(listings[1])
+}
+
+/// Lists all jobs, and returns the leader's CPU time and the size of the reply.
+fn list(run: &mut Run<'_>, release: Release) -> Result<(f64, u64), String> {
+    let before = run.site.cpu_seconds_of(run.leader);
+    let listing = run.finish(async { Ok(run.workload.list(release).await) })?;
+    let cpu_s = run.site.cpu_seconds_of(run.leader) - before;
     let bytes = listing.unwrap_or_else(|error| {
         run.fail(&format!("listing of {} jobs: {error}", run.queued()));
         0
@@ -78,8 +91,8 @@ fn sample(run: &mut Run<'_>, submission_cpu_s: f64) -> Result<Sample, String> {
     let resident_mb = run.site.memory_mb("VmRSS");
     let query = run.finish(run.workload.query())?;
     // The cached records may have expired since the last sample, depending on the machine's speed.
-    list(run, 0)?;
-    let (listing_cpu_s, bytes) = list(run, 0)?;
+    list(run, RELEASE)?;
+    let (listing_cpu_s, bytes) = median_listing(run, [RELEASE; 3])?;
     Ok(Sample {
         jobs: run.queued(),
         submission_us: submission_cpu_s * 1e6,

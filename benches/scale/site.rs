@@ -135,6 +135,12 @@ impl Site {
         self.pids().filter_map(cpu_seconds).sum()
     }
 
+    /// CPU time of one controller, in seconds; zero if it does not run.
+    pub(crate) fn cpu_seconds_of(&self, controller: usize) -> f64 {
+        let daemon = self.cluster.daemon(CONTROLLERS[controller]);
+        daemon.and_then(|daemon| cpu_seconds(daemon.pid)).unwrap_or(0.0)
+    }
+
     /// The part of [`Self::cpu_seconds`] that was spent in the kernel.
     pub(crate) fn system_seconds(&self) -> f64 {
         self.pids().filter_map(cpu_times).map(|(_, system)| system).sum()

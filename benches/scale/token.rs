@@ -26,12 +26,17 @@ pub(crate) fn unix_time() -> i64 {
 }
 
 /// Builds a request's frame. Its token is unique, so the controllers recognize a retransmission.
-pub(crate) fn signed(message: &Message, (uid, gid): Sender) -> Vec<u8> {
+pub(crate) fn signed(message: &Message, sender: Sender) -> Vec<u8> {
+    signed_by(RELEASE, message, sender)
+}
+
+/// Like [`signed`], as a client of `release` does.
+pub(crate) fn signed_by(release: Release, message: &Message, (uid, gid): Sender) -> Vec<u8> {
     static NONCE: AtomicU64 = AtomicU64::new(0);
-    let (msg_type, body) = (message.msg_type(), message.to_bytes(RELEASE));
+    let (msg_type, body) = (message.msg_type(), message.to_bytes(release));
     let payload = STANDARD.encode(hash_block(HashKind::K12, &body, msg_type));
     let (now, nonce) = (unix_time(), NONCE.fetch_add(1, Ordering::Relaxed));
-    let (expiry, version, reader) = (now + LIFESPAN_S, RELEASE.version(), u32::MAX);
+    let (expiry, version, reader) = (now + LIFESPAN_S, release.version(), u32::MAX);
     let claims = format!(
         "{{\"iat\":{now},\"exp\":{expiry},\"ver\":{version},\"ruid\":{reader},\
          \"context\":\"auth\",\"uid\":{uid},\"gid\":{gid},\"host\":\"localhost\",\
@@ -44,7 +49,7 @@ pub(crate) fn signed(message: &Message, (uid, gid): Sender) -> Vec<u8> {
     token.push('.');
     URL_SAFE_NO_PAD.encode_string(mac.finalize().into_bytes(), &mut token);
     let auth = AuthBlock::Slurm { token: Some(token) };
-    frame::build(Header::new(RELEASE, msg_type), Some(&auth), &body)
+    frame::build(Header::new(release, msg_type), Some(&auth), &body)
 }
 
 /// Reads the job and attempt IDs from a launch's credential, without verifying the signature.

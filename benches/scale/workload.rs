@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use flurm_wire::messages::{JobInfoRequest, JobQuery};
 use flurm_wire::records::JobDesc;
-use flurm_wire::{Errno, JobRef, Message, UnixTime, names};
+use flurm_wire::{Errno, JobRef, Message, Release, UnixTime, names};
 use tokio::io::{self, AsyncReadExt, BufReader};
 use tokio::task::JoinSet;
 
@@ -162,9 +162,9 @@ impl Workload {
     }
 
     /// Requests all jobs, as `squeue` does, and returns the size of the reply, which is discarded.
-    pub(crate) async fn list(&self, show_flags: u16) -> io::Result<u64> {
-        let all = JobInfoRequest { last_update: UnixTime(0), show_flags, job_ids: None };
-        let request = token::signed(&Message::RequestJobInfo(all), self.users[0].0);
+    pub(crate) async fn list(&self, release: Release) -> io::Result<u64> {
+        let all = JobInfoRequest { last_update: UnixTime(0), show_flags: 0, job_ids: None };
+        let request = token::signed_by(release, &Message::RequestJobInfo(all), self.users[0].0);
         let stream = rpc::send(self.controllers.preferred(), &request).await?;
         let mut reply = BufReader::with_capacity(LISTING_BUFFER, stream);
         let length = u64::from(reply.read_u32().await?);

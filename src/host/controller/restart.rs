@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use flurm_rt::{AsyncRuntime, Env};
 
+use crate::controller::error::ReconfigureError;
 use crate::controller::members::ReloadCause;
 use crate::controller::once::Attempt;
 use crate::controller::reconfigure;
@@ -107,6 +108,11 @@ async fn poll<E: Env>(controller: &Controller<E>, term: u64) -> bool {
              before, so this may undo a rollback: see `flurm conf history`"
         ),
         Ok(()) => tracing::info!("applied the configuration that the controllers restarted with"),
+        // Restarts of the followers can take the quorum away briefly, without ending the term.
+        Err(error @ (ReconfigureError::LeadershipLost | ReconfigureError::Busy)) => {
+            tracing::info!("the configuration after a restart is not applied yet: {error}");
+            return true;
+        }
         Err(text) => tracing::error!("could not apply the configuration after a restart: {text}"),
     }
     false

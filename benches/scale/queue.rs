@@ -12,7 +12,7 @@ use crate::site::{self, CONTROLLERS};
 use crate::token::RELEASE;
 
 /// Longest wait for idle controllers. It outlasts a snapshot or a digest of the largest queue.
-const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(60);
 /// Each release has cached records of its own, and no other request uses these.
 const UNCACHED_RELEASES: [Release; 3] = [Release::V24_11, Release::V25_05, Release::V25_11];
 const COMPLETED: &str = r#"flurm_jobs_ended_total{state="COMPLETED"}"#;
@@ -64,10 +64,16 @@ pub(crate) fn fill(run: &mut Run<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the median of three listings, because a digest or a snapshot may run beside one.
+/// Returns the median of three listings. A digest of the state takes longer than all three, so each
+/// waits for idle controllers; one that begins meanwhile then distorts a single listing.
 fn median_listing(run: &mut Run<'_>, releases: [Release; 3]) -> Result<(f64, u64), String> {
     let mut listings = Vec::new();
     for release in releases {
+        run.await_idle(PATIENCE)?;
+        if release == RELEASE {
+            // The cached records may have expired while waiting.
+            list(run, release)?;
+        }
         listings.push(list(run, release)?);
     }
     listings.sort_by(|one, other| one.0.total_cmp(&other.0));
@@ -90,8 +96,6 @@ fn sample(run: &mut Run<'_>, submission_cpu_s: f64) -> Result<Sample, String> {
     run.await_idle(PATIENCE)?;
     let resident_mb = run.site.memory_mb("VmRSS");
     let query = run.finish(run.workload.query())?;
-    // The cached records may have expired since the last sample, depending on the machine's speed.
-    list(run, RELEASE)?;
     let (listing_cpu_s, bytes) = median_listing(run, [RELEASE; 3])?;
     Ok(Sample {
         jobs: run.queued(),

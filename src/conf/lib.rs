@@ -40,6 +40,7 @@ pub use slurm::conf::{
     Conf, ControllerHost, EnforcePartLimits, JobRules, Paths, PortRange, PropagateLimits,
     ReturnToService, Setting, Times,
 };
+pub use slurm::connection::parse_connection;
 pub use slurm::frequency::task_frequency_s;
 pub use slurm::node::{NodeConf, NodeState};
 pub use slurm::partition::{PartitionConf, PartitionState, Sharing};

@@ -194,7 +194,7 @@ fn resolve(
         explain_in_queue: number("ExplainInQueue") == Some(1),
         metrics: number("Metrics") == Some(1),
         log_json: number("LogFormat") == Some(1),
-        dashboard: has_dashboard(source, conf, &mut report),
+        dashboard: has_dashboard(source, conf, &whole_file, &mut report),
         fence_program: fence_program(source, conf, &mut report),
         fence_timeout: span("FenceTimeout"),
         requeue_on_timeout: number("RequeueOnTimeout") == Some(1),
@@ -270,10 +270,14 @@ fn raft_port(configured: Option<u64>, conf: &Conf, place: &Place, report: &mut R
     })
 }
 
-fn has_dashboard(source: &Source, conf: &Conf, report: &mut Report) -> bool {
+fn has_dashboard(source: &Source, conf: &Conf, file: &Place, report: &mut Report) -> bool {
     const KEY: &str = "Dashboard";
     let written = source.settings.get(KEY).and_then(|values| values.last());
     let Some(written) = written.filter(|written| written.value.number == Some(1)) else {
+        if conf.slurmctld_parameters.has("dashboard_actions") {
+            let text = "is off, so SlurmctldParameters=dashboard_actions has no effect";
+            report.warning(written.map_or(file, |written| &written.place), KEY, text);
+        }
         return false;
     };
     if !conf.auth_alt_types.iter().any(|name| name.rsplit('/').next() == Some("jwt")) {

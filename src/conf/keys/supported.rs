@@ -10,7 +10,7 @@ pub(super) const STORAGES: &[&str] = &["accounting_storage/none", "accounting_st
 /// Supported values of `JobCompType`.
 pub(super) const COMPLETION_LOGS: &[&str] = &["jobcomp/none", "jobcomp/filetxt", "jobcomp/script"];
 
-/// The `DebugFlags` that raise the log level of some part of a daemon.
+/// The `DebugFlags` that raise the log level of some part of a daemon, and `NO_CONF_HASH`.
 pub(super) const DEBUG_FLAGS_HONOURED: &[&str] = &[
     "Agent",
     "AuditRPCs",
@@ -18,6 +18,7 @@ pub(super) const DEBUG_FLAGS_HONOURED: &[&str] = &[
     "BurstBuffer",
     "Net",
     "Network",
+    "NO_CONF_HASH",
     "Power",
     "PowerSave",
     "Priority",

@@ -276,6 +276,7 @@ pub const GLOBAL: &[Key] = &[
     key("SlurmctldLogFile", Text).honoured(),
     key("SlurmctldParameters", Text).partly(&[
         "allow_user_triggers",
+        "dashboard_actions",
         "enable_configless",
         "idle_on_node_suspend",
         "preempt_send_user_signal",

@@ -31,11 +31,6 @@ const GROUPS: &[Group] = &[
         reason: "host names are looked up again after a minute or a failure, and addresses never",
         words: &["getnameinfo_cache_timeout", "NoAddrCache"],
     },
-    Group {
-        key: "DebugFlags",
-        reason: "configuration hashes are not compared",
-        words: &["NO_CONF_HASH"],
-    },
     Group { key: "Flags", reason: "no GRES needs a plugin", words: &["CountOnly"] },
     Group {
         key: "JobAcctGatherFrequency",

@@ -270,6 +270,9 @@ pub const SELECT_TYPES: Words = &[
     ("select/cray_aries", 107),
 ];
 
+/// The bit of `DebugFlags` that exempts the nodes' slurm.conf from comparison.
+pub const NO_CONF_HASH: u64 = 1 << 5;
+
 /// `DebugFlags`.
 pub const DEBUG_FLAGS: Words = &[
     ("SelectType", 1 << 0),
@@ -280,7 +283,7 @@ pub const DEBUG_FLAGS: Words = &[
     ("Task", 0),
     ("NetRaw", 1 << 4),
     ("NetworkRaw", 1 << 4),
-    ("NO_CONF_HASH", 1 << 5),
+    ("NO_CONF_HASH", NO_CONF_HASH),
     ("Gres", 1 << 6),
     ("MPI", 1 << 7),
     ("Data", 1 << 8),

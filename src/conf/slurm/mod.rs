@@ -1,6 +1,7 @@
 //! Typed settings of slurm.conf.
 
 pub(crate) mod conf;
+pub(crate) mod connection;
 pub(crate) mod frequency;
 pub(crate) mod node;
 pub(crate) mod node_lines;

@@ -12,6 +12,7 @@ mod admin;
 mod compat;
 pub mod conf_diff;
 mod config;
+pub mod dashboard;
 mod dispatch;
 pub mod events;
 pub mod federation;

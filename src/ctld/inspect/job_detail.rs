@@ -88,7 +88,7 @@ pub(super) fn detail(session: &Session<'_>, id: &str) -> Result<JobDetail, Query
         let by_state = CountQuery { selection: selection.clone(), by: Some("state".to_owned()) };
         detail.member_states = scan::count::<Job>(session, &by_state)?.groups;
         let members = ListQuery { selection, ..ListQuery::default() };
-        detail.members = Some(page::list::<Job>(session, &members, |_, _| true, "")?);
+        detail.members = Some(page::list::<Job>(session, &members, |_, _| true, "id")?);
     }
     Ok(detail)
 }

@@ -37,6 +37,11 @@ impl Table for Job {
         self.tasks_waiting().max(1).into()
     }
 
+    fn id_suffix(&self) -> u32 {
+        let task = self.array.as_ref().and_then(|array| array.task.or(array.undivided.first()));
+        task.or(self.het.as_ref().map(|het| het.offset)).unwrap_or(0)
+    }
+
     fn field_work(&self) -> usize {
         let nodes = self.allocation.as_ref().map(|held| held.shares.len());
         let text = self.spec.name.len() + self.spec.comment.as_ref().map_or(0, String::len);

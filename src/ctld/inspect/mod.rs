@@ -41,3 +41,4 @@ pub use rows::{JobRow, NodeRow, PartitionRow, ReservationRow, StepRow};
 pub use session::{
     Caller, Context, Resource, Session, SharedState, answer, answer_with_events, estimate,
 };
+pub(crate) use table::shortened;

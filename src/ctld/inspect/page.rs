@@ -63,7 +63,7 @@ pub(super) fn rows<T: Table>(
 struct Rank {
     is_descending: bool,
     is_missing: bool,
-    number: i64,
+    number: (i64, u32),
     text: String,
     sequence: usize,
 }
@@ -128,7 +128,8 @@ impl<T: Table> First<T> {
         rank.is_missing = match by.value {
             Value::Number(_, read) => {
                 let number = read(viewer, record);
-                rank.number = number.unwrap_or(0);
+                let suffix = if by.name == "id" { record.id_suffix() } else { 0 };
+                rank.number = (number.unwrap_or(0), suffix);
                 number.is_none()
             }
             Value::Text(_, texts) => !texts(viewer, record, &mut |text| {

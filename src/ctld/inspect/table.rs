@@ -31,6 +31,11 @@ pub(super) trait Table: Sized + 'static {
     fn row_work(&self, cluster: &Cluster) -> usize;
     fn row(&self, viewer: &Viewer<'_>) -> Self::Row;
 
+    /// Orders the records that share a value of `id`.
+    fn id_suffix(&self) -> u32 {
+        0
+    }
+
     /// Looks up a field, ignoring case.
     fn field(name: &str) -> Result<&'static Field<Self>, QueryError> {
         Self::FIELDS.iter().find(|field| field.name.eq_ignore_ascii_case(name)).ok_or_else(|| {
@@ -128,7 +133,7 @@ pub(super) fn prefix(text: &str) -> &str {
 }
 
 /// Copies a user's text for a row, marking a cut with `...`.
-pub(super) fn shortened(text: &str) -> String {
+pub(crate) fn shortened(text: &str) -> String {
     [prefix(text), if text.len() > TEXT_BYTES_MAX { "..." } else { "" }].concat()
 }
 

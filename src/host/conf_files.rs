@@ -119,6 +119,16 @@ pub(crate) async fn read_conf<E: Env>(env: &E, path: &Path) -> Result<Arc<Conf>,
     Ok(conf)
 }
 
+/// Reads the keys of slurm.conf that name the daemons and the authentication.
+pub(crate) async fn read_connection_conf<E: Env>(
+    env: &E,
+    path: &Path,
+) -> Result<Arc<Conf>, ConfError> {
+    let root = path.to_string_lossy().into_owned();
+    let parse = |load: Loader<'_>| flurm_conf::parse_connection(load, &root);
+    read(env, &root, None, &ParseCache::new(), parse).await
+}
+
 /// Reads flurm.conf beside slurm.conf, where there is one.
 pub(crate) async fn read_flurm_conf<E: Env>(
     env: &E,

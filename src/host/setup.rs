@@ -17,6 +17,7 @@ use flurm_wire::messages::ReturnCode;
 use flurm_wire::{Errno, Message, Release};
 use sha2::{Digest, Sha256};
 
+use crate::admin::drift::ReportCache;
 use crate::auth::Auth;
 use crate::auth::current::AuthCell;
 use crate::auth::error::KeyError;
@@ -166,6 +167,7 @@ pub struct Setup<E: Env> {
     slurmd_uid: u32,
     started: Time,
     controllers: Controllers<E>,
+    report_cache: ReportCache,
 }
 
 impl<E: Env> Setup<E> {
@@ -215,6 +217,7 @@ impl<E: Env> Setup<E> {
             slurmd_uid,
             started,
             controllers,
+            report_cache: ReportCache::default(),
         })
     }
 
@@ -403,6 +406,19 @@ impl<E: Env> Setup<E> {
     /// Reads slurm.conf and flurm.conf again, for [`Setup::adopt`].
     pub(crate) async fn read_again(&self) -> Result<Files, SetupError> {
         Files::read(&self.env, &self.conf_path, self.role, &self.resolver).await
+    }
+
+    /// Like [`Setup::read_again`], but leaves the resolver's address families as they are.
+    pub(crate) async fn read_without_effects(&self) -> Result<Files, SetupError> {
+        Files::read(&self.env, &self.conf_path, self.role, &Resolver::new(self.env.clone())).await
+    }
+
+    pub(crate) fn role(&self) -> Role {
+        self.role
+    }
+
+    pub(crate) fn report_cache(&self) -> &ReportCache {
+        &self.report_cache
     }
 
     /// Makes `read` the current configuration and loads its keys.

@@ -40,6 +40,7 @@ pub use storage::halt::{halt, halt_reason};
 pub use storage::observer;
 pub use storage::observer as witness;
 pub use storage::offline;
+pub use storage::offline::term_in_epoch;
 pub use transport::describe::describe;
 pub use transport::handshake::Handshake;
 pub use transport::server::{ForwardFuture, ForwardHandler};

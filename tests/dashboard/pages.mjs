@@ -11,7 +11,9 @@ const NAME_SHOWN = String.raw`<img src=x onerror="alert(1)">'&amp;\n</td>\u001b[
 const JOB_IDS = column("Jobs", 1);
 
 const launching = launch();
-const cluster = new Cluster("--line", "PriorityType=priority/multifactor");
+const cluster = new Cluster(
+  ...["PriorityType=priority/multifactor", "Licenses=solver:4"].flatMap((line) => ["--line", line]),
+);
 const browser = await launching;
 cluster.run("root", "sacctmgr", "-i", "add", "account", "physics");
 cluster.run("root", "sacctmgr", "-i", "add", "user", `${USER},${OTHER}`, "account=physics");
@@ -34,18 +36,36 @@ async function status(path, bearer = token, method = "GET") {
   return response.status;
 }
 
+async function act(query, bearer = token, more = { "X-FLURM-Action": "1" }) {
+  const headers = { Authorization: `Bearer ${bearer}`, ...more };
+  const response = await fetch(`${address}api/action?${query}`, { method: "POST", headers });
+  await response.body?.cancel();
+  return response.status;
+}
+
 async function signIn(text) {
   await page.getByLabel("Token").fill(text);
   await page.keyboard.press("Enter");
 }
 
-await step("the API needs a valid token in a header, and only reads", async () => {
-  for (const path of ["summary", "jobs", "controllers", "node-map", "usage", "events"]) {
+await step("the API needs a valid token in a header, and only reads by default", async () => {
+  for (const path of [
+    "summary",
+    "jobs",
+    "controllers",
+    "node-map",
+    "usage",
+    "events",
+    "finished",
+  ]) {
     assert.equal(await status(`api/${path}?token=${token}`, null), 401, path);
     assert.equal(await status(`api/${path}`, `${token}x`), 401, path);
     assert.equal(await status(`api/${path}`), 200, path);
   }
   assert.equal(await status("api/jobs", token, "POST"), 405);
+  assert.equal(await status(`api/action?name=cancel&id=${running}`), 405);
+  assert.equal(await act(`name=cancel&id=${running}`), 403);
+  assert.equal(await status("api/finished?period=year"), 400);
   assert.equal(await status("api/jobs?offset=-1"), 400);
   assert.equal(await status("api/job"), 400);
   assert.equal(await status("..%2fmod.rs"), 404);
@@ -77,7 +97,7 @@ await step("a token in the fragment signs in and leaves the address", async () =
 await step("the queue searches, filters and sorts", async () => {
   await page.getByRole("link", { name: "Queue", exact: true }).click();
   await shows(page, "#total", ["8 jobs in 4 rows"]);
-  await page.getByRole("link", { name: "CPUs" }).click();
+  await page.getByRole("link", { name: "CPUs", exact: true }).click();
   await shows(page, JOB_IDS, [running, pending, foreign, `${array}_[1-5]`]);
   await shows(page, column("Jobs", 2), [NAME_SHOWN, "waiting", "secret", "sweep"]);
   await page.keyboard.press("/");
@@ -126,6 +146,87 @@ await step("timeline, nodes and accounts", async () => {
   await shows(page, column("Fair share", 1), new RegExp(`physics\n${USER}\n${OTHER}`));
 });
 
+await step("reservations, QOS and licenses", async () => {
+  const root = (line) => cluster.run("root", ...line.split(" "));
+  root(
+    "scontrol create reservation=repair start=now+30days duration=60 nodes=n1 users=root flags=maint",
+  );
+  root("sacctmgr -i add qos short priority=7 maxjobsperuser=3 maxtresperjob=cpu=2");
+  await visit(page, "#/reservations");
+  await shows(page, `${card("List")} tbody tr`, /^repair.*n1cpu=4Users=rootMAINT$/);
+  await visit(page, "#/qos");
+  await shows(page, `${card("List")} tbody tr`, /^short7.*MaxJobs=3MaxTRESPerJob=cpu=2/m);
+  await visit(page, "#/licenses");
+  await shows(page, `${card("List")} td`, ["solver", "0 of 4", "0", "4"]);
+  root("scontrol delete reservation=repair");
+});
+
+await step("history has finished jobs with their efficiency, and trends have usage", async () => {
+  const script = "--wrap=timeout 2 sh -c 'while :; do :; done'; exit 3";
+  const id = cluster.sbatch(USER, "-Aphysics", "-wn2", "--mem=100", "-J", NAME, script);
+  const fields = () => cluster.run(USER, "sacct", "-nPXj", id, "-oState");
+  await eventually(() => assert.equal(fields(), "FAILED"));
+  await visit(page, "#/history");
+  await shows(page, `${card("Finished jobs")} tbody td:nth-child(-n + 2)`, [id, NAME_SHOWN]);
+  await shows(page, `${card("Finished jobs")} tbody tr`, /failed3:0.*100 MiB/);
+  await shows(page, column("Finished jobs", 11), /^[1-9]\d*%$/);
+  cluster.run("root", "sacctmgr", "-i", "roll", "now-1hour", "now+2hours");
+  await visit(page, "#/trends");
+  await page
+    .locator(`${card("CPU utilization")} [aria-label*=allocated]`)
+    .first()
+    .waitFor();
+  await page
+    .locator(`${card("Waits")} [aria-label*=median]`)
+    .first()
+    .waitFor();
+});
+
+await step("with the opt-in, users change their own jobs and administrators nodes", async () => {
+  page.expectedFailure = /403/;
+  const press = (name) => page.getByRole("button", { name, exact: true }).click();
+  const state = (id) => cluster.run(USER, "squeue", "-htall", "-j", id, "-o%T %r");
+  cluster.append("slurm.conf", "SlurmctldParameters=dashboard_actions");
+  cluster.run("root", "scontrol", "reconfigure");
+  const own = cluster.sbatch(USER, "-Aphysics", "-a8-11", "-bnow+1day");
+  await visit(page, `#/jobs/${own}_10`);
+  await press("Hold");
+  await eventually(() => assert.equal(state(`${own}_10`), "PENDING JobHeldUser"));
+  cluster.run(USER, "scontrol", "hold", `${own}_9,${own}_11`);
+  await press("Release");
+  await eventually(() => assert.doesNotMatch(state(`${own}_10`), /Held/));
+  await visit(page, `#/jobs/${own}`);
+  await shows(page, column("Array tasks", 1), /^\d+_\[?8\]?\n\d+_9\n\d+_10\n\d+_11$/);
+  page.once("dialog", (dialog) => dialog.accept());
+  await press("Cancel");
+  await eventually(() => assert.doesNotMatch(state(own), /PENDING/));
+
+  for (const query of [
+    `name=cancel&id=${foreign}`,
+    `name=hold&id=${foreign}`,
+    "name=drain&id=n1&reason=x",
+  ]) {
+    assert.equal(await act(query), 403, query);
+  }
+  for (const headers of [{}, { "X-FLURM-Action": "1", "Sec-Fetch-Site": "cross-site" }]) {
+    assert.equal(await act(`name=cancel&id=${running}`, token, headers), 403);
+  }
+  assert.equal(await status("api/action", null, "OPTIONS"), 405);
+  for (const id of ["0", "4294967295", "9".repeat(1000), "1_", "_", "1+1+1", "1,2"]) {
+    assert.ok([400, 409].includes(await act(`name=hold&id=${encodeURIComponent(id)}`)), id);
+  }
+  assert.match(state(`${running},${foreign}`), /^RUNNING.*\nRUNNING/);
+
+  const admin = await open(browser, `${address}#token=${cluster.token("root")}`);
+  await visit(admin, "#/nodes/n2");
+  await admin.getByLabel("Reason").fill("<b>fan</b>");
+  await admin.getByRole("button", { name: "Drain" }).click();
+  await shows(admin, ".heading .subtitle", ["<b>fan</b>"]);
+  await admin.locator("main").getByRole("button", { name: "Resume" }).click();
+  await shows(admin, ".heading .state", ["mixed"]);
+  await admin.close();
+});
+
 await step("an update keeps the focus and the selection", async () => {
   await visit(page, "#/jobs?sort=-id");
   await shows(page, JOB_IDS, [`${array}_[1-5]`, pending, foreign, running]);
@@ -168,6 +269,8 @@ await step("PrivateData applies to the token's user", async () => {
   await visit(page, `#/jobs/${foreign}`);
   await shows(page, "h1", ["Not found"]);
   assert.equal(await status(`api/history?id=${foreign}`), 404);
+  await eventually(async () => assert.equal(await status(`api/finished?user=${OTHER}`), 403));
+  assert.equal(await status("api/utilization"), 403);
   await visit(page, "#/accounts");
   await shows(page, column("Current load", 2), /^4$/m);
   assert.doesNotMatch(await page.locator("main").textContent(), new RegExp(OTHER));

@@ -45,7 +45,14 @@ function addUsers() {
 }
 
 function startCluster() {
-  const lines = ["ClusterName=lab", "PriorityType=priority/multifactor", "GresTypes=gpu"];
+  const lines = [
+    "ClusterName=lab",
+    "PriorityType=priority/multifactor",
+    "GresTypes=gpu",
+    "Licenses=solver:8",
+    "SlurmctldParameters=dashboard_actions",
+    "AccountingStorageTRES=gres/gpu",
+  ];
   const cluster = new Cluster(
     ...["--nodes", "30", "--cpus", "32", "--memory", "65535"],
     ...lines.flatMap((line) => ["--line", line]),
@@ -74,6 +81,12 @@ function startCluster() {
     cluster.run("root", "sacctmgr", "-i", "add", "user", user, `account=${account}`);
   }
   cluster.run("root", "scontrol", "update", "nodename=n14", "state=drain", "reason=replace DIMM");
+  for (const line of [
+    "sacctmgr -i add qos long priority=10 maxwall=7-0 maxjobsperuser=4 maxtresperuser=cpu=256",
+    "scontrol create reservation=firmware start=now+9days duration=240 nodes=ALL users=root flags=maint",
+  ]) {
+    cluster.run("root", ...line.split(" "));
+  }
   return cluster;
 }
 
@@ -85,12 +98,19 @@ const browser = await launch();
 const page = await open(browser, `${cluster.address()}#token=${cluster.token("modeller")}`);
 
 await step("every page, light and dark", async () => {
+  await shows(page, ".figure small", /^9 completed/);
+  cluster.run("root", "sacctmgr", "-i", "roll", "now-1hour", "now+2hours");
   for (const [name, fragment, selector] of [
     ["timeline", "timeline", ".row .planned"],
     ["queue", "jobs", "#total"],
     ["job", `jobs/${ids[7]}`, card("Why it is pending")],
     ["nodes", "nodes", ".node-map"],
     ["array", `jobs/${ids[3]}`, card("Array tasks")],
+    ["history", "history?user=*", card("Finished jobs")],
+    ["trends", "trends", card("Waits")],
+    ["reservations", "reservations", card("List")],
+    ["qos", "qos", ".limits"],
+    ["licenses", "licenses", ".gauge"],
     ["accounts", "accounts", card("Fair share")],
     ["node", "nodes/n27", card("Details")],
     ["controllers", "controllers", card("Raft members")],

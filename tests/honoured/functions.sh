@@ -17,7 +17,7 @@ waits() {
 
 http_status() { # port, path, header
     exec 3<> "/dev/tcp/127.0.0.1/$1"
-    printf '%s\r\n' "GET $2 HTTP/1.1" "Host: localhost" "${@:3}" "" >&3
+    printf '%s\r\n' "${METHOD:-GET} $2 HTTP/1.1" "Host: localhost" "${@:3}" "" >&3
     head -n 1 <&3
 }
 

@@ -1,23 +1,25 @@
 //! Sends [`Request`]s as the invoking user.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flurm_conf::{Conf, FlurmConf};
+use flurm_conf::{Conf, Diagnostic, FlurmConf, Severity};
 use flurm_rt::{AsyncRuntime, Env, Net};
-use flurm_wire::{Errno, Header, Release, frame};
+use flurm_wire::{AuthBlock, Errno, Header, Release, frame};
 use futures_util::future::select_ok;
 use serde::de::DeserializeOwned;
 
 use super::{DaemonInfo, Endpoint, MSG_TYPE, Request};
+use crate::auth::munge::UID_ANY;
 use crate::auth::settings::{AuthSettings, Role};
-use crate::conf_files::{read_conf, read_flurm_conf};
+use crate::conf_files::{ConfError, read_conf, read_connection_conf, read_flurm_conf};
 use crate::lookup::Resolver;
 use crate::lookup::hosts::Families;
 use crate::net::client::{Caller, sign};
 use crate::net::rpc::{RpcError, open_with_frame, return_code};
-use crate::setup::uid_of;
+use crate::setup::{Setup, uid_of};
 
 /// How long a controller may take to show that it is not frozen.
 const PROBE_WAIT: Duration = Duration::from_secs(3);
@@ -51,6 +53,7 @@ pub struct Client<E: Env> {
     settings: AuthSettings,
     resolver: Resolver<E>,
     controllers: Vec<Endpoint>,
+    conf_error: Option<Diagnostic>,
 }
 
 /// The client ports of all controllers, including the voters that only flurm.conf names.
@@ -70,9 +73,15 @@ impl<E: Env> Client<E> {
     /// Reads the configuration.
     ///
     /// # Errors
-    /// slurm.conf is invalid.
+    /// The keys of slurm.conf for addresses and authentication are invalid.
     pub async fn new(env: E, conf_path: &Path, caller: Caller) -> Result<Self, String> {
-        let conf = read_conf(&env, conf_path).await?;
+        let (conf, conf_error) = match read_conf(&env, conf_path).await {
+            Err(ConfError::Invalid(all)) => match read_connection_conf(&env, conf_path).await {
+                Ok(conf) => (conf, all.into_iter().find(|it| it.severity == Severity::Error)),
+                Err(_) => return Err(ConfError::Invalid(all).into()),
+            },
+            read => (read?, None),
+        };
         // A login node need not have flurm.conf; the controllers name each other too.
         let flurm = read_flurm_conf(&env, conf_path, &conf).await.ok();
         let slurm_uid = uid_of(&env, &conf.slurm_user, "SlurmUser").await?;
@@ -81,7 +90,12 @@ impl<E: Env> Client<E> {
         let resolver = Resolver::new(env.clone());
         resolver.enable(Families::of(&conf));
         let controllers = controllers(&conf, flurm.as_deref());
-        Ok(Self { env, conf, caller, settings, resolver, controllers })
+        Ok(Self { env, conf, caller, settings, resolver, controllers, conf_error })
+    }
+
+    /// The first error of slurm.conf, in a line that the client does not need.
+    pub fn conf_error(&self) -> Option<&Diagnostic> {
+        self.conf_error.as_ref()
     }
 
     /// The runtime environment.
@@ -209,13 +223,36 @@ impl<E: Env> Client<E> {
         let storage = is_storage.then_some(&*self.conf);
         let signed = sign(&self.env, &self.caller, self.settings.clone(), storage, MSG_TYPE, &body);
         let block = signed.await.map_err(|error| CallError::Unreachable(error.to_string()))?;
-        let bytes = frame::build(Header::new(Release::NEWEST, MSG_TYPE), Some(&block), &body);
-        match open_with_frame(&self.env, addr, &bytes, wait).await {
-            Ok((reply, stream)) => Ok((decode(&reply)?, stream)),
-            Err(RpcError::NoReply(text)) => Err(CallError::NoReply(text)),
-            Err(
-                RpcError::NotSent(text) | RpcError::NobodyListens(text) | RpcError::Local(text),
-            ) => Err(CallError::Unreachable(text)),
+        exchange(&self.env, addr, (&block, &body), wait).await
+    }
+}
+
+/// Like [`Client::call`], with the identity and the loaded keys of a daemon.
+pub(super) async fn call_as<E: Env, T: DeserializeOwned>(
+    setup: &Setup<E>,
+    to: &Endpoint,
+    request: &Request,
+    wait: Duration,
+) -> Result<T, CallError> {
+    let addr = setup.resolve(&to.host, to.port).await.map_err(CallError::Unreachable)?;
+    let body = serde_json::to_vec(request).expect("a request can be written as JSON");
+    let signed = setup.auth().sign(Release::NEWEST, MSG_TYPE, &body, UID_ANY).await;
+    let block = signed.map_err(|error| CallError::Unreachable(error.to_string()))?;
+    exchange(setup.env(), addr, (&block, &body), wait).await.map(|(reply, _)| reply)
+}
+
+async fn exchange<E: Env, T: DeserializeOwned>(
+    env: &E,
+    addr: SocketAddr,
+    (block, body): (&AuthBlock, &[u8]),
+    wait: Duration,
+) -> Result<(T, <E::Net as Net>::Stream), CallError> {
+    let bytes = frame::build(Header::new(Release::NEWEST, MSG_TYPE), Some(block), body);
+    match open_with_frame(env, addr, &bytes, wait).await {
+        Ok((reply, stream)) => Ok((decode(&reply)?, stream)),
+        Err(RpcError::NoReply(text)) => Err(CallError::NoReply(text)),
+        Err(RpcError::NotSent(text) | RpcError::NobodyListens(text) | RpcError::Local(text)) => {
+            Err(CallError::Unreachable(text))
         }
     }
 }

@@ -123,6 +123,16 @@ fn names<'a>(members: impl Iterator<Item = &'a Member>) -> String {
 }
 
 impl Health {
+    /// Removes the epoch from the terms; see [`flurm_raft::term_in_epoch`].
+    #[must_use]
+    pub fn with_terms_in_epoch(mut self) -> Self {
+        self.term = flurm_raft::term_in_epoch(self.term);
+        for status in self.controllers.iter_mut().flat_map(|member| &mut member.status) {
+            status.term = flurm_raft::term_in_epoch(status.term);
+        }
+        self
+    }
+
     fn of(mut members: Vec<Member>) -> Self {
         let leads = |member: &&Member| {
             let status = member.status.as_ref();
@@ -216,8 +226,8 @@ fn problem(member: &Member, head: Option<&ControllerStatus>, has_quorum: bool) -
         format!("{name} has {} MiB free for its data directory: make room", free >> 20)
     } else if let Some(check) = differing {
         format!(
-            "the state of {name} differed from that of Id {:?} at log index {}: empty the data \
-             directory of the controller that has stopped, or else of the one that is not the leader",
+            "the state of {name} differed from that of Id {:?} at log index {}: run `flurm \
+             rejoin` on the controller that has stopped, or else on the one that is not the leader",
             check.differing, check.index
         )
     } else if !has_quorum {

@@ -5,6 +5,7 @@
 
 pub mod backup;
 mod client;
+pub mod drift;
 pub(crate) mod error;
 pub mod events;
 mod executable;
@@ -18,7 +19,7 @@ pub use client::{CallError, Client};
 pub use executable::{Build, Executable, Linked, Liveness};
 pub(crate) use executable::{check_installed, describe};
 pub use protocol::{
-    ControllerStatus, DaemonInfo, Daemons, DigestCheck, Endpoint, Request, Verification,
+    ControllerStatus, DaemonInfo, DaemonList, Daemons, DigestCheck, Endpoint, Request, Verification,
 };
 pub(crate) use protocol::{Json, MSG_TYPE, NODE_NAMES_MAX, json, parse, send_reply};
 pub use refusal::RefusalCode;

@@ -34,7 +34,7 @@ pub enum Request {
     },
     /// A controller: [`ControllerStatus`].
     Status,
-    /// A controller: [`Daemons`].
+    /// A controller: [`DaemonList`], which can be read as [`Daemons`].
     Daemons,
     /// A controller: `()`, followed by a backup until the connection ends.
     Backup,
@@ -73,13 +73,15 @@ pub enum Request {
     },
     /// The leader: like `scontrol reconfigure`. `()`.
     ConfApply,
+    /// A controller or node daemon: [`super::drift::FilesReport`].
+    Files,
 }
 
 impl Request {
     /// Whether every user may send it. The others are for SlurmUser and root.
     fn is_public(&self) -> bool {
         matches!(self, Self::Daemon | Self::Status | Self::Daemons | Self::Clock)
-            || matches!(self, Self::Events(_) | Self::Inspect(_))
+            || matches!(self, Self::Events(_) | Self::Inspect(_) | Self::Files)
     }
 }
 
@@ -111,12 +113,25 @@ pub struct Endpoint {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Daemons {
-    /// The nodes that respond.
+    /// The nodes that respond, except those that run slurmd.
     pub nodes: Vec<Endpoint>,
     /// The names of the nodes that do not respond or are powered down.
     pub absent_nodes: Vec<String>,
     /// The accounting daemons, which may be Slurm's.
     pub storage: Vec<Endpoint>,
+}
+
+/// The reply to [`Request::Daemons`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DaemonList {
+    /// The other daemons.
+    #[serde(flatten)]
+    pub daemons: Daemons,
+    /// The names of the responding nodes that run slurmd. `None` from a controller of 0.2.0, which
+    /// lists them with the others.
+    #[serde(default)]
+    pub slurmd_nodes: Option<Vec<String>>,
 }
 
 /// The last comparison of state digests.

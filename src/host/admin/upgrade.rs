@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use serde::Serialize;
 
 use super::health::{self, Health};
-use super::{Build, CallError, Client, DaemonInfo, Daemons, Endpoint, Request, Verification};
+use super::{Build, CallError, Client, DaemonInfo, DaemonList, Endpoint, Request, Verification};
 
 /// How long a daemon may take to describe itself.
 const INFO_WAIT: Duration = Duration::from_secs(10);
@@ -19,6 +19,9 @@ const LEADER_WAIT: Duration = Duration::from_secs(90);
 /// Number of nodes that are asked for their version at a time.
 const FANOUT_MAX: usize = 64;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The reasons for which a node is not asked.
+const SLURMD: &str = "runs slurmd";
+const ABSENT: &str = "not responding or powered down";
 
 /// Why a rolling reload stops.
 #[derive(Debug, thiserror::Error)]
@@ -98,7 +101,8 @@ impl Versions {
 /// # Errors
 /// No controller responds.
 pub async fn versions<E: Env>(client: &Client<E>) -> Result<Versions, String> {
-    let others: Daemons = client.ask(&Request::Daemons, INFO_WAIT).await?;
+    let DaemonList { daemons: others, slurmd_nodes } =
+        client.ask(&Request::Daemons, INFO_WAIT).await?;
     let health = health::survey(client).await;
     let controller = |member: health::Member| Daemon {
         kind: "controller",
@@ -117,9 +121,12 @@ pub async fn versions<E: Env>(client: &Client<E>) -> Result<Versions, String> {
             }
         }
     }
-    let error = Some("not responding or powered down".to_owned());
-    let absent = |name| Daemon { kind: "node", name, build: None, error: error.clone() };
-    daemons.extend(others.absent_nodes.into_iter().map(absent));
+    for (names, cause) in
+        [(slurmd_nodes.unwrap_or_default(), SLURMD), (others.absent_nodes, ABSENT)]
+    {
+        let skipped = |name| Daemon { kind: "node", name, build: None, error: Some(cause.into()) };
+        daemons.extend(names.into_iter().map(skipped));
+    }
     Ok(Versions { cluster_version: health.cluster_version, daemons })
 }
 
@@ -166,8 +173,8 @@ impl<E: Env> Rollout<'_, E> {
             return Err(format!("the cluster is not healthy: {}", health.problems.join("; ")));
         }
         let version = health.cluster_version;
-        let others: Daemons = self.client.ask(&Request::Daemons, INFO_WAIT).await?;
-        for storage in &others.storage {
+        let mut listed: DaemonList = self.client.ask(&Request::Daemons, INFO_WAIT).await?;
+        for storage in &listed.daemons.storage {
             match info(self.client, storage).await {
                 Err(CallError::Foreign | CallError::NoReply(_)) => {
                     (self.progress)(format!("{}: skipped, not a flurmdbd", storage.name));
@@ -176,14 +183,18 @@ impl<E: Env> Rollout<'_, E> {
             }
         }
         self.reload_controllers(health).await?;
+        if listed.slurmd_nodes.is_none() {
+            listed = self.client.ask(&Request::Daemons, INFO_WAIT).await?;
+        }
+        let (others, slurmd_nodes) = (listed.daemons, listed.slurmd_nodes.unwrap_or_default());
         // The first node alone, so that a bad installation costs one node.
         let (first, rest) = others.nodes.split_at(others.nodes.len().min(1));
         for batch in std::iter::once(first).chain(rest.chunks(self.batch.max(1))) {
             let reloads: Vec<_> = batch.iter().map(|node| self.reload(node, version)).collect();
             join_all(reloads).await.into_iter().collect::<Result<(), _>>()?;
         }
-        for name in &others.absent_nodes {
-            (self.progress)(format!("{name}: skipped, not responding or powered down"));
+        for (names, cause) in [(&slurmd_nodes, SLURMD), (&others.absent_nodes, ABSENT)] {
+            names.iter().for_each(|name| (self.progress)(format!("{name}: skipped, {cause}")));
         }
         Ok(())
     }

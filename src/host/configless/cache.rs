@@ -45,7 +45,7 @@ pub(crate) async fn refresh<E: Env>(setup: &Setup<E>) -> Result<(), ConfiglessEr
 }
 
 /// Returns the directory of the copy that `conf` was read from, directly or by an include.
-fn directory(conf: &Conf) -> Option<PathBuf> {
+pub(crate) fn directory(conf: &Conf) -> Option<PathBuf> {
     let own = Path::new(CACHE_DIR).join("slurm.conf");
     let path = conf.files.iter().map(Path::new).find(|path| path.ends_with(&own))?;
     path.parent().map(Path::to_path_buf)

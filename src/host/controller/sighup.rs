@@ -45,6 +45,8 @@ async fn ask_leader<E: Env>(controller: &Controller<E>) -> Result<(), Reconfigur
         Ok(Message::ResponseSlurmRc(answer)) => {
             Err(ReconfigureError::Refused(Errno(answer.return_code).to_string()))
         }
+        // The leader has logged its warnings.
+        Ok(Message::ResponseSlurmRcMsg(answer)) if answer.return_code == 0 => Ok(()),
         Ok(Message::ResponseSlurmRcMsg(answer)) => {
             Err(ReconfigureError::Refused(answer.err_msg.unwrap_or_default()))
         }

@@ -35,6 +35,7 @@ pub(crate) struct Client<E: Env> {
     stream: <E::Net as Net>::Stream,
     pub(crate) release: Release,
     pub(crate) is_flurmdbd: bool,
+    reply_max: u32,
 }
 
 impl<E: Env> Client<E> {
@@ -78,11 +79,17 @@ impl<E: Env> Client<E> {
                     stream,
                     release,
                     is_flurmdbd: reply.comment.as_deref() == Some(GREETING),
+                    reply_max: frame::REPLY_BYTES_MAX,
                 })
             }
             DbdMessage::PersistRc(reply) => Err(refused(&reply.comment.unwrap_or_default())),
             other => Err(refused(&format_args!("unexpected reply {}", other.name()))),
         }
+    }
+
+    /// Refuses replies of more than `bytes`.
+    pub(crate) fn with_reply_max(self, bytes: u32) -> Self {
+        Self { reply_max: bytes, ..self }
     }
 
     /// Sends a request and returns its reply. After an error the connection is unusable.
@@ -107,6 +114,9 @@ impl<E: Env> Client<E> {
         // slurmdbd writes the length and the body separately.
         <E::Net as Net>::acknowledge(&self.stream);
         let length = persist::length(prefix, frame::REPLY_BYTES_MAX)?;
+        if length > self.reply_max as usize {
+            return Err(ExchangeError::TooLarge);
+        }
         let mut reply = Vec::new();
         let read = (&mut self.stream).take(length as u64).read_to_end(&mut reply).await;
         match read? == length {

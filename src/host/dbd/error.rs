@@ -16,6 +16,8 @@ pub(crate) enum ExchangeError {
     Timeout,
     #[error("the connection closed within a reply")]
     Truncated,
+    #[error("the reply is too large")]
+    TooLarge,
     #[error("unreadable reply: {0}")]
     Unreadable(#[source] DecodeError),
     #[error("unexpected reply {0}")]

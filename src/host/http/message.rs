@@ -20,6 +20,20 @@ impl Request {
         &self.0.method
     }
 
+    /// Whether the method is the one for its path: POST for the dashboard's actions, and otherwise
+    /// GET or HEAD.
+    pub(super) fn has_allowed_method(&self) -> bool {
+        match self.is_action() {
+            true => self.method() == Method::POST,
+            false => [Method::GET, Method::HEAD].contains(self.method()),
+        }
+    }
+
+    /// Whether it is for the one path that changes anything.
+    pub(super) fn is_action(&self) -> bool {
+        self.path() == "/dashboard/api/action"
+    }
+
     /// The path, without the query and not percent-decoded.
     pub(crate) fn path(&self) -> &str {
         self.0.uri.path()

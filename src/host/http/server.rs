@@ -7,7 +7,7 @@ use std::time::Duration;
 use flurm_base::sync::Mutex;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use http::{Method, StatusCode, header};
+use http::{StatusCode, header};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use tokio::io::AsyncReadExt;
@@ -37,7 +37,7 @@ pub(crate) fn is_method(length: u64) -> bool {
 }
 
 /// Answers the request whose first bytes were read as the frame length `start`. `handler` sees only
-/// GET and HEAD requests.
+/// requests with an allowed method.
 pub(crate) fn serve<'a, E: Env, F: Future<Output = Response> + Send + 'a>(
     mut connection: Connection,
     mut stream: <E::Net as Net>::Stream,
@@ -117,10 +117,10 @@ async fn exchange(stream: HyperStream, handler: Handler<'_>) {
 }
 
 async fn respond(request: Request, handler: Option<Handler<'_>>) -> Response {
-    let is_read = [Method::GET, Method::HEAD].contains(request.method());
-    let Some(handler) = handler.filter(|_| is_read) else {
-        return Response::text(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are allowed\n")
-            .with_header(header::ALLOW, "GET, HEAD");
+    let Some(handler) = handler.filter(|_| request.has_allowed_method()) else {
+        let allowed = if request.is_action() { "POST" } else { "GET, HEAD" };
+        return Response::text(StatusCode::METHOD_NOT_ALLOWED, format!("allowed: {allowed}\n"))
+            .with_header(header::ALLOW, allowed);
     };
     contain_future(handler(request)).await.unwrap_or_else(|panic| {
         tracing::error!("internal error in an HTTP request: {panic}");

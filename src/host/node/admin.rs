@@ -1,4 +1,4 @@
-//! Serves the requests of `flurm upgrade` (see [`crate::admin`]).
+//! Serves the requests of `flurm` (see [`crate::admin`]).
 
 use std::time::Duration;
 
@@ -30,6 +30,7 @@ pub(crate) async fn serve<E: Env>(
             json(admin::describe(daemon.executable(), daemon.setup().started(), is_ready))
         }
         Ok(Request::Clock) => json(daemon.env().clock().wall().0),
+        Ok(Request::Files) => json(admin::drift::of_daemon(daemon.setup()).await),
         Ok(Request::Reload { cluster_version }) => {
             prepare_reload(daemon, cluster_version).await.map_err(String::from).and_then(json)
         }

@@ -30,12 +30,18 @@ const ELECTION_BITS: u32 = 32;
 /// Names the complete copy of the old files while they are being replaced.
 const REPLACING_FILE: &str = "replacing";
 const NAME_BYTES_MAX: usize = 256;
-const INTERRUPTED: &str = "`flurm recover`, `flurm restore`, `flurm migrate import` or \
-    `flurmctld -c` was interrupted; run it again";
+const INTERRUPTED: &str = "`flurm recover`, `flurm restore`, `flurm rejoin`, \
+    `flurm migrate import` or `flurmctld -c` was interrupted; run it again";
 
 /// The epoch of a term; 0 until the cluster has been recovered.
 pub(crate) fn epoch_of(term: u64) -> u64 {
     term >> ELECTION_BITS
+}
+
+/// The part of a term that counts the elections of its epoch. Output uses this, because the whole
+/// term exceeds 2^53 after a recovery, where a double no longer tells consecutive terms apart.
+pub fn term_in_epoch(term: u64) -> u64 {
+    term & ((1 << ELECTION_BITS) - 1)
 }
 
 /// Makes a new `dir` durable. Its ancestors may be new too, and losing one directory entry loses

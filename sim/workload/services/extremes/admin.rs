@@ -45,6 +45,7 @@ fn examples() -> Vec<Value> {
     all.push(json!({"ConfRollback": 1}));
     all.push(json!({"ConfRollbackConfirmed": {"number": 1, "replaces": 1}}));
     all.push(json!({"Reload": {"cluster_version": 1}}));
+    all.push(json!("Files"));
     all
 }
 

@@ -4,6 +4,7 @@
 mod backup;
 mod conf;
 pub(crate) mod error;
+mod files;
 mod leader;
 mod nodes;
 mod status;
@@ -17,6 +18,7 @@ use crate::auth::Verified;
 use crate::controller::inspect;
 use crate::controller::state::Controller;
 
+pub(crate) use files::compare_with_leader;
 pub(crate) use leader::serve_peer;
 pub(crate) use status::role_name;
 pub(crate) use version::begin_new_cluster;
@@ -38,6 +40,7 @@ pub(crate) async fn serve<E: Env>(
         Ok(Request::Daemon) => json(status::daemon(controller).await),
         Ok(Request::Clock) => json(controller.env().clock().wall().0),
         Ok(Request::Status) => json(status::own(controller, uid).await),
+        Ok(Request::Files) => json(files::report(controller).await),
         Ok(Request::Daemons) => {
             status::daemons(controller, uid).map_err(String::from).and_then(json)
         }

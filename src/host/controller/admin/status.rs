@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::error::AdminError;
 use crate::admin::health::Report;
-use crate::admin::{self, ControllerStatus, DaemonInfo, Daemons, Endpoint};
+use crate::admin::{self, ControllerStatus, DaemonInfo, DaemonList, Daemons, Endpoint};
 use crate::controller::quorum;
 use crate::controller::state::Controller;
 
@@ -100,7 +100,10 @@ async fn status<E: Env>(controller: &Controller<E>, uid: u32) -> ControllerStatu
     }
 }
 
-pub(super) fn daemons<E: Env>(controller: &Controller<E>, uid: u32) -> Result<Daemons, AdminError> {
+pub(super) fn daemons<E: Env>(
+    controller: &Controller<E>,
+    uid: u32,
+) -> Result<DaemonList, AdminError> {
     if !may_see_nodes(controller, uid) {
         return Err(AdminError::NodesHidden);
     }
@@ -112,6 +115,8 @@ pub(super) fn daemons<E: Env>(controller: &Controller<E>, uid: u32) -> Result<Da
     let nodes = cluster.nodes().filter(|node| node.base != NodeBase::Future);
     let is_present = |node: &&Node| node.facts.is_some() && node.is_responding() && !node.is_away();
     let (present, absent): (Vec<&Node>, Vec<&Node>) = nodes.partition(is_present);
+    let (slurmd, present): (Vec<&Node>, Vec<&Node>) =
+        present.into_iter().partition(|node| flurm_ctld::slurmd::release_of(node).is_some());
     let of_node = |node: &Node| Endpoint {
         name: node.conf.name.to_string(),
         host: node.conf.address.clone(),
@@ -124,7 +129,7 @@ pub(super) fn daemons<E: Env>(controller: &Controller<E>, uid: u32) -> Result<Da
         host: host.to_owned(),
         port: flurm_ctld::accounting::storage_port(&conf),
     };
-    Ok(Daemons {
+    let daemons = Daemons {
         nodes: present.into_iter().map(of_node).collect(),
         absent_nodes: absent.iter().map(|node| node.conf.name.to_string()).collect(),
         storage: hosts
@@ -132,5 +137,7 @@ pub(super) fn daemons<E: Env>(controller: &Controller<E>, uid: u32) -> Result<Da
             .filter(|it| is_external && !it.is_empty())
             .map(of_storage)
             .collect(),
-    })
+    };
+    let slurmd_nodes = Some(slurmd.iter().map(|node| node.conf.name.to_string()).collect());
+    Ok(DaemonList { daemons, slurmd_nodes })
 }

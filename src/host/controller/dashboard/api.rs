@@ -1,14 +1,59 @@
-//! Translates the paths under `/dashboard/api/` to queries, and their errors to responses.
+//! Translates the paths under `/dashboard/api/` to resources, and their errors to responses.
 
+use flurm_base::Time;
+use flurm_ctld::dashboard::{Action, ActionError, Period};
 use flurm_ctld::inspect::{CountQuery, ErrorKind, ListQuery, Query, QueryError, Selection};
 use http::StatusCode;
 
+use super::storage::Report;
 use crate::http::Response;
 
 /// Looks up a parameter of the query string.
 type Parameters<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-pub(super) fn parse(resource: &str, parameters: Parameters<'_>) -> Result<Query, QueryError> {
+/// The subject of a request.
+pub(super) enum Resource {
+    Query(Query),
+    Report(Report),
+    Viewer,
+    Reservations,
+    Licenses,
+    Qos,
+    Action(Result<Action, ActionError>),
+}
+
+/// Maximum length of a user's name.
+const USER_BYTES_MAX: usize = 256;
+
+pub(super) fn parse(
+    name: &str,
+    parameters: Parameters<'_>,
+    now: Time,
+) -> Result<Resource, QueryError> {
+    let text = |name| parameters(name).unwrap_or_default();
+    let period = || {
+        let name = parameters("period").unwrap_or_else(|| String::from("day"));
+        Period::parse(&name, now).ok_or_else(|| invalid("period", "must be day, week or month"))
+    };
+    Ok(match name {
+        "viewer" => Resource::Viewer,
+        "reservations" => Resource::Reservations,
+        "licenses" => Resource::Licenses,
+        "qos" => Resource::Qos,
+        "finished" => match parameters("user") {
+            Some(user) if user.len() > USER_BYTES_MAX || user.contains(char::is_control) => {
+                return Err(invalid("user", "is no user name"));
+            }
+            user => Resource::Report(Report::Finished(period()?, user)),
+        },
+        "utilization" => Resource::Report(Report::Usage(period()?)),
+        "waits" => Resource::Report(Report::Waits(period()?)),
+        "action" => Resource::Action(Action::new(&text("name"), &text("id"), &text("reason"))),
+        _ => Resource::Query(query(name, parameters)?),
+    })
+}
+
+fn query(resource: &str, parameters: Parameters<'_>) -> Result<Query, QueryError> {
     let required = |name| parameters(name).ok_or_else(|| invalid(name, "is missing"));
     Ok(match resource {
         "summary" => Query::Summary,

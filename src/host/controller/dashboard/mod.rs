@@ -1,14 +1,22 @@
-//! The read-only web dashboard under `/dashboard/`, if flurm.conf has `Dashboard=yes`.
+//! The web dashboard under `/dashboard/`, if flurm.conf has `Dashboard=yes`.
 //!
 //! The page's files are public and contain no cluster data. Everything under `api/` needs a JWT,
-//! and is answered by the query layer for the token's user.
+//! and is answered for the token's user.
 
 mod api;
+mod error;
 mod files;
+mod rpc;
+mod storage;
 
-use flurm_rt::Env;
+use flurm_ctld::inspect::QueryError;
+use flurm_model::Storage;
+use flurm_rt::{Clock, Env};
 use http::{StatusCode, header};
+use serde_json::json;
 
+use self::api::Resource;
+use crate::auth::Verified;
 use crate::controller::http::required_caller;
 use crate::controller::state::Controller;
 use crate::controller::{events, inspect};
@@ -45,7 +53,48 @@ async fn query<E: Env>(
     request: &Request,
 ) -> Result<Response, Response> {
     let caller = required_caller(controller, request).await?;
-    let query = api::parse(resource, &|name| request.query(name)).map_err(api::failure)?;
-    let reply = inspect::answer(controller, &caller, &query).await.map_err(api::failure)?;
-    Ok(Response::json(StatusCode::OK, &reply))
+    let now = controller.env().clock().wall();
+    let resource = api::parse(resource, &|name| request.query(name), now).map_err(api::failure)?;
+    Box::pin(answer(controller, &caller, resource, request)).await.map_err(api::failure)
+}
+
+async fn answer<E: Env>(
+    controller: &Controller<E>,
+    caller: &Verified,
+    resource: Resource,
+    request: &Request,
+) -> Result<Response, QueryError> {
+    // The query layer counts its own queries.
+    let is_counted = !matches!(resource, Resource::Query(_));
+    let admitted = is_counted.then(|| controller.queries().admission.admit(caller.identity.uid));
+    let _admitted = admitted.transpose()?;
+    Ok(match resource {
+        Resource::Query(query) => {
+            Response::json(StatusCode::OK, &inspect::answer(controller, caller, &query).await?)
+        }
+        Resource::Report(report) => {
+            Response::json(StatusCode::OK, &storage::answer(controller, caller, report).await?)
+        }
+        Resource::Viewer => viewer(controller, caller),
+        Resource::Reservations => rpc::reservations(controller, caller).await?,
+        Resource::Licenses => rpc::licenses(controller, caller).await?,
+        Resource::Qos => {
+            let rows = flurm_ctld::dashboard::qos(&controller.cluster());
+            Response::json(StatusCode::OK, &json!({ "rows": rows }))
+        }
+        Resource::Action(action) => rpc::act(controller, caller, request, action).await,
+    })
+}
+
+/// Tells the page which controls to offer. The handlers of the RPCs decide what is permitted.
+fn viewer<E: Env>(controller: &Controller<E>, caller: &Verified) -> Response {
+    let (cluster, identity) = (controller.cluster(), caller.identity);
+    let viewer = json!({
+        "uid": identity.uid,
+        "allows_actions": rpc::allows_actions(controller),
+        "is_operator": identity.is_operator(cluster.settings()),
+        "is_administrator": identity.is_administrator(cluster.settings()),
+        "has_accounting": cluster.settings().recording.storage != Storage::None,
+    });
+    Response::json(StatusCode::OK, &viewer)
 }

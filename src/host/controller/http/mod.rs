@@ -13,7 +13,7 @@ use crate::controller::state::Controller;
 use crate::http::{Request, Response};
 use crate::net::rpc::TRY_AGAIN;
 
-/// Answers a GET or HEAD request.
+/// Answers a request.
 pub(crate) async fn route<E: Env>(controller: &Controller<E>, request: Request) -> Response {
     match request.path() {
         "/livez" | "/healthz" => monitoring::live(controller).await,

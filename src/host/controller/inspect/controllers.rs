@@ -42,7 +42,7 @@ pub(super) fn own<E: Env>(controller: &Controller<E>) -> ControllerRow {
     let status = controller.raft().status();
     ControllerRow {
         role: role_name(&status).to_owned(),
-        term: Some(status.term),
+        term: Some(flurm_raft::term_in_epoch(status.term)),
         last_log: Some(status.last_log.unwrap_or(0)),
         applied: Some(status.applied.unwrap_or(0)),
         version: Some(controller.executable().running().version.clone()),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use flurm_base::Span;
 use flurm_ctld::inspect::{ErrorKind, QueryError, Resource};
 use flurm_rt::{AsyncRuntime, Clock, Env, Mutex};
+use flurm_wire::Release;
 
 use super::blocking::Timer;
 
@@ -22,7 +23,9 @@ type Lock<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<Span>;
 
 /// Admits queries, and gives them turns in the order of their arrival.
 pub(crate) struct Gate<E: Env> {
-    pub(super) admission: Admission,
+    pub(crate) admission: Admission,
+    /// Held while the dashboard reads the accounting storage. Guards the release that it spoke last.
+    pub(crate) storage_release: <E::Rt as AsyncRuntime>::Mutex<Option<Release>>,
     state: Lock<E>,
     scheduler: Lock<E>,
 }
@@ -30,7 +33,12 @@ pub(crate) struct Gate<E: Env> {
 impl<E: Env> Default for Gate<E> {
     fn default() -> Self {
         let (state, scheduler) = (Mutex::new(Span(0)), Mutex::new(Span(0)));
-        Self { admission: Admission::default(), state, scheduler }
+        Self {
+            admission: Admission::default(),
+            storage_release: Mutex::new(None),
+            state,
+            scheduler,
+        }
     }
 }
 
@@ -70,16 +78,16 @@ impl<E: Env> Drop for Turn<'_, E> {
 
 /// The number of queries in progress, by uid.
 #[derive(Clone, Default)]
-pub(super) struct Admission(Arc<flurm_base::sync::Mutex<BTreeMap<u32, usize>>>);
+pub(crate) struct Admission(Arc<flurm_base::sync::Mutex<BTreeMap<u32, usize>>>);
 
 /// Counts one query as in progress until it is dropped.
-pub(super) struct Admitted {
+pub(crate) struct Admitted {
     admission: Admission,
     uid: u32,
 }
 
 impl Admission {
-    pub(super) fn admit(&self, uid: u32) -> Result<Arc<Admitted>, QueryError> {
+    pub(crate) fn admit(&self, uid: u32) -> Result<Arc<Admitted>, QueryError> {
         let mut users = self.0.lock();
         let own = users.get(&uid).copied().unwrap_or(0);
         let busy = |text: String| Err(QueryError::new(ErrorKind::Busy, text + "; try again later"));

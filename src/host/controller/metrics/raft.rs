@@ -1,6 +1,6 @@
 //! Metrics of this controller as a Raft member.
 
-use flurm_raft::{Statistics, Status};
+use flurm_raft::{Statistics, Status, term_in_epoch};
 use flurm_rt::Env;
 
 use crate::controller::state::Controller;
@@ -49,7 +49,7 @@ impl Member {
         };
         gauge("is_leader", "Whether this controller leads", status.leading().is_some().into());
         gauge("has_quorum", "Whether a leader has confirmed its quorum", self.has_quorum.into());
-        gauge("term", "The current term", status.term);
+        gauge("term", "The current term within its epoch", term_in_epoch(status.term));
         gauge("voters", "Voting members", status.voters.len() as u64);
         gauge("last_log_index", "Last entry in the log", status.last_log.unwrap_or(0));
         gauge("commit_index", "Last entry known to be committed", committed);

@@ -33,6 +33,11 @@ pub struct Stopped<E: Env> {
     _lock: Option<FolderLock>,
 }
 
+/// Why [`Stopped::set_aside`] has failed.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct SetAsideError(RecoveryError);
+
 /// A new epoch that has been written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Begun {
@@ -103,6 +108,23 @@ impl<E: Env> Stopped<E> {
         let begun = self.finish(self.begin().await?, former.unwrap_or_default(), None).await?;
         tracing::warn!("-c: cleared the state; the former is in {}", begun.former_files.display());
         Ok(())
+    }
+
+    /// Sets the state and the embedded accounting store aside, so that the controller copies both
+    /// from its peers. Returns the directory with the former state.
+    ///
+    /// # Errors
+    /// A file cannot be moved. The operation can be repeated.
+    pub async fn set_aside(&self) -> Result<PathBuf, SetAsideError> {
+        let replacement = self.begin().await.map_err(SetAsideError)?;
+        let former = replacement.copy().to_owned();
+        if self.setup.flurm().embedded_accounting {
+            let path = self.store_path();
+            let moved = self.move_store_aside(&path).await;
+            moved.map_err(|source| SetAsideError(RecoveryError::Write { dir: path, source }))?;
+        }
+        replacement.finish().await.map_err(|error| SetAsideError(self.unwritable(error)))?;
+        Ok(former)
     }
 
     fn unwritable(&self, source: io::Error) -> RecoveryError {

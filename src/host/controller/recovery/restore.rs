@@ -53,7 +53,7 @@ impl<E: Env> Stopped<E> {
         Ok(self.finish(replacement, cluster, Some(job_id_next)).await?)
     }
 
-    async fn move_store_aside(&self, path: &Path) -> io::Result<()> {
+    pub(super) async fn move_store_aside(&self, path: &Path) -> io::Result<()> {
         let (env, name) = (self.setup.env(), path.display());
         let (directory, stamp) = (path.parent().unwrap_or(path), env.clock().wall().0);
         env.fs().create_folder(directory, 0o700).await?;

@@ -14,7 +14,7 @@ use crate::controller::rpc::leadership::Leadership;
 use crate::controller::rpc::reply::code;
 use crate::controller::rpc::{allocations, many, node_addresses};
 use crate::controller::state::{Controller, ProposeFailure};
-use crate::controller::{accounting, reconfigure, trace};
+use crate::controller::{accounting, admin, reconfigure, trace};
 use crate::task::contain_future;
 
 /// The additions of the job_submit plugins to a decision.
@@ -213,8 +213,14 @@ fn record_registration<E: Env>(controller: &Controller<E>, kind: &ReplyKind, rep
 }
 
 pub(super) async fn reconfigure_cluster<E: Env>(attempt: &Attempt<'_, E>) -> Message {
+    // Before the reconfigure, which may replace the keys that the other daemons accept.
+    let warnings = Box::pin(admin::compare_with_leader(attempt.controller())).await;
     match reconfigure::reconfigure(attempt).await {
-        Ok(()) => code(Errno::SLURM_SUCCESS),
+        Ok(()) => {
+            warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+            // scontrol prints the text, and succeeds.
+            Refused::because(Errno::SLURM_SUCCESS.0, warnings.join("\n")).message()
+        }
         Err(text) => {
             tracing::error!("could not reconfigure: {text}");
             Refused::because(Errno::SLURM_ERROR.0, text).message()

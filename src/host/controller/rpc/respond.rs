@@ -81,7 +81,7 @@ pub(super) async fn respond<E: Env>(
         body: Vec::new(),
     };
     let call = Call { sender, release, message: &message, body: frame.body };
-    Some(for_release(route(controller, stream, call).await?, &message, release))
+    Some(for_release(route(controller, Some(stream), call).await?, &message, release))
 }
 
 /// Gives a refused change of a node's state the errno that only recent clients can print.

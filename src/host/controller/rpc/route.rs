@@ -9,16 +9,17 @@ use std::time::Duration;
 
 use flurm_base::Span;
 use flurm_base::knob::Knob;
-use flurm_ctld::requests;
+use flurm_ctld::{Identity, Refused, requests};
 use flurm_raft::ForwardError;
 use flurm_rt::{AsyncRuntime, Clock, Env, Net, Select2};
 use flurm_wire::{Errno, Message, Release, names};
 
+use crate::auth::Verified;
 use crate::controller::once;
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::rpc::read::{self, Unserved};
 use crate::controller::rpc::reply::{Response, code};
-use crate::controller::rpc::{dispatch, forward};
+use crate::controller::rpc::{dispatch, forward, lookup};
 use crate::controller::state::Controller;
 
 /// Interval between checks whether a client that waits for a leader has disconnected.
@@ -56,17 +57,46 @@ pub(crate) async fn through_leader<E: Env>(
     let response = match dispatch::decode(request, release) {
         Ok(message) => {
             let (sender, body) = (request.clone(), &request.body);
-            route(controller, stream, Call { sender, release, message: &message, body }).await?
+            let call = Call { sender, release, message: &message, body };
+            route(controller, Some(stream), call).await?
         }
         Err(refusal) => Response::of(&refusal, release),
     };
     Some(response.into_parts())
 }
 
+/// Answers a request that this controller makes for the authenticated `caller`.
+pub(crate) async fn call_as<E: Env>(
+    controller: &Controller<E>,
+    caller: &Verified,
+    message: &Message,
+) -> Message {
+    let failed = |text: String| Refused::because(Errno::SLURM_ERROR.0, text).message();
+    let user = match lookup::user_of(controller, message, caller).await {
+        Ok(user) => user,
+        Err(error) => return failed(error.to_string()),
+    };
+    let (release, Identity { uid, gid }) = (Release::NEWEST, caller.identity);
+    let sender = Forwarded {
+        gid,
+        key: Some(once::fresh_key(controller).0),
+        user,
+        msg_type: message.msg_type(),
+        ..Forwarded::between_peers(uid, release.version(), Vec::new())
+    };
+    let body = message.to_bytes(release);
+    let response =
+        Box::pin(route(controller, None, Call { sender, release, message, body: &body }));
+    let Some((msg_type, body)) = response.await.map(Response::into_parts) else {
+        return once::in_doubt();
+    };
+    Message::decode(msg_type, release, &body).unwrap_or_else(|error| failed(error.to_string()))
+}
+
 /// Retries a request until it is answered or `HoldTime` expires; `None` if the client disconnects.
 pub(super) async fn route<E: Env>(
     controller: &Controller<E>,
-    stream: &<E::Net as Net>::Stream,
+    stream: Option<&<E::Net as Net>::Stream>,
     mut call: Call<'_>,
 ) -> Option<Response> {
     let clock = controller.env().clock();
@@ -75,7 +105,7 @@ pub(super) async fn route<E: Env>(
     let is_one_way = call.sender.msg_type == names::MESSAGE_EPILOG_COMPLETE;
     let (mut retried, mut is_in_doubt) = (false, false);
     loop {
-        if !is_one_way && <E::Net as Net>::hung_up(stream) {
+        if !is_one_way && stream.is_some_and(<E::Net as Net>::hung_up) {
             flurm_base::sometimes!("a client hung up before its request was taken");
             return None;
         }

@@ -45,6 +45,48 @@ export function tolerate(reply, ...statuses) {
   });
 }
 
+/** How long a report of the accounting storage is reused; events do not announce its changes. */
+const REPORT_AGE_MS = 30_000;
+/** The last reply of each report. @type {Map<string, {key: string, at: number, reply: Promise<unknown>}>} */
+const reports = new Map();
+
+/**
+ * Like `get`, for a resource that is costly to the accounting storage.
+ * @template {"finished" | "utilization" | "waits"} Name
+ * @param {Name} name
+ * @param {import("./route.js").Params} params
+ */
+export function report(name, params) {
+  const key = `${token()}${queryString(params)}`;
+  let last = reports.get(name);
+  if (last?.key !== key || Date.now() - last.at > REPORT_AGE_MS) {
+    const reply = get(name, params).catch((error) => {
+      if (![400, 403, 404].includes(error.status)) reports.delete(name);
+      throw error;
+    });
+    reports.set(name, (last = { key, at: Date.now(), reply }));
+  }
+  return /** @type {Promise<import("./types.js").Resources[Name]>} */ (last.reply);
+}
+
+/**
+ * Requests a change. Returns why it failed, or null.
+ * @param {import("./route.js").Params} params
+ */
+export async function post(params) {
+  try {
+    const response = await fetch(`api/action${queryString(params)}`, {
+      method: "POST",
+      headers: { Authorization: `Bearer ${token()}`, "X-FLURM-Action": "1" },
+      signal: AbortSignal.timeout(TIMEOUT_MS),
+    });
+    const text = (await response.text()).trim();
+    return response.ok ? null : text;
+  } catch {
+    return "the controller did not respond; the change may have been made";
+  }
+}
+
 /**
  * Fetches a resource of the API.
  * @template {keyof import("./types.js").Resources} Name

@@ -1,5 +1,6 @@
 // The entry point: connects the browser's events to the application.
 
+import * as actions from "./actions.js";
 import * as app from "./app.js";
 import { byId } from "./dom.js";
 import { currentRoute, withParams } from "./route.js";
@@ -9,6 +10,7 @@ import { moveInMap } from "./widgets/node-map.js";
 const TYPING_DELAY_MS = 200;
 
 addEventListener("hashchange", () => {
+  actions.forget();
   const given = takeTokenFromAddress();
   if (given !== null) app.signIn(given);
   else if (token()) app.navigate();
@@ -18,6 +20,9 @@ document.addEventListener("visibilitychange", app.restartUpdates);
 
 document.addEventListener("submit", (event) => {
   event.preventDefault();
+  if (event.target instanceof HTMLFormElement && event.target.dataset.change) {
+    return void actions.submit(event.target).then(() => app.reloadPage());
+  }
   const field = byId("token");
   if (field instanceof HTMLInputElement) app.signIn(field.value);
 });

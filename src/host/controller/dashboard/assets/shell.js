@@ -20,8 +20,13 @@ const SECTIONS = [
   ["", "Overview"],
   ["jobs", "Queue"],
   ["timeline", "Timeline"],
+  ["history", "History"],
+  ["trends", "Trends"],
   ["nodes", "Nodes"],
+  ["reservations", "Reservations"],
   ["accounts", "Accounts"],
+  ["qos", "QOS"],
+  ["licenses", "Licenses"],
   ["controllers", "Controllers"],
 ];
 

@@ -1,4 +1,5 @@
-// The fields of the API's replies that the pages use; see src/ctld/inspect/reply.rs.
+// The fields of the API's replies that the pages use; see src/ctld/inspect/reply.rs and
+// src/ctld/dashboard.
 // Only the type checker reads this file.
 
 import type { Content } from "./dom.js";
@@ -24,6 +25,13 @@ export interface Resources {
   "node-map": NodeMap;
   node: { node: Node; attributes: Attribute[]; jobs: Page<Job> };
   usage: Usage;
+  viewer: Viewer;
+  reservations: { now: number; rows: Reservation[] };
+  licenses: { rows: License[] };
+  qos: { rows: Qos[] };
+  finished: { total: number; rows: FinishedJob[] };
+  utilization: { period: Period; points: UsagePoint[] };
+  waits: { period: Period; points: WaitPoint[]; only_own: boolean };
 }
 
 export interface Page<Row> {
@@ -73,6 +81,7 @@ export interface Job {
   query_id: string;
   name: string;
   user: string;
+  uid: number;
   account: string;
   qos: string;
   partition: string;
@@ -211,4 +220,80 @@ export interface Controllers {
   commit: number | null;
   cluster_version: number;
   rows: Controller[];
+}
+
+export interface Viewer {
+  uid: number;
+  allows_actions: boolean;
+  is_operator: boolean;
+  is_administrator: boolean;
+  has_accounting: boolean;
+}
+
+export interface Reservation {
+  name: string;
+  start_time: number;
+  end_time: number;
+  nodelist: string;
+  tres: string;
+  access: string;
+  flags: string[];
+}
+
+export interface License {
+  name: string;
+  total: number;
+  used: number;
+  reserved: number;
+}
+
+export interface Qos {
+  name: string;
+  priority: number;
+  usage_factor: number;
+  preempts: string[];
+  flags: string[];
+  limits: string[];
+}
+
+export interface FinishedJob {
+  id: string;
+  name: string;
+  user: string;
+  account: string;
+  partition: string;
+  state: string;
+  exit_code: string;
+  end_time: number;
+  elapsed_s: number;
+  cpus: number;
+  memory_mb: number;
+  gpus: number;
+  cpu_efficiency: number | null;
+  memory_efficiency: number | null;
+  gpu_efficiency: number | null;
+}
+
+export interface Period {
+  start: number;
+  end: number;
+  step_s: number;
+}
+
+export interface UsagePoint {
+  time: number;
+  cpus: number;
+  cpus_allocated: number;
+  cpus_down: number;
+  cpus_pending: number;
+  gpus: number;
+  gpus_allocated: number;
+  gpus_down: number;
+}
+
+export interface WaitPoint {
+  time: number;
+  jobs: number;
+  median_s: number;
+  high_s: number;
 }

@@ -3,12 +3,17 @@
 import { messagePage } from "../widgets/layout.js";
 import { accountsPage } from "./accounts.js";
 import { controllersPage } from "./controllers.js";
+import { historyPage } from "./history.js";
 import { jobPage } from "./job.js";
+import { licensesPage } from "./licenses.js";
 import { nodePage } from "./node.js";
 import { nodesPage } from "./nodes.js";
 import { overviewPage } from "./overview.js";
+import { qosPage } from "./qos.js";
 import { queuePage } from "./queue.js";
+import { reservationsPage } from "./reservations.js";
 import { timelinePage } from "./timeline.js";
+import { trendsPage } from "./trends.js";
 
 /**
  * Fetches the data of a page, and describes it.
@@ -24,6 +29,16 @@ export async function page(route) {
       return timelinePage(route);
     case "nodes":
       return route.id ? nodePage(route) : nodesPage(route);
+    case "history":
+      return historyPage(route);
+    case "trends":
+      return trendsPage(route);
+    case "reservations":
+      return reservationsPage();
+    case "qos":
+      return qosPage();
+    case "licenses":
+      return licensesPage();
     case "accounts":
       return accountsPage();
     case "controllers":

@@ -1,5 +1,6 @@
 // One job, array or hetjob: why it is pending, its fields, its steps and its history.
 
+import { jobActions, outcome } from "../actions.js";
 import { get } from "../api.js";
 import { h } from "../dom.js";
 import { count, duration, memory, plural, timestamp, visible } from "../format.js";
@@ -19,12 +20,17 @@ const REPEATED = /^(?:(?:JobId|State|User|Account)=\S+ ?)+| JobName=.*/gs;
  * @returns {Promise<import("../types.js").Screen>}
  */
 export async function jobPage({ id }) {
-  const [detail, history] = await Promise.all([get("job", { id }), get("history", { id })]);
+  const [detail, history, viewer] = await Promise.all([
+    get("job", { id }),
+    get("history", { id }),
+    get("viewer"),
+  ]);
   const { job, members, steps } = detail;
   const title = `Job ${members ? id : job.id}`;
   const name = h("span", { id: "job-name", class: "subtitle" }, visible(job.name));
   const content = [
-    heading(title, name, !members && stateLabel(job.state)),
+    heading(title, name, !members && stateLabel(job.state), jobActions(viewer, id, detail)),
+    outcome(),
     pendingCard(await explain(id, detail)),
     h(
       "div",

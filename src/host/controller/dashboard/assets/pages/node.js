@@ -1,5 +1,6 @@
 // One node and its jobs.
 
+import { nodeActions, outcome } from "../actions.js";
 import { get } from "../api.js";
 import { h } from "../dom.js";
 import { plural, visible } from "../format.js";
@@ -14,13 +15,22 @@ import { stateLabel } from "../widgets/states.js";
  * @returns {Promise<import("../types.js").Screen>}
  */
 export async function nodePage({ id }) {
-  const { node, attributes, jobs } = await get("node", { name: id });
+  const [{ node, attributes, jobs }, viewer] = await Promise.all([
+    get("node", { name: id }),
+    get("viewer"),
+  ]);
   const title = `Node ${node.name}`;
   const queue = href("jobs", "", { filter: condition("node", node.name) });
   /** @type {[string, string][]} */
   const further = attributes.map(({ name, value }) => [name, value]);
   const content = [
-    heading(title, stateLabel(node.state), h("span", { class: "subtitle" }, visible(node.reason))),
+    heading(
+      title,
+      stateLabel(node.state),
+      h("span", { class: "subtitle" }, visible(node.reason)),
+      nodeActions(viewer, node),
+    ),
+    outcome(),
     h("div", { key: "figures", class: "figures" }, capacityFigures(node)),
     card(
       "Jobs",

@@ -23,6 +23,7 @@ export async function queuePage(route) {
   const query = {
     ...selection(route, state === "all" ? "" : `state=${state}`),
     ...paging(route, ROWS),
+    sort: route.params.get("sort") ?? "id",
   };
   const page = await tolerate(get("jobs", query), 400);
   const content = [
@@ -60,6 +61,7 @@ function nothing(route, total, state) {
     );
   }
   const purged =
-    ["finished", "all"].includes(state) && " Jobs leave the queue MinJobAge after they end.";
+    ["finished", "all"].includes(state) &&
+    " Jobs leave the queue MinJobAge after they end; see History.";
   return empty(state === "all" ? "There are no jobs." : `There are no ${state} jobs.`, purged);
 }

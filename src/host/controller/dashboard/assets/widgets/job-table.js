@@ -1,6 +1,6 @@
 // The table of jobs, as in the queue and on the pages of nodes and arrays.
 
-import { NONE, count, duration, timestamp, visible } from "../format.js";
+import { NONE, count, duration, memory, timestamp, visible } from "../format.js";
 import { href } from "../route.js";
 import { condition, narrowed } from "./filters.js";
 import { link } from "./layout.js";
@@ -36,7 +36,7 @@ export function jobsLink(field, value, route) {
  * @param {import("../route.js").Route} [route] makes the table sortable and filterable
  */
 export function jobTable(jobs, route) {
-  /** @type {(label: string, field: "user" | "account" | "partition") => import("./table.js").Column<Job>} */
+  /** @type {(label: string, field: "user" | "account" | "partition" | "qos") => import("./table.js").Column<Job>} */
   const facet = (label, field) => ({
     label,
     sort: field,
@@ -54,9 +54,12 @@ export function jobTable(jobs, route) {
     facet("User", "user"),
     facet("Account", "account"),
     facet("Partition", "partition"),
+    facet("QOS", "qos"),
     { label: "State", sort: "state", cell: (job) => stateLabel(job.state) },
     { label: "Nodes or reason", sort: "reason", kind: "text", cell: place },
     { label: "CPUs", sort: "-cpus", kind: "number", cell: (job) => count(job.cpus) },
+    { label: "Memory", sort: "-mem", kind: "number", cell: (job) => amount(job.memory_mb, memory) },
+    { label: "GPUs", sort: "-gpus", kind: "number", cell: (job) => amount(job.gpus, count) },
     { label: "Elapsed", sort: "-elapsed", kind: "number", cell: elapsed },
     {
       label: "Limit",
@@ -73,6 +76,14 @@ export function jobTable(jobs, route) {
     },
   ];
   return table(columns, jobs, (job) => job.job_id, route);
+}
+
+/**
+ * @param {number} value
+ * @param {(value: number) => string} format
+ */
+export function amount(value, format) {
+  return value > 0 ? format(value) : NONE;
 }
 
 /** @param {Job} job */

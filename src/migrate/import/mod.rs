@@ -1,7 +1,7 @@
 //! Converts Slurm's records to the first state of a FLURM cluster.
 
 mod findings;
-mod jobs;
+pub(crate) mod jobs;
 mod site;
 
 use flurm_base::Time;

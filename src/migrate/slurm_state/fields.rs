@@ -1,4 +1,4 @@
-//! Field-by-field decoding, for layouts that `flurm_wire` does not declare.
+//! Field-by-field decoding and encoding, for layouts that `flurm_wire` does not declare.
 
 use flurm_wire::{DecodeError, NO_VAL, Reader, Wire};
 
@@ -13,6 +13,14 @@ macro_rules! read_fields {
     };
 }
 pub(super) use read_fields;
+
+/// Encodes the named fields of a record, in order and by their types.
+macro_rules! write_fields {
+    ($writer:expr => $record:ident: $($field:ident),+ $(,)?) => {
+        $(flurm_wire::Wire::encode(&$record.$field, $writer);)+
+    };
+}
+pub(super) use write_fields;
 
 /// Decodes a record that is replaced by `NO_VAL` when absent.
 pub(super) fn unless_no_val<T: Wire>(r: &mut Reader<'_>) -> Result<Option<T>, DecodeError> {

@@ -1,6 +1,6 @@
 //! File headers, the loop over a file's records, and `clustername`.
 
-use flurm_wire::{DecodeError, Reader, Release, UnixTime, Wire};
+use flurm_wire::{DecodeError, Reader, Release, UnixTime, Wire, Writer};
 
 use super::{Cause, StateError, file};
 
@@ -22,6 +22,17 @@ pub struct Header {
 impl Default for Header {
     fn default() -> Self {
         Self { release: Release::NEWEST, saved: UnixTime::default() }
+    }
+}
+
+impl Header {
+    /// Begins a file that starts with [`SIGNATURE`].
+    pub(super) fn begin_file(self) -> Writer {
+        let mut w = Writer::new(self.release);
+        SIGNATURE.to_owned().encode(&mut w);
+        w.u16(self.release.version());
+        self.saved.encode(&mut w);
+        w
     }
 }
 

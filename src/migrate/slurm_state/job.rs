@@ -34,6 +34,20 @@ pub fn read_jobs(bytes: &[u8]) -> Result<JobState, StateError> {
     })
 }
 
+/// Writes `job_state`. No job may have an allocation, steps or a federation.
+pub(crate) fn write_idle_jobs(state: &JobState) -> Vec<u8> {
+    let mut w = state.header.begin_file();
+    w.u32(state.job_id_sequence);
+    state.bf_when_last_cycle.encode(&mut w);
+    for job in &state.jobs {
+        match state.header.release {
+            Release::V22_05 => job_22_05::encode_idle(job, &mut w),
+            _ => job.encode(&mut w),
+        }
+    }
+    w.into_bytes()
+}
+
 fn label(job: &JobStateRecord) -> Option<String> {
     let id = [job.job_id, job.step_id.job_id].into_iter().find(|id| is_job_id(*id))?;
     Some(format!("JobId={id}"))

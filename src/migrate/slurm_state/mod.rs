@@ -34,10 +34,12 @@ pub use flurm_wire::records::{
     ArrayState, JobStateDetails, JobStateRecord, NodeStateRecord, PartStateRecord, StepStateRecord,
 };
 pub use header::{ClusterName, Header, RELEASES, read_cluster_name};
+pub(crate) use job::write_idle_jobs;
 pub use job::{JobState, read_jobs};
 pub use node::{NodeState, SackdHost, read_nodes};
 pub use partition::{PartitionState, read_partitions};
 pub use reservation::{ReservationState, ResvStateRecord, read_reservations};
+pub(crate) use trigger::write_triggers;
 pub use trigger::{TriggerState, TriggerStateRecord, read_triggers};
 
 /// File names, relative to `StateSaveLocation`.

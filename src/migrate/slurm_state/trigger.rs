@@ -46,3 +46,13 @@ pub fn read_triggers(bytes: &[u8]) -> Result<TriggerState, StateError> {
     };
     Ok(TriggerState { header: file.header, triggers: file.records(Wire::fill, label)? })
 }
+
+/// Writes `trigger_state`.
+pub(crate) fn write_triggers<'a>(
+    header: Header,
+    triggers: impl Iterator<Item = &'a TriggerStateRecord>,
+) -> Vec<u8> {
+    let mut w = header.begin_file();
+    triggers.for_each(|trigger| trigger.encode(&mut w));
+    w.into_bytes()
+}

@@ -119,13 +119,17 @@ fn apply_attempt(import: &Import, saved: Saved<'_>, job: &mut Job, holds_nodes: 
     if holds_nodes {
         job.licenses = licenses(record, job);
     }
+    // slurmctld launches the script once the nodes have booted and `PrologSlurmctld` has run.
+    let is_configuring = record.job_state & JobFlags::CONFIGURING != 0;
     job.suspend = time(record.suspend_time);
     job.suspension = job.suspend.map(|_| {
         // `scontrol suspend` sets the priority to 0, and the gang scheduler does not.
         let is_gang = job.base == JobBase::Suspended && record.priority != 0;
         let cause = if is_gang { StopCause::Turn } else { StopCause::Asked };
         let ran = Span::secs(u64::from(u32::try_from(record.pre_sus_time.0).unwrap_or(0)));
-        Box::new(Suspension { sequence: 0, ran, untold: Vec::new(), cause })
+        // Sequence 0 marks a job that has not been launched, whose nodes get no order to resume it.
+        let is_unlaunched = job.base == JobBase::Suspended && is_configuring;
+        Box::new(Suspension { sequence: (!is_unlaunched).into(), ran, untold: Vec::new(), cause })
     });
     if !is_running(record) {
         job.end = Some(time(record.end_time).unwrap_or(at).min(at)).max(job.start);
@@ -141,8 +145,6 @@ fn apply_attempt(import: &Import, saved: Saved<'_>, job: &mut Job, holds_nodes: 
         });
         return;
     }
-    // slurmctld launches the script once the nodes have booted and `PrologSlurmctld` has run.
-    let is_configuring = record.job_state & JobFlags::CONFIGURING != 0;
     if is_configuring {
         job.flags.0 |= JobFlags::CONFIGURING;
         let has_prolog = import.cluster().settings().programs.prolog;

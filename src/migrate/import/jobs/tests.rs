@@ -2,8 +2,8 @@
 
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{
-    AssociationSource, Cluster, Hold, Job, JobBase, JobFlags, Launch, Limit, Memory, Order, Reason,
-    Sharing, StopCause,
+    Actor, AssociationSource, Cluster, Command, Hold, Job, JobBase, JobFlags, Launch, Limit,
+    Memory, Order, Reason, Sharing, StopCause,
 };
 use flurm_wire::Release;
 
@@ -33,13 +33,46 @@ impl Source for Recording {
 }
 
 fn converted(source: &Recording, edit: (&str, &str)) -> Result<Converted, ImportError> {
-    let text = String::from_utf8(recorded(source.0.name(), "slurm.conf").unwrap()).unwrap();
+    converted_from(source.0, source, edit)
+}
+
+fn converted_from(
+    release: Release,
+    source: &impl Source,
+    edit: (&str, &str),
+) -> Result<Converted, ImportError> {
+    let text = String::from_utf8(recorded(release.name(), "slurm.conf").unwrap()).unwrap();
     let load = |_: &str| Ok(text.replace(edit.0, edit.1));
     let mut config =
         flurm_ctld::cluster_config(&flurm_conf::parse(&load, "slurm.conf").unwrap(), 0);
     config.settings.accounting.source = AssociationSource::Storage;
-    let saved = slurm_state::read_nodes(&state_file(source.0, file::NODES).unwrap()).unwrap();
+    let saved = slurm_state::read_nodes(&state_file(release, file::NODES).unwrap()).unwrap();
     convert(source, config, Time::from(saved.header.saved) + Span::secs(10))
+}
+
+struct Rewritten<'a>(Recording, &'a [(&'a str, Vec<u8>)]);
+
+impl Source for Rewritten<'_> {
+    fn file(&self, path: &str) -> Option<Vec<u8>> {
+        let replaced = self.1.iter().find(|(name, _)| *name == path);
+        replaced.map(|(_, bytes)| bytes.clone()).or_else(|| self.0.file(path))
+    }
+
+    fn user(&self, uid: u32) -> Option<(String, Vec<u32>)> {
+        self.0.user(uid)
+    }
+
+    fn group_id(&self, name: &str) -> Option<u32> {
+        self.0.group_id(name)
+    }
+}
+
+/// Converts a recording in which some files are replaced.
+pub(crate) fn imported(release: Release, files: &[(&str, Vec<u8>)]) -> Cluster {
+    let source = Rewritten(Recording(release, None), files);
+    let converted = converted_from(release, &source, ("", "")).unwrap();
+    assert_eq!(losses(&converted), [""; 0]);
+    converted.cluster
 }
 
 fn losses(converted: &Converted) -> Vec<String> {
@@ -73,6 +106,17 @@ fn every_job_keeps_its_id_and_state_and_none_is_launched_again() {
         let orders: Vec<Order> = cluster.outstanding().collect();
         assert!(matches!(orders[..], [Order::Terminate { job: JobId(4), .. }]), "{orders:?}");
         assert!(cluster.awaited_nodes().len() >= 3);
+    });
+}
+
+#[test]
+fn the_nodes_of_a_suspended_job_are_ordered_to_resume_it() {
+    each_release(|cluster, _| {
+        let (mut cluster, by) = (cluster.clone(), Actor { uid: 0, privileged: true });
+        let at = cluster.updated().jobs;
+        cluster.apply(&Command::Suspend { at, job: JobId(3), by, resume: true });
+        let orders = cluster.orders_of(JobId(3));
+        assert!(matches!(orders[..], [Order::Suspend { resume: true, .. }]), "{orders:?}");
     });
 }
 

@@ -216,3 +216,27 @@ fn jobs_of_other_select_plugins_are_read() {
         assert_eq!(text(&step(job, 0).name), "solver");
     }
 }
+
+#[test]
+fn pending_jobs_are_written_as_slurmctld_wrote_them() {
+    for release in crate::slurm_state::RELEASES {
+        let saved = bytes(release, "job_state");
+        let state = crate::slurm_state::read_jobs(&saved).unwrap();
+        let write = |jobs| {
+            crate::slurm_state::write_idle_jobs(&crate::slurm_state::JobState {
+                jobs,
+                ..state.clone()
+            })
+        };
+        let header = write(Vec::new());
+        assert!(saved.starts_with(&header), "{release}");
+        let pending: Vec<_> = state.jobs.iter().filter(|job| job.job_state == 0).collect();
+        assert_eq!(pending.len(), 10, "{release}");
+        for job in pending {
+            let record = write(vec![job.clone()]).split_off(header.len());
+            let common = |it: &&[u8]| it.iter().zip(&record).take_while(|(a, b)| a == b).count();
+            let closest = saved.windows(record.len()).max_by_key(common).unwrap();
+            assert_eq!(record, closest, "{release} {}", job.job_id);
+        }
+    }
+}

@@ -70,7 +70,7 @@ fi
 /usr/share/bash-completion/completions/flurm*
 /usr/share/fish/vendor_completions.d/flurm*.fish
 /usr/share/zsh/site-functions/_flurm*
-/usr/share/man/man[18]/flurm*
+/usr/share/man/man[158]/flurm*
 %dir %attr(0755, slurm, slurm) /var/lib/flurm
 %dir %attr(0755, slurm, slurm) /var/log/flurm
 

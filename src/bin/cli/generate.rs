@@ -13,9 +13,9 @@ use crate::usage;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
-    /// Write the man pages of all programs and subcommands.
+    /// Write the man pages of all programs and subcommands, and of flurm.conf.
     Man {
-        /// The directory to write man1/ and man8/ in, such as /usr/local/share/man.
+        /// The directory to write man1/, man5/ and man8/ in, such as /usr/local/share/man.
         dir: PathBuf,
     },
     /// Print the completion script for a shell.
@@ -51,6 +51,8 @@ fn write_manual(flurm: clap::Command, dir: &Path) -> io::Result<()> {
     // Gives each subcommand its full name and the global options.
     flurm.build();
     write_pages(&flurm, "1", dir)?;
+    std::fs::create_dir_all(dir.join("man5"))?;
+    std::fs::write(dir.join("man5/flurm.conf.5"), super::conf_manual::page())?;
     usage::programs().iter().try_for_each(|program| write_pages(program, "8", dir))
 }
 

@@ -1,6 +1,7 @@
 //! The command line of `flurm`, and its subcommands.
 
 mod conf_check;
+mod conf_manual;
 mod console;
 pub(crate) mod error;
 mod events;
@@ -141,7 +142,17 @@ enum Command {
         #[arg(long, value_name = "INDEX")]
         skip_entry: Vec<u64>,
     },
-    /// Move a Slurm site to FLURM.
+    /// Make a stopped controller copy the state from the leader
+    ///
+    /// Sets its log, snapshot and accounting store aside, wherever DataDir and
+    /// AccountingDir are. Refuses unless the other controllers have a quorum.
+    #[command(verbatim_doc_comment)]
+    Rejoin {
+        /// The controller (default: the hostname).
+        #[arg(long, value_name = "NAME")]
+        host: Option<String>,
+    },
+    /// Move a Slurm site to FLURM, or back.
     #[command(subcommand)]
     Migrate(migrate::Command),
     /// Validate configuration files, apply them, and compare or roll back the one in force.
@@ -226,6 +237,7 @@ fn execute(cli: Cli) -> Result<ExitCode, CliError> {
         Command::Recover { options, skip_entry } => {
             operate::recover::recover(&conf?, &options, &skip_entry)?
         }
+        Command::Rejoin { host } => operate::rejoin::run(&conf?, host.as_deref())?,
         Command::Conf(ConfCommand::Check(options)) => conf_check::run(&conf?, options),
         Command::Conf(ConfCommand::Replicated(command)) => command.run(&conf?)?,
         Command::Migrate(command) => command.run(&conf?)?,

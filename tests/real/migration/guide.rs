@@ -49,9 +49,11 @@ impl Site {
         self.cluster.client().release(self.release)
     }
 
-    /// A root client outside any side root, with FLURM's programs on its path.
+    /// A root client outside any side root, with FLURM's programs and the site's clients on its path.
     pub(super) fn host(&self) -> Client {
-        let path = format!("{}:/usr/bin", binary("flurm").parent().unwrap().display());
+        let launchers = self.release.root().map(|root| format!("{}/host/bin:", root.display()));
+        let (own, clients) = (binary("flurm"), launchers.unwrap_or_default());
+        let path = format!("{}:{clients}/usr/bin", own.parent().unwrap().display());
         self.cluster.client().release(Release::V22_05).with("PATH", &path)
     }
 

@@ -1,5 +1,6 @@
 //! Migration of a Slurm site.
 
+mod back;
 mod guide;
 mod history;
 mod site;

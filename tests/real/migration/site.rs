@@ -1,4 +1,4 @@
-//! Whole Slurm clusters that move to FLURM, and back, by the guides' commands.
+//! Whole Slurm clusters that move to FLURM by the guides' commands.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,21 +11,21 @@ use flurm_tests::{
 };
 
 use super::guide::{Site, blocks};
-use crate::{ALICE, UNTIL_FINISHED, ended, finish, first_text, reaches};
+use crate::{ALICE, UNTIL_FINISHED, ended, finish, first_text};
 
-const GUIDE: &str = "migration.md";
+pub(super) const GUIDE: &str = "migration.md";
 /// Each job appends its ID to the file `ran`.
-const RECORD: &str = "echo $SLURM_JOB_ID >> ran";
+pub(super) const RECORD: &str = "echo $SLURM_JOB_ID >> ran";
 const QUEUE_FORMAT: &str = "%i|%j|%u|%a|%q|%P|%T|%l|%D|%C|%m|%N|%V|%E|%k|%f|%Z";
 /// The time for a thousand jobs on a busy machine.
 const QUEUE_WAIT: Duration = Duration::from_secs(600);
 
-fn run(client: &Client, line: &str) -> String {
+pub(super) fn run(client: &Client, line: &str) -> String {
     client.run("bash", &["-ec", line]).ok()
 }
 
 #[track_caller]
-fn prints(client: &Client, line: &str, expected: &str) {
+pub(super) fn prints(client: &Client, line: &str, expected: &str) {
     eventually_within(QUEUE_WAIT, line, || {
         let ran = client.run("bash", &["-eo", "pipefail", "-c", line]);
         if ran.status == 0 && ran.out.trim() == expected {
@@ -132,6 +132,8 @@ fn a_site_with_slurmdbd_and_pending_jobs_moves_by_the_guide() {
         let saved = site.cluster.folder.join("state/job_state");
         eventually("slurmctld saves its jobs", || fs::metadata(&saved));
         site.follow(GUIDE, "Check");
+        let [record, verify] = &blocks(GUIDE, "Verify")[..] else { panic!() };
+        assert!(site.run(record, "n1").contains(&format!("{} jobs", queue_length() + 4)));
         let (before, usage) = (listings(&root), raw_usage(&root));
         let past = run(
             &root,
@@ -150,6 +152,7 @@ fn a_site_with_slurmdbd_and_pending_jobs_moves_by_the_guide() {
             let differs = before.iter().flatten().zip(after.iter().flatten()).find(|(a, b)| a != b);
             if after == before { Ok(()) } else { Err(format!("{differs:?}")) }
         });
+        assert!(site.run(verify, "n1").contains("agrees"));
         assert!(usage >= 16 && raw_usage(&root) >= usage, "{usage} {}", raw_usage(&root));
         assert!(files == slurm_files(&site.cluster.folder.join("state")));
 
@@ -158,6 +161,9 @@ fn a_site_with_slurmdbd_and_pending_jobs_moves_by_the_guide() {
         finish(&site.cluster, doomed + 1);
         assert_eq!(srun.output(), "over\n");
         assert_eq!(ended(&alice, running).get("JobState"), "COMPLETED");
+        let changed = site.host().with("HOME", site.cluster.folder.to_str().unwrap());
+        let changed = changed.run("bash", &["-c", verify]);
+        assert!(changed.status == 1 && changed.out.contains(&format!("  {held}: Reason was")));
         assert_eq!(first_text(&site.cluster.work().join("steps")), "later\n".repeat(8));
 
         // The rest happens while the queue runs.
@@ -260,31 +266,5 @@ fn only_one_controller_may_own_the_queue() {
         prints(&alice, "sort ran", "1\n2");
         cluster.stop("c1");
         assert!(refused("flurm migrate import").contains("holds the state of a FLURM cluster"));
-    }
-}
-
-#[test]
-fn a_site_goes_back_without_repeating_a_job_or_an_id() {
-    for release in releases(&Release::ALL) {
-        let site = small_site(release);
-        let alice = site.root().user(ALICE);
-        let running = alice.sbatch(&[], &format!("{RECORD}; {UNTIL_FINISHED}"));
-        let [released, kept] = [(); 2].map(|()| alice.sbatch(&["-H"], RECORD));
-        reaches(&alice, running, "RUNNING");
-        first_text(&site.cluster.work().join("ran"));
-        site.follow(GUIDE, "Import");
-        finish(&site.cluster, running);
-        run(&alice, &format!("scontrol release {released}"));
-        let (new, waiting) = (alice.sbatch(&[], RECORD), alice.sbatch(&["-H"], RECORD));
-        [running, released, new].into_iter().for_each(|id| _ = ended(&alice, id));
-
-        let printed = site.follow(GUIDE, "Go back to slurmctld");
-        assert_eq!(printed.lines().last(), Some(waiting.to_string().as_str()));
-        run(&alice, &format!("scontrol release {kept}"));
-        let last = alice.sbatch(&[], RECORD);
-        assert!(last > waiting, "{last}");
-        prints(&alice, "squeue -h | wc -l", "0");
-        let expected = [running, released, kept, new, last].map(|id| format!("{id}\n"));
-        assert_eq!(run(&alice, "sort -n ran"), expected.concat());
     }
 }

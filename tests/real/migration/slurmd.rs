@@ -384,3 +384,21 @@ fn wide_mixed_steps_complete_through_the_reverse_tree() {
         );
     }
 }
+
+#[test]
+fn doctor_and_upgrade_pass_over_a_slurmd() {
+    with_slurmd(
+        &ClusterSpec::small(),
+        &["n1"],
+        |_| {},
+        |cluster, _| {
+            let flurm = |arguments: &[&str]| crate::upgrades::flurm(&cluster.client(), arguments);
+            let findings = flurm(&["doctor"]).out;
+            let of_node: Vec<&str> = findings.lines().filter(|it| it.contains(" on n1 ")).collect();
+            assert!(matches!(of_node[..], [line] if line.starts_with("warning")), "{findings}");
+            let progress = flurm(&["upgrade", "apply"]).ok();
+            assert!(progress.contains("n1: skipped, runs slurmd"), "{progress}");
+            assert!(progress.contains("n2: flurmd"), "{progress}");
+        },
+    );
+}

@@ -77,11 +77,8 @@ fn conf_diff_predicts_a_reconfigure_and_changes_nothing() {
     assert_eq!(conf(&cluster, &root, "diff").ok(), shown);
     assert_eq!(alice.job(lost).get("JobState"), "RUNNING");
 
-    // The tool reads slurm.conf itself, so only the leader's copy may be invalid.
-    let copy = cluster.slurm_conf().with_file_name("valid.conf");
-    fs::write(&copy, &original).unwrap();
     replace(&cluster.slurm_conf(), &format!("{original}MaxJobCount=many\n"));
-    let ran = conf(&cluster, &root, &format!("diff -f {}", copy.display()));
+    let ran = conf(&cluster, &root, "diff");
     assert_eq!(ran.status, 1);
     has(&ran.err, &["slurm.conf", "MaxJobCount"]);
     replace(&cluster.slurm_conf(), &original);

@@ -4,6 +4,7 @@ pub(crate) mod administration;
 mod automation;
 pub(crate) mod burst;
 mod cloud;
+mod conf_drift;
 mod conf_history;
 pub(crate) mod controller_programs;
 pub(crate) mod data_dir;

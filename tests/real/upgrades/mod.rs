@@ -43,8 +43,7 @@ fn blocks() -> Vec<(String, String)> {
 fn runbook(cluster: &Cluster, heading: &str, number: usize) -> Ran {
     let (_, block) = blocks().into_iter().filter(|(own, _)| own == heading).nth(number).unwrap();
     let path = format!("{}:/usr/bin", binary("flurm").parent().unwrap().display());
-    let state = cluster.folder.join("state");
-    let client = cluster.client().with("PATH", &path).with("STATE", state.to_str().unwrap());
+    let client = cluster.client().with("PATH", &path);
     on_host(&client).run("bash", &["-ec", &block])
 }
 

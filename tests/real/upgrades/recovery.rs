@@ -58,6 +58,7 @@ fn a_lagging_survivor_recovers_and_an_old_member_is_fenced() {
     eventually("it is logged", || cluster.tail("c1").contains("no quorum").then_some(()).ok_or(()));
     assert!(flurm(&root, &["recover", "--host", "c1", "--yes"]).refused().contains("is locked"));
     cluster.stop("c1");
+    assert!(flurm(&root, &["rejoin", "--host", "c1"]).refused().contains("no quorum"));
     let unconfirmed = flurm(&root, &["recover", "--host", "c1"]);
     assert!(unconfirmed.out.contains("may be lost"), "{}", unconfirmed.out);
     assert!(unconfirmed.refused().contains("nothing was changed"));
@@ -72,6 +73,11 @@ fn a_lagging_survivor_recovers_and_an_old_member_is_fenced() {
     runbook(&cluster, "Replace a controller", 0).ok();
     cluster.start_daemon("c3");
     healthy(&cluster);
+    let status: serde_json::Value =
+        serde_json::from_str(&flurm(&client, &["status", "--json"]).out).unwrap();
+    for term in [&status["term"], &status["controllers"][0]["term"]] {
+        assert!((1..1 << 53).contains(&term.as_u64().unwrap()), "a double rounds {term}");
+    }
     first_text(&cluster.work().join("terminated"));
     assert!(runs_a_job(&client) > lost);
     cluster.kill("c1");
@@ -109,8 +115,14 @@ fn a_backup_restores_jobs_and_accounting_on_other_hosts() {
     assert!(runbook(&cluster, "Restore", 0).refused().contains("damaged"));
     std::fs::copy(&file, &copy).unwrap();
     runbook(&cluster, "Restore", 0).ok();
-    ["c2", "c3"].iter().for_each(|name| wipe(&cluster, name));
-    cluster.controller_names().iter().for_each(|name| cluster.start_daemon(name));
+    cluster.start_daemon("c1");
+    for name in ["c2", "c3"] {
+        eventually("c1 leads", || match flurm(&root, &["rejoin", "--host", name]) {
+            ran if ran.status == 0 => Ok(()),
+            ran => Err(ran.err),
+        });
+    }
+    ["c2", "c3"].iter().for_each(|name| cluster.start_daemon(name));
     healthy(&cluster);
     assert!(runs_a_job(&client) > later);
     root.run("scontrol", &["release", &held.to_string()]).ok();

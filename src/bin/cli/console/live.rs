@@ -94,6 +94,6 @@ impl Live {
 
     /// Asks every controller for its Raft state. Needs no quorum.
     pub(super) async fn health(&self) -> Health {
-        health::survey(&self.client).await
+        health::survey(&self.client).await.with_terms_in_epoch()
     }
 }

@@ -34,6 +34,25 @@ pub(crate) enum MigrateError {
          job that is not carried will be killed"
     )]
     Losses,
+    #[error(
+        "nothing was changed: FLURM can still accept or start jobs; set State=INACTIVE on the \
+         partitions {0}"
+    )]
+    PartitionsOpen(String),
+    #[error("nothing was changed. Resolve the losses under FLURM, or pass --accept-losses")]
+    LossesGoingBack,
+    #[error("the cluster has a quorum and is serving; leave out --from-stopped")]
+    StillServing,
+    #[error("could not get FLURM's state: {0}")]
+    NoFlurmState(String),
+    #[error("{path}: {source}")]
+    File { path: PathBuf, source: io::Error },
+    #[error("{path} is not the output of `flurm migrate verify --record`: {source}")]
+    NotARecording { path: PathBuf, source: serde_json::Error },
+    #[error("{0} is a recording of cluster {1}")]
+    OtherCluster(PathBuf, String),
+    #[error("{program} failed: {cause}")]
+    Client { program: String, cause: String },
     /// Reported by the copy of the accounting records.
     #[error("{0}")]
     Accounting(String),

@@ -1,7 +1,7 @@
-//! The text of `flurm migrate check` and `flurm migrate import`.
+//! The text of `flurm migrate check`, `import` and `back`.
 
 use flurm_conf::Conf;
-use flurm_migrate::import::{Converted, Severity};
+use flurm_migrate::import::{Converted, Findings, Severity};
 use flurm_model::Job;
 
 use crate::cli::operate::time_text;
@@ -24,7 +24,7 @@ pub(super) fn controllers(conf: &Conf) -> &'static str {
 pub(super) fn state(converted: &Converted) -> String {
     let cluster = &converted.cluster;
     let tasks = |job: &Job| u64::from(job.tasks_waiting().max(1));
-    let mut lines = vec![
+    let lines = [
         format!(
             "State of slurmctld {}, saved at {}:",
             converted.release,
@@ -46,7 +46,13 @@ pub(super) fn state(converted: &Converted) -> String {
         ),
         format!("  the next job ID is {}", cluster.job_id_next()),
     ];
-    for (severity, cause, subjects) in converted.findings.iter() {
+    lines.join("\n") + "\n" + &findings(&converted.findings)
+}
+
+/// Lists the findings, one line for each cause.
+pub(super) fn findings(findings: &Findings) -> String {
+    let mut text = String::new();
+    for (severity, cause, subjects) in findings.iter() {
         let (label, most) = match severity {
             Severity::Lost => ("cannot be carried", usize::MAX),
             Severity::Changed => ("differs", CHANGED_SUBJECTS_MAX),
@@ -55,13 +61,14 @@ pub(super) fn state(converted: &Converted) -> String {
         if subjects.len() > most {
             named += &format!(" and {} more", subjects.len() - most);
         }
-        lines.push(printable(&format!("{label}: {named}: {cause}")));
+        text += &printable(&format!("{label}: {named}: {cause}"));
+        text.push('\n');
     }
-    lines.join("\n") + "\n"
+    text
 }
 
 /// Escapes control characters, which users' text may contain.
-fn printable(text: &str) -> String {
+pub(super) fn printable(text: &str) -> String {
     let escape = |one: char| match one.is_control() {
         true => one.escape_default().to_string(),
         false => one.to_string(),

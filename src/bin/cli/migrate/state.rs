@@ -93,12 +93,16 @@ fn across_save<T>(path: &Path, access: impl Fn(&Path) -> std::io::Result<T>) -> 
     access(path)
 }
 
-fn runtime() -> Result<Runtime, MigrateError> {
+pub(super) fn runtime() -> Result<Runtime, MigrateError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(MigrateError::from)
 }
 
-fn convert(runtime: &Runtime, path: &Path, conf: &Conf) -> Result<Converted, MigrateError> {
+pub(super) fn convert(
+    runtime: &Runtime,
+    path: &Path,
+    conf: &Conf,
+) -> Result<Converted, MigrateError> {
     let config = runtime
         .block_on(recovery::initial_config(Tokio::new(), path, &startup::own()))
         .map_err(MigrateError::Import)?;

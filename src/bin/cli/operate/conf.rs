@@ -6,9 +6,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
-use flurm_base::Time;
+use flurm_base::{Span, Time};
 use flurm_ctld::conf_diff::{AffectedJob, HistoryEntry, JobEffect, Preview, Rollback};
-use flurm_host::admin::{Client, Request};
+use flurm_host::admin::drift::{self, Reference, Survey};
+use flurm_host::admin::{Client, Request, health};
 use flurm_rt_tokio::Tokio;
 
 use super::error::OperateError;
@@ -18,6 +19,8 @@ use super::{say, table, time_text, with_client};
 const WAIT: Duration = Duration::from_secs(90);
 /// How long a controller that has just responded may take to apply the files.
 const APPLY_WAIT: Duration = Duration::from_secs(30);
+/// How long `diff` waits for the nodes to describe their files.
+const NODES_WAIT: Span = Span::secs(30);
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Command {
@@ -25,8 +28,8 @@ pub(in crate::cli) enum Command {
     Apply,
     /// Show what `scontrol reconfigure` would change, and which jobs it would end
     ///
-    /// The leader reads its own files, and changes nothing.
-    /// Exits with 1 if they are invalid.
+    /// The leader reads its own files, and changes nothing. Exits with 1 if they are
+    /// invalid. Warns of controllers and nodes that have other files.
     #[command(verbatim_doc_comment)]
     Diff {
         /// Print JSON.
@@ -56,13 +59,9 @@ pub(in crate::cli) enum Command {
 impl Command {
     pub(in crate::cli) fn run(self, conf: &Path) -> Result<ExitCode, OperateError> {
         with_client(conf, async |client| match self {
-            Self::Apply => client
-                .ask_ready(&Request::ConfApply, APPLY_WAIT)
-                .await
-                .map_err(OperateError::Request),
-            Self::Diff { json: true } => print_json(client, &Request::ConfDiff).await,
+            Self::Apply => apply(client).await,
+            Self::Diff { json } => diff(client, json).await,
             Self::History { json: true } => print_json(client, &Request::ConfHistory).await,
-            Self::Diff { json: false } => diff(client).await,
             Self::History { json: false } => history(client).await,
             Self::Rollback { number, yes } => rollback(client, number, yes).await,
         })?;
@@ -78,13 +77,42 @@ async fn print_json(client: &Client<Tokio>, request: &Request) -> Result<(), Ope
     Ok(())
 }
 
-async fn diff(client: &Client<Tokio>) -> Result<(), OperateError> {
-    let preview: Preview =
-        client.ask(&Request::ConfDiff, WAIT).await.map_err(OperateError::Request)?;
-    match preview.is_empty() {
-        true => say("No changes: the leader's files match the configuration in force.\n"),
-        false => say(&preview_text(&preview)),
+/// Describes the daemons whose files differ from `reference`.
+async fn other_files(client: &Client<Tokio>, reference: Reference, wait: Span) -> Vec<String> {
+    let survey = Survey::take(client, &health::survey(client).await, wait).await;
+    let mut warnings = survey.warnings(reference);
+    if survey.unchecked_nodes > 0 && wait == NODES_WAIT {
+        warnings.push(format!("{} nodes did not describe their files", survey.unchecked_nodes));
     }
+    warnings
+}
+
+async fn apply(client: &Client<Tokio>) -> Result<(), OperateError> {
+    let applied = client.ask_ready::<()>(&Request::ConfApply, APPLY_WAIT).await;
+    applied.map_err(OperateError::Request)?;
+    for warning in other_files(client, Reference::LeaderFiles, drift::ROUND_MAX).await {
+        eprintln!("flurm: warning: {warning}");
+    }
+    Ok(())
+}
+
+async fn diff(client: &Client<Tokio>, json: bool) -> Result<(), OperateError> {
+    let mut reply: serde_json::Value =
+        client.ask(&Request::ConfDiff, WAIT).await.map_err(OperateError::Request)?;
+    let preview: Preview = serde_json::from_value(reply.clone())?;
+    let reference = if preview.is_empty() { Reference::InForce } else { Reference::LeaderFiles };
+    let warnings = other_files(client, reference, NODES_WAIT).await;
+    if json {
+        reply["warnings"] = warnings.into();
+        say(&format!("{reply:#}\n"));
+        return Ok(());
+    }
+    match (preview.is_empty(), warnings.is_empty()) {
+        (true, true) => say("No changes: the leader's files match the configuration in force.\n"),
+        (true, false) => say("The leader's files match the configuration in force.\n"),
+        (false, _) => say(&preview_text(&preview)),
+    }
+    warnings.iter().for_each(|warning| say(&format!("Warning: {warning}.\n")));
     Ok(())
 }
 

@@ -31,12 +31,19 @@ pub(crate) enum OperateError {
     UpgradeStopped(String),
     #[error(
         "the cluster has a quorum and is serving; stop all controllers first, or, to repair one \
-         controller, empty its data directory and start it"
+         controller, stop it and run `flurm rejoin`"
     )]
     Serving,
+    #[error(
+        "nothing was changed: the other controllers have no quorum, so this one's state may be \
+         needed; see `flurm status`"
+    )]
+    NoQuorumToJoin,
     /// Reported by the stopped controller.
     #[error("{0}")]
     Recovery(String),
+    #[error(transparent)]
+    SetAside(#[from] flurm_host::controller::recovery::SetAsideError),
     /// A request was invalid or refused, or reached no controller.
     #[error("{0}")]
     Request(String),

@@ -5,6 +5,7 @@ pub(super) mod conf;
 pub(crate) mod error;
 pub(super) mod node;
 pub(super) mod recover;
+pub(super) mod rejoin;
 pub(super) mod status;
 pub(super) mod upgrade;
 
@@ -24,12 +25,12 @@ pub(super) fn with_client<T>(
 ) -> Result<T, OperateError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(async {
-        work(
-            &Client::new(Tokio::new(), conf, super::explain::caller())
-                .await
-                .map_err(OperateError::Request)?,
-        )
-        .await
+        let client = Client::new(Tokio::new(), conf, super::explain::caller()).await;
+        let client = client.map_err(OperateError::Request)?;
+        if let Some(error) = client.conf_error() {
+            eprintln!("flurm: warning: slurm.conf is invalid; see `flurm conf check`: {error}");
+        }
+        work(&client).await
     });
     // Dropping it would wait for lookups that a hung name service never answers.
     runtime.shutdown_background();

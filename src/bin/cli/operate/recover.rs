@@ -152,7 +152,7 @@ fn confirm(cluster: &Cluster, next: Option<u32>, yes: bool) -> Result<u32, Opera
 fn finish(stopped: &Stopped<Tokio>, begun: &Begun) -> ExitCode {
     println!(
         "Epoch {} has begun. The former files are in {}.\n\
-         Start flurmctld on {}, and on the other controllers with empty data directories.",
+         Start flurmctld on {}. Then run `flurm rejoin` on the other controllers, and start them.",
         begun.epoch,
         begun.former_files.display(),
         stopped.name()

@@ -122,7 +122,10 @@ impl Visit for Record {
     }
 
     fn record_u64(&mut self, field: &Field, value: u64) {
-        self.fields.push((field.name(), value.into()));
+        // A reader that uses doubles would round a larger number (RFC 8259, section 6).
+        let is_exact = value <= 1 << f64::MANTISSA_DIGITS;
+        let value = if is_exact { value.into() } else { value.to_string().into() };
+        self.fields.push((field.name(), value));
     }
 
     fn record_bool(&mut self, field: &Field, value: bool) {

@@ -81,7 +81,11 @@ fn an_unprivileged_user_runs_jobs_with_accounting() {
     let socket = format!("{}/munge.socket", site.path(DEFAULT));
     let denied = site.root(DEFAULT).user(BOB).run("munge", &["-n", "-S", &socket]).refused();
     assert!(denied.contains("Permission denied"), "{denied}");
+    let listed = site.flurm(&alice, &["dev", "status"]).ok();
+    assert!(before.iter().all(|pid| listed.contains(&format!(" {pid} "))), "{listed}");
     site.flurm(&alice, &["dev", "down"]).ok();
+    let stopped = site.flurm(&alice, &["dev", "status"]);
+    assert!(stopped.status == 1 && stopped.out.contains("The cluster is down"), "{}", stopped.out);
 }
 
 #[test]

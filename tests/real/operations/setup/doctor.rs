@@ -68,6 +68,11 @@ fn a_running_cluster_passes_and_a_stopped_one_shows_its_faults() {
     fs::write(dir.join("slurm.conf"), conf.clone() + &node).unwrap();
     assert_finds(&site.flurm(&alice, &["doctor"]), "failure", "clocks", "differs on fast: ");
 
+    fs::write(dir.join("slurm.conf"), conf.replace("ClusterName=", "ClusterName=other")).unwrap();
+    let ran = site.flurm(&alice, &["doctor"]);
+    assert_finds(&ran, "failure", "configuration", "the controllers serve the cluster dev");
+    assert_finds(&ran, "warning", "configuration", "in force in ClusterName");
+
     site.flurm(&alice, &["dev", "down", "--dir=dev"]).ok();
     let port = port_of("AccountingStoragePort=");
     let _taken = TcpListener::bind(format!("127.0.0.1:{port}")).unwrap();

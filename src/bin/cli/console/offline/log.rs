@@ -58,7 +58,7 @@ fn row(archive: &Archive, entry: &ArchivedEntry) -> LogRow {
     };
     LogRow {
         index: entry.index,
-        term: entry.term,
+        term: flurm_raft::term_in_epoch(entry.term),
         time: command.and_then(|command| command.at()).map(|at| at.secs()),
         committed: Some(entry.index) <= super::committed(archive),
         command: name,

@@ -159,7 +159,9 @@ impl Offline {
             let term = replay::entry(archive, index).map(|entry| entry.term);
             Some(LogPosition {
                 index,
-                term: term.or(snapshot.map(|snapshot| snapshot.term)),
+                term: term
+                    .or(snapshot.map(|snapshot| snapshot.term))
+                    .map(flurm_raft::term_in_epoch),
                 committed: Some(index) <= committed(archive),
                 member: archive.member,
                 first_index: *range.start(),

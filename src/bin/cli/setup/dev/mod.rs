@@ -6,6 +6,7 @@ mod directory;
 pub(crate) mod error;
 mod members;
 mod start;
+mod status;
 mod stop;
 
 use std::path::PathBuf;
@@ -33,6 +34,14 @@ pub(in crate::cli) enum Command {
         location: Location,
         #[command(flatten)]
         shape: Shape,
+    },
+    /// List the local cluster's daemons, with their process IDs and logs
+    ///
+    /// Exits with 1 unless all of them run.
+    #[command(verbatim_doc_comment)]
+    Status {
+        #[command(flatten)]
+        location: Location,
     },
     /// Stop the local cluster and kill its running jobs
     ///
@@ -75,6 +84,7 @@ impl Command {
                 super::block_on(start::up(&dir, shape))?;
                 println!("export SLURM_CONF={}", dir.slurm_conf().display());
             }
+            Self::Status { location } => return status::print(&Directory::locate(location.dir)?),
             Self::Down { location } => stop::down(&Directory::locate(location.dir)?)?,
         }
         Ok(ExitCode::SUCCESS)

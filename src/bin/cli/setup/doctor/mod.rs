@@ -42,6 +42,7 @@ async fn examine(conf: &Path) -> Report {
     site.check(&mut report.about(Check::Configuration));
     let can_sign = keys::check_local(&site, &mut report.about(Check::Keys)).await;
     let survey = Survey::take(&site, can_sign).await;
+    survey.check_files(&site, &mut report.about(Check::Configuration));
     keys::check_peers(&site, &survey, &mut report.about(Check::Keys));
     clocks::check(&site, &survey, &mut report.about(Check::Clocks));
     ports::check(&site, &survey, &mut report.about(Check::Ports));

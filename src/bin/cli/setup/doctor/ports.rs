@@ -24,6 +24,7 @@ enum State {
     Unreachable(String),
     /// Another program listens.
     Taken,
+    Slurmd,
     Silent,
 }
 
@@ -67,6 +68,7 @@ fn state(answer: &Answer) -> State {
         Answer::Closed => State::Stopped,
         Answer::Unreachable(cause) => State::Unreachable(cause.clone()),
         Answer::Foreign => State::Taken,
+        Answer::Slurmd => State::Slurmd,
         Answer::Silent => State::Silent,
     }
 }
@@ -101,6 +103,10 @@ fn describe(
             let may_be_off = is_node && !site.conf.text("SuspendProgram").is_empty();
             if may_be_off { out.warn(message, remedy) } else { out.fail(message, remedy) }
         }
+        State::Slurmd => out.warn(
+            format!("{port} is served by slurmd"),
+            "none is needed; to convert the node, see docs/guide/mixed-clusters.md",
+        ),
         State::Taken if is_node && survey.is_running() => out.warn(
             format!("{port} is served by another program"),
             format!("unless it is a slurmd that awaits conversion, {find}"),

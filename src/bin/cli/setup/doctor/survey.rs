@@ -1,5 +1,6 @@
 //! Contacts the daemons, concurrently and within fixed times.
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
@@ -7,8 +8,9 @@ use std::time::Duration;
 
 use flurm_base::hostlist::compress;
 use flurm_ctld::accounting::storage_port;
+use flurm_host::admin::drift::{self, Reference};
 use flurm_host::admin::health::{self, Health};
-use flurm_host::admin::{CallError, Client, DaemonInfo, Daemons, Endpoint, Request};
+use flurm_host::admin::{CallError, Client, DaemonInfo, DaemonList, Endpoint, Request};
 use flurm_rt::{Addr, Clock, Env, Net};
 use flurm_rt_tokio::{SystemClock, Tokio};
 use tokio::task::JoinSet;
@@ -36,8 +38,10 @@ pub(super) enum Answer {
     Open,
     /// Something listens, and did not reply.
     Silent,
-    /// Another program replied.
+    /// Another program replied, or closed the connection.
     Foreign,
+    /// The node is registered as a slurmd.
+    Slurmd,
     /// The daemon refused the credential.
     Refused(String),
     /// The daemon replied.
@@ -65,6 +69,7 @@ pub(super) struct Survey {
     health: Option<Health>,
     /// The nodes that do not respond to the controllers.
     absent_nodes: Vec<String>,
+    files: drift::Survey,
 }
 
 /// Runs `jobs`, [`WINDOW`] at a time, and returns the results of those that end within
@@ -122,11 +127,40 @@ impl Survey {
         }
         let ready = self.replies().find(|(it, info)| it.kind == Kind::Controller && info.is_ready);
         if let Some((controller, _)) = ready {
-            let known = client.call::<Daemons>(&controller.endpoint, &Request::Daemons, REPLY_MAX);
+            let known =
+                client.call::<DaemonList>(&controller.endpoint, &Request::Daemons, REPLY_MAX);
             // `PrivateData` may hide the nodes.
-            self.absent_nodes = known.await.unwrap_or_default().absent_nodes;
+            let known = known.await.unwrap_or_default();
+            self.absent_nodes = known.daemons.absent_nodes;
+            let slurmd: BTreeSet<String> = known.slurmd_nodes.into_iter().flatten().collect();
+            for (daemon, answer) in &mut self.daemons {
+                let listens =
+                    matches!(answer, Answer::Foreign | Answer::Silent | Answer::Refused(_));
+                if listens && daemon.kind == Kind::Node && slurmd.contains(&daemon.endpoint.name) {
+                    *answer = Answer::Slurmd;
+                }
+            }
         }
         self.health = timeout(ROUND_MAX, health::survey(client)).await.ok();
+        if let Some(health) = &self.health {
+            self.files = drift::Survey::take(client, health, drift::ROUND_MAX).await;
+        }
+    }
+
+    /// Compares this host's `ClusterName`, and the daemons' files, with the running cluster.
+    pub(super) fn check_files(&self, site: &Site, out: &mut Section<'_>) {
+        let own = &site.conf.cluster_name;
+        let running = self.files.of_leader().map(|leader| &leader.cluster_name);
+        if let Some(running) = running.filter(|running| !running.eq_ignore_ascii_case(own)) {
+            out.fail(
+                format!("ClusterName={own}, but the controllers serve the cluster {running}"),
+                format!("set ClusterName={running}, or correct SlurmctldHost and SlurmctldPort"),
+            );
+        }
+        for warning in self.files.warnings(Reference::InForce) {
+            let (message, remedy) = warning.split_once("; ").unwrap_or((&warning, "flurm status"));
+            out.warn(message, remedy);
+        }
     }
 
     /// The daemons that replied.
@@ -201,10 +235,13 @@ async fn probe(client: Option<&Client<Tokio>>, daemon: &Endpoint, ip: IpAddr) ->
     let answer = connect(SocketAddr::new(ip, daemon.port)).await;
     let (Answer::Open, Some(client)) = (&answer, client) else { return answer };
     let daemon = Endpoint { host: ip.to_string(), ..daemon.clone() };
+    let sent = Instant::now();
     match client.call::<DaemonInfo>(&daemon, &Request::Daemon, REPLY_MAX).await {
         Ok(info) => Answer::Daemon { info, skew_us: skew_us(client, &daemon).await },
         Err(CallError::Refused(text)) => Answer::Refused(text),
         Err(CallError::Foreign) => Answer::Foreign,
+        // Slurm's daemons close the connection if they do not know its protocol version.
+        Err(CallError::NoReply(_)) if sent.elapsed() < REPLY_MAX => Answer::Foreign,
         Err(CallError::NoReply(_)) => Answer::Silent,
         Err(CallError::Unreachable(_)) => Answer::Open,
     }

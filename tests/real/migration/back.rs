@@ -1,0 +1,113 @@
+//! A Slurm cluster that moves to FLURM and back, by the guide's commands.
+
+use flurm_tests::{Accounting, Cluster, ClusterSpec, Release, eventually, releases};
+
+use super::guide::{Site, blocks};
+use super::site::{GUIDE, RECORD, prints, run};
+use crate::{ALICE, UNTIL_FINISHED, ended, finish, first_text, reaches};
+
+const DBD_QUEUE: &str = "sdiag | sed -n 's/^DBD Agent queue size: *//p'";
+const HISTORY: &str = "sacct -aDnP -S now-1hour -o jobid,state,exitcode,start,end,elapsed,nodelist";
+
+fn assert_reported_as_lost(site: &Site, job: u32) {
+    let flurm = |line: &str| site.host().run("bash", &["-c", line]);
+    assert!(flurm("flurm migrate back --accept-losses").refused().contains("State=INACTIVE"));
+    let checked = flurm("flurm migrate back --check");
+    let loss = format!("cannot be carried: job {job} of {ALICE}: it was submitted to FLURM");
+    assert!(checked.status == 1 && checked.out.contains(&loss), "{}", checked.out);
+}
+
+#[test]
+fn a_site_goes_back_with_its_history_holds_and_dependencies() {
+    for release in releases(&Release::ALL) {
+        let shape = ClusterSpec::small().nodes(1).cpus(4).real_of(release);
+        let site =
+            Site::new(Cluster::start(&shape.accounting(Accounting::Slurmdbd(release))), release);
+        let (root, alice) = (site.root(), site.root().user(ALICE));
+        let until_finished = format!("{RECORD}; {UNTIL_FINISHED}");
+        let [suspended, requeued] = [(); 2].map(|()| alice.sbatch(&[], &until_finished));
+        let failing = alice.sbatch(&["-H"], &format!("{RECORD}; exit 3"));
+        let [satisfied, never] = [suspended, failing]
+            .map(|id| alice.sbatch(&["-H", "-d", &format!("afterok:{id}")], RECORD));
+        let array = alice.sbatch(&["-H", "-a", "1-5"], "echo task$SLURM_ARRAY_TASK_ID >> ran");
+        prints(&root, "cat ran | wc -l", "2");
+        run(&root, &format!("scontrol suspend {suspended}"));
+        run(&alice, &format!("scontrol update jobid={array}_5 comment=split"));
+        reaches(&alice, suspended, "SUSPENDED");
+        prints(&root, "sacct -aXnP -S now-1hour -s S -E now -o jobid", &suspended.to_string());
+
+        run(&root, &format!("strigger --set --fini --jobid={failing} --program=/bin/true"));
+        prints(&root, DBD_QUEUE, "0");
+        site.follow(GUIDE, "Import");
+        run(&root, &format!("scontrol resume {suspended}; scontrol requeuehold {requeued}"));
+        finish(&site.cluster, suspended);
+        run(&alice, &format!("scontrol release {failing},{never}; scontrol release {array}_1"));
+        run(&alice, &format!("scancel {array}_2"));
+        run(&root, &format!("scontrol hold {array}_3"));
+        let (new, lost) = (alice.sbatch(&[], RECORD), alice.sbatch(&["-H"], RECORD));
+        assert_eq!(ended(&alice, suspended).get("JobState"), "COMPLETED");
+        [failing, new].into_iter().for_each(|id| _ = ended(&alice, id));
+        prints(&root, "grep -c task1 ran", "1");
+
+        assert_reported_as_lost(&site, lost);
+        run(&alice, &format!("scancel {lost}"));
+        let [close, write, start] = &blocks(GUIDE, "Go back to slurmctld")[..] else { panic!() };
+        site.run(close, "n1");
+        let finished = format!("{HISTORY} | grep -v PENDING");
+        let queue = "squeue -hr -o '%i %r' | sort";
+        let (history, holds) = (run(&root, &finished), run(&root, queue));
+        let kinds = format!("{array}_3 JobHeldAdmin\n{array}_4 JobHeldUser");
+        assert!(holds.contains(&kinds), "{holds}");
+        site.run(write, "n1");
+        site.run(start, "n1");
+
+        let without_reason = |text: &str| text.replace("job requeued in held state", "JobHeldUser");
+        eventually("slurmctld has the queue", || match without_reason(&run(&root, queue)) {
+            shown if shown == without_reason(&holds) => Ok(()),
+            shown => Err(format!("{shown}, expected {holds}")),
+        });
+        prints(&root, DBD_QUEUE, "0");
+        assert_eq!(run(&root, &finished), history);
+        finish(&site.cluster, requeued);
+        run(&root, &format!("scontrol release {array}_3; scontrol release {requeued}"));
+        // A requeued job waits two minutes otherwise.
+        run(&root, &format!("scontrol update jobid={requeued} starttime=now"));
+        run(&alice, &format!("scontrol release {satisfied}; scontrol release {array}_[4-5]"));
+        let last = alice.sbatch(&[], RECORD);
+        assert!(last > lost, "{last}");
+        prints(&alice, "squeue -h -o '%i %r'", &format!("{never} DependencyNeverSatisfied"));
+        let ids = [suspended, requeued, requeued, failing, satisfied, new, last];
+        let mut expected: Vec<String> = ids.iter().map(u32::to_string).collect();
+        expected.extend([1, 3, 4, 5].map(|task| format!("task{task}")));
+        expected.sort();
+        let ran = first_text(&site.cluster.work().join("ran"));
+        let mut ran: Vec<&str> = ran.lines().collect();
+        ran.sort_unstable();
+        assert_eq!(ran, expected);
+        let open = format!("{HISTORY} -X | grep -E 'PENDING|RUNNING' | cut -d'|' -f1");
+        prints(&root, &open, &never.to_string());
+    }
+}
+
+#[test]
+fn holds_on_split_tasks_keep_their_kind_through_two_imports() {
+    for release in releases(&Release::ALL) {
+        let site =
+            Site::new(Cluster::start(&ClusterSpec::small().nodes(1).real_of(release)), release);
+        let (root, alice) = (site.root(), site.root().user(ALICE));
+        let array = alice.sbatch(&["-b", "now+1day", "-a", "1-6"], "true");
+        run(&alice, &format!("scontrol hold {array}_1"));
+        run(&root, &format!("scontrol hold {array}_2"));
+        site.follow(GUIDE, "Import");
+        run(&alice, &format!("scontrol hold {array}_3"));
+        run(&root, &format!("scontrol hold {array}_4"));
+        site.follow(GUIDE, "Go back to slurmctld");
+        let holds = "squeue -hr -o '%K %r' | grep Held | sort";
+        let expected = "1 JobHeldUser\n2 JobHeldAdmin\n3 JobHeldUser\n4 JobHeldAdmin";
+        prints(&root, holds, expected);
+        site.follow(GUIDE, "Import");
+        prints(&root, holds, expected);
+        run(&alice, &format!("scontrol release {array}_1; scontrol release {array}_3"));
+        prints(&root, holds, "2 JobHeldAdmin\n4 JobHeldAdmin");
+    }
+}

@@ -33,7 +33,7 @@ const WORKLOAD = [
   "analyst -Jassembly -N12 -c32 --mem=56G -t75",
   "modeller -Jpostprocess -c8 -t30 -dafterok:1",
   "student -Jband-plot -c2 -t10 -H -a1-12",
-  "analyst -Jfastqc -pdebug -wn26 -t1 -a1-9 --wrap=true",
+  "analyst -Jfastqc -pdebug --mem=1G -t1 -a1-9 --wrap=true",
 ];
 
 function addUsers() {
@@ -57,7 +57,7 @@ function startCluster() {
     ...["--nodes", "30", "--cpus", "32", "--memory", "65535"],
     ...lines.flatMap((line) => ["--line", line]),
     ...["--partition", "PartitionName=gpu Nodes=n[27-30] MaxTime=1-0"],
-    ...["--partition", "PartitionName=debug Nodes=n[23-26] MaxTime=30"],
+    ...["--partition", "PartitionName=debug Nodes=n[10-13] MaxTime=30"],
   );
   const nodes = /^NodeName=n\[1-30\](.*Port=)\[(\d+)-\d+\](.*)$/m;
   cluster.replace("slurm.conf", nodes, (_, before, port, after) => {

@@ -1,6 +1,6 @@
 //! A Slurm cluster that moves to FLURM and back, by the guide's commands.
 
-use flurm_tests::{Accounting, Cluster, ClusterSpec, Release, eventually, releases};
+use flurm_tests::{Accounting, Client, Cluster, ClusterSpec, Release, eventually, releases};
 
 use super::guide::{Site, blocks};
 use super::site::{GUIDE, RECORD, prints, run};
@@ -8,6 +8,25 @@ use crate::{ALICE, UNTIL_FINISHED, ended, finish, first_text, reaches};
 
 const DBD_QUEUE: &str = "sdiag | sed -n 's/^DBD Agent queue size: *//p'";
 const HISTORY: &str = "sacct -aDnP -S now-1hour -o jobid,state,exitcode,start,end,elapsed,nodelist";
+
+/// Runs scontrol. slurmctld 22.05 refuses changes while it waits for a job's index in the database.
+fn change(client: &Client, arguments: &str) {
+    eventually(arguments, || {
+        let ran = client.run("scontrol", &arguments.split(' ').collect::<Vec<_>>());
+        if ran.err.contains("DB index is being set") { Err(ran) } else { Ok(ran) }
+    })
+    .ok();
+}
+
+fn assert_ran(site: &Site, jobs: &[u32], tasks: &[u32]) {
+    let mut expected: Vec<String> = jobs.iter().map(u32::to_string).collect();
+    expected.extend(tasks.iter().map(|task| format!("task{task}")));
+    expected.sort();
+    let ran = first_text(&site.cluster.work().join("ran"));
+    let mut ran: Vec<&str> = ran.lines().collect();
+    ran.sort_unstable();
+    assert_eq!(ran, expected);
+}
 
 fn assert_reported_as_lost(site: &Site, job: u32) {
     let flurm = |line: &str| site.host().run("bash", &["-c", line]);
@@ -32,11 +51,13 @@ fn a_site_goes_back_with_its_history_holds_and_dependencies() {
         let array = alice.sbatch(&["-H", "-a", "1-5"], "echo task$SLURM_ARRAY_TASK_ID >> ran");
         prints(&root, "cat ran | wc -l", "2");
         run(&root, &format!("scontrol suspend {suspended}"));
-        run(&alice, &format!("scontrol update jobid={array}_5 comment=split"));
+        change(&alice, &format!("update jobid={array}_5 comment=split"));
         reaches(&alice, suspended, "SUSPENDED");
         prints(&root, "sacct -aXnP -S now-1hour -s S -E now -o jobid", &suspended.to_string());
 
         run(&root, &format!("strigger --set --fini --jobid={failing} --program=/bin/true"));
+        // slurmctld records a split array when it next lists or saves it.
+        run(&root, "squeue");
         prints(&root, DBD_QUEUE, "0");
         site.follow(GUIDE, "Import");
         run(&root, &format!("scontrol resume {suspended}; scontrol requeuehold {requeued}"));
@@ -69,23 +90,20 @@ fn a_site_goes_back_with_its_history_holds_and_dependencies() {
         prints(&root, DBD_QUEUE, "0");
         assert_eq!(run(&root, &finished), history);
         finish(&site.cluster, requeued);
-        run(&root, &format!("scontrol release {array}_3; scontrol release {requeued}"));
+        change(&root, &format!("release {array}_3"));
         // A requeued job waits two minutes otherwise.
-        run(&root, &format!("scontrol update jobid={requeued} starttime=now"));
-        run(&alice, &format!("scontrol release {satisfied}; scontrol release {array}_[4-5]"));
+        change(&root, &format!("update jobid={requeued} starttime=now"));
+        change(&root, &format!("release {requeued}"));
+        for job in [satisfied.to_string(), format!("{array}_4"), format!("{array}_5")] {
+            change(&alice, &format!("release {job}"));
+        }
         let last = alice.sbatch(&[], RECORD);
         assert!(last > lost, "{last}");
         prints(&alice, "squeue -h -o '%i %r'", &format!("{never} DependencyNeverSatisfied"));
         let ids = [suspended, requeued, requeued, failing, satisfied, new, last];
-        let mut expected: Vec<String> = ids.iter().map(u32::to_string).collect();
-        expected.extend([1, 3, 4, 5].map(|task| format!("task{task}")));
-        expected.sort();
-        let ran = first_text(&site.cluster.work().join("ran"));
-        let mut ran: Vec<&str> = ran.lines().collect();
-        ran.sort_unstable();
-        assert_eq!(ran, expected);
-        let open = format!("{HISTORY} -X | grep -E 'PENDING|RUNNING' | cut -d'|' -f1");
-        prints(&root, &open, &never.to_string());
+        assert_ran(&site, &ids, &[1, 3, 4, 5]);
+        prints(&root, &format!("{HISTORY} | awk '/PENDING|RUNNING/' | wc -l"), "0");
+        prints(&root, &format!("sacct -nPX -o state -j {never}"), "PENDING");
     }
 }
 

@@ -58,6 +58,8 @@ pub(super) fn spec(
         })?;
     complete(import, context, saved, &mut spec, findings);
     spec.requests.bitflags &= job.bit_flags | !job_flags::NTASKS_SET;
+    let defaults = job_flags::PARTITION_ASSIGNED | job_flags::IMPLICIT_MAX_NODES;
+    spec.requests.bitflags |= job.bit_flags & defaults;
     if has_started(job) {
         adjust(saved, &mut spec.size);
     }

@@ -165,12 +165,13 @@ fn licenses(record: &JobStateRecord, job: &Job) -> Vec<(String, u32)> {
     flurm_model::choose_licenses(&spec, |_| Some(u32::MAX)).unwrap_or_default()
 }
 
-/// Carries holds and priorities that an operator has set. Others are calculated again.
+/// Carries holds and priorities. That of a pending job is calculated again, unless an operator set it.
 fn apply_priority(record: &JobStateRecord, job: &mut Job) {
     let reason = Reason::from_number(record.state_reason);
     if record.priority != 0 {
-        if record.direct_set_prio != 0 {
-            (job.priority, job.priority_fixed) = (record.priority.min(NO_VAL - 1), true);
+        job.priority_fixed = record.direct_set_prio != 0;
+        if job.priority_fixed || job.base != JobBase::Pending {
+            job.priority = record.priority.min(NO_VAL - 1);
         }
         // Keeps the mail about an invalid dependency from being sent again.
         if job.depends.is_some() && reason == Some(Reason::DependencyNeverSatisfied) {

@@ -222,3 +222,21 @@ fn a_damaged_job_state_never_panics() {
         assert!(errors > 0);
     }
 }
+
+#[test]
+fn priorities_of_started_jobs_and_the_default_partition_flag_are_carried() {
+    use flurm_base::slurm::job_flags::PARTITION_ASSIGNED;
+    each_release(|cluster, release| {
+        let saved = slurm_state::read_jobs(&state_file(release, file::JOBS).unwrap()).unwrap();
+        let mut compared = 0;
+        for record in &saved.jobs {
+            let job = cluster.job(JobId(record.job_id)).unwrap();
+            assert_eq!((job.spec.requests.bitflags ^ record.bit_flags) & PARTITION_ASSIGNED, 0);
+            if job.base != JobBase::Pending && record.priority > 1 {
+                assert_eq!(job.priority, record.priority, "job {}", job.id);
+                compared += 1;
+            }
+        }
+        assert!(compared > 0);
+    });
+}

@@ -8,14 +8,14 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
+from ..model import REFERENCE, Side
 from ..session import SandboxError
 from . import corpus, report, session
 from .arguments import build_parser
 from .compare import compare, is_divergence
-from .draw import draw_sequence
+from .draw import draw_migration, draw_sequence
 from .model import Sequence
 from .report import Result
-from .session import FLURM, SLURM
 
 
 def main() -> int:
@@ -32,9 +32,8 @@ def main() -> int:
 
 def _run(arguments: Namespace) -> int:
     numbers = range(arguments.first, arguments.first + arguments.count)
-    sequences = [
-        _named(name) for name in arguments.names or (f"{arguments.seed}/{n}" for n in numbers)
-    ]
+    names = arguments.names or (f"{arguments.seed}/{n}" for n in numbers)
+    sequences = [_named(name, arguments.migrate) for name in names]
     if arguments.list:
         print(*(f"# {sequence.name}\n{sequence}" for sequence in sequences), sep="\n\n")
         return 0
@@ -71,26 +70,28 @@ def _replay_corpus(arguments: Namespace) -> int:
     return 1 if differing else 0
 
 
-def _named(name: str) -> Sequence:
+def _named(name: str, release: str | None) -> Sequence:
     if drawn := re.fullmatch(r"(\d+)/(\d+)", name):
-        return draw_sequence(int(drawn[1]), int(drawn[2]))
+        seed, number = int(drawn[1]), int(drawn[2])
+        return draw_migration(seed, number, release) if release else draw_sequence(seed, number)
     return Sequence.parse(name, Path(name).read_text())
 
 
 def _result(arguments: Namespace, drawn: Sequence) -> Result | None:
+    slurm, flurm = (Side(arguments.migrate or REFERENCE, kind) for kind in (False, True))
     obtain = session.stored if arguments.report else session.answer
-    if not (expected := obtain(drawn, SLURM)):
+    if not (expected := obtain(drawn, slurm)):
         return None
     sequence = drawn.as_run(expected)
     if arguments.record or "fault" in expected[-1]["views"]:
         return Result(sequence, expected, [], compare(expected, expected))
     if (
         arguments.differing
-        and (last := session.stored(sequence, FLURM))
+        and (last := session.stored(sequence, flurm))
         and not compare(expected, last)
     ):
         return Result(sequence, expected, last, [])
-    actual = session.run(sequence, SLURM) if arguments.self_check else obtain(sequence, FLURM)
+    actual = session.run(sequence, slurm) if arguments.self_check else obtain(sequence, flurm)
     return Result(sequence, expected, actual, compare(expected, actual)) if actual else None
 
 

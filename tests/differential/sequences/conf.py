@@ -60,9 +60,10 @@ def files(cluster: Cluster, side: Side) -> dict[str, str]:
         values[key] = f"{values[key]},{value}" if key in _PARAMETERS else value
     settings = "".join(f"{key}={value}\n" for key, value in values.items())
     texts["slurm.conf"] = texts["slurm.conf"].replace(conf.FIXED, settings)
-    texts["flurm.conf"] += "AccountingStorage=embedded\n"
     texts["jwt.key"] = JWT_KEY
-    if not side.flurm:
+    if side.flurm:
+        texts["flurm.conf"] += "AccountingStorage=embedded\n"
+    else:
         shared = (
             f"{key}={values[key]}\n" for key in ("PrivateData", "TrackWCKey") if key in values
         )

@@ -14,6 +14,8 @@ USERS = {"root": 0} | {
 SETUP = "setup"
 OWNER = "owner"
 API = "v0.0.45"
+# Slurm's side restarts slurmctld. FLURM's side runs Slurm until then, and imports its state.
+MIGRATE = "root: migrate"
 
 _DEFAULT_NODES = (Node(1, 4, 1, 8000),) * 2
 
@@ -57,6 +59,10 @@ class Sequence:
     def as_run(self, transcript: Transcript) -> "Sequence":
         """Returns this sequence with the jobs and users that its placeholders stood for."""
         return Sequence(self.name, self.conf, tuple(step["command"] for step in transcript))
+
+    @property
+    def migrates(self) -> bool:
+        return any(command.startswith(MIGRATE) for command in self.commands)
 
     @property
     def cluster(self) -> Cluster:

@@ -13,7 +13,6 @@ from ..model import REFERENCE, Side
 from ..session import SANDBOX, SandboxError, directories
 from .model import Sequence, Transcript
 
-SLURM = Side(REFERENCE)
 FLURM = Side(REFERENCE, flurm=True)
 # Raise this when a change in the sandbox changes transcripts.
 VERSION = 3
@@ -24,7 +23,10 @@ _CREATING_TEMPLATE = threading.Lock()
 
 def run(sequence: Sequence, side: Side) -> Transcript:
     """Runs a sequence, without reading or storing its transcript."""
-    output = _sandbox(sequence, side, {}, None if side.flurm else _database_template())
+    has_slurmdbd = sequence.migrates or not side.flurm
+    output = _sandbox(
+        sequence, side, {}, _database_template(side.release) if has_slurmdbd else None
+    )
     return cast(Transcript, pickle.loads(output))
 
 
@@ -62,16 +64,16 @@ def _sandbox(
     return result.stdout
 
 
-def _database_template() -> Path:
+def _database_template(release: str) -> Path:
     """Returns a data directory of MariaDB with slurmdbd's tables, which take seconds to create."""
-    template = _DIRECTORY / "database"
+    template = _DIRECTORY / f"database-{release}"
     with _CREATING_TEMPLATE:
         if not template.exists():
             _DIRECTORY.mkdir(parents=True, exist_ok=True)
             with tempfile.TemporaryDirectory(dir=_DIRECTORY) as parent:
                 new = Path(parent, "database")
                 new.mkdir()
-                _sandbox(Sequence("the database", (), ()), SLURM, {"database": new}, None)
+                _sandbox(Sequence("the database", (), ()), Side(release), {"database": new}, None)
                 shutil.rmtree(new / "sys")
                 if not template.exists():  # Another run may have been faster.
                     new.rename(template)

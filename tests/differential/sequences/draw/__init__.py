@@ -3,7 +3,8 @@
 from collections.abc import Callable
 
 from ...draw.dice import Dice
-from ..model import SETUP, Sequence
+from ...model import REFERENCE
+from ..model import API, MIGRATE, SETUP, Sequence
 from . import administration, jobs, rest
 from .site import Site
 
@@ -33,3 +34,13 @@ def draw_sequence(seed: int, number: int) -> Sequence:
     commands += [jobs.submit(dice, site, is_first=n == 0) for n in range(FIRST_SUBMISSIONS)]
     commands += [dice.weighted(_COMMANDS)(dice, site) for _ in range(OTHER_COMMANDS)]
     return Sequence(f"{seed}/{number}", tuple(site.conf), tuple(commands))
+
+
+def draw_migration(seed: int, number: int, release: str) -> Sequence:
+    """Returns the sequence of that name, with a migration at some point after its first job."""
+    drawn = draw_sequence(seed, number)
+    # The requests are those of the newest slurmrestd.
+    commands = [one for one in drawn.commands if release == REFERENCE or f"/{API}/" not in one]
+    first = sum(command.startswith(SETUP) for command in commands) + 1
+    commands.insert(Dice(f"migration {drawn.name}").pick(range(first, len(commands))), MIGRATE)
+    return Sequence(drawn.name, drawn.conf, tuple(commands))

@@ -6,6 +6,7 @@ import resource
 import subprocess
 import sys
 
+from ...model import Side
 from ...sandbox import root
 from ..model import USERS
 from .clock import Clock
@@ -21,11 +22,12 @@ def main() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, OPEN_FILES))
     os.setgroups([])
     directory = root.prepare(side_root, sequence.cluster, shared, USERS)
-    clock = Clock(directory, side)
-    daemons, database = Daemons(side, clock), None
+    first = Side(side.release) if sequence.migrates else side
+    clock = Clock(directory, first)
+    daemons, database = Daemons(first, clock), None
     if template:
         subprocess.run(["cp", "-r", template, directory / "database"], check=True)
-    if not side.flurm:
+    if not first.flurm:
         database = daemons.start_database(directory / "database", directory / "log/database")
     root.enter(side_root)
     if database and not template:  # This run only creates the template.
@@ -33,7 +35,7 @@ def main() -> None:
         database.terminate()
         database.wait()
     else:
-        pickle.dump(Runner(clock, daemons).run(sequence), sys.stdout.buffer)
+        pickle.dump(Runner(clock, daemons, side).run(sequence), sys.stdout.buffer)
 
 
 if __name__ == "__main__":

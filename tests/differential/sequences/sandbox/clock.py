@@ -3,6 +3,7 @@
 import ctypes
 import mmap
 import os
+import select
 import socket
 import time
 from collections.abc import Callable
@@ -43,7 +44,7 @@ class Clock:
     """The wall clock of the daemons and clients, and the controller's periodic work."""
 
     def __init__(self, directory: Path, side: Side) -> None:
-        self._side = side
+        self.has_flurmctld = self._has_flurmd = side.flurm
         (directory / "clock").write_bytes(bytes(16))
         with (directory / "clock").open("r+b") as file:
             self._shared = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
@@ -59,7 +60,7 @@ class Clock:
 
     def wait_for_suspension(self) -> None:
         """Outlasts flurmd's pause before SIGSTOP, which the check for idleness cannot see."""
-        if self._side.flurm:
+        if self._has_flurmd:
             time.sleep(_FLURM_SUSPEND_SECONDS)
 
     def advance_minute(self) -> None:
@@ -68,8 +69,16 @@ class Clock:
 
     def unblock(self) -> None:
         """Lets time pass for flurmctld if nothing else can happen, to end a pause in a request."""
-        if self._side.flurm and self._is_idle():
+        if self.has_flurmctld and self._is_idle():
             self._tick()
+
+    def wake_threads(self) -> None:
+        """Ends every timed wait of a slurmctld that is shutting down."""
+        os.write(self._wake, b"\0pbds")
+
+    def discard_wakeups(self) -> None:
+        while select.select([self._wake], [], [], 0)[0]:
+            os.read(self._wake, 4096)
 
     def _tick(self) -> None:
         self._shared[1] += _FLURM_ROUND_MS
@@ -78,7 +87,7 @@ class Clock:
     def run_timers(self) -> None:
         """Makes the controller do all of its periodic work once."""
         self.wait_until_idle()
-        if self._side.flurm:
+        if self.has_flurmctld:
             self._tick()
             self.wait_until_idle()
             return

@@ -1,6 +1,7 @@
 """Starts a site's daemons. They end with the sandbox's PID namespace."""
 
 import os
+import re
 import stat
 import subprocess
 from functools import partial
@@ -14,6 +15,10 @@ from .. import conf
 from .clients import CLOCK_LIBRARY, ENVIRONMENT, run
 from .clock import Clock, listens, wait_until
 
+# Enough for an election, the nodes' registrations and the connection to slurmdbd.
+_ROUNDS_AFTER_RESTART = 10
+_COPY_PORT = 16819
+_SQLITE = f"StorageType=accounting_storage/sqlite\nStorageLoc={DIRECTORY}/accounting.db\n"
 _MARIADB_OPTIONS = (
     "--user=root",
     "--innodb-buffer-pool-size=16M",
@@ -67,10 +72,58 @@ class Daemons:
     def start(self, cluster: Cluster) -> None:
         """Returns once every node is idle and the cluster is in the database."""
         self.start_storage(cluster)
-        program = f"{DIRECTORY}/flurm/flurmctld" if self._side.flurm else "slurmctld"
-        self._serve(spawn("controller", [program, "-D"], ENVIRONMENT), CONTROLLER_PORT)
+        self._start_controller(self._side)
         self._processes += [self._start_node(*node) for node in cluster.named_nodes.items()]
         wait_until("the site is ready", self._is_ready, pause=0.1)
+
+    def replace_controller(self, side: Side) -> None:
+        """Stops slurmctld, and starts the controller of `side` on the state that it has saved."""
+        slurmctld = self._terminate("slurmctld")
+
+        def has_ended() -> bool:
+            self._clock.wait_until_idle()
+            self._clock.wake_threads()
+            return slurmctld.poll() is not None
+
+        wait_until("slurmctld has ended", has_ended, pause=0.01)
+        self._clock.discard_wakeups()
+        if side.flurm:
+            self._migrate("import")
+        self._start_controller(side)
+        for _ in range(_ROUNDS_AFTER_RESTART):
+            self._clock.run_timers()
+
+    def replace_storage(self, side: Side) -> None:
+        """Restarts slurmdbd, or follows the steps of docs/guide/accounting-migration.md."""
+        self._terminate("slurmdbd").wait()
+        if side.flurm:
+            path = DIRECTORY / "slurmdbd.conf"
+            text, target = path.read_text(), DIRECTORY / "flurmdbd.conf"
+            target.touch(0o600)
+            target.write_text(re.sub("(?m)^Storage.*\n", "", text) + _SQLITE)
+            path.write_text(text.replace(f"={conf.STORAGE_PORT}", f"={_COPY_PORT}"))
+            self._serve(spawn("slurmdbd", ["slurmdbd", "-D"], ENVIRONMENT), _COPY_PORT)
+            self._migrate("accounting", f"--to={target}", f"--port={_COPY_PORT}", "--final")
+            self._terminate("slurmdbd").wait()
+            target.replace(path)
+        program = f"{DIRECTORY}/flurm/flurmdbd" if side.flurm else "slurmdbd"
+        self._serve(spawn("slurmdbd", [program, "-D"], ENVIRONMENT), conf.STORAGE_PORT)
+
+    def _terminate(self, program: str) -> subprocess.Popen[bytes]:
+        process = next(one for one in self._processes if one.args == [program, "-D"])
+        self._processes.remove(process)
+        process.terminate()
+        return process
+
+    def _migrate(self, *arguments: str) -> None:
+        result = run(self._clock, [f"{DIRECTORY}/flurm/flurm", "migrate", *arguments])
+        if result.returncode:
+            raise ChildProcessError(f"flurm migrate failed: {result.stdout}{result.stderr}")
+
+    def _start_controller(self, side: Side) -> None:
+        self._clock.has_flurmctld = side.flurm
+        program = f"{DIRECTORY}/flurm/flurmctld" if side.flurm else "slurmctld"
+        self._serve(spawn("controller", [program, "-D"], ENVIRONMENT), CONTROLLER_PORT)
 
     def check_alive(self) -> None:
         for process in self._processes:

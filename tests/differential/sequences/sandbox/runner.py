@@ -4,9 +4,10 @@ import re
 import shlex
 
 from ...draw.dice import Dice
+from ...model import Side
 from ...sandbox.daemons import log_tails
 from ..conf import SCRIPT
-from ..model import SETUP, Sequence, Step, Transcript
+from ..model import MIGRATE, SETUP, Sequence, Step, Transcript
 from . import clients, views
 from .clock import Clock, wait_until
 from .daemons import Daemons
@@ -16,8 +17,8 @@ from .jobs import Jobs
 class Runner:
     """A site whose daemons have not started yet."""
 
-    def __init__(self, clock: Clock, daemons: Daemons) -> None:
-        self._clock, self._daemons, self._jobs = clock, daemons, Jobs()
+    def __init__(self, clock: Clock, daemons: Daemons, side: Side) -> None:
+        self._clock, self._daemons, self._side, self._jobs = clock, daemons, side, Jobs()
 
     def run(self, sequence: Sequence) -> Transcript:
         """After a crash or a timeout, the transcript ends with the view `fault`."""
@@ -46,6 +47,12 @@ class Runner:
         match text.split():
             case ["exit", job, status]:
                 return {"status": "0" if self._jobs.exit(job, status) else "not running"}
+            case ["migrate"]:
+                self._daemons.replace_controller(self._side)
+                return {}
+            case ["migrate", "accounting"]:
+                self._daemons.replace_storage(self._side)
+                return {}
             case ["wait", minutes]:
                 for _ in range(int(minutes) - 1):
                     self._pass_minute()
@@ -68,7 +75,7 @@ class Runner:
         self._settle()
         self._pass_minute()
         queries = views.ALWAYS | (views.FINAL if is_last else {})
-        if re.search(f"^{SETUP}|sacctmgr -i|(POST|DELETE) /slurmdb", command):
+        if re.search(f"^{SETUP}|^{MIGRATE}|sacctmgr -i|(POST|DELETE) /slurmdb", command):
             queries |= views.CATALOG
         return views.read(self._clock, queries)
 

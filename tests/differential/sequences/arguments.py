@@ -3,7 +3,10 @@
 import argparse
 
 from ..arguments import pattern, positive
-from ..model import RELEASES
+from ..model import REFERENCE
+
+# slurmctld 22.05 never becomes idle on the simulated clock.
+_SOURCES = ("24.11", REFERENCE)
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -17,7 +20,7 @@ def build_parser() -> argparse.ArgumentParser:
     add("--seed", type=int, default=1, help="default: %(default)s")
     add("--count", type=positive, default=20, help="how many to draw (default: %(default)s)")
     add("--first", type=int, default=0, metavar="N", help="skip the seed's first N sequences")
-    add("--migrate", choices=RELEASES, help="start on this Slurm, and migrate at a drawn point")
+    add("--migrate", choices=_SOURCES, help="start on this Slurm, and migrate at a drawn point")
     add("--differing", action="store_true", help="rerun only those that have not agreed yet")
 
     add = parser.add_argument_group("other modes").add_mutually_exclusive_group().add_argument

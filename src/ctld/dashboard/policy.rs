@@ -29,7 +29,7 @@ pub struct ReservationRow {
     end_time: i64,
     nodelist: String,
     tres: String,
-    /// Who may use it, such as `Users=alice Accounts=lab`.
+    /// Its access list, such as `Users=alice Accounts=lab`.
     access: String,
     flags: Vec<&'static str>,
 }

@@ -30,7 +30,7 @@ pub struct Exported {
     pub job_state: Vec<u8>,
     /// The number of pending jobs and array tasks in it.
     pub pending: u64,
-    /// What slurmctld will not have.
+    /// The losses and changes that going back causes.
     pub findings: Findings,
     /// The ID and the SLUID of each job in `job_state`, as a trigger names them.
     names: BTreeSet<String>,

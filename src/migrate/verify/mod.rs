@@ -16,7 +16,7 @@ pub type Record = BTreeMap<String, String>;
 /// The records of a view, by the values that identify them.
 pub type Records = BTreeMap<String, Record>;
 
-/// What may have happened between two listings.
+/// The changes that are allowed between two listings.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Interval {

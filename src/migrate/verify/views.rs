@@ -149,7 +149,7 @@ impl View {
         Self { name, command, syntax: Syntax::Sacctmgr, fields, identifying }
     }
 
-    /// What it lists, in the plural.
+    /// The kind of record, in the plural.
     pub const fn name(self) -> &'static str {
         self.name
     }

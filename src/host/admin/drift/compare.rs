@@ -12,7 +12,7 @@ const KEYS_MAX: usize = 8;
 /// Stands for a difference that only the digest of a controller's files shows.
 const REPLICATED: &str = "partitions, topology or other replicated settings";
 
-/// What the daemons' files are compared with.
+/// The baseline for comparing the daemons' files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Reference {

@@ -288,17 +288,18 @@ impl Cluster {
     /// `others`, in configuration order.
     pub fn nodes_with_room(&self, others: &BTreeSet<NodeName>) -> Vec<&Node> {
         let mut used = self.index.node_use.iter().peekable();
-        let has_room = |node: &&Node| {
-            let name = &node.conf.name;
-            while used.next_if(|(other, _)| *other < name).is_some() {}
-            let taken = used.next_if(|(other, _)| *other == name).map(|(_, taken)| *taken);
-            let taken = taken.unwrap_or_default();
-            let is_full = taken.cpus_of(&node.conf) >= node.conf.usable_cpus();
-            let has_room = node.is_usable() && taken.whole_node_jobs == 0 && !is_full;
-            has_room || others.contains(name)
+        // Most nodes are full, so the rest of their records is not read.
+        let has_room = |(name, node): &(&NodeName, &Node)| {
+            let is_own = |(other, _): &(&NodeName, &NodeUse)| other == name;
+            while used.next_if(|entry| !is_own(entry) && entry.0 < *name).is_some() {}
+            let taken = used.next_if(is_own).map_or_else(NodeUse::default, |(_, taken)| *taken);
+            let has_room = taken.whole_node_jobs == 0
+                && taken.cpus_of(&node.conf) < node.conf.usable_cpus()
+                && node.is_usable();
+            has_room || others.contains(*name)
         };
-        let mut nodes: Vec<&Node> = self.nodes.values().filter(has_room).collect();
-        nodes.sort_by_key(|node| node.index);
+        let mut nodes = Vec::from_iter(self.nodes.iter().filter(has_room).map(|(_, node)| node));
+        nodes.sort_by_cached_key(|node| node.index);
         nodes
     }
 
@@ -408,8 +409,12 @@ impl Cluster {
 
     /// Jobs whose allocation on a node has not been freed.
     pub fn jobs_on(&self, name: &str) -> impl Iterator<Item = &Job> {
-        let ids = self.index.node_jobs.get(name).into_iter().flatten();
-        ids.map(|id| self.jobs.get(id).expect("indexed jobs exist"))
+        self.job_ids_on(name).map(|id| self.jobs.get(&id).expect("indexed jobs exist"))
+    }
+
+    /// The IDs of [`Self::jobs_on`].
+    pub fn job_ids_on(&self, name: &str) -> impl Iterator<Item = JobId> {
+        self.index.node_jobs.get(name).into_iter().flatten().copied()
     }
 
     /// CPUs allocated on a node to the jobs of a partition.

@@ -75,7 +75,12 @@ impl Profile {
     /// Creates a profile with constant usage from `now` on.
     pub(crate) fn new(now: Time, taken: Use) -> Self {
         let gres = if taken.gres.is_empty() { Vec::new() } else { vec![taken.gres] };
-        Self { begins: vec![now], counts: vec![taken.counts], gres }
+        // Each running job adds a step, and each booking two.
+        let steps = 1 + taken.counts.jobs as usize + 2;
+        let (mut begins, mut counts) = (Vec::with_capacity(steps), Vec::with_capacity(steps));
+        begins.push(now);
+        counts.push(taken.counts);
+        Self { begins, counts, gres }
     }
 
     /// Adds usage during `from..until`.

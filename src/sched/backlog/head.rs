@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Job, LimitUsage, Node, PriorityCalculator};
+use flurm_model::{Cluster, LimitUsage, Node, PriorityCalculator};
 
 use super::class::Position;
 use super::fronts::Front;
@@ -155,14 +155,15 @@ fn head_snapshot(cluster: &Cluster, now: Time, hints: &HeadHints) -> Option<Snap
     let booked = hints.booked_nodes(cluster);
     if !shares && !booked.is_empty() {
         nodes.extend(booked.iter().filter_map(|name| cluster.node(name)));
-        nodes.sort_by_key(|node| (node.index, &node.conf.name));
+        nodes.sort_by_cached_key(|node| (node.index, &node.conf.name));
         nodes.dedup_by(|one, other| std::ptr::eq(*one, *other));
     }
     // Only bookings depend on when the running jobs end.
     let there = nodes.iter().filter(|_| !booked.is_empty());
-    let mut running: Vec<&Job> = there.flat_map(|node| cluster.jobs_on(&node.conf.name)).collect();
-    running.sort_unstable_by_key(|job| job.id);
-    running.dedup_by_key(|job| job.id);
+    let mut ids = Vec::from_iter(there.flat_map(|node| cluster.job_ids_on(&node.conf.name)));
+    ids.sort_unstable();
+    ids.dedup();
+    let running = Vec::from_iter(ids.into_iter().filter_map(|id| cluster.job(id)));
     let mut snapshot = Snapshot::resources(cluster, now, &nodes, &running);
     snapshot.room.ranks = cluster.ranks();
     Some(snapshot)

@@ -21,8 +21,10 @@ pub(crate) type Infeasible = BTreeMap<(JobId, PartitionName), Arc<JobSpec>>;
 /// the job has the same request.
 #[derive(Debug, Default)]
 pub struct HeadHints {
-    /// The first jobs with a booking, and its nodes.
-    booked: BTreeMap<JobId, (Arc<JobSpec>, Vec<NodeName>)>,
+    /// The first jobs with a booking.
+    booked: BTreeMap<JobId, Arc<JobSpec>>,
+    /// The nodes of those bookings, each once.
+    booked_nodes: Vec<NodeName>,
     infeasible: Infeasible,
     /// The basis of `infeasible`, unless that is empty.
     capacity: Option<Capacity>,
@@ -40,12 +42,12 @@ impl HeadHints {
         // A job that does not fit may preempt others instead of waiting for its booking.
         let first: BTreeSet<&JobId> =
             first.iter().filter(|_| snapshot.room.ranks.is_off()).collect();
-        let booking = |job: &JobView| {
-            let planned = plan.planned.get(&job.id).filter(|_| first.contains(&job.id))?;
-            Some((job.id, (Arc::clone(&job.spec), planned.nodes.clone())))
-        };
+        let is_booked = |id: &JobId| first.contains(id) && plan.planned.contains_key(id);
+        let jobs = snapshot.pending.iter().filter(|job| is_booked(&job.id));
+        let booked = BTreeMap::from_iter(jobs.map(|job| (job.id, Arc::clone(&job.spec))));
+        let nodes = BTreeSet::from_iter(booked.keys().flat_map(|job| &plan.planned[job].nodes));
         let capacity = (!infeasible.is_empty()).then(|| Capacity::of(cluster));
-        Self { booked: snapshot.pending.iter().filter_map(booking).collect(), infeasible, capacity }
+        Self { booked, booked_nodes: nodes.into_iter().cloned().collect(), infeasible, capacity }
     }
 
     /// Whether a job that was infeasible may fit by now, as after nodes have returned to service.
@@ -54,14 +56,13 @@ impl HeadHints {
     }
 
     /// The booked nodes, while any of their jobs is pending: it may move to the nodes of another.
-    pub(crate) fn booked_nodes(&self, cluster: &Cluster) -> BTreeSet<NodeName> {
+    pub(crate) fn booked_nodes(&self, cluster: &Cluster) -> &[NodeName] {
         let waits = self.booked.keys().any(|job| cluster.job(*job).is_some_and(Job::is_startable));
-        let bookings = self.booked.values().filter(|_| waits);
-        bookings.flat_map(|(_, nodes)| nodes.iter().cloned()).collect()
+        if waits { &self.booked_nodes } else { &[] }
     }
 
     fn is_booked(&self, job: &JobView) -> bool {
-        self.booked.get(&job.id).is_some_and(|(spec, _)| *spec == job.spec)
+        self.booked.get(&job.id).is_some_and(|spec| *spec == job.spec)
     }
 
     fn is_infeasible(&self, job: &JobView, partition: &PartitionView) -> bool {

@@ -1,5 +1,6 @@
 //! Builds a [`Snapshot`] from the replicated state.
 
+use std::cell::OnceCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -218,13 +219,17 @@ pub(crate) const ENDING: Span = Span::secs(1);
 fn leaves(cluster: &Cluster, now: Time, nodes: &[&Node], jobs: &[&Job]) -> Vec<ExpectedRelease> {
     let positions: BTreeMap<&NodeName, usize> =
         nodes.iter().enumerate().map(|(at, node)| (&node.conf.name, at)).collect();
-    let mut leaves = Vec::new();
+    let mut leaves = Vec::with_capacity(jobs.len().max(nodes.len()));
     let aside = crate::preempt::suspended::Claims::among(cluster, jobs.iter().copied());
     for job in jobs {
         let Some(allocation) = &job.allocation else { continue };
+        let held_until = OnceCell::new();
         for share in allocation.all().filter(|share| share.is_open()) {
-            let at = leaves_at(cluster, job, share, now);
-            let (Some(at), Some(node)) = (at, positions.get(&share.node)) else { continue };
+            let Some(node) = positions.get(&share.node) else { continue };
+            let release = || leaves_at(cluster, job, share, now);
+            let is_held = share.state == NodeAllocationState::Held;
+            let at = if is_held { *held_until.get_or_init(release) } else { release() };
+            let Some(at) = at else { continue };
             leaves.push(ExpectedRelease {
                 job: job.id,
                 at,

@@ -1,7 +1,7 @@
 //! Orders to slurmd, where they differ from those to flurmd.
 
-use flurm_base::Time;
 use flurm_base::slurm::signal::{SIG_TIME_LIMIT, SIGKILL};
+use flurm_base::{Span, Time};
 use flurm_model::{Job, NodeAllocation, NodeName, Settings, prolog_flags};
 use flurm_wire::messages::{ReturnCode, SignalTasks, kill_flags};
 use flurm_wire::records::{CredentialBody, GresJobState, GresPrep, GresPrepNodes, KillJob};
@@ -13,6 +13,8 @@ use crate::view::context::ViewContext;
 
 /// `EAGAIN`.
 const TRY_AGAIN: Errno = Errno(11);
+/// How long after a job's cleanup a repeated termination may have been sent.
+const TERMINATION_DELAY_MAX: Span = Span::secs(30);
 
 /// Whether slurmd can take the launch of a batch script or prolog now.
 #[derive(Clone, Debug, PartialEq)]
@@ -73,9 +75,11 @@ impl ViewContext<'_> {
     }
 
     /// A termination revokes the job's credentials up to and including that second, and the
-    /// previous attempt may have been terminated in the second in which this one started.
+    /// previous attempt may have been terminated in the second in which this one started. Its
+    /// cleanup has ended at this one's submit time.
     fn may_be_revoked(&self, job: &Job) -> bool {
-        job.restarts > 0 && job.start.is_some_and(|start| self.now.secs() <= start.secs())
+        let start = job.start.filter(|start| *start < job.submit + TERMINATION_DELAY_MAX);
+        job.restarts > 0 && start.is_some_and(|start| self.now.secs() <= start.secs())
     }
 }
 

@@ -17,6 +17,8 @@ use crate::view::job_derived::with_counts;
 const NOT_STARTED: u32 = 1 << 0;
 const STARTED_ON_SUBMIT: u32 = 1 << 1;
 const STARTED_BY_SCHEDULER: u32 = 1 << 2;
+/// slurmdb.h, `SLURMDB_JOB_FLAG_START_R`.
+const START_RECEIVED: u32 = 1 << 4;
 /// The uid of nobody, in `req_uid`.
 const NO_USER: u32 = u32::MAX;
 
@@ -66,6 +68,11 @@ pub(super) fn job(
     let mut start = Box::new(start(job, target));
     if let Some(details) = details {
         add_details(&mut start, job, details);
+    }
+    if job.priority == JobRecord::STORED_PRIORITY {
+        // Each release of slurmdbd takes one of the last two as the sign of an update.
+        (start.priority, start.db_index) = (0, job.key.index);
+        start.db_flags |= START_RECEIVED;
     }
     let end = job
         .end

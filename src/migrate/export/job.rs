@@ -4,12 +4,10 @@ use flurm_base::Time;
 use flurm_model::{Hold, Job, JobFlags, Reason};
 use flurm_wire::{NO_VAL, Release, UnixTime};
 
-use crate::slurm_state::JobStateRecord;
+use crate::slurm_state::{IN_DATABASE, JobStateRecord};
 
 /// slurmdb.h, `SLURMDB_JOB_FLAG_NOTSET`: no scheduler has started the job.
 const NOT_SCHEDULED: u32 = 1 << 0;
-/// slurmdb.h, `SLURMDB_JOB_FLAG_START_R`: the accounting storage has the job.
-const IN_DATABASE: u32 = 1 << 4;
 
 pub(super) fn unix(time: Option<Time>) -> UnixTime {
     UnixTime(time.map_or(0, |time| time.secs()))

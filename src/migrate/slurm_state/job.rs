@@ -5,6 +5,9 @@ use flurm_wire::{DecodeError, NO_VAL, NO_VAL16, Reader, Release, UnixTime, Wire}
 use super::header::StateFile;
 use super::{Header, JobStateDetails, JobStateRecord, StateError, file, job_22_05};
 
+/// slurmdb.h, `SLURMDB_JOB_FLAG_START_R` in `db_flags`: the accounting storage has the job.
+pub(crate) const IN_DATABASE: u32 = 1 << 4;
+
 /// The contents of `job_state`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct JobState {

@@ -34,7 +34,7 @@ pub use flurm_wire::records::{
     ArrayState, JobStateDetails, JobStateRecord, NodeStateRecord, PartStateRecord, StepStateRecord,
 };
 pub use header::{ClusterName, Header, RELEASES, read_cluster_name};
-pub(crate) use job::write_idle_jobs;
+pub(crate) use job::{IN_DATABASE, write_idle_jobs};
 pub use job::{JobState, read_jobs};
 pub use node::{NodeState, SackdHost, read_nodes};
 pub use partition::{PartitionState, read_partitions};

@@ -9,7 +9,8 @@ use flurm_base::{JobId, Time};
 use crate::cluster::apply::Context;
 use crate::{
     Actor, Cluster, ClusterAct, Command, Config, Crontab, FORMAT_VERSION, Job, JobBase, JobKey,
-    JobSpec, JobSteps, NewEpoch, Node, NodeName, PartitionName, Refusal, Reply, Reservation, Usage,
+    JobSpec, JobSteps, NewEpoch, Node, NodeName, PartitionName, Reason, Refusal, Reply,
+    Reservation, Usage,
 };
 
 /// A state under construction. Add nodes first, and jobs in the order of their submission.
@@ -131,8 +132,17 @@ impl Import {
             return Err(text);
         }
         cluster.change_steps(self.at, id, |own| *own = steps);
+        if cluster.jobs[&id].allocation.is_some() {
+            cluster.store_unused_cpus(self.at, id);
+        }
         cluster.track_imported_job(self.at, key);
         Ok(())
+    }
+
+    /// Continues the accounting of a job that has been added. `reason` is its last pending reason,
+    /// and `is_stored` tells whether the storage has confirmed its record.
+    pub fn continue_record(&mut self, id: JobId, reason: Reason, is_stored: bool) {
+        self.cluster.continue_imported_record(self.at, id, reason, is_stored);
     }
 
     /// Returns the state, in which new jobs are numbered from `job_id_next`.
@@ -155,6 +165,9 @@ impl Import {
         let mut events = Vec::new();
         for id in waiting {
             cluster.evaluate_dependencies(&mut Context::new(at, &mut events), id);
+        }
+        for id in Vec::from_iter(cluster.pending().map(|job| job.id)) {
+            cluster.update_eligibility(at, id);
         }
         cluster.hold_unrunnable(&mut Context::new(at, &mut events));
         cluster.record_imported_changes(at);

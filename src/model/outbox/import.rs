@@ -5,7 +5,13 @@
 
 use flurm_base::{JobId, Time};
 
-use crate::{Cluster, JobKey, Storage};
+use crate::{Cluster, JobKey, JobRecord, Reason, Storage};
+
+impl JobRecord {
+    /// In place of a priority: the record updates one from slurmctld, whose priority and requested
+    /// CPUs stay. No job has this priority.
+    pub const STORED_PRIORITY: u32 = u32::MAX;
+}
 
 impl Cluster {
     /// Tracks a job under the key of its existing record.
@@ -26,6 +32,30 @@ impl Cluster {
                 cluster.record_step_start(id, step);
             }
         });
+    }
+
+    /// Makes the job's later records keep what only its existing one knows.
+    pub(crate) fn continue_imported_record(
+        &mut self,
+        at: Time,
+        id: JobId,
+        reason: Reason,
+        is_stored: bool,
+    ) {
+        self.track_state(at, id);
+        let is_stored = is_stored && self.has_former_records();
+        let Some((job, tracked)) = self.jobs.get(&id).zip(self.tracker.jobs.get_mut(&id)) else {
+            return;
+        };
+        tracked.reason = reason;
+        let Some(report) = &mut tracked.report else { return };
+        // Other jobs were probably last reported at their submission.
+        if job.start.is_some() || job.array.is_some() {
+            report.reason = reason;
+        }
+        if is_stored {
+            report.priority = JobRecord::STORED_PRIORITY;
+        }
     }
 
     /// Tracks a reservation under its existing ID.

@@ -338,6 +338,11 @@ impl Cluster {
         let index = self.next_attempt(at).0;
         let tracked = self.tracker.jobs.get_mut(&id).expect("looked up above");
         (tracked.key, tracked.restarts) = (JobKey { job: id, index, submit_s }, restarts);
+        if let Some(report) = &mut tracked.report
+            && report.priority == JobRecord::STORED_PRIORITY
+        {
+            report.priority = self.jobs[&id].priority;
+        }
         self.write_record(id, None, Some(end));
     }
 

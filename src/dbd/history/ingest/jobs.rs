@@ -333,12 +333,14 @@ fn set_numbers(job: &mut Job, start: &JobStart) {
     }
     job.het_job_id = start.het_job_id;
     job.het_job_offset = if start.het_job_id == 0 { NO_VAL } else { start.het_job_offset };
+    // As in slurmdbd, a controller that knows of the record does not change these.
+    if job.flags & start.db_flags & START_RECEIVED == 0 {
+        (job.priority, job.cpus_requested) = (start.priority, start.req_cpus);
+    }
     job.flags = start.db_flags | START_RECEIVED;
-    job.priority = start.priority;
     job.reason = start.state_reason_prev;
     job.restarts = job.restarts.max(start.restart_cnt);
     job.time_limit = start.timelimit;
-    job.cpus_requested = start.req_cpus;
     job.memory_requested = start.req_mem;
     job.node_count = start.alloc_nodes;
     job.segment_size = start.segment_size;

@@ -1,5 +1,6 @@
 //! Converts jobs: their requests, states, allocations and steps.
 
+mod admission;
 mod allocation;
 mod array;
 mod dependencies;
@@ -13,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::JobId;
 use flurm_base::hostlist::Hostlist;
-use flurm_model::{ArrayRequest, Crontab, Het, Import, JobKey, NodeName};
-use flurm_wire::Release;
+use flurm_model::{ArrayRequest, Crontab, Het, Import, JobKey, NodeName, Reason};
+use flurm_wire::{NO_VAL64, Release};
 
 use super::site::{Names, time};
 use super::{Findings, Source};
@@ -30,6 +31,8 @@ struct Context<'a> {
     /// The components of each hetjob by offset.
     hetjobs: BTreeMap<u32, BTreeMap<u32, JobId>>,
     arrays: BTreeMap<u32, ArrayRequest>,
+    /// The gid of each group that a partition has in `AllowGroups`.
+    allowed_groups: BTreeMap<String, u32>,
 }
 
 /// A job's record with its details.
@@ -51,7 +54,10 @@ pub(super) fn import(
     for job in state.jobs.iter().filter(|job| job.het_job_id != 0) {
         hetjobs.entry(job.het_job_id).or_default().insert(job.het_job_offset, JobId(job.job_id));
     }
+    let groups = import.cluster().partitions().flat_map(|it| it.conf.allow_groups.iter());
+    let groups = BTreeSet::from_iter(groups).into_iter();
     let context = Context {
+        allowed_groups: groups.filter_map(|it| Some((it.clone(), source.group_id(it)?))).collect(),
         source,
         release: state.header.release,
         names,
@@ -95,7 +101,18 @@ fn add(
     let index = if record.db_index == 0 { job.attempt.0 } else { record.db_index };
     let submit_s = time(record.resize_time).unwrap_or(job.submit).secs();
     let key = JobKey { job: job.id, index, submit_s };
-    import.add_job(job, steps, key)
+    import.add_job(job, steps, key)?;
+    let reason = Reason::from_number(record.state_reason_prev_db).unwrap_or_default();
+    import.continue_record(key.job, reason, is_stored(context.release, record));
+    Ok(())
+}
+
+/// Whether slurmdbd has confirmed the job's record.
+const fn is_stored(release: Release, job: &JobStateRecord) -> bool {
+    match release {
+        Release::V22_05 => job.db_index != 0 && job.db_index != NO_VAL64,
+        _ => job.db_flags & slurm_state::IN_DATABASE != 0,
+    }
 }
 
 /// A hetjob starts only as a whole, so the remaining components of one would wait for ever.

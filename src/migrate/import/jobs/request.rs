@@ -2,12 +2,12 @@
 
 use flurm_base::slurm::{MEM_PER_CPU, NICE_OFFSET, job_flags};
 use flurm_ctld::{Identity, Submitter};
-use flurm_model::{Import, JobSpec, Limit, Memory, QOS_GRANTED, Size};
+use flurm_model::{Import, JobSpec, Memory, Size};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno, NO_VAL, NO_VAL16, NO_VAL64, Release, Text};
 
-use super::state::{ADMIN_SET_LIMIT, has_started, is_finished};
-use super::{Context, Saved, subject};
+use super::state::{has_started, is_finished};
+use super::{Context, Saved, admission, subject};
 use crate::import::Findings;
 use crate::import::site::time;
 use crate::slurm_state;
@@ -56,7 +56,8 @@ pub(super) fn spec(
             true => format!("FLURM refuses its request: {}", Errno(refused.errno)),
             false => refused.text,
         })?;
-    complete(import, context, saved, &mut spec, findings);
+    complete(import, context, saved, &mut spec);
+    admission::restore(cluster, context, saved, &mut spec, findings);
     spec.requests.bitflags &= job.bit_flags | !job_flags::NTASKS_SET;
     let defaults = job_flags::PARTITION_ASSIGNED | job_flags::IMPLICIT_MAX_NODES;
     spec.requests.bitflags |= job.bit_flags & defaults;
@@ -83,30 +84,18 @@ fn adjust(Saved { details, .. }: Saved<'_>, size: &mut Size) {
     }
 }
 
-/// Sets the fields that admission resolves, or that a submission cannot carry.
+/// Sets the fields that a submission cannot carry.
 fn complete(
     import: &Import,
     context: &Context<'_>,
     Saved { job, details }: Saved<'_>,
     spec: &mut JobSpec,
-    findings: &mut Findings,
 ) {
     let cluster = import.cluster();
     // A running job's own partition is the first.
     let is_known = |name: &flurm_model::PartitionName| cluster.partition(name).is_some();
     if !has_started(job) && spec.partitions.iter().any(is_known) {
         spec.partitions.retain(is_known);
-    }
-    if let Some(first) = spec.partitions.first().and_then(|name| cluster.partition(name)) {
-        let default: Limit = first.conf.time_default.unwrap_or(first.conf.time_max);
-        spec.time_limit = spec.time_limit.or(Some(default));
-    }
-    spec.qos = context.names.qos.get(&job.qos_id).cloned();
-    if details.qos_req.as_deref().is_some_and(|list| list.contains(',')) && !has_started(job) {
-        findings.changed(subject(job), "of its list of QOS, only the one in use is kept");
-    }
-    if job.limit_set.qos == ADMIN_SET_LIMIT {
-        spec.requests.bitflags |= QOS_GRANTED;
     }
     if job.site_factor != NO_VAL {
         let factor = i64::from(job.site_factor) - i64::from(NICE_OFFSET);
@@ -247,7 +236,8 @@ fn placement(release: Release, saved: Saved<'_>) -> JobDesc {
     };
     // These have had their effect on a job that has started, so they need not be supported.
     if !has_started(job) {
-        desc.reservation = text(&details.resv_req).or(desc.reservation);
+        // The deletion of a reservation clears only `resv_name`.
+        desc.reservation = desc.reservation.map(|name| text(&details.resv_req).unwrap_or(name));
         desc.burst_buffer = text(&job.burst_buffer);
         desc.tres_freq = text(&job.tres_freq);
         desc.req_context = text(&job.selinux_context);

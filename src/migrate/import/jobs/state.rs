@@ -1,9 +1,12 @@
 //! A job's state, times, hold and attempt.
 
+use std::sync::Arc;
+
 use flurm_base::slurm::job_state;
 use flurm_base::{AttemptId, Span};
 use flurm_model::{
-    EndCause, Hold, Import, Job, JobBase, JobFlags, Launch, Reason, StopCause, Suspension,
+    Annotation, EndCause, Hold, Import, Job, JobBase, JobFlags, Launch, Reason, StopCause,
+    Suspension,
 };
 use flurm_wire::{NO_VAL, Release};
 
@@ -65,8 +68,7 @@ pub(super) fn apply(
     job.restarts = record.restart_cnt;
     job.time_limit_fixed = record.limit_set.time == ADMIN_SET_LIMIT;
     job.last_sched = time(record.last_sched_eval);
-    job.eligible = time(details.begin_time).or(Some(job.submit));
-    job.accrue = time(details.accrue_time).or(job.accrue.and(job.eligible));
+    (job.eligible, job.accrue) = (time(details.begin_time), time(details.accrue_time));
     job.attempt = attempt(context.release, record).unwrap_or(job.attempt);
     let kept = JobFlags::REQUEUE_HOLD | JobFlags::SPECIAL_EXIT | JobFlags::STOPPED;
     job.flags = JobFlags(record.job_state & kept);
@@ -85,7 +87,8 @@ pub(super) fn apply(
     } else {
         apply_attempt(import, saved, job, holds_nodes);
     }
-    apply_priority(record, job);
+    apply_priority(import, record, job);
+    keep_end_time(record, job);
     Ok(())
 }
 
@@ -116,7 +119,7 @@ fn apply_attempt(import: &Import, saved: Saved<'_>, job: &mut Job, holds_nodes: 
     job.derived_exit_status = status(record.derived_ec);
     job.reason = Reason::None;
     job.burst = None;
-    if holds_nodes {
+    if has_started(record) {
         job.licenses = licenses(record, job);
     }
     // slurmctld launches the script once the nodes have booted and `PrologSlurmctld` has run.
@@ -165,23 +168,41 @@ fn licenses(record: &JobStateRecord, job: &Job) -> Vec<(String, u32)> {
     flurm_model::choose_licenses(&spec, |_| Some(u32::MAX)).unwrap_or_default()
 }
 
-/// Carries holds and priorities. That of a pending job is calculated again, unless an operator set it.
-fn apply_priority(record: &JobStateRecord, job: &mut Job) {
+/// Keeps an end that `scontrol update EndTime=` has moved away from the time limit.
+fn keep_end_time(record: &JobStateRecord, job: &mut Job) {
+    let is_plain = job.base == JobBase::Running && job.preempt.is_none();
+    let ends = time(record.end_time).zip(job.time_limit_end()).filter(|_| is_plain);
+    if let Some((saved, computed)) = ends.filter(|(saved, computed)| saved != computed) {
+        let offset = saved.0.saturating_sub(computed.0).to_string();
+        Arc::make_mut(&mut job.spec).requests.annotate(Annotation::EndOffset, Some(&offset));
+    }
+}
+
+/// Carries holds and priorities. Under `priority/basic`, a pending job keeps its place instead.
+fn apply_priority(import: &Import, record: &JobStateRecord, job: &mut Job) {
     let reason = Reason::from_number(record.state_reason);
     if record.priority != 0 {
         job.priority_fixed = record.direct_set_prio != 0;
-        if job.priority_fixed || job.base != JobBase::Pending {
+        let is_multifactor = import.cluster().settings().priority.is_some();
+        if job.priority_fixed || job.base != JobBase::Pending || is_multifactor {
             job.priority = record.priority.min(NO_VAL - 1);
         }
         // Keeps the mail about an invalid dependency from being sent again.
         if job.depends.is_some() && reason == Some(Reason::DependencyNeverSatisfied) {
             (job.reason, job.eligible, job.accrue) = (Reason::DependencyNeverSatisfied, None, None);
         }
-    } else if job.base == JobBase::Pending {
+        return;
+    }
+    // Suspending a job sets its priority to 0 too, without a hold.
+    let is_held = matches!(reason, Some(Reason::HeldUser | Reason::HeldAdmin));
+    if is_held || job.suspension.is_none() || job.base == JobBase::Pending {
         job.priority = 0;
         job.hold = if reason == Some(Reason::HeldUser) { Hold::User } else { Hold::Admin };
+    } else if !is_running(record) {
+        job.priority = 0;
+    }
+    if job.base == JobBase::Pending {
         job.reason = reason.filter(|it| *it != Reason::None).unwrap_or(Reason::HeldAdmin);
         job.reason_text = record.state_desc.clone().unwrap_or_default();
-        (job.eligible, job.accrue) = (None, None);
     }
 }

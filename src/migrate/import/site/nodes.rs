@@ -132,8 +132,10 @@ fn restore_state(node: &mut Node, saved: &NodeStateRecord, at: Time) {
     node.reason_uid = if has_reason && saved.reason_uid != NO_VAL { saved.reason_uid } else { 0 };
     node.reason_at = has_reason.then(|| time(saved.reason_time).unwrap_or(at));
     node.resume_at = time(saved.resume_after).filter(|_| node.is_barred());
-    // 22.05 does not save it. Counting from now delays `SuspendTime` and never shortens it.
-    node.last_busy = (node.base == NodeBase::Up).then(|| time(saved.last_busy).unwrap_or(at));
+    // As after a restart of slurmctld, `SuspendTime` of an idle node counts from now.
+    let is_idle = saved.node_state & node_state::BASE == node_state::IDLE;
+    let last_busy = time(saved.last_busy).filter(|_| !is_idle);
+    node.last_busy = last_busy.or((node.base == NodeBase::Up).then_some(at));
     node.comment = saved.comment.clone().unwrap_or_default();
     node.extra.clone_from(&saved.extra);
     node.instance =

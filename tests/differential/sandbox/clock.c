@@ -27,6 +27,9 @@
 #define CHECK_SECONDS 60
 /* Other threads that wait at most this long are periodic. Longer waits are timeouts. */
 #define PERIOD_SECONDS_MAX 2
+/* With SlurmdTimeout=0: the interval of pings, and the delay of the first one after a start. */
+#define PING_SECONDS 100
+#define CHECKIN_SECONDS 3
 #define SKIPS_PER_TICK_MAX 1000
 
 enum role { TIMEOUT, BACKFILL = 'b', DECAY = 'd', PERIODIC = 'p', SCHEDULER = 's' };
@@ -142,6 +145,9 @@ double difftime(time_t end, time_t start)
         checks_frame = __builtin_frame_address(0);
     if (checks_frame == __builtin_frame_address(0))
         least = CHECK_SECONDS;
+    /* A restarted slurmctld would otherwise wait a minute for its nodes. */
+    if (in_slurmctld && interval == PING_SECONDS - CHECKIN_SECONDS)
+        return PING_SECONDS;
     return least > 0 && interval < least ? least : interval;
 }
 
@@ -222,11 +228,26 @@ int timer_settime(timer_t timer, int flags, const struct itimerspec *value, stru
     return NEXT(timer_settime)(timer, flags, &real, old);
 }
 
-/* A thread that pauses has work left, which idle.c sees by its name. slurmdbd pauses when idle. */
+static int wait_for_period(void)
+{
+    pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+    pthread_cond_t condition = PTHREAD_COND_INITIALIZER;
+    pthread_mutex_lock(&mutex);
+    pthread_cond_timedwait(&condition, &mutex, &(struct timespec){.tv_sec = time(NULL) + 1});
+    return pthread_mutex_unlock(&mutex);
+}
+
+/* A thread that pauses has work left, which idle.c sees by its name. slurmdbd pauses when idle,
+ * and so do two threads of slurmctld 22.05. */
 int usleep(useconds_t microseconds)
 {
+    static int tenths;
     char name[16];
     prctl(PR_GET_NAME, name);
+    if (!strcmp(name, "slurmctld") && gettid() == getpid() && microseconds == 100000)
+        return tenths++ % 10 ? 0 : wait_for_period();
+    if (!strcmp(name, "fed_test_dep"))
+        return wait_for_period();
     if (strcmp(program_invocation_short_name, "slurmdbd"))
         prctl(PR_SET_NAME, "pausing");
     int result = nanosleep(&(struct timespec){microseconds / 1000000, microseconds % 1000000 * 1000}, NULL);

@@ -10,11 +10,11 @@ from pathlib import Path
 
 from ..model import REFERENCE, Side
 from ..session import SandboxError
-from . import corpus, report, session
+from . import corpus, migration, report, session
 from .arguments import build_parser
 from .compare import compare, is_divergence
 from .draw import draw_migration, draw_sequence
-from .model import Sequence
+from .model import Sequence, Transcript
 from .report import Result
 
 
@@ -51,6 +51,9 @@ def _run(arguments: Namespace) -> int:
     good = sum(not result.differences for result in results)
     percent = 100 * good / len(results)
     verdict = "are recorded" if arguments.record else "agree in every field"
+    if _attributes(arguments):
+        migration.print_summary(results)
+        verdict = "have no difference that the migration causes"
     print(f"{good} of {len(results)} sequences ({percent:.1f} %) {verdict}")
     if arguments.export:
         if good < len(results):
@@ -85,14 +88,24 @@ def _result(arguments: Namespace, drawn: Sequence) -> Result | None:
     sequence = drawn.as_run(expected)
     if arguments.record or "fault" in expected[-1]["views"]:
         return Result(sequence, expected, [], compare(expected, expected))
+
+    def compared(actual: Transcript) -> Result:
+        result = Result(sequence, expected, actual, compare(expected, actual))
+        return migration.attribute(result, arguments) if _attributes(arguments) else result
+
     if (
         arguments.differing
         and (last := session.stored(sequence, flurm))
-        and not compare(expected, last)
+        and not (result := compared(last)).differences
     ):
-        return Result(sequence, expected, last, [])
+        return result
     actual = session.run(sequence, slurm) if arguments.self_check else obtain(sequence, flurm)
-    return Result(sequence, expected, actual, compare(expected, actual)) if actual else None
+    return compared(actual) if actual else None
+
+
+def _attributes(arguments: Namespace) -> bool:
+    is_plain = arguments.strict or arguments.record or arguments.self_check
+    return bool(arguments.migrate) and not is_plain
 
 
 if __name__ == "__main__":

@@ -3,10 +3,7 @@
 import argparse
 
 from ..arguments import pattern, positive
-from ..model import REFERENCE
-
-# slurmctld 22.05 never becomes idle on the simulated clock.
-_SOURCES = ("24.11", REFERENCE)
+from ..model import RELEASES
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -20,7 +17,7 @@ def build_parser() -> argparse.ArgumentParser:
     add("--seed", type=int, default=1, help="default: %(default)s")
     add("--count", type=positive, default=20, help="how many to draw (default: %(default)s)")
     add("--first", type=int, default=0, metavar="N", help="skip the seed's first N sequences")
-    add("--migrate", choices=_SOURCES, help="start on this Slurm, and migrate at a drawn point")
+    add("--migrate", choices=RELEASES, help="start on this Slurm, and migrate at a drawn point")
     add("--differing", action="store_true", help="rerun only those that have not agreed yet")
 
     add = parser.add_argument_group("other modes").add_mutually_exclusive_group().add_argument
@@ -34,6 +31,11 @@ def build_parser() -> argparse.ArgumentParser:
     add = parser.add_argument_group("comparison").add_argument
     add("--parallel", type=positive, default=6, help="sites at a time (default: %(default)s)")
     add("--min-agreement", type=float, default=98, metavar="PERCENT", help="default: %(default)s")
+    add(
+        "--strict",
+        action="store_true",
+        help="with --migrate, also list differences of other causes",
+    )
     add("--field", type=pattern, default="", help="regular expression for the differences to print")
     add("--show", type=pattern, metavar="FIELD", help="print each side's values of these fields")
     add("--examples", type=positive, default=3, help="for each field (default: %(default)s)")

@@ -31,15 +31,37 @@ class Difference(NamedTuple):
 
 def compare(expected: Transcript, actual: Transcript) -> list[Difference]:
     """Returns each field's first difference, up to the command at which the sites diverge."""
+    return compare_with_all([expected], actual)
+
+
+def compare_with_all(references: list[Transcript], actual: Transcript) -> list[Difference]:
+    """Like `compare`, for the values in which `actual` differs from each of the references.
+
+    A reference counts until it diverges. The differences are those from the first that still does.
+    """
     first: dict[str, Difference] = {}
-    for number, steps in enumerate(zip(expected, actual, strict=True), 1):
-        found = list(differences(number, *steps))
-        for pattern in _DIVERGENCES:
-            if causes := [one for one in found if re.fullmatch(pattern, one.field)]:
-                return [*first.values(), causes[0]]
-        for difference in found:
-            first.setdefault(difference.field, difference)
+    for number, step in enumerate(actual, 1):
+        found = [list(differences(number, one[number - 1], step)) for one in references]
+        causes = [_divergence(each) for each in found]
+        if causes[0] and all(causes):
+            return [*first.values(), causes[0]]
+        references = [one for one, cause in zip(references, causes, strict=True) if not cause]
+        own, *others = (each for each, cause in zip(found, causes, strict=True) if not cause)
+        for difference in own:
+            if all(_contains(each, difference) for each in others):
+                first.setdefault(difference.field, difference)
     return list(first.values())
+
+
+def _divergence(found: list[Difference]) -> Difference | None:
+    causes = (one for cause in _DIVERGENCES for one in found if re.fullmatch(cause, one.field))
+    return next(causes, None)
+
+
+def _contains(found: list[Difference], wanted: Difference) -> bool:
+    """Whether the same field differs, or its whole record is missing."""
+    fields = (wanted.field, f"{wanted.field.split('.')[0]}.exists")
+    return any(one.record == wanted.record and one.field in fields for one in found)
 
 
 def is_divergence(field: str) -> bool:

@@ -16,6 +16,8 @@ OWNER = "owner"
 API = "v0.0.45"
 # Slurm's side restarts slurmctld. FLURM's side runs Slurm until then, and imports its state.
 MIGRATE = "root: migrate"
+# Takes the place of a migration on a site that keeps running.
+IDLE = "root: idle"
 
 _DEFAULT_NODES = (Node(1, 4, 1, 8000),) * 2
 
@@ -59,6 +61,10 @@ class Sequence:
     def as_run(self, transcript: Transcript) -> "Sequence":
         """Returns this sequence with the jobs and users that its placeholders stood for."""
         return Sequence(self.name, self.conf, tuple(step["command"] for step in transcript))
+
+    def without_migration(self) -> "Sequence":
+        commands = (IDLE if command.startswith(MIGRATE) else command for command in self.commands)
+        return Sequence(self.name, self.conf, tuple(commands))
 
     @property
     def migrates(self) -> bool:

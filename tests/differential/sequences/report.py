@@ -19,6 +19,8 @@ class Result(NamedTuple):
     expected: Transcript
     actual: Transcript
     differences: list[Difference]
+    # For a migration: the transcripts of Slurm and of FLURM without it, if they were needed.
+    others: tuple[Transcript, ...] = ()
 
 
 def print_fields(results: list[Result], pattern: str, examples: int) -> None:
@@ -65,6 +67,8 @@ def print_sequence(result: Result, pattern: str, shown: str | None) -> None:
         if shown:
             _print_values("Slurm", result.expected[number - 1 : number], shown)
             _print_values("FLURM", result.actual[number - 1 : number], shown)
+            for side, other in zip(("Slurm", "FLURM"), result.others, strict=False):
+                _print_values(f"uninterrupted {side}", other[number - 1 : number], shown)
         for one in result.differences:
             if one.step == number and re.search(pattern, one.field):
                 print(f"  # {number}: DIFFERS {one.field} {_values(one)}")

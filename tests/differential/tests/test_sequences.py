@@ -2,7 +2,7 @@
 
 import unittest
 
-from ..sequences.compare import compare
+from ..sequences.compare import compare, compare_with_all
 from ..sequences.draw import draw_sequence
 from ..sequences.model import Sequence, Step, Transcript
 
@@ -68,3 +68,28 @@ class Compare(unittest.TestCase):
 
     def test_equal_faults_do_not_agree(self) -> None:
         self.assertEqual(_fields("fault", "timed out", "timed out"), ["fault"])
+
+
+class SeveralReferences(unittest.TestCase):
+    def _fields(self, view: str, *texts: tuple[str, ...]) -> list[tuple[int, str]]:
+        *references, actual = (_transcript(view, *each) for each in texts)
+        return [(one.step, one.field) for one in compare_with_all(references, actual)]
+
+    def test_each_value_must_match_one_of_them(self) -> None:
+        raised, late = _JOB.replace("=5", "=6"), _JOB.replace("08:01", "08:02")
+        self.assertEqual(self._fields("scontrol", (raised,), (late,), (_JOB,)), [])
+        other = _JOB.replace("=5", "=7")
+        found = self._fields("scontrol", (raised,), (_JOB,), (other,))
+        self.assertEqual(found, [(1, "job.Priority")])
+
+    def test_a_missing_record_matches_nothing(self) -> None:
+        head = "JobID|State\n"
+        found = self._fields("sacct", (head + "J1|FAILED",), (head,), (head + "J1|TIMEOUT",))
+        self.assertEqual(found, [(1, "sacct.State")])
+
+    def test_a_reference_that_has_diverged_matches_nothing(self) -> None:
+        failed, raised = _JOB.replace("RUNNING", "FAILED"), _JOB.replace("=5", "=6")
+        found = self._fields("scontrol", (failed, raised), (_JOB, _JOB), (_JOB, raised))
+        self.assertEqual(found, [(2, "job.Priority")])
+        found = self._fields("scontrol", (failed, _JOB), (_JOB, failed), (_JOB, _JOB))
+        self.assertEqual(found, [(2, "job.JobState")])

@@ -25,6 +25,23 @@ _COMMANDS: dict[Callable[[Dice, Site], str], int] = {
     rest.change_job: 4,
     rest.change_catalog: 3,
 }
+_ROLLUP = "root: sacctmgr -i roll 2026-01-05T08:00 2026-01-05T09:00"
+_REPORTS = tuple(
+    f"root: sreport -P -t seconds {report}"
+    for report in (
+        "cluster AccountUtilizationByUser",
+        "cluster UserUtilizationByAccount -T cpu,mem,billing",
+        "cluster utilization",
+        "user top",
+        "job SizesByAccount",
+    )
+)
+_PERIODS = (
+    " start=2026-01-05T08:00 end=2026-01-05T09:00",
+    " start=2026-01-05 end=2026-01-06",
+    " start=2026-01-01 end=2026-02-01",
+    " start=2026-01-05 end=now",
+)
 
 
 def draw_sequence(seed: int, number: int) -> Sequence:
@@ -37,10 +54,18 @@ def draw_sequence(seed: int, number: int) -> Sequence:
 
 
 def draw_migration(seed: int, number: int, release: str) -> Sequence:
-    """Returns the sequence of that name, with a migration at some point after its first job."""
+    """Returns the sequence of that name, with a migration at some point after its first job.
+
+    Usage is reported at some later point, in half of the sequences after a copy of the accounting.
+    """
     drawn = draw_sequence(seed, number)
     # The requests are those of the newest slurmrestd.
     commands = [one for one in drawn.commands if release == REFERENCE or f"/{API}/" not in one]
     first = sum(command.startswith(SETUP) for command in commands) + 1
-    commands.insert(Dice(f"migration {drawn.name}").pick(range(first, len(commands))), MIGRATE)
+    dice = Dice(f"migration {drawn.name}")
+    point = dice.pick(range(first, len(commands)))
+    later = dice.pick(range(point, len(commands) + 1))
+    copy = [f"{MIGRATE} accounting"] if dice.percent(50) else []
+    commands[later:later] = [_ROLLUP, *copy, dice.pick(_REPORTS) + dice.pick(_PERIODS)]
+    commands.insert(point, MIGRATE)
     return Sequence(drawn.name, drawn.conf, tuple(commands))

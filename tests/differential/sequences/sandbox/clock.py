@@ -73,8 +73,13 @@ class Clock:
             self._tick()
 
     def wake_threads(self) -> None:
-        """Ends every timed wait of a slurmctld that is shutting down."""
-        os.write(self._wake, b"\0pbds")
+        """Ends every timed wait of a slurmctld that is shutting down.
+
+        The threads wake in turn, because slurmctld saves nothing while one of them holds a lock.
+        """
+        for thread in "\0pbds":
+            os.write(self._wake, thread.encode())
+            self.wait_until_idle()
 
     def discard_wakeups(self) -> None:
         while select.select([self._wake], [], [], 0)[0]:

@@ -86,6 +86,8 @@ class Daemons:
             return slurmctld.poll() is not None
 
         wait_until("slurmctld has ended", has_ended, pause=0.01)
+        if slurmctld.returncode:
+            raise ChildProcessError(f"slurmctld ended with status {slurmctld.returncode}")
         self._clock.discard_wakeups()
         if side.flurm:
             self._migrate("import")

@@ -7,7 +7,7 @@ from ...draw.dice import Dice
 from ...model import Side
 from ...sandbox.daemons import log_tails
 from ..conf import SCRIPT
-from ..model import MIGRATE, SETUP, Sequence, Step, Transcript
+from ..model import IDLE, MIGRATE, SETUP, Sequence, Step, Transcript
 from . import clients, views
 from .clock import Clock, wait_until
 from .daemons import Daemons
@@ -47,6 +47,8 @@ class Runner:
         match text.split():
             case ["exit", job, status]:
                 return {"status": "0" if self._jobs.exit(job, status) else "not running"}
+            case ["idle"]:
+                return {}
             case ["migrate"]:
                 self._daemons.replace_controller(self._side)
                 return {}
@@ -75,8 +77,8 @@ class Runner:
         self._settle()
         self._pass_minute()
         queries = views.ALWAYS | (views.FINAL if is_last else {})
-        if re.search(f"^{SETUP}|^{MIGRATE}|sacctmgr -i|(POST|DELETE) /slurmdb", command):
-            queries |= views.CATALOG
+        if re.search(f"^{SETUP}|^{MIGRATE}|^{IDLE}|sacctmgr -i|(POST|DELETE) /slurmdb", command):
+            queries |= views.catalog(self._side.release)
         return views.read(self._clock, queries)
 
     def _pass_minute(self) -> None:

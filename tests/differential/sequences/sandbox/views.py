@@ -25,7 +25,7 @@ ALWAYS = {
     "sprio": "sprio --format=%i|%r|%n|%u|%o|%Y|%S|%A|%B|%F|%J|%P|%Q|%N|%T|%a|%b|%f|%j|%p|%q|%t",
     "sshare": "sshare --all --long --parsable2 --partition",
 }
-CATALOG = {
+_CATALOG = {
     "assoc": f"sacctmgr -P show association format={_ASSOCIATION},{_LIMITS}",
     "qos": f"sacctmgr -P show qos format={_QOS},{_LIMITS}",
     "user": "sacctmgr -P show user withcoord format=User,DefaultAccount,AdminLevel,Coordinators",
@@ -37,6 +37,13 @@ FINAL = {
     "jobcomp": f"cat {DIRECTORY}/jobcomp",
     "files": "ls",
 }
+
+
+def catalog(release: str) -> dict[str, str]:
+    """Returns the queries of the accounting catalog, with the columns that a release has."""
+    if release != "22.05":
+        return _CATALOG
+    return _CATALOG | {"assoc": _CATALOG["assoc"].replace("Lineage,", "").replace("Comment,", "")}
 
 
 def read(clock: Clock, queries: dict[str, str]) -> dict[str, str]:

@@ -102,8 +102,10 @@ impl Timeline {
         let nodes = &snapshot.nodes;
         let mut profiles: Vec<Profile> =
             nodes.iter().map(|node| Profile::new(now, now_on(node))).collect();
-        let mut changes: BTreeMap<Time, Vec<usize>> = BTreeMap::new();
-        for leave in &snapshot.leaves {
+        // In the order of time, each release appends a step to its profile.
+        let mut leaves = Vec::from_iter(&snapshot.leaves);
+        leaves.sort_by_cached_key(|leave| leave.at);
+        for leave in &leaves {
             let counts = Counts {
                 cpus: leave.cpus,
                 apart: if leave.shared { 0 } else { leave.cpus },
@@ -113,8 +115,10 @@ impl Timeline {
             };
             let part = Use { counts, gres: leave.gres.clone() };
             profiles[leave.node].leave(leave.at, &part);
-            changes.entry(leave.at).or_default().push(leave.node);
         }
+        let together = leaves.chunk_by(|one, other| one.at == other.at);
+        let mut changes: BTreeMap<Time, Vec<usize>> =
+            together.map(|all| (all[0].at, all.iter().map(|it| it.node).collect())).collect();
         // Reservation boundaries are candidate start times.
         for reservation in &snapshot.reservations {
             for time in [reservation.start, reservation.end] {
@@ -338,7 +342,7 @@ impl WindowSearch<'_> {
     }
 
     /// Computes a node's capacity for the window that starts at `from`.
-    #[inline]
+    #[inline(always)]
     fn measure(&mut self, node: usize, from: Time, rooms: &mut Capacities) {
         // Fast path: most nodes of a busy cluster are full at some point of the window.
         let overlaps = |(begin, end): (Time, Time)| from < end && begin < from + self.length;
@@ -351,6 +355,7 @@ impl WindowSearch<'_> {
         }
     }
 
+    #[inline(never)]
     fn measure_profile(&mut self, node: usize, from: Time, rooms: &mut Capacities) {
         let alone = self.demand.rows < 2;
         let (profile, view) = (&self.profiles[node], &mut self.window[node]);

@@ -164,7 +164,8 @@ fn head_snapshot(cluster: &Cluster, now: Time, hints: &HeadHints) -> Option<Snap
     ids.sort_unstable();
     ids.dedup();
     let running = Vec::from_iter(ids.into_iter().filter_map(|id| cluster.job(id)));
-    let mut snapshot = Snapshot::resources(cluster, now, &nodes, &running);
+    let copy = if shares { Snapshot::resources } else { Snapshot::free_resources };
+    let mut snapshot = copy(cluster, now, &nodes, &running);
     snapshot.room.ranks = cluster.ranks();
     Some(snapshot)
 }

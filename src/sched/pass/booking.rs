@@ -82,12 +82,14 @@ impl<'a> Pass<'a> {
             return true;
         }
         let Booking { job, partition, tasks, waiting, is_first } = *booking;
+        let closed = Some(&partition.closed).filter(|closed| !closed.is_empty());
+        let fenced = closed.map(|closed| demand.fenced(&Arc::new(closed.clone())));
         let request = BackfillRequest {
             job: job.id,
             spec: &job.spec,
             is_first,
             partition: partition.conf.name.as_str(),
-            demand: &demand.fenced(&Arc::new(partition.closed.clone())),
+            demand: fenced.as_ref().unwrap_or(demand),
             length: length(job.time_limit_in(partition), self.over(partition)),
             tasks,
             is_single: waiting == 1,

@@ -81,7 +81,21 @@ impl Snapshot {
         nodes: &[&Node],
         running: &[&Job],
     ) -> Self {
-        let mut hardware = Self::hardware(cluster, now, nodes);
+        Self::hardware(cluster, now, nodes, Rooms::All).with_releases(cluster, nodes, running)
+    }
+
+    /// Like [`Self::resources`], for a pass that neither preempts nor oversubscribes.
+    pub(crate) fn free_resources(
+        cluster: &Cluster,
+        now: Time,
+        nodes: &[&Node],
+        running: &[&Job],
+    ) -> Self {
+        Self::hardware(cluster, now, nodes, Rooms::Free).with_releases(cluster, nodes, running)
+    }
+
+    fn with_releases(self, cluster: &Cluster, nodes: &[&Node], running: &[&Job]) -> Self {
+        let (now, mut hardware) = (self.now, self);
         for partition in &mut hardware.partitions {
             partition.closed = cluster.socket_fences(&partition.conf.name);
         }
@@ -106,7 +120,7 @@ impl Snapshot {
 
     /// Like [`Self::idle`], restricted to `nodes`, which must be in configuration order.
     pub(crate) fn idle_of(cluster: &Cluster, now: Time, nodes: &[&Node]) -> Self {
-        let mut idle = Self::hardware(cluster, now, nodes);
+        let mut idle = Self::hardware(cluster, now, nodes, Rooms::All);
         for node in &mut idle.nodes {
             node.usable = true;
             node.vacate();
@@ -114,17 +128,17 @@ impl Snapshot {
         idle
     }
 
-    fn hardware(cluster: &Cluster, now: Time, nodes: &[&Node]) -> Self {
+    fn hardware(cluster: &Cluster, now: Time, nodes: &[&Node], rooms: Rooms) -> Self {
         let topology = &cluster.settings().topology;
         let is_sample = nodes.len() <= SAMPLE_NODES_MAX;
         let ways = topology
             .ways_up_where(|name| !is_sample || nodes.iter().any(|node| node.conf.name == *name));
         let way = |node: &Node| ways.get(&node.conf.name).map(|way| Arc::from(&way[..]));
-        let view = |node: &&Node| NodeView {
+        let view = |(at, node): (usize, &&Node)| NodeView {
             way_up: way(node).unwrap_or_default(),
-            ..node_view(cluster, node)
+            ..node_view(cluster, node, if at == 0 { Rooms::All } else { rooms })
         };
-        let views: Vec<NodeView> = nodes.iter().map(view).collect();
+        let views: Vec<NodeView> = nodes.iter().enumerate().map(view).collect();
         let partitions = cluster.partitions().map(|partition| {
             let is_member = |at: &usize| cluster.has_member(&partition.conf.name, nodes[*at]);
             let mut members: Vec<usize> = (0..nodes.len()).filter(is_member).collect();
@@ -172,8 +186,18 @@ const SAMPLE_NODES_MAX: usize = 32;
 /// Added to the weight of nodes that have to boot first: they come after all others.
 const ASLEEP: u32 = 1 << 31;
 
-fn node_view(cluster: &Cluster, node: &Node) -> NodeView {
+/// The nodes whose cores and devices a snapshot copies.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rooms {
+    All,
+    /// The first, for [`Snapshot::rules`], and those with a free CPU. The others
+    /// can only be booked, which is done by counts.
+    Free,
+}
+
+fn node_view(cluster: &Cluster, node: &Node, rooms: Rooms) -> NodeView {
     let used = cluster.node_use(&node.conf.name);
+    let has_room = rooms == Rooms::All || used.cpus_of(&node.conf) < node.conf.usable_cpus();
     let gres = cluster.gres_shared(&node.conf.name);
     NodeView {
         name: node.conf.name.clone(),
@@ -199,7 +223,7 @@ fn node_view(cluster: &Cluster, node: &Node) -> NodeView {
         tenants: cluster.tenants(&node.conf.name),
         gres_used: gres_used(cluster, &node.conf.name),
         way_up: Arc::default(),
-        room: Some(Arc::new(cluster.room_on(node, gres.clone().unwrap_or_default()))),
+        room: has_room.then(|| Arc::new(cluster.room_on(node, gres.clone().unwrap_or_default()))),
         gres,
     }
 }

@@ -64,7 +64,7 @@ impl TopologyPolicy {
 }
 
 impl Snapshot {
-    /// The cluster's settings of selection, which every node's room has.
+    /// The cluster's settings of selection, which the first node's room has.
     pub(crate) fn rules(&self) -> Rules {
         let room = self.nodes.first().and_then(|node| node.room.as_ref());
         room.map(|room| room.rules()).unwrap_or_default()

@@ -6,6 +6,7 @@
 
 use flurm_base::{JobId, Time};
 
+use crate::assoc::accrual::NOT_ACCRUING;
 use crate::cluster::apply::Context;
 use crate::{
     Actor, Cluster, ClusterAct, Command, Config, Crontab, FORMAT_VERSION, Job, JobBase, JobKey,
@@ -113,7 +114,7 @@ impl Import {
     ///
     /// # Errors
     /// Its ID is in use, or it violates an invariant. Nothing is added then.
-    pub fn add_job(&mut self, job: Job, steps: JobSteps, key: JobKey) -> Result<(), String> {
+    pub fn add_job(&mut self, mut job: Job, steps: JobSteps, key: JobKey) -> Result<(), String> {
         self.begin_epoch();
         let (cluster, id) = (&mut self.cluster, job.id);
         if cluster.jobs.contains_key(&id) {
@@ -121,6 +122,13 @@ impl Import {
         }
         let shares = job.allocation.iter().flat_map(|allocation| allocation.all());
         cluster.check_nodes_exist(shares.map(|share| &share.node)).map_err(|it| it.text)?;
+        // Otherwise the age of a job that an accrue limit held back would count from its eligibility.
+        let waits = cluster.limits_accrual() && !job.is_blocked(self.at);
+        if job.eligible.is_some_and(|since| since <= self.at)
+            && (waits || job.base != JobBase::Pending)
+        {
+            job.accrue = job.accrue.or(Some(NOT_ACCRUING));
+        }
         cluster.attempt_last = cluster.attempt_last.max(job.attempt.0);
         cluster.check_job(&job)?;
         let steps = JobSteps { attempt: job.attempt, ..steps };

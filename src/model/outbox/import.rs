@@ -53,6 +53,7 @@ impl Cluster {
         if job.start.is_some() || job.array.is_some() {
             report.reason = reason;
         }
+        report.eligible = report.eligible.and(job.eligible);
         if is_stored {
             report.priority = JobRecord::STORED_PRIORITY;
         }

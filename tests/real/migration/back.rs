@@ -127,5 +127,15 @@ fn holds_on_split_tasks_keep_their_kind_through_two_imports() {
         prints(&root, holds, expected);
         run(&alice, &format!("scontrol release {array}_1; scontrol release {array}_3"));
         prints(&root, holds, "2 JobHeldAdmin\n4 JobHeldAdmin");
+
+        let host = run(&root, r"sed -n 's/^SlurmctldHost=\([^(]*\).*/\1/p' $SLURM_CONF");
+        let from_stopped = format!("flurm migrate back --from-stopped {}", host.trim());
+        site.host().run("bash", &["-c", &from_stopped]).refused();
+        let [_, write, start] = &blocks(GUIDE, "Go back to slurmctld")[..] else { panic!() };
+        let (_, set_aside) = write.split_once("mkdir").unwrap();
+        let set_aside = set_aside.replace("flurm-state", "second-state");
+        site.run(&format!("systemctl stop flurmctld\n{from_stopped}\nmkdir{set_aside}"), "n1");
+        site.run(start, "n1");
+        prints(&root, holds, "2 JobHeldAdmin\n4 JobHeldAdmin");
     }
 }

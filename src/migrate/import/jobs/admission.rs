@@ -1,10 +1,12 @@
 //! The results of slurmctld's admission and scheduling that FLURM keeps in a job's request.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use flurm_model::{Annotation, Cluster, JobSpec, PartitionName, QOS_GRANTED};
 
 use super::state::{ADMIN_SET_LIMIT, has_started};
 use super::{Context, Saved, subject};
-use crate::import::Findings;
+use crate::import::{Findings, Source};
 
 /// The TRES from whose limits an operator can exempt a job, by position in `limit_set.tres`.
 const GRANTED_TRES: [(usize, &str); 3] = [(0, "cpu"), (1, "mem"), (3, "node")];
@@ -58,6 +60,26 @@ fn restore_exemptions(Saved { job, .. }: Saved<'_>, spec: &mut JobSpec) {
     let granted = GRANTED_TRES.iter().filter(|(at, _)| set.tres.get(*at) == Some(&ADMIN_SET_LIMIT));
     let names = Vec::from_iter(granted.map(|(_, name)| *name)).join(",");
     requests.annotate(Annotation::GrantedTres, Some(&*names).filter(|names| !names.is_empty()));
+}
+
+/// Looks up the groups that partitions have in `AllowGroups`.
+pub(super) fn allowed_groups(
+    cluster: &Cluster,
+    source: &dyn Source,
+    findings: &mut Findings,
+) -> BTreeMap<String, u32> {
+    let names = cluster.partitions().flat_map(|partition| &partition.conf.allow_groups);
+    let mut gids = BTreeMap::new();
+    for name in BTreeSet::from_iter(names) {
+        match source.group_id(name) {
+            Some(gid) => _ = gids.insert(name.clone(), gid),
+            None => findings.changed(
+                format!("group {name}"),
+                "it is unknown on this host, so AllowGroups admits no imported job for it",
+            ),
+        }
+    }
+    gids
 }
 
 /// Without its owner's groups, a job could start in a partition whose `AllowGroups` excludes it.

@@ -54,10 +54,8 @@ pub(super) fn import(
     for job in state.jobs.iter().filter(|job| job.het_job_id != 0) {
         hetjobs.entry(job.het_job_id).or_default().insert(job.het_job_offset, JobId(job.job_id));
     }
-    let groups = import.cluster().partitions().flat_map(|it| it.conf.allow_groups.iter());
-    let groups = BTreeSet::from_iter(groups).into_iter();
     let context = Context {
-        allowed_groups: groups.filter_map(|it| Some((it.clone(), source.group_id(it)?))).collect(),
+        allowed_groups: admission::allowed_groups(import.cluster(), source, findings),
         source,
         release: state.header.release,
         names,

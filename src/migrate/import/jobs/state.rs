@@ -98,7 +98,9 @@ fn attempt(release: Release, job: &JobStateRecord) -> Option<AttemptId> {
         return Some(AttemptId(job.step_id.sluid)).filter(|attempt| attempt.0 != 0);
     }
     if !is_running(job) && !is_completing(job) {
-        return None;
+        // From 24.11 the index is a SLUID. Beside another one, it would look like that of a resize.
+        let is_sluid = release >= Release::V24_11 && job.db_index != 0;
+        return is_sluid.then_some(AttemptId(job.db_index));
     }
     // Earlier releases send no SLUID, so a trial node counts attempts by restarts, as here. A
     // requeue has already counted the next one.

@@ -240,3 +240,14 @@ fn priorities_of_started_jobs_and_the_default_partition_flag_are_carried() {
         assert!(compared > 0);
     });
 }
+
+#[test]
+fn a_pending_job_whose_record_has_a_sluid_keeps_it_as_its_attempt() {
+    for release in [Release::V24_11, Release::V26_05] {
+        let cluster = imported(release, &[]);
+        let saved = slurm_state::read_jobs(&state_file(release, file::JOBS).unwrap()).unwrap();
+        let held = saved.jobs.iter().find(|record| record.job_id == 12).unwrap();
+        assert!(held.db_index > 1 << 48);
+        assert_eq!(job(&cluster, 12).attempt.0, held.db_index);
+    }
+}

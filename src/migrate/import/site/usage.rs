@@ -39,12 +39,12 @@ pub(super) fn import(
     if let Err(cause) = install(import, &tables, cache.header.release) {
         findings.lost("associations and their usage", cause);
     }
-    // Running jobs have been charged up to the last decay, and finished ones in full.
+    // Running jobs have been charged up to the last decay before the save, and finished ones in full.
     let decayed = read(files, file::DECAY_TIMES, slurm_state::read_decay_times)?;
     let now = import.at();
     let as_of = |state: &UsageState| {
         let last_ran = decayed.and_then(|times| time(times.last_ran));
-        last_ran.or(time(state.header.saved)).map_or(now, |at| at.min(now))
+        last_ran.into_iter().chain(time(state.header.saved)).fold(now, Time::min)
     };
     if let Some(state) = read(files, file::ASSOC_USAGE, slurm_state::read_assoc_usage)? {
         for (association, sum) in sums(&tables.associations, &state, findings) {

@@ -70,6 +70,10 @@ fn a_lagging_survivor_recovers_and_an_old_member_is_fenced() {
         cluster.start_daemon("c3");
         halts(&cluster, "c3", "this controller is fenced");
     }
+    eventually("the others have a quorum", || {
+        let status = flurm(&client, &["status"]).out;
+        if status.contains("Quorum: yes") { Ok(()) } else { Err(status) }
+    });
     runbook(&cluster, "Replace a controller", 0).ok();
     cluster.start_daemon("c3");
     healthy(&cluster);

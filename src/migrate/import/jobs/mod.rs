@@ -96,7 +96,7 @@ fn add(
     state::apply(import, context, saved, &mut job)?;
     let steps = steps::of(import.cluster(), saved, &job, findings);
     // slurmdbd identifies a record by its index, or by job ID and the time of the last resize.
-    let index = if record.db_index == 0 { job.attempt.0 } else { record.db_index };
+    let index = index(record).unwrap_or(job.attempt.0);
     let submit_s = time(record.resize_time).unwrap_or(job.submit).secs();
     let key = JobKey { job: job.id, index, submit_s };
     import.add_job(job, steps, key)?;
@@ -105,10 +105,15 @@ fn add(
     Ok(())
 }
 
+/// The index of the job's record. slurmctld 22.05 saves `NO_VAL64` while it waits for one.
+fn index(job: &JobStateRecord) -> Option<u64> {
+    Some(job.db_index).filter(|index| ![0, NO_VAL64].contains(index))
+}
+
 /// Whether slurmdbd has confirmed the job's record.
-const fn is_stored(release: Release, job: &JobStateRecord) -> bool {
+fn is_stored(release: Release, job: &JobStateRecord) -> bool {
     match release {
-        Release::V22_05 => job.db_index != 0 && job.db_index != NO_VAL64,
+        Release::V22_05 => index(job).is_some(),
         _ => job.db_flags & slurm_state::IN_DATABASE != 0,
     }
 }

@@ -165,7 +165,10 @@ pub fn flurmlua() -> Command {
 
 /// The options of `flurmgpu`.
 pub fn flurmgpu() -> Command {
-    program("flurmgpu", "List the GPUs that NVIDIA's management library reports").after_help(
-        "Prints a line of model|file|cpus|links for each GPU. Started by flurmd for AutoDetect=nvml.",
+    program("flurmgpu", "List the GPUs that NVIDIA's management library reports")
+        .arg(Arg::new("usage").long("usage").action(ArgAction::SetTrue).help("Print the use of each GPU and process instead"))
+        .after_help(
+        "Prints a line of model|file|cpus|links|uuid|instance files for each GPU or MIG instance. \
+         Started by flurmd for AutoDetect=nvml.",
     )
 }

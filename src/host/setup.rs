@@ -354,8 +354,17 @@ impl<E: Env> Setup<E> {
 
     /// Whether nodes measure energy (`AcctGatherEnergyType`).
     pub(crate) fn gathers_energy(&self) -> bool {
+        self.has_energy_plugin("rapl") || self.gathers_gpu_energy()
+    }
+
+    /// Whether that energy is the GPUs'.
+    pub(crate) fn gathers_gpu_energy(&self) -> bool {
+        self.has_energy_plugin("gpu")
+    }
+
+    fn has_energy_plugin(&self, plugin: &str) -> bool {
         let name = self.conf().text("AcctGatherEnergyType").to_ascii_lowercase();
-        name.trim_start_matches("acct_gather_energy/") == "rapl"
+        name.trim_start_matches("acct_gather_energy/") == plugin
     }
 
     /// Directory of the kernel's CPU energy counters (`EnergyCounters`).

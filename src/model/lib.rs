@@ -135,7 +135,7 @@ pub use resources::license::{License, choose as choose_licenses};
 pub use resources::mcs::{McsLabels, McsRules, McsSelect};
 pub use resources::oversubscription::Overlap;
 pub use resources::tenants::Tenants;
-pub use resources::tres::{Amounts, BUILT_IN_TRES};
+pub use resources::tres::{Amounts, BUILT_IN_TRES, GPU_USAGE_TRES};
 pub use services::burst_buffer::{Burst, BurstAct, BurstPool, BurstStage};
 pub use services::cron::{CRON_JOB, Cron, Crontab};
 pub use services::mail::{MailEvent, mail_types};

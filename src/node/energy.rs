@@ -83,6 +83,11 @@ impl Meter {
         self.before = Some((now, self.total));
     }
 
+    /// The value of a zone's counter in the last sample.
+    pub fn last_reading(&self, zone: &str) -> Option<u64> {
+        self.last.get(zone).copied()
+    }
+
     /// Accumulated microjoules.
     pub fn total(&self) -> u64 {
         self.total

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::BitSet;
-use flurm_conf::{Conf, NodeConf};
+use flurm_conf::{Conf, NodeConf, Parameters};
 
 use crate::binding::Topology;
 
 /// Upper bound on accepted CPU IDs.
 const CPUS_MAX: usize = 1 << 13;
+/// Upper bound on the IDs of NUMA nodes with CPUs.
+const NUMA_NODES_MAX: usize = 64;
 
 /// Processors, as `/proc/cpuinfo` lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +75,11 @@ pub fn processors(cpuinfo: &str) -> Option<Processors> {
 
 /// Returns the CPU IDs in `/proc/cpuinfo`, sorted by socket and core.
 pub fn cpu_order(cpuinfo: &str) -> Vec<u32> {
+    cpu_places(cpuinfo).into_iter().map(|(_, _, cpu)| cpu).collect()
+}
+
+/// Returns the socket, core and ID of each CPU, sorted.
+fn cpu_places(cpuinfo: &str) -> Vec<(u32, u32, u32)> {
     let mut cpus: Vec<(u32, u32, u32)> = Vec::new();
     for line in cpuinfo.lines() {
         let Some((key, value)) = line.split_once(':') else { continue };
@@ -86,7 +93,7 @@ pub fn cpu_order(cpuinfo: &str) -> Vec<u32> {
         }
     }
     cpus.sort_unstable();
-    cpus.into_iter().map(|(_, _, cpu)| cpu).collect()
+    cpus
 }
 
 /// Returns the topology that the tasks of `node` are bound to, from `/proc/cpuinfo` and the CPUs of
@@ -138,6 +145,37 @@ pub fn with_topology(cpuinfo: String, files: &BTreeMap<String, String>) -> Strin
         Some(format!("processor: {cpu}\nphysical id: {socket}\ncore id: {core}\n"))
     };
     cpu_order(&cpuinfo).into_iter().map(entry).collect::<Option<String>>().unwrap_or(cpuinfo)
+}
+
+/// Returns the sysfs files that list the CPUs of each socket under `SlurmdParameters`; none unless
+/// caches or NUMA domains count as sockets.
+pub fn socket_files(parameters: &Parameters, cpuinfo: &str) -> Vec<String> {
+    if parameters.has("l3cache_as_socket") {
+        let file = |cpu| format!("/sys/devices/system/cpu/cpu{cpu}/cache/index3/shared_cpu_list");
+        cpu_order(cpuinfo).into_iter().map(file).collect()
+    } else if parameters.has("numa_node_as_socket") {
+        (0..NUMA_NODES_MAX).map(|at| format!("/sys/devices/system/node/node{at}/cpulist")).collect()
+    } else {
+        Vec::new()
+    }
+}
+
+/// Rewrites `/proc/cpuinfo` with a socket for each distinct CPU list, the contents of
+/// [`socket_files`]. Leaves it unchanged unless they hold every CPU.
+pub fn with_sockets(cpuinfo: String, lists: &[String]) -> String {
+    let mut sockets: Vec<BitSet> = Vec::new();
+    for cpus in lists.iter().map(|list| cpu_list(list.trim())) {
+        if !sockets.contains(&cpus) {
+            sockets.push(cpus);
+        }
+    }
+    // Core IDs repeat in each package, and a socket may span packages.
+    let entry = |(package, core, cpu): (u32, u32, u32)| {
+        let socket = sockets.iter().position(|cpus| cpus.contains(cpu as usize))?;
+        let core = package.saturating_mul(CPUS_MAX as u32).saturating_add(core);
+        Some(format!("processor: {cpu}\nphysical id: {socket}\ncore id: {core}\n"))
+    };
+    cpu_places(&cpuinfo).into_iter().map(entry).collect::<Option<String>>().unwrap_or(cpuinfo)
 }
 
 /// Parses a Linux CPU list such as `0-3,8`, skipping invalid items.
@@ -224,5 +262,20 @@ mod tests {
         assert_eq!(memory(text), MemoryState { total_mib: 24_042, free_mib: 1024 });
         assert_eq!(load_hundredths("0.43 0.20 0.10 1/200 300\n"), Some(43));
         assert_eq!(load_hundredths("nonsense"), None);
+    }
+
+    #[test]
+    fn caches_or_numa_nodes_count_as_sockets() {
+        // One package of 4 cores with 2 threads; the even cores share a cache, as do the odd ones.
+        let cpu = |cpu: u32| format!("processor: {cpu}\nphysical id: 0\ncore id: {}\n", cpu % 4);
+        let cpuinfo: String = (0..8).map(cpu).collect();
+        let lists = ["0,2,4,6\n", "", "1,3,5,7\n", "0,2,4,6\n"].map(String::from);
+        let regrouped = with_sockets(cpuinfo.clone(), &lists);
+        let found = processors(&regrouped).unwrap();
+        assert_eq!((found.sockets, found.cores_per_socket, found.threads_per_core), (2, 2, 2));
+        assert_eq!(cpu_order(&regrouped), [0, 4, 2, 6, 1, 5, 3, 7]);
+        assert_eq!(with_sockets(cpuinfo.clone(), &lists[..1]), cpuinfo);
+        let files = |text: &str| socket_files(&Parameters(text.to_owned()), &cpuinfo).len();
+        assert_eq!(["", "l3cache_as_socket", "numa_node_as_socket"].map(files), [0, 8, 64]);
     }
 }

@@ -23,6 +23,7 @@ mod lua;
 mod memory;
 mod namespace;
 mod net;
+pub mod nvml;
 mod pam;
 mod pipe;
 mod pmix;
@@ -172,6 +173,11 @@ impl Env for Tokio {
     #[expect(clippy::disallowed_methods, reason = "this is the runtime's way to read `TZ`")]
     fn time_zone(&self) -> Option<String> {
         std::env::var("TZ").ok()
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "this is the runtime's way to read the variable")]
+    fn library_path(&self) -> Option<String> {
+        std::env::var("LD_LIBRARY_PATH").ok()
     }
 
     fn run_on<T: Send + 'static>(

@@ -75,6 +75,10 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn time_zone(&self) -> Option<String> {
         None
     }
+    /// The daemon's `LD_LIBRARY_PATH`, for its helpers that load a vendor's library.
+    fn library_path(&self) -> Option<String> {
+        None
+    }
     /// Runs `future`, and the tasks that it spawns, on `executor`. It may start at once, and may
     /// continue if the result is dropped. By default it runs in the task that awaits the result.
     fn run_on<T: Send + 'static>(

@@ -52,13 +52,16 @@ pub enum Detect {
     Rsmi,
 }
 
+/// `AutoDetect=full`.
+const FULL: &[Detect] = &[Detect::Nvml, Detect::Nvidia, Detect::Rsmi];
+
 /// The contents of gres.conf.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GresConf {
     /// Lines in file order.
     pub lines: Vec<GresLine>,
     /// `AutoDetect` settings with their nodes; the last match wins.
-    detect: Vec<(Option<Vec<String>>, Detect)>,
+    detect: Vec<(Option<Vec<String>>, &'static [Detect])>,
     /// Warnings.
     pub warnings: Vec<Diagnostic>,
 }
@@ -81,13 +84,20 @@ impl GresConf {
         Ok(Self { lines, detect, warnings })
     }
 
-    /// Returns the `AutoDetect` setting of a node.
+    /// Returns the `AutoDetect` setting of a node; for `full`, its first mechanism.
     pub fn detect_on(&self, node: &str) -> Detect {
+        self.detectors_on(node, false).first().copied().unwrap_or_default()
+    }
+
+    /// Returns the mechanisms that a node tries until one finds a GPU. A dynamic node tries all,
+    /// unless the file has `AutoDetect` or GPUs for it.
+    pub fn detectors_on(&self, node: &str, is_dynamic: bool) -> &'static [Detect] {
         let about = |nodes: &Option<Vec<String>>| {
             nodes.as_ref().is_none_or(|nodes| nodes.iter().any(|name| name == node))
         };
         let last = self.detect.iter().rev().find(|(nodes, _)| about(nodes));
-        last.map_or(Detect::Off, |(_, detect)| *detect)
+        let is_undescribed = is_dynamic && self.of_node(node).all(|line| line.name != "gpu");
+        last.map_or(if is_undescribed { FULL } else { &[] }, |(_, detect)| *detect)
     }
 
     /// Returns the lines that apply to a node.
@@ -99,13 +109,14 @@ impl GresConf {
     }
 }
 
-fn detect_of(written: &LocatedValue) -> Detect {
+fn detect_of(written: &LocatedValue) -> &'static [Detect] {
     let text = written.value.text.to_ascii_lowercase();
     match text.as_str() {
-        "nvml" => Detect::Nvml,
-        "nvidia" => Detect::Nvidia,
-        "rsmi" => Detect::Rsmi,
-        _ => Detect::Off,
+        "full" => FULL,
+        "nvml" => &[Detect::Nvml],
+        "nvidia" => &[Detect::Nvidia],
+        "rsmi" => &[Detect::Rsmi],
+        _ => &[],
     }
 }
 
@@ -239,5 +250,12 @@ mod tests {
     fn a_device_may_be_shared_by_many() {
         let conf = parse("Name=shard Count=8 File=/dev/x[0-1]\nName=mps Count=200\n").unwrap();
         assert_eq!((conf.lines[0].count, conf.lines[0].files.len()), (8, 2));
+    }
+
+    #[test]
+    fn a_dynamic_node_detects_the_gpus_that_no_line_describes() {
+        let detectors = |text| parse(text).unwrap().detectors_on("n1", true);
+        assert_eq!([detectors(""), detectors("AutoDetect=full")], [FULL, FULL]);
+        assert_eq!([detectors("AutoDetect=off"), detectors("Name=gpu File=/dev/x")], [[], []]);
     }
 }

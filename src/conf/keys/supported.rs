@@ -43,12 +43,13 @@ pub(super) const LAUNCH_PARAMETERS: &[&str] = &[
 ];
 
 /// Supported values of `AutoDetect` in gres.conf.
-pub(super) const DETECTORS: &[&str] = &["nvidia", "nvml", "off", "rsmi"];
+pub(super) const DETECTORS: &[&str] = &["full", "nvidia", "nvml", "off", "rsmi"];
 
 /// Supported `Flags` of gres.conf.
 pub(super) const GRES_FLAGS: &[&str] = &[
     "all_sharing",
     "amd_gpu_env",
+    "env_uuid",
     "explicit",
     "intel_gpu_env",
     "no_gpu_env",

@@ -30,7 +30,8 @@ pub const GLOBAL: &[Key] = &[
     key("AccountingStorageUser", Text).defunct(REMOVED),
     key("AccountingStoreFlags", LooseFlags(words::ACCOUNTING_STORE)).honoured(),
     key("AccountingStoreJobComment", Flag).refused("use AccountingStoreFlags=job_comment"),
-    key("AcctGatherEnergyType", Text).partly(&["acct_gather_energy/rapl"]),
+    key("AcctGatherEnergyType", Text)
+        .partly(&["acct_gather_energy/gpu", "acct_gather_energy/rapl"]),
     key("AcctGatherFilesystemType", Text),
     key("AcctGatherInfinibandType", Text).renamed("AcctGatherInterconnectType"),
     key("AcctGatherInterconnectType", Text),
@@ -108,7 +109,13 @@ pub const GLOBAL: &[Key] = &[
         .default("--interactive --preserve-env --pty $SHELL")
         .by_clients(),
     key("JobAcctGatherFrequency", Text).default("30").partly(&["task"]),
-    key("JobAcctGatherParams", Text).partly(&["NoShare", "NoShared", "OverMemoryKill", "UsePss"]),
+    key("JobAcctGatherParams", Text).partly(&[
+        "DisableGPUAcct",
+        "NoShare",
+        "NoShared",
+        "OverMemoryKill",
+        "UsePss",
+    ]),
     key("JobAcctGatherType", Text).partly(supported::GATHERERS),
     key("JobCompHost", Text).default("localhost"),
     key("JobCompLoc", Text).honoured(),
@@ -300,7 +307,11 @@ pub const GLOBAL: &[Key] = &[
     key("SlurmdDebug", OneOf(words::LOG_LEVELS)).default("info").honoured(),
     key("SlurmdHttpAuthParameters", Text).since(V26_05),
     key("SlurmdLogFile", Text).honoured(),
-    key("SlurmdParameters", Text).partly(&["config_overrides"]),
+    key("SlurmdParameters", Text).partly(&[
+        "config_overrides",
+        "l3cache_as_socket",
+        "numa_node_as_socket",
+    ]),
     key("SlurmdPidFile", Text).default("/var/run/slurmd.pid").honoured(),
     key("SlurmdPort", U32).default("6818").honoured(),
     key("SlurmdSpoolDir", Text).default("/var/spool/slurmd").honoured(),

@@ -37,6 +37,10 @@ impl Ids {
         }
     }
 
+    pub(super) fn tres_id(&self, name: &str) -> Option<u32> {
+        self.tres.get(name).copied()
+    }
+
     pub(super) fn has_tres(&self, name: &str) -> bool {
         self.tres.contains_key(name)
     }

@@ -315,7 +315,7 @@ pub(super) fn step_end(step: &StepEnd, target: &Target<'_>) -> DbdMessage {
         db_index: index(&step.key, target),
         end_time: step.end.into(),
         exit_code: step.status,
-        jobacct: step.usage.as_deref().map(usage::write),
+        jobacct: step.usage.as_deref().map(|used| usage::write(used, target.ids)),
         job_submit_time: UnixTime(step.key.submit_s),
         job_tres_alloc_str: measured(&step.job_allocated, target),
         req_uid: NO_USER,

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use flurm_model::{Cluster, Command, StepUsage, Storage, TaskUsage, TresUsage};
+use flurm_model::{Cluster, Command, GPU_USAGE_TRES, StepUsage, Storage, TaskUsage, TresUsage};
 use flurm_wire::INFINITE64;
 use flurm_wire::messages::JobAcct;
+use flurm_wire::records::TresRecord;
 
+use super::ids::Ids;
 use crate::node::reports::tres_records;
 
 const MICROS: u64 = 1_000_000;
-/// The highest ID of a built-in TRES. Nodes measure no others.
+/// The highest ID of a built-in TRES.
 const BUILT_IN_MAX: u32 = 8;
 
 /// The ID of the TRES `energy`.
@@ -62,7 +64,8 @@ fn read_columns(ids: &[u32], columns: [&Vec<u64>; 7]) -> BTreeMap<u32, TresUsage
             columns.map(|column| column.get(at).copied().unwrap_or(INFINITE64));
         let max = TaskUsage { value: max, node: max_node, task: max_task };
         let min = TaskUsage { value: min, node: min_node, task: min_task };
-        (total != INFINITE64 && *id <= BUILT_IN_MAX).then_some((*id, TresUsage { max, min, total }))
+        let is_known = *id <= BUILT_IN_MAX || GPU_USAGE_TRES.iter().any(|(own, _)| own == id);
+        (total != INFINITE64 && is_known).then_some((*id, TresUsage { max, min, total }))
     };
     let mut all: BTreeMap<u32, TresUsage> = ids.iter().enumerate().filter_map(one).collect();
     if !all.is_empty() {
@@ -73,9 +76,16 @@ fn read_columns(ids: &[u32], columns: [&Vec<u64>; 7]) -> BTreeMap<u32, TresUsage
     all
 }
 
-pub(super) fn write(usage: &StepUsage) -> JobAcct {
+pub(super) fn write(usage: &StepUsage, ids: &Ids) -> JobAcct {
+    // Each column's key in `usage`, and its record with the ID of the accounting storage.
+    let mut columns: Vec<_> = tres_records().into_iter().map(|tres| (tres.id, tres)).collect();
+    for (key, name) in GPU_USAGE_TRES.into_iter().filter(|it| usage.input.contains_key(&it.0)) {
+        let Some(id) = ids.tres_id(&format!("gres/{name}")) else { continue };
+        let (r#type, name) = (Some("gres".to_owned()), Some(name.to_owned()));
+        columns.push((key, TresRecord { id, r#type, name, ..TresRecord::default() }));
+    }
     let column = |all: &BTreeMap<u32, TresUsage>, field: fn(&TresUsage) -> u64| -> Vec<u64> {
-        (1..=BUILT_IN_MAX).map(|id| all.get(&id).map_or(INFINITE64, field)).collect()
+        columns.iter().map(|(key, _)| all.get(key).map_or(INFINITE64, field)).collect()
     };
     let (input, output) = (&usage.input, &usage.output);
     JobAcct {
@@ -85,8 +95,8 @@ pub(super) fn write(usage: &StepUsage) -> JobAcct {
         sys_cpu_usec: (usage.system_us % MICROS) as u32,
         act_cpufreq: 0,
         consumed_energy: usage.energy,
-        tres_ids: (1..=BUILT_IN_MAX).collect(),
-        tres_list: Some(tres_records()),
+        tres_ids: columns.iter().map(|(_, tres)| tres.id).collect(),
+        tres_list: Some(columns.iter().map(|(_, tres)| tres.clone()).collect()),
         tres_usage_in_max: column(input, |it| it.max.value),
         tres_usage_in_max_nodeid: column(input, |it| it.max.node),
         tres_usage_in_max_taskid: column(input, |it| it.max.task),

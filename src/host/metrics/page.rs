@@ -78,12 +78,12 @@ impl Page {
         self.0.register(name, help, ConstCounter::new(value));
     }
 
-    pub(crate) fn counters(
+    pub(crate) fn counters<L: Into<String>>(
         &mut self,
         name: &str,
         help: &str,
         label: &'static str,
-        series: impl IntoIterator<Item = (&'static str, u64)>,
+        series: impl IntoIterator<Item = (L, u64)>,
     ) {
         let series = series.into_iter().map(|(key, value)| (key, ConstCounter::new(value)));
         self.labelled((name, help, label), series);

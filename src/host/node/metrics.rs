@@ -2,12 +2,14 @@
 
 use std::sync::atomic::Ordering;
 
+use flurm_node::gpus::{DeviceUse, GpuSample};
 use flurm_node::ledger::Phase;
 use flurm_rt::Env;
 
 use crate::metrics::probe::{Checks, Readiness};
 use crate::metrics::{COARSE_BUCKETS, Durations, Page, RpcMetrics, process};
 use crate::node::NodeDaemon;
+use crate::spool::gpus;
 
 /// The metrics of a node daemon.
 pub(crate) struct NodeMetrics {
@@ -45,5 +47,22 @@ pub(super) async fn page<E: Env>(daemon: &NodeDaemon<E>, checks: &Checks) -> Pag
     let help = "Time to write and sync the record of launched jobs";
     page.histogram("flurm_node_ledger_sync_duration_seconds", help, &metrics.ledger_sync);
     metrics.rpc.add_to(&mut page);
+    if let (Some(sample), _) = gpus::latest(env, &daemon.spool().gpu_sample()).await {
+        add_gpus(&mut page, &sample);
+    }
     page
+}
+
+fn add_gpus(page: &mut Page, sample: &GpuSample) {
+    let series = |value: fn(&DeviceUse) -> u64| {
+        sample.devices.iter().map(move |(file, device)| (file.clone(), value(device)))
+    };
+    let help = "Share of time in which a GPU ran a kernel";
+    page.gauges("flurm_node_gpu_utilization_percent", help, "device", series(|it| it.utilization));
+    let help = "Allocated memory of a GPU";
+    page.gauges("flurm_node_gpu_memory_used_bytes", help, "device", series(|it| it.memory));
+    let watts = series(|it| it.power_uw / 1_000_000);
+    page.gauges("flurm_node_gpu_power_watts", "Power of a GPU", "device", watts);
+    let joules = series(|it| it.energy_uj / 1_000_000);
+    page.counters("flurm_node_gpu_energy_joules", "Energy that a GPU has used", "device", joules);
 }

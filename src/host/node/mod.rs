@@ -37,7 +37,7 @@ use crate::auth::sack;
 use crate::auth::settings::Role;
 use crate::lookup::hosts::Families;
 use crate::node::job::{attempts, namespace};
-use crate::node::resources::energy;
+use crate::node::resources::{device_monitor, energy};
 use crate::task::detach;
 
 /// How long a reloaded daemon leaves requests in the backlog while it registers. It would have to
@@ -76,6 +76,7 @@ pub async fn run_as<E: Env>(
     }
     detach::<E>(dispatch::accept(daemon.clone(), listener));
     detach::<E>(reconfigure::run(daemon.clone()));
+    detach::<E>(device_monitor::run(daemon.clone()));
     detach::<E>(energy::run(daemon.clone()));
     if daemon.setup().auth().serves_tokens() {
         let path = daemon.setup().sack_socket().unwrap_or_else(|| sack::NODE_SOCKET.into());

@@ -259,7 +259,7 @@ async fn processors<E: Env>(daemon: &NodeDaemon<E>) -> machine::Processors {
         cores_per_socket: node.cores_per_socket,
         threads_per_core: node.threads_per_core,
     };
-    let found = machine::processors(&detect::cpuinfo(daemon.env()).await);
+    let found = machine::processors(&detect::cpuinfo(daemon.env(), &daemon.setup().conf()).await);
     let overrides = daemon.setup().conf().slurmd_parameters.has("config_overrides");
     let is_slurmctld = slurmctld(daemon).is_some();
     let is_reported =
@@ -320,7 +320,7 @@ async fn registration<E: Env>(daemon: &NodeDaemon<E>) -> NodeRegistration {
         dynamic_conf: daemon.dynamic().map(str::to_owned),
         dynamic_feature: slurmctld(daemon).is_none().then(|| spool.text()),
         version: Some(env!("CARGO_PKG_VERSION").to_owned()),
-        gres_info: daemon.gres().registration(),
+        gres_info: daemon.inventory().gres.registration(),
         ..NodeRegistration::default()
     }
 }

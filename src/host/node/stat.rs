@@ -3,7 +3,7 @@
 use flurm_ctld::Identity;
 use flurm_node::attach::RunningTask;
 use flurm_node::trial::fit_usage;
-use flurm_node::usage::account;
+use flurm_node::usage::{account, tracks_gpu_usage, with_gpu_usage};
 use flurm_rt::{Container, Env, Proc};
 use flurm_wire::messages::{JobAcct, JobIdResponse, ReturnCode, StepPids, StepStat};
 use flurm_wire::{BATCH_STEP, Errno, JobRef, Message, StepId};
@@ -12,7 +12,7 @@ use crate::node::job::attempts::{self, Part};
 use crate::node::job::steps;
 use crate::node::resources::energy;
 use crate::node::state::NodeDaemon;
-use crate::spool::{procfs, stepd_client};
+use crate::spool::{gpus, procfs, stepd_client};
 
 /// Handles `REQUEST_JOB_STEP_STAT`.
 pub(crate) async fn stat<E: Env>(
@@ -29,7 +29,11 @@ pub(crate) async fn stat<E: Env>(
     let (uses, _) = procfs::sample(daemon.env(), &tasks, &pids, measure).await;
     let node_id = steps::node_id(daemon, &part.dir).await;
     let joules = energy::since(daemon, &part.dir).await;
-    let usage = account(&tasks, node_id, &uses, cpu_ms, joules);
+    let mut usage = account(&tasks, node_id, &uses, cpu_ms, joules);
+    if tracks_gpu_usage(&daemon.setup().conf()) {
+        let (of_gpus, _) = gpus::of_tasks(daemon.env(), &part.dir, &tasks, &pids).await;
+        usage = with_gpu_usage(usage, node_id, &of_gpus);
+    }
     let controller = daemon.setup().controllers().controller();
     // sstat indexes the arrays of all nodes by the TRES list of the first reply.
     let jobacct = match controller.tres_list() {

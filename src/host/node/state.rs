@@ -13,7 +13,7 @@ use flurm_model::{Tune, Tuning};
 use flurm_node::batch::NodeAddress;
 use flurm_node::binding::Topology;
 use flurm_node::energy::Meter;
-use flurm_node::launch::{CgroupRules, LocalNode, NodeGres};
+use flurm_node::launch::{CgroupRules, LocalNode};
 use flurm_node::ledger::Ledger;
 use flurm_node::pattern::short;
 use flurm_node::replay::ReplayCache;
@@ -158,7 +158,7 @@ struct Inner<E: Env> {
     /// sbcast state.
     broadcasts: Mutex<Broadcasts<E>>,
     signals: SignalHistory,
-    gres: Mutex<Arc<NodeGres>>,
+    inventory: Mutex<Arc<gres::Inventory>>,
     rules: Mutex<Arc<CgroupRules>>,
     /// This node's topology address.
     address: Mutex<NodeAddress>,
@@ -262,9 +262,15 @@ impl<E: Env> NodeDaemon<E> {
         let setup = Setup::read(env.clone(), &options.conf, &options.own, Role::Node).await?;
         let node = own_node(&setup, options.node_name.as_deref())?;
         let topology = binding::load(&env, &setup.conf(), &node).await;
-        let programs = options.stepd.parent().unwrap_or(Path::new("/"));
-        let gres = gres::load(&env, &options.conf, &node, &topology, programs).await?;
-        let rules = cgroup::load(&env, &options.conf, &setup.conf(), &gres).await?;
+        let source = gres::Source {
+            conf_path: &options.conf,
+            node: &node,
+            is_dynamic: options.dynamic.is_some(),
+            topology: &topology,
+            stepd: &options.stepd,
+        };
+        let inventory = gres::load_at_start(&env, &source).await?;
+        let rules = cgroup::load(&env, &options.conf, &setup.conf(), &inventory.gres).await?;
         let address = address_of(&env, &options.conf, &setup.conf(), &node).await?;
         let root = PathBuf::from(setup.conf().paths.slurmd_spool_dir(&node));
         create_durably(&env, &root).await?;
@@ -299,7 +305,7 @@ impl<E: Env> NodeDaemon<E> {
                 seen: Mutex::new(ReplayCache::default()),
                 broadcasts: Mutex::default(),
                 signals: SignalHistory::default(),
-                gres: Mutex::new(Arc::new(gres)),
+                inventory: Mutex::new(Arc::new(inventory)),
                 rules: Mutex::new(Arc::new(rules)),
                 address: Mutex::new(address),
                 topology,
@@ -491,8 +497,8 @@ impl<E: Env> NodeDaemon<E> {
     }
 
     /// This node's GRES.
-    pub(crate) fn gres(&self) -> Arc<NodeGres> {
-        self.inner.gres.lock().clone()
+    pub(crate) fn inventory(&self) -> Arc<gres::Inventory> {
+        self.inner.inventory.lock().clone()
     }
 
     /// Calls `build` with this node's current configuration and hardware.
@@ -503,7 +509,7 @@ impl<E: Env> NodeDaemon<E> {
             node: self.conf(),
             hostname: &self.env().hostname(),
             topology: self.topology(),
-            gres: &self.gres(),
+            gres: &self.inventory().gres,
             cgroup: &cgroup,
             address: &self.address(),
         })
@@ -517,13 +523,18 @@ impl<E: Env> NodeDaemon<E> {
     /// Reloads gres.conf, cgroup.conf and topology.conf. Changes nothing on error.
     pub(crate) async fn reload_gres(&self) -> Result<(), NodeError> {
         let (path, conf) = (self.setup().conf_path(), self.setup().conf());
-        let programs = self.stepd().parent().unwrap_or(Path::new("/"));
-        let topology = self.topology();
-        let gres = gres::load(self.env(), path, self.conf(), topology, programs).await?;
-        let rules = cgroup::load(self.env(), path, &conf, &gres).await?;
+        let source = gres::Source {
+            conf_path: path,
+            node: self.conf(),
+            is_dynamic: self.dynamic().is_some(),
+            topology: self.topology(),
+            stepd: self.stepd(),
+        };
+        let inventory = gres::load(self.env(), &source).await?;
+        let rules = cgroup::load(self.env(), path, &conf, &inventory.gres).await?;
         let address = address_of(self.env(), path, &conf, self.conf()).await?;
         *self.inner.address.lock() = address;
-        *self.inner.gres.lock() = Arc::new(gres);
+        *self.inner.inventory.lock() = Arc::new(inventory);
         *self.inner.rules.lock() = Arc::new(rules);
         Ok(())
     }

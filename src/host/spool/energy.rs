@@ -7,7 +7,7 @@ use flurm_node::energy::{Counter, Meter, counts, joules};
 use flurm_rt::{Clock, Env, Fs};
 
 use crate::setup::Setup;
-use crate::spool::{AttemptDir, RECORD_MAX};
+use crate::spool::{AttemptDir, RECORD_MAX, gpus};
 
 /// Maximum number of powercap zones.
 const ZONES_MAX: usize = 1_024;
@@ -21,6 +21,9 @@ pub(crate) async fn of_step<E: Env>(setup: &Setup<E>, dir: &AttemptDir) -> Optio
         return None;
     }
     let env = setup.env();
+    if setup.gathers_gpu_energy() {
+        return gpus::joules_since_mark(env, dir).await;
+    }
     let mut meter = Meter::decode(&env.fs().read(&dir.meter(), RECORD_MAX).await.ok()?).ok()?;
     let counters = counters(env, &setup.energy_counters()).await;
     // No step outlives a reboot, so the earliest boot time keeps the meter from resetting.

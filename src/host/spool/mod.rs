@@ -7,6 +7,7 @@
 pub(crate) mod cpu_frequency;
 pub(crate) mod energy;
 pub(crate) mod error;
+pub(crate) mod gpus;
 pub(crate) mod limits;
 pub(crate) mod passwd;
 pub(crate) mod plugins;
@@ -27,6 +28,7 @@ pub(crate) const RECORD_MAX: usize = 128 * 1024 * 1024;
 /// Name prefix of a step's directory.
 const STEP_PREFIX: &str = "step";
 /// Name of the energy meter's file in `SlurmdSpoolDir`.
+const GPU_SAMPLE: &str = "gpus";
 const METER: &str = "energy";
 /// Name of the controller record in `SlurmdSpoolDir`.
 const CONTROLLER: &str = "controller";
@@ -84,6 +86,11 @@ impl Spool {
     /// State of the energy meter.
     pub(crate) fn energy(&self) -> PathBuf {
         self.root.join(METER)
+    }
+
+    /// The latest sample of the node's GPUs.
+    pub(crate) fn gpu_sample(&self) -> PathBuf {
+        self.run.join(GPU_SAMPLE)
     }
 
     /// The controller record; absent for flurmctld with only the static TRES.
@@ -194,6 +201,16 @@ impl AttemptDir {
     /// State of the node's energy meter.
     pub(crate) fn meter(&self) -> PathBuf {
         self.durable.with_file_name(METER)
+    }
+
+    /// See [`Spool::gpu_sample`].
+    pub(crate) fn gpu_sample(&self) -> PathBuf {
+        self.cpu_frequencies().with_file_name(GPU_SAMPLE)
+    }
+
+    /// The directory of a step's PMIx server, where enroot's hook expects it.
+    pub(crate) fn pmix(&self, job: JobId, step: u32) -> PathBuf {
+        self.durable.with_file_name(format!("pmix.{job}.{step}"))
     }
 
     /// The node's volatile directory for CPU frequency requests.

@@ -110,7 +110,7 @@ async fn run_and_record<E: Env>(
     let container = env.proc().container(&name).await;
     let container = container.map_err(StepError::Container)?;
     let (mut wait_status, slurm_rc);
-    let mut gather = Gather::new(setup).await;
+    let mut gather = Gather::new(setup, dir).await;
     let (spank, mut task) = (Spank::new(setup, dir), None);
     match start_limited(setup, dir, order, &scope, &name, &spank).await {
         Ok(Started { mut child, spawn, oci }) => {
@@ -150,7 +150,7 @@ async fn run_and_record<E: Env>(
     let used = container.usage().await.unwrap_or_default();
     kill_remaining::<E>(&container).await;
     if let Some(gather) = gather {
-        gather.record(dir, used).await;
+        gather.record(used).await;
     }
     show_last(env, spank.call(Callback::Exit).await, task.as_ref()).await;
     pam_session::close(setup).await;

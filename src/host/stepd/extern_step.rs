@@ -56,7 +56,7 @@ async fn run_and_record<E: Env>(
         let end = StepEnd { status: ExitStatus::exited(1).0, user_us: 0, system_us: 0 };
         return Ok(record(env, dir, order, end).await);
     }
-    let mut gather = Gather::new(setup).await;
+    let mut gather = Gather::new(setup, dir).await;
     let mut child = env.proc().spawn(sleeper(&name)).await?;
     if let Some(gather) = &mut gather {
         gather.start(&name, only_task(order.node_id, child.pid()), &[]);
@@ -97,7 +97,7 @@ async fn run_and_record<E: Env>(
     let used = container.usage().await.unwrap_or_default();
     kill_remaining::<E>(&container).await;
     if let Some(gather) = gather {
-        gather.record(dir, used).await;
+        gather.record(used).await;
     }
     api.close().await;
     if let Some(display) = &display {

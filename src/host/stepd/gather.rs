@@ -8,13 +8,13 @@ use flurm_base::Span;
 use flurm_base::sync::Mutex;
 use flurm_node::attach::RunningTask;
 use flurm_node::usage::{
-    Final, MemoryMeasure, Tally, faults_of_children, step_interval_s, transferred,
+    Final, MemoryMeasure, Tally, faults_of_children, step_interval_s, tracks_gpu_usage, transferred,
 };
 use flurm_rt::{AsyncRuntime, Clock, Container, Env, Fs, Proc, Usage};
 
 use crate::setup::Setup;
 use crate::spool::report::gathers;
-use crate::spool::{AttemptDir, energy, procfs};
+use crate::spool::{AttemptDir, energy, gpus, procfs};
 use crate::task::detach;
 
 /// Delay of the first sample. It doubles up to the sampling interval, so that the tasks of a short
@@ -26,6 +26,7 @@ const SHORT_STEP: Span = Span::secs(30);
 /// The sampler of one step. Dropping it stops the sampling.
 pub(crate) struct Gather<E: Env> {
     setup: Setup<E>,
+    dir: AttemptDir,
     samples: Arc<Mutex<Samples>>,
     /// [`children_io`] before the tasks were reaped.
     io_before: (u64, u64),
@@ -46,12 +47,13 @@ pub(crate) fn only_task(task: u32, pid: u32) -> Vec<RunningTask> {
 
 impl<E: Env> Gather<E> {
     /// Prepares the sampling, before any task starts; `None` if it is not configured.
-    pub(crate) async fn new(setup: &Setup<E>) -> Option<Self> {
+    pub(crate) async fn new(setup: &Setup<E>, dir: &AttemptDir) -> Option<Self> {
         if !gathers(&setup.conf()) {
             return None;
         }
         Some(Self {
             setup: setup.clone(),
+            dir: dir.clone(),
             samples: Arc::new(Mutex::new(Samples { tally: Tally::default(), read: 0 })),
             io_before: children_io(setup.env()).await,
             peak_until: None,
@@ -71,9 +73,7 @@ impl<E: Env> Gather<E> {
         if every_s == 0 {
             return;
         }
-        if !conf.text("JobAcctGatherType").ends_with("cgroup") {
-            self.peak_until = Some(env.clock().monotonic() + SHORT_STEP);
-        }
+        self.peak_until = Some(env.clock().monotonic() + SHORT_STEP);
         let (samples, every) = (Arc::downgrade(&self.samples), Duration::from_secs(every_s));
         detach::<E>(sample(
             env,
@@ -82,15 +82,15 @@ impl<E: Env> Gather<E> {
             samples,
             every,
             MemoryMeasure::of(&conf),
+            tracks_gpu_usage(&conf).then(|| self.dir.clone()),
         ));
     }
 
     /// Writes the usage record, once the tasks have exited. `used` is the container's usage.
     ///
-    /// The peak of a cgroup includes the page cache, so `jobacct_gather/linux` counts it only for
-    /// steps with few samples.
-    pub(crate) async fn record(self, dir: &AttemptDir, used: Usage) {
-        let env = self.setup.env();
+    /// Its peak memory cannot be attributed to a task, so it counts only for steps with few samples.
+    pub(crate) async fn record(self, used: Usage) {
+        let (env, dir) = (self.setup.env(), &self.dir);
         let (read, written) = children_io(env).await;
         let major_faults = faults_of_children(&procfs::text(env, "self/stat").await);
         let joules = energy::of_step(&self.setup, dir).await;
@@ -127,6 +127,7 @@ async fn sample<E: Env>(
     samples: Weak<Mutex<Samples>>,
     every: Duration,
     measure: MemoryMeasure,
+    with_gpus: Option<AttemptDir>,
 ) {
     let container = match env.proc().container(&container).await {
         Ok(container) => container,
@@ -136,10 +137,15 @@ async fn sample<E: Env>(
     while let Some(samples) = samples.upgrade() {
         let pids = container.pids().await.unwrap_or_default();
         let (uses, read) = procfs::sample(&env, &tasks, &pids, measure).await;
+        let (of_gpus, read_for_gpus) = match &with_gpus {
+            Some(dir) => gpus::of_tasks(&env, dir, &tasks, &pids).await,
+            None => (Vec::new(), 0),
+        };
         {
             let mut samples = lock(&samples);
             samples.tally.sample(&tasks, &uses);
-            samples.read += read;
+            samples.tally.sample_gpus(&of_gpus);
+            samples.read += read + read_for_gpus;
         }
         drop(samples);
         E::Rt::sleep(pause).await;

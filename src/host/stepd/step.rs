@@ -120,7 +120,7 @@ async fn run_and_record<E: Env>(
     // Connect first: srun treats a lost connection as a node failure.
     let joined = links.hub.join_srun(env, order).await;
     let mut downlink = None;
-    let mut gather = Gather::new(setup).await;
+    let mut gather = Gather::new(setup, dir).await;
     let begun = match joined {
         Ok(joined) => {
             downlink = Some(joined);
@@ -156,8 +156,12 @@ async fn run_and_record<E: Env>(
     let used = container.usage().await.unwrap_or_default();
     kill_remaining::<E>(&container).await;
     cpu_frequency::restore(env, dir).await;
+    if links.pmix.is_some() {
+        // The node daemon tries again when the job ends.
+        let _ = env.fs().remove_tree(&dir.pmix(order.job, order.step)).await;
+    }
     if let Some(gather) = gather {
-        gather.record(dir, used).await;
+        gather.record(used).await;
     }
     links.spank.call(Callback::Exit).await;
     pam_session::close(setup).await;
@@ -401,7 +405,7 @@ impl<'a, E: Env> Launcher<'a, E> {
         let limits = (order.memory_mb, order.ends_together);
         let watch = MemoryWatch::start(env, &setup.conf(), container, limits);
         let variables = match &links.pmix {
-            Some(pmix) => pmix.start(&user, container, dir.path()).await,
+            Some(pmix) => pmix.start(&user, container, &dir.pmix(order.job, order.step)).await,
             None => Ok(Vec::new()),
         };
         let unprepared = Errno::SLURM_MPI_PLUGIN_PRELAUNCH_SETUP_FAILED;

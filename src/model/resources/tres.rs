@@ -14,6 +14,10 @@ use crate::{
 pub const BUILT_IN_TRES: [&str; 8] =
     ["cpu", "mem", "energy", "node", "billing", "fs/disk", "vmem", "pages"];
 
+/// The keys and GRES names of `gres/gpumem` and `gres/gpuutil` in the usage of a step. Nodes and the
+/// replicated state use these keys, because the IDs depend on the accounting storage.
+pub const GPU_USAGE_TRES: [(u32, &str); 2] = [(1_000_001, "gpumem"), (1_000_002, "gpuutil")];
+
 /// An amount of each TRES.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Amounts {

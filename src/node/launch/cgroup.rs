@@ -75,13 +75,14 @@ pub(super) fn job_memory_mb(body: &CredentialBody, in_job: usize) -> u64 {
     own.or_else(|| body.job_mem_alloc.at(0)).unwrap_or(0)
 }
 
-/// Returns the files of the devices that are not allocated.
+/// Returns the files that no allocated device has. MIG instances share the file of their GPU.
 fn denied_files(rules: &CgroupRules, devices: impl Fn(u32) -> Vec<u32>) -> Vec<String> {
     if !rules.conf.constrain_devices {
         return Vec::new();
     }
-    let others = rules.devices.iter();
-    let others = others.filter(|file| !devices(file.plugin_id).contains(&file.number));
+    let is_allocated = |file: &&DeviceFile| devices(file.plugin_id).contains(&file.number);
+    let (own, others): (Vec<_>, Vec<_>) = rules.devices.iter().partition(is_allocated);
+    let others = others.into_iter().filter(|file| own.iter().all(|it| it.path != file.path));
     others.map(|file| file.path.clone()).collect()
 }
 

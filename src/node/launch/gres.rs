@@ -1,5 +1,7 @@
 //! A node's GRES: its registration records, device files and GPU variables.
 
+use std::collections::BTreeSet;
+
 use flurm_conf::{Detect, GresLine, NodeConf};
 use flurm_model::shape::task::{Device, DeviceKind, DeviceShare, NodeCpus};
 use flurm_model::{GresFound, GresPart, is_shared_gres};
@@ -10,7 +12,7 @@ use flurm_wire::records::{GresNodeConfig, GresNodeRecord};
 use flurm_wire::{Mem, Release, Wire};
 
 use crate::binding::Topology;
-use crate::gpus::{self, Gpu};
+use crate::gpus::{self, Gpu, GpuDevice};
 
 /// GRES name of GPUs.
 const GPU: &str = "gpu";
@@ -30,6 +32,8 @@ pub(super) struct DeviceFile {
     /// Device index within that GRES name.
     pub(super) number: u32,
     pub(super) path: String,
+    /// Index of the record that counts its device.
+    record: usize,
 }
 
 /// The GRES of a node.
@@ -44,6 +48,10 @@ pub struct NodeGres {
     variables: Vec<&'static str>,
     /// The driver's number of each GPU, by device index; empty if they are the same.
     driver_numbers: Vec<usize>,
+    /// The UUID of each GPU, by device index; empty if the variables hold numbers.
+    uuids: Vec<Option<String>>,
+    /// `Flags=env_uuid`.
+    prefers_uuids: bool,
 }
 
 /// A shared GRES (`mps`, `shard`) is configured on a node without GPU device files.
@@ -64,12 +72,28 @@ pub fn add_detected_gpus(
     detect: Detect,
     found: &[Gpu],
 ) {
+    let found: Vec<GpuDevice> = found.iter().cloned().map(GpuDevice::from).collect();
+    add_detected_devices(lines, node, topology, detect, &found);
+}
+
+/// Like [`add_detected_gpus`]. Returns why configured GPUs are left out.
+pub fn add_detected_devices(
+    lines: &mut Vec<GresLine>,
+    node: &NodeConf,
+    topology: &Topology,
+    detect: Detect,
+    found: &[GpuDevice],
+) -> Vec<String> {
     let configured = configured(node).into_iter().filter(|part| part.name == GPU);
     let configured: Vec<_> = configured.map(|part| (part.kind, part.count)).collect();
-    let written = lines.len();
-    gpus::merge(lines, &configured, found, topology);
     let flag = if detect == Detect::Rsmi { "amd_gpu_env" } else { "nvidia_gpu_env" };
-    lines[written..].iter_mut().for_each(|line| line.flags.push(flag.to_owned()));
+    let faults = gpus::merge_devices(lines, &configured, found, topology, Some(flag));
+    if lines.iter().all(|line| line.name != GPU) {
+        // Without a line, slurm.conf's count would be registered.
+        let none = |(kind, _)| GresLine { kind, count: 0, ..named(GPU) };
+        lines.extend(configured.into_iter().map(none));
+    }
+    faults
 }
 
 /// Reads a record as the controller does (`flurm_ctld::gres_found_in`), so that both sides assign
@@ -124,6 +148,7 @@ impl NodeGres {
         let mut all = Self::default();
         if configured.iter().any(|part| part.name == GPU) {
             all.variables = variables_of(&lines);
+            all.prefers_uuids = lines.iter().any(|line| line.has("env_uuid"));
         }
         for line in lines.iter().filter(|line| !is_shared_gres(&line.name)) {
             let flags = if line.has("explicit") { GRES_CONF_EXPLICIT } else { 0 };
@@ -148,12 +173,43 @@ impl NodeGres {
     /// Makes the GPU variables count in the order of `detected`. Device indices follow slurm.conf,
     /// which groups GPUs by type.
     #[must_use]
-    pub fn numbered_as(mut self, detected: &[Gpu]) -> Self {
-        let mut gpus: Vec<_> =
+    pub fn numbered_as(self, detected: &[Gpu]) -> Self {
+        self.named_as(&detected.iter().cloned().map(GpuDevice::from).collect::<Vec<_>>())
+    }
+
+    /// Like [`Self::numbered_as`]. With MIG instances or `Flags=env_uuid`, the variables of the
+    /// runtimes hold UUIDs.
+    #[must_use]
+    pub fn named_as(mut self, detected: &[GpuDevice]) -> Self {
+        let gpus: Vec<_> =
             self.files.iter().filter(|file| file.plugin_id == gres_plugin_id(GPU)).collect();
-        gpus.dedup_by_key(|file| file.number);
-        let numbers = gpus.iter().map(|file| detected.iter().position(|gpu| gpu.file == file.path));
-        self.driver_numbers = numbers.collect::<Option<_>>().unwrap_or_default();
+        let position = |files: &[&DeviceFile]| {
+            let paths = || files.iter().map(|file| &file.path);
+            detected.iter().position(|device| device.files().iter().eq(paths()))
+        };
+        let numbers: Vec<_> = gpus.chunk_by(|a, b| a.number == b.number).map(position).collect();
+        let has_instances = detected.iter().any(|device| !device.instance_files.is_empty());
+        if self.prefers_uuids || has_instances {
+            self.uuids = numbers.iter().map(|at| detected[(*at)?].uuid.clone()).collect();
+        }
+        self.driver_numbers = numbers.into_iter().collect::<Option<_>>().unwrap_or_default();
+        self
+    }
+
+    /// The files of all devices.
+    pub fn device_files(&self) -> BTreeSet<&str> {
+        self.files.iter().map(|file| file.path.as_str()).collect()
+    }
+
+    /// Leaves the devices that have one of the `missing` files out of the registration. The others
+    /// keep their indices, which running jobs hold.
+    #[must_use]
+    pub fn without(mut self, missing: &BTreeSet<String>) -> Self {
+        let lost = self.files.iter().filter(|file| missing.contains(&file.path));
+        let lost: BTreeSet<(usize, u32)> = lost.map(|file| (file.record, file.number)).collect();
+        for (record, _) in lost {
+            self.records[record].count = self.records[record].count.saturating_sub(1);
+        }
         self
     }
 
@@ -177,7 +233,8 @@ impl NodeGres {
         // Several files may belong to one device (`MultipleFiles`).
         let step = u32::from(line.count == line.files.len() as u64);
         for path in &line.files {
-            self.files.push(DeviceFile { plugin_id, number, path: path.clone() });
+            let record = self.records.len() - 1;
+            self.files.push(DeviceFile { plugin_id, number, path: path.clone(), record });
             number += step;
         }
     }
@@ -241,6 +298,8 @@ impl NodeGres {
             let mut device = Device::default();
             device.cpus = cpus.cpus_of(&found.near);
             device.capacity = found.amount;
+            let uuid = self.uuids.get(found.number as usize).filter(|_| kind != DeviceKind::Nic);
+            device.uuid = uuid.cloned().flatten();
             device.file_number = digits.and_then(|digits| digits.parse().ok()).unwrap_or(0);
             share.installed.insert(self.driver_number(kind, found.number), device);
         }
@@ -345,5 +404,26 @@ mod tests {
         assert_eq!(variables_of(&[named(GPU)]).len(), GPU_VARIABLES.len());
         let amd = GresLine { flags: vec!["amd_gpu_env".into()], ..named(GPU) };
         assert_eq!(variables_of(&[amd]), ["ROCR_VISIBLE_DEVICES"]);
+    }
+
+    #[test]
+    fn a_device_without_its_file_is_not_registered() {
+        let lines = "Name=gpu File=/dev/x[0-1]\nName=gpu MultipleFiles=/dev/y[0-1]\n";
+        let gres = of_text(lines, "GresTypes=gpu\nNodeName=n1 Gres=gpu:3", 0).unwrap();
+        let gres = gres.without(&["/dev/x0", "/dev/y0", "/dev/y1"].map(String::from).into());
+        assert_eq!(short(&gres), [("gpu", 1, GRES_CONF_HAS_FILE), ("gpu", 0, GRES_CONF_HAS_FILE)]);
+        assert_eq!(gres.device_files().len(), 4);
+    }
+
+    #[test]
+    fn mig_instances_and_env_uuid_name_gpus_by_uuid() {
+        let uuids = |line: &str, detected: &str| {
+            let gres = of_text(line, "GresTypes=gpu\nNodeName=n1 Gres=gpu:1", 0).unwrap();
+            gres.named_as(&GpuDevice::of_lines(detected)).uuids.into_iter().flatten().next()
+        };
+        let (whole, instances) = ("a|/g|||GPU-1", "a|/g|||MIG-1|/c1\na|/g|||MIG-2|/c2");
+        assert_eq!(uuids("Name=gpu File=/g", whole), None);
+        assert_eq!(uuids("Name=gpu File=/g Flags=env_uuid", whole).unwrap(), "GPU-1");
+        assert_eq!(uuids("Name=gpu MultipleFiles=/g,/c2", instances).unwrap(), "MIG-2");
     }
 }

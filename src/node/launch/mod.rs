@@ -28,7 +28,7 @@ pub use self::cgroup::CgroupRules;
 pub use self::devices::job_facts;
 pub use self::environment::with_overrides;
 pub use self::extern_step::extern_step_order;
-pub use self::gres::{NodeGres, SharedGresError, add_detected_gpus};
+pub use self::gres::{NodeGres, SharedGresError, add_detected_devices, add_detected_gpus};
 pub use self::memory::MemoryBinding;
 pub use self::spank::SpankOrder;
 pub use self::step::{StepRequest, check_supported, step_order};

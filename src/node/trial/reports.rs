@@ -69,8 +69,14 @@ fn hide_counted_attempt(id: &mut StepId) {
 /// unknown. Slurm indexes the arrays by its own TRES count, whatever their length.
 pub fn fit_usage(controller: &Controller, mut usage: JobAcct) -> Option<JobAcct> {
     let ids = controller.tres_ids()?;
+    let list = controller.tres_list().unwrap_or_default();
+    let own_id = |id: u32| {
+        let name = list.iter().find(|tres| tres.id == id).and_then(|tres| tres.name.as_deref());
+        flurm_model::GPU_USAGE_TRES.into_iter().find(|it| Some(it.1) == name).map(|it| it.0)
+    };
+    let position = |id: u32| usage.tres_ids.iter().position(|own| *own == id);
     let sources: Vec<_> =
-        ids.iter().map(|id| usage.tres_ids.iter().position(|own| own == id)).collect();
+        ids.iter().map(|id| position(*id).or_else(|| position(own_id(*id)?))).collect();
     for array in [
         &mut usage.tres_usage_in_max,
         &mut usage.tres_usage_in_max_nodeid,

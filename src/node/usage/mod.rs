@@ -2,6 +2,7 @@
 //!
 //! Source of fields and units: `plugins/jobacct_gather/common/common_jag.c`.
 
+mod gpu;
 mod measure;
 mod tally;
 
@@ -10,6 +11,7 @@ use flurm_wire::messages::JobAcct;
 use flurm_wire::records::TresRecord;
 use serde::{Deserialize, Serialize};
 
+pub use self::gpu::{tracks_gpu_usage, with_gpu_usage};
 pub use self::measure::MemoryMeasure;
 pub use self::tally::{Final, Tally};
 use crate::attach::RunningTask;

@@ -3,12 +3,15 @@
 use flurm_wire::messages::JobAcct;
 use serde::{Deserialize, Serialize};
 
-use super::{CPU, DISK, MEM, PAGES, ProcessUse, TaskUse, summary, total, uses};
+use super::{CPU, DISK, MEM, PAGES, ProcessUse, TaskUse, summary, uses, with_gpu_usage};
 use crate::attach::RunningTask;
+use crate::gpus::ProcessGpuUse;
 use crate::record;
 
 const KIND: [u8; 6] = *b"FLMUSE";
 const FORMAT: u16 = 1;
+/// The format of a step whose GPUs were sampled: their peaks follow the rest.
+const FORMAT_WITH_GPUS: u16 = 2;
 
 /// The peak usage of each task of a step on this node.
 ///
@@ -17,6 +20,9 @@ const FORMAT: u16 = 1;
 pub struct Tally {
     tasks: Vec<TaskUse>,
     joules: Option<u64>,
+    /// By task ID; empty if no GPUs were sampled.
+    #[serde(skip)]
+    gpus: Vec<(u32, ProcessGpuUse)>,
 }
 
 /// Totals that the kernel keeps for exited processes. They cover the time after the last sample.
@@ -24,7 +30,7 @@ pub struct Tally {
 pub struct Final {
     /// CPU time, milliseconds.
     pub cpu_ms: u64,
-    /// Peak resident set size, bytes.
+    /// The largest peak resident set of any one process, bytes.
     pub resident_max: u64,
     /// Major page faults.
     pub major_faults: u64,
@@ -39,7 +45,7 @@ pub struct Final {
 impl Tally {
     /// Creates a tally of `tasks` without usage.
     pub fn new(tasks: &[RunningTask]) -> Self {
-        Self { tasks: uses(tasks, &[]), joules: None }
+        Self { tasks: uses(tasks, &[]), joules: None, gpus: Vec::new() }
     }
 
     /// Adds a sample of `processes`. `tasks` is the argument of [`Tally::new`].
@@ -52,6 +58,17 @@ impl Tally {
         }
     }
 
+    /// Adds a sample of each task's use of GPUs.
+    pub fn sample_gpus(&mut self, tasks: &[(u32, ProcessGpuUse)]) {
+        if self.gpus.is_empty() {
+            self.gpus = tasks.to_vec();
+        }
+        for ((_, peak), (_, now)) in self.gpus.iter_mut().zip(tasks) {
+            peak.memory = peak.memory.max(now.memory);
+            peak.utilization = peak.utilization.max(now.utilization);
+        }
+    }
+
     /// Adds the usage that no sample saw. Counters are shared evenly among the tasks, and memory is
     /// charged to the largest one.
     pub fn finish(&mut self, last: &Final) {
@@ -60,9 +77,8 @@ impl Tally {
         self.share(last.major_faults, |task| &mut task.used[PAGES]);
         self.share(last.read, |task| &mut task.used[DISK]);
         self.share(last.written, |task| &mut task.written[DISK]);
-        let unseen = last.resident_max.saturating_sub(total(&self.tasks, |task| task.used[MEM]));
         if let Some(largest) = self.tasks.iter_mut().max_by_key(|task| task.used[MEM]) {
-            largest.used[MEM] += unseen;
+            largest.used[MEM] = largest.used[MEM].max(last.resident_max);
         }
     }
 
@@ -79,23 +95,31 @@ impl Tally {
     /// Returns the accounting record for the node with index `node_id` in the step.
     pub fn account(&self, node_id: u32, user_us: u64, system_us: u64) -> JobAcct {
         let cpu_ms = user_us.saturating_add(system_us) / 1_000;
-        JobAcct {
+        let usage = JobAcct {
             user_cpu_sec: user_us / 1_000_000,
             user_cpu_usec: (user_us % 1_000_000) as u32,
             sys_cpu_sec: system_us / 1_000_000,
             sys_cpu_usec: (system_us % 1_000_000) as u32,
             ..summary(&self.tasks, node_id, cpu_ms, self.joules)
-        }
+        };
+        if self.gpus.is_empty() { usage } else { with_gpu_usage(usage, node_id, &self.gpus) }
     }
 
     /// Encodes the usage record.
     pub fn encode(&self) -> Vec<u8> {
-        record::encode(KIND, FORMAT, self)
+        match self.gpus.is_empty() {
+            true => record::encode(KIND, FORMAT, self),
+            false => record::encode(KIND, FORMAT_WITH_GPUS, &(self, &self.gpus)),
+        }
     }
 
     /// Decodes a usage record; fails if it is corrupt.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        record::decode(KIND, FORMAT, bytes)
+        if record::format_of(bytes) != Some(FORMAT_WITH_GPUS) {
+            return record::decode(KIND, FORMAT, bytes);
+        }
+        let (tally, gpus): (Self, _) = record::decode(KIND, FORMAT_WITH_GPUS, bytes)?;
+        Ok(Self { gpus, ..tally })
     }
 }
 
@@ -157,5 +181,17 @@ mod tests {
             b"FLMUSE\0\x01\xd1\x24\x4e\0\x01\x04\x09\0\0\0\0\0\0\0\0\0\0\0\0\x03\0\0\0\x01\x08";
         assert_eq!(tally.encode(), golden);
         assert_eq!(Tally::decode(golden), Ok(tally));
+    }
+
+    #[test]
+    fn gpu_peaks_are_kept_for_each_task() {
+        let used = |memory, utilization| ProcessGpuUse { memory, utilization };
+        let mut tally = Tally::default();
+        tally.sample_gpus(&[(4, used(100, 90)), (5, used(0, 0))]);
+        tally.sample_gpus(&[(4, used(50, 10)), (5, used(300, 20))]);
+        let usage = Tally::decode(&tally.encode()).unwrap().account(1, 0, 0);
+        assert_eq!(usage.tres_usage_in_max[8..], [300, 90]);
+        assert_eq!(usage.tres_usage_in_max_taskid[8..], [5, 4]);
+        assert_eq!(usage.tres_usage_in_tot[8..], [400, 110]);
     }
 }

@@ -216,12 +216,8 @@ pub(crate) fn usage(layout: &Layout, name: &str) -> io::Result<Usage> {
         text => text?,
     };
     let (user_us, system_us) = cpu_time(&text);
-    let peak = fs::read_to_string(group.join("memory.peak")).ok();
-    let counted = peak.and_then(|text| text.trim().parse::<u64>().ok()).map(|bytes| bytes / 1_024);
-    let max_rss_kib = match counted {
-        Some(kib) => kib,
-        None => pids(&group)?.into_iter().filter_map(procfs::peak_rss_kib).max().unwrap_or(0),
-    };
+    // Not `memory.peak`, which is the sum of all processes and their page cache.
+    let max_rss_kib = pids(&group)?.into_iter().filter_map(procfs::peak_rss_kib).max().unwrap_or(0);
     Ok(Usage { user_us, system_us, max_rss_kib })
 }
 

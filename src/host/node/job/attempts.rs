@@ -107,7 +107,7 @@ pub(crate) async fn start<E: Env>(
     order: &BatchOrder,
 ) -> Result<(), PrepareError> {
     let dir = daemon.spool().attempt(order.job, order.attempt);
-    if let Err(error) = spawn_stepd(daemon, &dir, None).await {
+    if let Err(error) = spawn_stepd(daemon, &dir, &order.holds, None).await {
         flurm_base::sometimes!("a node could not make a step daemon");
         return Err(error);
     }
@@ -123,9 +123,10 @@ pub(crate) async fn start<E: Env>(
 pub(crate) async fn spawn_stepd<E: Env>(
     daemon: &NodeDaemon<E>,
     dir: &AttemptDir,
+    limits: &flurm_base::CgroupLimits,
     handed: Option<Handed>,
 ) -> Result<(), PrepareError> {
-    energy::mark(daemon, dir).await;
+    energy::mark(daemon, dir, &limits.part.closed_devices).await;
     let program = daemon.stepd().clone();
     let conf = daemon.setup().conf_path().to_string_lossy().into_owned();
     let of_node = ["-f".into(), conf, "-N".into(), daemon.conf().name.clone()];
@@ -672,6 +673,9 @@ pub(crate) async fn destroy_part<E: Env>(
     }
     // The step daemon may have died before it could do this.
     crate::spool::cpu_frequency::restore(daemon.env(), &part.dir).await;
+    if let Some(step) = part.step {
+        let _ = daemon.env().fs().remove_tree(&part.dir.pmix(of.0, step)).await;
+    }
 }
 
 /// Removes the launch record, so no step daemon is awaited and a late one starts nothing.

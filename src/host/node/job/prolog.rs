@@ -285,7 +285,7 @@ pub(crate) async fn await_for_step<E: Env>(
 }
 
 /// Asks the controllers to drain this node.
-pub(crate) async fn drain<E: Env>(daemon: NodeDaemon<E>, reason: &'static str) {
+pub(crate) async fn drain<E: Env>(daemon: NodeDaemon<E>, reason: &str) {
     let update = UpdateNode {
         node_names: Some(daemon.conf().name.clone()),
         node_state: node_state::DRAIN,

@@ -287,7 +287,9 @@ async fn start<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir, orders: Orders<
         return Errno::ESLURMD_CREDENTIAL_REVOKED;
     }
     tracing::info!(job = job.0, "launching step {} for uid {}", order.step, order.uid);
-    if let Err(error) = attempts::spawn_stepd(daemon, dir, connecting.await.unwrap_or(None)).await {
+    if let Err(error) =
+        attempts::spawn_stepd(daemon, dir, &order.holds, connecting.await.unwrap_or(None)).await
+    {
         tracing::error!(job = job.0, "{error}");
         remove(daemon, dir).await;
         return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;

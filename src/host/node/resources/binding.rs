@@ -22,5 +22,5 @@ pub(crate) async fn load<E: Env>(env: &E, conf: &Conf, node: &NodeConf) -> Topol
         domains.push(machine::cpu_list(String::from_utf8_lossy(&text).trim()));
     }
     domains.retain(|cpus: &BitSet| !cpus.is_empty());
-    machine::topology(conf, node, &super::detect::cpuinfo(env).await, domains)
+    machine::topology(conf, node, &super::detect::cpuinfo(env, conf).await, domains)
 }

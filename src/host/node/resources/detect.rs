@@ -1,15 +1,15 @@
 //! Detection of CPUs, and of GPUs (`AutoDetect` in gres.conf).
 //!
 //! NVML is loaded in a separate process, `flurmgpu`, to isolate the node daemon from it. A failure
-//! is logged and leaves the node with its configured GPUs.
+//! is logged and leaves the node with the GPUs whose files gres.conf names.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use flurm_conf::Detect;
-use flurm_node::gpus::{self, GPUS_MAX, Gpu};
+use flurm_conf::{Conf, Detect};
+use flurm_node::gpus::{self, GPUS_MAX, GpuDevice, amd};
 use flurm_node::machine;
 use flurm_rt::SpawnError;
 use flurm_rt::{AsyncRuntime, Child, Env, Fs, Output, Proc, Spawn, Standard};
@@ -20,6 +20,8 @@ const TEXT_MAX: usize = 64 << 10;
 /// Timeout of `flurmgpu`. Initializing an idle driver takes seconds.
 const NVML_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Maximum size of `pci.ids`, bytes.
+const PCI_IDS_MAX: usize = 8 << 20;
 /// Maximum size of `/proc/cpuinfo` in bytes; enough for 1,024 CPUs.
 const CPUINFO_MAX: usize = 8 << 20;
 
@@ -44,7 +46,7 @@ impl From<DetectError> for String {
 }
 
 /// Returns `/proc/cpuinfo` with sockets and cores on every architecture; empty if it is unreadable.
-pub(crate) async fn cpuinfo<E: Env>(env: &E) -> String {
+pub(crate) async fn cpuinfo<E: Env>(env: &E, conf: &Conf) -> String {
     let bytes = env.fs().read(Path::new("/proc/cpuinfo"), CPUINFO_MAX).await.unwrap_or_default();
     let cpuinfo = String::from_utf8_lossy(&bytes).into_owned();
     let mut files = BTreeMap::new();
@@ -52,18 +54,28 @@ pub(crate) async fn cpuinfo<E: Env>(env: &E) -> String {
         let content = text(env, PathBuf::from(&path)).await;
         files.insert(path, content);
     }
-    machine::with_topology(cpuinfo, &files)
+    let cpuinfo = machine::with_topology(cpuinfo, &files);
+    let mut sockets = Vec::new();
+    for path in machine::socket_files(&conf.slurmd_parameters, &cpuinfo) {
+        sockets.push(text(env, PathBuf::from(path)).await);
+    }
+    machine::with_sockets(cpuinfo, &sockets)
 }
 
 /// Detects the machine's GPUs, in the order in which their driver numbers them.
 /// `root` is the parent of `proc` and `sys`.
-pub(crate) async fn gpus<E: Env>(env: &E, detect: Detect, root: &Path, program: &Path) -> Vec<Gpu> {
+pub(crate) async fn gpus<E: Env>(
+    env: &E,
+    detect: Detect,
+    root: &Path,
+    program: &Path,
+) -> Vec<GpuDevice> {
     match detect {
         Detect::Off => Vec::new(),
-        Detect::Nvml => match query_nvml(env, program).await {
-            Ok(text) => gpus::of_lines(&text),
+        Detect::Nvml => match query_nvml(env, program, &[]).await {
+            Ok(text) => GpuDevice::of_lines(&text),
             Err(text) => {
-                tracing::error!("AutoDetect=nvml found no GPUs: {text}");
+                tracing::info!("AutoDetect=nvml found no GPUs: {text}");
                 Vec::new()
             }
         },
@@ -72,7 +84,7 @@ pub(crate) async fn gpus<E: Env>(env: &E, detect: Detect, root: &Path, program: 
     }
 }
 
-async fn text<E: Env>(env: &E, path: PathBuf) -> String {
+pub(super) async fn text<E: Env>(env: &E, path: PathBuf) -> String {
     let bytes = env.fs().read(&path, TEXT_MAX).await.unwrap_or_default();
     String::from_utf8_lossy(&bytes).into_owned()
 }
@@ -82,7 +94,7 @@ async fn names<E: Env>(env: &E, dir: &Path) -> Vec<String> {
     let entries = match env.fs().list(dir).await {
         Ok(entries) => entries,
         Err(error) => {
-            tracing::error!("AutoDetect found no GPUs: {}: {error}", dir.display());
+            tracing::info!("AutoDetect found no GPUs: {}: {error}", dir.display());
             return Vec::new();
         }
     };
@@ -92,38 +104,62 @@ async fn names<E: Env>(env: &E, dir: &Path) -> Vec<String> {
     names
 }
 
-async fn nvidia<E: Env>(env: &E, root: &Path) -> Vec<Gpu> {
+async fn nvidia<E: Env>(env: &E, root: &Path) -> Vec<GpuDevice> {
     let dir = root.join("proc/driver/nvidia/gpus");
     let mut found = Vec::new();
     for bus in names(env, &dir).await {
         let information = text(env, dir.join(&bus).join("information")).await;
         let device = root.join("sys/bus/pci/devices").join(&bus);
         let cpus = text(env, device.join("local_cpulist")).await;
-        found.extend(gpus::of_nvidia(&information, &cpus));
+        found.extend(GpuDevice::of_nvidia(&information, &cpus));
     }
     found
 }
 
-async fn amd<E: Env>(env: &E, root: &Path) -> Vec<Gpu> {
+async fn amd<E: Env>(env: &E, root: &Path) -> Vec<GpuDevice> {
     let dir = root.join("sys/class/drm");
     let mut found = Vec::new();
     let all = names(env, &dir).await;
     for render in all.iter().filter(|name| name.starts_with("renderD")) {
         let device = dir.join(render).join("device");
         let vendor = text(env, device.join("vendor")).await;
-        let product = text(env, device.join("product_name")).await;
+        let mut product = text(env, device.join("product_name")).await;
+        if product.trim().is_empty() {
+            product = amd_name(env, root, &text(env, device.join("device")).await).await;
+        }
         let cpus = text(env, device.join("local_cpulist")).await;
-        found.extend(gpus::of_amd(render, &vendor, &product, &cpus));
+        let Some(gpu) = gpus::of_amd(render, &vendor, &product, &cpus) else { continue };
+        let mut gpu = GpuDevice::from(gpu);
+        let id = text(env, device.join("unique_id")).await;
+        gpu.uuid = (!id.trim().is_empty()).then(|| format!("GPU-{}", id.trim()));
+        found.push(gpu);
     }
     found
 }
 
+/// Returns the name of the AMD card with this PCI device ID, or else the ID.
+async fn amd_name<E: Env>(env: &E, root: &Path, id: &str) -> String {
+    for path in amd::PCI_IDS {
+        let bytes = env.fs().read(&root.join(path), PCI_IDS_MAX).await.unwrap_or_default();
+        if let Some(name) = amd::name_by_id(&String::from_utf8_lossy(&bytes), id) {
+            return name.to_owned();
+        }
+    }
+    id.to_owned()
+}
+
 /// Runs `flurmgpu` and returns its output.
-async fn query_nvml<E: Env>(env: &E, program: &Path) -> Result<String, DetectError> {
+pub(super) async fn query_nvml<E: Env>(
+    env: &E,
+    program: &Path,
+    arguments: &[&str],
+) -> Result<String, DetectError> {
+    let libraries = env.library_path().map(|path| format!("LD_LIBRARY_PATH={path}"));
+    let argv = ["flurmgpu"].iter().chain(arguments).map(|word| (*word).to_owned()).collect();
     let spawn = Spawn {
-        environment: vec!["PATH=/usr/bin:/bin".into()],
+        environment: ["PATH=/usr/bin:/bin".into()].into_iter().chain(libraries).collect(),
         stdout: Output::Pipe,
-        ..Spawn::new(program.to_path_buf(), vec!["flurmgpu".to_owned()])
+        ..Spawn::new(program.to_path_buf(), argv)
     };
     let failed = |source| DetectError::Run { program: program.to_path_buf(), source };
     let mut child = env.proc().spawn(spawn).await?;
@@ -166,16 +202,19 @@ mod tests {
             ("sys/class/drm/renderD128/device/local_cpulist", "0-3\n"),
             ("sys/class/drm/renderD128/device/product_name", "AMD Instinct MI250X\n"),
             ("sys/class/drm/renderD129/device/vendor", "0x8086\n"),
+            ("sys/class/drm/renderD130/device/vendor", "0x1002\n"),
+            ("sys/class/drm/renderD130/device/device", "0x744c\n"),
+            ("usr/share/hwdata/pci.ids", "1002  AMD\n\t744c  Navi 31\n"),
             ("proc/driver/nvidia/gpus/0000:01:00.0/information", "Model: A100\nDevice Minor: 0\n"),
         ] {
             write(&env, root.join(path), text).await;
         }
         let program = root.join("no-such-program");
         let amd = gpus(&env, Detect::Rsmi, &root, &program).await;
-        assert_eq!(amd.len(), 1);
-        assert_eq!((amd[0].model.as_str(), amd[0].cpus.len()), ("amd_instinct_mi250x", 4));
+        assert_eq!((amd.len(), amd[1].gpu.model.as_str()), (2, "navi_31"));
+        assert_eq!((amd[0].gpu.model.as_str(), amd[0].gpu.cpus.len()), ("amd_instinct_mi250x", 4));
         let nvidia = gpus(&env, Detect::Nvidia, &root, &program).await;
-        assert_eq!((nvidia.len(), nvidia[0].file.as_str()), (1, "/dev/nvidia0"));
+        assert_eq!((nvidia.len(), nvidia[0].gpu.file.as_str()), (1, "/dev/nvidia0"));
         assert_eq!(gpus(&env, Detect::Nvml, &root, &program).await, [], "there is no such program");
         env.fs().remove_tree(&root).await.unwrap();
     }

@@ -1,41 +1,115 @@
 //! Loads this node's GRES from gres.conf and GPU detection.
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::Path;
+use std::time::Duration;
 
-use flurm_conf::{Detect, GresLine, NodeConf};
+use flurm_conf::{Detect, GresConf, GresLine, NodeConf};
 use flurm_node::binding::Topology;
-use flurm_node::launch::{NodeGres, add_detected_gpus};
-use flurm_rt::Env;
+use flurm_node::gpus::GpuDevice;
+use flurm_node::launch::{NodeGres, add_detected_devices};
+use flurm_rt::{AsyncRuntime, Env, Fs};
 
 use crate::conf_files::read_gres_conf;
 use crate::node::error::NodeError;
 use crate::node::resources::detect;
 
-/// Combines gres.conf, detected GPUs and the counts in slurm.conf. `programs` is the directory of
-/// `flurmgpu`.
-pub(crate) async fn load<E: Env>(
+/// How many seconds a starting daemon waits for a driver to create its device files, as slurmd does.
+const FILE_WAIT_S: u32 = 20;
+
+/// A node's GRES, and the devices behind them.
+#[derive(Debug, Default)]
+pub(crate) struct Inventory {
+    pub(crate) gres: NodeGres,
+    /// The mechanism that found the GPUs.
+    pub(crate) detect: Detect,
+    /// The files of the detected GPUs that the node offers.
+    pub(crate) detected: BTreeSet<String>,
+    /// Why configured devices are not registered.
+    pub(crate) faults: Vec<String>,
+}
+
+/// What a node's GRES are loaded from.
+pub(crate) struct Source<'a> {
+    pub(crate) conf_path: &'a Path,
+    pub(crate) node: &'a NodeConf,
+    pub(crate) is_dynamic: bool,
+    pub(crate) topology: &'a Topology,
+    /// The step daemon's executable, beside which `flurmgpu` lies.
+    pub(crate) stepd: &'a Path,
+}
+
+/// Like [`load`], for a daemon that may have started before the driver of its devices.
+pub(crate) async fn load_at_start<E: Env>(
     env: &E,
-    conf_path: &Path,
-    node: &NodeConf,
-    topology: &Topology,
-    programs: &Path,
-) -> Result<NodeGres, NodeError> {
-    if node.gres.is_none() {
-        return Ok(NodeGres::default());
+    source: &Source<'_>,
+) -> Result<Inventory, NodeError> {
+    let inventory = load(env, source).await?;
+    if missing_files(env, &inventory.gres).await.is_empty() {
+        return Ok(inventory);
     }
-    let conf = read_gres_conf(env, conf_path).await?;
+    tracing::warn!("waiting up to {FILE_WAIT_S} s for device files");
+    for _ in 0..FILE_WAIT_S {
+        E::Rt::sleep(Duration::from_secs(1)).await;
+        if missing_files(env, &inventory.gres).await.is_empty() {
+            break;
+        }
+    }
+    load(env, source).await
+}
+
+/// Combines gres.conf, detected GPUs and the counts in slurm.conf.
+pub(crate) async fn load<E: Env>(env: &E, source: &Source<'_>) -> Result<Inventory, NodeError> {
+    let Source { node, topology, .. } = *source;
+    if node.gres.is_none() {
+        return Ok(Inventory::default());
+    }
+    let conf = read_gres_conf(env, source.conf_path).await?;
     for warning in &conf.warnings {
         tracing::warn!("{warning}");
     }
     let mut lines: Vec<GresLine> = conf.of_node(&node.name).cloned().collect();
-    let detect = conf.detect_on(&node.name);
-    let mut found = Vec::new();
+    let (detect, found) = detect_gpus(env, &conf, source).await;
+    let mut faults = Vec::new();
     if detect != Detect::Off {
-        let root = PathBuf::from("/");
-        found = detect::gpus(env, detect, &root, &programs.join("flurmgpu")).await;
         tracing::info!("AutoDetect found {} GPUs", found.len());
-        add_detected_gpus(&mut lines, node, topology, detect, &found);
+        faults = add_detected_devices(&mut lines, node, topology, detect, &found);
     }
-    let gres = NodeGres::new(lines, node)?;
-    Ok(gres.numbered_as(&found))
+    let gres = NodeGres::new(lines, node)?.named_as(&found);
+    let missing = missing_files(env, &gres).await;
+    faults.extend(missing.iter().map(|file| format!("{file} does not exist")));
+    let files = gres.device_files();
+    let detected = found.into_iter().map(|device| device.gpu.file);
+    let detected = detected.filter(|file| files.contains(file.as_str())).collect();
+    Ok(Inventory { gres: gres.without(&missing), detect, detected, faults })
+}
+
+/// Returns the first mechanism that finds GPUs, or else the last, with its GPUs.
+async fn detect_gpus<E: Env>(
+    env: &E,
+    conf: &GresConf,
+    source: &Source<'_>,
+) -> (Detect, Vec<GpuDevice>) {
+    let program = source.stepd.with_file_name("flurmgpu");
+    let mut last = (Detect::Off, Vec::new());
+    for detect in conf.detectors_on(&source.node.name, source.is_dynamic) {
+        last = (*detect, detect::gpus(env, *detect, Path::new("/"), &program).await);
+        if !last.1.is_empty() {
+            break;
+        }
+    }
+    last
+}
+
+/// Returns the device files that do not exist.
+pub(super) async fn missing_files<E: Env>(env: &E, gres: &NodeGres) -> BTreeSet<String> {
+    let mut missing = BTreeSet::new();
+    for file in gres.device_files() {
+        let access = env.fs().access(Path::new(file)).await;
+        if access.is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+            missing.insert(file.to_owned());
+        }
+    }
+    missing
 }

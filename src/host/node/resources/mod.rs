@@ -3,5 +3,7 @@
 pub(crate) mod binding;
 pub(crate) mod cgroup;
 pub(crate) mod detect;
+pub(crate) mod device_monitor;
 pub(crate) mod energy;
+mod gpu_sampler;
 pub(crate) mod gres;

@@ -32,7 +32,7 @@ pub(crate) enum MpiError {
     StartTimeout,
     #[error("the step has no such node")]
     NoSuchNode,
-    #[error("node {0} is not in slurm.conf")]
+    #[error("the address of node {0} is unknown")]
     UnknownNode(String),
     #[error("{name}: {errno}")]
     NodeRefused { name: String, errno: Errno },

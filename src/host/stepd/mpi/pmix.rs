@@ -9,6 +9,7 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use flurm_base::sync::Mutex;
+use flurm_conf::NodeState;
 use flurm_node::pmix::{Action, Exchange, PeerMessage, address};
 use flurm_node::step::{Mpi, StepOrder};
 use flurm_rt::{
@@ -20,7 +21,8 @@ use flurm_wire::{Errno, Mem, Message, StepId};
 use tokio::io::AsyncReadExt;
 
 use super::error::MpiError;
-use crate::net::rpc::return_code;
+use crate::net::rpc::{RpcError, return_code};
+use crate::node::peer_addresses::PeerAddresses;
 use crate::setup::Setup;
 use crate::stepd::mpi::pmi::{end_step, send_to_srun};
 use crate::stepd::mpi::pmix_server::{Order, Ready, read, write};
@@ -66,6 +68,7 @@ struct Inner<E: Env> {
     node_id: u32,
     /// Address of srun's abort agent.
     srun: Option<SocketAddr>,
+    addresses: PeerAddresses<E>,
     exchange: Mutex<Exchange>,
     library: Lock<E, Connection<PipeOf<E>>>,
     is_over: AtomicBool,
@@ -90,6 +93,7 @@ impl<E: Env> Pmix<E> {
         let spans_components = tasks > order.ntasks as usize;
         let (job, step) =
             if spans_components { order.global_id() } else { (order.job, order.step) };
+        let names: Vec<&str> = nodes.iter().map(|(name, _)| name.as_str()).collect();
         let inner = Inner {
             world: (job.0, step),
             setup: setup.clone(),
@@ -97,6 +101,7 @@ impl<E: Env> Pmix<E> {
             nodes: nodes.clone(),
             node_id,
             srun: port.map(|port| SocketAddr::new(order.srun, port)),
+            addresses: PeerAddresses::retrying(names.join(",")),
             exchange: Mutex::new(Exchange::new(node_id, ranks)),
             library: AsyncMutex::new(Connection::Queued(Vec::new())),
             is_over: AtomicBool::new(false),
@@ -120,8 +125,10 @@ impl<E: Env> Pmix<E> {
         dir: &Path,
     ) -> Result<Vec<Vec<String>>, MpiError> {
         let env = self.inner.setup.env();
-        let dir = dir.join("pmix");
+        let dir = dir.to_path_buf();
         let failed = |source| MpiError::Directory { dir: dir.to_path_buf(), source };
+        // An earlier attempt of the job may have left it.
+        let _ = env.fs().remove_tree(&dir).await;
         env.fs().create_folder(&dir, 0o700).await.map_err(failed)?;
         env.fs().set_owner(&dir, user.uid, user.gid).await.map_err(failed)?;
         let spawn = process(user, container, &dir);
@@ -266,10 +273,21 @@ impl<E: Env> Pmix<E> {
         let setup = &self.inner.setup;
         let conf = setup.conf();
         let (name, _) = self.inner.nodes.get(node as usize).ok_or(MpiError::NoSuchNode)?;
-        let found = conf.nodes.iter().find(|conf| conf.name == *name);
-        let found = found.ok_or_else(|| MpiError::UnknownNode(name.clone()))?;
-        let addr = setup.resolver().resolve(&found.addr, found.port).await?;
-        let reply = setup.rpc().call(addr, message, setup.slurmd_uid(), SEND_TIMEOUT).await;
+        let call =
+            async |addr| setup.rpc().call(addr, message, setup.slurmd_uid(), SEND_TIMEOUT).await;
+        let mut reply = None;
+        if let Some(listed) = conf.node(name).filter(|node| node.state != NodeState::Cloud)
+            && let Ok(addr) = setup.resolver().resolve(&listed.addr, listed.port).await
+        {
+            reply = Some(call(addr).await);
+        }
+        // The controllers know dynamic and cloud nodes, and addresses that scontrol has set.
+        if matches!(reply, None | Some(Err(RpcError::NotSent(_) | RpcError::NobodyListens(_))))
+            && let Some(addr) = self.inner.addresses.of(setup, name).await
+        {
+            reply = Some(call(addr).await);
+        }
+        let reply = reply.ok_or_else(|| MpiError::UnknownNode(name.clone()))?;
         match return_code(&reply?) {
             Ok(Errno::SLURM_SUCCESS) => Ok(()),
             Ok(errno) => Err(MpiError::NodeRefused { name: name.clone(), errno }),

@@ -47,6 +47,8 @@ pub struct Device {
     pub capacity: u64,
     /// The number that ends its file name.
     pub file_number: usize,
+    /// The name that the runtimes' variables use instead of its number.
+    pub uuid: Option<String>,
 }
 
 /// What a job or step has of one GRES on one node.
@@ -108,7 +110,9 @@ impl DeviceShare {
     pub fn show(&self, scope: Scope, devices: &BitSet, variables: &mut Variables) {
         let (of_slurm, of_runtimes) = self.list_variables(scope);
         variables.set(of_slurm, self.list(devices, false));
-        let seen = self.list(devices, self.constrained);
+        let uuid = |device: usize| self.installed.get(&device)?.uuid.as_deref();
+        let uuids = devices.iter().map(uuid).collect::<Option<Vec<_>>>();
+        let seen = uuids.map_or_else(|| self.list(devices, self.constrained), |it| it.join(","));
         of_runtimes.iter().for_each(|name| variables.set(name, &seen));
     }
 

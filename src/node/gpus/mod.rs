@@ -1,10 +1,15 @@
-//! Parses GPU driver output and merges the detected GPUs with slurm.conf and gres.conf
-//! (`AutoDetect` in gres.conf(5); source: `gres_gpu.c`, `_merge_system_gres_conf`).
+//! GPUs as their drivers describe them (`AutoDetect` in gres.conf(5)), and samples of their use.
+
+pub mod amd;
+mod merge;
+pub mod mig;
+mod sample;
 
 use flurm_base::BitSet;
-use flurm_conf::GresLine;
 
-use crate::binding::Topology;
+pub use self::merge::merge;
+pub(crate) use self::merge::merge_devices;
+pub use self::sample::{DeviceUse, GpuSample, ProcessGpuUse};
 use crate::machine::cpu_list;
 
 /// Maximum number of GPUs detected on one node.
@@ -23,6 +28,55 @@ pub struct Gpu {
     pub links: Option<String>,
 }
 
+/// A whole GPU or a MIG instance.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GpuDevice {
+    /// For a MIG instance, the file and the affinity are those of its GPU.
+    pub gpu: Gpu,
+    /// The name by which the vendor's runtime selects it, such as `GPU-…` or `MIG-…`.
+    pub uuid: Option<String>,
+    /// The capability files of a MIG instance.
+    pub instance_files: Vec<String>,
+}
+
+impl From<Gpu> for GpuDevice {
+    fn from(gpu: Gpu) -> Self {
+        Self { gpu, ..Self::default() }
+    }
+}
+
+impl GpuDevice {
+    /// Parses the output of `flurmgpu`: one `model|file|cpus|links|uuid|instance files` line each.
+    pub fn of_lines(text: &str) -> Vec<Self> {
+        let device = |line: &str| {
+            let mut words = line.split('|');
+            let (model, file) = (words.next()?, words.next().filter(|file| !file.is_empty())?);
+            let mut next = || words.next().filter(|word| !word.is_empty()).map(str::to_owned);
+            let (cpus, links, uuid, files) = (next(), next(), next(), next());
+            let cpus = cpu_list(cpus.as_deref().unwrap_or(""));
+            Some(Self {
+                gpu: Gpu { model: type_of(model), file: file.to_owned(), cpus, links },
+                uuid,
+                instance_files: files.iter().flat_map(|it| it.split(',')).map(Into::into).collect(),
+            })
+        };
+        text.lines().filter_map(device).take(GPUS_MAX).collect()
+    }
+
+    /// Like [`of_nvidia`].
+    pub fn of_nvidia(information: &str, cpus: &str) -> Option<Self> {
+        let uuid = information.lines().find_map(|line| line.strip_prefix("GPU UUID:"));
+        let uuid = uuid.map(|text| text.trim().to_owned());
+        Some(Self { uuid, ..of_nvidia(information, cpus)?.into() })
+    }
+
+    /// All the files that a job needs for it.
+    pub fn files(&self) -> Vec<String> {
+        [&self.gpu.file].into_iter().chain(&self.instance_files).cloned().collect()
+    }
+}
+
 /// A model's name as a type: `Tesla V100-PCIE-16GB` is `tesla_v100-pcie-16gb`.
 fn type_of(model: &str) -> String {
     let plain = |c: char| if c.is_ascii_graphic() && !":,()=".contains(c) { c } else { '_' };
@@ -31,18 +85,7 @@ fn type_of(model: &str) -> String {
 
 /// Parses the output of `flurmgpu`: one `model|file|cpus|links` line per GPU.
 pub fn of_lines(text: &str) -> Vec<Gpu> {
-    let gpu = |line: &str| {
-        let mut words = line.split('|');
-        let (model, file) = (words.next()?, words.next()?);
-        let (cpus, links) = (words.next().unwrap_or(""), words.next().unwrap_or(""));
-        Some(Gpu {
-            model: type_of(model),
-            file: file.to_owned(),
-            cpus: cpu_list(cpus),
-            links: (!links.is_empty()).then(|| links.to_owned()),
-        })
-    };
-    text.lines().filter_map(gpu).filter(|gpu| !gpu.file.is_empty()).take(GPUS_MAX).collect()
+    GpuDevice::of_lines(text).into_iter().map(|device| device.gpu).collect()
 }
 
 /// Parses `/proc/driver/nvidia/gpus/*/information` and the PCI device's `local_cpulist`.
@@ -69,73 +112,12 @@ pub fn of_amd(render: &str, vendor: &str, product: &str, cpus: &str) -> Option<G
     is_amd.then(|| Gpu { model: type_of(model), file, cpus: cpu_list(cpus.trim()), links: None })
 }
 
-/// Completes the gres.conf `lines` with detected GPUs. `configured` holds slurm.conf's types and
-/// counts; a type matches any model name that contains it.
-pub fn merge(
-    lines: &mut Vec<GresLine>,
-    configured: &[(Option<String>, u64)],
-    gpus: &[Gpu],
-    topology: &Topology,
-) {
-    let mut left: Vec<&Gpu> = gpus.iter().collect();
-    let cores = |gpu: &Gpu| cores_of(topology, &gpu.cpus);
-    for line in lines.iter_mut().filter(|line| line.name == "gpu") {
-        if let [file] = &line.files[..]
-            && let Some(gpu) = left.iter().find(|gpu| gpu.file == *file)
-        {
-            line.cores = line.cores.take().or_else(|| cores(gpu));
-            line.links = line.links.take().or_else(|| gpu.links.clone());
-        }
-        left.retain(|gpu| !line.files.contains(&gpu.file));
-    }
-    let written = |kind: &Option<String>| -> u64 {
-        let like = lines.iter().filter(|line| line.name == "gpu" && line.kind == *kind);
-        like.map(|line| line.count).sum()
-    };
-    let mut open: Vec<(Option<String>, u64)> = configured
-        .iter()
-        .map(|(kind, count)| (kind.clone(), count - written(kind).min(*count)))
-        .collect();
-    // Match longer types first: one type may be a substring of another.
-    open.sort_by_key(|(kind, _)| std::cmp::Reverse(kind.as_ref().map_or(0, String::len)));
-    let mut found = Vec::new();
-    for (kind, count) in open {
-        let is_like = |gpu: &Gpu| {
-            kind.as_ref().is_none_or(|kind| gpu.model.contains(&kind.to_ascii_lowercase()))
-        };
-        for _ in 0..count {
-            let Some(at) = left.iter().position(|gpu| is_like(gpu)) else { break };
-            found.push((kind.clone(), left.remove(at)));
-        }
-    }
-    found.sort_by_key(|(_, gpu)| gpus.iter().position(|one| one == *gpu));
-    lines.extend(found.into_iter().map(|(kind, gpu)| GresLine {
-        nodes: None,
-        name: "gpu".to_owned(),
-        kind,
-        files: vec![gpu.file.clone()],
-        count: 1,
-        cores: cores(gpu),
-        links: gpu.links.clone(),
-        flags: Vec::new(),
-    }));
-}
-
-/// Maps kernel CPU IDs to Slurm's core IDs; `None` if that gives no core or all of them.
-fn cores_of(topology: &Topology, cpus: &BitSet) -> Option<String> {
-    let threads = topology.threads_per_core.max(1) as usize;
-    let places = topology.order.iter().enumerate();
-    let near = places.filter(|(_, cpu)| cpus.contains(**cpu as usize));
-    let mut cores: Vec<usize> = near.map(|(at, _)| at / threads).collect();
-    cores.dedup();
-    let all = cores.len() >= topology.order.len().div_ceil(threads);
-    let text: Vec<String> = cores.iter().map(usize::to_string).collect();
-    (!cores.is_empty() && !all).then(|| text.join(","))
-}
-
 #[cfg(test)]
 mod tests {
+    use flurm_conf::GresLine;
+
     use super::*;
+    use crate::binding::Topology;
 
     /// Two sockets of two cores.
     fn topology() -> Topology {

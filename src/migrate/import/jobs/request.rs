@@ -61,6 +61,10 @@ pub(super) fn spec(
     spec.requests.bitflags &= job.bit_flags | !job_flags::NTASKS_SET;
     let defaults = job_flags::PARTITION_ASSIGNED | job_flags::IMPLICIT_MAX_NODES;
     spec.requests.bitflags |= job.bit_flags & defaults;
+    let attracted = job.resv_name.as_ref().filter(|_| job.bit_flags & job_flags::MAGNETIC != 0);
+    if let Some(name) = attracted {
+        spec.requests.attract(name);
+    }
     if has_started(job) {
         adjust(saved, &mut spec.size);
     }

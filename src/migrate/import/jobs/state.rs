@@ -45,6 +45,9 @@ pub(super) fn is_running(job: &JobStateRecord) -> bool {
     matches!(base(job), Some(JobBase::Running | JobBase::Suspended))
 }
 
+/// Begins the billing in a list of TRES by ID.
+const BILLING: &str = "5=";
+
 pub(super) fn is_finished(job: &JobStateRecord) -> bool {
     base(job).is_some_and(JobBase::is_terminal) && !is_completing(job)
 }
@@ -77,6 +80,9 @@ pub(super) fn apply(
     }
     if job.base == JobBase::Pending {
         job.depends = dependencies::convert(&details.depend_list)?.map(Box::new);
+    } else if !has_started(record) {
+        // They are only shown.
+        job.depends = dependencies::convert(&details.depend_list).ok().flatten().map(Box::new);
     }
     if has_started(record) {
         job.allocation = allocation::of(import.cluster(), context, saved, job)?.map(Box::new);
@@ -89,6 +95,7 @@ pub(super) fn apply(
     }
     apply_priority(import, record, job);
     keep_end_time(record, job);
+    keep_billing(import, record, job);
     Ok(())
 }
 
@@ -180,6 +187,18 @@ fn keep_end_time(record: &JobStateRecord, job: &mut Job) {
     }
 }
 
+/// Keeps the billing in the `ReqTRES` of a job that has left the queue. slurmctld has computed it
+/// for the first partition of the job's list, and has then reordered the list.
+fn keep_billing(import: &Import, record: &JobStateRecord, job: &mut Job) {
+    let mut counts = record.tres_req_str.iter().flat_map(|text| text.split(','));
+    let saved = counts.find_map(|count| count.strip_prefix(BILLING)?.parse::<u64>().ok());
+    let own = import.cluster().billed_request(job);
+    if let Some(saved) = saved.filter(|it| job.base != JobBase::Pending && *it != own.billing) {
+        let counts = format!("{},{},{saved}", own.cpus, own.memory_mb);
+        Arc::make_mut(&mut job.spec).requests.annotate(Annotation::RecordedTres, Some(&counts));
+    }
+}
+
 /// Carries holds and priorities. Under `priority/basic`, a pending job keeps its place instead.
 fn apply_priority(import: &Import, record: &JobStateRecord, job: &mut Job) {
     let reason = Reason::from_number(record.state_reason);
@@ -190,7 +209,10 @@ fn apply_priority(import: &Import, record: &JobStateRecord, job: &mut Job) {
             job.priority = record.priority.min(NO_VAL - 1);
         }
         // Keeps the mail about an invalid dependency from being sent again.
-        if job.depends.is_some() && reason == Some(Reason::DependencyNeverSatisfied) {
+        if job.base == JobBase::Pending
+            && job.depends.is_some()
+            && reason == Some(Reason::DependencyNeverSatisfied)
+        {
             (job.reason, job.eligible, job.accrue) = (Reason::DependencyNeverSatisfied, None, None);
         }
         return;

@@ -265,6 +265,11 @@ fn install_files(scenario: &Scenario, cluster: &Cluster, machine: MachineId, con
         let path = PathBuf::from(CONF).with_file_name("gres.conf");
         world::with(|w| w.machine_mut(machine).disk.install(&path, text.as_bytes()))
             .expect("a new disk has room for a configuration");
+        let lines = flurm_conf::GresConf::parse(&|_| Ok(text.clone()), "gres.conf");
+        for file in lines.into_iter().flat_map(|conf| conf.lines).flat_map(|line| line.files) {
+            world::with(|w| w.machine_mut(machine).disk.install(file.as_ref(), b""))
+                .expect("a new disk has room for a device file");
+        }
     }
 }
 

@@ -129,6 +129,9 @@ pub(crate) const CONTROLLER: &[Rule] = rules! { names:
     REQUEST_SET_DEBUG_FLAGS => AtLeast(Administrator, EACCES);
     REQUEST_SET_SCHEDLOG_LEVEL => AtLeast(Administrator, EACCES);
     REQUEST_SET_FS_DAMPENING_FACTOR => AtLeast(Administrator, EACCES);
+    REQUEST_SET_SUSPEND_EXC_NODES => AtLeast(Administrator, EACCES);
+    REQUEST_SET_SUSPEND_EXC_PARTS => AtLeast(Administrator, EACCES);
+    REQUEST_SET_SUSPEND_EXC_STATES => AtLeast(Administrator, EACCES);
     // Reports of nodes.
     MESSAGE_NODE_REGISTRATION_STATUS => DAEMONS;
     MESSAGE_EPILOG_COMPLETE => DAEMONS;

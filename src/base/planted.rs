@@ -161,6 +161,8 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("model_imposes_no_time_limit", "a job without a time limit runs beyond its MaxWall"),
     ("model_fair_share_ignores_usage", "past usage does not lower the fair-share factor"),
     ("sched_ignores_switch_counts", "a job spans more leaf switches than --switches allows"),
+    ("model_shares_closed_blocks", "--exclusive=topo has no effect"),
+    ("model_counts_no_imex_channels", "a job starts although no IMEX channel is free"),
     ("model_snapshot_forgets_request_ages", "restored request keys are not indexed by age"),
     ("model_snapshot_forgets_holds", "a held job is not held any more after a restart"),
     ("model_starts_array_tasks_twice", "an array task stays pending after it starts"),

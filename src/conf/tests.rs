@@ -158,8 +158,8 @@ fn unsupported_values_cause_errors_or_warnings() {
     assert!(text.ends_with("`tls/s2n` is refused: connections would not be encrypted"));
     assert!(!warnings("JobCompPass=secret").contains("secret"));
     let expected =
-        "slurm.conf:3:18: warning: SlurmdParameters: `l3cache_as_socket` is not enforced";
-    assert_eq!(warnings("SlurmdParameters=config_overrides,l3cache_as_socket"), expected);
+        "slurm.conf:3:18: warning: SlurmdParameters: `shutdown_on_reboot` is not enforced";
+    assert_eq!(warnings("SlurmdParameters=config_overrides,shutdown_on_reboot"), expected);
     let text = warnings("CryptoType=crypto/munge");
     assert!(text.contains("CryptoType: is the old name of CredType"), "{text}");
 }

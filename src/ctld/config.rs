@@ -22,8 +22,10 @@ const CR_LLN: u16 = 0x4000;
 
 /// Builds the configuration that the leader proposes. `slurm_uid` is the uid of SlurmUser.
 pub fn cluster_config(conf: &Conf, slurm_uid: u32) -> Config {
+    let mut settings = settings(conf, slurm_uid);
+    crate::extensions::add(&mut settings, conf);
     Config {
-        settings: settings(conf, slurm_uid),
+        settings,
         nodes: conf.nodes.iter().map(node).collect(),
         partitions: conf.partitions.iter().map(|one| partition(conf, one)).collect(),
         by_order: false,

@@ -15,6 +15,7 @@ mod config;
 pub mod dashboard;
 mod dispatch;
 pub mod events;
+mod extensions;
 pub mod federation;
 pub mod inspect;
 mod job;

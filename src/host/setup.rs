@@ -357,6 +357,17 @@ impl<E: Env> Setup<E> {
         self.has_energy_plugin("rapl") || self.gathers_gpu_energy()
     }
 
+    /// Returns the address and port of another node, if slurm.conf can tell them. That of a cloud
+    /// node is known only to the controllers, unless `cloud_dns` is set.
+    pub(crate) fn listed_address(&self, node: &str) -> Option<(String, u16)> {
+        let conf = self.conf();
+        let has_dns =
+            flurm_conf::Parameters(conf.text("SlurmctldParameters").to_owned()).has("cloud_dns");
+        let node =
+            conf.node(node).filter(|it| has_dns || it.state != flurm_conf::NodeState::Cloud)?;
+        Some((node.addr.clone(), node.port))
+    }
+
     /// Whether that energy is the GPUs'.
     pub(crate) fn gathers_gpu_energy(&self) -> bool {
         self.has_energy_plugin("gpu")

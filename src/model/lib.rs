@@ -45,7 +45,7 @@ pub use cluster::orders::Order;
 pub use cluster::receipts::{Receipt, RequestId, RequestPart};
 pub use cluster::snapshot::{SnapshotDecoder, SnapshotEncoder};
 pub use cluster::version::{
-    CLUSTER_VERSION_FAULTS, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_OLDEST,
+    CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_FAULTS, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_OLDEST,
     CLUSTER_VERSION_PACKING, CLUSTER_VERSION_POLICY, CLUSTER_VERSION_SHAPES, ClusterAct,
 };
 pub use cluster::{Cluster, Updated};
@@ -55,6 +55,7 @@ pub use command::reply::{Applied, Event, Reply, StartRefusal, TaskOutcome};
 pub use command::stamp::Stamp;
 pub use command::{Actor, BatchEnd, Command, DownCause, Placement, RequeueFlags, Start, TaskAct};
 pub use config::admission::AdmissionLimits;
+pub use config::extension::Extension;
 pub use config::history::{CONFIG_HISTORY_MAX, ConfigRecord};
 pub use config::job_defaults::JobDefaults;
 pub use config::origin::FilesStamp;
@@ -96,8 +97,10 @@ pub use job::{
     NodeAllocationState, SignalRequest,
 };
 pub use names::{NodeName, PartitionName};
+pub use node::fabric::{Fabric, Fabrics};
 pub use node::fence::{FenceKind, NodeLoss};
 pub use node::lifecycle::NOT_RESPONDING;
+pub use node::power::exceptions::ExceptionChange;
 pub use node::power::{NodePower, PowerProgram, PowerRules, PowerStep, next_states};
 pub use node::topology::{Switch, Topology};
 pub use node::{InitialState, Node, NodeBase, NodeConf, NodeFacts, NodeFlags, NodeUse, PowerUse};

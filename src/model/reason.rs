@@ -377,4 +377,6 @@ reasons! {
     AssocGrpSubmitJobs = 63 "AssocGrpSubmitJobsLimit",
     /// `MaxSubmitJobs` of an association.
     AssocMaxSubmitJobs = 70 "AssocMaxSubmitJobLimit",
+    /// All channels of `switch/nvidia_imex` are in use.
+    ImexChannels = 17 "NvidiaImexChannels",
 }

@@ -11,6 +11,7 @@ pub mod cpu_frequency;
 pub mod devices;
 pub mod energy;
 pub mod gpus;
+pub mod imex;
 pub mod launch;
 pub mod ledger;
 pub mod login;

@@ -27,7 +27,6 @@ pub mod nvml;
 mod pam;
 mod pipe;
 mod pmix;
-mod pmix_abi;
 mod process;
 mod procfs;
 pub mod reload;

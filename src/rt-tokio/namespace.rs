@@ -1,15 +1,16 @@
 //! [`Namespaces`] on Linux (mount_namespaces(7)).
-#![expect(unsafe_code, reason = "mount, umount2 and unshare are FFI calls")]
+#![expect(unsafe_code, reason = "mount, umount2, unshare, setns and mknod are FFI calls")]
 
 use std::ffi::{CStr, CString};
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use flurm_rt::{MountNamespace, Namespaces, Pending, StreamsOpen};
+use flurm_rt::{CharacterDevice, MountNamespace, Namespaces, Pending, StreamsOpen};
 
 /// The namespace that this process's children join.
 static CONFINED: OnceLock<Joined> = OnceLock::new();
@@ -59,6 +60,51 @@ impl Namespaces for MountNamespaces {
         let joined = Joined::open(holder, streams)?;
         CONFINED.set(joined).map_err(|_| io::ErrorKind::AlreadyExists.into())
     }
+
+    fn confine_children_with(
+        &self,
+        holder: Option<&Path>,
+        streams: StreamsOpen,
+        device: &CharacterDevice,
+    ) -> io::Result<()> {
+        let file = Arc::new(in_own_thread(|| with_device(holder, device))?);
+        CONFINED.set(Joined { file, streams }).map_err(|_| io::ErrorKind::AlreadyExists.into())
+    }
+}
+
+/// The thread that enters a new namespace must not be used for anything else.
+fn in_own_thread(enter: impl FnOnce() -> io::Result<File> + Send) -> io::Result<File> {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().spawn_scoped(scope, enter)?;
+        thread.join().unwrap_or_else(|_| Err(io::Error::other("the mounting thread panicked")))
+    })
+}
+
+/// Moves the calling thread to a new namespace with `device`, and opens it.
+fn with_device(holder: Option<&Path>, device: &CharacterDevice) -> io::Result<File> {
+    let check = |result: libc::c_int, path: &Path| match result {
+        -1 => Err(naming(path, &io::Error::last_os_error())),
+        _ => Ok(()),
+    };
+    if let Some(holder) = holder {
+        let file = File::open(holder).map_err(|error| naming(holder, &error))?;
+        // SAFETY: both affect only this thread's view of the file system.
+        check(unsafe { libc::unshare(libc::CLONE_FS) }, holder)?;
+        // SAFETY: as above, and the descriptor is open.
+        check(unsafe { libc::setns(file.as_raw_fd(), libc::CLONE_NEWNS) }, holder)?;
+    }
+    let empty =
+        MountNamespace { holder: PathBuf::new(), mounts: Vec::new(), follows_machine: true };
+    let namespace = populate(&empty)?;
+    let directory = device.path.parent().unwrap_or(&device.path);
+    std::fs::create_dir_all(directory).map_err(|error| naming(directory, &error))?;
+    mount(Path::new("tmpfs"), directory, Some(c"tmpfs"), libc::MS_NOSUID | libc::MS_NOEXEC)?;
+    std::fs::set_permissions(directory, PermissionsExt::from_mode(0o755))?;
+    let (path, number) = (c_path(&device.path)?, libc::makedev(device.numbers.0, device.numbers.1));
+    // SAFETY: the path is a C string.
+    check(unsafe { libc::mknod(path.as_ptr(), libc::S_IFCHR, number) }, &device.path)?;
+    std::fs::set_permissions(&device.path, PermissionsExt::from_mode(0o666))?;
+    Ok(namespace)
 }
 
 fn create(namespace: &MountNamespace) -> io::Result<()> {
@@ -66,11 +112,7 @@ fn create(namespace: &MountNamespace) -> io::Result<()> {
     // A namespace cannot be mounted where the mount would propagate.
     mount(holder, holder, None, libc::MS_BIND)?;
     mount(holder, holder, None, libc::MS_PRIVATE)?;
-    // The thread that enters the new namespace must not be used for anything else.
-    let file = std::thread::scope(|scope| {
-        let thread = std::thread::Builder::new().spawn_scoped(scope, || populate(namespace))?;
-        thread.join().unwrap_or_else(|_| Err(io::Error::other("the mounting thread panicked")))
-    })?;
+    let file = in_own_thread(|| populate(namespace))?;
     mount(&path_of(&file), holder, None, libc::MS_BIND)
 }
 

@@ -20,7 +20,7 @@ mod process;
 pub use database::{Database, Location, Snapshot, Stored, Work};
 pub use disk::{Access, Entry, File, FolderLock, Fs, OpenMode};
 pub use executor::Executor;
-pub use namespace::{MountNamespace, Namespaces, StreamsOpen};
+pub use namespace::{CharacterDevice, MountNamespace, Namespaces, StreamsOpen};
 pub use net::{Addr, Listener, Net, Peer, PeerCredential};
 pub use openraft_rt::{
     AsyncRuntime, Instant, Mpsc, MpscReceiver, MpscSender, MpscWeakSender, Mutex, Oneshot,

@@ -33,4 +33,31 @@ pub trait Namespaces: Send + Sync {
     fn release(&self, holder: &Path) -> io::Result<()>;
     /// Makes every later child of this process join the namespace, if it has a [`crate::Spawn::user`].
     fn confine_children(&self, holder: &Path, streams: StreamsOpen) -> io::Result<()>;
+    /// Like [`Self::confine_children`], for a new namespace in which the directory of `device` holds
+    /// nothing else. It is a copy of the one on `holder`, or else of this process's.
+    fn confine_children_with(
+        &self,
+        _holder: Option<&Path>,
+        _streams: StreamsOpen,
+        _device: &CharacterDevice,
+    ) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+/// A character device that everybody may open.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CharacterDevice {
+    /// Its file.
+    pub path: PathBuf,
+    /// Its major and minor number.
+    pub numbers: (u32, u32),
+}
+
+impl CharacterDevice {
+    /// Describes a device.
+    pub const fn new(path: PathBuf, numbers: (u32, u32)) -> Self {
+        Self { path, numbers }
+    }
 }

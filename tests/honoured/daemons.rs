@@ -82,6 +82,7 @@ fn mismatch(cluster: &Cluster, step: &Step) -> Option<String> {
     let script = crate::read("tests/honoured/functions.sh") + &expand(cluster, &step.command);
     let patience = patience().as_secs().to_string();
     let client = client.with("FLURM_IGNORE", &std::env::var("FLURM_IGNORE").unwrap_or_default());
+    let client = client.with("FLURM_SOURCE", concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
     let ran = client.run("timeout", &["--signal=KILL", &patience, "bash", "-c", &script]);
     let output = format!("{}\n{}", ran.out, ran.err);
     let unmet = step.unmet(&output);

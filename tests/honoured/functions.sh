@@ -21,6 +21,13 @@ http_status() { # port, path, header
     head -n 1 <&3
 }
 
+# Calls a function of tests/gpus/stand-ins.sh, and makes the daemons load its library.
+stand_in() {
+    # shellcheck source=tests/gpus/stand-ins.sh
+    . "$FLURM_SOURCE/tests/gpus/stand-ins.sh" && set -e && "$@"
+    echo "LD_LIBRARY_PATH=$PWD/nvml" > ../daemons.env
+}
+
 url_safe() { basenc -w 0 --base64url | tr -d =; }
 
 # Writes the key of an external issuer to ../issuer.jwks, and a token with a claim to `token`.

@@ -10,12 +10,27 @@ use super::run_time;
 use crate::spec::{CountRange, SpanRange};
 use crate::workload::{ClientContext, Workload, pause};
 use crate::world::TaskFuture;
-use crate::world::history::{Effect, History};
+use crate::world::history::{Effect, History, SeenJob};
 
 /// Observation: the most leaf switches or blocks that a job may span.
 const LEAVES_MAX: &str = "leaf switches";
+/// Observation: the job shares its blocks with no other.
+const EXCLUSIVE: &str = "exclusive blocks";
+/// slurm.h, `JOB_SHARED_TOPO`.
+const SHARED_TOPO: u16 = 4;
 /// The wait of `--switches`, which outlasts any run. `max_switch_wait` must allow it.
 const WAIT_S: u32 = 86_400;
+/// slurm.h, `JOB_RUNNING`.
+const RUNNING: u32 = 1;
+
+/// Jobs that must not run together.
+#[derive(Debug, thiserror::Error)]
+enum Conflict {
+    #[error("more jobs run than the {0} IMEX channels allow")]
+    Channels(usize),
+    #[error("job {0} has --exclusive=topo, and shares a block with job {1}")]
+    Block(u32, u32),
+}
 
 /// Each job must span no more leaves than its node count requires.
 #[derive(Clone, Debug, Deserialize)]
@@ -32,6 +47,11 @@ pub(in crate::workload) struct SubmitAcrossSwitches {
     /// The topology has blocks, which need no `--switches`.
     #[serde(default)]
     blocks: bool,
+    /// Every other job has `--exclusive=topo`.
+    #[serde(default)]
+    exclusive: bool,
+    /// The `imex_channel_count`, which bounds the number of running jobs.
+    channels: Option<usize>,
     /// Pause between submissions.
     #[serde(default = "pause")]
     pause: SpanRange,
@@ -48,9 +68,16 @@ impl SubmitAcrossSwitches {
         let mut wanted = ctx.plain_job(key, cpus as u32, self.run);
         wanted.nodes = nodes as u32;
         ctx.declare(&wanted.key, LEAVES_MAX, leaves);
+        let is_exclusive = self.exclusive && nth % 2 == 1;
+        if is_exclusive {
+            ctx.declare(&wanted.key, EXCLUSIVE, 1);
+        }
         let edit = |desc: &mut JobDesc| {
             (desc.num_tasks, desc.min_cpus) = (nodes as u32, (nodes * cpus) as u32);
             (desc.cpus_per_task, desc.pn_min_cpus) = (cpus as u16, cpus as u16);
+            if is_exclusive {
+                desc.shared = SHARED_TOPO;
+            }
             if !self.blocks {
                 (desc.req_switch, desc.wait4switch) = (leaves as u32, WAIT_S);
             }
@@ -58,12 +85,32 @@ impl SubmitAcrossSwitches {
         let _checked_by_oracles = ctx.submit_with(&wanted, &edit).await;
     }
 
-    /// The number of leaves that a node list spans.
-    fn leaves(&self, nodes: &str) -> u64 {
-        let Ok(hosts) = Hostlist::parse(nodes) else { return 0 };
+    /// Checks the jobs of one listing against each other.
+    fn check_running(
+        &self,
+        jobs: &[SeenJob],
+        exclusive: &BTreeSet<&String>,
+    ) -> Result<(), Conflict> {
+        let running = || jobs.iter().filter(|job| job.state & 0xff == RUNNING);
+        if let Some(channels) = self.channels.filter(|most| running().count() > *most) {
+            return Err(Conflict::Channels(channels));
+        }
+        for job in running().filter(|job| exclusive.contains(&job.name)) {
+            let own = self.leaves(&job.nodes);
+            let mut others = running().filter(|other| other.job != job.job);
+            if let Some(other) = others.find(|other| !own.is_disjoint(&self.leaves(&other.nodes))) {
+                return Err(Conflict::Block(job.job, other.job));
+            }
+        }
+        Ok(())
+    }
+
+    /// The leaves that a node list spans.
+    fn leaves(&self, nodes: &str) -> BTreeSet<u64> {
+        let hosts = Hostlist::parse(nodes).unwrap_or_default();
         let number = |host: String| host.strip_prefix('n')?.parse::<u64>().ok();
         let numbers = hosts.iter().filter_map(|host| number(host.to_string()));
-        numbers.map(|number| (number - 1) / self.leaf_nodes).collect::<BTreeSet<_>>().len() as u64
+        numbers.map(|number| (number - 1) / self.leaf_nodes).collect()
     }
 }
 
@@ -83,16 +130,21 @@ impl Workload for SubmitAcrossSwitches {
     }
 
     fn check(&self, history: &History) -> Result<(), String> {
-        let mut allowed = BTreeMap::new();
+        let (mut allowed, mut exclusive) = (BTreeMap::new(), BTreeSet::new());
         for (_, effect) in history.effects() {
             match effect {
                 Effect::Observed { who, what, value } if what == LEAVES_MAX => {
                     allowed.insert(who, *value);
                 }
+                Effect::Observed { who, what, .. } if what == EXCLUSIVE => {
+                    exclusive.insert(who);
+                }
                 Effect::Listed { jobs, .. } => {
+                    self.check_running(jobs, &exclusive)
+                        .map_err(|conflict| conflict.to_string())?;
                     for job in jobs {
                         let Some(most) = allowed.get(&job.name) else { continue };
-                        if self.leaves(&job.nodes) > *most {
+                        if self.leaves(&job.nodes).len() as u64 > *most {
                             let (id, nodes) = (job.job, &job.nodes);
                             return Err(format!("job {id} spans more than {most} leaves: {nodes}"));
                         }

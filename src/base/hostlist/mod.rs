@@ -386,14 +386,24 @@ impl From<Hostlist> for String {
 
 /// Returns the sorted, deduplicated expression for `names`. Names beyond [`HOSTS_MAX`] are dropped.
 pub fn compress<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let mut list = collect(names);
+    list.uniq();
+    list.to_string()
+}
+
+/// Like [`compress`], but keeps the order of `names`: for a list that indexes per-node values.
+pub fn compress_in_order<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    collect(names).to_string()
+}
+
+fn collect<'a>(names: impl IntoIterator<Item = &'a str>) -> Hostlist {
     let mut list = Hostlist::new();
     for name in names {
         if list.push_host(name).is_err() {
             break;
         }
     }
-    list.uniq();
-    list.to_string()
+    list
 }
 
 /// The comma- or space-separated parts of an expression; commas inside brackets do not separate.

@@ -140,3 +140,8 @@ fn long_names_cannot_multiply_the_size_of_an_expansion() {
         assert_eq!(Hostlist::parse(&list), Err(Error::NameTooLong));
     }
 }
+
+#[test]
+fn compress_in_order_keeps_the_order() {
+    assert_eq!(compress_in_order(["n3", "n4", "m1", "n1", "n2"]), "n[3-4],m1,n[1-2]");
+}

@@ -44,11 +44,18 @@ fn short(name: &str) -> &str {
 
 /// Describes the detected hardware like `slurmd -C`.
 pub fn describe() -> String {
+    describe_with(&Parameters(String::new()))
+}
+
+/// Like [`describe`], with the sockets that these `SlurmdParameters` give.
+fn describe_with(parameters: &Parameters) -> String {
     let text = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let cpuinfo = text("/proc/cpuinfo");
     let files =
         machine::topology_files(&cpuinfo).into_iter().map(|path| (path.clone(), text(&path)));
     let cpuinfo = machine::with_topology(cpuinfo, &files.collect());
+    let sockets = machine::socket_files(parameters, &cpuinfo).into_iter().map(|path| text(&path));
+    let cpuinfo = machine::with_sockets(cpuinfo, &sockets.collect::<Vec<_>>());
     let env = Tokio::new();
     let name = env.hostname();
     let memory = machine::memory(&text("/proc/meminfo")).total_mib;
@@ -85,7 +92,7 @@ pub fn make(
     if known.node(&name).is_some() {
         return Ok((slurm_conf.to_owned(), None));
     }
-    let described = describe();
+    let described = describe_with(&known.slurmd_parameters);
     let found = described.lines().next().unwrap_or_default().split(' ').skip(1);
     let overrides =
         |key: &str| own.to_ascii_lowercase().contains(&format!("{}=", key.to_ascii_lowercase()));

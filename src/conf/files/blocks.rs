@@ -64,10 +64,11 @@ fn listed_sizes(list: &str) -> Option<Vec<u32>> {
     (grows && sizes.iter().all(doubles)).then_some(sizes)
 }
 
-/// Returns the size of the first block with nodes, doubled until it covers all blocks.
+/// Returns the size of the first block with nodes, doubled until it covers all blocks or, as in
+/// Slurm, 16 of them.
 fn default_sizes(blocks: &[SwitchConf]) -> Option<Vec<u32>> {
     let base = blocks.iter().map(|block| block.nodes.len()).find(|count| *count > 0)?;
-    let levels = 0..=blocks.len().next_power_of_two().ilog2();
+    let levels = 0..=blocks.len().next_power_of_two().ilog2().min(4);
     levels.map(|level| u32::try_from(base << level).ok()).collect()
 }
 

@@ -1,6 +1,4 @@
 //! The topologies of a cluster, from topology.yaml or else from `TopologyPlugin` and topology.conf.
-//!
-//! Jobs are placed by the default topology only. The warnings name whatever asks for another.
 
 use std::collections::BTreeSet;
 
@@ -112,9 +110,14 @@ impl Topologies {
         Self::checked(all, conf, report)
     }
 
-    /// The topology by which jobs are placed.
+    /// The topology of the partitions that name none.
     pub fn cluster_default(&self) -> &NamedTopology {
         &self.all[0]
+    }
+
+    /// All topologies, the default first.
+    pub fn iter(&self) -> impl Iterator<Item = &NamedTopology> {
+        self.all.iter()
     }
 
     /// Finds a topology by its name.
@@ -142,10 +145,10 @@ impl Topologies {
         if let Some(first) = all.first().filter(|_| !report.has_errors()) {
             first.check_nodes(conf, &mut report);
             for (name, user) in references(conf) {
-                let text = match all.iter().any(|topology| topology.name == name) {
-                    true if name == first.name => continue,
-                    true => format!("jobs are placed by the default topology {}", first.name),
-                    false => "no topology has this name".to_owned(),
+                let text = match all.iter().find(|topology| topology.name == name) {
+                    Some(named) if named.is_enforced() || name == first.name => continue,
+                    Some(_) => "jobs are placed as in a flat one",
+                    None => "no topology has this name",
                 };
                 let text = format!("`{name}` is not enforced for {user}: {text}");
                 report.warning(&first.place, "Topology", text);
@@ -166,7 +169,16 @@ impl NamedTopology {
     fn check_nodes(&self, conf: &Conf, report: &mut Report) {
         let listed = self.conf.switches.iter().flat_map(|switch| &switch.nodes);
         let listed: BTreeSet<&String> = listed.collect();
+        // A node is not missed if its partitions all have other topologies.
+        let (own, others): (Vec<_>, Vec<_>) = (conf.partitions.iter())
+            .partition(|it| it.topology.as_ref().is_none_or(|name| *name == self.name));
+        let mut elsewhere: BTreeSet<String> =
+            others.iter().flat_map(|it| it.nodes.iter()).collect();
+        for node in own.iter().flat_map(|it| it.nodes.iter()) {
+            elsewhere.remove(&node);
+        }
         let outside = conf.nodes.iter().filter(|node| !listed.contains(&node.name));
+        let outside = outside.filter(|node| !elsewhere.contains(&node.name));
         let outside = outside.filter(|node| node.topology.is_none()).map(|node| node.name.as_str());
         let outside = hostlist::compress(outside);
         if !outside.is_empty() && !self.conf.switches.is_empty() {

@@ -57,7 +57,6 @@ fn what_is_not_enforced_is_reported() {
         warnings(TWO, "PartitionName=p Topology=gpu\nNodeName=m Topology=other:s1\nNodeName=x"),
         [
             "fabric does not connect x: no job can span them",
-            "`gpu` is not enforced for partition p: jobs are placed by the default topology fabric",
             "`other` is not enforced for node m: no topology has this name",
         ]
     );

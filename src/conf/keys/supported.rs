@@ -69,6 +69,7 @@ pub(super) const CONSUMABLES: &[&str] = &[
     "CR_CORE_DEFAULT_DIST_BLOCK",
     "CR_LLN",
     "CR_Memory",
+    "CR_NO_DIST_TOPO_BLOCK",
     "CR_ONE_TASK_PER_CORE",
     "CR_PACK_NODES",
 ];

@@ -94,6 +94,11 @@ const GROUPS: &[Group] = &[
         reason: "requests are served asynchronously",
         words: &["enable_async_reply", "enable_rpc_queue", "validate_nodeaddr_threads"],
     },
+    Group {
+        key: "SlurmctldParameters",
+        reason: "power programs run as soon as a transition is due",
+        words: &["power_save_interval", "power_save_min_interval"],
+    },
     Group { key: "SlurmdParameters", reason: NO_CONNECTION_MANAGER, words: CONNECTION_MANAGER },
 ];
 

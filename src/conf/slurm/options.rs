@@ -48,7 +48,10 @@ pub(super) fn problems(
     for (key, names) in NUMBERS {
         let given = options(key);
         for name in names.iter().filter(|name| given.has(name) && given.number(name).is_none()) {
-            let text = format!("`{name}` is not enforced: expected a whole number");
+            let text = match given.leading_number(name).filter(|_| *name == "max_switch_wait") {
+                Some(seconds) => format!("`{name}` is read as {seconds} seconds, as in Slurm"),
+                None => format!("`{name}` is not enforced: expected a whole number"),
+            };
             found.push((Severity::Warning, key, text));
         }
     }

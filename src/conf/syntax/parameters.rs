@@ -27,6 +27,11 @@ impl Parameters {
         self.value(name).and_then(|value| value.parse().ok())
     }
 
+    /// The number with which an option's value begins, as atoi(3) reads it.
+    pub fn leading_number(&self, name: &str) -> Option<u64> {
+        self.value(name)?.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
+    }
+
     fn parts(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         let parts = self.0.split(',').map(str::trim);
         parts.map(|part| match part.split_once('=') {

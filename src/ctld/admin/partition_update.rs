@@ -3,8 +3,8 @@
 use flurm_base::Time;
 use flurm_base::slurm::SHARED_FORCE;
 use flurm_model::{
-    Cluster, Command, Errno, JobDefaults, Limit, NodeName, OverSubscribe, PartitionConf,
-    PartitionName, PartitionState,
+    Cluster, ClusterAct, Command, Errno, Extension, JobDefaults, Limit, NodeName, OverSubscribe,
+    PartitionConf, PartitionName, PartitionState,
 };
 use flurm_wire::records::{DeletePartition, UpdatePartition};
 use flurm_wire::{NO_VAL, NO_VAL16, NO_VAL64};
@@ -13,7 +13,7 @@ use crate::access::identity::Identity;
 use crate::job::submit::{limit, memory, nodes, text};
 use crate::node::selection;
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind};
+use crate::request::{Decision, Gather, ReplyKind};
 
 /// Pairs of (set, clear) bits in an update's flags (slurm.h, `PART_FLAG_*`).
 const FLAG_DEFAULT: (u32, u32) = (1, 1 << 8);
@@ -47,9 +47,17 @@ pub(crate) fn answer(
     };
     apply(change, &mut conf, cluster)?;
     let by = caller.actor(cluster.settings());
-    let partition = Box::new(conf);
-    let command = Command::UpdatePartition { at: now, by, create, partition };
-    Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
+    let overrides = topology_overrides(change, &conf.name, cluster)?;
+    let command =
+        Box::new(Command::UpdatePartition { at: now, by, create, partition: Box::new(conf) });
+    if overrides.is_empty() {
+        return Ok(Decision::Propose(command, ReplyKind::Code));
+    }
+    let overrides = overrides.into_iter().map(|act| Box::new(Command::OfCluster { at: now, act }));
+    Ok(Decision::ProposeMany(
+        [command].into_iter().chain(overrides).collect(),
+        Gather::FirstRefusal,
+    ))
 }
 
 /// Handles `scontrol delete partition`.
@@ -75,7 +83,6 @@ fn apply(
     conf: &mut PartitionConf,
     cluster: &Cluster,
 ) -> Result<(), Refused> {
-    refuse_unsupported(change)?;
     check_qos(change, cluster)?;
     if change.nodes.is_some() {
         put_nodes(change, conf, cluster)?;
@@ -158,19 +165,34 @@ fn check_qos(change: &UpdatePartition, cluster: &Cluster) -> Result<(), Refused>
     }
 }
 
-fn refuse_unsupported(change: &UpdatePartition) -> Result<(), Refused> {
-    let requested = |value: &Option<String>| value.as_ref().is_some_and(|text| !text.is_empty());
-    let unsupported = [
-        (requested(&change.topology_name), "Topology"),
-        (change.flags & FLAG_EXCLUSIVE_TOPO.0 != 0, "Exclusive=TOPO"),
-    ];
-    for (requested, key) in unsupported {
-        if requested {
-            let text = format!("{key} is not supported by this controller");
-            return Err(Refused::because(Errno::NotSupported.number(), text));
+/// Returns the changes of `Topology` and `Exclusive=TOPO`, which are extensions of the settings.
+fn topology_overrides(
+    change: &UpdatePartition,
+    partition: &str,
+    cluster: &Cluster,
+) -> Result<Vec<ClusterAct>, Refused> {
+    let name = change.topology_name.as_deref().map(|it| Some(it).filter(|name| !name.is_empty()));
+    if let Some(Some(name)) = name
+        && cluster.extension(Extension::Topology, name).is_none()
+        && name != flurm_conf::Topologies::DEFAULT_NAME
+    {
+        let text = format!("no topology is named {name}");
+        return Err(Refused::because(Errno::RequestedTopoConfigUnavailable.number(), text));
+    }
+    let (set, clear) = FLAG_EXCLUSIVE_TOPO;
+    let exclusive =
+        (change.flags & (set | clear) != 0).then(|| (change.flags & set != 0).then_some(""));
+    let mut acts = Vec::new();
+    for (kind, value) in
+        [(Extension::PartitionTopology, name), (Extension::ExclusiveTopology, exclusive)]
+    {
+        if let Some(value) = value.filter(|value| *value != cluster.extension(kind, partition)) {
+            cluster.require_version(flurm_model::CLUSTER_VERSION_FABRIC, kind.key())?;
+            let (subject, value) = (partition.to_owned(), value.map(str::to_owned));
+            acts.push(ClusterAct::Override { kind, subject, value });
         }
     }
-    Ok(())
+    Ok(acts)
 }
 
 fn put_nodes(
@@ -215,6 +237,9 @@ fn put_flags(flags: u32, conf: &mut PartitionConf) {
     let replaces = flags & FLAG_EXCLUSIVE_USER.0 != 0 || flags & neither == neither;
     if replaces && conf.over_subscribe == OverSubscribe::Exclusive {
         conf.over_subscribe = OverSubscribe::No;
+    }
+    if flags & FLAG_EXCLUSIVE_TOPO.0 != 0 {
+        (conf.over_subscribe, conf.exclusive_user) = (OverSubscribe::Exclusive, false);
     }
 }
 

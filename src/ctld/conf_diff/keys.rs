@@ -15,6 +15,11 @@ use super::fields::{field, named_fields, opaque};
 
 /// Compares settings, except the priority rules, controllers and associations.
 pub(super) fn settings(old: &Settings, new: &Settings) -> Vec<Field> {
+    // The keys behind the extensions are compared in the files.
+    let [old, new] = &[old, new].map(|settings| Settings {
+        node_set_lists: settings.listed_node_sets().cloned().collect(),
+        ..settings.clone()
+    });
     named_fields!(old, new;
         "ClusterName" => cluster_name, "SlurmUser" => slurm_uid, "SlurmdPort" => slurmd_port,
         "FirstJobId" => job_id_first, "MaxJobId" => job_id_max, "MaxJobCount" => job_count_max,

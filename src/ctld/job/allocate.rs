@@ -16,7 +16,7 @@ use crate::job::remote::{self, REMOTE_CLIENT};
 use crate::job::submit::{allocation_job, text};
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
-use crate::view::context::{ViewContext, memory, unix};
+use crate::view::context::{ViewContext, memory, ordered_hosts, unix};
 use crate::view::job_shape::ANY;
 
 /// All readiness bits: nodes, job and prolog (slurm.h, `READY_*`).
@@ -131,7 +131,7 @@ impl ViewContext<'_> {
             _ => job.allocation.as_ref().map_or(&[][..], |all| &all.shares),
         };
         let nodes =
-            (!shares.is_empty()).then(|| self.host_list(shares.iter().map(|share| &share.node)));
+            (!shares.is_empty()).then(|| ordered_hosts(shares.iter().map(|share| &share.node)));
         // Clients before 26.05 compute this themselves.
         let tasks = (spec.client_release >= Release::V26_05.version() && !shares.is_empty())
             .then(|| self.tasks_per_node(job))

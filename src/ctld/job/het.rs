@@ -14,7 +14,7 @@ use crate::job::allocate::client_of;
 use crate::job::submit::{allocation_job, batch_job, owner_uid};
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
-use crate::view::context::ViewContext;
+use crate::view::context::{ViewContext, ordered_hosts};
 
 /// `SLURM_ERROR`, which Slurm returns for an empty component list.
 const NO_COMPONENTS: u32 = u32::MAX;
@@ -176,7 +176,7 @@ impl ViewContext<'_> {
         let spec = &job.spec;
         let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
         let cpus = compressed(shares.iter().map(|share| self.usable_cpus(job, share)));
-        let nodes = self.host_list(shares.iter().map(|share| &share.node));
+        let nodes = ordered_hosts(shares.iter().map(|share| &share.node));
         let (per_cpu, per_node) = match spec.size.memory {
             Some(Memory::PerCpu(mb)) => (Some(mb), None),
             Some(Memory::PerNode(mb)) => (None, Some(mb).filter(|mb| *mb > 0)),

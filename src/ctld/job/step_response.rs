@@ -10,7 +10,7 @@ use flurm_wire::records::{
 };
 use flurm_wire::{NO_VAL, Release, StepId, UnixTime};
 
-use crate::view::context::ViewContext;
+use crate::view::context::{ViewContext, ordered_hosts};
 
 /// Lifetime of an sbcast credential for a job without a time limit.
 const SBCAST_MAX: Span = Span::secs(365 * 24 * 3600);
@@ -24,7 +24,7 @@ impl ViewContext<'_> {
     pub(crate) fn layout(&self, step: &Step) -> StepLayout {
         let nodes = step.parts.iter().map(|part| &part.node);
         StepLayout {
-            node_list: Some(self.host_list(nodes)),
+            node_list: Some(ordered_hosts(nodes)),
             node_cnt: u32::try_from(step.parts.len()).unwrap_or(u32::MAX),
             start_protocol_ver: step.spec.client_release,
             task_cnt: step.tasks(),
@@ -37,7 +37,7 @@ impl ViewContext<'_> {
     /// Builds the unsigned step credential for `release`.
     pub fn step_credential(&self, job: &Job, step: &Step, release: Release) -> CredentialBody {
         let shares = job.allocation.as_deref().map_or(&[][..], |all: &Allocation| &all.shares);
-        let nodes = self.host_list(shares.iter().map(|share| &share.node));
+        let nodes = ordered_hosts(shares.iter().map(|share| &share.node));
         let own = |share: &&NodeAllocation| step.parts.iter().any(|part| part.node == share.node);
         let cores = |share: &NodeAllocation| {
             let part = step.parts.iter().find(|part| part.node == share.node);
@@ -62,9 +62,10 @@ impl ViewContext<'_> {
         CredentialBody {
             step_gres_list: crate::node::gres::step_states(self.cluster, shares, step),
             step_id: StepId::numbered(job.id.0, step.number).with_sluid(job.attempt.0),
-            step_hostlist: Some(self.host_list(step_nodes)),
+            step_hostlist: Some(ordered_hosts(step_nodes)),
             step_core_bitmap: Some(self.job_cores(shares).bits(shares.iter().map(cores))),
             step_mem_alloc: Runs::of(memory),
+            switch_step: self.imex_channels(job, release),
             job_alias_list: (release < Release::V24_11 || is_mixed).then(|| aliases.join(",")),
             ..self.credential(job, shares, nodes)
         }

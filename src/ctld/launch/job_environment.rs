@@ -5,7 +5,7 @@ use flurm_model::{Job, JobProgram};
 use flurm_wire::launch_fields::{job_control_variables, sharing_names};
 use flurm_wire::token::sluid_text;
 
-use crate::view::context::{ViewContext, unix};
+use crate::view::context::{ViewContext, ordered_hosts, unix};
 
 /// Slurm's value for a missing account or node list.
 const NULL: &str = "(null)";
@@ -38,7 +38,7 @@ impl ViewContext<'_> {
         let het = job.het.as_ref();
         let offset = het.map(|het| het.members.iter().take_while(|id| **id != job.id).count());
         let [exclusive, oversubscribe] = sharing_names(self.split_sharing(job));
-        let nodes = shares.map(|all| self.host_list(all.iter().map(|share| &share.node)));
+        let nodes = shares.map(|all| ordered_hosts(all.iter().map(|share| &share.node)));
         let cpus = shares.map(|all| crate::job::het::compressed(all.iter().map(|it| it.cpus)));
         let streams = &spec.streams;
         let variables = [

@@ -17,7 +17,7 @@ use flurm_wire::records::{
 };
 use flurm_wire::{BATCH_STEP, NO_VAL, NO_VAL16, StepId, UnixTime};
 
-use crate::view::context::{ViewContext, unix};
+use crate::view::context::{ViewContext, ordered_hosts, unix};
 
 /// A batch launch message whose credential is not signed yet.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,7 +34,7 @@ impl ViewContext<'_> {
         let batch = job.spec.batch.as_ref()?;
         let allocation = job.allocation.as_ref()?;
         let spec = &job.spec;
-        let nodes = self.host_list(allocation.shares.iter().map(|share| &share.node));
+        let nodes = ordered_hosts(allocation.shares.iter().map(|share| &share.node));
         let mut spank = user_spank_environment(spec).collect::<Vec<_>>();
         spank.push(format!("{TERM_ENTRY}{term}"));
         spank.push(format!("{CLIENT_ENTRY}{}", spec.client_release));
@@ -116,6 +116,16 @@ impl ViewContext<'_> {
         Some(crate::job::het::compressed(counts.into_iter()))
     }
 
+    /// Encodes a job's IMEX channels for a credential. slurmd might be of any release, and gets none.
+    pub(crate) fn imex_channels(&self, job: &Job, release: flurm_wire::Release) -> flurm_wire::Mem {
+        let nodes = job.allocation.iter().flat_map(|all| &all.shares).map(|share| &share.node);
+        let channels = flurm_wire::records::ImexChannels::new(job.imex_channels());
+        match channels.0.is_empty() || crate::slurmd::is_among(self.cluster, nodes) {
+            true => flurm_wire::Mem::default(),
+            false => channels.encode(release),
+        }
+    }
+
     pub(crate) fn credential(
         &self,
         job: &Job,
@@ -128,6 +138,7 @@ impl ViewContext<'_> {
         let bitmap = Some(cores.bits(shares.iter().map(|share| Some(&share.cores))));
         let (job_exclusive, job_oversubscribe) = self.split_sharing(job);
         CredentialBody {
+            switch_step: self.imex_channels(job, flurm_wire::Release::NEWEST),
             job_gres_list: crate::node::gres::job_states(self.cluster, shares),
             step_id: StepId::step(job.id.0, BATCH_STEP).with_sluid(job.attempt.0),
             id: Identity {

@@ -10,7 +10,7 @@ use flurm_wire::{EXTERN_STEP, Errno, INFINITE, NO_VAL, StepId};
 
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind};
-use crate::view::context::{ViewContext, unix};
+use crate::view::context::{ViewContext, ordered_hosts, unix};
 
 /// A prolog launch message whose credential is not signed yet.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,7 +26,7 @@ impl ViewContext<'_> {
     pub fn prepare(&self, job: &Job, node: &NodeName, term: u64) -> Option<UnsignedPrepare> {
         let allocation = job.allocation.as_ref()?;
         let spec = &job.spec;
-        let nodes = self.host_list(allocation.shares.iter().map(|share| &share.node));
+        let nodes = ordered_hosts(allocation.shares.iter().map(|share| &share.node));
         let mut spank: Vec<String> = super::user_spank_environment(spec).collect();
         spank.push(format!("{TERM_ENTRY}{term}"));
         spank.extend(crate::node::lost_spool::run_entries(self.cluster.node(node)));

@@ -1,18 +1,18 @@
 //! `scontrol reboot` and the power saving settings.
 
-use flurm_base::{Hostlist, Time};
+use flurm_base::Time;
 use flurm_conf::{Conf, Parameters};
 use flurm_model::{
-    Cluster, Command, Errno, Job, JobFlags, Limit, NodeBase, NodeFlags, NodeName, PowerRules,
-    Reply, Sharing,
+    Cluster, ClusterAct, Command, Errno, ExceptionChange, Extension, Job, JobFlags, Limit,
+    NodeBase, NodeName, PowerRules, Reply,
 };
-use flurm_wire::messages::{RcMsg, RebootNodes};
+use flurm_wire::messages::{RcMsg, RebootNodes, SuspendExceptions};
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release};
 
 use crate::access::identity::Identity;
 use crate::node::selection::select;
 use crate::refused::Refused;
-use crate::request::{Decision, Gather, code};
+use crate::request::{Decision, Gather, ReplyKind, code};
 use crate::view::context::ViewContext;
 
 /// Drain the node until it reboots (slurm_protocol_defs.h, `REBOOT_FLAGS_ASAP`).
@@ -80,9 +80,7 @@ pub(crate) fn rules(conf: &Conf) -> PowerRules {
     let seconds = |limit: flurm_conf::Limit| limit.at().map_or(Limit::Unlimited, Limit::Max);
     let rate = |key: &str| u32::try_from(conf.number(key).unwrap_or(0)).unwrap_or(u32::MAX);
     let is_there = |key: &str| !conf.text(key).is_empty();
-    let (spared_flags, spares_down) = excluded_states(conf.text("SuspendExcStates"));
-    let parts = conf.text("SuspendExcParts").split(',').filter(|name| !name.is_empty());
-    PowerRules {
+    let mut rules = PowerRules {
         reboots: is_there("RebootProgram"),
         saves: is_there("SuspendProgram") && is_there("ResumeProgram"),
         tells_failures: is_there("ResumeFailProgram"),
@@ -91,51 +89,31 @@ pub(crate) fn rules(conf: &Conf) -> PowerRules {
         resume_timeout: conf.times.resume_timeout,
         suspend_rate: rate("SuspendRate"),
         resume_rate: rate("ResumeRate"),
-        spared: excluded_nodes(conf.text("SuspendExcNodes"), &conf.node_set_lists),
-        spared_partitions: parts.map(|name| name.trim().into()).collect(),
-        spared_flags,
-        spares_down,
         heals: Parameters(conf.text("SlurmctldParameters").to_owned()).has("idle_on_node_suspend"),
-    }
-}
-
-/// Parses `SuspendExcNodes`, e.g. `n[1-4]:2,m1`: node sets, each with the number to keep up
-/// (default: all). `sets` has the host list of each `NodeSet`.
-fn excluded_nodes(text: &str, sets: &[(String, String)]) -> Vec<(Vec<NodeName>, u32)> {
-    let mut depth = 0;
-    let parts = text.split(|letter: char| {
-        depth += i32::from(letter == '[') - i32::from(letter == ']');
-        letter == ',' && depth == 0
-    });
-    let group = |part: &str| {
-        let (list, count) = part.split_once(':').unwrap_or((part, ""));
-        let set = sets.iter().find(|(name, _)| name == list.trim());
-        let hosts = Hostlist::parse(set.map_or(list.trim(), |(_, hosts)| hosts.as_str())).ok()?;
-        let names: Vec<NodeName> =
-            hosts.iter().map(|host| NodeName::from(host.to_string())).collect();
-        let all = u32::try_from(names.len()).unwrap_or(u32::MAX);
-        (all > 0).then(|| (names, count.trim().parse().unwrap_or(all)))
+        ..PowerRules::default()
     };
-    parts.filter_map(group).collect()
+    for kind in PowerRules::EXCEPTIONS {
+        rules.set_exceptions(kind, conf.text(kind.key()), &conf.node_set_lists);
+    }
+    rules
 }
 
-/// Parses `SuspendExcStates` into node flags and whether it lists DOWN (`_parse_exc_states`).
-fn excluded_states(text: &str) -> (u32, bool) {
-    let known = [
-        ("CLOUD", NodeFlags::CLOUD),
-        ("DRAIN", NodeFlags::DRAIN),
-        ("DYNAMIC_NORM", NodeFlags::DYNAMIC_NORM),
-        ("FAIL", NodeFlags::FAIL),
-        ("INVALID_REG", NodeFlags::INVALID_REG),
-        ("MAINTENANCE", NodeFlags::MAINT),
-        ("NOT_RESPONDING", NodeFlags::NO_RESPOND),
-        ("RESERVED", NodeFlags::RESERVED),
-    ];
-    let words = text.split(',').map(|word| word.trim().to_ascii_uppercase());
-    let words: Vec<String> = words.filter(|word| !word.is_empty()).collect();
-    let named = |name: &str| words.iter().any(|word| name.starts_with(word.as_str()));
-    let flags = known.iter().filter(|(name, _)| named(name)).fold(0, |bits, (_, flag)| bits | flag);
-    (flags, named("DOWN"))
+/// Handles `scontrol update SuspendExcNodes`, `SuspendExcParts` and `SuspendExcStates`.
+pub(crate) fn change_exceptions(
+    kind: Extension,
+    msg: &SuspendExceptions,
+    now: Time,
+) -> Result<Decision, Refused> {
+    let text = msg.update_str.clone().unwrap_or_default();
+    // slurm.h, `update_mode_t`.
+    let change = match msg.mode {
+        0 => ExceptionChange::Set(text),
+        1 => ExceptionChange::Add(text),
+        2 => ExceptionChange::Remove(text),
+        _ => return Err(Errno::NotSupported.into()),
+    };
+    let act = ClusterAct::ChangeSuspendExceptions(kind, change);
+    Ok(Decision::Propose(Box::new(Command::OfCluster { at: now, act }), ReplyKind::Code))
 }
 
 /// Encodes a limit in seconds for the wire, or `unset` if there is none.
@@ -191,13 +169,10 @@ impl ViewContext<'_> {
                 features: job.spec.features.clone(),
                 nodes: self.host_list(shares),
                 resumed,
-                oversubscribe: match job.spec.sharing {
-                    Some(Sharing::Exclusive) => "NO",
-                    Some(Sharing::User) => "USER",
-                    Some(Sharing::Mcs) => "MCS",
-                    Some(Sharing::Topology) => "TOPO",
-                    Some(Sharing::Oversubscribe) => "YES",
-                    None => "OK",
+                oversubscribe: match self.cluster.sharing_codes(job).1 {
+                    1 => "YES",
+                    2 => "OK",
+                    _ => "NO",
                 },
                 partition: job.partition.to_string(),
                 reservation: job.spec.requests.reservation_text(),
@@ -215,17 +190,4 @@ const RUN: &str = "run ";
 pub fn is_for_run(order: &RebootNodes, started: Time) -> bool {
     let run = order.reason.as_deref().and_then(|text| text.strip_prefix(RUN)?.parse().ok());
     run.is_none_or(|run: i64| run == started.secs())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nodes_that_stay_up_are_listed_with_counts() {
-        let found = excluded_nodes("n[1-2,5]:2,m1", &[]);
-        let names = |list: &[&str]| list.iter().map(|name| NodeName::from(*name)).collect();
-        assert_eq!(found, [(names(&["n1", "n2", "n5"]), 2), (names(&["m1"]), 1)]);
-        assert_eq!(excluded_states("DOWN,drain"), (NodeFlags::DRAIN, true));
-    }
 }

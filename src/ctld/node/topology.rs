@@ -28,7 +28,7 @@ pub fn topology(conf: &Conf, tree: &TopologyConf) -> Topology {
         children: switch.children.clone(),
         nodes: switch.nodes.iter().map(|node| NodeName::from(node.as_str())).collect(),
     };
-    let wait = conf.scheduler_parameters.number("max_switch_wait").unwrap_or(WAIT_MAX_S);
+    let wait = conf.scheduler_parameters.leading_number("max_switch_wait").unwrap_or(WAIT_MAX_S);
     Topology {
         switches: tree.switches.iter().map(switch).collect(),
         optional: conf.text("TopologyParam").to_ascii_lowercase().contains("topooptional"),
@@ -112,7 +112,10 @@ fn leaves(topology: &Topology) -> Vec<BTreeSet<usize>> {
 /// root down, then the node (`topo_get_node_addr`).
 pub fn address_of(topology: &Topology, node: &str) -> (String, String) {
     if topology.block_size > 0 {
-        return (node.to_owned(), String::from("node"));
+        return match topology.switches.iter().find(|it| it.nodes.iter().any(|own| **own == *node)) {
+            Some(block) => (format!("{}.{node}", block.name), String::from("block.node")),
+            None => (node.to_owned(), String::from("node")),
+        };
     }
     let ways = topology.ways_up();
     let way = ways.get(&NodeName::from(node)).map_or(&[][..], |way| &way[..]);

@@ -1,11 +1,11 @@
-//! The names of topologies (topology.yaml), which only the controllers' files know.
+//! The names of topologies (topology.yaml).
 //!
-//! The replicated state holds the default topology, always under the name `default`. The leader
-//! translates the names in requests and replies, and shows the other topologies from its files.
+//! Nodes' positions in the replicated state name the default topology `default`, and the leader
+//! translates that in requests and replies. The other topologies change only with the files.
 
 use flurm_base::Time;
-use flurm_conf::{Conf, Topologies, TopologyKind};
-use flurm_model::{Cluster, Config, Errno};
+use flurm_conf::{Conf, NamedTopology, Parameters, Topologies, TopologyKind};
+use flurm_model::{Cluster, Config, Errno, Extension, NodeName};
 use flurm_wire::messages::{TOPOLOGY_FLAT, TopologyResponse};
 use flurm_wire::records::NodeInfo;
 use flurm_wire::{Message, Release};
@@ -16,13 +16,40 @@ use crate::view::context::ViewContext;
 
 const STORED: &str = Topologies::DEFAULT_NAME;
 
-/// Sets the default topology of `config`, and its nodes' positions in it.
+/// Sets the topologies of `config`, and its nodes' positions and order.
 pub fn configure(config: &mut Config, conf: &Conf, all: &Topologies) {
     let default = all.cluster_default();
     config.settings.topology = topology(conf, &default.conf);
+    let is_named = conf.partitions.iter().any(|it| it.topology.is_some()) || all.iter().count() > 1;
+    for named in all.iter().filter(|_| is_named) {
+        let stored = (named.name != default.name).then(|| with_nodes(conf, named).to_hex());
+        config.settings.extend(Extension::Topology, &named.name, stored.unwrap_or_default());
+    }
     for node in config.nodes.iter_mut().filter(|node| !node.topology.is_empty()) {
         node.topology = renamed(&node.topology, &default.name, STORED);
     }
+    let option =
+        if default.kind == TopologyKind::Block { "BlockAsNodeRank" } else { "SwitchAsNodeRank" };
+    if Parameters(conf.text("TopologyParam").to_owned()).has(option) {
+        let placed = with_nodes(conf, default);
+        let ways = placed.ways_up();
+        let leaf = |name: &NodeName| ways.get(name).map(|way| way[0]);
+        config.nodes.sort_by_key(|node| leaf(&node.name));
+        config.partitions.iter_mut().for_each(|partition| partition.nodes.sort_by_key(leaf));
+    }
+}
+
+/// Returns a topology with the nodes that slurm.conf places in it.
+fn with_nodes(conf: &Conf, named: &NamedTopology) -> flurm_model::Topology {
+    let mut all = topology(conf, &named.conf);
+    for node in &conf.nodes {
+        let place = renamed(node.topology.as_deref().unwrap_or_default(), &named.name, STORED);
+        if !place.is_empty() {
+            // An invalid position leaves the node where the file has it.
+            let _ = all.put(&NodeName::from(node.name.as_str()), &place);
+        }
+    }
+    all
 }
 
 /// Returns the request with the stored name in a node's `Topology=`; `None` if nothing changes.
@@ -47,7 +74,7 @@ pub fn to_stored(message: &Message, all: &Topologies) -> Result<Option<Message>,
             let Some(places) = &mut update.topology_str else { return Ok(None) };
             if let Some((other, _)) = entries(places).find(|(other, _)| *other != name) {
                 return Err(unavailable(format!(
-                    "{other}: jobs are placed by topology {name} only"
+                    "{other}: only positions in the default topology {name} can be changed at run time"
                 )));
             }
             *places = renamed(places, name, STORED);
@@ -107,7 +134,7 @@ pub fn show(
     let view = ViewContext::new(cluster, now);
     match name == default.name {
         true => view.switches(),
-        false => describe(&view, &topology(conf, &named.conf)),
+        false => describe(&view, &with_nodes(conf, named)),
     }
 }
 

@@ -338,6 +338,11 @@ pub(super) fn node_line(line: &str) -> Checked {
     NODE_TEXTS.count("texts for all new nodes", bytes * nodes)
 }
 
+pub(super) fn suspend_exceptions(msg: &flurm_wire::messages::SuspendExceptions) -> Checked {
+    texts!(LONG_TEXT, msg: update_str);
+    Ok(())
+}
+
 pub(super) fn partition(msg: &UpdatePartition) -> Checked {
     texts!(WORD, msg: alternate name qos_char topology_name);
     texts!(LONG_TEXT, msg: billing_weights_str job_defaults_str);

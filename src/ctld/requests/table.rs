@@ -1,7 +1,7 @@
 //! One row for each request that a controller serves. The [parent module](super) explains the columns.
 
 use flurm_base::{JobId, Time};
-use flurm_model::Cluster;
+use flurm_model::{Cluster, Extension};
 use flurm_wire::records::FrontEndInfoMsg;
 use flurm_wire::{Message, StepId};
 
@@ -359,6 +359,21 @@ requests! {
     RequestSetFsDampeningFactor(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
         handler: decide(tuning::decide(request, now)),
+    }
+    RequestSetSuspendExcNodes(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None,
+        size: size::suspend_exceptions(msg),
+        handler: decide(node::power::change_exceptions(Extension::SuspendExcNodes, msg, now)),
+    }
+    RequestSetSuspendExcParts(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None,
+        size: size::suspend_exceptions(msg),
+        handler: decide(node::power::change_exceptions(Extension::SuspendExcParts, msg, now)),
+    }
+    RequestSetSuspendExcStates(msg) {
+        class: Change, cost: Varies, lookups: Nothing, job: (), federated: None,
+        size: size::suspend_exceptions(msg),
+        handler: decide(node::power::change_exceptions(Extension::SuspendExcStates, msg, now)),
     }
 
     // Reports of nodes.

@@ -9,7 +9,7 @@ use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, List, Message, NO_VAL, 
 
 use crate::launch::prepare::UnsignedPrepare;
 use crate::launch::{UnsignedLaunch, user_spank_environment};
-use crate::view::context::ViewContext;
+use crate::view::context::{ViewContext, ordered_hosts};
 
 /// `EAGAIN`.
 const TRY_AGAIN: Errno = Errno(11);
@@ -63,7 +63,7 @@ impl ViewContext<'_> {
     pub fn slurmd_terminate(&self, job: &Job) -> (KillJob, CredentialBody) {
         let shares: Vec<NodeAllocation> =
             job.allocation.iter().flat_map(|all| all.all()).cloned().collect();
-        let nodes = self.host_list(shares.iter().map(|share| &share.node));
+        let nodes = ordered_hosts(shares.iter().map(|share| &share.node));
         let credential = self.credential(job, &shares, nodes);
         let kill = KillJob {
             het_job_id: job.het.as_ref().map_or(NO_VAL, |het| het.leader.0),

@@ -140,12 +140,17 @@ impl<'a> ViewContext<'a> {
         Some(Bits::from_indices(size, at))
     }
 
-    /// Nodes as a host list, in the listing's order.
+    /// Nodes as a host list, sorted by name.
     pub fn host_list<'n>(&self, names: impl IntoIterator<Item = &'n NodeName>) -> String {
         let mut names: Vec<&str> = names.into_iter().map(NodeName::as_str).collect();
         names.sort_by_cached_key(|name| (self.position(name).unwrap_or(u32::MAX), *name));
         hostlist::compress(names)
     }
+}
+
+/// Nodes as a host list in their given order, which the per-node values of a message follow.
+pub(crate) fn ordered_hosts<'n>(names: impl IntoIterator<Item = &'n NodeName>) -> String {
+    hostlist::compress_in_order(names.into_iter().map(NodeName::as_str))
 }
 
 /// Longest text in a listing. The tasks of an array store their text once, but each is listed with

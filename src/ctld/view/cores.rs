@@ -6,7 +6,7 @@ use flurm_model::{CoreMap, Job, JobSteps, NodeAllocation, SelectUnit};
 use flurm_wire::records::{CoreRuns, JobInfo, JobResources, Runs};
 use flurm_wire::{Bits, NO_VAL16};
 
-use crate::view::context::ViewContext;
+use crate::view::context::{ViewContext, ordered_hosts};
 use crate::view::node::narrow;
 
 /// The job may share its nodes (job_resources.h, `NODE_CR_ONE_ROW`).
@@ -102,7 +102,7 @@ impl ViewContext<'_> {
                 _ if shares.iter().any(flurm_model::NodeAllocation::is_shared) => AVAILABLE,
                 _ => ONE_ROW,
             },
-            nodes: Some(self.host_list(shares.iter().map(|share| &share.node)).into()),
+            nodes: Some(ordered_hosts(shares.iter().map(|share| &share.node)).into()),
             whole_node: match job.spec.sharing {
                 Some(flurm_model::Sharing::User) => WHOLE_NODE_USER,
                 _ => u8::from(shares.iter().all(|share| share.whole_node)),

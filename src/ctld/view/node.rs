@@ -10,12 +10,13 @@ use flurm_wire::{NO_VAL, NO_VAL64, Text, UnixTime};
 use crate::view::context::{ViewContext, limit, unix};
 
 impl ViewContext<'_> {
-    /// Returns the node's state with the reservation and planned flags.
+    /// Returns the node's state with the reservation, blocked and planned flags.
     pub(crate) fn state(&self, node: &Node) -> u32 {
         let name = &node.conf.name;
         let state = self.cluster.node_state_number(node);
         let planned = state & 0xf != node_state::ALLOCATED && self.is_planned(name);
-        state | self.reserved_state(name) | if planned { PLANNED } else { 0 }
+        let blocked = if self.cluster.is_blocked(node) { node_state::BLOCKED } else { 0 };
+        state | self.reserved_state(name) | blocked | if planned { PLANNED } else { 0 }
     }
 
     /// Reports a DOWN node as unused, as slurmctld does. Otherwise clients would show it as MIXED
@@ -42,6 +43,10 @@ impl ViewContext<'_> {
         let gres = self.cluster.allocated_gres(&node.conf.name);
         let amounts = Amounts { cpus: used.cpus.into(), memory_mb: used.memory_mb, ..gres };
         Some(self.tres_text(&amounts)).filter(|text| !text.is_empty())
+    }
+
+    fn configured_tres(&self, node: &Node) -> String {
+        self.tres_text(&Amounts { nodes: 0, ..self.cluster.node_tres(node) })
     }
 
     /// Builds the record of one node.
@@ -106,12 +111,12 @@ impl ViewContext<'_> {
             reason: non_empty(&node.reason),
             resv_name: self.reservation_of(&conf.name).map(|(_, name)| name.into()),
             topology_str: non_empty(&conf.topology),
+            res_cores_per_gpu: self.cluster.restricted_cores(node).0,
+            gpu_spec: non_empty(&self.cluster.restricted_cores(node).1.to_string()),
             energy: node.energy.as_ref().map(energy).unwrap_or_default(),
             ext_sensors: no_sensors(),
             power: PowerCap { cap_watts: NO_VAL },
-            tres_fmt_str: Some(
-                self.tres_text(&Amounts { nodes: 0, ..self.cluster.node_tres(node) }).into(),
-            ),
+            tres_fmt_str: Some(self.configured_tres(node).into()),
             ..crate::node::gres::of_node(self.cluster, conf)
         }
     }

@@ -1,7 +1,7 @@
 //! Partitions as sinfo and `scontrol show partition` show them.
 
 use flurm_base::slurm::SHARED_FORCE;
-use flurm_model::{JobDefaults, NodeName, OverSubscribe, Partition, PartitionConf};
+use flurm_model::{Extension, JobDefaults, NodeName, OverSubscribe, Partition, PartitionConf};
 use flurm_wire::records::{JobDefault, PartitionInfo};
 use flurm_wire::{NO_VAL, NO_VAL16, Release};
 
@@ -15,6 +15,7 @@ const FLAG_ROOT_ONLY: u32 = 1 << 3;
 const FLAG_REQ_RESV: u32 = 1 << 4;
 const FLAG_LLN: u32 = 1 << 5;
 const FLAG_EXCLUSIVE_USER: u32 = 1 << 6;
+const FLAG_EXCLUSIVE_TOPO: u32 = 1 << 16;
 const FLAG_POWER_DOWN_ON_IDLE: u32 = 1 << 7;
 // Kinds of defaults for jobs (slurm.h).
 pub(crate) const JOB_DEF_CPU_PER_GPU: u16 = 1;
@@ -30,17 +31,6 @@ impl ViewContext<'_> {
             cpus = cpus.saturating_add(node.conf.cpus);
             count += 1;
         }
-        let flags = [
-            (conf.is_default, FLAG_DEFAULT),
-            (conf.hidden, FLAG_HIDDEN),
-            (conf.no_root, FLAG_NO_ROOT),
-            (conf.root_only, FLAG_ROOT_ONLY),
-            (conf.reservation_required, FLAG_REQ_RESV),
-            (conf.least_loaded, FLAG_LLN),
-            (conf.exclusive_user, FLAG_EXCLUSIVE_USER),
-            (conf.power_down_on_idle, FLAG_POWER_DOWN_ON_IDLE),
-        ];
-        let flags = flags.iter().filter(|(on, _)| *on).map(|(_, bit)| bit).sum();
         PartitionInfo {
             name: Some(conf.name.to_string()),
             grace_time: conf.grace_time_s,
@@ -54,7 +44,7 @@ impl ViewContext<'_> {
             max_cpus_per_node: limit(conf.cpus_per_node_max),
             max_cpus_per_socket: limit(conf.cpus_per_socket_max),
             max_mem_per_cpu: memory(conf.memory_max),
-            flags,
+            flags: self.partition_flags(conf),
             max_share: match conf.over_subscribe {
                 OverSubscribe::No => 1,
                 OverSubscribe::Exclusive => 0,
@@ -70,6 +60,10 @@ impl ViewContext<'_> {
             priority_tier: conf.priority_tier,
             state_up: conf.state.number(),
             cr_type: 0,
+            topology_name: self
+                .cluster
+                .extension(Extension::PartitionTopology, &conf.name)
+                .map(Into::into),
             resume_timeout: conf.resume_timeout_s.unwrap_or(NO_VAL16),
             suspend_timeout: conf.suspend_timeout_s.unwrap_or(NO_VAL16),
             suspend_time: crate::node::power::time_of(conf.suspend_time_s, NO_VAL),
@@ -88,8 +82,26 @@ impl ViewContext<'_> {
             tres_fmt_str: Some(self.tres_text(&self.cluster.partition_tres(conf)))
                 .filter(|text| !text.is_empty()),
             job_defaults_list: job_defaults(conf),
-            ..PartitionInfo::default()
         }
+    }
+
+    fn partition_flags(&self, conf: &PartitionConf) -> u32 {
+        let flags = [
+            (conf.is_default, FLAG_DEFAULT),
+            (conf.hidden, FLAG_HIDDEN),
+            (conf.no_root, FLAG_NO_ROOT),
+            (conf.root_only, FLAG_ROOT_ONLY),
+            (conf.reservation_required, FLAG_REQ_RESV),
+            (conf.least_loaded, FLAG_LLN),
+            (conf.exclusive_user, FLAG_EXCLUSIVE_USER),
+            (
+                self.release >= Release::V24_05
+                    && self.cluster.extension(Extension::ExclusiveTopology, &conf.name).is_some(),
+                FLAG_EXCLUSIVE_TOPO,
+            ),
+            (conf.power_down_on_idle, FLAG_POWER_DOWN_ON_IDLE),
+        ];
+        flags.iter().filter(|(on, _)| *on).map(|(_, bit)| bit).sum()
     }
 
     /// Lists the `NodeSet`s that `Nodes` names.
@@ -99,7 +111,7 @@ impl ViewContext<'_> {
         }
         let settings = self.cluster.settings();
         let is_set = |word: &&str| {
-            settings.node_set_lists.iter().chain(&settings.node_sets).any(|(name, _)| name == word)
+            settings.listed_node_sets().chain(&settings.node_sets).any(|(name, _)| name == word)
         };
         list(&conf.nodes_text.split(',').filter(is_set).map(str::to_owned).collect::<Vec<_>>())
     }

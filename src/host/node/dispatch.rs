@@ -499,6 +499,10 @@ async fn launch_batch<E: Env>(
     let planted = flurm_base::planted::is("node_obeys_a_deposed_leader");
     let prepared = daemon.ledger().phase(job, attempt).is_some() && !planted;
     let known = prepared && !daemon.ledger().awaits_script(job, attempt);
+    if !known && daemon.with_local(|local| flurm_node::launch::lacks_devices(local, &credential)) {
+        tracing::error!(target: NODE_RPC, job = job.0, "refused a launch: a device is missing");
+        return Errno::ESLURM_INVALID_GRES;
+    }
     let plugins = |plugins| SpankOrder::of_batch(plugins, &launch, &credential);
     if !known
         && let Err(text) = attempts::write_order(daemon, &order, &credential.id, plugins).await

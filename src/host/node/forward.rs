@@ -10,14 +10,13 @@ use std::time::Duration;
 
 use flurm_base::Hostlist;
 use flurm_base::hostlist::compress;
-use flurm_conf::NodeState;
 use flurm_rt::{Addr, AsyncRuntime, Env, Peer};
 use flurm_wire::header::{Forward, Returned};
 use flurm_wire::{Errno, Frame, Header, Message, WireAddr, frame};
 
 use crate::auth::addresses::wire_addr;
+use crate::net::peer_addresses::PeerAddresses;
 use crate::net::rpc::{RpcError, exchange_frame};
-use crate::node::peer_addresses::PeerAddresses;
 use crate::node::state::NodeDaemon;
 
 /// Maximum number of nodes that one request is forwarded to.
@@ -165,8 +164,8 @@ impl<E: Env> Request<E> {
         wait: Duration,
     ) -> Result<Vec<u8>, RpcError> {
         let (env, setup) = (self.daemon.env(), self.daemon.setup());
-        let listed = match setup.conf().node(name).filter(|node| node.state != NodeState::Cloud) {
-            Some(node) => setup.resolve(&node.addr, node.port).await,
+        let listed = match setup.listed_address(name) {
+            Some((host, port)) => setup.resolve(&host, port).await,
             None => Err(format!("no address for node {name}")),
         };
         let unsent = match &listed {

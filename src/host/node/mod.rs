@@ -13,7 +13,6 @@ pub(crate) mod forward;
 mod http;
 pub(crate) mod job;
 mod metrics;
-pub(crate) mod peer_addresses;
 pub(crate) mod pmi;
 pub(crate) mod power;
 pub(crate) mod reconfigure;

@@ -261,7 +261,7 @@ async fn start<E: Env>(
         errno: Errno::ESLURM_USER_ID_MISSING,
         ..setup_failure(error)
     })?;
-    namespace::join(setup, dir).await.map_err(setup_failure)?;
+    namespace::join(setup, dir, &order.environment).await.map_err(setup_failure)?;
     pam_session::open(setup, &order.user_name).await.map_err(setup_failure)?;
     let script = dir.script();
     let script_path = script.to_string_lossy().into_owned();

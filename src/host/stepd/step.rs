@@ -396,7 +396,7 @@ impl<'a, E: Env> Launcher<'a, E> {
         let srun = Srun { setup, order };
         let user = job_user::find(env, (order.uid, order.gid), &order.groups).await;
         let user = user.map_err(|error| (Errno::ESLURM_USER_ID_MISSING, error.to_string()))?;
-        let joined = namespace::join(setup, &dir.attempt_of_step()).await;
+        let joined = namespace::join(setup, &dir.attempt_of_step(), &order.environment).await;
         joined.map_err(|error| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, error.to_string()))?;
         let outcome = links.spank.init(&user, &order.argv, &order.environment).await;
         settle(order, links, outcome, Errno::SLURM_PLUGIN_NAME_INVALID).await?;

@@ -86,6 +86,9 @@ pub(crate) struct Index {
     pub(crate) members: Shared<BTreeMap<PartitionName, BTreeSet<NodeName>>>,
     /// `members` as sorted node indexes.
     pub(crate) places: Shared<BTreeMap<PartitionName, Vec<u32>>>,
+    pub(crate) fabrics: Arc<crate::Fabrics>,
+    /// `RestrictedCoresPerGPU`, for the nodes that have it.
+    pub(crate) cores_per_gpu: Shared<BTreeMap<NodeName, u16>>,
     pub(crate) arrays: OrdMap<JobId, ArrayIndex>,
     pub(crate) dependents: Dependents,
     pub(crate) names: JobsByName,
@@ -168,6 +171,8 @@ impl Index {
 
     /// Rebuilds node order, partition order and partition membership.
     pub(crate) fn order_tables(&mut self, cluster: &Cluster) {
+        self.fabrics = Arc::new(crate::Fabrics::of(cluster));
+        self.cores_per_gpu = cluster.settings.cores_per_gpu().into();
         let ranked = cluster.nodes.values().enumerate();
         let mut nodes: Vec<_> = ranked.map(|(rank, n)| (n.index, rank, &n.conf.name)).collect();
         nodes.sort();

@@ -130,6 +130,9 @@ pub struct Cluster {
     #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
     pub(crate) reservation_order: Shared<crate::reservation::order::Order>,
+    #[serde(deserialize_with = "crate::codec::since::<24, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<24, _>")]
+    pub(crate) overrides: crate::config::extension::Overrides,
     #[serde(skip)]
     pub(crate) index: Index,
     #[serde(skip)]
@@ -362,6 +365,7 @@ impl Cluster {
         let name = &node.conf.name;
         let uses = self.index.gres_use.get(name).cloned().unwrap_or_default();
         let mut room = self.vacant_room(&node.conf, parts, uses);
+        room.cores_per_gpu = self.index.cores_per_gpu.get(name).copied().unwrap_or(0);
         room.explicit = crate::resources::gres_flags::explicit_parts(node, room.parts());
         self.index.core_use.get(name).iter().for_each(|used| room.take_cores(&used.taken));
         room
@@ -398,6 +402,7 @@ impl Cluster {
             in_blocks: self.settings.cores_in_blocks,
             one_task_per_core: self.settings.one_task_per_core,
             is_legacy: self.version() < crate::CLUSTER_VERSION_SHAPES,
+            restricts_cores: !self.index.cores_per_gpu.is_empty(),
         };
         crate::resources::gres_select::CoreRules { unit, selection }
     }

@@ -23,6 +23,9 @@ pub const CLUSTER_VERSION_FAULTS: u8 = 21;
 pub const CLUSTER_VERSION_LIMITS: u8 = 22;
 /// The version from which scripts and environments are [packed](Cluster::pack).
 pub const CLUSTER_VERSION_PACKING: u8 = 23;
+/// The version from which `apply` heeds the [extensions](crate::Extension) of the settings, and
+/// ranks follow the topology.
+pub const CLUSTER_VERSION_FABRIC: u8 = 24;
 
 /// A change of the cluster as a whole. Stored: append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +56,17 @@ pub enum ClusterAct {
     RaisePriorities(Vec<JobId>),
     /// Stores the scheduler's estimates for pending jobs.
     StoreEvaluations(Vec<crate::Evaluation>),
+    /// Replaces an extension of the settings until `scontrol reconfigure`.
+    Override {
+        /// Its kind.
+        kind: crate::Extension,
+        /// What it applies to.
+        subject: String,
+        /// `None` removes it.
+        value: Option<String>,
+    },
+    /// `scontrol update SuspendExcNodes`, `SuspendExcParts` or `SuspendExcStates`.
+    ChangeSuspendExceptions(crate::Extension, crate::ExceptionChange),
 }
 
 impl ClusterAct {
@@ -65,6 +79,7 @@ impl ClusterAct {
             | Self::PurgeJob(_)
             | Self::EvaluateJob(_) => CLUSTER_VERSION_FAULTS,
             Self::RaisePriorities(_) | Self::StoreEvaluations(_) => CLUSTER_VERSION_LIMITS,
+            Self::Override { .. } | Self::ChangeSuspendExceptions(..) => CLUSTER_VERSION_FABRIC,
         }
     }
 }
@@ -80,6 +95,12 @@ impl Cluster {
             ClusterAct::Checkpoint | ClusterAct::Confirm | ClusterAct::Discard { .. } => {}
             ClusterAct::RaisePriorities(jobs) => self.raise_priorities(cx, jobs),
             ClusterAct::StoreEvaluations(all) => self.store_evaluations(cx, all),
+            ClusterAct::Override { kind, subject, value } => {
+                return self.override_extension(cx.at, (*kind, subject), value.clone());
+            }
+            ClusterAct::ChangeSuspendExceptions(kind, change) => {
+                return self.change_suspend_exceptions(cx.at, *kind, change);
+            }
             ClusterAct::PurgeExpired => self.purge_expired(cx.at),
             ClusterAct::PurgeJob(id) => return Ok(self.purge_job(cx, *id)),
             ClusterAct::EvaluateJob(id) => return Ok(self.evaluate_deferred_job(cx, *id)),

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Golden files, oldest first; the last is the current format.
-const GOLDEN: [&str; 23] = [
+const GOLDEN: [&str; 24] = [
     include_str!("../golden/v1.txt"),
     include_str!("../golden/v2.txt"),
     include_str!("../golden/v3.txt"),
@@ -41,6 +41,7 @@ const GOLDEN: [&str; 23] = [
     include_str!("../golden/v21.txt"),
     include_str!("../golden/v22.txt"),
     include_str!("../golden/v23.txt"),
+    include_str!("../golden/v24.txt"),
 ];
 
 fn golden(version: usize) -> BTreeMap<&'static str, Vec<u8>> {
@@ -364,6 +365,27 @@ fn whole_cluster(at: Time, job: JobId) -> Vec<(&'static str, Command)> {
         (
             "store_evaluations",
             Command::OfCluster { at, act: ClusterAct::StoreEvaluations(vec![evaluation]) },
+        ),
+        (
+            "override",
+            Command::OfCluster {
+                at,
+                act: ClusterAct::Override {
+                    kind: crate::Extension::PartitionTopology,
+                    subject: "main".into(),
+                    value: Some("racks".into()),
+                },
+            },
+        ),
+        (
+            "change_suspend_exceptions",
+            Command::OfCluster {
+                at,
+                act: ClusterAct::ChangeSuspendExceptions(
+                    crate::Extension::SuspendExcNodes,
+                    crate::ExceptionChange::Add("n1".into()),
+                ),
+            },
         ),
         ("begin_epoch", Command::OfCluster { at, act: ClusterAct::BeginEpoch(epoch) }),
         ("site_script", Command::OfSiteFactor { at, act: SiteFactorAct::Script(script) }),

@@ -38,10 +38,12 @@ impl Cluster {
             self.undo_changes();
         }
         self.apply_tuning();
+        self.apply_suspend_exceptions();
         self.configure_nodes(cx, &config.nodes);
         self.place_nodes();
         self.configure_partitions(&config.partitions, cx.events);
         self.join_partitions();
+        self.prune_overrides();
         self.reindex_tables();
         if self.settings.accounting.is_current() {
             self.follow_associations(at, &before.0.accounting.associations);
@@ -70,6 +72,7 @@ impl Cluster {
     /// `ReconfigFlags` does not keep (scontrol(1), slurm.conf(5)).
     fn undo_changes(&mut self) {
         self.tuning = crate::Tuning::default();
+        self.undo_overrides();
         self.nodes.update_all(|node| {
             node.conf.features.clone_from(&node.configured.features);
             node.features_active = None;
@@ -277,6 +280,7 @@ impl Cluster {
             return Err(Refusal::from(Errno::PartitionInUse));
         }
         self.partitions.remove(name);
+        self.prune_overrides();
         self.reindex_tables();
         self.updated.partitions = self.updated.partitions.max(cx.at);
         cx.events.push(Event::PartitionRemoved(name.clone()));

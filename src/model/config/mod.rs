@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod configure;
+pub(crate) mod extension;
 pub(crate) mod history;
 pub(crate) mod job_defaults;
 pub(crate) mod origin;

@@ -27,7 +27,7 @@ pub enum Annotation {
     SortedPartitions,
     /// The bits of the fair-share factor with which a job ended under `CALCULATE_RUNNING`.
     FinalFairShare,
-    /// The level of the aggregated block for `--consolidate-segments`. Only the scheduler sets it.
+    /// The level of the aggregated block for `--consolidate-segments`; unused.
     BlockLevel,
     /// Microseconds from the end of the time limit to the `EndTime` of an update.
     EndOffset,
@@ -79,6 +79,9 @@ pub enum Annotation {
     SparedWhileSuspended,
     /// Present from an update that can bring other limits into play until the next proposed start.
     UncheckedLimits,
+    /// The IMEX channels of the last start: `ID`, or `ID=HOSTLIST` for each segment, separated by
+    /// spaces.
+    ImexChannels,
 }
 
 impl Annotation {
@@ -89,6 +92,7 @@ impl Annotation {
             Self::TaskHosts => "=task_hosts=",
             Self::ImposedTime => "=imposed_time=",
             Self::GrantedTres => "=granted_tres=",
+            Self::ImexChannels => "=imex_channels=",
             Self::Groups => "=groups=",
             Self::UncheckedLimits => "=unchecked_limits=",
             Self::SparedWhileSuspended => "=spared_while_suspended=",

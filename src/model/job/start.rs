@@ -192,7 +192,12 @@ impl Cluster {
                 return Err(StartRefusal::Resources);
             }
         }
-        if self.licenses_for(at, job).is_none() {
+        if self.shares_closed_block(job, start) {
+            return Err(StartRefusal::Resources);
+        }
+        let channels = self.imex_channels_needed(&job.spec, &start.partition);
+        let lacks_channels = self.imex_channels_free().is_some_and(|free| free < channels);
+        if self.licenses_for(at, job).is_none() || lacks_channels {
             return Err(StartRefusal::Licenses);
         }
         self.check_features(job, start)
@@ -510,6 +515,7 @@ impl Cluster {
         self.fix_request(at, start.job, &start.partition);
         self.limit_deadline_to_queue(at, start.job);
         self.store_preference(at, start);
+        self.assign_imex_channels(at, start);
     }
 
     /// As in Slurm, a deadline ends only a job that has no allocation.

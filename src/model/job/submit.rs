@@ -424,8 +424,7 @@ impl Cluster {
             return Err(Refusal::new(Errno::PartitionNotAvail, text));
         }
         if spec.sharing == Some(crate::Sharing::Topology) && !self.settings.topology.is_flat() {
-            let text = "--exclusive=topo is not supported in a topology with several switches";
-            return Err(Refusal::new(Errno::NotSupported, text));
+            self.require_version(crate::CLUSTER_VERSION_FABRIC, "--exclusive=topo")?;
         }
         self.check_nodes_exist(spec.nodes_required.iter().chain(&spec.nodes_excluded))
     }

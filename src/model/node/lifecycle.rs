@@ -75,6 +75,14 @@ impl Cluster {
         Ok(Reply::Registered { orphans })
     }
 
+    /// The part of its `RealMemory` that a node must report (`node_reg_mem_percent`).
+    fn memory_percent(&self, conf: &NodeConf) -> u128 {
+        let is_cloud = conf.initial == crate::InitialState::Cloud
+            && self.version() >= crate::CLUSTER_VERSION_FABRIC;
+        let configured = self.applied_extension(crate::Extension::MemoryPercent);
+        configured.and_then(|text| text.parse().ok()).unwrap_or(if is_cloud { 90 } else { 100 })
+    }
+
     /// Records attempts that may be alive on a node without an allocation. The node gets no new
     /// jobs until they are terminated.
     pub(crate) fn note_orphans(
@@ -208,15 +216,17 @@ impl Cluster {
         if facts.cpus < conf.cpus {
             found.push(format!("Low CPUs (reported:{} < configured:{})", facts.cpus, conf.cpus));
         }
-        if facts.real_memory_mb < conf.real_memory_mb {
+        let percent = self.memory_percent(conf);
+        if u128::from(facts.real_memory_mb) * 100 < u128::from(conf.real_memory_mb) * percent {
             found.push(format!(
-                "Low RealMemory (reported:{} < 100.00% of configured:{})",
+                "Low RealMemory (reported:{} < {percent}.00% of configured:{})",
                 facts.real_memory_mb, conf.real_memory_mb
             ));
         }
         if facts.tmp_disk_mb < conf.tmp_disk_mb {
             found.push(String::from("Low TmpDisk"));
         }
+        found.extend(self.gpu_core_shortage(conf, facts));
         // A node that does not report GRES is assumed to match the configuration.
         if let Some(has) = &facts.gres {
             let has = crate::found_counts(has);
@@ -360,6 +370,7 @@ impl Cluster {
         if let Some(place) = &changes.topology {
             let put = self.settings.topology.put(name, place);
             put.map_err(|text| Refusal::new(Errno::RequestedTopoConfigUnavailable, text))?;
+            self.reindex_tables();
         }
         let idle = self.is_vacant(name);
 

@@ -1,6 +1,8 @@
 //! The node record: configuration, reported hardware and state.
 
 pub(crate) mod dynamic;
+mod exclusive_blocks;
+pub(crate) mod fabric;
 pub(crate) mod fence;
 mod last_busy;
 pub(crate) mod lifecycle;

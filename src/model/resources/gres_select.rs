@@ -109,6 +109,10 @@ pub struct NodeRoom {
     pub(super) rules: CoreRules,
     /// The positions in `parts` with `Flags=Explicit`.
     pub(crate) explicit: BitSet,
+    /// `RestrictedCoresPerGPU`.
+    pub(crate) cores_per_gpu: u16,
+    /// The cluster's topologies. A snapshot of the scheduler keeps them with its first node.
+    pub fabrics: Option<Arc<crate::Fabrics>>,
 }
 
 /// A device that could satisfy a request.
@@ -142,7 +146,8 @@ impl NodeRoom {
         uses: GresUses,
         rules: CoreRules,
     ) -> Self {
-        Self { map, free: usable.clone(), usable, parts, uses, rules, explicit: BitSet::new() }
+        let (free, explicit) = (usable.clone(), BitSet::new());
+        Self { map, free, usable, parts, uses, rules, explicit, cores_per_gpu: 0, fabrics: None }
     }
 
     /// Frees all cores and devices.

@@ -3,9 +3,11 @@
 mod charged_cpus;
 pub(crate) mod constraint;
 pub(crate) mod cores;
+mod gpu_cores;
 pub(crate) mod gres;
 pub(crate) mod gres_flags;
 pub(crate) mod gres_select;
+mod imex;
 pub(crate) mod license;
 pub(crate) mod mcs;
 pub(crate) mod oversubscription;

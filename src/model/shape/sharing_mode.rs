@@ -29,7 +29,9 @@ impl Cluster {
         let mode = conf.map_or(OverSubscribe::No, |conf| conf.over_subscribe);
         let by_user = conf.is_some_and(|conf| conf.exclusive_user).then_some(Sharing::User);
         let by_node = (mode == OverSubscribe::Exclusive).then_some(Sharing::Exclusive);
-        (self.own_sharing(job, mode).or(by_user).or(by_node), mode)
+        let by_block = self.extension(crate::Extension::ExclusiveTopology, &job.partition);
+        let by_block = by_block.map(|_| Sharing::Topology);
+        (self.own_sharing(job, mode).or(by_block).or(by_user).or(by_node), mode)
     }
 
     /// The separate values of 26.05 (slurm.h, `JOB_EXCLUSIVE_*` and `JOB_OVERSUBSCRIBE_*`).

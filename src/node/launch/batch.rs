@@ -26,6 +26,7 @@ pub fn batch_order(
     let time = |time: UnixTime| flurm_base::Time::from_secs(time.0);
     let client = environment::client_of(launch);
     let mut variables = environment::of_batch(local, launch, body);
+    variables.set_some(crate::imex::VARIABLE, crate::imex::granted(body, &local.node.name));
     Grant::of_job(body, in_job).export(local, (Scope::Job, client), &mut variables);
     // The order does not record the client's release, on which `%N` depends.
     let file = |name: &str| match uses_node_name(client) {

@@ -66,6 +66,12 @@ impl<'a> Grant<'a> {
         ids.flat_map(|id| self.amounts(id).into_keys()).collect()
     }
 
+    /// Returns whether it includes a device that the node does not have.
+    fn has_missing_device(&self, local: &LocalNode<'_>) -> bool {
+        let lacks = |name: &String| local.gres.lacks(name, &self.devices(gres_plugin_id(name)));
+        local.conf.gres_types.iter().any(lacks)
+    }
+
     fn entries(&self, plugin_id: u32) -> impl Iterator<Item = &Entry<'a>> {
         self.0.iter().filter(move |entry| entry.plugin_id == plugin_id)
     }
@@ -127,6 +133,12 @@ impl<'a> Grant<'a> {
     }
 }
 
+/// Returns whether a job has been allocated a device that this node does not have.
+pub fn lacks_devices(local: &LocalNode<'_>, body: &CredentialBody) -> bool {
+    let index = index_in(body.job_hostlist.as_deref(), &local.node.name);
+    index.is_ok_and(|index| Grant::of_job(body, index).has_missing_device(local))
+}
+
 /// Returns the job attributes for `Prolog` and `Epilog`. GPUs keep their node-wide indices, because
 /// these programs see all devices.
 pub fn job_facts(
@@ -151,7 +163,7 @@ pub fn job_facts(
 /// step binds no devices. `cpus` holds the masks of bound tasks.
 ///
 /// # Errors
-/// `--tres-bind` has an unknown rule.
+/// `--tres-bind` has an unknown rule, or a device is missing.
 pub(super) fn of_step(
     local: &LocalNode<'_>,
     request: StepRequest<'_>,
@@ -166,6 +178,9 @@ pub(super) fn of_step(
         true => Grant(Vec::new()),
         false => Grant::of_step(body, node),
     };
+    if of_step.has_missing_device(local) {
+        return Err(LaunchError::Unsupported("a step on a device that is missing"));
+    }
     // Before 25.11, a task that is alone on its node keeps all devices, whatever binding it inherits.
     let binds = !is_interactive && (tasks > 1 || release >= Release::V25_11);
     let given = launch.tres_bind.as_ref().filter(|_| binds || is_interactive);

@@ -66,6 +66,7 @@ pub(super) fn of_step(
     let default =
         (!default.is_empty() && step != INTERACTIVE_STEP).then(|| format!("gpu:{default}"));
     variables.set_some("SLURMD_TRES_FREQ", launch.tres_freq.clone().or(default));
+    variables.set_some(crate::imex::VARIABLE, crate::imex::granted(body, &local.node.name));
     variables.set_some(STEP_FREQUENCY, launch.acctg_freq.as_ref().filter(|it| !it.is_empty()));
     let frequency = [launch.cpu_freq_min, launch.cpu_freq_max, launch.cpu_freq_gov];
     crate::cpu_frequency::export(frequency, &mut variables);

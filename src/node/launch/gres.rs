@@ -52,6 +52,10 @@ pub struct NodeGres {
     uuids: Vec<Option<String>>,
     /// `Flags=env_uuid`.
     prefers_uuids: bool,
+    /// The plugin ID and index of each device without its files.
+    missing: BTreeSet<(u32, u32)>,
+    /// `AutoDetect` has found none of the configured GPUs.
+    has_no_gpus: bool,
 }
 
 /// A shared GRES (`mps`, `shard`) is configured on a node without GPU device files.
@@ -148,6 +152,8 @@ impl NodeGres {
         let mut all = Self::default();
         if configured.iter().any(|part| part.name == GPU) {
             all.variables = variables_of(&lines);
+            let gpus = || lines.iter().filter(|line| line.name == GPU);
+            all.has_no_gpus = gpus().next().is_some() && gpus().all(|line| line.count == 0);
             all.prefers_uuids = lines.iter().any(|line| line.has("env_uuid"));
         }
         for line in lines.iter().filter(|line| !is_shared_gres(&line.name)) {
@@ -206,11 +212,23 @@ impl NodeGres {
     #[must_use]
     pub fn without(mut self, missing: &BTreeSet<String>) -> Self {
         let lost = self.files.iter().filter(|file| missing.contains(&file.path));
+        self.missing = lost.clone().map(|file| (file.plugin_id, file.number)).collect();
         let lost: BTreeSet<(usize, u32)> = lost.map(|file| (file.record, file.number)).collect();
         for (record, _) in lost {
             self.records[record].count = self.records[record].count.saturating_sub(1);
         }
         self
+    }
+
+    /// Returns whether the node lacks one of the `devices` of a GRES, which the controllers may have
+    /// allocated before they learnt of it.
+    pub(super) fn lacks(&self, name: &str, devices: &[u32]) -> bool {
+        let id = gres_plugin_id(name);
+        let last = self.files.iter().filter(|it| it.plugin_id == id).map(|it| it.number).max();
+        let is_absent = |number: &u32| {
+            self.missing.contains(&(id, *number)) || last.is_some_and(|last| last < *number)
+        };
+        devices.iter().any(is_absent) || name == GPU && self.has_no_gpus && !devices.is_empty()
     }
 
     /// Encodes the GRES for the node's registration. Never empty: slurmctld dereferences the buffer
@@ -412,7 +430,7 @@ mod tests {
         let gres = of_text(lines, "GresTypes=gpu\nNodeName=n1 Gres=gpu:3", 0).unwrap();
         let gres = gres.without(&["/dev/x0", "/dev/y0", "/dev/y1"].map(String::from).into());
         assert_eq!(short(&gres), [("gpu", 1, GRES_CONF_HAS_FILE), ("gpu", 0, GRES_CONF_HAS_FILE)]);
-        assert_eq!(gres.device_files().len(), 4);
+        assert_eq!([0, 1, 2, 3].map(|index| gres.lacks(GPU, &[index])), [true, false, true, true]);
     }
 
     #[test]

@@ -25,7 +25,7 @@ use flurm_wire::Errno;
 
 pub use self::batch::batch_order;
 pub use self::cgroup::CgroupRules;
-pub use self::devices::job_facts;
+pub use self::devices::{job_facts, lacks_devices};
 pub use self::environment::with_overrides;
 pub use self::extern_step::extern_step_order;
 pub use self::gres::{NodeGres, SharedGresError, add_detected_devices, add_detected_gpus};

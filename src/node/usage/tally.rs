@@ -69,8 +69,8 @@ impl Tally {
         }
     }
 
-    /// Adds the usage that no sample saw. Counters are shared evenly among the tasks, and memory is
-    /// charged to the largest one.
+    /// Adds the usage that no sample saw. Counters are shared evenly among the tasks, and the peak
+    /// of a process is attributed to the largest one.
     pub fn finish(&mut self, last: &Final) {
         self.joules = last.joules;
         self.share(last.cpu_ms, |task| &mut task.used[CPU]);
@@ -167,7 +167,7 @@ mod tests {
         let joules = Some(8);
         tally.finish(&Final { resident_max: 75, read: 5, written: 6, joules, ..Final::default() });
         let account = tally.account(0, 0, 0);
-        assert_eq!((account.tres_usage_in_max[MEM], account.tres_usage_in_tot[MEM]), (60, 75));
+        assert_eq!((account.tres_usage_in_max[MEM], account.tres_usage_in_tot[MEM]), (75, 90));
         assert_eq!((account.tres_usage_in_tot[DISK], account.tres_usage_out_max[DISK]), (9, 3));
         assert_eq!((account.consumed_energy, account.tres_usage_in_tot[ENERGY]), (8, 8));
         Tally::new(&[]).finish(&Final { cpu_ms: 1, resident_max: 1, ..Final::default() });

@@ -17,6 +17,8 @@ const UNIFIED: &str = "unified";
 const LIMITING: [&str; 2] = ["memory", "cpuset"];
 /// The v1 controllers whose work is built into v2.
 const V1_ONLY: [&str; 3] = ["freezer", "cpuacct", "devices"];
+/// The v2 file that makes the OOM killer end all processes of a cgroup together.
+const OOM_GROUP: &str = "memory.oom.group";
 /// Retries when creating a cgroup races with the removal of its parent.
 const CREATE_TRIES: u32 = 100;
 
@@ -68,21 +70,37 @@ impl Layout {
         Self::new(parents)
     }
 
-    /// Creates the parents without a service manager: below the root if that is writable, otherwise
-    /// below this process's own cgroup. With `evacuate`, the root of a cgroup namespace is emptied so
-    /// that controllers can be enabled in it.
+    /// Creates the parents without a service manager: in a Kubernetes pod below its container's
+    /// cgroup, elsewhere below the root if that is writable, otherwise below this process's own
+    /// cgroup. With `evacuate`, a container's cgroup is emptied so that controllers can be enabled
+    /// in it.
     pub(crate) fn unmanaged(mounts: &Mounts, evacuate: bool) -> Option<Self> {
-        let own = mounts::own_cgroup();
-        let bases = mounts.v2().flat_map(|mount| {
-            [Some(mount.point.clone()), own.as_ref().map(|own| mount.dir(own))]
+        Self::unmanaged_in(
+            mounts,
+            evacuate,
+            &fs::read_to_string("/proc/self/cgroup").unwrap_or_default(),
+        )
+    }
+
+    /// `cgroups` is the contents of `/proc/self/cgroup`.
+    fn unmanaged_in(mounts: &Mounts, evacuate: bool, cgroups: &str) -> Option<Self> {
+        let (own, pod) = (mounts::own_cgroup(), mounts::pod_cgroup(cgroups, ""));
+        let bases = mounts.v2().flat_map(|mount| match &pod {
+            Some(pod) => vec![mount.dir(pod)],
+            None => [mount.point.clone()]
                 .into_iter()
-                .flatten()
+                .chain(own.iter().map(|it| mount.dir(it)))
+                .collect(),
         });
         let base = bases.into_iter().find(|base| is_usable(base));
         if let Some(base) = &base {
-            let is_mounted = mounts.v2().any(|mount| mount.point == *base);
+            let is_container = pod.is_some() || mounts.v2().any(|mount| mount.point == *base);
+            if is_container && kills_as_group(base) {
+                // The kubelet sets it, and then one job's OOM kill would end all jobs and this daemon.
+                let _ = super::write(base, OOM_GROUP, "0");
+            }
             if evacuate
-                && is_mounted
+                && is_container
                 && !accepts_controllers(base)
                 && let Err(error) = super::evacuate(base)
             {
@@ -90,7 +108,11 @@ impl Layout {
             }
             enable_below(base);
         }
-        Self::create(base.map(|base| base.join(PARENT)), mounts, |mount| mount.point.clone())
+        let v1_base = |mount: &Mount| {
+            let pod = mount.controllers().find_map(|name| mounts::pod_cgroup(cgroups, name));
+            pod.map_or_else(|| mount.point.clone(), |pod| mount.dir(&pod))
+        };
+        Self::create(base.map(|base| base.join(PARENT)), mounts, v1_base)
     }
 
     /// Finds the parents that an earlier daemon has left below the roots. Creates nothing.
@@ -142,7 +164,7 @@ impl Layout {
         }
         create_group(&self.tracker, name)?;
         if let Some(parent) = self.v2() {
-            // Best effort: `memory.peak` exists only with the memory controller enabled.
+            // Best effort: `memory.events` exists only with the memory controller enabled.
             let _ = enable_for(parent, name, "memory");
         }
         Ok(())
@@ -168,6 +190,11 @@ impl Layout {
         }
         Ok(())
     }
+}
+
+/// Returns whether an OOM kill in a v2 cgroup ends all its processes.
+pub(crate) fn kills_as_group(group: &Path) -> bool {
+    fs::read_to_string(group.join(OOM_GROUP)).is_ok_and(|text| text.trim() == "1")
 }
 
 /// Returns the name of the container that `name` is nested in.
@@ -251,5 +278,29 @@ mod tests {
         assert_eq!(v2.v2(), Some(Path::new("/u/flurm")));
         assert!(text.starts_with(&(v1.encode("a.") + &v2.encode("b."))));
         assert_eq!(Layout::decode(text, "c."), None, "nothing tracks processes");
+    }
+
+    /// Plain files stand in for the hierarchies.
+    #[test]
+    fn jobs_of_a_privileged_pod_stay_in_its_cgroup_and_are_killed_alone() {
+        let root = std::env::temp_dir().join(format!("flurm-pod-{}", std::process::id()));
+        let pod = "kubepods/pod1/container";
+        let (v2, v1) = (root.join("v2").join(pod), root.join("v1").join(pod));
+        let probe = v2.join(PARENT).join(format!(".probe-{}", std::process::id()));
+        for dir in [&probe, &v1, &v2] {
+            fs::create_dir_all(dir).unwrap();
+            fs::write(dir.join("cgroup.procs"), "").unwrap();
+        }
+        fs::write(v2.join(OOM_GROUP), "1").unwrap();
+        let mounts = Mounts::parse(&format!(
+            "1 1 0:1 / {0}/v2 rw - cgroup2 none rw\n2 1 0:2 / {0}/v1 rw - cgroup none rw,memory",
+            root.display()
+        ));
+        let cgroups = format!("3:memory:/{pod}\n0::/{pod}/system\n");
+        let layout = Layout::unmanaged_in(&mounts, false, &cgroups).unwrap();
+        assert_eq!(layout.v2(), Some(&*v2.join(PARENT)));
+        assert_eq!(layout.v1("memory"), Some(&*v1.join(PARENT)));
+        assert!(!kills_as_group(&v2));
+        fs::remove_dir_all(root).unwrap();
     }
 }

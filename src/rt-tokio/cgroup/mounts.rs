@@ -29,6 +29,11 @@ impl Mount {
         Some(Self { point: point.into(), root: root.into(), options })
     }
 
+    /// Its options, among them the names of its controllers; none for v2.
+    pub(crate) fn controllers(&self) -> impl Iterator<Item = &str> {
+        self.options.iter().flatten().map(String::as_str)
+    }
+
     /// Returns the directory of a cgroup, given as in `/proc/<pid>/cgroup`.
     pub(crate) fn dir(&self, cgroup: &Path) -> PathBuf {
         let relative = cgroup.strip_prefix(&self.root).or_else(|_| cgroup.strip_prefix("/"));
@@ -45,7 +50,7 @@ impl Mounts {
         Self::parse(&fs::read_to_string("/proc/self/mountinfo").unwrap_or_default())
     }
 
-    fn parse(mountinfo: &str) -> Self {
+    pub(super) fn parse(mountinfo: &str) -> Self {
         Self(mountinfo.lines().filter_map(Mount::parse).collect())
     }
 
@@ -76,6 +81,19 @@ impl Mounts {
     pub(crate) fn v1(&self, controller: &str) -> Option<&Mount> {
         self.0.iter().find(|mount| mount.options.iter().flatten().any(|word| word == controller))
     }
+}
+
+/// Returns the cgroup of this process's container if that is in a Kubernetes pod, from the contents
+/// of `/proc/self/cgroup`. `controller` is empty for v2. A container with a cgroup namespace has
+/// none: its root is its own cgroup.
+pub(crate) fn pod_cgroup(cgroups: &str, controller: &str) -> Option<PathBuf> {
+    let path = cgroups.lines().find_map(|line| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+        controllers.split(',').any(|own| own == controller).then_some(path)
+    })?;
+    // A daemon that has replaced itself is in the leaf to which it has moved.
+    let path = path.strip_suffix(super::LEAF).and_then(|it| it.strip_suffix('/')).unwrap_or(path);
+    path.contains("kubepods").then(|| path.into())
 }
 
 /// Returns this process's v2 cgroup.

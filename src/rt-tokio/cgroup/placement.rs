@@ -179,5 +179,12 @@ fn create(
         }
     }
     let Constraints { memory, swap, cores, .. } = settings.constraints;
-    Ok((Layout::unmanaged(mounts, memory || swap || cores), None))
+    let layout = Layout::unmanaged(mounts, memory || swap || cores);
+    if mounts.v2().any(|mount| super::layout::kills_as_group(&mount.point)) {
+        tracing::warn!(
+            "an OOM kill ends all jobs of this container (memory.oom.group); make it privileged, \
+             or set singleProcessOOMKill in the kubelet's configuration"
+        );
+    }
+    Ok((layout, None))
 }

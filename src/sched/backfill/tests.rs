@@ -59,7 +59,7 @@ fn limit(minutes: u32) -> impl Fn(&mut JobView, &mut flurm_model::JobSpec) {
 }
 
 fn by_count(placement: Placement) -> Share {
-    Share { placement, chosen: Default::default(), cores: 0 }
+    Share { placement, chosen: Default::default(), cores: 0, closes: Vec::new() }
 }
 
 #[test]

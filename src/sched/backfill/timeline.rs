@@ -71,6 +71,15 @@ fn part_of(node: &NodeView, placement: &Share) -> Use {
     Use { counts, gres: node.gres_counts(&placement.gres) }
 }
 
+/// The usage that a placement adds to each node, including those that it closes.
+fn parts_of(nodes: &[NodeView], placed: &Placed) -> Vec<(usize, Use)> {
+    let closing =
+        Use { counts: Counts { jobs: 1, alone: 1, ..Counts::default() }, gres: Vec::new() };
+    let closed =
+        placed.iter().flat_map(|(_, share)| &share.closes).map(|at| (*at, closing.clone()));
+    placed.iter().map(|(at, share)| (*at, part_of(&nodes[*at], share))).chain(closed).collect()
+}
+
 fn now_on(node: &NodeView) -> Use {
     let counts = Counts {
         cpus: node.cpus_used,
@@ -144,9 +153,9 @@ impl Timeline {
     /// Books `placed` for `length`, starting at `from`.
     pub(crate) fn book(&mut self, from: Time, length: Span, placed: Placed, user: User) -> Booking {
         let until = from + length;
-        for (at, placement) in &placed {
-            let part = part_of(&self.present[*at], placement);
-            self.profiles[*at].take(from, until, &part);
+        let parts = parts_of(&self.present, &placed);
+        for (at, part) in &parts {
+            self.profiles[*at].take(from, until, part);
             self.note_full(*at);
             self.booked[*at] += u32::from(from > self.now);
             if from <= self.now {
@@ -156,7 +165,7 @@ impl Timeline {
                 self.look_at_now(&[*at]);
             }
         }
-        let places = || placed.iter().map(|(at, _)| *at);
+        let places = || parts.iter().map(|(at, _)| *at);
         for time in [from, until] {
             self.changes.entry(time).or_default().extend(places());
         }
@@ -165,9 +174,8 @@ impl Timeline {
 
     /// Cancels a booking. If it started now, its user still counts as a tenant of the nodes.
     pub(crate) fn unbook(&mut self, booking: &Booking) {
-        for (at, placement) in &booking.placed {
-            let part = part_of(&self.present[*at], placement);
-            self.profiles[*at].give(booking.from, booking.until, &part);
+        for (at, part) in &parts_of(&self.present, &booking.placed) {
+            self.profiles[*at].give(booking.from, booking.until, part);
             self.full_spans[*at] = (self.now, self.now);
             self.note_full(*at);
             if booking.from > self.now {

@@ -71,6 +71,9 @@ impl<'a> Pass<'a> {
             if nth > started && self.is_out_of_reach(job, partition) {
                 return self.explain_behind(job);
             }
+            if self.lacks_imex_channels(job, partition) {
+                return self.explain(job, Reason::ImexChannels, String::new());
+            }
             let Some(licenses) = self.choose_licenses(job, length) else {
                 return self.wait_for_licenses(job, partition, &demands, &bounds, nth);
             };
@@ -91,18 +94,30 @@ impl<'a> Pass<'a> {
                         continue;
                     }
                     let requested = (nth, &licenses[..]);
-                    if self.waits_for_switches(partition, &demands, length, &bounds) {
-                        let text = String::from("waiting for nodes on fewer switches (--switches)");
-                        return self.explain(job, Reason::Resources, text);
-                    }
-                    let demands = crate::select::switches::anywhere(&demands);
-                    return self.wait_for_resources(job, partition, &demands, &bounds, requested);
+                    return self.wait_unplaced(job, partition, &demands, &bounds, requested);
                 }
             }
         }
         if job.tasks_startable < job.tasks {
             self.explain(job, Reason::ArrayTaskLimit, String::new());
         }
+    }
+
+    /// Makes a job wait for nodes on fewer switches, or else for any nodes.
+    fn wait_unplaced(
+        &mut self,
+        job: &'a JobView,
+        partition: &'a PartitionView,
+        demands: &[Demand],
+        bounds: &NodeBounds,
+        requested: (u32, &[(String, u32)]),
+    ) {
+        if self.waits_for_switches(partition, demands, self.gap_needed(job, partition), bounds) {
+            let text = String::from("waiting for nodes on fewer switches (--switches)");
+            return self.explain(job, Reason::Resources, text);
+        }
+        let demands = crate::select::switches::anywhere(demands);
+        self.wait_for_resources(job, partition, &demands, bounds, requested);
     }
 
     /// The first limit that an `--immediate` job meets refuses it, whatever its other choices.

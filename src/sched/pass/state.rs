@@ -56,6 +56,8 @@ pub(crate) struct Pass<'a> {
     pub(super) depth: Depth<'a>,
     pub(crate) nodes: Vec<NodeView>,
     pub(crate) licenses: crate::Licenses,
+    /// The free channels of `switch/nvidia_imex`.
+    imex_channels: Option<usize>,
     pub(crate) ledger: Option<LimitUsage<'a>>,
     /// `MaxCPUsPerNode` accounting.
     pub(super) quotas: Quotas<'a>,
@@ -137,6 +139,7 @@ impl<'a> Pass<'a> {
             reserved: BTreeSet::new(),
             candidates: BTreeMap::new(),
             filled: 0,
+            imex_channels: policy.cluster().and_then(flurm_model::Cluster::imex_channels_free),
             starts: Vec::new(),
             selected: Vec::new(),
             is_cut: false,
@@ -191,6 +194,13 @@ impl<'a> Pass<'a> {
                 && !part.shared;
             assert!(!over || planted, "a node's CPUs are overallocated");
         }
+        for at in placed.iter().flat_map(|(_, part)| &part.closes) {
+            let node = &mut self.nodes[*at];
+            self.filled += usize::from(!node.is_full(1));
+            (node.whole_node_taken, node.jobs) = (true, node.jobs.max(1));
+        }
+        let needed = self.imex_channels_needed(job, partition);
+        self.imex_channels = self.imex_channels.map(|free| free.saturating_sub(needed));
         let started = self.started.entry(job.id).or_default();
         *started += 1;
         if *started >= job.tasks {
@@ -210,6 +220,16 @@ impl<'a> Pass<'a> {
             placements,
             time_limit: None,
         });
+    }
+
+    fn imex_channels_needed(&self, job: &JobView, partition: &PartitionView) -> usize {
+        let cluster = self.imex_channels.and(self.policy.cluster());
+        cluster.map_or(0, |it| it.imex_channels_needed(&job.spec, &partition.conf.name))
+    }
+
+    /// Whether the job must wait for a channel of `switch/nvidia_imex`.
+    pub(super) fn lacks_imex_channels(&self, job: &JobView, partition: &PartitionView) -> bool {
+        self.imex_channels.is_some_and(|free| free < self.imex_channels_needed(job, partition))
     }
 
     /// The licenses with which the job can start now and run for `length`.

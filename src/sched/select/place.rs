@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 use std::ops::Deref;
 
-use flurm_model::shape::allocation::{Grant, NodeCounts, Strategy, allocate, select_nodes};
+use flurm_model::shape::allocation::{
+    Grant, NodeCounts, Strategy, allocate_near, select_nodes_near,
+};
 use flurm_model::{Chosen, GresGrant, GresHeld, Placement};
 
 use crate::NodeView;
@@ -19,6 +21,8 @@ pub(crate) struct Share {
     pub(crate) chosen: Chosen,
     /// The number of cores.
     pub(crate) cores: usize,
+    /// The positions of the nodes that the job closes to others, beyond its resources.
+    pub(crate) closes: Vec<usize>,
 }
 
 impl Deref for Share {
@@ -40,9 +44,9 @@ pub(crate) fn place(demand: &Demand, nodes: &[NodeView], candidates: &[usize]) -
     {
         return Some(placed);
     }
-    match demand.near && !demand.contiguous {
-        true => crate::select::switches::place(demand, nodes, candidates),
-        false => place_anywhere(demand, nodes, candidates),
+    match &demand.near {
+        Some(near) => crate::select::switches::place((demand, near), nodes, candidates),
+        None => place_anywhere(demand, nodes, candidates),
     }
 }
 
@@ -66,7 +70,7 @@ fn place_on_last(demand: &Demand, nodes: &[NodeView], candidates: &[usize]) -> O
     let by_weight = candidates.chunk_by(|a, b| nodes[*a].weight == nodes[*b].weight);
     let reversed: Vec<usize> = by_weight.flat_map(|equal| equal.iter().rev()).copied().collect();
     let mut single = demand.clone();
-    single.nodes_max = 1;
+    (single.nodes_max, single.near) = (1, None);
     place_anywhere(&single, nodes, &reversed)
 }
 
@@ -75,7 +79,7 @@ pub(crate) fn units_at(demand: &Demand, nodes: &[NodeView], at: usize) -> u32 {
     if demand.suits(&nodes[at]) { demand.units_on(&nodes[at]) } else { 0 }
 }
 
-/// Places a job ignoring topology. It shares cores only if the idle ones do not suffice.
+/// Places a job without regard to `--switches` and exclusive blocks. It shares cores only if the idle ones do not suffice.
 pub(crate) fn place_anywhere(
     demand: &Demand,
     nodes: &[NodeView],
@@ -102,13 +106,12 @@ fn place_in_rows(
         (demand.contiguous, Strategy::Contiguous),
         (demand.spreads, Strategy::Spread),
         (demand.least_loaded, Strategy::LeastLoaded),
-        (demand.near, Strategy::InOrder),
     ];
     let strategy =
         strategies.iter().find(|(applies, _)| *applies).map_or(Strategy::BestFit, |one| one.1);
     let mut counts =
         NodeCounts::new(demand.nodes_min, demand.nodes_wanted, demand.nodes_max, strategy);
-    counts.limit = if demand.near { 0 } else { demand.spread_limit };
+    counts.limit = demand.spread_limit;
     counts.required = demand.required.len();
     let filters = demand.filters_nodes();
     let suitable = candidates.iter().filter(|at| !filters || demand.suits(&nodes[**at]));
@@ -121,9 +124,9 @@ fn place_in_rows(
         Some(candidate)
     });
     let rooms = |at: usize| demand.room(&nodes[at], rows);
-    // The caller counts the switches of a placement.
-    let select = if demand.is_test && !demand.near { select_nodes } else { allocate };
-    let grants = select(&demand.needs, counts, open, &rooms)?.into_iter();
+    let select = if demand.is_test { select_nodes_near } else { allocate_near };
+    let locality = demand.near.as_ref().map(crate::select::switches::Near::locality);
+    let grants = select(&demand.needs, (counts, locality), open, &rooms)?.into_iter();
     Some(
         grants
             .map(|grant| (grant.position, share(demand, &nodes[grant.position], grant)))
@@ -146,7 +149,7 @@ fn share(demand: &Demand, node: &NodeView, grant: Grant) -> Share {
         shared: demand.rows > 1,
         gres: grant.chosen.gres.iter().map(count).collect(),
     };
-    Share { placement, chosen: grant.chosen, cores: grant.cores }
+    Share { placement, chosen: grant.chosen, cores: grant.cores, closes: Vec::new() }
 }
 
 /// Handles `[a|b]`: all nodes must share the first alternative that fits.

@@ -1,123 +1,172 @@
-//! Topology-aware placement (`topology/tree` and `topology/block`).
-//!
-//! A job is placed under the lowest switch that fits it; ties go to the lowest node weight, then
-//! the tightest fit. Under a higher switch it uses as few leaf switches as possible (source:
-//! `_eval_nodes_topo`, which considers node counts only).
+//! What a job's topology (`topology/tree`, `topology/block`) adds to its placement. The nodes are
+//! chosen by [`flurm_model::shape::allocation`].
 
 use std::borrow::Cow;
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::{Ordering, Reverse};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use flurm_model::shape::allocation::Locality;
 use flurm_model::shape::request::flags::{CONSOLIDATE_SEGMENTS, SPREAD_SEGMENTS};
-use flurm_model::{Annotation, Cluster, JobSpec};
+use flurm_model::{Fabric, Fabrics, JobSpec, NodeName, Switch, Topology};
 
-use crate::NodeView;
 use crate::backfill::timeline::Placed;
 use crate::select::demand::Demand;
-use crate::select::place::{place_anywhere, units_at};
+use crate::select::place::place_anywhere;
+use crate::{NodeView, Snapshot};
 
-/// Nodes grouped by `(true, switch)`, or `(false, node)` if they have no switch.
-type Groups = BTreeMap<(bool, usize), Vec<usize>>;
-
-/// Places a job by the switches of its nodes; each placement comes with its node's position.
-pub(crate) fn place(demand: &Demand, nodes: &[NodeView], candidates: &[usize]) -> Option<Placed> {
-    let has_room = |at: &usize| units_at(demand, nodes, *at) > 0;
-    let open: Vec<usize> = candidates.iter().copied().filter(has_room).collect();
-    if demand.segment > 0 {
-        let Some(level) = demand.segments_level else {
-            return place_segments(demand, nodes, &open);
-        };
-        let mut blocks: Vec<Vec<usize>> = groups(nodes, &open, level).into_values().collect();
-        blocks.sort_by_key(Vec::len);
-        return blocks.iter().find_map(|block| place_segments(demand, nodes, block));
-    }
-    let levels = open.iter().map(|at| nodes[*at].way_up.len()).max().unwrap_or(0).max(1);
-    for level in 0..levels {
-        let mut groups: Vec<Vec<usize>> = groups(nodes, &open, level).into_values().collect();
-        let lightest = |group: &Vec<usize>| group.iter().map(|at| nodes[*at].weight).min();
-        groups.sort_by_key(|group| (lightest(group), group.len()));
-        for group in &groups {
-            let Some(placed) = place_anywhere(demand, nodes, group) else { continue };
-            if level == 0 {
-                return Some(placed);
-            }
-            let gathered = gather(demand, nodes, group).unwrap_or(placed);
-            let count = groups_of(nodes, &gathered);
-            let most = demand.switches_max.into_iter().chain(demand.blocks_max).min();
-            let is_ignored = flurm_base::planted::is("sched_ignores_switch_counts");
-            if is_ignored || most.is_none_or(|most| count <= most as usize) {
-                return Some(gathered);
-            }
-        }
-    }
-    None
+/// A job's topology, and its options there.
+#[derive(Clone, Debug)]
+pub(crate) struct Near {
+    fabric: Arc<Fabric>,
+    /// The position of `fabric` among the cluster's.
+    number: usize,
+    /// `--segment`; 0 for none.
+    pub(crate) segment: u32,
+    /// The job's flags for segments.
+    flags: u64,
+    /// It shares no base block (`--exclusive=topo`).
+    is_exclusive: bool,
 }
 
-/// Places segments, each within one block, on as few blocks as possible. The last block is the
-/// tightest that fits the remainder.
-fn place_segments(demand: &Demand, nodes: &[NodeView], open: &[usize]) -> Option<Placed> {
-    let size = demand.segment as usize;
-    let per_block = if demand.spreads_segments { 1 } else { usize::MAX };
-    let mut blocks: Vec<Vec<usize>> = groups(nodes, open, 0).into_values().collect();
-    blocks.iter_mut().for_each(|block| {
-        block.sort_by_key(|at| (Reverse(units_at(demand, nodes, *at)), nodes[*at].weight, *at));
+impl Near {
+    /// `None` in a flat topology.
+    pub(crate) fn of(fabrics: &Fabrics, spec: &JobSpec, partition: &str) -> Option<Self> {
+        let fabric = fabrics.of_partition(partition)?;
+        Some(Self {
+            fabric: Arc::clone(fabric),
+            number: fabrics.all().position(|other| Arc::ptr_eq(other, fabric))?,
+            segment: if fabric.has_blocks() { spec.requests.segment.into() } else { 0 },
+            flags: spec.requests.bitflags & (SPREAD_SEGMENTS | CONSOLIDATE_SEGMENTS),
+            is_exclusive: fabrics.exclusive_for(spec, partition).is_some(),
+        })
+    }
+
+    pub(crate) fn has_blocks(&self) -> bool {
+        self.fabric.has_blocks()
+    }
+
+    pub(crate) fn locality(&self) -> Locality<'_> {
+        let mut locality = Locality::new(&self.fabric);
+        locality.segment = self.segment;
+        locality.spreads_segments = self.flags & SPREAD_SEGMENTS != 0;
+        locality.consolidates_segments = self.flags & CONSOLIDATE_SEGMENTS != 0;
+        locality
+    }
+
+    const fn key(&self) -> (usize, u32, u64, bool) {
+        (self.number, self.segment, self.flags, self.is_exclusive)
+    }
+}
+
+impl PartialEq for Near {
+    fn eq(&self, other: &Self) -> bool {
+        self.key() == other.key()
+    }
+}
+
+impl Eq for Near {}
+
+impl PartialOrd for Near {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Near {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.key().cmp(&other.key())
+    }
+}
+
+/// Places a job by its topology; each placement comes with its node's position.
+pub(crate) fn place(
+    (demand, near): (&Demand, &Near),
+    nodes: &[NodeView],
+    candidates: &[usize],
+) -> Option<Placed> {
+    let placed = if near.has_blocks() && !demand.tasks_on.is_empty() {
+        None
+    } else if near.is_exclusive && !demand.is_test {
+        place_in_idle_blocks(demand, &near.fabric, nodes, candidates)
+    } else {
+        place_on_few_leaves(demand, &near.fabric, nodes, candidates)
+    };
+    placed.or_else(|| place_outside(demand, &near.fabric, nodes, candidates))
+}
+
+/// The position of the node with this index, unless the snapshot leaves it out.
+pub(crate) fn position(nodes: &[NodeView], index: u32) -> Option<usize> {
+    nodes.binary_search_by_key(&index, |node| node.index).ok()
+}
+
+/// Places a job in base blocks without another. Its first share names their nodes.
+fn place_in_idle_blocks(
+    demand: &Demand,
+    fabric: &Fabric,
+    nodes: &[NodeView],
+    candidates: &[usize],
+) -> Option<Placed> {
+    // A snapshot leaves out only full nodes.
+    let is_idle = |index: &u32| position(nodes, *index).is_some_and(|at| nodes[at].jobs == 0);
+    let mut known = BTreeMap::new();
+    let mut open = candidates.to_vec();
+    open.retain(|at| {
+        let Some(leaf) = fabric.leaf_of(nodes[*at].index) else { return false };
+        *known.entry(leaf).or_insert_with(|| fabric.nodes_of(leaf).iter().all(is_idle))
     });
-    let (mut left, mut taken) = (demand.nodes_min as usize / size, Vec::new());
-    // Required nodes decide the first segments.
-    let is_required = |at: &usize| demand.required.contains(&nodes[*at].name);
-    for block in &mut blocks {
-        let segments = block.iter().copied().filter(is_required).count().div_ceil(size);
-        if segments > per_block.min(block.len() / size) {
+    let mut placed = place_anywhere(demand, nodes, &open)?;
+    let closed = fabric.whole_leaves(placed.iter().map(|(at, _)| nodes[*at].index));
+    placed.first_mut()?.1.closes =
+        closed.into_iter().filter_map(|it| position(nodes, it)).collect();
+    Some(placed)
+}
+
+/// Applies `--switches`. A job with a range of nodes gives up nodes for it.
+fn place_on_few_leaves(
+    demand: &Demand,
+    fabric: &Fabric,
+    nodes: &[NodeView],
+    candidates: &[usize],
+) -> Option<Placed> {
+    let most =
+        demand.switches_max.filter(|_| !flurm_base::planted::is("sched_ignores_switch_counts"));
+    let Some(most) = most else { return place_anywhere(demand, nodes, candidates) };
+    let mut demand = Cow::Borrowed(demand);
+    loop {
+        let placed = place_anywhere(&demand, nodes, candidates)?;
+        let mut leaves = BTreeMap::<Option<usize>, u32>::new();
+        placed
+            .iter()
+            .for_each(|(at, _)| *leaves.entry(fabric.leaf_of(nodes[*at].index)).or_default() += 1);
+        if leaves.len() <= most as usize {
+            return Some(placed);
+        }
+        let mut sizes: Vec<u32> = leaves.into_values().collect();
+        sizes.sort_unstable_by_key(|size| Reverse(*size));
+        let fewer = sizes.iter().take(most as usize).sum::<u32>().max(demand.nodes_min);
+        if fewer >= demand.nodes_wanted {
             return None;
         }
-        left = left.checked_sub(segments)?;
-        block.sort_by_key(|at| !is_required(at));
-        taken.extend(block.drain(..segments * size));
-        if segments == per_block {
-            block.clear();
-        }
+        demand.to_mut().nodes_wanted = fewer;
     }
-    while left > 0 {
-        let sizes = blocks
-            .iter()
-            .enumerate()
-            .map(|(at, one)| ((one.len() / size).min(per_block), one.len(), at));
-        let tightest = sizes.clone().filter(|(segments, ..)| *segments >= left).min();
-        let largest = || sizes.max_by_key(|(segments, len, at)| (*segments, Reverse((*len, *at))));
-        let (segments, _, at) = tightest.or_else(largest).filter(|found| found.0 > 0)?;
-        let part = segments.min(left);
-        taken.extend(blocks.swap_remove(at).into_iter().take(part * size));
-        left -= part;
-    }
-    taken.sort_by_key(|at| (nodes[*at].weight, *at));
-    place_anywhere(demand, nodes, &taken)
 }
 
-/// Adds the lowest level whose blocks are large enough to a request with `--consolidate-segments`.
-pub(crate) fn with_block_level(cluster: &Cluster, spec: &Arc<JobSpec>) -> Arc<JobSpec> {
-    let (topology, requests, mut spec) =
-        (&cluster.settings().topology, &spec.requests, Arc::clone(spec));
-    if requests.bitflags & CONSOLIDATE_SEGMENTS == 0
-        || requests.segment == 0
-        || topology.block_size == 0
-    {
-        return spec;
+/// Places a job on one of the nodes that the topology does not connect.
+fn place_outside(
+    demand: &Demand,
+    fabric: &Fabric,
+    nodes: &[NodeView],
+    candidates: &[usize],
+) -> Option<Placed> {
+    let is_outside = |at: &usize| fabric.leaf_of(nodes[*at].index).is_none();
+    let outside: Vec<usize> = candidates.iter().copied().filter(is_outside).collect();
+    if outside.is_empty() || demand.nodes_min > 1 {
+        return None;
     }
-    let nodes = match requests.bitflags & SPREAD_SEGMENTS {
-        0 => spec.size.nodes_min,
-        _ => {
-            (spec.size.nodes_min / u32::from(requests.segment)).saturating_mul(topology.block_size)
-        }
-    };
-    let mut sizes = BTreeMap::new();
-    for way in topology.ways_up_where(|_| true).values() {
-        way.iter().copied().enumerate().for_each(|block| *sizes.entry(block).or_insert(0) += 1);
-    }
-    let level =
-        sizes.iter().find(|(_, size)| **size >= nodes).map(|((level, _), _)| level.to_string());
-    Arc::make_mut(&mut spec).requests.annotate(Annotation::BlockLevel, level.as_deref());
-    spec
+    let mut single = demand.clone();
+    (single.near, single.nodes_wanted, single.nodes_max) = (None, 1, 1);
+    place_anywhere(&single, nodes, &outside)
 }
 
 /// Returns `demands` without the `--switches` limit.
@@ -130,150 +179,33 @@ pub(crate) fn anywhere(demands: &[Demand]) -> Cow<'_, [Demand]> {
     Cow::Owned(open)
 }
 
-/// Groups nodes by their switch at `level`. A node without a switch forms its own group.
-fn groups(nodes: &[NodeView], some: &[usize], level: usize) -> Groups {
-    let mut groups = Groups::new();
-    for at in some {
-        let way = &nodes[*at].way_up;
-        let switch = way.get(level).map(|switch| (true, usize::from(*switch)));
-        let key = match (switch, level) {
-            (Some(key), _) => key,
-            (None, 0) => (false, *at),
-            // Its root switch was tried at a lower level.
-            (None, _) => continue,
-        };
-        groups.entry(key).or_default().push(*at);
+impl Snapshot {
+    /// The topologies, if there are any. A snapshot that was not taken of a cluster has the one
+    /// that [`NodeView::way_up`] describes.
+    pub(crate) fn fabrics(&self) -> Option<Arc<Fabrics>> {
+        if !self.near.connected {
+            return None;
+        }
+        let kept = self.nodes.first()?.room.as_ref().and_then(|room| room.fabrics.clone());
+        Some(kept.unwrap_or_else(|| Arc::new(Fabrics::single(self.described_fabric()))))
     }
-    groups
-}
 
-/// Number of leaf switches that a placement spans.
-fn groups_of(nodes: &[NodeView], placed: &Placed) -> usize {
-    let leaves: BTreeSet<_> = placed.iter().map(|(at, _)| nodes[*at].way_up.first()).collect();
-    leaves.len()
-}
-
-/// Places a job on few leaf switches: the largest first, then the tightest that fits the remainder.
-fn gather(demand: &Demand, nodes: &[NodeView], group: &[usize]) -> Option<Placed> {
-    let mut leaves: Vec<Vec<usize>> = groups(nodes, group, 0).into_values().collect();
-    let requires =
-        |leaf: &Vec<usize>| leaf.iter().any(|at| demand.required.contains(&nodes[*at].name));
-    let (named, others): (Vec<_>, Vec<_>) = leaves.drain(..).partition(requires);
-    let mut taken: Vec<usize> = named.into_iter().flatten().collect();
-    let mut leaves = others;
-    let units = |some: &[usize]| -> u64 {
-        some.iter().map(|at| u64::from(units_at(demand, nodes, *at))).sum()
-    };
-    loop {
-        if !taken.is_empty() {
-            let mut in_order = taken.clone();
-            in_order.sort_by_key(|at| (nodes[*at].weight, *at));
-            if let Some(placed) = place_anywhere(demand, nodes, &in_order) {
-                return Some(placed);
+    fn described_fabric(&self) -> Fabric {
+        let mut topology = Topology { block_size: self.near.block_size, ..Topology::default() };
+        for node in &self.nodes {
+            let mut way = node.way_up.to_vec();
+            way.dedup();
+            for (level, at) in (0..).zip(&way) {
+                let at = usize::from(*at);
+                topology.switches.resize(topology.switches.len().max(at + 1), Switch::default());
+                let switch = &mut topology.switches[at];
+                switch.level = switch.level.max(level);
+                switch.parent = way.get(usize::from(level) + 1).copied();
+                switch.nodes.extend((level == 0).then(|| node.name.clone()));
             }
         }
-        let units_left = u64::from(demand.units).saturating_sub(units(&taken));
-        let nodes_left = (demand.nodes_min as usize).saturating_sub(taken.len());
-        let suffices = |leaf: &Vec<usize>| leaf.len() >= nodes_left && units(leaf) >= units_left;
-        let tightest = leaves.iter().enumerate().filter(|(_, leaf)| suffices(leaf));
-        let tightest = tightest.min_by_key(|(at, leaf)| (leaf.len(), *at));
-        let largest = || {
-            let sizes = leaves.iter().enumerate();
-            sizes.min_by_key(|(at, leaf)| (Reverse(leaf.len()), Reverse(units(leaf)), *at))
-        };
-        let next = tightest.or_else(largest)?.0;
-        taken.extend(leaves.remove(next));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use flurm_base::Span;
-
-    use crate::test_support::{NOW, add_job, cluster, line};
-    use crate::{Snapshot, TopologyPolicy};
-
-    /// Single-CPU nodes, `leaves[i]` on leaf switch `i`, under one root.
-    fn connected(leaves: &[usize]) -> Snapshot {
-        let count = leaves.iter().sum();
-        let mut snapshot = cluster(&vec![1; count]);
-        let top = u16::try_from(leaves.len()).unwrap();
-        let switches = leaves.iter().enumerate().flat_map(|(leaf, count)| vec![leaf; *count]);
-        for (node, leaf) in snapshot.nodes.iter_mut().zip(switches) {
-            node.way_up = Arc::from([u16::try_from(leaf).unwrap(), top]);
-        }
-        snapshot.near = TopologyPolicy {
-            connected: true,
-            optional: false,
-            wait_max: Span::secs(300),
-            ..TopologyPolicy::default()
-        };
-        snapshot
-    }
-
-    fn asks(snapshot: &mut Snapshot, nodes: u32, switches: Option<(u32, Option<u32>)>) {
-        add_job(snapshot, nodes, |_, spec| {
-            spec.size.nodes_min = nodes;
-            spec.requests.switches = switches;
-        });
-    }
-
-    #[test]
-    fn a_job_takes_the_switch_that_it_uses_up_the_most() {
-        let mut snapshot = connected(&[4, 2, 3]);
-        asks(&mut snapshot, 2, None);
-        asks(&mut snapshot, 3, None);
-        assert_eq!(line(&snapshot), "1=n5:1 n6:1, 2=n7:1 n8:1 n9:1");
-    }
-
-    #[test]
-    fn a_job_that_fits_no_switch_takes_as_few_as_suffice() {
-        let mut snapshot = connected(&[2, 2, 4, 1]);
-        asks(&mut snapshot, 5, None);
-        assert_eq!(line(&snapshot), "1=n5:1 n6:1 n7:1 n8:1 n9:1", "the largest and the tightest");
-    }
-
-    #[test]
-    fn a_job_waits_some_time_for_fewer_switches() {
-        let mut snapshot = connected(&[2, 2]);
-        asks(&mut snapshot, 3, Some((1, Some(60))));
-        assert_eq!(line(&snapshot), "1=Resources");
-        let plan = crate::plan(&snapshot);
-        assert_eq!(plan.again_at, Some(NOW + Span::secs(60)));
-        snapshot.now = NOW + Span::secs(60);
-        assert_eq!(line(&snapshot), "1=n1:1 n2:1 n3:1");
-    }
-
-    #[test]
-    fn segments_stay_within_blocks() {
-        let mut snapshot = connected(&[3, 2, 3, 4]);
-        snapshot.near.block_size = 4;
-        for (nodes, segment) in [(6, 2), (4, 2), (3, 3)] {
-            add_job(&mut snapshot, nodes, |_, spec| {
-                spec.size.nodes_min = nodes;
-                spec.requests.segment = segment;
-            });
-        }
-        // Job 1 fills the blocks of four and two. Job 2 takes a segment in each other block, which
-        // leaves two isolated nodes.
-        assert_eq!(
-            line(&snapshot),
-            "1=n4:1 n5:1 n9:1 n10:1 n11:1 n12:1, 2=n1:1 n2:1 n6:1 n7:1, 3=Resources"
-        );
-    }
-
-    #[test]
-    fn nodes_without_a_common_switch_are_not_given_together() {
-        let mut snapshot = connected(&[2, 2]);
-        for at in 2..4 {
-            snapshot.nodes[at].way_up = Arc::from([1]);
-        }
-        asks(&mut snapshot, 3, None);
-        asks(&mut snapshot, 2, None);
-        assert_eq!(line(&snapshot), "1=BadConstraints, 2=n1:1 n2:1");
-        snapshot.near.optional = true;
-        assert_eq!(line(&snapshot), "1=n1:1 n2:1 n3:1, 2=Resources");
+        let indexes: BTreeMap<&NodeName, u32> =
+            self.nodes.iter().map(|it| (&it.name, it.index)).collect();
+        Fabric::new(&topology, |name| indexes.get(&NodeName::from(name)).copied())
     }
 }

@@ -107,7 +107,9 @@ impl Snapshot {
             partition.taken = taken.filter(|(_, cpus)| *cpus > 0).collect();
         }
         let plans_ahead = hardware.planned_max > 0 && !running.is_empty();
-        let leaves = if plans_ahead { leaves(cluster, now, nodes, running) } else { Vec::new() };
+        let mut leaves =
+            if plans_ahead { leaves(cluster, now, nodes, running) } else { Vec::new() };
+        leaves.extend(close_blocks(cluster, now, &mut hardware.nodes));
         let reservations = cluster.reservations().cloned().collect();
         let parts = cluster.reserved_parts();
         Self { leaves, reservations, parts, ..hardware }
@@ -138,7 +140,12 @@ impl Snapshot {
             way_up: way(node).unwrap_or_default(),
             ..node_view(cluster, node, if at == 0 { Rooms::All } else { rooms })
         };
-        let views: Vec<NodeView> = nodes.iter().enumerate().map(view).collect();
+        let mut views: Vec<NodeView> = nodes.iter().enumerate().map(view).collect();
+        let connected = cluster.fabrics().all().next().is_some();
+        if let Some(room) = views.first_mut().and_then(|it| it.room.as_mut()).filter(|_| connected)
+        {
+            Arc::make_mut(room).fabrics = Some(Arc::clone(cluster.fabrics()));
+        }
         let partitions = cluster.partitions().map(|partition| {
             let is_member = |at: &usize| cluster.has_member(&partition.conf.name, nodes[*at]);
             let mut members: Vec<usize> = (0..nodes.len()).filter(is_member).collect();
@@ -171,7 +178,7 @@ impl Snapshot {
             parts: ReservedParts::default(),
             room: crate::PreemptCandidates::default(),
             near: TopologyPolicy {
-                connected: !topology.is_flat(),
+                connected,
                 optional: topology.optional,
                 wait_max: Span::secs(u64::from(topology.wait_max_s)),
                 block_size: topology.block_size,
@@ -269,6 +276,32 @@ fn leaves(cluster: &Cluster, now: Time, nodes: &[&Node], jobs: &[&Job]) -> Vec<E
     leaves
 }
 
+/// Marks the nodes in the base blocks of `--exclusive=topo` jobs as taken, and returns their releases.
+fn close_blocks(cluster: &Cluster, now: Time, nodes: &mut [NodeView]) -> Vec<ExpectedRelease> {
+    let mut releases = Vec::new();
+    for (job, closed) in cluster.closed_blocks() {
+        let mut shares = job.allocation.iter().flat_map(|all| &all.shares);
+        let end = shares.find(|it| it.is_open()).and_then(|it| leaves_at(cluster, job, it, now));
+        for index in closed {
+            let Some(node) = crate::select::switches::position(nodes, index) else { continue };
+            if !std::mem::replace(&mut nodes[node].whole_node_taken, true) {
+                nodes[node].jobs += 1;
+                releases.extend(end.map(|at| ExpectedRelease {
+                    job: job.id,
+                    at,
+                    node,
+                    cpus: 0,
+                    memory_mb: 0,
+                    whole_node: true,
+                    shared: false,
+                    gres: Vec::new(),
+                }));
+            }
+        }
+    }
+    releases
+}
+
 /// Remaining run time of a suspended job; `None` without a limit.
 fn time_left(job: &Job) -> Option<Span> {
     let Limit::Max(minutes) = job.time_limit else { return None };
@@ -360,7 +393,7 @@ fn view_under_qos(
     JobView {
         id: job.id,
         attempt: job.attempt,
-        spec: crate::select::switches::with_block_level(cluster, &job.spec),
+        spec: Arc::clone(&job.spec),
         priority,
         exemptions: cluster.exemptions(&job.spec),
         may_reserve: cluster.may_reserve(&job.spec, &job.partition, priority),

@@ -8,6 +8,7 @@ use flurm_model::shape::allocation::Rules;
 use flurm_model::{JobSpec, Limit, PartitionConf, ReservedParts, Select};
 
 use crate::select::demand::Demand;
+use crate::select::switches::Near;
 use crate::{ExpectedRelease, JobView, NodeView, PartitionView};
 
 /// The cluster state that a scheduling pass reads.
@@ -82,13 +83,11 @@ impl Snapshot {
         let asks = spec.requests.switches.is_some();
         let wait = submit.and_then(|submit| self.near.wait_of(spec, submit));
         let most = wait.filter(|(_, until)| self.now < *until).map(|(count, _)| count);
-        for demand in &mut demands {
-            demand.near = self.near.connected && (asks || !self.near.optional);
-            demand.switches_max = most;
-            let blocks = demand.nodes_min.div_ceil(self.near.block_size.max(1)).max(1);
-            let in_blocks = self.near.block_size > 0;
-            demand.segment = if in_blocks { u32::from(spec.requests.segment) } else { 0 };
-            demand.blocks_max = Some(blocks).filter(|_| in_blocks && demand.segment == 0);
+        let near = self.fabrics().and_then(|fabrics| Near::of(&fabrics, spec, &conf.name));
+        let near = near.filter(|near| near.has_blocks() || asks || !self.near.optional);
+        for (demand, near) in demands.iter_mut().zip(near.iter().cycle()) {
+            demand.follow(near.clone());
+            demand.switches_max = most.filter(|_| demand.near.is_some() && !near.has_blocks());
         }
         demands
     }

@@ -8,6 +8,7 @@ pub(crate) mod codec;
 mod credential;
 mod front_end;
 mod gres;
+mod imex;
 mod job_desc;
 mod job_details;
 mod job_info;
@@ -44,6 +45,7 @@ pub use gres::{
     GRES_MAGIC, GresJobNodes, GresJobState, GresNodeConfig, GresNodeRecord, GresNodeState,
     GresPrep, GresPrepNodes, GresStepNodes, GresStepState, GresTopology,
 };
+pub use imex::ImexChannels;
 pub use job_desc::{CronEntry, JobDesc, JobDescList, NOBODY};
 pub use job_details::JobStateDetails;
 pub use job_info::{JobInfo, JobInfoBrief, JobResources, MultiCore};

@@ -67,6 +67,7 @@ impl Leader {
         };
         match options {
             [] => {}
+            ["memory", mib] => registration.real_memory = mib.parse().expect("a number"),
             ["slurmd"] => {
                 registration.version = Some("26.05.0".into());
                 registration.up_time = (self.now.secs() - START_S) as u32;

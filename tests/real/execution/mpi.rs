@@ -171,6 +171,31 @@ fn srun_starts_programs_of_openmpi_and_ends_with_the_code_of_an_abort() {
     cluster.assert_healthy();
 }
 
+#[test]
+fn pmix_spans_a_dynamic_node_and_has_its_directory_in_the_spool() {
+    if against_slurm() {
+        return flurm_tests::skip("slurmd takes no port for a dynamic node");
+    }
+    // With a width of 1, srun contacts only n1: it would try d1 at `SlurmdPort`.
+    let shape = ClusterSpec::small().nodes(1).line("MaxNodeCount=2").line("TreeWidth=1");
+    let cluster = Cluster::start(&shape);
+    let _port = cluster.join("d1", "CPUs=1 RealMemory=500");
+    let client = alice(&cluster).release(Release::V22_05).with("OMPI_MCA_btl", NO_SHARED_MEMORY);
+    build(&cluster, "mpicc.openmpi", SUM, "sum", &[]);
+    flurm_tests::eventually("d1 is idle", || {
+        let states = client.run("sinfo", &["-hN", "-o%T"]).ok();
+        if states == "idle\nidle\n" { Ok(()) } else { Err(states) }
+    });
+    let script = "./sum && cd $PMIX_SERVER_TMPDIR && echo $PWD";
+    let ran = client.run("srun", &["--mpi=pmix", "-N2", "--mem=10", "sh", "-c", script]).ok();
+    let dirs = ["d1", "n1"].map(|node| cluster.folder.join("spool").join(node).join("pmix.1.0"));
+    let [on_d1, on_n1] = dirs.each_ref().map(|dir| dir.to_str().unwrap());
+    assert_eq!(sorted(&ran), [on_d1, on_n1, "0 of 2: 3 n1", "1 of 2: 3 d1"]);
+    flurm_tests::eventually("the directories are removed", || {
+        dirs.iter().find(|dir| dir.exists()).map_or(Ok(()), |dir| Err(format!("{dir:?}")))
+    });
+}
+
 /// srun 22.05 starts its PMIx abort agent once per component, and in an ordinary job also its PMI2
 /// agent. It then hangs, so only PMI2 in a hetjob is run.
 #[test]

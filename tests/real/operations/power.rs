@@ -303,3 +303,60 @@ fn scontrol_reboots_and_power_cycles_a_node() {
         fs::remove_file(cluster.work().join("told")).unwrap();
     });
 }
+
+/// What the power programs of ParallelCluster, Cluster Toolkit and CycleCloud run and read.
+#[test]
+fn commands_and_files_of_cloud_power_programs() {
+    let shape = ClusterSpec::small().nodes(3).line("SuspendProgram=FOLDER/suspend");
+    let shape = shape.line("ResumeProgram=FOLDER/resume").line("SuspendExcNodes=n1");
+    let shape = shape.line("SuspendTime=600").line("SuspendTimeout=1").line("ResumeTimeout=600");
+    let shape = shape.line("ReconfigFlags=KeepPowerSaveSettings");
+    let resume = "cp $SLURM_RESUME_FILE WORK/resume.json; echo resume $* >> WORK/told";
+    let cluster = prepared(&shape, &[("suspend", LOG_CALL), ("resume", resume)]);
+    let newest = flurm_tests::Release::V26_05;
+    let (client, root) = (alice(&cluster).release(newest), cluster.client().release(newest));
+    let update = |words: &str| {
+        root.run("scontrol", &["update"].into_iter().chain(words.split(' ')).collect::<Vec<_>>())
+    };
+    update("SuspendExcNodes+=n[2-3]").ok();
+    update("SuspendExcNodes-=n2").ok();
+    assert_ne!(client.run("scontrol", &["update", "SuspendExcNodes=n2"]).status, 0);
+    assert_ne!(update("SuspendExcNodes+=n2:1").status, 0);
+    set_timer(&cluster, "SuspendTime", 2);
+    wait_calls(&cluster, &["suspend n2"]);
+    let shown = client.run("scontrol", &["show", "config"]).ok();
+    let is_shown = |line: &str| line.starts_with("SuspendExcNodes") && line.ends_with("= n[1,3]");
+    assert!(shown.lines().any(is_shown), "{shown}");
+    power_off(&cluster, "n2");
+    wait_state(&client, "n2", "idle~");
+
+    let id = client.sbatch(&["-w", "n2", "--exclusive", "--extra=bulk"], "true");
+    wait_calls(&cluster, &["suspend n2", "resume n2"]);
+    let text = fs::read_to_string(cluster.work().join("resume.json")).unwrap();
+    let file: serde_json::Value = serde_json::from_str(&text).unwrap();
+    assert_eq!(file["all_nodes_resume"], "n2");
+    let job = &file["jobs"][0];
+    assert_eq!(job["job_id"], id);
+    let keys = ["nodes_alloc", "nodes_resume", "exclusive", "oversubscribe", "extra"];
+    assert_eq!(keys.map(|key| job[key].as_str().unwrap()), ["n2", "n2", "NODE", "NO", "bulk"]);
+    update("NodeName=n2 NodeAddr=127.0.0.1 NodeHostname=vm InstanceId=i-1 InstanceType=big").ok();
+    assert_eq!(client.node("n2").get("InstanceId"), "i-1");
+
+    // The launch of the machine has failed.
+    update("NodeName=n2 State=DOWN Reason=(Code:InsufficientInstanceCapacity)").ok();
+    reaches(&client, id, "PENDING");
+    client.run("scancel", &[&id.to_string()]).ok();
+    update("NodeName=n2 State=POWER_DOWN_FORCE Reason=reset").ok();
+    wait_calls(&cluster, &["suspend n2", "resume n2", "suspend n2"]);
+}
+
+#[test]
+fn a_partitions_timeout_extends_that_of_the_power_programs() {
+    let shape = ClusterSpec::small().nodes(1).line("SuspendProgram=FOLDER/suspend");
+    let shape = shape.line("ResumeProgram=/bin/true").line("SuspendTime=600");
+    let shape = shape.line("SuspendTimeout=1").line("ResumeTimeout=1");
+    let shape = shape.line("PartitionName=cloud Nodes=n1 ResumeTimeout=600");
+    let cluster = prepared(&shape, &[("suspend", &format!("sleep 3; {LOG_CALL}"))]);
+    cluster.client().run("scontrol", &["update", "NodeName=n1", "State=POWER_DOWN"]).ok();
+    wait_calls(&cluster, &["suspend n1"]);
+}

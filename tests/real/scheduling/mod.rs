@@ -4,6 +4,7 @@ pub(crate) mod accounts;
 pub(crate) mod backfill;
 pub(crate) mod constraints;
 pub(crate) mod explain;
+mod fabric;
 pub(crate) mod gres;
 pub(crate) mod licenses;
 mod parameters;

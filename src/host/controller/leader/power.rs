@@ -38,7 +38,10 @@ pub(crate) async fn run<E: Env>(
     if controller.leading() != Some(term) {
         return Err(OrderError::NotLeader);
     }
+    let conf = controller.setup().conf();
+    let options = flurm_conf::Parameters(conf.text("SlurmctldParameters").to_owned());
     let key = match program {
+        PowerProgram::Reboot if options.has("reboot_from_controller") => "RebootProgram",
         PowerProgram::Reboot => {
             for node in nodes {
                 reboot(controller, node).await?;
@@ -49,7 +52,6 @@ pub(crate) async fn run<E: Env>(
         PowerProgram::Resume => "ResumeProgram",
         PowerProgram::ResumeFail => "ResumeFailProgram",
     };
-    let conf = controller.setup().conf();
     let mut environment = vec![format!("SLURM_CLUSTER_NAME={}", conf.cluster_name)];
     environment.push(format!("SLURM_CONF={}", controller.setup().conf_path().display()));
     let file = match program {
@@ -131,10 +133,14 @@ async fn resume_file<E: Env>(
     since: Time,
     nodes: &[NodeName],
 ) -> Option<PathBuf> {
-    let jobs = flurm_ctld::ViewContext::new(&controller.cluster(), controller.env().clock().wall())
-        .resumed_for(nodes);
+    let (cluster, now) = (controller.cluster(), controller.env().clock().wall());
+    let jobs = flurm_ctld::ViewContext::new(&cluster, now).resumed_for(nodes);
     let job = |job: flurm_ctld::ResumedFor| {
+        let record = cluster.job(flurm_base::JobId(job.job));
+        let (exclusive, _) = record.map(|it| cluster.sharing_codes(it)).unwrap_or_default();
         serde_json::json!({
+            "exclusive": (["NO", "NODE", "USER", "MCS", "TOPO"].get(usize::from(exclusive))),
+            "priority": record.map(|it| it.priority),
             "extra": job.extra,
             "features": job.features,
             "job_id": job.job,

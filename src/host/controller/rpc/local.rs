@@ -70,11 +70,25 @@ async fn take_over<E: Env>(controller: &Controller<E>) -> Message {
 
 /// Builds the `scontrol show config` reply. The next job ID may be stale on a follower.
 fn build_info<E: Env>(controller: &Controller<E>, release: Release) -> Message {
-    let (job_id_next, tuning) = {
+    let (job_id_next, tuning, exceptions) = {
         let replica = controller.locked();
-        (replica.cluster().job_id_next(), *replica.cluster().tuning())
+        let cluster = replica.cluster();
+        let changed = flurm_model::PowerRules::EXCEPTIONS.map(|kind| cluster.overridden(kind));
+        (cluster.job_id_next(), *cluster.tuning(), changed)
     };
-    controller.setup().build_info(job_id_next, tuning, release)
+    let mut reply = controller.setup().build_info(job_id_next, tuning, release);
+    if let Message::ResponseBuildInfo(info) = &mut reply {
+        let info = &mut **info;
+        let shown = [
+            &mut info.suspend_exc_nodes,
+            &mut info.suspend_exc_parts,
+            &mut info.suspend_exc_states,
+        ];
+        for (shown, changed) in shown.into_iter().zip(exceptions) {
+            *shown = changed.unwrap_or_else(|| shown.take());
+        }
+    }
+    reply
 }
 
 /// Reports the leader's index in the `SlurmctldHost` list.

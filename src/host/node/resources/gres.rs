@@ -94,7 +94,16 @@ async fn detect_gpus<E: Env>(
     let program = source.stepd.with_file_name("flurmgpu");
     let mut last = (Detect::Off, Vec::new());
     for detect in conf.detectors_on(&source.node.name, source.is_dynamic) {
-        last = (*detect, detect::gpus(env, *detect, Path::new("/"), &program).await);
+        let mut found = detect::gpus(env, *detect, Path::new("/"), &program).await;
+        // The drivers' files list all GPUs of the machine, also in a container that has only some.
+        let mut present = Vec::new();
+        for device in found.iter().filter(|_| source.is_dynamic) {
+            present.extend(exists(env, &device.gpu.file).await.then(|| device.clone()));
+        }
+        if !present.is_empty() {
+            found = present;
+        }
+        last = (*detect, found);
         if !last.1.is_empty() {
             break;
         }
@@ -102,12 +111,15 @@ async fn detect_gpus<E: Env>(
     last
 }
 
+async fn exists<E: Env>(env: &E, file: &str) -> bool {
+    !env.fs().access(Path::new(file)).await.is_err_and(|error| error.kind() == ErrorKind::NotFound)
+}
+
 /// Returns the device files that do not exist.
 pub(super) async fn missing_files<E: Env>(env: &E, gres: &NodeGres) -> BTreeSet<String> {
     let mut missing = BTreeSet::new();
     for file in gres.device_files() {
-        let access = env.fs().access(Path::new(file)).await;
-        if access.is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+        if !exists(env, file).await {
             missing.insert(file.to_owned());
         }
     }

@@ -9,7 +9,6 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use flurm_base::sync::Mutex;
-use flurm_conf::NodeState;
 use flurm_node::pmix::{Action, Exchange, PeerMessage, address};
 use flurm_node::step::{Mpi, StepOrder};
 use flurm_rt::{
@@ -21,8 +20,8 @@ use flurm_wire::{Errno, Mem, Message, StepId};
 use tokio::io::AsyncReadExt;
 
 use super::error::MpiError;
+use crate::net::peer_addresses::PeerAddresses;
 use crate::net::rpc::{RpcError, return_code};
-use crate::node::peer_addresses::PeerAddresses;
 use crate::setup::Setup;
 use crate::stepd::mpi::pmi::{end_step, send_to_srun};
 use crate::stepd::mpi::pmix_server::{Order, Ready, read, write};
@@ -271,13 +270,12 @@ impl<E: Env> Pmix<E> {
 
     async fn call(&self, node: u32, message: &Message) -> Result<(), MpiError> {
         let setup = &self.inner.setup;
-        let conf = setup.conf();
         let (name, _) = self.inner.nodes.get(node as usize).ok_or(MpiError::NoSuchNode)?;
         let call =
             async |addr| setup.rpc().call(addr, message, setup.slurmd_uid(), SEND_TIMEOUT).await;
         let mut reply = None;
-        if let Some(listed) = conf.node(name).filter(|node| node.state != NodeState::Cloud)
-            && let Ok(addr) = setup.resolver().resolve(&listed.addr, listed.port).await
+        if let Some((host, port)) = setup.listed_address(name)
+            && let Ok(addr) = setup.resolver().resolve(&host, port).await
         {
             reply = Some(call(addr).await);
         }

@@ -76,6 +76,7 @@ impl SnapshotEncoder {
             priority_next: cluster.priority_next,
             priority_inputs: cluster.priority_inputs.clone(),
             reservation_order: cluster.reservation_order.clone(),
+            overrides: cluster.overrides.clone(),
             updated: cluster.updated,
             starts_refused: cluster.starts_refused,
             steps: Table::default(),

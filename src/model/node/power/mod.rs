@@ -6,6 +6,7 @@
 //! Invariant: a node that is off, booting or powering down runs nothing. It powers down only after
 //! all its jobs are confirmed terminated, and jobs are not launched while it boots.
 
+pub(crate) mod exceptions;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transitions;

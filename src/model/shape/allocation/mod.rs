@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! offer     what each node could give          offer, supply, affinity
-//! select    which nodes, and at most how much  search, strategy, best_fit, selection
+//! select    which nodes, and at most how much  search, strategy, best_fit, tree, blocks, selection
 //! divide    tasks and CPUs of each node        tasks
 //! pick      its cores, then its devices        cores, devices
 //! ```
@@ -13,10 +13,12 @@
 
 mod affinity;
 mod best_fit;
+mod blocks;
 mod candidate;
 mod cores;
 mod devices;
 mod grant;
+mod locality;
 mod needs;
 mod offer;
 mod picker;
@@ -28,9 +30,11 @@ mod supply;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod tree;
 
 pub use candidate::{Candidate, NodeCounts, Rooms, Strategy};
 pub use grant::Grant;
+pub use locality::Locality;
 pub(crate) use needs::cpus_least;
 pub use needs::{MemoryNeed, Needs, Rules, request_in};
 pub use offer::cpus_offered;
@@ -43,7 +47,17 @@ pub fn allocate(
     candidates: impl Iterator<Item = Candidate>,
     rooms: Rooms<'_>,
 ) -> Option<Vec<Grant>> {
-    grant::grants(needs, search::select(needs, counts, candidates, rooms)?, rooms)
+    allocate_near(needs, (counts, None), candidates, rooms)
+}
+
+/// Like [`allocate`]. With a [`Locality`], the topology chooses the nodes instead of the strategy.
+pub fn allocate_near(
+    needs: &Needs,
+    goal: (NodeCounts, Option<Locality<'_>>),
+    candidates: impl Iterator<Item = Candidate>,
+    rooms: Rooms<'_>,
+) -> Option<Vec<Grant>> {
+    grant::grants(needs, search::select(needs, goal, candidates, rooms)?, rooms)
 }
 
 /// Selects only the nodes of a job, and returns an empty grant for each. Slurm accepts a job that
@@ -51,6 +65,16 @@ pub fn allocate(
 pub fn select_nodes(
     needs: &Needs,
     counts: NodeCounts,
+    candidates: impl Iterator<Item = Candidate>,
+    rooms: Rooms<'_>,
+) -> Option<Vec<Grant>> {
+    select_nodes_near(needs, (counts, None), candidates, rooms)
+}
+
+/// [`select_nodes`] with the arguments of [`allocate_near`].
+pub fn select_nodes_near(
+    needs: &Needs,
+    goal: (NodeCounts, Option<Locality<'_>>),
     candidates: impl Iterator<Item = Candidate>,
     rooms: Rooms<'_>,
 ) -> Option<Vec<Grant>> {
@@ -63,5 +87,5 @@ pub fn select_nodes(
         memory_mb: 0,
         chosen: crate::Chosen::default(),
     };
-    Some(search::select(&needs, counts, candidates, rooms)?.iter().map(empty).collect())
+    Some(search::select(&needs, goal, candidates, rooms)?.iter().map(empty).collect())
 }

@@ -34,12 +34,14 @@ pub struct Rules {
     /// The cluster version is below [`crate::CLUSTER_VERSION_SHAPES`]: `apply` picks cores and
     /// devices itself, and accepts only grants that the earlier rules allow.
     pub is_legacy: bool,
+    /// Some node has `RestrictedCoresPerGPU`.
+    pub restricts_cores: bool,
 }
 
 impl Default for Rules {
     /// The rules of [`Cluster::default`].
     fn default() -> Self {
-        Self { in_blocks: false, one_task_per_core: false, is_legacy: true }
+        Self { in_blocks: false, one_task_per_core: false, is_legacy: true, restricts_cores: false }
     }
 }
 

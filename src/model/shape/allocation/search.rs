@@ -1,8 +1,9 @@
 //! Repeats node selection with fewer restrictions and fewer poor nodes until the job fits.
 
+use super::locality::Failure;
 use super::offer::Offer;
 use super::selection::Selection;
-use super::{Candidate, Needs, NodeCounts, Rooms, Strategy, strategy};
+use super::{Candidate, Locality, Needs, NodeCounts, Rooms, Strategy, strategy};
 
 /// Attempts that drop a single node. Later ones drop a quarter of the surplus, so that the number
 /// of attempts is logarithmic in the nodes.
@@ -11,7 +12,7 @@ const SINGLE_DROPS_MAX: usize = 16;
 /// Returns the selected offers in order of position.
 pub(super) fn select(
     needs: &Needs,
-    mut counts: NodeCounts,
+    (mut counts, locality): (NodeCounts, Option<Locality<'_>>),
     candidates: impl Iterator<Item = Candidate>,
     rooms: Rooms<'_>,
 ) -> Option<Vec<Offer>> {
@@ -48,7 +49,7 @@ pub(super) fn select(
         return None;
     }
     offers.sort_unstable_by_key(|offer| offer.node.position);
-    let mut taken = attempts(needs, counts, &mut offers)?;
+    let mut taken = attempts(needs, (counts, locality), &mut offers)?;
     taken.sort_unstable();
     let mut selected: Vec<Offer> =
         taken.into_iter().rev().map(|at| offers.swap_remove(at)).collect();
@@ -61,7 +62,8 @@ pub(super) fn select(
     Some(selected)
 }
 
-/// A job that is limited to one node gets the first that fits, preferring local cores.
+/// A job that is limited to one node gets the first that fits, whatever the topology, preferring
+/// local cores.
 fn first_fit(
     needs: &Needs,
     counts: NodeCounts,
@@ -117,16 +119,24 @@ fn may_suffice(needs: &Needs, counts: NodeCounts, offers: &[Offer]) -> bool {
 }
 
 /// As in Slurm, an offer that one attempt has lowered stays so in the next.
-fn attempts(needs: &Needs, counts: NodeCounts, offers: &mut [Offer]) -> Option<Vec<usize>> {
+fn attempts(
+    needs: &Needs,
+    (counts, locality): (NodeCounts, Option<Locality<'_>>),
+    offers: &mut [Offer],
+) -> Option<Vec<usize>> {
     let size = |offer: &Offer| {
         offer.cpus.saturating_mul(offer.devices.as_ref().map_or(1, |devices| devices.gpus))
     };
     let sizes: Vec<u64> = offers.iter().map(size).collect();
     let attempt = |offers: &mut [Offer], open: &[usize], is_local: bool| {
-        strategy::run(Selection::new(needs, counts, offers, is_local), counts.strategy, open)
+        let selection = Selection::new(needs, counts, offers, is_local);
+        match locality {
+            Some(locality) => locality.select(selection, open),
+            None => strategy::run(selection, counts.strategy, open).ok_or(Failure::Unlucky),
+        }
     };
     let mut open: Vec<usize> = (0..offers.len()).collect();
-    if let Some(taken) = attempt(offers, &open, true) {
+    if let Ok(taken) = attempt(offers, &open, true) {
         return Some(taken);
     }
     let mut poorest: Vec<usize> =
@@ -134,8 +144,14 @@ fn attempts(needs: &Needs, counts: NodeCounts, offers: &mut [Offer]) -> Option<V
     poorest.sort_by_key(|at| sizes[*at]);
     let mut dropped = 0;
     loop {
-        if let Some(taken) = attempt(offers, &open, false) {
-            return Some(taken);
+        match attempt(offers, &open, false) {
+            Ok(taken) => return Some(taken),
+            Err(Failure::Final) => return None,
+            Err(Failure::Unlucky) => {}
+            Err(Failure::Within(useless)) => {
+                open.retain(|at| useless.binary_search(at).is_err());
+                continue;
+            }
         }
         let surplus = open.len().checked_sub(counts.min as usize).filter(|count| *count > 0)?;
         dropped += if dropped < SINGLE_DROPS_MAX { 1 } else { surplus.div_ceil(4) };

@@ -23,6 +23,8 @@ pub(super) struct Selection<'s> {
     task_budget: u64,
     /// Units of each GRES request that count towards its total.
     pub(super) gres_taken: Vec<u64>,
+    /// The fraction of each total that the selection must reach; less than 1 between segments.
+    gres_part: (u64, u64),
 }
 
 impl<'s> Selection<'s> {
@@ -58,6 +60,26 @@ impl<'s> Selection<'s> {
             cpu_budget,
             task_budget,
             gres_taken: vec![0; needs.gres.len()],
+            gres_part: (1, 1),
+        }
+    }
+
+    /// The minimum node count, which a job in blocks never exceeds for the sake of a range.
+    pub(super) fn aim_at_minimum(&mut self) -> usize {
+        self.counts.wanted = self.counts.min;
+        self.nodes_goal = self.counts.min;
+        self.counts.min as usize
+    }
+
+    /// Aims at the `nth` of `count` equal segments of `size` nodes, counted from 1.
+    pub(super) fn aim_at_segment(&mut self, (nth, count): (usize, usize), size: usize) {
+        let goal = u32::try_from(nth * size).unwrap_or(u32::MAX);
+        (self.nodes_goal, self.counts.min, self.counts.wanted, self.counts.max) =
+            (goal, goal, goal, goal);
+        self.cpus_missing = self.needs.cpus / count as u64;
+        self.gres_part = (nth as u64, count as u64);
+        if self.needs.cpus_max.is_none() {
+            self.cpu_budget = u32::MAX.into();
         }
     }
 
@@ -97,7 +119,9 @@ impl<'s> Selection<'s> {
     /// Whether `more` units of each GRES request complete the job's totals.
     pub(super) fn has_gres_with(&self, more: impl Fn(usize) -> u64) -> bool {
         let mut requests = self.needs.gres.iter().zip(&self.gres_taken).enumerate();
-        requests.all(|(nth, (request, taken))| taken.saturating_add(more(nth)) >= request.per_job)
+        let goal = |total: u64| total.saturating_mul(self.gres_part.0).div_ceil(self.gres_part.1);
+        requests
+            .all(|(nth, (request, taken))| taken.saturating_add(more(nth)) >= goal(request.per_job))
     }
 
     fn has_resources(&self) -> bool {
@@ -109,10 +133,14 @@ impl<'s> Selection<'s> {
         self.nodes_allowed() == 0 || (self.nodes_wanted() == 0 && self.has_resources())
     }
 
+    /// Whether the offers taken suffice.
+    pub(super) fn suffices(&self) -> bool {
+        self.nodes_until(self.counts.min.min(self.nodes_goal)) == 0 && self.has_resources()
+    }
+
     /// The offers taken, if they suffice.
     pub(super) fn finish(self) -> Option<Vec<usize>> {
-        let least = self.counts.min.min(self.nodes_goal);
-        (self.nodes_until(least) == 0 && self.has_resources()).then_some(self.taken)
+        self.suffices().then_some(self.taken)
     }
 
     /// The CPUs that an offer has for the job at this point; 0 if it is of no use.

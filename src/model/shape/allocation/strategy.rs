@@ -26,7 +26,7 @@ pub(super) fn run(
     selection.finish()
 }
 
-fn take_required(selection: &mut Selection<'_>, open: &[usize]) -> Option<()> {
+pub(super) fn take_required(selection: &mut Selection<'_>, open: &[usize]) -> Option<()> {
     for at in open {
         if selection.offers[*at].node.required {
             let cpus = selection.evaluate(*at);

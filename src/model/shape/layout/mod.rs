@@ -91,6 +91,25 @@ impl Layout {
         Some(ranks)
     }
 
+    /// Like [`Self::ranks`], where `leaves` has each node's leaf switch or base block. A block
+    /// distribution then goes through the nodes leaf by leaf, and never packs.
+    pub fn ranks_by_leaf(&self, leaves: &[usize]) -> Option<Vec<Vec<u32>>> {
+        if self.distribution.nodes() != NodeOrder::Block {
+            return self.ranks();
+        }
+        self.counts()?;
+        let mut order: Vec<usize> = (0..self.nodes.len()).collect();
+        order.sort_by_key(|at| leaves.get(*at));
+        let room: Vec<u32> = order.iter().map(|at| self.room(self.nodes[*at])).collect();
+        flurm_base::work::count(self.tasks as usize);
+        let (mut ranks, mut next) = (vec![Vec::new(); order.len()], 0);
+        for (at, count) in order.into_iter().zip(counts::cyclic(self.tasks, &room)) {
+            ranks[at].extend(next..next + count);
+            next += count;
+        }
+        Some(ranks)
+    }
+
     fn plane(&self) -> Option<u32> {
         Some(self.plane_size.map_or(TASKS_PER_NODE_MAX, u32::from)).filter(|size| *size > 0)
     }

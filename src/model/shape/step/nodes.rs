@@ -26,6 +26,8 @@ struct Search<'a> {
     capacity: Capacity,
     /// Usable nodes that are not selected, in the job's order.
     open: Vec<usize>,
+    /// Each node's place in the round: the job's order, or else leaf by leaf.
+    turns: Vec<usize>,
     least: usize,
     most: usize,
     found: Selection,
@@ -47,7 +49,11 @@ pub(super) fn select(step: Request<'_>) -> Result<Selection, Errno> {
     let open = (0..count).filter(|at| capacity.cpus[*at] > 0).collect();
     let next_node = if spec.client_release < RELEASE_24_11 { 0 } else { step.job.next_node };
     let found = Selection { nodes: Vec::new(), tasks: spec.tasks, cpus: spec.cpus, next_node };
-    let mut search = Search { step, capacity, open, least, most, found };
+    let mut round: Vec<usize> = (0..count).collect();
+    round.sort_by_key(|at| step.job.nodes[*at].leaf);
+    let mut turns = vec![0; count];
+    round.into_iter().enumerate().for_each(|(turn, at)| turns[at] = turn);
+    let mut search = Search { step, capacity, open, turns, least, most, found };
     // An srun that allocates repeats the job's list for its step, where it has no further effect.
     if step.distribution().is_arbitrary() || spec.nodes_required != step.job.spec.nodes_required {
         search.take_listed(&listed)?;
@@ -188,10 +194,19 @@ impl Search<'_> {
             let is_final = self.most <= have + self.open.len() && self.capacity.blocked_cpus == 0;
             return Err(if is_final { Errno::TooManyRequestedCpus } else { Errno::NodesBusy });
         };
-        let next = more.last().map_or(0, |last| (last + 1) % self.step.job.nodes.len());
-        self.found.next_node = next as u32;
+        self.found.next_node = more.last().map_or(0, |last| self.turn_after(*last)) as u32;
         self.found.nodes.extend(more);
         Ok(())
+    }
+
+    /// Where the next step begins: on the next leaf, if the job has several.
+    fn turn_after(&self, last: usize) -> usize {
+        let nodes = &self.step.job.nodes;
+        let passed = match nodes.iter().all(|node| node.leaf == nodes[last].leaf) {
+            true => self.turns[last] + 1,
+            false => nodes.iter().filter(|node| node.leaf <= nodes[last].leaf).count(),
+        };
+        passed % nodes.len()
     }
 
     /// Chooses round-robin among the nodes with an equal part of the missing CPUs, and then among
@@ -203,7 +218,7 @@ impl Search<'_> {
         }
         let (count, missing) = (pool.len().min(self.most - have), self.missing_cpus());
         let part = missing.div_ceil(count as u32);
-        let turn = |at: usize| (at < self.found.next_node as usize, at);
+        let turn = |at: usize| (self.turns[at] < self.found.next_node as usize, self.turns[at]);
         pool.sort_by_key(|at| (Reverse(self.capacity.cpus[*at].min(part)), turn(*at)));
         pool.truncate(count);
         pool.sort_by_key(|at| (self.capacity.cpus[*at] < part, turn(*at)));

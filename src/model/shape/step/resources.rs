@@ -30,6 +30,8 @@ pub(super) struct JobNode<'a> {
     pub(super) share: &'a NodeAllocation,
     /// Its index in the cluster.
     pub(super) index: u32,
+    /// Its leaf switch or base block, if ranks follow the topology.
+    pub(super) leaf: Option<usize>,
     pub(super) is_up: bool,
     pub(super) map: CoreMap,
     /// `ThreadsPerCore`. It exceeds the CPUs per core if `CPUs` counts cores.
@@ -54,11 +56,16 @@ pub(super) struct Used {
 impl<'a> JobResources<'a> {
     /// The job's resources as if no step ran.
     pub(super) fn idle(cluster: &'a Cluster, job: &'a Job) -> Self {
+        let fabric = cluster.fabrics().of_partition(&job.partition).filter(|_| {
+            cluster.version() >= crate::CLUSTER_VERSION_FABRIC
+                && cluster.extension(crate::Extension::RanksIgnoreTopology, "").is_none()
+        });
         let node = |share: &'a NodeAllocation| {
             let node = cluster.node(&share.node)?;
             (share.state == NodeAllocationState::Held).then(|| JobNode {
                 share,
                 index: node.index,
+                leaf: fabric.map(|fabric| fabric.leaf_of(node.index).unwrap_or(0)),
                 is_up: node.base == NodeBase::Up,
                 map: CoreMap::of(&node.conf),
                 threads: node.conf.threads_per_core.max(1).into(),

@@ -109,7 +109,8 @@ impl<'a> Pass<'a> {
     fn start_in(&mut self, job: &'a JobView, partition: &'a PartitionView) -> bool {
         let blocked = self.blocking.blocks(job, partition);
         let waits = self.waits_for(job, partition).is_some() || self.is_paused(partition);
-        if waits || (self.backfill.is_none() && blocked) {
+        if waits || (self.backfill.is_none() && blocked) || self.lacks_imex_channels(job, partition)
+        {
             return false;
         }
         let Ok(bounds) = self.bounds(job, partition) else { return false };

@@ -2,8 +2,9 @@
 
 use std::borrow::Cow;
 
+use flurm_base::BitSet;
 use flurm_model::shape::allocation::{Candidate, cpus_offered};
-use flurm_model::{GresRequest, NodeRoom};
+use flurm_model::{Chosen, GresRequest, NodeRoom, is_shared_gres};
 
 use super::Demand;
 use crate::NodeView;
@@ -27,12 +28,32 @@ impl Demand {
                 .as_ref()
                 .map_or_else(|| node.cpus_free(rows), |jobs| jobs.cpus_free(node, rows)),
         };
+        let restricted = u32::try_from(self.restricted_cores(node).len()).unwrap_or(u32::MAX);
+        let free = free.saturating_sub(restricted.saturating_mul(node.cpus_per_core));
         match self.fences.get(&node.name) {
             // A partially reserved node cannot be allocated whole.
             Some(_) if self.needs.whole_node => 0,
             Some(fence) => fence.cpus(free, node.cpus_per_core),
             None => free,
         }
+    }
+
+    /// The free cores that `RestrictedCoresPerGPU` keeps for the GPUs of other jobs.
+    #[inline]
+    fn restricted_cores(&self, node: &NodeView) -> BitSet {
+        let needs = &self.needs;
+        let applies = needs.rules.restricts_cores && !needs.whole_node;
+        let Some(room) = node.room.as_ref().filter(|_| applies) else { return BitSet::new() };
+        let gpus = needs.gres.iter().map(|one| match one.name.as_str() {
+            "gpu" => {
+                let tasks = needs.tasks_per_node.max(needs.tasks.div_ceil(self.nodes_min.into()));
+                let part = one.per_job.div_ceil(self.nodes_min.into());
+                one.on_node(tasks.try_into().unwrap_or(u32::MAX)).max(part).max(1)
+            }
+            name if is_shared_gres(name) => u64::MAX,
+            _ => 0,
+        });
+        room.cores_of_other_gpus(gpus.fold(0, u64::saturating_add))
     }
 
     /// Count of GRES entry `at` available to the job.
@@ -83,6 +104,10 @@ impl Demand {
         let mut room = node.room.as_deref().map_or_else(|| Cow::Owned(idle()), Cow::Borrowed);
         if let Some(fence) = self.fences.get(&node.name) {
             fence.close(room.to_mut());
+        }
+        let cores = self.restricted_cores(node);
+        if !cores.is_empty() {
+            room.to_mut().take(&Chosen { cores, gres: Vec::new() });
         }
         let cpus = self.candidate(node, rows).map_or(0, |candidate| candidate.cpus_free);
         let (cores, gres) =

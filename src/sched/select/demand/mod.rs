@@ -17,6 +17,7 @@ use flurm_model::{
 
 use crate::NodeView;
 use crate::pass::quota::Taken;
+use crate::select::switches::Near;
 
 /// The size of a demand, separate from its shape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,18 +73,10 @@ pub(crate) struct Demand {
     user: Option<u64>,
     /// `--spread-job`: over as many nodes as it has tasks, and evenly.
     pub(crate) spreads: bool,
-    /// Placement is topology-aware.
-    pub(crate) near: bool,
+    /// The topology, if it decides the placement.
+    pub(crate) near: Option<Near>,
     /// Maximum leaf switches while the `--switches` wait lasts.
     pub(crate) switches_max: Option<u32>,
-    /// Maximum blocks (`topology/block`); never relaxed.
-    pub(crate) blocks_max: Option<u32>,
-    /// Nodes per segment, each within one block (`--segment`); 0 for none.
-    pub(crate) segment: u32,
-    /// No two segments share a base block (`--spread-segments`).
-    pub(crate) spreads_segments: bool,
-    /// The level of the one block that holds all segments (`--consolidate-segments`).
-    pub(crate) segments_level: Option<usize>,
     /// Among equal weights, prefer the nodes with the most idle CPUs (`LLN`).
     pub(crate) least_loaded: bool,
     /// Among equal weights, prefer the last node (`pack_serial_at_end`).
@@ -197,17 +190,8 @@ impl Demand {
             user_only,
             user: user_only.then(|| spec.tenant()),
             spreads,
-            near: false,
+            near: None,
             switches_max: None,
-            blocks_max: None,
-            segment: 0,
-            spreads_segments: spec.requests.bitflags
-                & flurm_model::shape::request::flags::SPREAD_SEGMENTS
-                != 0,
-            segments_level: spec
-                .requests
-                .annotation(flurm_model::Annotation::BlockLevel)
-                .and_then(|level| level.parse().ok()),
             least_loaded: conf.least_loaded,
             is_particular: needs.depends_on_sockets() || Layout::of(spec).is_strict(&needs.gres),
             from_end: false,
@@ -217,6 +201,19 @@ impl Demand {
             threads_kept: size.threads_kept(),
             fences: Arc::default(),
             taken: Arc::default(),
+        }
+    }
+
+    /// Lets `near` decide the placement. Blocks override every other order of nodes, and a tree none.
+    pub(crate) fn follow(&mut self, near: Near) {
+        if near.has_blocks() {
+            (self.spreads, self.least_loaded, self.contiguous) = (false, false, false);
+            self.nodes_wanted = self.nodes_min;
+        }
+        if !(self.spreads || self.least_loaded || self.contiguous)
+            && (near.has_blocks() || self.tasks_on.is_empty())
+        {
+            self.near = Some(near);
         }
     }
 
@@ -237,7 +234,7 @@ impl Demand {
 
     /// Returns a copy for the test of admission.
     pub(crate) fn as_test(&self) -> Self {
-        Self { is_test: true, ..self.clone() }
+        Self { is_test: true, switches_max: None, ..self.clone() }
     }
 
     /// Splits the demand into shape and size. The size stays in the shape if fitting is not
@@ -248,8 +245,7 @@ impl Demand {
             || self.spreads
             || self.needs.overcommit
             || self.switches_max.is_some()
-            || self.blocks_max.is_some()
-            || self.segment > 0;
+            || self.near.as_ref().is_some_and(Near::has_blocks);
         let together = !self.constraint.same.is_empty() || !self.constraint.counts.is_empty();
         let particular =
             !self.needs.gres.is_empty() || self.is_particular || !self.required.is_empty();
@@ -270,7 +266,7 @@ impl Demand {
     /// Applies `pack_serial_at_end`, unless another rule orders the nodes.
     pub(crate) fn pack_serial_at_end(&mut self) {
         let is_ordered =
-            self.spreads || self.least_loaded || self.blocks_max.is_some() || self.segment > 0;
+            self.spreads || self.least_loaded || self.near.as_ref().is_some_and(Near::has_blocks);
         self.from_end = self.needs.cpus == 1 && self.nodes_wanted == 1 && !is_ordered;
     }
 

@@ -203,9 +203,9 @@ impl Demand {
                 "--constraint",
             ),
             (self.contiguous, "--contiguous"),
-            (self.segment > 0, "--segment"),
+            (self.near.as_ref().is_some_and(|near| near.segment > 0), "--segment"),
             (self.switches_max.is_some(), "--switches"),
-            (self.near, "the network topology"),
+            (self.near.is_some(), "the network topology"),
             (!self.required.is_empty(), "--nodelist"),
         ];
         let rule = rules.into_iter().find(|(applies, _)| *applies);

@@ -4,6 +4,8 @@
 //! callbacks are turned into events.
 #![expect(unsafe_code, reason = "FFI to libpmix, with callbacks")]
 
+mod abi;
+
 use std::collections::BTreeMap;
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::os::unix::ffi::OsStrExt;
@@ -14,7 +16,7 @@ use flurm_base::sync::Mutex;
 use flurm_rt::{PmixEvent, PmixJob, PmixServer};
 use tokio::sync::mpsc;
 
-use crate::pmix_abi::{
+use self::abi::{
     ERROR, Info, InfoValue, Library, Module, OPERATION_SUCCEEDED, OnData, OnDone, Process,
     RANK_WILDCARD, SUCCESS,
 };

@@ -12,7 +12,7 @@ pub const REGISTRATION_SECONDS: i64 = 60;
 /// The stage of a pod's life cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// It is not bound to a Kubernetes node, so it has never run.
+    /// It has no Kubernetes node: it has never run, or its node has been deleted.
     Unscheduled,
     /// It may be running, but is not ready.
     Starting,
@@ -270,6 +270,7 @@ fn without_pod(node: Option<&Node>, is_wanted: bool) -> (Vec<Action>, Option<Wai
 
 fn with_pod(pod: &Pod, node: Option<&Node>, cause: Option<Cause>) -> (Vec<Action>, Option<Wait>) {
     if never_runs(pod) {
+        // This is no fence: a node that still has jobs then waits for one, without a successor.
         return (vec![Action::Release], Some(Wait::Termination));
     }
     if pod.phase == Phase::Terminated {

@@ -28,15 +28,19 @@ fn is_terminated(pod: &Pod, node: Option<&Node>) -> bool {
         return true;
     }
     let Some(status) = &pod.status else { return false };
-    let mut conditions = status.conditions.iter().flatten();
-    let is_collected = conditions.any(|it| it.reason.as_deref() == Some("DeletionByPodGC"));
     let containers = status.container_statuses.as_deref().unwrap_or_default();
     let has_exited =
         |it: &ContainerStatus| it.state.as_ref().is_some_and(|state| state.terminated.is_some());
     let have_exited = !containers.is_empty() && containers.iter().all(has_exited);
     // A kubelet fails a pod that it rejects, or whose container never started, without an exit.
     matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"))
-        && (have_exited || !is_collected)
+        && (have_exited || !is_collected(pod))
+}
+
+/// Whether the pod garbage collector has failed it.
+fn is_collected(pod: &Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|it| it.reason.as_deref() == Some("DeletionByPodGC"))
 }
 
 fn tolerates_cordon(toleration: &Toleration) -> bool {
@@ -50,6 +54,8 @@ pub fn worker(pod: &Pod, node: Option<&Node>, digest: &str, now: Timestamp) -> n
     let phase = match spec.and_then(|spec| spec.node_name.as_ref()) {
         None => Phase::Unscheduled,
         Some(_) if is_terminated(pod, node) => Phase::Terminated,
+        // No kubelet will report its end, and no Node is left to taint.
+        Some(_) if node.is_none() && is_collected(pod) => Phase::Unscheduled,
         Some(_) if is_ready(pod) => Phase::Ready,
         Some(_) => Phase::Starting,
     };
@@ -109,7 +115,9 @@ mod tests {
         let running = || json!({ "running": {} });
         let unreachable = Some("node.kubernetes.io/unreachable");
         assert_eq!(phase(status("Running", running(), ""), unreachable), Phase::Starting);
-        assert_eq!(phase(status("Failed", running(), "DeletionByPodGC"), None), Phase::Starting);
+        let collected = || status("Failed", running(), "DeletionByPodGC");
+        assert_eq!(phase(collected(), unreachable), Phase::Starting);
+        assert_eq!(phase(collected(), None), Phase::Unscheduled, "released, but not fenced");
         let off = Some(OUT_OF_SERVICE);
         assert_eq!(phase(status("Running", running(), ""), off), Phase::Terminated);
     }

@@ -15,12 +15,13 @@ pub(super) const SPOOL_DIR: &str = "/var/spool/flurmd";
 pub(super) const PASSWORD_DIR: &str = "/etc/flurm/database";
 
 /// Lines of slurm.conf that apply unless the spec sets their key.
-const DEFAULTS: [(&str, &str); 8] = [
+const DEFAULTS: [(&str, &str); 9] = [
     ("SelectType", "select/cons_tres"),
     ("SelectTypeParameters", "CR_CPU"),
     ("ProctrackType", "proctrack/linuxproc"),
     ("TaskPlugin", "task/none"),
     ("JobAcctGatherType", "jobacct_gather/linux"),
+    ("GresTypes", "gpu"),
     // A fenced node returns when its next pod registers.
     ("ReturnToService", "2"),
     ("MaxNodeCount", "65536"),

@@ -1,5 +1,6 @@
 //! Worker pods.
 
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::{Value, json};
 
 use super::config::{SLURMCTLD_PORT, SLURMD_PORT, SPOOL_DIR};
@@ -7,6 +8,20 @@ use super::pod::Template;
 use super::{digest, owner};
 use crate::api::NodeSetSpec;
 use crate::names::{self, Names};
+
+const SHM_DIR: &str = "/dev/shm";
+/// The extended resources of the device plugins whose GPUs flurmd can detect.
+const GPU_RESOURCES: [&str; 2] = ["nvidia.com/gpu", "amd.com/gpu"];
+
+/// The `Gres` of the GPUs that each pod gets from a device plugin.
+fn requested_gpus(spec: &NodeSetSpec) -> Option<String> {
+    let limit = GPU_RESOURCES.iter().find_map(|name| spec.pod.resources.limits.get(*name))?;
+    let count: i32 = match limit {
+        IntOrString::Int(count) => *count,
+        IntOrString::String(text) => text.parse().ok()?,
+    };
+    (count > 0).then(|| format!("gpu:{count}"))
+}
 
 /// The pod template of a node set.
 #[derive(Clone, Debug)]
@@ -34,7 +49,7 @@ impl Workers {
             spec.memory_mib,
             features.join(",")
         );
-        if let Some(gres) = &spec.gres {
+        if let Some(gres) = spec.gres.clone().or_else(|| requested_gpus(spec)) {
             node += &format!(" Gres={gres}");
         }
         let server = format!("{}:{SLURMCTLD_PORT}", names.host(&names.cluster));
@@ -43,6 +58,10 @@ impl Workers {
         let mut pod = Template::new(names, "worker", image, &command, &spec.pod);
         pod.add_config(key_secret, Vec::new());
         pod.add_volume("spool", SPOOL_DIR, json!({ "emptyDir": {} }));
+        // The runtime's 64 MiB are too few for MPI, NCCL and data loaders.
+        if spec.pod.volumes.iter().all(|volume| volume.mount_path.trim_end_matches('/') != SHM_DIR) {
+            pod.add_volume("shm", SHM_DIR, json!({ "emptyDir": { "medium": "Memory" } }));
+        }
         pod.search_workers(names);
         // No liveness probe: jobs may starve the daemon, and a restart would kill them.
         pod.serve(SLURMD_PORT);
@@ -70,5 +89,31 @@ impl Workers {
         metadata["finalizers"] = json!([names::FENCE]);
         metadata["ownerReferences"] = self.owner.clone();
         pod
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rendered(pod: Value) -> Value {
+        let spec = json!({ "cluster": "c", "replicas": 1, "cpus": 1, "memoryMiB": 1, "pod": pod });
+        let spec = serde_json::from_value(spec).unwrap();
+        let names = Names { cluster: "c".into(), namespace: "ns".into() };
+        Workers::new(&names, ("w", "uid"), &spec, "image", "key").pod("w-0")
+    }
+
+    #[test]
+    fn gpus_of_a_device_plugin_are_registered() {
+        let pod = rendered(json!({ "resources": { "limits": { "nvidia.com/gpu": 8 } } }));
+        assert!(pod["spec"]["containers"][0].to_string().contains("Feature=w Gres=gpu:8"));
+        assert!(!rendered(json!({})).to_string().contains("Gres="));
+    }
+
+    #[test]
+    fn shared_memory_is_mounted_once() {
+        assert!(rendered(json!({})).to_string().contains(r#""medium":"Memory""#));
+        let own = rendered(json!({ "volumes": [{ "mountPath": "/dev/shm", "hostPath": "/x" }] }));
+        assert_eq!(own.to_string().matches(SHM_DIR).count(), 1);
     }
 }

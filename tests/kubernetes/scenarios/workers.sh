@@ -19,6 +19,17 @@ scenario_jobs() {
     refused 'Permission denied' as_user srun -Q --mem 10 cat /etc/slurm/slurm.key
 }
 
+scenario_pmix() {
+    local flags shm
+    all_idle
+    read -ra flags <<< "$(pkg-config --cflags --libs pmix)"
+    cc -o "$shared/pmix" tests/kubernetes/pmix.c "${flags[@]}"
+    expect "PMIx" "$(as_user srun -Q -N2 --mem 100 --mpi=pmix /shared/pmix | sorted)" \
+        "$node_set-0:$node_set-1 $node_set-1:$node_set-0"
+    shm="$(as_user srun -Q --mem 10 df --output=size -BM /dev/shm | tr -dc 0-9)"
+    [ "$shm" -gt 64 ] || die "/dev/shm has $shm MiB"
+}
+
 scenario_scale_in() {
     local id before
     id="$(start_job -w "$node_set-1")"

@@ -67,7 +67,7 @@ def _select(arguments: Namespace, comparison: Comparison) -> list[Case]:
     cases = [case_named(name) for name in arguments.cases]
     for text in arguments.job or []:
         cases.append(Case(arguments.cluster, cluster_named(arguments.cluster), Job.parse(text)))
-    cases = cases or draw_cases(arguments.seed, arguments.jobs, arguments.first)
+    cases = cases or draw_cases(arguments.seed, arguments.jobs, arguments.first, arguments.topology)
     if arguments.differing:
         stored = comparison.stored(cases)
         return [case for case, found in stored.items() if matching(found, arguments.field)]

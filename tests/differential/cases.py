@@ -6,6 +6,7 @@ from dataclasses import replace
 from .draw.clusters import draw_cluster
 from .draw.dice import Dice
 from .draw.jobs import draw_job
+from .draw.topologies import draw_topology_cluster, draw_topology_job
 from .model import Case, Cluster, Node
 
 JOBS_PER_CLUSTER = 25
@@ -22,23 +23,25 @@ PRESETS = {
 
 
 def cluster_named(name: str) -> Cluster:
-    """Returns a preset, or the drawn cluster SEED/CLUSTER."""
+    """Returns a preset, or the drawn cluster SEED/CLUSTER. SEED/tCLUSTER has a topology."""
     if name in PRESETS:
         return PRESETS[name]
-    if not re.fullmatch(r"\d+/\d+", name):
+    if not re.fullmatch(r"\d+/t?\d+", name):
         raise ValueError(f"cluster {name}: expected SEED/CLUSTER or one of {', '.join(PRESETS)}")
-    return draw_cluster(Dice(name))
+    return (draw_topology_cluster if "/t" in name else draw_cluster)(Dice(name))
 
 
 def case_named(name: str) -> Case:
     """Returns the drawn case SEED/CLUSTER/JOB."""
-    if not re.fullmatch(r"\d+/\d+/\d+", name):
+    if not re.fullmatch(r"\d+/t?\d+/\d+", name):
         raise ValueError(f"case {name}: expected SEED/CLUSTER/JOB")
     cluster = cluster_named(name.rpartition("/")[0])
-    return Case(name, cluster, draw_job(Dice(name), cluster))
+    draw = draw_topology_job if cluster.topology else draw_job
+    return Case(name, cluster, draw(Dice(name), cluster))
 
 
-def draw_cases(seed: int, count: int, first: int = 0) -> list[Case]:
+def draw_cases(seed: int, count: int, first: int = 0, topology: bool = False) -> list[Case]:
     """Returns `count` consecutive cases of a seed."""
     positions = (divmod(index, JOBS_PER_CLUSTER) for index in range(first, first + count))
-    return [case_named(f"{seed}/{cluster}/{job}") for cluster, job in positions]
+    kind = "t" if topology else ""
+    return [case_named(f"{seed}/{kind}{cluster}/{job}") for cluster, job in positions]

@@ -81,7 +81,9 @@ def files(cluster: Cluster, side: Side) -> dict[str, str]:
     lines = [*cluster.settings, *node_lines, *cluster.partitions]
     # 22.05 cannot disable the plugin, but does not use it with this configuration.
     cgroup = "cgroup/v1" if side == Side("22.05") else "disabled"
+    topology = "".join(f"{line}\n" for line in cluster.topology)
     return {
+        **({"topology.conf": topology} if topology else {}),
         "slurm.conf": FIXED + "".join(f"{line}\n" for line in lines),
         "gres.conf": "".join(f"{line}\n" for node in nodes for line in gres_lines(*node)),
         "cgroup.conf": f"CgroupPlugin={cgroup}\n",
@@ -97,5 +99,6 @@ def describe(cluster: Cluster) -> str:
         apart = node.threads > 1 and not node.adjacent_threads
         lines.append(node_line(names, node) + (f" # threads {node.cores} apart" if apart else ""))
         lines += ["  " + line.split(" ", 1)[1] for line in gres_lines(names, node)]
+    lines += cluster.topology
     lines += ["busy with: salloc " + " ".join(options) for options in cluster.blockers]
     return "\n".join(lines)

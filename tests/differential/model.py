@@ -50,6 +50,8 @@ class Cluster:
     partitions: Options = ("PartitionName=main Nodes=ALL Default=YES",)
     blockers: tuple[Options, ...] = ()
     """Options of another user's allocations, which last as long as the cluster."""
+    topology: Options = ()
+    """The lines of topology.conf."""
 
     @property
     def named_nodes(self) -> dict[str, Node]:

@@ -192,6 +192,7 @@ kinds! {
     "cancel_tasks" => policy::CancelTasks,
     "submit_varied" => policy::SubmitVaried,
     "submit_across_switches" => policy::SubmitAcrossSwitches,
+    "submit_expedited" => policy::SubmitExpedited,
     "compete_for_shares" => policy::CompeteForShares,
     "use_reservations" => use_reservations::UseReservations,
     "use_magnetic" => use_magnetic::UseMagnetic,

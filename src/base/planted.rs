@@ -161,6 +161,7 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("model_imposes_no_time_limit", "a job without a time limit runs beyond its MaxWall"),
     ("model_fair_share_ignores_usage", "past usage does not lower the fair-share factor"),
     ("sched_ignores_switch_counts", "a job spans more leaf switches than --switches allows"),
+    ("sched_ignores_expediting", "a job waits in priority order after an expedited requeue"),
     ("model_shares_closed_blocks", "--exclusive=topo has no effect"),
     ("model_counts_no_imex_channels", "a job starts although no IMEX channel is free"),
     ("model_snapshot_forgets_request_ages", "restored request keys are not indexed by age"),

@@ -41,6 +41,9 @@ pub(crate) fn add(settings: &mut Settings, conf: &Conf) {
     if let Some(percent) = percent.filter(|percent| (1..=100).contains(percent)) {
         settings.extend(Extension::MemoryPercent, "", percent.to_string());
     }
+    if options("SlurmctldParameters").has("enable_expedited_requeue") {
+        settings.extend(Extension::ExpeditedRequeue, "", "");
+    }
     if options("ReconfigFlags").has("KeepPowerSaveSettings") {
         settings.extend(Extension::KeepPowerSave, "", "");
     }

@@ -23,3 +23,4 @@ pub const STOPPED: u32 = 1 << 16;
 pub const REVOKED: u32 = 1 << 19;
 pub const SIGNALING: u32 = 1 << 22;
 pub const STAGE_OUT: u32 = 1 << 23;
+pub const EXPEDITING: u32 = 1 << 24;

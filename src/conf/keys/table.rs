@@ -289,6 +289,7 @@ pub const GLOBAL: &[Key] = &[
         "cloud_dns",
         "dashboard_actions",
         "enable_configless",
+        "enable_expedited_requeue",
         "idle_on_node_suspend",
         "node_reg_mem_percent",
         "preempt_send_user_signal",

@@ -24,10 +24,11 @@ const JOB_BASES: [(&str, &str); 12] = [
 ];
 
 /// Flags that are shown instead of the base state. The first that is set wins.
-const JOB_FLAGS: [(u32, (&str, &str)); 8] = [
+const JOB_FLAGS: [(u32, (&str, &str)); 9] = [
     (JobFlags::COMPLETING, ("COMPLETING", "CG")),
     (JobFlags::STAGE_OUT, ("STAGE_OUT", "SO")),
     (JobFlags::CONFIGURING, ("CONFIGURING", "CF")),
+    (JobFlags::EXPEDITING, ("EXPEDITING", "PD")),
     (JobFlags::REQUEUE, ("REQUEUED", "RQ")),
     (JobFlags::REQUEUE_HOLD, ("REQUEUE_HOLD", "RH")),
     (JobFlags::SPECIAL_EXIT, ("SPECIAL_EXIT", "SE")),

@@ -75,6 +75,10 @@ fn check(offset: usize, spec: &JobSpec) -> Result<(), Refused> {
         let text = format!("component {offset}: a hetjob cannot be a job array");
         return Err(Refused::because(Errno::InvalidArray.number(), text));
     }
+    if spec.requests_expediting() {
+        let text = format!("component {offset}: a hetjob cannot have --requeue=expedite");
+        return Err(Refused::because(Errno::NotSupported.number(), text));
+    }
     if offset > 0 && spec.requests.licenses.is_some() {
         let text = format!("{offset}: license request allowed only on leader job");
         return Err(Refused::because(Errno::InvalidLicenses.number(), text));

@@ -23,7 +23,7 @@ const FLAGS: [(Figure, u32); 10] = [
     (Figure::PowerUpNode, 1 << 18),
     (Figure::Revoked, 1 << 19),
     (Figure::FederationRequeued, 1 << 20),
-    (Figure::Expediting, 1 << 24),
+    (Figure::Expediting, JobFlags::EXPEDITING),
 ];
 
 /// Job figures of the cluster, and by user, account and partition. Not replicated.
@@ -116,7 +116,7 @@ impl Counted {
             spec: job.spec.clone(),
             partition: job.partition.clone(),
             base: job.base,
-            flags: job.flags,
+            flags: JobFlags(job.state_number() & !job.base.number()),
             is_held: is_pending && matches!(job.reason, Reason::HeldAdmin | Reason::HeldUser),
             exceeds_node_limit: is_pending && job.reason == Reason::PartitionNodeLimit,
             tasks: job.array.as_ref().map_or(1, |array| array.undivided.count().max(1)),

@@ -293,7 +293,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "with accounting or `associations.conf`, else only recorded; refused: Invalid qos specification",
         "accounts::submit_needs_an_allowed_account_and_qos";
     "requeue" "no-requeue" ["requeue" "bitflags"] Honoured,
-        "`=expedite` is refused: Requested operation not supported on this system",
+        "[`=expedite`](../guide/node-failures.md#expedited-requeue) needs `enable_expedited_requeue`",
         "nodes::a_job_of_a_node_set_down_is_requeued_and_runs_elsewhere",
         "administration::no_requeue_job_fails_with_its_node";
     "reservation" ["reservation"] Honoured,

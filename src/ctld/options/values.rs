@@ -2,23 +2,19 @@
 
 use flurm_base::BitSet;
 use flurm_model::shape::request::flags::ONE_TASK_PER_SHARING;
-use flurm_model::{CLUSTER_VERSION_LIMITS, Cluster, JobSpec};
+use flurm_model::{CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_LIMITS, Cluster, JobSpec};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno, NO_VAL};
 
 use crate::options::is_set;
 use crate::refused::Refused;
 
-/// `--requeue=expedite` (slurm.h).
-const EXPEDITED_REQUEUE: u64 = 1 << 45;
 /// Longest list of node counts.
 const NODE_COUNTS_BYTES_MAX: usize = 4 << 10;
 
 /// Refuses a value with the error of a Slurm that is not configured for it, if there is one.
 pub(super) fn refuse_unsupported(desc: &JobDesc) -> Result<(), Refused> {
-    let (errno, value) = if desc.bitflags & EXPEDITED_REQUEUE != 0 {
-        (Errno::ESLURM_NOT_SUPPORTED, "--requeue=expedite")
-    } else if desc.bitflags & ONE_TASK_PER_SHARING != 0 {
+    let (errno, value) = if desc.bitflags & ONE_TASK_PER_SHARING != 0 {
         (Errno::ESLURM_INVALID_GRES, "--gres-flags=one-task-per-sharing")
     } else if lacks_nodes(desc) {
         (Errno::ESLURM_INVALID_NODE_COUNT, "--nodes=0")
@@ -54,6 +50,13 @@ pub(crate) fn node_counts(desc: &JobDesc) -> Result<Option<String>, Refused> {
 pub(crate) fn refuse_on_cluster(spec: &JobSpec, cluster: &Cluster) -> Result<(), Refused> {
     if spec.node_counts().is_some() {
         cluster.require_version(CLUSTER_VERSION_LIMITS, "--nodes with a list of counts")?;
+    }
+    if spec.requests_expediting() {
+        cluster.require_version(CLUSTER_VERSION_FABRIC, "--requeue=expedite")?;
+        if !cluster.expedites() {
+            let text = "--requeue=expedite needs SlurmctldParameters=enable_expedited_requeue";
+            return Err(Refused::because(Errno::ESLURM_NOT_SUPPORTED.0, String::from(text)));
+        }
     }
     Ok(())
 }

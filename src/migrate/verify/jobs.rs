@@ -30,7 +30,7 @@ fn value<'a>(job: &'a Record, field: &str) -> &'a str {
 
 fn phase(job: &Record) -> Phase {
     match value(job, "State") {
-        "PENDING" | "REQUEUED" | "REQUEUE_HOLD" | "SPECIAL_EXIT" => Phase::Pending,
+        "PENDING" | "EXPEDITING" | "REQUEUED" | "REQUEUE_HOLD" | "SPECIAL_EXIT" => Phase::Pending,
         "RUNNING" | "CONFIGURING" | "SUSPENDED" | "STOPPED" | "RESIZING" | "SIGNALING" => {
             Phase::Running
         }

@@ -36,6 +36,8 @@ pub enum Extension {
     SuspendExcParts,
     /// `SuspendExcStates`.
     SuspendExcStates,
+    /// Present with `enable_expedited_requeue`.
+    ExpeditedRequeue,
 }
 
 impl Extension {
@@ -53,6 +55,7 @@ impl Extension {
             Self::SuspendExcNodes => "SuspendExcNodes",
             Self::SuspendExcParts => "SuspendExcParts",
             Self::SuspendExcStates => "SuspendExcStates",
+            Self::ExpeditedRequeue => "enable_expedited_requeue",
         }
     }
 

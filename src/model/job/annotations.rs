@@ -82,6 +82,8 @@ pub enum Annotation {
     /// The IMEX channels of the last start: `ID`, or `ID=HOSTLIST` for each segment, separated by
     /// spaces.
     ImexChannels,
+    /// Present from an expedited requeue to the next start. It has a value if a node was at fault.
+    Expediting,
 }
 
 impl Annotation {
@@ -93,6 +95,7 @@ impl Annotation {
             Self::ImposedTime => "=imposed_time=",
             Self::GrantedTres => "=granted_tres=",
             Self::ImexChannels => "=imex_channels=",
+            Self::Expediting => "=expediting=",
             Self::Groups => "=groups=",
             Self::UncheckedLimits => "=unchecked_limits=",
             Self::SparedWhileSuspended => "=spared_while_suspended=",

@@ -205,6 +205,7 @@ impl Cluster {
         self.check_requeue(job)?;
         let held = flags.hold || flags.special_exit;
         let back_off = self.settings.requeue_delay.after_request(job);
+        let back_off = back_off.filter(|_| earliest.is_some() || !job.spec.is_expediting());
         let begin = back_off.max(earliest);
         if begin > Some(at).max(job.spec.begin) && !held && !job.is_cron() {
             if back_off > Some(at) {

@@ -146,6 +146,7 @@ impl Cluster {
     }
 
     fn finish_job(&mut self, cx: &mut Context<'_>, id: JobId) {
+        self.end_expediting(cx.at, id);
         self.end_burst(cx, id, true);
         self.clear_steps(cx.at, id);
         cx.events.push(Event::JobEnded(id, self.jobs[&id].attempt));
@@ -159,6 +160,7 @@ impl Cluster {
         self.remember_selection(at, id);
         self.forget_deleted_reservations(at, id);
         self.restore_request(at, id);
+        self.hold_unless_node_failed(at, id);
         let job = &self.jobs[&id];
         let is_automatic = job.failed_node.is_some() || self.is_requeued_by_exit(job);
         let attempt = self.next_attempt(at);
@@ -168,8 +170,8 @@ impl Cluster {
         // Slurm adds a second to `requeue_delay`, so attempts never start in the same second.
         let extra =
             flurm_base::Span::secs(u64::from(self.version() >= crate::CLUSTER_VERSION_LIMITS));
-        let begins =
-            self.begin_again(at, job).max(self.settings.requeue_delay.after_cleanup(at, extra));
+        let delayed = self.settings.requeue_delay.after_cleanup(at, extra);
+        let begins = self.begin_again(at, job).max(delayed.filter(|_| !job.spec.is_expediting()));
         // The exit code of the last attempt stays until a release or the next start.
         let keeps_status = self.version() >= crate::CLUSTER_VERSION_LIMITS;
         let keeps_partition = keeps_status
@@ -374,21 +376,26 @@ impl Cluster {
     fn is_requeued_by_exit(&self, job: &Job) -> bool {
         let (settings, code) = (&self.settings, (job.exit_status >> 8 & 0xff) as usize);
         job.end_cause == Some(EndCause::Finished)
-            && (settings.requeue_exit.contains(code) || settings.requeue_exit_hold.contains(code))
+            && (settings.requeue_exit.contains(code)
+                || settings.requeue_exit_hold.contains(code)
+                || code != 0 && self.may_expedite(job))
     }
 
-    /// Applies `RequeueExit` and `RequeueExitHold` (`_set_job_requeue_exit_value`).
+    /// Applies `--requeue=expedite`, `RequeueExit` and `RequeueExitHold` (`_set_job_requeue_exit_value`).
     fn requeue_by_exit(&mut self, cx: &mut Context<'_>, end: &BatchEnd) {
         let code = (end.status >> 8 & 0xff) as usize;
         let settings = &self.settings;
-        let again = settings.requeue_exit.contains(code);
-        let special_exit = !again && settings.requeue_exit_hold.contains(code);
         let job = &self.jobs[&end.job];
+        let again = settings.requeue_exit.contains(code) || code != 0 && self.may_expedite(job);
+        let special_exit = !again && settings.requeue_exit_hold.contains(code);
         let may = job.spec.requeue == Some(true) && !job.is_cron() && job.het.is_none();
         if !may || !(again || special_exit) {
             return;
         }
         self.record_automatic_requeue(cx.at, end.job);
+        if code != 0 {
+            self.begin_expediting(cx.at, end.job);
+        }
         let flags = crate::RequeueFlags { special_exit, ..crate::RequeueFlags::default() };
         _ = self.requeue_job_from(cx, end.job, flags, None);
         if special_exit && self.version() >= crate::CLUSTER_VERSION_LIMITS {
@@ -449,6 +456,7 @@ impl Cluster {
         }
         if rc != 0 {
             self.drain(cx, node, "Epilog error");
+            self.note_node_fault(cx.at, id);
         }
         self.free_share(cx, id, node);
         Reply::Done
@@ -485,7 +493,8 @@ impl Cluster {
     pub(crate) fn fail_on_node(&mut self, cx: &mut Context<'_>, id: JobId, node: &NodeName) {
         let job = &self.jobs[&id];
         if !matches!(job.base, JobBase::Running | JobBase::Suspended) {
-            return;
+            // A script usually fails before its dead node is noticed.
+            return self.note_node_fault(cx.at, id);
         }
         let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
         let gone = !shares.iter().any(|share| share.node == *node);
@@ -499,6 +508,8 @@ impl Cluster {
         if again {
             flurm_base::sometimes!("a job was requeued because its node failed");
             self.remember_tres(cx.at, id);
+            self.begin_expediting(cx.at, id);
+            self.note_node_fault(cx.at, id);
             self.requeue_attempt(cx, id, Reason::NodeDown);
         } else {
             let mut ending = Ending::new(JobBase::NodeFail, EndCause::Killed, Reason::NodeDown);

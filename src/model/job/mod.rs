@@ -7,6 +7,7 @@ pub(crate) mod dependency;
 mod eligibility;
 mod end_time;
 pub(crate) mod evaluation;
+mod expedite;
 pub(crate) mod het;
 mod last_attempt;
 mod last_tried;
@@ -113,6 +114,8 @@ impl JobFlags {
     pub const STAGE_OUT: u32 = flurm_base::slurm::job_state::STAGE_OUT;
     /// A signal is being delivered.
     pub const SIGNALING: u32 = flurm_base::slurm::job_state::SIGNALING;
+    /// Between an expedited requeue and the next start. Only [`Job::state_number`] has it.
+    pub const EXPEDITING: u32 = flurm_base::slurm::job_state::EXPEDITING;
 
     /// Whether all bits of `flag` are set.
     pub const fn has(self, flag: u32) -> bool {
@@ -404,7 +407,9 @@ pub struct Job {
 impl Job {
     /// Slurm's state: base and flags in one number.
     pub fn state_number(&self) -> u32 {
-        self.base.number() | self.flags.0
+        self.base.number()
+            | self.flags.0
+            | if self.is_expediting() { JobFlags::EXPEDITING } else { 0 }
     }
 
     /// Whether it is pending on this cluster, with no earlier attempt still completing.

@@ -516,6 +516,7 @@ impl Cluster {
         self.limit_deadline_to_queue(at, start.job);
         self.store_preference(at, start);
         self.assign_imex_channels(at, start);
+        self.end_expediting(at, start.job);
     }
 
     /// As in Slurm, a deadline ends only a job that has no allocation.

@@ -76,6 +76,7 @@ impl Cluster {
         first_error([
             (job.is_cron(), Errno::CannotModifyCronJob),
             (job.base.is_terminal(), Errno::JobFinished),
+            (job.is_expediting() && !by.privileged, Errno::NotSupported),
             (changes.admin_comment.is_some() && !by.privileged, Errno::AccessDenied),
             (runs && (moves || changes.resets_accrual()), Errno::JobNotPending),
             (runs && changes.nodes_excluded.is_some(), Errno::JobNotPending),

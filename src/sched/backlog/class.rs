@@ -22,7 +22,8 @@ impl ClassKey {
         let requests = &job.spec.requests;
         let is_reserved = requests.reservation.is_some() && !requests.is_attracted();
         let qos = job.spec.qos_list().or(job.spec.qos.as_deref());
-        encode_into(&(&job.partition, &job.partitions, qos, is_reserved), &mut bytes);
+        let precedence = (is_reserved, job.spec.is_expediting());
+        encode_into(&(&job.partition, &job.partitions, qos, precedence), &mut bytes);
         let lane = bytes.len();
         let array = job.array.as_ref().map(|array| array.job);
         let earlier_cpus = job.allocation.as_ref().map(|allocation| allocation.cpus());
@@ -34,7 +35,7 @@ impl ClassKey {
         Self { bytes: bytes.into(), lane }
     }
 
-    /// The partitions, the QOS, and whether there is a reservation. Within a lane, priority alone
+    /// The partitions, the QOS, and whether there is a reservation or expediting. Within a lane, priority alone
     /// orders the queue. Keys of one lane sort next to each other.
     pub(super) fn lane(&self) -> &[u8] {
         &self.bytes[..self.lane]

@@ -109,7 +109,7 @@ impl Snapshot {
         let plans_ahead = hardware.planned_max > 0 && !running.is_empty();
         let mut leaves =
             if plans_ahead { leaves(cluster, now, nodes, running) } else { Vec::new() };
-        leaves.extend(close_blocks(cluster, now, &mut hardware.nodes));
+        leaves.extend(close_nodes(cluster, now, &mut hardware.nodes));
         let reservations = cluster.reservations().cloned().collect();
         let parts = cluster.reserved_parts();
         Self { leaves, reservations, parts, ..hardware }
@@ -276,10 +276,11 @@ fn leaves(cluster: &Cluster, now: Time, nodes: &[&Node], jobs: &[&Job]) -> Vec<E
     leaves
 }
 
-/// Marks the nodes in the base blocks of `--exclusive=topo` jobs as taken, and returns their releases.
-fn close_blocks(cluster: &Cluster, now: Time, nodes: &mut [NodeView]) -> Vec<ExpectedRelease> {
+/// Marks as taken the nodes in the base blocks of `--exclusive=topo` jobs, and those that expediting
+/// jobs keep. Returns their releases.
+fn close_nodes(cluster: &Cluster, now: Time, nodes: &mut [NodeView]) -> Vec<ExpectedRelease> {
     let mut releases = Vec::new();
-    for (job, closed) in cluster.closed_blocks() {
+    for (job, closed) in cluster.closed_blocks().chain(cluster.kept_nodes()) {
         let mut shares = job.allocation.iter().flat_map(|all| &all.shares);
         let end = shares.find(|it| it.is_open()).and_then(|it| leaves_at(cluster, job, it, now));
         for index in closed {

@@ -51,6 +51,7 @@ impl Leader {
             ["register", node, options @ ..] => self.register(node, options),
             ["set", node, state] => self.set_state(node, state),
             ["exit", job, code] => self.end(job, number::<u32>(code) << 8, 0),
+            ["epilog", job, node, rc] => self.epilog(job, node, number(rc)),
             ["fail-prolog", job] => self.end(job, 0, Errno::ESLURMD_PROLOG_FAILED.0),
             _ => return self.query(user, words),
         }
@@ -119,6 +120,13 @@ impl Leader {
             ..UpdateReservation::default()
         };
         shown(&self.request("root", &Message::RequestCreateReservation(reservation.into())).0)
+    }
+
+    fn epilog(&mut self, job: &str, node: &str, rc: u32) {
+        let (at, node) = (self.now, node.into());
+        let (job, attempt) = (self.job(job).id, self.job(job).attempt);
+        self.commit(&Command::EpilogComplete { at, job, attempt, node, rc });
+        self.settle();
     }
 
     fn set_state(&mut self, node: &str, state: &str) {

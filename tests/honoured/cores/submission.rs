@@ -134,6 +134,7 @@ fn set_other(desc: &mut JobDesc, option: (&str, &str), now_s: i64) {
         ("--priority", value) => desc.priority = number(value),
         ("--reboot", "") => desc.reboot = 1,
         ("--requeue", "") => desc.requeue = 1,
+        ("--requeue", "expedite") => desc.bitflags |= flurm_model::JobSpec::EXPEDITED_REQUEUE,
         ("--signal", signal) => (desc.warn_signal, desc.warn_time) = (number(signal), 60),
         ("--spread-segments", "") => desc.bitflags |= flags::SPREAD_SEGMENTS,
         ("--consolidate-segments", "") => desc.bitflags |= flags::CONSOLIDATE_SEGMENTS,

@@ -7,6 +7,7 @@ pub(crate) mod data;
 pub(crate) mod defaults;
 pub(crate) mod dependencies;
 pub(crate) mod environment;
+mod expedite;
 mod file_patterns;
 pub(crate) mod het;
 pub(crate) mod job_geometry;

@@ -16,7 +16,7 @@ use crate::{JobView, PartitionView, Snapshot};
 type Entry<'s> = (&'s JobView, &'s PartitionView);
 
 /// Returns (job, partition) pairs: those in a reservation first, then by tier, priority and age.
-/// QOS preemption order takes precedence over these (`sort_job_queue2`).
+/// QOS preemption order takes precedence over these, and expediting over all (`sort_job_queue2`).
 pub(crate) fn queue(snapshot: &Snapshot) -> Vec<Entry<'_>> {
     let by_name: BTreeMap<&str, &PartitionView> =
         snapshot.partitions.iter().map(|view| (view.conf.name.as_str(), view)).collect();
@@ -50,7 +50,11 @@ pub(crate) fn queue(snapshot: &Snapshot) -> Vec<Entry<'_>> {
         entries.reverse();
     }
     let entries = entries.into_iter().map(|(_, job, partition)| (job, partition)).collect();
-    by_rank(entries, &snapshot.room.ranks)
+    let mut entries = by_rank(entries, &snapshot.room.ranks);
+    if !flurm_base::planted::is("sched_ignores_expediting") {
+        entries.sort_by_key(|(job, _)| !job.spec.is_expediting());
+    }
+    entries
 }
 
 /// Returns up to `most` jobs from the head of the queue, skipping held and dependent ones.

@@ -53,7 +53,10 @@ impl Cluster {
         let at = cx.at;
         self.store_final_priority(at, id);
         let is_revised = self.version() >= crate::CLUSTER_VERSION_LIMITS;
-        let open = open_nodes(&self.jobs[&id]);
+        // An orphan would keep a node that has failed to boot from being powered down.
+        let has_launched = !self.jobs[&id].flags.has(JobFlags::CONFIGURING)
+            || self.version() < crate::CLUSTER_VERSION_FABRIC;
+        let open = if has_launched { open_nodes(&self.jobs[&id]) } else { Vec::new() };
         let epilog = self.settings.programs.epilog;
         self.change_job(at, id, |job, nodes| {
             assert!(!job.base.is_terminal(), "attempt ended twice");

@@ -61,8 +61,10 @@ impl Cluster {
     /// Whether [`crate::Command::NodeLost`] would change the state. `timed_out` is the leader's
     /// verdict that the node has not responded for `SlurmdTimeout`.
     pub fn is_loss_due(&self, node: &Node, timed_out: bool) -> bool {
+        // A node that an operator has fenced need not wait for the timeout to power down.
+        let is_given_up = node.is_answered_for() && node.flags.has(NodeFlags::POWER_DOWN);
         match node.loss {
-            None => timed_out && may_be_lost(node),
+            None => (timed_out || is_given_up) && may_be_lost(node),
             Some(_) => is_off_and_fenced(node) || self.releasable(node).next().is_some(),
         }
     }

@@ -168,6 +168,37 @@ fn resume_timeout_requeues_jobs_at_once() {
 }
 
 #[test]
+fn a_node_that_is_set_down_while_it_boots_powers_down() {
+    let mut fixture = with_power_saving(1);
+    let (at, act) = (fixture.now, crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_FABRIC));
+    fixture.apply(&Command::OfCluster { at, act });
+    fixture.operator("n1", NodeStateChange::PowerDown);
+    apply_due(&mut fixture);
+    fixture.passes(31);
+    apply_due(&mut fixture);
+    let job = fixture.submits();
+    fixture.starts(job, &["n1"]);
+    apply_due(&mut fixture);
+    fixture.operator("n1", NodeStateChange::Down);
+    fixture.operator("n1", NodeStateChange::PowerDownForce);
+    assert_eq!(apply_due(&mut fixture), ["Suspend n1"]);
+}
+
+#[test]
+fn a_node_that_an_operator_has_fenced_powers_down_before_the_timeout() {
+    let mut fixture = with_power_saving(1);
+    fixture.runs("n1");
+    let at = fixture.now;
+    fixture.apply(&Command::NodeNotResponding { at, node: name("n1") });
+    fixture.operator("n1", NodeStateChange::Down);
+    fixture.operator("n1", NodeStateChange::PowerDownForce);
+    let cluster = &fixture.cluster;
+    assert!(cluster.nodes_unconfirmed().any(|node| cluster.is_loss_due(node, false)));
+    fixture.apply(&Command::NodeLost { at, node: name("n1") });
+    assert_eq!(apply_due(&mut fixture), ["Suspend n1"]);
+}
+
+#[test]
 fn a_job_that_is_cancelled_while_its_nodes_boot_leaves_nothing_behind() {
     let mut fixture = with_power_saving(2);
     fixture.operator("n1", NodeStateChange::PowerDown);

@@ -126,6 +126,9 @@ fn choose_block(
         let nodes_in = |range| open.range(range).map(|(_, own)| own.len()).sum::<usize>();
         let parts = block.clone().step_by(shape.part).map(|it| nodes_in(aligned(it, shape.part)));
         let mut parts: Vec<usize> = parts.collect();
+        let total: usize = parts.iter().sum();
+        // As in Slurm, an incomplete last part of the whole topology does not count.
+        parts.truncate(shape.parts_max.map_or(usize::MAX, |_| shape.block / shape.part));
         parts.sort_unstable_by_key(|nodes| Reverse(*nodes));
         let usable: usize = parts.iter().take(shape.parts_max.unwrap_or(usize::MAX)).sum();
         let offers =
@@ -133,7 +136,7 @@ fn choose_block(
         let fits = usable >= selection.nodes_missing()
             && offers().map(|offer| offer.cpus).sum::<u64>() >= selection.cpus_missing;
         let rank = offers().map(super::offer::Offer::rank).min().filter(|_| fits)?;
-        Some((rank, parts.iter().sum::<usize>(), Reverse(block.start)))
+        Some((rank, total, Reverse(block.start)))
     });
     fitting.min().map(|(.., Reverse(start))| aligned(start, shape.block)).ok_or(Failure::Final)
 }

@@ -28,9 +28,12 @@ pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
             logged.clone_from(&inventory.faults);
         }
         let loss = find_loss(&daemon, &inventory).await;
-        if !inventory.faults.is_empty() {
-            // The controllers have drained the node for its registration.
-            look_again(&daemon, &inventory).await;
+        if let Some(fault) = inventory.faults.first() {
+            let overrides = daemon.setup().conf().slurmd_parameters.has("config_overrides");
+            // Otherwise the controllers have drained the node for its registration.
+            if !look_again(&daemon, &inventory).await && overrides {
+                prolog::drain(daemon.clone(), fault).await;
+            }
         } else if let Some(loss) = loss.as_ref().filter(|_| loss == suspected) {
             // Asked again each time, so that resuming the node does not put it back in service.
             prolog::drain(daemon.clone(), loss).await;
@@ -47,11 +50,13 @@ pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
     }
 }
 
-/// Registers again if more of the configured devices are present now.
-async fn look_again<E: Env>(daemon: &NodeDaemon<E>, before: &Inventory) {
-    if daemon.reload_gres().await.is_ok() && daemon.inventory().gres != before.gres {
+/// Registers again if more of the configured devices are present now, and returns whether it has.
+async fn look_again<E: Env>(daemon: &NodeDaemon<E>, before: &Inventory) -> bool {
+    let has_changed = daemon.reload_gres().await.is_ok() && daemon.inventory().gres != before.gres;
+    if has_changed {
         register::register_now(daemon.clone()).await;
     }
+    has_changed
 }
 
 /// Takes a sample. Returns the reason for a drain if a device is gone.

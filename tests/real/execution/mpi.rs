@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, ClusterSpec, Release};
+use flurm_tests::{Client, Cluster, ClusterSpec, Release, ports};
 
 use crate::{alice, ended};
 
@@ -176,10 +176,13 @@ fn pmix_spans_a_dynamic_node_and_has_its_directory_in_the_spool() {
     if against_slurm() {
         return flurm_tests::skip("slurmd takes no port for a dynamic node");
     }
-    // With a width of 1, srun contacts only n1: it would try d1 at `SlurmdPort`.
-    let shape = ClusterSpec::small().nodes(1).line("MaxNodeCount=2").line("TreeWidth=1");
-    let cluster = Cluster::start(&shape);
-    let _port = cluster.join("d1", "CPUs=1 RealMemory=500");
+    // srun looks for a dynamic node at `SlurmdPort`.
+    let held = ports::hold(ports::NODES, 1);
+    let shape = ClusterSpec::small().nodes(1).line("MaxNodeCount=2");
+    let cluster = Cluster::start(&shape.line(format!("SlurmdPort={}", held.first)));
+    std::fs::create_dir_all(cluster.folder.join("spool/d1")).unwrap();
+    let line = format!("CPUs=1 RealMemory=500 NodeAddr=127.0.0.1 Port={}", held.first);
+    cluster.start_with("d1", &["-Z", "--conf", &line]);
     let client = alice(&cluster).release(Release::V22_05).with("OMPI_MCA_btl", NO_SHARED_MEMORY);
     build(&cluster, "mpicc.openmpi", SUM, "sum", &[]);
     flurm_tests::eventually("d1 is idle", || {

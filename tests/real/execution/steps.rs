@@ -189,9 +189,15 @@ fn a_step_runs_on_through_the_death_of_its_node_daemon_and_of_the_leader() {
     let cluster = Cluster::start(&ClusterSpec::replicated());
     let client = alice(&cluster);
     let body = "echo up > up; while [ ! -e go ]; do sleep 0.1; done; echo finished; exit 5";
-    let mut step = client.command("srun", &["-w", "n1", "sh", "-c", body]);
-    let step = step.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut step = client.command("srun", &["-vv", "-w", "n1", "sh", "-c", body]);
+    let log = cluster.work().join("srun.log");
+    let step = step.stdout(Stdio::piped()).stderr(fs::File::create(&log).unwrap()).spawn().unwrap();
     first_text(&cluster.work().join("up"));
+    // The task can start before the daemon has replied to srun, which would then abort the step.
+    eventually("srun has the reply to its launch", || {
+        let text = fs::read_to_string(&log).unwrap();
+        if text.contains("launch returned") { Ok(()) } else { Err(text) }
+    });
     cluster.kill("n1");
     let leader = cluster.wait_leader();
     cluster.kill(&leader);
@@ -199,7 +205,7 @@ fn a_step_runs_on_through_the_death_of_its_node_daemon_and_of_the_leader() {
     fs::write(cluster.work().join("go"), "").unwrap();
     let output = step.wait_with_output().unwrap();
     assert_eq!(String::from_utf8_lossy(&output.stdout), "finished\n");
-    assert_eq!(output.status.code(), Some(5), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(output.status.code(), Some(5), "{}", fs::read_to_string(&log).unwrap());
     cluster.start_daemon(&leader);
     cluster.wait_idle();
     cluster.assert_no_panic();

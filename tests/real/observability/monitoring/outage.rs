@@ -13,6 +13,8 @@ use super::target::{Target, append};
 const DAEMONS: [&str; 6] = ["c1", "c2", "c3", "n1", "n2", DBD];
 /// Exists only with embedded accounting.
 const EMBEDDED_ONLY: &str = "flurm_accounting_store_up";
+/// Begins the names of those that exist only on a node with GPUs.
+const GPU_ONLY: &str = "flurm_node_gpu_";
 /// Every label has a bounded set of values, and none names a job or a user.
 const LABELS: [&str; 13] = [
     "check",
@@ -84,6 +86,7 @@ fn check_exposition(cluster: &Cluster) {
     }
     let mut documented = packaged::documented_metrics();
     documented.remove(EMBEDDED_ONLY).expect("a documented metric");
+    documented.retain(|name, _| !name.starts_with(GPU_ONLY));
     assert_eq!(types, documented, "the daemons' metrics, and those of the guide");
 }
 

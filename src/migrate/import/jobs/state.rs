@@ -45,9 +45,6 @@ pub(super) fn is_running(job: &JobStateRecord) -> bool {
     matches!(base(job), Some(JobBase::Running | JobBase::Suspended))
 }
 
-/// Begins the billing in a list of TRES by ID.
-const BILLING: &str = "5=";
-
 pub(super) fn is_finished(job: &JobStateRecord) -> bool {
     base(job).is_some_and(JobBase::is_terminal) && !is_completing(job)
 }
@@ -95,7 +92,6 @@ pub(super) fn apply(
     }
     apply_priority(import, record, job);
     keep_end_time(record, job);
-    keep_billing(import, record, job);
     Ok(())
 }
 
@@ -184,18 +180,6 @@ fn keep_end_time(record: &JobStateRecord, job: &mut Job) {
     if let Some((saved, computed)) = ends.filter(|(saved, computed)| saved != computed) {
         let offset = saved.0.saturating_sub(computed.0).to_string();
         Arc::make_mut(&mut job.spec).requests.annotate(Annotation::EndOffset, Some(&offset));
-    }
-}
-
-/// Keeps the billing in the `ReqTRES` of a job that has left the queue. slurmctld has computed it
-/// for the first partition of the job's list, and has then reordered the list.
-fn keep_billing(import: &Import, record: &JobStateRecord, job: &mut Job) {
-    let mut counts = record.tres_req_str.iter().flat_map(|text| text.split(','));
-    let saved = counts.find_map(|count| count.strip_prefix(BILLING)?.parse::<u64>().ok());
-    let own = import.cluster().billed_request(job);
-    if let Some(saved) = saved.filter(|it| job.base != JobBase::Pending && *it != own.billing) {
-        let counts = format!("{},{},{saved}", own.cpus, own.memory_mb);
-        Arc::make_mut(&mut job.spec).requests.annotate(Annotation::RecordedTres, Some(&counts));
     }
 }
 

@@ -123,6 +123,7 @@ pub const KNOWN: &[&str] = &[
     "a request was turned away because its user was not found in time",
     "a request without permission was refused",
     "a requeue was refused for lack of a fence",
+    "a requeued job went to the head of the queue",
     "a reservation without jobs ended early",
     "a retried change got its first reply",
     "a retry was answered",

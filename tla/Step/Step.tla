@@ -34,6 +34,7 @@ Marks == {
     "together",    \* a command on its heterogeneous job caused the same transition in another
                    \* component
     "homeless",    \* none of the job's partitions exists
+    "expedited",   \* the job has --requeue=expedite
     "cleans",      \* EpilogSlurmctld has yet to run for the attempt
     "listed",      \* the node's registration lists the attempt
     "booted",      \* the node reports a later boot than at its last registration
@@ -52,10 +53,11 @@ Fresh == {Submitted(requeue, kill, batch, held) :
              requeue \in BOOLEAN, kill \in BOOLEAN, batch \in BOOLEAN, held \in BOOLEAN}
 
 \* The job becomes `next`, except that a requeued job is held if none of its partitions exists, and gets
-\* no new attempt until EpilogSlurmctld has run.
+\* no new attempt until EpilogSlurmctld has run. An expedited one may be held: Cluster::hold_unless_node_failed
 Becomes(c, next) ==
     \/ job' = next
     \/ Has(c, "homeless") /\ next.att > job.att /\ job' = [next EXCEPT !.held = TRUE]
+    \/ Has(c, "expedited") /\ next.att > job.att /\ job' = [next EXCEPT !.held = TRUE]
     \/ Has(c, "cleans") /\ next.att > job.att
        /\ job' = [job EXCEPT !.base = "pending", !.launch = None, !.held = next.held,
                              !.shares = [n \in Nodes(job) |-> "freed"]]
@@ -210,6 +212,8 @@ Completed(c) ==
     /\ job.host = c.node
     /\ \/ Has(c, "well") /\ Exits(c, "completed")
        \/ Has(c, "badly") /\ Exits(c, "failed")
+       \/ Has(c, "badly") /\ Has(c, "expedited") /\ MayBeRequeued(job)
+          /\ Becomes(c, Requeued(job, c.answered))
        \/ Has(c, "oom") /\ Exits(c, "oom")
        \/ Has(c, "restarted") /\ Becomes(c, FailedOn(job, c.node, c.answered))
        \/ Has(c, "refused") /\ LaunchFailed(c)
@@ -350,7 +354,8 @@ Plain(kinds, marks) ==
 Reports(kind, marks) ==
     {Cmd(kind, TRUE, n, {}, answered, ms) : n \in Machines, answered \in Words, ms \in marks}
 Late(kind, marks) == {Cmd(kind, FALSE, n, {}, {}, ms) : n \in Machines, ms \in marks}
-Ends == {{"well"}, {"well", "grace"}, {"badly"}, {"oom"}, {"restarted"}, {"refused", "nologin"}}
+Ends == {{"well"}, {"well", "grace"}, {"badly"}, {"badly", "expedited"}, {"oom"},
+         {"restarted"}, {"refused", "nologin"}}
 
 Init == job = Absent
 Bounded == job'.att <= MaxAttempts

@@ -274,6 +274,7 @@ impl Steps {
             ("depends", depends),
             ("rejected", subject.after.is_some_and(is_rejected)),
             ("homeless", homeless),
+            ("expedited", subject.after.is_some_and(|job| job.spec.requests_expediting())),
             ("cleans", cleans),
             ("fresh", fresh),
             ("grace", grace),

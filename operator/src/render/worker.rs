@@ -59,7 +59,8 @@ impl Workers {
         pod.add_config(key_secret, Vec::new());
         pod.add_volume("spool", SPOOL_DIR, json!({ "emptyDir": {} }));
         // The runtime's 64 MiB are too few for MPI, NCCL and data loaders.
-        if spec.pod.volumes.iter().all(|volume| volume.mount_path.trim_end_matches('/') != SHM_DIR) {
+        if spec.pod.volumes.iter().all(|volume| volume.mount_path.trim_end_matches('/') != SHM_DIR)
+        {
             pod.add_volume("shm", SHM_DIR, json!({ "emptyDir": { "medium": "Memory" } }));
         }
         pod.search_workers(names);
@@ -99,7 +100,8 @@ mod tests {
     fn rendered(pod: Value) -> Value {
         let spec = json!({ "cluster": "c", "replicas": 1, "cpus": 1, "memoryMiB": 1, "pod": pod });
         let spec = serde_json::from_value(spec).unwrap();
-        let names = Names { cluster: "c".into(), namespace: "ns".into() };
+        let names =
+            Names { cluster: "c".into(), namespace: "ns".into(), domain: "cluster.local".into() };
         Workers::new(&names, ("w", "uid"), &spec, "image", "key").pod("w-0")
     }
 

@@ -154,8 +154,8 @@ const FIELDS: &[JobField] = &[
 /// The values of `state=`, without squeue's codes.
 pub fn job_states() -> Vec<&'static str> {
     let shown = "pending running suspended completed cancelled failed timeout node_fail preempted \
-                 boot_fail deadline out_of_memory completing stage_out configuring requeued \
-                 requeue_hold special_exit stopped signaling";
+                 boot_fail deadline out_of_memory completing stage_out configuring expediting \
+                 requeued requeue_hold special_exit stopped signaling";
     ["active", "finished"].into_iter().chain(shown.split(' ')).collect()
 }
 

@@ -60,7 +60,7 @@ pub enum ClusterAct {
     Override {
         /// Its kind.
         kind: crate::Extension,
-        /// What it applies to.
+        /// The partition's name; empty for a cluster-wide extension.
         subject: String,
         /// `None` removes it.
         value: Option<String>,

@@ -97,7 +97,7 @@ impl Cluster {
         }
     }
 
-    /// What `scontrol update` has made of a cluster-wide extension, if it has changed it.
+    /// The override of a cluster-wide extension by `scontrol update`, if there is one.
     pub fn overridden(&self, kind: Extension) -> Option<Option<String>> {
         self.overrides.get(&(kind, String::new())).cloned()
     }

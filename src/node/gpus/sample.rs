@@ -26,7 +26,7 @@ pub struct DeviceUse {
     pub energy_uj: u64,
 }
 
-/// What a process uses of all GPUs together.
+/// The usage of a process, summed over all GPUs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ProcessGpuUse {

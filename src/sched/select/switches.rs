@@ -1,4 +1,4 @@
-//! What a job's topology (`topology/tree`, `topology/block`) adds to its placement. The nodes are
+//! Topology constraints (`topology/tree`, `topology/block`) on a job's placement. The nodes are
 //! chosen by [`flurm_model::shape::allocation`].
 
 use std::borrow::Cow;

@@ -304,7 +304,7 @@ fn scontrol_reboots_and_power_cycles_a_node() {
     });
 }
 
-/// What the power programs of ParallelCluster, Cluster Toolkit and CycleCloud run and read.
+/// Covers the power programs of ParallelCluster, Cluster Toolkit and CycleCloud.
 #[test]
 fn commands_and_files_of_cloud_power_programs() {
     let shape = ClusterSpec::small().nodes(3).line("SuspendProgram=FOLDER/suspend");

@@ -30,7 +30,7 @@ pub(crate) struct Inventory {
     pub(crate) faults: Vec<String>,
 }
 
-/// What a node's GRES are loaded from.
+/// The inputs of [`load`].
 pub(crate) struct Source<'a> {
     pub(crate) conf_path: &'a Path,
     pub(crate) node: &'a NodeConf,

@@ -1,4 +1,4 @@
-//! What selection in a tree and in blocks have in common.
+//! Types and helpers shared by tree and block selection.
 
 use std::collections::BTreeMap;
 

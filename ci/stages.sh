@@ -61,6 +61,28 @@ stage() { # name, command...
     passed=$((passed + p)) failed=$((failed + f)) skipped=$((skipped + s))
 }
 
+# Starts a check whose result `collect` reports later. The exit status goes through a file, because
+# bash may forget that of a child that ended long ago, and `wait` then returns 127.
+background() { # name, niceness, command...
+    local file="$log/$1-background" niceness="$2"
+    shift 2
+    rm -f "$file.status"
+    (
+        [ "$niceness" = 0 ] || renice -n "$niceness" -p "$BASHPID" > /dev/null
+        "$@"
+        echo "$?" > "$file.status"
+    ) > "$file.log" 2>&1 < /dev/null &
+}
+
+# Waits for a background check, prints its output and returns its status. A killed check fails.
+collect() { # name, process ID
+    local file="$log/$1-background" status=1
+    wait "$2" 2> /dev/null
+    cat "$file.log"
+    read -r status < "$file.status"
+    return "$status"
+}
+
 # Prints the failures again, since often only the end of the output is kept, and the totals. Fails if a
 # stage did.
 summary() {

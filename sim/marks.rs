@@ -64,6 +64,7 @@ pub const KNOWN: &[&str] = &[
     "a job was held after too many failed launches",
     "a job was held because its reservation is over",
     "a job was released by a fence",
+    "a job was released by the end of a lease",
     "a job was requeued because its launch failed",
     "a job was requeued because its node failed",
     "a job was requeued because the controller's prolog failed",
@@ -98,6 +99,7 @@ pub const KNOWN: &[&str] = &[
     "a node did not boot in time",
     "a node has ended what nobody wanted",
     "a node learned of other keys from an order",
+    "a node lost its lease",
     "a node may have an attempt that nobody wants",
     "a node of a reservation was replaced",
     "a node reported a batch script lost in its restart",
@@ -141,6 +143,7 @@ pub const KNOWN: &[&str] = &[
     "a start of several components was taken back",
     "a start was refused because the state had moved on",
     "a step came while its job was being ended",
+    "a step daemon enforced the end of a lease",
     "a step daemon was gone before it had reported its step",
     "a step found room just after it was refused",
     "a step got the CPUs of one that was just ending",
@@ -188,6 +191,7 @@ pub const KNOWN: &[&str] = &[
     "the reference model judged a backfilled job",
     "the reference model judged a preemption",
     "the reference model judged a priority",
+    "too few witnesses answered to revoke a lease",
     "two controllers answered the same submission",
 ];
 

@@ -24,6 +24,7 @@ mod federation;
 mod healthy_nodes_are_spared;
 mod holds_are_kept;
 mod job_exists_once;
+mod leases;
 mod limits_hold;
 mod no_double_launch;
 mod no_process_after_job_end;
@@ -110,6 +111,7 @@ oracles! {
     requeues_back_off::RequeuesBackOff,
     nothing_is_disturbed::NothingIsDisturbed,
     healthy_nodes_are_spared::HealthyNodesAreSpared,
+    leases::ConnectedJobsKeepRunning + HealthyNodesAreKept,
     others_are_served::OthersAreServed,
     output_is_whole::OutputIsWhole,
     exit_code_is_reported::ExitCodeIsReported,

@@ -35,6 +35,7 @@ mod suspend_jobs;
 mod use_magnetic;
 mod use_reservations;
 
+pub(crate) use policy::LEASED;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -193,6 +194,7 @@ kinds! {
     "submit_varied" => policy::SubmitVaried,
     "submit_across_switches" => policy::SubmitAcrossSwitches,
     "submit_expedited" => policy::SubmitExpedited,
+    "submit_leased" => policy::SubmitLeased,
     "compete_for_shares" => policy::CompeteForShares,
     "use_reservations" => use_reservations::UseReservations,
     "use_magnetic" => use_magnetic::UseMagnetic,

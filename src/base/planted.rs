@@ -162,6 +162,13 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("model_fair_share_ignores_usage", "past usage does not lower the fair-share factor"),
     ("sched_ignores_switch_counts", "a job spans more leaf switches than --switches allows"),
     ("sched_ignores_expediting", "a job waits in priority order after an expedited requeue"),
+    (
+        "sched_gives_kept_nodes_away",
+        "other jobs start on the nodes that a job keeps for its restart",
+    ),
+    ("host_ignores_lease_expiry", "step daemons do not enforce leases"),
+    ("host_fences_without_revoking", "a lease is waited for, and its witnesses go on renewing it"),
+    ("host_grants_only_with_a_leader", "a witness asks the controllers before it renews a lease"),
     ("model_shares_closed_blocks", "--exclusive=topo has no effect"),
     ("model_counts_no_imex_channels", "a job starts although no IMEX channel is free"),
     ("model_snapshot_forgets_request_ages", "restored request keys are not indexed by age"),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use flurm_base::hostlist;
-use flurm_conf::{Conf, Parameters};
+use flurm_conf::{Conf, Parameters, Recovery};
 use flurm_model::{Extension, PowerRules, Settings};
 
 /// The default of `imex_channel_count` (slurm.conf(5)).
@@ -41,8 +41,11 @@ pub(crate) fn add(settings: &mut Settings, conf: &Conf) {
     if let Some(percent) = percent.filter(|percent| (1..=100).contains(percent)) {
         settings.extend(Extension::MemoryPercent, "", percent.to_string());
     }
-    if options("SlurmctldParameters").has("enable_expedited_requeue") {
+    if let Ok(Some(recovery)) = Recovery::parse(&options("SlurmctldParameters")) {
         settings.extend(Extension::ExpeditedRequeue, "", "");
+        settings.extend(Extension::JobLease, "", recovery.lease_s.to_string());
+        settings.extend(Extension::ReplacementWait, "", recovery.replacement_wait_s.to_string());
+        settings.extend(Extension::ExpeditedRequeueMax, "", recovery.restarts_max.to_string());
     }
     if options("ReconfigFlags").has("KeepPowerSaveSettings") {
         settings.extend(Extension::KeepPowerSave, "", "");

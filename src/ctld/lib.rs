@@ -17,6 +17,7 @@ mod dispatch;
 pub mod events;
 mod extensions;
 pub mod federation;
+pub mod goodput;
 pub mod inspect;
 mod job;
 mod launch;

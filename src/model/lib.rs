@@ -45,8 +45,9 @@ pub use cluster::orders::Order;
 pub use cluster::receipts::{Receipt, RequestId, RequestPart};
 pub use cluster::snapshot::{SnapshotDecoder, SnapshotEncoder};
 pub use cluster::version::{
-    CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_FAULTS, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_OLDEST,
-    CLUSTER_VERSION_PACKING, CLUSTER_VERSION_POLICY, CLUSTER_VERSION_SHAPES, ClusterAct,
+    CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_FAULTS, CLUSTER_VERSION_LEASES, CLUSTER_VERSION_LIMITS,
+    CLUSTER_VERSION_OLDEST, CLUSTER_VERSION_PACKING, CLUSTER_VERSION_POLICY,
+    CLUSTER_VERSION_SHAPES, ClusterAct,
 };
 pub use cluster::{Cluster, Updated};
 pub use codec::{CodecError, FORMAT_VERSION};
@@ -82,6 +83,7 @@ pub use job::dependency::{
     Dependencies, Dependency, DependencyKind, DependencyState, DependencyTasks,
 };
 pub use job::evaluation::Evaluation;
+pub use job::expedite::lease::{LeaseHolder, LeaseTerms, Witness};
 pub use job::het::{COMPONENTS_MAX, Het};
 pub use job::lifecycle::LOGIN_FAILURE;
 pub use job::prolog::prolog_flags;

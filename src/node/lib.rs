@@ -13,6 +13,7 @@ pub mod energy;
 pub mod gpus;
 pub mod imex;
 pub mod launch;
+pub mod lease;
 pub mod ledger;
 pub mod login;
 pub mod machine;

@@ -16,6 +16,9 @@ pub const RUN_ENTRY: &str = "FLURM_RUN=";
 /// reserves that prefix and reads the first entry only.
 const SPOOL_TAG: &str = "spool:";
 
+/// Follows [`RUN_ENTRY`] in the entry of a launch whose attempt has leases.
+const LEASE_TAG: &str = "lease:";
+
 /// The number of spool tags. Controllers keep the tag in the microseconds of a time.
 const SPOOL_TAGS: u32 = 999_999;
 
@@ -132,6 +135,16 @@ pub const fn spool_tag(spool_id: u32) -> u32 {
 pub fn run_entries(run: Time, spool_tag: Option<u32>) -> impl Iterator<Item = String> {
     let spool = spool_tag.map(|tag| format!("{RUN_ENTRY}{SPOOL_TAG}{tag}"));
     std::iter::once(format!("{RUN_ENTRY}{}", run.secs())).chain(spool)
+}
+
+/// Returns the entry that carries the terms of a node's lease. It must follow [`run_entries`].
+pub fn lease_entry(terms: &str) -> String {
+    format!("{RUN_ENTRY}{LEASE_TAG}{terms}")
+}
+
+/// Returns the terms in a [`lease_entry`].
+pub fn lease_of(spank_job_env: &[String]) -> Option<&str> {
+    spank_job_env.iter().find_map(|entry| entry.strip_prefix(RUN_ENTRY)?.strip_prefix(LEASE_TAG))
 }
 
 /// Returns whether a launch is addressed to a spool other than `spool_id`. The start time does not

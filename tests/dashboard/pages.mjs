@@ -182,6 +182,12 @@ await step("history has finished jobs with their efficiency, and trends have usa
     .waitFor();
 });
 
+await step("goodput counts the failed job", async () => {
+  await visit(page, "#/goodput?by=accounts");
+  await shows(page, card("Suspect nodes"), /No node has more failures/);
+  await shows(page, `${card("Node hours")} tbody`, /all.*physics/);
+});
+
 await step("with the opt-in, users change their own jobs and administrators nodes", async () => {
   page.expectedFailure = /403/;
   const press = (name) => page.getByRole("button", { name, exact: true }).click();

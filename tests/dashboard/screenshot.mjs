@@ -108,6 +108,7 @@ await step("every page, light and dark", async () => {
     ["array", `jobs/${ids[3]}`, card("Array tasks")],
     ["history", "history?user=*", card("Finished jobs")],
     ["trends", "trends", card("Waits")],
+    ["goodput", "goodput", card("Node hours")],
     ["reservations", "reservations", card("List")],
     ["qos", "qos", ".limits"],
     ["licenses", "licenses", ".gauge"],

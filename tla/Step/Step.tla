@@ -38,8 +38,8 @@ Marks == {
     "cleans",      \* EpilogSlurmctld has yet to run for the attempt
     "listed",      \* the node's registration lists the attempt
     "booted",      \* the node reports a later boot than at its last registration
-    "down",        \* the node is DOWN now
-    "fenced",      \* the lost node is fenced, or RequeueOnTimeout is set
+    "down",        \* the node is DOWN now, or has lost its lease
+    "fenced",      \* the lost node is fenced, its lease is over, or RequeueOnTimeout is set
     "grace",       \* the job is in the grace time of a preemption
     "nologin",     \* --get-user-env failed
     "well",        \* the script exited with status 0
@@ -53,7 +53,7 @@ Fresh == {Submitted(requeue, kill, batch, held) :
              requeue \in BOOLEAN, kill \in BOOLEAN, batch \in BOOLEAN, held \in BOOLEAN}
 
 \* The job becomes `next`, except that a requeued job is held if none of its partitions exists, and gets
-\* no new attempt until EpilogSlurmctld has run. An expedited one may be held: Cluster::hold_unless_node_failed
+\* no new attempt until EpilogSlurmctld has run. An expedited one may be held: Cluster::expedite_or_hold
 Becomes(c, next) ==
     \/ job' = next
     \/ Has(c, "homeless") /\ next.att > job.att /\ job' = [next EXCEPT !.held = TRUE]
@@ -253,7 +253,7 @@ Silent(c) ==
     /\ c.node \in c.answered
     /\ Becomes(c, WithAnswer(job, c.node, c.answered))
 
-\* Command::NodeDown, Command::UpdateNode, and Command::Power for a node that did not boot.
+\* Command::NodeDown, Command::UpdateNode, ClusterAct::LeaseLost, and Command::Power for a node that did not boot.
 \* Cluster::fail_jobs_on, Cluster::free_on_operator_down
 Down(c) ==
     /\ c.kind = "down"
@@ -263,7 +263,7 @@ Down(c) ==
     /\ LET failed == IF Has(c, "down") THEN FailedOn(job, c.node, c.answered) ELSE job
        IN Becomes(c, WithAnswer(failed, c.node, c.answered))
 
-\* Command::NodeLost, Command::NodeFenced. Cluster::release_lost
+\* Command::NodeLost, Command::NodeFenced, ClusterAct::LeaseFenced. Cluster::release_lost
 Released(c) ==
     /\ c.kind = "lost"
     /\ IsOpenOn(job, c.node)

@@ -442,6 +442,14 @@ impl Subject<'_> {
             Command::NodeLost { node, .. } | Command::NodeFenced { node, .. } => {
                 ("lost", None, None, node)
             }
+            Command::OfCluster { act: ClusterAct::LeaseLost(holder), .. } => {
+                about.marks.insert("down");
+                ("down", Some(holder.job), Some(holder.attempt), &holder.node)
+            }
+            Command::OfCluster { act: ClusterAct::LeaseFenced(holder), .. } => {
+                about.marks.insert("fenced");
+                ("lost", Some(holder.job), Some(holder.attempt), &holder.node)
+            }
             Command::NodeDown { node, .. } => {
                 about.marks.insert("down");
                 ("down", None, None, node)

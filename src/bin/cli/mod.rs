@@ -110,6 +110,12 @@ enum Command {
     /// List, drain, resume, fence and delete nodes.
     #[command(subcommand)]
     Node(operate::node::Command),
+    /// Show where the allocated hours went, and which nodes fail too often
+    ///
+    /// Divides GPU and node hours into work, idle GPUs, failures, restarts and preemption. Needs
+    /// accounting.
+    #[command(verbatim_doc_comment)]
+    Goodput(operate::goodput::Options),
     /// Upgrade the daemons without downtime.
     #[command(subcommand)]
     Upgrade(operate::upgrade::Command),
@@ -231,6 +237,7 @@ fn execute(cli: Cli) -> Result<ExitCode, CliError> {
         }
         Command::Status { json } => operate::status::run(&conf?, json)?,
         Command::Upgrade(command) => command.run(&conf?)?,
+        Command::Goodput(options) => options.run(&conf?)?,
         Command::Node(command) => command.run(&conf?)?,
         Command::Backup(options) => operate::backup::run(&conf?, &options)?,
         Command::Restore { file, options } => operate::recover::restore(&conf?, &options, &file)?,

@@ -9,6 +9,7 @@ mod options;
 pub(crate) mod partition;
 pub(crate) mod partition_lines;
 pub(crate) mod rate_limit;
+pub(crate) mod recovery;
 pub(crate) mod resolve;
 #[cfg(test)]
 mod tests;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::diagnostic::Severity;
 use crate::slurm::rate_limit::{self, RateLimit};
+use crate::slurm::recovery::{self, Recovery};
 use crate::syntax::fields;
 use crate::{Parameters, Setting};
 
@@ -69,6 +70,16 @@ pub(super) fn problems(
         Ok(None) => {
             for name in rate_limit::OPTIONS.iter().filter(|name| controller.has(name)) {
                 let text = format!("`{name}` is not enforced without `rl_enable`");
+                found.push((Severity::Warning, "SlurmctldParameters", text));
+            }
+        }
+        Err(text) => found.push((Severity::Error, "SlurmctldParameters", text)),
+    }
+    match Recovery::parse(&controller) {
+        Ok(Some(_)) => {}
+        Ok(None) => {
+            for name in recovery::OPTIONS.iter().filter(|name| controller.has(name)) {
+                let text = format!("`{name}` is not enforced without `{}`", recovery::ENABLE);
                 found.push((Severity::Warning, "SlurmctldParameters", text));
             }
         }

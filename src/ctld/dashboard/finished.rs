@@ -73,7 +73,7 @@ pub fn finished_jobs(jobs: &[JobRecord], tres: &[Tres]) -> FinishedJobs {
     FinishedJobs { total: ended.len(), rows }
 }
 
-pub(super) fn is_gres(tres: &Tres, name: &str) -> bool {
+pub(crate) fn is_gres(tres: &Tres, name: &str) -> bool {
     (tres.r#type.as_deref(), tres.name.as_deref()) == (Some("gres"), Some(name))
 }
 
@@ -113,7 +113,7 @@ fn row(job: &JobRecord, gpu: Option<(u32, Option<u32>)>) -> FinishedJob {
     }
 }
 
-fn id(job: &JobRecord) -> String {
+pub(crate) fn id(job: &JobRecord) -> String {
     match (job.array_job_id, job.array_task_id, job.het_job_id) {
         (1.., ..NO_VAL, _) => format!("{}_{}", job.array_job_id, job.array_task_id),
         (_, _, 1..NO_VAL) => format!("{}+{}", job.het_job_id, job.het_job_offset),

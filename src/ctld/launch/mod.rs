@@ -19,6 +19,9 @@ use flurm_wire::{BATCH_STEP, NO_VAL, NO_VAL16, StepId, UnixTime};
 
 use crate::view::context::{ViewContext, ordered_hosts, unix};
 
+/// The variable that lists the nodes which a restarted job no longer has.
+const REPLACED_NODES: &str = "FLURM_REPLACED_NODES=";
+
 /// A batch launch message whose credential is not signed yet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct UnsignedLaunch {
@@ -40,6 +43,7 @@ impl ViewContext<'_> {
         spank.push(format!("{CLIENT_ENTRY}{}", spec.client_release));
         let host = self.cluster.node(allocation.batch_host().as_str());
         spank.extend(crate::node::lost_spool::run_entries(host));
+        spank.extend(self.lease_entry(job, allocation.batch_host()));
         let requests = &spec.requests;
         let array = job.array.as_ref();
         let het_job = job.het.as_ref().map_or(NO_VAL, |het| het.leader.0);
@@ -96,6 +100,10 @@ impl ViewContext<'_> {
         Some(UnsignedLaunch { launch, credential })
     }
 
+    fn lease_entry(&self, job: &Job, node: &NodeName) -> Option<String> {
+        Some(flurm_wire::launch_fields::lease_entry(&self.cluster.lease_terms(job, node)?.text()))
+    }
+
     /// Returns the submitted environment plus the controller's variables.
     fn batch_environment(&self, job: &Job) -> Vec<String> {
         let mut environment = self.cluster.environment_of(&job.spec).into_owned();
@@ -104,6 +112,11 @@ impl ViewContext<'_> {
         environment.extend(self.het_environment(job));
         environment.extend(job.burst.iter().flat_map(|burst| burst.environment.clone()));
         self.add_option_variables(job, &mut environment);
+        if job.spec.requests_expediting() {
+            environment.retain(|entry| !entry.starts_with(REPLACED_NODES));
+            environment
+                .extend(job.replaced_nodes().map(|nodes| format!("{REPLACED_NODES}{nodes}")));
+        }
         environment
     }
 

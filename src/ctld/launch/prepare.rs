@@ -30,6 +30,7 @@ impl ViewContext<'_> {
         let mut spank: Vec<String> = super::user_spank_environment(spec).collect();
         spank.push(format!("{TERM_ENTRY}{term}"));
         spank.extend(crate::node::lost_spool::run_entries(self.cluster.node(node)));
+        spank.extend(self.lease_entry(job, node));
         spank.push(format!("{CLIENT_ENTRY}{}", spec.client_release));
         let client = self.cluster.steps_of(job.id).and_then(|steps| steps.client.as_ref());
         let display = spec.requests.display.as_ref();

@@ -10,6 +10,7 @@ pub(crate) mod error;
 pub mod events;
 mod executable;
 pub mod health;
+pub mod lease;
 mod protocol;
 mod refusal;
 pub mod upgrade;

@@ -75,13 +75,31 @@ pub enum Request {
     ConfApply,
     /// A controller or node daemon: [`super::drift::FilesReport`].
     Files,
+    /// A node daemon: see [`super::lease::LeaseAction`].
+    Lease {
+        /// The node whose lease it is.
+        holder: flurm_model::LeaseHolder,
+        /// The addressee. Another node may have taken its address.
+        witness: flurm_model::NodeName,
+        /// The request.
+        action: super::lease::LeaseAction,
+    },
+    /// The leader: look into a lease. Replies whether no further report is needed.
+    ReportLease {
+        /// The node whose lease it is.
+        holder: flurm_model::LeaseHolder,
+        /// The observation.
+        report: super::lease::LeaseReport,
+    },
+    /// A controller: [`flurm_ctld::goodput::Report`].
+    Goodput(flurm_ctld::goodput::Query),
 }
 
 impl Request {
     /// Whether every user may send it. The others are for SlurmUser and root.
     fn is_public(&self) -> bool {
         matches!(self, Self::Daemon | Self::Status | Self::Daemons | Self::Clock)
-            || matches!(self, Self::Events(_) | Self::Inspect(_) | Self::Files)
+            || matches!(self, Self::Events(_) | Self::Inspect(_) | Self::Files | Self::Goodput(_))
     }
 }
 

@@ -34,6 +34,9 @@ pub(crate) async fn serve<E: Env>(
         Ok(Request::Reload { cluster_version }) => {
             prepare_reload(daemon, cluster_version).await.map_err(String::from).and_then(json)
         }
+        Ok(Request::Lease { holder, witness, action }) => {
+            super::lease::serve(daemon, &holder, &witness, action).await
+        }
         Ok(_) => Err("this is a node daemon".to_owned()),
         Err(error) => Err(error.to_string()),
     };

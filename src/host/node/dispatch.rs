@@ -20,7 +20,7 @@ use flurm_node::trial::{adapt_returned, adapt_signal};
 use flurm_rt::{Addr, AsyncRuntime, Clock, Container, Env, Net, Peer, Proc};
 use flurm_wire::frame::FrameError;
 use flurm_wire::header::Returned;
-use flurm_wire::launch_fields::{names_other_spool, run_of, term_of};
+use flurm_wire::launch_fields::{lease_of, names_other_spool, run_of, term_of};
 use flurm_wire::messages::{NodeEnergy, PingSlurmd, RcMsg, ReturnCode, SignalTasks, kill_flags};
 use flurm_wire::records::{BatchJobLaunch, Energy, KillJob};
 use flurm_wire::{Errno, Frame, Header, Message, Release, WireAddr, frame};
@@ -488,13 +488,14 @@ async fn launch_batch<E: Env>(
         }
     };
     orders::complete_credential(daemon, &mut credential).await;
-    let order = match daemon.with_local(|local| batch_order(local, &launch, &credential)) {
+    let mut order = match daemon.with_local(|local| batch_order(local, &launch, &credential)) {
         Ok(order) => order,
         Err(error) => {
             tracing::warn!(target: NODE_RPC, "refused a launch: {error}");
             return error.errno();
         }
     };
+    flurm_node::lease::mark(&mut order.environment, lease_of(&launch.spank_job_env).is_some());
     let (job, attempt, term) = (order.job, order.attempt, term_of(&launch.spank_job_env));
     let planted = flurm_base::planted::is("node_obeys_a_deposed_leader");
     let prepared = daemon.ledger().phase(job, attempt).is_some() && !planted;

@@ -12,6 +12,7 @@ pub(crate) mod error;
 pub(crate) mod forward;
 mod http;
 pub(crate) mod job;
+mod lease;
 mod metrics;
 pub(crate) mod pmi;
 pub(crate) mod power;

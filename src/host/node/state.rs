@@ -30,6 +30,7 @@ use crate::log_control::{LogControl, LogLevels};
 use crate::node::boot::{self, Boot};
 use crate::node::job::bcast_state::Broadcasts;
 use crate::node::job::signal_history::SignalHistory;
+use crate::node::lease::Leases;
 use crate::node::metrics::NodeMetrics;
 use crate::node::resources::{binding, cgroup, gres};
 use crate::node::spank::SlurmdContext;
@@ -129,6 +130,7 @@ struct Inner<E: Env> {
     started: Time,
     boot: Boot,
     ledger: Mutex<Ledger>,
+    leases: Leases<E>,
     /// Held while the ledger is written, so that an older state never follows a newer one.
     saving: SaveLock<E>,
     saves_requested: AtomicU64,
@@ -287,6 +289,7 @@ impl<E: Env> NodeDaemon<E> {
                 started,
                 boot,
                 ledger: Mutex::new(ledger),
+                leases: Leases::new(env.clock().monotonic()),
                 saving: AsyncMutex::new(Saved { upto: 0, bytes: None, slots }),
                 saves_requested: AtomicU64::new(0),
                 edition: AtomicU64::new(0),
@@ -367,6 +370,11 @@ impl<E: Env> NodeDaemon<E> {
     /// The spool directories.
     pub(crate) fn spool(&self) -> &Spool {
         &self.inner.spool
+    }
+
+    /// The leases of attempts.
+    pub(crate) fn leases(&self) -> &Leases<E> {
+        &self.inner.leases
     }
 
     /// The energy meter.

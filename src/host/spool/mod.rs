@@ -32,6 +32,8 @@ const GPU_SAMPLE: &str = "gpus";
 const METER: &str = "energy";
 /// Name of the controller record in `SlurmdSpoolDir`.
 const CONTROLLER: &str = "controller";
+/// Precedes the name of an attempt's directory in that of its lease record.
+pub(crate) const LEASE_PREFIX: &str = "lease.";
 const LAST_CONTROLLER: &str = "last_controller";
 
 /// The spool of one node daemon.
@@ -217,6 +219,12 @@ impl AttemptDir {
     pub(crate) fn cpu_frequencies(&self) -> PathBuf {
         let attempt = self.path.ancestors().find(|it| it.file_name() == self.durable.file_name());
         attempt.unwrap_or(&self.path).with_file_name("cpufreq")
+    }
+
+    /// The attempt's lease record. It is beside the volatile directory, which it outlives.
+    pub(crate) fn lease(&self) -> PathBuf {
+        let attempt = self.durable.file_name().unwrap_or_default().to_string_lossy();
+        self.cpu_frequencies().with_file_name(format!("{LEASE_PREFIX}{attempt}"))
     }
 
     /// The node's [controller record](Spool::controller).

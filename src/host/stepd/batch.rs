@@ -121,6 +121,7 @@ async fn run_and_record<E: Env>(
             let limits = (order.memory_mb, order.ends_together);
             let watch = MemoryWatch::start(env, &setup.conf(), &name, limits);
             (wait_status, slurm_rc) = (wait(&mut child).await?.0, 0);
+            super::lease::discard_if_expired(env, dir, &order.environment, wait_status).await;
             if let Some(oci) = oci {
                 oci.leave(&oci.task(task_of(order, &spawn.argv)), &spawn, child.pid()).await;
             }

@@ -14,6 +14,7 @@ pub(crate) mod extern_step;
 pub(crate) mod gather;
 pub(crate) mod io;
 pub(crate) mod job_user;
+mod lease;
 pub(crate) mod login;
 pub(crate) mod memory_binding;
 pub(crate) mod memory_watch;
@@ -40,7 +41,7 @@ use flurm_wire::EXTERN_STEP;
 use crate::auth::settings::{ProcessIdentity, Role};
 use crate::notify::Notify;
 use crate::setup::Setup;
-use crate::spool::{AttemptDir, RECORD_MAX};
+use crate::spool::{AttemptDir, RECORD_MAX, batch_container, container_name, step_container};
 use crate::stepd::api::Facts;
 use crate::stepd::io::hub::Hub;
 use crate::stepd::mpi::pmi::Pmi;
@@ -74,7 +75,9 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
     };
     if let Some(order) = step.as_ref().filter(|order| order.step == EXTERN_STEP) {
         detach::<E>(reconfigure::run(setup.clone(), wake.clone()));
-        return Ok(extern_step::run(&setup, &dir, order, wake).await?);
+        let work = async { Ok(extern_step::run(&setup, &dir, order, wake).await?) };
+        let container = container_of(&setup, order);
+        return lease::enforce(&env, &dir, (&order.environment, &container), Box::pin(work)).await;
     }
     let termination = Termination::default();
     let links = step.as_ref().map(|order| Links {
@@ -98,10 +101,19 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
     if let (Some(order), Some(links)) = (&step, &links) {
         let hub = Some(links.hub.clone());
         let api = api::start(&setup, &dir, Facts::of_step(order), hub, None);
-        let ran = step::run(&env, &setup, &dir, order, links).await;
+        let work = Box::pin(async { Ok(step::run(&env, &setup, &dir, order, links).await?) });
+        let container = container_of(&setup, order);
+        let ran = lease::enforce(&env, &dir, (&order.environment, &container), work).await;
         api.close().await;
-        return Ok(ran?);
+        return ran;
     }
     let order = BatchOrder::decode(&record)?;
-    Ok(batch::run(&setup, &dir, &order, &termination, &script).await?)
+    let work = async { Ok(batch::run(&setup, &dir, &order, &termination, &script).await?) };
+    let scope = container_name(&setup.cluster_realm(), &order.node_name, order.job, order.attempt);
+    lease::enforce(&env, &dir, (&order.environment, &batch_container(&scope)), Box::pin(work)).await
+}
+
+fn container_of<E: Env>(setup: &Setup<E>, order: &StepOrder) -> String {
+    let scope = container_name(&setup.cluster_realm(), &order.node_name, order.job, order.attempt);
+    step_container(&scope, order.step)
 }

@@ -96,8 +96,8 @@ enum TerminationState {
     None,
     /// Signal and time of the announcement.
     Announced(u16, Time),
-    /// The message was written; further signals add none.
-    Reported,
+    /// The message for this signal was written; further signals add none.
+    Reported(u16),
 }
 
 impl Termination {
@@ -105,6 +105,16 @@ impl Termination {
         let mut state = self.0.lock();
         if matches!(*state, TerminationState::None) {
             *state = TerminationState::Announced(signal, at);
+        }
+    }
+
+    /// Whether the job is being terminated for the failure of a node.
+    pub(crate) fn is_node_failure(&self) -> bool {
+        match *self.0.lock() {
+            TerminationState::None => false,
+            TerminationState::Announced(signal, _) | TerminationState::Reported(signal) => {
+                signal == termination::signals::NODE_FAIL
+            }
         }
     }
 
@@ -118,7 +128,7 @@ impl Termination {
         let (signal, at) = {
             let mut state = self.0.lock();
             let TerminationState::Announced(signal, at) = *state else { return None };
-            *state = TerminationState::Reported;
+            *state = TerminationState::Reported(signal);
             (signal, at)
         };
         let local = user_message::local(setup.env(), at).await;

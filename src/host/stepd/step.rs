@@ -136,7 +136,9 @@ async fn run_and_record<E: Env>(
             if let Some(gather) = &mut gather {
                 gather.start(&name, step.tasks.clone(), &order.environment);
             }
-            step.finish(&container).await
+            let finish = step.finish(&container);
+            let ending = (&links.termination, &container);
+            super::lease::finish_promptly::<E>(&order.environment, ending, finish).await
         }
         Err((errno, text)) => {
             tracing::error!(job = order.job.0, "could not start a step: {text}");

@@ -103,6 +103,8 @@ pub(crate) struct Index {
     pub(crate) programs: OrdSet<JobId>,
     /// Jobs that await node prologs.
     pub(crate) unready: OrdSet<JobId>,
+    /// Pending jobs that have kept nodes for their restart.
+    pub(crate) keeping: OrdSet<JobId>,
     /// Number of unfinished jobs by requested reservation.
     pub(crate) reserved_jobs: Shared<BTreeMap<String, u32>>,
     /// Node states as trigger event bits; maintained only while triggers exist.
@@ -319,6 +321,9 @@ impl Index {
         }
         if !job.unready.is_empty() {
             put(&mut self.unready, id, add);
+        }
+        if job.has_kept_nodes() {
+            put(&mut self.keeping, id, add);
         }
         if !job.letters.is_empty() {
             put(&mut self.mailing, id, add);

@@ -26,6 +26,8 @@ pub const CLUSTER_VERSION_PACKING: u8 = 23;
 /// The version from which `apply` heeds the [extensions](crate::Extension) of the settings, and
 /// ranks follow the topology.
 pub const CLUSTER_VERSION_FABRIC: u8 = 24;
+/// The version from which expedited jobs have leases, and keep their healthy nodes for a restart.
+pub const CLUSTER_VERSION_LEASES: u8 = 25;
 
 /// A change of the cluster as a whole. Stored: append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +69,10 @@ pub enum ClusterAct {
     },
     /// `scontrol update SuspendExcNodes`, `SuspendExcParts` or `SuspendExcStates`.
     ChangeSuspendExceptions(crate::Extension, crate::ExceptionChange),
+    /// A node's lease has run out, which fails the attempt.
+    LeaseLost(crate::LeaseHolder),
+    /// A node's lease is revoked and over, so the attempt has no process there.
+    LeaseFenced(crate::LeaseHolder),
 }
 
 impl ClusterAct {
@@ -80,6 +86,7 @@ impl ClusterAct {
             | Self::EvaluateJob(_) => CLUSTER_VERSION_FAULTS,
             Self::RaisePriorities(_) | Self::StoreEvaluations(_) => CLUSTER_VERSION_LIMITS,
             Self::Override { .. } | Self::ChangeSuspendExceptions(..) => CLUSTER_VERSION_FABRIC,
+            Self::LeaseLost(_) | Self::LeaseFenced(_) => CLUSTER_VERSION_LEASES,
         }
     }
 }
@@ -101,6 +108,8 @@ impl Cluster {
             ClusterAct::ChangeSuspendExceptions(kind, change) => {
                 return self.change_suspend_exceptions(cx.at, *kind, change);
             }
+            ClusterAct::LeaseLost(holder) => return Ok(self.lease_lost(cx, holder)),
+            ClusterAct::LeaseFenced(holder) => return Ok(self.lease_fenced(cx, holder)),
             ClusterAct::PurgeExpired => self.purge_expired(cx.at),
             ClusterAct::PurgeJob(id) => return Ok(self.purge_job(cx, *id)),
             ClusterAct::EvaluateJob(id) => return Ok(self.evaluate_deferred_job(cx, *id)),

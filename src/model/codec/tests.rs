@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Golden files, oldest first; the last is the current format.
-const GOLDEN: [&str; 24] = [
+const GOLDEN: [&str; 25] = [
     include_str!("../golden/v1.txt"),
     include_str!("../golden/v2.txt"),
     include_str!("../golden/v3.txt"),
@@ -42,6 +42,7 @@ const GOLDEN: [&str; 24] = [
     include_str!("../golden/v22.txt"),
     include_str!("../golden/v23.txt"),
     include_str!("../golden/v24.txt"),
+    include_str!("../golden/v25.txt"),
 ];
 
 fn golden(version: usize) -> BTreeMap<&'static str, Vec<u8>> {
@@ -349,6 +350,7 @@ fn whole_cluster(at: Time, job: JobId) -> Vec<(&'static str, Command)> {
         nodes: Some(2),
         cpus: Some(8),
     };
+    let holder = crate::LeaseHolder::new(job, AttemptId(9), "n1".into());
     let (script, factors) = (Some("return 1".into()), vec![(job, -3)]);
     vec![
         ("checkpoint", Command::OfCluster { at, act: ClusterAct::Checkpoint }),
@@ -387,6 +389,8 @@ fn whole_cluster(at: Time, job: JobId) -> Vec<(&'static str, Command)> {
                 ),
             },
         ),
+        ("lease_lost", Command::OfCluster { at, act: ClusterAct::LeaseLost(holder.clone()) }),
+        ("lease_fenced", Command::OfCluster { at, act: ClusterAct::LeaseFenced(holder) }),
         ("begin_epoch", Command::OfCluster { at, act: ClusterAct::BeginEpoch(epoch) }),
         ("site_script", Command::OfSiteFactor { at, act: SiteFactorAct::Script(script) }),
         ("site_factors", Command::OfSiteFactor { at, act: SiteFactorAct::Set(factors) }),

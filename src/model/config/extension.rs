@@ -38,6 +38,12 @@ pub enum Extension {
     SuspendExcStates,
     /// Present with `enable_expedited_requeue`.
     ExpeditedRequeue,
+    /// `job_lease`.
+    JobLease,
+    /// `replacement_wait`.
+    ReplacementWait,
+    /// `max_expedited_requeue`.
+    ExpeditedRequeueMax,
 }
 
 impl Extension {
@@ -56,6 +62,9 @@ impl Extension {
             Self::SuspendExcParts => "SuspendExcParts",
             Self::SuspendExcStates => "SuspendExcStates",
             Self::ExpeditedRequeue => "enable_expedited_requeue",
+            Self::JobLease => "job_lease",
+            Self::ReplacementWait => "replacement_wait",
+            Self::ExpeditedRequeueMax => "max_expedited_requeue",
         }
     }
 

@@ -84,6 +84,13 @@ pub enum Annotation {
     ImexChannels,
     /// Present from an expedited requeue to the next start. It has a value if a node was at fault.
     Expediting,
+    /// The duration of the leases of a started attempt, in seconds.
+    Lease,
+    /// The hostlist of the previous attempt, if a node has failed it.
+    PreviousNodes,
+    /// The job's ID, the time up to which it keeps nodes for its restart, and their hostlist,
+    /// separated by spaces.
+    KeptNodes,
 }
 
 impl Annotation {
@@ -96,6 +103,9 @@ impl Annotation {
             Self::GrantedTres => "=granted_tres=",
             Self::ImexChannels => "=imex_channels=",
             Self::Expediting => "=expediting=",
+            Self::Lease => "=lease=",
+            Self::PreviousNodes => "=previous_nodes=",
+            Self::KeptNodes => "=kept_nodes=",
             Self::Groups => "=groups=",
             Self::UncheckedLimits => "=unchecked_limits=",
             Self::SparedWhileSuspended => "=spared_while_suspended=",

@@ -8,6 +8,7 @@ use flurm_base::{AttemptId, JobId, Time};
 
 use crate::cluster::apply::{Context, Nodes};
 use crate::cluster::index::{end_due, over_time_limit_of};
+use crate::job::expedite::Blame;
 use crate::{
     BatchEnd, Cluster, EndCause, Event, Hold, Job, JobBase, JobFlags, Launch, NodeAllocationState,
     NodeFlags, NodeName, Reason, Reply,
@@ -163,7 +164,7 @@ impl Cluster {
         self.remember_selection(at, id);
         self.forget_deleted_reservations(at, id);
         self.restore_request(at, id);
-        self.hold_unless_node_failed(at, id);
+        self.expedite_or_hold(at, id);
         let job = &self.jobs[&id];
         let is_automatic = job.failed_node.is_some() || self.is_requeued_by_exit(job);
         let attempt = self.next_attempt(at);
@@ -459,7 +460,7 @@ impl Cluster {
         }
         if rc != 0 {
             self.drain(cx, node, "Epilog error");
-            self.note_node_fault(cx.at, id);
+            self.note_node_fault(cx.at, id, node, Blame::Certain);
         }
         self.free_share(cx, id, node);
         Reply::Done
@@ -494,10 +495,20 @@ impl Cluster {
     /// Handles the failure of a node of a running job: the attempt ends, or continues without the
     /// node (`--no-kill`).
     pub(crate) fn fail_on_node(&mut self, cx: &mut Context<'_>, id: JobId, node: &NodeName) {
+        self.fail_on_node_with(cx, id, node, Blame::Certain);
+    }
+
+    pub(super) fn fail_on_node_with(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: JobId,
+        node: &NodeName,
+        blame: Blame,
+    ) {
         let job = &self.jobs[&id];
         if !matches!(job.base, JobBase::Running | JobBase::Suspended) {
             // A script usually fails before its dead node is noticed.
-            return self.note_node_fault(cx.at, id);
+            return self.note_node_fault(cx.at, id, node, blame);
         }
         let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
         let gone = !shares.iter().any(|share| share.node == *node);
@@ -512,7 +523,7 @@ impl Cluster {
             flurm_base::sometimes!("a job was requeued because its node failed");
             self.remember_tres(cx.at, id);
             self.begin_expediting(cx.at, id);
-            self.note_node_fault(cx.at, id);
+            self.note_node_fault(cx.at, id, node, blame);
             self.requeue_attempt(cx, id, Reason::NodeDown);
         } else {
             let mut ending = Ending::new(JobBase::NodeFail, EndCause::Killed, Reason::NodeDown);

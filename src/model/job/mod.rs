@@ -7,7 +7,7 @@ pub(crate) mod dependency;
 mod eligibility;
 mod end_time;
 pub(crate) mod evaluation;
-mod expedite;
+pub(crate) mod expedite;
 pub(crate) mod het;
 mod last_attempt;
 mod last_tried;

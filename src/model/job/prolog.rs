@@ -2,7 +2,7 @@
 //!
 //! Each node runs its prolog and, with `Contain`, creates the extern step. The job shows reason
 //! `Prolog` until all nodes have confirmed. The batch script starts once the batch host is ready
-//! or, with `DeferBatch`, once all nodes are.
+//! or, with `DeferBatch`, once all nodes are. A job with leases starts as with both flags.
 
 use flurm_base::{AttemptId, JobId};
 
@@ -51,9 +51,9 @@ impl Job {
     /// Records the nodes that must run a prolog once they have booted.
     pub(crate) fn queue_node_prologs(&mut self, rules: ProgramRules) {
         let shares = self.allocation.iter().flat_map(|all| &all.shares);
-        let nodes = shares
-            .map(|share| share.node.clone())
-            .filter(|_| rules.has(flags::ALLOC) && !self.spec.is_external());
+        let prepares = rules.has(flags::ALLOC) || self.lease().is_some();
+        let nodes =
+            shares.map(|share| share.node.clone()).filter(|_| prepares && !self.spec.is_external());
         self.unready = nodes.collect();
         self.update_prolog_reason(rules);
     }
@@ -69,9 +69,9 @@ impl Job {
         }
     }
 
-    /// Whether `DeferBatch` is delaying the batch launch.
+    /// Whether `DeferBatch` or a lease is delaying the batch launch.
     pub(crate) fn defers_batch(&self, rules: ProgramRules) -> bool {
-        rules.has(flags::DEFER_BATCH) && !self.unready.is_empty()
+        rules.has(flags::DEFER_BATCH) && !self.unready.is_empty() || self.awaits_leases()
     }
 }
 

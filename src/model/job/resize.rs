@@ -31,6 +31,11 @@ pub(super) fn released_nodes(job: &Job, changes: &JobChanges) -> Result<Vec<Node
         stay.sort_by_key(|name| Some(*name) != host);
         stay.truncate(count);
     }
+    if stay.len() < names.len() && job.lease().is_some() {
+        let text =
+            "a job with --requeue=expedite cannot shrink: its nodes renew each other's leases";
+        return Err(Refusal::new(Errno::NotSupported, text));
+    }
     Ok(names.into_iter().filter(|name| !stay.contains(name)).cloned().collect())
 }
 

@@ -517,6 +517,7 @@ impl Cluster {
         self.store_preference(at, start);
         self.assign_imex_channels(at, start);
         self.end_expediting(at, start.job);
+        self.begin_leases(at, start);
     }
 
     /// As in Slurm, a deadline ends only a job that has no allocation.

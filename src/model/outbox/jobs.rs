@@ -207,6 +207,16 @@ impl Cluster {
         self.store_job_record(record);
     }
 
+    /// Adds the failed node, which has become known since, to the record of a requeued attempt.
+    pub(crate) fn record_failed_node(&mut self, at: Time, id: JobId) {
+        let job = &self.jobs[&id];
+        let tracked = self.tracker.jobs.get(&id).filter(|it| it.ended && it.report.is_some());
+        let Some((tracked, end)) = tracked.zip(end_of(job, at)) else { return };
+        let end = JobEnd { failed_node: job.failed_node.clone(), ..end };
+        let record = self.build_record(id, start_of(job, tracked), Some(end));
+        self.store_job_record(record);
+    }
+
     /// Ends the records of an attempt that is about to be replaced or removed.
     pub(crate) fn record_last(&mut self, at: Time, id: JobId, removed: bool) {
         let Some(tracked) = self.tracker.jobs.get(&id) else { return };

@@ -155,7 +155,7 @@ impl Cluster {
 
 fn check_runs(job: &Job) -> Result<(), Errno> {
     match job.base {
-        JobBase::Running if job.flags.has(crate::JobFlags::CONFIGURING) => {
+        JobBase::Running if job.flags.has(crate::JobFlags::CONFIGURING) || job.awaits_leases() => {
             Err(Errno::PrologRunning)
         }
         JobBase::Running if job.spec.is_external() => Err(Errno::NotSupported),

@@ -279,6 +279,8 @@ impl<'a> Pass<'a> {
             self.backfill.map(|backfill| backfill.planned(&self.nodes)).unwrap_or_default();
         let room = self.snapshot.room.again_at.filter(|_| !waiting.is_empty());
         let pauses = self.policy.paused.values().copied().chain(self.again_at);
+        let kept = self.snapshot.reservations.iter().filter(|one| one.is_for_restart());
+        let pauses = pauses.chain(kept.map(|one| one.end));
         let again_at = room.into_iter().chain(self.snapshot.switch_waits()).chain(pauses).min();
         let (starts, preempt, awaited) = (self.starts, self.preempt, self.awaited);
         Plan { starts, waiting, planned, preempt, again_at, awaited }

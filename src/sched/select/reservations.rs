@@ -45,8 +45,8 @@ impl<'a> ReservationFilter<'a> {
         if self.is_open() {
             return Ok(NodeBounds::default());
         }
-        let mut bounds =
-            NodeBounds::for_whole_limit(self.reservations.iter(), self.spec, self.limit, at)?;
+        let binding = self.reservations.iter().filter(|one| !one.is_for_restart_of(self.spec));
+        let mut bounds = NodeBounds::for_whole_limit(binding, self.spec, self.limit, at)?;
         if !self.enters_magnetic {
             bounds.exclude_magnetic(self.reservations.iter(), self.spec, at);
         }

@@ -110,7 +110,8 @@ impl Snapshot {
         let mut leaves =
             if plans_ahead { leaves(cluster, now, nodes, running) } else { Vec::new() };
         leaves.extend(close_nodes(cluster, now, &mut hardware.nodes));
-        let reservations = cluster.reservations().cloned().collect();
+        let reservations =
+            cluster.reservations().cloned().chain(cluster.restart_reservations(now)).collect();
         let parts = cluster.reserved_parts();
         Self { leaves, reservations, parts, ..hardware }
     }
@@ -394,7 +395,7 @@ fn view_under_qos(
     JobView {
         id: job.id,
         attempt: job.attempt,
-        spec: Arc::clone(&job.spec),
+        spec: cluster.restart_request(job, now).map_or_else(|| Arc::clone(&job.spec), Arc::new),
         priority,
         exemptions: cluster.exemptions(&job.spec),
         may_reserve: cluster.may_reserve(&job.spec, &job.partition, priority),

@@ -11,6 +11,7 @@ mod expedite;
 mod file_patterns;
 pub(crate) mod het;
 pub(crate) mod job_geometry;
+mod leases;
 mod listings;
 pub(crate) mod mail;
 pub(crate) mod options;

@@ -46,6 +46,13 @@ fn examples() -> Vec<Value> {
     all.push(json!({"ConfRollbackConfirmed": {"number": 1, "replaces": 1}}));
     all.push(json!({"Reload": {"cluster_version": 1}}));
     all.push(json!("Files"));
+    let holder = json!({"job": 1, "attempt": 1, "node": "n1"});
+    let lease = |action| json!({"Lease": {"holder": holder, "witness": "n1", "action": action}});
+    all.extend(["Renew", "Release", "Query", "Revoke"].map(lease));
+    all.extend(
+        ["Overdue", "Lost"].map(|it| json!({"ReportLease": {"holder": holder, "report": it}})),
+    );
+    all.push(json!({"Goodput": {"period": "month", "checkpoint_s": 1, "limit": 1}}));
     all
 }
 

@@ -3,6 +3,7 @@
 pub(super) mod backup;
 pub(super) mod conf;
 pub(crate) mod error;
+pub(super) mod goodput;
 pub(super) mod node;
 pub(super) mod recover;
 pub(super) mod rejoin;

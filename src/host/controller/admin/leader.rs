@@ -10,6 +10,7 @@ use super::{NO_QUORUM, RELEASE, conf, nodes, version};
 use crate::admin::RefusalCode;
 use crate::admin::{self, Json, Request, json};
 use crate::auth::Verified;
+use crate::controller::leader::leases;
 use crate::controller::once::{self, Attempt, IN_DOUBT};
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::state::{Controller, ProposeFailure};
@@ -130,6 +131,9 @@ async fn answer<E: Env>(
         Request::ConfApply => {
             let _counted = controller.leader_requests().try_enter()?;
             Box::pin(conf::apply(attempt)).await
+        }
+        Request::ReportLease { holder, report } => {
+            json(Box::pin(leases::on_report(controller, &holder, report)).await)
         }
         Request::ConfDiff => conf::diff(controller).await,
         Request::ConfHistory => conf::history(controller).await,

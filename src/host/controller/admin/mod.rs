@@ -15,6 +15,7 @@ use flurm_rt::{Clock, Env, Net};
 use crate::admin::error::RequestError;
 use crate::admin::{self, Request, json};
 use crate::auth::Verified;
+use crate::controller::dashboard::goodput;
 use crate::controller::inspect;
 use crate::controller::state::Controller;
 
@@ -47,6 +48,7 @@ pub(crate) async fn serve<E: Env>(
         Ok(Request::Reload { .. }) => return reload(controller, stream).await,
         Ok(Request::Backup) => return backup::send(controller, stream).await,
         Ok(Request::Inspect(query)) => json(inspect::answer(controller, sender, &query).await),
+        Ok(Request::Goodput(query)) => Box::pin(goodput::answer(controller, sender, query)).await,
         Ok(request) => leader::ask(controller, &request, sender).await,
     };
     admin::send_reply::<E>(stream, &reply).await;

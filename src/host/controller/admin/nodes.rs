@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use flurm_base::{Hostlist, Time};
+use flurm_base::{Hostlist, Span, Time};
 use flurm_ctld::{Inventory, NodeAction};
 use flurm_model::{Cluster, Command, Node, NodeName, Reply};
 use flurm_rt::{AsyncRuntime, Clock, Env, Net};
@@ -182,7 +182,14 @@ async fn ping<E: Env>(
     node: NodeName,
 ) -> (NodeName, Result<(), AdminError>) {
     let call = Box::pin(call_node(&controller, &node, &Message::RequestDaemonStatus));
-    let reply = E::Rt::timeout(PING_WAIT, call).await;
+    let wait = {
+        let replica = controller.locked();
+        // A node that has only leased jobs must answer quickly in any case.
+        let leases = replica.cluster().jobs_on(&node).map(|job| job.lease());
+        let wait = |lease: Option<Span>| lease.map_or(PING_WAIT, |it| it.duration() / 10);
+        leases.map(wait).max().map_or(PING_WAIT, |wait| wait.min(PING_WAIT))
+    };
+    let reply = E::Rt::timeout(wait, call).await;
     let is_other = |name: &str| {
         let replica = controller.locked();
         // slurmd reports its host name instead.

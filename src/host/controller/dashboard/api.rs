@@ -24,6 +24,8 @@ pub(super) enum Resource {
 
 /// Maximum length of a user's name.
 const USER_BYTES_MAX: usize = 256;
+/// The rows of each table of the goodput page.
+const GOODPUT_ROWS: usize = 50;
 
 pub(super) fn parse(
     name: &str,
@@ -48,6 +50,12 @@ pub(super) fn parse(
         },
         "utilization" => Resource::Report(Report::Usage(period()?)),
         "waits" => Resource::Report(Report::Waits(period()?)),
+        "goodput" => {
+            let seconds = parameters("checkpoint_s").map(|text| text.parse()).transpose();
+            let seconds = seconds.map_err(|_| invalid("checkpoint_s", "must be a whole number"))?;
+            let query = flurm_ctld::goodput::Query::new(text("period"), seconds, GOODPUT_ROWS);
+            Resource::Report(Report::Goodput(period()?, query))
+        }
         "action" => Resource::Action(Action::new(&text("name"), &text("id"), &text("reason"))),
         _ => Resource::Query(query(name, parameters)?),
     })

@@ -31,6 +31,7 @@ const FILES: &[(&str, &str)] = embed![
     "main.js",
     "pages/accounts.js",
     "pages/controllers.js",
+    "pages/goodput.js",
     "pages/history.js",
     "pages/index.js",
     "pages/job.js",

@@ -6,6 +6,7 @@
 mod api;
 mod error;
 mod files;
+pub(super) mod goodput;
 mod rpc;
 mod storage;
 

@@ -8,10 +8,11 @@ use std::time::Duration;
 use flurm_base::slurm::private_data;
 use flurm_ctld::accounting::storage_port;
 use flurm_ctld::dashboard::{self, FinishedJobs, Period, UsagePoint, WaitPoint};
+use flurm_ctld::goodput;
 use flurm_ctld::inspect::{ErrorKind, QueryError};
 use flurm_model::Storage;
-use flurm_rt::{AsyncRuntime, Env, Mutex};
-use flurm_wire::dbd::{Cluster, GetConfig, JobCond, JobRecord, Usage};
+use flurm_rt::{AsyncRuntime, Clock, Env, Mutex};
+use flurm_wire::dbd::{Cluster, GetConfig, JobCond, JobRecord, Tres, Usage};
 use flurm_wire::{DbdMessage, Errno, Release, UnixTime};
 use serde::Serialize;
 
@@ -35,6 +36,7 @@ pub(super) enum Report {
     Finished(Period, Option<String>),
     Usage(Period),
     Waits(Period),
+    Goodput(Period, goodput::Query),
 }
 
 /// The reply to the [`Report`] of the same name.
@@ -44,6 +46,7 @@ pub(super) enum Reply {
     Finished(FinishedJobs),
     Usage { period: Period, points: Vec<UsagePoint> },
     Waits { period: Period, points: Vec<WaitPoint>, only_own: bool },
+    Goodput(Box<goodput::Report>),
 }
 
 /// Answers one query at a time.
@@ -54,7 +57,7 @@ pub(super) async fn answer<E: Env>(
 ) -> Result<Reply, QueryError> {
     let answer = async {
         let mut release = controller.queries().storage_release.lock().await;
-        let mut client = connect(controller, *release).await?.with_reply_max(REPLY_BYTES_MAX);
+        let mut client = connect(controller, *release).await?;
         *release = Some(client.release);
         read(controller, &mut client, caller, report).await
     };
@@ -71,7 +74,7 @@ pub(super) async fn answer<E: Env>(
 }
 
 /// Tries the release of the last connection first.
-async fn connect<E: Env>(
+pub(super) async fn connect<E: Env>(
     controller: &Controller<E>,
     last: Option<Release>,
 ) -> Result<Client<E>, StorageError> {
@@ -98,7 +101,7 @@ async fn connect<E: Env>(
             // With a port, the storage would take this for the controller's own connection.
             let auth = setup.storage_auth();
             match Client::open(setup.env(), &auth, addr, *release, (&cluster, 0)).await {
-                Ok(client) => return Ok(client),
+                Ok(client) => return Ok(client.with_reply_max(REPLY_BYTES_MAX)),
                 Err(OpenError::Refused(_)) => failure = StorageError::Unreachable,
                 Err(OpenError::Unreachable(_)) => {
                     failure = StorageError::Unreachable;
@@ -136,18 +139,22 @@ async fn read<E: Env>(
             if own.is_some() && uid != own {
                 return Err(StorageError::Private("jobs of other users"));
             }
-            let DbdMessage::DbdGotTres(tres) =
-                call(client, DbdMessage::DbdGetTres(Box::default())).await?
-            else {
-                return Err(StorageError::Unexpected);
-            };
+            let tres = tres(client).await?;
             let jobs = jobs(client, dashboard::finished_query(&cluster, period, uid)).await?;
-            Ok(Reply::Finished(dashboard::finished_jobs(&jobs, &tres.records.unwrap_or_default())))
+            Ok(Reply::Finished(dashboard::finished_jobs(&jobs, &tres)))
         }
         Report::Waits(period) => {
             let jobs = jobs(client, dashboard::started_query(&cluster, period, own)).await?;
             let points = dashboard::wait_points(&jobs, period);
             Ok(Reply::Waits { period, points, only_own: own.is_some() })
+        }
+        Report::Goodput(period, query) => {
+            let now = controller.env().clock().wall().secs();
+            let history =
+                super::goodput::read(controller, client, &cluster, (period.start, now), own)
+                    .await?;
+            let report = E::Rt::spawn_blocking(move || history.report(&query, own.is_some())).await;
+            Ok(Reply::Goodput(Box::new(report.map_err(|_| StorageError::Unexpected)?)))
         }
         Report::Usage(_) if hidden & private_data::USAGE != 0 => {
             Err(StorageError::Private("usage"))
@@ -187,7 +194,14 @@ async fn private_data_of<E: Env>(client: &mut Client<E>) -> Result<u16, StorageE
     Ok(bit("jobs", private_data::JOBS) | bit("usage", private_data::USAGE))
 }
 
-async fn jobs<E: Env>(
+pub(super) async fn tres<E: Env>(client: &mut Client<E>) -> Result<Vec<Tres>, StorageError> {
+    match call(client, DbdMessage::DbdGetTres(Box::default())).await? {
+        DbdMessage::DbdGotTres(tres) => Ok(tres.records.unwrap_or_default()),
+        _ => Err(StorageError::Unexpected),
+    }
+}
+
+pub(super) async fn jobs<E: Env>(
     client: &mut Client<E>,
     cond: JobCond,
 ) -> Result<Vec<JobRecord>, StorageError> {

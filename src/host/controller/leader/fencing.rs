@@ -67,9 +67,10 @@ async fn release_lost_nodes<E: Env>(
             let liveness = shared.health().lock();
             liveness.silence(node, now).filter(|_| liveness.term() == term).unwrap_or_default()
         };
-        flurm_ctld::losses_due(cluster, silence, timeout, at)
+        (flurm_ctld::losses_due(cluster, silence, timeout, at), cluster.lost_holders())
     };
-    let due = scan(controller, Cluster::order_sources, find).await.unwrap_or_default();
+    let (due, holders) = scan(controller, Cluster::order_sources, find).await.unwrap_or_default();
+    holders.into_iter().for_each(|holder| super::leases::fence_lost(controller, holder));
     propose_all(controller, term, due).await?;
     Ok(())
 }

@@ -12,6 +12,7 @@ pub(crate) mod fencing;
 pub(crate) mod fitness;
 pub(crate) mod health_check;
 pub(crate) mod job_programs;
+pub(crate) mod leases;
 pub(crate) mod mail;
 pub(crate) mod node_ping;
 pub(crate) mod peer_liveness;

@@ -25,6 +25,7 @@ use crate::controller::accounting::Accounting;
 use crate::controller::digest::Digests;
 use crate::controller::federation::Contacts;
 use crate::controller::inspect::Gate;
+use crate::controller::leader::leases::Inquiries;
 use crate::controller::metrics::ControllerMetrics;
 use crate::controller::once::InFlight;
 use crate::controller::replica::backoff::Backoff;
@@ -67,6 +68,7 @@ struct Inner<E: Env> {
     data_dir: PathBuf,
     start_files: StartFiles,
     health: Mutex<NodeLiveness>,
+    inquiries: Inquiries,
     waiters: Waiters,
     cancellations: Cancellations,
     in_flight: InFlight,
@@ -190,6 +192,7 @@ impl<E: Env> Controller<E> {
                 data_dir,
                 start_files,
                 health: Mutex::default(),
+                inquiries: Inquiries::default(),
                 waiters: Waiters::default(),
                 cancellations: Cancellations::default(),
                 in_flight: InFlight::default(),
@@ -412,6 +415,11 @@ impl<E: Env> Controller<E> {
         if self.inner.shutdown_requested.load(Ordering::Acquire) {
             self.inner.ending.notify();
         }
+    }
+
+    /// The leases into which the leader is looking.
+    pub(crate) fn inquiries(&self) -> &Inquiries {
+        &self.inner.inquiries
     }
 
     /// The leader's record of node liveness. It is locked after the replica, never before.

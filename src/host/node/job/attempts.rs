@@ -26,9 +26,9 @@ use crate::node::error::NodeError;
 use crate::node::job::trace::OpenSpan;
 use crate::node::job::{namespace, prolog, resume, unallocated, unkillable};
 use crate::node::resources::energy;
-use crate::node::spank;
 use crate::node::state::NodeDaemon;
 use crate::node::trial::{failure, slurmctld};
+use crate::node::{lease, spank};
 use crate::spool::plugins::{PLUGIN_FAILED, died_in_callback, was_in_callback};
 use crate::spool::report::{report_end, send_until_acknowledged};
 use crate::spool::{
@@ -230,6 +230,7 @@ pub(crate) async fn recover<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), NodeEr
     let entries = fs.list(spool.root()).await;
     let entries = entries.map_err(NodeError::ListSpool)?;
     let volatile = fs.list(spool.run()).await.unwrap_or_default();
+    lease::recover(daemon, &volatile).await;
     let names = entries.iter().chain(&volatile).filter_map(|entry| Spool::parse(&entry.name));
     for (job, attempt) in names.collect::<BTreeSet<_>>() {
         let phase = daemon.ledger().phase(job, attempt);
@@ -633,6 +634,7 @@ async fn clean_up<E: Env>(
     for part in &parts {
         destroy_part(&daemon, (job, attempt), part).await;
     }
+    Box::pin(lease::end_enforcement(&daemon, job, attempt)).await;
     // Before the epilog, which may remove the files.
     daemon.broadcasts().abort(job, attempt);
     namespace::destroy(&daemon, job, attempt).await;

@@ -4,11 +4,11 @@
 //! A repeated request skips completed work and reports again.
 
 use flurm_base::{AttemptId, JobId};
-use flurm_model::prolog_flags;
+use flurm_model::{LeaseTerms, prolog_flags};
 use flurm_node::launch::{SpankOrder, extern_step_order, job_facts};
 use flurm_node::ledger::{LaunchVerdict, Phase};
 use flurm_rt::Env;
-use flurm_wire::launch_fields::{names_other_spool, run_of, term_of};
+use flurm_wire::launch_fields::{lease_of, names_other_spool, run_of, term_of};
 use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch};
 use flurm_wire::{EXTERN_STEP, Errno, JobRef, Message, Release, StepId};
 
@@ -16,7 +16,7 @@ use crate::net::rpc::TRY_AGAIN;
 use crate::node::job::{attempts, programs, prolog, steps};
 use crate::node::state::NodeDaemon;
 use crate::node::trial::{failure, orders, tree};
-use crate::node::{register, spank};
+use crate::node::{lease, register, spank};
 use crate::spool::plugins::died_in_callback;
 use crate::spool::report::send_until_acknowledged;
 use crate::task::detach;
@@ -53,12 +53,20 @@ pub(crate) async fn launch_prolog<E: Env>(
         return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
     }
     let (term, run) = (term_of(&launch.spank_job_env), run_of(&launch.spank_job_env));
+    let terms = lease_of(&launch.spank_job_env).map(LeaseTerms::parse);
+    if terms == Some(None) {
+        tracing::error!(job = job.0, "refused a prolog launch: its lease is unreadable");
+        return Errno::ESLURM_NOT_SUPPORTED;
+    }
     let verdict = daemon.ledger().on_prepare(term, run, job, attempt);
     match verdict {
         LaunchVerdict::Start | LaunchVerdict::AlreadyLaunched => {}
         LaunchVerdict::Stale | LaunchVerdict::Ended => return Errno::ESLURMD_CREDENTIAL_REVOKED,
         LaunchVerdict::OtherRun => return register::refuse_other_run(daemon),
         LaunchVerdict::OlderAttemptEnding => return TRY_AGAIN,
+    }
+    if let Some(terms) = terms.flatten() {
+        lease::enrol(daemon, (job, attempt), terms);
     }
     // Always save: an entry made by another request may not be durable yet. On failure the entry
     // stays until termination, since another request may have saved it and started processes.
@@ -108,6 +116,9 @@ async fn run_prolog_and_extern_step<E: Env>(
     body: &CredentialBody,
 ) -> Result<(), Errno> {
     let (job, attempt) = (JobId(body.step_id.job_id), AttemptId(body.step_id.sluid));
+    if !lease::await_first(daemon, (job, attempt)).await {
+        return Err(Errno::ESLURMD_CREDENTIAL_REVOKED);
+    }
     let contains = daemon.setup().conf().prolog_flags & prolog_flags::CONTAIN != 0;
     let first = contains && programs::run_in_job(daemon);
     if first {
@@ -126,13 +137,14 @@ async fn begin_extern_step<E: Env>(
     launch: &PrologLaunch,
     body: &CredentialBody,
 ) -> Result<(), Errno> {
-    let order = match daemon.with_local(|local| extern_step_order(local, launch, body)) {
+    let mut order = match daemon.with_local(|local| extern_step_order(local, launch, body)) {
         Ok(order) => order,
         Err(error) => {
             tracing::warn!(job = body.step_id.job_id, "could not launch the extern step: {error}");
             return Err(error.errno());
         }
     };
+    flurm_node::lease::mark(&mut order.environment, daemon.leases().has(order.job, order.attempt));
     let dir = daemon.spool().attempt(order.job, order.attempt).step(order.step);
     let plugins = spank::order(daemon, |plugins| SpankOrder::of_extern_step(plugins, &order, body));
     let plugins = plugins.await.map_err(|text| {

@@ -101,6 +101,7 @@ pub(crate) async fn launch<E: Env>(
     }
     bcast::apply_to_step(daemon, launch.step_id, &mut order);
     trace::export_to_tasks(daemon, &mut order);
+    flurm_node::lease::mark(&mut order.environment, daemon.leases().has(order.job, order.attempt));
     if body.job_x11 != 0 {
         export_display(daemon, &mut order).await;
     }
@@ -162,7 +163,7 @@ async fn confirm_after_boot<E: Env>(
 }
 
 /// Asks the controllers whether the attempt is running on this node; `None` without an answer.
-pub(super) async fn is_allocated<E: Env>(
+pub(in crate::node) async fn is_allocated<E: Env>(
     daemon: &NodeDaemon<E>,
     job: JobId,
     attempt: AttemptId,

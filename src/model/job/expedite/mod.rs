@@ -1,18 +1,35 @@
 //! Expedited requeue (`--requeue=expedite`).
 //!
 //! A job whose script fails or that loses a node is requeued. If a node was at fault, it goes to the
-//! head of the queue, and otherwise it is held. Each restart therefore costs a node, which bounds
-//! their number.
+//! head of the queue, and otherwise it is held. From cluster version 25 it has [leases](lease), which
+//! fence a lost node within seconds, and [keeps](kept) its other nodes.
+
+mod kept;
+pub(crate) mod lease;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
 use flurm_base::{JobId, Time};
 
 use crate::job::control::mark_requeue_hold;
-use crate::{Annotation, Cluster, Extension, Job, JobBase, JobFlags, JobSpec, RequeueFlags};
+use crate::{
+    Annotation, CLUSTER_VERSION_LEASES, Cluster, Extension, Job, JobBase, JobFlags, JobSpec,
+    NodeName, Reason, RequeueFlags,
+};
 
 /// The value of [`Annotation::Expediting`] once a node has failed.
 const NODE_FAULT: &str = "node_fault";
+
+/// What a failure says about the node on which it showed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::job) enum Blame {
+    /// The node is at fault.
+    Certain,
+    /// A node also loses its lease, and with it its script, if its witnesses have failed.
+    Possible,
+}
 
 impl JobSpec {
     /// The bit of `--requeue=expedite` in [`Requests::bitflags`](crate::Requests::bitflags) (slurm.h).
@@ -57,6 +74,11 @@ impl Cluster {
         })
     }
 
+    /// The value of one of FLURM's own options for expedited jobs, if it is in force.
+    fn recovery_option(&self, kind: Extension) -> Option<u16> {
+        self.extension(kind, "").filter(|_| self.version() >= CLUSTER_VERSION_LEASES)?.parse().ok()
+    }
+
     pub(super) fn may_expedite(&self, job: &Job) -> bool {
         job.spec.requests_expediting() && self.expedites() && job.het.is_none() && !job.is_cron()
     }
@@ -69,32 +91,68 @@ impl Cluster {
     }
 
     /// Records that a node of an expediting job has failed, or its epilog.
-    pub(super) fn note_node_fault(&mut self, at: Time, id: JobId) {
-        if self.jobs[&id].spec.is_expediting() {
-            self.annotate(at, id, Annotation::Expediting, NODE_FAULT);
+    pub(super) fn note_node_fault(&mut self, at: Time, id: JobId, node: &NodeName, blame: Blame) {
+        let job = &self.jobs[&id];
+        if !job.spec.is_expediting() {
+            return;
+        }
+        let is_first = !has_node_fault(&job.spec);
+        let is_news = match blame {
+            Blame::Certain => job.failed_node.as_ref() != Some(node),
+            Blame::Possible => job.failed_node.is_none(),
+        };
+        if is_news && job.is_expediting() && job.lease().is_some() {
+            self.change_job(at, id, |job, _| job.failed_node = Some(node.clone()));
+            self.record_failed_node(at, id);
+        }
+        self.annotate(at, id, Annotation::Expediting, NODE_FAULT);
+        if is_first {
+            self.keep_nodes(at, id);
         }
     }
 
-    /// Holds an expediting job that is cleaned up, unless a node was at fault (`batch_requeue_fini`).
-    pub(super) fn hold_unless_node_failed(&mut self, at: Time, id: JobId) {
-        let spec = &self.jobs[&id].spec;
-        let has_fault = spec.requests.annotation(Annotation::Expediting) == Some(NODE_FAULT);
-        if !spec.is_expediting() || has_fault {
-            flurm_base::sometimes!(has_fault, "a requeued job went to the head of the queue");
+    /// Decides the next attempt of a job that is cleaned up. An expediting one is held, unless a node
+    /// was at fault (`batch_requeue_fini`).
+    pub(super) fn expedite_or_hold(&mut self, at: Time, id: JobId) {
+        self.remove_annotation(at, id, Annotation::Lease);
+        self.remove_annotation(at, id, Annotation::PreviousNodes);
+        let job = &self.jobs[&id];
+        if !job.spec.is_expediting() {
             return;
+        }
+        let has_fault = has_node_fault(&job.spec);
+        let most = self.recovery_option(Extension::ExpeditedRequeueMax);
+        if has_fault && most.is_none_or(|most| job.restarts <= most) {
+            flurm_base::sometimes!("a requeued job went to the head of the queue");
+            self.remember_nodes(at, id);
+            return self.keep_nodes(at, id);
         }
         self.end_expediting(at, id);
         self.change_job(at, id, |job, _| {
             mark_requeue_hold(job, RequeueFlags { hold: true, ..RequeueFlags::default() });
             job.flags.set(JobFlags::REQUEUE_HOLD, true);
+            if has_fault {
+                job.reason = Reason::MaxRequeue;
+                job.reason_text = "expedited requeue limit exceeded requeued held".into();
+            }
         });
     }
 
     pub(super) fn end_expediting(&mut self, at: Time, id: JobId) {
-        if self.jobs[&id].spec.is_expediting() {
+        self.remove_annotation(at, id, Annotation::Expediting);
+        self.remove_annotation(at, id, Annotation::KeptNodes);
+    }
+
+    fn remove_annotation(&mut self, at: Time, id: JobId, kind: Annotation) {
+        let spec = &self.jobs[&id].spec;
+        if spec.requests_expediting() && spec.requests.annotation(kind).is_some() {
             self.change_job(at, id, |job, _| {
-                Arc::make_mut(&mut job.spec).requests.annotate(Annotation::Expediting, None);
+                Arc::make_mut(&mut job.spec).requests.annotate(kind, None);
             });
         }
     }
+}
+
+fn has_node_fault(spec: &JobSpec) -> bool {
+    spec.requests.annotation(Annotation::Expediting) == Some(NODE_FAULT)
 }

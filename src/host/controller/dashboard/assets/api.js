@@ -52,7 +52,7 @@ const reports = new Map();
 
 /**
  * Like `get`, for a resource that is costly to the accounting storage.
- * @template {"finished" | "utilization" | "waits"} Name
+ * @template {"finished" | "goodput" | "utilization" | "waits"} Name
  * @param {Name} name
  * @param {import("./route.js").Params} params
  */

@@ -22,6 +22,7 @@ const SECTIONS = [
   ["timeline", "Timeline"],
   ["history", "History"],
   ["trends", "Trends"],
+  ["goodput", "Goodput"],
   ["nodes", "Nodes"],
   ["reservations", "Reservations"],
   ["accounts", "Accounts"],

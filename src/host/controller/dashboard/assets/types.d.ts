@@ -32,6 +32,36 @@ export interface Resources {
   finished: { total: number; rows: FinishedJob[] };
   utilization: { period: Period; points: UsagePoint[] };
   waits: { period: Period; points: WaitPoint[]; only_own: boolean };
+  goodput: Goodput;
+}
+
+export interface Goodput {
+  only_own: boolean;
+  total: GoodputRow;
+  jobs: GoodputRow[];
+  accounts: GoodputRow[];
+  nodes: GoodputRow[];
+  suspects: Suspect[];
+}
+
+export interface GoodputRow {
+  name: string;
+  attempts: number;
+  node_hours: Hours;
+  gpu_hours: Hours;
+}
+
+export type Hours = Record<
+  "allocated" | "work" | "idle_gpus" | "failures" | "restarts" | "preemption",
+  number
+>;
+
+export interface Suspect {
+  node: string;
+  has_failed_itself: boolean;
+  failures: number;
+  expected: number;
+  p_value: number;
 }
 
 export interface Page<Row> {

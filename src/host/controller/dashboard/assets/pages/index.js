@@ -3,6 +3,7 @@
 import { messagePage } from "../widgets/layout.js";
 import { accountsPage } from "./accounts.js";
 import { controllersPage } from "./controllers.js";
+import { goodputPage } from "./goodput.js";
 import { historyPage } from "./history.js";
 import { jobPage } from "./job.js";
 import { licensesPage } from "./licenses.js";
@@ -33,6 +34,8 @@ export async function page(route) {
       return historyPage(route);
     case "trends":
       return trendsPage(route);
+    case "goodput":
+      return goodputPage(route);
     case "reservations":
       return reservationsPage();
     case "qos":

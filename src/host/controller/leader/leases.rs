@@ -1,0 +1,177 @@
+//! Fails and fences the nodes whose [leases](flurm_model::LeaseTerms) have run out.
+//!
+//! Witnesses repeat their reports until the matter is settled, so an inquiry keeps no state and a
+//! failover loses nothing. Every conclusion rests on the witnesses' clocks: a slow leader is only late.
+
+use std::collections::BTreeSet;
+
+use flurm_base::sync::Mutex;
+use flurm_base::{Span, planted};
+use flurm_model::{ClusterAct, Command, LeaseHolder, LeaseTerms, NodeAllocationState};
+use flurm_rt::{AsyncRuntime, Clock, Env, Net};
+use flurm_wire::Message;
+use futures_util::future::{join, join_all};
+
+use crate::admin::lease::{LeaseAction, LeaseReport, call_witness};
+use crate::controller::orders::{OrderError, call_node, commit};
+use crate::controller::state::Controller;
+use crate::log_target::NODE_PING;
+use crate::net::rpc::RpcError;
+use crate::task::detach;
+
+/// Maximum number of concurrent inquiries. Each uses up to four connections.
+const INQUIRIES_MAX: usize = 256;
+/// The longest that an inquiry waits for the end of a revoked lease, before it leaves that to the next.
+const WAIT_MAX: Span = Span::secs(15);
+
+/// The holders into which an inquiry is in progress.
+#[derive(Default)]
+pub(crate) struct Inquiries(Mutex<BTreeSet<LeaseHolder>>);
+
+struct Inquiry<'a, E: Env> {
+    controller: &'a Controller<E>,
+    holder: &'a LeaseHolder,
+    terms: LeaseTerms,
+}
+
+impl<E: Env> Drop for Inquiry<'_, E> {
+    fn drop(&mut self) {
+        self.controller.inquiries().0.lock().remove(self.holder);
+    }
+}
+
+/// Acts on a node daemon's report. Returns whether no further one is needed.
+pub(crate) async fn on_report<E: Env>(
+    controller: &Controller<E>,
+    holder: &LeaseHolder,
+    report: LeaseReport,
+) -> bool {
+    let is_settled = || controller.locked().cluster().open_lease(holder).is_none();
+    if is_settled() {
+        return true;
+    }
+    if report == LeaseReport::Lost {
+        return act(controller, ClusterAct::LeaseLost(holder.clone())).await.is_ok();
+    }
+    if let Some(inquiry) = Inquiry::begin(controller, holder)
+        && let Err(error) = inquiry.run().await
+    {
+        tracing::debug!(target: NODE_PING, "could not settle the lease of {}: {error}", holder.node);
+    }
+    is_settled()
+}
+
+/// Fences a node that has exceeded `SlurmdTimeout`, in the background. It may still reach its witnesses.
+pub(super) fn fence_lost<E: Env>(controller: &Controller<E>, holder: LeaseHolder) {
+    let controller = controller.clone();
+    detach::<E>(async move {
+        if let Some(inquiry) = Inquiry::begin(&controller, &holder)
+            && let Err(error) = inquiry.fence().await
+        {
+            tracing::debug!(target: NODE_PING, "could not fence {}: {error}", holder.node);
+        }
+    });
+}
+
+async fn act<E: Env>(controller: &Controller<E>, act: ClusterAct) -> Result<(), OrderError> {
+    commit(controller, &Command::OfCluster { at: controller.env().clock().wall(), act }).await
+}
+
+impl<'a, E: Env> Inquiry<'a, E> {
+    fn begin(controller: &'a Controller<E>, holder: &'a LeaseHolder) -> Option<Self> {
+        let cluster = controller.cluster();
+        let terms = cluster.lease_terms(cluster.open_lease(holder)?.0, &holder.node)?;
+        let most = INQUIRIES_MAX.min(controller.env().net().connections_max().div_ceil(16));
+        let mut running = controller.inquiries().0.lock();
+        (running.len() < most && running.insert(holder.clone())).then(|| Self {
+            controller,
+            holder,
+            terms,
+        })
+    }
+
+    /// Whether the attempt should run on the holder, and whether that has yet to get its first lease.
+    fn status(&self) -> (bool, bool) {
+        let replica = self.controller.locked();
+        replica.cluster().open_lease(self.holder).map_or((false, false), |(job, state)| {
+            (state == NodeAllocationState::Held, job.unready.contains(&self.holder.node))
+        })
+    }
+
+    async fn run(&self) -> Result<(), OrderError> {
+        let (controller, holder) = (self.controller, self.holder);
+        let (runs, is_unready) = self.status();
+        let (granted, is_silent) =
+            join(self.last_grant(LeaseAction::Query), self.is_silent()).await;
+        let now = controller.env().clock().monotonic();
+        // A node that answers may just not be enrolled yet, or be about to confirm the end.
+        let has_failed = is_silent || runs && !is_unready;
+        if !has_failed || granted.is_none_or(|(_, age)| age < self.terms.duration) {
+            return Ok(());
+        }
+        let responds =
+            controller.locked().cluster().node(&holder.node).is_some_and(|it| it.is_responding());
+        if is_silent && responds {
+            let (at, node) = (controller.env().clock().wall(), holder.node.clone());
+            commit(controller, &Command::NodeNotResponding { at, node }).await?;
+        }
+        if runs {
+            let ago = granted.map(|(at, _)| (now - at).as_secs()).unwrap_or_default();
+            tracing::warn!(target: NODE_PING, job = holder.job.0, "{} has not renewed its lease for {ago} s", holder.node);
+            act(controller, ClusterAct::LeaseLost(holder.clone())).await?;
+        }
+        if is_silent { self.fence().await } else { Ok(()) }
+    }
+
+    /// Revokes the lease of an attempt whose end is committed, and frees the holder once it is over.
+    async fn fence(&self) -> Result<(), OrderError> {
+        let is_lenient = planted::is("host_fences_without_revoking");
+        let action = if is_lenient { LeaseAction::Query } else { LeaseAction::Revoke };
+        if self.status().0 {
+            return Ok(());
+        }
+        let Some((granted, _)) = self.last_grant(action).await else {
+            flurm_base::sometimes!("too few witnesses answered to revoke a lease");
+            return Ok(());
+        };
+        let clock = self.controller.env().clock();
+        let over = granted + self.terms.fence_delay();
+        if WAIT_MAX < over - clock.monotonic() {
+            return Ok(());
+        }
+        while clock.monotonic() < over {
+            E::Rt::sleep((over - clock.monotonic()).duration()).await;
+        }
+        tracing::info!(target: NODE_PING, job = self.holder.job.0, "the lease of {} is over", self.holder.node);
+        act(self.controller, ClusterAct::LeaseFenced(self.holder.clone())).await
+    }
+
+    /// Asks all witnesses. Returns a time since which a revocation quorum has granted nothing, and the
+    /// least age that such a quorum has reported; `None` if too few answer.
+    async fn last_grant(&self, action: LeaseAction) -> Option<(Span, Span)> {
+        let (setup, wait) = (self.controller.setup(), self.terms.renewal_interval().duration());
+        let calls = self.terms.witnesses.iter().map(|witness| async move {
+            let age = Span(call_witness(setup, witness, (self.holder, action), wait).await.ok()?);
+            Some((setup.env().clock().monotonic() - age, age))
+        });
+        let answers = join_all(calls).await.into_iter().flatten();
+        let (mut times, mut ages): (Vec<Span>, Vec<Span>) = answers.unzip();
+        times.sort_unstable();
+        ages.sort_unstable();
+        let nth = self.terms.revocation_quorum() - 1;
+        Some((*times.get(nth)?, *ages.iter().rev().nth(nth)?))
+    }
+
+    /// Whether the holder fails to answer a ping that was sent.
+    async fn is_silent(&self) -> bool {
+        let node = &self.holder.node;
+        let ping = Box::pin(call_node(self.controller, node, &Message::RequestPing));
+        match E::Rt::timeout(self.terms.renewal_interval().duration(), ping).await {
+            Ok(Ok(Message::ResponsePingSlurmd(reply))) => {
+                reply.node_name.is_some_and(|name| name != node.as_str())
+            }
+            Ok(Ok(_) | Err(OrderError::Rpc(RpcError::Local(_)))) => false,
+            Ok(Err(_)) | Err(_) => true,
+        }
+    }
+}

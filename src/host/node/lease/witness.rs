@@ -1,0 +1,95 @@
+//! Grants and revokes the leases of other nodes, and reports those that are overdue.
+
+use flurm_base::Span;
+use flurm_model::{LeaseHolder, LeaseTerms, NodeName};
+use flurm_node::ledger::Phase;
+use flurm_rt::{AsyncRuntime, Clock, Env};
+
+use super::{Key, holder_of, is_live, report, save, with};
+use crate::admin::lease::{LeaseAction, LeaseReport};
+use crate::admin::{Json, json};
+use crate::node::state::NodeDaemon;
+
+/// Reports about one holder after which they slow down to one for each duration of the lease.
+const QUICK_REPORTS: u32 = 30;
+
+/// Answers a request about a lease of which `witness` is one.
+pub(in crate::node) async fn serve<E: Env>(
+    daemon: &NodeDaemon<E>,
+    holder: &LeaseHolder,
+    witness: &NodeName,
+    action: LeaseAction,
+) -> Json {
+    let (key, node) = ((holder.job, holder.attempt), &holder.node);
+    if witness.as_str() != daemon.conf().name {
+        return Err(format!("this is node {}", daemon.conf().name));
+    }
+    match action {
+        LeaseAction::Renew => {
+            if flurm_base::planted::is("host_grants_only_with_a_leader") {
+                let runs = crate::node::job::steps::is_allocated(daemon, key.0, key.1).await;
+                runs.ok_or("no controller answers")?;
+            }
+            json(with(daemon, key, |it, now| it.lease.witness.grant(node, now)) == Some(true))
+        }
+        LeaseAction::Release => json(with(daemon, key, |it, _| it.lease.witness.close(node))),
+        LeaseAction::Query => json(age(daemon, key, node)?.0),
+        LeaseAction::Revoke => {
+            if with(daemon, key, |it, _| it.lease.witness.revoke(node)).is_some() {
+                save(daemon, key).await.map_err(|error| error.to_string())?;
+            } else if may_enrol(daemon, key) {
+                return Err("the attempt has not been terminated here".to_owned());
+            }
+            json(age(daemon, key, node)?.0)
+        }
+    }
+}
+
+/// The time since the last grant. Without an entry, this run has granted nothing that still matters.
+fn age<E: Env>(daemon: &NodeDaemon<E>, key: Key, node: &NodeName) -> Result<Span, String> {
+    let known = with(daemon, key, |it, now| it.lease.witness.age(node, now));
+    let uptime = daemon.env().clock().monotonic() - daemon.leases().started;
+    known.unwrap_or(Some(uptime)).ok_or_else(|| "this node is no witness of that one".to_owned())
+}
+
+/// Whether the ledger would accept a prolog launch that is still on its way.
+fn may_enrol<E: Env>(daemon: &NodeDaemon<E>, (job, attempt): Key) -> bool {
+    let newest = daemon.ledger().newest(job);
+    newest.is_none_or(|(known, phase)| {
+        known < attempt || known == attempt && phase == Phase::Launched
+    })
+}
+
+/// Watches one holder until it and this node are done with the attempt.
+pub(super) async fn watch<E: Env>(
+    daemon: &NodeDaemon<E>,
+    key: Key,
+    terms: &LeaseTerms,
+    node: &NodeName,
+) {
+    let (holder, interval) = (holder_of(key, node), terms.renewal_interval());
+    let (mut position, mut reports) = (0, 0);
+    loop {
+        let is_watched = with(daemon, key, |it, _| it.lease.witness.watches(node)) == Some(true);
+        if !is_watched && !is_live(daemon, key) {
+            return;
+        }
+        let left = terms.duration - age(daemon, key, node).unwrap_or_default();
+        let mut pause = left.min(interval);
+        if !is_watched {
+            pause = interval;
+        } else if left > Span(0) {
+            reports = 0;
+        } else {
+            if reports == 0 {
+                tracing::info!(job = key.0.0, "{node} has not renewed its lease");
+            }
+            reports += 1;
+            if report(daemon, &mut position, (&holder, LeaseReport::Overdue), terms).await {
+                with(daemon, key, |it, _| it.lease.witness.close(node));
+            }
+            pause = if reports < QUICK_REPORTS { Span(interval.0 / 2) } else { terms.duration };
+        }
+        E::Rt::sleep(pause.duration()).await;
+    }
+}

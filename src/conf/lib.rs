@@ -45,7 +45,7 @@ pub use slurm::frequency::task_frequency_s;
 pub use slurm::node::{NodeConf, NodeState};
 pub use slurm::partition::{PartitionConf, PartitionState, Sharing};
 pub use slurm::rate_limit::RateLimit;
-pub use slurm::recovery::Recovery;
+pub use slurm::recovery::{Recovery, RecoveryError};
 pub use slurm::resolve::parse;
 pub use syntax::encoding::decode;
 pub use syntax::parameters::Parameters;

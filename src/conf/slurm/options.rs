@@ -83,7 +83,7 @@ pub(super) fn problems(
                 found.push((Severity::Warning, "SlurmctldParameters", text));
             }
         }
-        Err(text) => found.push((Severity::Error, "SlurmctldParameters", text)),
+        Err(error) => found.push((Severity::Error, "SlurmctldParameters", error.to_string())),
     }
     let mut error = |key, text| found.push((Severity::Error, key, text));
     let info = options("AuthInfo");

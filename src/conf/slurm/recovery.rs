@@ -1,5 +1,6 @@
 //! FLURM's options of `SlurmctldParameters` for jobs with `--requeue=expedite`.
 
+use std::fmt;
 use std::ops::RangeInclusive;
 
 use crate::Parameters;
@@ -23,24 +24,41 @@ pub struct Recovery {
     pub restarts_max: u16,
 }
 
+/// An option whose value is out of range.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecoveryError {
+    name: &'static str,
+    text: String,
+    range: RangeInclusive<u16>,
+}
+
+impl fmt::Display for RecoveryError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, text, least, most) =
+            (self.name, &self.text, self.range.start(), self.range.end());
+        write!(formatter, "{name}: `{text}` is neither 0 nor a whole number from {least} to {most}")
+    }
+}
+
+impl std::error::Error for RecoveryError {}
+
 impl Recovery {
     /// Reads `SlurmctldParameters`; `None` without `enable_expedited_requeue`.
     ///
     /// # Errors
     /// Names the first option whose value is invalid.
-    pub fn parse(parameters: &Parameters) -> Result<Option<Self>, String> {
+    pub fn parse(parameters: &Parameters) -> Result<Option<Self>, RecoveryError> {
         if !parameters.has(ENABLE) {
             return Ok(None);
         }
-        let number = |name: &str, default: u16, range: RangeInclusive<u16>| {
+        let number = |name: &'static str, default: u16, range: RangeInclusive<u16>| {
             if !parameters.has(name) {
                 return Ok(default);
             }
             let text = parameters.value(name).unwrap_or_default();
-            text.parse().ok().filter(|it| *it == 0 || range.contains(it)).ok_or_else(|| {
-                let (least, most) = range.into_inner();
-                format!("{name}: `{text}` is neither 0 nor a whole number from {least} to {most}")
-            })
+            let value = text.parse().ok().filter(|it| *it == 0 || range.contains(it));
+            value.ok_or_else(|| RecoveryError { name, text: text.to_owned(), range })
         };
         Ok(Some(Self {
             lease_s: number("job_lease", 10, LEASE_S)?,
@@ -54,7 +72,7 @@ impl Recovery {
 mod tests {
     use super::*;
 
-    fn parse(options: &str) -> Result<Option<Recovery>, String> {
+    fn parse(options: &str) -> Result<Option<Recovery>, RecoveryError> {
         Recovery::parse(&Parameters(format!("{ENABLE},{options}")))
     }
 
@@ -63,7 +81,7 @@ mod tests {
         assert_eq!(Recovery::parse(&Parameters("job_lease=1".into())), Ok(None));
         assert_eq!(parse("JOB_LEASE=0").unwrap().unwrap().lease_s, 0);
         for bad in ["job_lease", "job_lease=", "job_lease=4", "job_lease=10s", "job_lease=601"] {
-            assert!(parse(bad).unwrap_err().starts_with("job_lease: "), "{bad}");
+            assert!(parse(bad).unwrap_err().to_string().starts_with("job_lease: "), "{bad}");
         }
         assert!(parse("replacement_wait=-1").is_err());
         assert!(parse("max_expedited_requeue=65535").is_err());

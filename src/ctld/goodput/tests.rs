@@ -1,3 +1,5 @@
+//! The division of hours on worked examples, and the search for bad nodes in simulated months.
+
 use std::collections::BTreeSet;
 
 use flurm_base::{Rng, hostlist};
@@ -165,19 +167,13 @@ fn accused(seeds: std::ops::Range<u64>, factor: f64) -> [f64; 3] {
     ]
 }
 
+/// Prints the table of docs/guide/goodput.md.
 #[test]
 fn planted_nodes_are_found_and_healthy_ones_spared() {
-    let [crashing, silent, healthy] = accused(0..6, 100.0);
-    assert!(crashing >= 90.0 && silent >= 90.0 && healthy < 1.0, "{crashing} {silent} {healthy}");
-}
-
-#[test]
-#[ignore = "prints the table of docs/guide/goodput.md"]
-fn detection_by_failure_rate() {
-    for factor in [10.0, 25.0, 50.0, 100.0] {
-        let [crashing, silent, healthy] = accused(100..150, factor);
-        assert!(healthy < 1.0);
+    for (factor, least) in [(25.0, 0.0), (50.0, 90.0)] {
+        let [crashing, silent, healthy] = accused(0..15, factor);
         println!("| {factor} | {crashing:.0} % | {silent:.0} % | {healthy:.2} % |");
+        assert!(crashing >= least && silent >= least && healthy < 1.0);
     }
 }
 

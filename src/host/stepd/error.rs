@@ -39,6 +39,8 @@ pub(crate) enum StepError {
     RecordCallback(#[source] io::Error),
     #[error("spank: a plugin did not return within UnkillableStepTimeout")]
     PluginTimeout,
+    #[error("killed the step, because this node's lease on the job has run out")]
+    LeaseExpired,
     /// A record in the spool cannot be decoded.
     #[error("{0}")]
     Undecodable(String),

@@ -6,6 +6,7 @@ use flurm_base::Span;
 use flurm_node::lease::{Lease, is_marked};
 use flurm_rt::{AsyncRuntime, Clock, Container, Env, Fs, Proc, Select2};
 
+use super::error::StepError;
 use super::process::kill_remaining;
 use super::socket::Termination;
 use crate::spool::{AttemptDir, RECORD_MAX};
@@ -21,7 +22,7 @@ const KILLED: u32 = 9;
 async fn read_end<E: Env>(env: &E, dir: &AttemptDir, wait: Duration) -> Option<Span> {
     let path = dir.lease();
     let bytes = E::Rt::timeout(wait, Box::pin(env.fs().read(&path, RECORD_MAX))).await;
-    Lease::decode(&bytes.ok()?.ok()?).ok()?.holder.expires()
+    Lease::decode(&bytes.ok()?.ok()?)?.holder.expires()
 }
 
 /// Returns when the lease that lasts until `end` runs out without an extension.
@@ -47,8 +48,8 @@ pub(super) async fn enforce<E: Env>(
     env: &E,
     dir: &AttemptDir,
     (environment, container): (&[String], &str),
-    work: impl Future<Output = Result<(), String>> + Send,
-) -> Result<(), String> {
+    work: impl Future<Output = Result<(), StepError>> + Send,
+) -> Result<(), StepError> {
     if !is_marked(environment) || flurm_base::planted::is("host_ignores_lease_expiry") {
         return work.await;
     }
@@ -60,9 +61,9 @@ pub(super) async fn enforce<E: Env>(
         return result;
     }
     flurm_base::sometimes!("a step daemon enforced the end of a lease");
-    let container = env.proc().container(container).await.map_err(|error| error.to_string())?;
+    let container = env.proc().container(container).await.map_err(StepError::Container)?;
     kill_remaining::<E>(&container).await;
-    Err("killed the step, because this node's lease on the job has run out".to_owned())
+    Err(StepError::LeaseExpired)
 }
 
 /// Returns the status from `finish`. After a node failure, a leased step waits only briefly for its
@@ -96,7 +97,10 @@ pub(super) async fn discard_if_expired<E: Env>(
     environment: &[String],
     status: u32,
 ) {
-    if status != KILLED || !is_marked(environment) || flurm_base::planted::is("host_ignores_lease_expiry") {
+    if status != KILLED
+        || !is_marked(environment)
+        || flurm_base::planted::is("host_ignores_lease_expiry")
+    {
         return;
     }
     // `enforce` drops this future, unless the record was only unreadable for a moment.

@@ -75,9 +75,9 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
     };
     if let Some(order) = step.as_ref().filter(|order| order.step == EXTERN_STEP) {
         detach::<E>(reconfigure::run(setup.clone(), wake.clone()));
-        let work = async { Ok(extern_step::run(&setup, &dir, order, wake).await?) };
+        let work = Box::pin(extern_step::run(&setup, &dir, order, wake));
         let container = container_of(&setup, order);
-        return lease::enforce(&env, &dir, (&order.environment, &container), Box::pin(work)).await;
+        return Ok(lease::enforce(&env, &dir, (&order.environment, &container), work).await?);
     }
     let termination = Termination::default();
     let links = step.as_ref().map(|order| Links {
@@ -101,16 +101,16 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
     if let (Some(order), Some(links)) = (&step, &links) {
         let hub = Some(links.hub.clone());
         let api = api::start(&setup, &dir, Facts::of_step(order), hub, None);
-        let work = Box::pin(async { Ok(step::run(&env, &setup, &dir, order, links).await?) });
+        let work = Box::pin(step::run(&env, &setup, &dir, order, links));
         let container = container_of(&setup, order);
         let ran = lease::enforce(&env, &dir, (&order.environment, &container), work).await;
         api.close().await;
-        return ran;
+        return Ok(ran?);
     }
     let order = BatchOrder::decode(&record)?;
-    let work = async { Ok(batch::run(&setup, &dir, &order, &termination, &script).await?) };
+    let work = Box::pin(batch::run(&setup, &dir, &order, &termination, &script));
     let scope = container_name(&setup.cluster_realm(), &order.node_name, order.job, order.attempt);
-    lease::enforce(&env, &dir, (&order.environment, &batch_container(&scope)), Box::pin(work)).await
+    Ok(lease::enforce(&env, &dir, (&order.environment, &batch_container(&scope)), work).await?)
 }
 
 fn container_of<E: Env>(setup: &Setup<E>, order: &StepOrder) -> String {

@@ -282,6 +282,18 @@ impl Index {
         }
     }
 
+    fn update_queue(&mut self, job: &Job, add: bool) {
+        if job.is_startable() {
+            put(&mut self.pending, (Reverse(job.priority), job.submit, job.id), add);
+            if let Some(begin) = job.spec.begin {
+                put(&mut self.begins, (begin, job.id), add);
+            }
+        }
+        if job.has_kept_nodes() {
+            put(&mut self.keeping, job.id, add);
+        }
+    }
+
     fn update_sets(&mut self, job: &Job, over_time: Limit, add: bool) {
         let id = job.id;
         crate::job::array::count(&mut self.arrays, job, add);
@@ -301,12 +313,7 @@ impl Index {
                 self.reserved_jobs.remove(name);
             }
         }
-        if job.is_startable() {
-            put(&mut self.pending, (Reverse(job.priority), job.submit, id), add);
-            if let Some(begin) = job.spec.begin {
-                put(&mut self.begins, (begin, id), add);
-            }
-        }
+        self.update_queue(job, add);
         if let Some(due) = end_due(job, over_time) {
             put(&mut self.deadlines, (due, id), add);
         }
@@ -321,9 +328,6 @@ impl Index {
         }
         if !job.unready.is_empty() {
             put(&mut self.unready, id, add);
-        }
-        if job.has_kept_nodes() {
-            put(&mut self.keeping, id, add);
         }
         if !job.letters.is_empty() {
             put(&mut self.mailing, id, add);

@@ -64,11 +64,8 @@ impl Lease {
         record::encode(KIND, FORMAT, self)
     }
 
-    /// Decodes a record.
-    ///
-    /// # Errors
-    /// It is corrupt.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        record::decode(KIND, FORMAT, bytes)
+    /// Decodes a record; `None` if it is corrupt.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        record::decode(KIND, FORMAT, bytes).ok()
     }
 }

@@ -1,3 +1,5 @@
+//! A lease's times, and its record.
+
 use flurm_base::{Span, codec};
 use flurm_model::{LeaseTerms, NodeName};
 

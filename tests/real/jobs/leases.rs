@@ -127,3 +127,35 @@ fn a_job_keeps_its_healthy_nodes_and_preempts_for_a_replacement() {
     complete(&cluster, &client, id, "1");
     reaches(&client, rival, "RUNNING");
 }
+
+#[test]
+fn goodput_drains_a_node_that_keeps_failing() {
+    if against_slurm() {
+        return skip("Slurm has no flurm goodput");
+    }
+    let cluster = Cluster::start(&shape(6).accounting(Accounting::Embedded));
+    let (root, user) = (cluster.client(), alice(&cluster));
+    let program = cluster.work().join("flurm");
+    crate::copy_executable(&binary("flurm"), &program);
+    let drain = |client: &Client| client.run(program.to_str().unwrap(), &["goodput", "--drain"]);
+    let steady = user.sbatch(&["-N5", "-xn1"], "sleep 1000");
+    reaches(&user, steady, "RUNNING");
+    for _ in 0..5 {
+        let id = user.sbatch(&["--no-requeue", "-wn1"], "sleep 1000");
+        reaches(&user, id, "RUNNING");
+        root.run("scontrol", &["update", "NodeName=n1", "State=DOWN", "Reason=test"]).ok();
+        reaches(&user, id, "NODE_FAIL");
+        root.run("scontrol", &["update", "NodeName=n1", "State=RESUME"]).ok();
+    }
+    eventually("n1 is a suspect", || {
+        let text = user.run(program.to_str().unwrap(), &["goodput"]).ok();
+        if text.contains("n1       node failures  5") { Ok(()) } else { Err(text) }
+    });
+    assert!(drain(&user).refused().contains("denied"));
+    drain(&root).ok();
+    let drained = root.run("sinfo", &["-hR", "-o", "%N %E"]).ok();
+    assert!(
+        drained.starts_with("n1 goodput: 5 failures") && drained.lines().count() == 1,
+        "{drained}"
+    );
+}

@@ -144,7 +144,7 @@ async fn begin_extern_step<E: Env>(
             return Err(error.errno());
         }
     };
-    flurm_node::lease::mark(&mut order.environment, daemon.leases().has(order.job, order.attempt));
+    daemon.leases().mark(&mut order);
     let dir = daemon.spool().attempt(order.job, order.attempt).step(order.step);
     let plugins = spank::order(daemon, |plugins| SpankOrder::of_extern_step(plugins, &order, body));
     let plugins = plugins.await.map_err(|text| {

@@ -101,14 +101,13 @@ pub(crate) async fn launch<E: Env>(
     }
     bcast::apply_to_step(daemon, launch.step_id, &mut order);
     trace::export_to_tasks(daemon, &mut order);
-    flurm_node::lease::mark(&mut order.environment, daemon.leases().has(order.job, order.attempt));
+    daemon.leases().mark(&mut order);
     if body.job_x11 != 0 {
         export_display(daemon, &mut order).await;
     }
     let facts = daemon.with_local(|local| job_facts(local, &body, order.attempt, &order.work_dir));
     let facts = facts.with_job_control(&launch.spank_job_env).with_het_job(launch.het_job_id);
-    let plugins = |plugins| SpankOrder::of_step(plugins, &order, &launch, &body);
-    match spank::order(daemon, plugins).await {
+    match spank::order(daemon, |it| SpankOrder::of_step(it, &order, &launch, &body)).await {
         Ok(plugins) => {
             let parent = tree::parent(daemon, &body, message_release);
             Ok(accept(daemon, (&order, plugins.as_ref()), &facts, &body.id, parent).await)

@@ -14,6 +14,7 @@ use flurm_base::{AttemptId, JobId, Span};
 use flurm_model::{LeaseHolder, LeaseTerms, NodeName};
 use flurm_node::lease::Lease;
 use flurm_node::ledger::Phase;
+use flurm_node::step::StepOrder;
 use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as _};
 use futures_util::future::{join, join_all};
 
@@ -49,9 +50,13 @@ impl<E: Env> Leases<E> {
         Self { entries: Mutex::default(), saving, started }
     }
 
-    /// Whether the node is enrolled in an attempt.
-    pub(crate) fn has(&self, job: JobId, attempt: AttemptId) -> bool {
-        self.entries.lock().contains_key(&(job, attempt))
+    fn has(&self, key: Key) -> bool {
+        self.entries.lock().contains_key(&key)
+    }
+
+    /// Tells a step's daemon whether to enforce a lease.
+    pub(crate) fn mark(&self, order: &mut StepOrder) {
+        flurm_node::lease::mark(&mut order.environment, self.has((order.job, order.attempt)));
     }
 }
 
@@ -75,7 +80,7 @@ fn holder_of((job, attempt): Key, node: &str) -> LeaseHolder {
 
 /// Enrols the node in an attempt that its ledger has just accepted, unless it is enrolled.
 pub(crate) fn enrol<E: Env>(daemon: &NodeDaemon<E>, key: Key, terms: LeaseTerms) {
-    if !daemon.leases().has(key.0, key.1) {
+    if !daemon.leases().has(key) {
         begin(daemon, key, Lease::new(terms, daemon.env().clock().monotonic()));
     }
 }
@@ -98,7 +103,8 @@ pub(super) async fn recover<E: Env>(daemon: &NodeDaemon<E>, entries: &[flurm_rt:
     for key @ (job, attempt) in keys {
         let path = daemon.spool().attempt(job, attempt).lease();
         let is_valid = is_live(daemon, key) && !daemon.boot().record.is_interrupted(job, attempt);
-        match attempts::decoded(daemon, &path, Lease::decode).await.filter(|_| is_valid) {
+        let bytes = attempts::record(daemon, &path).await.unwrap_or_default();
+        match Lease::decode(&bytes).filter(|_| is_valid) {
             Some(mut lease) => {
                 lease.resume(daemon.env().clock().monotonic());
                 begin(daemon, key, lease);

@@ -12,6 +12,7 @@ use crate::node::state::NodeDaemon;
 
 /// Reports about one holder after which they slow down to one for each duration of the lease.
 const QUICK_REPORTS: u32 = 30;
+const NO_WITNESS: &str = "this node is no witness of that one";
 
 /// Answers a request about a lease of which `witness` is one.
 pub(in crate::node) async fn serve<E: Env>(
@@ -33,23 +34,23 @@ pub(in crate::node) async fn serve<E: Env>(
             json(with(daemon, key, |it, now| it.lease.witness.grant(node, now)) == Some(true))
         }
         LeaseAction::Release => json(with(daemon, key, |it, _| it.lease.witness.close(node))),
-        LeaseAction::Query => json(age(daemon, key, node)?.0),
+        LeaseAction::Query => json(age(daemon, key, node).ok_or(NO_WITNESS)?.0),
         LeaseAction::Revoke => {
             if with(daemon, key, |it, _| it.lease.witness.revoke(node)).is_some() {
                 save(daemon, key).await.map_err(|error| error.to_string())?;
             } else if may_enrol(daemon, key) {
                 return Err("the attempt has not been terminated here".to_owned());
             }
-            json(age(daemon, key, node)?.0)
+            json(age(daemon, key, node).ok_or(NO_WITNESS)?.0)
         }
     }
 }
 
 /// The time since the last grant. Without an entry, this run has granted nothing that still matters.
-fn age<E: Env>(daemon: &NodeDaemon<E>, key: Key, node: &NodeName) -> Result<Span, String> {
+fn age<E: Env>(daemon: &NodeDaemon<E>, key: Key, node: &NodeName) -> Option<Span> {
     let known = with(daemon, key, |it, now| it.lease.witness.age(node, now));
     let uptime = daemon.env().clock().monotonic() - daemon.leases().started;
-    known.unwrap_or(Some(uptime)).ok_or_else(|| "this node is no witness of that one".to_owned())
+    known.unwrap_or(Some(uptime))
 }
 
 /// Whether the ledger would accept a prolog launch that is still on its way.

@@ -1,3 +1,5 @@
+//! Leases and kept nodes in the state machine.
+
 use flurm_base::{JobId, Span};
 
 use super::lease::witness_offsets;

@@ -12,6 +12,9 @@ use crate::auth::Verified;
 use crate::controller::state::Controller;
 use crate::dbd::client::Client;
 
+/// After a reply with fewer records, the next window is twice as long.
+const RECORDS_FEW: usize = 1_000;
+
 /// Answers [`crate::admin::Request::Goodput`].
 pub(crate) async fn answer<E: Env>(
     controller: &Controller<E>,
@@ -39,9 +42,12 @@ pub(super) async fn read<E: Env>(
     let mut history = History::new(start, now, &storage::tres(client).await?);
     let (mut from, mut width) = (start, now - start + 1);
     while from <= now {
-        let to = (from + width).min(now + 1);
+        let to = from.saturating_add(width).min(now + 1);
         match storage::jobs(client, of_user(goodput::ended_query(cluster, from, to))).await {
-            Ok(records) => (history, from) = (add::<E>(history, records).await?, to),
+            Ok(records) => {
+                width = if records.len() < RECORDS_FEW { width.saturating_mul(2) } else { width };
+                (history, from) = (add::<E>(history, records).await?, to);
+            }
             Err(StorageError::TooMany) if width > 1 => {
                 // The rest of the reply is unread.
                 *client = storage::connect(controller, Some(client.release)).await?;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Oracle, state};
-use crate::workload::UNFINISHED;
+use crate::workload::{LEASED, UNFINISHED};
 use crate::world::Nanos;
 use crate::world::history::{Effect, History, JobProcess, Order};
 
@@ -13,6 +13,10 @@ pub(super) struct NoDoubleLaunch;
 
 fn place(history: &History, process: &JobProcess) -> String {
     format!("{} (process {})", history.machine_name(process.machine), process.pid)
+}
+
+fn overlap(history: &History, job: u32, process: &JobProcess, other: &JobProcess) -> String {
+    format!("job {job} starts on {} and runs on {}", place(history, process), place(history, other))
 }
 
 /// Whether every request to requeue the job was answered before `at`.
@@ -30,6 +34,7 @@ impl Oracle for NoDoubleLaunch {
         let mut over: BTreeSet<u32> = BTreeSet::new();
         // An explicit requeue may restart a finished job.
         let mut requeued: BTreeSet<u32> = BTreeSet::new();
+        let mut leased: BTreeSet<u64> = BTreeSet::new();
         for (at, effect) in history.effects() {
             match effect {
                 Effect::Started(process) => {
@@ -43,10 +48,11 @@ impl Oracle for NoDoubleLaunch {
                     }
                     // The workload `run_steps` checks the tasks of steps.
                     if !process.left_behind && process.task.is_none() {
-                        if let Some(other) = running.first() {
-                            let (here, there) = (place(history, process), place(history, other));
-                            let text = format!("job {job} starts on {here} and runs on {there}");
-                            return Err((*at, text));
+                        // An srun from outside may be quicker than the script.
+                        let is_own_task =
+                            |it: &JobProcess| it.task.is_some() && it.attempt == process.attempt;
+                        if let Some(other) = running.iter().find(|it| !is_own_task(it)) {
+                            return Err((*at, overlap(history, job, process, other)));
                         }
                         if let Some(attempt) = &process.attempt
                             && !started.insert((job, attempt))
@@ -54,6 +60,12 @@ impl Oracle for NoDoubleLaunch {
                             let text = format!("attempt {attempt} of job {job} is started twice");
                             return Err((*at, text));
                         }
+                    }
+                    // A node that was fenced by its lease must refuse a late step too.
+                    if leased.contains(&u64::from(job))
+                        && let Some(other) = running.iter().find(|it| it.attempt != process.attempt)
+                    {
+                        return Err((*at, overlap(history, job, process, other)));
                     }
                     running.push(process);
                 }
@@ -74,6 +86,7 @@ impl Oracle for NoDoubleLaunch {
                 Effect::Observed { what, value, .. } if what == UNFINISHED => {
                     over.retain(|job| u64::from(*job) != *value);
                 }
+                Effect::Observed { what, value, .. } if what == LEASED => _ = leased.insert(*value),
                 Effect::Ordering(Order::Requeue(job)) => {
                     over.remove(job);
                     requeued.insert(*job);
@@ -102,6 +115,22 @@ mod tests {
         let history = HistoryBuilder::new().starts(&on(1, 7, "a")).starts(&on(2, 7, "b"));
         let text = "job 7 starts on n2 (process 107) and runs on n1 (process 107)";
         assert_eq!(history.verdict::<NoDoubleLaunch>(), text);
+    }
+
+    #[test]
+    fn a_task_may_run_only_beside_its_own_attempt() {
+        let task = JobProcess { task: Some((0, 0)), ..on(2, 7, "a") };
+        let verdict = |first: &JobProcess, second: &JobProcess| {
+            let leased = Effect::Observed { who: "k7".into(), what: LEASED.into(), value: 7 };
+            HistoryBuilder::new()
+                .then(leased)
+                .starts(first)
+                .starts(second)
+                .verdict::<NoDoubleLaunch>()
+        };
+        assert_eq!(verdict(&task, &on(1, 7, "a")), "fine");
+        assert_ne!(verdict(&task, &on(1, 7, "b")), "fine");
+        assert_ne!(verdict(&on(1, 7, "b"), &task), "fine");
     }
 
     #[test]

@@ -15,7 +15,7 @@ pub struct JobProcess {
     pub pid: u32,
     /// `SLURM_JOB_ID` of its environment.
     pub job: Option<u32>,
-    /// Identifies the attempt: `SLURM_JOB_SLUID`, or else the script's directory name.
+    /// Identifies the attempt: `SLURM_JOB_SLUID`, or else the name of its directory in the spool.
     pub attempt: Option<String>,
     /// Submission key, from the script.
     pub key: Option<String>,

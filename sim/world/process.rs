@@ -279,6 +279,16 @@ fn run_script(w: &mut World, mut process: Process, plan: Plan) -> JobProcess {
 }
 
 /// Returns the name of a script's directory, which is unique per attempt.
+/// The name of the attempt's directory, which holds a script and which a task's container implies.
+fn attempt_directory(spawn: &Spawn) -> Option<String> {
+    let of_task = || {
+        let (scope, _) = spawn.container.as_deref()?.rsplit_once("/step")?;
+        let (job, attempt) = scope.rsplit_once("_job")?.1.split_once('_')?;
+        Some(format!("job{job:0>5}.{attempt}"))
+    };
+    of_task().or_else(|| parent_name(&spawn.program))
+}
+
 fn parent_name(program: &Path) -> Option<String> {
     let dir = program.parent()?.file_name()?;
     Some(dir.to_string_lossy().into_owned())
@@ -310,7 +320,7 @@ pub fn start_script(
         machine,
         pid: process.pid,
         job: variable("SLURM_JOB_ID").and_then(|value| value.parse().ok()),
-        attempt: variable("SLURM_JOB_SLUID").or_else(|| parent_name(&spawn.program)),
+        attempt: variable("SLURM_JOB_SLUID").or_else(|| attempt_directory(spawn)),
         key: plan.key.clone(),
         cpus: plan.cpus,
         memory_mib: plan.memory_mib,

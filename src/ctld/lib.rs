@@ -58,6 +58,7 @@ pub use job::submit::{Submitter, allocation_job, batch_job, owner_uid};
 pub use job::suspend::SuspendOrder;
 pub use job::task_errors::refusal_reply;
 pub use job::update_admission::changes_association;
+pub use launch::needs_lease;
 pub use launch::pack_nodes::with_pack_nodes;
 pub use launch::prepare::UnsignedPrepare;
 pub use launch::{UnsignedLaunch, terminate_orphan};

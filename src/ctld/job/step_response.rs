@@ -55,6 +55,8 @@ impl ViewContext<'_> {
         if step.spec.has(step_flags::IMPLIED_CPUS) && !is_mixed {
             aliases.extend(task_cpus_aliases(self.implied_cpus(job, step)));
         }
+        let is_leased = job.lease().is_some();
+        aliases.extend(is_leased.then(|| crate::launch::LEASE_MARK.to_owned()));
         aliases.push(match is_mixed {
             true => mixed_aliases(job.attempt.0),
             false => format!("{ATTEMPT_MARK}{:x}", job.attempt.0),
@@ -66,7 +68,8 @@ impl ViewContext<'_> {
             step_core_bitmap: Some(self.job_cores(shares).bits(shares.iter().map(cores))),
             step_mem_alloc: Runs::of(memory),
             switch_step: self.imex_channels(job, release),
-            job_alias_list: (release < Release::V24_11 || is_mixed).then(|| aliases.join(",")),
+            job_alias_list: (release < Release::V24_11 || is_mixed || is_leased)
+                .then(|| aliases.join(",")),
             ..self.credential(job, shares, nodes)
         }
     }

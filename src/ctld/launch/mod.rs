@@ -22,6 +22,14 @@ use crate::view::context::{ViewContext, ordered_hosts, unix};
 /// The variable that lists the nodes which a restarted job no longer has.
 const REPLACED_NODES: &str = "FLURM_REPLACED_NODES=";
 
+/// Entry of the alias list in the credential of a step whose attempt has leases.
+pub(crate) const LEASE_MARK: &str = "flurm-lease";
+
+/// Whether a step may run only under a lease. A node that has rebooted would not know otherwise.
+pub fn needs_lease(credential: &CredentialBody) -> bool {
+    credential.job_alias_list.iter().flat_map(|list| list.split(',')).any(|it| it == LEASE_MARK)
+}
+
 /// A batch launch message whose credential is not signed yet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct UnsignedLaunch {

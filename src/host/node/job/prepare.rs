@@ -144,7 +144,7 @@ async fn begin_extern_step<E: Env>(
             return Err(error.errno());
         }
     };
-    daemon.leases().mark(&mut order);
+    flurm_node::lease::mark(&mut order.environment, lease_of(&launch.spank_job_env).is_some());
     let dir = daemon.spool().attempt(order.job, order.attempt).step(order.step);
     let plugins = spank::order(daemon, |plugins| SpankOrder::of_extern_step(plugins, &order, body));
     let plugins = plugins.await.map_err(|text| {

@@ -101,7 +101,7 @@ pub(crate) async fn launch<E: Env>(
     }
     bcast::apply_to_step(daemon, launch.step_id, &mut order);
     trace::export_to_tasks(daemon, &mut order);
-    daemon.leases().mark(&mut order);
+    flurm_node::lease::mark(&mut order.environment, flurm_ctld::needs_lease(&body));
     if body.job_x11 != 0 {
         export_display(daemon, &mut order).await;
     }

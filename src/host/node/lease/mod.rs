@@ -14,7 +14,6 @@ use flurm_base::{AttemptId, JobId, Span};
 use flurm_model::{LeaseHolder, LeaseTerms, NodeName};
 use flurm_node::lease::Lease;
 use flurm_node::ledger::Phase;
-use flurm_node::step::StepOrder;
 use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as _};
 use futures_util::future::{join, join_all};
 
@@ -52,11 +51,6 @@ impl<E: Env> Leases<E> {
 
     fn has(&self, key: Key) -> bool {
         self.entries.lock().contains_key(&key)
-    }
-
-    /// Tells a step's daemon whether to enforce a lease.
-    pub(crate) fn mark(&self, order: &mut StepOrder) {
-        flurm_node::lease::mark(&mut order.environment, self.has((order.job, order.attempt)));
     }
 }
 
@@ -102,7 +96,7 @@ pub(super) async fn recover<E: Env>(daemon: &NodeDaemon<E>, entries: &[flurm_rt:
     let keys = entries.iter().filter_map(|it| Spool::parse(it.name.strip_prefix(LEASE_PREFIX)?));
     for key @ (job, attempt) in keys {
         let path = daemon.spool().attempt(job, attempt).lease();
-        let is_valid = is_live(daemon, key) && !daemon.boot().record.is_interrupted(job, attempt);
+        let is_valid = is_live(daemon, key) && daemon.boot().is_restart;
         let bytes = attempts::record(daemon, &path).await.unwrap_or_default();
         match Lease::decode(&bytes).filter(|_| is_valid) {
             Some(mut lease) => {

@@ -13,7 +13,7 @@ use crate::world::{MachineId, Nanos, SECOND};
 /// between them and nodes only as under `SlurmdTimeout`. Source: docs/guide/training-jobs.md.
 pub(in crate::oracle) struct ConnectedJobsKeepRunning;
 
-/// What a fault does to nodes.
+/// The effect of an injected fault on nodes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Harm {
     None,

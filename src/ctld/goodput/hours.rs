@@ -11,9 +11,9 @@ const HOUR_S: f64 = 3_600.0;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Hours {
-    /// All of them.
+    /// Total allocated hours.
     pub allocated: f64,
-    /// What remains of them.
+    /// Allocated hours minus idle GPU time and all losses.
     pub work: f64,
     /// The share of the time that was not lost, for which the GPUs were idle.
     pub idle_gpus: f64,

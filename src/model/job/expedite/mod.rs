@@ -22,7 +22,7 @@ use crate::{
 /// The value of [`Annotation::Expediting`] once a node has failed.
 const NODE_FAULT: &str = "node_fault";
 
-/// What a failure says about the node on which it showed.
+/// Whether a job failure is attributed to the node on which it occurred.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::job) enum Blame {
     /// The node is at fault.

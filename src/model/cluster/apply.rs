@@ -42,7 +42,7 @@ use std::collections::BTreeSet;
 
 use flurm_base::{AttemptId, JobId, Time};
 
-use crate::cluster::index::over_time_limit_of;
+use crate::cluster::index::{Holder, over_time_limit_of};
 use crate::{
     Allocation, Applied, Cluster, Command, Errno, Event, Job, JobBase, JobFlags, Node,
     NodeAllocation, NodeAllocationState, NodeName, Refusal, Reply,
@@ -141,13 +141,15 @@ impl Cluster {
     ) -> R {
         let job = self.jobs.get_mut(&id).expect("the job to change exists");
         let over = over_time_limit_of(&self.partitions, &self.settings, job);
-        self.index.remove(job, over);
+        self.index.update_record(job, over, false);
+        let (holder, allocation) = (Holder::of(job), job.allocation.clone());
         let spec = std::sync::Arc::clone(&job.spec);
         let result = change(job, &self.nodes);
         update_completing(job);
         self.touched.0.push(id);
         let over = over_time_limit_of(&self.partitions, &self.settings, job);
-        self.index.insert(job, over);
+        self.index.update_record(job, over, true);
+        self.index.update_shares((holder, allocation.as_deref()), job);
         self.jobs.reshare(&id, &spec);
         self.updated.jobs = self.updated.jobs.max(at);
         result
@@ -163,7 +165,7 @@ impl Cluster {
         let is_own = |share: &NodeAllocation| share.node == *node && share.is_open();
         self.index.update_record(job, over, false);
         if let Some(share) = job.allocation.iter().flat_map(|all| all.all()).find(|it| is_own(it)) {
-            self.index.count_share(job, share, false);
+            self.index.count_share(Holder::of(job), share, false);
         }
         let share = job.allocation.iter_mut().flat_map(|all| all.all_mut()).find(|it| is_own(it));
         let freed = share.map(|share| share.state = NodeAllocationState::Freed).is_some();

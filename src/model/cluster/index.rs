@@ -15,8 +15,9 @@ use crate::job::dependency::dependents::Dependents;
 use crate::job::dependency::singleton::JobsByName;
 use crate::resources::cores::CoreUse;
 use crate::{
-    ArrayIndex, Cluster, GresPart, GresUses, Job, JobBase, JobSteps, Launch, Limit, Node,
-    NodeAllocation, NodeAllocationState, NodeName, NodeUse, Partition, PartitionName, Settings,
+    Allocation, ArrayIndex, Cluster, GresPart, GresUses, Job, JobBase, JobSteps, Launch, Limit,
+    Node, NodeAllocation, NodeAllocationState, NodeName, NodeUse, Partition, PartitionName,
+    Settings,
 };
 
 /// Pending and running job counts of one user.
@@ -26,6 +27,22 @@ pub(crate) struct UserCounts {
     pub(crate) running: u32,
     /// Pending and running jobs, counting every task of an array meta record.
     pub(crate) tasks: u64,
+}
+
+/// What the indexes of nodes need to know of a job.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Holder {
+    id: JobId,
+    tenant: u64,
+    gives_cpus_away: bool,
+    stands_aside: bool,
+}
+
+impl Holder {
+    pub(crate) fn of(job: &Job) -> Self {
+        let (gives_cpus_away, stands_aside) = (job.gives_cpus_away(), job.stands_aside());
+        Self { id: job.id, tenant: job.spec.tenant(), gives_cpus_away, stands_aside }
+    }
 }
 
 /// Secondary indexes that avoid scanning all jobs or nodes.
@@ -385,17 +402,46 @@ impl Index {
     }
 
     fn count_shares(&mut self, job: &Job, add: bool) {
-        let shares = job.allocation.iter().flat_map(|all| all.all());
-        shares.filter(|share| share.is_open()).for_each(|share| self.count_share(job, share, add));
+        let (holder, shares) = (Holder::of(job), job.allocation.iter().flat_map(|all| all.all()));
+        shares.filter(|share| share.is_open()).for_each(|it| self.count_share(holder, it, add));
+    }
+
+    /// Follows a change of a job's allocation. Most changes leave it alone or only begin its end,
+    /// and then cost no index update or one for each node.
+    pub(crate) fn update_shares(
+        &mut self,
+        (old_holder, old): (Holder, Option<&Allocation>),
+        job: &Job,
+    ) {
+        let (holder, new) = (Holder::of(job), job.allocation.as_deref());
+        let mut new = new.into_iter().flat_map(Allocation::all);
+        let mut added = Vec::new();
+        for before in old.into_iter().flat_map(Allocation::all) {
+            let after = new.next();
+            let alike = after.filter(|_| holder == old_holder);
+            if alike == Some(before) {
+                continue;
+            }
+            if alike.is_some_and(|after| !holder.gives_cpus_away && only_ends(before, after)) {
+                self.node_use.entry(before.node.clone()).or_default().ending += 1;
+                continue;
+            }
+            if before.is_open() {
+                self.count_share(old_holder, before, false);
+            }
+            added.extend(after);
+        }
+        let added = added.into_iter().chain(new).filter(|share| share.is_open());
+        added.for_each(|share| self.count_share(holder, share, true));
     }
 
     /// Adds or removes the entries for a job's open allocation on one node.
-    pub(crate) fn count_share(&mut self, job: &Job, share: &NodeAllocation, add: bool) {
+    pub(crate) fn count_share(&mut self, job: Holder, share: &NodeAllocation, add: bool) {
         let used = self.node_use.entry(share.node.clone()).or_default();
         // A manually suspended job keeps its memory but not its CPUs. A job suspended by the
         // scheduler keeps a claim on its cores, which count once even if another job uses them.
-        if !job.gives_cpus_away() || share.state != NodeAllocationState::Held {
-            let claims = job.stands_aside() && !share.is_shared();
+        if !job.gives_cpus_away || share.state != NodeAllocationState::Held {
+            let claims = job.stands_aside && !share.is_shared();
             step(&mut used.cpus, if claims { 0 } else { share.cpus }, add);
             step(&mut used.shared, if share.is_shared() { share.cpus } else { 0 }, add);
             used.cores = count_cores(&mut self.core_use, share, add);
@@ -406,11 +452,11 @@ impl Index {
             step(&mut used.whole_node_jobs, u32::from(share.whole_node), add);
             step(&mut used.ending, u32::from(share.state != NodeAllocationState::Held), add);
             let users = self.tenants.entry(share.node.clone()).or_default();
-            let (jobs, closed) = users.entry(job.spec.tenant()).or_default();
+            let (jobs, closed) = users.entry(job.tenant).or_default();
             step(jobs, 1, add);
             step(closed, u32::from(share.user_only), add);
             if *jobs == 0 {
-                users.remove(&job.spec.tenant());
+                users.remove(&job.tenant);
             }
             if users.is_empty() {
                 self.tenants.remove(&share.node);
@@ -430,6 +476,13 @@ impl Index {
             self.node_use.remove(&share.node);
         }
     }
+}
+
+/// Whether an allocation has begun to end, and is otherwise the same.
+fn only_ends(before: &NodeAllocation, after: &NodeAllocation) -> bool {
+    before.state == NodeAllocationState::Held
+        && matches!(after.state, NodeAllocationState::Ending { .. })
+        && *after == NodeAllocation { state: after.state, ..before.clone() }
 }
 
 /// Adds or subtracts the cores of a node allocation. Returns the node's allocated core count.

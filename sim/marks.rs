@@ -57,6 +57,7 @@ pub const KNOWN: &[&str] = &[
     "a job that is requeued again and again had to wait",
     "a job that makes the scheduler panic was held",
     "a job that stood aside goes on",
+    "a job was backfilled by its predicted run time",
     "a job was cancelled because its dependency cannot be met",
     "a job was cancelled while it was launched",
     "a job was cancelled while its nodes cleaned up",

@@ -55,6 +55,10 @@ impl Oracle for QueueIsFair {
     const NAME: &'static str = "queue_is_fair";
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
+        // `starts_are_justified` checks the order that replaces this one.
+        if history.evidence.site.learns_run_times() {
+            return Ok(());
+        }
         let mut requested: BTreeMap<&str, Asked<'_>> = BTreeMap::new();
         let mut touched: BTreeSet<u32> = BTreeSet::new();
         let mut started: BTreeMap<u32, Nanos> = BTreeMap::new();

@@ -6,6 +6,7 @@
 
 mod actions;
 mod dependency;
+mod learned;
 mod limits;
 mod observations;
 mod plan;

@@ -24,7 +24,9 @@ const FOLLOWED: &str = "ClusterName JobFileAppend SlurmctldHost SlurmctldPort Sl
     State=UP SelectType=select/cons_tres SelectTypeParameters=CR_CPU_Memory PreemptMode=OFF \
     SelectTypeParameters=CR_Core_Memory SelectTypeParameters=CR_CPU_Memory,CR_LLN \
     PreemptMode=REQUEUE PreemptMode=CANCEL PriorityFlags=MAX_TRES \
-    PriorityFlags=NO_FAIR_TREE MinNodes State=DOWN AllowAccounts DenyQos";
+    PriorityFlags=NO_FAIR_TREE MinNodes State=DOWN AllowAccounts DenyQos \
+    SchedulerParameters=bf_learned_times SchedulerParameters=pack_by_end_time \
+    SchedulerParameters=bf_learned_times,pack_by_end_time";
 /// Keys that change only where and when jobs start.
 const PLACEMENT: &str = "SelectType SelectTypeParameters SchedulerParameters SchedulerTimeSlice \
     TopologyPlugin PreemptMode PriorityFlags PriorityUsageResetPeriod OverSubscribe MaxMemPerCPU \
@@ -187,6 +189,10 @@ impl Site {
 
     pub(crate) fn backfills(&self) -> bool {
         self.options.text("SchedulerType") != "sched/builtin"
+    }
+
+    pub(crate) fn learns_run_times(&self) -> bool {
+        self.backfills() && self.options.has("SchedulerParameters", "bf_learned_times")
     }
 
     /// Whether jobs may be allocated the same CPUs.

@@ -194,6 +194,7 @@ kinds! {
     "submit_varied" => policy::SubmitVaried,
     "submit_across_switches" => policy::SubmitAcrossSwitches,
     "submit_expedited" => policy::SubmitExpedited,
+    "submit_stream" => policy::SubmitStream,
     "submit_leased" => policy::SubmitLeased,
     "compete_for_shares" => policy::CompeteForShares,
     "use_reservations" => use_reservations::UseReservations,

@@ -166,6 +166,11 @@ pub const KNOWN: &[(&str, &str)] = &[
         "sched_gives_kept_nodes_away",
         "other jobs start on the nodes that a job keeps for its restart",
     ),
+    (
+        "sched_trusts_every_prediction",
+        "jobs that are predicted to be short delay a booked job without limit",
+    ),
+    ("sched_ignores_end_times", "pack_by_end_time has no effect"),
     ("host_ignores_lease_expiry", "step daemons do not enforce leases"),
     ("host_fences_without_revoking", "a lease is waited for, and its witnesses go on renewing it"),
     ("host_grants_only_with_a_leader", "a witness asks the controllers before it renews a lease"),

@@ -23,6 +23,7 @@ mod reason;
 mod refusal;
 mod reservation;
 mod resources;
+mod run_times;
 mod services;
 pub mod shape;
 mod signals;
@@ -47,7 +48,7 @@ pub use cluster::snapshot::{SnapshotDecoder, SnapshotEncoder};
 pub use cluster::version::{
     CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_FAULTS, CLUSTER_VERSION_LEASES, CLUSTER_VERSION_LIMITS,
     CLUSTER_VERSION_OLDEST, CLUSTER_VERSION_PACKING, CLUSTER_VERSION_POLICY,
-    CLUSTER_VERSION_SHAPES, ClusterAct,
+    CLUSTER_VERSION_RUN_TIMES, CLUSTER_VERSION_SHAPES, ClusterAct,
 };
 pub use cluster::{Cluster, Updated};
 pub use codec::{CodecError, FORMAT_VERSION};

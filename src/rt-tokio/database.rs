@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use flurm_base::sync::Mutex;
 use flurm_rt::{Database, Location, Snapshot, Stored, Work};
 use flurm_sql::{Engine, Reader, Server, Source, Writer};
-use flurm_store::{Schema, StoreError};
+use flurm_store::{Schema, StoreError, Tx};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 /// Snapshots open at once.
@@ -49,17 +49,33 @@ struct Lease {
     _permit: OwnedSemaphorePermit,
 }
 
-pub(crate) async fn open(
-    location: Location,
-    schema: &'static Schema,
-) -> Result<Arc<dyn Database>, StoreError> {
+fn source(location: Location, schema: &'static Schema) -> Arc<Source> {
     let engine = match location {
         Location::Sqlite(path) => Engine::Sqlite(path),
         Location::Postgres { host, port, user, password, name } => {
             Engine::Postgresql(Server { hosts: host, port, user, password, name })
         }
     };
-    let source = Arc::new(Source::new(engine, schema));
+    Arc::new(Source::new(engine, schema))
+}
+
+/// Runs `work` on a snapshot of a database that a daemon may be using, and changes nothing. It
+/// blocks, so it must be called outside asynchronous code.
+pub fn read_database(
+    location: Location,
+    schema: &'static Schema,
+    work: impl FnOnce(&mut dyn Tx) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    let mut reader = Reader::new(source(location, schema));
+    reader.begin()?;
+    reader.read(work)
+}
+
+pub(crate) async fn open(
+    location: Location,
+    schema: &'static Schema,
+) -> Result<Arc<dyn Database>, StoreError> {
+    let source = source(location, schema);
     let (writes, mut queue) = tokio::sync::mpsc::channel::<(Work, Reply)>(WRITES_MAX);
     let (opened, result) = oneshot::channel();
     let is_closed = Arc::<AtomicBool>::default();

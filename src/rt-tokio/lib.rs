@@ -43,6 +43,7 @@ pub use child::oom::{set_node_daemon_oom_score, set_step_daemon_oom_score};
 pub use clock::SystemClock;
 pub use container::{Containment, SystemContainer};
 pub use daemon::{Readiness, become_user, detach, silence};
+pub use database::read_database;
 pub use disk::{Disk, DiskFile};
 pub use fd_passing::{HANDED, keep_handed};
 pub use fork_server::{CHANNEL as NURSERY, serve_as_nursery};

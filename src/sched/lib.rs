@@ -21,8 +21,13 @@ pub use analysis::feasible::{could_run, feasible, idle_node_count};
 pub use analysis::forecast::{
     Forecast, ForecastTarget, forecast, forecast_preempting, forecast_without_limits,
 };
+pub use analysis::likely_start::audit::ForecastAudit;
+pub use analysis::likely_start::{LikelyStart, likely_start};
 pub use analysis::metrics::{CompletedJob, QueueMetrics, measure};
-pub use analysis::replay::{RecordedJob, ReplayOutcome, replay};
+pub use analysis::replay::swf::{SwfError, SwfTrace};
+pub use analysis::replay::{
+    Milestone, Prerequisites, RecordedJob, Replay, ReplayOutcome, ReplayStep, Replayed, replay,
+};
 pub use backlog::Backlog;
 pub use backlog::full::{FullPass, SampleSizes};
 pub use pass::head::{HeadHints, HeadPass};

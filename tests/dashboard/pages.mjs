@@ -118,6 +118,7 @@ await step("the queue searches, filters and sorts", async () => {
 await step("a job's page says why it is pending, and its name stays text", async () => {
   await visit(page, `#/jobs/${pending}`);
   await shows(page, card("Why it is pending"), /needs 3 CPUs/);
+  await shows(page, ".forecast", /^Likely to start .* 90 % certainty by /);
   await visit(page, `#/jobs/${array}`);
   await shows(page, card("Why it is pending"), /JobHeldUser/);
   await visit(page, `#/jobs/${running}`);

@@ -31,7 +31,8 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
                 })
                 .and_then(|()| {
                     model.at_some_origin(start.index, |at| {
-                        has_lowest_weight(model, start, at).or(Some(Ok(())))
+                        let packed = || joins_similar_jobs(model, start, at);
+                        has_lowest_weight(model, start, at).or_else(packed).or(Some(Ok(())))
                     })
                 })
                 .map_err(of_job(start.job, start.commit.at))?;
@@ -175,8 +176,19 @@ fn delays_none(
             && !was_refused(&entries[*nth], start, batch)
             && behind.all(|other| entries[*nth].is_certainly_ahead_of(other))
     };
-    let ahead: Vec<&Entry<'_>> =
+    let mut ahead: Vec<&Entry<'_>> =
         (0..entries.len().min(DEPTH)).take_while(leads).map(|nth| &entries[nth]).collect();
+    if model.site.learns_run_times() {
+        // Within a tier, only the first waiting job is protected, and not from jobs that end in time.
+        let is_peer = |it: &Entry<'_>| it.partition.tier == own.partition.tier;
+        let peers = ahead.iter().position(|it| is_peer(it));
+        ahead.truncate(peers.map_or(ahead.len(), |first| first + 1));
+        let limit = ahead.last().filter(|it| is_peer(it)).map(|it| model.delay_limit(it, at));
+        let mut ends = batch.iter().filter_map(|other| holder(model, other, at)).map(|it| it.until);
+        if ends.any(|end| Some(end.saturating_sub(model.reaction())) <= limit) {
+            ahead.pop();
+        }
+    }
     let mut after = queue.clone();
     after.holders.push(started);
     let is_overtaken = |other: &&Entry<'_>| {
@@ -228,4 +240,41 @@ fn has_lowest_weight(
     let mut others = Plan::new(&queue, |_| true).placements(&own, at.now).into_iter().flatten();
     let lighter = others.find(|node| weight(*node).is_some_and(|it| it < own_weight))?;
     Some(Err(format!("node {lighter} has a lower weight than its node {chosen}\n{queue}")))
+}
+
+/// With `pack_by_end_time`, a job that has the queue to itself and needs part of one node outlasts
+/// that node's jobs no more than it would those of another busy node.
+fn joins_similar_jobs(
+    model: &Model<'_>,
+    start: &Change<'_>,
+    at: Moment,
+) -> Option<Result<(), String>> {
+    model.site.options.has("SchedulerParameters", "pack_by_end_time").then_some(())?;
+    let [chosen] = start.after.nodes()[..] else { return None };
+    let queue = model.queue(at).filter(|it| it.is_predictable && it.reservations.is_empty())?;
+    let own = entry(&queue, start).filter(|it| queue.entries.len() == 1 && it.length < NEVER)?;
+    let is_plain = !own.request.is_exclusive()
+        && own.request.desc.features.is_none()
+        && queue.holders.iter().all(|it| it.status.is_active() && !model.may_preempt(&own, it));
+    is_plain.then_some(())?;
+    let excess = |node: usize| {
+        let there = queue.holders.iter().filter(|it| it.status.nodes().contains(&node));
+        there.map(|it| (at.now + own.length).saturating_sub(it.until)).min()
+    };
+    let weight =
+        |node| model.weight(node, at.now.saturating_sub(model.reaction()), start.commit.at);
+    let is_better = |node: &usize| {
+        let gains = |other| excess(chosen).is_none_or(|own| other + model.reaction() < own);
+        weight(chosen).is_some()
+            && weight(*node) == weight(chosen)
+            && excess(*node).is_some_and(gains)
+    };
+    let better = Plan::new(&queue, |_| true)
+        .placements(&own, at.now)
+        .into_iter()
+        .flatten()
+        .find(is_better)?;
+    Some(Err(format!(
+        "the jobs on node {better} end closer to it than on its node {chosen}\n{queue}"
+    )))
 }

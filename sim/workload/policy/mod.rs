@@ -14,6 +14,7 @@ mod submit_expedited;
 mod submit_leased;
 mod submit_limited;
 mod submit_qos_lists;
+mod submit_stream;
 mod submit_varied;
 mod submit_wide;
 
@@ -34,6 +35,7 @@ pub(crate) use submit_leased::LEASED;
 pub(super) use submit_leased::SubmitLeased;
 pub(super) use submit_limited::{SubmitLimited, install as install_associations};
 pub(super) use submit_qos_lists::SubmitQosLists;
+pub(super) use submit_stream::SubmitStream;
 pub(super) use submit_varied::SubmitVaried;
 pub(super) use submit_wide::SubmitWide;
 pub(crate) use submit_wide::{BEHIND_WIDE, WIDE};

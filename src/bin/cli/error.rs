@@ -20,9 +20,8 @@ pub(crate) enum CliError {
     PrintScript(#[source] io::Error),
     #[error("could not explain job {job}: {source}")]
     Explain { job: String, source: ExplainError },
-    /// Reported by [`whatif::run`](super::whatif::run).
-    #[error("{0}")]
-    Whatif(String),
+    #[error(transparent)]
+    Whatif(#[from] super::whatif::error::WhatifError),
     /// Reported by `flurm wire`.
     #[error("{0}")]
     Wire(String),

@@ -90,13 +90,7 @@ enum Command {
     /// Runs a recorded workload through the scheduler once for each configuration and
     /// compares wait times, slowdown, utilization and fairness. Needs no running cluster.
     #[command(verbatim_doc_comment)]
-    Whatif {
-        /// A controller's data directory, the output of `sacct -P`, or an SWF trace.
-        record: PathBuf,
-        /// slurm.conf files to compare (default: as for --conf).
-        #[arg(value_name = "FILE")]
-        confs: Vec<PathBuf>,
-    },
+    Whatif(whatif::Options),
     /// Show the leader, the quorum and each controller
     ///
     /// Works without a quorum, and says what to do about each problem.
@@ -230,9 +224,11 @@ fn execute(cli: Cli) -> Result<ExitCode, CliError> {
             .and_then(|conf| explain::print(&conf, &job, json))
             .map_err(|source| CliError::Explain { job: job.clone(), source })?,
         Command::Events(options) => events::run(&conf?, &options)?,
-        Command::Whatif { record, confs } => {
-            let confs = if confs.is_empty() { vec![conf?] } else { confs };
-            print!("{}", whatif::run(&record, &confs).map_err(CliError::Whatif)?);
+        Command::Whatif(mut options) => {
+            if options.confs.is_empty() {
+                options.confs.push(conf?);
+            }
+            print!("{}", options.run()?);
             ExitCode::SUCCESS
         }
         Command::Status { json } => operate::status::run(&conf?, json)?,

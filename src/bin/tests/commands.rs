@@ -367,3 +367,91 @@ fn a_daemonized_controller_handles_signals() {
     assert!(site.text("ctld.log").contains("flurmctld ends"));
     assert!(!site.0.join("ctld.pid").exists(), "the pid file goes with the daemon");
 }
+
+/// Every hour, a long job on the only CPU is followed by a medium one and three short ones.
+fn hourly_jobs() -> String {
+    let mut rows = String::from("Account|Submit|Start|End|ReqCPUS|TimelimitRaw\n");
+    for hour in 0..10 {
+        let jobs = [
+            ("long", 900),
+            ("long", 10),
+            ("<b>medium", 900),
+            ("short", 10),
+            ("short", 10),
+            ("short", 10),
+        ];
+        for (nth, (account, seconds)) in (0..).zip(jobs) {
+            let at = 1_800_000_000 + 3_600 * hour + nth;
+            rows += &format!("{account}|{at}|{at}|{}|1|{}\n", at + seconds, seconds / 60 + 1);
+        }
+    }
+    rows
+}
+
+#[test]
+fn whatif_reports_groups_and_writes_names_as_text() {
+    let site = Site::new("whatif", 1, "");
+    let (record, page) = (site.0.join("past"), site.0.join("report.html"));
+    std::fs::write(&record, hourly_jobs()).unwrap();
+    let whatif = |options: &[&str]| {
+        outcome(&run(
+            FLURM,
+            &[&["whatif", record.to_str().unwrap()], options].concat(),
+            Some(&site.conf()),
+        ))
+    };
+    let (code, out, err) = whatif(&["--html", page.to_str().unwrap(), "--cleanup", "5"]);
+    assert_eq!(code, Some(0), "{err}");
+    let row = |name: &str| {
+        Vec::from_iter(out.lines().find_map(|it| it.strip_prefix(name)).unwrap().split_whitespace())
+    };
+    assert_eq!(row("<b>medium"), ["00:00:00", "00:15:18", "10"], "{out}");
+    assert_eq!(row("1 CPU")[2], "60", "{out}");
+    let html = site.text("report.html");
+    assert!(
+        html.contains("&lt;b&gt;medium") && !html.contains("<b>medium") && !html.contains("NaN")
+    );
+    assert_eq!(html.matches("<polyline").count(), 6);
+    assert!(whatif(&["--since", "2030-01-01"]).2.contains("contains no job that ran"));
+    assert!(whatif(&["--since", "yesterday"]).2.contains("YYYY-MM-DD"));
+    assert!(whatif(&["--cluster", "other"]).2.contains("names no clusters"));
+    // With one CPU there is no gap to fill.
+    assert!(whatif(&["--tune"]).1.contains("No setting that was tried is clearly better"));
+}
+
+#[test]
+fn whatif_tune_recommends_what_the_later_jobs_confirm() {
+    let lines = "NodeName=n2 NodeAddr=127.0.0.1 CPUs=2\nPartitionName=two Nodes=n2\n\
+        SchedulerParameters=enable_user_top\nSelectTypeParameters=CR_CPU\n";
+    let site = Site::new("tune", 1, lines);
+    let mut rows = String::from("Partition|Account|Submit|Start|End|ReqCPUS|TimelimitRaw\n");
+    // While a wide job waits for a long one, a medium job and short ones compete for the other CPU.
+    let jobs = [
+        ("a", 1, 3_000),
+        ("a", 1, 60),
+        ("a", 2, 10),
+        ("medium", 1, 900),
+        ("b", 1, 10),
+        ("b", 1, 10),
+        ("b", 1, 10),
+    ];
+    for hour in 0..10 {
+        for (nth, (account, cpus, seconds)) in (0..).zip(jobs) {
+            let at = 1_800_000_000 + 3_600 * hour + nth;
+            rows +=
+                &format!("two|{account}|{at}|{at}|{}|{cpus}|{}\n", at + seconds, seconds / 60 + 1);
+        }
+    }
+    let record = site.0.join("past");
+    std::fs::write(&record, rows).unwrap();
+    let before = site.text("slurm.conf");
+    let (_, out, err) =
+        outcome(&run(FLURM, &["whatif", "--tune", record.to_str().unwrap()], Some(&site.conf())));
+    assert!(out.starts_with("21 jobs since"), "{out}{err}");
+    assert!(
+        out.contains("slurm.conf:\nSchedulerParameters=enable_user_top,bf_learned_times\n"),
+        "{out}"
+    );
+    assert!(out.contains("\n  medium (3 jobs): 00:01:28 instead of 00:00:58\n"), "{out}");
+    assert_eq!(site.text("slurm.conf"), before);
+}

@@ -235,6 +235,7 @@ pub const GLOBAL: &[Key] = &[
     key("SchedulerParameters", Text).partly(&[
         "bf_busy_nodes",
         "bf_interval",
+        "bf_learned_times",
         "bf_licenses",
         "bf_max_job_array_resv",
         "bf_max_job_assoc",
@@ -254,6 +255,7 @@ pub const GLOBAL: &[Key] = &[
         "max_submit_line_size",
         "max_switch_wait",
         "nohold_on_prolog_fail",
+        "pack_by_end_time",
         "pack_serial_at_end",
         "preempt_reorder_count",
         "preempt_strict_order",

@@ -190,6 +190,11 @@ impl Catalog {
         tree.live(&account, user, &partition).or_else(|| tree.live(&account, user, ""))
     }
 
+    /// Returns the name of a QOS, which may be deleted.
+    pub(crate) fn qos_name(&self, id: u32) -> Option<&str> {
+        self.qos.get(&id).map(|qos| qos.name.as_str())
+    }
+
     /// Returns all TRES in the order of their IDs.
     pub fn tres(&self) -> Vec<wire::Tres> {
         let record = |(id, it): (&u32, &Tres)| wire::Tres {

@@ -7,6 +7,7 @@ pub mod archive;
 mod change;
 mod codes;
 pub mod copy;
+mod export;
 mod ingest;
 mod listing;
 mod period;
@@ -25,6 +26,7 @@ use flurm_wire::{DbdMessage, Errno, Registry as _};
 
 pub use change::change;
 pub(crate) use change::change_metered;
+pub use export::{EXPORT_COLUMNS, export_jobs};
 pub use ingest::{is_record, record};
 pub use listing::JobQuery;
 pub use reports::{

@@ -93,6 +93,8 @@ pub enum Request {
     },
     /// A controller: [`flurm_ctld::goodput::Report`].
     Goodput(flurm_ctld::goodput::Query),
+    /// A controller: `Result<`[`flurm_ctld::explain::Forecasts`]`, QueryError>` for a job ID expression.
+    Forecast(String),
 }
 
 impl Request {
@@ -100,6 +102,7 @@ impl Request {
     fn is_public(&self) -> bool {
         matches!(self, Self::Daemon | Self::Status | Self::Daemons | Self::Clock)
             || matches!(self, Self::Events(_) | Self::Inspect(_) | Self::Files | Self::Goodput(_))
+            || matches!(self, Self::Forecast(_))
     }
 }
 

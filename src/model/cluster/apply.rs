@@ -190,6 +190,7 @@ impl Cluster {
     pub(crate) fn remove_job(&mut self, at: Time, id: JobId) {
         self.record_last(at, id, true);
         self.submitted_requests.remove(&id);
+        self.forget_run_time(id);
         let job = self.jobs.remove(&id).expect("the job to remove exists");
         self.touched.0.push(id);
         let over = over_time_limit_of(&self.partitions, &self.settings, &job);

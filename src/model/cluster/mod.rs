@@ -133,6 +133,9 @@ pub struct Cluster {
     #[serde(deserialize_with = "crate::codec::since::<24, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<24, _>")]
     pub(crate) overrides: crate::config::extension::Overrides,
+    #[serde(deserialize_with = "crate::codec::since::<26, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<26, _>")]
+    pub(crate) run_times: crate::run_times::RunTimes,
     #[serde(skip)]
     pub(crate) index: Index,
     #[serde(skip)]

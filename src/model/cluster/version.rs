@@ -28,6 +28,8 @@ pub const CLUSTER_VERSION_PACKING: u8 = 23;
 pub const CLUSTER_VERSION_FABRIC: u8 = 24;
 /// The version from which expedited jobs have leases, and keep their healthy nodes for a restart.
 pub const CLUSTER_VERSION_LEASES: u8 = 25;
+/// The version from which the state has the [run times](Cluster::predicted_run_time) of recent jobs.
+pub const CLUSTER_VERSION_RUN_TIMES: u8 = 26;
 
 /// A change of the cluster as a whole. Stored: append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -53,6 +53,7 @@ impl Cluster {
     pub(crate) fn end_attempt(&mut self, cx: &mut Context<'_>, id: JobId, ending: Ending) {
         let at = cx.at;
         self.store_final_priority(at, id);
+        self.end_run_time(at, id, ending.base);
         let is_revised = self.version() >= crate::CLUSTER_VERSION_LIMITS;
         // An orphan would keep a node that has failed to boot from being powered down.
         let has_launched = !self.jobs[&id].flags.has(JobFlags::CONFIGURING)

@@ -531,6 +531,7 @@ impl Cluster {
     /// Allocates resources to a job. The start must have passed `check_start`.
     pub(crate) fn start(&mut self, cx: &mut Context<'_>, start: &Start, selected: &[Chosen]) {
         let at = cx.at;
+        self.begin_run_time(at, start);
         self.leave_queue(at, start);
         let conf = &self.partitions[&start.partition].conf;
         let job = &self.jobs[&start.job];

@@ -3,5 +3,6 @@
 pub(crate) mod explain;
 pub(crate) mod feasible;
 pub(crate) mod forecast;
+pub(crate) mod likely_start;
 pub(crate) mod metrics;
 pub(crate) mod replay;

@@ -77,6 +77,8 @@ pub(crate) struct Backfill<'a> {
     pub(crate) has_stale_booking: bool,
     learnt: BTreeMap<&'a str, BTreeMap<Demand, DemandCache>>,
     floors: BTreeMap<&'a str, StartBounds>,
+    /// The least [`Policy::delay_limit`] of the booked jobs.
+    delay_limit: Time,
 }
 
 impl<'a> Backfill<'a> {
@@ -96,6 +98,7 @@ impl<'a> Backfill<'a> {
             has_stale_booking: false,
             learnt: BTreeMap::new(),
             floors: BTreeMap::new(),
+            delay_limit: Time(i64::MAX),
         }
     }
 
@@ -172,6 +175,23 @@ impl<'a> Backfill<'a> {
     /// Whether the node has a future booking.
     pub(crate) fn is_booked(&self, node: usize) -> bool {
         self.timeline.as_ref().is_some_and(|timeline| timeline.is_booked(node))
+    }
+
+    /// When bookings first leave a node no CPU.
+    pub(crate) fn open_until(&self, node: usize) -> Time {
+        self.timeline.as_ref().map_or(Time(i64::MAX), |timeline| timeline.open_until(node))
+    }
+
+    /// Until when a job may overrun the bookings so far.
+    pub(crate) fn delay_limit(&self) -> Time {
+        self.delay_limit
+    }
+
+    /// Lets no job overrun the bookings so far.
+    pub(crate) fn forbid_delays(&mut self) {
+        if self.bookings_made > 0 {
+            self.delay_limit = self.snapshot.now;
+        }
     }
 
     /// When a job is planned to start.
@@ -267,7 +287,7 @@ impl<'a> Backfill<'a> {
             };
             if licensed == from {
                 let mut slot = Slot { from, placed, licenses };
-                if self.policy.booking.prefers_busy_nodes {
+                if self.policy.booking.prefers_busy_nodes || self.policy.learns_run_times {
                     self.move_to_busy_nodes(&mut slot, &request, gate, usable);
                 }
                 return Some(slot);
@@ -277,7 +297,7 @@ impl<'a> Backfill<'a> {
     }
 
     /// Applies `bf_busy_nodes`. The intervals are fixed, so that the start cannot slide from one
-    /// pass to the next.
+    /// pass to the next. `bf_learned_times` alone moves a booking only if it starts no later.
     fn move_to_busy_nodes(
         &mut self,
         slot: &mut Slot,
@@ -285,14 +305,15 @@ impl<'a> Backfill<'a> {
         gate: &ReservationFilter<'_>,
         usable: &[usize],
     ) {
-        let is_imminent = slot.from < self.snapshot.now + BUSY_RESOLUTION;
+        let is_exact = slot.from < self.snapshot.now + BUSY_RESOLUTION
+            || !self.policy.booking.prefers_busy_nodes;
         let timeline = self.timeline();
         let idle = timeline.idle_count(&slot.placed);
         if idle == 0 || request.demand.contiguous {
             return;
         }
         let rounded = Span(slot.from.since(Time(0)).0.next_multiple_of(BUSY_RESOLUTION.0));
-        let from = if is_imminent { slot.from } else { Time(0) + rounded };
+        let from = if is_exact { slot.from } else { Time(0) + rounded };
         let busy = timeline.place_on_busy_nodes(request.demand, usable, request.length, from, gate);
         if let Some(busy) = busy.filter(|busy| timeline.idle_count(busy) < idle) {
             slot.placed = busy;
@@ -315,6 +336,10 @@ impl<'a> Backfill<'a> {
         self.planned += 1;
         self.bookings_made += 1;
         self.last_booked = Some(request.job);
+        if self.policy.learns_run_times {
+            let own = self.policy.delay_limit(request.job, request.partition, self.snapshot.now);
+            self.delay_limit = self.delay_limit.min(own);
+        }
     }
 
     fn earliest(

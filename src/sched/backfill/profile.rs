@@ -175,6 +175,12 @@ impl Profile {
         (begin(first), begin(end))
     }
 
+    /// First time at which `cpus` CPUs are in use, or an exclusive job has the node.
+    pub(crate) fn first_taken(&self, cpus: u32) -> Time {
+        let taken = self.counts.iter().position(|taken| taken.cpus >= cpus || taken.alone > 0);
+        taken.map_or(END, |step| self.begins[step])
+    }
+
     /// First time at which fewer than `cpus` CPUs are in use.
     pub(crate) fn full_until(&self, cpus: u32) -> Time {
         let full = self.counts.iter().take_while(|taken| taken.cpus >= cpus).count();

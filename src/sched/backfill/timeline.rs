@@ -51,6 +51,8 @@ pub(crate) struct Timeline {
     booked: Vec<u32>,
     /// Time until which each node has no free CPU. A separate array for cache locality.
     full_until: Vec<Time>,
+    /// See [`Self::open_until`].
+    open_until: Vec<Time>,
     /// The interval in which each node was last found full, which spares reading its profile.
     full_spans: Vec<(Time, Time)>,
     /// Current node state. During `place_now`, booked nodes temporarily show their peak usage.
@@ -140,14 +142,25 @@ impl Timeline {
         let present = nodes.clone();
         let full_until = vec![now; nodes.len()];
         let full_spans = vec![(now, now); nodes.len()];
-        let mut timeline =
-            Self { now, profiles, changes, booked, full_until, full_spans, present, window };
+        let open_until = full_until.clone();
+        let mut timeline = Self {
+            now,
+            profiles,
+            changes,
+            booked,
+            full_until,
+            open_until,
+            full_spans,
+            present,
+            window,
+        };
         (0..nodes.len()).for_each(|at| timeline.note_full(at));
         timeline
     }
 
     fn note_full(&mut self, node: usize) {
         self.full_until[node] = self.profiles[node].full_until(self.present[node].cpus);
+        self.open_until[node] = self.profiles[node].first_taken(self.present[node].cpus);
     }
 
     /// Books `placed` for `length`, starting at `from`.
@@ -189,6 +202,11 @@ impl Timeline {
     /// Whether the node has a future booking.
     pub(crate) fn is_booked(&self, node: usize) -> bool {
         self.booked[node] > 0
+    }
+
+    /// When bookings first leave a node no CPU.
+    pub(crate) fn open_until(&self, node: usize) -> Time {
+        self.open_until[node]
     }
 
     /// Finds an immediate placement for `length` that disturbs no booking. `candidates` are usable

@@ -272,7 +272,11 @@ impl<'a> Pass<'a> {
         if nodes.is_empty() {
             return;
         }
-        self.blocking.withheld.extend(nodes);
+        match self.blocking.withheld.is_empty() {
+            // A set is built much faster at once.
+            true => self.blocking.withheld = nodes.iter().copied().collect(),
+            false => self.blocking.withheld.extend(nodes),
+        }
         self.blocking.remaining.clear();
         if self.backfill.is_none() {
             self.reserved.extend(nodes);

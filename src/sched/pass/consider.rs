@@ -126,13 +126,13 @@ impl<'a> Pass<'a> {
     }
 
     /// Whether the job may not start ahead of an earlier one, even if it fits.
-    fn must_follow(&self, job: &'a JobView, partition: &'a PartitionView) -> bool {
+    pub(super) fn must_follow(&self, job: &'a JobView, partition: &'a PartitionView) -> bool {
         self.is_out_of_reach(job, partition)
             || self.quotas.is_spent(partition)
             || job.spec.immediate && self.is_contended(job, partition)
     }
 
-    fn start_placed(
+    pub(super) fn start_placed(
         &mut self,
         job: &'a JobView,
         partition: &'a PartitionView,

@@ -277,7 +277,10 @@ impl<'a> Pass<'a> {
         bounds: &NodeBounds,
     ) -> Option<Placed> {
         let length = self.reserved_for(job).map_or(length, |left| length.min(left));
-        let placed = self.place_on_remaining(job, partition, demands, length, bounds)?;
+        let mut placed = self.place_on_remaining(job, partition, demands, length, bounds)?;
+        if self.policy.packs_by_end_time {
+            placed = self.pack_by_end_time(placed, (job, partition), demands, length, bounds);
+        }
         let counted = self.tres_limits(job, partition).map(|limits| limits.counted_nodes());
         let flexible =
             self.reservation(job).filter(|own| own.has(flurm_model::reservation_flags::FLEX));

@@ -32,10 +32,12 @@
 mod blocking;
 mod booking;
 mod consider;
+mod end_time;
 mod evaluation;
 pub(crate) mod head;
 pub(crate) mod het;
 pub(crate) mod isolate;
+mod learned;
 pub(crate) mod license;
 mod limits;
 mod pending;
@@ -47,6 +49,7 @@ pub(crate) mod queue;
 pub(crate) mod quota;
 pub(crate) mod sampled;
 pub(crate) mod shortfall;
+pub(crate) mod starts;
 mod state;
 #[cfg(test)]
 mod tests;

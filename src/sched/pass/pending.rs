@@ -71,7 +71,7 @@ impl<'a> Pass<'a> {
     }
 
     /// Whether an earlier job of the partition waits for resources.
-    fn is_behind(&self, job: &JobView, partition: &PartitionView) -> bool {
+    pub(super) fn is_behind(&self, job: &JobView, partition: &PartitionView) -> bool {
         self.blocked.get(partition.conf.name.as_str()).is_some_and(|first| *first != job.id)
     }
 
@@ -249,6 +249,11 @@ impl<'a> Pass<'a> {
                 text,
             );
         }
+    }
+
+    /// Makes [`Self::shortage`] return nothing.
+    pub(super) fn omit_descriptions(&mut self) {
+        self.described = DESCRIBED_MAX;
     }
 
     /// Describes what the job lacks. Every user can read the text, so it names no other nodes.

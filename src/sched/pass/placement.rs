@@ -136,13 +136,30 @@ impl<'a> Pass<'a> {
         length: Span,
         bounds: &NodeBounds,
     ) -> Option<Placed> {
+        self.place_on(None, partition, demands, length, bounds)
+    }
+
+    /// Like [`Self::place_now`], confined to the node `only` if that is given.
+    pub(super) fn place_on(
+        &mut self,
+        only: Option<usize>,
+        partition: &'a PartitionView,
+        demands: &[Demand],
+        length: Span,
+        bounds: &NodeBounds,
+    ) -> Option<Placed> {
         let candidates = self.candidates(partition);
         let name = partition.conf.name.as_str();
         let mut demands =
             self.quotas.beside(partition, self.fenced(demands, partition, bounds, None));
         self.add_overlapping(partition, &mut demands);
-        let allowed = self.beside(within(&self.nodes, bounds, &candidates.nodes));
-        let known = bounds.is_open() && self.apart.is_empty() && candidates.overlapping.is_none();
+        let own = only.filter(|at| candidates.nodes.contains(at));
+        let among = if only.is_some() { own.as_slice() } else { &candidates.nodes };
+        let allowed = self.beside(within(&self.nodes, bounds, among));
+        let known = bounds.is_open()
+            && self.apart.is_empty()
+            && candidates.overlapping.is_none()
+            && only.is_none();
         let placed = demands.iter().find_map(|demand| match &mut self.backfill {
             Some(backfill) if known => {
                 backfill.place_known(name, demand, &self.nodes, &allowed, length)

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use flurm_base::{JobId, Time};
 use flurm_model::{Chosen, Command, LimitUsage, NodeName, Reason, Start};
 
-use crate::pass::queue::queue;
+use crate::pass::queue::{Entry, queue};
 use crate::pass::state::Pass;
 use crate::preempt::victims::Preempt;
 use crate::{JobView, PartitionView, Policy, Snapshot};
@@ -128,25 +128,58 @@ pub(crate) fn plan_tracked(
 impl<'a> Pass<'a> {
     /// Calls `each` for the entries of the queue, until the pass has to end.
     pub(super) fn walk(&mut self, mut each: impl FnMut(&mut Self, &'a JobView, &'a PartitionView)) {
-        for (job, partition) in queue(self.snapshot) {
-            flurm_base::work::tick();
-            if self.starts.len() >= STARTS_MAX {
-                self.is_cut = true;
-                break;
+        let queue = queue(self.snapshot);
+        // A head pass does not see enough of the queue to reorder it.
+        if self.policy.learns_run_times && self.backfill.is_some() && self.hints.is_none() {
+            self.walk_by_prediction(&queue, &mut each);
+        } else {
+            self.walk_in_order(&queue, true, &mut each);
+        }
+    }
+
+    /// Returns whether the pass goes on. `is_end` tells that no entries follow these.
+    pub(super) fn walk_in_order(
+        &mut self,
+        mut entries: &[Entry<'a>],
+        is_end: bool,
+        each: &mut impl FnMut(&mut Self, &'a JobView, &'a PartitionView),
+    ) -> bool {
+        loop {
+            if is_end && self.ends_early {
+                entries = self.relevant(entries);
             }
+            let Some((entry, rest)) = entries.split_first() else { return true };
+            if !self.step(*entry, each) {
+                return false;
+            }
+            entries = rest;
+        }
+    }
+
+    /// Calls `each` for one entry, and returns whether the pass goes on.
+    pub(super) fn step(
+        &mut self,
+        (job, partition): Entry<'a>,
+        each: &mut impl FnMut(&mut Self, &'a JobView, &'a PartitionView),
+    ) -> bool {
+        flurm_base::work::tick();
+        if self.starts.len() < STARTS_MAX {
             each(self, job, partition);
-            if self.preempt.is_some() || self.starts_on_suspended {
-                // Later jobs must not take the victims' resources, and free capacity is unknown
-                // after a start over suspended jobs. The next pass has accurate state for both.
-                self.is_cut = true;
-                break;
+            // Later jobs must not take the victims' resources, and free capacity is unknown after a
+            // start over suspended jobs. The next pass has accurate state for both.
+            if self.preempt.is_none() && !self.starts_on_suspended {
+                return true;
             }
         }
+        self.is_cut = true;
+        false
     }
 
     /// Decides one entry of the queue.
     pub(super) fn visit(&mut self, job: &'a JobView, partition: &'a PartitionView) {
-        if job.het.is_some() && !flurm_base::planted::is("model_starts_components_apart") {
+        if let Some(predicted) = self.predicted {
+            self.start_by_prediction((job, partition), predicted);
+        } else if job.het.is_some() && !flurm_base::planted::is("model_starts_components_apart") {
             self.consider_hetjob(job);
         } else {
             self.consider(job, partition);

@@ -20,6 +20,10 @@ pub struct Policy {
     pub preemption: VictimRules,
     /// `pack_serial_at_end`: a job with one CPU takes the last node that fits.
     pub packs_serial_at_end: bool,
+    /// `bf_learned_times`: predicted run times order and place backfill.
+    pub learns_run_times: bool,
+    /// `pack_by_end_time`: a job on part of a node joins the jobs that end at about the same time.
+    pub packs_by_end_time: bool,
     /// The number of queue entries that get exactly Slurm's pending reasons and estimates.
     pub evaluation_depth: usize,
     /// See [`Policy::with_state`].

@@ -48,8 +48,13 @@ impl Pass<'_> {
         };
         match !job.may_reserve && self.policy.cluster().is_some_and(is_standby) {
             true => Span::secs(60),
-            false => length(job.time_limit_in(partition), self.over(partition)),
+            false => self.full_length(job, partition),
         }
+    }
+
+    /// The longest that the job can hold its nodes.
+    pub(super) fn full_length(&self, job: &JobView, partition: &PartitionView) -> Span {
+        length(job.time_limit_in(partition), self.over(partition))
     }
 
     /// The time that a job's reservation has left, if it confines the job. Later bookings of its

@@ -17,6 +17,7 @@ use crate::pass::head::{HeadHints, Infeasible};
 use crate::pass::placement::Candidates;
 use crate::pass::plan::{Explanation, Plan};
 use crate::pass::quota::Quotas;
+use crate::pass::starts::FreeCpus;
 use crate::preempt::requests::PreemptPlanner;
 use crate::preempt::victims::Preempt;
 use crate::{JobView, NodeView, PartitionView, Policy, Snapshot};
@@ -110,6 +111,13 @@ pub(crate) struct Pass<'a> {
     pub(super) hints: Option<&'a HeadHints>,
     /// Partitions in which a head pass starts no more jobs.
     pub(super) halted: BTreeSet<&'a str>,
+    /// Set while a job is tried with this predicted run time.
+    pub(super) predicted: Option<Span>,
+    /// Cache for `pack_by_end_time`.
+    pub(super) busy_until: BTreeMap<usize, Time>,
+    /// Whether the pass ends once no further job can start.
+    pub(super) ends_early: bool,
+    pub(super) free_cpus: FreeCpus,
 }
 
 impl<'a> Pass<'a> {
@@ -118,11 +126,21 @@ impl<'a> Pass<'a> {
         ledger: Option<LimitUsage<'a>>,
         policy: &'a Policy,
     ) -> Self {
+        Self::on(snapshot.nodes.clone(), snapshot, ledger, policy)
+    }
+
+    /// Like [`Self::new`], with a copy of the snapshot's nodes.
+    pub(super) fn on(
+        nodes: Vec<NodeView>,
+        snapshot: &'a Snapshot,
+        ledger: Option<LimitUsage<'a>>,
+        policy: &'a Policy,
+    ) -> Self {
         Self {
             snapshot,
             policy,
             depth: Depth::new(policy.backfill),
-            nodes: snapshot.nodes.clone(),
+            nodes,
             licenses: snapshot.licenses.clone(),
             preemption: PreemptPlanner::new(snapshot, &ledger, policy),
             ledger,
@@ -156,6 +174,10 @@ impl<'a> Pass<'a> {
             planned_from: snapshot.now,
             together: BTreeSet::new(),
             apart: BTreeSet::new(),
+            predicted: None,
+            busy_until: BTreeMap::new(),
+            ends_early: false,
+            free_cpus: FreeCpus::default(),
         }
     }
 
@@ -183,6 +205,9 @@ impl<'a> Pass<'a> {
             }
         }
         self.preemption.start(job, &placed);
+        if self.policy.packs_by_end_time {
+            placed.iter().for_each(|(at, _)| self.extend_busy(*at, length));
+        }
         for (at, part) in &placed {
             let node = &mut self.nodes[*at];
             node.take(part);
@@ -259,6 +284,15 @@ impl<'a> Pass<'a> {
         self.reasons.entry(job.id).or_insert((reason, text));
     }
 
+    /// See [`Plan::again_at`].
+    pub(super) fn again_at(&self, has_waiting: bool) -> Option<Time> {
+        let room = self.snapshot.room.again_at.filter(|_| has_waiting);
+        let pauses = self.policy.paused.values().copied().chain(self.again_at);
+        let kept = self.snapshot.reservations.iter().filter(|one| one.is_for_restart());
+        let pauses = pauses.chain(kept.map(|one| one.end));
+        room.into_iter().chain(self.snapshot.switch_waits()).chain(pauses).min()
+    }
+
     pub(super) fn finish(mut self) -> Plan {
         self.book_deferred();
         let mut waiting = Vec::with_capacity(self.snapshot.pending.len());
@@ -275,13 +309,9 @@ impl<'a> Pass<'a> {
             let is_news = reason != job.reason && job.hold == Hold::None;
             waiting.push(Explanation { job: job.id, reason, text, is_news });
         }
+        let again_at = self.again_at(!waiting.is_empty());
         let planned =
             self.backfill.map(|backfill| backfill.planned(&self.nodes)).unwrap_or_default();
-        let room = self.snapshot.room.again_at.filter(|_| !waiting.is_empty());
-        let pauses = self.policy.paused.values().copied().chain(self.again_at);
-        let kept = self.snapshot.reservations.iter().filter(|one| one.is_for_restart());
-        let pauses = pauses.chain(kept.map(|one| one.end));
-        let again_at = room.into_iter().chain(self.snapshot.switch_waits()).chain(pauses).min();
         let (starts, preempt, awaited) = (self.starts, self.preempt, self.awaited);
         Plan { starts, waiting, planned, preempt, again_at, awaited }
     }

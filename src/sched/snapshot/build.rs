@@ -56,12 +56,7 @@ impl Snapshot {
         nodes: &[&Node],
         running: Vec<&Job>,
     ) -> Self {
-        let calculator = PriorityCalculator::new(cluster, now);
-        let mut pending: Vec<JobView> =
-            jobs.map(|job| job_view(cluster, &calculator, job, now)).collect();
-        if calculator.rules().is_some() {
-            pending.sort_by_key(|job| (Reverse(job.priority), job.submit, job.id));
-        }
+        let pending = job_views(cluster, now, jobs);
         let room = crate::PreemptCandidates::of(cluster, now);
         Self { pending, room, ..Self::resources(cluster, now, nodes, &running) }
     }
@@ -196,14 +191,14 @@ const ASLEEP: u32 = 1 << 31;
 
 /// The nodes whose cores and devices a snapshot copies.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Rooms {
+pub(super) enum Rooms {
     All,
     /// The first, for [`Snapshot::rules`], and those with a free CPU. The others
     /// can only be booked, which is done by counts.
     Free,
 }
 
-fn node_view(cluster: &Cluster, node: &Node, rooms: Rooms) -> NodeView {
+pub(super) fn node_view(cluster: &Cluster, node: &Node, rooms: Rooms) -> NodeView {
     let used = cluster.node_use(&node.conf.name);
     let has_room = rooms == Rooms::All || used.cpus_of(&node.conf) < node.conf.usable_cpus();
     let gres = cluster.gres_shared(&node.conf.name);
@@ -252,12 +247,24 @@ fn leaves(cluster: &Cluster, now: Time, nodes: &[&Node], jobs: &[&Job]) -> Vec<E
     let positions: BTreeMap<&NodeName, usize> =
         nodes.iter().enumerate().map(|(at, node)| (&node.conf.name, at)).collect();
     let mut leaves = Vec::with_capacity(jobs.len().max(nodes.len()));
+    add_leaves(&mut leaves, cluster, now, |name| positions.get(name).copied(), jobs);
+    leaves
+}
+
+/// Adds the expected releases of `jobs` on the nodes that have a `position`.
+pub(super) fn add_leaves(
+    leaves: &mut Vec<ExpectedRelease>,
+    cluster: &Cluster,
+    now: Time,
+    position: impl Fn(&NodeName) -> Option<usize>,
+    jobs: &[&Job],
+) {
     let aside = crate::preempt::suspended::Claims::among(cluster, jobs.iter().copied());
     for job in jobs {
         let Some(allocation) = &job.allocation else { continue };
         let held_until = OnceCell::new();
         for share in allocation.all().filter(|share| share.is_open()) {
-            let Some(node) = positions.get(&share.node) else { continue };
+            let Some(node) = position(&share.node) else { continue };
             let release = || leaves_at(cluster, job, share, now);
             let is_held = share.state == NodeAllocationState::Held;
             let at = if is_held { *held_until.get_or_init(release) } else { release() };
@@ -265,7 +272,7 @@ fn leaves(cluster: &Cluster, now: Time, nodes: &[&Node], jobs: &[&Job]) -> Vec<E
             leaves.push(ExpectedRelease {
                 job: job.id,
                 at,
-                node: *node,
+                node,
                 cpus: aside.left_by(job, share),
                 memory_mb: share.memory_mb,
                 whole_node: share.whole_node,
@@ -274,7 +281,6 @@ fn leaves(cluster: &Cluster, now: Time, nodes: &[&Node], jobs: &[&Job]) -> Vec<E
             });
         }
     }
-    leaves
 }
 
 /// Marks as taken the nodes in the base blocks of `--exclusive=topo` jobs, and those that expediting
@@ -350,6 +356,20 @@ pub(crate) fn gres_counts(cluster: &Cluster, share: &NodeAllocation) -> Vec<u64>
 /// The pending jobs that the scheduler reads.
 pub(crate) fn schedulable(cluster: &Cluster) -> impl Iterator<Item = &Job> {
     cluster.pending().filter(|job| !job.is_quarantined())
+}
+
+/// The views of pending jobs, which must be in the order of [`Cluster::pending`].
+pub(super) fn job_views<'c>(
+    cluster: &'c Cluster,
+    now: Time,
+    jobs: impl Iterator<Item = &'c Job>,
+) -> Vec<JobView> {
+    let calculator = PriorityCalculator::new(cluster, now);
+    let mut pending = Vec::from_iter(jobs.map(|job| job_view(cluster, &calculator, job, now)));
+    if calculator.rules().is_some() {
+        pending.sort_by_key(|job| (Reverse(job.priority), job.submit, job.id));
+    }
+    pending
 }
 
 /// The view of a job, with copies for the other entries of its QOS list.

@@ -1,6 +1,7 @@
 //! The scheduler's input: an immutable copy of the relevant cluster state.
 
 pub(crate) mod build;
+pub(crate) mod incremental;
 pub(crate) mod view;
 
 use flurm_base::{Span, Time};

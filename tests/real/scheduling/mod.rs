@@ -6,6 +6,7 @@ pub(crate) mod constraints;
 pub(crate) mod explain;
 mod fabric;
 pub(crate) mod gres;
+mod learned;
 pub(crate) mod licenses;
 mod parameters;
 mod pending_reasons;

@@ -53,6 +53,7 @@ fn examples() -> Vec<Value> {
         ["Overdue", "Lost"].map(|it| json!({"ReportLease": {"holder": holder, "report": it}})),
     );
     all.push(json!({"Goodput": {"period": "month", "checkpoint_s": 1, "limit": 1}}));
+    all.push(json!({"Forecast": "1"}));
     all
 }
 

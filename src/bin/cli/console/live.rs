@@ -7,6 +7,7 @@ use flurm_ctld::inspect::{ErrorKind, Query, QueryError, Reply};
 use flurm_host::admin::health::{self, Health};
 use flurm_host::admin::{CallError, Client, DaemonInfo, RefusalCode, Request};
 use flurm_rt_tokio::Tokio;
+use serde::de::DeserializeOwned;
 
 use super::error::ConsoleError;
 
@@ -46,9 +47,16 @@ impl Live {
         Ok(Self { client, preferred: 0 })
     }
 
-    /// Asks the controllers in turn. A query changes nothing, so it can be repeated.
     pub(in crate::cli) async fn query(&mut self, query: &Query) -> Result<Reply, LiveError> {
-        let (controllers, request) = (self.client.controllers(), Request::Inspect(query.clone()));
+        self.ask(Request::Inspect(query.clone())).await
+    }
+
+    /// Asks the controllers in turn. The request must change nothing, so that it can be repeated.
+    pub(in crate::cli) async fn ask<T: DeserializeOwned>(
+        &mut self,
+        request: Request,
+    ) -> Result<T, LiveError> {
+        let controllers = self.client.controllers();
         let needs_upgrade =
             |refusal: &str| RefusalCode::decode(refusal).is_some_and(RefusalCode::needs_upgrade);
         let (mut failures, mut too_old, first) = (Vec::new(), None, self.preferred);
@@ -57,9 +65,7 @@ impl Live {
             let result =
                 match self.client.call::<DaemonInfo>(to, &Request::Daemon, PROBE_WAIT).await {
                     Ok(_) => {
-                        self.client
-                            .call::<Result<Reply, QueryError>>(to, &request, QUERY_WAIT)
-                            .await
+                        self.client.call::<Result<T, QueryError>>(to, &request, QUERY_WAIT).await
                     }
                     Err(error) => Err(error),
                 };

@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use flurm_base::Time;
-use flurm_ctld::explain::{Explanation, JobExplanation, duration};
+use flurm_ctld::explain::{Explanation, Forecasts, JobExplanation, JobForecast, duration};
 use flurm_ctld::inspect::{Query, Reply};
+use flurm_host::admin::Request;
 use flurm_host::inquiry::Caller;
 use flurm_rt::Clock;
 use flurm_rt_tokio::SystemClock;
@@ -68,16 +69,23 @@ pub(super) fn print(conf: &Path, job: &str, is_json: bool) -> Result<ExitCode, E
         runtime.block_on(ask(conf, job)).map_err(|error| ExplainError::Query(Box::new(error)))?;
     match is_json {
         true => print!("{}", json(&explanation, true)),
-        false => print!("{}", render(&explanation, SystemClock.wall())),
+        false => print!("{}", render_forecasts(&explanation, SystemClock.wall())),
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn ask(conf: &Path, job: &str) -> Result<Explanation, ExplainError> {
-    match Live::new(conf).await?.query(&Query::Explain { id: job.to_owned() }).await {
-        Ok(Reply::Explain(explanation)) => Ok(explanation),
+/// Older controllers know fewer requests.
+async fn ask(conf: &Path, job: &str) -> Result<Forecasts, ExplainError> {
+    let mut live = Live::new(conf).await?;
+    let reply = match live.ask(Request::Forecast(job.to_owned())).await {
+        Ok(forecasts) => return Ok(forecasts),
+        Err(LiveError::TooOld(_)) => live.query(&Query::Explain { id: job.to_owned() }).await,
+        Err(error) => Err(error),
+    };
+    match reply {
+        Ok(Reply::Explain(explanation)) => Ok(explanation.into()),
         Ok(_) => Err(ExplainError::UnexpectedReply),
-        Err(LiveError::TooOld(_)) => legacy::ask(conf, job).await,
+        Err(LiveError::TooOld(_)) => Ok(legacy::ask(conf, job).await?.into()),
         Err(LiveError::Query(error)) => Err(ExplainError::Controller(error.message)),
     }
 }
@@ -93,7 +101,12 @@ pub(super) fn caller() -> Caller {
 
 /// Renders the explanation of all records.
 pub(super) fn render(explanation: &Explanation, now: Time) -> String {
-    let mut parts: Vec<String> = explanation.jobs.iter().map(|job| render_job(job, now)).collect();
+    render_forecasts(&explanation.clone().into(), now)
+}
+
+fn render_forecasts(explanation: &Forecasts, now: Time) -> String {
+    let part = |one: &JobForecast| render_job(&one.job, now) + &render_forecast(one, now);
+    let mut parts: Vec<String> = explanation.jobs.iter().map(part).collect();
     let id = escaped(&explanation.id);
     if explanation.omitted > 0 {
         let count = explanation.omitted;
@@ -111,6 +124,17 @@ pub(super) fn render(explanation: &Explanation, now: Time) -> String {
         }
     }
     parts.join("\n")
+}
+
+fn render_forecast(forecast: &JobForecast, now: Time) -> String {
+    let Some(times) = forecast.likely_start.zip(forecast.latest_start) else {
+        return String::new();
+    };
+    let [likely, latest] =
+        <[i64; 2]>::from(times).map(|at| duration(Time::from_secs(at).since(now)));
+    format!(
+        "By past run times, it will likely start in {likely}, and with 90 % certainty within {latest}.\n"
+    )
 }
 
 /// Renders the explanation of one record.

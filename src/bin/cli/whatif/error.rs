@@ -1,11 +1,13 @@
 //! The errors of `cli::whatif`.
 
 use std::io;
+use std::path::{Path, PathBuf};
 
 use flurm_model::CodecError;
+use flurm_sched::SwfError;
+use flurm_store::StoreError;
 
 use super::RECORD_BYTES_MAX;
-use super::swf::COLUMNS;
 use crate::conf_files::InvalidConf;
 
 /// Why a record of jobs cannot be read or replayed.
@@ -25,7 +27,7 @@ pub(crate) enum WhatifError {
     Line { number: usize, source: Box<Self> },
     #[error("has no job rows; a JobID with a dot is a step")]
     NoJobRows,
-    #[error("has jobs of both {first} and {cluster}; select one with -M")]
+    #[error("has jobs of both {first} and {cluster}; select one with --cluster")]
     SeveralClusters { first: String, cluster: String },
     #[error("Submit is empty")]
     NoSubmit,
@@ -48,14 +50,6 @@ pub(crate) enum WhatifError {
     MissingColumn { number: usize, name: String },
     #[error("{count} cells, but the header has {width}: {hint}")]
     CellCount { count: usize, width: usize, hint: String },
-    #[error("column {column} is too large: {value}")]
-    TooLarge { column: usize, value: i64 },
-    #[error("the submit time in column 2 is unknown")]
-    UnknownSubmit,
-    #[error("expected {COLUMNS} numbers, but column {column} is {word:?}")]
-    NotANumber { column: usize, word: String },
-    #[error("expected {COLUMNS} numbers, but found {0}")]
-    ColumnCount(usize),
     #[error("is not text in UTF-8, or in UTF-16 with a byte order mark")]
     NotText,
     #[error("{0}")]
@@ -66,8 +60,30 @@ pub(crate) enum WhatifError {
     /// Reported by the replay.
     #[error("{0}")]
     Replay(String),
+    #[error("names no clusters, so --cluster does not apply")]
+    NoClusters,
+    #[error("contains no job that ran")]
+    Empty,
+    #[error("--tune needs at least {0} jobs, and one slurm.conf")]
+    CannotTune(usize),
+    #[error("{}: {source}", path.display())]
+    File { path: PathBuf, source: Box<Self> },
+    #[error("cannot read the accounting store: {0}")]
+    Store(#[from] StoreError),
+    /// Reported for the `Storage*` keys of slurmdbd.conf.
+    #[error("{0}")]
+    Storage(String),
+    #[error(transparent)]
+    Swf(#[from] SwfError),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
     InvalidConf(#[from] InvalidConf),
+}
+
+impl WhatifError {
+    /// Names the file that an error is about.
+    pub(super) fn in_file(self, path: &Path) -> Self {
+        Self::File { path: path.to_owned(), source: Box::new(self) }
+    }
 }

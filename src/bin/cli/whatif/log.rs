@@ -9,8 +9,8 @@ use flurm_model::{Cluster, Command, Event, Job, Limit};
 use flurm_raft::{Archive, Archived};
 use flurm_sched::RecordedJob;
 
-use super::Workload;
 use super::error::WhatifError;
+use super::{Origin, Workload};
 
 /// Files larger than this many bytes are skipped.
 const FILE_BYTES_MAX: u64 = 4 << 30;
@@ -40,6 +40,9 @@ pub(super) fn read(dir: &Path) -> Result<Workload, WhatifError> {
         for event in cluster.apply(&command).events {
             if let Event::JobEnded(job, _) = event {
                 cluster.job(job).into_iter().for_each(|job| collector.note(job, job.end));
+                let end =
+                    cluster.job(job).filter(|job| job.start.is_some()).and_then(|job| job.end);
+                collector.cleanups.extend(end.map(|end| cluster.updated().jobs.since(end)));
             }
         }
     }
@@ -65,7 +68,9 @@ fn files(dir: &Path) -> Result<BTreeMap<String, Vec<u8>>, WhatifError> {
 /// The last attempt of each job.
 #[derive(Default)]
 struct Collector {
-    jobs: BTreeMap<JobId, (RecordedJob, u32)>,
+    jobs: BTreeMap<JobId, (RecordedJob, u32, Origin)>,
+    /// The time from each job's end until its last node was free.
+    cleanups: Vec<Span>,
     never_ran: BTreeMap<JobId, ()>,
     uids: BTreeMap<String, u32>,
 }
@@ -90,11 +95,17 @@ impl Collector {
         let cpus = job.allocation.as_ref().map_or(0, |allocation| allocation.cpus());
         let cpus = cpus.max(spec.size.cpus_min);
         let recorded = RecordedJob { arrived, started: Some(start), ran, spec };
-        self.jobs.insert(job.id, (recorded, cpus));
+        let task = job.array.as_ref().and_then(|array| Some((array.job.0, array.task?)));
+        let origin = Origin { submitted: job.submit, id: Some(job.id.0), task };
+        self.jobs.insert(job.id, (recorded, cpus, origin));
     }
 
-    fn workload(self) -> Workload {
-        let (jobs, cpus) = self.jobs.into_values().unzip();
-        Workload { jobs, cpus, uids: self.uids, skipped: self.never_ran.len(), unfinished: 0 }
+    fn workload(mut self) -> Workload {
+        self.cleanups.sort_unstable();
+        let median = self.cleanups.get(self.cleanups.len() / 2).map_or(0, |span| span.as_secs());
+        let (skipped, cleanup) = (self.never_ran.len(), Span::secs(median));
+        let mut workload = Workload { uids: self.uids, skipped, cleanup, ..Workload::default() };
+        self.jobs.into_values().for_each(|(job, cpus, origin)| workload.add(job, cpus, origin));
+        workload
     }
 }

@@ -6,10 +6,10 @@ use flurm_base::{Span, Time};
 use flurm_model::{JobSpec, Limit, PartitionName, Size};
 use flurm_sched::RecordedJob;
 
-use super::Workload;
 use super::error::WhatifError;
 use super::sacct_rows::{Header, Row};
 use super::sacct_values::{count, duration, memory, time, tres};
+use super::{Origin, Selection, Workload, sacct_requests};
 
 /// First synthetic UID for users without a `UID` value.
 const UID_FIRST: u32 = 100_000;
@@ -45,13 +45,13 @@ const USED: [&str; 23] = [
 const UNSTARTED: [&str; 4] = ["CANCELLED", "DEADLINE", "PENDING", "REVOKED"];
 
 /// Reads every job that ran and ended.
-pub(super) fn parse(text: &str) -> Result<Workload, WhatifError> {
+pub(super) fn parse(text: &str, selection: &Selection) -> Result<Workload, WhatifError> {
     let mut lines = (1..).zip(text.lines()).peekable();
     let header = Header::find(&mut lines)?;
     if CPUS.iter().all(|column| header.position(column).is_none()) {
         return Err(WhatifError::NoCpuColumn);
     }
-    let mut reader = Reader::default();
+    let mut reader = Reader::new(selection);
     let mut has_jobs = false;
     while let Some((number, line)) = lines.next() {
         let row = header.row(line, &mut lines, &USED);
@@ -83,17 +83,27 @@ fn job_id<'a>(row: &'a Row<'_>) -> Option<&'a str> {
     row.get("JobID").or(row.get("JobIDRaw"))
 }
 
-#[derive(Default)]
-struct Reader {
-    workload: Workload,
+/// Collects the jobs of rows.
+pub(super) struct Reader<'s> {
+    selection: &'s Selection,
+    pub(super) workload: Workload,
     cluster: Option<String>,
     /// IDs with submit and start times. Exports of adjacent periods both list the jobs that span them.
     seen: BTreeSet<(String, Time, Option<Time>)>,
 }
 
-impl Reader {
-    fn add(&mut self, row: &Row<'_>) -> Result<(), WhatifError> {
+impl<'s> Reader<'s> {
+    pub(super) fn new(selection: &'s Selection) -> Self {
+        Self { selection, workload: Workload::default(), cluster: None, seen: BTreeSet::new() }
+    }
+
+    pub(super) fn add(&mut self, row: &Row<'_>) -> Result<(), WhatifError> {
         if let Some(cluster) = row.get("Cluster") {
+            self.workload.names_clusters = true;
+            if self.selection.cluster.as_ref().is_some_and(|own| !own.eq_ignore_ascii_case(cluster))
+            {
+                return Ok(());
+            }
             let first = self.cluster.get_or_insert_with(|| cluster.to_owned());
             if first != cluster {
                 return Err(WhatifError::SeveralClusters {
@@ -103,6 +113,9 @@ impl Reader {
             }
         }
         let submit = time_in(row, "Submit")?.ok_or(WhatifError::NoSubmit)?;
+        if Some(submit) < self.selection.since {
+            return Ok(());
+        }
         let (start, end) = (time_in(row, "Start")?, time_in(row, "End")?);
         if job_id(row).is_some_and(|id| !self.seen.insert((id.to_owned(), submit, start))) {
             return Ok(());
@@ -116,11 +129,22 @@ impl Reader {
             return Ok(());
         };
         let arrived = time_in(row, "Eligible")?.unwrap_or(submit).max(submit).min(started);
-        let (ran, spec) = (run_time(row, started, end)?, spec(row, &mut self.workload.uids)?);
-        self.workload.cpus.push(spec.size.cpus_min);
-        self.workload.jobs.push(RecordedJob { arrived, started: Some(started), ran, spec });
+        let (ran, mut spec) = (run_time(row, started, end)?, spec(row, &mut self.workload.uids)?);
+        sacct_requests::add(&mut spec, row);
+        let (cpus, job) =
+            (spec.size.cpus_min, RecordedJob { arrived, started: Some(started), ran, spec });
+        self.workload.add(job, cpus, origin(row, submit));
         Ok(())
     }
+}
+
+fn origin(row: &Row<'_>, submitted: Time) -> Origin {
+    let task = |id: &str| {
+        let (array, task) = id.split_once('_')?;
+        array.parse().ok().zip(task.parse().ok())
+    };
+    let id = ["JobIDRaw", "JobID"].into_iter().find_map(|column| row.get(column)?.parse().ok());
+    Origin { submitted, id, task: row.get("JobID").and_then(task) }
 }
 
 /// Older releases give a job that is cancelled while pending the same `Start` and `End`.

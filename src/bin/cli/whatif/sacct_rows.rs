@@ -65,6 +65,18 @@ impl Row<'_> {
 }
 
 impl Header {
+    /// The header of rows that are already split into cells.
+    pub(super) fn of(names: &[&str]) -> Self {
+        Self {
+            names: names.iter().map(|name| name.to_lowercase()).collect(),
+            delimiter: String::new(),
+        }
+    }
+
+    pub(super) const fn row_of(&self, cells: Vec<String>) -> Row<'_> {
+        Row { header: self, cells }
+    }
+
     /// Consumes the lines up to and including the header.
     pub(super) fn find<'t>(
         lines: &mut Peekable<impl Iterator<Item = (usize, &'t str)>>,
@@ -168,8 +180,10 @@ impl Header {
                 cells: [&cells[..at], &joined, &cells[at + surplus + 1..]].concat(),
             }
         };
+        // `|` is an operator of constraints, and rare in other text.
+        let columns = self.position("Constraints").into_iter().chain(0..width);
         let mut readings =
-            (0..width).filter(|at| self.is_free(*at)).map(reading).filter(Row::is_aligned);
+            columns.filter(|at| self.is_free(*at)).map(reading).filter(Row::is_aligned);
         let first = readings.next()?;
         let agrees =
             |other: Row<'_>| used.iter().all(|column| other.get(column) == first.get(column));

@@ -3,7 +3,8 @@
 use flurm_base::{Span, Time};
 use flurm_model::{Limit, Memory};
 
-use super::{Workload, parse};
+use super::error::WhatifError;
+use super::{Selection, Workload};
 
 const HEAD: &str = "JobID|JobName|User|Submit|Start|End|ReqCPUS|Timelimit|ReqMem|NNodes|Comment";
 const TIMES: &str = "2026-01-05T00:00:00|2026-01-05T00:01:00|2026-01-05T00:03:00";
@@ -17,6 +18,10 @@ fn table(name: &str, comment: &str) -> String {
         "{HEAD}\n1|{name}|ann|{TIMES}|4|01:00:00|8G|2|{comment}\n1.batch|batch||{TIMES}|4|||1|\n\
          2|b|bob|{TIMES}|4|01:00:00|8G|2|\n"
     )
+}
+
+fn parse(bytes: &[u8]) -> Result<Workload, WhatifError> {
+    super::parse(bytes, &Selection::default())
 }
 
 fn read(text: &str) -> Workload {
@@ -144,5 +149,46 @@ fn every_form_of_a_trace_gives_the_same_jobs() {
         assert_eq!((job.arrived, job.started), times);
         assert_eq!((job.ran, job.spec.time_limit), (Span::secs(120), Some(Limit::Max(60))));
         assert_eq!((job.spec.size.memory, job.spec.uid), (Some(Memory::PerCpu(2)), 3));
+    }
+}
+
+#[test]
+fn gres_licenses_and_constraints_are_read() {
+    let head = "JobName|Constraints|Submit|Start|End|NNodes|ReqTRES";
+    let tres = "cpu=4,gres/gpu=4,gres/gpu:a100=4,gres/gpumem=0,gres/nic=2,license/tool=3";
+    let workload =
+        read(&format!("{head}\na|x|y|{TIMES}|2|{tres}\nb||{TIMES}|2|cpu=4,gres/gpu=3\n"));
+    let [even, odd] = [0, 1].map(|at| &workload.jobs[at].spec);
+    assert_eq!(even.requests.tres_per_node.as_deref(), Some("gres/gpu:a100:2,gres/nic:1"));
+    assert_eq!(
+        (even.requests.licenses.as_deref(), even.features.as_deref()),
+        (Some("tool:3"), Some("x|y"))
+    );
+    assert_eq!((odd.requests.tres_per_job.as_deref(), &odd.features), (Some("gres/gpu:3"), &None));
+}
+
+#[test]
+fn dependencies_name_earlier_jobs_and_tasks() {
+    let later = "2026-01-05T00:00:30|2026-01-05T00:04:00|2026-01-05T00:05:00";
+    let earlier = format!("1|a|{TIMES}|1|\n2_0|b|{TIMES}|1|\n2_1|b|{TIMES}|1|\n");
+    let cases: [(&str, &[usize]); 9] = [
+        ("--dependency=afterok:1", &[0]),
+        ("-d after:1,afterany:2_0", &[0, 1]),
+        ("-dafterok:2", &[1, 2]),
+        ("--depend 'aftercorr:2'", &[2]),
+        ("-d singleton", &[0]),
+        ("-d afterok:2_0?afterok:2_1", &[1]),
+        ("-d afterok:9,afterok:77", &[]),
+        ("--wrap ls -d afterok:1", &[]),
+        ("-d", &[]),
+    ];
+    for (options, expected) in cases {
+        let head = "JobID|JobName|Submit|Start|End|ReqCPUS|SubmitLine";
+        let mut workload = read(&format!("{head}\n9_1|a|{later}|1|sbatch {options}\n{earlier}"));
+        workload.finish(None);
+        let milestones = workload.prerequisites.get(&3).into_iter().flat_map(|it| &it.milestones);
+        assert_eq!(Vec::from_iter(milestones.map(|(at, _)| *at)), expected, "{options}");
+        let wait = workload.jobs[3].started.unwrap().since(workload.jobs[3].arrived);
+        assert_eq!(wait, Span::secs(if expected.is_empty() { 210 } else { 60 }), "{options}");
     }
 }

@@ -4,6 +4,7 @@
 //! `explain_prepare_id`, [`ExplainWork::compute`] and `explain_finish`.
 
 mod findings;
+mod forecast;
 mod limits;
 mod report;
 mod resources;
@@ -17,6 +18,7 @@ use flurm_sched::{Diagnoser, JobsAhead};
 use flurm_wire::UnixTime;
 use flurm_wire::records::JobInfo;
 
+pub use forecast::{Forecasts, JobForecast};
 pub use report::{Explanation, Finding, JobExplanation};
 pub use work::ExplainWork;
 use work::Record;

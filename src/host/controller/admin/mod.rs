@@ -48,6 +48,9 @@ pub(crate) async fn serve<E: Env>(
         Ok(Request::Reload { .. }) => return reload(controller, stream).await,
         Ok(Request::Backup) => return backup::send(controller, stream).await,
         Ok(Request::Inspect(query)) => json(inspect::answer(controller, sender, &query).await),
+        Ok(Request::Forecast(id)) => {
+            json(Box::pin(inspect::forecast(controller, sender, id)).await)
+        }
         Ok(Request::Goodput(query)) => Box::pin(goodput::answer(controller, sender, query)).await,
         Ok(request) => leader::ask(controller, &request, sender).await,
     };

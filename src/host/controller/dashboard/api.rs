@@ -14,6 +14,7 @@ type Parameters<'a> = &'a dyn Fn(&str) -> Option<String>;
 /// The subject of a request.
 pub(super) enum Resource {
     Query(Query),
+    Explain(String),
     Report(Report),
     Viewer,
     Reservations,
@@ -38,6 +39,9 @@ pub(super) fn parse(
         Period::parse(&name, now).ok_or_else(|| invalid("period", "must be day, week or month"))
     };
     Ok(match name {
+        "explain" => {
+            Resource::Explain(parameters("id").ok_or_else(|| invalid("id", "is missing"))?)
+        }
         "viewer" => Resource::Viewer,
         "reservations" => Resource::Reservations,
         "licenses" => Resource::Licenses,
@@ -72,7 +76,6 @@ fn query(resource: &str, parameters: Parameters<'_>) -> Result<Query, QueryError
             Query::CountJobs(CountQuery { selection: selection(parameters), by: parameters("by") })
         }
         "job" => Query::Job { id: required("id")? },
-        "explain" => Query::Explain { id: required("id")? },
         "history" => Query::History { id: required("id")? },
         "timeline" => Query::Timeline(list(parameters)?),
         "nodes" => Query::Nodes(list(parameters)?),

@@ -66,12 +66,15 @@ async fn answer<E: Env>(
     request: &Request,
 ) -> Result<Response, QueryError> {
     // The query layer counts its own queries.
-    let is_counted = !matches!(resource, Resource::Query(_));
+    let is_counted = !matches!(resource, Resource::Query(_) | Resource::Explain(_));
     let admitted = is_counted.then(|| controller.queries().admission.admit(caller.identity.uid));
     let _admitted = admitted.transpose()?;
     Ok(match resource {
         Resource::Query(query) => {
             Response::json(StatusCode::OK, &inspect::answer(controller, caller, &query).await?)
+        }
+        Resource::Explain(id) => {
+            Response::json(StatusCode::OK, &inspect::forecast(controller, caller, id).await?)
         }
         Resource::Report(report) => {
             Response::json(StatusCode::OK, &storage::answer(controller, caller, report).await?)

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_base::Span;
+use flurm_ctld::explain::Forecasts;
 use flurm_ctld::inspect::{Caller, ErrorKind, Query, QueryError, Reply};
 use flurm_raft::ForwardError;
 use flurm_rt::{AsyncRuntime, Clock, Env};
@@ -67,6 +68,26 @@ pub(crate) async fn answer<E: Env>(
         }
         _ => NO_QUORUM,
     }))
+}
+
+/// Explains a job, which checks that the caller may see it, and forecasts its start from this
+/// controller's state.
+pub(crate) async fn forecast<E: Env>(
+    controller: &Controller<E>,
+    caller: &Verified,
+    id: String,
+) -> Result<Forecasts, QueryError> {
+    let Reply::Explain(explanation) = answer(controller, caller, &Query::Explain { id }).await?
+    else {
+        return Err(unavailable("the leader's reply is no explanation"));
+    };
+    let admitted = controller.queries().admission.admit(caller.identity.uid)?;
+    let (cluster, now) = (controller.cluster(), controller.env().clock().wall());
+    let done = E::Rt::spawn_blocking(move || {
+        let _admitted = admitted;
+        flurm_base::panics::contain(|| Forecasts::of(explanation, &cluster, now)).ok()
+    });
+    done.await.ok().flatten().ok_or_else(|| unavailable("the forecast failed"))
 }
 
 /// Answers a query that another controller has forwarded.

@@ -77,6 +77,7 @@ impl SnapshotEncoder {
             priority_inputs: cluster.priority_inputs.clone(),
             reservation_order: cluster.reservation_order.clone(),
             overrides: cluster.overrides.clone(),
+            run_times: cluster.run_times.clone(),
             updated: cluster.updated,
             starts_refused: cluster.starts_refused,
             steps: Table::default(),

@@ -35,8 +35,7 @@ mod tree;
 pub use candidate::{Candidate, NodeCounts, Rooms, Strategy};
 pub use grant::Grant;
 pub use locality::Locality;
-pub(crate) use needs::cpus_least;
-pub use needs::{MemoryNeed, Needs, Rules, request_in};
+pub use needs::{MemoryNeed, Needs, Rules, cpus_least, request_in};
 pub use offer::cpus_offered;
 
 /// Allocates a job on some of `candidates`, which are in ascending order of weight and position.

@@ -117,7 +117,7 @@ pub struct Needs {
 
 /// The fewest CPUs of a valid allocation. Tasks decide what is allocated, so this can be less than
 /// the requested total.
-pub(crate) fn cpus_least(spec: &JobSpec) -> u64 {
+pub fn cpus_least(spec: &JobSpec) -> u64 {
     let size = &spec.size;
     let (cpus, each) = (u64::from(size.cpus_min), u64::from(size.cpus_per_task_or_default()));
     // `MaxMemPerCPU` can raise a task's CPUs above those of a node, whose only task then gets fewer.

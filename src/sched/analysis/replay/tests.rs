@@ -6,8 +6,7 @@ use flurm_model::{
     Size,
 };
 
-use crate::replay;
-use crate::{RecordedJob, ReplayOutcome};
+use crate::{Milestone, Prerequisites, RecordedJob, Replay, ReplayOutcome, replay};
 
 const BEGIN: Time = Time::from_secs(1_000_000);
 
@@ -43,7 +42,7 @@ pub(crate) fn job(after_s: i64, tasks: u32, ran_s: u64) -> RecordedJob {
 }
 
 /// Seconds after the beginning at which each started.
-fn starts(fates: &[ReplayOutcome]) -> Vec<Option<i64>> {
+pub(crate) fn starts(fates: &[ReplayOutcome]) -> Vec<Option<i64>> {
     let start = |outcome: &ReplayOutcome| match outcome {
         ReplayOutcome::Started(at, _) => Some(at.secs() - BEGIN.secs()),
         ReplayOutcome::Refused(_) | ReplayOutcome::Waits(_) => None,
@@ -94,4 +93,23 @@ fn replay_is_deterministic() {
         (0..40).map(|at| job(at * 7 % 90, 1 + (at as u32 * 5) % 4, 30 + at as u64)).collect();
     let config = config(2, true);
     assert_eq!(replay(&config, &past), replay(&config, &past));
+}
+
+#[test]
+fn dependencies_and_cleanup_delay_a_job() {
+    let (config, past) = (config(2, true), [job(0, 4, 100), job(500, 4, 100), job(500, 8, 100)]);
+    let after = |milestone, lag| Prerequisites {
+        submitted: BEGIN,
+        milestones: [(0, milestone)].into(),
+        lag: Span::secs(lag),
+    };
+    let prerequisites = [(1, after(Milestone::Start, 10)), (2, after(Milestone::End, 0))].into();
+    let replay = Replay {
+        prerequisites: &prerequisites,
+        cleanup: Span::secs(30),
+        ..Replay::new(&config, &past)
+    };
+    let replayed = replay.run(&mut |_| {}).unwrap();
+    assert_eq!(starts(&replayed.outcomes), [Some(1), Some(11), Some(141)]);
+    assert_eq!(replayed.arrivals[2], BEGIN + Span::secs(131));
 }

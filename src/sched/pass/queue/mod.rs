@@ -13,7 +13,7 @@ use flurm_model::{Hold, Ranks};
 
 use crate::{JobView, PartitionView, Snapshot};
 
-type Entry<'s> = (&'s JobView, &'s PartitionView);
+pub(crate) type Entry<'s> = (&'s JobView, &'s PartitionView);
 
 /// Returns (job, partition) pairs: those in a reservation first, then by tier, priority and age.
 /// QOS preemption order takes precedence over these, and expediting over all (`sort_job_queue2`).
@@ -55,6 +55,15 @@ pub(crate) fn queue(snapshot: &Snapshot) -> Vec<Entry<'_>> {
         entries.sort_by_key(|(job, _)| !job.spec.is_expediting());
     }
     entries
+}
+
+/// Whether only priority and age decide the order of two adjacent entries.
+pub(crate) fn is_same_level(one: &Entry<'_>, other: &Entry<'_>) -> bool {
+    let level = |(job, partition): &Entry<'_>| {
+        let is_reserved = job.spec.requests.reservation.is_some();
+        (job.spec.is_expediting(), is_reserved, partition.conf.priority_tier)
+    };
+    level(one) == level(other)
 }
 
 /// Returns up to `most` jobs from the head of the queue, skipping held and dependent ones.

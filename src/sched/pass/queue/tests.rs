@@ -28,11 +28,13 @@ proptest! {
     fn quick_pass_never_delays_the_top_job(queue in queue()) {
         let recorded: Vec<RecordedJob> =
             queue.into_iter().map(|(tasks, ran_s)| job(0, tasks, ran_s)).collect();
-        let mut world = World::new(&config(6, true), Time::from_secs(1_000_000)).unwrap();
-        for (at, one) in recorded.iter().enumerate() {
-            world.submit(at, one).unwrap();
+        let config = config(6, true);
+        let replay = crate::Replay::new(&config, &recorded);
+        let mut world = World::new(&replay, Time::from_secs(1_000_000)).unwrap();
+        for at in 0..recorded.len() {
+            world.submit(at).unwrap();
         }
-        while { world.plan(&recorded); !world.running.is_empty() } {
+        while { world.schedule(); !world.running.is_empty() } {
             let snapshot = Snapshot::of(&world.cluster, world.now);
             let first = first_in_line(&snapshot, 10);
             let whole = plan(&snapshot);
@@ -43,8 +45,7 @@ proptest! {
             let few = Snapshot::among(&world.cluster, world.now, &first, &places(&whole, &first));
             let starts = plan(&few).starts;
             let schedule = Command::Schedule { at: world.now, starts, reasons: Vec::new() };
-            let events = world.cluster.apply(&schedule).events;
-            events.into_iter().for_each(|event| _ = world.start(event, &recorded));
+            world.apply(&schedule);
 
             let waits = |id: &&JobId| {
                 world.cluster.job(**id).is_some_and(|job| job.base == JobBase::Pending)

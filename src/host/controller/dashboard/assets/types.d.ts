@@ -147,6 +147,8 @@ export interface JobExplanation {
   suggestions: string[];
   expected_start: number | null;
   expected_nodes: string | null;
+  likely_start?: number | null;
+  latest_start?: number | null;
 }
 
 export interface Explanation {

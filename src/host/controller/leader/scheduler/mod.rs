@@ -14,11 +14,12 @@ mod work;
 
 use std::sync::Arc;
 
+use flurm_base::sync::Mutex;
 use flurm_base::{Span, Time};
 use flurm_ctld::SchedulerPass;
 use flurm_model::{Cluster, Command, Job, Start};
 use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
-use flurm_sched::{Backlog, Culprit, HeadHints};
+use flurm_sched::{Backlog, Culprit, ForecastAudit, HeadHints};
 
 use self::pace::{Moment, Pace, Progress};
 pub(crate) use self::standby::Standby;
@@ -48,6 +49,7 @@ pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64, backlog: Opti
         backlog,
         pinned_at: Span(0),
         hints: Arc::default(),
+        audit: Arc::default(),
     };
     detach::<E>(task.run());
 }
@@ -61,6 +63,7 @@ struct Task<E: Env> {
     /// When `backlog` was last advanced, in monotonic time.
     pinned_at: Span,
     hints: Arc<HeadHints>,
+    audit: Arc<Mutex<ForecastAudit>>,
 }
 
 impl<E: Env> Task<E> {
@@ -186,21 +189,21 @@ impl<E: Env> Task<E> {
 
     /// Also returns whether head passes may have started jobs meanwhile.
     async fn compute_full(&mut self, begun: &Moment, input: Input) -> (FullOutcome, bool) {
-        let published = self.controller.estimates();
+        let (published, audit) = (self.controller.estimates(), Arc::clone(&self.audit));
         let explains = self.controller.setup().explains_in_queue();
         let has_heads = self.pace.begin_full(begun);
         let is_trivial = begun.pending == 0
             && input.backlog.is_none()
             && input.cluster.holding().nth(INLINE_RUNNING_MAX).is_none();
         if is_trivial {
-            return (work::full(input, &published, explains), false);
+            return (work::full(input, &published, explains, &audit), false);
         }
         if has_heads {
             self.backlog.clone_from(&input.backlog);
         }
         let is_copy = self.backlog.is_some();
         let mut pass = Box::pin(blocking::<E, _>(move || {
-            let outcome = work::full(input, &published, explains);
+            let outcome = work::full(input, &published, explains, &audit);
             FullOutcome { backlog: outcome.backlog.filter(|_| !is_copy), ..outcome }
         }));
         let mut watch = self.controller.raft().watch();
@@ -238,6 +241,7 @@ impl<E: Env> Task<E> {
         mut decisions: Decisions,
         is_overtaken: bool,
     ) -> Result<(), ProposeFailure> {
+        self.controller.metrics().scheduler.audit(decisions.audited);
         let only_revises =
             decisions.starts.is_empty() && !decisions.is_unfinished() && !is_overtaken;
         if only_revises && let Some(until) = self.pace.revision_pause(begun) {

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use flurm_base::knob::Knob;
 use flurm_base::panics::{Panic, contain};
+use flurm_base::sync::Mutex;
 use flurm_base::{JobId, Time};
 use flurm_conf::Conf;
 use flurm_ctld::{Expected, StartEstimates};
 use flurm_model::{Cluster, Command, Reason, Start};
 use flurm_sched::{
-    Backlog, Culprit, Explanation, FullPass, HeadHints, Plan, PlannedStart, REASONS_MAX,
-    STARTS_MAX, SampleSizes,
+    Backlog, Culprit, Explanation, ForecastAudit, FullPass, HeadHints, Plan, PlannedStart,
+    REASONS_MAX, STARTS_MAX, SampleSizes,
 };
 
 use crate::log_target::SCHEDULER;
@@ -75,6 +76,8 @@ pub(super) struct Decisions {
     pub(super) backfilled: usize,
     /// The pass stopped at [`STARTS_MAX`].
     pub(super) is_cut: bool,
+    /// The forecasts that have held, and those that were missed.
+    pub(super) audited: [u64; 2],
 }
 
 impl Decisions {
@@ -119,7 +122,12 @@ pub(super) fn head(input: Input, hints: &HeadHints) -> HeadOutcome {
 }
 
 /// Runs a full pass. `explains` is `ExplainInQueue`.
-pub(super) fn full(input: Input, published: &StartEstimates, explains: bool) -> FullOutcome {
+pub(super) fn full(
+    input: Input,
+    published: &StartEstimates,
+    explains: bool,
+    audit: &Mutex<ForecastAudit>,
+) -> FullOutcome {
     let Input { cluster, now, conf, backlog } = input;
     let (mut kept, mut culprits) = (None, Vec::new());
     let decide = || {
@@ -136,7 +144,10 @@ pub(super) fn full(input: Input, published: &StartEstimates, explains: bool) -> 
             (kept, culprits) = (worth_keeping(backlog, &cluster), found);
             pass = planned?;
         }
-        Ok(conclude(&cluster, now, pass, published, explains))
+        // A failed forecast must not stop the scheduler.
+        let audited =
+            contain(|| audit.lock().update(&cluster, now, &pass.plan)).unwrap_or_default();
+        Ok(Decisions { audited, ..conclude(&cluster, now, pass, published, explains) })
     };
     let decisions = contain(decide).and_then(|decisions| decisions);
     FullOutcome { backlog: kept, culprits, decisions }
@@ -189,6 +200,7 @@ fn conclude(
         again_at,
         backfilled,
         is_cut,
+        audited: [0; 2],
     }
 }
 

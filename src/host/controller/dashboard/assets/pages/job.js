@@ -46,6 +46,7 @@ export async function jobPage({ id }) {
 
 /**
  * The detail explains only one record, while an array or hetjob may have several that are pending.
+ * It has no forecast either.
  * @param {string} id
  * @param {JobDetail} detail
  * @returns {Promise<import("../types.js").Explanation>}
@@ -55,7 +56,8 @@ async function explain(id, { job, explanation, members }) {
     (row) => row.state === "PENDING" && row.job_id !== job.job_id,
   );
   if (members && (hasOthers || members.total > members.rows.length)) return get("explain", { id });
-  return { jobs: explanation ? [explanation] : [], omitted: 0 };
+  if (explanation?.pending) return get("explain", { id });
+  return { jobs: [], omitted: 0 };
 }
 
 /** @param {import("../types.js").Explanation} explanation */
@@ -95,8 +97,16 @@ function explained(job, isOneOfSeveral) {
     h("ul", {}, findings),
     job.expected_start !== null &&
       h("p", {}, `Expected to start ${timestamp(job.expected_start)}${nodes}.`),
+    forecast(job),
     job.suggestions.map((text) => h("p", {}, "Would start now: ", h("code", {}, visible(text)))),
   );
+}
+
+/** @param {import("../types.js").JobExplanation} job */
+function forecast({ likely_start: likely, latest_start: latest }) {
+  if (!likely || !latest) return null;
+  const text = `Likely to start ${timestamp(likely)}, and with 90 % certainty by ${timestamp(latest)}.`;
+  return h("p", { class: "forecast" }, text);
 }
 
 /** @param {JobDetail} detail */

@@ -1,0 +1,54 @@
+//! Reads the jobs of an accounting store, which may be in use.
+
+use std::io::Read;
+use std::path::Path;
+
+use flurm_conf::{DbdConf, DbdStorage};
+use flurm_dbd::history::{EXPORT_COLUMNS, export_jobs};
+use flurm_rt::Location;
+
+use super::error::WhatifError;
+use super::sacct::Reader;
+use super::sacct_rows::Header;
+use super::{Selection, Workload};
+use crate::conf_files::{self, InvalidConf};
+
+/// The first bytes of an SQLite file.
+const SQLITE_MAGIC: [u8; 16] = *b"SQLite format 3\0";
+
+/// The database that `path` is, or names if it is flurmdbd's configuration.
+pub(super) fn location(path: &Path) -> Result<Option<Location>, WhatifError> {
+    if path.file_name().is_some_and(|name| name.to_string_lossy().ends_with("dbd.conf")) {
+        let conf = DbdConf::parse(&conf_files::load, &path.to_string_lossy());
+        return configured(&conf.map_err(InvalidConf::from)?).map(Some);
+    }
+    // A pipe can be read only once.
+    let mut start = [0; SQLITE_MAGIC.len()];
+    let has_start = path.is_file() && std::fs::File::open(path)?.read_exact(&mut start).is_ok();
+    Ok((has_start && start == SQLITE_MAGIC).then(|| Location::Sqlite(path.to_owned())))
+}
+
+fn configured(conf: &DbdConf) -> Result<Location, WhatifError> {
+    Ok(match conf.storage().map_err(|error| WhatifError::Storage(error.to_string()))? {
+        DbdStorage::Sqlite(path) => Location::Sqlite(path.into()),
+        DbdStorage::Postgresql { hosts, port, user, password, name } => {
+            let in_file = conf.text("StoragePassFile").map(std::fs::read_to_string).transpose()?;
+            let password =
+                in_file.map(|text| text.trim_end_matches(['\r', '\n']).to_owned()).or(password);
+            Location::Postgres { host: hosts.join(","), port, user, password, name }
+        }
+    })
+}
+
+pub(super) fn read(location: Location, selection: &Selection) -> Result<Workload, WhatifError> {
+    let (header, mut reader, mut result) =
+        (Header::of(&EXPORT_COLUMNS), Reader::new(selection), Ok(()));
+    flurm_rt_tokio::read_database(location, &flurm_dbd::SCHEMA, |tx| {
+        export_jobs(tx, |cells| {
+            if result.is_ok() {
+                result = reader.add(&header.row_of(cells.into()));
+            }
+        })
+    })?;
+    result.map(|()| reader.workload)
+}

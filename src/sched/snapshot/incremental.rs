@@ -1,0 +1,116 @@
+//! A snapshot that follows the cluster in time proportional to the changed nodes, for replays.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use flurm_base::{JobId, Time};
+use flurm_model::{Cluster, Event, Limit, NodeName};
+
+use super::build::{ENDING, Rooms, add_leaves, job_views, node_view, schedulable};
+use crate::{Licenses, NodeView, Snapshot};
+
+/// The configuration and the reservations must stay the same.
+pub(crate) struct IncrementalSnapshot {
+    snapshot: Snapshot,
+    /// The copy of the nodes that a pass works on.
+    copy: Vec<NodeView>,
+    positions: BTreeMap<NodeName, usize>,
+    changed_nodes: BTreeSet<usize>,
+    changed_jobs: BTreeSet<JobId>,
+    /// Whether a job affects only the views of its own nodes. Otherwise all are rebuilt each time.
+    is_local: bool,
+}
+
+impl IncrementalSnapshot {
+    pub(crate) fn new(cluster: &Cluster, now: Time) -> Self {
+        let snapshot = Snapshot::of(cluster, now);
+        let has_quota = |conf: &flurm_model::PartitionConf| {
+            [conf.cpus_per_node_max, conf.cpus_per_socket_max] != [Limit::Unlimited; 2]
+        };
+        let is_local = snapshot.room.ranks.is_off()
+            && !cluster.fabrics().all().any(|fabric| fabric.has_blocks())
+            && !cluster.partitions().any(|it| has_quota(&it.conf) || it.conf.rows_max() > 1);
+        Self {
+            copy: snapshot.nodes.clone(),
+            positions: snapshot.nodes.iter().map(|node| node.name.clone()).zip(0..).collect(),
+            changed_nodes: BTreeSet::new(),
+            changed_jobs: BTreeSet::new(),
+            is_local,
+            snapshot,
+        }
+    }
+
+    /// Notes the effects of a command.
+    pub(crate) fn note(&mut self, events: &[Event]) {
+        for event in events {
+            if let Event::NodeChanged(name) = event {
+                self.note_node(name);
+            } else if let Event::JobStarted(job, _) | Event::JobEnding(job, _) = event {
+                self.changed_jobs.insert(*job);
+            }
+        }
+    }
+
+    /// Notes a node whose view or copy has changed.
+    pub(crate) fn note_node(&mut self, name: &NodeName) {
+        self.changed_nodes.extend(self.positions.get(name));
+    }
+
+    /// Returns what [`Snapshot::of`] would, and a copy of its nodes.
+    pub(crate) fn current(
+        &mut self,
+        cluster: &Cluster,
+        now: Time,
+    ) -> (&Snapshot, &mut Vec<NodeView>) {
+        if self.is_local {
+            self.update_nodes(cluster);
+            self.update_leaves(cluster, now);
+            self.snapshot.now = now;
+            self.snapshot.licenses = Licenses::of(cluster, now);
+            self.snapshot.pending = job_views(cluster, now, schedulable(cluster));
+        } else {
+            self.snapshot = Snapshot::of(cluster, now);
+            self.copy.clone_from(&self.snapshot.nodes);
+            (self.changed_nodes, self.changed_jobs) = Default::default();
+        }
+        (&self.snapshot, &mut self.copy)
+    }
+
+    fn update_nodes(&mut self, cluster: &Cluster) {
+        for at in std::mem::take(&mut self.changed_nodes) {
+            let old = &mut self.snapshot.nodes[at];
+            let Some(node) = cluster.node(&old.name) else { continue };
+            let mut view = node_view(cluster, node, Rooms::All);
+            view.way_up = Arc::clone(&old.way_up);
+            if let Some(fabrics) = old.room.as_ref().and_then(|room| room.fabrics.clone())
+                && let Some(room) = &mut view.room
+            {
+                Arc::make_mut(room).fabrics = Some(fabrics);
+            }
+            self.copy[at] = view.clone();
+            *old = view;
+        }
+    }
+
+    fn update_leaves(&mut self, cluster: &Cluster, now: Time) {
+        let mut changed = std::mem::take(&mut self.changed_jobs);
+        if self.snapshot.planned_max == 0 {
+            return;
+        }
+        let leaves = &mut self.snapshot.leaves;
+        for of_job in leaves.chunk_by(|one, other| one.job == other.job) {
+            // The release of a job that is ending moves with the time.
+            changed.extend(Some(of_job[0].job).filter(|_| of_job[0].at <= now + ENDING));
+        }
+        if changed.is_empty() {
+            return;
+        }
+        let mut last = None;
+        leaves.retain(|leave| {
+            let known = last.filter(|(job, _)| *job == leave.job);
+            last.insert(known.unwrap_or_else(|| (leave.job, !changed.contains(&leave.job)))).1
+        });
+        let jobs = Vec::from_iter(changed.iter().filter_map(|id| cluster.job(*id)));
+        add_leaves(leaves, cluster, now, |name| self.positions.get(name).copied(), &jobs);
+    }
+}

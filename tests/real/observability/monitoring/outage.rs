@@ -16,7 +16,8 @@ const EMBEDDED_ONLY: &str = "flurm_accounting_store_up";
 /// Begins the names of those that exist only on a node with GPUs.
 const GPU_ONLY: &str = "flurm_node_gpu_";
 /// Every label has a bounded set of values, and none names a job or a user.
-const LABELS: [&str; 13] = [
+const LABELS: [&str; 14] = [
+    "bound",
     "check",
     "daemon",
     "directory",

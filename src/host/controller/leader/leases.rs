@@ -103,6 +103,10 @@ impl<'a, E: Env> Inquiry<'a, E> {
         let (runs, is_unready) = self.status();
         let (granted, is_silent) =
             join(self.last_grant(LeaseAction::Query), self.is_silent()).await;
+        if is_unready && !self.status().1 {
+            // It got its first lease while the ping was waiting.
+            return Ok(());
+        }
         let now = controller.env().clock().monotonic();
         // A node that answers may just not be enrolled yet, or be about to confirm the end.
         let has_failed = is_silent || runs && !is_unready;

@@ -29,7 +29,7 @@ pub(crate) struct UserCounts {
     pub(crate) tasks: u64,
 }
 
-/// What the indexes of nodes need to know of a job.
+/// The fields of a job that the per-node indexes depend on.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Holder {
     id: JobId,

@@ -1,4 +1,4 @@
-//! What the cluster remembers of finished jobs, to predict run times and start times.
+//! The history of finished jobs, from which run times and start times are predicted.
 //!
 //! A prediction follows the user's recent jobs of the same time limit and size. Short dummy jobs
 //! could lower it, so each user also has a balance of the time that was used and the part of it that

@@ -1,4 +1,4 @@
-//! What the history learns, and what it resists.
+//! Tests of run time predictions, and of their resistance to gaming.
 
 use flurm_base::Span;
 

@@ -18,7 +18,7 @@ const WEIGHTS: [u8; 2] = [16, 4];
 /// The weight of a sample, relative to the next newer one.
 const AGING: f64 = 0.9;
 
-/// What makes jobs of one user similar.
+/// The time limit and size class by which a user's jobs are grouped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Shape {
     limit_min: Option<u32>,

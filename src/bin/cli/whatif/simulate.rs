@@ -25,7 +25,7 @@ pub(super) struct Site {
     associations: Option<Associations>,
 }
 
-/// What became of the jobs under one configuration.
+/// The outcomes of the jobs under one configuration.
 #[derive(Clone, Default)]
 pub(super) struct Column {
     pub(super) name: String,

@@ -54,7 +54,7 @@ impl<'s> Pool<'s> {
         Some(pool).filter(|pool| !pool.nodes.is_empty())
     }
 
-    /// What a job has allocated in the pool, if anything.
+    /// A job's allocated resources in the pool, if it has any.
     pub(super) fn held_by(&self, job: &Job) -> Option<Amount> {
         let amount = |share: &NodeAllocation| {
             let size = self.nodes.get(share.node.as_str())?;
@@ -74,8 +74,8 @@ impl<'s> Pool<'s> {
         Some(sum(shares.filter_map(amount))).filter(|amount| amount[0] > 0.0)
     }
 
-    /// What a pending job would take of the pool, if anything. Another job than the pool's own is
-    /// spread evenly over its partition.
+    /// A pending job's request within the pool, if it has any. Jobs other than the one being
+    /// forecast count in proportion to their partition's overlap with the pool.
     pub(super) fn share_of(
         &mut self,
         job: &JobView,

@@ -16,7 +16,7 @@ pub enum Milestone {
     End,
 }
 
-/// What a job waits for before it is eligible.
+/// A job's dependencies, which determine its eligible time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Prerequisites {

@@ -89,7 +89,7 @@ pub struct ReplayStep<'s> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Replayed {
-    /// What became of each job.
+    /// The outcome of each job.
     pub outcomes: Vec<ReplayOutcome>,
     /// When it became eligible, which dependencies can change.
     pub arrivals: Vec<Time>,

@@ -2,7 +2,7 @@
 
 use flurm_base::Span;
 use flurm_base::panics::{Place, fault_point};
-use flurm_model::{Annotation, Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason};
+use flurm_model::{Annotation, Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason, Storage};
 use flurm_wire::records::JobInfo;
 use flurm_wire::{Release, StepId, Text, UnixTime};
 
@@ -102,6 +102,7 @@ impl ViewContext<'_> {
     fn identity(&self, job: &Job, spec: &JobSpec) -> JobInfo {
         let requests = &spec.requests;
         let desc = self.reason_description(job);
+        let has_storage = self.cluster.settings().recording.storage != Storage::None;
         let batch = self.script_spec(job).batch.as_ref();
         let command = batch.and_then(|batch| command(&batch.argv, self.release));
         JobInfo {
@@ -129,7 +130,7 @@ impl ViewContext<'_> {
             name: Some(shown(&spec.name))
                 .filter(|name| !name.is_empty() || self.release < Release::V26_05),
             priority: self.priority(job),
-            qos: spec.qos.as_deref().map(shown),
+            qos: spec.qos.as_deref().or(has_storage.then_some("")).map(shown),
             req_switch: requests.switches.map_or(0, |(count, _)| count),
             wait4switch: requests.switches.map_or(0, |(_, wait)| self.switch_wait_s(wait)),
             restart_cnt: job.restarts,

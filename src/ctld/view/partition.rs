@@ -107,7 +107,7 @@ impl ViewContext<'_> {
     /// Lists the `NodeSet`s that `Nodes` names.
     fn node_sets(&self, conf: &PartitionConf) -> Option<String> {
         if conf.nodes_text.eq_ignore_ascii_case("ALL") {
-            return (self.release >= Release::V26_05).then(|| "ALL".to_owned());
+            return (self.release >= Release::V23_11).then(|| "ALL".to_owned());
         }
         let settings = self.cluster.settings();
         let is_set = |word: &&str| {

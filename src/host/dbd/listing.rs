@@ -8,7 +8,7 @@ use flurm_dbd::Refusal;
 use flurm_dbd::history::JobQuery;
 use flurm_rt::{Clock, Env, Net};
 use flurm_store::StoreError;
-use flurm_wire::dbd::JobCond;
+use flurm_wire::dbd::{JobCond, qualify_default_output};
 use flurm_wire::frame::REPLY_BYTES_MAX;
 use flurm_wire::{Errno, Release, Wire, Writer, names};
 use tokio::io::AsyncWriteExt;
@@ -45,9 +45,12 @@ async fn next_page(
     release: Release,
 ) -> Result<Option<Page>, StoreError> {
     view.read(move |catalog, tx| {
-        let Some(jobs) = query.next_page(catalog, tx)? else { return Ok(None) };
+        let Some(mut jobs) = query.next_page(catalog, tx)? else { return Ok(None) };
         let mut writer = Writer::new(release);
-        jobs.iter().for_each(|job| job.encode(&mut writer));
+        for job in &mut jobs {
+            qualify_default_output(&mut job.std_out, job.work_dir.as_deref(), release);
+            job.encode(&mut writer);
+        }
         Ok(Some(Page { count: jobs.len(), bytes: writer.into_bytes(), rest: query }))
     })
     .await

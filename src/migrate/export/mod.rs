@@ -12,7 +12,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, DependencyKind, DependencyState, Job, JobBase, JobFlags};
+use flurm_model::{Annotation, Cluster, DependencyKind, DependencyState, Job, JobBase, JobFlags};
 use flurm_wire::UnixTime;
 use flurm_wire::token::sluid_text;
 
@@ -21,6 +21,8 @@ use crate::slurm_state::{self, Header, JobState, JobStateRecord, TriggerState};
 
 /// slurm.h.
 const TRIGGER_RES_TYPE_JOB: u16 = 1;
+/// The status with which slurmctld counts an array task that did not complete.
+const UNSUCCESSFUL: u32 = 9;
 
 /// The result of [`convert`].
 #[derive(Debug)]
@@ -79,9 +81,14 @@ pub fn convert(saved: &JobState, imported: &Cluster, cluster: &Cluster, at: Time
     let needed = needed_finished(cluster, kept.values().map(|(job, _)| *job));
     kept.extend(needed.into_iter().filter_map(|job| Some((job.id, (job, template(job)?)))));
     let ids: BTreeSet<JobId> = kept.keys().copied().collect();
+    let failed = arrays_with_failure(cluster);
     let mut jobs = Vec::new();
     for (job, template) in kept.into_values() {
         let mut record = job::record(saved.header.release, template, job, at);
+        if let Some(array) = record.array_recs.as_mut().filter(|_| failed.contains(&job.id)) {
+            array.max_exit_code = array.max_exit_code.max(UNSUCCESSFUL);
+            array.tot_comp_tasks = array.tot_comp_tasks.max(1);
+        }
         if is_waiting(job) {
             dependencies::update(&mut record, job, (cluster, &ids), &mut findings);
             losses::of_job(imported.job(JobId(template.job_id)), job, &mut findings);
@@ -102,6 +109,15 @@ pub fn convert(saved: &JobState, imported: &Cluster, cluster: &Cluster, at: Time
 
 fn is_waiting(job: &Job) -> bool {
     job.base == JobBase::Pending && !job.flags.has(JobFlags::COMPLETING)
+}
+
+/// The arrays with an unsuccessful task, on which a later `afterok` must fail.
+fn arrays_with_failure(cluster: &Cluster) -> BTreeSet<JobId> {
+    let has_failed = |job: &&Job| {
+        job.is_finished() && job.base != JobBase::Completed
+            || job.spec.requests.annotation(Annotation::CancelledTasks).is_some()
+    };
+    cluster.jobs().filter(has_failed).filter_map(|job| Some(job.array.as_ref()?.job)).collect()
 }
 
 /// The finished jobs that slurmctld needs for the `waiting` ones: the record with an array's ID,

@@ -93,3 +93,17 @@ fn split_tasks_keep_their_ids_and_holds_and_updates_are_reported() {
         assert_eq!(losses(&exported, "the update of"), ["14"]);
     }
 }
+
+#[test]
+fn an_array_keeps_the_failure_of_a_task_that_is_left_out() {
+    for release in RELEASES {
+        for (cancelled, has_failed) in [(None, false), (Some("5"), true)] {
+            let (exported, _) = there_and_back(release, |cluster| {
+                cancelled.into_iter().for_each(|task| act(cluster, 8, Some(task), CANCEL));
+            });
+            let saved = read_jobs(&exported.job_state).unwrap();
+            let array = saved.jobs.iter().find(|record| record.job_id == 8).unwrap();
+            assert_eq!(array.array_recs.as_ref().unwrap().max_exit_code != 0, has_failed);
+        }
+    }
+}

@@ -62,8 +62,17 @@ pub struct Converted {
 /// # Errors
 /// The state as a whole is unusable. A single record that cannot be carried is a finding instead.
 pub fn convert(source: &dyn Source, config: Config, at: Time) -> Result<Converted, ImportError> {
-    let state: JobState =
-        slurm_state::read_jobs(&source.file(file::JOBS).ok_or(ImportError::Missing)?)?;
+    let state = slurm_state::read_jobs(&source.file(file::JOBS).ok_or(ImportError::Missing)?)?;
+    convert_jobs(source, &state, config, at)
+}
+
+/// Like [`convert`], with the contents of `job_state` given.
+fn convert_jobs(
+    source: &dyn Source,
+    state: &JobState,
+    config: Config,
+    at: Time,
+) -> Result<Converted, ImportError> {
     let named = source.file(file::CLUSTER_NAME);
     let named = named.map(|bytes| slurm_state::read_cluster_name(&bytes)).transpose()?;
     let configured = config.settings.cluster_name.clone();
@@ -75,7 +84,7 @@ pub fn convert(source: &dyn Source, config: Config, at: Time) -> Result<Converte
     let mut findings = Findings::default();
     let files = |path: &str| source.file(path);
     let names = site::import(&mut import, &files, &|name| source.group_id(name), &mut findings)?;
-    jobs::import(&mut import, source, (&state, &names), &mut findings)?;
+    jobs::import(&mut import, source, (state, &names), &mut findings)?;
     site::import_triggers(&mut import, &files, &mut findings)?;
     let cluster = import.finish(state.job_id_sequence).map_err(ImportError::Inconsistent)?;
     let saved = site::time(state.header.saved).unwrap_or_default();

@@ -123,11 +123,13 @@ impl Usage {
     }
 
     /// Usage that another controller has accumulated until `at`, including that of running jobs.
-    /// `tres_s` has TRES-seconds by name; billing is given by `raw_s`.
+    /// `tres_s` has TRES-seconds by name. Its billing lacks the fractions that `raw_s` includes.
     pub fn imported(at: Time, raw_s: f64, wall_s: f64, tres_s: &[(String, f64)]) -> Self {
         let millis = |seconds: f64| (seconds * 1_000.0).round() as u64;
-        let (billing, wall) = (millis(raw_s), millis(wall_s));
-        let mut usage = Self { at, reset: at, billing, wall, ..Self::default() };
+        let whole = tres_s.iter().find(|(name, _)| name == "billing").map_or(raw_s, |it| it.1);
+        let (billing, wall) = (millis(whole.min(raw_s)), millis(wall_s));
+        let fraction = Real::new(raw_s - billing as f64 / 1_000.0);
+        let mut usage = Self { at, reset: at, billing, wall, fraction, ..Self::default() };
         for (name, seconds) in tres_s.iter().filter(|(_, seconds)| *seconds > 0.0) {
             match name.as_str() {
                 "cpu" => usage.cpus = millis(*seconds),

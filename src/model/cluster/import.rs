@@ -9,8 +9,8 @@ use flurm_base::{JobId, Time};
 use crate::assoc::accrual::NOT_ACCRUING;
 use crate::cluster::apply::Context;
 use crate::{
-    Actor, Cluster, ClusterAct, Command, Config, Crontab, FORMAT_VERSION, Job, JobBase, JobKey,
-    JobSpec, JobSteps, NewEpoch, Node, NodeName, PartitionName, Reason, Refusal, Reply,
+    Actor, Cluster, ClusterAct, Command, Config, Crontab, FORMAT_VERSION, Hold, Job, JobBase,
+    JobKey, JobSpec, JobSteps, NewEpoch, Node, NodeName, PartitionName, Reason, Refusal, Reply,
     Reservation, Usage,
 };
 
@@ -153,6 +153,11 @@ impl Import {
         self.cluster.continue_imported_record(self.at, id, reason, is_stored);
     }
 
+    /// Makes the running steps of a job that has been added end under the record `key`.
+    pub fn continue_steps(&mut self, key: JobKey) {
+        self.cluster.move_open_steps(key);
+    }
+
     /// Returns the state, in which new jobs are numbered from `job_id_next`.
     ///
     /// # Errors
@@ -174,7 +179,8 @@ impl Import {
         for id in waiting {
             cluster.evaluate_dependencies(&mut Context::new(at, &mut events), id);
         }
-        for id in Vec::from_iter(cluster.pending().map(|job| job.id)) {
+        let released = cluster.pending().filter(|job| job.hold == Hold::None);
+        for id in Vec::from_iter(released.map(|job| job.id)) {
             cluster.update_eligibility(at, id);
         }
         cluster.hold_unrunnable(&mut Context::new(at, &mut events));

@@ -33,8 +33,8 @@ pub enum Annotation {
     EndOffset,
     /// The CPUs, memory and billing in `ReqTRES` of an updated job.
     RecordedTres,
-    /// Present on an array's own record if tasks were cancelled before they had a record. Its value
-    /// is `all` if the request named every remaining task.
+    /// Present on an array's own record if tasks were cancelled before they had a record, or failed
+    /// before an import. Its value is `all` if a request cancelled every remaining task.
     CancelledTasks,
     /// The errno and text with which the submission was refused.
     Rejection,

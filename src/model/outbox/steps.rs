@@ -55,6 +55,12 @@ impl Cluster {
         self.has_storage() && self.settings.accounting.enforce & NO_STEPS == 0
     }
 
+    /// Assigns the open steps of a job to its record `key`.
+    pub(crate) fn move_open_steps(&mut self, key: JobKey) {
+        let tracked = self.tracker.jobs.get_mut(&key.job).into_iter();
+        tracked.flat_map(|job| job.steps.values_mut()).for_each(|step| step.key = key);
+    }
+
     fn open_step(&mut self, mut start: StepStart) {
         // Unlike a job, a step lists its memory even if that is not allocated.
         let lacks_memory = start.allocated.iter().all(|(name, _)| name != "mem");

@@ -6,6 +6,7 @@
 //! codes in a `PersistRc`, where they ask the controller for its TRES.
 
 mod conditions;
+mod default_output;
 mod entities;
 mod history;
 mod nested;
@@ -20,6 +21,7 @@ pub use conditions::{
     InstanceCond, JOB_FLAG_NOTSET, JobCond, QosCond, ReservationCond, ResourceCond,
     TransactionCond, TresCond, UserCond, WcKeyCond, assoc_flags,
 };
+pub use default_output::qualify_default_output;
 pub use entities::{
     Account, Association, Cluster, ClusterResource, Coordinator, Federation, QOS_FLAG_NOTSET, Qos,
     RES_FLAG_NOTSET, Resource, Tres, User, WcKey,

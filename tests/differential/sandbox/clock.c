@@ -75,6 +75,14 @@ static enum role thread_role(void)
     return strcmp(name, "sched_agent") ? PERIODIC : SCHEDULER;
 }
 
+/* slurmctld 22.05 reports new job records from a thread with a period of five seconds. */
+static int reports_jobs(void)
+{
+    char name[16];
+    prctl(PR_GET_NAME, name);
+    return !strcmp(name, "dbinx");
+}
+
 time_t time(time_t *out)
 {
     attach();
@@ -197,7 +205,7 @@ int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, co
         return pthread_cond_clockwait(condition, mutex, CLOCK_REALTIME, &real);
     }
     struct waiter self = {thread_role(), condition, NULL}, **link = &waiters;
-    if (self.role == PERIODIC && deadline->tv_sec > time(NULL) + PERIOD_SECONDS_MAX)
+    if (self.role == PERIODIC && deadline->tv_sec > time(NULL) + PERIOD_SECONDS_MAX && !reports_jobs())
         self.role = TIMEOUT;
     /* slurmscriptd has the same program name, but none of these threads. */
     if (self.role == BACKFILL || self.role == DECAY || (self.role == PERIODIC && gettid() == getpid()))
@@ -257,6 +265,9 @@ int usleep(useconds_t microseconds)
 
 unsigned sleep(unsigned seconds)
 {
+    /* scancel pauses between its attempts to signal a pending job, which cannot start meanwhile. */
+    if (!strcmp(program_invocation_short_name, "scancel"))
+        return 0;
     while (seconds && !usleep(1000000))
         seconds--;
     return seconds;

@@ -13,7 +13,7 @@ from ..session import SandboxError
 from . import corpus, migration, report, session
 from .arguments import build_parser
 from .compare import compare, is_divergence
-from .draw import draw_migration, draw_sequence
+from .draw import draw_sequence, with_migration
 from .model import Sequence, Transcript
 from .report import Result
 
@@ -33,7 +33,7 @@ def main() -> int:
 def _run(arguments: Namespace) -> int:
     numbers = range(arguments.first, arguments.first + arguments.count)
     names = arguments.names or (f"{arguments.seed}/{n}" for n in numbers)
-    sequences = [_named(name, arguments.migrate) for name in names]
+    sequences = [_named(name, arguments.migrate, arguments.seed) for name in names]
     if arguments.list:
         print(*(f"# {sequence.name}\n{sequence}" for sequence in sequences), sep="\n\n")
         return 0
@@ -73,11 +73,12 @@ def _replay_corpus(arguments: Namespace) -> int:
     return 1 if differing else 0
 
 
-def _named(name: str, release: str | None) -> Sequence:
+def _named(name: str, release: str | None, seed: int) -> Sequence:
     if drawn := re.fullmatch(r"(\d+)/(\d+)", name):
-        seed, number = int(drawn[1]), int(drawn[2])
-        return draw_migration(seed, number, release) if release else draw_sequence(seed, number)
-    return Sequence.parse(name, Path(name).read_text())
+        sequence, key = draw_sequence(int(drawn[1]), int(drawn[2])), name
+    else:
+        sequence, key = Sequence.parse(name, Path(name).read_text()), f"{seed} {Path(name).name}"
+    return with_migration(sequence, release, key) if release and not sequence.migrates else sequence
 
 
 def _result(arguments: Namespace, drawn: Sequence) -> Result | None:

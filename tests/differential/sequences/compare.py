@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from . import parse
-from .model import Step, Transcript
+from .model import MIGRATE, Step, Transcript
 from .normalize import normalize
 
 ABSENT = "(absent)"
@@ -37,20 +37,49 @@ def compare(expected: Transcript, actual: Transcript) -> list[Difference]:
 def compare_with_all(references: list[Transcript], actual: Transcript) -> list[Difference]:
     """Like `compare`, for the values in which `actual` differs from each of the references.
 
-    A reference counts until it diverges. The differences are those from the first that still does.
+    One reference must have the same exit statuses, job states and node lists throughout. The
+    differences are those from the first that still does. The others count for the remaining
+    values, except those of the jobs in which they have diverged. A difference that one of them
+    has matched stays so while both of its values are unchanged.
     """
     first: dict[str, Difference] = {}
+    # Until a migration both sides run Slurm, so only a divergence matters.
+    start = next((n for n, step in enumerate(actual, 1) if step["command"] == MIGRATE), 0)
+    followed = list(range(len(references)))
+    diverged: list[set[str]] = [set() for _ in references]
+    # The differences from one reference that another has matched, without their step.
+    matched: set[tuple[object, ...]] = set()
     for number, step in enumerate(actual, 1):
-        found = [list(differences(number, one[number - 1], step)) for one in references]
-        causes = [_divergence(each) for each in found]
-        if causes[0] and all(causes):
-            return [*first.values(), causes[0]]
-        references = [one for one, cause in zip(references, causes, strict=True) if not cause]
-        own, *others = (each for each, cause in zip(found, causes, strict=True) if not cause)
-        for difference in own:
-            if all(_contains(each, difference) for each in others):
-                first.setdefault(difference.field, difference)
+        found = {
+            index: list(differences(number, reference[number - 1], step))
+            for index, reference in enumerate(references)
+            if number <= len(reference)
+        }
+        causes = {index: cause for index in followed if (cause := _divergence(found[index]))}
+        if len(causes) == len(followed):
+            return [*first.values(), causes[followed[0]]]
+        followed = [index for index in followed if index not in causes]
+        for index, each in found.items():
+            diverged[index].update(_job(one) for one in each if is_divergence(one.field))
+            diverged[index].discard("")
+        for index in followed:
+            for difference in found[index]:
+                if number < start or difference[1:] in matched:
+                    continue
+                if any(
+                    _job(difference) not in diverged[other] and not _contains(each, difference)
+                    for other, each in found.items()
+                ):
+                    matched.add(difference[1:])
+                elif index == followed[0]:
+                    first.setdefault(difference.field, difference)
     return list(first.values())
+
+
+def _job(difference: Difference) -> str:
+    """Returns the submission that a record belongs to, or an empty string."""
+    name = re.search(r"J\d+", difference.record)
+    return name[0] if name else ""
 
 
 def _divergence(found: list[Difference]) -> Difference | None:
@@ -59,9 +88,12 @@ def _divergence(found: list[Difference]) -> Difference | None:
 
 
 def _contains(found: list[Difference], wanted: Difference) -> bool:
-    """Whether the same field differs, or its whole record is missing."""
+    """Whether the same field differs, or its whole record or step is missing."""
     fields = (wanted.field, f"{wanted.field.split('.')[0]}.exists")
-    return any(one.record == wanted.record and one.field in fields for one in found)
+    return any(
+        one.field == "fault" or (one.record == wanted.record and one.field in fields)
+        for one in found
+    )
 
 
 def is_divergence(field: str) -> bool:

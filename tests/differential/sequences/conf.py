@@ -1,5 +1,7 @@
 """The configuration files of a site. Slurm and FLURM read the same ones."""
 
+import re
+
 from .. import conf
 from ..conf import DIRECTORY, HOST
 from ..model import Cluster, Side
@@ -51,7 +53,7 @@ StoragePort={DATABASE_PORT}
 {_JWT}"""
 
 
-def files(cluster: Cluster, side: Side) -> dict[str, str]:
+def files(cluster: Cluster, side: Side, is_embedded: bool) -> dict[str, str]:
     """Returns the text of each configuration file."""
     texts = conf.files(Cluster(cluster.nodes, (), cluster.partitions), side)
     values = dict(line.split("=", 1) for line in (conf.FIXED + _DEFAULTS).splitlines())
@@ -61,11 +63,18 @@ def files(cluster: Cluster, side: Side) -> dict[str, str]:
     settings = "".join(f"{key}={value}\n" for key, value in values.items())
     texts["slurm.conf"] = texts["slurm.conf"].replace(conf.FIXED, settings)
     texts["jwt.key"] = JWT_KEY
-    if side.flurm:
+    if is_embedded:
         texts["flurm.conf"] += "AccountingStorage=embedded\n"
     else:
         shared = (
             f"{key}={values[key]}\n" for key in ("PrivateData", "TrackWCKey") if key in values
         )
-        texts["slurmdbd.conf"] = _SLURMDBD + "".join(shared)
+        text = _SLURMDBD + "".join(shared)
+        texts["slurmdbd.conf"] = with_sqlite(text) if side.flurm else text
     return texts
+
+
+def with_sqlite(slurmdbd_conf: str) -> str:
+    """Returns flurmdbd's configuration."""
+    storage = f"StorageType=accounting_storage/sqlite\nStorageLoc={DIRECTORY}/accounting.db\n"
+    return re.sub("(?m)^Storage.*\n", "", slurmdbd_conf) + storage

@@ -18,10 +18,11 @@ _OUTCOMES = {
 
 def attribute(result: Result, arguments: Namespace) -> Result:
     """Keeps the values that match neither Slurm without its restart, nor FLURM from the start."""
-    plain, references = result.sequence.without_migration(), [result.expected]
+    references = [result.expected]
     for side in (Side(arguments.migrate), Side(arguments.migrate, flurm=True)):
         if not result.differences:
             break
+        plain = result.sequence.without_migration(side)
         reuses = arguments.report or arguments.differing
         reference = session.stored(plain, side) if reuses else None
         if not reference and arguments.report:

@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 from typing import TypedDict
 
-from ..model import Cluster, Node
+from ..model import Cluster, Node, Side
 
 # Monday, 2026-01-05T08:00:00 UTC.
 START = 1_767_600_000
@@ -18,6 +18,8 @@ API = "v0.0.45"
 MIGRATE = "root: migrate"
 # Takes the place of a migration on a site that keeps running.
 IDLE = "root: idle"
+# The same on FLURM, which rereads slurm.conf as a new controller does. Such a site uses flurmdbd.
+RELOAD = "root: reload"
 
 _DEFAULT_NODES = (Node(1, 4, 1, 8000),) * 2
 
@@ -62,9 +64,10 @@ class Sequence:
         """Returns this sequence with the jobs and users that its placeholders stood for."""
         return Sequence(self.name, self.conf, tuple(step["command"] for step in transcript))
 
-    def without_migration(self) -> "Sequence":
-        commands = (IDLE if command.startswith(MIGRATE) else command for command in self.commands)
-        return Sequence(self.name, self.conf, tuple(commands))
+    def without_migration(self, side: Side) -> "Sequence":
+        controller = RELOAD if side.flurm else IDLE
+        others = {MIGRATE: controller, f"{MIGRATE} back": controller, f"{MIGRATE} accounting": IDLE}
+        return Sequence(self.name, self.conf, tuple(others.get(one, one) for one in self.commands))
 
     @property
     def migrates(self) -> bool:

@@ -31,6 +31,9 @@ _BACKFILL_FLAGS = ("BACKFILL_ATTEMPTED", "SCHEDULING_ATTEMPTED", "PLANNED")
 def normalize(kind: str, record: Record) -> Record:
     record = {key: "*" if _is_variable(kind, key) else value for key, value in record.items()}
     _remove_plan(kind, record)
+    # sacct 22.05 prints the address of the name.
+    if kind == "dbjson-jobs" and record.get("reservation.name", "").lstrip("-").isdigit():
+        record["reservation.name"] = "*" if record["reservation.name"] != "0" else "0"
     for key in record.keys() & {"Flags", "flags", "state"}:
         flags = _SCHEDULER_FLAGS.sub("Scheduled", record[key]).split(",")
         record[key] = ",".join(flag for flag in flags if flag not in _BACKFILL_FLAGS)

@@ -83,8 +83,17 @@ def _table(view: str, text: str) -> _Found:
     titles = [title + "'" * rows[0][:index].count(title) for index, title in enumerate(rows[0])]
     for row in rows[1:]:
         record = dict(zip(titles, row, strict=False))
+        if view == "sshare":
+            record |= _by_tres(record, "TRESRunMins")
         name = "/".join(filter(None, (record.get(key, "").strip() for key in _TABLE_KEYS[view])))
         yield "sacct-step" if view == "sacct" and "." in name else view, name, record
+
+
+def _by_tres(record: Record, key: str) -> Record:
+    """Splits a list of TRES into its names and a field for each count."""
+    entries = [entry.partition("=") for entry in record.get(key, "").split(",") if entry]
+    counts = {f"{key}.{name}": count for name, _, count in entries}
+    return {key: ",".join(name for name, _, _ in entries)} | counts
 
 
 def _json(text: str, source: str) -> _Found:

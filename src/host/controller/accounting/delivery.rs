@@ -10,7 +10,7 @@ use flurm_dbd::replication::{self, Cursor, Window};
 use flurm_dbd::write::{self, Messages, Operation, Write};
 use flurm_model::{JobBase, JobKey, OutboxAct, Queue, Record};
 use flurm_rt::{Clock, Env};
-use flurm_wire::dbd::{JobCond, Listing, Packed};
+use flurm_wire::dbd::{JobCond, Listing, Packed, qualify_default_output};
 use flurm_wire::messages::SelectedStep;
 use flurm_wire::{DbdMessage, Errno, Registry, Release, StepId, persist};
 
@@ -94,7 +94,12 @@ impl Delivery {
             let number = *number;
             messages(record, target).into_iter().map(move |message| (number, message))
         };
-        let all: Vec<(u64, DbdMessage)> = entries.iter().flat_map(numbered).collect();
+        let mut all: Vec<(u64, DbdMessage)> = entries.iter().flat_map(numbered).collect();
+        for (_, message) in &mut all {
+            if let DbdMessage::DbdJobStart(job) = message {
+                qualify_default_output(&mut job.std_out, job.work_dir.as_deref(), client.release);
+            }
+        }
         let mut rest = &all[..];
         while !rest.is_empty() {
             let packed = rest.iter().map(|(_, message)| Packed::Message(Box::new(message.clone())));

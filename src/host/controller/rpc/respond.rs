@@ -84,8 +84,22 @@ pub(super) async fn respond<E: Env>(
     Some(for_release(route(controller, Some(stream), call).await?, &message, release))
 }
 
-/// Gives a refused change of a node's state the errno that only recent clients can print.
-fn for_release(response: Response, request: &Message, release: Release) -> Response {
+/// Errnos that older clients cannot print: each with its first release, and the one to send before.
+const NEWER_ERRNOS: [(Errno, Release, Errno); 3] = [
+    (Errno::ESLURM_CANNOT_CANCEL_CRON_JOB, Release::V23_02, Errno::ESLURM_ACCESS_DENIED),
+    (
+        Errno::ESLURM_REQUESTED_TOPO_CONFIG_UNAVAILABLE,
+        Release::V24_11,
+        Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE,
+    ),
+    (Errno::ESLURM_EXTERN_ONLY, Release::V26_05, Errno::ESLURM_JOB_NOT_PENDING),
+];
+
+/// Gives a plain refusal the most specific errno that the client can print.
+fn for_release(mut response: Response, request: &Message, release: Release) -> Response {
+    for (newer, _, older) in NEWER_ERRNOS.into_iter().filter(|(_, since, _)| release < *since) {
+        response = response.replace_code(newer, older, release);
+    }
     if release < Release::V25_11 || !matches!(request, Message::RequestUpdateNode(_)) {
         return response;
     }

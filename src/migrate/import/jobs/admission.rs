@@ -1,8 +1,10 @@
 //! The results of slurmctld's admission and scheduling that FLURM keeps in a job's request.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use flurm_model::{Annotation, Cluster, JobSpec, PartitionName, QOS_GRANTED};
+use flurm_model::{Annotation, Cluster, Job, JobSpec, McsSelect, PartitionName, QOS_GRANTED};
+use flurm_wire::NO_VAL;
 
 use super::state::{ADMIN_SET_LIMIT, has_started};
 use super::{Context, Saved, subject};
@@ -12,6 +14,8 @@ use crate::import::{Findings, Source};
 const GRANTED_TRES: [(usize, &str); 3] = [(0, "cpu"), (1, "mem"), (3, "node")];
 /// `limit_set.time` of a job whose time limit is that of its association or QOS.
 const IMPOSED_LIMIT: u16 = 1;
+/// `features_use` of a job that has got the features of `--prefer`.
+const PREFERRED_FEATURES: u8 = 2;
 
 pub(super) fn restore(
     cluster: &Cluster,
@@ -23,9 +27,31 @@ pub(super) fn restore(
     restore_qos(cluster, context, saved, spec, findings);
     restore_exemptions(saved, spec);
     restore_groups(cluster, context, spec);
-    if !has_started(saved.job) {
-        restore_estimates(saved, spec);
+    if cluster.settings().mcs.select == McsSelect::Always && spec.requests.mcs_label.is_some() {
+        spec.requests.annotate(Annotation::LabelSelects, Some(""));
     }
+    match has_started(saved.job) {
+        true => restore_start(saved, spec),
+        false => restore_estimates(saved, spec),
+    }
+    restore_array_failure(saved, spec);
+}
+
+/// Sets what FLURM fixes when it starts a job.
+fn restore_start(Saved { details, .. }: Saved<'_>, spec: &mut JobSpec) {
+    spec.requests.annotate(Annotation::PendingDeadline, spec.deadline.map(|_| ""));
+    let is_met = (details.features_use == PREFERRED_FEATURES).to_string();
+    let is_met = spec.requests.prefer.is_some().then_some(is_met);
+    spec.requests.annotate(Annotation::PreferenceMet, is_met.as_deref());
+}
+
+/// Makes `afterok` on an array fail after an unsuccessful task, which may have no record.
+fn restore_array_failure(Saved { job, .. }: Saved<'_>, spec: &mut JobSpec) {
+    let Some(array) = &job.array_recs else { return };
+    let has_no_task = job.array_task_id == NO_VAL
+        && array.task_id_str.as_deref().is_none_or(|mask| mask.trim_matches(['0', 'x']).is_empty());
+    let value = if has_no_task { Some("all") } else { (array.max_exit_code != 0).then_some("") };
+    spec.requests.annotate(Annotation::CancelledTasks, value);
 }
 
 /// A pending job with a list has its highest QOS, and remembers the one that was tried last.
@@ -91,6 +117,24 @@ fn restore_groups(cluster: &Cluster, context: &Context<'_>, spec: &mut JobSpec) 
     let own = context.allowed_groups.iter().filter(|(_, gid)| is_member(gid));
     let names = Vec::from_iter(own.map(|(name, _)| name.as_str())).join(",");
     spec.requests.annotate(Annotation::Groups, Some(&names));
+}
+
+/// Keeps a `ReqTRES` that does not follow from the request, as after an update.
+pub(super) fn restore_requested_tres(cluster: &Cluster, saved: Saved<'_>, job: &mut Job) {
+    let text = saved.job.tres_req_str.as_deref().unwrap_or_default();
+    let count = |id: &str| {
+        let mut entries = text.split(',').filter_map(|entry| entry.split_once('='));
+        entries.find(|(own, _)| *own == id)?.1.parse::<u64>().ok()
+    };
+    // slurmdb.h, `TRES_CPU`, `TRES_MEM` and `TRES_BILLING`.
+    let Some(cpus) = count("1").filter(|_| job.resized.is_none()) else { return };
+    let (memory_mb, billing) = (count("2").unwrap_or(0), count("5").unwrap_or(0));
+    let derived = cluster.billed_request(job);
+    if (cpus, memory_mb, billing) != (derived.cpus, derived.memory_mb, derived.billing / 1_000) {
+        // FLURM counts billing in thousandths.
+        let counts = format!("{cpus},{memory_mb},{}", billing.saturating_mul(1_000));
+        Arc::make_mut(&mut job.spec).requests.annotate(Annotation::RecordedTres, Some(&counts));
+    }
 }
 
 /// Keeps the nodes and CPUs that slurmctld last selected for a pending job.

@@ -9,12 +9,14 @@ mod state;
 mod steps;
 #[cfg(test)]
 pub(crate) mod tests;
+#[cfg(test)]
+mod variant_tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::JobId;
 use flurm_base::hostlist::Hostlist;
-use flurm_model::{ArrayRequest, Crontab, Het, Import, JobKey, NodeName, Reason};
+use flurm_model::{ArrayRequest, Crontab, Het, Import, JobBase, JobKey, NodeName, Reason};
 use flurm_wire::{NO_VAL64, Release};
 
 use super::site::{Names, time};
@@ -94,12 +96,25 @@ fn add(
         Box::new(Het { leader, offset, members: members.values().copied().collect() })
     });
     state::apply(import, context, saved, &mut job)?;
+    admission::restore_requested_tres(import.cluster(), saved, &mut job);
+    if job.base == JobBase::Pending && job.deadline_due().is_some_and(|due| due <= import.at()) {
+        findings.changed(subject(record), "it cannot meet its deadline, so it ends as DEADLINE");
+    }
+    if state::is_running(record) && import.cluster().imex_channels_free().is_some() {
+        findings.lost(subject(record), "a new job could get its IMEX channel; let it finish");
+    }
     let steps = steps::of(import.cluster(), saved, &job, findings);
     // slurmdbd identifies a record by its index, or by job ID and the time of the last resize.
     let index = index(record).unwrap_or(job.attempt.0);
     let submit_s = time(record.resize_time).unwrap_or(job.submit).secs();
     let key = JobKey { job: job.id, index, submit_s };
+    // From 25.11, slurmdbd keeps all steps of a resized job under its first record.
+    let first = JobKey { index: job.attempt.0, submit_s: job.submit.secs(), ..key };
+    let keeps_steps = job.resized.is_some() && context.release >= Release::V25_11;
     import.add_job(job, steps, key)?;
+    if keeps_steps {
+        import.continue_steps(first);
+    }
     let reason = Reason::from_number(record.state_reason_prev_db).unwrap_or_default();
     import.continue_record(key.job, reason, is_stored(context.release, record));
     Ok(())

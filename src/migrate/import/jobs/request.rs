@@ -108,8 +108,9 @@ fn complete(
     spec.user_name = job.user_name.clone().or(spec.user_name.take());
     spec.cron = details.crontab_entry.as_ref().map(|entry| Box::new(flurm_ctld::cron_of(entry)));
     spec.array = context.arrays.get(&job.array_job_id).cloned().map(Box::new);
-    // slurmctld sets a past begin time when a job becomes eligible.
-    spec.begin = time(details.begin_time).filter(|begin| *begin > import.at());
+    // slurmctld sets a past begin time when a job becomes eligible, and a hold clears that one.
+    let is_held = job.priority == 0 && !has_started(job);
+    spec.begin = time(details.begin_time).filter(|begin| is_held || *begin > import.at());
     spec.deadline = time(job.deadline);
 }
 
@@ -208,6 +209,8 @@ fn description(release: Release, saved: Saved<'_>) -> JobDesc {
         x11_target: text(&details.x11_target),
         x11_target_port: details.x11_target_port,
         oom_kill_step: details.oom_kill_step,
+        profile: unless_zero(job.profile),
+        delay_boot: unless_zero(job.delay_boot),
         // `--mem-update` is left out: it would be refused, and the job can run with all its memory.
         ..placement(release, saved)
     }
@@ -294,6 +297,9 @@ fn size(Saved { job, details }: Saved<'_>) -> JobDesc {
         ..JobDesc::default()
     };
     if let Some(cores) = &details.mc {
+        desc.boards_per_node = cores.boards_per_node;
+        desc.sockets_per_board = cores.sockets_per_board;
+        desc.ntasks_per_board = cores.ntasks_per_board;
         desc.sockets_per_node = cores.sockets_per_node;
         desc.cores_per_socket = cores.cores_per_socket;
         desc.threads_per_core = cores.threads_per_core;

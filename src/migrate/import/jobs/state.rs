@@ -5,8 +5,8 @@ use std::sync::Arc;
 use flurm_base::slurm::job_state;
 use flurm_base::{AttemptId, Span};
 use flurm_model::{
-    Annotation, EndCause, Hold, Import, Job, JobBase, JobFlags, Launch, Reason, StopCause,
-    Suspension,
+    Annotation, EndCause, Hold, Import, Job, JobBase, JobFlags, Launch, PreemptGrace, PreemptMode,
+    Reason, StopCause, Suspension,
 };
 use flurm_wire::{NO_VAL, Release};
 
@@ -92,6 +92,7 @@ pub(super) fn apply(
     }
     apply_priority(import, record, job);
     keep_end_time(record, job);
+    keep_grace_time(import, record, job);
     Ok(())
 }
 
@@ -180,6 +181,18 @@ fn keep_end_time(record: &JobStateRecord, job: &mut Job) {
     if let Some((saved, computed)) = ends.filter(|(saved, computed)| saved != computed) {
         let offset = saved.0.saturating_sub(computed.0).to_string();
         Arc::make_mut(&mut job.spec).requests.annotate(Annotation::EndOffset, Some(&offset));
+    }
+}
+
+/// Completes a preemption at the end time that slurmctld has set. It does not save the preemptor.
+fn keep_grace_time(import: &Import, record: &JobStateRecord, job: &mut Job) {
+    if job.base == JobBase::Running && job.preempt.is_some() {
+        let mode = import.cluster().preempt_mode(job).filter(|it| *it != PreemptMode::Suspend);
+        job.making_room = Some(PreemptGrace {
+            job: job.id,
+            mode: mode.unwrap_or(PreemptMode::Cancel),
+            until: time(record.end_time).unwrap_or(import.at()),
+        });
     }
 }
 

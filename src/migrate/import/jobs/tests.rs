@@ -2,8 +2,8 @@
 
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{
-    Actor, AssociationSource, Cluster, Command, Hold, Job, JobBase, JobFlags, Launch, Limit,
-    Memory, Order, Reason, Sharing, StopCause,
+    Actor, AssociationSource, Cluster, Command, Config, Hold, Job, JobBase, JobFlags, Launch,
+    Limit, Memory, Order, Reason, Sharing, StopCause,
 };
 use flurm_wire::Release;
 
@@ -12,7 +12,7 @@ use crate::import::{Converted, ImportError, Severity, Source, convert};
 use crate::slurm_state::{self, RELEASES, file};
 
 /// A recording, with one file replaced or removed.
-struct Recording(Release, Option<(&'static str, Option<Vec<u8>>)>);
+pub(super) struct Recording(pub(super) Release, pub(super) Option<(&'static str, Option<Vec<u8>>)>);
 
 impl Source for Recording {
     fn file(&self, path: &str) -> Option<Vec<u8>> {
@@ -41,13 +41,19 @@ fn converted_from(
     source: &impl Source,
     edit: (&str, &str),
 ) -> Result<Converted, ImportError> {
+    let (config, at) = configuration(release, edit);
+    convert(source, config, at)
+}
+
+/// The recorded slurm.conf with one text replaced, and a time shortly after the recording.
+pub(super) fn configuration(release: Release, edit: (&str, &str)) -> (Config, Time) {
     let text = String::from_utf8(recorded(release.name(), "slurm.conf").unwrap()).unwrap();
     let load = |_: &str| Ok(text.replace(edit.0, edit.1));
     let mut config =
         flurm_ctld::cluster_config(&flurm_conf::parse(&load, "slurm.conf").unwrap(), 0);
     config.settings.accounting.source = AssociationSource::Storage;
     let saved = slurm_state::read_nodes(&state_file(release, file::NODES).unwrap()).unwrap();
-    convert(source, config, Time::from(saved.header.saved) + Span::secs(10))
+    (config, Time::from(saved.header.saved) + Span::secs(10))
 }
 
 struct Rewritten<'a>(Recording, &'a [(&'a str, Vec<u8>)]);
@@ -89,7 +95,7 @@ fn each_release(test: impl Fn(&Cluster, Release)) {
     }
 }
 
-fn job(cluster: &Cluster, id: u32) -> &Job {
+pub(super) fn job(cluster: &Cluster, id: u32) -> &Job {
     cluster.job(JobId(id)).unwrap()
 }
 

@@ -135,7 +135,9 @@ fn restore_state(node: &mut Node, saved: &NodeStateRecord, at: Time) {
     // As after a restart of slurmctld, `SuspendTime` of an idle node counts from now.
     let is_idle = saved.node_state & node_state::BASE == node_state::IDLE;
     let last_busy = time(saved.last_busy).filter(|_| !is_idle);
-    node.last_busy = last_busy.or((node.base == NodeBase::Up).then_some(at));
+    let is_on = matches!(node.base, NodeBase::Up | NodeBase::Down)
+        && !node.flags.has(NodeFlags::POWERED_DOWN);
+    node.last_busy = last_busy.or((is_on || is_idle).then_some(at));
     node.comment = saved.comment.clone().unwrap_or_default();
     node.extra.clone_from(&saved.extra);
     node.instance =

@@ -1,5 +1,6 @@
 """Draws sites and commands from a seed."""
 
+import re
 from collections.abc import Callable
 
 from ...draw.dice import Dice
@@ -53,19 +54,28 @@ def draw_sequence(seed: int, number: int) -> Sequence:
     return Sequence(f"{seed}/{number}", tuple(site.conf), tuple(commands))
 
 
-def draw_migration(seed: int, number: int, release: str) -> Sequence:
-    """Returns the sequence of that name, with a migration at some point after its first job.
+def with_migration(drawn: Sequence, release: str, key: str) -> Sequence:
+    """Inserts a migration at a point after the first command, which `key` determines.
 
     Usage is reported at some later point, in half of the sequences after a copy of the accounting.
     """
-    drawn = draw_sequence(seed, number)
     # The requests are those of the newest slurmrestd.
     commands = [one for one in drawn.commands if release == REFERENCE or f"/{API}/" not in one]
-    first = sum(command.startswith(SETUP) for command in commands) + 1
-    dice = Dice(f"migration {drawn.name}")
+    commands = [_for_release(command, release) for command in commands]
+    first = next(n for n, one in enumerate(commands) if not one.startswith(SETUP)) + 1
+    dice = Dice(f"migration {key}")
     point = dice.pick(range(first, len(commands)))
     later = dice.pick(range(point, len(commands) + 1))
     copy = [f"{MIGRATE} accounting"] if dice.percent(50) else []
     commands[later:later] = [_ROLLUP, *copy, dice.pick(_REPORTS) + dice.pick(_PERIODS)]
     commands.insert(point, MIGRATE)
     return Sequence(drawn.name, drawn.conf, tuple(commands))
+
+
+def _for_release(command: str, release: str) -> str:
+    """Leaves out what only later releases offer: suspension by the owner, and lists of QOS."""
+    if release != REFERENCE:
+        command = re.sub(r"^owner(?=: scontrol (suspend|resume) )", "root", command)
+    if release == "22.05" and "sacctmgr" not in command:
+        command = re.sub(r"((?:-q |QOS=)\w+),\w+", r"\1", command)
+    return command

@@ -8,7 +8,7 @@ import sys
 
 from ...model import Side
 from ...sandbox import root
-from ..model import USERS
+from ..model import RELOAD, USERS
 from .clock import Clock
 from .daemons import Daemons
 from .runner import Runner
@@ -24,7 +24,8 @@ def main() -> None:
     directory = root.prepare(side_root, sequence.cluster, shared, USERS)
     first = Side(side.release) if sequence.migrates else side
     clock = Clock(directory, first)
-    daemons, database = Daemons(first, clock), None
+    is_embedded = first.flurm and RELOAD not in sequence.commands
+    daemons, database = Daemons(first, clock, is_embedded), None
     if template:
         subprocess.run(["cp", "-r", template, directory / "database"], check=True)
     if not first.flurm:

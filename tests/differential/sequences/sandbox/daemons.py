@@ -1,7 +1,7 @@
 """Starts a site's daemons. They end with the sandbox's PID namespace."""
 
 import os
-import re
+import shutil
 import stat
 import subprocess
 from functools import partial
@@ -18,7 +18,6 @@ from .clock import Clock, listens, wait_until
 # Enough for an election, the nodes' registrations and the connection to slurmdbd.
 _ROUNDS_AFTER_RESTART = 10
 _COPY_PORT = 16819
-_SQLITE = f"StorageType=accounting_storage/sqlite\nStorageLoc={DIRECTORY}/accounting.db\n"
 _MARIADB_OPTIONS = (
     "--user=root",
     "--innodb-buffer-pool-size=16M",
@@ -38,8 +37,8 @@ _MARIADB_OPTIONS = (
 class Daemons:
     """The processes of one side."""
 
-    def __init__(self, side: Side, clock: Clock) -> None:
-        self._side, self._clock = side, clock
+    def __init__(self, side: Side, clock: Clock, is_embedded: bool) -> None:
+        self._side, self._clock, self._is_embedded = side, clock, is_embedded
         self._processes: list[subprocess.Popen[bytes]] = []
 
     def start_database(self, data: Path, log: Path) -> subprocess.Popen[bytes]:
@@ -60,14 +59,14 @@ class Daemons:
         return process
 
     def start_storage(self, cluster: Cluster) -> None:
-        """Writes the configuration, and starts slurmdbd on Slurm's side."""
-        for name, text in conf.files(cluster, self._side).items():
+        """Writes the configuration, and starts the accounting storage unless it is embedded."""
+        for name, text in conf.files(cluster, self._side, self._is_embedded).items():
             (DIRECTORY / name).touch(0o600 if name in ("jwt.key", "slurmdbd.conf") else 0o644)
             (DIRECTORY / name).write_text(text)
         for index in range(max(len(node.gpus) for node in cluster.nodes)):
             os.mknod(DIRECTORY / f"gpu{index}", stat.S_IFCHR | 0o600, os.makedev(GPU_MAJOR, index))
-        if not self._side.flurm:
-            self._serve(spawn("slurmdbd", ["slurmdbd", "-D"], ENVIRONMENT), conf.STORAGE_PORT)
+        if not self._is_embedded:
+            self._start_storage(self._side)
 
     def start(self, cluster: Cluster) -> None:
         """Returns once every node is idle and the cluster is in the database."""
@@ -91,9 +90,32 @@ class Daemons:
         self._clock.discard_wakeups()
         if side.flurm:
             self._migrate("import")
+        self._resume_with(side)
+
+    def _resume_with(self, side: Side) -> None:
         self._start_controller(side)
         for _ in range(_ROUNDS_AFTER_RESTART):
             self._clock.run_timers()
+
+    def go_back(self, side: Side) -> None:
+        """Restarts slurmctld, or follows the way back of docs/guide/migration.md."""
+        if not side.flurm:
+            self.replace_controller(side)
+            return
+        for name in run(self._clock, ["sinfo", "-ah", "--format=%R"]).stdout.split():
+            run(self._clock, ["scontrol", "update", f"PartitionName={name}", "State=INACTIVE"])
+        self._migrate("back")
+        flurmctld = self._terminate(f"{DIRECTORY}/flurm/flurmctld")
+
+        def has_ended() -> bool:
+            self._clock.unblock()
+            return flurmctld.poll() is not None
+
+        wait_until("flurmctld has ended", has_ended, pause=0.01)
+        self._clock.discard_wakeups()
+        for directory in (DIRECTORY / "state").glob("flurm-*"):
+            shutil.rmtree(directory)
+        self._resume_with(Side(side.release))
 
     def replace_storage(self, side: Side) -> None:
         """Restarts slurmdbd, or follows the steps of docs/guide/accounting-migration.md."""
@@ -102,12 +124,20 @@ class Daemons:
             path = DIRECTORY / "slurmdbd.conf"
             text, target = path.read_text(), DIRECTORY / "flurmdbd.conf"
             target.touch(0o600)
-            target.write_text(re.sub("(?m)^Storage.*\n", "", text) + _SQLITE)
+            target.write_text(conf.with_sqlite(text))
             path.write_text(text.replace(f"={conf.STORAGE_PORT}", f"={_COPY_PORT}"))
             self._serve(spawn("slurmdbd", ["slurmdbd", "-D"], ENVIRONMENT), _COPY_PORT)
             self._migrate("accounting", f"--to={target}", f"--port={_COPY_PORT}", "--final")
             self._terminate("slurmdbd").wait()
             target.replace(path)
+        self._start_storage(side)
+
+    def reconfigure(self) -> None:
+        result = run(self._clock, ["scontrol", "reconfigure"])
+        if result.returncode:
+            raise ChildProcessError(f"scontrol reconfigure failed: {result.stderr}")
+
+    def _start_storage(self, side: Side) -> None:
         program = f"{DIRECTORY}/flurm/flurmdbd" if side.flurm else "slurmdbd"
         self._serve(spawn("slurmdbd", [program, "-D"], ENVIRONMENT), conf.STORAGE_PORT)
 

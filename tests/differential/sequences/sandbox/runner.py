@@ -7,7 +7,7 @@ from ...draw.dice import Dice
 from ...model import Side
 from ...sandbox.daemons import log_tails
 from ..conf import SCRIPT
-from ..model import IDLE, MIGRATE, SETUP, Sequence, Step, Transcript
+from ..model import IDLE, MIGRATE, RELOAD, SETUP, Sequence, Step, Transcript
 from . import clients, views
 from .clock import Clock, wait_until
 from .daemons import Daemons
@@ -49,8 +49,14 @@ class Runner:
                 return {"status": "0" if self._jobs.exit(job, status) else "not running"}
             case ["idle"]:
                 return {}
+            case ["reload"]:
+                self._daemons.reconfigure()
+                return {}
             case ["migrate"]:
                 self._daemons.replace_controller(self._side)
+                return {}
+            case ["migrate", "back"]:
+                self._daemons.go_back(self._side)
                 return {}
             case ["migrate", "accounting"]:
                 self._daemons.replace_storage(self._side)
@@ -77,7 +83,9 @@ class Runner:
         self._settle()
         self._pass_minute()
         queries = views.ALWAYS | (views.FINAL if is_last else {})
-        if re.search(f"^{SETUP}|^{MIGRATE}|^{IDLE}|sacctmgr -i|(POST|DELETE) /slurmdb", command):
+        if command.startswith((SETUP, MIGRATE, IDLE, RELOAD)) or re.search(
+            "sacctmgr -i|(POST|DELETE) /slurmdb", command
+        ):
             queries |= views.catalog(self._side.release)
         return views.read(self._clock, queries)
 

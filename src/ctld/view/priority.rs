@@ -144,6 +144,9 @@ impl ViewContext<'_> {
             }
         };
         let stored = job.spec.requests.annotation(flurm_model::Annotation::ChoicePriorities);
+        if stored == Some("") && job.base != JobBase::Pending {
+            return;
+        }
         info.priority_array = match stored
             .filter(|text| is_stored && text.split(',').count() == job.partitions.len())
         {

@@ -7,7 +7,7 @@
 use flurm_base::{JobId, Time};
 
 use crate::assoc::accrual::NOT_ACCRUING;
-use crate::cluster::apply::Context;
+use crate::cluster::apply::{Context, PRIORITY_FIRST};
 use crate::{
     Actor, Cluster, ClusterAct, Command, Config, Crontab, FORMAT_VERSION, Hold, Job, JobBase,
     JobKey, JobSpec, JobSteps, NewEpoch, Node, NodeName, PartitionName, Reason, Refusal, Reply,
@@ -167,6 +167,12 @@ impl Import {
         let (mut cluster, at) = (self.cluster, self.at);
         if !flurm_base::planted::is("model_import_restarts_job_ids") {
             cluster.job_id_next = job_id_next.max(cluster.job_id_next);
+        }
+        // Under `priority/basic`, new jobs queue behind these.
+        let computed = cluster.jobs().filter(|job| job.priority > 1 && !job.priority_fixed);
+        let lowest = computed.map(|job| job.priority).min();
+        if !cluster.stores_priorities() {
+            cluster.priority_next = lowest.unwrap_or(PRIORITY_FIRST).min(PRIORITY_FIRST);
         }
         // Attempts that the other controller has issued and purged are no later than now.
         cluster.next_attempt(at);

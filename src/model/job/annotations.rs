@@ -38,7 +38,8 @@ pub enum Annotation {
     CancelledTasks,
     /// The errno and text with which the submission was refused.
     Rejection,
-    /// The priorities of a job in each of its partitions, once it has left the queue.
+    /// The priorities of a job in each of its partitions, once it has left the queue. Empty
+    /// if it did so before an import, because slurmctld does not save them.
     ChoicePriorities,
     /// Present if an earlier attempt has lost its only node.
     LostNode,

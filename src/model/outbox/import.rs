@@ -48,6 +48,9 @@ impl Cluster {
             return;
         };
         tracked.reason = reason;
+        if let Some(seen) = &mut tracked.seen {
+            seen.was_placed |= job.spec.placed_cpus().is_some();
+        }
         let Some(report) = &mut tracked.report else { return };
         // Other jobs were probably last reported at their submission.
         if job.start.is_some() || job.array.is_some() {

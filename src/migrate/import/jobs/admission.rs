@@ -6,7 +6,7 @@ use std::sync::Arc;
 use flurm_model::{Annotation, Cluster, Job, JobSpec, McsSelect, PartitionName, QOS_GRANTED};
 use flurm_wire::NO_VAL;
 
-use super::state::{ADMIN_SET_LIMIT, has_started};
+use super::state::{ADMIN_SET_LIMIT, has_started, is_finished};
 use super::{Context, Saved, subject};
 use crate::import::{Findings, Source};
 
@@ -26,6 +26,10 @@ pub(super) fn restore(
 ) {
     restore_qos(cluster, context, saved, spec, findings);
     restore_exemptions(saved, spec);
+    cluster.complete_license_names(&mut spec.requests.licenses);
+    if let Err(refusal) = cluster.add_task_licenses(spec, None) {
+        findings.changed(subject(saved.job), format!("its licenses per task: {}", refusal.text));
+    }
     restore_groups(cluster, context, spec);
     if cluster.settings().mcs.select == McsSelect::Always && spec.requests.mcs_label.is_some() {
         spec.requests.annotate(Annotation::LabelSelects, Some(""));
@@ -33,6 +37,9 @@ pub(super) fn restore(
     match has_started(saved.job) {
         true => restore_start(saved, spec),
         false => restore_estimates(saved, spec),
+    }
+    if spec.partitions.len() > 1 && (has_started(saved.job) || is_finished(saved.job)) {
+        spec.requests.annotate(Annotation::ChoicePriorities, Some(""));
     }
     restore_array_failure(saved, spec);
 }

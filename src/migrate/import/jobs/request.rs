@@ -10,7 +10,7 @@ use super::state::{has_started, is_finished};
 use super::{Context, Saved, admission, subject};
 use crate::import::Findings;
 use crate::import::site::time;
-use crate::slurm_state;
+use crate::slurm_state::{self, JobStateRecord};
 
 /// The `bit_flags` that slurmctld sets for its own bookkeeping.
 const INTERNAL_FLAGS: [u32; 20] =
@@ -225,7 +225,7 @@ fn placement(release: Release, saved: Saved<'_>) -> JobDesc {
         features: text(&details.features),
         prefer: text(&details.prefer),
         batch_features: text(&job.batch_features),
-        licenses: text(&job.lic_req).or_else(|| text(&job.licenses)),
+        licenses: requested_licenses(job),
         reservation: text(&job.resv_name),
         network: text(&job.network),
         contiguous: details.contiguous,
@@ -239,6 +239,11 @@ fn placement(release: Release, saved: Saved<'_>) -> JobDesc {
         mem_bind: text(&details.mem_bind),
         mem_bind_type: details.mem_bind_type,
         tres_bind: text(&job.tres_bind),
+        tres_freq: text(&job.tres_freq),
+        cpu_freq_min: unless_zero(details.cpu_freq_min),
+        cpu_freq_max: unless_zero(details.cpu_freq_max),
+        cpu_freq_gov: unless_zero(details.cpu_freq_gov),
+        job_size_str: node_counts(saved),
         ..size(saved)
     };
     // These have had their effect on a job that has started, so they need not be supported.
@@ -246,21 +251,23 @@ fn placement(release: Release, saved: Saved<'_>) -> JobDesc {
         // The deletion of a reservation clears only `resv_name`.
         desc.reservation = desc.reservation.map(|name| text(&details.resv_req).unwrap_or(name));
         desc.burst_buffer = text(&job.burst_buffer);
-        desc.tres_freq = text(&job.tres_freq);
         desc.req_context = text(&job.selinux_context);
         desc.resv_port_cnt = details.resv_port_cnt;
-        desc.cpu_freq_min = unless_zero(details.cpu_freq_min);
-        desc.cpu_freq_max = unless_zero(details.cpu_freq_max);
-        desc.cpu_freq_gov = unless_zero(details.cpu_freq_gov);
-        // A list of counts only matters until the job starts.
-        let sizes = details.job_size_bitmap.as_ref().filter(|sizes| {
-            !has_started(job) && sizes.iter().zip(sizes.iter().skip(1)).any(|(a, b)| b - a > 1)
-        });
-        desc.job_size_str = sizes.map(|sizes| {
-            sizes.iter().map(|size| size.to_string()).collect::<Vec<String>>().join(",").into()
-        });
     }
     desc
+}
+
+/// `--licenses`. The field `licenses` also has those of `--tres-per-task`.
+fn requested_licenses(job: &JobStateRecord) -> Option<Text> {
+    let has_own = job.tres_per_task.as_ref().is_none_or(|list| !list.contains("license/"));
+    text(&job.lic_req).or_else(|| text(&job.licenses).filter(|_| has_own))
+}
+
+/// The counts of `--nodes`, if they are not one range.
+fn node_counts(Saved { details, .. }: Saved<'_>) -> Option<Text> {
+    let sizes = details.job_size_bitmap.as_ref()?;
+    let has_gap = sizes.iter().zip(sizes.iter().skip(1)).any(|(a, b)| b - a > 1);
+    has_gap.then(|| Vec::from_iter(sizes.iter().map(|size| size.to_string())).join(",").into())
 }
 
 /// The submitted counts. slurmctld fills in some that the user left out, and `bit_flags` tells which.

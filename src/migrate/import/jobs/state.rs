@@ -90,7 +90,7 @@ pub(super) fn apply(
     } else {
         apply_attempt(import, saved, job, holds_nodes);
     }
-    apply_priority(import, record, job);
+    apply_priority(record, job);
     keep_end_time(record, job);
     keep_grace_time(import, record, job);
     Ok(())
@@ -196,15 +196,12 @@ fn keep_grace_time(import: &Import, record: &JobStateRecord, job: &mut Job) {
     }
 }
 
-/// Carries holds and priorities. Under `priority/basic`, a pending job keeps its place instead.
-fn apply_priority(import: &Import, record: &JobStateRecord, job: &mut Job) {
+/// Carries holds and priorities.
+fn apply_priority(record: &JobStateRecord, job: &mut Job) {
     let reason = Reason::from_number(record.state_reason);
     if record.priority != 0 {
         job.priority_fixed = record.direct_set_prio != 0;
-        let is_multifactor = import.cluster().settings().priority.is_some();
-        if job.priority_fixed || job.base != JobBase::Pending || is_multifactor {
-            job.priority = record.priority.min(NO_VAL - 1);
-        }
+        job.priority = record.priority.min(NO_VAL - 1);
         // Keeps the mail about an invalid dependency from being sent again.
         if job.base == JobBase::Pending
             && job.depends.is_some()

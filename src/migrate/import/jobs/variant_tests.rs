@@ -2,7 +2,7 @@
 
 use flurm_base::slurm::job_flags;
 use flurm_base::{JobId, Span, Time};
-use flurm_model::{Annotation, Cluster, DependencyState, JobBase, PreemptMode};
+use flurm_model::{Actor, Annotation, Cluster, Command, DependencyState, JobBase, PreemptMode};
 use flurm_wire::{INFINITE, NO_VAL, Release, UnixTime};
 
 use super::tests::{Recording, configuration, job};
@@ -197,4 +197,49 @@ fn running_jobs_with_imex_channels_are_listed() {
     let converted = convert_jobs(&Recording(release, None), &saved(release), config, at).unwrap();
     let found = converted.findings.iter().find(|(_, cause, _)| cause.contains("IMEX")).unwrap();
     assert_eq!((found.0, found.2.len()), (Severity::Lost, 8));
+}
+
+#[test]
+fn a_running_job_keeps_the_licenses_of_its_tasks() {
+    let change = |state: &mut JobState, _| {
+        let running = record(state, RUNNING);
+        (running.lic_req, running.licenses_allocated) = (None, None);
+        running.licenses = Some("lic:4".into());
+        running.tres_per_task = Some("cpu=2,license/lic=1".into());
+    };
+    each_variant(("", ""), change, |converted, _| {
+        assert_eq!(job(&converted.cluster, RUNNING).licenses, [("lic".into(), 4)]);
+    });
+}
+
+#[test]
+fn a_running_job_keeps_the_options_that_a_requeue_needs() {
+    let change = |state: &mut JobState, _| {
+        let running = record(state, RUNNING);
+        running.tres_freq = Some("gpu:high".into());
+        running.details.as_mut().unwrap().cpu_freq_max = 2_000_000;
+    };
+    each_variant(("", ""), change, |converted, _| {
+        let requests = &job(&converted.cluster, RUNNING).spec.requests;
+        assert_eq!(requests.tres_freq.as_deref(), Some("gpu:high"));
+        assert_eq!(requests.cpu_freq[1], Some(2_000_000));
+    });
+}
+
+#[test]
+fn basic_priorities_are_kept_and_new_jobs_queue_behind_them() {
+    let edit = ("PriorityType=priority/multifactor", "PriorityType=priority/basic");
+    let change = |state: &mut JobState, _| {
+        for job in state.jobs.iter_mut().filter(|job| job.priority != 0) {
+            job.priority = 9_000 - 10 * job.job_id;
+        }
+    };
+    each_variant(edit, change, |converted, at| {
+        let mut cluster = converted.cluster.clone();
+        assert_eq!(job(&cluster, DEPENDENT).priority, 8_870);
+        let spec = Box::new((*job(&cluster, 17).spec).clone());
+        let by = Actor { uid: 0, privileged: true };
+        cluster.apply(&Command::Submit { at, key: None, by, spec });
+        assert_eq!(job(&cluster, 22).priority, 8_789);
+    });
 }

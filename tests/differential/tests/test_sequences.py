@@ -93,3 +93,23 @@ class SeveralReferences(unittest.TestCase):
         self.assertEqual(found, [(2, "job.Priority")])
         found = self._fields("scontrol", (failed, _JOB), (_JOB, failed), (_JOB, _JOB))
         self.assertEqual(found, [(2, "job.JobState")])
+
+    def test_a_reference_still_counts_for_the_jobs_in_which_it_has_not_diverged(self) -> None:
+        other, raised = "\n" + _JOB.replace("J1", "J2"), _JOB.replace("=5", "=6")
+        failed = other.replace("RUNNING", "FAILED")
+        found = self._fields("scontrol", (raised + failed,), (_JOB + other,), (raised + other,))
+        self.assertEqual(found, [])
+
+    def test_a_matched_difference_counts_again_once_a_value_changes(self) -> None:
+        failed, six, seven = (
+            _JOB.replace(*change) for change in (("RUNNING", "FAILED"), ("=5", "=6"), ("=5", "=7"))
+        )
+        references = (_JOB, _JOB), (six, failed)
+        self.assertEqual(self._fields("scontrol", *references, (six, six)), [])
+        found = self._fields("scontrol", *references, (six, seven))
+        self.assertEqual(found, [(2, "job.Priority")])
+
+    def test_each_count_and_the_names_of_a_list_of_tres_are_compared(self) -> None:
+        head = "Account|TRESRunMins\nroot|"
+        found = _fields("sshare", head + "cpu=1,mem=2", head + "mem=3,cpu=1")
+        self.assertEqual(found, ["sshare.TRESRunMins", "sshare.TRESRunMins.mem"])

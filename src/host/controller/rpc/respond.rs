@@ -119,3 +119,17 @@ fn unreadable_body(error: &flurm_wire::DecodeError) -> Errno {
 fn is_retry<E: Env>(controller: &Controller<E>, verified: &Verified) -> bool {
     flurm_ctld::is_accepted(verified.key, controller.locked().cluster())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn older_clients_get_an_errno_that_they_can_print() {
+        let (newer, older) = (Errno::ESLURM_EXTERN_ONLY, Errno::ESLURM_JOB_NOT_PENDING);
+        for (release, expected) in [(Release::V24_11, older), (Release::V26_05, newer)] {
+            let sent = for_release(Response::of(&code(newer), release), &code(newer), release);
+            assert_eq!(sent.into_parts(), Response::of(&code(expected), release).into_parts());
+        }
+    }
+}

@@ -207,7 +207,8 @@ fn apply_priority(record: &JobStateRecord, job: &mut Job) {
             && job.depends.is_some()
             && reason == Some(Reason::DependencyNeverSatisfied)
         {
-            (job.reason, job.eligible, job.accrue) = (Reason::DependencyNeverSatisfied, None, None);
+            job.reason = Reason::DependencyNeverSatisfied;
+            (job.eligible, job.accrue) = (job.spec.begin, None);
         }
         return;
     }

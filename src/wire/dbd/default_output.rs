@@ -26,13 +26,13 @@ mod tests {
     #[test]
     fn only_the_default_of_an_older_release_gets_the_directory() {
         for (path, release, expected) in [
-            ("slurm-%j.out", Release::V24_11, "/work/slurm-%j.out"),
-            ("slurm-%A_%a.out", Release::V25_05, "/work/slurm-%A_%a.out"),
+            ("slurm-%j.out", Release::V24_11, "/home/slurm-%j.out"),
+            ("slurm-%A_%a.out", Release::V25_05, "/home/slurm-%A_%a.out"),
             ("slurm-%j.out", Release::V25_11, "slurm-%j.out"),
             ("own.log", Release::V24_11, "own.log"),
         ] {
             let mut path = Some(path.to_owned());
-            qualify_default_output(&mut path, Some("/work"), release);
+            qualify_default_output(&mut path, Some("/home"), release);
             assert_eq!(path.as_deref(), Some(expected));
         }
     }

@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The newest format, and so the highest cluster version, of this release.
-pub const FORMAT_VERSION: u8 = 26;
+pub const FORMAT_VERSION: u8 = 27;
 /// The oldest version that is still read.
 const FORMAT_OLDEST: u8 = 1;
 

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Golden files, oldest first; the last is the current format.
-const GOLDEN: [&str; 26] = [
+const GOLDEN: [&str; 27] = [
     include_str!("../golden/v1.txt"),
     include_str!("../golden/v2.txt"),
     include_str!("../golden/v3.txt"),
@@ -44,6 +44,7 @@ const GOLDEN: [&str; 26] = [
     include_str!("../golden/v24.txt"),
     include_str!("../golden/v25.txt"),
     include_str!("../golden/v26.txt"),
+    include_str!("../golden/v27.txt"),
 ];
 
 fn golden(version: usize) -> BTreeMap<&'static str, Vec<u8>> {

@@ -175,6 +175,8 @@ pub const KNOWN: &[&str] = &[
     "an operator answered for a silent node",
     "an operator's order was done",
     "an unused account was removed",
+    "an upgrade from release 0.2.0 was finalized",
+    "an upgrade from release 0.3.0 was finalized",
     "an upgrade was finalized",
     "entries of a deposed leader were cut",
     "entries of a deposed light leader were cut",

@@ -1,23 +1,25 @@
 //! Upgrades all but one controller, rolls back, upgrades everything, finalizes, and then tries to
 //! roll one controller back.
 
-use flurm_base::Span;
+use flurm_base::{Span, sometimes};
 use flurm_host::admin::upgrade::{self, Rollout};
 use flurm_host::admin::{Build, CallError, Request};
-use flurm_model::{CLUSTER_VERSION_OLDEST as OLD, FORMAT_VERSION as NEW};
+use flurm_model::{CLUSTER_VERSION_OLDEST, FORMAT_VERSION as NEW};
 use serde::Deserialize;
 
 use super::{Admin, REPLY_MAX, until, wait_for_stop};
 use crate::replicas::Stop;
 use crate::spec::SpanRange;
 use crate::workload::{ClientContext, Workload, pause};
-use crate::world::TaskFuture;
 use crate::world::history::{Answer, History, Order};
+use crate::world::{self, TaskFuture};
 
 /// How long a daemon may take to be healthy after its reload.
 const RELOAD_MAX: Span = Span::secs(15);
+/// The cluster versions that releases 0.1.0, 0.2.0 and 0.3.0 leave behind.
+const RELEASED: [u8; 3] = [CLUSTER_VERSION_OLDEST, 19, 26];
 
-/// Runs `flurm upgrade` in a cluster that begins on the previous release.
+/// Runs `flurm upgrade` in a cluster that begins on an earlier release.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(in crate::workload) struct UpgradeCluster {
@@ -27,6 +29,12 @@ pub(in crate::workload) struct UpgradeCluster {
     /// Whether a failed rollout is repeated, as it must be under faults. Otherwise it fails the run.
     #[serde(default)]
     retries: bool,
+}
+
+/// The version at which this run begins. Seeds take turns, so that a short range covers them all.
+fn old_version() -> u8 {
+    let seed = world::with(|w| w.seed());
+    RELEASED[(seed % RELEASED.len() as u64) as usize]
 }
 
 /// Waits for a healthy cluster, and checks its version.
@@ -49,7 +57,7 @@ async fn roll_back_too_late(admin: &mut Admin) -> Result<(), String> {
     // It answers a verification only after it has applied the finalization.
     admin.verified().await?;
     Stop::TooOld.expect_on(machine);
-    admin.cluster.install(&[machine], OLD);
+    admin.cluster.install(&[machine], old_version());
     let request = Request::Reload { cluster_version: NEW };
     match client.call::<Build>(endpoint, &request, REPLY_MAX).await {
         Ok(_) => return Err(format!("{} reloaded a release that is too old", endpoint.name)),
@@ -89,13 +97,13 @@ impl UpgradeCluster {
     }
 
     async fn run(self, admin: &mut Admin) -> Result<(), String> {
-        let machines = admin.cluster.machines();
+        let (machines, old) = (admin.cluster.machines(), old_version());
         admin.ctx.pause(SpanRange::secs(3, 4)).await;
-        expect_version(admin, OLD, "at first").await?;
+        expect_version(admin, old, "at first").await?;
 
         let (_, left_behind) = admin.pick_controller();
         admin.cluster.install(&machines, NEW);
-        admin.cluster.install(&[left_behind], OLD);
+        admin.cluster.install(&[left_behind], old);
         self.roll_out(admin).await?;
         // The tool and the leader each have a check. An old leader succeeds without a change.
         let by_tool = finalize(admin).await;
@@ -103,15 +111,17 @@ impl UpgradeCluster {
         if [by_tool, by_leader].contains(&Ok(NEW)) {
             return Err("the upgrade was finalized although a controller is too old".to_owned());
         }
-        expect_version(admin, OLD, "with an old controller").await?;
+        expect_version(admin, old, "with an old controller").await?;
 
-        for version in [OLD, NEW] {
+        for version in [old, NEW] {
             admin.cluster.install(&machines, version);
             self.roll_out(admin).await?;
-            expect_version(admin, OLD, "before the finalization").await?;
+            expect_version(admin, old, "before the finalization").await?;
         }
         until("the finalization must succeed", async || finalize(admin).await).await?;
         expect_version(admin, NEW, "after the finalization").await?;
+        sometimes!(old == 19, "an upgrade from release 0.2.0 was finalized");
+        sometimes!(old == 26, "an upgrade from release 0.3.0 was finalized");
         admin.ctx.order(Order::Reconfigure).await;
 
         roll_back_too_late(admin).await?;
@@ -134,7 +144,7 @@ impl Workload for UpgradeCluster {
     }
 
     fn first_version(&self) -> Option<u8> {
-        Some(OLD)
+        Some(old_version())
     }
 
     fn start(&self, ctx: ClientContext) -> TaskFuture {

@@ -3,6 +3,7 @@
 //! `PROPTEST_RNG_SEED` selects other cases and `PROPTEST_CASES` their number. `EVERY=1`, as in
 //! `ci/test --deep`, raises the default.
 
+mod extreme_shapes;
 mod extremes;
 
 use flurm_base::Rng;

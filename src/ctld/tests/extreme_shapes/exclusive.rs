@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use flurm_base::{BitSet, JobId};
 use flurm_model::{Cluster, GresHeld, JobBase, step_flags};
 
-use crate::site::{SHARDS_PER_GPU, Site};
+use super::site::{SHARDS_PER_GPU, Site};
 
 fn named<'a>(gres: &'a [GresHeld], name: &'a str) -> impl Iterator<Item = &'a GresHeld> {
     gres.iter().filter(move |held| held.name == name)

@@ -9,7 +9,7 @@ use flurm_model::{CLUSTER_VERSION_SHAPES, Cluster, ClusterAct, Command, Node, Or
 use flurm_sched::{Backlog, FullPass, SampleSizes};
 use flurm_wire::{Message, Release};
 
-use crate::site::Site;
+use super::site::Site;
 
 const NOW: Time = Time::from_secs(1_800_000_000);
 const SAMPLE: SampleSizes = SampleSizes { full: 100, head: 100 };

@@ -7,7 +7,7 @@ use flurm_wire::messages::JobStepKill;
 use flurm_wire::records::{JobDesc, StepCreate};
 use flurm_wire::{Message, NO_VAL, NO_VAL16, StepId};
 
-use crate::pick;
+use super::pick;
 
 const MEM_PER_CPU: u64 = 1 << 63;
 const BLOCK: u32 = 2;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use flurm_base::Rng;
 use flurm_model::{NodeFacts, NodeName};
 
-use crate::pick;
+use super::pick;
 
 pub(crate) const SHARDS_PER_GPU: u64 = 4;
 

@@ -15,17 +15,13 @@ use flurm_base::Rng;
 use flurm_model::shape::layout::{Distribution, Layout};
 use flurm_wire::Release;
 
-use crate::leader::{Leader, Totals};
+use self::leader::{Leader, Totals};
+use crate::variable;
 
 const CASES: u64 = 48;
 const CASES_DEEP: u64 = 512;
 const JOBS_PER_CASE: usize = 16;
 const STEPS_PER_JOB: usize = 12;
-
-#[expect(clippy::disallowed_methods, reason = "the nightly run chooses the seed")]
-fn variable(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
-}
 
 fn pick<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
     *rng.pick(values).expect("a list of choices is not empty")

@@ -259,15 +259,16 @@ Reserve ==
     /\ kept = {}
     /\ now < End
     /\ \A n \in Reserved : \A j \in On(n) :
-        \/ Runs(jobs[j]) /\ since[j] + Length(j) <= Begin
+        \/ ~Runs(jobs[j])
+        \/ since[j] + Length(j) <= Begin
         \/ "reserve-taken" \in Bugs
     /\ kept' = Reserved
     /\ UNCHANGED <<jobs, nodes, now, since, leave>>
 
-\* Command::DeleteReservation, refused while a job requests or uses the reservation.
+\* Command::DeleteReservation, refused while a pending or running job requests the reservation.
 GiveUp ==
     /\ kept # {}
-    /\ \A j \in Invited : IsFinished(jobs[j])
+    /\ \A j \in Invited : jobs[j].base \notin Live
     /\ kept' = {}
     /\ UNCHANGED <<jobs, nodes, now, since, leave>>
 

@@ -28,8 +28,8 @@ VARIABLES
 
 vars == <<log, binary, status, state, snapshot, answered, checkpoint, digest, faulty>>
 
-Old == 17
-New == 18
+Old == 1
+New == 2
 Replicas == 1 .. 3
 IsMajority(q) == 2 * Cardinality(q) > Cardinality(Replicas)
 Runs(r) == status[r] = "running"

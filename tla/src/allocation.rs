@@ -74,13 +74,6 @@ impl Allocation {
             return Err("a configuration with `walk` must have an empty `Bugs` set".into());
         }
         let mut site = Site::new(&bounds.machines, bounds.cpus, |config| bounds.set(config))?;
-        if bounds.grace > 0 {
-            // In older cluster versions, an exit in the grace time completes the job.
-            let act = flurm_model::ClusterAct::Finalize(flurm_model::CLUSTER_VERSION_LIMITS);
-            site = site
-                .after(&Command::OfCluster { at: NOW, act })
-                .ok_or("the cluster version was refused")?;
-        }
         if !bounds.invited.is_empty() {
             site = site.after(&bounds.reserve(NOW)).ok_or("a reservation was refused")?;
         }
@@ -259,6 +252,7 @@ impl Bounds {
             name: String::from(RESERVATION),
             start: BEGIN,
             end: END,
+            flags: flurm_model::reservation_flags::REVISED,
             nodes: self.reserved.iter().map(|name| NodeName::from(name.as_str())).collect(),
             users: vec![String::from(GUEST)],
             ..Reservation::default()

@@ -7,9 +7,8 @@ use std::rc::Rc;
 
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{
-    BatchEnd, CLUSTER_VERSION_FEDERATION, Cluster, ClusterAct, Command, FederationAct, Job,
-    JobBase, JobBatch, JobFlags, JobSpec, Member, Memory, NodeName, Notice, Offered, Position,
-    Reply, RequeueFlags, Size, Stage, member_states,
+    BatchEnd, Cluster, Command, FederationAct, Job, JobBase, JobBatch, JobFlags, JobSpec, Member,
+    Memory, NodeName, Notice, Offered, Position, Reply, RequeueFlags, Size, Stage, member_states,
 };
 use tla_eval::{State, Value};
 
@@ -144,8 +143,6 @@ impl Federation {
         let members = self.bounds.members().map(|id| (id, member(id))).collect();
         let name = "grid".to_owned();
         let federation = flurm_model::Federation { name, own, members, remote_singleton: true };
-        let act = ClusterAct::Finalize(CLUSTER_VERSION_FEDERATION);
-        self.apply(own, &Command::OfCluster { at: self.now, act });
         self.apply(own, &self.command(FederationAct::Membership(Some(federation))));
     }
 

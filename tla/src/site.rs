@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{
-    Actor, BatchEnd, Cluster, Command, Config, Job, JobBase, Limit, NodeConf, NodeFacts, NodeName,
-    Order, PartitionConf, PartitionName, Placement, Reply, Settings, Start,
+    Actor, BatchEnd, Cluster, ClusterAct, Command, Config, FORMAT_VERSION, Job, JobBase, Limit,
+    NodeConf, NodeFacts, NodeName, Order, PartitionConf, PartitionName, Placement, Reply, Settings,
+    Start,
 };
 use flurm_node::ledger::{LaunchVerdict, Ledger, Phase, TerminateVerdict};
 use tla_eval::Value;
@@ -84,8 +85,16 @@ pub(crate) struct Site {
     pub(crate) now: Time,
 }
 
+/// An unconfigured cluster.
+pub(crate) fn cluster_at(version: u8) -> Cluster {
+    let mut cluster = Cluster::default();
+    cluster.apply(&Command::OfCluster { at: NOW, act: ClusterAct::Finalize(version) });
+    assert_eq!(cluster.version(), version);
+    cluster
+}
+
 impl Site {
-    /// Builds a configured cluster with registered nodes.
+    /// Builds a configured cluster with registered nodes, at the newest cluster version.
     ///
     /// # Errors
     /// The configuration is rejected.
@@ -94,7 +103,17 @@ impl Site {
         cpus: u32,
         set: impl FnOnce(&mut Config),
     ) -> Result<Self, String> {
-        let mut cluster = Cluster::default();
+        Self::at(FORMAT_VERSION, machines, cpus, set)
+    }
+
+    /// Like [`Self::new`], at the cluster version `version`.
+    pub(crate) fn at(
+        version: u8,
+        machines: &[String],
+        cpus: u32,
+        set: impl FnOnce(&mut Config),
+    ) -> Result<Self, String> {
+        let mut cluster = cluster_at(version);
         let mut config = Box::new(config_of(machines, cpus));
         set(&mut config);
         let reply = cluster.apply(&Command::Configure { at: NOW, config }).reply;
@@ -436,5 +455,8 @@ fn config_of(machines: &[String], cpus: u32) -> Config {
         time_default: Some(Limit::Max(1)),
         ..PartitionConf::default()
     };
-    Config { settings: Settings::default(), nodes, partitions: vec![partition], by_order: false }
+    // The defaults would keep rules of release 0.1.0.
+    let mut settings = Settings { revised_job_control: true, ..Settings::default() };
+    settings.accounting.source = flurm_model::AssociationSource::None;
+    Config { settings, nodes, partitions: vec![partition], by_order: false }
 }

@@ -2,13 +2,13 @@
 //! encoded commands, and encoded snapshots.
 //!
 //! An old binary is this one, except that it refuses later formats. The survey and the vote on
-//! digests are part of the environment.
+//! digests are part of the environment. The upgrade is from the oldest cluster version to the newest.
 
 use std::rc::Rc;
 
 use flurm_model::{
-    CLUSTER_VERSION_OLDEST as OLD, CLUSTER_VERSION_POLICY as NEW, Cluster, ClusterAct, Command,
-    NodeFlags, SiteFactorAct,
+    CLUSTER_VERSION_OLDEST as OLD, Cluster, ClusterAct, Command, FORMAT_VERSION as NEW, NodeFlags,
+    SiteFactorAct,
 };
 use tla_eval::{State, Value};
 
@@ -70,7 +70,7 @@ impl Machine {
         let history = history.map(|record| int(record.config.settings.files.digest));
         record([
             ("applied", int(self.applied)),
-            ("version", int(self.cluster.version())),
+            ("version", version(self.cluster.version())),
             ("config", int(self.cluster.settings().files.digest)),
             ("history", Value::Seq(history.collect())),
             ("script", Value::Bool(self.cluster.site_factor_script().is_some())),
@@ -161,7 +161,7 @@ impl Upgrade {
         if !bounds.bugs.is_empty() {
             return Err("a configuration with `walk` must have an empty `Bugs` set".into());
         }
-        let cluster = Rc::new(Site::new(&[NODE.to_owned()], 1, |_| {})?.cluster);
+        let cluster = Rc::new(Site::at(OLD, &[NODE.to_owned()], 1, |_| {})?.cluster);
         let first = Machine { applied: 0, cluster };
         let replica = Replica {
             binary: if bounds.upgrading { OLD } else { NEW },
@@ -268,6 +268,15 @@ fn int(number: impl TryInto<i64>) -> Value {
     Value::Int(number.try_into().unwrap_or(i64::MAX))
 }
 
+/// The specification's `Old` or `New`; 0 for any other version.
+fn version(number: u8) -> Value {
+    Value::Int(match number {
+        OLD => 1,
+        NEW => 2,
+        _ => 0,
+    })
+}
+
 fn record<const N: usize>(fields: [(&str, Value); N]) -> Value {
     Value::function(fields.into_iter().map(|(name, value)| (Value::string(name), value)).collect())
 }
@@ -281,7 +290,10 @@ impl World for Upgrade {
             Value::Set(numbered.filter(|(_, one)| holds(one)).map(|(at, _)| int(at)).collect())
         };
         let entry = |entry: &Entry| {
-            record([("kind", Value::string(entry.kind)), ("format", int(format_of(&entry.bytes)))])
+            record([
+                ("kind", Value::string(entry.kind)),
+                ("format", version(format_of(&entry.bytes))),
+            ])
         };
         let status = |replica: &Replica| match replica.status {
             Status::Running => Value::string("running"),
@@ -290,14 +302,14 @@ impl World for Upgrade {
         };
         let snapshot = |replica: &Replica| {
             let Snapshot { bytes, restored } = &*replica.snapshot;
-            record([("format", int(format_of(bytes))), ("state", restored.view())])
+            record([("format", version(format_of(bytes))), ("state", restored.view())])
         };
         let digest = |replica: &Replica| {
             Value::Set(replica.digest.iter().map(|digest| digest.restored.view()).collect())
         };
         let variables = [
             ("log", Value::Seq(self.log.iter().map(entry).collect())),
-            ("binary", each(|replica| int(replica.binary))),
+            ("binary", each(|replica| version(replica.binary))),
             ("status", each(status)),
             ("state", each(|replica| replica.machine.view())),
             ("snapshot", each(snapshot)),

@@ -39,7 +39,10 @@ impl Followed {
         };
         let partitions = vec![partition];
         let config = Box::new(Config { nodes, partitions, ..Config::default() });
-        let mut followed = Self { cluster: Cluster::default(), steps: Steps::default() };
+        let mut followed = Self {
+            cluster: crate::site::cluster_at(flurm_model::FORMAT_VERSION),
+            steps: Steps::default(),
+        };
         let facts = NodeFacts {
             cpus: 8,
             boards: 1,

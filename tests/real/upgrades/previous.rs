@@ -1,4 +1,4 @@
-//! The rolling upgrade from release 0.2.0, which shapes jobs and steps by other rules.
+//! Rolling upgrades from builds of earlier releases. 0.2.0 shapes jobs and steps by other rules.
 
 use std::path::{Path, PathBuf};
 
@@ -6,12 +6,10 @@ use flurm_tests::accounting::Accounting;
 use flurm_tests::cluster::binary;
 use flurm_tests::{Cluster, eventually, skip};
 
-use super::rolling::{assert_versions, own_version, put_script};
+use super::rolling::{VERSION_0_2_0, VERSION_0_3_0, assert_versions, own_version, put_script};
 use super::shaped_jobs::{JobSet, cluster_shape, create_gpus};
 use super::{flurm, healthy, under_load};
 
-/// The cluster version of release 0.2.0.
-const PREVIOUS_VERSION: u8 = 19;
 const ALL: &[&str] = &["c1", "c2", "c3", "n1", "n2"];
 
 /// The name of each phase, the daemons that run this build in it, and the number of its leader.
@@ -55,15 +53,25 @@ fn transfer_leadership(cluster: &Cluster, number: u8) {
 
 #[test]
 fn shaped_jobs_survive_a_rolling_upgrade_from_0_2_0() {
-    let Some(previous) = std::env::var_os("FLURM_PREVIOUS_BIN_DIR").map(PathBuf::from) else {
-        return skip("ci/upgrade builds release 0.2.0");
+    upgrade_from("FLURM_PREVIOUS_BIN_DIR", VERSION_0_2_0);
+}
+
+#[test]
+fn shaped_jobs_survive_a_rolling_upgrade_from_0_3_0() {
+    upgrade_from("FLURM_0_3_0_BIN_DIR", VERSION_0_3_0);
+}
+
+/// Upgrades from the programs in the directory that `variable` names, which have `version`.
+fn upgrade_from(variable: &str, version: u8) {
+    let Some(previous) = std::env::var_os(variable).map(PathBuf::from) else {
+        return skip("ci/upgrade builds the earlier releases");
     };
     let cluster = Cluster::prepared(&cluster_shape().accounting(Accounting::Embedded), |dir| {
         create_gpus(dir);
         install(dir, &previous, &[]);
     });
     healthy(&cluster);
-    assert_versions(&cluster, PREVIOUS_VERSION, PREVIOUS_VERSION, ALL.len());
+    assert_versions(&cluster, version, version, ALL.len());
     let running_throughout = JobSet::submit(&cluster, "running-throughout").start();
     let pending_throughout = JobSet::submit(&cluster, "pending-throughout");
     // These jobs are submitted in one phase, start in the next, and end in the one after it.
@@ -75,7 +83,7 @@ fn shaped_jobs_survive_a_rolling_upgrade_from_0_2_0() {
             println!("phase {phase}");
             install(&cluster.folder, &previous, upgraded);
             reload_and_compare(&cluster);
-            assert_versions(&cluster, PREVIOUS_VERSION, own_version(), upgraded.len());
+            assert_versions(&cluster, version, own_version(), upgraded.len());
             transfer_leadership(&cluster, leader);
             running.finish();
             running = pending.start();

@@ -136,6 +136,10 @@ pub struct Cluster {
     #[serde(deserialize_with = "crate::codec::since::<26, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<26, _>")]
     pub(crate) run_times: crate::run_times::RunTimes,
+    /// The version that a configured cluster had when it was first finalized to 27 or later.
+    #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
+    pub(crate) upgraded_from: Option<u8>,
     #[serde(skip)]
     pub(crate) index: Index,
     #[serde(skip)]

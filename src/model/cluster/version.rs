@@ -30,6 +30,8 @@ pub const CLUSTER_VERSION_FABRIC: u8 = 24;
 pub const CLUSTER_VERSION_LEASES: u8 = 25;
 /// The version from which the state has the [run times](Cluster::predicted_run_time) of recent jobs.
 pub const CLUSTER_VERSION_RUN_TIMES: u8 = 26;
+/// The version from which the state tells whether it [predates](Cluster::predates_limits) version 22.
+const CLUSTER_VERSION_ORIGIN: u8 = 27;
 
 /// A change of the cluster as a whole. Stored: append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,6 +101,12 @@ impl Cluster {
         self.version.max(CLUSTER_VERSION_OLDEST)
     }
 
+    /// Whether the cluster version is below [`CLUSTER_VERSION_LIMITS`], or was until this or a later
+    /// release finalized it. The leader of such a cluster keeps some policies of release 0.2.0.
+    pub fn predates_limits(&self) -> bool {
+        self.upgraded_from.unwrap_or(self.version()) < CLUSTER_VERSION_LIMITS
+    }
+
     pub(crate) fn act_on_cluster(&mut self, cx: &mut Context<'_>, act: &ClusterAct) -> Outcome {
         match act {
             ClusterAct::Checkpoint | ClusterAct::Confirm | ClusterAct::Discard { .. } => {}
@@ -121,6 +129,9 @@ impl Cluster {
             }
             ClusterAct::Finalize(version) => {
                 flurm_base::sometimes!(self.is_configured(), "an upgrade was finalized");
+                if self.is_configured() && CLUSTER_VERSION_ORIGIN <= *version {
+                    self.upgraded_from = self.upgraded_from.or(Some(self.version()));
+                }
                 self.version = *version;
                 self.begin_config_history(cx.at);
             }

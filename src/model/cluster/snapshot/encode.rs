@@ -78,6 +78,7 @@ impl SnapshotEncoder {
             reservation_order: cluster.reservation_order.clone(),
             overrides: cluster.overrides.clone(),
             run_times: cluster.run_times.clone(),
+            upgraded_from: cluster.upgraded_from,
             updated: cluster.updated,
             starts_refused: cluster.starts_refused,
             steps: Table::default(),

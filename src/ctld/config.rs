@@ -256,7 +256,7 @@ fn jobs_planned_max(conf: &Conf) -> u32 {
 }
 
 /// Preemption and gang scheduling settings.
-fn preemption(conf: &Conf) -> Preemption {
+pub(crate) fn preemption(conf: &Conf) -> Preemption {
     // Flag bits of `PreemptMode` (slurm.h, `PREEMPT_MODE_*`).
     const GANG: u16 = flurm_base::slurm::PREEMPT_MODE_GANG;
     const WITHIN: u16 = 0x4000;

@@ -34,6 +34,7 @@ mod refused;
 mod request;
 pub mod requests;
 pub mod slurmd;
+pub mod upgrade;
 mod view;
 
 pub use access::identity::Identity;

@@ -484,7 +484,11 @@ impl<E: Env> Setup<E> {
         config.settings.licenses.extend(associations.resources.iter().cloned());
         accounting.rights = std::mem::take(&mut associations.rights);
         accounting.associations = associations;
-        let digest = Sha256::digest(codec::encode(&config));
+        let mut hash = Sha256::new_with_prefix(codec::encode(&config));
+        if flurm_ctld::upgrade::chooses_unweighted_multifactor(&read.conf) {
+            hash.update("PriorityType");
+        }
+        let digest = hash.finalize();
         config.settings.files.digest =
             digest.iter().take(8).fold(0, |sum, byte| sum << 8 | u64::from(*byte));
         Ok(config)

@@ -12,7 +12,7 @@ pub mod submit_host;
 pub(crate) mod token;
 pub(crate) mod visibility;
 
-use flurm_model::{Annotation, CLUSTER_VERSION_LIMITS, Cluster, Errno, JobSpec, PartitionConf};
+use flurm_model::{Annotation, Cluster, Errno, JobSpec, PartitionConf};
 
 use crate::access::identity::Identity;
 use crate::refused::Refused;
@@ -50,9 +50,9 @@ pub(crate) fn admit(
 }
 
 /// Whether a job may stay pending in a partition that excludes it. An older leader would start it,
-/// and a sibling in a federation has to decline it.
+/// a sibling in a federation has to decline it, and an upgraded cluster goes on refusing it.
 fn may_wait(cluster: &Cluster) -> bool {
-    cluster.version() >= CLUSTER_VERSION_LIMITS && cluster.federation().is_none()
+    !cluster.predates_limits() && cluster.federation().is_none()
 }
 
 /// Refuses a job that one of its partitions excludes by a rule which the scheduler cannot enforce.
@@ -70,6 +70,7 @@ pub(crate) fn check(
         if spec.requests.annotation(Annotation::Groups).is_none() {
             check_groups(cluster, conf, spec.uid, applicant.groups)?;
         }
+        crate::upgrade::kept::check_account(cluster, spec, conf)?;
     }
     Ok(())
 }

@@ -44,9 +44,11 @@ pub(crate) fn check(cluster: &Cluster, text: Option<&str>, errno: Errno) -> Resu
     }
 }
 
-/// The request that must fit on an idle cluster: there, `--prefer` counts as the constraint.
+/// The request that must fit on an idle cluster: there, `--prefer` counts as the constraint,
+/// except on a cluster that keeps the rules of release 0.2.0.
 pub(crate) fn as_validated<'s>(cluster: &Cluster, spec: &'s JobSpec) -> Cow<'s, JobSpec> {
-    match spec.requests.prefer.as_ref().filter(|_| validates_prefer(cluster)) {
+    let must_fit = validates_prefer(cluster) && !cluster.predates_limits();
+    match spec.requests.prefer.as_ref().filter(|_| must_fit) {
         Some(prefer) => Cow::Owned(JobSpec { features: Some(prefer.clone()), ..spec.clone() }),
         None => Cow::Borrowed(spec),
     }

@@ -31,8 +31,9 @@ pub(crate) fn answer(
         Some(text) => Target::parse(text, settings.array_size_max())?,
         None => Target::of(msg.job.0),
     };
-    let (found, _) = modifiable_target(caller, cluster, &target)
+    let (found, job) = modifiable_target(caller, cluster, &target)
         .map_err(|refused| for_release(refused, request.release))?;
+    crate::upgrade::kept::check_suspend(cluster, caller, job)?;
     let resume = match msg.op {
         SUSPEND_JOB => false,
         RESUME_JOB => true,

@@ -159,6 +159,12 @@ pub(crate) async fn prepare<E: Env>(
     {
         return Err(ReconfigureError::Superseded);
     }
+    if flurm_ctld::upgrade::keep_basic_priority(&controller.cluster(), &read.conf, settings) {
+        tracing::info!(
+            "keeping priority/basic from release 0.2.0; to change that, write \
+             PriorityType=priority/multifactor in slurm.conf"
+        );
+    }
     settings.files.serial = serial + 1;
     settings.controllers = members::wanted(controller, read.members(), occasion)?;
     config.by_order = occasion == ReloadCause::Order;

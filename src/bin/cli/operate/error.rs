@@ -30,6 +30,17 @@ pub(crate) enum OperateError {
     #[error("the upgrade stopped: {0}")]
     UpgradeStopped(String),
     #[error(
+        "no daemon was reloaded, because the upgrade would change these policies; edit the files \
+         on all hosts, or accept each change:\n{}",
+        .0.join("\n")
+    )]
+    UpgradeUndecided(Vec<String>),
+    #[error(
+        "no daemon was reloaded, because this release refuses these settings; remove or correct \
+         them on all hosts:\n{0}"
+    )]
+    UpgradeRefusesConf(#[source] InvalidConf),
+    #[error(
         "the cluster has a quorum and is serving; stop all controllers first, or, to repair one \
          controller, stop it and run `flurm rejoin`"
     )]

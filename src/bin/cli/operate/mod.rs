@@ -9,6 +9,7 @@ pub(super) mod recover;
 pub(super) mod rejoin;
 pub(super) mod status;
 pub(super) mod upgrade;
+mod upgrade_policy;
 
 use std::io::{self, Write as _};
 use std::path::Path;

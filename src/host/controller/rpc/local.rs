@@ -70,15 +70,20 @@ async fn take_over<E: Env>(controller: &Controller<E>) -> Message {
 
 /// Builds the `scontrol show config` reply. The next job ID may be stale on a follower.
 fn build_info<E: Env>(controller: &Controller<E>, release: Release) -> Message {
-    let (job_id_next, tuning, exceptions) = {
+    let (job_id_next, tuning, exceptions, is_basic) = {
         let replica = controller.locked();
         let cluster = replica.cluster();
         let changed = flurm_model::PowerRules::EXCEPTIONS.map(|kind| cluster.overridden(kind));
-        (cluster.job_id_next(), *cluster.tuning(), changed)
+        let is_basic = cluster.is_configured() && cluster.settings().priority.is_none();
+        (cluster.job_id_next(), *cluster.tuning(), changed, is_basic)
     };
     let mut reply = controller.setup().build_info(job_id_next, tuning, release);
     if let Message::ResponseBuildInfo(info) = &mut reply {
         let info = &mut **info;
+        // An upgraded cluster keeps it without a line in slurm.conf.
+        if is_basic {
+            info.priority_type = Some("priority/basic".to_owned());
+        }
         let shown = [
             &mut info.suspend_exc_nodes,
             &mut info.suspend_exc_parts,

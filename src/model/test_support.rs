@@ -4,14 +4,18 @@ use std::sync::Arc;
 
 use flurm_base::{AttemptId, JobId, RequestKey, Span, Time};
 
+use crate::shape::step::StepOptions;
 use crate::{
-    Actor, Applied, Batch, BatchEnd, Cluster, Command, Config, Event, Job, JobChanges, JobSpec,
-    Limit, Memory, NodeChanges, NodeConf, NodeFacts, NodeName, NodeStateChange, PartitionConf,
-    PartitionName, Placement, PriorityChange, Refusal, Reply, RequeueFlags, Settings, Size, Start,
+    Actor, Applied, Batch, BatchEnd, CLUSTER_VERSION_SHAPES, Cluster, ClusterAct, Command, Config,
+    Event, FORMAT_VERSION, Job, JobChanges, JobSpec, Limit, Memory, NodeChanges, NodeConf,
+    NodeFacts, NodeName, NodeStateChange, PartitionConf, PartitionName, Placement, PriorityChange,
+    Refusal, Reply, RequeueFlags, Settings, Size, Start, StepSpec,
 };
 
 pub(crate) const ROOT: Actor = Actor { uid: 0, privileged: true };
 pub(crate) const ALICE: Actor = Actor { uid: 1000, privileged: false };
+/// The last version that places jobs and steps by the rules of release 0.2.0, and the newest.
+pub(crate) const SHAPE_VERSIONS: [u8; 2] = [CLUSTER_VERSION_SHAPES - 1, FORMAT_VERSION];
 pub(crate) const NODE_CPUS: u32 = 4;
 pub(crate) const NODE_MEMORY_MB: u64 = 4_000;
 
@@ -25,6 +29,14 @@ pub(crate) struct Fixture {
 /// `n1` to `n<count>`, with partition `main` (default, at most two hours) over all of them and
 /// `short` (at most ten minutes, two nodes) over the first two.
 pub(crate) fn config(count: u32) -> Config {
+    let mut config = golden_config(count);
+    config.settings.revised_job_control = true;
+    config.settings.accounting.source = crate::AssociationSource::None;
+    config
+}
+
+/// Like [`config`], with the defaults that keep the rules of release 0.1.0. Its bytes are recorded.
+pub(crate) fn golden_config(count: u32) -> Config {
     let node = |number: u32| NodeConf {
         name: NodeName::from(format!("n{number}")),
         cpus: NODE_CPUS,
@@ -85,14 +97,67 @@ pub(crate) fn name(text: &str) -> NodeName {
 }
 
 impl Fixture {
-    /// Configured, all nodes registered.
+    /// At the newest cluster version, configured, all nodes registered.
     pub(crate) fn new(nodes: u32) -> Self {
-        let mut fixture = Self { cluster: Cluster::default(), now: Time::from_secs(1_000_000) };
-        fixture.configure(config(nodes));
+        Self::at(FORMAT_VERSION, nodes)
+    }
+
+    /// Like [`Self::new`], for a test of an earlier version's rules or bytes, or of an upgrade.
+    pub(crate) fn at(version: u8, nodes: u32) -> Self {
+        Self::configured(version, config(nodes))
+    }
+
+    /// The cluster from which the golden snapshots were made.
+    pub(crate) fn golden() -> Self {
+        Self::configured(crate::CLUSTER_VERSION_OLDEST, golden_config(2))
+    }
+
+    fn configured(version: u8, config: Config) -> Self {
+        let mut fixture = Self::unconfigured(version, Time::from_secs(1_000_000));
+        let nodes = config.nodes.len();
+        fixture.configure(config);
         for number in 1..=nodes {
             fixture.registers(&format!("n{number}"), &[]);
         }
         fixture
+    }
+
+    pub(crate) fn unconfigured(version: u8, now: Time) -> Self {
+        let mut fixture = Self { cluster: Cluster::default(), now };
+        if version != fixture.cluster.version() {
+            fixture.finalize(version);
+        }
+        fixture
+    }
+
+    /// Raises the cluster version.
+    pub(crate) fn finalize(&mut self, version: u8) {
+        let command = Command::OfCluster { at: self.now, act: ClusterAct::Finalize(version) };
+        assert_eq!(self.apply(&command).reply, Reply::Done);
+    }
+
+    /// Creates a step with the command that the controller proposes at this cluster version.
+    pub(crate) fn create_step(&mut self, job: JobId, spec: StepSpec) -> Reply {
+        match self.step_command(job, None, spec) {
+            Ok(command) => self.apply(&command).reply,
+            Err(refusal) => Reply::Refused(refusal),
+        }
+    }
+
+    pub(crate) fn step_command(
+        &self,
+        job: JobId,
+        key: Option<RequestKey>,
+        spec: StepSpec,
+    ) -> Result<Command, Refusal> {
+        let (at, mut spec) = (self.now, Box::new(spec));
+        if self.cluster.version() < CLUSTER_VERSION_SHAPES {
+            return Ok(Command::CreateStep { at, job, key, spec });
+        }
+        let plane_size = Some(spec.plane_size).filter(|size| *size > 0);
+        let mut options = Box::new(StepOptions { plane_size, ..StepOptions::default() });
+        self.cluster.resolve_step(self.job(job), &mut spec, &mut options)?;
+        Ok(Command::PlaceStep { at, job, key, spec, options })
     }
 
     /// Applies a command and checks the invariants.

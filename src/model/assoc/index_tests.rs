@@ -7,9 +7,8 @@ use flurm_base::{JobId, Rng, Span, Time, work};
 use super::accrual::Change;
 use crate::test_support::{Fixture, ROOT, config, spec};
 use crate::{
-    Accounting, Actor, ArrayRequest, AssociationSource, CLUSTER_VERSION_LIMITS, Cluster,
-    ClusterAct, Command, Config, Errno, Job, JobBase, JobChanges, JobSpec, Limit, Reason, Reply,
-    TaskSet, enforce,
+    Accounting, Actor, ArrayRequest, AssociationSource, Cluster, Command, Config, Errno, Job,
+    JobBase, JobChanges, JobSpec, Limit, Reason, Reply, TaskSet, enforce,
 };
 
 const ALICE: u32 = 1000;
@@ -40,8 +39,6 @@ fn site_config([of_q, of_top, of_a, of_alice]: &SiteLimits) -> Config {
 
 fn site(limits: &SiteLimits) -> Fixture {
     let mut fixture = Fixture::new(2);
-    let act = ClusterAct::Finalize(CLUSTER_VERSION_LIMITS);
-    fixture.apply(&Command::OfCluster { at: fixture.now, act });
     fixture.configure(site_config(limits));
     fixture
 }

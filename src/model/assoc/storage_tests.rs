@@ -8,7 +8,7 @@ use flurm_conf::associations::{Associations, parse};
 use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
     Accounting, Amounts, AssociationAct, AssociationChanges, AssociationSource, Command, Config,
-    Errno, JobBase, JobChanges, JobSpec, Limit, LimitUsage, Reason, Reply, enforce,
+    Errno, FORMAT_VERSION, JobBase, JobChanges, JobSpec, Limit, LimitUsage, Reason, Reply, enforce,
 };
 
 const ENFORCED: u16 = enforce::ASSOCIATIONS | enforce::LIMITS | enforce::QOS;
@@ -42,7 +42,11 @@ fn stores(fixture: &mut Fixture, text: &str) {
 }
 
 fn stored_with(config: Config, text: &str) -> Fixture {
-    let mut fixture = Fixture::new(2);
+    stored_at(FORMAT_VERSION, config, text)
+}
+
+fn stored_at(version: u8, config: Config, text: &str) -> Fixture {
+    let mut fixture = Fixture::at(version, 2);
     fixture.configure(config);
     stores(&mut fixture, text);
     fixture
@@ -189,47 +193,57 @@ fn a_job_waits_while_its_association_or_qos_is_gone() {
 
 #[test]
 fn usage_follows_a_moved_account_and_can_be_reset() {
-    let mut fixture = stored(TREE);
-    let first = fixture.runs("n1");
-    fixture.passes(100);
-    fixture.ends(first, "n1", 0);
-    stores(&mut fixture, &TREE.replace("Parent - a", "Parent - b"));
-    assert_eq!(
-        ["root", "a", "b", "c"].map(|name| wall_s(&fixture, name, "")),
-        [100.0, 0.0, 100.0, 100.0]
-    );
-    let second = fixture.runs("n2");
-    fixture.passes(50);
-    let associations = vec![("c".to_owned(), String::new(), String::new())];
-    acts(
-        &mut fixture,
-        AssociationAct::ResetUsage { associations, qos: vec![("normal".into(), 0)] },
-    );
-    fixture.apply(&Command::Purge { at: fixture.now });
-    fixture.passes(7);
-    assert_eq!([wall_s(&fixture, "root", ""), wall_s(&fixture, "c", "alice")], [7.0, 7.0]);
-    fixture.suspends(second);
-    fixture.passes(60);
-    assert_eq!(wall_s(&fixture, "c", "alice"), 7.0, "a suspended job is not charged");
-    assert_eq!(fixture.cluster.qos_usage_at(fixture.now)[0].wall_s(), 7.0);
+    // From version 22, suspended time is charged, as in Slurm.
+    for (version, charged_s) in [(21, 7.0), (FORMAT_VERSION, 67.0)] {
+        let mut fixture = stored_at(version, from_storage(), TREE);
+        let first = fixture.runs("n1");
+        fixture.passes(100);
+        fixture.ends(first, "n1", 0);
+        stores(&mut fixture, &TREE.replace("Parent - a", "Parent - b"));
+        assert_eq!(
+            ["root", "a", "b", "c"].map(|name| wall_s(&fixture, name, "")),
+            [100.0, 0.0, 100.0, 100.0]
+        );
+        let second = fixture.runs("n2");
+        fixture.passes(50);
+        let associations = vec![("c".to_owned(), String::new(), String::new())];
+        acts(
+            &mut fixture,
+            AssociationAct::ResetUsage { associations, qos: vec![("normal".into(), 0)] },
+        );
+        fixture.apply(&Command::Purge { at: fixture.now });
+        fixture.passes(7);
+        assert_eq!([wall_s(&fixture, "root", ""), wall_s(&fixture, "c", "alice")], [7.0, 7.0]);
+        fixture.suspends(second);
+        fixture.passes(60);
+        assert_eq!(wall_s(&fixture, "c", "alice"), charged_s);
+        assert_eq!(fixture.cluster.qos_usage_at(fixture.now)[0].wall_s(), charged_s);
+    }
 }
 
 #[test]
 fn only_so_many_jobs_accrue_age() {
-    let mut fixture = stored(&one_user("MaxJobsAccrue=3", "MaxJobsAccruePerUser=1"));
-    let jobs: [JobId; 3] = std::array::from_fn(|_| fixture.submits());
-    let since = |fixture: &Fixture| jobs.map(|id| fixture.job(id).accrues_since());
-    let submitted = fixture.now;
-    fixture.schedule(Vec::new());
-    assert_eq!(since(&fixture), [Some(submitted), None, None]);
-    fixture.passes(100);
-    fixture.cancels(jobs[0], ALICE);
-    let review = fixture.cluster.review_limits(fixture.now).expect("a place is free");
-    acts(&mut fixture, review);
-    assert_eq!(since(&fixture)[1..], [Some(fixture.now), None]);
-    assert_eq!(fixture.cluster.review_limits(fixture.now), None);
-    stores(&mut fixture, &one_user("", ""));
-    assert_eq!(since(&fixture)[2], Some(fixture.now));
+    // From version 22, the time without a place counts once the limit is gone.
+    for (version, lost_s) in [(21, 100), (FORMAT_VERSION, 0)] {
+        let mut fixture = stored_at(
+            version,
+            from_storage(),
+            &one_user("MaxJobsAccrue=3", "MaxJobsAccruePerUser=1"),
+        );
+        let jobs: [JobId; 3] = std::array::from_fn(|_| fixture.submits());
+        let since = |fixture: &Fixture| jobs.map(|id| fixture.job(id).accrues_since());
+        let submitted = fixture.now;
+        fixture.schedule(Vec::new());
+        assert_eq!(since(&fixture), [Some(submitted), None, None]);
+        fixture.passes(100);
+        fixture.cancels(jobs[0], ALICE);
+        let review = fixture.cluster.review_limits(fixture.now).expect("a place is free");
+        acts(&mut fixture, review);
+        assert_eq!(since(&fixture)[1..], [Some(fixture.now), None]);
+        assert_eq!(fixture.cluster.review_limits(fixture.now), None);
+        stores(&mut fixture, &one_user("", ""));
+        assert_eq!(since(&fixture)[2], Some(submitted + flurm_base::Span::secs(lost_s)));
+    }
 }
 
 #[test]

@@ -33,6 +33,7 @@ fn accounted(text: &str, flags: u16) -> Fixture {
     let associations = associations(text);
     config.settings.accounting = Accounting {
         enforce: enforce::ASSOCIATIONS,
+        source: crate::AssociationSource::File,
         rights: associations.rights.clone(),
         associations,
         uids: BTreeMap::from([("alice".into(), ALICE.uid), ("bob".into(), BOB.uid)]),

@@ -6,14 +6,15 @@ use flurm_base::{AttemptId, JobId, RequestKey, Time};
 use proptest::prelude::*;
 
 use crate::test_support::{
-    ALICE, Fixture, NODE_CPUS, NODE_MEMORY_MB, ROOT, config, facts, name, names_job, spec,
+    ALICE, Fixture, NODE_CPUS, NODE_MEMORY_MB, ROOT, SHAPE_VERSIONS, config, facts, name,
+    names_job, spec,
 };
 use crate::{
     Actor, AllocClient, AllocationNotice, Applied, BatchEnd, Cluster, Command, DownCause, Event,
-    GresGrant, Job, JobChanges, JobSpec, Limit, Memory, NodeAllocationState, NodeChanges,
-    NodeFacts, NodeName, NodeStateChange, OverSubscribe, PartitionName, Placement, PowerStep,
-    PreemptMode, PreemptType, Preemption, PriorityChange, Reason, Reply, RequeueFlags, Size, Start,
-    StepSpec,
+    FORMAT_VERSION, GresGrant, Job, JobChanges, JobSpec, Limit, Memory, NodeAllocationState,
+    NodeChanges, NodeFacts, NodeName, NodeStateChange, OverSubscribe, PartitionName, Placement,
+    PowerStep, PreemptMode, PreemptType, Preemption, PriorityChange, Reason, Reply, RequeueFlags,
+    Size, Start, StepSpec,
 };
 
 const NODES: u32 = 3;
@@ -31,6 +32,12 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = (0u8..51, any::<u8>(), any::<u8>(), any::<u8>());
     let step = step.prop_map(|(kind, job, node, x)| Step { kind, job, node, x });
     prop::collection::vec(step, 1..120)
+}
+
+/// The version at which a sequence begins. It may upgrade to the newest.
+fn version() -> impl Strategy<Value = u8> {
+    let earlier = crate::CLUSTER_VERSION_OLDEST..FORMAT_VERSION;
+    prop_oneof![4 => Just(FORMAT_VERSION), 1 => Just(SHAPE_VERSIONS[0]), 1 => earlier]
 }
 
 impl Step {
@@ -115,6 +122,22 @@ impl Step {
         Start { job, attempt, partition, placements, time_limit: None }
     }
 
+    /// A start, in some cases with cores that may be in use.
+    fn schedule_command(self, at: Time, cluster: &Cluster) -> Command {
+        let start = self.start(cluster);
+        let reasons = vec![(start.job, Reason::Resources)];
+        if self.kind < 7 || cluster.version() < crate::CLUSTER_VERSION_SHAPES {
+            return Command::Schedule { at, starts: vec![start], reasons };
+        }
+        let core = |nth: u32| ((u32::from(self.job) + nth) % NODE_CPUS) as usize;
+        let chosen = |part: &Placement| crate::Chosen {
+            cores: (0..part.cpus).map(core).collect(),
+            gres: Vec::new(),
+        };
+        let selected = vec![start.placements.iter().map(chosen).collect()];
+        Command::ScheduleSelected { at, starts: vec![start], selected, reasons }
+    }
+
     /// Generic resources of a placement: mostly none, sometimes of both types, sometimes too many.
     fn takes(self) -> Vec<GresGrant> {
         let take = |kind: &str, count: u64| GresGrant {
@@ -141,10 +164,7 @@ impl Step {
                 let spec = Box::new(self.submission());
                 Command::Submit { at, key, by: self.by(), spec }
             }
-            4..=8 => {
-                let reasons = vec![(job, Reason::Resources)];
-                Command::Schedule { at, starts: vec![self.start(&fixture.cluster)], reasons }
-            }
+            4..=8 => self.schedule_command(at, &fixture.cluster),
             9..=10 => Command::LaunchConfirmed { at, job, attempt, node },
             11 => {
                 let errno = [4022, 4008, 4010][self.x as usize % 3];
@@ -182,7 +202,7 @@ impl Step {
             24 => self.configuration(at),
             26..=33 => self.step_command(at, job, attempt),
             38..=45 => self.power_command(at, node, fixture),
-            50 => Command::OfCluster { at, act: crate::ClusterAct::Finalize(20) },
+            50 => Command::OfCluster { at, act: crate::ClusterAct::Finalize(FORMAT_VERSION) },
             46..=49 => self.preemption_command(at, (job, attempt), fixture),
             37 => Command::Top { at, by: self.by(), jobs: vec![job, JobId(7)] },
             34 | 35 => Command::Suspend { at, job, by: ROOT, resume: self.kind == 35 },
@@ -574,9 +594,10 @@ proptest! {
         failure_persistence: None, ..ProptestConfig::default()
     })]
 
+    /// The properties below draw the same sequences, so only this one checks after every command.
     #[test]
-    fn invariants_hold_for_random_commands(steps in steps()) {
-        let mut fixture = Fixture::new(NODES);
+    fn invariants_hold_for_random_commands(version in version(), steps in steps()) {
+        let mut fixture = Fixture::at(version, NODES);
         let mut oracle = Oracle::default();
         for step in steps {
             let before = fixture.cluster.clone();
@@ -588,8 +609,10 @@ proptest! {
     }
 
     #[test]
-    fn replicas_agree_across_a_restart(steps in steps(), restart in 0usize..120) {
-        let mut fixture = Fixture::new(NODES);
+    fn replicas_agree_across_a_restart(
+        version in version(), steps in steps(), restart in 0usize..120,
+    ) {
+        let mut fixture = Fixture::at(version, NODES);
         let mut other = fixture.cluster.clone();
         for (at, step) in steps.into_iter().enumerate() {
             let bytes = step.command(&fixture).encode();
@@ -598,21 +621,23 @@ proptest! {
             if at == restart {
                 other = Cluster::restore(&other.snapshot()).expect("a snapshot restores");
             }
-            prop_assert_eq!(fixture.apply(&command), other.apply(&command));
+            prop_assert_eq!(fixture.cluster.apply(&command), other.apply(&command));
             fixture.passes(u64::from(step.x));
         }
+        prop_assert_eq!(other.check(), Ok(()));
         prop_assert!(fixture.cluster == other);
         prop_assert_eq!(fixture.cluster.snapshot(), other.snapshot());
     }
 
     #[test]
-    fn earlier_versions_stay_unchanged_and_tell_the_changes(steps in steps()) {
-        let mut fixture = Fixture::new(NODES);
+    fn earlier_versions_stay_unchanged_and_tell_the_changes(version in version(), steps in steps()) {
+        let mut fixture = Fixture::at(version, NODES);
         let mut versions = Vec::new();
         for (at, step) in steps.iter().enumerate() {
             if at % 40 == 0 {
                 // More jobs than one leaf of the tree holds.
-                (0..20).for_each(|_| _ = fixture.try_submit(spec()));
+                let submit = Command::Submit { at: fixture.now, key: None, by: ALICE, spec: spec().into() };
+                (0..20).for_each(|_| _ = fixture.cluster.apply(&submit));
                 versions.push((fixture.cluster.clone(), fixture.cluster.snapshot()));
             }
             let command = step.command(&fixture);
@@ -631,11 +656,11 @@ proptest! {
     }
 
     #[test]
-    fn confirming_all_orders_frees_all_resources(steps in steps()) {
-        let mut fixture = Fixture::new(NODES);
+    fn confirming_all_orders_frees_all_resources(version in version(), steps in steps()) {
+        let mut fixture = Fixture::at(version, NODES);
         for step in steps {
             let command = step.command(&fixture);
-            fixture.apply(&command);
+            fixture.cluster.apply(&command);
             fixture.passes(u64::from(step.x));
         }
         drain(&mut fixture);
@@ -648,9 +673,9 @@ proptest! {
 
     #[test]
     fn damaged_bytes_are_an_error_and_never_a_panic(
-        steps in steps(), at in any::<prop::sample::Index>(), flip in 1u8..,
+        version in version(), steps in steps(), at in any::<prop::sample::Index>(), flip in 1u8..,
     ) {
-        let fixture = Fixture::new(NODES);
+        let fixture = Fixture::at(version, NODES);
         let mut bytes = steps[0].command(&fixture).encode();
         prop_assert!(Command::decode(&bytes[..at.index(bytes.len())]).is_err());
         let place = at.index(bytes.len());

@@ -205,7 +205,7 @@ mod tests {
 
     #[test]
     fn new_formats_and_commands_wait_for_finalize() {
-        let mut fixture = Fixture::new(1);
+        let mut fixture = Fixture::at(CLUSTER_VERSION_OLDEST, 1);
         let at = fixture.now;
         let (old, new) =
             (Command::Purge { at }, Command::OfSiteFactor { at, act: SiteFactorAct::Script(None) });
@@ -233,7 +233,7 @@ mod tests {
 
     #[test]
     fn the_version_never_falls_and_never_exceeds_the_binary() {
-        let mut fixture = Fixture::new(1);
+        let mut fixture = Fixture::at(CLUSTER_VERSION_OLDEST, 1);
         assert!(matches!(finalize(&mut fixture, FORMAT_VERSION + 1), Reply::Refused(_)));
         assert_eq!(finalize(&mut fixture, FORMAT_VERSION), Reply::Done);
         assert_eq!(finalize(&mut fixture, CLUSTER_VERSION_OLDEST), Reply::Stale);
@@ -242,7 +242,7 @@ mod tests {
 
     #[test]
     fn state_before_finalize_survives_its_own_format() {
-        let mut fixture = Fixture::new(1);
+        let mut fixture = Fixture::at(CLUSTER_VERSION_OLDEST, 1);
         fixture.configure(config(2));
         fixture.runs("n1");
         assert!(Cluster::restore(&fixture.cluster.snapshot()).unwrap() == fixture.cluster);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use flurm_base::{AttemptId, JobId, RequestKey, Time, hex};
 
-use crate::test_support::{ALICE, Fixture, ROOT, config, facts, name, spec};
+use crate::test_support::{ALICE, Fixture, ROOT, facts, golden_config, name, spec};
 use crate::{
     AllocClient, AllocationNotice, ArrayRequest, BatchEnd, CLUSTER_VERSION_OLDEST, Cluster,
     ClusterAct, CodecError, Command, DownCause, FORMAT_VERSION, JobChanges, JobSpec, Limit,
@@ -240,10 +240,10 @@ fn user_commands(at: Time, job: JobId) -> Vec<(&'static str, Command)> {
         ..JobChanges::default()
     };
     let flags = RequeueFlags { hold: true, ..RequeueFlags::default() };
-    let partition = Box::new(config(2).partitions[1].clone());
+    let partition = Box::new(golden_config(2).partitions[1].clone());
     let name = PartitionName::from("short");
     vec![
-        ("configure", Command::Configure { at, config: Box::new(config(2)) }),
+        ("configure", Command::Configure { at, config: Box::new(golden_config(2)) }),
         ("configure_accounts", Command::Configure { at, config: Box::new(accounts()) }),
         ("submit", Command::Submit { at, key, by: ALICE, spec: Box::new(spec()) }),
         ("update", Command::Update { at, job, by: ROOT, changes: Box::new(changes) }),
@@ -261,7 +261,7 @@ fn accounts() -> crate::Config {
                 Parent - a\nUser - alice:Fairshare=parent:QOS=high:DefaultQOS=high";
     let load = |_: &str| Ok(text.to_owned());
     let parsed = flurm_conf::associations::parse(&load, "f").expect("it is good");
-    let mut config = config(1);
+    let mut config = golden_config(1);
     config.settings.priority = Some(crate::Multifactor {
         age: 1,
         tres: vec![("cpu".into(), 1_500)],
@@ -316,7 +316,7 @@ fn nodes(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Command
             },
         ),
         ("power", Command::Power { at, step: PowerStep::Suspend, nodes: vec![name("n1")] }),
-        ("create_nodes", Command::CreateNodes { at, nodes: config(1).nodes }),
+        ("create_nodes", Command::CreateNodes { at, nodes: golden_config(1).nodes }),
         ("delete_node", Command::DeleteNode { at, node: name("n1") }),
         ("energy_used", {
             let used = crate::PowerUse { joules: 70, watts: 50, average_watts: 40, measured: at };
@@ -453,7 +453,7 @@ fn storage(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Comma
 /// A cluster whose outboxes hold records of jobs, steps and nodes.
 fn cluster_with_backlog() -> Cluster {
     let mut fixture = fixture_before_suspensions();
-    let mut config = config(2);
+    let mut config = golden_config(2);
     let (storage, flags) = (crate::Storage::Embedded, crate::store_flags::SCRIPT);
     config.settings.recording =
         crate::Recording { storage, backlog_max: 99, flags, completions: true };
@@ -513,7 +513,7 @@ fn cluster_before_steps() -> Cluster {
 }
 
 fn fixture_before_steps() -> Fixture {
-    let mut fixture = Fixture::new(2);
+    let mut fixture = Fixture::golden();
     let ended = fixture.runs("n1");
     fixture.ends(ended, "n1", 256);
     fixture.epilog(ended, "n1");

@@ -83,8 +83,6 @@ impl Grid {
     fn new() -> Self {
         let mut grid = Self(std::array::from_fn(|_| Fixture::new(1)));
         for own in 1..=3 {
-            let fixture = grid.on(own);
-            fixture.apply(&Command::OfCluster { at: fixture.now, act: ClusterAct::Finalize(19) });
             grid.act(own, FederationAct::Membership(Some(federation(own))));
         }
         grid.sync();

@@ -496,23 +496,27 @@ fn a_refused_change_leaves_every_field_alone() {
 
 #[test]
 fn resource_requests_change_only_while_pending() {
-    let mut fixture = Fixture::new(2);
-    let job = fixture.submits();
-    let size = JobChanges { nodes: Some((2, Some(2))), ..JobChanges::default() };
-    assert_eq!(fixture.updates(job, ALICE, size.clone()), Reply::Done);
-    assert_eq!(fixture.job(job).spec.size.nodes_min, 2);
-    fixture.starts(job, &["n1", "n2"]);
-    let tasks = JobChanges { tasks: Some(2), ..JobChanges::default() };
-    assert_eq!(refused(fixture.updates(job, ALICE, tasks)), Errno::JobNotPending);
-    let comment = JobChanges { comment: Some(String::from("x")), ..JobChanges::default() };
-    fixture.launches(job, "n1");
-    fixture.ends(job, "n1", 0);
-    fixture.epilog(job, "n1");
-    fixture.epilog(job, "n2");
-    assert_eq!(fixture.state(job), "Completed");
-    assert_eq!(fixture.updates(job, ALICE, comment), Reply::Done, "remarks are always possible");
-    let renamed = JobChanges { name: Some(String::from("x")), ..JobChanges::default() };
-    assert_eq!(refused(fixture.updates(job, ALICE, renamed)), Errno::JobFinished);
+    // From version 22, not even the comment of a finished job changes, as in Slurm.
+    let finished = Reply::Refused(Errno::JobFinished.into());
+    for (version, commented) in [(21, Reply::Done), (crate::FORMAT_VERSION, finished)] {
+        let mut fixture = Fixture::at(version, 2);
+        let job = fixture.submits();
+        let size = JobChanges { nodes: Some((2, Some(2))), ..JobChanges::default() };
+        assert_eq!(fixture.updates(job, ALICE, size.clone()), Reply::Done);
+        assert_eq!(fixture.job(job).spec.size.nodes_min, 2);
+        fixture.starts(job, &["n1", "n2"]);
+        let tasks = JobChanges { tasks: Some(2), ..JobChanges::default() };
+        assert_eq!(refused(fixture.updates(job, ALICE, tasks)), Errno::JobNotPending);
+        let comment = JobChanges { comment: Some(String::from("x")), ..JobChanges::default() };
+        fixture.launches(job, "n1");
+        fixture.ends(job, "n1", 0);
+        fixture.epilog(job, "n1");
+        fixture.epilog(job, "n2");
+        assert_eq!(fixture.state(job), "Completed");
+        assert_eq!(fixture.updates(job, ALICE, comment), commented);
+        let renamed = JobChanges { name: Some(String::from("x")), ..JobChanges::default() };
+        assert_eq!(refused(fixture.updates(job, ALICE, renamed)), Errno::JobFinished);
+    }
 }
 
 #[test]
@@ -638,17 +642,19 @@ fn a_job_that_cannot_end_before_its_deadline_is_ended() {
 
 #[test]
 fn a_running_job_ends_at_its_deadline_before_version_22() {
-    let mut fixture = Fixture::new(1);
-    let deadline = Some(fixture.now + flurm_base::Span::secs(3_700));
-    let job = fixture.try_submit(JobSpec { deadline, ..spec() }).expect("accepted");
-    fixture.starts(job, &["n1"]);
-    let long = JobChanges { time_limit: Some(Limit::Unlimited), ..Default::default() };
-    fixture.updates(job, ROOT, long);
-    assert_eq!(fixture.cluster.time_limit_next(), deadline);
-    fixture.passes(3_700);
-    let (at, attempt) = (fixture.now, fixture.attempt(job));
-    fixture.apply(&Command::TimeLimitReached { at, job, attempt });
-    assert_eq!(fixture.state(job), "Deadline+COMPLETING");
+    for (version, ends) in [(21, true), (crate::FORMAT_VERSION, false)] {
+        let mut fixture = Fixture::at(version, 1);
+        let deadline = Some(fixture.now + flurm_base::Span::secs(3_700));
+        let job = fixture.try_submit(JobSpec { deadline, ..spec() }).expect("accepted");
+        fixture.starts(job, &["n1"]);
+        let long = JobChanges { time_limit: Some(Limit::Unlimited), ..Default::default() };
+        fixture.updates(job, ROOT, long);
+        assert_eq!(fixture.cluster.time_limit_next(), deadline.filter(|_| ends));
+        fixture.passes(3_700);
+        let (at, attempt) = (fixture.now, fixture.attempt(job));
+        fixture.apply(&Command::TimeLimitReached { at, job, attempt });
+        assert_eq!(fixture.state(job), if ends { "Deadline+COMPLETING" } else { "Running" });
+    }
 }
 
 #[test]
@@ -698,17 +704,22 @@ fn a_start_decided_for_an_earlier_attempt_is_refused() {
 
 #[test]
 fn the_oldest_request_keys_go_when_there_are_too_many() {
-    let mut fixture = Fixture::new(1);
-    let mut large = config(1);
-    large.settings.job_count_max = u32::MAX;
-    fixture.configure(large);
+    let mut fixture = Fixture::at(crate::CLUSTER_VERSION_FAULTS - 1, 1);
     let key = |number: usize| {
         let mut bytes = [0; 16];
         bytes[..8].copy_from_slice(&number.to_be_bytes());
         RequestKey(bytes)
     };
-    for number in 0..=crate::job::submit::REQUESTS_MAX {
+    let most = crate::job::submit::REQUESTS_MAX;
+    for number in 0..=most {
         let at = fixture.now + flurm_base::Span(number as u64);
+        if (2..most).contains(&number) {
+            // Only their keys matter, and a job for each would take seconds.
+            let (job, attempt) = (JobId(2), fixture.attempt(JobId(2)));
+            let accepted = crate::cluster::Accepted { job, attempt, at, rejection: None };
+            fixture.cluster.remember(key(number), accepted);
+            continue;
+        }
         let key = Some(key(number));
         let spec = Box::new(JobSpec::default());
         fixture.cluster.apply(&Command::Submit { at, key, by: ALICE, spec });
@@ -716,7 +727,7 @@ fn the_oldest_request_keys_go_when_there_are_too_many() {
     assert_eq!(fixture.cluster.submitted(&key(0)), None);
     assert_eq!(fixture.cluster.submitted(&key(1)), Some(JobId(2)));
     // From cluster version 21, a key outlasts the retries of its request.
-    let act = crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_FAULTS);
+    let act = crate::ClusterAct::Finalize(crate::FORMAT_VERSION);
     fixture.cluster.apply(&Command::OfCluster { at: fixture.now, act });
     for (number, age, is_kept) in [(usize::MAX, 29, true), (usize::MAX - 1, 31, false)] {
         let (at, spec) = (fixture.now + flurm_base::Span::secs(age), Box::default());
@@ -745,18 +756,22 @@ fn queue(fixture: &Fixture) -> Vec<u32> {
 
 #[test]
 fn top_reorders_jobs_of_the_same_user() {
-    let mut fixture = Fixture::new(2);
-    let jobs: Vec<JobId> = (0..4).map(|_| fixture.submits()).collect();
-    let bobs = fixture.submit_with(None, ROOT, JobSpec { uid: 2_000, ..spec() }).expect("accepted");
-    assert_eq!(fixture.tops(ALICE, &[jobs[2], jobs[1]]), Reply::Done);
-    assert_eq!(queue(&fixture), [3, 2, 1, 4, 5]);
-    assert_eq!(fixture.job(jobs[2]).spec.nice, 0, "nice stays 0");
-    assert!(fixture.job(jobs[0]).spec.nice > 0);
-    let denied = Reply::Refused(Errno::AccessDenied.into());
-    assert_eq!(fixture.tops(ALICE, &[bobs]), denied);
-    fixture.holds(jobs[3], ALICE);
-    assert_eq!(fixture.tops(ALICE, &[jobs[3]]), Reply::Refused(Errno::JobHeld.into()));
-    fixture.starts(jobs[2], &["n1"]);
-    assert_eq!(fixture.tops(ALICE, &[jobs[2]]), Reply::Refused(Errno::JobNotPending.into()));
-    assert_eq!(fixture.tops(ROOT, &[JobId(99)]), Reply::Refused(Errno::InvalidJobId.into()));
+    // From version 22, the gain in priority becomes a negative nice value (`_set_top`).
+    for (version, nice) in [(21, 0), (crate::FORMAT_VERSION, -2)] {
+        let mut fixture = Fixture::at(version, 2);
+        let jobs: Vec<JobId> = (0..4).map(|_| fixture.submits()).collect();
+        let bobs =
+            fixture.submit_with(None, ROOT, JobSpec { uid: 2_000, ..spec() }).expect("accepted");
+        assert_eq!(fixture.tops(ALICE, &[jobs[2], jobs[1]]), Reply::Done);
+        assert_eq!(queue(&fixture), [3, 2, 1, 4, 5]);
+        assert_eq!(fixture.job(jobs[2]).spec.nice, nice);
+        assert!(fixture.job(jobs[0]).spec.nice > 0);
+        let denied = Reply::Refused(Errno::AccessDenied.into());
+        assert_eq!(fixture.tops(ALICE, &[bobs]), denied);
+        fixture.holds(jobs[3], ALICE);
+        assert_eq!(fixture.tops(ALICE, &[jobs[3]]), Reply::Refused(Errno::JobHeld.into()));
+        fixture.starts(jobs[2], &["n1"]);
+        assert_eq!(fixture.tops(ALICE, &[jobs[2]]), Reply::Refused(Errno::JobNotPending.into()));
+        assert_eq!(fixture.tops(ROOT, &[JobId(99)]), Reply::Refused(Errno::InvalidJobId.into()));
+    }
 }

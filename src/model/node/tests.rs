@@ -26,7 +26,7 @@ fn returning(mut config: Config, returns: ReturnToService) -> Config {
 
 #[test]
 fn a_node_is_unknown_until_it_registers() {
-    let mut fixture = Fixture { cluster: crate::Cluster::default(), now: Time::from_secs(1) };
+    let mut fixture = Fixture::unconfigured(crate::FORMAT_VERSION, Time::from_secs(1));
     fixture.configure(config(1));
     assert_eq!(state(&fixture, "n1"), 0);
     fixture.registers("n1", &[]);
@@ -192,7 +192,11 @@ fn a_running_job_gives_nodes_back_for_good() {
         let at = fixture.now;
         fixture.apply(&Command::Update { at, job, by: ALICE, changes }).reply
     };
-    assert_eq!(refused(update(&mut fixture, keep(Some(4), None))), Errno::InvalidNodeCount);
+    assert_eq!(
+        refused(update(&mut fixture, keep(Some(4), None))),
+        Errno::NotSupported,
+        "it cannot grow"
+    );
     let without_host = keep(None, Some(&["n2"]));
     assert_eq!(refused(update(&mut fixture, without_host)), Errno::InvalidNodeName);
     assert_eq!(update(&mut fixture, keep(None, Some(&["n1", "n3"]))), Reply::Done);
@@ -520,7 +524,7 @@ fn partitions_can_be_made_changed_and_deleted_by_hand() {
 
 #[test]
 fn a_node_starts_in_its_configured_state() {
-    let mut fixture = Fixture { cluster: crate::Cluster::default(), now: Time::from_secs(1) };
+    let mut fixture = Fixture::unconfigured(crate::FORMAT_VERSION, Time::from_secs(1));
     let mut various = config(3);
     various.nodes[0].initial = InitialState::Down;
     various.nodes[1].initial = InitialState::Drain;

@@ -6,9 +6,9 @@ use flurm_base::{JobId, Span};
 
 use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
-    ArrayRequest, CLUSTER_VERSION_LIMITS, Cluster, ClusterAct, Command, JobBase, JobChanges,
-    JobFlags, JobRecord, JobSpec, NodeStateChange, OutboxAct, Queue, Reason, Record, Recording,
-    Reply, Reservation, ReservationChange, StepUsage, Storage, TaskAct, TaskSet, store_flags,
+    ArrayRequest, CLUSTER_VERSION_LIMITS, Cluster, Command, JobBase, JobChanges, JobFlags,
+    JobRecord, JobSpec, NodeStateChange, OutboxAct, Queue, Reason, Record, Recording, Reply,
+    Reservation, ReservationChange, StepUsage, Storage, TaskAct, TaskSet, store_flags,
 };
 
 fn configure(fixture: &mut Fixture, change: impl FnOnce(&mut Recording)) {
@@ -50,11 +50,11 @@ fn ends(records: &[Arc<Record>]) -> Vec<u32> {
 }
 
 fn kinds(records: &[Arc<Record>]) -> Vec<String> {
-    let kind = |record: &Arc<Record>| match &**record {
-        Record::Job(job) if job.end.is_some() => "ended".to_owned(),
-        Record::Job(job) if job.start.is_some() => "started".to_owned(),
-        Record::Job(_) => "pending".to_owned(),
-        other => format!("{other:?}").chars().take_while(char::is_ascii_alphabetic).collect(),
+    let kind = |record: &Arc<Record>| match record.job() {
+        Some(job) if job.end.is_some() => "ended".to_owned(),
+        Some(job) if job.start.is_some() => "started".to_owned(),
+        Some(_) => "pending".to_owned(),
+        None => format!("{record:?}").chars().take_while(char::is_ascii_alphabetic).collect(),
     };
     records.iter().map(kind).collect()
 }
@@ -205,7 +205,8 @@ fn a_change_of_an_active_reservation_begins_a_new_record() {
     let mut fixture = fixture_with(|_| {});
     let (start, users) = (fixture.now, vec!["root".to_owned()]);
     let end = start + Span::secs(3_600);
-    let one = Reservation { name: "r".into(), start, end, users, ..Reservation::default() };
+    let flags = crate::reservation_flags::REVISED;
+    let one = Reservation { name: "r".into(), flags, start, end, users, ..Reservation::default() };
     for (create, node) in [(true, "n1"), (false, "n2")] {
         let reservation = Box::new(Reservation { nodes: vec![node.into()], ..one.clone() });
         fixture.apply(&Command::PutReservation { at: fixture.now, by: ROOT, create, reservation });
@@ -225,15 +226,9 @@ fn a_change_of_an_active_reservation_begins_a_new_record() {
     assert_eq!(take(&mut fixture).iter().filter_map(change).collect::<Vec<_>>(), expected);
 }
 
-fn finalize(fixture: &mut Fixture) {
-    let act = ClusterAct::Finalize(CLUSTER_VERSION_LIMITS);
-    fixture.apply(&Command::OfCluster { at: fixture.now, act });
-}
-
 #[test]
 fn a_record_keeps_its_first_priority_and_the_reason_from_before_its_last_report() {
     let mut fixture = fixture_with(|_| {});
-    finalize(&mut fixture);
     let id = fixture.submits();
     let first = fixture.job(id).priority;
     fixture.passes(5);
@@ -249,11 +244,12 @@ fn a_record_keeps_its_first_priority_and_the_reason_from_before_its_last_report(
 
 #[test]
 fn a_job_from_before_the_upgrade_that_starts_early_is_eligible_by_then() {
-    let mut fixture = fixture_with(|_| {});
+    let mut fixture = Fixture::at(CLUSTER_VERSION_LIMITS - 1, 2);
+    configure(&mut fixture, |_| {});
     let begin = Some(fixture.now + Span::secs(86_400));
     let id = fixture.try_submit(JobSpec { begin, ..spec() }).unwrap();
     fixture.updates(id, ROOT, JobChanges { begin: Some(fixture.now), ..JobChanges::default() });
-    finalize(&mut fixture);
+    fixture.finalize(crate::FORMAT_VERSION);
     fixture.starts(id, &["n1"]);
     let records = take(&mut fixture);
     let started = jobs(&records).pop().unwrap();
@@ -264,7 +260,6 @@ fn a_job_from_before_the_upgrade_that_starts_early_is_eligible_by_then() {
 fn a_hold_clears_the_eligible_time_of_a_running_job_unless_slurmdbd_could_lose_its_usage() {
     for (storage, is_eligible) in [(Storage::Embedded, false), (Storage::External, true)] {
         let mut fixture = fixture_with(|recording| recording.storage = storage);
-        finalize(&mut fixture);
         let id = fixture.runs("n1");
         fixture.passes(5);
         fixture.holds(id, ALICE);
@@ -280,7 +275,6 @@ fn a_hold_clears_the_eligible_time_of_a_running_job_unless_slurmdbd_could_lose_i
 #[test]
 fn a_task_that_is_split_off_has_no_record_until_a_reported_update() {
     let mut fixture = fixture_with(|_| {});
-    finalize(&mut fixture);
     let tasks = TaskSet::parse("0-2", 100).unwrap();
     let request = Some(Box::new(ArrayRequest { tasks, running_max: None, step: 1 }));
     let array = fixture.try_submit(JobSpec { array: request, ..spec() }).unwrap();

@@ -12,19 +12,13 @@ use super::texts::RESIDENT_BYTES_MAX;
 use super::{PackedBatch, Packing, delta};
 use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{
-    Actor, Batch, CLUSTER_VERSION_PACKING, Cluster, ClusterAct, Command, JobChanges, JobSpec,
+    Actor, Batch, CLUSTER_VERSION_PACKING, Cluster, Command, FORMAT_VERSION, JobChanges, JobSpec,
     Queue, Record, Recording, Reply, RequestId, SnapshotDecoder, Storage, store_flags,
 };
 
-fn fixture_at(version: u8) -> Fixture {
-    let mut fixture = Fixture::new(2);
-    fixture.apply(&Command::OfCluster { at: fixture.now, act: ClusterAct::Finalize(version) });
-    fixture
-}
-
 /// A fixture whose accounting stores scripts and environments.
 fn recording_fixture() -> Fixture {
-    let (mut fixture, mut config) = (fixture_at(CLUSTER_VERSION_PACKING), config(2));
+    let (mut fixture, mut config) = (Fixture::new(2), config(2));
     let flags = store_flags::SCRIPT | store_flags::ENVIRONMENT;
     config.settings.recording =
         Recording { storage: Storage::Embedded, backlog_max: 10_000, flags, completions: false };
@@ -88,7 +82,8 @@ fn golden_spec(number: u8) -> JobSpec {
 
 /// Two jobs, of which the second has deltas against the first.
 pub(crate) fn golden_cluster(version: u8) -> Cluster {
-    let mut fixture = fixture_at(version);
+    let mut fixture = Fixture::golden();
+    fixture.finalize(version);
     (1..=2).for_each(|number| _ = submit(&mut fixture, golden_spec(number)));
     fixture.cluster
 }
@@ -102,7 +97,7 @@ pub(crate) fn check_golden_cluster(cluster: &Cluster) {
 pub(crate) fn golden_command() -> Command {
     let mut spec = golden_spec(3);
     Arc::make_mut(spec.batch.as_mut().unwrap()).script = "#".repeat(600);
-    let cluster = golden_cluster(CLUSTER_VERSION_PACKING);
+    let cluster = golden_cluster(FORMAT_VERSION);
     cluster.pack(&submission(Time(1_234_567), spec), Packing::Incremental).unwrap()
 }
 
@@ -126,7 +121,7 @@ proptest! {
         let length = delta::decode("éééééé", &text).map_or(0, |decoded| decoded.len());
         prop_assert!(length < 20 * (text.len() + 1));
         let spec = with_batch(text, Vec::new());
-        prop_assert!(Cluster::default().batch_of(&spec).is_some());
+        prop_assert!(Fixture::new(0).cluster.batch_of(&spec).is_some());
     }
 }
 
@@ -167,7 +162,7 @@ fn encoding_takes_linear_work() {
 #[test]
 fn the_search_for_one_command_is_bounded() {
     let large = |seed| with_batch(lines(seed, 500).join("\n"), vec!["A=1".into()]);
-    let mut fixture = fixture_at(CLUSTER_VERSION_PACKING);
+    let mut fixture = Fixture::new(2);
     (0..8).for_each(|seed| _ = submit(&mut fixture, large(seed)));
     let work_for = |count: u64| {
         let (at, specs) = (fixture.now, (100..100 + count).map(large).collect());
@@ -258,7 +253,7 @@ fn packed_commands_have_the_effects_of_plain_ones() {
 
 #[test]
 fn nothing_is_packed_before_its_cluster_version() {
-    let mut old = fixture_at(CLUSTER_VERSION_PACKING - 1);
+    let mut old = Fixture::at(CLUSTER_VERSION_PACKING - 1, 2);
     assert_eq!(
         old.cluster.pack(&submission(old.now, workflow_job(0, 0)), Packing::Incremental),
         None
@@ -269,7 +264,7 @@ fn nothing_is_packed_before_its_cluster_version() {
 
 #[test]
 fn a_command_whose_base_is_gone_is_stale_and_leaves_no_receipt() {
-    let mut fixture = fixture_at(CLUSTER_VERSION_PACKING);
+    let mut fixture = Fixture::new(2);
     submit(&mut fixture, workflow_job(0, 0));
     let (at, request) = (fixture.now, RequestId::new(ALICE.uid, RequestKey([1; 16])));
     let command = request.opening(at, Vec::new(), Some(submission(at, workflow_job(0, 1))));
@@ -301,7 +296,7 @@ fn another_users_jobs_change_neither_the_entry_nor_the_charge() {
 
 #[test]
 fn a_forged_reference_does_not_reach_another_users_text() {
-    let mut fixture = fixture_at(CLUSTER_VERSION_PACKING);
+    let mut fixture = Fixture::new(2);
     submit(&mut fixture, workflow_job(0, 0));
     let stored = fixture.job(JobId(1)).spec.batch.clone();
     assert!(PackedBatch::of(stored.as_ref().unwrap()).is_some());
@@ -334,7 +329,7 @@ fn a_similar_job_is_charged_for_its_delta_in_the_state_and_in_full_for_accountin
 
 #[test]
 fn interleaved_and_drifting_workflows_keep_short_entries() {
-    let mut fixture = fixture_at(CLUSTER_VERSION_PACKING);
+    let mut fixture = Fixture::new(2);
     let mut mean = |spec: &dyn Fn(u64) -> JobSpec| {
         (0..400).map(|number| submit(&mut fixture, spec(number))).skip(200).sum::<usize>() / 200
     };
@@ -380,7 +375,7 @@ fn unshared_texts_are_spilled_without_an_effect_on_the_state() {
         let script = char::from(b'a' + number).to_string().repeat(BYTES);
         JobSpec { uid: number.into(), ..with_batch(script, vec!["A=1".into()]) }
     };
-    let mut in_memory = fixture_at(CLUSTER_VERSION_PACKING);
+    let mut in_memory = Fixture::new(2);
     let (mut spilling, counter) = (in_memory.clone(), Arc::<AtomicUsize>::default());
     spilling.cluster.spill_to(Arc::new(CountingStore(Arc::clone(&counter))));
     for number in 1..=6 {
@@ -402,7 +397,7 @@ fn unshared_texts_are_spilled_without_an_effect_on_the_state() {
 
 #[test]
 fn serializing_a_cluster_as_one_value_keeps_the_scripts() {
-    let bytes = codec::encode(&golden_cluster(CLUSTER_VERSION_PACKING));
+    let bytes = codec::encode(&golden_cluster(FORMAT_VERSION));
     let mut decoded: Cluster = codec::decode(&bytes).unwrap();
     decoded.reindex();
     check_golden_cluster(&decoded);
@@ -430,7 +425,7 @@ fn size_per_job(mut fixture: Fixture, spec: impl Fn(u64) -> JobSpec) -> [usize; 
 
 #[test]
 fn the_size_of_a_pending_job_is_bounded() {
-    let plain = || fixture_at(CLUSTER_VERSION_PACKING);
+    let plain = || Fixture::new(2);
     let named = |number| JobSpec { name: format!("sample_{number}"), ..spec() };
     let sizes = [
         size_per_job(plain(), |_| spec()),

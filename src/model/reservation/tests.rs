@@ -19,7 +19,13 @@ fn reserve(fixture: &Fixture, node: &str, from_s: u64, until_s: u64) -> Reservat
     }
 }
 
-fn put(fixture: &mut Fixture, reservation: Reservation) -> Reply {
+/// Creates or updates a reservation as the controller does.
+fn put(fixture: &mut Fixture, mut reservation: Reservation) -> Reply {
+    reservation.flags |= reservation_flags::REVISED;
+    put_as_0_1_0(fixture, reservation)
+}
+
+fn put_as_0_1_0(fixture: &mut Fixture, reservation: Reservation) -> Reply {
     let (at, create) = (fixture.now, fixture.cluster.reservation(&reservation.name).is_none());
     let reservation = Box::new(reservation);
     fixture.apply(&Command::PutReservation { at, by: ROOT, create, reservation }).reply
@@ -154,8 +160,6 @@ fn jobs_end_after_the_reservation_and_resv_over_run() {
 #[test]
 fn a_suspended_job_outlasts_its_reservation_until_it_resumes() {
     let mut fixture = Fixture::new(1);
-    let act = crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_LIMITS);
-    fixture.apply(&Command::OfCluster { at: fixture.now, act });
     let soon = reserve(&fixture, "n1", 0, 600);
     put(&mut fixture, soon);
     let job = fixture.try_submit(of("bob", Some("r"), 60)).unwrap();
@@ -215,23 +219,26 @@ fn max_start_delay_lends_nodes() {
 
 #[test]
 fn nodes_that_jobs_or_other_reservations_have_are_not_given_twice() {
-    let mut fixture = Fixture::new(3);
-    fixture.runs("n1");
-    let taken = reserve(&fixture, "n1", 0, 600);
-    assert!(refused(Errno::NodesBusy, &put(&mut fixture, taken.clone())));
-    let flags = reservation_flags::IGNORE_JOBS;
-    assert_eq!(put(&mut fixture, Reservation { flags, ..taken.clone() }), Reply::Done);
-    let second = Reservation { name: "s".into(), flags, ..taken };
-    assert!(refused(Errno::ReservationOverlap, &put(&mut fixture, second.clone())));
-    let flags = flags | reservation_flags::MAINT;
-    assert_eq!(put(&mut fixture, Reservation { flags, ..second.clone() }), Reply::Done);
-    let counted = Reservation { name: "t".into(), nodes: Vec::new(), nodes_wanted: 2, ..second };
-    let counted = Reservation { flags: 0, ..counted };
-    assert_eq!(put(&mut fixture, counted.clone()), Reply::Done);
-    let nodes = &fixture.cluster.reservation("t").unwrap().nodes;
-    assert_eq!(nodes.iter().map(|name| name.as_str()).collect::<Vec<_>>(), ["n2", "n3"]);
-    let more = Reservation { name: "u".into(), ..counted };
-    assert!(refused(Errno::NodesBusy, &put(&mut fixture, more)));
+    for (version, put) in [(17, put_as_0_1_0 as fn(&mut _, _) -> _), (crate::FORMAT_VERSION, put)] {
+        let mut fixture = Fixture::at(version, 3);
+        fixture.runs("n1");
+        let taken = reserve(&fixture, "n1", 0, 600);
+        assert!(refused(Errno::NodesBusy, &put(&mut fixture, taken.clone())));
+        let flags = reservation_flags::IGNORE_JOBS;
+        assert_eq!(put(&mut fixture, Reservation { flags, ..taken.clone() }), Reply::Done);
+        let second = Reservation { name: "s".into(), flags, ..taken };
+        assert!(refused(Errno::ReservationOverlap, &put(&mut fixture, second.clone())));
+        let flags = flags | reservation_flags::MAINT;
+        assert_eq!(put(&mut fixture, Reservation { flags, ..second.clone() }), Reply::Done);
+        let counted =
+            Reservation { name: "t".into(), nodes: Vec::new(), nodes_wanted: 2, ..second };
+        let counted = Reservation { flags: 0, ..counted };
+        assert_eq!(put(&mut fixture, counted.clone()), Reply::Done);
+        let nodes = &fixture.cluster.reservation("t").unwrap().nodes;
+        assert_eq!(nodes.iter().map(|name| name.as_str()).collect::<Vec<_>>(), ["n2", "n3"]);
+        let more = Reservation { name: "u".into(), ..counted };
+        assert!(refused(Errno::NodesBusy, &put(&mut fixture, more)));
+    }
 }
 
 #[test]
@@ -279,16 +286,22 @@ fn an_hourly_reservation_comes_again() {
 
 #[test]
 fn a_magnetic_reservation_attracts_eligible_jobs() {
-    let mut fixture = Fixture::new(1);
-    let flags = reservation_flags::MAGNETIC;
-    let magnetic = Reservation { flags, ..reserve(&fixture, "n1", 0, 1_200) };
-    put(&mut fixture, magnetic);
-    let other = fixture.try_submit(of("alice", None, 5)).unwrap();
-    let long = fixture.try_submit(of("bob", None, 60)).unwrap();
-    let job = fixture.try_submit(of("bob", None, 5)).unwrap();
-    assert_eq!(starts(&mut fixture, other, "n1"), Err(StartRefusal::Node));
-    assert_eq!(starts(&mut fixture, long, "n1"), Err(StartRefusal::Node), "it would end too late");
-    assert_eq!(starts(&mut fixture, job, "n1"), Ok(()));
+    for put in [put, put_as_0_1_0] {
+        let mut fixture = Fixture::new(1);
+        let flags = reservation_flags::MAGNETIC;
+        let magnetic = Reservation { flags, ..reserve(&fixture, "n1", 0, 1_200) };
+        put(&mut fixture, magnetic);
+        let other = fixture.try_submit(of("alice", None, 5)).unwrap();
+        let long = fixture.try_submit(of("bob", None, 60)).unwrap();
+        let job = fixture.try_submit(of("bob", None, 5)).unwrap();
+        assert_eq!(starts(&mut fixture, other, "n1"), Err(StartRefusal::Node));
+        assert_eq!(
+            starts(&mut fixture, long, "n1"),
+            Err(StartRefusal::Node),
+            "it would end too late"
+        );
+        assert_eq!(starts(&mut fixture, job, "n1"), Ok(()));
+    }
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn labels_are_given_by_user_account_or_group() {
             JobSpec { requests: requests.into(), sharing, user_name, account, groups, ..spec() };
         fixture.try_submit(spec).map_err(|refusal| refusal.errno).map(|id| {
             let spec = &fixture.cluster.job(id).unwrap().spec;
-            (spec.requests.mcs_label.clone(), spec.sharing)
+            (spec.requests.mcs_label.clone(), spec.exclusive_label().map(|_| Sharing::Mcs))
         })
     };
     let rules = |labels: McsLabels| McsRules { labels, ..McsRules::default() };
@@ -73,7 +73,7 @@ fn labels_are_given_by_user_account_or_group() {
     assert_eq!(label(rules(McsLabels::User), None, apart), Ok((named("alice"), apart)));
     assert_eq!(label(rules(McsLabels::User), Some("bob"), None), Err(Errno::InvalidMcsLabel));
     assert_eq!(label(rules(McsLabels::None), Some("bob"), None), Ok((named("bob"), None)));
-    assert_eq!(label(rules(McsLabels::None), None, apart), Ok((None, apart)));
+    assert_eq!(label(rules(McsLabels::None), None, apart), Ok((None, None)));
     let groups =
         McsLabels::Group(vec![("staff".into(), 6), ("wheel".into(), 8), ("adm".into(), 7)]);
     assert_eq!(label(rules(groups.clone()), None, apart), Ok((named("wheel"), apart)));

@@ -4,7 +4,7 @@ use flurm_base::Span;
 
 use super::user::{SAMPLES_MAX, Shape, UserHistory};
 use crate::test_support::{Fixture, spec};
-use crate::{CLUSTER_VERSION_RUN_TIMES, Cluster, ClusterAct, Command, Limit};
+use crate::{CLUSTER_VERSION_RUN_TIMES, Cluster, Limit};
 
 const LIMIT: Limit = Limit::Max(600);
 
@@ -71,29 +71,30 @@ fn extreme_values_stay_within_the_limit_and_the_state_is_bounded() {
 
 #[test]
 fn finished_attempts_are_learned_from_their_cluster_version_on_and_survive_a_snapshot() {
-    let mut fixture = Fixture::new(1);
-    let predicted = |cluster: &Cluster| cluster.predicted_run_time(&spec(), Limit::Unlimited);
-    let run_one = |fixture: &mut Fixture, is_requeued: bool| {
-        let id = fixture.submits();
-        fixture.passes(240);
-        fixture.starts(id, &["n1"]);
-        fixture.passes(20);
-        fixture.suspends(id);
-        fixture.passes(500);
-        fixture.resumes(id);
-        fixture.passes(10);
-        _ = if is_requeued { fixture.requeues(id) } else { fixture.ends(id, "n1", 0) };
-        fixture.epilog(id, "n1");
-    };
-    run_one(&mut fixture, false);
-    assert_eq!(predicted(&fixture.cluster), None);
-    let act = ClusterAct::Finalize(CLUSTER_VERSION_RUN_TIMES);
-    fixture.apply(&Command::OfCluster { at: fixture.now, act });
-    run_one(&mut fixture, true);
-    assert_eq!(predicted(&fixture.cluster), None);
-    run_one(&mut fixture, false);
-    let restored = Cluster::restore(&fixture.cluster.snapshot()).unwrap();
-    assert_eq!(predicted(&restored), Some(Span::secs(30)));
-    assert!(restored == fixture.cluster && restored.run_times.running.is_empty());
-    assert_eq!(restored.longest_wait("main", fixture.now + Span::secs(70)), Span::secs(235));
+    for version in [CLUSTER_VERSION_RUN_TIMES, crate::FORMAT_VERSION] {
+        let mut fixture = Fixture::at(CLUSTER_VERSION_RUN_TIMES - 1, 1);
+        let predicted = |cluster: &Cluster| cluster.predicted_run_time(&spec(), Limit::Unlimited);
+        let run_one = |fixture: &mut Fixture, is_requeued: bool| {
+            let id = fixture.submits();
+            fixture.passes(240);
+            fixture.starts(id, &["n1"]);
+            fixture.passes(20);
+            fixture.suspends(id);
+            fixture.passes(500);
+            fixture.resumes(id);
+            fixture.passes(10);
+            _ = if is_requeued { fixture.requeues(id) } else { fixture.ends(id, "n1", 0) };
+            fixture.epilog(id, "n1");
+        };
+        run_one(&mut fixture, false);
+        assert_eq!(predicted(&fixture.cluster), None);
+        fixture.finalize(version);
+        run_one(&mut fixture, true);
+        assert_eq!(predicted(&fixture.cluster), None);
+        run_one(&mut fixture, false);
+        let restored = Cluster::restore(&fixture.cluster.snapshot()).unwrap();
+        assert_eq!(predicted(&restored), Some(Span::secs(30)));
+        assert!(restored == fixture.cluster && restored.run_times.running.is_empty());
+        assert_eq!(restored.longest_wait("main", fixture.now + Span::secs(70)), Span::secs(235));
+    }
 }

@@ -2,11 +2,10 @@
 
 use flurm_base::{JobId, RequestKey, Span, steps};
 
-use crate::shape::step::StepOptions;
-use crate::test_support::{ALICE, Fixture, ROOT, name, spec};
+use crate::test_support::{ALICE, Fixture, ROOT, SHAPE_VERSIONS, name, spec};
 use crate::{
-    AllocClient, AllocationNotice, CLUSTER_VERSION_SHAPES, Cluster, ClusterAct, Command, Errno,
-    JobSpec, Limit, Memory, Reply, Size, StepSpec, step_flags,
+    AllocClient, AllocationNotice, CLUSTER_VERSION_SHAPES, Cluster, Command, Errno, JobSpec, Limit,
+    Memory, Reply, Size, StepSpec, step_flags,
 };
 
 const WHOLE: u32 = step_flags::WHOLE;
@@ -54,24 +53,11 @@ fn wants(nodes: u32, tasks: u32, flags: u32) -> StepSpec {
 }
 
 fn creates(fixture: &mut Fixture, job: JobId, spec: StepSpec) -> Result<u32, Errno> {
-    let at = fixture.now;
-    match fixture.apply(&Command::CreateStep { at, job, key: None, spec: Box::new(spec) }).reply {
+    match fixture.create_step(job, spec) {
         Reply::StepCreated { step, .. } => Ok(step),
         Reply::Refused(refusal) => Err(refusal.errno),
         other => panic!("{other:?}"),
     }
-}
-
-/// Like [`creates`], but resolved and placed as from cluster version 20 on.
-fn places(fixture: &mut Fixture, job: JobId, spec: StepSpec) -> Reply {
-    let at = fixture.now;
-    fixture.apply(&Command::OfCluster { at, act: ClusterAct::Finalize(CLUSTER_VERSION_SHAPES) });
-    let (mut spec, mut options) = (Box::new(spec), Box::<StepOptions>::default());
-    fixture
-        .cluster
-        .resolve_step(fixture.cluster.job(job).unwrap(), &mut spec, &mut options)
-        .unwrap();
-    fixture.apply(&Command::PlaceStep { at, job, key: None, spec, options }).reply
 }
 
 fn tasks(fixture: &Fixture, job: JobId, step: u32) -> Vec<Vec<u32>> {
@@ -86,62 +72,74 @@ fn ends(fixture: &mut Fixture, job: JobId, step: u32, part: u32, status: u32) ->
 
 #[test]
 fn tasks_follow_the_distribution() {
-    let mut fixture = Fixture::new(2);
-    let job = allocation(&mut fixture, &["n1", "n2"]);
-    let step = creates(&mut fixture, job, wants(2, 4, step_flags::OVERLAP)).unwrap();
-    assert_eq!(tasks(&fixture, job, step), [vec![0, 1], vec![2, 3]]);
-    // SLURM_DIST_PACK_NODES (slurm.h).
-    let packed = StepSpec { distribution: 2 | 0x80_0000, ..wants(2, 4, step_flags::OVERLAP) };
-    let step = creates(&mut fixture, job, packed).unwrap();
-    assert_eq!(tasks(&fixture, job, step), [vec![0, 1, 2], vec![3]]);
-    let cyclic = StepSpec { distribution: 1, ..wants(2, 5, step_flags::OVERLAP) };
-    let step = creates(&mut fixture, job, cyclic).unwrap();
-    assert_eq!(tasks(&fixture, job, step), [vec![0, 2, 4], vec![1, 3]]);
-    let plane = StepSpec { distribution: 4, plane_size: 2, ..wants(2, 5, step_flags::OVERLAP) };
-    let step = creates(&mut fixture, job, plane).unwrap();
-    assert_eq!(tasks(&fixture, job, step), [vec![0, 1, 4], vec![2, 3]]);
-    let over = StepSpec { cpus: 0, ..wants(2, 10, step_flags::OVERCOMMIT | step_flags::OVERLAP) };
-    let step = creates(&mut fixture, job, over).unwrap();
-    assert_eq!(tasks(&fixture, job, step), [vec![0, 1, 2, 3, 4], vec![5, 6, 7, 8, 9]]);
+    for version in SHAPE_VERSIONS {
+        let mut fixture = Fixture::at(version, 2);
+        let job = allocation(&mut fixture, &["n1", "n2"]);
+        let step = creates(&mut fixture, job, wants(2, 4, step_flags::OVERLAP)).unwrap();
+        assert_eq!(tasks(&fixture, job, step), [vec![0, 1], vec![2, 3]]);
+        // SLURM_DIST_PACK_NODES (slurm.h).
+        let packed = StepSpec { distribution: 2 | 0x80_0000, ..wants(2, 4, step_flags::OVERLAP) };
+        let step = creates(&mut fixture, job, packed).unwrap();
+        assert_eq!(tasks(&fixture, job, step), [vec![0, 1, 2], vec![3]]);
+        let cyclic = StepSpec { distribution: 1, ..wants(2, 5, step_flags::OVERLAP) };
+        let step = creates(&mut fixture, job, cyclic).unwrap();
+        assert_eq!(tasks(&fixture, job, step), [vec![0, 2, 4], vec![1, 3]]);
+        let plane = StepSpec { distribution: 4, plane_size: 2, ..wants(2, 5, step_flags::OVERLAP) };
+        let step = creates(&mut fixture, job, plane).unwrap();
+        assert_eq!(tasks(&fixture, job, step), [vec![0, 1, 4], vec![2, 3]]);
+        let over =
+            StepSpec { cpus: 0, ..wants(2, 10, step_flags::OVERCOMMIT | step_flags::OVERLAP) };
+        let step = creates(&mut fixture, job, over).unwrap();
+        assert_eq!(tasks(&fixture, job, step), [vec![0, 1, 2, 3, 4], vec![5, 6, 7, 8, 9]]);
+    }
 }
 
 #[test]
 fn a_step_waits_until_another_has_given_its_cpus_back() {
-    let mut fixture = Fixture::new(1);
-    let job = allocation(&mut fixture, &["n1"]);
-    let first = creates(&mut fixture, job, wants(1, 1, WHOLE)).unwrap();
-    assert_eq!(creates(&mut fixture, job, wants(1, 1, WHOLE)), Err(Errno::NodesBusy));
-    assert_eq!(creates(&mut fixture, job, wants(1, 1, 0)), Err(Errno::NodesBusy));
-    let has_room = |fixture: &Fixture| fixture.cluster.has_room_for_step(job, &wants(1, 1, WHOLE));
-    assert!(!has_room(&fixture));
-    let over = creates(&mut fixture, job, wants(1, 1, step_flags::OVERLAP)).unwrap();
-    assert_eq!(ends(&mut fixture, job, first, 0, 0), Reply::Done);
-    assert!(has_room(&fixture));
-    assert_eq!(ends(&mut fixture, job, first, 0, 0), Reply::Stale);
-    assert_eq!(ends(&mut fixture, job, over, 0, 0), Reply::Done);
-    let exact = [(); 4].map(|()| creates(&mut fixture, job, wants(1, 1, 0)));
-    assert_eq!(exact, [Ok(2), Ok(3), Ok(4), Ok(5)]);
-    assert_eq!(creates(&mut fixture, job, wants(1, 1, 0)), Err(Errno::NodesBusy));
-    assert_eq!(creates(&mut fixture, job, wants(1, 5, 0)), Err(Errno::TooManyRequestedCpus));
+    for version in SHAPE_VERSIONS {
+        let mut fixture = Fixture::at(version, 1);
+        let job = allocation(&mut fixture, &["n1"]);
+        let first = creates(&mut fixture, job, wants(1, 1, WHOLE)).unwrap();
+        assert_eq!(creates(&mut fixture, job, wants(1, 1, WHOLE)), Err(Errno::NodesBusy));
+        assert_eq!(creates(&mut fixture, job, wants(1, 1, 0)), Err(Errno::NodesBusy));
+        let has_room = |fixture: &Fixture| match fixture.step_command(job, None, wants(1, 1, WHOLE))
+        {
+            Ok(Command::PlaceStep { spec, options, .. }) => {
+                !fixture.cluster.is_step_blocked(job, &spec, &options)
+            }
+            _ => fixture.cluster.has_room_for_step(job, &wants(1, 1, WHOLE)),
+        };
+        assert!(!has_room(&fixture));
+        let over = creates(&mut fixture, job, wants(1, 1, step_flags::OVERLAP)).unwrap();
+        assert_eq!(ends(&mut fixture, job, first, 0, 0), Reply::Done);
+        assert!(has_room(&fixture));
+        assert_eq!(ends(&mut fixture, job, first, 0, 0), Reply::Stale);
+        assert_eq!(ends(&mut fixture, job, over, 0, 0), Reply::Done);
+        let exact = [(); 4].map(|()| creates(&mut fixture, job, wants(1, 1, 0)));
+        assert_eq!(exact, [Ok(2), Ok(3), Ok(4), Ok(5)]);
+        assert_eq!(creates(&mut fixture, job, wants(1, 1, 0)), Err(Errno::NodesBusy));
+        assert_eq!(creates(&mut fixture, job, wants(1, 5, 0)), Err(Errno::TooManyRequestedCpus));
+    }
 }
 
 #[test]
 fn memory_of_steps_is_counted_within_the_job() {
-    let mut fixture = Fixture::new(1);
-    let job = allocation(&mut fixture, &["n1"]);
-    let with = |mb| StepSpec { memory: Some(Memory::PerNode(mb)), ..wants(1, 1, 0) };
-    creates(&mut fixture, job, with(3_000)).unwrap();
-    assert_eq!(creates(&mut fixture, job, with(2_000)), Err(Errno::NodesBusy));
-    assert_eq!(creates(&mut fixture, job, with(5_000)), Err(Errno::InvalidTaskMemory));
-    creates(&mut fixture, job, with(1_000)).unwrap();
+    for version in SHAPE_VERSIONS {
+        let mut fixture = Fixture::at(version, 1);
+        let job = allocation(&mut fixture, &["n1"]);
+        let with = |mb| StepSpec { memory: Some(Memory::PerNode(mb)), ..wants(1, 1, 0) };
+        creates(&mut fixture, job, with(3_000)).unwrap();
+        assert_eq!(creates(&mut fixture, job, with(2_000)), Err(Errno::NodesBusy));
+        assert_eq!(creates(&mut fixture, job, with(5_000)), Err(Errno::InvalidTaskMemory));
+        creates(&mut fixture, job, with(1_000)).unwrap();
+    }
 }
 
 #[test]
 fn a_repeated_request_gets_the_same_step() {
     let mut fixture = Fixture::new(1);
     let job = allocation(&mut fixture, &["n1"]);
-    let (at, key) = (fixture.now, Some(RequestKey([7; 16])));
-    let command = Command::CreateStep { at, job, key, spec: Box::new(wants(1, 1, WHOLE)) };
+    let command = fixture.step_command(job, Some(RequestKey([7; 16])), wants(1, 1, WHOLE)).unwrap();
     let made = Reply::StepCreated { job, step: 0 };
     assert_eq!(
         [fixture.apply(&command).reply, fixture.apply(&command).reply],
@@ -151,43 +149,54 @@ fn a_repeated_request_gets_the_same_step() {
 
 #[test]
 fn components_of_a_step_share_its_number() {
-    let mut fixture = Fixture::new(2);
-    let job = allocation(&mut fixture, &["n1", "n2"]);
-    let of = |component, number, node: &str| StepSpec {
-        component: Some(component),
-        number,
-        nodes_required: vec![name(node)],
-        ..wants(1, 1, 0)
-    };
-    let first = creates(&mut fixture, job, of(0, None, "n1")).unwrap();
-    assert_eq!(steps::split(first), (0, Some(0)));
-    let second = creates(&mut fixture, job, of(1, Some(0), "n2")).unwrap();
-    assert_eq!(steps::split(second), (0, Some(1)));
-    assert_eq!(creates(&mut fixture, job, of(1, Some(0), "n2")), Err(Errno::DuplicateStepId));
-    let beyond = of(steps::COMPONENTS_MAX, Some(0), "n2");
-    assert_eq!(creates(&mut fixture, job, beyond), Err(Errno::DuplicateStepId));
-    assert_eq!(creates(&mut fixture, job, wants(1, 1, 0)), Ok(1), "the next step is the next");
+    for version in SHAPE_VERSIONS {
+        let mut fixture = Fixture::at(version, 2);
+        let job = allocation(&mut fixture, &["n1", "n2"]);
+        let of = |component, number, node: &str| StepSpec {
+            component: Some(component),
+            number,
+            nodes_required: vec![name(node)],
+            ..wants(1, 1, 0)
+        };
+        let first = creates(&mut fixture, job, of(0, None, "n1")).unwrap();
+        assert_eq!(steps::split(first), (0, Some(0)));
+        let second = creates(&mut fixture, job, of(1, Some(0), "n2")).unwrap();
+        assert_eq!(steps::split(second), (0, Some(1)));
+        assert_eq!(creates(&mut fixture, job, of(1, Some(0), "n2")), Err(Errno::DuplicateStepId));
+        let beyond = of(steps::COMPONENTS_MAX, Some(0), "n2");
+        assert_eq!(creates(&mut fixture, job, beyond), Err(Errno::DuplicateStepId));
+        assert_eq!(
+            creates(&mut fixture, job, StepSpec { nodes_max: 1, ..wants(1, 1, 0) }),
+            Ok(1),
+            "the next step is the next"
+        );
+    }
 }
 
 #[test]
 fn nodes_named_or_left_out_are_respected() {
-    let mut fixture = Fixture::new(3);
-    let job = allocation(&mut fixture, &["n1", "n2", "n3"]);
-    let nodes = |fixture: &Fixture, step| {
-        let step = fixture.cluster.step(job, step).unwrap();
-        step.parts.iter().map(|part| part.node.to_string()).collect::<Vec<_>>().join(",")
-    };
-    let named = StepSpec { nodes_required: vec![name("n2")], ..wants(1, 1, 0) };
-    let step = creates(&mut fixture, job, named).unwrap();
-    assert_eq!(nodes(&fixture, step), "n2");
-    let without = StepSpec { nodes_excluded: vec![name("n1")], ..wants(1, 1, 0) };
-    let step = creates(&mut fixture, job, without).unwrap();
-    assert_eq!(nodes(&fixture, step), "n3");
-    let relative = StepSpec { relative: Some(1), ..wants(2, 2, 0) };
-    let step = creates(&mut fixture, job, relative).unwrap();
-    assert_eq!(nodes(&fixture, step), "n2,n3");
-    let stranger = StepSpec { nodes_required: vec![name("n9")], ..wants(1, 1, 0) };
-    assert_eq!(creates(&mut fixture, job, stranger), Err(Errno::RequestedNodeConfigUnavailable));
+    for version in SHAPE_VERSIONS {
+        let mut fixture = Fixture::at(version, 3);
+        let job = allocation(&mut fixture, &["n1", "n2", "n3"]);
+        let nodes = |fixture: &Fixture, step| {
+            let step = fixture.cluster.step(job, step).unwrap();
+            step.parts.iter().map(|part| part.node.to_string()).collect::<Vec<_>>().join(",")
+        };
+        let named = StepSpec { nodes_required: vec![name("n2")], ..wants(1, 1, 0) };
+        let step = creates(&mut fixture, job, named).unwrap();
+        assert_eq!(nodes(&fixture, step), "n2");
+        let without = StepSpec { nodes_excluded: vec![name("n1")], ..wants(1, 1, 0) };
+        let step = creates(&mut fixture, job, without).unwrap();
+        assert_eq!(nodes(&fixture, step), "n3");
+        let relative = StepSpec { relative: Some(1), ..wants(2, 2, 0) };
+        let step = creates(&mut fixture, job, relative).unwrap();
+        assert_eq!(nodes(&fixture, step), "n2,n3");
+        let stranger = StepSpec { nodes_required: vec![name("n9")], ..wants(1, 1, 0) };
+        assert_eq!(
+            creates(&mut fixture, job, stranger),
+            Err(Errno::RequestedNodeConfigUnavailable)
+        );
+    }
 }
 
 #[test]
@@ -256,8 +265,8 @@ fn a_step_past_its_time_limit_is_ended_once() {
 }
 
 #[test]
-fn task_count_defaults_to_the_available_cpus() {
-    let mut fixture = Fixture::new(2);
+fn task_count_defaults_to_the_available_cpus_before_version_20() {
+    let mut fixture = Fixture::at(CLUSTER_VERSION_SHAPES - 1, 2);
     let job = allocation(&mut fixture, &["n1", "n2"]);
     let each = |cpus, nodes| StepSpec { cpus, tasks: 0, ..wants(nodes, 0, 0) };
     let step = creates(&mut fixture, job, each(2, 2)).unwrap();
@@ -271,6 +280,18 @@ fn task_count_defaults_to_the_available_cpus() {
     let one = StepSpec { nodes_max: 1, ..each(3, 1) };
     let step = creates(&mut fixture, job, one).unwrap();
     assert_eq!(tasks(&fixture, job, step), [vec![0]]);
+}
+
+#[test]
+fn task_count_defaults_to_the_cpus_of_the_idle_nodes() {
+    let mut fixture = Fixture::new(3);
+    let job = allocation(&mut fixture, &["n1", "n2", "n3"]);
+    let step = creates(&mut fixture, job, StepSpec { nodes_max: 1, ..wants(1, 0, 0) }).unwrap();
+    assert_eq!(tasks(&fixture, job, step), [vec![0, 1, 2, 3]]);
+    let step = creates(&mut fixture, job, wants(1, 0, 0)).unwrap();
+    assert_eq!(tasks(&fixture, job, step), [vec![0, 1, 2, 3], vec![4, 5, 6, 7]]);
+    assert_eq!(fixture.cluster.step(job, step).unwrap().spec.tasks, 8);
+    assert_eq!(creates(&mut fixture, job, wants(1, 0, 0)), Err(Errno::NodesBusy), "no idle node");
 }
 
 #[test]
@@ -294,18 +315,19 @@ fn commands_on_all_steps_of_a_job_take_linear_time() {
 
 #[test]
 fn a_step_from_before_the_finalization_keeps_its_cores_and_memory() {
-    let mut fixture = Fixture::new(1);
+    let mut fixture = Fixture::at(CLUSTER_VERSION_SHAPES - 1, 1);
     let job = allocation(&mut fixture, &["n1"]);
     let with = |tasks, mb| StepSpec { memory: Some(Memory::PerNode(mb)), ..wants(1, tasks, 0) };
     let earlier = creates(&mut fixture, job, with(2, 3_000)).unwrap();
+    fixture.finalize(crate::FORMAT_VERSION);
     let busy = Reply::Refused(Errno::NodesBusy.into());
-    assert_eq!(places(&mut fixture, job, with(3, 1_000)), busy);
-    assert_eq!(places(&mut fixture, job, with(1, 2_000)), busy);
-    assert_eq!(places(&mut fixture, job, with(2, 1_000)), Reply::StepCreated { job, step: 1 });
+    assert_eq!(fixture.create_step(job, with(3, 1_000)), busy);
+    assert_eq!(fixture.create_step(job, with(1, 2_000)), busy);
+    assert_eq!(fixture.create_step(job, with(2, 1_000)), Reply::StepCreated { job, step: 1 });
     let cores = &fixture.cluster.step(job, 1).unwrap().parts[0].cores;
     assert_eq!(cores.iter().collect::<Vec<_>>(), [2, 3]);
     ends(&mut fixture, job, earlier, 0, 0);
-    assert_eq!(places(&mut fixture, job, with(2, 3_000)), Reply::StepCreated { job, step: 2 });
+    assert_eq!(fixture.create_step(job, with(2, 3_000)), Reply::StepCreated { job, step: 2 });
 }
 
 #[test]
@@ -313,7 +335,7 @@ fn the_next_node_survives_a_snapshot() {
     let mut fixture = Fixture::new(3);
     let job = allocation(&mut fixture, &["n1", "n2", "n3"]);
     for (step, node) in (0..).zip(["n1", "n2", "n3", "n1"]) {
-        places(&mut fixture, job, StepSpec { nodes_max: 1, ..wants(1, 1, WHOLE) });
+        fixture.create_step(job, StepSpec { nodes_max: 1, ..wants(1, 1, WHOLE) });
         assert_eq!(fixture.cluster.step(job, step).unwrap().nodes_open(), [name(node)]);
         ends(&mut fixture, job, step, 0, 0);
         fixture.cluster = Cluster::restore(&fixture.cluster.snapshot()).unwrap();
@@ -325,8 +347,8 @@ fn a_step_that_fails_on_its_nodes_uses_up_an_id() {
     let mut fixture = Fixture::new(2);
     let job = allocation(&mut fixture, &["n1", "n2"]);
     let too_large = Reply::Refused(Errno::TooManyRequestedCpus.into());
-    assert_eq!(places(&mut fixture, job, wants(2, 9, 0)), too_large);
+    assert_eq!(fixture.create_step(job, wants(2, 9, 0)), too_large);
     let node_without_task = Reply::StepFailed(Errno::BadTaskCount.into());
-    assert_eq!(places(&mut fixture, job, wants(2, 1, 0)), node_without_task);
-    assert_eq!(places(&mut fixture, job, wants(2, 2, 0)), Reply::StepCreated { job, step: 1 });
+    assert_eq!(fixture.create_step(job, wants(2, 1, 0)), node_without_task);
+    assert_eq!(fixture.create_step(job, wants(2, 2, 0)), Reply::StepCreated { job, step: 1 });
 }

@@ -6,9 +6,9 @@ use flurm_base::JobId;
 
 use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
-    Accounting, Annotation, ArrayRequest, AssociationSource, CLUSTER_VERSION_LIMITS, ClusterAct,
-    Command, Config, EnforcePartLimits, Errno, JobBase, JobChanges, JobSpec, Limit, LimitUsage,
-    Memory, PartitionConf, Reason, Reply, TaskSet, enforce,
+    Accounting, Annotation, ArrayRequest, AssociationSource, Command, Config, EnforcePartLimits,
+    Errno, JobBase, JobChanges, JobSpec, Limit, LimitUsage, Memory, PartitionConf, Reason, Reply,
+    TaskSet, enforce,
 };
 
 /// Alice is in account `b` below `a`, with the QOS `q`. No partition has a `DefaultTime`.
@@ -32,8 +32,6 @@ fn site_config(of_a: &str, of_qos: &str) -> Config {
 
 fn start(config: Config) -> Fixture {
     let mut fixture = Fixture::new(2);
-    let act = ClusterAct::Finalize(CLUSTER_VERSION_LIMITS);
-    fixture.apply(&Command::OfCluster { at: fixture.now, act });
     fixture.configure(config);
     fixture
 }

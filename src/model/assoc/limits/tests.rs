@@ -25,6 +25,7 @@ fn limited_with(enforced: u16, of_a: &str, of_b: &str, of_q: &str) -> Fixture {
     let mut config = config(2);
     config.settings.accounting = Accounting {
         enforce: enforced,
+        source: crate::AssociationSource::File,
         associations: parsed.associations,
         uids: BTreeMap::from([("alice".into(), ALICE.uid)]),
         ..Accounting::default()
@@ -75,11 +76,10 @@ fn limits_are_ignored_unless_enforced() {
 fn a_start_that_was_planned_before_an_update_respects_the_new_limits() {
     for (limit, expected) in [("GrpJobs=1", JobBase::Pending), ("GrpJobs=2", JobBase::Running)] {
         let mut fixture = limited("", limit, "");
-        let (at, act) = (fixture.now, crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_LIMITS));
-        fixture.apply(&Command::OfCluster { at, act });
         let [job, other] = ["a", "b"]
             .map(|account| fixture.submit_with(None, ALICE, asks(account, None, 1)).unwrap());
         let starts = vec![fixture.start_of(job, &["n1"]), fixture.start_of(other, &["n2"])];
+        let at = fixture.now;
         let changes = crate::JobChanges { account: Some("b".into()), ..Default::default() };
         fixture.apply(&Command::Update { at, job, by: ALICE, changes: changes.into() });
         fixture.schedule(starts);

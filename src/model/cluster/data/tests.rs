@@ -85,14 +85,14 @@ fn dividing_an_array_is_charged_for_its_dependencies() {
 fn a_step_counts_while_it_runs_and_its_retry_is_free() {
     let mut fixture = Fixture::new(1);
     let job = fixture.runs("n1");
-    let spec = Box::new(StepSpec {
+    let spec = StepSpec {
         tasks: 1,
         cpus: 1,
         distribution: 2,
         submit_line: Some(text()),
         ..StepSpec::default()
-    });
-    let create = Command::CreateStep { at: fixture.now, job, key: Some(RequestKey([1; 16])), spec };
+    };
+    let create = fixture.step_command(job, Some(RequestKey([1; 16])), spec).unwrap();
     assert_eq!([fixture.grows(&create), fixture.grows(&create)], [(1, 1), (0, 0)]);
     let (at, attempt) = (fixture.now, fixture.attempt(job));
     fixture.apply(&Command::StepPartEnded { at, job, attempt, step: 0, range: (0, 0), status: 0 });

@@ -254,8 +254,6 @@ fn the_end_of_a_task_costs_the_same_in_any_array() {
 #[test]
 fn requeue_mail_of_an_array_is_sent_at_its_end() {
     let mut fixture = Fixture::new(2);
-    let act = crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_LIMITS);
-    fixture.apply(&Command::OfCluster { at: fixture.now, act });
     let mail = crate::Mail { types: crate::mail_types::REQUEUE, user: None }.into();
     let last = fixture.try_submit(JobSpec { mail, ..array("1-2", None) }).unwrap();
     let first = fixture.starts_one(last, "n1").unwrap();

@@ -4,7 +4,7 @@ use flurm_base::{JobId, Rng, fnv1a, work};
 
 use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
-    Actor, CLUSTER_VERSION_LIMITS, ClusterAct, Command, Job, JobBase, JobChanges, JobFlags,
+    Actor, CLUSTER_VERSION_LIMITS, Command, FORMAT_VERSION, Job, JobBase, JobChanges, JobFlags,
     JobSpec, Reply,
 };
 
@@ -12,8 +12,7 @@ use crate::{
 const COLLIDING: [&str; 2] = ["costarring", "liquid"];
 
 fn cluster(version: u8) -> Fixture {
-    let (mut fixture, mut config) = (Fixture::new(2), config(2));
-    fixture.apply(&Command::OfCluster { at: fixture.now, act: ClusterAct::Finalize(version) });
+    let (mut fixture, mut config) = (Fixture::at(version, 2), config(2));
     config.settings.dependency_work_max = Some(1_000);
     fixture.configure(config);
     fixture
@@ -73,7 +72,7 @@ fn a_singleton_waits_exactly_while_a_job_of_its_name_and_user_is_ahead() {
     assert_eq!(fnv1a(COLLIDING[0].bytes()), fnv1a(COLLIDING[1].bytes()));
     let mut releases = 0;
     for seed in 0..60 {
-        let version = CLUSTER_VERSION_LIMITS - u8::from(seed % 4 == 0);
+        let version = if seed % 4 == 0 { CLUSTER_VERSION_LIMITS - 1 } else { FORMAT_VERSION };
         let (mut rng, mut fixture) = (Rng::from_seed(seed), cluster(version));
         for step in 0..100 {
             let before = fixture.cluster.clone();
@@ -100,7 +99,7 @@ fn a_singleton_waits_exactly_while_a_job_of_its_name_and_user_is_ahead() {
 #[test]
 fn the_work_of_a_chain_of_singletons_does_not_grow_with_the_queue() {
     let work = [10, 2_000].map(|count| {
-        let mut fixture = cluster(CLUSTER_VERSION_LIMITS);
+        let mut fixture = cluster(FORMAT_VERSION);
         for _ in 0..count {
             for (name, is_singleton) in [("chain", true), ("other", false)] {
                 let command = submission(&fixture, ALICE.uid, name, is_singleton);

@@ -184,19 +184,25 @@ fn array_dependency_remembers_purged_failures() {
 
 #[test]
 fn corresponding_tasks_follow_one_by_one() {
-    let mut fixture = Fixture::new(2);
-    let first = fixture.try_submit(array(spec(), "1-3")).expect("accepted");
-    let second = fixture.try_submit(array(after("aftercorr:1"), "1-3")).expect("accepted");
-    assert_eq!(fixture.dependency_status(second), waiting("aftercorr:1_*(unfulfilled)"));
-    fixture.begins(first);
-    fixture.begins(first);
-    fixture.finishes(JobId(3), "n1", 0);
-    fixture.finishes(JobId(4), "n1", 256);
-    let names: Vec<String> = fixture.cluster.jobs().map(crate::Job::name_in_words).collect();
-    assert_eq!(names, ["1_[3]", "2_[3]", "1_1", "1_2", "2_1", "2_2"]);
-    assert_eq!(fixture.dependency_status(JobId(5)), free());
-    assert_eq!(fixture.dependency_status(JobId(6)), never("aftercorr:1_*(failed)"));
-    assert_eq!(fixture.dependency_status(second).0, Reason::Dependency);
+    // From version 22, the first ten dependent tasks have their records from the start, as in Slurm.
+    for (version, expected, [one, two], [after_one, after_two]) in [
+        (21, ["1_[3]", "2_[3]", "1_1", "1_2", "2_1", "2_2"], [3, 4], [5, 6]),
+        (crate::FORMAT_VERSION, ["1_[3]", "2_3", "2_1", "2_2", "1_1", "1_2"], [5, 6], [3, 4]),
+    ] {
+        let mut fixture = Fixture::at(version, 2);
+        let first = fixture.try_submit(array(spec(), "1-3")).expect("accepted");
+        let second = fixture.try_submit(array(after("aftercorr:1"), "1-3")).expect("accepted");
+        assert_eq!(fixture.dependency_status(second), waiting("aftercorr:1_*(unfulfilled)"));
+        fixture.begins(first);
+        fixture.begins(first);
+        fixture.finishes(JobId(one), "n1", 0);
+        fixture.finishes(JobId(two), "n1", 256);
+        let names: Vec<String> = fixture.cluster.jobs().map(crate::Job::name_in_words).collect();
+        assert_eq!(names, expected);
+        assert_eq!(fixture.dependency_status(JobId(after_one)), free());
+        assert_eq!(fixture.dependency_status(JobId(after_two)), never("aftercorr:1_*(failed)"));
+        assert_eq!(fixture.dependency_status(second).0, Reason::Dependency);
+    }
 }
 
 #[test]
@@ -226,18 +232,20 @@ fn dependency_on_an_unknown_job_is_satisfied() {
 
 #[test]
 fn the_outcome_of_an_unknown_job_is_refused_from_23_02_on() {
-    let mut fixture = Fixture::new(2);
+    let mut fixture = Fixture::at(18, 2);
     let accepts = |fixture: &mut Fixture, client_release, text| {
         fixture.try_submit(JobSpec { client_release, ..after(text) }).is_ok()
     };
     assert!(accepts(&mut fixture, 39 << 8, "afterok:4711"), "the rule of cluster version 18");
-    fixture.apply(&crate::Command::OfCluster {
-        at: fixture.now,
-        act: crate::ClusterAct::Finalize(19),
-    });
-    let texts = ["afterok:4711", "afternotok:1:4711", "afterany:4711", "afterok:1"];
-    assert_eq!(texts.map(|text| accepts(&mut fixture, 39 << 8, text)), [false, false, true, true]);
-    assert!(accepts(&mut fixture, 38 << 8, "afterok:4711"));
+    for version in [19, crate::FORMAT_VERSION] {
+        fixture.finalize(version);
+        let texts = ["afterok:4711", "afternotok:1:4711", "afterany:4711", "afterok:1"];
+        assert_eq!(
+            texts.map(|text| accepts(&mut fixture, 39 << 8, text)),
+            [false, false, true, true]
+        );
+        assert!(accepts(&mut fixture, 38 << 8, "afterok:4711"));
+    }
 }
 
 #[test]

@@ -5,8 +5,8 @@ use flurm_base::{JobId, Span};
 use super::lease::witness_offsets;
 use crate::test_support::{ALICE, Fixture, config, facts, name, spec};
 use crate::{
-    ClusterAct, Command, Extension, FORMAT_VERSION, JobChanges, JobSpec, LeaseHolder, NodeFacts,
-    Reason, Reply, Size,
+    ClusterAct, Command, Extension, JobChanges, JobSpec, LeaseHolder, NodeFacts, Reason, Reply,
+    Size,
 };
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
@@ -18,7 +18,6 @@ fn act(fixture: &mut Fixture, act: ClusterAct) -> Reply {
 /// Four nodes, of which n3 runs a daemon of `version`.
 fn cluster(version: &str) -> Fixture {
     let (mut fixture, mut config) = (Fixture::new(4), config(4));
-    act(&mut fixture, ClusterAct::Finalize(FORMAT_VERSION));
     config.settings.extend(Extension::ExpeditedRequeue, "", "");
     config.settings.extend(Extension::JobLease, "", "10");
     config.settings.extend(Extension::ReplacementWait, "", "60");

@@ -170,8 +170,6 @@ fn resume_timeout_requeues_jobs_at_once() {
 #[test]
 fn a_node_that_is_set_down_while_it_boots_powers_down() {
     let mut fixture = with_power_saving(1);
-    let (at, act) = (fixture.now, crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_FABRIC));
-    fixture.apply(&Command::OfCluster { at, act });
     fixture.operator("n1", NodeStateChange::PowerDown);
     apply_due(&mut fixture);
     fixture.passes(31);

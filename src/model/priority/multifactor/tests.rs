@@ -10,7 +10,11 @@ use crate::{
 
 /// Two nodes with multifactor priority.
 fn with_multifactor(change: impl FnOnce(&mut Multifactor)) -> Fixture {
-    let mut fixture = Fixture::new(2);
+    with_multifactor_at(crate::FORMAT_VERSION, change)
+}
+
+fn with_multifactor_at(version: u8, change: impl FnOnce(&mut Multifactor)) -> Fixture {
+    let mut fixture = Fixture::at(version, 2);
     let mut config = config(2);
     let mut rules = Multifactor { age_max: Span::secs(1_000), ..Multifactor::default() };
     change(&mut rules);
@@ -120,16 +124,13 @@ fn act(fixture: &mut Fixture, act: crate::ClusterAct) {
     fixture.apply(&Command::OfCluster { at: fixture.now, act });
 }
 
-fn finalize(fixture: &mut Fixture) {
-    act(fixture, crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_LIMITS));
-}
-
 #[test]
 fn a_started_job_keeps_its_priority_also_across_the_upgrade() {
-    let mut fixture = with_multifactor(|rules| rules.age = 1_000);
+    let mut fixture =
+        with_multifactor_at(crate::CLUSTER_VERSION_LIMITS - 1, |rules| rules.age = 1_000);
     let (older, newer) = (fixture.runs("n1"), fixture.submits());
     fixture.passes(100);
-    finalize(&mut fixture);
+    fixture.finalize(crate::FORMAT_VERSION);
     fixture.passes(200);
     fixture.starts(newer, &["n2"]);
     fixture.passes(400);
@@ -140,7 +141,6 @@ fn a_started_job_keeps_its_priority_also_across_the_upgrade() {
 fn incr_only_raises_priorities_in_rounds_and_never_lowers_them() {
     let mut fixture =
         with_multifactor(|rules| (rules.age, rules.flags) = (1_000, priority_flags::INCR_ONLY));
-    finalize(&mut fixture);
     let job = fixture.submits();
     fixture.passes(300);
     assert_eq!(
@@ -159,7 +159,6 @@ fn incr_only_raises_priorities_in_rounds_and_never_lowers_them() {
 #[test]
 fn top_moves_priority_between_jobs_through_their_nice_values() {
     let mut fixture = with_multifactor(|rules| rules.partition = 1_000);
-    finalize(&mut fixture);
     let jobs = [27, 27, 0].map(|nice| submits(&mut fixture, |spec| spec.nice = nice));
     fixture.tops(ALICE, &jobs[1..2]);
     assert_eq!(jobs.map(|job| priority(&fixture, job)), [960, 1_000, 986]);
@@ -168,7 +167,6 @@ fn top_moves_priority_between_jobs_through_their_nice_values() {
 #[test]
 fn queued_jobs_stay_ahead_after_a_change_to_basic() {
     let mut fixture = with_multifactor(|_| {});
-    finalize(&mut fixture);
     let first = fixture.submits();
     assert_eq!(fixture.job(first).priority, 1);
     fixture.configure(config(2));

@@ -114,8 +114,7 @@ fn steps_divide_the_cores_of_their_job() {
     let mut step = |cpus: u32| {
         let spec =
             StepSpec { cpus, tasks: 1, nodes_min: Some(1), distribution: 2, ..StepSpec::default() };
-        let ask = Command::CreateStep { at, job, key: None, spec: Box::new(spec) };
-        match fixture.apply(&ask).reply {
+        match fixture.create_step(job, spec) {
             Reply::StepCreated { step, .. } => {
                 let part = &fixture.cluster.step(job, step).unwrap().parts[0];
                 Ok(part.cores.iter().collect::<Vec<usize>>())

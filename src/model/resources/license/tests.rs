@@ -104,8 +104,6 @@ fn jobs_keep_licenses_when_the_count_is_reduced() {
 #[test]
 fn reduced_count_holds_the_jobs_that_exceed_it() {
     let mut fixture = fixture();
-    let act = crate::ClusterAct::Finalize(crate::CLUSTER_VERSION_LIMITS);
-    fixture.cluster.apply(&crate::Command::OfCluster { at: fixture.now, act });
     let jobs = ["a:2", "a:3", "b"].map(|text| asks(&mut fixture, text).unwrap());
     fixture.configure(with_licenses(&[("a", 2)]));
     let jobs = jobs.map(|id| fixture.cluster.job(id).unwrap());

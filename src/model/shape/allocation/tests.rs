@@ -3,14 +3,7 @@
 use flurm_base::JobId;
 
 use crate::test_support::Fixture;
-use crate::{CLUSTER_VERSION_SHAPES, Chosen, ClusterAct, Command, GresHeld};
-
-fn finalized() -> Fixture {
-    let mut site = Fixture::new(1);
-    let act = ClusterAct::Finalize(CLUSTER_VERSION_SHAPES);
-    site.apply(&Command::OfCluster { at: site.now, act });
-    site
-}
+use crate::{Chosen, Command, GresHeld};
 
 fn cores(cores: &[usize]) -> Chosen {
     Chosen { cores: cores.iter().copied().collect(), gres: Vec::new() }
@@ -28,7 +21,7 @@ fn start(site: &mut Fixture, selections: &[Chosen]) -> Vec<Chosen> {
 
 #[test]
 fn each_start_gets_its_selected_cores_unless_they_are_taken() {
-    let got = start(&mut finalized(), &[cores(&[3]), cores(&[3]), cores(&[2])]);
+    let got = start(&mut Fixture::new(1), &[cores(&[3]), cores(&[3]), cores(&[2])]);
     assert_eq!(got, [cores(&[3]), cores(&[0]), cores(&[2])]);
 }
 
@@ -38,6 +31,6 @@ fn selection_that_contradicts_its_placement_is_replaced() {
     for wrong in
         [cores(&[]), cores(&[1, 2]), cores(&[99]), Chosen { gres: vec![gpu], ..cores(&[1]) }]
     {
-        assert_eq!(start(&mut finalized(), &[wrong]), [cores(&[0])]);
+        assert_eq!(start(&mut Fixture::new(1), &[wrong]), [cores(&[0])]);
     }
 }

@@ -3,8 +3,7 @@
 use super::*;
 use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{
-    CLUSTER_VERSION_SHAPES, Cluster, ClusterAct, Command, EnforcePartLimits, Errno, JobChanges,
-    JobSpec, MEMORY_SET, Memory, Reply, Size,
+    Cluster, EnforcePartLimits, Errno, JobChanges, JobSpec, MEMORY_SET, Memory, Reply, Size,
 };
 
 /// The unresolved job of sbatch options, written as `name=value` words.
@@ -52,16 +51,9 @@ fn counts(size: &Size) -> [u32; 6] {
     [size.nodes_min, max, size.cpus_min, tasks, per_task, per_node.into()]
 }
 
-fn current_cluster() -> Fixture {
-    let mut fixture = Fixture::new(3);
-    let act = ClusterAct::Finalize(CLUSTER_VERSION_SHAPES);
-    fixture.apply(&Command::OfCluster { at: fixture.now, act });
-    fixture
-}
-
 /// Partition `main` limits memory per CPU, and `short` per node.
 fn limited_cluster(enforce: EnforcePartLimits) -> Fixture {
-    let (mut fixture, mut config) = (current_cluster(), config(3));
+    let (mut fixture, mut config) = (Fixture::new(3), config(3));
     config.settings.enforce_part_limits = enforce;
     config.partitions[0].memory_default = Some(Memory::PerCpu(500));
     config.partitions[0].memory_max = Some(Memory::PerCpu(1_000));
@@ -171,7 +163,7 @@ fn a_start_keeps_the_adjusted_request_until_a_requeue() {
 
 #[test]
 fn tasks_per_node_follow_an_updated_node_count() {
-    let mut fixture = current_cluster();
+    let mut fixture = Fixture::new(3);
     let id = fixture.try_submit(job("N=2 ntasks-per-node=2")).unwrap();
     for (nodes, expected) in [(3, [3, 3, 6, 6, 1, 2]), (1, [1, 1, 2, 2, 1, 2])] {
         let changes = JobChanges { nodes: Some((nodes, Some(nodes))), ..JobChanges::default() };

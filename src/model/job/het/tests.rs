@@ -81,6 +81,34 @@ fn components_do_not_start_apart() {
 }
 
 #[test]
+fn a_rollback_forgets_the_wait_and_the_adjusted_request_from_version_27() {
+    for (version, is_left) in [(26, true), (crate::FORMAT_VERSION, false)] {
+        let (mut fixture, mut config) = (Fixture::at(version, 3), crate::test_support::config(3));
+        // The start raises the CPUs of each component to suit its memory.
+        config.partitions[0].memory_max = Some(crate::Memory::PerCpu(500));
+        fixture.configure(config);
+        submit(&mut fixture, three());
+        fixture.operator("n3", NodeStateChange::Drain);
+        fixture.passes(60);
+        let before = fixture.cluster.clone();
+        let starts = [(1, "n1"), (2, "n2"), (3, "n3")].map(|(id, node)| {
+            let mut start = fixture.start_of(JobId(id), &[node]);
+            start.placements[0].cpus = 2;
+            start
+        });
+        let refused = vec![(JobId(3), StartRefusal::Node)];
+        assert_eq!(
+            fixture.schedule(starts.to_vec()),
+            Reply::Scheduled { started: vec![], refused }
+        );
+        let after = &fixture.cluster;
+        assert_eq!(after.longest_wait("main", fixture.now).as_secs() == 60, is_left);
+        assert_eq!(after.run_times != before.run_times, is_left);
+        assert_eq!(after.submitted_requests != before.submitted_requests, is_left);
+    }
+}
+
+#[test]
 fn start_is_rolled_back_if_a_component_fails() {
     let (mut fixture, ids) = submitted();
     fixture.operator("n3", NodeStateChange::Drain);

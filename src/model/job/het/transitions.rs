@@ -14,11 +14,16 @@ use crate::{
     Reason, Refusal, Reply, RequeueFlags, Start, StartRefusal, TaskAct,
 };
 
+/// The cluster version from which a rollback includes the run times and the submitted requests.
+const FULL_ROLLBACK_SINCE: u8 = 27;
+
 /// State restored if a component fails to start.
 struct Checkpoint {
     jobs: Vec<Job>,
     steps: Vec<(JobId, JobSteps)>,
     nodes: Vec<Node>,
+    run_times: crate::run_times::RunTimes,
+    submitted_requests: imbl::OrdMap<JobId, crate::shape::request::SubmittedRequest>,
     events: usize,
 }
 
@@ -346,6 +351,8 @@ impl Cluster {
             jobs: jobs.collect(),
             nodes: nodes.collect(),
             steps: steps.collect(),
+            run_times: self.run_times.clone(),
+            submitted_requests: self.submitted_requests.clone(),
             events: events.len(),
         }
     }
@@ -362,6 +369,10 @@ impl Cluster {
         for saved in before.nodes {
             let name = saved.conf.name.clone();
             self.change_node(cx, &name, |node| *node = saved);
+        }
+        if self.version() >= FULL_ROLLBACK_SINCE {
+            self.run_times = before.run_times;
+            self.submitted_requests = before.submitted_requests;
         }
         cx.events.truncate(before.events);
     }

@@ -5,6 +5,7 @@ mod explain;
 mod federation;
 mod frozen;
 mod handover;
+mod policy;
 mod previous;
 mod recovery;
 mod released;

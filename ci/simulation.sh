@@ -2,20 +2,22 @@
 # shellcheck shell=bash disable=SC2154
 
 # ci/special builds it.
-simulator="$target/special/release/flurm-sim"
+simulator="${FLURM_SIM:-$target/special/release/flurm-sim}"
 
 # All scenarios that must pass, apart from the micro tier.
 sound=(scenarios/fast scenarios/slow scenarios/rare scenarios/upgrade scenarios/swarm)
 
 # A fixed range, so that the same tree gives the same verdict. ci/nightly sets a fresh start.
 first_seed="${FLURM_SEED:-1}"
-# Seeds per scenario: fast and other scenarios in full worlds, then all in light worlds.
-seeds_fast="${FLURM_SEEDS_FAST:-4}"
-seeds_rare="${FLURM_SEEDS_RARE:-2}"
-seeds_light="${FLURM_SEEDS_LIGHT:-3}"
-# Seeds per micro scenario in light and in full worlds: over 30,000 in all.
-seeds_micro="${FLURM_SEEDS_MICRO:-1720}"
-seeds_micro_full="${FLURM_SEEDS_MICRO_FULL:-50}"
+# Seeds per scenario, in the gate and with --all: fast and other scenarios in full worlds, all of them in
+# light worlds, and micro scenarios in light and in full worlds.
+seeds=(2 1 2 100 10)
+[ -z "${all[*]}" ] || seeds=(4 2 3 1720 50)
+seeds_fast="${FLURM_SEEDS_FAST:-${seeds[0]}}"
+seeds_rare="${FLURM_SEEDS_RARE:-${seeds[1]}}"
+seeds_light="${FLURM_SEEDS_LIGHT:-${seeds[2]}}"
+seeds_micro="${FLURM_SEEDS_MICRO:-${seeds[3]}}"
+seeds_micro_full="${FLURM_SEEDS_MICRO_FULL:-${seeds[4]}}"
 # Seeds per scenario that run twice to check determinism, and that run on all three engines.
 seeds_paired="${FLURM_SEEDS_PAIRED:-1}"
 seeds_engines="${FLURM_SEEDS_ENGINES:-${FLURM_SEEDS_JUDGED:-1}}"
@@ -49,9 +51,8 @@ simulated() { # command...
     status=$?
     printf '%s\n' "$shown"
     printf '%s\n' "$shown" | awk '
-        /^scenarios\/.*: [0-9]+ seeds, / { print "CI: " $0; if (/, 0 failed,/) p++; else f++ }
-        /^scenarios\/.* caught / { print "CI: " $0; if (/ not caught /) f++; else p++ }
-        /^micro +(light|full) +own / { print "CI: " $0 }
+        /^scenarios\/.*: [0-9]+ seeds, / { if (/, 0 failed,/) p++; else f++ }
+        /^scenarios\/.* caught / { if (/ not caught /) f++; else p++ }
         /never reached:/ { f++ }
         END { printf "test result: %s. %d passed; %d failed; 0 ignored\n", f ? "FAILED" : "ok", p, f }'
     return "$status"
@@ -77,7 +78,7 @@ sim_micro() {
 # Checks the marks that the runs above reached, and searches for the required ones that they missed.
 sim_marks() {
     "$simulator" run "${sound[@]}" scenarios/micro --seeds 0 --first "$first_seed" --jobs 2 \
-        --reached "$reached" --marks "$required_marks" | sed 's/^sought /CI: &/'
+        --reached "$reached" --marks "$required_marks"
 }
 sim_determinism() {
     "$simulator" check-tripwires \
@@ -104,14 +105,14 @@ sim_engines() {
 
 # Reached marks accumulate over the stages; `marks` alone continues from the last run.
 reached="$log/reached"
-wanted simulation && wanted marks && rm -f "$reached"
-wanted runner && stage runner ci/special test
-wanted simulation && stage simulation sim_fast
-wanted rare && stage rare sim_rare
-wanted light && stage light sim_light
-wanted micro && stage micro sim_micro
-wanted marks && stage marks sim_marks
-wanted determinism && stage determinism sim_determinism
-wanted planted && stage planted sim_planted
-wanted engines && stage engines sim_engines
-wanted soak && stage soak ci/soak-test
+simulation_stages() {
+    wanted simulation && wanted marks && rm -f "$reached"
+    wanted simulation && stage simulation sim_fast
+    wanted rare && stage rare sim_rare
+    wanted light && stage light sim_light
+    wanted micro && stage micro sim_micro
+    wanted marks && stage marks sim_marks
+    wanted determinism && stage determinism sim_determinism
+    wanted planted && stage planted sim_planted
+    wanted engines && stage engines sim_engines
+}

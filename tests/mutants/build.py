@@ -112,6 +112,10 @@ def viable(tree: Path, mutants: list[Mutant], count: int) -> list[Mutant]:
 def simulator(tree: Path) -> Path:
     environment = os.environ | {"CARGO_TARGET_DIR": str(tree / "target")}
     built = subprocess.run(
-        [tree / "ci/special"], env=environment, check=True, stdout=subprocess.PIPE, text=True
+        [tree / "ci/special", "sweep"],
+        env=environment,
+        check=True,
+        stdout=subprocess.PIPE,
+        text=True,
     )
     return Path(built.stdout.strip()) / "flurm-sim"

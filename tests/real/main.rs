@@ -4,6 +4,13 @@
 //! to verify that they describe Slurm's behaviour; tests specific to FLURM are then skipped. See
 //! [`flurm_tests::selection`] for the other variables.
 
+#![expect(clippy::unwrap_used, reason = "a helper that fails is a failed test")]
+#![expect(
+    clippy::needless_borrow,
+    clippy::needless_borrows_for_generic_args,
+    reason = "some files are older than these lints"
+)]
+
 mod accounting;
 mod compatibility;
 mod execution;

@@ -106,6 +106,11 @@ impl Allocation {
         for job in self.site.jobs() {
             let number = self.site.id_of(job.id);
             let wanted = (self.bounds.cpus_of(number), self.bounds.memory_of(number));
+            // Too few nodes, with all CPUs of the job on one of them.
+            let width = job.spec.size.nodes_min;
+            for host in nodes.iter().filter(|_| width > 1) {
+                starts.push(self.start(&job, &[*host], width * wanted.0, wanted.1));
+            }
             // Also propose too few CPUs and too little memory.
             for (cpus, memory) in BTreeSet::from([wanted, (1, wanted.1), (wanted.0, 1)]) {
                 for host in &nodes {

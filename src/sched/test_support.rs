@@ -4,17 +4,26 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use flurm_base::{AttemptId, JobId, Time};
+use flurm_model::shape::allocation::Rules;
+use flurm_model::shape::request::resolve;
 use flurm_model::{
-    Hold, JobSpec, Limit, Memory, NodeName, PartitionConf, PartitionName, Reason, Select,
-    SelectUnit, Size,
+    CLUSTER_VERSION_SHAPES, Cluster, ClusterAct, Command, FORMAT_VERSION, Hold, JobSpec, Limit,
+    Memory, NodeName, NodeRoom, PartitionConf, PartitionName, Reason, Select, SelectUnit, Size,
 };
+use proptest::prelude::*;
 
 use crate::{JobView, NodeView, PartitionView, Plan, Snapshot};
 
 pub(crate) const NOW: Time = Time::from_secs(1_000_000);
 
-/// Nodes `n1`… with the given CPUs and 1,000 MB for each CPU, all in partition `main`.
+/// Nodes `n1`… with the given CPUs and 1,000 MB for each CPU, all in partition `main`, under the
+/// rules of the newest cluster version.
 pub(crate) fn cluster(cpus: &[u32]) -> Snapshot {
+    cluster_at(FORMAT_VERSION, cpus)
+}
+
+/// Like [`cluster`], under the rules of `version`.
+pub(crate) fn cluster_at(version: u8, cpus: &[u32]) -> Snapshot {
     let node = |(at, cpus): (usize, &u32)| NodeView {
         name: NodeName::from(format!("n{}", at + 1)),
         index: u32::try_from(at).expect("few nodes"),
@@ -55,8 +64,42 @@ pub(crate) fn cluster(cpus: &[u32]) -> Snapshot {
         room: crate::PreemptCandidates::default(),
         near: crate::TopologyPolicy::default(),
     };
+    let mut rules = Rules::default();
+    rules.is_legacy = version < CLUSTER_VERSION_SHAPES;
+    snapshot.nodes.iter_mut().for_each(|node| set_room(node, snapshot.select.unit, rules));
     add_partition(&mut snapshot, "main", 0..cpus.len(), |_| {});
     snapshot
+}
+
+fn set_room(node: &mut NodeView, unit: SelectUnit, rules: Rules) {
+    let parts = node.gres.clone().unwrap_or_default();
+    node.room = Some(Arc::new(NodeRoom::idle(node.core_map(), parts, unit, rules)));
+}
+
+/// Changes a node's cores or GRES, and its room with them.
+pub(crate) fn change_node(snapshot: &mut Snapshot, at: usize, change: impl FnOnce(&mut NodeView)) {
+    let (unit, rules) = (snapshot.select.unit, snapshot.rules());
+    change(&mut snapshot.nodes[at]);
+    set_room(&mut snapshot.nodes[at], unit, rules);
+}
+
+/// Changes the unit of `SelectTypeParameters`.
+pub(crate) fn set_unit(snapshot: &mut Snapshot, unit: SelectUnit) {
+    snapshot.select.unit = unit;
+    (0..snapshot.nodes.len()).for_each(|at| change_node(snapshot, at, |_| {}));
+}
+
+/// An unconfigured replicated state.
+pub(crate) fn state_at(version: u8) -> Cluster {
+    let mut cluster = Cluster::default();
+    cluster.apply(&Command::OfCluster { at: Time(0), act: ClusterAct::Finalize(version) });
+    assert_eq!(cluster.version(), version);
+    cluster
+}
+
+/// Mostly the newest cluster version, and otherwise the last with the selection of release 0.2.0.
+pub(crate) fn version() -> impl Strategy<Value = u8> {
+    prop_oneof![3 => Just(FORMAT_VERSION), 1 => Just(CLUSTER_VERSION_SHAPES - 1)]
 }
 
 pub(crate) fn add_partition(
@@ -110,6 +153,11 @@ pub(crate) fn add_job(
         reason: Reason::None,
     };
     change(&mut view, &mut spec);
+    // Admission derives the counts that the earlier rules derive during selection.
+    let mut size = spec.size.clone();
+    if !snapshot.rules().is_legacy && resolve(&spec.requests, &mut size).is_ok() {
+        spec.size = size;
+    }
     view.spec = Arc::new(spec);
     let id = view.id;
     snapshot.pending.push(view);

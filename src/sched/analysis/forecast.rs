@@ -406,7 +406,8 @@ mod tests {
         let mut s = cluster(&[4]);
         add_job(&mut s, 4, |_, _| {});
         let spec = flurm_model::JobSpec::default();
-        s.pending.push(view_of(&Cluster::default(), &spec, &[PartitionName::from("main")], NOW));
+        let state = crate::test_support::state_at(flurm_model::FORMAT_VERSION);
+        s.pending.push(view_of(&state, &spec, &[PartitionName::from("main")], NOW));
         assert_eq!(after(future(s).start_of(NOT_YET, 100)), Some(10));
     }
 }

@@ -14,7 +14,9 @@ use crate::select::demand::Demand;
 use crate::select::place::Share;
 use crate::select::reservations::ReservationFilter;
 use crate::select::tests::could_start;
-use crate::test_support::{NOW, add_job, add_partition, cluster, line};
+use crate::test_support::{
+    NOW, add_job, add_partition, cluster, cluster_at, line, state_at, version,
+};
 use crate::{ExpectedRelease, JobView, NodeView, Plan, Snapshot};
 
 fn minutes(minutes: u64) -> Span {
@@ -199,6 +201,7 @@ fn reserved(node: &str, from: u64, until: u64) -> Reservation {
         name: "r".into(),
         start: NOW + minutes(from),
         end: NOW + minutes(until),
+        flags: flurm_model::reservation_flags::REVISED,
         nodes: vec![NodeName::from(node)],
         users: vec!["somebody".into()],
         ..Reservation::default()
@@ -220,7 +223,7 @@ fn a_job_starts_in_any_of_its_reservations() {
         });
     }
     for view in &mut s.pending {
-        *view = view.clone().in_each_reservation(&flurm_model::Cluster::default());
+        *view = view.clone().in_each_reservation(&state_at(flurm_model::FORMAT_VERSION));
     }
     assert_eq!(line(&s), "1=n1:4, 2=n2:4, 3=Resources");
 }
@@ -378,8 +381,9 @@ proptest! {
         jobs in prop::collection::vec((1u32..7, 1u32..20, 1u32..3, any::<bool>()), 1..14),
         lengths in prop::collection::vec(1u64..20, 1..5),
         planned_max in 1u32..5,
+        version in version(),
     ) {
-        let mut snapshot = Snapshot { planned_max, ..cluster(&cpus) };
+        let mut snapshot = Snapshot { planned_max, ..cluster_at(version, &cpus) };
         let total: u32 = cpus.iter().sum();
         for (tasks, most, nodes, alone) in jobs {
             add_job(&mut snapshot, tasks.min(total), |job, spec| {
@@ -425,7 +429,7 @@ proptest! {
         let job = snapshot.pending.iter().find(|job| job.id == id).expect("it was added");
         let conf = snapshot.partitions[0].conf.clone();
         let select = Select { unit: SelectUnit::Core, memory: true };
-        let demand = Demand::of(&job.spec, &conf, select, Default::default()).pop().expect("it has no constraint");
+        let demand = Demand::of(&job.spec, &conf, select, snapshot.rules()).pop().expect("it has no constraint");
         let gate = ReservationFilter::new(&snapshot, &job.spec, Limit::Unlimited);
         let found = timeline.earliest(&demand, &snapshot.partitions[0].nodes, minutes(length), NOW, &gate);
         let expected = (0..60).find(|from| could_start(&job.spec, &naive(&snapshot, &booked, *from, length)));

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use flurm_base::{JobId, Rng, Span, Time, work};
 use flurm_model::{
-    Actor, ArrayRequest, Batch, BatchEnd, Cluster, Command, Config, Job, JobBase, JobSpec, Limit,
-    Multifactor, NodeFacts, PartitionConf, PartitionName, Reason, Reply, Start, TaskSet,
+    Actor, ArrayRequest, Batch, BatchEnd, Chosen, Cluster, Command, Config, FORMAT_VERSION, Job,
+    JobBase, JobSpec, Limit, Multifactor, NodeFacts, PartitionConf, PartitionName, Reason, Reply,
+    Start, TaskSet,
 };
 
 use crate::analysis::replay::tests::{config, job};
+use crate::test_support::state_at;
 use crate::{BackfillLimits, Backlog, FullPass, HeadHints, Policy, SampleSizes, Snapshot};
 
 const SMALLEST: SampleSizes = SampleSizes { full: 1, head: 1 };
@@ -26,7 +28,7 @@ impl Site {
     fn new(mut config: Config) -> Self {
         config.settings.job_count_max = 1_000_000;
         let nodes: Vec<_> = config.nodes.iter().map(|node| node.name.clone()).collect();
-        let mut site = Self { cluster: Cluster::default(), now: Time::from_secs(1_000_000) };
+        let mut site = Self { cluster: state_at(FORMAT_VERSION), now: Time::from_secs(1_000_000) };
         let at = site.now;
         site.cluster.apply(&Command::Configure { at, config: Box::new(config) });
         for node in nodes {
@@ -73,8 +75,14 @@ impl Site {
         }
     }
 
-    fn commit(&mut self, starts: Vec<Start>, reasons: Vec<(JobId, Reason)>) {
-        let reply = self.cluster.apply(&Command::Schedule { at: self.now, starts, reasons }).reply;
+    fn commit(
+        &mut self,
+        starts: Vec<Start>,
+        selected: Vec<Vec<Chosen>>,
+        reasons: Vec<(JobId, Reason)>,
+    ) {
+        let reply =
+            self.cluster.apply(&crate::schedule_command(self.now, starts, selected, reasons)).reply;
         assert!(matches!(&reply, Reply::Scheduled { refused, .. } if refused.is_empty()));
     }
 
@@ -88,8 +96,9 @@ impl Site {
 
     /// Runs and commits a full pass.
     fn schedule(&mut self) -> HeadHints {
-        let FullPass { plan, reasons, hints, .. } = self.full(&Backlog::of(self.version()), USUAL);
-        self.commit(plan.starts, reasons);
+        let FullPass { plan, selected, reasons, hints, .. } =
+            self.full(&Backlog::of(self.version()), USUAL);
+        self.commit(plan.starts, selected, reasons);
         hints
     }
 
@@ -174,7 +183,7 @@ fn a_full_pass_decides_like_a_pass_over_every_job() {
             pass.reasons.sort_unstable();
             assert_eq!(pass.reasons, reasons, "seed {seed}");
             unread += whole.waiting.len() - pass.plan.waiting.len();
-            site.commit(whole.starts, reasons);
+            site.commit(whole.starts, pass.selected, reasons);
         }
     }
     assert!(unread > 1_000, "only {unread} jobs were left out");
@@ -195,7 +204,7 @@ fn a_head_pass_starts_what_a_full_pass_starts_before_the_first_blocked_job() {
             let head = backlog.plan_head(site.now, &Policy::default(), &HeadHints::default(), 1);
             assert_eq!(head.starts, crate::plan(&fifo).starts, "seed {seed}");
             started += head.starts.len();
-            site.commit(head.starts, Vec::new());
+            site.commit(head.starts, head.selected, Vec::new());
         }
     }
     assert!(started > 500, "only {started} jobs started");

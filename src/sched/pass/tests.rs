@@ -9,7 +9,9 @@ use flurm_model::{
 use crate::JobView;
 use crate::feasible;
 use crate::plan;
-use crate::test_support::{NOW, add_job, add_partition, cluster, line};
+use crate::test_support::{
+    NOW, add_job, add_partition, change_node, cluster, cluster_at, line, set_unit,
+};
 
 #[test]
 fn jobs_start_in_order_while_there_is_room() {
@@ -183,26 +185,32 @@ fn tasks_per_node_and_cpus_per_task_shape_the_placement() {
 #[test]
 fn whole_cores_are_handed_out() {
     let mut s = cluster(&[8]);
-    (s.nodes[0].cpus_per_core, s.nodes[0].cores_per_socket) = (2, 4);
+    change_node(&mut s, 0, |node| (node.cpus_per_core, node.cores_per_socket) = (2, 4));
     add_job(&mut s, 3, |_, spec| spec.size.memory = Some(Memory::PerCpu(100)));
     assert_eq!(line(&s), "1=n1:4");
     assert_eq!(plan(&s).starts[0].placements[0].memory_mb, 400);
-    s.select.unit = SelectUnit::Cpu;
-    assert_eq!(line(&s), "1=n1:4", "no core has two jobs");
-    s.select.unit = SelectUnit::Socket;
+    set_unit(&mut s, SelectUnit::Cpu);
+    let mut two = s.clone();
+    add_job(&mut two, 5, |_, _| {});
+    assert_eq!(line(&two), "1=n1:3, 2=Resources", "CPUs are counted, but no core has two jobs");
+    set_unit(&mut s, SelectUnit::Socket);
     assert_eq!(line(&s), "1=n1:8");
-    s.select.unit = SelectUnit::Node;
+    set_unit(&mut s, SelectUnit::Node);
     assert_eq!(line(&s), "1=n1:8");
     assert!(plan(&s).starts[0].placements[0].whole_node);
 }
 
 #[test]
 fn one_task_per_core_takes_whole_cores() {
-    let mut s = cluster(&[8]);
-    (s.nodes[0].cpus_per_core, s.nodes[0].cores_per_socket) = (2, 4);
-    s.select.unit = SelectUnit::Cpu;
-    add_job(&mut s, 3, |_, spec| spec.size.tasks_per_core = Some(1));
-    assert_eq!(line(&s), "1=n1:6");
+    // From version 20, `CR_CPU` counts only the requested CPUs of those cores.
+    for (version, cpus) in [(19, 6), (flurm_model::FORMAT_VERSION, 3)] {
+        let mut s = cluster_at(version, &[8]);
+        change_node(&mut s, 0, |node| (node.cpus_per_core, node.cores_per_socket) = (2, 4));
+        set_unit(&mut s, SelectUnit::Cpu);
+        add_job(&mut s, 3, |_, spec| spec.size.tasks_per_core = Some(1));
+        add_job(&mut s, 3, |_, _| {});
+        assert_eq!(line(&s), format!("1=n1:{cpus}, 2=Resources"));
+    }
 }
 
 #[test]

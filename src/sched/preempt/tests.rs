@@ -25,6 +25,9 @@ fn runs(s: &mut Snapshot, parts: &[(usize, u32)], tier: u16, minutes: u64) -> u3
     let number = 100 + u32::try_from(s.room.victims.len()).expect("few jobs");
     let parts = parts.iter().map(|(node, cpus)| {
         let view = &mut s.nodes[*node];
+        let cores = (view.cpus_used..view.cpus_used + cpus).map(|core| core as usize).collect();
+        let places = flurm_model::Chosen { cores, gres: Vec::new() };
+        Arc::make_mut(view.room.as_mut().expect("every node has one")).take(&places);
         view.cpus_used += cpus;
         view.memory_used_mb += u64::from(*cpus);
         view.jobs += 1;
@@ -39,7 +42,7 @@ fn runs(s: &mut Snapshot, parts: &[(usize, u32)], tier: u16, minutes: u64) -> u3
             gres: Vec::new(),
             stays: false,
             leaves_at: None,
-            places: None,
+            places: Some(Arc::new(places)),
         }
     });
     let parts = parts.collect();

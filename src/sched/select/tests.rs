@@ -3,15 +3,18 @@
 use std::collections::BTreeMap;
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Command, Config, JobSpec, Memory, NodeName, Reply, Sharing, Size};
+use flurm_model::{
+    CLUSTER_VERSION_SHAPES, Cluster, Command, Config, FORMAT_VERSION, JobSpec, Memory, NodeName,
+    Reply, Sharing, Size,
+};
 use proptest::prelude::*;
 
 use crate::feasible;
 use crate::plan;
 use crate::select::demand::Demand;
 use crate::select::place::place;
-use crate::test_support::{add_job, cluster};
-use crate::{JobView, NodeView, Plan, Snapshot, could_run};
+use crate::test_support::{add_job, change_node, cluster, cluster_at, state_at, version};
+use crate::{Backlog, FullPass, JobView, NodeView, Plan, Policy, SampleSizes, Snapshot, could_run};
 
 /// A random job: tasks, CPUs per task, memory, node counts, exclusive.
 type JobShape = (u32, u16, u8, u32, Option<u32>, bool, Option<u16>);
@@ -29,9 +32,9 @@ fn job_shape() -> impl Strategy<Value = JobShape> {
 fn snapshot() -> impl Strategy<Value = Snapshot> {
     let nodes = prop::collection::vec((1u32..5, 0u32..5, any::<bool>(), 1u32..3), 1..5);
     let jobs = prop::collection::vec(job_shape(), 1..6);
-    (nodes, jobs).prop_map(|(nodes, jobs)| {
+    (version(), nodes, jobs).prop_map(|(version, nodes, jobs)| {
         let cpus: Vec<u32> = nodes.iter().map(|(cpus, ..)| *cpus).collect();
-        let mut snapshot = cluster(&cpus);
+        let mut snapshot = cluster_at(version, &cpus);
         for (node, (cpus, used, usable, weight)) in snapshot.nodes.iter_mut().zip(&nodes) {
             node.cpus_used = (*used).min(*cpus);
             node.memory_used_mb = u64::from(node.cpus_used) * 500;
@@ -42,7 +45,16 @@ fn snapshot() -> impl Strategy<Value = Snapshot> {
         let mut order: Vec<usize> = (0..cpus.len()).collect();
         order.sort_by_key(|at| (snapshot.nodes[*at].weight, *at));
         snapshot.partitions[0].nodes = order;
-        for (tasks, per, memory, least, most, alone, per_node) in jobs {
+        for (mut tasks, per, memory, least, most, alone, mut per_node) in jobs {
+            if version >= CLUSTER_VERSION_SHAPES {
+                // Admission refuses fewer tasks than nodes.
+                tasks = tasks.max(least);
+                // See `contradictory_task_counts_are_treated_as_in_slurm`.
+                per_node = per_node.filter(|each| match u32::from(*each) {
+                    each if tasks == 1 => each == 1,
+                    each => !(alone && most == Some(1) && each < tasks),
+                });
+            }
             add_job(&mut snapshot, tasks, |_, spec| {
                 spec.size.cpus_per_task = Some(per);
                 spec.size.cpus_min = tasks * u32::from(per);
@@ -200,7 +212,7 @@ proptest! {
         for job in &snapshot.pending {
             let starts = plan.starts.iter().any(|start| start.job == job.id);
             let expected = !blocked && could_start(&job.spec, &nodes);
-            prop_assert_eq!(starts, expected, "job {} of {:?}", job.id, &snapshot);
+            prop_assert_eq!(starts, expected, "job {}: {:?}", job.id, &job.spec.size);
             if starts {
                 assert_best_choice(&nodes, &plan, job);
                 occupy(&mut nodes, &plan, job);
@@ -223,8 +235,14 @@ proptest! {
             cluster.apply(&submit);
         }
         for _pass in 0..8 {
-            let plan = plan(&Snapshot::of(&cluster, snapshot.now));
-            let Some(command) = plan.command(snapshot.now) else { break };
+            let (backlog, sizes) = (Backlog::of(cluster.clone().into()), SampleSizes { full: 9, head: 9 });
+            let (pass, culprits) = backlog.plan(snapshot.now, &Policy::default(), sizes);
+            prop_assert_eq!(culprits, []);
+            let FullPass { plan, selected, reasons, .. } = pass.expect("no panic");
+            if plan.starts.is_empty() && reasons.is_empty() {
+                break;
+            }
+            let command = crate::schedule_command(snapshot.now, plan.starts.clone(), selected, reasons);
             let wanted: Vec<JobId> = plan.starts.iter().map(|start| start.job).collect();
             match cluster.apply(&command).reply {
                 Reply::Scheduled { started, refused } => {
@@ -259,7 +277,7 @@ proptest! {
     }
 }
 
-/// A real cluster with the snapshot's nodes, empty.
+/// A real cluster with the snapshot's rules and nodes, empty.
 fn replicated(snapshot: &Snapshot) -> (Cluster, Config) {
     let node = |view: &NodeView| flurm_model::NodeConf {
         name: view.name.clone(),
@@ -278,7 +296,8 @@ fn replicated(snapshot: &Snapshot) -> (Cluster, Config) {
         ..flurm_model::PartitionConf::default()
     };
     let config = Config { nodes, partitions: vec![main], ..Config::default() };
-    let mut cluster = Cluster::default();
+    let is_legacy = snapshot.rules().is_legacy;
+    let mut cluster = state_at(if is_legacy { CLUSTER_VERSION_SHAPES - 1 } else { FORMAT_VERSION });
     cluster.apply(&Command::Configure { at: Time(0), config: Box::new(config.clone()) });
     let views: BTreeMap<&NodeName, &NodeView> =
         snapshot.nodes.iter().map(|view| (&view.name, view)).collect();
@@ -296,6 +315,29 @@ fn replicated(snapshot: &Snapshot) -> (Cluster, Config) {
         cluster.apply(&Command::NodeRegistered { at, node, facts, running: Vec::new() });
     }
     (cluster, config)
+}
+
+/// The expected values are from slurmctld 26.05, with idle nodes of four CPUs.
+#[test]
+fn contradictory_task_counts_are_treated_as_in_slurm() {
+    let exclusive = Some(Sharing::Exclusive);
+    for (tasks, per_node, nodes_max, sharing, expected) in [
+        (1, 2, None, None, None),
+        (1, 2, None, exclusive, Some(4)),
+        (2, 3, None, None, Some(3)),
+        (3, 2, Some(1), None, None),
+        (3, 2, Some(1), exclusive, Some(4)),
+    ] {
+        let mut snapshot = cluster(&[4, 4]);
+        add_job(&mut snapshot, tasks, |_, spec| {
+            (spec.size.tasks_per_node, spec.size.nodes_max) = (Some(per_node), nodes_max);
+            spec.sharing = sharing;
+        });
+        let starts = plan(&snapshot).starts;
+        let cpus =
+            starts.first().map(|start| start.placements.iter().map(|it| it.cpus).sum::<u32>());
+        assert_eq!(cpus, expected, "{tasks} tasks, {per_node} per node, {sharing:?}");
+    }
 }
 
 #[test]
@@ -358,7 +400,7 @@ fn overcommitted_tasks_get_no_more_than_the_node_has() {
         devices,
         one_at_once: false,
     };
-    snapshot.nodes[0].gres = Some([net].into());
+    change_node(&mut snapshot, 0, |node| node.gres = Some([net].into()));
     for per_task in [Some("net:1"), None] {
         add_job(&mut snapshot, 100, |_, spec| {
             spec.size =

@@ -3,22 +3,24 @@
 use std::sync::Arc;
 
 use flurm_base::Span;
-use flurm_model::{GresPart, JobSpec};
+use flurm_model::{CLUSTER_VERSION_SHAPES, GresPart, JobSpec, Size};
 use proptest::prelude::*;
 
 use crate::plan;
-use crate::test_support::{NOW, add_job, cluster, summary};
+use crate::test_support::{NOW, add_job, change_node, cluster, cluster_at, summary, version};
 use crate::{ExpectedRelease, NodeView, Snapshot};
 
-fn gpus(node: &mut NodeView, parts: &str, used: &[u64]) {
-    node.gres = Some(GresPart::of_node(Some(parts), None).into());
-    node.gres_used = used.to_vec();
+fn gpus(snapshot: &mut Snapshot, at: usize, parts: &str, used: &[u64]) {
+    change_node(snapshot, at, |node| {
+        node.gres = Some(GresPart::of_node(Some(parts), None).into());
+        node.gres_used = used.to_vec();
+    });
 }
 
 fn two_nodes() -> Snapshot {
     let mut snapshot = cluster(&[4, 4]);
-    for node in &mut snapshot.nodes {
-        gpus(node, "gpu:tesla:2,gpu:kepler:2,net:3", &[0, 0, 0]);
+    for at in 0..2 {
+        gpus(&mut snapshot, at, "gpu:tesla:2,gpu:kepler:2,net:3", &[0, 0, 0]);
     }
     snapshot
 }
@@ -61,7 +63,8 @@ fn a_total_takes_as_few_nodes_as_have_it() {
         let mut s = two_nodes();
         wants(&mut s, 1, |spec| {
             spec.requests.tres_per_job = Some(text.into());
-            spec.size.nodes_min = least;
+            // With a task count, a job gets at most one node per task.
+            spec.size = Size { tasks: None, nodes_min: least, cpus_min: least, ..spec.size };
         });
         let sums: Vec<u64> = amounts(&s).iter().map(|a| a.iter().map(|(_, n)| n).sum()).collect();
         sums
@@ -99,7 +102,7 @@ fn backfill_reserves_gres() {
     let mut s = two_nodes();
     s.planned_max = 10;
     for at in 0..2 {
-        gpus(&mut s.nodes[at], "gpu:4", &[3]);
+        gpus(&mut s, at, "gpu:4", &[3]);
         (s.nodes[at].cpus_used, s.nodes[at].jobs) = (1, 1);
     }
     let at = NOW + Span::secs(300);
@@ -137,27 +140,41 @@ const NAMES: [&str; 3] = ["gpu", "gpu:a", "gpu:b"];
 fn world() -> impl Strategy<Value = Snapshot> {
     let node = (1u32..5, 0u64..3, 0u64..3, 0u64..3, 0u64..3, 0u32..4);
     let nodes = prop::collection::vec(node, 1..5);
-    (nodes, prop::collection::vec(job_shape(), 1..5)).prop_map(|(nodes, jobs)| {
-        let mut snapshot = cluster(&nodes.iter().map(|node| node.0).collect::<Vec<_>>());
-        for (view, (cpus, a, b, used_a, used_b, used)) in snapshot.nodes.iter_mut().zip(&nodes) {
-            gpus(view, &format!("gpu:a:{a},gpu:b:{b}"), &[*used_a.min(a), *used_b.min(b)]);
-            view.cpus_used = (*used).min(*cpus);
-            view.jobs = view.cpus_used;
-        }
-        for (tasks, kind, count, device, least, most) in jobs {
-            wants(&mut snapshot, tasks, |spec| {
-                let text = Some(format!("{}:{count}", NAMES[usize::from(device)]));
-                let requests = &mut spec.requests;
-                match kind {
-                    0 => requests.tres_per_node = text,
-                    1 => requests.tres_per_task = text,
-                    _ => requests.tres_per_job = text,
+    (version(), nodes, prop::collection::vec(job_shape(), 1..5)).prop_map(
+        |(version, nodes, jobs)| {
+            let mut snapshot =
+                cluster_at(version, &nodes.iter().map(|node| node.0).collect::<Vec<_>>());
+            for (at, (cpus, a, b, used_a, used_b, used)) in nodes.iter().enumerate() {
+                gpus(
+                    &mut snapshot,
+                    at,
+                    &format!("gpu:a:{a},gpu:b:{b}"),
+                    &[*used_a.min(a), *used_b.min(b)],
+                );
+                let view = &mut snapshot.nodes[at];
+                view.cpus_used = (*used).min(*cpus);
+                view.jobs = view.cpus_used;
+            }
+            for (mut tasks, kind, mut count, device, least, most) in jobs {
+                if version >= CLUSTER_VERSION_SHAPES {
+                    // Admission refuses fewer tasks or `--gpus` than nodes.
+                    tasks = tasks.max(least);
+                    count = count.max(if kind == 2 { least.into() } else { 0 });
                 }
-                (spec.size.nodes_min, spec.size.nodes_max) = (least, most);
-            });
-        }
-        snapshot
-    })
+                wants(&mut snapshot, tasks, |spec| {
+                    let text = Some(format!("{}:{count}", NAMES[usize::from(device)]));
+                    let requests = &mut spec.requests;
+                    match kind {
+                        0 => requests.tres_per_node = text,
+                        1 => requests.tres_per_task = text,
+                        _ => requests.tres_per_job = text,
+                    }
+                    (spec.size.nodes_min, spec.size.nodes_max) = (least, most);
+                });
+            }
+            snapshot
+        },
+    )
 }
 
 /// Free devices of the given type on a node.
@@ -173,7 +190,7 @@ fn free(node: &NodeView, device: usize) -> u64 {
 }
 
 /// Whether any set of nodes with any spread could take the job.
-fn could_start(shape: &JobShape, nodes: &[NodeView]) -> bool {
+fn could_start(shape: &JobShape, nodes: &[NodeView], is_legacy: bool) -> bool {
     let (tasks, kind, count, device, least, most) = *shape;
     (1u32..1 << nodes.len()).any(|set| {
         let chosen: Vec<&NodeView> = nodes
@@ -183,8 +200,11 @@ fn could_start(shape: &JobShape, nodes: &[NodeView]) -> bool {
             .map(|(_, n)| n)
             .collect();
         let size = chosen.len() as u32;
-        let total = if kind == 2 { count } else { 0 };
+        // As in Slurm, the tasks may need more nodes than `--gpus`, and each node then gets a GPU.
+        let total = if is_legacy { count } else { count.max(size.into()) };
+        let total = if kind == 2 { total } else { 0 };
         size >= least
+            && (is_legacy || size <= tasks)
             && most.is_none_or(|most| size <= most)
             && spreads(&chosen, tasks.max(size).max(least), total, kind, count, usize::from(device))
     })
@@ -250,7 +270,7 @@ proptest! {
         let shape @ (tasks, kind, ..) = shape_of(&first.spec);
         // Like Slurm's, the search can miss a placement of `--gpus` with unequal tasks per GPU.
         if starts || kind != 2 || tasks == 1 {
-            prop_assert_eq!(starts, could_start(&shape, &snapshot.nodes));
+            prop_assert_eq!(starts, could_start(&shape, &snapshot.nodes, snapshot.rules().is_legacy));
         }
     }
 }

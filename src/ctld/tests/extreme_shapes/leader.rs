@@ -5,7 +5,7 @@ use std::hint::black_box;
 use flurm_base::{JobId, Time, work};
 use flurm_conf::Conf;
 use flurm_ctld::{Action, Identity, Request, StartEstimates, ViewContext};
-use flurm_model::{CLUSTER_VERSION_SHAPES, Cluster, ClusterAct, Command, Node, Order, Reply};
+use flurm_model::{Cluster, ClusterAct, Command, FORMAT_VERSION, Node, Order, Reply};
 use flurm_sched::{Backlog, FullPass, SampleSizes};
 use flurm_wire::{Message, Release};
 
@@ -47,10 +47,7 @@ impl<'t> Leader<'t> {
         let conf = conf.expect("a valid slurm.conf");
         let (at, config) = (NOW, Box::new(flurm_ctld::cluster_config(&conf, 0)));
         let mut leader = Self { cluster: Cluster::default(), conf, totals };
-        leader.commit(&Command::Configure { at, config: config.clone() });
-        leader
-            .commit(&Command::OfCluster { at, act: ClusterAct::Finalize(CLUSTER_VERSION_SHAPES) });
-        // The oldest cluster version does not store every setting.
+        leader.commit(&Command::OfCluster { at, act: ClusterAct::Finalize(FORMAT_VERSION) });
         leader.commit(&Command::Configure { at, config });
         for (name, hardware) in &site.nodes {
             let (node, facts) = (name.clone(), Box::new(hardware.facts.clone()));

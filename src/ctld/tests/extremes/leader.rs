@@ -3,15 +3,16 @@
 use std::hint::black_box;
 
 use flurm_base::{JobId, Span, Time, work};
+use flurm_conf::Conf;
 use flurm_ctld::metrics::JobCounters;
 use flurm_ctld::{
     Action, Decision, Diagnostics, Expected, Identity, ReplyKind, Request, StartEstimates,
     ViewContext,
 };
 use flurm_model::{
-    BatchEnd, BurstAct, Cluster, Command, Config, Job, LimitUsage, Order, Reply, TriggerAct,
+    BatchEnd, BurstAct, Cluster, ClusterAct, Command, Job, Order, Reply, TriggerAct,
 };
-use flurm_sched::Snapshot;
+use flurm_sched::{Backlog, FullPass, SampleSizes};
 use flurm_wire::{Message, Release};
 
 use super::draw::START_S;
@@ -27,6 +28,7 @@ const BYTES_MAX: u64 = 1 << 30;
 
 /// Rounds of the leader's loop per call of [`Leader::run_duties`].
 const ROUNDS_MAX: usize = 3;
+const SAMPLE: SampleSizes = SampleSizes { full: 100, head: 50 };
 const TERM: u64 = 1;
 
 pub(super) struct Leader<'t> {
@@ -34,6 +36,7 @@ pub(super) struct Leader<'t> {
     pub(super) release: Release,
     pub(super) caller: u32,
     cluster: Cluster,
+    conf: Conf,
     now: Time,
     mode: Mode,
     estimates: StartEstimates,
@@ -55,12 +58,14 @@ fn metered<T>(totals: &mut Totals, operation: impl FnOnce() -> T) -> T {
 }
 
 impl<'t> Leader<'t> {
-    pub(super) fn new(config: Config, mode: Mode, totals: &'t mut Totals) -> Self {
+    /// `site` selects the configuration and the cluster version.
+    pub(super) fn new(site: u8, mode: Mode, totals: &'t mut Totals) -> Self {
         let at = Time::from_secs(START_S);
         let mut leader = Self {
             release: Release::NEWEST,
             caller: USER,
             cluster: Cluster::default(),
+            conf: sites::conf(site),
             now: at,
             mode,
             estimates: StartEstimates::default(),
@@ -68,6 +73,8 @@ impl<'t> Leader<'t> {
             counters: JobCounters::of(&Cluster::default()),
             totals,
         };
+        leader.commit(&Command::OfCluster { at, act: ClusterAct::Finalize(sites::version(site)) });
+        let config = sites::config(site);
         let nodes = config.nodes.clone();
         leader.commit(&Command::Configure { at, config: Box::new(config) });
         for conf in nodes {
@@ -228,15 +235,26 @@ impl<'t> Leader<'t> {
     /// Runs a pass. Returns whether it starts or preempts a job.
     fn schedule(&mut self) -> bool {
         let (cluster, now) = (&self.cluster, self.now);
-        let (plan, turns) = metered(self.totals, || {
-            let snapshot = Snapshot::of(cluster, now);
-            let plan = flurm_sched::plan_within(&snapshot, LimitUsage::apart(cluster, now));
-            let turns = flurm_sched::turns(cluster, now, &plan.awaited);
-            (plan, turns.command(now))
+        let (pass, turns) = metered(self.totals, || {
+            let policy = flurm_ctld::scheduling_policy(&self.conf, cluster, now);
+            let (pass, culprits) = Backlog::of(cluster.clone().into()).plan(now, &policy, SAMPLE);
+            assert!(culprits.is_empty(), "the scheduler panicked: {culprits:?}");
+            let pass = pass.expect("a scheduling pass");
+            let turns = flurm_sched::turns(cluster, now, &pass.plan.awaited);
+            (pass, turns.command(now))
         });
-        let commands = plan.command(now).into_iter().chain(plan.preempt_command(now));
+        let FullPass { plan, selected, reasons, evaluations, .. } = pass;
+        let has_news = !(plan.starts.is_empty() && reasons.is_empty());
+        let schedule = flurm_sched::schedule_command(now, plan.starts.clone(), selected, reasons);
+        let commands = has_news.then_some(schedule).into_iter().chain(plan.preempt_command(now));
         let commands: Vec<Command> = commands.collect();
         let turns = turns.filter(|_| commands.is_empty());
+        if !evaluations.is_empty() {
+            self.commit(&Command::OfCluster {
+                at: now,
+                act: ClusterAct::StoreEvaluations(evaluations),
+            });
+        }
         commands.into_iter().chain(turns).for_each(|command| _ = self.commit(&command));
         let planned = plan.planned.into_iter();
         let expected =

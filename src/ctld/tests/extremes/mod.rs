@@ -48,13 +48,7 @@ pub(crate) struct Totals {
 /// Runs the sequence that `bytes` describe.
 pub(crate) fn run(mode: Mode, bytes: &[u8], totals: &mut Totals) {
     let draw = &mut Draw::new(bytes);
-    let site = draw.byte();
-    let mut leader = Leader::new(sites::config(site), mode, totals);
-    // The other half keeps the rules of the oldest cluster version.
-    if site >= 128 {
-        let act = flurm_model::ClusterAct::Finalize(flurm_model::CLUSTER_VERSION_SHAPES);
-        leader.commit(&flurm_model::Command::OfCluster { at: flurm_base::Time(0), act });
-    }
+    let mut leader = Leader::new(draw.byte(), mode, totals);
     let mut lister = listings::Lister::default();
     for _ in 0..ACTIONS_MAX {
         if draw.is_spent() {

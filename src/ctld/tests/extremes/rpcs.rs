@@ -8,7 +8,7 @@ use flurm_wire::{Gen, Message, Release};
 
 use super::draw::Draw;
 use super::leader::{Leader, ROOT, USER};
-use super::{Mode, Totals, requests, sites};
+use super::{Mode, Totals, requests};
 
 const ROUNDS: usize = 4;
 /// slurm.h, `NODE_STATE_DOWN`, `NODE_RESUME` and `NODE_STATE_DRAIN`.
@@ -16,7 +16,7 @@ const NODE_STATES: [u32; 4] = [1, 1 << 8, 1 << 9, flurm_wire::NO_VAL];
 
 pub(crate) fn run(bytes: &[u8], totals: &mut Totals) {
     let draw = &mut Draw::new(bytes);
-    let mut leader = Leader::new(sites::config(draw.byte()), Mode::Admitted, totals);
+    let mut leader = Leader::new(draw.byte(), Mode::Admitted, totals);
     for _ in 0..ROUNDS {
         leader.release = draw.pick(&Release::ALL);
         leader.request(&Message::RequestSubmitBatchJob(requests::batch_job(draw, &[]).into()));

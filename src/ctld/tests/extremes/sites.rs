@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use flurm_conf::TopologyConf;
-use flurm_model::{BurstPool, BurstRules, Config, NodeFacts};
+use flurm_conf::{Conf, TopologyConf};
+use flurm_model::{
+    AssociationSource, BurstPool, BurstRules, CLUSTER_VERSION_OLDEST, CLUSTER_VERSION_SHAPES,
+    Config, FORMAT_VERSION, NodeFacts,
+};
 
 use super::leader::USER;
 
@@ -72,12 +75,30 @@ fn loader(text: &str) -> impl Fn(&str) -> Result<String, String> {
     move |_| Ok(text.to_owned())
 }
 
+/// The newest cluster version for three choices in four. The others are those of earlier releases.
+pub(super) fn version(choice: u8) -> u8 {
+    match choice {
+        ..32 => CLUSTER_VERSION_OLDEST,
+        32..64 => CLUSTER_VERSION_SHAPES - 1,
+        64.. => FORMAT_VERSION,
+    }
+}
+
+fn lines(choice: u8) -> &'static str {
+    [BACKFILL, GANG, ACCOUNTING][usize::from(choice % 3)]
+}
+
+pub(super) fn conf(choice: u8) -> Conf {
+    let conf = flurm_conf::parse(&loader(&format!("{COMMON}{}", lines(choice))), "slurm.conf");
+    conf.expect("a valid slurm.conf")
+}
+
 pub(super) fn config(choice: u8) -> Config {
-    let site = [BACKFILL, GANG, ACCOUNTING][usize::from(choice % 3)];
-    let conf = flurm_conf::parse(&loader(&format!("{COMMON}{site}")), "slurm.conf");
-    let conf = conf.expect("a valid slurm.conf");
+    let (site, conf) = (lines(choice), conf(choice));
     let mut config = flurm_ctld::cluster_config(&conf, 0);
     let settings = &mut config.settings;
+    settings.accounting.source =
+        if site == ACCOUNTING { AssociationSource::File } else { AssociationSource::None };
     if site == GANG {
         let tree = TopologyConf::parse(&loader(SWITCHES), "topology.conf");
         settings.topology = flurm_ctld::topology(&conf, &tree.expect("a valid topology.conf"));

@@ -34,6 +34,8 @@ mod refused;
 mod request;
 pub mod requests;
 pub mod slurmd;
+#[cfg(test)]
+mod test_support;
 pub mod upgrade;
 mod view;
 

@@ -159,7 +159,7 @@ mod tests {
             partitions: vec![open, cellar],
             ..Config::default()
         };
-        let mut cluster = Cluster::default();
+        let mut cluster = crate::test_support::new_cluster();
         let at = Time::from_secs(1);
         cluster.apply(&Command::Configure { at, config: Box::new(config) });
         for (uid, partition) in [(ALICE, "open"), (BOB, "open"), (BOB, "cellar")] {

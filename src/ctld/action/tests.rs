@@ -9,6 +9,7 @@ use super::*;
 use crate::access::job::sbcast_credential;
 use crate::access::rpc::STATS_RESET;
 use crate::request::code;
+use crate::test_support::new_cluster;
 use crate::{Lookups, StartEstimates, cluster_config, lookups};
 
 const SLURM_UID: u32 = 64_030;
@@ -27,7 +28,7 @@ fn config() -> Config {
 
 /// One node with two CPUs, and Alice's pending allocation as job 1.
 fn cluster() -> Cluster {
-    let mut cluster = Cluster::default();
+    let mut cluster = new_cluster();
     cluster.apply(&Command::Configure { at: NOW, config: Box::new(config()) });
     let message = Message::RequestResourceAllocation(desc(1));
     let Action::Propose(command, _) = action(&cluster, ALICE, Some(KEY), &message) else {
@@ -85,10 +86,20 @@ fn infeasible_job_is_refused_on_submit_and_test_only() {
         Action::Propose(..)
     ));
     let unavailable = Errno::RequestedNodeConfigUnavailable;
-    for request in [Message::RequestResourceAllocation, Message::RequestJobWillRun] {
-        let desc = JobDesc { pn_min_tmp_disk: 1 << 30, ..*desc(1) };
-        assert_refused(send(ALICE, &request(desc.into())), unavailable);
-    }
+    let large = || Box::new(JobDesc { pn_min_tmp_disk: 1 << 30, ..*desc(1) });
+    assert_refused(send(ALICE, &Message::RequestJobWillRun(large())), unavailable);
+    // As in Slurm, the refused job leaves a record, so the refusal comes from `apply`.
+    let Action::Propose(command, _) = send(ALICE, &Message::RequestResourceAllocation(large()))
+    else {
+        panic!("the job leaves no record")
+    };
+    let mut cluster = cluster();
+    let reply = cluster.apply(&command).reply;
+    assert!(
+        matches!(&reply, flurm_model::Reply::Refused(it) if it.errno == unavailable),
+        "{reply:?}"
+    );
+    assert_eq!(cluster.job(flurm_base::JobId(2)).unwrap().base, flurm_model::JobBase::Failed);
     // A job with more CPUs than its partition waits, but has no start time.
     assert!(matches!(
         send(ALICE, &Message::RequestResourceAllocation(desc(3))),
@@ -184,7 +195,7 @@ fn sbcast_needs_the_owner_and_a_running_job() {
 
 #[test]
 fn slurm_user_may_shut_down_an_unconfigured_controller() {
-    let may = |uid| user(uid).may_shut_down(Cluster::default().settings(), SLURM_UID);
+    let may = |uid| user(uid).may_shut_down(new_cluster().settings(), SLURM_UID);
     assert_eq!([0, SLURM_UID, ALICE].map(may), [true, true, false]);
 }
 

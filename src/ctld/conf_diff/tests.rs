@@ -3,7 +3,7 @@
 use flurm_base::Time;
 use flurm_conf::{Conf, FlurmConf};
 use flurm_model::{
-    Actor, CLUSTER_VERSION_POLICY, Cluster, ClusterAct, Command, Config, JobSpec, PartitionName,
+    Actor, CLUSTER_VERSION_POLICY, Cluster, Command, Config, JobSpec, PartitionName,
 };
 
 use super::*;
@@ -24,9 +24,7 @@ fn config(lines: &str) -> Config {
 
 /// A cluster that has had these configurations, numbered from 1.
 fn cluster(each: &[&str]) -> Cluster {
-    let mut cluster = Cluster::default();
-    let act = ClusterAct::Finalize(CLUSTER_VERSION_POLICY);
-    cluster.apply(&Command::OfCluster { at: AT, act });
+    let mut cluster = crate::test_support::new_cluster();
     for (serial, lines) in (1..).zip(each) {
         let mut config = Box::new(config(lines));
         config.settings.files = flurm_model::FilesStamp { digest: serial, serial };
@@ -96,7 +94,9 @@ fn rollback_takes_an_earlier_configuration_with_a_new_number() {
     assert_eq!((number, config.settings.files.serial, config.settings.files.digest), (1, 3, 1));
     assert!(rollback_config(&cluster, Some(2)).unwrap_err().contains("already in force"));
     assert!(rollback_config(&cluster, Some(9)).unwrap_err().contains("no configuration 9"));
-    let refusal = rollback_config(&Cluster::default(), None).unwrap_err();
+    let refusal =
+        rollback_config(&crate::test_support::cluster_at(CLUSTER_VERSION_POLICY - 1), None)
+            .unwrap_err();
     assert!(refusal.contains("needs cluster version"), "{refusal}");
 }
 

@@ -9,6 +9,7 @@ use flurm_model::{
 
 use super::*;
 use crate::Identity;
+use crate::test_support::new_cluster;
 
 const ALICE: u32 = 1000;
 const BY: Actor = Actor { uid: 0, privileged: true };
@@ -19,11 +20,16 @@ fn reader(uid: u32, private_data: u16) -> Reader<'static> {
     Reader { identity: Identity { uid, gid: uid }, user: None, private_data }
 }
 
-#[derive(Default)]
 struct Replica {
     cluster: Cluster,
     log: EventLog,
     index: u64,
+}
+
+impl Default for Replica {
+    fn default() -> Self {
+        Self { cluster: new_cluster(), log: EventLog::default(), index: 0 }
+    }
 }
 
 impl Replica {

@@ -106,7 +106,7 @@ mod tests {
         let mut config = crate::cluster_config(&flurm_conf::parse(&load, "slurm.conf").unwrap(), 0);
         config.settings.admission.user_job_data_bytes = Some(MB);
         config.settings.admission.job_data_bytes = Some(2 * MB);
-        let mut cluster = Cluster::default();
+        let mut cluster = crate::test_support::new_cluster();
         cluster.apply(&Command::Configure { at: AT, config: Box::new(config) });
         cluster
     }

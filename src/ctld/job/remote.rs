@@ -77,7 +77,8 @@ mod tests {
         let text = "ClusterName=here\nSlurmctldHost=c\nNodeName=n[1-2] NodeAddr=h[1-2] Port=7000\n\
                     PartitionName=main Nodes=ALL Default=YES\n";
         let conf = flurm_conf::parse(&|_: &str| Ok(text.to_owned()), "slurm.conf").unwrap();
-        let (mut cluster, config) = (Cluster::default(), crate::cluster_config(&conf, 0));
+        let (mut cluster, config) =
+            (crate::test_support::new_cluster(), crate::cluster_config(&conf, 0));
         cluster.apply(&Command::Configure { at: Time(1), config: Box::new(config) });
         cluster
     }

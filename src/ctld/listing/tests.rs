@@ -5,6 +5,7 @@ use flurm_model::{Actor, Command, Config, JobSpec, Multifactor, PartitionConf, S
 use flurm_wire::messages::{JobInfoRequest, JobUserInfoRequest};
 
 use super::*;
+use crate::test_support::new_cluster;
 use crate::{Decision, Expected, Identity, StartEstimates};
 
 const JOBS: u32 = 300;
@@ -20,8 +21,8 @@ struct Site {
 impl Site {
     /// Users 1 to 3 submit jobs in turn.
     fn new(priority: Option<Multifactor>) -> Self {
-        let (cluster, estimates, cache) = Default::default();
-        let mut site = Self { cluster, estimates, cache, now: START };
+        let (estimates, cache) = Default::default();
+        let mut site = Self { cluster: new_cluster(), estimates, cache, now: START };
         site.configure(Settings { priority, ..Settings::default() });
         (0..JOBS).for_each(|at| site.submit(JobSpec { uid: 1 + at % 3, ..JobSpec::default() }));
         site
@@ -116,7 +117,7 @@ fn unused_and_purged_records_are_freed() {
     site.cache.expire();
     site.cache.expire();
     assert_eq!((site.cache.size(), site.list_all()), (0, JOBS.into()));
-    site.cluster = Cluster::default();
+    site.cluster = new_cluster();
     site.configure(Settings::default());
     assert_eq!((site.list_all(), site.cache.size()), (0, 0));
 }

@@ -15,6 +15,7 @@ use proptest::prelude::*;
 use super::groups::{GROUPS_MAX, LABEL_BYTES_MAX, OTHERS};
 use super::tally::Figure::{Cancelled, Completed, Completing, Failed, Held, Running, Suspended};
 use super::{Endpoint, JobCounters, MetricsAccess, Scrape, Sources};
+use crate::test_support::new_cluster;
 use crate::{Diagnostics, StartEstimates, cluster_config};
 
 const ROOT: Actor = Actor { uid: 0, privileged: true };
@@ -37,8 +38,7 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         let now = Time::from_secs(1_700_000_000);
-        let mut fixture =
-            Self { cluster: Cluster::default(), counters: JobCounters::default(), now };
+        let mut fixture = Self { cluster: new_cluster(), counters: JobCounters::default(), now };
         fixture.configure(true);
         (0..3).for_each(|index| fixture.register(node(index)));
         assert!(fixture.cluster.nodes().all(flurm_model::Node::is_usable));

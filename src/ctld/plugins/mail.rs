@@ -170,7 +170,7 @@ fn clock(span: Span) -> String {
 
 #[cfg(test)]
 mod tests {
-    use flurm_model::{Actor, Cluster, Command, JobSpec};
+    use flurm_model::{Actor, Command, JobSpec};
 
     use super::*;
 
@@ -179,7 +179,7 @@ mod tests {
         let text =
             "ClusterName=c\nSlurmctldHost=c\nNodeName=n1\nPartitionName=p Nodes=n1 Default=YES\n";
         let conf = flurm_conf::parse(&|_: &str| Ok(text.to_owned()), "slurm.conf").unwrap();
-        let (mut cluster, at) = (Cluster::default(), Time(1));
+        let (mut cluster, at) = (crate::test_support::new_cluster(), Time(1));
         cluster
             .apply(&Command::Configure { at, config: Box::new(crate::cluster_config(&conf, 0)) });
         for recipient in ["-v", "a,-v", "a\t-v", "a-b@c-d,e"] {

@@ -372,7 +372,9 @@ mod tests {
     use super::*;
 
     fn errno(message: &Message) -> Option<Errno> {
-        check_size(message, &Cluster::default()).err().map(|refused| Errno(refused.errno))
+        check_size(message, &crate::test_support::new_cluster())
+            .err()
+            .map(|refused| Errno(refused.errno))
     }
 
     fn of_job(change: impl FnOnce(&mut JobDesc)) -> Option<Errno> {

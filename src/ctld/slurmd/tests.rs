@@ -1,7 +1,7 @@
 //! Tests of the translation for slurmd.
 
 use flurm_base::{JobId, Span, Time};
-use flurm_model::{Actor, ClusterAct, Command, JobBase, Placement, RequeueFlags, Start};
+use flurm_model::{Actor, Command, FORMAT_VERSION, JobBase, Placement, RequeueFlags, Start};
 use flurm_wire::messages::EpilogComplete;
 use flurm_wire::records::{JobDesc, NodeRegistration};
 use flurm_wire::{BATCH_STEP, JobRef, Message, StepId, UnixTime};
@@ -20,11 +20,18 @@ struct Site {
 impl Site {
     /// Job 1 is running, and its launch is confirmed.
     fn new() -> Self {
+        Self::at(FORMAT_VERSION)
+    }
+
+    fn at(version: u8) -> Self {
         let text = "ClusterName=c\nSlurmctldHost=c\nSlurmdParameters=config_overrides\n\
                     NodeName=n1 CPUs=4 RealMemory=1000\nDefMemPerNode=10\n\
                     PartitionName=main Nodes=n1 Default=YES\n";
         let conf = flurm_conf::parse(&|_: &str| Ok(text.to_owned()), "slurm.conf").unwrap();
-        let mut site = Self { cluster: Cluster::default(), now: Time::from_secs(1_000_000) };
+        let mut site = Self {
+            cluster: crate::test_support::cluster_at(version),
+            now: Time::from_secs(1_000_000),
+        };
         let config = Box::new(cluster_config(&conf, 0));
         site.cluster.apply(&Command::Configure { at: site.now, config });
         site.register(1, &[]);
@@ -152,10 +159,10 @@ fn an_unlisted_script_is_lost_only_after_the_start_timeout() {
 #[test]
 fn a_launch_confirmed_during_the_first_registration_is_not_lost() {
     // Version 21 must decide as the controllers of earlier releases do.
-    for (version, expected) in [(21, JobBase::Pending), (22, JobBase::Running)] {
-        let mut site = Site::new();
-        let act = ClusterAct::Finalize(version);
-        site.cluster.apply(&Command::OfCluster { at: site.now, act });
+    for (version, expected) in
+        [(21, JobBase::Pending), (22, JobBase::Running), (FORMAT_VERSION, JobBase::Running)]
+    {
+        let mut site = Site::at(version);
         site.requeue();
         site.schedule();
         let registered = site.command_for(&site.registration("22.05.8", 2, Vec::new()));

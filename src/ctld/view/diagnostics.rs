@@ -267,7 +267,7 @@ mod tests {
     #[test]
     fn midnight_resets_only_the_daily_counters() {
         let (evening, morning) = (Time::from_secs(DAY_S - 60), Time::from_secs(DAY_S + 60));
-        let (mut counts, cluster) = (Diagnostics::default(), Cluster::default());
+        let (mut counts, cluster) = (Diagnostics::default(), crate::test_support::new_cluster());
         counts.begin(evening);
         counts.message(4003, 1000, Span::millis(2));
         counts.pass(pass(evening, 2));
@@ -291,7 +291,7 @@ mod tests {
         counts.begin(Time(0));
         let all = u32::try_from(USERS_MAX).unwrap() + 5;
         (0..all).for_each(|uid| counts.message(1, uid, Span(0)));
-        let stats = counts.answer(&Cluster::default(), Time(0));
+        let stats = counts.answer(&crate::test_support::new_cluster(), Time(0));
         assert_eq!((stats.rpc_user_size, stats.rpc_type_cnt), (all - 5, vec![all]));
     }
 }

@@ -54,6 +54,7 @@ fn config(lines: &str) -> Config {
     accounting.uids = (STRANGER..=ADMINISTRATOR).map(|uid| (format!("u{uid}"), uid)).collect();
     accounting.rights = std::mem::take(&mut associations.rights);
     accounting.associations = associations;
+    accounting.source = flurm_model::AssociationSource::File;
     config
 }
 
@@ -65,7 +66,7 @@ struct Site {
 
 impl Site {
     fn new(config: Config) -> Self {
-        let mut cluster = Cluster::default();
+        let mut cluster = crate::test_support::new_cluster();
         cluster.apply(&Command::Configure { at: NOW, config: Box::new(config) });
         Self { cluster, private_data: 0 }
     }

@@ -95,7 +95,7 @@ fn site() -> Site {
         name: "r".into(),
         start: NOW + flurm_base::Span::secs(3_600),
         end: NOW + flurm_base::Span::secs(7_200),
-        flags: reservation_flags::USER_DELETE,
+        flags: reservation_flags::USER_DELETE | reservation_flags::REVISED,
         nodes: vec!["n2".into()],
         users: vec![format!("u{OWNER}")],
         ..Reservation::default()

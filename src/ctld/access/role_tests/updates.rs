@@ -41,8 +41,6 @@ const CASES: &[(Edit, Edit)] = &[
     (|desc| desc.min_nodes = 2, set!(partition = "small")),
     (|_| (), set!(req_nodes = "n9")),
     (|_| (), set!(reservation = "others")),
-    (set!(reservation = "main"), set!(partition = "one")),
-    (|_| (), set!(reservation = "main", partition = "one")),
     (|_| (), set!(licenses = "lic:3")),
     (|_| (), set!(tres_per_node = "gres:fpga:1")),
     (|_| (), set!(features = "green")),
@@ -59,6 +57,8 @@ const CASES: &[(Edit, Edit)] = &[
 const UNRUNNABLE: &[(Edit, Edit)] = &[
     (set!(partition = "small"), |desc| desc.min_nodes = 2),
     (set!(partition = "small"), |desc| desc.pn_min_memory = 200),
+    (set!(reservation = "main"), set!(partition = "one")),
+    (|_| (), set!(reservation = "main", partition = "one")),
     (set!(partition = "one"), set!(req_nodes = "n2")),
     (set!(partition = "one"), set!(exc_nodes = "n1")),
     (set!(partition = "one"), set!(features = "blue")),
@@ -87,14 +87,13 @@ fn site() -> Site {
     let mut config = config(RULES);
     config.settings.memory_default = None;
     let mut site = Site::new(config);
-    let act = flurm_model::ClusterAct::Finalize(flurm_model::CLUSTER_VERSION_LIMITS);
-    site.cluster.apply(&Command::OfCluster { at: NOW, act });
     for (hour, name, user) in [(1, "others", STRANGER), (2, "main", OWNER)] {
         let start = NOW + Span::secs(hour * 86_400);
         let reservation = Box::new(Reservation {
             name: name.into(),
             start,
             end: start + Span::secs(3_600),
+            flags: flurm_model::reservation_flags::REVISED,
             nodes: vec!["n1".into()],
             users: vec![format!("u{user}")],
             partitions_allowed: vec!["main".into()],
@@ -197,13 +196,16 @@ fn update_beyond_a_limit_takes_effect() {
         let job = edited(edited(batch(), *valid), *excessive);
         assert_ne!(errno(&site().send(OWNER, &submit(job))), 0, "case {index}");
         let mut site = with_job(*valid);
-        let before = site.cluster.job(JobId(1)).unwrap().spec.clone();
+        let request = |site: &Site| {
+            site.cluster.job(JobId(1)).map(|job| (job.spec.clone(), job.partitions.clone()))
+        };
+        let before = request(&site);
         let error = change(&mut site, OWNER, *excessive);
         assert!(
             [0, Errno::RequestedPartConfigUnavailable.number()].contains(&error),
             "case {index}"
         );
-        assert_ne!(site.cluster.job(JobId(1)).unwrap().spec, before, "case {index}");
+        assert_ne!(request(&site), before, "case {index}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tests of the conversion from the storage's records.
 
 use flurm_conf::associations::{AdminLevel, Association};
-use flurm_model::{AssociationAct, Cluster};
+use flurm_model::AssociationAct;
 use flurm_wire::dbd::{self, Update, Updated, update_kinds};
 use flurm_wire::{Bits, Release};
 
@@ -144,7 +144,7 @@ fn resets_name_their_associations_and_qos() {
         ),
         Update::new(update_kinds::UPDATE_QOS_USAGE, Updated::QosWithUsage(Some(vec![qos]))),
     ];
-    let resets = |updates| usage_resets(&Cluster::default(), &tables(), updates);
+    let resets = |updates| usage_resets(&crate::test_support::new_cluster(), &tables(), updates);
     assert_eq!(resets(&updates[..1]), None);
     let associations = vec![("a".into(), "ann".into(), String::new())];
     assert_eq!(

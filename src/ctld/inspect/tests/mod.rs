@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::events::EventLog;
+use crate::test_support::new_cluster;
 use crate::{Identity, cluster_config};
 
 const START: Time = Time::from_secs(1_000_000);
@@ -83,9 +84,10 @@ impl Site {
         let parsed = flurm_conf::associations::parse(&|_: &str| Ok(ASSOCIATIONS.to_owned()), "a");
         let accounting = &mut config.settings.accounting;
         accounting.associations = parsed.unwrap().associations;
+        accounting.source = flurm_model::AssociationSource::File;
         accounting.rights = std::mem::take(&mut accounting.associations.rights);
         accounting.uids = (ALICE..=OPERATOR).map(|uid| (user_name(uid), uid)).collect();
-        let (cluster, events) = Default::default();
+        let (cluster, events) = (new_cluster(), EventLog::default());
         let mut site = Self { cluster, events, index: 0, private_data: conf.private_data };
         site.apply(&Command::Configure { at: START, config: Box::new(config) });
         for node in ["n1", "n2", "n3", "n4"] {

@@ -21,11 +21,11 @@ _DIRECTORY = store.DIRECTORY / "sequences"
 _CREATING_TEMPLATE = threading.Lock()
 
 
-def run(sequence: Sequence, side: Side) -> Transcript:
+def run(sequence: Sequence, side: Side, mounts: dict[str, Path] | None = None) -> Transcript:
     """Runs a sequence, without reading or storing its transcript."""
     has_slurmdbd = sequence.migrates or not side.flurm
     output = _sandbox(
-        sequence, side, {}, _database_template(side.release) if has_slurmdbd else None
+        sequence, side, mounts or {}, _database_template(side.release) if has_slurmdbd else None
     )
     return cast(Transcript, pickle.loads(output))
 

@@ -1,6 +1,6 @@
 //! The replica oracle, which is always on: all replicas have the same state at each checkpoint and
 //! after a discard or a restore, and no controller stops as diverged, fenced or too old unless a
-//! workload has given it cause.
+//! workload has given it cause. No upgrade changes whether a cluster keeps the policies of 0.2.0.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,6 +88,8 @@ struct State {
     corrupt: Option<u64>,
     /// By site.
     restores: BTreeMap<usize, Restores>,
+    /// By site and epoch, whether the first configured state kept the policies of release 0.2.0.
+    old_policies: BTreeMap<(usize, u64), bool>,
     violation: Option<Violation>,
 }
 
@@ -156,6 +158,12 @@ pub(crate) fn compare(site: usize, member: u64, position: Position, replica: &Re
         let verdict =
             state.restores.entry(site).or_default().compare(member, position, replica.cluster());
         state.record(verdict);
+        let keeps = replica.cluster().predates_limits();
+        if replica.cluster().is_configured()
+            && *state.old_policies.entry((site, position.0)).or_insert(keeps) != keeps
+        {
+            state.record(Err(format!("member {member} changed policies at entry {}", position.1)));
+        }
         let Some(known) = state.checkpoints.get_mut(&(site, position)) else { return };
         let own = Content::of(&replica.snapshot());
         if *known.get_or_insert(own) != own {

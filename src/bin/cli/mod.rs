@@ -1,5 +1,8 @@
 //! The command line of `flurm`, and its subcommands.
 
+#[macro_use]
+mod stdout;
+
 mod conf_check;
 mod conf_manual;
 mod console;

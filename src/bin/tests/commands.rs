@@ -89,6 +89,19 @@ fn every_program_prints_its_version_and_its_help() {
 }
 
 #[test]
+fn a_closed_pipe_does_not_fail_a_command() {
+    let site = Site::new("pipe", 1, "");
+    for args in [&["version"][..], &["conf", "check"], &["conf", "check", "--json"]] {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let mut command = Command::new(FLURM);
+        let closed = command.args(args).env("SLURM_CONF", site.conf()).stdout(writer).output();
+        let (code, _, err) = outcome(&run(FLURM, args, Some(&site.conf())));
+        assert_eq!(outcome(&closed.unwrap()), (code, String::new(), err), "{args:?}");
+    }
+}
+
+#[test]
 fn usage_errors_exit_with_one() {
     for program in [FLURM, FLURMCTLD, FLURMD, FLURMSTEPD] {
         let (code, out, err) = outcome(&run(program, &["-Q"], None));

@@ -66,7 +66,9 @@ fn upgrade_from(variable: &str, version: u8) {
     let Some(previous) = std::env::var_os(variable).map(PathBuf::from) else {
         return skip("ci/upgrade builds the earlier releases");
     };
-    let cluster = Cluster::prepared(&cluster_shape().accounting(Accounting::Embedded), |dir| {
+    // Clients wait while a reloaded controller replays its log, which is slow in a debug build.
+    let shape = cluster_shape().accounting(Accounting::Embedded).line("MessageTimeout=60");
+    let cluster = Cluster::prepared(&shape, |dir| {
         create_gpus(dir);
         install(dir, &previous, &[]);
     });

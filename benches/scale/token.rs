@@ -9,7 +9,7 @@ use flurm_tests::cluster::SLURM_KEY;
 use flurm_wire::hash::{HashKind, hash_block};
 use flurm_wire::records::{BatchJobLaunch, Credential, CredentialBody};
 use flurm_wire::{AuthBlock, Header, Message, Reader, Release, StepId, Wire, frame};
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
 pub(crate) const RELEASE: Release = Release::NEWEST;

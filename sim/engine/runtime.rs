@@ -44,6 +44,14 @@ impl Instant for SimInstant {
     fn now() -> Self {
         Self(local_now())
     }
+
+    fn checked_add(&self, span: Duration) -> Option<Self> {
+        self.0.checked_add(span.as_nanos().try_into().ok()?).map(Self)
+    }
+
+    fn checked_sub(&self, span: Duration) -> Option<Self> {
+        self.0.checked_sub(span.as_nanos().try_into().ok()?).map(Self)
+    }
 }
 
 impl Add<Duration> for SimInstant {

@@ -25,7 +25,7 @@ use crate::types::{Answer, CommittedLeader, LogId, Payload, SnapshotMeta, Stored
 /// The data of a snapshot; `None` from a builder, whose data openraft does not use.
 pub(crate) type SnapshotData<E> = Option<SnapshotFile<FileOf<E>>>;
 pub(crate) type OpenraftSnapshot<E> =
-    openraft::Snapshot<CommittedLeader, u64, crate::types::PeerInfo, SnapshotData<E>>;
+    openraft::Snapshot<CommittedLeader, crate::types::Membership, SnapshotData<E>>;
 
 /// Apply progress, shared with the node's other tasks.
 #[derive(Default)]

@@ -136,7 +136,6 @@ impl Config {
         &self,
         joining: bool,
     ) -> Result<openraft::Config, openraft::ConfigError> {
-        let keep = self.keep_behind_snapshot;
         let config = openraft::Config {
             cluster_name: self.cluster.clone(),
             heartbeat_interval: self.heartbeat.as_millis(),
@@ -144,8 +143,6 @@ impl Config {
             election_timeout_max: self.election_max.as_millis(),
             install_snapshot_timeout: SNAPSHOT_WAIT.as_millis(),
             max_payload_entries: ENTRIES_PER_MESSAGE.get(),
-            // Replicate from the log for as long as a lagging follower's entries are retained.
-            replication_lag_threshold: self.snapshot_every.saturating_add(keep).saturating_mul(4),
             // The applier declines the snapshots that are not due for a large state.
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(self.snapshot_every),
             // openraft counts only entries. The status task purges instead, and counts bytes too.

@@ -6,7 +6,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, URL_SAFE_NO_PAD};
 use base64::engine::{DecodePaddingMode, general_purpose};
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use rsa::{BoxedUint, Pkcs1v15Sign, PublicKey};
 use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};

@@ -1,6 +1,6 @@
 //! Errors in stored or received logs and snapshots.
 
-use openraft::errors::MembershipError;
+use openraft::errors::NodeNotFound;
 
 /// A snapshot or a log record is damaged, or of an unknown format.
 #[derive(Debug, PartialEq, thiserror::Error)]
@@ -22,5 +22,5 @@ pub(crate) enum FormatError {
     #[error("found entry {found}, expected entry {expected}")]
     Gap { found: u64, expected: u64 },
     #[error(transparent)]
-    Membership(#[from] MembershipError<u64>),
+    Membership(#[from] NodeNotFound<u64>),
 }

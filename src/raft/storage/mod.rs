@@ -16,4 +16,6 @@ pub(crate) mod snapshot;
 pub(crate) mod snapshot_file;
 pub(crate) mod store;
 pub(crate) mod stored;
+#[cfg(test)]
+mod suite;
 pub(crate) mod watermark;

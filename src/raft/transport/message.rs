@@ -4,7 +4,8 @@
 
 use flurm_rt::AsyncRuntime;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use serde::{Deserialize, Serialize};
 
@@ -152,15 +153,18 @@ impl<R: AsyncRuntime> From<&VoteRequest<TC<R>>> for Ballot {
         Self {
             vote: request.vote.into(),
             last: request.last_log_id.map(Into::into),
-            transfer: request.leadership_transfer,
+            transfer: request.leadership_transfer_from.is_some(),
         }
     }
 }
 
-impl<R: AsyncRuntime> From<Ballot> for VoteRequest<TC<R>> {
-    fn from(ballot: Ballot) -> Self {
-        let mut request = VoteRequest::new(ballot.vote.into(), ballot.last.map(Into::into));
-        request.leadership_transfer = ballot.transfer;
+impl Ballot {
+    /// Converts it for a voter that holds `own`. A transfer has the authority of the leader of the
+    /// term before the candidate's, so it ends no other leader's lease.
+    pub(crate) fn into_request<R: AsyncRuntime>(self, own: Vote) -> VoteRequest<TC<R>> {
+        let is_next = self.vote.term.checked_sub(1) == Some(own.leader_id.term);
+        let mut request = VoteRequest::new(self.vote.into(), self.last.map(Into::into));
+        request.leadership_transfer_from = (self.transfer && is_next).then_some(own);
         request
     }
 }
@@ -175,25 +179,31 @@ impl<R: AsyncRuntime> From<VoteResponse<TC<R>>> for Reply {
     }
 }
 
-impl<R: AsyncRuntime> From<AppendEntriesResponse<TC<R>>> for AppendAnswer {
-    fn from(response: AppendEntriesResponse<TC<R>>) -> Self {
-        match response {
-            AppendEntriesResponse::Success => Self::Success,
-            AppendEntriesResponse::PartialSuccess(id) => Self::Partial(id.map(Into::into)),
-            AppendEntriesResponse::Conflict => Self::Conflict,
-            AppendEntriesResponse::HigherVote(vote) => Self::HigherVote(vote.into()),
+impl AppendAnswer {
+    /// The answer to a request that ends with entry `last`. The protocol has no conflict hints.
+    pub(crate) fn of<R: AsyncRuntime>(result: AppendResult<TC<R>>, last: Option<LogId>) -> Self {
+        match result {
+            Ok(accepted) if accepted == last => Self::Success,
+            Ok(accepted) => Self::Partial(accepted.map(Into::into)),
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
         }
     }
-}
 
-impl<R: AsyncRuntime> From<AppendAnswer> for AppendEntriesResponse<TC<R>> {
-    fn from(answer: AppendAnswer) -> Self {
-        match answer {
-            AppendAnswer::Success => Self::Success,
-            AppendAnswer::Partial(id) => Self::PartialSuccess(id.map(LogId::from)),
-            AppendAnswer::Conflict => Self::Conflict,
-            AppendAnswer::HigherVote(vote) => Self::HigherVote(Vote::from(vote)),
-        }
+    /// Converts it for the leader; `None` if no follower can answer `request` so.
+    pub(crate) fn into_result<R: AsyncRuntime>(
+        self,
+        request: &AppendEntriesRequest<TC<R>>,
+    ) -> Option<AppendResult<TC<R>>> {
+        let (previous, last) = (request.prev_log_id, request.last_log_id());
+        Some(match self {
+            Self::Success => Ok(last),
+            Self::Partial(id) => {
+                Ok(Some(id.map(LogId::from)).filter(|id| (previous..=last).contains(id))?)
+            }
+            Self::Conflict => Err(AppendError::Conflict { log_id: previous?, hint: None }),
+            Self::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
+        })
     }
 }
 
@@ -274,6 +284,18 @@ mod tests {
             }
         }
         assert!(0 < read && read < 20_000, "{read}");
+    }
+
+    #[test]
+    fn a_transfer_overrides_only_the_lease_of_the_preceding_term() {
+        let vote = StoredVote { term: 7, node: 2, committed: false };
+        let is_authorized = |transfer, term| {
+            let request = Ballot { vote, last: None, transfer }
+                .into_request::<openraft_rt_tokio::TokioRuntime>(Vote::new_committed(term, 1));
+            request.leadership_transfer_from.is_some()
+        };
+        assert!(is_authorized(true, 6));
+        assert!(!is_authorized(false, 6) && !is_authorized(true, 5) && !is_authorized(true, 7));
     }
 
     #[test]

@@ -15,8 +15,8 @@ use openraft::network::{
 };
 use openraft::raft::TransferLeaderResponse;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use openraft::{ErrorSubject, ErrorVerb, OptionalSend, StorageError};
 
@@ -95,7 +95,7 @@ pub(crate) struct Client<E: Env> {
 }
 
 type Rpc<E> = RPCError<TC<<E as Env>::Rt>>;
-type Appended<'s, E> = BoxStream<'s, Result<StreamAppendResult<TC<<E as Env>::Rt>>, Rpc<E>>>;
+type Appended<'s, E> = BoxStream<'s, Result<AppendResult<TC<<E as Env>::Rt>>, Rpc<E>>>;
 
 impl<E: Env> Client<E> {
     async fn call(
@@ -216,14 +216,16 @@ impl<E: Env> RaftNetworkV2<TC<E::Rt>> for Client<E> {
         &mut self,
         rpc: AppendEntriesRequest<TC<E::Rt>>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TC<E::Rt>>, Rpc<E>> {
+    ) -> Result<AppendResult<TC<E::Rt>>, Rpc<E>> {
         let request = Request::append(&rpc);
         let wait = match self.lane {
             Lane::Log => APPEND_WAIT.get(),
             Lane::Control | Lane::Bulk => option.hard_ttl(),
         };
         match self.call(RPCTypes::AppendEntries, &request, wait).await? {
-            Reply::Append(answer) => Ok(answer.into()),
+            Reply::Append(answer) => {
+                answer.into_result(&rpc).map_or_else(|| self.unexpected_reply(), Ok)
+            }
             Reply::Vote { .. }
             | Reply::SnapshotMore
             | Reply::SnapshotDone(_)

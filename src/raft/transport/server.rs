@@ -416,13 +416,15 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
             Request::Append { vote, previous, entries, committed } => {
                 self.check(peer, vote, true)?;
                 let request = message::append_request(vote, previous, entries, committed)?;
-                let done = self.raft.append_entries(request).await;
-                Ok(Reply::Append(done.map_err(RequestError::raft)?.into()))
+                let last = request.last_log_id();
+                let done = self.raft.append_entries(request).await.map_err(RequestError::raft)?;
+                Ok(Reply::Append(message::AppendAnswer::of(done, last)))
             }
             Request::Vote(ballot) => {
                 self.check(peer, ballot.vote, false)?;
                 let (vote, last) = (ballot.vote.into(), ballot.last.map(Into::into));
-                let done = self.raft.vote(ballot.into()).await.map_err(RequestError::raft)?;
+                let request = ballot.into_request(self.raft.metrics().borrow_watched().vote);
+                let done = self.raft.vote(request).await.map_err(RequestError::raft)?;
                 if done.vote_granted {
                     observer::show(self.config.id, || Visible::Granted(vote, last));
                 }
@@ -430,7 +432,8 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
             }
             Request::PreVote(ballot) => {
                 self.check(peer, ballot.vote, false)?;
-                let done = self.raft.pre_vote(ballot.into()).await;
+                let request = ballot.into_request(self.raft.metrics().borrow_watched().vote);
+                let done = self.raft.pre_vote(request).await;
                 Ok(done.map_err(RequestError::raft)?.into())
             }
             Request::Transfer { vote, to, last } => {

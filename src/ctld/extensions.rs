@@ -1,10 +1,10 @@
-//! Reads the [extensions](Extension) of the settings from slurm.conf.
+//! Reads the [extensions](flurm_model::Extension) of the settings from slurm.conf.
 
 use std::collections::BTreeMap;
 
 use flurm_base::hostlist;
 use flurm_conf::{Conf, Parameters, Recovery};
-use flurm_model::{Extension, PowerRules, Settings};
+use flurm_model::{PowerRules, Settings, extension, values};
 
 /// The default of `imex_channel_count` (slurm.conf(5)).
 const IMEX_CHANNELS: u64 = 2048;
@@ -16,10 +16,10 @@ pub(crate) fn add(settings: &mut Settings, conf: &Conf) {
     let options = |key: &str| Parameters(conf.text(key).to_owned());
     for partition in &conf.partitions {
         if let Some(name) = &partition.topology {
-            settings.extend(Extension::PartitionTopology, &partition.name, name);
+            settings.add::<extension::PartitionTopology>(&partition.name, name);
         }
         if partition.exclusive_topo {
-            settings.extend(Extension::ExclusiveTopology, &partition.name, "");
+            settings.add::<extension::ExclusiveTopology>(&partition.name, ());
         }
     }
     let mut restricted = BTreeMap::<u16, Vec<&str>>::new();
@@ -27,28 +27,31 @@ pub(crate) fn add(settings: &mut Settings, conf: &Conf) {
         restricted.entry(node.restricted_cores_per_gpu).or_default().push(&node.name);
     }
     for (count, nodes) in restricted {
-        settings.extend(Extension::RestrictedCores, &count.to_string(), hostlist::compress(nodes));
+        settings.add::<extension::RestrictedCores>(
+            &count.to_string(),
+            values::Hosts(&hostlist::compress(nodes)),
+        );
     }
     if conf.select_type_parameters & CR_NO_DIST_TOPO_BLOCK != 0 {
-        settings.extend(Extension::RanksIgnoreTopology, "", "");
+        settings.add::<extension::RanksIgnoreTopology>("", ());
     }
     if conf.text("SwitchType").ends_with("nvidia_imex") {
         let count = options("SwitchParameters").number("imex_channel_count");
-        let count = count.unwrap_or(IMEX_CHANNELS).min(u32::MAX.into());
-        settings.extend(Extension::ImexChannels, "", count.to_string());
+        let count = count.unwrap_or(IMEX_CHANNELS).try_into().unwrap_or(u32::MAX);
+        settings.add::<extension::ImexChannels>("", count);
     }
     let percent = options("SlurmctldParameters").number("node_reg_mem_percent");
     if let Some(percent) = percent.filter(|percent| (1..=100).contains(percent)) {
-        settings.extend(Extension::MemoryPercent, "", percent.to_string());
+        settings.add::<extension::MemoryPercent>("", percent);
     }
     if let Ok(Some(recovery)) = Recovery::parse(&options("SlurmctldParameters")) {
-        settings.extend(Extension::ExpeditedRequeue, "", "");
-        settings.extend(Extension::JobLease, "", recovery.lease_s.to_string());
-        settings.extend(Extension::ReplacementWait, "", recovery.replacement_wait_s.to_string());
-        settings.extend(Extension::ExpeditedRequeueMax, "", recovery.restarts_max.to_string());
+        settings.add::<extension::ExpeditedRequeue>("", ());
+        settings.add::<extension::JobLease>("", recovery.lease_s);
+        settings.add::<extension::ReplacementWait>("", recovery.replacement_wait_s);
+        settings.add::<extension::ExpeditedRequeueMax>("", recovery.restarts_max);
     }
     if options("ReconfigFlags").has("KeepPowerSaveSettings") {
-        settings.extend(Extension::KeepPowerSave, "", "");
+        settings.add::<extension::KeepPowerSave>("", ());
     }
     for kind in PowerRules::EXCEPTIONS.into_iter().filter(|it| !conf.text(it.key()).is_empty()) {
         settings.extend(kind, "", conf.text(kind.key()));

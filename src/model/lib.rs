@@ -11,7 +11,9 @@ mod cluster;
 mod codec;
 mod command;
 mod compat;
+mod compat_rules;
 mod config;
+mod encoding;
 mod federation;
 mod job;
 mod names;
@@ -32,7 +34,7 @@ mod step;
 mod test_support;
 
 pub use amounts::{Limit, Memory};
-pub use assoc::association::{Accounting, AssociationSource, QOS_GRANTED, enforce};
+pub use assoc::association::{Accounting, AssociationSource, enforce};
 pub use assoc::changes::{AssociationAct, AssociationChanges, in_tree_order, user_names};
 pub use assoc::exemptions::Exemptions;
 pub use assoc::in_use::{InUse, QosInUse};
@@ -57,7 +59,6 @@ pub use command::reply::{Applied, Event, Reply, StartRefusal, TaskOutcome};
 pub use command::stamp::Stamp;
 pub use command::{Actor, BatchEnd, Command, DownCause, Placement, RequeueFlags, Start, TaskAct};
 pub use config::admission::AdmissionLimits;
-pub use config::extension::Extension;
 pub use config::history::{CONFIG_HISTORY_MAX, ConfigRecord};
 pub use config::job_defaults::JobDefaults;
 pub use config::origin::FilesStamp;
@@ -68,6 +69,7 @@ pub use config::settings::{
 };
 pub use config::snapshot::ConfigSnapshot;
 pub use config::tuning::{Tune, Tuning};
+pub use encoding::{Annotation, Extension, Key, annotation, extension, values};
 pub use federation::exchange::{
     BATCH_ENTRIES_MAX, BatchEntry, Exchange, JobBatch, Notice, Offer, Offered, Position,
 };
@@ -76,7 +78,7 @@ pub use federation::record::{
     FederatedJob, Origin, RemoteEnd, RemoteRequeue, Role, Sibling, Stage,
 };
 pub use federation::{CLUSTER_VERSION_FEDERATION, FederationAct, Peer};
-pub use job::annotations::Annotation;
+pub use flurm_base::slurm::spare_bits::{NODES_ARE_CANDIDATES, QOS_GRANTED};
 pub use job::array::task_set::TaskSet;
 pub use job::array::{ArrayIndex, ArrayIndexCopy, ArrayRequest, JobArray};
 pub use job::dependency::remote::Question;
@@ -90,8 +92,8 @@ pub use job::lifecycle::LOGIN_FAILURE;
 pub use job::prolog::prolog_flags;
 pub use job::requeue_delay::RequeueDelay;
 pub use job::spec::{
-    Batch, Display, JobSpec, MEMORY_SET, Mail, NODES_ARE_CANDIDATES, OpenMode, Requests, Sharing,
-    Size, Streams, Warning, cpus_with_memory,
+    Batch, Display, JobSpec, MEMORY_SET, Mail, OpenMode, Requests, Sharing, Size, Streams, Warning,
+    cpus_with_memory,
 };
 pub use job::suspend::{StopCause, Suspension};
 pub use job::trial::Trial;

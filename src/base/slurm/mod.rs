@@ -7,6 +7,7 @@ pub mod job_state;
 pub mod node_state;
 pub mod private_data;
 pub mod signal;
+pub mod spare_bits;
 
 /// Unset.
 pub const NO_VAL: u32 = 0xffff_fffe;

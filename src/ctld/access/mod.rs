@@ -12,7 +12,7 @@ pub mod submit_host;
 pub(crate) mod token;
 pub(crate) mod visibility;
 
-use flurm_model::{Annotation, Cluster, Errno, JobSpec, PartitionConf};
+use flurm_model::{Cluster, Errno, JobSpec, PartitionConf, annotation};
 
 use crate::access::identity::Identity;
 use crate::refused::Refused;
@@ -44,7 +44,7 @@ pub(crate) fn admit(
         let names = applicant.groups.iter().map(String::as_str).filter(|name| !name.contains(','));
         let (mut listed, others): (Vec<&str>, Vec<&str>) = names.partition(is_listed);
         listed.extend(others.into_iter().take(UNLISTED_GROUPS_MAX));
-        spec.requests.annotate(Annotation::Groups, Some(&listed.join(",")));
+        spec.requests.set::<annotation::Groups>(Some(listed));
     }
     check(cluster, &cluster.check_admission(spec, applicant.caller.uid)?, applicant)
 }
@@ -67,7 +67,7 @@ pub(crate) fn check(
         if !may_wait(cluster) {
             cluster.access_error(spec, conf, applicant.caller.uid).map_or(Ok(()), Err)?;
         }
-        if spec.requests.annotation(Annotation::Groups).is_none() {
+        if !spec.requests.has::<annotation::Groups>() {
             check_groups(cluster, conf, spec.uid, applicant.groups)?;
         }
         crate::upgrade::kept::check_account(cluster, spec, conf)?;

@@ -26,8 +26,8 @@ pub struct Target<'a> {
 }
 
 impl Target<'_> {
-    /// In `flags`: `JobAcctGatherType` is not set. Slurm's flags do not use this bit.
-    pub const NO_USAGE: u32 = 1 << 31;
+    /// In `flags`: `JobAcctGatherType` is not set.
+    pub const NO_USAGE: u32 = flurm_base::slurm::spare_bits::NO_USAGE;
 }
 
 /// Returns the messages of a record; none for the records that concern only the catalog.

@@ -2,9 +2,10 @@
 
 use flurm_base::Time;
 use flurm_base::slurm::SHARED_FORCE;
+use flurm_model::extension::{ExclusiveTopology, PartitionTopology};
 use flurm_model::{
-    Cluster, ClusterAct, Command, Errno, Extension, JobDefaults, Limit, NodeName, OverSubscribe,
-    PartitionConf, PartitionName, PartitionState,
+    Cluster, ClusterAct, Command, Errno, JobDefaults, Limit, NodeName, OverSubscribe,
+    PartitionConf, PartitionName, PartitionState, extension,
 };
 use flurm_wire::records::{DeletePartition, UpdatePartition};
 use flurm_wire::{NO_VAL, NO_VAL16, NO_VAL64};
@@ -173,7 +174,7 @@ fn topology_overrides(
 ) -> Result<Vec<ClusterAct>, Refused> {
     let name = change.topology_name.as_deref().map(|it| Some(it).filter(|name| !name.is_empty()));
     if let Some(Some(name)) = name
-        && cluster.extension(Extension::Topology, name).is_none()
+        && cluster.setting::<extension::Topology>(name).is_none()
         && name != flurm_conf::Topologies::DEFAULT_NAME
     {
         let text = format!("no topology is named {name}");
@@ -181,16 +182,13 @@ fn topology_overrides(
     }
     let (set, clear) = FLAG_EXCLUSIVE_TOPO;
     let exclusive =
-        (change.flags & (set | clear) != 0).then(|| (change.flags & set != 0).then_some(""));
-    let mut acts = Vec::new();
-    for (kind, value) in
-        [(Extension::PartitionTopology, name), (Extension::ExclusiveTopology, exclusive)]
-    {
-        if let Some(value) = value.filter(|value| *value != cluster.extension(kind, partition)) {
-            cluster.require_version(flurm_model::CLUSTER_VERSION_FABRIC, kind.key())?;
-            let (subject, value) = (partition.to_owned(), value.map(str::to_owned));
-            acts.push(ClusterAct::Override { kind, subject, value });
-        }
+        (change.flags & (set | clear) != 0).then(|| (change.flags & set != 0).then_some(()));
+    let name = name.and_then(|it| cluster.override_for::<PartitionTopology>(partition, it));
+    let exclusive =
+        exclusive.and_then(|it| cluster.override_for::<ExclusiveTopology>(partition, it));
+    let acts = Vec::from_iter(name.into_iter().chain(exclusive));
+    if let Some(ClusterAct::Override { kind, .. }) = acts.first() {
+        cluster.require_version(flurm_model::CLUSTER_VERSION_FABRIC, kind.key())?;
     }
     Ok(acts)
 }

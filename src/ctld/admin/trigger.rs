@@ -1,5 +1,6 @@
 //! `strigger`: sets, shows and clears event triggers (`trigger_mgr.c`).
 
+use flurm_base::slurm::spare_bits::BY_SLUID;
 use flurm_base::{JobId, Time};
 use flurm_model::{
     Cluster, Command, Errno, Trigger, TriggerAct, TriggerArgument, Watched, trigger_events as on,
@@ -22,9 +23,6 @@ const OF_CONTROLLER: u16 = 3;
 const OF_SLURMDBD: u16 = 4;
 const OF_DATABASE: u16 = 5;
 const OF_OTHERS: u16 = 7;
-/// In a stored trigger's events: it was set by SLUID, by which `strigger --get` then finds it. Slurm's
-/// events do not use this bit.
-const BY_SLUID: u32 = 1 << 31;
 /// Bias added to offsets on the wire.
 const OFFSET_ZERO: i32 = 0x8000;
 

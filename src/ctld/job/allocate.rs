@@ -1,6 +1,7 @@
 //! Allocation requests from salloc and srun: create, query and release.
 
 use flurm_base::Time;
+use flurm_base::slurm::spare_bits::REMOTE_CLIENT;
 use flurm_model::{
     AllocClient, Cluster, Command, Errno, Job, JobBase, JobFlags, MEMORY_SET, Reason,
 };
@@ -12,7 +13,7 @@ use crate::access::identity::Identity;
 use crate::access::job::{job_to_report, visible_job};
 use crate::access::visibility::Visibility;
 use crate::job::admission::{admit, submitter_of};
-use crate::job::remote::{self, REMOTE_CLIENT};
+use crate::job::remote;
 use crate::job::submit::{allocation_job, text};
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};

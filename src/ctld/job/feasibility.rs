@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use flurm_base::Time;
 use flurm_model::{
-    Annotation, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_SHAPES, Cluster, Command, Errno, JobSpec,
-    LimitUsage, NodeConf, PartitionConf, Reason, Refusal,
+    CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_SHAPES, Cluster, Command, Errno, JobSpec, LimitUsage,
+    NodeConf, PartitionConf, Reason, Refusal, annotation, values,
 };
 use flurm_wire::{Errno as WireErrno, Message};
 
@@ -81,7 +81,7 @@ fn test(cluster: &Cluster, spec: &mut JobSpec, at: Time) -> Result<Reason, Refus
             return Err(earlier);
         }
         Err(earlier) if earlier.errno == Errno::RequestedPartConfigUnavailable => {
-            spec.requests.annotate(Annotation::Unselected, Some(""));
+            spec.requests.mark::<annotation::Unselected>(true);
             return Err(earlier);
         }
         Err(_) => return Ok(Reason::None),
@@ -118,9 +118,10 @@ fn test(cluster: &Cluster, spec: &mut JobSpec, at: Time) -> Result<Reason, Refus
     }
     if cluster.version() >= CLUSTER_VERSION_LIMITS {
         let is_sorted = spec.partitions.len() > 1 && trial.verdict == Ok(Reason::None);
-        spec.requests.annotate(Annotation::Unselected, trial.nodes.is_none().then_some(""));
-        spec.requests.annotate(Annotation::LastTried, has_choices.then_some(trial.target.as_str()));
-        spec.requests.annotate(Annotation::SortedPartitions, is_sorted.then_some(""));
+        spec.requests.mark::<annotation::Unselected>(trial.nodes.is_none());
+        spec.requests
+            .set::<annotation::LastTried>(has_choices.then_some(values::Target(&trial.target)));
+        spec.requests.mark::<annotation::SortedPartitions>(is_sorted);
     }
     trial.verdict
 }
@@ -157,7 +158,7 @@ fn note_node_count(cluster: &Cluster, spec: &mut JobSpec, nodes: usize) {
     let is_obvious = size.nodes_max == Some(size.nodes_min)
         || nodes == 1 && size.cpus_min == 1 && spec.requests.tres_per_job.is_none();
     if !is_obvious && cluster.version() >= CLUSTER_VERSION_SHAPES {
-        spec.requests.annotate(Annotation::NodeEstimate, Some(&nodes.to_string()));
+        spec.requests.set::<annotation::NodeEstimate>(nodes.try_into().ok());
     }
 }
 

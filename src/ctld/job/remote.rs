@@ -4,15 +4,12 @@
 //! them (`set_remote_working_response`). This module marks such an allocation with the cluster's
 //! name, and the controller that sends it adds the addresses.
 
+use flurm_base::slurm::spare_bits::REMOTE_CLIENT;
 use flurm_model::{Cluster, JobSpec, NodeName};
 use flurm_wire::records::{Allocation, JobDesc};
 use flurm_wire::{Message, dbd};
 
 use crate::job::submit::nodes;
-
-/// Bit in `Requests::bitflags` that Slurm does not use: the client that waits for the allocation
-/// belongs to another cluster.
-pub(crate) const REMOTE_CLIENT: u64 = 1 << 61;
 
 fn is_other(name: Option<&str>, cluster: &Cluster) -> bool {
     let own = &cluster.settings().cluster_name;

@@ -13,8 +13,9 @@ pub(crate) use flurm_base::slurm::NICE_OFFSET;
 use flurm_model::shape::layout::Distribution;
 use flurm_model::shape::request::{self};
 use flurm_model::{
-    Annotation, ArrayRequest, Batch, Errno, JobSpec, Limit, Mail, Memory, NODES_ARE_CANDIDATES,
-    NodeName, OpenMode, PartitionName, Requests, Sharing, Size, Streams, TaskSet, Warning,
+    ArrayRequest, Batch, Errno, JobSpec, Limit, Mail, Memory, NODES_ARE_CANDIDATES, NodeName,
+    OpenMode, PartitionName, Requests, Sharing, Size, Streams, TaskSet, Warning, annotation,
+    values,
 };
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno as WireErrno, INFINITE, NO_VAL, NO_VAL16, NO_VAL64, Text, UnixTime};
@@ -93,8 +94,10 @@ fn job(
     let (nodes_required, nodes_excluded) = named_nodes(desc)?;
     let mut requests = if batch.is_some() { stored::read(desc) } else { allocation_requests(desc) };
     requests.reserve(desc.reservation.as_deref());
-    requests.annotate(Annotation::TaskHosts, task_hosts(desc, submitter, &nodes_required)?);
-    stored::annotate(desc, &mut requests)?;
+    let hosts = task_hosts(desc, submitter, &nodes_required)?;
+    requests.set::<annotation::TaskHosts>(hosts.map(values::Hosts));
+    let counts = crate::options::values::node_counts(desc)?;
+    requests.set::<annotation::NodeCounts>(counts.as_deref().map(values::Counts));
     super::tres_per_task::check(desc.tres_per_task.as_deref())?;
     super::tres_bind::check(desc.tres_bind.as_deref(), submitter.client_release)?;
     let mut size = size(desc, &nodes_required)?;
@@ -156,7 +159,7 @@ fn allocation_requests(desc: &JobDesc) -> Requests {
     let mut requests =
         Requests { spank_environment: strings(&desc.spank_job_env), ..stored::read(desc) };
     requests.clear_annotations();
-    requests.annotate(Annotation::Command, desc.argv.first().map(|it| clipped(it)).as_deref());
+    requests.set::<annotation::Command>(desc.argv.first().map(|it| clipped(it)).as_deref());
     requests
 }
 

@@ -4,6 +4,7 @@ use flurm_base::Time;
 use flurm_base::slurm::signal::SIGKILL;
 use flurm_model::{
     Cluster, Command, Errno, Job, JobChanges, PartitionName, PriorityChange, TaskAct, TresChanges,
+    annotation,
 };
 use flurm_wire::messages::kill_flags;
 use flurm_wire::records::JobDesc;
@@ -125,8 +126,7 @@ fn propose(
             super::choices::drop_closed(names, cluster);
             names.iter_mut().try_for_each(|name| follow_alternate(name, cluster))?;
         }
-        let is_shown_sorted =
-            job.spec.requests.annotation(flurm_model::Annotation::SortedPartitions).is_some();
+        let is_shown_sorted = job.spec.requests.has::<annotation::SortedPartitions>();
         if *names != job.partitions || is_shown_sorted {
             super::choices::sort_by_tier(names, cluster);
         }

@@ -10,12 +10,7 @@ macro_rules! stored_options {
             write: { $($to_desc:ident: $written:expr),* $(,)? },
             list: { $($to_info:ident: $shown:expr),* $(,)? } $(,)?
         })*
-        $([$kind:path] {
-            read: $read_text:expr,
-            write: { $($text_to_desc:ident: $written_text:expr),* $(,)? },
-            list: { $($text_to_info:ident: $shown_text:expr),* $(,)? } $(,)?
-        })*
-    ) => {
+        ) => {
         /// The options of a submission that have a field.
         pub(crate) fn read($desc: &JobDesc) -> Requests {
             Requests {
@@ -25,19 +20,13 @@ macro_rules! stored_options {
             }
         }
 
-        /// Adds the options of a submission that are annotations.
-        pub(crate) fn annotate($desc: &JobDesc, requests: &mut Requests) -> Result<(), Refused> {
-            $(requests.annotate($kind, $read_text.as_deref());)*
-            Ok(())
-        }
 
-        /// The inverse of [`read`] and [`annotate`].
+        /// The inverse of [`read`].
         pub(crate) fn write(requests: &Requests) -> JobDesc {
             JobDesc {
                 $($listed: requests.$listed.as_deref().map(Text::from),)*
                 $($unlisted: requests.$unlisted.as_deref().map(Text::from),)*
                 $($($to_desc: { let $value = &requests.$field; $written },)*)*
-                $($($text_to_desc: { let $value = requests.annotation($kind); $written_text },)*)*
                 ..JobDesc::default()
             }
         }
@@ -47,7 +36,6 @@ macro_rules! stored_options {
             JobInfo {
                 $($listed: requests.$listed.as_deref().map(shown),)*
                 $($($to_info: { let $value = &requests.$field; $shown },)*)*
-                $($($text_to_info: { let $value = requests.annotation($kind); $shown_text },)*)*
                 ..JobInfo::default()
             }
         }

@@ -8,16 +8,14 @@
 //!
 //! Text that is copied between fields of one name needs only that name.
 
+use flurm_base::slurm::spare_bits::REMOTE_CLIENT;
 use flurm_model::shape::request::flags::NTASKS_SET;
-use flurm_model::{Annotation, Display, NODES_ARE_CANDIDATES, QOS_GRANTED, Requests};
+use flurm_model::{Display, NODES_ARE_CANDIDATES, QOS_GRANTED, Requests};
 use flurm_wire::records::{JobDesc, JobInfo};
 use flurm_wire::{NO_VAL16, Text};
 
 use super::declare::stored_options;
-use super::values::node_counts;
-use crate::job::remote::REMOTE_CLIENT;
 use crate::job::submit::{count, flag, number, text};
-use crate::refused::Refused;
 use crate::view::context::given;
 use crate::view::job::shown;
 
@@ -150,9 +148,4 @@ stored_options! {
     site_factor { read: 0, write: {}, list: {} }
     spank_environment { read: Vec::new(), write: {}, list: {} }
 
-    [Annotation::NodeCounts] {
-        read: node_counts(desc)?,
-        write: { job_size_str: value.map(Text::from) },
-        list: {},
-    }
 }

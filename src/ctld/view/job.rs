@@ -2,7 +2,7 @@
 
 use flurm_base::Span;
 use flurm_base::panics::{Place, fault_point};
-use flurm_model::{Annotation, Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason, Storage};
+use flurm_model::{Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason, Storage, annotation};
 use flurm_wire::records::JobInfo;
 use flurm_wire::{Release, StepId, Text, UnixTime};
 
@@ -143,7 +143,7 @@ impl ViewContext<'_> {
             nice: NICE_OFFSET.wrapping_add_signed(spec.nice),
             command: command
                 .map(Text::from)
-                .or_else(|| requests.annotation(Annotation::Command).map(shown)),
+                .or_else(|| requests.get::<annotation::Command>().map(shown)),
             submit_line: spec.submit_line.as_deref().map(shown),
             work_dir: Some(shown(&spec.work_dir)),
             requeue: u16::from(spec.requeue.unwrap_or(self.cluster.settings().requeue_default)),
@@ -268,7 +268,7 @@ impl ViewContext<'_> {
             info.sched_nodes = Some(self.host_list(&expected.nodes).into());
         }
         if !spec.nodes_required.is_empty() {
-            let of_tasks = spec.requests.annotation(Annotation::TaskHosts).map(shown);
+            let of_tasks = spec.requests.get::<annotation::TaskHosts>().map(|hosts| shown(hosts.0));
             info.req_nodes = of_tasks.or_else(|| Some(self.host_list(&spec.nodes_required).into()));
             info.req_node_inx = self.bits(spec.nodes_required.iter().map(|name| name.as_str()));
         }

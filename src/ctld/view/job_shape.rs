@@ -2,8 +2,8 @@
 
 use flurm_model::shape::request::{flags::IMPLICIT_MAX_NODES, gres_requests, nodes_max};
 use flurm_model::{
-    Amounts, Annotation, CoreMap, GresRequest, Job, JobBase, JobSpec, NodeName, OverSubscribe,
-    Sharing, Size,
+    Amounts, CoreMap, GresRequest, Job, JobBase, JobSpec, NodeName, OverSubscribe, Sharing, Size,
+    annotation,
 };
 use flurm_wire::records::{JobInfo, MultiCore};
 use flurm_wire::{NO_VAL, NO_VAL16, Release};
@@ -85,7 +85,7 @@ impl ViewContext<'_> {
         };
         let max = max.unwrap_or(0);
         let is_unplaced = match self.cluster.version() >= flurm_model::CLUSTER_VERSION_LIMITS {
-            true => spec.requests.annotation(Annotation::Unselected).is_some(),
+            true => spec.requests.has::<annotation::Unselected>(),
             false => {
                 spec.priority == Some(0) && job.restarts == 0 && !job.reason.follows_selection()
             }
@@ -127,8 +127,7 @@ impl ViewContext<'_> {
     /// partition's largest nodes as the job needs.
     fn estimate_nodes(&self, job: &Job, spec: &JobSpec) -> u32 {
         let size = &spec.size;
-        let tested = spec.requests.annotation(Annotation::NodeEstimate);
-        if let Some(nodes) = tested.and_then(|text| text.parse().ok()) {
+        if let Some(nodes) = spec.requests.get::<annotation::NodeEstimate>() {
             return nodes;
         }
         if let Some(expected) = self.expected(job) {

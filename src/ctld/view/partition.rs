@@ -1,7 +1,7 @@
 //! Partitions as sinfo and `scontrol show partition` show them.
 
 use flurm_base::slurm::SHARED_FORCE;
-use flurm_model::{Extension, JobDefaults, NodeName, OverSubscribe, Partition, PartitionConf};
+use flurm_model::{JobDefaults, NodeName, OverSubscribe, Partition, PartitionConf, extension};
 use flurm_wire::records::{JobDefault, PartitionInfo};
 use flurm_wire::{NO_VAL, NO_VAL16, Release};
 
@@ -62,7 +62,7 @@ impl ViewContext<'_> {
             cr_type: 0,
             topology_name: self
                 .cluster
-                .extension(Extension::PartitionTopology, &conf.name)
+                .setting::<extension::PartitionTopology>(&conf.name)
                 .map(Into::into),
             resume_timeout: conf.resume_timeout_s.unwrap_or(NO_VAL16),
             suspend_timeout: conf.suspend_timeout_s.unwrap_or(NO_VAL16),
@@ -96,7 +96,7 @@ impl ViewContext<'_> {
             (conf.exclusive_user, FLAG_EXCLUSIVE_USER),
             (
                 self.release >= Release::V24_05
-                    && self.cluster.extension(Extension::ExclusiveTopology, &conf.name).is_some(),
+                    && self.cluster.setting::<extension::ExclusiveTopology>(&conf.name).is_some(),
                 FLAG_EXCLUSIVE_TOPO,
             ),
             (conf.power_down_on_idle, FLAG_POWER_DOWN_ON_IDLE),

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use flurm_model::{Factors, Hold, Job, JobBase, Multifactor, PartitionName, priority_flags};
+use flurm_model::{
+    Factors, Hold, Job, JobBase, Multifactor, PartitionName, annotation, priority_flags,
+};
 use flurm_wire::messages::{JobPriority, PriorityFactorsRequest, PriorityFactorsResponse};
 use flurm_wire::records::JobInfo;
 use flurm_wire::{List, Message, StepId};
@@ -100,8 +102,7 @@ impl ViewContext<'_> {
             info.resv_name = None;
         }
         // Slurm sorts the list once it has found nodes for the job (`rebuild_job_part_list`).
-        let is_sorted = job.restarts > 0
-            || spec.requests.annotation(flurm_model::Annotation::SortedPartitions).is_some();
+        let is_sorted = job.restarts > 0 || spec.requests.has::<annotation::SortedPartitions>();
         if is_sorted && job.partitions.len() > 1 {
             let mut names = self.partitions_by_tier(job);
             names.sort_by_key(|name| job.restarts > 0 && *name != job.partition);
@@ -143,16 +144,12 @@ impl ViewContext<'_> {
                         .is_some_and(|it| it.has(priority_flags::CALCULATE_RUNNING))
             }
         };
-        let stored = job.spec.requests.annotation(flurm_model::Annotation::ChoicePriorities);
-        if stored == Some("") && job.base != JobBase::Pending {
+        let stored = job.spec.requests.get::<annotation::ChoicePriorities>();
+        if stored.as_ref().is_some_and(Vec::is_empty) && job.base != JobBase::Pending {
             return;
         }
-        info.priority_array = match stored
-            .filter(|text| is_stored && text.split(',').count() == job.partitions.len())
-        {
-            Some(text) => text.split(',').flat_map(str::parse::<u32>).collect(),
-            None => choices.map(priority).collect(),
-        };
+        let stored = stored.filter(|all| is_stored && all.len() == job.partitions.len());
+        info.priority_array = stored.unwrap_or_else(|| choices.map(priority).collect());
         info.priority_array_names = Some(joined(&self.partitions_by_tier(job)).into());
     }
 

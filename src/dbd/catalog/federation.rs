@@ -7,9 +7,7 @@ use super::entities::Cluster;
 use super::{Catalog, present};
 use crate::Refusal;
 
-/// Bit in the flags of a registration that Slurm does not use: the controller is a `flurmctld` that
-/// can join a federation. The server sets it, and no reply shows it.
-pub const FEDERATING_CONTROLLER: u32 = 1 << 31;
+pub use flurm_base::slurm::spare_bits::FEDERATING_CONTROLLER;
 
 /// Returns whether a request changes a federation, or a cluster's membership, state or features.
 pub fn changes_federations(request: &DbdMessage) -> bool {

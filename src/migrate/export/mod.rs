@@ -12,7 +12,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Annotation, Cluster, DependencyKind, DependencyState, Job, JobBase, JobFlags};
+use flurm_model::{Cluster, DependencyKind, DependencyState, Job, JobBase, JobFlags, annotation};
 use flurm_wire::UnixTime;
 use flurm_wire::token::sluid_text;
 
@@ -115,7 +115,7 @@ fn is_waiting(job: &Job) -> bool {
 fn arrays_with_failure(cluster: &Cluster) -> BTreeSet<JobId> {
     let has_failed = |job: &&Job| {
         job.is_finished() && job.base != JobBase::Completed
-            || job.spec.requests.annotation(Annotation::CancelledTasks).is_some()
+            || job.spec.requests.has::<annotation::CancelledTasks>()
     };
     cluster.jobs().filter(has_failed).filter_map(|job| Some(job.array.as_ref()?.job)).collect()
 }

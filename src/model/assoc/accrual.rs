@@ -10,13 +10,11 @@ use flurm_conf::associations::Limits;
 
 use super::accrual_index::{AccrualIndex, Status};
 use crate::cluster::apply::{Context, Events};
+use crate::encoding::sentinels::NOT_ACCRUING;
 use crate::{CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, Start, enforce, priority_flags};
 
 /// Array tasks that one command gives a place and a record of their own; the rest follow later.
 const SPLITS_MAX: u32 = 1_000;
-
-/// The accrue time of a job that waits for a place.
-pub(crate) const NOT_ACCRUING: Time = Time(i64::MAX);
 
 /// A set of jobs that share a limit. Associations and QOS are given by index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

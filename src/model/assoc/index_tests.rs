@@ -204,7 +204,7 @@ fn the_accrual_plan_equals_that_from_a_scan_of_the_queue() {
                 assert_eq!(plan, fixture.cluster.plan_from_queue(now), "seed {seed}, step {step}");
                 for (_, change) in plan {
                     match change {
-                        Change::Since(super::accrual::NOT_ACCRUING) => losses += 1,
+                        Change::Since(crate::encoding::sentinels::NOT_ACCRUING) => losses += 1,
                         Change::Since(_) => gains += 1,
                         Change::Split(_) => splits += 1,
                     }

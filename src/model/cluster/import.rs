@@ -6,8 +6,8 @@
 
 use flurm_base::{JobId, Time};
 
-use crate::assoc::accrual::NOT_ACCRUING;
 use crate::cluster::apply::{Context, PRIORITY_FIRST};
+use crate::encoding::sentinels::NOT_ACCRUING;
 use crate::{
     Actor, Cluster, ClusterAct, Command, Config, Crontab, FORMAT_VERSION, Hold, Job, JobBase,
     JobKey, JobSpec, JobSteps, NewEpoch, Node, NodeName, PartitionName, Reason, Refusal, Reply,

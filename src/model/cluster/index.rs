@@ -17,7 +17,7 @@ use crate::resources::cores::CoreUse;
 use crate::{
     Allocation, ArrayIndex, Cluster, GresPart, GresUses, Job, JobBase, JobSteps, Launch, Limit,
     Node, NodeAllocation, NodeAllocationState, NodeName, NodeUse, Partition, PartitionName,
-    Settings,
+    Settings, annotation,
 };
 
 /// Pending and running job counts of one user.
@@ -514,7 +514,7 @@ pub(crate) fn end_due(job: &Job, over_time: Limit) -> Option<Time> {
     let room = job.making_room.map(|room| room.until);
     let is_spared = || {
         job.base == JobBase::Suspended
-            && job.spec.requests.annotation(crate::Annotation::SparedWhileSuspended).is_some()
+            && job.spec.requests.has::<annotation::SparedWhileSuspended>()
     };
     let reserved = job.leaves_by.filter(|_| !is_spared());
     [limit, job.deadline_due(), room, reserved].into_iter().flatten().min()

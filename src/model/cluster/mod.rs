@@ -132,7 +132,7 @@ pub struct Cluster {
     pub(crate) reservation_order: Shared<crate::reservation::order::Order>,
     #[serde(deserialize_with = "crate::codec::since::<24, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<24, _>")]
-    pub(crate) overrides: crate::config::extension::Overrides,
+    pub(crate) overrides: crate::config::overrides::Overrides,
     #[serde(deserialize_with = "crate::codec::since::<26, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<26, _>")]
     pub(crate) run_times: crate::run_times::RunTimes,

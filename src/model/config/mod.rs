@@ -2,10 +2,10 @@
 
 pub(crate) mod admission;
 pub(crate) mod configure;
-pub(crate) mod extension;
 pub(crate) mod history;
 pub(crate) mod job_defaults;
 pub(crate) mod origin;
+pub(crate) mod overrides;
 pub(crate) mod partition;
 pub(crate) mod settings;
 pub(crate) mod snapshot;

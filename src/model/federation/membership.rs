@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use flurm_base::JobId;
 use serde::{Deserialize, Serialize};
@@ -226,7 +225,7 @@ impl Cluster {
     /// A finished copy cannot be requeued, because its origin may run the job again.
     fn keep_as_local(&mut self, cx: &mut Context<'_>, id: JobId) {
         if self.jobs.get(&id).is_some_and(|job| job.base.is_terminal()) {
-            self.change_job(cx.at, id, |job, _| Arc::make_mut(&mut job.spec).requeue = Some(false));
+            self.change_job(cx.at, id, |job, _| job.spec_mut().requeue = Some(false));
         }
         self.touch_federated(cx, id);
     }

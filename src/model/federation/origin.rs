@@ -1,7 +1,5 @@
 //! The origin's side of a federated job: offers, the grant, and the reports of siblings.
 
-use std::sync::Arc;
-
 use flurm_base::{JobId, Time, planted};
 
 use super::exchange::{Notice, Offer, Offered};
@@ -430,7 +428,7 @@ impl Cluster {
             self.change_job(cx.at, id, |job, _| {
                 job.restarts = requeue.restarts;
                 if job.spec.begin < requeue.begin {
-                    Arc::make_mut(&mut job.spec).begin = requeue.begin;
+                    job.spec_mut().begin = requeue.begin;
                 }
                 if requeue.hold != Hold::None {
                     hold_for(job, requeue.reason.0, &requeue.reason.1);
@@ -482,7 +480,7 @@ impl Cluster {
         let runs_here = origin.viable & member_bit(crate::origin_of(id)) != 0;
         self.change_job(cx.at, id, |job, _| {
             if origin.is_unfenced || job.base.is_terminal() {
-                Arc::make_mut(&mut job.spec).requeue = Some(false);
+                job.spec_mut().requeue = Some(false);
             }
             if job.is_pending_without_nodes() {
                 job.flags.set(JobFlags::REVOKED, false);

@@ -211,7 +211,7 @@ impl Cluster {
             if back_off > Some(at) {
                 flurm_base::sometimes!("a job that is requeued again and again had to wait");
             }
-            self.change_job(at, id, |job, _| std::sync::Arc::make_mut(&mut job.spec).begin = begin);
+            self.change_job(at, id, |job, _| job.spec_mut().begin = begin);
         }
         if held {
             self.change_job(at, id, |job, _| mark_requeue_hold(job, flags));

@@ -3,14 +3,13 @@
 
 use flurm_base::{Span, Time};
 
-use crate::{Annotation, Job, JobSpec, Limit};
+use crate::{Job, JobSpec, Limit, annotation};
 
 impl Job {
     /// The end of a run of `minutes` from `start`, with suspensions and `EndTime` updates.
     pub fn end_after(&self, start: Time, minutes: u32) -> Time {
         let end = self.counts_from(start) + Span::secs(u64::from(minutes) * 60);
-        let offset = self.spec.requests.annotation(Annotation::EndOffset);
-        Time(end.0.saturating_add(offset.and_then(|text| text.parse().ok()).unwrap_or(0)))
+        Time(end.0.saturating_add(self.spec.requests.get::<annotation::EndOffset>().unwrap_or(0)))
     }
 
     /// Makes the running job end at `end` once it has `spec`.
@@ -22,7 +21,7 @@ impl Job {
         let minutes = u32::try_from(minutes.max(1)).unwrap_or(u32::MAX).min(u32::MAX - 2);
         spec.time_limit = Some(Limit::Max(minutes));
         let offset = end.0.saturating_sub((start + Span::secs(u64::from(minutes) * 60)).0);
-        spec.requests.annotate(Annotation::EndOffset, Some(&offset.to_string()));
+        spec.requests.set::<annotation::EndOffset>(Some(offset));
     }
 
     /// Moves an end that a shorter time limit has put before `now`. `OverTimeLimit` counts from there.
@@ -30,11 +29,9 @@ impl Job {
         if self.time_limit_end().is_none_or(|end| end >= now) {
             return;
         }
-        self.clear_end_offset();
-        let offset = self.time_limit_end().map(|end| now.0.saturating_sub(end.0).to_string());
-        std::sync::Arc::make_mut(&mut self.spec)
-            .requests
-            .annotate(Annotation::EndOffset, offset.as_deref());
+        self.remove_annotation::<annotation::EndOffset>();
+        let offset = self.time_limit_end().map(|end| now.0.saturating_sub(end.0));
+        self.spec_mut().requests.set::<annotation::EndOffset>(offset);
     }
 
     /// Shortens the time limit of a job that starts at `now` to its deadline. With `is_kept`, a job that
@@ -42,15 +39,8 @@ impl Job {
     pub(super) fn meet_deadline(&mut self, now: Time, is_kept: bool) {
         let limit = self.time_limit_from(now);
         if is_kept && limit < self.time_limit && self.spec.time_limit.is_none() {
-            std::sync::Arc::make_mut(&mut self.spec).time_limit = Some(limit);
+            self.spec_mut().time_limit = Some(limit);
         }
         self.time_limit = limit;
-    }
-
-    /// Lets the time limit alone decide the end again.
-    pub(crate) fn clear_end_offset(&mut self) {
-        if self.spec.requests.annotation(Annotation::EndOffset).is_some() {
-            std::sync::Arc::make_mut(&mut self.spec).requests.annotate(Annotation::EndOffset, None);
-        }
     }
 }

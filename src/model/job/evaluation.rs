@@ -2,14 +2,12 @@
 //!
 //! They give its `NumNodes`, its size factor, and the CPU count that it shows if it is cancelled.
 
-use std::sync::Arc;
-
 use flurm_base::{AttemptId, JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::Context;
 use crate::{
-    Annotation, CLUSTER_VERSION_LIMITS, Cluster, Event, Job, JobSpec, PartitionName, Start,
+    CLUSTER_VERSION_LIMITS, Cluster, Event, Job, JobSpec, PartitionName, Start, annotation, values,
 };
 
 /// The result of trying a job that stays pending. Stored.
@@ -36,12 +34,10 @@ impl Evaluation {
         nodes: Option<u32>,
         cpus: Option<u32>,
     ) -> Option<Self> {
-        let annotation = |kind| job.spec.requests.annotation(kind);
-        let is_changed = job.has_choices() && annotation(Annotation::LastTried) != Some(&target)
-            || nodes.is_some_and(|nodes| {
-                nodes != job.spec.node_estimate() || annotation(Annotation::Unselected).is_some()
-            })
-            || cpus.is_some() && cpus != job.spec.placed_cpus();
+        let (spec, tried) = (&job.spec, job.spec.requests.get::<annotation::LastTried>());
+        let is_changed = job.has_choices() && tried != Some(values::Target(&target))
+            || nodes.is_some_and(|nodes| !spec.has_selected(nodes))
+            || cpus.is_some() && cpus != spec.placed_cpus();
         is_changed.then_some(Self { job: job.id, attempt: job.attempt, target, nodes, cpus })
     }
 }
@@ -49,13 +45,16 @@ impl Evaluation {
 impl JobSpec {
     /// The node count of the last selection, or else the minimum.
     pub fn node_estimate(&self) -> u32 {
-        let estimate = self.requests.annotation(Annotation::NodeEstimate);
-        estimate.and_then(|text| text.parse().ok()).unwrap_or(self.size.nodes_min)
+        self.requests.get::<annotation::NodeEstimate>().unwrap_or(self.size.nodes_min)
+    }
+
+    fn has_selected(&self, nodes: u32) -> bool {
+        self.node_estimate() == nodes && !self.requests.has::<annotation::Unselected>()
     }
 
     /// The CPUs that the job would be allocated, once the scheduler has placed it (`total_cpus`).
     pub fn placed_cpus(&self) -> Option<u32> {
-        self.requests.annotation(Annotation::PlacementTried)?.parse().ok()
+        self.requests.get::<annotation::PlacementTried>()
     }
 }
 
@@ -82,9 +81,7 @@ impl Cluster {
             let nodes = u32::try_from(start.placements.len()).ok();
             let spec = &self.jobs[&start.job].spec;
             // Tasks share the request until it changes.
-            if (nodes, cpus) != (Some(spec.node_estimate()), spec.placed_cpus())
-                || spec.requests.annotation(Annotation::Unselected).is_some()
-            {
+            if cpus != spec.placed_cpus() || !nodes.is_some_and(|nodes| spec.has_selected(nodes)) {
                 self.set_estimates(at, start.job, nodes, cpus);
             }
         }
@@ -92,13 +89,13 @@ impl Cluster {
 
     fn set_estimates(&mut self, at: Time, id: JobId, nodes: Option<u32>, cpus: Option<u32>) {
         self.change_job(at, id, |job, _| {
-            let requests = &mut Arc::make_mut(&mut job.spec).requests;
-            if let Some(nodes) = nodes {
-                requests.annotate(Annotation::NodeEstimate, Some(&nodes.to_string()));
-                requests.annotate(Annotation::Unselected, None);
+            let requests = &mut job.spec_mut().requests;
+            if nodes.is_some() {
+                requests.set::<annotation::NodeEstimate>(nodes);
+                requests.set::<annotation::Unselected>(None);
             }
-            if let Some(cpus) = cpus {
-                requests.annotate(Annotation::PlacementTried, Some(&cpus.to_string()));
+            if cpus.is_some() {
+                requests.set::<annotation::PlacementTried>(cpus);
             }
         });
     }

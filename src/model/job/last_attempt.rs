@@ -1,29 +1,19 @@
 //! The billing and `AllocTRES` that a requeued job shows until its next start, from cluster version 22.
 
-use std::sync::Arc;
-
 use flurm_base::{JobId, Time};
 
-use crate::{Amounts, Annotation, CLUSTER_VERSION_LIMITS, Cluster, Job};
+use crate::{Amounts, CLUSTER_VERSION_LIMITS, Cluster, Job, annotation, values};
 
 impl Job {
     /// The billing of the previous attempt.
     pub fn last_billing(&self) -> Option<f64> {
-        self.spec.requests.annotation(Annotation::LastBilling)?.parse().ok()
+        self.spec.requests.get::<annotation::LastBilling>()
     }
 
     /// The TRES of the previous attempt without billing, if it had finished or lost its only node.
     pub fn last_tres(&self) -> Option<Amounts> {
-        let mut fields = self.spec.requests.annotation(Annotation::LastTres)?.split(',');
-        let mut next = || fields.next()?.parse::<u64>().ok();
-        let [restarts, cpus, memory_mb, nodes] = [next()?, next()?, next()?, next()?];
-        let others = fields.filter_map(|field| {
-            let (name, count) = field.rsplit_once('=')?;
-            Some((name.to_owned(), count.parse().ok()?))
-        });
-        let amounts =
-            Amounts { cpus, memory_mb, nodes, others: others.collect(), ..Amounts::default() };
-        (restarts + 1 == u64::from(self.restarts)).then_some(amounts)
+        let last = self.spec.requests.get::<annotation::LastTres>()?;
+        (last.restarts + 1 == u64::from(self.restarts)).then_some(last.amounts)
     }
 }
 
@@ -32,7 +22,7 @@ impl Cluster {
         let Some(held) = self.held_by(id) else { return };
         let job = &self.jobs[&id];
         let billing = self.exact_job_billing(&job.spec, &job.partition, &held);
-        self.annotate(at, id, Annotation::LastBilling, &billing.to_string());
+        self.set_annotation::<annotation::LastBilling>(at, id, billing);
     }
 
     /// Keeps the partition, QOS and node count of the attempt, which a requeued job still shows.
@@ -40,14 +30,14 @@ impl Cluster {
         let Some(held) = self.held_by(id) else { return };
         let job = &self.jobs[&id];
         let target = job.spec.target(&job.partition);
-        let nodes = held.nodes.max(job.spec.size.nodes_min.into());
+        let nodes = u32::try_from(held.nodes).unwrap_or(u32::MAX).max(job.spec.size.nodes_min);
         self.set_last_tried(at, id, &target);
         self.change_job(at, id, |job, _| {
-            let requests = &mut Arc::make_mut(&mut job.spec).requests;
-            requests.annotate(Annotation::NodeEstimate, Some(&nodes.to_string()));
-            requests.annotate(Annotation::Unselected, None);
-            requests.annotate(Annotation::PlacementTried, None);
-            requests.annotate(Annotation::FixedBilling, None);
+            let requests = &mut job.spec_mut().requests;
+            requests.set::<annotation::NodeEstimate>(Some(nodes));
+            requests.set::<annotation::Unselected>(None);
+            requests.set::<annotation::PlacementTried>(None);
+            requests.set::<annotation::FixedBilling>(None);
         });
     }
 
@@ -55,24 +45,16 @@ impl Cluster {
         let job = &self.jobs[&id];
         let is_kept = |held: &Amounts| job.is_finished() || held.nodes == 1;
         let Some(held) = self.held_by(id).filter(is_kept) else { return };
-        let counts = [job.restarts.into(), held.cpus, held.memory_mb, held.nodes];
-        let mut fields = counts.map(|count| count.to_string()).to_vec();
-        fields.extend(held.others.iter().map(|(name, count)| format!("{name}={count}")));
+        let last = values::LastTres { restarts: job.restarts.into(), amounts: held };
         if !job.is_finished() {
-            self.annotate(at, id, Annotation::LostNode, "");
+            self.set_annotation::<annotation::LostNode>(at, id, ());
         }
-        self.annotate(at, id, Annotation::LastTres, &fields.join(","));
+        self.set_annotation::<annotation::LastTres>(at, id, last);
     }
 
     fn held_by(&self, id: JobId) -> Option<Amounts> {
-        let job = &self.jobs[&id];
-        (job.allocation.is_some() && self.version() >= CLUSTER_VERSION_LIMITS)
-            .then(|| Amounts::held(job))
-    }
-
-    pub(crate) fn annotate(&mut self, at: Time, id: JobId, kind: Annotation, value: &str) {
-        self.change_job(at, id, |job, _| {
-            Arc::make_mut(&mut job.spec).requests.annotate(kind, Some(value))
-        });
+        Some(&self.jobs[&id])
+            .filter(|job| job.allocation.is_some() && self.version() >= CLUSTER_VERSION_LIMITS)
+            .map(Amounts::held)
     }
 }

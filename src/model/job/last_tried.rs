@@ -4,13 +4,12 @@
 //! That entry gives the priority and time limit that clients see, and stays if the job is cancelled.
 
 use std::cmp::Reverse;
-use std::sync::Arc;
 
 use flurm_base::{JobId, Time};
 
 use crate::{
-    Annotation, CLUSTER_VERSION_LIMITS, Cluster, Job, JobChanges, PartitionConf, PartitionName,
-    PriorityCalculator, PriorityChange,
+    CLUSTER_VERSION_LIMITS, Cluster, Job, JobChanges, PartitionConf, PartitionName,
+    PriorityCalculator, PriorityChange, annotation, values,
 };
 
 impl Job {
@@ -21,12 +20,8 @@ impl Job {
 
     /// The partition and QOS in which the job runs, or else was tried last.
     pub fn last_tried(&self) -> (&PartitionName, Option<&str>) {
-        let target = self
-            .spec
-            .requests
-            .annotation(Annotation::LastTried)
-            .filter(|_| self.allocation.is_none());
-        let (partition, qos) = target.map_or(("", None), |target| self.spec.split_target(target));
+        let choice = self.spec.last_choice().filter(|_| self.allocation.is_none());
+        let (partition, qos) = choice.unwrap_or_default();
         let partition = self.partitions.iter().find(|name| name.as_str() == partition);
         (partition.unwrap_or(&self.partition), qos.or(self.spec.qos.as_deref()))
     }
@@ -106,12 +101,9 @@ impl Cluster {
     }
 
     pub(super) fn set_last_tried(&mut self, at: Time, id: JobId, target: &str) {
-        let job = &self.jobs[&id];
-        let is_kept = job.has_choices() && self.version() >= CLUSTER_VERSION_LIMITS;
-        if is_kept && job.spec.requests.annotation(Annotation::LastTried) != Some(target) {
-            self.change_job(at, id, |job, _| {
-                Arc::make_mut(&mut job.spec).requests.annotate(Annotation::LastTried, Some(target));
-            });
+        let (job, target) = (&self.jobs[&id], values::Target(target));
+        if job.has_choices() && job.spec.requests.get::<annotation::LastTried>() != Some(target) {
+            self.set_annotation::<annotation::LastTried>(at, id, target);
         }
     }
 }

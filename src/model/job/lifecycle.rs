@@ -11,7 +11,7 @@ use crate::cluster::index::{end_due, over_time_limit_of};
 use crate::job::expedite::Blame;
 use crate::{
     BatchEnd, Cluster, EndCause, Event, Hold, Job, JobBase, JobFlags, Launch, NodeAllocationState,
-    NodeFlags, NodeName, Reason, Reply,
+    NodeFlags, NodeName, Reason, Reply, annotation,
 };
 
 /// Errnos that indicate a late request rather than a faulty node: ESLURM_ALREADY_DONE,
@@ -192,7 +192,7 @@ impl Cluster {
             job.priority = priority;
             clear_run(job);
             job.exit_status = if keeps_status { job.exit_status } else { 0 };
-            job.clear_end_offset();
+            job.remove_annotation::<annotation::EndOffset>();
             job.resized.take_if(|_| keeps_status);
             job.derived_exit_status = 0;
             if !keeps_partition {
@@ -203,7 +203,7 @@ impl Cluster {
                 job.time_limit = job.spec.time_limit.unwrap_or(job.time_limit);
             }
             if begins != job.spec.begin {
-                std::sync::Arc::make_mut(&mut job.spec).begin = begins;
+                job.spec_mut().begin = begins;
             }
             let begin = begins.map_or(at, |begin| begin.max(at));
             job.eligible = (job.hold == Hold::None).then_some(begin);

@@ -1,6 +1,5 @@
 //! The job record: state, current attempt and allocation.
 
-pub(crate) mod annotations;
 pub(crate) mod array;
 pub(crate) mod control;
 pub(crate) mod dependency;
@@ -16,7 +15,7 @@ mod limit_reasons;
 mod preference;
 pub(crate) mod prolog;
 mod quarantine;
-mod rejected;
+pub(crate) mod rejected;
 pub(crate) mod requeue_delay;
 pub(crate) mod resize;
 pub(crate) mod spec;
@@ -38,7 +37,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Dependencies, JobArray, JobSpec, Limit, NodeName, PartitionName, PreemptGrace, Reason,
-    Suspension,
+    Suspension, annotation,
 };
 
 /// A job's base state.
@@ -405,6 +404,11 @@ pub struct Job {
 }
 
 impl Job {
+    /// The request, copied first if other jobs or versions of the state share it.
+    pub(crate) fn spec_mut(&mut self) -> &mut JobSpec {
+        Arc::make_mut(&mut self.spec)
+    }
+
     /// Slurm's state: base and flags in one number.
     pub fn state_number(&self) -> u32 {
         self.base.number()
@@ -475,9 +479,7 @@ impl Job {
     /// When the deadline ends the job. A pending job ends as soon as it cannot finish in time.
     pub fn deadline_due(&self) -> Option<Time> {
         let deadline = self.spec.deadline.filter(|_| !self.flags.has(JobFlags::REVOKED))?;
-        if self.allocation.is_some()
-            && self.spec.requests.annotation(crate::Annotation::PendingDeadline).is_some()
-        {
+        if self.allocation.is_some() && self.spec.requests.has::<annotation::PendingDeadline>() {
             return None;
         }
         match self.base {

@@ -2,13 +2,13 @@
 
 use flurm_base::Time;
 
-use crate::{Annotation, CLUSTER_VERSION_LIMITS, Cluster, Constraint, Job, NodeName, Start};
+use crate::{Cluster, Constraint, Job, NodeName, Start, annotation};
 
 impl Job {
     /// Whether the job had its preferred features when it started, from cluster version 22.
     pub(crate) fn preference_at_start(&self) -> Option<bool> {
         self.allocation.as_ref()?;
-        self.spec.requests.annotation(Annotation::PreferenceMet)?.parse().ok()
+        self.spec.requests.get::<annotation::PreferenceMet>()
     }
 }
 
@@ -22,9 +22,9 @@ impl Cluster {
 
     pub(super) fn store_preference(&mut self, at: Time, start: &Start) {
         let job = &self.jobs[&start.job];
-        if job.spec.requests.prefer.is_some() && self.version() >= CLUSTER_VERSION_LIMITS {
+        if job.spec.requests.prefer.is_some() {
             let is_met = self.are_preferred(job, start.placements.iter().map(|part| &part.node));
-            self.annotate(at, start.job, Annotation::PreferenceMet, &is_met.to_string());
+            self.set_annotation::<annotation::PreferenceMet>(at, start.job, is_met);
         }
     }
 

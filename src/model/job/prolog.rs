@@ -27,13 +27,9 @@ pub mod prolog_flags {
     pub const FORCE_REQUEUE: u16 = 1 << 6;
     /// Prologs and epilogs run inside the job's container.
     pub const RUN_IN_JOB: u16 = 1 << 7;
-    /// A job whose prolog failed may try other nodes at once. Not one of Slurm's `PrologFlags`, but
-    /// `SchedulerParameters=nohold_on_prolog_fail`.
-    pub const RETRY_ELSEWHERE: u16 = 1 << 15;
-    /// `SchedulerParameters=ignore_prefer_validation`, which likewise uses a spare bit.
-    pub const IGNORE_PREFER_VALIDATION: u16 = 1 << 14;
-    /// `LicenseParameters=RemoteFuzzyMatch`, likewise.
-    pub const REMOTE_FUZZY_MATCH: u16 = 1 << 13;
+    pub use flurm_base::slurm::spare_bits::{
+        IGNORE_PREFER_VALIDATION, REMOTE_FUZZY_MATCH, RETRY_ELSEWHERE,
+    };
     /// The bits that come from other keys than `PrologFlags`.
     pub const SCHEDULER_PARAMETERS: u16 =
         RETRY_ELSEWHERE | IGNORE_PREFER_VALIDATION | REMOTE_FUZZY_MATCH;

@@ -5,10 +5,10 @@
 use flurm_base::{JobId, RequestKey};
 
 use crate::cluster::apply::Context;
-use crate::{Annotation, Cluster, Errno, JobBase, JobSpec, Reason, Refusal};
+use crate::{Cluster, Errno, JobBase, JobSpec, Reason, Refusal, annotation};
 
 /// The errors of node selection. Any other refusal precedes the job's record.
-const ERRNOS: [Errno; 3] = [
+pub(crate) const ERRNOS: [Errno; 3] = [
     Errno::RequestedNodeConfigUnavailable,
     Errno::RequestedPartConfigUnavailable,
     Errno::RequestedTopoConfigUnavailable,
@@ -18,17 +18,14 @@ impl JobSpec {
     /// Makes the submission of this job leave a record and return `refusal`, and returns whether
     /// that refusal is one that does.
     pub fn reject(&mut self, refusal: &Refusal) -> bool {
-        let text = format!("{} {}", refusal.errno.number(), refusal.text);
         let is_recorded = ERRNOS.contains(&refusal.errno);
-        self.requests.annotate(Annotation::Rejection, is_recorded.then_some(&text));
+        self.requests.set::<annotation::Rejection>(is_recorded.then(|| refusal.clone()));
         is_recorded
     }
 
     /// The refusal given to [`Self::reject`].
     pub fn rejection(&self) -> Option<Refusal> {
-        let (number, text) = self.requests.annotation(Annotation::Rejection)?.split_once(' ')?;
-        let errno = ERRNOS.into_iter().find(|errno| number.parse() == Ok(errno.number()))?;
-        Some(Refusal::new(errno, text))
+        self.requests.get::<annotation::Rejection>()
     }
 }
 
@@ -63,9 +60,7 @@ impl Cluster {
         self.change_job(at, id, |job, _| {
             // Slurm selects no nodes for an immediate job that is not the first.
             if job.spec.immediate && job.reason == Reason::Priority {
-                std::sync::Arc::make_mut(&mut job.spec)
-                    .requests
-                    .annotate(crate::Annotation::Unselected, Some(""));
+                job.spec_mut().requests.mark::<annotation::Unselected>(true);
             }
             (job.reason, job.exit_status, job.accrue) = (Reason::BadConstraints, 1, None);
             job.reason_text.clear();
@@ -73,7 +68,7 @@ impl Cluster {
                 // The record names the last partition and QOS that were tried.
                 let (partition, qos) = job.last_tried();
                 let (partition, qos) = (partition.clone(), qos.map(str::to_owned));
-                (job.partition, std::sync::Arc::make_mut(&mut job.spec).qos) = (partition, qos);
+                (job.partition, job.spec_mut().qos) = (partition, qos);
             }
             job.eligible
                 .take_if(|since| *since <= at && (job.array.is_some() || job.depends.is_some()));

@@ -1,12 +1,12 @@
 //! Changing the nodes or licenses of a running job, on request or after a node failure.
 
-use std::sync::Arc;
-
 use flurm_base::JobId;
 
 use crate::cluster::apply::{Context, Outcome};
 use crate::job::lifecycle::{end_shares, open_nodes};
-use crate::{Actor, Cluster, Errno, Event, Job, JobBase, JobChanges, NodeName, Refusal};
+use crate::{
+    Actor, Cluster, Errno, Event, Job, JobBase, JobChanges, NodeName, Refusal, annotation,
+};
 
 /// The nodes that an update releases from a running job (`_update_job`, `permit_job_shrink`).
 /// `NodeList` names the nodes to keep and `NumNodes` their count. The batch host is always kept.
@@ -45,7 +45,7 @@ impl Job {
     pub(crate) fn requests_its_allocation(&self) -> bool {
         self.resized.is_some()
             && self.allocation.is_some()
-            && self.spec.requests.annotation(crate::Annotation::KeptRequest).is_none()
+            && !self.spec.requests.has::<annotation::KeptRequest>()
     }
 }
 
@@ -72,7 +72,7 @@ impl Cluster {
         let reply = self.update_fields(cx, id, by, &others)?;
         if let Some((text, held)) = licenses {
             self.change_job(cx.at, id, |job, _| {
-                Arc::make_mut(&mut job.spec).requests.licenses = text;
+                job.spec_mut().requests.licenses = text;
                 job.licenses = held;
             });
         }
@@ -80,11 +80,8 @@ impl Cluster {
             flurm_base::sometimes!("a running job gave nodes back");
             let has_shrunk = self.jobs[&id].requests_its_allocation();
             self.shrink_job(cx, id, &gone);
-            if changes.nodes.is_none()
-                && !has_shrunk
-                && self.version() >= crate::CLUSTER_VERSION_LIMITS
-            {
-                self.annotate(cx.at, id, crate::Annotation::KeptRequest, "");
+            if changes.nodes.is_none() && !has_shrunk {
+                self.set_annotation::<annotation::KeptRequest>(cx.at, id, ());
             }
         }
         Ok(reply)
@@ -112,11 +109,8 @@ impl Cluster {
             job.unready.retain(|unready| !nodes.contains(unready));
             job.update_prolog_reason(rules);
             job.resized = Some(at);
-            for kind in [crate::Annotation::KeptRequest, crate::Annotation::FixedBilling] {
-                if job.spec.requests.annotation(kind).is_some() {
-                    Arc::make_mut(&mut job.spec).requests.annotate(kind, None);
-                }
-            }
+            job.remove_annotation::<annotation::KeptRequest>();
+            job.remove_annotation::<annotation::FixedBilling>();
         });
         self.orphan_unconfirmed(cx, id, &open);
         self.complete_freed_steps(cx, id);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use flurm_base::slurm::spare_bits::NODES_ARE_CANDIDATES;
 use flurm_base::slurm::{CORE_SPEC_THREADS, job_flags};
 use flurm_base::{Shared, Span, Time};
 use serde::{Deserialize, Serialize};
@@ -349,9 +350,6 @@ const KILL_JOB_RESV: u16 = 1 << 8;
 
 /// Bit in `Requests::bitflags`: memory was requested explicitly (slurm.h, `JOB_MEM_SET`).
 pub const MEMORY_SET: u64 = flurm_base::slurm::job_flags::MEMORY_SET;
-/// Bit in [`Requests::bitflags`] that Slurm does not use: a `--nodelist` longer than the job's minimum
-/// node count names candidates, as for clients since 23.02.
-pub const NODES_ARE_CANDIDATES: u64 = 1 << 62;
 
 /// A job request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,7 +13,7 @@ use crate::{
     Cores, Event, GresHeld, GresPart, GresRequest, Hold, Job, JobBase, JobFlags, JobSpec, Launch,
     Layout, Limit, Memory, Node, NodeAllocation, NodeAllocationState, NodeAvailability, NodeBounds,
     NodeConf, NodeName, NodeRoom, NodeUse, PartitionConf, PartitionName, Placement, Reason, Reply,
-    Start, StartRefusal,
+    Start, StartRefusal, annotation,
 };
 
 /// The circumstances of one node that affect a starting job.
@@ -522,9 +522,8 @@ impl Cluster {
 
     /// As in Slurm, a deadline ends only a job that has no allocation.
     pub(super) fn limit_deadline_to_queue(&mut self, at: Time, id: JobId) {
-        if self.jobs[&id].spec.deadline.is_some() && self.version() >= crate::CLUSTER_VERSION_LIMITS
-        {
-            self.annotate(at, id, crate::Annotation::PendingDeadline, "");
+        if self.jobs[&id].spec.deadline.is_some() {
+            self.set_annotation::<annotation::PendingDeadline>(at, id, ());
         }
     }
 

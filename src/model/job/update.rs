@@ -12,7 +12,7 @@ use crate::job::submit::check_shape;
 use crate::{
     Actor, CLUSTER_VERSION_SHAPES, Cluster, Errno, Event, GresRequest, Hold, Job, JobBase,
     JobChanges, JobFlags, JobSpec, Limit, PriorityChange, QOS_GRANTED, Reason, Refusal, Reply,
-    Requests, TresChanges,
+    Requests, TresChanges, annotation,
 };
 
 impl Cluster {
@@ -57,7 +57,7 @@ impl Cluster {
             }
             if let Some(names) = partitions {
                 job.partition = names[0].clone();
-                Arc::make_mut(&mut job.spec).partitions = names.clone();
+                job.spec_mut().partitions = names.clone();
                 job.partitions = names;
             }
             if let Some(limit) = time_limit {
@@ -95,7 +95,7 @@ impl Cluster {
             }
             self.record_request(job, &mut spec, changes);
             if changes.time_limit == Some(Limit::Unlimited) {
-                spec.requests.annotate(crate::Annotation::EndOffset, None);
+                spec.requests.set::<annotation::EndOffset>(None);
             }
             changes.end.into_iter().for_each(|end| job.move_end(&mut spec, end));
         }
@@ -284,7 +284,7 @@ impl Cluster {
                 job.priority = priority.clamp(1, PRIORITY_MAX);
                 // An explicit priority resets the nice value (`_update_job`).
                 if job.spec.nice != 0 {
-                    Arc::make_mut(&mut job.spec).nice = 0;
+                    job.spec_mut().nice = 0;
                 }
                 job.priority_fixed = by.privileged;
             }),

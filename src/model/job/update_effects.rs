@@ -1,7 +1,5 @@
 //! Effects of an update on a job's hold, priority and times, from cluster version 22.
 
-use std::sync::Arc;
-
 use flurm_base::{JobId, Time};
 
 use crate::cluster::apply::{Context, Outcome};
@@ -9,40 +7,6 @@ use crate::{
     Actor, Cluster, Errno, Event, Hold, JobBase, JobChanges, PriorityCalculator, PriorityChange,
     Reason, Reply,
 };
-
-/// The value of [`JobChanges::end`] that stands for `ResetAccrueTime`. No job accepts both fields,
-/// and callers build [`JobChanges`] with struct literals, so it cannot gain another.
-const RESET_ACCRUAL: Time = Time(0);
-
-/// Marks a [`crate::TresChanges::freq`] that carries the list of `NumNodes`. No frequency starts so.
-const NODE_COUNTS: char = '=';
-
-impl JobChanges {
-    /// Adds the only node counts that the job accepts, in front of any `TresFreq`.
-    pub fn set_node_counts(&mut self, counts: &str) {
-        let frequency = self.tres.freq.take().map(|text| format!(" {text}")).unwrap_or_default();
-        self.tres.freq = Some(format!("{NODE_COUNTS}{counts}{frequency}"));
-    }
-
-    /// The list given to [`Self::set_node_counts`].
-    pub fn node_counts(&self) -> Option<&str> {
-        self.tres.freq.as_deref()?.strip_prefix(NODE_COUNTS)?.split(' ').next()
-    }
-
-    /// The `TresFreq` of an update that has [`Self::node_counts`].
-    pub(crate) fn frequency_after_counts(&self) -> Option<&str> {
-        Some(self.tres.freq.as_deref()?.split_once(' ')?.1)
-    }
-
-    /// Adds `ResetAccrueTime`, unless the update has an `EndTime`.
-    pub fn reset_accrual(&mut self) {
-        self.end.get_or_insert(RESET_ACCRUAL);
-    }
-
-    pub(super) fn resets_accrual(&self) -> bool {
-        self.end == Some(RESET_ACCRUAL)
-    }
-}
 
 impl Cluster {
     /// Validates and applies an update.
@@ -179,7 +143,7 @@ impl Cluster {
                 let priority = self.next_priority(0);
                 self.change_job(at, id, |job, _| {
                     (job.priority, job.priority_fixed) = (priority, false);
-                    Arc::make_mut(&mut job.spec).nice = 0;
+                    job.spec_mut().nice = 0;
                 });
             }
             PriorityChange::Hold { .. } | PriorityChange::Release | PriorityChange::Set(_) => {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use flurm_base::Hostlist;
 
-use crate::{Cluster, Extension, PartitionName, Topology};
+use crate::{Cluster, PartitionName, Topology, extension};
 
 /// A switch, or a base block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -132,14 +132,12 @@ impl Fabrics {
         let mut all = Self { default: prepared(&cluster.settings.topology), ..Self::default() };
         let mut named = BTreeMap::new();
         for partition in cluster.partitions.keys() {
-            if cluster.extension(Extension::ExclusiveTopology, partition).is_some() {
+            if cluster.setting::<extension::ExclusiveTopology>(partition).is_some() {
                 all.exclusive.insert(partition.clone());
             }
-            let name = cluster.extension(Extension::PartitionTopology, partition);
-            let stored = name.and_then(|name| cluster.extension(Extension::Topology, name));
-            if let Some(text) = stored.filter(|text| !text.is_empty()) {
-                let fabric =
-                    named.entry(name).or_insert_with(|| prepared(&Topology::from_hex(text)?));
+            let name = cluster.setting::<extension::PartitionTopology>(partition);
+            let fabric = || Some(prepared(&cluster.setting::<extension::Topology>(name?)??));
+            if let Some(fabric) = named.entry(name).or_insert_with(fabric) {
                 all.others.insert(partition.clone(), fabric.clone());
             }
         }
@@ -162,21 +160,6 @@ impl Fabrics {
             spec.sharing == Some(crate::Sharing::Topology) || self.exclusive.contains(partition);
         let asks = asks && !flurm_base::planted::is("model_shares_closed_blocks");
         self.of_partition(partition).filter(|fabric| asks && fabric.has_blocks())
-    }
-}
-
-impl Topology {
-    /// Encodes it as the value of an [`Extension::Topology`].
-    pub fn to_hex(&self) -> String {
-        let digit = |nibble: u8| char::from_digit(nibble.into(), 16).unwrap_or('0');
-        let bytes = flurm_base::codec::encode(self);
-        bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
-    }
-
-    fn from_hex(text: &str) -> Option<Self> {
-        let byte = |at: usize| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
-        let bytes: Vec<u8> = (0..text.len()).step_by(2).map(byte).collect::<Option<_>>()?;
-        flurm_base::codec::decode(&bytes).ok()
     }
 }
 

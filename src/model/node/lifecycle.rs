@@ -9,7 +9,7 @@ use crate::node::resume::resume_at;
 use crate::{
     Actor, Cluster, DownCause, Errno, Event, Launch, Node, NodeAllocationState, NodeBase,
     NodeChanges, NodeConf, NodeFacts, NodeFlags, NodeName, NodeStateChange, PowerUse, Refusal,
-    Reply, ReturnToService,
+    Reply, ReturnToService, extension,
 };
 
 /// How long after a launch confirmation an older registration, which lacks the attempt, may still
@@ -79,8 +79,8 @@ impl Cluster {
     fn memory_percent(&self, conf: &NodeConf) -> u128 {
         let is_cloud = conf.initial == crate::InitialState::Cloud
             && self.version() >= crate::CLUSTER_VERSION_FABRIC;
-        let configured = self.applied_extension(crate::Extension::MemoryPercent);
-        configured.and_then(|text| text.parse().ok()).unwrap_or(if is_cloud { 90 } else { 100 })
+        let configured = self.applied_setting::<extension::MemoryPercent>();
+        configured.unwrap_or(if is_cloud { 90 } else { 100 }).into()
     }
 
     /// Records attempts that may be alive on a node without an allocation. The node gets no new

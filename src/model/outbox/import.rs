@@ -7,12 +7,6 @@ use flurm_base::{JobId, Time};
 
 use crate::{Cluster, JobKey, JobRecord, Reason, Storage};
 
-impl JobRecord {
-    /// In place of a priority: the record updates one from slurmctld, whose priority and requested
-    /// CPUs stay. No job has this priority.
-    pub const STORED_PRIORITY: u32 = u32::MAX;
-}
-
 impl Cluster {
     /// Tracks a job under the key of its existing record.
     pub(crate) fn track_imported_job(&mut self, at: Time, key: JobKey) {

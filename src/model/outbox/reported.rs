@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::jobs::{TEXT_BYTES_MAX, cut};
 use crate::{
     CLUSTER_VERSION_LIMITS, Cluster, Job, JobBase, JobDetails, JobEnd, JobRecord, PartitionName,
-    Reason, Storage, TresCounts,
+    Reason, Storage, TresCounts, annotation,
 };
 
 /// The columns of the last report that can lag behind the job.
@@ -50,7 +50,11 @@ pub(super) fn qos_position(job: &Job) -> u8 {
 
 /// An entry of the job's QOS list, if it has one.
 fn listed_qos(job: &Job, position: u8) -> Option<String> {
-    job.spec.qos_list()?.split(',').nth(position.into()).map(str::to_owned)
+    job.spec
+        .requests
+        .get::<annotation::QosList>()?
+        .get(usize::from(position))
+        .map(|qos| (*qos).into())
 }
 
 /// Whether the attempt has ended because its only node failed, which skips slurmctld's cleanup.

@@ -12,6 +12,7 @@ use super::seen::{Seen, is_recorded};
 use super::tracker::fingerprint;
 use crate::{
     Actor, Cluster, Command, Hold, Job, JobBase, JobChanges, PriorityChange, Reason, TaskAct,
+    annotation,
 };
 
 /// slurmctld reports the rest of an array when it next saves its state, which takes up to this long.
@@ -195,7 +196,7 @@ impl Cluster {
             is_throttled: false,
             has_sorted_partitions: job.restarts > 0
                 || (last.is_some() || job.array.is_some() && job.eligible == Some(job.submit))
-                    && job.spec.requests.annotation(crate::Annotation::SortedPartitions).is_some(),
+                    && job.spec.requests.has::<annotation::SortedPartitions>(),
             has_old_features: false,
         }
     }

@@ -6,14 +6,11 @@
 use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use flurm_base::{JobId, Time};
 use flurm_conf::associations::{Qos, qos_flags};
 
-use crate::{
-    Annotation, CLUSTER_VERSION_LIMITS, Cluster, Errno, Job, JobSpec, PartitionName, Refusal, Start,
-};
+use crate::{CLUSTER_VERSION_LIMITS, Cluster, Errno, Job, JobSpec, Refusal, Start, annotation};
 
 /// Maximum length of a QOS list. A scheduling pass tries the job under each entry.
 const QOS_LIST_MAX: usize = 64;
@@ -21,49 +18,25 @@ const QOS_LIST_MAX: usize = 64;
 impl JobSpec {
     /// The `--qos` value as it was written; `None` for the default QOS.
     pub fn qos_request(&self) -> Option<&str> {
-        self.requests.annotation(Annotation::QosRequest)
-    }
-
-    /// The job's QOS by descending priority and separated by commas, if it has several.
-    pub fn qos_list(&self) -> Option<&str> {
-        self.requests.annotation(Annotation::QosList)
+        self.requests.get::<annotation::QosRequest>()
     }
 
     /// The QOS under which the job may start, by descending priority.
     pub fn qos_choices(&self) -> impl Iterator<Item = &str> {
-        let list = self.qos_list();
+        let list = self.requests.get::<annotation::QosList>();
         let only = self.qos.as_deref().filter(|_| list.is_none());
-        list.into_iter().flat_map(|list| list.split(',')).chain(only)
-    }
-
-    /// The value of [`Start::partition`] that starts this request in `partition`.
-    ///
-    /// Callers build a [`Start`] with struct literals, so it cannot gain a field. For a job with a
-    /// QOS list, the chosen QOS follows the partition after a comma, which no QOS name contains.
-    pub fn target(&self, partition: &PartitionName) -> PartitionName {
-        match self.qos_list().and(self.qos.as_deref()) {
-            Some(qos) => PartitionName::from(format!("{partition},{qos}").as_str()),
-            None => partition.clone(),
-        }
-    }
-
-    /// Splits a [`Self::target`] into the partition and the chosen QOS.
-    pub fn split_target<'t>(&self, target: &'t str) -> (&'t str, Option<&'t str>) {
-        let parts = target.rsplit_once(',').filter(|_| self.qos_list().is_some());
-        let listed = parts.filter(|(_, qos)| self.qos_choices().any(|own| own == *qos));
-        listed.map_or((target, None), |(partition, qos)| (partition, Some(qos)))
+        list.into_iter().flatten().chain(only)
     }
 
     /// The QOS under which the job runs or was tried last, also in a copy from [`Job::under_qos`].
     pub(crate) fn current_qos(&self) -> Option<&str> {
-        let target = self.requests.annotation(Annotation::LastTried);
-        target.and_then(|target| self.split_target(target).1).or(self.qos.as_deref())
+        self.last_choice().and_then(|(_, qos)| qos).or(self.qos.as_deref())
     }
 
     /// Forgets the earlier `--qos` value, after [`Self::qos`] was replaced.
     pub(crate) fn clear_qos_request(&mut self) {
-        self.requests.annotate(Annotation::QosRequest, None);
-        self.requests.annotate(Annotation::QosList, None);
+        self.requests.set::<annotation::QosRequest>(None);
+        self.requests.set::<annotation::QosList>(None);
     }
 }
 
@@ -72,7 +45,7 @@ impl Job {
     pub fn under_qos(&self, qos: Option<&str>) -> Cow<'_, Self> {
         let mut job = Cow::Borrowed(self);
         if qos.is_some() && qos != self.spec.qos.as_deref() {
-            Arc::make_mut(&mut job.to_mut().spec).qos = qos.map(str::to_owned);
+            job.to_mut().spec_mut().qos = qos.map(str::to_owned);
         }
         job
     }
@@ -87,7 +60,7 @@ impl Cluster {
     pub fn expand_qos(&self, spec: &mut JobSpec) -> Result<(), Refusal> {
         let Some(text) = spec.qos.clone() else { return Ok(()) };
         if self.version() >= CLUSTER_VERSION_LIMITS {
-            spec.requests.annotate(Annotation::QosRequest, Some(&text));
+            spec.requests.set::<annotation::QosRequest>(Some(&text));
         }
         if !text.contains(',') || self.qos_all().is_empty() {
             return Ok(());
@@ -110,8 +83,8 @@ impl Cluster {
         let Some(mut list) = list.filter(|list| list.len() > 1) else { return Ok(()) };
         list.sort_by_key(|qos| Reverse(qos.priority));
         let names: Vec<&str> = list.iter().map(|qos| qos.name.as_str()).collect();
-        spec.requests.annotate(Annotation::QosList, Some(&names.join(",")));
         spec.qos = Some(names[0].to_owned());
+        spec.requests.set::<annotation::QosList>(Some(names));
         Ok(())
     }
 
@@ -139,7 +112,7 @@ impl Cluster {
     fn set_pending_qos(&mut self, at: Time, id: JobId, qos: &str) {
         let job = &self.jobs[&id];
         if job.is_startable() && job.spec.qos.as_deref() != Some(qos) {
-            self.change_job(at, id, |job, _| Arc::make_mut(&mut job.spec).qos = Some(qos.into()));
+            self.change_job(at, id, |job, _| job.spec_mut().qos = Some(qos.into()));
         }
     }
 }

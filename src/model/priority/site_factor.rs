@@ -60,7 +60,7 @@ impl Cluster {
                     let job = self.jobs.get(&id).filter(|job| job.base == JobBase::Pending);
                     if job.is_some_and(|job| job.spec.requests.site_factor != factor) {
                         self.change_job(cx.at, id, |job, _| {
-                            Arc::make_mut(&mut job.spec).requests.site_factor = factor;
+                            job.spec_mut().requests.site_factor = factor;
                         });
                         cx.events.push(Event::JobChanged(id));
                     }

@@ -92,7 +92,7 @@ impl Cluster {
     fn move_in_queue(&mut self, cx: &mut Context<'_>, id: JobId, priority: u32, nice: i64) {
         self.change_job(cx.at, id, |job, _| {
             job.priority = priority.max(1);
-            let spec = std::sync::Arc::make_mut(&mut job.spec);
+            let spec = job.spec_mut();
             spec.nice = i32::try_from(i64::from(spec.nice) + nice).unwrap_or(spec.nice);
         });
         cx.events.push(Event::JobChanged(id));

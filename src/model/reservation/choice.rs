@@ -19,17 +19,6 @@ impl Requests {
         self.reservations_any = if names.len() > 1 { names } else { Vec::new() };
     }
 
-    /// Puts a job that requested no reservation into a `MAGNETIC` one, for one attempt.
-    pub fn attract(&mut self, name: &str) {
-        self.reservation = Some(name.to_owned());
-        self.reservations_any = vec![name.to_owned()];
-    }
-
-    /// Whether the reservation was set by [`Self::attract`]: a requested list never has one entry.
-    pub fn is_attracted(&self) -> bool {
-        self.reservations_any.len() == 1
-    }
-
     /// The `--reservation` value, regardless of which reservation was chosen.
     pub fn reservation_text(&self) -> Option<String> {
         match self.reservations_any.is_empty() {
@@ -140,7 +129,7 @@ impl Cluster {
         }
         if self.jobs[&start.job].spec.requests.is_attracted() {
             self.change_job(at, start.job, |job, _| {
-                Arc::make_mut(&mut job.spec).requests.reserve(None);
+                job.spec_mut().requests.reserve(None);
             });
         }
     }
@@ -156,7 +145,7 @@ impl Cluster {
         let found = job.spec.requests.reservations_any.iter().find(has_all).cloned();
         if found.is_some() && found != job.spec.requests.reservation {
             self.change_job(at, start.job, |job, _| {
-                Arc::make_mut(&mut job.spec).requests.reservation = found;
+                job.spec_mut().requests.reservation = found;
             });
         }
     }

@@ -76,16 +76,7 @@ pub mod reservation_flags {
     pub const USER_DELETE: u64 = 1 << 39;
     /// The start time may be in the past.
     pub const FORCE_START: u64 = 1 << 42;
-    /// Not a flag of Slurm, and never shown. The controller sets it in every reservation that it
-    /// proposes. A reservation without it comes from a log of 0.1.0, and `apply` keeps that
-    /// release's rules of access, overlap and attraction for it.
-    pub const REVISED: u64 = 1 << 62;
-    /// Not a flag of Slurm, and not stored: the update adds or removes nodes until there are
-    /// `nodes_wanted`. Since cluster version 22.
-    pub const RESIZE: u64 = 1 << 61;
-    /// Not a flag of Slurm, and never shown: the end was given as `EndTime` and not as `Duration`,
-    /// so it stays when the start moves. Since cluster version 22.
-    pub const FIXED_END: u64 = 1 << 60;
+    pub use flurm_base::slurm::spare_bits::{FIXED_END, RESIZE, REVISED};
     /// The flags that Slurm does not have.
     pub const INTERNAL: u64 = REVISED | RESIZE | FIXED_END;
     /// All recurrence flags.

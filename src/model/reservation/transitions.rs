@@ -1,14 +1,12 @@
 //! Creating, updating, deleting and expiring reservations.
 
-use std::sync::Arc;
-
 use flurm_base::Time;
 
 use super::{PERIODS_MAX, Reservation, reservation_flags as flags};
 use crate::cluster::apply::{Context, Outcome};
 use crate::{
     CLUSTER_VERSION_LIMITS, Cluster, Errno, Event, Hold, Job, JobBase, JobFlags, JobSpec, NodeName,
-    Reason, Refusal, Reply,
+    Reason, Refusal, Reply, annotation,
 };
 
 /// Maximum number of reservations.
@@ -382,13 +380,8 @@ impl Cluster {
         let leaves_by = Some(at.max(end + self.settings.reservation_over_run));
         for id in running {
             flurm_base::sometimes!("a job ran when its reservation ended");
-            self.change_job(at, id, |job, _| {
-                job.leaves_by = leaves_by;
-                if is_revised {
-                    let requests = &mut Arc::make_mut(&mut job.spec).requests;
-                    requests.annotate(crate::Annotation::SparedWhileSuspended, Some(""));
-                }
-            });
+            self.change_job(at, id, |job, _| job.leaves_by = leaves_by);
+            self.set_annotation::<annotation::SparedWhileSuspended>(at, id, ());
             cx.events.push(Event::JobChanged(id));
         }
     }
@@ -416,7 +409,7 @@ impl Cluster {
         for id in waiting {
             self.change_job(cx.at, id, |job, _| {
                 let requested = !job.spec.requests.is_attracted();
-                let has_other = Arc::make_mut(&mut job.spec).requests.leave_reservation(name);
+                let has_other = job.spec_mut().requests.leave_reservation(name);
                 let replaces_hold = job.hold == Hold::None || is_revised && job.hold == Hold::User;
                 let waits = job.base == JobBase::Pending && replaces_hold && !has_other;
                 if holds && waits && requested {
@@ -440,9 +433,7 @@ impl Cluster {
         for name in
             Vec::from_iter(self.jobs[&id].spec.requests.reservations().filter(is_deleted).cloned())
         {
-            self.change_job(at, id, |job, _| {
-                _ = Arc::make_mut(&mut job.spec).requests.leave_reservation(&name)
-            });
+            self.change_job(at, id, |job, _| _ = job.spec_mut().requests.leave_reservation(&name));
         }
     }
 

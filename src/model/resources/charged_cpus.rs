@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use flurm_base::{JobId, Time};
 
+use crate::values::UnusedCpus;
 use crate::{
-    Amounts, Annotation, CLUSTER_VERSION_LIMITS, Cluster, CoreMap, Job, JobSpec, Node,
-    NodeAllocation, NodeName, Placement, SelectUnit,
+    Amounts, CLUSTER_VERSION_LIMITS, Cluster, CoreMap, Job, JobSpec, Node, NodeAllocation,
+    NodeName, Placement, SelectUnit, annotation,
 };
 
 fn socket_cpus(map: &CoreMap) -> u32 {
@@ -18,17 +19,10 @@ fn socket_cpus(map: &CoreMap) -> u32 {
 impl Job {
     /// The CPUs that the job is charged for beyond those of its allocation.
     pub(crate) fn unused_cpus(&self) -> u64 {
-        let Some(text) = self.spec.requests.annotation(Annotation::UnusedCpus) else { return 0 };
-        let mut fields = text.split(',');
-        let usual = fields.next();
-        let others: BTreeMap<&str, &str> =
-            fields.filter_map(|field| field.rsplit_once('=')).collect();
+        let Some(unused) = self.spec.requests.get::<annotation::UnusedCpus>() else { return 0 };
+        let others = BTreeMap::from_iter(unused.others);
         let shares = self.allocation.iter().flat_map(|all| &all.shares);
-        shares
-            .filter_map(|share| {
-                others.get(share.node.as_str()).copied().or(usual)?.parse::<u64>().ok()
-            })
-            .sum()
+        shares.map(|share| others.get(share.node.as_str()).unwrap_or(&unused.usual)).sum()
     }
 }
 
@@ -78,23 +72,16 @@ impl Cluster {
 
     /// Keeps the counts of a job that has just started, because its nodes may be reconfigured.
     pub(crate) fn store_unused_cpus(&mut self, at: Time, id: JobId) {
-        let job = &self.jobs[&id];
+        let job = Arc::clone(&self.jobs.records()[&id]);
         let shares = job.allocation.iter().flat_map(|all| &all.shares);
-        let mut counts = shares.map(|share| (&share.node, self.charged_cpus(share) - share.cpus));
+        let mut counts =
+            shares.map(|it| (it.node.as_str(), u64::from(self.charged_cpus(it) - it.cpus)));
         let usual = counts.next().map_or(0, |(_, count)| count);
-        let others = counts
-            .filter(|(_, count)| *count != usual)
-            .map(|(node, count)| format!(",{node}={count}"));
-        let others = String::from_iter(others);
-        let text = (usual > 0 || !others.is_empty()).then(|| format!("{usual}{others}"));
-        if self.version() >= CLUSTER_VERSION_LIMITS
-            && job.spec.requests.annotation(Annotation::UnusedCpus) != text.as_deref()
-        {
-            self.change_job(at, id, |job, _| {
-                Arc::make_mut(&mut job.spec)
-                    .requests
-                    .annotate(Annotation::UnusedCpus, text.as_deref());
-            });
+        let unused = UnusedCpus { usual, others: counts.filter(|it| it.1 != usual).collect() };
+        if usual == 0 && unused.others.is_empty() {
+            self.remove_annotation::<annotation::UnusedCpus>(at, id);
+        } else if job.spec.requests.get::<annotation::UnusedCpus>().as_ref() != Some(&unused) {
+            self.set_annotation::<annotation::UnusedCpus>(at, id, unused);
         }
     }
 }

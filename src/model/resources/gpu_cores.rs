@@ -1,12 +1,9 @@
 //! `RestrictedCoresPerGPU`: cores that only the jobs with their GPU may use (slurm.conf(5)).
 
-use std::collections::BTreeMap;
-
-use flurm_base::{BitSet, Hostlist};
+use flurm_base::BitSet;
 
 use crate::{
-    CLUSTER_VERSION_FABRIC, Cluster, Extension, GresDevice, GresPart, Node, NodeConf, NodeFacts,
-    NodeName, NodeRoom, Settings,
+    CLUSTER_VERSION_FABRIC, Cluster, GresDevice, GresPart, Node, NodeConf, NodeFacts, NodeRoom,
 };
 
 /// A GPU, and its restricted cores.
@@ -24,18 +21,6 @@ fn restrict<'p>(parts: &'p [GresPart], usable: &BitSet, count: u16) -> Vec<Restr
     };
     let devices = gpus.flat_map(|part| part.devices.iter().map(move |device| (part, device)));
     devices.map(|(part, device)| (part, device, own(device))).collect()
-}
-
-impl Settings {
-    /// The nodes that have `RestrictedCoresPerGPU`.
-    pub(crate) fn cores_per_gpu(&self) -> BTreeMap<NodeName, u16> {
-        let mut all = BTreeMap::new();
-        for (count, nodes) in self.extensions(Extension::RestrictedCores) {
-            let (Ok(count), Ok(nodes)) = (count.parse(), Hostlist::parse(nodes)) else { continue };
-            all.extend(nodes.iter().map(|name| (NodeName::from(name), count)));
-        }
-        all
-    }
 }
 
 impl NodeRoom {

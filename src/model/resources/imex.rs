@@ -5,16 +5,13 @@ use std::collections::BTreeSet;
 
 use flurm_base::{Time, hostlist};
 
-use crate::{Annotation, Cluster, Extension, Job, JobSpec, Node, Start};
+use crate::values::Channels;
+use crate::{Cluster, Job, JobSpec, Node, Start, annotation, extension};
 
 impl Job {
     /// The channels of the job's last start, each with the hostlist that it is limited to.
     pub fn imex_channels(&self) -> impl Iterator<Item = (u32, Option<&str>)> {
-        let text = self.spec.requests.annotation(Annotation::ImexChannels).unwrap_or_default();
-        text.split(' ').filter_map(|entry| {
-            let (id, nodes) = entry.split_once('=').map_or((entry, None), |it| (it.0, Some(it.1)));
-            Some((id.parse().ok()?, nodes))
-        })
+        self.spec.requests.get::<annotation::ImexChannels>().into_iter().flat_map(|all| all.0)
     }
 }
 
@@ -32,7 +29,7 @@ impl Cluster {
     }
 
     fn imex_channel_count(&self) -> Option<u32> {
-        self.applied_extension(Extension::ImexChannels)?.parse().ok()
+        self.applied_setting::<extension::ImexChannels>()
     }
 
     /// The segment size of a job with `--network=unique-channel-per-segment`.
@@ -50,7 +47,11 @@ impl Cluster {
         let job = &self.jobs[&start.job];
         let Some(count) = self.imex_channel_count() else {
             if job.imex_channels().next().is_some() {
-                self.annotate(at, start.job, Annotation::ImexChannels, "");
+                self.set_annotation::<annotation::ImexChannels>(
+                    at,
+                    start.job,
+                    Channels(Vec::new()),
+                );
             }
             return;
         };
@@ -58,19 +59,17 @@ impl Cluster {
             self.holding().flat_map(Job::imex_channels).map(|it| it.0).collect();
         let free = (1..=count).filter(|id| !used.contains(id));
         let fabric = self.fabrics().of_partition(&start.partition);
-        let entries: Vec<String> = match self.imex_segment(&job.spec, &start.partition).zip(fabric)
-        {
-            None => free.take(1).map(|id| id.to_string()).collect(),
+        let channels: Vec<_> = match self.imex_segment(&job.spec, &start.partition).zip(fabric) {
+            None => free.take(1).map(|id| (id, None)).collect(),
             Some((size, fabric)) => {
                 let mut nodes: Vec<&Node> =
                     start.placements.iter().filter_map(|part| self.node(&part.node)).collect();
                 nodes.sort_by_key(|node| (fabric.leaf_of(node.index), node.index));
                 let names = |all: &[&Node]| hostlist::compress(all.iter().map(|it| &*it.conf.name));
-                free.zip(nodes.chunks(size))
-                    .map(|(id, all)| format!("{id}={}", names(all)))
-                    .collect()
+                free.zip(nodes.chunks(size)).map(|(id, all)| (id, Some(names(all)))).collect()
             }
         };
-        self.annotate(at, start.job, Annotation::ImexChannels, &entries.join(" "));
+        let channels = channels.iter().map(|(id, nodes)| (*id, nodes.as_deref())).collect();
+        self.set_annotation::<annotation::ImexChannels>(at, start.job, Channels(channels));
     }
 }

@@ -41,8 +41,7 @@ pub mod step_flags {
     pub const OVERLAP: u32 = 1 << 6;
     /// One task on each node that starts the daemons of an MPI launcher.
     pub const EXTERNAL_LAUNCHER: u32 = 1 << 8;
-    /// Not a flag of Slurm: the controller has set the CPUs per task, and srun does not know them.
-    pub const IMPLIED_CPUS: u32 = 1 << 31;
+    pub use flurm_base::slurm::spare_bits::IMPLIED_CPUS;
 }
 
 /// Where the srun or salloc of an allocation listens.

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use flurm_model::{Annotation, Cluster, Job, JobSpec, McsSelect, PartitionName, QOS_GRANTED};
+use flurm_model::values::{Cancelled, Target};
+use flurm_model::{Cluster, Job, JobSpec, McsSelect, QOS_GRANTED, annotation};
 use flurm_wire::NO_VAL;
 
 use super::state::{ADMIN_SET_LIMIT, has_started, is_finished};
@@ -32,24 +33,23 @@ pub(super) fn restore(
     }
     restore_groups(cluster, context, spec);
     if cluster.settings().mcs.select == McsSelect::Always && spec.requests.mcs_label.is_some() {
-        spec.requests.annotate(Annotation::LabelSelects, Some(""));
+        spec.requests.mark::<annotation::LabelSelects>(true);
     }
     match has_started(saved.job) {
         true => restore_start(saved, spec),
         false => restore_estimates(saved, spec),
     }
     if spec.partitions.len() > 1 && (has_started(saved.job) || is_finished(saved.job)) {
-        spec.requests.annotate(Annotation::ChoicePriorities, Some(""));
+        spec.requests.set::<annotation::ChoicePriorities>(Some(Vec::new()));
     }
     restore_array_failure(saved, spec);
 }
 
 /// Sets what FLURM fixes when it starts a job.
 fn restore_start(Saved { details, .. }: Saved<'_>, spec: &mut JobSpec) {
-    spec.requests.annotate(Annotation::PendingDeadline, spec.deadline.map(|_| ""));
-    let is_met = (details.features_use == PREFERRED_FEATURES).to_string();
-    let is_met = spec.requests.prefer.is_some().then_some(is_met);
-    spec.requests.annotate(Annotation::PreferenceMet, is_met.as_deref());
+    spec.requests.mark::<annotation::PendingDeadline>(spec.deadline.is_some());
+    let is_met = spec.requests.prefer.as_ref().map(|_| details.features_use == PREFERRED_FEATURES);
+    spec.requests.set::<annotation::PreferenceMet>(is_met);
 }
 
 /// Makes `afterok` on an array fail after an unsuccessful task, which may have no record.
@@ -57,8 +57,9 @@ fn restore_array_failure(Saved { job, .. }: Saved<'_>, spec: &mut JobSpec) {
     let Some(array) = &job.array_recs else { return };
     let has_no_task = job.array_task_id == NO_VAL
         && array.task_id_str.as_deref().is_none_or(|mask| mask.trim_matches(['0', 'x']).is_empty());
-    let value = if has_no_task { Some("all") } else { (array.max_exit_code != 0).then_some("") };
-    spec.requests.annotate(Annotation::CancelledTasks, value);
+    let tasks = if has_no_task { Cancelled::All } else { Cancelled::Some };
+    let has_failed = has_no_task || array.max_exit_code != 0;
+    spec.requests.set::<annotation::CancelledTasks>(has_failed.then_some(tasks));
 }
 
 /// A pending job with a list has its highest QOS, and remembers the one that was tried last.
@@ -78,7 +79,7 @@ fn restore_qos(
     let highest = std::mem::replace(&mut spec.qos, in_use);
     if spec.qos_list().is_some() && !has_started(job) {
         let target = spec.partitions.first().map(|partition| spec.target(partition));
-        spec.requests.annotate(Annotation::LastTried, target.as_ref().map(PartitionName::as_str));
+        spec.requests.set::<annotation::LastTried>(target.as_deref().map(Target));
         spec.qos = highest;
     }
 }
@@ -89,10 +90,10 @@ fn restore_exemptions(Saved { job, .. }: Saved<'_>, spec: &mut JobSpec) {
         requests.bitflags |= QOS_GRANTED;
     }
     let is_imposed = set.time == IMPOSED_LIMIT && spec.time_limit.is_some();
-    requests.annotate(Annotation::ImposedTime, is_imposed.then_some(""));
+    requests.mark::<annotation::ImposedTime>(is_imposed);
     let granted = GRANTED_TRES.iter().filter(|(at, _)| set.tres.get(*at) == Some(&ADMIN_SET_LIMIT));
-    let names = Vec::from_iter(granted.map(|(_, name)| *name)).join(",");
-    requests.annotate(Annotation::GrantedTres, Some(&*names).filter(|names| !names.is_empty()));
+    let names = Vec::from_iter(granted.map(|(_, name)| *name));
+    requests.set::<annotation::GrantedTres>(Some(names).filter(|names| !names.is_empty()));
 }
 
 /// Looks up the groups that partitions have in `AllowGroups`.
@@ -122,8 +123,8 @@ fn restore_groups(cluster: &Cluster, context: &Context<'_>, spec: &mut JobSpec) 
     }
     let is_member = |gid: &u32| spec.gid == *gid || spec.groups.contains(gid);
     let own = context.allowed_groups.iter().filter(|(_, gid)| is_member(gid));
-    let names = Vec::from_iter(own.map(|(name, _)| name.as_str())).join(",");
-    spec.requests.annotate(Annotation::Groups, Some(&names));
+    let names = Vec::from_iter(own.map(|(name, _)| name.as_str()));
+    spec.requests.set::<annotation::Groups>(Some(names));
 }
 
 /// Keeps a `ReqTRES` that does not follow from the request, as after an update.
@@ -139,16 +140,15 @@ pub(super) fn restore_requested_tres(cluster: &Cluster, saved: Saved<'_>, job: &
     let derived = cluster.billed_request(job);
     if (cpus, memory_mb, billing) != (derived.cpus, derived.memory_mb, derived.billing / 1_000) {
         // FLURM counts billing in thousandths.
-        let counts = format!("{cpus},{memory_mb},{}", billing.saturating_mul(1_000));
-        Arc::make_mut(&mut job.spec).requests.annotate(Annotation::RecordedTres, Some(&counts));
+        let counts = [cpus, memory_mb, billing.saturating_mul(1_000)];
+        Arc::make_mut(&mut job.spec).requests.set::<annotation::RecordedTres>(Some(counts));
     }
 }
 
 /// Keeps the nodes and CPUs that slurmctld last selected for a pending job.
 fn restore_estimates(Saved { job, .. }: Saved<'_>, spec: &mut JobSpec) {
-    let text = |count: u32| (count > 0).then(|| count.to_string());
-    let nodes = text(job.total_nodes).filter(|_| job.total_nodes != spec.size.nodes_min);
-    spec.requests.annotate(Annotation::NodeEstimate, nodes.as_deref());
-    spec.requests.annotate(Annotation::Unselected, (job.total_nodes == 0).then_some(""));
-    spec.requests.annotate(Annotation::PlacementTried, text(job.total_cpus).as_deref());
+    let nodes = Some(job.total_nodes).filter(|nodes| *nodes > 0 && *nodes != spec.size.nodes_min);
+    spec.requests.set::<annotation::NodeEstimate>(nodes);
+    spec.requests.mark::<annotation::Unselected>(job.total_nodes == 0);
+    spec.requests.set::<annotation::PlacementTried>(Some(job.total_cpus).filter(|cpus| *cpus > 0));
 }

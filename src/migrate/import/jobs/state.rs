@@ -5,8 +5,8 @@ use std::sync::Arc;
 use flurm_base::slurm::job_state;
 use flurm_base::{AttemptId, Span};
 use flurm_model::{
-    Annotation, EndCause, Hold, Import, Job, JobBase, JobFlags, Launch, PreemptGrace, PreemptMode,
-    Reason, StopCause, Suspension,
+    EndCause, Hold, Import, Job, JobBase, JobFlags, Launch, PreemptGrace, PreemptMode, Reason,
+    StopCause, Suspension, annotation,
 };
 use flurm_wire::{NO_VAL, Release};
 
@@ -179,8 +179,8 @@ fn keep_end_time(record: &JobStateRecord, job: &mut Job) {
     let is_plain = job.base == JobBase::Running && job.preempt.is_none();
     let ends = time(record.end_time).zip(job.time_limit_end()).filter(|_| is_plain);
     if let Some((saved, computed)) = ends.filter(|(saved, computed)| saved != computed) {
-        let offset = saved.0.saturating_sub(computed.0).to_string();
-        Arc::make_mut(&mut job.spec).requests.annotate(Annotation::EndOffset, Some(&offset));
+        let offset = saved.0.saturating_sub(computed.0);
+        Arc::make_mut(&mut job.spec).requests.set::<annotation::EndOffset>(Some(offset));
     }
 }
 

@@ -5,8 +5,6 @@ mod repricing;
 mod reset;
 mod resolve;
 
-pub use resolve::QOS_GRANTED;
-
 use std::collections::BTreeMap;
 
 use flurm_conf::associations::{AdminLevel, Association, Associations, Rights};

@@ -7,24 +7,14 @@ use flurm_base::{JobId, Time};
 
 use crate::cluster::apply::Context;
 use crate::{
-    Amounts, Annotation, CLUSTER_VERSION_LIMITS, Cluster, Command, Event, Job, JobSpec,
-    PartitionName,
+    Amounts, CLUSTER_VERSION_LIMITS, Cluster, Command, Event, Job, JobSpec, PartitionName,
+    annotation, values,
 };
-
-impl JobSpec {
-    /// The values of [`Annotation::FixedBilling`].
-    pub(crate) fn fixed_billing(&self) -> Option<(f64, u64)> {
-        let (allocated, requested) =
-            self.requests.annotation(Annotation::FixedBilling)?.split_once(',')?;
-        allocated.parse().ok().zip(requested.parse().ok())
-    }
-}
 
 impl Job {
     /// The end of the time for which the job has been charged, if that precedes its own.
     pub(super) fn charged_until(&self) -> Option<Time> {
-        let stored = self.spec.requests.annotation(Annotation::ChargedUntil);
-        stored.and_then(|text| text.parse().ok()).map(Time).max(self.resized)
+        self.spec.requests.get::<annotation::ChargedUntil>().max(self.resized)
     }
 }
 
@@ -36,7 +26,7 @@ impl Cluster {
         partition: &PartitionName,
         held: &Amounts,
     ) -> f64 {
-        let fixed = spec.fixed_billing().map(|(allocated, _)| allocated);
+        let fixed = spec.requests.get::<annotation::FixedBilling>().map(|it| it.allocated);
         fixed.or_else(|| self.weighted_billing(partition, held)).unwrap_or(held.cpus as f64)
     }
 
@@ -92,7 +82,8 @@ impl Cluster {
                 job.spec.partitions.first().unwrap_or(&job.partition),
                 &self.requested_tres(job),
             );
-            self.annotate(at, id, Annotation::FixedBilling, &format!("{old},{requested}"));
+            let billing = values::FixedBilling { allocated: old, requested };
+            self.set_annotation::<annotation::FixedBilling>(at, id, billing);
         }
         is_changed
     }
@@ -106,7 +97,7 @@ impl Cluster {
         if is_changed {
             let until = job.charged_until().map_or(at, |until| until.max(at));
             self.charge_at_rates(id, Some(until), &earlier.rates(job), old.1);
-            self.annotate(at, id, Annotation::ChargedUntil, &until.0.to_string());
+            self.set_annotation::<annotation::ChargedUntil>(at, id, until);
         }
         is_changed
     }

@@ -1,5 +1,6 @@
 //! Resolution of a job's association and QOS.
 
+use flurm_base::slurm::spare_bits::QOS_GRANTED;
 use flurm_conf::associations::{Association, Qos, qos_flags};
 
 use super::enforce;
@@ -10,8 +11,6 @@ use crate::{AssociationSource, Cluster, Errno, Job, JobSpec, PartitionName, Reas
 pub(super) const DEPTH_MAX: usize = 100;
 /// The QOS used when neither the job nor its association names one.
 const QOS_NORMAL: &str = "normal";
-/// Bit in `Requests::bitflags` that Slurm does not use: an operator assigned the job's QOS.
-pub const QOS_GRANTED: u64 = 1 << 63;
 
 impl Cluster {
     /// All associations, parents before children. Empty if none are defined.

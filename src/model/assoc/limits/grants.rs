@@ -1,16 +1,13 @@
 //! The effect of a job update on its limits: a count that an operator sets is exempt from the
 //! limits on that TRES, until a user changes it (`limit_set`).
 
-use std::sync::Arc;
-
 use flurm_base::{JobId, Time};
 
-use crate::{Actor, Annotation, CLUSTER_VERSION_LIMITS, Cluster, JobBase, JobChanges, JobSpec};
+use crate::{Actor, CLUSTER_VERSION_LIMITS, Cluster, JobBase, JobChanges, JobSpec, annotation};
 
 impl JobSpec {
     pub(super) fn is_granted(&self, tres: &str) -> bool {
-        let granted = self.requests.annotation(Annotation::GrantedTres);
-        granted.is_some_and(|names| names.split(',').any(|name| name == tres))
+        self.requests.get::<annotation::GrantedTres>().is_some_and(|names| names.contains(&tres))
     }
 }
 
@@ -44,17 +41,17 @@ impl Cluster {
         let granted = changed.map(|(tres, is_changed)| {
             (if is_changed { by.privileged } else { spec.is_granted(tres) }).then_some(tres)
         });
-        let granted = granted.into_iter().flatten().collect::<Vec<_>>().join(",");
+        let granted = Vec::from_iter(granted.into_iter().flatten());
         let mut requests = spec.requests.clone();
-        requests.annotate(Annotation::GrantedTres, Some(&*granted).filter(|it| !it.is_empty()));
+        requests.set::<annotation::GrantedTres>(Some(granted).filter(|it| !it.is_empty()));
         if spec.time_limit != before.time_limit {
-            requests.annotate(Annotation::ImposedTime, None);
+            requests.set::<annotation::ImposedTime>(None);
         }
         let has_moved = job.base == JobBase::Pending
             && (&spec.account, &spec.qos, &spec.partitions)
                 != (&before.account, &before.qos, &before.partitions);
         if requests != spec.requests {
-            self.change_job(at, id, |job, _| Arc::make_mut(&mut job.spec).requests = requests);
+            self.change_job(at, id, |job, _| job.spec_mut().requests = requests);
         }
         if has_moved {
             if self.enforces_limits() || before.time_limit.is_none() {

@@ -3,8 +3,8 @@
 //! `EnforcePartLimits` decides whether a job that violates them is refused or stays pending.
 
 use crate::{
-    Annotation, Cluster, EnforcePartLimits, Errno, Job, JobSpec, Limit, MEMORY_SET, PartitionConf,
-    PartitionState, Reason, Refusal, enforce,
+    Cluster, EnforcePartLimits, Errno, Job, JobSpec, Limit, MEMORY_SET, PartitionConf,
+    PartitionState, Reason, Refusal, annotation, enforce,
 };
 
 /// An access list that excludes a job.
@@ -33,9 +33,9 @@ impl Cluster {
                 spec.qos.as_deref().is_some_and(|qos| lists(names, qos))
             }),
             Exclusion::Group => fails(&conf.allow_groups, &[], &|names| {
-                let is_listed = |group| names.iter().any(|name| name == group);
-                let groups = spec.requests.annotation(Annotation::Groups);
-                self.is_slurm_user(spec.uid) || groups.is_none_or(|it| it.split(',').any(is_listed))
+                let is_listed = |group: &&str| names.iter().any(|name| name == group);
+                let groups = spec.requests.get::<annotation::Groups>();
+                self.is_slurm_user(spec.uid) || groups.is_none_or(|it| it.iter().any(is_listed))
             }),
             // A listed account includes its descendants.
             Exclusion::Account => {

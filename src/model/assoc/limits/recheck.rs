@@ -5,11 +5,10 @@
 //! update is checked again; any later pass has read the update.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use flurm_base::{JobId, Time};
 
-use crate::{Annotation, Cluster, Job, JobBase, LimitUsage, Start};
+use crate::{Cluster, Job, JobBase, LimitUsage, Start, annotation};
 
 impl Cluster {
     /// Marks a pending job if an update has changed what it is charged, or to whom.
@@ -20,17 +19,16 @@ impl Cluster {
             || job.spec.requests.licenses != before.spec.requests.licenses
             || job.time_limit > before.time_limit;
         if is_changed && job.base == JobBase::Pending && self.enforces_limits() {
-            self.set_limits_unchecked(at, before.id, true);
+            self.set_annotation::<annotation::UncheckedLimits>(at, before.id, ());
         }
     }
 
     /// Returns the marked jobs among `starts` if all these together violate a limit. Removes the marks.
     pub(crate) fn recheck_limits(&mut self, at: Time, starts: &[Start]) -> BTreeSet<JobId> {
-        let is_marked =
-            |job: &&Job| job.spec.requests.annotation(Annotation::UncheckedLimits).is_some();
+        let is_marked = |job: &&Job| job.spec.requests.has::<annotation::UncheckedLimits>();
         let jobs = starts.iter().filter_map(|start| self.jobs.get(&start.job));
         let marked: BTreeSet<JobId> = jobs.filter(is_marked).map(|job| job.id).collect();
-        marked.iter().for_each(|id| self.set_limits_unchecked(at, *id, false));
+        marked.iter().for_each(|id| self.remove_annotation::<annotation::UncheckedLimits>(at, *id));
         if marked.is_empty() || self.are_within_limits(at, starts) {
             BTreeSet::new()
         } else {
@@ -54,12 +52,5 @@ impl Cluster {
             usage.start(&job.spec, &start.partition, amounts, job.time_limit);
             is_within
         })
-    }
-
-    fn set_limits_unchecked(&mut self, at: Time, id: JobId, is_unchecked: bool) {
-        self.change_job(at, id, |job, _| {
-            let requests = &mut Arc::make_mut(&mut job.spec).requests;
-            requests.annotate(Annotation::UncheckedLimits, is_unchecked.then_some(""));
-        });
     }
 }

@@ -14,7 +14,9 @@ use super::bounds::{Bound, Scope, Stage};
 use super::held::Held;
 use super::{LimitUsage, LimitViolation};
 use crate::shape::request::gres_requests;
-use crate::{Amounts, JobSpec, Limit, NodeName, PartitionName, Placement, Reason, enforce};
+use crate::{
+    Amounts, JobSpec, Limit, NodeName, PartitionName, Placement, Reason, annotation, enforce,
+};
 
 const BEFORE_SELECTION: Stage = Stage {
     of_qos: &[GrpJobs, GrpWall, JobsPerAccount, Jobs, Wall],
@@ -258,7 +260,7 @@ impl<'l> JobLimits<'l> {
             }
             GrpSubmit | Submit | SubmitPerAccount => return None,
             // A time limit that another limit has imposed counts only up to this one.
-            GrpWall if self.spec.requests.annotation(crate::Annotation::ImposedTime).is_some() => {
+            GrpWall if self.spec.requests.has::<annotation::ImposedTime>() => {
                 (Some(usage.used_s(bound) / 60), wall().min(bound.limit))
             }
             GrpWall => (Some(usage.used_s(bound) / 60), wall()),

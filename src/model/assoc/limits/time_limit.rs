@@ -4,7 +4,6 @@
 //! either, [`JobSpec::time_limit`] stays `None` and the partition in which the job starts decides.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use flurm_base::{JobId, Time};
 use flurm_conf::associations::{Associations, Limits};
@@ -12,18 +11,18 @@ use flurm_conf::associations::{Associations, Limits};
 use super::Occasion;
 use crate::assoc::association::key_of;
 use crate::{
-    Annotation, CLUSTER_VERSION_LIMITS, Cluster, Errno, Job, JobSpec, Limit, PartitionConf,
-    PartitionName, Refusal, Start,
+    CLUSTER_VERSION_LIMITS, Cluster, Errno, Job, JobSpec, Limit, PartitionConf, PartitionName,
+    Refusal, Start, annotation,
 };
 
 impl JobSpec {
     pub(crate) fn has_own_time_limit(&self) -> bool {
-        self.time_limit.is_some() && self.requests.annotation(Annotation::ImposedTime).is_none()
+        self.time_limit.is_some() && !self.requests.has::<annotation::ImposedTime>()
     }
 
     fn impose(&mut self, time_limit: Option<Limit>) {
         self.time_limit = time_limit;
-        self.requests.annotate(Annotation::ImposedTime, time_limit.map(|_| ""));
+        self.requests.mark::<annotation::ImposedTime>(time_limit.is_some());
     }
 }
 
@@ -69,9 +68,8 @@ impl Cluster {
     /// Makes the time limit that a job took from its partition outlast the attempt or array task.
     pub(crate) fn keep_time_limit(&mut self, at: Time, id: JobId) {
         if self.version() >= CLUSTER_VERSION_LIMITS && self.jobs[&id].spec.time_limit.is_none() {
-            self.change_job(at, id, |job, _| {
-                Arc::make_mut(&mut job.spec).impose(Some(job.time_limit))
-            });
+            let limit = self.jobs[&id].time_limit;
+            self.change_job(at, id, |job, _| job.spec_mut().impose(Some(limit)));
         }
     }
 
@@ -83,7 +81,7 @@ impl Cluster {
         }
         let imposed = self.validate_limits(&job.spec, None, Occasion::Refresh);
         if let Some(imposed) = imposed.ok().filter(|imposed| *imposed != job.spec.time_limit) {
-            self.change_job(at, id, |job, _| Arc::make_mut(&mut job.spec).impose(imposed));
+            self.change_job(at, id, |job, _| job.spec_mut().impose(imposed));
         }
         self.show_time_limit(at, id);
     }

@@ -149,7 +149,7 @@ impl SnapshotDecoder {
                 else {
                     return Err(wrong_part());
                 };
-                let spec = Arc::make_mut(&mut job.spec);
+                let spec = job.spec_mut();
                 (spec.requests, spec.streams, spec.mail) = (requests, streams, mail);
                 spec.batch = batch.map(|number| self.batch(number)).transpose()?;
                 self.parts.add_spec(&job.spec, numbers.into_iter().chain(batch).map(position));

@@ -104,7 +104,7 @@ fn edited_snapshot(cluster: &Cluster, edit: fn(&mut JobSpec)) -> Vec<u8> {
         if let Record::Job(job, Spec::Parts { .. }) = &mut record
             && job.id == JobId(2)
         {
-            edit(Arc::make_mut(&mut job.spec));
+            edit(job.spec_mut());
         }
         let encode = || flurm_base::codec::encode(&record);
         let encoded = flurm_base::codec::in_version(cluster.version(), encode);

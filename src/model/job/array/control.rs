@@ -8,8 +8,10 @@ use flurm_base::JobId;
 use crate::cluster::apply::{Context, Outcome};
 use crate::job::dependency::dependents::Settled;
 use crate::signals::SIGKILL;
+use crate::values::Cancelled;
 use crate::{
     Actor, Cluster, Errno, Event, Job, JobBase, Refusal, Reply, TaskAct, TaskOutcome, TaskSet,
+    annotation,
 };
 
 impl Cluster {
@@ -87,11 +89,8 @@ impl Cluster {
             || !divides && self.version() >= crate::CLUSTER_VERSION_LIMITS
         {
             let refusal = self.act_on(cx, by, id, act).err();
-            if refusal.is_none()
-                && matches!(act, TaskAct::Kill { .. })
-                && self.version() >= crate::CLUSTER_VERSION_LIMITS
-            {
-                self.annotate(cx.at, id, crate::Annotation::CancelledTasks, "all");
+            if refusal.is_none() && matches!(act, TaskAct::Kill { .. }) {
+                self.set_annotation::<annotation::CancelledTasks>(cx.at, id, Cancelled::All);
             }
             return vec![TaskOutcome { tasks: all, refusal }];
         }
@@ -123,13 +122,10 @@ impl Cluster {
         id: JobId,
         tasks: &TaskSet,
     ) -> Option<Refusal> {
-        let fails_array = self.version() >= crate::CLUSTER_VERSION_LIMITS
-            && !flurm_base::planted::is("model_forgets_cancelled_tasks");
+        if !flurm_base::planted::is("model_forgets_cancelled_tasks") {
+            self.set_annotation::<annotation::CancelledTasks>(cx.at, id, Cancelled::Some);
+        }
         self.change_job(cx.at, id, |job, _| {
-            if fails_array {
-                let requests = &mut std::sync::Arc::make_mut(&mut job.spec).requests;
-                requests.annotate(crate::Annotation::CancelledTasks, Some(""));
-            }
             let array = job.array.as_mut().expect("a meta record belongs to an array");
             for task in tasks.iter() {
                 array.undivided.remove(task);
@@ -158,7 +154,7 @@ impl Job {
     /// ones from it.
     pub fn has_lost_all_tasks(&self) -> bool {
         self.base.is_terminal()
-            && self.spec.requests.annotation(crate::Annotation::CancelledTasks) == Some("all")
+            && self.spec.requests.get::<annotation::CancelledTasks>() == Some(Cancelled::All)
     }
 }
 

@@ -11,7 +11,7 @@ use crate::job::array::Tally;
 use crate::job::dependency::{Progress, evaluate};
 use crate::{
     Cluster, Dependencies, Dependency, DependencyKind, DependencyState, DependencyTasks, Errno,
-    Event, Hold, Job, JobBase, JobFlags, Reason, Refusal,
+    Event, Hold, Job, JobBase, JobFlags, Reason, Refusal, annotation,
 };
 
 /// Maximum search depth for circular dependencies (`max_depend_depth`).
@@ -299,12 +299,10 @@ impl Cluster {
             DependencyTasks::All => {
                 if let Some(progress) = tallied(array?.tally, one.kind) {
                     let own = self.jobs.get(&one.job).map(|job| &job.spec.requests);
-                    let cancelled =
-                        own.and_then(|own| own.annotation(crate::Annotation::CancelledTasks));
-                    return Some(Progress {
-                        succeeded: progress.succeeded && cancelled.is_none(),
-                        ..progress
-                    });
+                    let is_cancelled =
+                        own.is_some_and(|own| own.has::<annotation::CancelledTasks>());
+                    let succeeded = progress.succeeded && !is_cancelled;
+                    return Some(Progress { succeeded, ..progress });
                 }
                 array?.records.iter().filter_map(|id| self.jobs.get(id)).collect()
             }

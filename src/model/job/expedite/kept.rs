@@ -6,34 +6,19 @@
 
 use std::collections::BTreeSet;
 
-use flurm_base::hostlist::{self, Hostlist};
+use flurm_base::hostlist::{self};
 use flurm_base::{JobId, Span, Time};
 
+use crate::values::{Hosts, KeptNodes};
 use crate::{
-    Annotation, Cluster, Extension, Hold, Job, JobBase, JobSpec, Node, NodeName, Reservation,
+    Cluster, Hold, Job, JobBase, JobSpec, Node, NodeName, Reservation, annotation, extension,
 };
-
-/// Precedes the job ID in the name of such a reservation.
-const PREFIX: char = '=';
-
-impl Reservation {
-    /// Whether this is one of [`Cluster::restart_reservations`].
-    pub fn is_for_restart(&self) -> bool {
-        self.name.starts_with(PREFIX)
-    }
-
-    /// Whether it keeps nodes for the restart of this job.
-    pub fn is_for_restart_of(&self, spec: &JobSpec) -> bool {
-        let owner = || spec.requests.annotation(Annotation::KeptNodes)?.split(' ').next();
-        self.name.strip_prefix(PREFIX).is_some_and(|id| owner() == Some(id))
-    }
-}
 
 impl Job {
     pub(crate) fn has_kept_nodes(&self) -> bool {
         self.base == JobBase::Pending
             && self.spec.requests_expediting()
-            && self.spec.requests.annotation(Annotation::KeptNodes).is_some()
+            && self.spec.requests.has::<annotation::KeptNodes>()
     }
 
     /// The time up to which the job keeps nodes, if that is after `now`, and their hostlist.
@@ -41,14 +26,14 @@ impl Job {
         if !self.has_kept_nodes() || self.hold != Hold::None {
             return None;
         }
-        let mut fields = self.spec.requests.annotation(Annotation::KeptNodes)?.splitn(3, ' ');
-        let until = Time(fields.nth(1)?.parse().ok()?);
-        Some((until, fields.next()?)).filter(|_| now < until)
+        let kept = self.spec.requests.get::<annotation::KeptNodes>()?;
+        (now < kept.until).then_some((kept.until, kept.nodes.0))
     }
 
     /// The hostlist of the previous attempt's nodes that this one lacks, if a node failed that one.
     pub fn replaced_nodes(&self) -> Option<String> {
-        let previous = names(self.spec.requests.annotation(Annotation::PreviousNodes)?);
+        let previous =
+            self.spec.requests.get::<annotation::PreviousNodes>()?.names().unwrap_or_default();
         let own: BTreeSet<&NodeName> = self.attempt_nodes().collect();
         let gone = previous.iter().filter(|name| !own.contains(name));
         Some(hostlist::compress(gone.map(NodeName::as_str)))
@@ -65,7 +50,8 @@ impl Cluster {
         let is_ignored = flurm_base::planted::is("sched_gives_kept_nodes_away");
         self.index.keeping.iter().filter(move |_| !is_ignored).filter_map(move |id| {
             let (end, nodes) = self.jobs[id].kept_until(now)?;
-            let (name, nodes) = (format!("{PREFIX}{id}"), names(nodes));
+            let (name, nodes) =
+                (Reservation::name_for_restart(*id), Hosts(nodes).names().unwrap_or_default());
             Some(Reservation { name, start: Time(0), end, nodes, ..Reservation::default() })
         })
     }
@@ -74,7 +60,7 @@ impl Cluster {
     pub fn restart_request(&self, job: &Job, now: Time) -> Option<JobSpec> {
         let (_, kept) = job.kept_until(now).filter(|_| !job.spec.chooses_among_nodes())?;
         let excluded: BTreeSet<&NodeName> = job.spec.nodes_excluded.iter().collect();
-        let mut required: BTreeSet<NodeName> = names(kept).into_iter().collect();
+        let mut required = BTreeSet::from_iter(Hosts(kept).names().unwrap_or_default());
         required.retain(|name| {
             self.node(name).is_some_and(Node::is_usable)
                 && job.failed_node.as_ref() != Some(name)
@@ -91,25 +77,19 @@ impl Cluster {
     /// Keeps the attempt's nodes for `replacement_wait` from now, except those that other jobs have
     /// taken since it ended.
     pub(super) fn keep_nodes(&mut self, at: Time, id: JobId) {
-        let wait = self.recovery_option(Extension::ReplacementWait).filter(|wait| *wait > 0);
+        let wait = self.applied_setting::<extension::ReplacementWait>().filter(|wait| *wait > 0);
         let Some(wait) = wait else { return };
         let job = &self.jobs[&id];
         let is_later = |other: &Job| other.id != id && other.start >= job.end.or(Some(at));
         let free = job.attempt_nodes().filter(|name| !self.jobs_on(name).any(is_later));
         let nodes = hostlist::compress(free.map(NodeName::as_str));
-        let until = at + Span::secs(wait.into());
-        self.annotate(at, id, Annotation::KeptNodes, &format!("{id} {} {nodes}", until.0));
+        let kept = KeptNodes { job: id, until: at + Span::secs(wait.into()), nodes: Hosts(&nodes) };
+        self.set_annotation::<annotation::KeptNodes>(at, id, kept);
     }
 
     /// Stores the attempt's nodes for [`Job::replaced_nodes`].
     pub(super) fn remember_nodes(&mut self, at: Time, id: JobId) {
-        if self.version() >= crate::CLUSTER_VERSION_LEASES {
-            let nodes = hostlist::compress(self.jobs[&id].attempt_nodes().map(NodeName::as_str));
-            self.annotate(at, id, Annotation::PreviousNodes, &nodes);
-        }
+        let nodes = hostlist::compress(self.jobs[&id].attempt_nodes().map(NodeName::as_str));
+        self.set_annotation::<annotation::PreviousNodes>(at, id, Hosts(&nodes));
     }
-}
-
-fn names(list: &str) -> Vec<NodeName> {
-    Hostlist::parse(list).iter().flat_map(Hostlist::iter).map(NodeName::from).collect()
 }

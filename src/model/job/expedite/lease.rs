@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::Blame;
 use crate::cluster::apply::Context;
 use crate::{
-    Annotation, Cluster, Extension, Job, Node, NodeAllocationState, NodeName, Reply, Start,
+    Cluster, Job, Node, NodeAllocationState, NodeName, Reply, Start, annotation, extension,
 };
 
 /// The first version of flurmd, as major and minor number, that has leases.
@@ -113,10 +113,7 @@ fn has_leases(node: &Node) -> bool {
 impl Job {
     /// The duration of the current attempt's leases, if it has any.
     pub fn lease(&self) -> Option<Span> {
-        if !self.spec.requests_expediting() {
-            return None;
-        }
-        self.spec.requests.annotation(Annotation::Lease)?.parse().ok().map(Span::secs)
+        self.spec.requests_expediting().then(|| self.spec.requests.get::<annotation::Lease>())?
     }
 
     /// Whether a node has yet to get its first lease. No process of the attempt may start until then.
@@ -173,9 +170,9 @@ impl Cluster {
                 && !job.spec.is_external()
                 && start.placements.iter().all(|it| has_leases(&self.nodes[&it.node]))
         };
-        let duration = self.recovery_option(Extension::JobLease).filter(|it| *it > 0);
+        let duration = self.applied_setting::<extension::JobLease>().filter(|it| *it > 0);
         if let Some(duration) = duration.filter(|_| is_wanted && is_possible()) {
-            self.annotate(at, start.job, Annotation::Lease, &duration.to_string());
+            self.set_annotation::<annotation::Lease>(at, start.job, Span::secs(duration.into()));
         }
     }
 

@@ -9,18 +9,13 @@ pub(crate) mod lease;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
-
 use flurm_base::{JobId, Time};
 
 use crate::job::control::mark_requeue_hold;
+use crate::values::Expediting;
 use crate::{
-    Annotation, CLUSTER_VERSION_LEASES, Cluster, Extension, Job, JobBase, JobFlags, JobSpec,
-    NodeName, Reason, RequeueFlags,
+    Cluster, Job, JobBase, JobFlags, JobSpec, NodeName, Reason, RequeueFlags, annotation, extension,
 };
-
-/// The value of [`Annotation::Expediting`] once a node has failed.
-const NODE_FAULT: &str = "node_fault";
 
 /// Whether a job failure is attributed to the node on which it occurred.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,7 +37,7 @@ impl JobSpec {
 
     /// Whether the job is between an expedited requeue and its next start.
     pub fn is_expediting(&self) -> bool {
-        self.requests_expediting() && self.requests.annotation(Annotation::Expediting).is_some()
+        self.requests_expediting() && self.requests.has::<annotation::Expediting>()
     }
 }
 
@@ -56,7 +51,7 @@ impl Job {
 impl Cluster {
     /// Whether `enable_expedited_requeue` is in force.
     pub fn expedites(&self) -> bool {
-        self.applied_extension(Extension::ExpeditedRequeue).is_some()
+        self.applied_setting::<extension::ExpeditedRequeue>().is_some()
     }
 
     /// The expediting jobs that wait for an epilog, each with the indexes of the nodes that it has
@@ -74,11 +69,6 @@ impl Cluster {
         })
     }
 
-    /// The value of one of FLURM's own options for expedited jobs, if it is in force.
-    fn recovery_option(&self, kind: Extension) -> Option<u16> {
-        self.extension(kind, "").filter(|_| self.version() >= CLUSTER_VERSION_LEASES)?.parse().ok()
-    }
-
     pub(super) fn may_expedite(&self, job: &Job) -> bool {
         job.spec.requests_expediting() && self.expedites() && job.het.is_none() && !job.is_cron()
     }
@@ -86,7 +76,7 @@ impl Cluster {
     /// Marks a job that is about to be requeued, if it has asked for expediting.
     pub(super) fn begin_expediting(&mut self, at: Time, id: JobId) {
         if self.may_expedite(&self.jobs[&id]) {
-            self.annotate(at, id, Annotation::Expediting, "");
+            self.set_annotation::<annotation::Expediting>(at, id, Expediting::Begun);
         }
     }
 
@@ -105,7 +95,7 @@ impl Cluster {
             self.change_job(at, id, |job, _| job.failed_node = Some(node.clone()));
             self.record_failed_node(at, id);
         }
-        self.annotate(at, id, Annotation::Expediting, NODE_FAULT);
+        self.set_annotation::<annotation::Expediting>(at, id, Expediting::NodeFault);
         if is_first {
             self.keep_nodes(at, id);
         }
@@ -114,14 +104,16 @@ impl Cluster {
     /// Decides the next attempt of a job that is cleaned up. An expediting one is held, unless a node
     /// was at fault (`batch_requeue_fini`).
     pub(super) fn expedite_or_hold(&mut self, at: Time, id: JobId) {
-        self.remove_annotation(at, id, Annotation::Lease);
-        self.remove_annotation(at, id, Annotation::PreviousNodes);
+        if self.jobs[&id].spec.requests_expediting() {
+            self.remove_annotation::<annotation::Lease>(at, id);
+            self.remove_annotation::<annotation::PreviousNodes>(at, id);
+        }
         let job = &self.jobs[&id];
         if !job.spec.is_expediting() {
             return;
         }
         let has_fault = has_node_fault(&job.spec);
-        let most = self.recovery_option(Extension::ExpeditedRequeueMax);
+        let most = self.applied_setting::<extension::ExpeditedRequeueMax>();
         if has_fault && most.is_none_or(|most| job.restarts <= most) {
             flurm_base::sometimes!("a requeued job went to the head of the queue");
             self.remember_nodes(at, id);
@@ -139,20 +131,13 @@ impl Cluster {
     }
 
     pub(super) fn end_expediting(&mut self, at: Time, id: JobId) {
-        self.remove_annotation(at, id, Annotation::Expediting);
-        self.remove_annotation(at, id, Annotation::KeptNodes);
-    }
-
-    fn remove_annotation(&mut self, at: Time, id: JobId, kind: Annotation) {
-        let spec = &self.jobs[&id].spec;
-        if spec.requests_expediting() && spec.requests.annotation(kind).is_some() {
-            self.change_job(at, id, |job, _| {
-                Arc::make_mut(&mut job.spec).requests.annotate(kind, None);
-            });
+        if self.jobs[&id].spec.requests_expediting() {
+            self.remove_annotation::<annotation::Expediting>(at, id);
+            self.remove_annotation::<annotation::KeptNodes>(at, id);
         }
     }
 }
 
 fn has_node_fault(spec: &JobSpec) -> bool {
-    spec.requests.annotation(Annotation::Expediting) == Some(NODE_FAULT)
+    spec.requests.get::<annotation::Expediting>() == Some(Expediting::NodeFault)
 }

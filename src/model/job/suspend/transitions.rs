@@ -6,6 +6,7 @@ use super::StopCause;
 use crate::cluster::apply::{Context, Outcome};
 use crate::{
     Cluster, Errno, Event, JobBase, Launch, NodeAllocationState, NodeName, Order, Refusal, Reply,
+    annotation,
 };
 
 impl Cluster {
@@ -70,7 +71,7 @@ impl Cluster {
         let at = cx.at;
         self.change_job(at, id, |job, _| {
             job.base = JobBase::Running;
-            job.clear_end_offset();
+            job.remove_annotation::<annotation::EndOffset>();
             let begins = job.waits_to_begin();
             job.queue_suspend_orders(at, job.ran_before(), StopCause::Asked);
             if !begins {

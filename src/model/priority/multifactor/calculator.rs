@@ -10,7 +10,7 @@ use super::{Multifactor, priority_flags};
 use crate::cluster::apply::PRIORITY_MAX;
 use crate::{
     Amounts, CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, JobBase, Limit, PartitionConf,
-    PartitionName,
+    PartitionName, annotation,
 };
 
 /// The weighted factors of a job's priority.
@@ -264,13 +264,10 @@ impl<'a> PriorityCalculator<'a> {
     }
 
     pub(super) fn fairshare(&self, job: &Job, partition: &PartitionName) -> Option<f64> {
-        let last = job
-            .spec
-            .requests
-            .annotation(crate::Annotation::FinalFairShare)
-            .filter(|_| job.base.is_terminal());
-        if let Some(bits) = last.and_then(|text| text.parse().ok()) {
-            return Some(f64::from_bits(bits));
+        if job.base.is_terminal()
+            && let Some(last) = job.spec.requests.get::<annotation::FinalFairShare>()
+        {
+            return Some(last.0);
         }
         let factors = Some(&self.inputs.fairshare).filter(|factors| !factors.is_empty())?;
         factors.get(self.association(job, partition)?).copied().map(f64::from_bits)

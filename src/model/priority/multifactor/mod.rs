@@ -39,8 +39,7 @@ pub mod priority_flags {
     pub const NO_NORMAL_TRES: u16 = 1 << 10;
     /// Like `MAX_TRES`, but GRES are summed.
     pub const MAX_TRES_GRES: u16 = 1 << 11;
-    /// Not a flag of Slurm: `PriorityUsageResetPeriod=NOW`.
-    pub const RESET_NOW: u16 = 1 << 15;
+    pub use flurm_base::slurm::spare_bits::RESET_NOW;
 }
 
 /// The `Priority*` settings of slurm.conf(5).

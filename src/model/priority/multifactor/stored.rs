@@ -13,7 +13,7 @@ use super::priority_flags;
 use crate::cluster::apply::Context;
 use crate::{
     CLUSTER_VERSION_LIMITS, Cluster, Command, Event, Hold, Job, JobBase, PartitionName,
-    PriorityCalculator,
+    PriorityCalculator, annotation, values,
 };
 
 impl Job {
@@ -109,7 +109,7 @@ impl Cluster {
         self.store_priority(at, id, |calculator, job| calculator.priority(job));
         let job = &self.jobs[&id];
         if let Some(factor) = PriorityCalculator::cached(self, at).fairshare(job, &job.partition) {
-            self.annotate(at, id, crate::Annotation::FinalFairShare, &factor.to_bits().to_string());
+            self.set_annotation::<annotation::FinalFairShare>(at, id, values::Bits(factor));
         }
     }
 
@@ -146,11 +146,12 @@ impl Cluster {
             .chain(job.spec.qos_choices().skip(1).map(Some));
         let under_each =
             &Vec::from_iter(qos.take(job.partitions.len()).map(|qos| job.under_qos(qos)));
-        let each = self.by_tier(&job.partitions).into_iter().flat_map(|conf| {
-            under_each.iter().map(|job| calculator.sum(job, &conf.name).to_string())
-        });
-        let text = Vec::from_iter(each.take(job.partitions.len())).join(",");
-        self.annotate(at, id, crate::Annotation::ChoicePriorities, &text);
+        let each = self
+            .by_tier(&job.partitions)
+            .into_iter()
+            .flat_map(|conf| under_each.iter().map(|job| calculator.sum(job, &conf.name)));
+        let priorities = each.take(job.partitions.len()).collect();
+        self.set_annotation::<annotation::ChoicePriorities>(at, id, priorities);
     }
 
     /// Recomputes the priorities of the jobs that a successful command changed. `stored` is

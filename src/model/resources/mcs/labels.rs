@@ -1,7 +1,7 @@
 //! Assignment and validation of MCS labels.
 
 use super::{McsLabels, McsSelect};
-use crate::{Cluster, Errno, JobSpec, Refusal, Sharing};
+use crate::{Cluster, Errno, JobSpec, Refusal, Sharing, annotation};
 
 impl Cluster {
     /// Whether a user is entitled to a label (`mcs_p_check_mcs_label`); always true for `None`.
@@ -53,7 +53,7 @@ impl Cluster {
         let labelled = spec.requests.mcs_label.is_some();
         match (rules.select, spec.sharing) {
             (McsSelect::Always, _) if self.version() >= crate::CLUSTER_VERSION_LIMITS => {
-                spec.requests.annotate(crate::Annotation::LabelSelects, labelled.then_some(""));
+                spec.requests.mark::<annotation::LabelSelects>(labelled);
             }
             (McsSelect::Always, None) if labelled => spec.sharing = Some(Sharing::Mcs),
             (McsSelect::Never, Some(Sharing::Mcs)) if labelled => spec.sharing = None,

@@ -12,7 +12,7 @@ const KILL_CRON: u16 = 1 << 12;
 const JOBS_MAX: usize = 1_000;
 
 fn clear_cron_flag(job: &mut Job) {
-    std::sync::Arc::make_mut(&mut job.spec).requests.bitflags &= !CRON_JOB;
+    job.spec_mut().requests.bitflags &= !CRON_JOB;
 }
 
 impl Cluster {

@@ -2,12 +2,11 @@
 
 use std::borrow::Cow;
 
+use flurm_base::slurm::spare_bits::CPUS_RAISED;
+
 use crate::shape::layout::Distribution;
 use crate::shape::request::{self, flags};
 use crate::{Cluster, GresRequest, JobSpec, MEMORY_SET, Memory, PartitionConf, Select, SelectUnit};
-
-/// Job flag that Slurm does not use, and that is never stored: a memory limit has raised the CPUs per node.
-const CPUS_RAISED: u64 = 1 << 56;
 
 /// The request from which [`Needs::of`] reads a job's needs in a partition; `None` if it exceeds the
 /// partition's memory limit.

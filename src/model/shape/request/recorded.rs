@@ -5,14 +5,12 @@
 //! use the real request.
 
 use super::flags::{IMPLICIT_MAX_NODES, PARTITION_ASSIGNED};
-use crate::{Amounts, Annotation, Cluster, Job, JobBase, JobChanges, JobSpec, Memory};
+use crate::{Amounts, Cluster, Job, JobBase, JobChanges, JobSpec, Memory, annotation};
 
 impl JobSpec {
     /// The CPUs, memory and billing that an update has recorded.
     pub fn recorded_tres(&self) -> Option<[u64; 3]> {
-        let mut counts = self.requests.annotation(Annotation::RecordedTres)?.split(',');
-        let mut next = || counts.next()?.parse().ok();
-        Some([next()?, next()?, next()?])
+        self.requests.get::<annotation::RecordedTres>()
     }
 }
 
@@ -22,10 +20,10 @@ impl Cluster {
         let mut requested = self.requested_tres(job);
         let first =
             job.spec.partitions.first().filter(|_| self.version() >= crate::CLUSTER_VERSION_LIMITS);
-        requested.billing = match (job.spec.recorded_tres(), job.spec.fixed_billing()) {
-            (Some([.., billing]), _) | (None, Some((_, billing))) => billing,
-            (None, None) => self.billing(first.unwrap_or(&job.partition), &requested),
-        };
+        let fixed = || Some(job.spec.requests.get::<annotation::FixedBilling>()?.requested);
+        let known = job.spec.recorded_tres().map(|[.., billing]| billing).or_else(fixed);
+        requested.billing =
+            known.unwrap_or_else(|| self.billing(first.unwrap_or(&job.partition), &requested));
         requested
     }
 
@@ -52,14 +50,13 @@ impl Cluster {
             _ => new.memory_mb,
         };
         new.billing = old.billing;
-        let mut estimate = job.spec.requests.annotation(Annotation::NodeEstimate);
+        let mut estimate = job.spec.requests.get::<annotation::NodeEstimate>();
         if new != old {
             (new.billing, estimate) = (self.billing(partition, &new), None);
-            spec.requests.annotate(Annotation::Unselected, Some(""));
+            spec.requests.mark::<annotation::Unselected>(true);
         }
-        let counts = format!("{},{},{}", new.cpus, new.memory_mb, new.billing);
-        spec.requests.annotate(Annotation::RecordedTres, Some(&counts));
-        spec.requests.annotate(Annotation::NodeEstimate, estimate);
+        spec.requests.set::<annotation::RecordedTres>(Some([new.cpus, new.memory_mb, new.billing]));
+        spec.requests.set::<annotation::NodeEstimate>(estimate);
         if changes.partitions.is_some() {
             spec.requests.bitflags &= !PARTITION_ASSIGNED;
         }

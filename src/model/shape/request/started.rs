@@ -57,7 +57,7 @@ impl Cluster {
     /// Undoes [`Self::fix_request`].
     pub(crate) fn restore_request(&mut self, at: Time, id: JobId) {
         if let Some(submitted) = self.submitted_requests.remove(&id) {
-            self.change_job(at, id, |job, _| submitted.restore(Arc::make_mut(&mut job.spec)));
+            self.change_job(at, id, |job, _| submitted.restore(job.spec_mut()));
         }
     }
 

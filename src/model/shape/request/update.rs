@@ -5,8 +5,8 @@ use super::flags::NTASKS_SET;
 use super::gres_counts::reconcile;
 use crate::job::update::{changed_request, changed_spec};
 use crate::{
-    Annotation, CLUSTER_VERSION_SHAPES, Cluster, Job, JobBase, JobChanges, JobSpec, MEMORY_SET,
-    Refusal, Size, TresChanges,
+    CLUSTER_VERSION_SHAPES, Cluster, Job, JobBase, JobChanges, JobSpec, MEMORY_SET, Refusal, Size,
+    TresChanges, annotation,
 };
 
 impl Cluster {
@@ -55,25 +55,25 @@ impl Cluster {
             }
         }
         if changes.nodes_required.is_some() || changes_counts {
-            spec.requests.annotate(Annotation::TaskHosts, None);
+            spec.requests.set::<annotation::TaskHosts>(None);
             let is_longer = spec.nodes_required.len() > spec.size.nodes_min as usize;
             if is_longer && self.version() >= crate::CLUSTER_VERSION_LIMITS {
                 spec.requests.bitflags |= crate::NODES_ARE_CANDIDATES;
             }
         }
-        let counts =
-            changes.node_counts().filter(|_| self.version() >= crate::CLUSTER_VERSION_LIMITS);
+        let listed = changes
+            .counts_and_frequency()
+            .filter(|_| self.version() >= crate::CLUSTER_VERSION_LIMITS);
         if changes.nodes.is_some() {
-            spec.requests.annotate(Annotation::NodeCounts, counts);
+            spec.requests.set::<annotation::NodeCounts>(listed.map(|(counts, _)| counts));
         }
-        if counts.is_some() {
-            let frequency =
-                changes.frequency_after_counts().or(job.spec.requests.tres_freq.as_deref());
+        if let Some((_, frequency)) = listed {
+            let frequency = frequency.or(job.spec.requests.tres_freq.as_deref());
             spec.requests.tres_freq = frequency.filter(|text| !text.is_empty()).map(str::to_owned);
         }
         self.add_task_licenses(&mut spec, changes.licenses.is_none().then_some(&job.spec))?;
         if changes.changes_resources() {
-            spec.requests.annotate(Annotation::NodeEstimate, None);
+            spec.requests.set::<annotation::NodeEstimate>(None);
         }
         let first = changes.partitions.iter().flatten().find_map(|name| self.partition(name));
         if let Some(first) = first.filter(|_| spec.requests.bitflags & MEMORY_SET == 0) {

@@ -7,7 +7,7 @@ use flurm_base::{BitSet, work};
 use crate::step::create::TASKS_PER_NODE_MAX;
 use crate::{
     Cluster, CoreMap, GresPart, GresUses, Job, JobSpec, NodeAllocation, NodeAllocationState,
-    NodeBase, NodeName, Select, SelectUnit, Step, StepPart, step_flags,
+    NodeBase, NodeName, Select, SelectUnit, Step, StepPart, extension, step_flags,
 };
 
 /// slurm.h, `CPU_BIND_ONE_THREAD_PER_CORE`.
@@ -58,7 +58,7 @@ impl<'a> JobResources<'a> {
     pub(super) fn idle(cluster: &'a Cluster, job: &'a Job) -> Self {
         let fabric = cluster.fabrics().of_partition(&job.partition).filter(|_| {
             cluster.version() >= crate::CLUSTER_VERSION_FABRIC
-                && cluster.extension(crate::Extension::RanksIgnoreTopology, "").is_none()
+                && cluster.setting::<extension::RanksIgnoreTopology>("").is_none()
         });
         let node = |share: &'a NodeAllocation| {
             let node = cluster.node(&share.node)?;

@@ -11,14 +11,14 @@ use flurm_conf::associations::Limits;
 use super::accrual_index::{AccrualIndex, Status};
 use crate::cluster::apply::{Context, Events};
 use crate::encoding::sentinels::NOT_ACCRUING;
-use crate::{CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, Start, enforce, priority_flags};
+use crate::{CLUSTER_VERSION_LIMITS, Cluster, Job, Start, compat_rules, enforce, priority_flags};
 
 /// Array tasks that one command gives a place and a record of their own; the rest follow later.
 const SPLITS_MAX: u32 = 1_000;
 
 /// A set of jobs that share a limit. Associations and QOS are given by index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Group<'a> {
+pub(crate) enum Group<'a> {
     Qos(usize),
     Account(usize, Option<&'a str>),
     User(usize, u32),
@@ -27,10 +27,14 @@ enum Group<'a> {
 
 /// The places that are taken in each group.
 #[derive(Default)]
-struct Taken<'a>(BTreeMap<Group<'a>, u32>);
+pub(crate) struct Taken<'a>(BTreeMap<Group<'a>, u32>);
 
 impl<'a> Taken<'a> {
-    fn add(&mut self, groups: &[(Group<'a>, Option<u32>)], places: u32) {
+    pub(crate) fn of(&self, group: &Group<'a>) -> u32 {
+        self.0.get(group).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn add(&mut self, groups: &[(Group<'a>, Option<u32>)], places: u32) {
         for (group, _) in groups {
             let count = self.0.entry(*group).or_default();
             *count = count.saturating_add(places);
@@ -86,12 +90,17 @@ impl Cluster {
 
     /// The groups that a job counts in, with their limits. Those of a QOS override the association's.
     fn accrual_groups<'a>(&self, job: &'a Job) -> Vec<(Group<'a>, Option<u32>)> {
+        let own = self.qos_all().iter().position(|qos| job.spec.qos.as_ref() == Some(&qos.name));
+        self.groups_under(job, own.as_slice())
+    }
+
+    pub(crate) fn groups_under<'a>(
+        &self,
+        job: &'a Job,
+        qos: &[usize],
+    ) -> Vec<(Group<'a>, Option<u32>)> {
         let mut groups = Vec::new();
-        for at in self.applicable_qos(&job.spec, &job.partition) {
-            let is_own = job.spec.qos.as_ref() == Some(&self.qos_all()[at].name);
-            if !is_own && self.version() >= CLUSTER_VERSION_LIMITS {
-                continue;
-            }
+        for &at in qos {
             let limits = &self.qos_all()[at].limits;
             let applies = groups.iter().all(|(_, most): &(_, Option<u32>)| most.is_none());
             let own = [
@@ -117,29 +126,28 @@ impl Cluster {
 
     /// The changes that the limits require at `now`.
     pub(crate) fn accrual_plan(&self, now: Time) -> Vec<(JobId, Change)> {
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::accrual_plan(self, now);
+        }
         if !self.limits_accrual() {
             let waiting = self.pending().filter(|job| Status::of(job) == Status::Waiting);
-            let change = |job: &Job| (job.id, Change::Since(self.unlimited_since(job, now)));
+            let change = |job: &Job| (job.id, Change::Since(unlimited_since(job, now)));
             return waiting.map(change).collect();
         }
-        match self.index.accrual.as_ref().filter(|_| self.version() >= CLUSTER_VERSION_LIMITS) {
+        match &self.index.accrual {
             Some(index) => self.plan_from_index(index, now),
             None => self.plan_from_queue(now),
         }
     }
 
-    /// The accrue time of a job without any limit. The time that it has waited for a place counts too.
-    fn unlimited_since(&self, job: &Job, now: Time) -> Time {
-        job.eligible.filter(|_| self.version() >= CLUSTER_VERSION_LIMITS).unwrap_or(now)
+    /// Plans from all eligible jobs.
+    pub(super) fn plan_from_queue(&self, now: Time) -> Vec<(JobId, Change)> {
+        self.assign_places(self.eligible_jobs(now), Taken::default(), now)
     }
 
-    /// Plans from all eligible jobs. Below cluster version 22 no place is kept, so any can change.
-    pub(super) fn plan_from_queue(&self, now: Time) -> Vec<(JobId, Change)> {
-        let is_eligible = |job: &&Job| {
-            let is_due = job.eligible.is_some_and(|since| since <= now);
-            is_due && job.hold == Hold::None && job.dependency_reason(now).is_none()
-        };
-        self.assign_places(self.pending().filter(is_eligible).collect(), Taken::default(), now)
+    pub(crate) fn eligible_jobs(&self, now: Time) -> Vec<&Job> {
+        let is_due = |job: &&Job| job.eligible.is_some_and(|since| since <= now);
+        self.pending().filter(is_due).filter(|job| !job.is_blocked(now)).collect()
     }
 
     /// Gives the result of [`Self::plan_from_queue`], and reads only the jobs that can change.
@@ -153,7 +161,7 @@ impl Cluster {
         let mut jobs = Vec::new();
         for (class, groups) in classes {
             let waiting = class.eligible(self, Status::Waiting, now);
-            match free_places(&groups, &taken, true) {
+            match free_places(&groups, &taken) {
                 // Each waiting job takes a place while one is free, so those behind them get none.
                 Some(room) => {
                     jobs.extend(class.eligible(self, Status::Provisional, now));
@@ -173,21 +181,19 @@ impl Cluster {
         mut taken: Taken<'a>,
         now: Time,
     ) -> Vec<(JobId, Change)> {
-        let is_current = self.version() >= CLUSTER_VERSION_LIMITS;
         let waits = |job: &Job| Status::of(job) == Status::Waiting;
-        let keeps = |job: &Job| is_current && Status::of(job).is_kept();
+        let keeps = |job: &Job| Status::of(job).is_kept();
         // A job that has just become eligible does not overtake those that wait for a place.
-        jobs.sort_by_key(|job| (!keeps(job), job.eligible, is_current && waits(job), job.id));
+        jobs.sort_by_key(|job| (!keeps(job), job.eligible, waits(job), job.id));
         let mut changes = Vec::new();
         for job in jobs {
             flurm_base::work::tick();
             let (groups, tasks) = (self.accrual_groups(job), job.tasks_waiting().max(1));
-            let room = free_places(&groups, &taken, is_current).filter(|_| !keeps(job));
-            let splits = room.filter(|_| is_current).map(|room| room.min(job.tasks_waiting()));
-            let splits = splits.unwrap_or(0);
+            let room = free_places(&groups, &taken).filter(|_| !keeps(job));
+            let splits = room.map_or(0, |room| room.min(job.tasks_waiting()));
             let accrues = room != Some(0) && splits == 0;
             if accrues == waits(job) {
-                let since = if room.is_none() { self.unlimited_since(job, now) } else { now };
+                let since = if room.is_none() { unlimited_since(job, now) } else { now };
                 changes.push((job.id, Change::Since(if accrues { since } else { NOT_ACCRUING })));
             }
             changes.extend((splits > 0).then_some((job.id, Change::Split(splits))));
@@ -219,8 +225,8 @@ impl Cluster {
 
     /// Settles accrual before jobs start, so that one which has never had a place shows that.
     pub(crate) fn accrue_before_starts(&mut self, at: Time, starts: &[Start]) -> Places {
-        let applies = self.version() >= CLUSTER_VERSION_LIMITS && self.limits_accrual();
-        if applies && !starts.is_empty() { self.settle_accrual(at, None) } else { Places::new() }
+        let applies = self.limits_accrual() && !starts.is_empty();
+        if applies { self.settle_accrual(at, None) } else { Places::new() }
     }
 
     /// Gives a task that starts one of the places of its array's record, if any is left.
@@ -248,19 +254,17 @@ impl Cluster {
     }
 }
 
-/// The places that are left for a job; `None` if it has no limit. With `is_single`, only one limit
-/// counts, as in Slurm: the lowest of the QOS, or else that of the nearest association.
-fn free_places<'a>(
-    groups: &[(Group<'a>, Option<u32>)],
-    taken: &Taken<'a>,
-    is_single: bool,
-) -> Option<u32> {
+/// The accrue time of a job without any limit. The time that it has waited for a place counts too.
+fn unlimited_since(job: &Job, now: Time) -> Time {
+    job.eligible.unwrap_or(now)
+}
+
+/// The places that are left for a job; `None` if it has no limit. As in Slurm, only one limit counts:
+/// the lowest of the QOS, or else that of the nearest association.
+fn free_places<'a>(groups: &[(Group<'a>, Option<u32>)], taken: &Taken<'a>) -> Option<u32> {
     let limited = groups.iter().filter_map(|(group, most)| Some((group, (*most)?)));
-    let room = |(group, most): (&Group<'a>, u32)| {
-        most.saturating_sub(taken.0.get(group).copied().unwrap_or(0))
-    };
     let rank = |(group, most): &(&Group<'a>, u32)| {
         if matches!(group, Group::Association(_)) { 0 } else { *most }
     };
-    if is_single { limited.min_by_key(rank).map(room) } else { limited.map(room).min() }
+    limited.min_by_key(rank).map(|(group, most)| most.saturating_sub(taken.of(group)))
 }

@@ -44,8 +44,8 @@ use flurm_base::{AttemptId, JobId, Time};
 
 use crate::cluster::index::{Holder, over_time_limit_of};
 use crate::{
-    Allocation, Applied, Cluster, Command, Errno, Event, Job, JobBase, JobFlags, Node,
-    NodeAllocation, NodeAllocationState, NodeName, Refusal, Reply,
+    Allocation, Applied, CLUSTER_VERSION_LIMITS, Cluster, Command, Errno, Event, Job, JobBase,
+    JobFlags, Node, NodeAllocation, NodeAllocationState, NodeName, Refusal, Reply, compat_rules,
 };
 
 /// The result of a command handler; `apply` turns an error into [`Reply::Refused`].
@@ -94,13 +94,13 @@ impl Cluster {
         let (command, usage) = command.split_usage();
         self.record_report(command, usage);
         let stored_priorities = self.stores_priorities();
-        let prices = self.prices_before(command);
         // The handlers of commands without a time do not read it.
         let at = command.at().unwrap_or(self.updated.jobs);
-        let outcome = self.dispatch(&mut Context::new(at, &mut events), command);
-        if let Some((at, earlier)) = command.at().zip(prices) {
-            self.keep_earlier_prices(&mut Context::new(at, &mut events), &earlier);
-        }
+        let cx = &mut Context::new(at, &mut events);
+        let outcome = match self.version() < CLUSTER_VERSION_LIMITS {
+            true => compat_rules::dispatch(self, cx, command),
+            false => self.dispatch_and_reprice(cx, command),
+        };
         let reply = outcome.unwrap_or_else(Reply::Refused);
         // Re-evaluate the dependents of each job that started or ended. This can append events, so
         // the effect propagates along dependency chains.

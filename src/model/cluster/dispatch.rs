@@ -58,7 +58,7 @@ macro_rules! commands {
                 }
             }
 
-            pub(super) fn dispatch(&mut self, $cx: &mut Context<'_>, command: &Command) -> Outcome {
+            pub(crate) fn dispatch(&mut self, $cx: &mut Context<'_>, command: &Command) -> Outcome {
                 let $cluster = self;
                 match command {
                     $(Command::$variant $fields => $apply,)*
@@ -230,10 +230,7 @@ commands! {
     }
     PlaceStep { at, job, key, spec, options } {
         time: Some(*at), since: SHAPES, data: cluster.step_growth(*job, *key, spec),
-        apply: {
-            cluster.require_version(SHAPES, "this step")?;
-            cluster.create_step(cx, *job, *key, spec, Some(options))
-        },
+        apply: cluster.create_step(cx, *job, *key, spec, Some(options)),
     }
     StepPartEnded { at, job, attempt, step, range, status } {
         time: Some(*at), since: OLDEST, data: None,

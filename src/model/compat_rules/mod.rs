@@ -1,9 +1,56 @@
-//! The rules of cluster versions before 26.
+//! The rules of earlier cluster versions. This directory is frozen: old logs replay through it, and
+//! replicas of earlier releases apply the same rules during an upgrade.
+//!
+//! Today's rule branches here once, at its entry. Both call the same steps where they agree, so a
+//! change of such a step needs a cluster version too.
 
+mod accrual;
+mod dependencies;
+mod lifecycle;
+mod limits;
+mod priority;
+mod start;
+mod step;
+mod submit;
+mod update;
+
+pub(crate) use accrual::accrual_plan;
+pub(crate) use dependencies::{evaluate_dependencies, reached, read_dependencies};
+pub(crate) use lifecycle::{charged_run, end_attempt, queue_end_mail, queue_new_attempt, rates};
+pub(crate) use priority::factors;
+pub(crate) use start::{check_start, choose, start};
+pub(crate) use step::place_step;
+pub(crate) use submit::{complete_request, resolve_association, resolve_spec};
+pub(crate) use update::{resolve_update, update_job};
+
+use crate::cluster::apply::{Context, Outcome};
 use crate::{
     Annotation, CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_LEASES, CLUSTER_VERSION_LIMITS, Cluster,
-    Extension,
+    Command, Extension, JobBase,
 };
+
+/// Applies a command below cluster version 22.
+pub(crate) fn dispatch(cluster: &mut Cluster, cx: &mut Context<'_>, command: &Command) -> Outcome {
+    let is_pending = |id| cluster.job(id).is_some_and(|job| job.base == JobBase::Pending);
+    let subject = match command {
+        Command::Schedule { starts, reasons, .. } => {
+            return Ok(start::schedule(cluster, cx, starts, &[], reasons));
+        }
+        Command::ScheduleSelected { starts, selected, reasons, .. } => {
+            return Ok(start::schedule(cluster, cx, starts, selected, reasons));
+        }
+        Command::Top { by, jobs, .. } => return priority::top(cluster, cx, *by, jobs),
+        Command::AllocationOver { job, by, .. } if is_pending(*job) => {
+            return cluster.kill(cx, *job, *by, crate::signals::SIGKILL, 0);
+        }
+        Command::PlaceStep { .. } => "this step",
+        Command::OfSiteFactor { .. } => "the site factor script",
+        Command::OfFederation { .. } => "a federation",
+        _ => return cluster.dispatch(cx, command),
+    };
+    cluster.require_version(command.version_needed(), subject)?;
+    cluster.dispatch(cx, command)
+}
 
 /// Whether `apply` writes an annotation.
 pub(crate) fn stores(cluster: &Cluster, kind: Annotation) -> bool {

@@ -13,8 +13,9 @@ use flurm_base::{JobId, Time, fnv1a};
 use crate::cluster::apply::{Context, Events, Outcome, PRIORITY_FIRST};
 use crate::job::lifecycle::hold_for;
 use crate::{
-    Cluster, Config, Errno, Event, InitialState, KeepPartitions, Node, NodeBase, NodeConf,
-    NodeFlags, NodeName, Partition, PartitionConf, PartitionName, Reason, Refusal, Reply,
+    CLUSTER_VERSION_LIMITS, Cluster, Config, Errno, Event, InitialState, KeepPartitions, Node,
+    NodeBase, NodeConf, NodeFlags, NodeName, Partition, PartitionConf, PartitionName, Reason,
+    Refusal, Reply,
 };
 
 /// Maximum number of jobs removed by one purge.
@@ -52,7 +53,7 @@ impl Cluster {
         self.follow_max_times(at, &max_times);
         self.end_on_removed_nodes(cx);
         self.hold_unrunnable(cx);
-        if before.0.licenses != self.settings.licenses {
+        if before.0.licenses != self.settings.licenses && self.version() >= CLUSTER_VERSION_LIMITS {
             let licensed = self.pending().filter(|job| job.spec.requests.licenses.is_some());
             for id in Vec::from_iter(licensed.map(|job| job.id)) {
                 self.hold_for_invalid_licenses(cx, id);

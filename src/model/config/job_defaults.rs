@@ -1,10 +1,7 @@
 //! Default CPUs and memory per GPU (slurm.conf(5), `DefCpuPerGPU`, `DefMemPerGPU`; scontrol(1),
 //! `JobDefaults`).
 
-use crate::{Cluster, GresRequest, JobSpec, PartitionConf};
-
-/// The GRES that these defaults apply to.
-const GPU: &str = "gpu";
+use crate::{Cluster, PartitionConf};
 
 /// Defaults for jobs with GPUs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -40,7 +37,7 @@ impl JobDefaults {
         (!parts.is_empty()).then(|| parts.join(","))
     }
 
-    fn of(text: Option<&String>) -> Self {
+    pub(crate) fn of(text: Option<&String>) -> Self {
         text.and_then(|text| Self::parse(text)).unwrap_or_default()
     }
 }
@@ -53,29 +50,6 @@ impl Cluster {
         JobDefaults {
             cpus_per_gpu: own.cpus_per_gpu.or(all.cpus_per_gpu).filter(|cpus| *cpus > 0),
             memory_per_gpu_mb: own.memory_per_gpu_mb.or(all.memory_per_gpu_mb).filter(|mb| *mb > 0),
-        }
-    }
-
-    /// Fills in a GPU job's unset CPUs and memory from the partition's defaults, or else the
-    /// cluster's. This is the rule before cluster version 20.
-    pub(crate) fn apply_gpu_defaults(&self, spec: &mut JobSpec, conf: &PartitionConf) {
-        let own = JobDefaults::of(conf.job_defaults.as_ref());
-        let all = JobDefaults::of(self.settings.job_defaults.as_ref());
-        let cpus = own.cpus_per_gpu.or(all.cpus_per_gpu);
-        let memory_mb = own.memory_per_gpu_mb.or(all.memory_per_gpu_mb);
-        if cpus.is_none() && memory_mb.is_none() {
-            return;
-        }
-        let requested = GresRequest::of(&spec.requests, &spec.size).unwrap_or_default();
-        if !requested.iter().any(|request| request.name == GPU) {
-            return;
-        }
-        let requests = &mut spec.requests;
-        if requests.cpus_per_tres.is_none() && spec.size.cpus_per_task.is_none() {
-            requests.cpus_per_tres = cpus.map(|count| format!("{GPU}:{count}"));
-        }
-        if requests.mem_per_tres.is_none() && spec.size.memory.is_none() {
-            requests.mem_per_tres = memory_mb.map(|count| format!("{GPU}:{count}"));
         }
     }
 }

@@ -209,7 +209,6 @@ impl Cluster {
         cx: &mut Context<'_>,
         act: &FederationAct,
     ) -> Outcome {
-        self.require_version(CLUSTER_VERSION_FEDERATION, "a federation")?;
         match act {
             FederationAct::Membership(next) => self.set_membership(cx, next.as_ref()),
             FederationAct::WithClusters { clusters, command } => {

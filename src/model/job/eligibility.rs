@@ -1,4 +1,4 @@
-//! `EligibleTime` and `AccrueTime` of a pending job, from cluster version 22.
+//! `EligibleTime` and `AccrueTime` of a pending job.
 //!
 //! A job is eligible from its begin time while that is in the future, and otherwise from the moment
 //! at which nothing but the scheduler keeps it pending (`job_independent`). Its age counts from the
@@ -52,7 +52,7 @@ impl Cluster {
 
     /// Forgets a begin time that has passed while the job's array was at its throttle.
     pub(super) fn leave_throttle(&mut self, at: Time, id: JobId) {
-        if self.version() >= CLUSTER_VERSION_LIMITS && self.jobs[&id].has_void_begin(at) {
+        if self.jobs[&id].has_void_begin(at) {
             let resets_age = self.resets_age();
             self.change_job(at, id, |job, _| {
                 job.eligible = None;

@@ -34,11 +34,11 @@ impl Job {
         self.spec_mut().requests.set::<annotation::EndOffset>(offset);
     }
 
-    /// Shortens the time limit of a job that starts at `now` to its deadline. With `is_kept`, a job that
+    /// Shortens the time limit of a job that starts at `now` to its deadline. A job that
     /// requested no limit has that one in later attempts too.
-    pub(super) fn meet_deadline(&mut self, now: Time, is_kept: bool) {
+    pub(super) fn meet_deadline(&mut self, now: Time) {
         let limit = self.time_limit_from(now);
-        if is_kept && limit < self.time_limit && self.spec.time_limit.is_none() {
+        if limit < self.time_limit && self.spec.time_limit.is_none() {
             self.spec_mut().time_limit = Some(limit);
         }
         self.time_limit = limit;

@@ -6,9 +6,7 @@ use flurm_base::{AttemptId, JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::Context;
-use crate::{
-    CLUSTER_VERSION_LIMITS, Cluster, Event, Job, JobSpec, PartitionName, Start, annotation, values,
-};
+use crate::{Cluster, Event, Job, JobSpec, PartitionName, Start, annotation, values};
 
 /// The result of trying a job that stays pending. Stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,14 +74,12 @@ impl Cluster {
 
     /// The rest of an array has the counts of the task that has just started.
     pub(super) fn estimate_from_task(&mut self, at: Time, start: &Start) {
-        if self.version() >= CLUSTER_VERSION_LIMITS {
-            let cpus = start.placements.iter().map(|part| part.cpus).reduce(u32::saturating_add);
-            let nodes = u32::try_from(start.placements.len()).ok();
-            let spec = &self.jobs[&start.job].spec;
-            // Tasks share the request until it changes.
-            if cpus != spec.placed_cpus() || !nodes.is_some_and(|nodes| spec.has_selected(nodes)) {
-                self.set_estimates(at, start.job, nodes, cpus);
-            }
+        let cpus = start.placements.iter().map(|part| part.cpus).reduce(u32::saturating_add);
+        let nodes = u32::try_from(start.placements.len()).ok();
+        let spec = &self.jobs[&start.job].spec;
+        // Tasks share the request until it changes.
+        if cpus != spec.placed_cpus() || !nodes.is_some_and(|nodes| spec.has_selected(nodes)) {
+            self.set_estimates(at, start.job, nodes, cpus);
         }
     }
 

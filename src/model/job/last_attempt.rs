@@ -1,8 +1,8 @@
-//! The billing and `AllocTRES` that a requeued job shows until its next start, from cluster version 22.
+//! The billing and `AllocTRES` that a requeued job shows until its next start.
 
 use flurm_base::{JobId, Time};
 
-use crate::{Amounts, CLUSTER_VERSION_LIMITS, Cluster, Job, annotation, values};
+use crate::{Amounts, Cluster, Job, annotation, values};
 
 impl Job {
     /// The billing of the previous attempt.
@@ -53,8 +53,6 @@ impl Cluster {
     }
 
     fn held_by(&self, id: JobId) -> Option<Amounts> {
-        Some(&self.jobs[&id])
-            .filter(|job| job.allocation.is_some() && self.version() >= CLUSTER_VERSION_LIMITS)
-            .map(Amounts::held)
+        Some(&self.jobs[&id]).filter(|job| job.allocation.is_some()).map(Amounts::held)
     }
 }

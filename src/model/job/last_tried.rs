@@ -8,8 +8,8 @@ use std::cmp::Reverse;
 use flurm_base::{JobId, Time};
 
 use crate::{
-    CLUSTER_VERSION_LIMITS, Cluster, Job, JobChanges, PartitionConf, PartitionName,
-    PriorityCalculator, PriorityChange, annotation, values,
+    Cluster, Job, JobChanges, PartitionConf, PartitionName, PriorityCalculator, PriorityChange,
+    annotation, values,
 };
 
 impl Job {
@@ -52,7 +52,7 @@ impl Cluster {
     /// limit excludes is not queued.
     pub(super) fn note_queued(&mut self, at: Time, id: JobId) {
         let job = &self.jobs[&id];
-        if self.version() < CLUSTER_VERSION_LIMITS || !job.has_choices() || job.spec.immediate {
+        if !job.has_choices() || job.spec.immediate {
             return;
         }
         self.refresh_priority_inputs(at);

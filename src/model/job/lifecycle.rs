@@ -4,14 +4,15 @@
 //! one is gone or has been fenced, so at most one attempt is alive. See `node::fence` for lost nodes.
 
 use flurm_base::slurm::signal::SIG_OOM;
-use flurm_base::{AttemptId, JobId, Time};
+use flurm_base::{AttemptId, JobId, Span, Time};
 
 use crate::cluster::apply::{Context, Nodes};
 use crate::cluster::index::{end_due, over_time_limit_of};
 use crate::job::expedite::Blame;
 use crate::{
-    BatchEnd, Cluster, EndCause, Event, Hold, Job, JobBase, JobFlags, Launch, NodeAllocationState,
-    NodeFlags, NodeName, Reason, Reply, annotation,
+    BatchEnd, CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_LIMITS, Cluster, EndCause, Event, Hold, Job,
+    JobBase, JobFlags, Launch, NodeAllocationState, NodeFlags, NodeName, Reason, Reply, annotation,
+    compat_rules,
 };
 
 /// Errnos that indicate a late request rather than a faulty node: ESLURM_ALREADY_DONE,
@@ -51,15 +52,37 @@ impl Cluster {
 
     /// Ends the attempt of a job that holds resources, and starts termination on its nodes.
     pub(crate) fn end_attempt(&mut self, cx: &mut Context<'_>, id: JobId, ending: Ending) {
+        if self.version() < CLUSTER_VERSION_FABRIC {
+            return compat_rules::end_attempt(self, cx, id, ending);
+        }
         let at = cx.at;
         self.store_final_priority(at, id);
         self.end_run_time(at, id, ending.base);
-        let is_revised = self.version() >= crate::CLUSTER_VERSION_LIMITS;
         // An orphan would keep a node that has failed to boot from being powered down.
-        let has_launched = !self.jobs[&id].flags.has(JobFlags::CONFIGURING)
-            || self.version() < crate::CLUSTER_VERSION_FABRIC;
-        let open = if has_launched { open_nodes(&self.jobs[&id]) } else { Vec::new() };
-        let epilog = self.settings.programs.epilog;
+        let job = &self.jobs[&id];
+        let open = if job.flags.has(JobFlags::CONFIGURING) { Vec::new() } else { open_nodes(job) };
+        self.drop_suspended_priority(at, id, &ending);
+        self.stop_attempt(cx, id, ending, &open);
+        self.charge_usage(id, Some(at));
+        self.begin_cleanup(cx, id);
+    }
+
+    /// A job that ends under `scontrol suspend` keeps the priority that this has given it.
+    pub(crate) fn drop_suspended_priority(&mut self, at: Time, id: JobId, ending: &Ending) {
+        if self.jobs[&id].gives_cpus_away() && ending.base.is_terminal() {
+            self.change_job(at, id, |job, _| job.priority = 0);
+        }
+    }
+
+    /// Records the end of an attempt that may still have processes on the nodes `open`.
+    pub(crate) fn stop_attempt(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: JobId,
+        ending: Ending,
+        open: &[NodeName],
+    ) {
+        let (at, epilog) = (cx.at, self.settings.programs.epilog);
         self.change_job(at, id, |job, nodes| {
             assert!(!job.base.is_terminal(), "attempt ended twice");
             let waited = job.flags.has(JobFlags::CONFIGURING);
@@ -72,10 +95,6 @@ impl Cluster {
             job.end = Some(job.start.map_or(last, |start| start.max(last)));
             if let Some(suspension) = &mut job.suspension {
                 suspension.untold.clear();
-            }
-            if is_revised && job.gives_cpus_away() && ending.base.is_terminal() {
-                // `scontrol suspend` has given it this priority.
-                job.priority = 0;
             }
             job.base = ending.base;
             job.end_cause = Some(ending.cause);
@@ -94,8 +113,11 @@ impl Cluster {
             }
         });
         self.record_job(at, id);
-        self.orphan_unconfirmed(cx, id, &open);
-        self.charge_usage(id, is_revised.then_some(at));
+        self.orphan_unconfirmed(cx, id, open);
+    }
+
+    pub(crate) fn begin_cleanup(&mut self, cx: &mut Context<'_>, id: JobId) {
+        let at = cx.at;
         self.queue_end_mail(at, id);
         self.end_steps(at, id);
         self.complete_freed_steps(cx, id);
@@ -159,6 +181,9 @@ impl Cluster {
 
     /// Queues a new attempt after the previous one is cleaned up on all nodes.
     pub(crate) fn queue_new_attempt(&mut self, cx: &mut Context<'_>, id: JobId) {
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::queue_new_attempt(self, cx, id);
+        }
         let at = cx.at;
         self.record_last(at, id, false);
         self.remember_billing(at, id);
@@ -168,20 +193,29 @@ impl Cluster {
         self.expedite_or_hold(at, id);
         let job = &self.jobs[&id];
         let is_automatic = job.failed_node.is_some() || self.is_requeued_by_exit(job);
+        // Slurm adds a second to `requeue_delay`, so attempts never start in the same second.
+        let attempt = self.renew_attempt(at, id, Span::secs(1));
+        if is_automatic {
+            self.keep_time_limit(at, id)
+        } else {
+            self.refresh_time_limit(at, id)
+        }
+        self.hold_for_invalid_licenses(cx, id);
+        self.update_eligibility(at, id);
+        self.defer_dependencies(id);
+        cx.events.push(Event::JobRequeued(id, attempt));
+    }
+
+    /// Makes a job pending under a new attempt. Its exit code stays until a release or its start.
+    pub(crate) fn renew_attempt(&mut self, at: Time, id: JobId, extra: Span) -> AttemptId {
         let attempt = self.next_attempt(at);
         let job = &self.jobs[&id];
         let lost = !job.partitions.iter().any(|name| self.partitions.contains_key(name));
         let (nice, keeps) = (job.spec.nice, job.hold != Hold::None || job.priority_fixed);
-        // Slurm adds a second to `requeue_delay`, so attempts never start in the same second.
-        let extra =
-            flurm_base::Span::secs(u64::from(self.version() >= crate::CLUSTER_VERSION_LIMITS));
         let delayed = self.settings.requeue_delay.after_cleanup(at, extra);
         let begins = self.begin_again(at, job).max(delayed.filter(|_| !job.spec.is_expediting()));
-        // The exit code of the last attempt stays until a release or the next start.
-        let keeps_status = self.version() >= crate::CLUSTER_VERSION_LIMITS;
-        let keeps_partition = keeps_status
-            && job.partitions.contains(&job.partition)
-            && self.partitions.contains_key(&job.partition);
+        let keeps_partition =
+            job.partitions.contains(&job.partition) && self.partitions.contains_key(&job.partition);
         let priority = if keeps || lost { job.priority } else { self.next_priority(nice) };
         self.change_job(at, id, |job, _| {
             assert!(attempt > job.attempt, "attempt IDs must increase");
@@ -191,9 +225,8 @@ impl Cluster {
             job.submit = at;
             job.priority = priority;
             clear_run(job);
-            job.exit_status = if keeps_status { job.exit_status } else { 0 };
             job.remove_annotation::<annotation::EndOffset>();
-            job.resized.take_if(|_| keeps_status);
+            job.resized = None;
             job.derived_exit_status = 0;
             if !keeps_partition {
                 job.partition = job.partitions[0].clone();
@@ -216,15 +249,7 @@ impl Cluster {
                 hold_for(job, Reason::FailDownPartition, "its partition was removed");
             }
         });
-        if is_automatic {
-            self.keep_time_limit(at, id)
-        } else {
-            self.refresh_time_limit(at, id)
-        }
-        self.hold_for_invalid_licenses(cx, id);
-        self.update_eligibility(at, id);
-        self.defer_dependencies(id);
-        cx.events.push(Event::JobRequeued(id, attempt));
+        attempt
     }
 
     pub(crate) fn launch_confirmed(

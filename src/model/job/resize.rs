@@ -10,7 +10,7 @@ use crate::{
 
 /// The nodes that an update releases from a running job (`_update_job`, `permit_job_shrink`).
 /// `NodeList` names the nodes to keep and `NumNodes` their count. The batch host is always kept.
-pub(super) fn released_nodes(job: &Job, changes: &JobChanges) -> Result<Vec<NodeName>, Refusal> {
+pub(crate) fn released_nodes(job: &Job, changes: &JobChanges) -> Result<Vec<NodeName>, Refusal> {
     let shares = job.allocation.iter().flat_map(|all| &all.shares);
     let names: Vec<&NodeName> = shares.map(|share| &share.node).collect();
     let mut stay = names.clone();
@@ -64,10 +64,7 @@ impl Cluster {
         }
         let gone = released_nodes(job, changes)?;
         let mut others = JobChanges { nodes: None, nodes_required: None, ..changes.clone() };
-        let may_change = (self.settings.revised_job_control
-            || self.version() >= crate::CLUSTER_VERSION_LIMITS)
-            && job.base == JobBase::Running;
-        let licenses = others.licenses.take_if(|_| may_change);
+        let licenses = others.licenses.take_if(|_| job.base == JobBase::Running);
         let licenses = licenses.map(|text| self.running_licenses(job, by, text)).transpose()?;
         let reply = self.update_fields(cx, id, by, &others)?;
         if let Some((text, held)) = licenses {

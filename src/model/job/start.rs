@@ -9,15 +9,15 @@ use crate::priority::gang::Preempted;
 use crate::resources::cores::CoreRequest;
 use crate::shape::{allocation, request};
 use crate::{
-    Allocation, AvailabilityMap, CLUSTER_VERSION_SHAPES, Chosen, Cluster, Constraint, CoreMap,
-    Cores, Event, GresHeld, GresPart, GresRequest, Hold, Job, JobBase, JobFlags, JobSpec, Launch,
-    Layout, Limit, Memory, Node, NodeAllocation, NodeAllocationState, NodeAvailability, NodeBounds,
-    NodeConf, NodeName, NodeRoom, NodeUse, PartitionConf, PartitionName, Placement, Reason, Reply,
-    Start, StartRefusal, annotation,
+    Allocation, AvailabilityMap, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_SHAPES, Chosen, Cluster,
+    Constraint, CoreMap, Cores, Event, GresHeld, GresPart, GresRequest, Hold, Job, JobBase,
+    JobFlags, JobSpec, Launch, Layout, Limit, Memory, Node, NodeAllocation, NodeAllocationState,
+    NodeAvailability, NodeBounds, NodeConf, NodeName, NodeRoom, NodeUse, PartitionConf,
+    PartitionName, Placement, Reason, Reply, Start, StartRefusal, annotation, compat_rules,
 };
 
 /// The circumstances of one node that affect a starting job.
-struct NodeContext<'c> {
+pub(crate) struct NodeContext<'c> {
     /// Suspended jobs whose CPUs the job may use.
     preempted: Preempted<'c>,
     /// The resources that partial-node reservations leave available.
@@ -66,37 +66,24 @@ impl Cluster {
                 group.iter().for_each(|start| self.take_partition_time_limit(at, start));
                 match self.start_all(cx, group, selected) {
                     Ok(()) => started.extend(group.iter().map(|start| start.job)),
-                    Err(refusal) => {
-                        self.starts_refused = self.starts_refused.saturating_add(1);
-                        refused.push(refusal);
-                    }
+                    Err(refusal) => refused.push(self.count_refusal(refusal)),
                 }
                 continue;
             }
             let selected = selected.first().map_or(&[][..], Vec::as_slice);
             let start = &*self.enter_qos(at, start);
             self.prepare_start(at, start, selected);
-            match self.check_start(at, start, selected) {
-                Ok(()) if !self.claim(at, start.job) => {
-                    refused.push((start.job, StartRefusal::NotPending));
-                }
-                Ok(()) => match self.take_task(cx, start) {
-                    Ok(task) => {
-                        self.take_place(at, task.job, places.get_mut(&start.job));
-                        self.start(cx, &task, selected);
-                        started.push(task.job);
-                        if task.job != start.job {
-                            self.note_queued(at, start.job);
-                            self.estimate_from_task(at, start);
-                        }
+            match self.claim_start(at, start, selected).and_then(|()| self.take_task(cx, start)) {
+                Ok(task) => {
+                    self.take_place(at, task.job, places.get_mut(&start.job));
+                    self.start(cx, &task, selected);
+                    started.push(task.job);
+                    if task.job != start.job {
+                        self.note_queued(at, start.job);
+                        self.estimate_from_task(at, start);
                     }
-                    Err(refusal) => refused.push((start.job, refusal)),
-                },
-                Err(refusal) => {
-                    flurm_base::sometimes!("a start was refused because the state had moved on");
-                    self.starts_refused = self.starts_refused.saturating_add(1);
-                    refused.push((start.job, refusal));
                 }
+                Err(refusal) => refused.push((start.job, refusal)),
             }
             self.leave_qos(at, start.job);
         }
@@ -107,6 +94,25 @@ impl Cluster {
             self.set_pending_reason(cx, *id, *reason);
         }
         Reply::Scheduled { started, refused }
+    }
+
+    pub(crate) fn count_refusal<T>(&mut self, refusal: T) -> T {
+        self.starts_refused = self.starts_refused.saturating_add(1);
+        refusal
+    }
+
+    /// Validates a start, and in a federation claims the job.
+    pub(crate) fn claim_start(
+        &mut self,
+        at: Time,
+        start: &Start,
+        selected: &[Chosen],
+    ) -> Result<(), StartRefusal> {
+        if let Err(refusal) = self.check_start(at, start, selected) {
+            flurm_base::sometimes!("a start was refused because the state had moved on");
+            return Err(self.count_refusal(refusal));
+        }
+        if self.claim(at, start.job) { Ok(()) } else { Err(StartRefusal::NotPending) }
     }
 
     fn prepare_start(&mut self, at: Time, start: &Start, selected: &[Chosen]) {
@@ -121,16 +127,11 @@ impl Cluster {
 
     fn set_pending_reason(&mut self, cx: &mut Context<'_>, id: JobId, reason: Reason) {
         let at = cx.at;
-        let Some(job) = self.jobs.get(&id) else { return };
-        if !job.is_startable() || job.hold != Hold::None || job.reason == reason {
+        if !self.job(id).is_some_and(|job| job.takes_reason(reason)) {
             return;
         }
         self.leave_throttle(at, id);
-        self.change_job(at, id, |job, _| {
-            job.reason = reason;
-            job.reason_text.clear();
-            job.last_sched = Some(at);
-        });
+        self.change_job(at, id, |job, _| job.set_pending_reason(at, reason));
         self.update_eligibility(at, id);
         if self.jobs[&id].eligible.is_some_and(|since| since <= at) && reason != Reason::None {
             self.note_queued(at, id);
@@ -144,6 +145,30 @@ impl Cluster {
         start: &Start,
         selected: &[Chosen],
     ) -> Result<(), StartRefusal> {
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::check_start(self, at, start, selected);
+        }
+        let (job, conf) = self.startable(at, start)?;
+        if self.access_error(&job.spec, conf, job.spec.uid).is_some() {
+            return Err(StartRefusal::Partition);
+        }
+        let spec = self.request_in(&job.spec, conf).ok_or(StartRefusal::Partition)?;
+        check_request(&spec, &start.placements)?;
+        let is_open = job.spec.time_min.is_none()
+            && job.time_limit == Limit::Unlimited
+            && !job.spec.has_own_time_limit();
+        if !is_open && !has_enough_time(job, start) {
+            return Err(StartRefusal::Shape);
+        }
+        self.check_resources(at, start, &spec, selected)
+    }
+
+    /// The job and the partition of a start, if the job may start there now.
+    pub(crate) fn startable(
+        &self,
+        at: Time,
+        start: &Start,
+    ) -> Result<(&Job, &PartitionConf), StartRefusal> {
         let job = self.jobs.get(&start.job).ok_or(StartRefusal::NotPending)?;
         let held = job.hold != Hold::None && !planted::is("model_starts_held_jobs");
         let waits = job.is_startable() && job.attempt == start.attempt && !held;
@@ -155,22 +180,23 @@ impl Cluster {
         let partition = self.partitions.get(&start.partition).ok_or(StartRefusal::Partition)?;
         let allowed = job.partitions.contains(&start.partition) && partition.conf.state.starts();
         let allowed = allowed && self.association_reason(&job.spec, &start.partition).is_none();
-        let is_excluded = self.version() >= crate::CLUSTER_VERSION_LIMITS
-            && self.access_error(&job.spec, &partition.conf, job.spec.uid).is_some();
-        if !allowed || is_excluded || self.start_over_limits(job, start) {
+        if !allowed || self.start_over_limits(job, start) {
             return Err(StartRefusal::Partition);
         }
-        let spec = self.request_in(&job.spec, &partition.conf).ok_or(StartRefusal::Partition)?;
-        check_placements(&spec, &start.placements, self.version())?;
-        let is_open = job.spec.time_min.is_none()
-            && job.time_limit == Limit::Unlimited
-            && !job.spec.has_own_time_limit()
-            && self.version() >= crate::CLUSTER_VERSION_LIMITS;
-        if !is_open && start.time_limit.is_some_and(|minutes| !may_run(job, minutes)) {
-            return Err(StartRefusal::Shape);
-        }
-        let closed = is_tenant_exclusive(job, &partition.conf);
-        let rows = partition.conf.rows(&job.spec);
+        Ok((job, &partition.conf))
+    }
+
+    /// Checks that the nodes, licenses and channels of a start are available to the request `spec`.
+    pub(crate) fn check_resources(
+        &self,
+        at: Time,
+        start: &Start,
+        spec: &JobSpec,
+        selected: &[Chosen],
+    ) -> Result<(), StartRefusal> {
+        let (job, conf) = (&self.jobs[&start.job], &self.partitions[&start.partition].conf);
+        let closed = is_tenant_exclusive(job, conf);
+        let rows = conf.rows(&job.spec);
         if start.placements.iter().any(|part| part.shared != (rows > 1)) {
             return Err(StartRefusal::Shape);
         }
@@ -186,7 +212,7 @@ impl Cluster {
             }
             let context =
                 self.context(&placement.node, job, &start.partition, &fences, selected.get(nth));
-            self.check_free_resources(job, &spec, node, placement, &partition.conf, &context)?;
+            self.check_free_resources(job, spec, node, placement, conf, &context)?;
             let tenants = self.tenants_except(&placement.node, &context.preempted);
             if !tenants.admit(job.spec.tenant(), closed) {
                 return Err(StartRefusal::Resources);
@@ -312,10 +338,9 @@ impl Cluster {
         }
         let size = &spec.size;
         let per_core = u32::from(CoreMap::of(&node.conf).cpus_per_core);
-        let counted = crate::cpus_with_memory(part.cpus, per_core, size.threads_used());
         // With `CR_CPU`, a job can have fewer CPUs than the threads that it may use on a core.
-        let has_shapes = self.version() >= CLUSTER_VERSION_SHAPES;
-        let counted = if has_shapes { counted.min(part.cpus) } else { counted };
+        let counted =
+            crate::cpus_with_memory(part.cpus, per_core, size.threads_used()).min(part.cpus);
         let of = |memory: Memory| memory.on_node(counted, node.conf.usable_memory_mb());
         let wanted = size.memory.map_or(0, of);
         let blind = planted::is("model_grants_less_memory_than_asked");
@@ -410,14 +435,34 @@ impl Cluster {
 
     /// Selects a job's cores and devices on one node; `None` if the free ones do not suffice.
     fn choose(&self, job: &Job, part: &Placement, context: &NodeContext<'_>) -> Option<Chosen> {
-        let cores = || match part.shared {
+        if self.version() < CLUSTER_VERSION_SHAPES {
+            return compat_rules::choose(self, job, part, context);
+        }
+        if part.whole_node {
+            return Some(Chosen {
+                cores: self.cores_of(job, part, context),
+                gres: self.all_devices(part),
+            });
+        }
+        self.choose_free(job, part, context, &[])
+    }
+
+    fn cores_of(&self, job: &Job, part: &Placement, context: &NodeContext<'_>) -> BitSet {
+        match part.shared {
             true => self.shared_cores_for(job, part, context),
             false => self.cores_for(job, part, context),
-        };
-        let has_shapes = self.version() >= CLUSTER_VERSION_SHAPES;
-        if has_shapes && part.whole_node {
-            return Some(Chosen { cores: cores(), gres: self.all_devices(part) });
         }
+    }
+
+    /// Takes the scheduler's selection if it is still free, and otherwise makes one.
+    pub(crate) fn choose_free(
+        &self,
+        job: &Job,
+        part: &Placement,
+        context: &NodeContext<'_>,
+        requested: &[GresRequest],
+    ) -> Option<Chosen> {
+        let cores = || self.cores_of(job, part, context);
         if let Some(selected) = context.selected.filter(|one| self.is_free(one, part, context)) {
             return Some(selected.clone());
         }
@@ -428,11 +473,7 @@ impl Cluster {
         let taken = self.cores_taken_except(&part.node, &context.preempted);
         let mut room = self.room_with(&part.node, parts, Some(&taken));
         context.availability.iter().for_each(|availability| availability.close(&mut room));
-        let requested = match has_shapes {
-            true => Vec::new(),
-            false => GresRequest::of(&job.spec.requests, &job.spec.size).unwrap_or_default(),
-        };
-        let wanted = NodeRoom::wanted(&requested, &part.gres, part.whole_node);
+        let wanted = NodeRoom::wanted(requested, &part.gres, part.whole_node);
         let layout = Layout::of(&job.spec);
         if part.whole_node || part.shared {
             return room.choose(&layout, Cores::These(&cores()), &wanted);
@@ -499,7 +540,7 @@ impl Cluster {
             whole_node: part.whole_node,
             state: NodeAllocationState::Held,
             user_only: is_tenant_exclusive(job, conf),
-            gres: self.consumed(&part.node, chosen.gres),
+            gres: chosen.gres,
             cores: chosen.cores,
             rows: if part.shared { rows } else { 0 },
             unfenced: false,
@@ -529,9 +570,26 @@ impl Cluster {
 
     /// Allocates resources to a job. The start must have passed `check_start`.
     pub(crate) fn start(&mut self, cx: &mut Context<'_>, start: &Start, selected: &[Chosen]) {
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::start(self, cx, start, selected);
+        }
         let at = cx.at;
         self.begin_run_time(at, start);
         self.leave_queue(at, start);
+        let mut grant = self.grant(at, start, selected);
+        grant.allocation.shares.iter_mut().for_each(|share| self.release_unconsumed(share));
+        self.change_job(at, start.job, |job, _| {
+            job.begin_run(at, &start.partition, grant);
+            job.exit_status = 0;
+            job.accrue = job.accrue.or(job.eligible);
+            job.meet_deadline(at);
+            job.time_limit = start.time_limit.map_or(job.time_limit, Limit::Max);
+        });
+        self.store_unused_cpus(at, start.job);
+        self.announce_start(cx, start);
+    }
+
+    pub(crate) fn grant(&self, at: Time, start: &Start, selected: &[Chosen]) -> Grant {
         let conf = &self.partitions[&start.partition].conf;
         let job = &self.jobs[&start.job];
         let time_max = self.exemptions(&job.spec).time_max(conf);
@@ -542,68 +600,81 @@ impl Cluster {
         let batch_on = self.batch_host_for(job, &shares);
         let licenses = self.licenses_for(at, job).expect("a start was validated");
         let boots = |part: &Placement| self.nodes[&part.node].boots_for_jobs();
-        let restarts = job.spec.reboot && self.settings.power.reboots;
-        let boots = restarts || start.placements.iter().any(boots);
-        let programs = self.settings.programs;
-        let (prolog, is_current) =
-            (programs.prolog, self.version() >= crate::CLUSTER_VERSION_LIMITS);
-        self.change_job(at, start.job, |job, _| {
-            assert!(job.is_startable(), "a start was validated");
-            job.base = JobBase::Running;
-            job.flags = JobFlags::default();
-            job.flags.set(JobFlags::CONFIGURING, boots || prolog);
-            job.programs.prolog = prolog.then_some(at);
-            if let Some(burst) = &mut job.burst {
-                burst.enter(at, crate::BurstStage::Before);
-            }
-            job.reason = Reason::None;
-            job.reason_text.clear();
-            job.partition = start.partition.clone();
-            job.start = Some(at);
-            job.last_sched = Some(at);
-            job.eligible = job.eligible.or(Some(at));
-            if is_current {
-                job.exit_status = 0;
-                job.accrue = job.accrue.or(job.eligible);
-            }
-            job.allocation = Some(Box::new(Allocation { shares, left: Vec::new(), batch_on }));
-            job.licenses = licenses;
-            if !job.time_limit_fixed && job.spec.time_min.is_some() {
-                job.time_limit = job.time_limit.min(time_max);
-            }
-            job.meet_deadline(at, is_current);
-            if let Some(minutes) = start.time_limit {
-                job.time_limit = Limit::Max(minutes);
-            }
-            job.end_cause = None;
-            job.depends = None;
-            job.failed_node = None;
-            job.warned = false;
-            job.marks_told = 0;
-            job.launch = if job.is_batch() { Launch::Needed { since: at } } else { Launch::None };
-            job.queue_node_prologs(programs);
-        });
-        self.store_unused_cpus(at, start.job);
+        let boots = self.reboots_for(job) || start.placements.iter().any(boots);
+        let allocation = Box::new(Allocation { shares, left: Vec::new(), batch_on });
+        Grant { allocation, licenses, time_max, boots, programs: self.settings.programs }
+    }
+
+    fn reboots_for(&self, job: &Job) -> bool {
+        job.spec.reboot && self.settings.power.reboots
+    }
+
+    /// Updates the steps, mail and nodes of a job that has just started.
+    pub(crate) fn announce_start(&mut self, cx: &mut Context<'_>, start: &Start) {
+        let (at, restarts) = (cx.at, self.reboots_for(&self.jobs[&start.job]));
         self.begin_steps(at, start.job);
         if self.needs_time_slice(&self.jobs[&start.job]) {
             self.start_suspended(cx, start.job);
         }
         self.queue_mail(at, start.job, crate::mail_types::BEGIN);
-        start.placements.iter().for_each(|it| self.occupy_node(cx, &it.node, restarts));
+        for Placement { node, .. } in &start.placements {
+            if restarts && !self.nodes[node].boots_for_jobs() {
+                self.change_node(cx, node, |node| node.restart_for_job(at));
+            }
+            self.touch_node(cx, node);
+        }
         cx.events.push(Event::JobStarted(start.job, start.attempt));
     }
+}
 
-    /// Updates a node on which a job starts, and reboots it if the job `restarts` its nodes.
-    fn occupy_node(&mut self, cx: &mut Context<'_>, name: &crate::NodeName, restarts: bool) {
-        let at = cx.at;
-        let stamp = self.stamps_busy_nodes().then_some(at);
-        self.change_node(cx, name, |node| {
-            node.last_busy = stamp.or(node.last_busy);
-            if restarts && !node.boots_for_jobs() {
-                node.restart_for_job(at);
-            }
-        });
-        self.touch_node(cx, name);
+/// What a job gets at its start.
+pub(crate) struct Grant {
+    allocation: Box<Allocation>,
+    licenses: Vec<(String, u32)>,
+    time_max: Limit,
+    /// Whether the job waits for a node to boot.
+    boots: bool,
+    programs: crate::ProgramRules,
+}
+
+impl Job {
+    /// Whether the scheduler's `reason` replaces the job's.
+    pub(crate) fn takes_reason(&self, reason: Reason) -> bool {
+        self.is_startable() && self.hold == Hold::None && self.reason != reason
+    }
+
+    pub(crate) fn set_pending_reason(&mut self, at: Time, reason: Reason) {
+        (self.reason, self.last_sched) = (reason, Some(at));
+        self.reason_text.clear();
+    }
+
+    pub(crate) fn begin_run(&mut self, at: Time, partition: &PartitionName, grant: Grant) {
+        assert!(self.is_startable(), "a start was validated");
+        self.base = JobBase::Running;
+        self.flags = JobFlags::default();
+        self.flags.set(JobFlags::CONFIGURING, grant.boots || grant.programs.prolog);
+        self.programs.prolog = grant.programs.prolog.then_some(at);
+        if let Some(burst) = &mut self.burst {
+            burst.enter(at, crate::BurstStage::Before);
+        }
+        self.reason = Reason::None;
+        self.reason_text.clear();
+        self.partition = partition.clone();
+        self.start = Some(at);
+        self.last_sched = Some(at);
+        self.eligible = self.eligible.or(Some(at));
+        self.allocation = Some(grant.allocation);
+        self.licenses = grant.licenses;
+        if !self.time_limit_fixed && self.spec.time_min.is_some() {
+            self.time_limit = self.time_limit.min(grant.time_max);
+        }
+        self.end_cause = None;
+        self.depends = None;
+        self.failed_node = None;
+        self.warned = false;
+        self.marks_told = 0;
+        self.launch = if self.is_batch() { Launch::Needed { since: at } } else { Launch::None };
+        self.queue_node_prologs(grant.programs);
     }
 }
 
@@ -621,19 +692,31 @@ fn has_gres(requested: &[GresRequest], parts: &[Placement]) -> bool {
 }
 
 /// Checks that the placements together satisfy the job's request.
-fn check_placements(spec: &JobSpec, parts: &[Placement], version: u8) -> Result<(), StartRefusal> {
-    let (cpus_least, gres) = match version >= CLUSTER_VERSION_SHAPES {
-        true => (allocation::cpus_least(spec), Ok(request::gres_requests(spec))),
-        false => (spec.size.cpus_min.into(), GresRequest::of(&spec.requests, &spec.size)),
-    };
+pub(crate) fn check_request(spec: &JobSpec, parts: &[Placement]) -> Result<(), StartRefusal> {
+    let spreads = spec.requests.bitflags & request::flags::SPREAD_JOB != 0;
+    let nodes_max = spec.size.nodes_max.filter(|_| !spreads);
+    check_placements(
+        spec,
+        parts,
+        nodes_max,
+        allocation::cpus_least(spec),
+        &request::gres_requests(spec),
+    )
+}
+
+pub(crate) fn check_placements(
+    spec: &JobSpec,
+    parts: &[Placement],
+    nodes_max: Option<u32>,
+    cpus_least: u64,
+    gres: &[GresRequest],
+) -> Result<(), StartRefusal> {
     let names: BTreeSet<&str> = parts.iter().map(|part| part.node.as_str()).collect();
     let count = u32::try_from(parts.len()).unwrap_or(u32::MAX);
     let cpus: u64 = parts.iter().map(|part| u64::from(part.cpus)).sum();
     let enough_nodes =
         count >= spec.size.nodes_min.max(1) || planted::is("model_starts_part_of_a_gang");
-    let spreads = spec.requests.bitflags & request::flags::SPREAD_JOB != 0;
-    let few_nodes = spec.size.nodes_max.is_none_or(|most| count <= most)
-        || (spreads && version >= CLUSTER_VERSION_SHAPES);
+    let few_nodes = nodes_max.is_none_or(|most| count <= most);
     let enough_cpus = spec.size.overcommit
         || cpus >= cpus_least
         || planted::is("model_grants_fewer_cpus_than_asked");
@@ -643,14 +726,15 @@ fn check_placements(spec: &JobSpec, parts: &[Placement], version: u8) -> Result<
     let unnamed = !spec.nodes_excluded.iter().any(|node| names.contains(node.as_str()));
     let each = parts.iter().all(|part| part.cpus > 0);
     let right = enough_nodes && few_nodes && enough_cpus && named && unnamed && each;
-    let right = right && gres.is_ok_and(|gres| has_gres(&gres, parts));
+    let right = right && has_gres(gres, parts);
     if right && names.len() == parts.len() { Ok(()) } else { Err(StartRefusal::Shape) }
 }
 
-/// Whether `minutes` lies between the job's `--time-min` and its time limit.
-fn may_run(job: &Job, minutes: u32) -> bool {
-    let enough = job.spec.time_min.is_some_and(|least| least <= minutes);
-    enough && job.time_limit.allows(Limit::Max(minutes))
+/// Whether a shortened time limit lies between the job's `--time-min` and its own limit.
+pub(crate) fn has_enough_time(job: &Job, start: &Start) -> bool {
+    let Some(minutes) = start.time_limit else { return true };
+    job.spec.time_min.is_some_and(|least| least <= minutes)
+        && job.time_limit.allows(Limit::Max(minutes))
 }
 
 /// Whether the job or its partition requires nodes exclusive to the user or MCS label.

@@ -7,11 +7,11 @@ use flurm_base::{JobId, RequestKey, Span, Time};
 use crate::cluster::Accepted;
 use crate::cluster::apply::{Context, Outcome, PRIORITY_MAX};
 use crate::federation::membership::{LOCAL_ID_MAX, job_ids_of};
-use crate::shape::request::{self, flags::NTASKS_SET, flags::SPREAD_JOB};
+use crate::shape::request::{self, flags::SPREAD_JOB};
 use crate::{
-    Actor, CLUSTER_VERSION_SHAPES, Cluster, EnforcePartLimits, Errno, Event, Hold, Job, JobArray,
-    JobBase, JobFlags, JobSpec, Launch, Limit, Memory, NodeName, Partition, PartitionConf,
-    PartitionName, Reason, Refusal, Reply,
+    Actor, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_SHAPES, Cluster, EnforcePartLimits, Errno,
+    Event, Hold, Job, JobArray, JobBase, JobFlags, JobSpec, Launch, Limit, NodeName, Partition,
+    PartitionName, Reason, Refusal, Reply, compat_rules,
 };
 
 /// Maximum request keys kept for deduplication; the oldest are evicted first.
@@ -24,6 +24,15 @@ const YOUNG_REQUESTS_MAX: usize = 1_000_000;
 const EVICTIONS_MAX: usize = 16;
 /// How long a request key is remembered: no client retries longer.
 pub(crate) const REQUEST_AGE_MAX: Span = Span::secs(3_600);
+
+impl JobSpec {
+    /// Tells a memory size that the job requests from a default that it gets later.
+    pub(crate) fn note_own_memory(&mut self) {
+        if self.size.memory.is_some() {
+            self.requests.bitflags |= crate::MEMORY_SET;
+        }
+    }
+}
 
 impl Cluster {
     pub(crate) fn submit(
@@ -259,7 +268,7 @@ impl Cluster {
         Ok(names)
     }
 
-    /// Fills in defaults and validates the result.
+    /// Fills in defaults and validates the result, in the order of `_job_create`.
     fn resolve_spec(
         &self,
         at: Time,
@@ -271,49 +280,17 @@ impl Cluster {
         self.check_submittable(&spec, &partitions)?;
         spec.partitions = names.to_vec();
         self.resolve_association(&mut spec, names, false)?;
-        if self.version() >= crate::CLUSTER_VERSION_LIMITS {
-            return self.resolve_request(at, spec, &partitions);
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::resolve_spec(self, at, spec, &partitions);
         }
-        self.resolve_wckey(&mut spec)?;
-        self.resolve_mcs_label(&mut spec)?;
-        spec.requeue = Some(spec.requeue.unwrap_or(self.settings.requeue_default));
-        self.apply_site_rules(&mut spec, &partitions);
-        let first = &partitions[0].conf;
-        let has_no_limit = spec.time_limit.or(first.time_default).is_none();
-        if spec.time_limit.is_none() {
-            let most = self.wall_max(&spec, &names[0]).map_or(Limit::Unlimited, Limit::Max);
-            spec.time_limit = Some(first.time_default.unwrap_or(first.time_max.min(most)));
-        }
-        self.resolve_memory(&mut spec, first);
-        if has_no_limit && let Some(most) = self.minutes_max(&spec, &names[0]) {
-            spec.time_limit = spec.time_limit.map(|limit| limit.min(Limit::Max(most)));
-        }
-        check_shape(&spec)?;
-        check_times(at, &spec)?;
-        self.check_array(&spec)?;
-        self.check_licenses(&spec)?;
-        self.check_reservation(&spec)?;
-        self.check_limits(&spec, &partitions)?;
-        let tasks = spec.array.as_ref().map_or(1, |array| array.tasks.count());
-        self.check_submit_limits(&spec, &names[0], tasks)?;
-        self.check_limits_alone(&spec, &names[0])?;
-        Ok(spec)
-    }
-
-    /// Continues [`Self::resolve_spec`] from cluster version 22, in the order of `_job_create`.
-    fn resolve_request(
-        &self,
-        at: Time,
-        mut spec: JobSpec,
-        partitions: &[&Partition],
-    ) -> Result<JobSpec, Refusal> {
         let first = &partitions[0].conf;
         // The leader has checked the sender.
         self.check_partitions(&spec, 0)?;
         spec.requeue = Some(spec.requeue.unwrap_or(self.settings.requeue_default));
         spec.time_limit = spec.time_limit.or(first.time_default);
-        self.apply_site_rules(&mut spec, partitions);
-        self.resolve_memory(&mut spec, first);
+        self.apply_site_rules(&mut spec, &partitions);
+        spec.note_own_memory();
+        spec.size.memory = spec.size.memory.or(self.default_memory(first));
         self.check_array(&spec)?;
         check_times(at, &spec)?;
         self.check_partition_memory(&spec)?;
@@ -345,13 +322,9 @@ impl Cluster {
         Ok(spec)
     }
 
-    fn apply_site_rules(&self, spec: &mut JobSpec, partitions: &[&Partition]) {
+    pub(crate) fn apply_site_rules(&self, spec: &mut JobSpec, partitions: &[&Partition]) {
         spec.size.nodes_min = spec.size.nodes_min.max(1);
         spec.size.cpus_min = spec.size.cpus_min.max(1);
-        // Later versions decide this before the proposal.
-        if self.settings.one_task_per_core && self.version() < CLUSTER_VERSION_SHAPES {
-            spec.size.tasks_per_core = spec.size.tasks_per_core.or(Some(1));
-        }
         spec.size.core_spec = spec.size.core_spec.filter(|_| self.settings.core_spec_by_jobs);
         let exempt = self.exemptions(spec);
         let least =
@@ -369,13 +342,9 @@ impl Cluster {
     /// If those counts contradict the request, or the cluster version cannot run it.
     pub fn complete_request(&self, spec: &mut JobSpec) -> Result<(), Refusal> {
         if self.version() < CLUSTER_VERSION_SHAPES {
-            // The scheduler of those versions multiplies `--ntasks-per-node` itself.
-            if spec.requests.bitflags & NTASKS_SET == 0 && spec.size.tasks_per_tres.is_none() {
-                spec.size.tasks.take_if(|_| spec.size.tasks_per_node.is_some());
-            }
-            spec.requests.clear_annotations();
-            return self.check_gres_types(spec);
+            return compat_rules::complete_request(self, spec);
         }
+
         let names = self.partitions_for(spec)?;
         let partitions: Vec<&Partition> = names.iter().map(|name| &self.partitions[name]).collect();
         let nodes = spec.size.nodes_min;
@@ -387,31 +356,13 @@ impl Cluster {
         if spec.size.nodes_min != nodes {
             request::resolve(&spec.requests, &mut spec.size)?;
         }
-        if spec.size.memory.is_some() {
-            spec.requests.bitflags |= crate::MEMORY_SET;
-        }
+        spec.note_own_memory();
         let size = &mut spec.size;
         if spec.requests.bitflags & SPREAD_JOB != 0 && size.nodes_max.is_none() {
             let all = u32::try_from(self.nodes_listed()).unwrap_or(u32::MAX);
             size.nodes_max = size.tasks.map(|tasks| tasks.min(all).max(size.nodes_min));
         }
         request::check_task_count(size)
-    }
-
-    /// Notes whether the job requests memory, and otherwise gives it the partition's default.
-    fn resolve_memory(&self, spec: &mut JobSpec, conf: &PartitionConf) {
-        if spec.size.memory.is_some() {
-            spec.requests.bitflags |= crate::MEMORY_SET;
-        }
-        if self.version() >= CLUSTER_VERSION_SHAPES {
-            spec.size.memory = spec.size.memory.or(self.default_memory(conf));
-            return;
-        }
-        self.apply_gpu_defaults(spec, conf);
-        let beside_gres = spec.requests.mem_per_tres.is_some();
-        if spec.size.memory.is_none() && self.settings.select.memory && !beside_gres {
-            spec.size.memory = conf.memory_default.or(self.settings.memory_default);
-        }
     }
 
     pub(crate) fn check_submittable(
@@ -443,26 +394,6 @@ impl Cluster {
         }
     }
 
-    /// Checks partition limits according to `EnforcePartLimits`. A job over a limit that is not
-    /// enforced here stays pending.
-    pub(crate) fn check_limits(
-        &self,
-        spec: &JobSpec,
-        partitions: &[&Partition],
-    ) -> Result<(), Refusal> {
-        let broken = |partition: &&Partition| self.limit_broken(spec, &partition.conf);
-        match self.settings.enforce_part_limits {
-            EnforcePartLimits::No => Ok(()),
-            EnforcePartLimits::All => partitions.iter().find_map(broken).map_or(Ok(()), Err),
-            EnforcePartLimits::Any => {
-                if partitions.iter().any(|partition| broken(partition).is_none()) {
-                    return Ok(());
-                }
-                partitions.iter().find_map(broken).map_or(Ok(()), Err)
-            }
-        }
-    }
-
     /// With `EnforcePartLimits`, the refusal of a job that is larger than its partition
     /// (`_part_access_check`).
     pub fn exceeds_partition(&self, spec: &JobSpec, name: &PartitionName) -> Option<Refusal> {
@@ -481,50 +412,6 @@ impl Cluster {
         }
         let text = format!("partition {name} has {nodes} nodes");
         (size.nodes_min > nodes).then(|| Refusal::new(Errno::InvalidNodeCount, text))
-    }
-
-    /// The refusal for the first partition limit that a job violates.
-    pub(crate) fn limit_broken(&self, spec: &JobSpec, conf: &PartitionConf) -> Option<Refusal> {
-        let (name, exempt) = (&conf.name, self.exemptions(spec));
-        let wanted = spec.time_min.map_or(spec.time_limit, |min| Some(Limit::Max(min)));
-        if let (Some(wanted), Limit::Max(max)) = (wanted, exempt.time_max(conf))
-            && !conf.time_max.allows(wanted)
-        {
-            let text = format!("partition {name} allows at most {max} minutes");
-            return Some(Refusal::new(Errno::InvalidTimeLimit, text));
-        }
-        let range_end = spec.size.nodes_max.filter(|_| self.version() >= CLUSTER_VERSION_SHAPES);
-        if let Limit::Max(max) = exempt.nodes_max(conf)
-            && range_end.unwrap_or(spec.size.nodes_min) > max
-        {
-            let text = format!("partition {name} allows at most {max} nodes");
-            return Some(Refusal::new(Errno::InvalidNodeCount, text));
-        }
-        let most = spec.size.nodes_max.unwrap_or(u32::MAX);
-        if most < exempt.nodes_min(conf) {
-            let text = format!("partition {name} requires at least {} nodes", conf.nodes_min);
-            return Some(Refusal::new(Errno::InvalidNodeCount, text));
-        }
-        if self.version() >= CLUSTER_VERSION_SHAPES {
-            let errno = match spec.requests.bitflags & crate::MEMORY_SET {
-                0 => Errno::RequestedPartConfigUnavailable,
-                _ => Errno::InvalidTaskMemory,
-            };
-            let text = || format!("the job's memory exceeds MaxMemPerNode of partition {name}");
-            return self.request_in(spec, conf).is_none().then(|| Refusal::new(errno, text()));
-        }
-        let max = conf.memory_max.or(self.settings.memory_max);
-        match (spec.size.memory, max) {
-            (Some(Memory::PerNode(want)), Some(Memory::PerNode(max))) if want > max && max > 0 => {
-                let text = format!("partition {name} allows at most {max} MB per node");
-                Some(Refusal::new(Errno::InvalidTaskMemory, text))
-            }
-            (Some(Memory::PerCpu(want)), Some(Memory::PerCpu(max))) if want > max && max > 0 => {
-                let text = format!("partition {name} allows at most {max} MB per CPU");
-                Some(Refusal::new(Errno::InvalidTaskMemory, text))
-            }
-            _ => None,
-        }
     }
 
     /// Allocates the next free job ID, wrapping from `MaxJobId` to `FirstJobId`. In a federation,

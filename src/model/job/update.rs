@@ -24,28 +24,44 @@ impl Cluster {
         by: Actor,
         changes: &JobChanges,
     ) -> Outcome {
-        let at = cx.at;
         let job = self.find_job(id)?;
-        // Later versions have passed `check_update`.
-        let is_checked = self.version() >= crate::CLUSTER_VERSION_LIMITS;
-        if !is_checked {
-            self.check_changes(at, job, by, changes)?;
+        let mut spec = self.resolve_update(job, changes)?;
+        if changes.sharing == Some(crate::Sharing::Exclusive) {
+            // `OverSubscribe=no` has the value of `--exclusive`, but only undoes `=yes`.
+            spec.sharing = job.spec.sharing.filter(|own| *own != crate::Sharing::Oversubscribe);
         }
-        let spec = self.checked_spec(job, by, changes)?;
+        self.record_request(job, &mut spec, changes);
+        if changes.time_limit == Some(Limit::Unlimited) {
+            spec.requests.set::<annotation::EndOffset>(None);
+        }
+        changes.end.into_iter().for_each(|end| job.move_end(&mut spec, end));
+        let (spec, before) = (self.checked_spec(job, by, changes, spec)?, Arc::clone(&job.spec));
+        self.store_update(cx.at, id, by, changes, spec)?;
+        self.follow_update(cx.at, id, by, changes, &before);
+        if changes.dependency.is_some() {
+            self.evaluate_dependencies(cx, id);
+        }
+        cx.events.push(Event::JobChanged(id));
+        Ok(Reply::Done)
+    }
+
+    /// Validates the update's partitions and dependency, and gives them and `spec` to the job.
+    pub(crate) fn store_update(
+        &mut self,
+        at: Time,
+        id: JobId,
+        by: Actor,
+        changes: &JobChanges,
+        spec: JobSpec,
+    ) -> Result<(), Refusal> {
+        let job = &self.jobs[&id];
         let timed = changes.time_limit.is_some() || changes.end.is_some();
         let time_limit = spec.time_limit.filter(|limit| timed && *limit != job.time_limit);
-        if let Some(limit) = time_limit
-            && !(by.privileged || is_checked)
-            && !self.may_set_time_limit(job, limit)
-        {
-            return Err(Refusal::from(Errno::AccessDenied));
-        }
         let nice = changes.nice.map(|nice| (job.spec.nice, nice));
         let partitions =
             changes.partitions.as_ref().map(|it| self.known_partitions(it)).transpose()?;
         let read = |text| self.read_dependencies(Some(id), job.spec.client_release, text);
         let depends = changes.dependency.as_deref().map(read).transpose()?;
-        let before = Arc::clone(&job.spec);
         if job.base == JobBase::Pending {
             // The update of a job that is being requeued applied to its submitted request.
             self.submitted_requests.remove(&id);
@@ -72,33 +88,17 @@ impl Cluster {
             }
             reset_pending_reason(job, at);
         });
-        self.follow_update(at, id, by, changes, &before);
-
-        if changes.dependency.is_some() {
-            self.evaluate_dependencies(cx, id);
-        }
-
-        if let Some(priority) = changes.priority {
-            self.change_priority(at, id, by, priority);
-        }
-        cx.events.push(Event::JobChanged(id));
-        Ok(Reply::Done)
+        Ok(())
     }
 
-    /// Builds and validates the updated spec.
-    fn checked_spec(&self, job: &Job, by: Actor, changes: &JobChanges) -> Result<JobSpec, Refusal> {
-        let mut spec = self.resolve_update(job, changes)?;
-        if self.version() >= crate::CLUSTER_VERSION_LIMITS {
-            if changes.sharing == Some(crate::Sharing::Exclusive) {
-                // `OverSubscribe=no` has the value of `--exclusive`, but only undoes `=yes`.
-                spec.sharing = job.spec.sharing.filter(|own| *own != crate::Sharing::Oversubscribe);
-            }
-            self.record_request(job, &mut spec, changes);
-            if changes.time_limit == Some(Limit::Unlimited) {
-                spec.requests.set::<annotation::EndOffset>(None);
-            }
-            changes.end.into_iter().for_each(|end| job.move_end(&mut spec, end));
-        }
+    /// Validates the updated spec.
+    pub(crate) fn checked_spec(
+        &self,
+        job: &Job,
+        by: Actor,
+        changes: &JobChanges,
+        mut spec: JobSpec,
+    ) -> Result<JobSpec, Refusal> {
         if changes.core_spec.is_some() && !self.settings.core_spec_by_jobs {
             return Err(Refusal::from(Errno::AccessDenied));
         }
@@ -128,45 +128,6 @@ impl Cluster {
         Ok(spec)
     }
 
-    fn check_changes(
-        &self,
-        at: Time,
-        job: &Job,
-        by: Actor,
-        changes: &JobChanges,
-    ) -> Result<(), Refusal> {
-        if job.is_cron() {
-            return Err(Refusal::from(Errno::CannotModifyCronJob));
-        }
-        if job.is_finished() && !changes_comments_only(changes) {
-            return Err(Refusal::from(Errno::JobFinished));
-        }
-        if job.base != JobBase::Pending && changes_request(changes) {
-            return Err(Refusal::from(Errno::JobNotPending));
-        }
-        if changes.end.is_some() && job.base != JobBase::Running {
-            return Err(Refusal::from(Errno::JobNotRunning));
-        }
-        let names = changes.nodes_required.iter().chain(&changes.nodes_excluded).flatten();
-        self.check_nodes_exist(names)?;
-        if changes.nodes.is_some_and(|(least, _)| least == 0) {
-            return Err(Refusal::from(Errno::InvalidNodeCount));
-        }
-        if changes.tasks == Some(0) {
-            return Err(Refusal::from(Errno::BadTaskCount));
-        }
-        if changes.time_limit == Some(Limit::Max(0)) {
-            return Err(Refusal::from(Errno::InvalidTimeLimit));
-        }
-        if !by.privileged {
-            check_rights(job, changes)?;
-        }
-        if changes.deadline.is_some_and(|deadline| deadline < at) {
-            return Err(Refusal::from(Errno::InvalidTimeValue));
-        }
-        self.check_priority(at, job, by, changes.priority)
-    }
-
     /// Checks that every requested GRES is in `GresTypes`.
     pub(crate) fn check_gres_types(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let refuse = |text: String| Refusal::new(Errno::InvalidGres, text);
@@ -181,53 +142,7 @@ impl Cluster {
         }
     }
 
-    /// Whether the owner may set `limit`: lowering is always allowed, raising only while pending
-    /// and up to the partition's `MaxTime`.
-    fn may_set_time_limit(&self, job: &Job, limit: Limit) -> bool {
-        let partition = self.partitions.get(&job.partition);
-        let exempt = self.exemptions(&job.spec);
-        let allowed =
-            partition.is_some_and(|partition| exempt.time_max(&partition.conf).allows(limit));
-        limit < job.time_limit || (job.base == JobBase::Pending && allowed)
-    }
-
-    fn check_priority(
-        &self,
-        at: Time,
-        job: &Job,
-        by: Actor,
-        change: Option<PriorityChange>,
-    ) -> Result<(), Refusal> {
-        if change.is_some() && job.base.is_terminal() {
-            return Err(Refusal::from(Errno::JobFinished));
-        }
-        match change {
-            None | Some(PriorityChange::Hold { .. }) => Ok(()),
-            Some(PriorityChange::Release) => {
-                if job.hold == Hold::Admin && !by.privileged {
-                    return Err(Refusal::from(Errno::AccessDenied));
-                }
-                let exists = |name| self.partitions.contains_key(name);
-                if let Some(gone) = job.partitions.iter().find(|name| !exists(*name)) {
-                    let text = format!("partition {gone} was removed");
-                    return Err(Refusal::new(Errno::InvalidPartitionName, text));
-                }
-                Ok(())
-            }
-            Some(PriorityChange::Set(priority)) => {
-                if job.hold != Hold::None {
-                    return Err(Refusal::from(Errno::JobHeld));
-                }
-                let present = || crate::PriorityCalculator::new(self, at).priority(job);
-                if by.privileged || priority > 0 && priority <= present() {
-                    return Ok(());
-                }
-                Err(Refusal::from(Errno::AccessDenied))
-            }
-        }
-    }
-
-    pub(super) fn change_priority(
+    pub(crate) fn change_priority(
         &mut self,
         at: Time,
         id: JobId,
@@ -290,56 +205,6 @@ impl Cluster {
             }),
         }
     }
-}
-
-/// Refuses changes that need operator privileges.
-fn check_rights(job: &Job, changes: &JobChanges) -> Result<(), Refusal> {
-    let raised = changes.nice.is_some_and(|nice| nice < job.spec.nice.min(0));
-    let reserved = changes.admin_comment.is_some()
-        || changes.deadline.is_some()
-        || changes.site_factor.is_some()
-        || changes.core_spec.is_some()
-        || changes.reboot == Some(true);
-    if raised || reserved {
-        return Err(Refusal::from(Errno::AccessDenied));
-    }
-    Ok(())
-}
-
-/// Whether only comments, `Extra` or `WCKey` change, which is allowed for finished jobs too.
-fn changes_comments_only(changes: &JobChanges) -> bool {
-    let remarks = JobChanges {
-        comment: changes.comment.clone(),
-        admin_comment: changes.admin_comment.clone(),
-        extra: changes.extra.clone(),
-        wckey: changes.wckey.clone(),
-        ..JobChanges::default()
-    };
-    *changes == remarks
-}
-
-/// Whether a field changes that can be updated only while the job is pending.
-fn changes_request(changes: &JobChanges) -> bool {
-    let others = JobChanges {
-        priority: changes.priority,
-        nice: changes.nice,
-        time_limit: changes.time_limit,
-        time_min: changes.time_min,
-        end: changes.end,
-        deadline: changes.deadline,
-        name: changes.name.clone(),
-        comment: changes.comment.clone(),
-        admin_comment: changes.admin_comment.clone(),
-        extra: changes.extra.clone(),
-        wckey: changes.wckey.clone(),
-        requeue: changes.requeue,
-        mail_types: changes.mail_types,
-        mail_user: changes.mail_user.clone(),
-        array_running_max: changes.array_running_max,
-        site_factor: changes.site_factor,
-        ..JobChanges::default()
-    };
-    *changes != others
 }
 
 fn change_nice(job: &mut Job, before: i32, nice: i32) {

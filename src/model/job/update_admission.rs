@@ -1,17 +1,7 @@
-//! Validation of an updated job against the rules for a submission.
-//!
-//! This runs before the update is proposed and not in [`Cluster::apply`]: logs of format 12 may hold
-//! updates that fail it. A rule applies only if the update changes something that it reads, so a job
-//! that a new limit has overtaken can still be held, renamed or shortened.
+//! The parts of an update that the rules for a submission read.
 
-use flurm_base::Time;
-
-use crate::job::submit::{check_shape, check_times};
 use crate::job::update::changed_spec;
-use crate::{
-    Actor, Cluster, Errno, Job, JobBase, JobChanges, JobSpec, Limit, Partition, Refusal,
-    TresChanges,
-};
+use crate::{Errno, Job, JobBase, JobChanges, JobSpec, TresChanges};
 
 impl JobChanges {
     /// Whether the account, QOS or partition changes.
@@ -50,7 +40,7 @@ impl JobChanges {
         self.moves_job() || self.changes_resources() || self.changes_times()
     }
 
-    fn changes_times(&self) -> bool {
+    pub(crate) fn changes_times(&self) -> bool {
         self.time_limit.is_some() || self.time_min.is_some() || self.begin.is_some()
     }
 }
@@ -71,69 +61,5 @@ impl Job {
     /// The error for an update that only a pending job accepts.
     pub fn not_pending(&self) -> Errno {
         if self.is_finished() { Errno::JobFinished } else { Errno::JobNotPending }
-    }
-}
-
-impl Cluster {
-    /// Validates an update against partition states and limits, reservations, times and the
-    /// `DenyOnLimit` limits of QOS. Operators may exceed limits and deadlines.
-    ///
-    /// # Errors
-    /// The refusal that a submission of the updated job would get.
-    pub fn validate_update(
-        &self,
-        at: Time,
-        by: Actor,
-        job: &Job,
-        changes: &JobChanges,
-    ) -> Result<(), Refusal> {
-        let mut spec = self.updated_request(job, changes)?;
-        let is_pending = job.base == JobBase::Pending;
-        if changes.changes_times() && !job.is_finished() {
-            let deadline = spec.deadline.filter(|_| is_pending && !by.privileged);
-            check_times(at, &JobSpec { deadline, ..spec.clone() })?;
-        }
-        if !is_pending {
-            // `apply` refuses these changes, and the scheduler checks a requeued job's limits.
-            return Ok(());
-        }
-        let partitions: Vec<&Partition> =
-            spec.partitions.iter().filter_map(|name| self.partition(name)).collect();
-        let moves = spec.partitions != job.partitions;
-        if moves {
-            self.check_submittable(&spec, &partitions)?;
-        }
-        if changes.changes_resources() {
-            let names = changes.nodes_required.iter().chain(&changes.nodes_excluded).flatten();
-            self.check_nodes_exist(names)?;
-            check_shape(&spec)?;
-            self.check_gres_types(&spec)?;
-            self.check_licenses(&spec)?;
-        }
-        if moves || changes.reservation.is_some() {
-            self.check_reservation(&spec)?;
-        }
-        let longer = spec.time_limit.is_some_and(|limit| limit > job.time_limit)
-            || changes.time_min.is_some();
-        if by.privileged || !(longer || changes.changes_resources()) {
-            return Ok(());
-        }
-        if changes.time_limit.is_some() && longer && !self.may_set_time_limit_in(&spec) {
-            return Err(Refusal::from(Errno::AccessDenied));
-        }
-        if job.time_limit_fixed && !longer && !moves {
-            // The time limit is an operator's grant.
-            (spec.time_limit, spec.time_min) = (Some(Limit::Max(1)), None);
-        }
-        self.check_limits(&spec, &partitions)?;
-        spec.partitions.first().map_or(Ok(()), |first| self.check_limits_alone(&spec, first))
-    }
-
-    /// Whether the time limit is within `MaxTime` of the first partition after the update.
-    fn may_set_time_limit_in(&self, spec: &JobSpec) -> bool {
-        let partition = spec.partitions.first().and_then(|name| self.partition(name));
-        let limit = spec.time_limit.unwrap_or(Limit::Unlimited);
-        partition
-            .is_some_and(|partition| self.exemptions(spec).time_max(&partition.conf).allows(limit))
     }
 }

@@ -1,11 +1,11 @@
-//! Effects of an update on a job's hold, priority and times, from cluster version 22.
+//! Effects of an update on a job's hold, priority and times.
 
 use flurm_base::{JobId, Time};
 
 use crate::cluster::apply::{Context, Outcome};
 use crate::{
-    Actor, Cluster, Errno, Event, Hold, JobBase, JobChanges, PriorityCalculator, PriorityChange,
-    Reason, Reply,
+    Actor, CLUSTER_VERSION_LIMITS, Cluster, Errno, Event, Hold, JobBase, JobChanges,
+    PriorityCalculator, PriorityChange, Reason, Reply, compat_rules,
 };
 
 impl Cluster {
@@ -18,9 +18,10 @@ impl Cluster {
         changes: &JobChanges,
     ) -> Outcome {
         let at = cx.at;
-        if self.version() < crate::CLUSTER_VERSION_LIMITS {
-            return self.update_and_resize(cx, id, by, changes);
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::update_job(self, cx, id, by, changes);
         }
+
         let job = self.find_job(id)?;
         if let (Some(most), true) = (changes.array_running_max, job.base.is_terminal()) {
             return self.throttle_finished(cx, id, most);

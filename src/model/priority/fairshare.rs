@@ -109,8 +109,8 @@ impl<'a> Tree<'a> {
         if let Some(top) = rows.first_mut() {
             top.usage_norm = 0.0;
         }
-        let is_revised = cluster.version() >= crate::CLUSTER_VERSION_LIMITS;
-        let levels = vec![None; if is_revised { list.len() } else { 0 }];
+        let keeps_levels = cluster.version() >= crate::CLUSTER_VERSION_LIMITS;
+        let levels = vec![None; if keeps_levels { list.len() } else { 0 }];
         Self { list, parent, fair_parent, children, level_shares, rows, levels }
     }
 

@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::{Context, Outcome};
 use crate::{
-    Actor, Batch, CLUSTER_VERSION_POLICY, Cluster, Event, Job, JobBase, JobSpec, Limit, Memory,
-    PartitionName, Reply, Size,
+    Actor, Batch, Cluster, Event, Job, JobBase, JobSpec, Limit, Memory, PartitionName, Reply, Size,
 };
 
 /// A change of the site factor. Stored: append new variants.
@@ -52,7 +51,6 @@ impl Cluster {
         cx: &mut Context<'_>,
         act: &SiteFactorAct,
     ) -> Outcome {
-        self.require_version(CLUSTER_VERSION_POLICY, "the site factor script")?;
         match act {
             SiteFactorAct::Script(text) => self.site_factor_script = text.as_deref().map(Arc::from),
             SiteFactorAct::Set(factors) => {

@@ -2,66 +2,69 @@
 
 use std::collections::BTreeMap;
 
-use flurm_base::JobId;
+use flurm_base::{JobId, Time};
 
 use crate::cluster::apply::{Context, Outcome};
 use crate::{Actor, Cluster, Errno, Event, Hold, Job, JobBase, Refusal, Reply};
+
+/// The jobs to move up, the other pending jobs like them, and the priorities of both.
+pub(crate) struct Queue {
+    pub(crate) jobs: Vec<JobId>,
+    pub(crate) others: Vec<JobId>,
+    pub(crate) before: BTreeMap<JobId, i64>,
+}
+
+/// Gives `jobs` the highest priorities, distinct ones where possible.
+pub(crate) fn top_priorities(
+    jobs: &[JobId],
+    others: &[JobId],
+    before: &BTreeMap<JobId, i64>,
+) -> Vec<(JobId, i64)> {
+    let mut priorities = Vec::from_iter(jobs.iter().chain(others).map(|id| before[id]));
+    priorities.sort_unstable_by(|one, other| other.cmp(one));
+    let mut last = None;
+    let next = |highest: i64| {
+        let is_taken = last == Some(highest) && highest > 2;
+        *last.insert(highest - i64::from(is_taken))
+    };
+    jobs.iter().copied().zip(priorities.into_iter().map(next)).collect()
+}
 
 impl Cluster {
     /// Gives jobs the highest priorities among those of their user, partition, account and QOS; the
     /// others come after them (`_set_top` in slurmctld).
     pub(crate) fn top(&mut self, cx: &mut Context<'_>, by: Actor, wanted: &[JobId]) -> Outcome {
-        let (jobs, skipped) = self.movable_jobs(by, wanted)?;
-        let Some(first) = jobs.first().map(|id| &self.jobs[id]) else {
-            return Err(Refusal::from(skipped.unwrap_or(Errno::InvalidJobId)));
-        };
-        let is_revised = self.version() >= crate::CLUSTER_VERSION_LIMITS;
-        let beside = |job: &&Job| {
-            let spec = &job.spec;
-            let mine = spec.uid == first.spec.uid
-                && spec.account == first.spec.account
-                && spec.qos == first.spec.qos
-                && job.partitions == first.partitions;
-            let is_movable = is_revised || job.priority > 1;
-            mine && job.base == JobBase::Pending && is_movable && !jobs.contains(&job.id)
-        };
-        let mut others: Vec<&Job> = self.jobs.values().filter(beside).collect();
-        let calculator = crate::PriorityCalculator::new(self, cx.at);
-        let named = jobs.iter().map(|id| &self.jobs[id]).chain(others.iter().copied());
-        let before: BTreeMap<JobId, u32> =
-            named.map(|job| (job.id, calculator.priority(job))).collect();
-        match is_revised {
-            true => others.retain(|job| before[&job.id] > 1),
-            false => others.sort_by_key(|job| (std::cmp::Reverse(before[&job.id]), job.submit)),
+        let Queue { jobs, mut others, before } = self.queue_of(cx.at, by, wanted)?;
+        others.retain(|id| before[id] > 1);
+        let (mut owed, mut last) = (0, 0);
+        for (id, next) in top_priorities(&jobs, &others, &before) {
+            let gain = next - before[&id];
+            self.move_in_queue(cx, id, next, -gain);
+            (owed, last) = (owed + gain, next);
         }
-        let others: Vec<JobId> = others.into_iter().map(|job| job.id).collect();
-        let all = jobs.iter().chain(&others);
-        let mut priorities: Vec<u32> = all.map(|id| before[id]).collect();
-        priorities.sort_unstable_by(|one, other| other.cmp(one));
-        let mut last = None;
-        let mut owed: i64 = 0;
-        for (id, highest) in jobs.iter().zip(priorities) {
-            let again = last.filter(|last| *last == highest && *last > 2);
-            let next = again.map_or(highest, |last| last - 1);
-            last = Some(next);
-            let job = &self.jobs[id];
-            let gain = i64::from(next) - i64::from(before[id]);
-            let nice = if is_revised { gain } else { gain.min(job.spec.nice.into()) };
-            owed += nice;
-            self.move_in_queue(cx, *id, next, -nice);
-        }
-        let mut last = i64::from(last.expect("at least one job was given a priority"));
-        for (nth, id) in others.iter().enumerate() {
-            let left = i64::try_from(others.len() - nth).unwrap_or(i64::MAX);
-            let priority = i64::from(before[id]);
-            let next = (priority - owed / left).min(last - 1).max(1);
-            // As in Slurm, these jobs may share a priority.
-            last = if is_revised { last } else { next };
-            owed -= priority - next;
-            let next = u32::try_from(next).unwrap_or(1);
-            self.move_in_queue(cx, *id, next, priority - i64::from(next));
+        // As in Slurm, these jobs may share a priority.
+        for (id, left) in others.iter().zip((1..=others.len() as i64).rev()) {
+            let next = (before[id] - owed / left).min(last - 1).max(1);
+            owed -= before[id] - next;
+            self.move_in_queue(cx, *id, next, before[id] - next);
         }
         Ok(Reply::Done)
+    }
+
+    pub(crate) fn queue_of(&self, at: Time, by: Actor, wanted: &[JobId]) -> Result<Queue, Refusal> {
+        let (jobs, skipped) = self.movable_jobs(by, wanted)?;
+        let first = &self.jobs[jobs.first().ok_or(skipped.unwrap_or(Errno::InvalidJobId))?];
+        let beside = |job: &&Job| {
+            let (spec, own) = (&job.spec, &first.spec);
+            (spec.uid, &spec.account, &spec.qos) == (own.uid, &own.account, &own.qos)
+                && job.partitions == first.partitions
+                && job.base == JobBase::Pending
+                && !jobs.contains(&job.id)
+        };
+        let others = Vec::from_iter(self.jobs.values().filter(beside).map(|job| job.id));
+        let calculator = crate::PriorityCalculator::new(self, at);
+        let priority = |id: &JobId| (*id, calculator.priority(&self.jobs[id]).into());
+        Ok(Queue { before: jobs.iter().chain(&others).map(priority).collect(), jobs, others })
     }
 
     /// The jobs that can be moved, and the errno of the last one skipped.
@@ -89,9 +92,15 @@ impl Cluster {
         Ok((jobs, skipped))
     }
 
-    fn move_in_queue(&mut self, cx: &mut Context<'_>, id: JobId, priority: u32, nice: i64) {
+    pub(crate) fn move_in_queue(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: JobId,
+        priority: i64,
+        nice: i64,
+    ) {
         self.change_job(cx.at, id, |job, _| {
-            job.priority = priority.max(1);
+            job.priority = u32::try_from(priority).unwrap_or(1).max(1);
             let spec = job.spec_mut();
             spec.nice = i32::try_from(i64::from(spec.nice) + nice).unwrap_or(spec.nice);
         });

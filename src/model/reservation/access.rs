@@ -57,7 +57,7 @@ impl Cluster {
         partitions: &[PartitionName],
         at_start: bool,
     ) -> bool {
-        if !one.is_revised() || one.floats.is_some() {
+        if !one.postdates_0_1_0() || one.floats.is_some() {
             return one.lets_in(spec);
         }
         let is_slurm_user = spec.uid == 0 || spec.uid == self.settings.slurm_uid;

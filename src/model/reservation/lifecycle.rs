@@ -148,7 +148,7 @@ impl Cluster {
         }
         let running = |job: &crate::Job| {
             let named = job.spec.requests.reservation.as_ref() == Some(&wanted.name);
-            let has_ended = job.base.is_terminal() && wanted.is_revised();
+            let has_ended = job.base.is_terminal() && wanted.postdates_0_1_0();
             named && !has_ended && job.allocation.as_deref().is_some_and(crate::Allocation::is_open)
         };
         if self.holding().any(running) {

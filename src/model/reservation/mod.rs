@@ -170,13 +170,13 @@ impl Reservation {
     }
 
     /// Whether it has [`flags::REVISED`].
-    const fn is_revised(&self) -> bool {
+    const fn postdates_0_1_0(&self) -> bool {
         self.has(flags::REVISED)
     }
 
     /// Whether jobs that request no reservation become its jobs if they can run in it.
     pub const fn is_magnetic(&self) -> bool {
-        self.is_revised() && self.has(flags::MAGNETIC)
+        self.postdates_0_1_0() && self.has(flags::MAGNETIC)
     }
 
     /// Whether it is active at `now`.
@@ -236,7 +236,7 @@ impl Reservation {
         let ends = job.time_limit_end().or(job.start.map(|start| start + YEAR));
         let stays = ends.is_none_or(|end| end > self.start);
         let has_ended = !matches!(job.base, JobBase::Running | JobBase::Suspended);
-        let is_exempt = is_its || self.lends_to(&job.spec) || has_ended && self.is_revised();
+        let is_exempt = is_its || self.lends_to(&job.spec) || has_ended && self.postdates_0_1_0();
         stays && !is_exempt
     }
 
@@ -409,7 +409,7 @@ fn bounds_until<'a>(
         None => None,
         Some(name) => {
             let own = reservations.clone().find(|one| one.name == *name);
-            let own = own.filter(|own| own.is_revised() || own.lets_in(spec));
+            let own = own.filter(|own| own.postdates_0_1_0() || own.lets_in(spec));
             let own = own.ok_or(Reason::Reservation)?;
             if !own.has(flags::FLEX) {
                 if spec.requests.is_attracted() && until > own.end {

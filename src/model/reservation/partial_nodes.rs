@@ -127,7 +127,7 @@ impl Cluster {
         let mut parts = parts.ok_or_else(|| {
             Refusal::new(Errno::NodesBusy, "too few cores or devices are free at that time")
         })?;
-        if wanted.is_revised() {
+        if wanted.postdates_0_1_0() {
             parts.sort_by_key(|(name, _)| self.nodes.get(name).map(|node| node.index));
         }
         wanted.nodes = parts.iter().map(|(name, _)| name.clone()).collect();

@@ -137,14 +137,14 @@ impl Cluster {
 
     /// Selects a reservation's nodes, cores and devices, or validates those that it has.
     fn place_reservation(&self, wanted: &mut Reservation) -> Result<(), Refusal> {
-        let is_revised = self.version() >= CLUSTER_VERSION_LIMITS;
-        if is_revised && wanted.has(flags::RESIZE) {
+        let follows_26_05 = self.version() >= CLUSTER_VERSION_LIMITS;
+        if follows_26_05 && wanted.has(flags::RESIZE) {
             wanted.flags &= !flags::RESIZE;
             self.resize_reservation(wanted)?;
         }
         let has_nodes = !wanted.nodes.is_empty() || wanted.nodes_wanted > 0 || wanted.is_partial();
         if !has_nodes && wanted.has(flags::ANY_NODES) {
-            if wanted.licenses.is_empty() && !(is_revised && wanted.burst_buffer.is_some()) {
+            if wanted.licenses.is_empty() && !(follows_26_05 && wanted.burst_buffer.is_some()) {
                 return Err(Refusal::from(Errno::ReservationInvalid));
             }
         } else if wanted.is_partial() {
@@ -165,7 +165,7 @@ impl Cluster {
                 return Err(Refusal::from(Errno::InvalidNodeName));
             }
             let excludes = |other: &&Reservation| {
-                !wanted.is_revised() || !other.has(flags::MAINT | flags::OVERLAP)
+                !wanted.postdates_0_1_0() || !other.has(flags::MAINT | flags::OVERLAP)
             };
             let conflict = self.holders(wanted, name).find(excludes);
             if let Some(other) = conflict.filter(|_| !wanted.has(flags::MAINT | flags::OVERLAP)) {
@@ -195,7 +195,8 @@ impl Cluster {
     /// Whether another reservation keeps `node` from being selected. As in Slurm, a partial-node
     /// reservation is not a conflict: jobs get what both leave.
     pub(crate) fn is_reserved_by_other(&self, wanted: &Reservation, node: &NodeName) -> bool {
-        let excludes = |other: &Reservation| !wanted.is_revised() || !other.has(flags::OVERLAP);
+        let excludes =
+            |other: &Reservation| !wanted.postdates_0_1_0() || !other.has(flags::OVERLAP);
         !wanted.has(flags::MAINT | flags::OVERLAP) && self.holders(wanted, node).any(excludes)
     }
 
@@ -215,7 +216,7 @@ impl Cluster {
     /// Whether two reservations overlap in time.
     pub(crate) fn overlap_in_time(&self, one: &Reservation, other: &Reservation) -> bool {
         let meet = || other.overlaps(one.start, one.end) || one.overlaps(other.start, other.end);
-        match one.is_revised() {
+        match one.postdates_0_1_0() {
             true => !one.is_long_before(other) && (meet() || one.recurs_with(other)),
             false => meet(),
         }
@@ -261,7 +262,7 @@ impl Cluster {
             let text = format!("only {} of {count} nodes are free at that time", nodes.len());
             return Err(Refusal::new(Errno::NodesBusy, text));
         }
-        if wanted.is_revised() {
+        if wanted.postdates_0_1_0() {
             nodes.sort_by_key(|name| self.nodes.get(name).map(|node| node.index));
         }
         Ok(nodes)
@@ -282,7 +283,7 @@ impl Cluster {
 
     /// Sorts unreserved nodes first, then those of `OVERLAP` reservations (`_select_nodes`).
     pub(crate) fn prefer_unreserved(&self, wanted: &Reservation, nodes: &mut [NodeName]) {
-        if wanted.is_revised() {
+        if wanted.postdates_0_1_0() {
             let is_exclusive = |other: &Reservation| !other.has(flags::OVERLAP);
             nodes.sort_by_cached_key(|name| self.holders(wanted, name).map(is_exclusive).max());
         }
@@ -323,7 +324,7 @@ impl Cluster {
             return Err(Refusal::from(Errno::ReservationInvalid));
         };
         let uses = |job: &Job| {
-            let completes = job.flags.has(JobFlags::COMPLETING) && !one.is_revised();
+            let completes = job.flags.has(JobFlags::COMPLETING) && !one.postdates_0_1_0();
             let open = !job.base.is_terminal() || completes;
             open && job.reservations().any(|own| own == name)
         };
@@ -375,8 +376,8 @@ impl Cluster {
                     && flurm_base::planted::is("model_spares_attracted_jobs"))
         };
         let running: Vec<_> = self.jobs.values().filter(runs).map(|job| job.id).collect();
-        let is_revised = self.version() >= CLUSTER_VERSION_LIMITS;
-        let end = if is_revised { self.reservations[name].expiry().min(at) } else { at };
+        let follows_26_05 = self.version() >= CLUSTER_VERSION_LIMITS;
+        let end = if follows_26_05 { self.reservations[name].expiry().min(at) } else { at };
         let leaves_by = Some(at.max(end + self.settings.reservation_over_run));
         for id in running {
             flurm_base::sometimes!("a job ran when its reservation ended");
@@ -403,18 +404,19 @@ impl Cluster {
         let waiting: Vec<_> = self.jobs.values().filter(waits).map(|job| job.id).collect();
         let holds = !gone.has(flags::NO_HOLD_JOBS)
             && !flurm_base::planted::is("model_starts_what_lost_its_reservation");
-        let is_revised = self.version() >= CLUSTER_VERSION_LIMITS;
+        let follows_26_05 = self.version() >= CLUSTER_VERSION_LIMITS;
         let text =
-            if is_revised { format!("Reservation {name} was deleted") } else { String::new() };
+            if follows_26_05 { format!("Reservation {name} was deleted") } else { String::new() };
         for id in waiting {
             self.change_job(cx.at, id, |job, _| {
                 let requested = !job.spec.requests.is_attracted();
                 let has_other = job.spec_mut().requests.leave_reservation(name);
-                let replaces_hold = job.hold == Hold::None || is_revised && job.hold == Hold::User;
+                let replaces_hold =
+                    job.hold == Hold::None || follows_26_05 && job.hold == Hold::User;
                 let waits = job.base == JobBase::Pending && replaces_hold && !has_other;
                 if holds && waits && requested {
                     flurm_base::sometimes!("a job was held because its reservation is over");
-                    let eligible = job.eligible.filter(|_| is_revised);
+                    let eligible = job.eligible.filter(|_| follows_26_05);
                     crate::job::lifecycle::hold_for(job, Reason::ReservationDeleted, &text);
                     job.eligible = eligible;
                 }
@@ -427,9 +429,7 @@ impl Cluster {
 
     /// Removes the reservations that no longer exist from a job that returns to the queue.
     pub(crate) fn forget_deleted_reservations(&mut self, at: Time, id: flurm_base::JobId) {
-        let is_deleted = |name: &&String| {
-            !self.reservations.contains_key(*name) && self.version() >= CLUSTER_VERSION_LIMITS
-        };
+        let is_deleted = |name: &&String| !self.reservations.contains_key(*name);
         for name in
             Vec::from_iter(self.jobs[&id].spec.requests.reservations().filter(is_deleted).cloned())
         {

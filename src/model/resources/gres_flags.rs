@@ -5,7 +5,7 @@
 
 use flurm_base::BitSet;
 
-use crate::{CLUSTER_VERSION_LIMITS, Cluster, GresHeld, GresPart, Node, NodeConf};
+use crate::{Cluster, GresPart, Node, NodeAllocation, NodeConf};
 
 const NO_CONSUME: &str = "no_consume";
 const EXPLICIT: &str = ":0(explicit)";
@@ -34,12 +34,12 @@ impl NodeConf {
 
 impl Cluster {
     /// A job holds zero units of a `no_consume` GRES, which is also what Slurm records and bills.
-    pub(crate) fn consumed(&self, node: &str, mut gres: Vec<GresHeld>) -> Vec<GresHeld> {
-        for held in gres.iter_mut().filter(|_| self.version() >= CLUSTER_VERSION_LIMITS) {
-            if !self.nodes[node].conf.is_consumable(&held.name) {
-                held.count = 0;
-            }
-        }
-        gres
+    pub(crate) fn release_unconsumed(&self, share: &mut NodeAllocation) {
+        let conf = &self.nodes[&share.node].conf;
+        share
+            .gres
+            .iter_mut()
+            .filter(|held| !conf.is_consumable(&held.name))
+            .for_each(|held| held.count = 0);
     }
 }

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use flurm_base::steps::{COMPONENTS_MAX, WITH_COMPONENTS, of_component, split};
 use flurm_base::{JobId, RequestKey, Span, Time};
 
-use super::v19;
 use crate::cluster::apply::{Context, Outcome};
 use crate::shape::step::{JobResources, NotPlaced, StepOptions, place};
 use crate::{
-    Cluster, CoreMap, Errno, Event, INTERACTIVE_STEP, Job, JobBase, JobSteps, NodeBase, NodeConf,
-    NodeName, Refusal, Reply, Step, StepDetails, StepPart, StepSpec, step_flags,
+    Cluster, Errno, Event, INTERACTIVE_STEP, Job, JobBase, JobSteps, Refusal, Reply, Step,
+    StepDetails, StepSpec, compat_rules, step_flags,
 };
 
 /// Default `MaxStepCount`: steps over a job's lifetime.
@@ -46,7 +45,7 @@ impl Cluster {
         let (mut details, mut next_node) =
             (StepDetails::default(), self.step_details.next_node(id));
         let (spec, parts, cpus_per_task) = match options {
-            None => self.place_v19(job, spec)?,
+            None => compat_rules::place_step(self, job, spec)?,
             Some(options) => match place(&JobResources::of(self, job), spec, options) {
                 Err(NotPlaced::Refused(errno)) => return Err(errno.into()),
                 Err(NotPlaced::Failed { errno, next_node }) => {
@@ -107,7 +106,7 @@ impl Cluster {
     /// Whether a [`Command::CreateStep`](crate::Command) that found resources busy would fit.
     pub fn has_room_for_step(&self, id: JobId, spec: &StepSpec) -> bool {
         let job = self.jobs.get(&id).filter(|job| job.base == JobBase::Running);
-        let placed = job.and_then(|job| self.place_v19(job, spec).ok());
+        let placed = job.and_then(|job| compat_rules::place_step(self, job, spec).ok());
         placed.is_some_and(|(spec, parts, _)| self.ports_for(id, &spec, &parts).is_ok())
     }
 
@@ -124,32 +123,6 @@ impl Cluster {
                 errno == Errno::NodesBusy
             }
         }
-    }
-
-    /// Returns the request with its task count, the parts, and the CPUs per task.
-    fn place_v19(
-        &self,
-        job: &Job,
-        spec: &StepSpec,
-    ) -> Result<(StepSpec, Vec<StepPart>, u16), Refusal> {
-        let none = JobSteps::default();
-        let steps = self.steps.get(&job.id).unwrap_or(&none);
-        let is_up =
-            |name: &NodeName| self.nodes.get(name).is_some_and(|it| it.base == NodeBase::Up);
-        let cores = |name: &NodeName| {
-            self.nodes.get(name).map_or(CoreMap::of(&NodeConf::default()), |n| CoreMap::of(&n.conf))
-        };
-        let spec = v19::sized(job, steps, spec, is_up)?;
-        let (parts, cpus_per_task) = match spec.has(step_flags::INTERACTIVE) {
-            true => v19::interactive(job)?,
-            false => v19::place(job, steps, &spec, is_up, cores)?,
-        };
-        let most = self.settings.tasks_per_node_max.unwrap_or(TASKS_PER_NODE_MAX);
-        if spec.tasks as usize > parts.len().saturating_mul(most as usize) {
-            let text = format!("the step exceeds MaxTasksPerNode ({most})");
-            return Err(Refusal::new(Errno::BadTaskCount, text));
-        }
-        Ok((spec.into_owned(), parts, cpus_per_task))
     }
 }
 

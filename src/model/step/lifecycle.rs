@@ -205,11 +205,7 @@ impl Cluster {
     ) -> Outcome {
         let job = self.find_job(id)?;
         match job.base {
-            JobBase::Pending
-                if job.spec.immediate
-                    && job.het.is_none()
-                    && self.version() >= crate::CLUSTER_VERSION_LIMITS =>
-            {
+            JobBase::Pending if job.spec.immediate && job.het.is_none() => {
                 self.reject_job(cx, id);
                 Ok(Reply::Done)
             }

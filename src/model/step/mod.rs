@@ -9,7 +9,6 @@ pub(crate) mod lifecycle;
 pub(crate) mod ports;
 #[cfg(test)]
 mod tests;
-mod v19;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

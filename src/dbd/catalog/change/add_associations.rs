@@ -174,8 +174,8 @@ impl Edit<'_> {
         check_depth(tree.ancestry(parent_id).count() + 1)?;
         let mut new = Association { parent: parent_id, ..names.clone() };
         // Clients of slurmrestd may post an association before its user or account.
-        let may_precede =
-            self.is_revised() && (self.is_operator || self.follows_26_05() && !new.user.is_empty());
+        let may_precede = self.has_revised_rules()
+            && (self.is_operator || self.follows_26_05() && !new.user.is_empty());
         if new.user.is_empty() {
             self.check_former_owner(&new.account)?;
             let account = self.catalog.accounts.get(&new.account).filter(|it| !it.deleted);

@@ -112,7 +112,7 @@ impl Catalog {
         Some(edit.reply(request, outcome).and_then(|reply| {
             if !edit.log.is_empty() {
                 // A renamed user is not a new one.
-                if edit.is_revised() && !matches!(request, DbdMessage::DbdModifyUsers(_)) {
+                if edit.has_revised_rules() && !matches!(request, DbdMessage::DbdModifyUsers(_)) {
                     edit.update_lifetimes(self)?;
                 }
                 *self = edit.catalog;
@@ -256,13 +256,13 @@ impl Edit<'_> {
         self.cx.caller.release()
     }
 
-    fn is_revised(&self) -> bool {
+    fn has_revised_rules(&self) -> bool {
         self.rules == Rules::Revised
     }
 
     /// Whether to answer as slurmdbd 26.05 where the clients up to 24.11 expect otherwise.
     fn follows_26_05(&self) -> bool {
-        self.is_revised() && self.release() > Release::V24_11
+        self.has_revised_rules() && self.release() > Release::V24_11
     }
 
     fn manages(&self, account: &str) -> bool {

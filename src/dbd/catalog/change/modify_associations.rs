@@ -28,7 +28,7 @@ impl<'r> Settings<'r> {
     pub(super) fn new(record: &'r wire::Association, edit: &Edit<'_>) -> Result<Self, Refusal> {
         let catalog = &edit.catalog;
         let mut qos = QosChange::parse(record.qos_list.as_deref(), catalog)?;
-        if !edit.is_revised() {
+        if !edit.has_revised_rules() {
             qos.order.clear();
         }
         let default_qos = match record.def_qos_id {
@@ -298,7 +298,7 @@ impl Edit<'_> {
         let after = Effective::of([(0, new)].into_iter().chain(tree.ancestry(new.parent))).limits;
         let mut parents = Limits::default();
         // A `Grp` limit above the parent's is harmless, because that one still applies.
-        let with_groups = !self.is_revised();
+        let with_groups = !self.has_revised_rules();
         tree.ancestry(new.parent).for_each(|(_, it)| parents.inherit(&it.limits, with_groups));
         if after.rises_above(&before, &before) || after.rises_above(&before, &parents) {
             let errno = match self.release() >= Release::V23_11 {

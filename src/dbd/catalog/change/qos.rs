@@ -116,7 +116,7 @@ impl Edit<'_> {
     }
 
     fn live_qos(&self, cond: &QosCond) -> (BTreeSet<u32>, Vec<String>) {
-        let select = if self.is_revised() { Catalog::list_qos } else { Catalog::select_qos };
+        let select = if self.has_revised_rules() { Catalog::list_qos } else { Catalog::select_qos };
         let live = select(&self.catalog, Some(cond)).into_iter().filter(|(_, it)| !it.deleted);
         live.map(|(id, it)| (id, it.name.clone())).unzip()
     }

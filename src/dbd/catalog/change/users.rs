@@ -39,7 +39,7 @@ impl Edit<'_> {
     }
 
     pub(super) fn add_users_cond(&mut self, cond: &AddAssocCond, record: &wire::User) -> Outcome {
-        if self.is_revised() && !self.is_operator && record.admin_level != 0 {
+        if self.has_revised_rules() && !self.is_operator && record.admin_level != 0 {
             return refused(LEVEL_DENIED);
         }
         if !self.manages_any() {
@@ -123,7 +123,7 @@ impl Edit<'_> {
         let level = level(record)?;
         // slurmrestd repeats the user's name in every update.
         let new_name = record.name.as_ref().filter(|name| {
-            !self.is_revised() || filter.users.0.iter().ne([&user_key(self.cx, name)])
+            !self.has_revised_rules() || filter.users.0.iter().ne([&user_key(self.cx, name)])
         });
         if !self.is_operator && (level.is_some() || new_name.is_some()) {
             return refused(
@@ -210,7 +210,8 @@ impl Edit<'_> {
         require(self.is_administrator || user.level != Level::Administrator)?;
         let is_member = |tree: &Tree| tree.of_user(&new).any(|(_, it)| !it.deleted);
         if self.catalog.users.get(&new).is_some_and(|it| !it.deleted)
-            || self.is_revised() && self.catalog.trees.iter().any(|(_, tree)| is_member(tree))
+            || self.has_revised_rules()
+                && self.catalog.trees.iter().any(|(_, tree)| is_member(tree))
         {
             return Err(Refusal::new(
                 Errno::ESLURM_BAD_NAME,

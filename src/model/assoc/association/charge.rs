@@ -7,7 +7,7 @@ use flurm_conf::associations::{Qos, qos_flags};
 
 use super::{Key, key_of};
 use crate::assoc::usage::{Rates, Real, Usage};
-use crate::{Amounts, Cluster, Job, JobBase, JobSpec};
+use crate::{Amounts, CLUSTER_VERSION_LIMITS, Cluster, Job, JobSpec, compat_rules};
 
 fn last_reset(usage: Option<&Usage>) -> Time {
     usage.map(Usage::reset).unwrap_or_default()
@@ -16,15 +16,19 @@ fn last_reset(usage: Option<&Usage>) -> Time {
 impl Cluster {
     /// Usage per second of a job's allocation.
     pub(crate) fn rates(&self, job: &Job) -> Rates {
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::rates(self, job);
+        }
         let mut amounts = Amounts::held(job);
         amounts.billing = self.job_billing(&job.spec, &job.partition, &amounts);
-        let mut fraction = Real::default();
-        if self.version() >= crate::CLUSTER_VERSION_LIMITS {
-            let exact = self.exact_job_billing(&job.spec, &job.partition, &amounts);
-            let whole = amounts.of("billing");
-            (amounts.billing, fraction) = (whole * 1_000, Real::new(exact - whole as f64));
+        let exact = self.exact_job_billing(&job.spec, &job.partition, &amounts);
+        let whole = amounts.of("billing");
+        amounts.billing = whole * 1_000;
+        Rates {
+            amounts,
+            factor: self.usage_factor(&job.spec),
+            fraction: Real::new(exact - whole as f64),
         }
-        Rates { amounts, factor: self.usage_factor(&job.spec), fraction }
     }
 
     /// The `UsageFactor` of a job's QOS, in thousandths.
@@ -33,18 +37,13 @@ impl Cluster {
         qos.map_or(1_000, |qos| u64::from(qos.usage_thousandths))
     }
 
-    /// The interval for which a job is charged up to `now`. From cluster version 22 it includes
-    /// suspensions, as in Slurm, and starts after the time that has been charged already.
+    /// The interval for which a job is yet to be charged up to `now`. As in Slurm, it includes
+    /// suspensions.
     fn charged_run(&self, job: &Job, now: Time) -> Option<(Time, Time)> {
-        let charged =
-            job.charged_until().filter(|_| self.version() >= crate::CLUSTER_VERSION_LIMITS);
-        let start = job.start?.max(charged.unwrap_or_default());
-        if !self.settings.accounting.is_current() || self.version() >= crate::CLUSTER_VERSION_LIMITS
-        {
-            return Some((start, now));
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::charged_run(self, job, now);
         }
-        let stopped = job.suspend.filter(|_| job.base == JobBase::Suspended);
-        Some((job.counts_from(start), stopped.unwrap_or(now)))
+        Some((job.start?.max(job.charged_until().unwrap_or_default()), now))
     }
 
     /// Like [`Self::use_counts_since`], for a QOS: `NoDecay` also exempts it from periodic resets.

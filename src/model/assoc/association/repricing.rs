@@ -5,11 +5,8 @@
 
 use flurm_base::{JobId, Time};
 
-use crate::cluster::apply::Context;
-use crate::{
-    Amounts, CLUSTER_VERSION_LIMITS, Cluster, Command, Event, Job, JobSpec, PartitionName,
-    annotation, values,
-};
+use crate::cluster::apply::{Context, Outcome};
+use crate::{Amounts, Cluster, Command, Event, Job, JobSpec, PartitionName, annotation, values};
 
 impl Job {
     /// The end of the time for which the job has been charged, if that precedes its own.
@@ -35,16 +32,23 @@ impl Cluster {
         (self.exact_job_billing(spec, partition, held) * 1_000.0).round() as u64
     }
 
-    /// The rules for [`Self::keep_earlier_prices`], if `command` may change a price.
-    pub(crate) fn prices_before(&self, command: &Command) -> Option<Box<Self>> {
+    /// Runs the handler of `command`. If that changes a price, past usage keeps the earlier one.
+    pub(crate) fn dispatch_and_reprice(
+        &mut self,
+        cx: &mut Context<'_>,
+        command: &Command,
+    ) -> Outcome {
         let sets_prices = matches!(
             command,
             Command::Configure { .. }
                 | Command::OfAssociations { .. }
                 | Command::UpdatePartition { .. }
         );
-        (sets_prices && self.version() >= CLUSTER_VERSION_LIMITS && self.holding().next().is_some())
-            .then(|| Box::new(self.rules_only()))
+        let earlier =
+            (sets_prices && self.holding_count() > 0).then(|| Box::new(self.rules_only()));
+        let outcome = self.dispatch(cx, command);
+        earlier.inspect(|earlier| self.keep_earlier_prices(cx, earlier));
+        outcome
     }
 
     fn prices(&self) -> impl PartialEq {
@@ -59,7 +63,7 @@ impl Cluster {
     }
 
     /// Keeps the running jobs' usage up to `at` as the `earlier` rules have counted it.
-    pub(crate) fn keep_earlier_prices(&mut self, cx: &mut Context<'_>, earlier: &Self) {
+    fn keep_earlier_prices(&mut self, cx: &mut Context<'_>, earlier: &Self) {
         if earlier.prices() == self.prices() {
             return;
         }

@@ -5,7 +5,10 @@ use flurm_conf::associations::{Association, Qos, qos_flags};
 
 use super::enforce;
 use crate::cluster::index::Index;
-use crate::{AssociationSource, Cluster, Errno, Job, JobSpec, PartitionName, Reason, Refusal};
+use crate::{
+    AssociationSource, CLUSTER_VERSION_LIMITS, Cluster, Errno, Job, JobSpec, PartitionName, Reason,
+    Refusal, compat_rules,
+};
 
 /// Maximum depth of the account hierarchy; guards against cycles.
 pub(super) const DEPTH_MAX: usize = 100;
@@ -106,28 +109,50 @@ impl Cluster {
         if self.settings.accounting.associations.list.is_empty() {
             return self.check_unenforced();
         }
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::resolve_association(self, spec, partitions, any_qos);
+        }
         self.drop_unknown_account(spec, partitions);
+        let association = self.resolve_account(spec, partitions)?;
+        if spec.account.is_none() {
+            spec.account = self.default_account(spec.uid).map(str::to_owned);
+        }
+        if spec.qos.as_ref().is_some_and(|text| text.contains(',')) {
+            self.expand_qos(spec)?;
+        }
+        self.resolve_qos_choices(spec, association, any_qos)
+    }
+
+    /// Returns the job's association in its first partition, and gives the job that account.
+    pub(crate) fn resolve_account(
+        &self,
+        spec: &mut JobSpec,
+        partitions: &[PartitionName],
+    ) -> Result<Option<usize>, Refusal> {
         let account = spec.account.as_deref();
         let find = |partition| self.association_for(spec.uid, account, partition);
         let found: Vec<Option<usize>> = partitions.iter().map(find).collect();
-        let enforced = self.settings.accounting.enforce;
-        if enforced & enforce::ASSOCIATIONS != 0 && found.iter().any(Option::is_none) {
+        if self.settings.accounting.enforce & enforce::ASSOCIATIONS != 0
+            && found.iter().any(Option::is_none)
+        {
             let text = match account {
                 Some(account) => format!("the user is not in account {account}"),
                 None => "the user has no association".to_owned(),
             };
             return Err(Refusal::new(Errno::InvalidAccount, text));
         }
-        if let Some(at) = found.first().copied().flatten() {
-            spec.account = Some(self.settings.accounting.associations.list[at].account.clone());
-        } else if self.version() >= crate::CLUSTER_VERSION_LIMITS && spec.account.is_none() {
-            spec.account = self.default_account(spec.uid).map(str::to_owned);
-        }
-        let association = found.first().copied().flatten();
-        let is_list = spec.qos.as_ref().is_some_and(|text| text.contains(','));
-        if is_list && self.version() >= crate::CLUSTER_VERSION_LIMITS {
-            self.expand_qos(spec)?;
-        }
+        let own = found.first().copied().flatten();
+        spec.account =
+            own.map(|at| self.associations()[at].account.clone()).or(spec.account.take());
+        Ok(own)
+    }
+
+    pub(crate) fn resolve_qos_choices(
+        &self,
+        spec: &mut JobSpec,
+        association: Option<usize>,
+        any_qos: bool,
+    ) -> Result<(), Refusal> {
         let own = spec.qos.take();
         for name in spec.qos_choices().map(str::to_owned).collect::<Vec<_>>() {
             spec.qos = Some(name);
@@ -141,8 +166,7 @@ impl Cluster {
     fn drop_unknown_account(&self, spec: &mut JobSpec, partitions: &[PartitionName]) {
         let accounting = &self.settings.accounting;
         let find = |account| self.association_for(spec.uid, account, partitions.first()?);
-        if self.version() >= crate::CLUSTER_VERSION_LIMITS
-            && accounting.source == AssociationSource::Storage
+        if accounting.source == AssociationSource::Storage
             && accounting.enforce & enforce::ASSOCIATIONS == 0
             && find(spec.account.as_deref()).is_none()
             && find(None).is_some()

@@ -10,7 +10,7 @@ use crate::{BUILT_IN_TRES, Cluster, Reason};
 
 /// A kind of limit. The variants have sacctmgr's names, without `Max` and `TRES`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     GrpJobs,
     GrpSubmit,
     GrpWall,
@@ -79,23 +79,23 @@ impl Kind {
 
 /// One value of one limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Bound<'l> {
-    pub(super) kind: Kind,
-    pub(super) tres: &'l str,
-    pub(super) limit: u64,
-    pub(super) owner: LimitOwner,
+pub(crate) struct Bound<'l> {
+    pub(crate) kind: Kind,
+    pub(crate) tres: &'l str,
+    pub(crate) limit: u64,
+    pub(crate) owner: LimitOwner,
 }
 
 impl Bound<'_> {
-    pub(super) fn is_of_qos(&self) -> bool {
+    pub(crate) fn is_of_qos(&self) -> bool {
         matches!(self.owner, LimitOwner::Qos(_))
     }
 
-    pub(super) fn reason(&self) -> Reason {
+    pub(crate) fn reason(&self) -> Reason {
         self.name_and_reason().1
     }
 
-    pub(super) fn violation(&self, used: Option<u64>, requested: u64) -> LimitViolation {
+    pub(crate) fn violation(&self, used: Option<u64>, requested: u64) -> LimitViolation {
         let (name, reason) = self.name_and_reason();
         let tres = Some(self.tres.to_owned()).filter(|tres| !tres.is_empty());
         LimitViolation { reason, name, tres, limit: self.limit, used, requested, owner: self.owner }
@@ -137,22 +137,22 @@ impl Bound<'_> {
 }
 
 /// The kinds that one check reads, in the order in which Slurm reports them.
-pub(super) struct Stage {
-    pub(super) of_qos: &'static [Kind],
-    pub(super) of_association: &'static [Kind],
+pub(crate) struct Stage {
+    pub(crate) of_qos: &'static [Kind],
+    pub(crate) of_association: &'static [Kind],
 }
 
 /// The QOS and the association whose limits apply to a job in one partition.
-pub(super) struct Scope<'l> {
-    pub(super) cluster: &'l Cluster,
+pub(crate) struct Scope<'l> {
+    pub(crate) cluster: &'l Cluster,
     /// Indexes and absolute limits, in order of precedence.
-    pub(super) qos: Vec<(usize, &'l Limits)>,
-    pub(super) association: Option<usize>,
+    pub(crate) qos: Vec<(usize, &'l Limits)>,
+    pub(crate) association: Option<usize>,
 }
 
 impl<'l> Scope<'l> {
     /// The limits of a stage in Slurm's order, in which an association has what it inherits.
-    pub(super) fn bounds(&self, stage: &Stage) -> Vec<Bound<'l>> {
+    pub(crate) fn bounds(&self, stage: &Stage) -> Vec<Bound<'l>> {
         let mut bounds = self.bounds_by_owner(stage);
         bounds.sort_by_key(|bound| {
             let (kinds, level) = match bound.owner {
@@ -169,7 +169,7 @@ impl<'l> Scope<'l> {
     }
 
     /// The limits of a stage, in the order of the records that set them.
-    pub(super) fn bounds_by_owner(&self, stage: &Stage) -> Vec<Bound<'l>> {
+    pub(crate) fn bounds_by_owner(&self, stage: &Stage) -> Vec<Bound<'l>> {
         let of_qos = self.qos.iter().map(|(at, limits)| (LimitOwner::Qos(*at), *limits));
         let all = self.cluster.associations();
         let up = self.ancestors().map(|at| (LimitOwner::Association(at), &all[at].limits));
@@ -195,17 +195,17 @@ impl<'l> Scope<'l> {
     }
 
     /// The job's association and its ancestors, nearest first.
-    pub(super) fn ancestors(&self) -> impl Iterator<Item = usize> {
+    pub(crate) fn ancestors(&self) -> impl Iterator<Item = usize> {
         self.association.into_iter().flat_map(|own| self.cluster.associations_up(own))
     }
 
     /// Whether the job's or the partition's QOS has a flag.
-    pub(super) fn has_flag(&self, flag: &str) -> bool {
+    pub(crate) fn has_flag(&self, flag: &str) -> bool {
         self.qos.iter().any(|(at, _)| self.cluster.qos_all()[*at].has(flag))
     }
 
     /// The position of a TRES among those that are tracked.
-    pub(super) fn rank(&self, tres: &str) -> usize {
+    pub(crate) fn rank(&self, tres: &str) -> usize {
         let added = self.cluster.settings.accounting.tres.iter().map(String::as_str);
         BUILT_IN_TRES.into_iter().chain(added).position(|name| name == tres).unwrap_or(usize::MAX)
     }

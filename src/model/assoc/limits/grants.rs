@@ -3,7 +3,7 @@
 
 use flurm_base::{JobId, Time};
 
-use crate::{Actor, CLUSTER_VERSION_LIMITS, Cluster, JobBase, JobChanges, JobSpec, annotation};
+use crate::{Actor, Cluster, JobBase, JobChanges, JobSpec, annotation};
 
 impl JobSpec {
     pub(super) fn is_granted(&self, tres: &str) -> bool {
@@ -21,9 +21,6 @@ impl Cluster {
         changes: &JobChanges,
         before: &JobSpec,
     ) {
-        if self.version() < CLUSTER_VERSION_LIMITS {
-            return;
-        }
         let job = &self.jobs[&id];
         let (spec, old, new) = (&job.spec, &before.size, &job.spec.size);
         // `CPUsPerTask` alone names no total.

@@ -205,7 +205,7 @@ impl<'a> LimitUsage<'a> {
     }
 
     /// The QOS and the association of a job; none if limits are not enforced.
-    pub(super) fn scope(&self, spec: &JobSpec, partition: &PartitionName) -> Scope<'_> {
+    pub(crate) fn scope(&self, spec: &JobSpec, partition: &PartitionName) -> Scope<'_> {
         let cluster = &*self.cluster;
         if !cluster.enforces_limits() {
             return Scope { cluster, qos: Vec::new(), association: None };

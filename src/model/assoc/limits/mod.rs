@@ -5,7 +5,7 @@
 //! ancestors; other limits come from the nearest association that sets them. `bounds` applies
 //! these rules, and each check lists the kinds of limits that it reads in Slurm's order.
 
-mod bounds;
+pub(crate) mod bounds;
 mod exhausted;
 mod grants;
 mod held;
@@ -20,7 +20,6 @@ pub(crate) mod submitted;
 #[cfg(test)]
 mod tests;
 mod time_limit;
-mod v21;
 mod violation;
 
 use flurm_conf::associations::Limits;

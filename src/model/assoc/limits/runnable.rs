@@ -236,7 +236,7 @@ impl<'l> JobLimits<'l> {
     }
 
     /// The minutes of the time limit, scaled if the QOS has `UsageFactorSafe`.
-    pub(super) fn minutes(&self) -> u64 {
+    pub(crate) fn minutes(&self) -> u64 {
         let cluster = self.scope.cluster;
         let default = || cluster.partition(self.partition)?.conf.time_default;
         let qos = cluster.flagged_qos(self.spec).filter(|it| it.has(qos_flags::USAGE_FACTOR_SAFE));

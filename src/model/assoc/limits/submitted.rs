@@ -101,7 +101,7 @@ impl SubmittedJobs {
 
 impl Scope<'_> {
     /// Whether `more` jobs like `spec` would exceed a limit on pending and running jobs.
-    pub(super) fn exceeds_submit_limit(
+    pub(crate) fn exceeds_submit_limit(
         &self,
         bound: &Bound<'_>,
         spec: &JobSpec,

@@ -67,7 +67,7 @@ impl Cluster {
 
     /// Makes the time limit that a job took from its partition outlast the attempt or array task.
     pub(crate) fn keep_time_limit(&mut self, at: Time, id: JobId) {
-        if self.version() >= CLUSTER_VERSION_LIMITS && self.jobs[&id].spec.time_limit.is_none() {
+        if self.jobs[&id].spec.time_limit.is_none() {
             let limit = self.jobs[&id].time_limit;
             self.change_job(at, id, |job, _| job.spec_mut().impose(Some(limit)));
         }
@@ -76,7 +76,7 @@ impl Cluster {
     /// Derives a pending job's time limit again (`acct_policy_update_pending_job`).
     pub(crate) fn refresh_time_limit(&mut self, at: Time, id: JobId) {
         let job = &self.jobs[&id];
-        if self.version() < CLUSTER_VERSION_LIMITS || job.spec.has_own_time_limit() {
+        if job.spec.has_own_time_limit() {
             return;
         }
         let imposed = self.validate_limits(&job.spec, None, Occasion::Refresh);

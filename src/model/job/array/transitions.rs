@@ -56,11 +56,21 @@ impl Cluster {
         cx: &mut Context<'_>,
         start: &Start,
     ) -> Result<Start, StartRefusal> {
+        if self.jobs[&start.job].tasks_waiting() > 0 {
+            self.keep_time_limit(cx.at, start.job);
+        }
+        self.split_first_task(cx, start)
+    }
+
+    pub(crate) fn split_first_task(
+        &mut self,
+        cx: &mut Context<'_>,
+        start: &Start,
+    ) -> Result<Start, StartRefusal> {
         let array = self.jobs[&start.job].array.as_ref();
         let Some(task) = array.and_then(|array| array.undivided.first()) else {
             return Ok(start.clone());
         };
-        self.keep_time_limit(cx.at, start.job);
         let job = self.split_task(cx, start.job, task);
         let job = job.map_err(|_| StartRefusal::NotPending)?;
         let attempt = self.jobs[&job].attempt;

@@ -53,7 +53,7 @@ impl Cluster {
 
     /// Has the dependencies of a requeued job evaluated: they were not tracked after its end.
     pub(crate) fn defer_dependencies(&mut self, id: JobId) {
-        if self.version() >= crate::CLUSTER_VERSION_LIMITS && self.jobs[&id].depends.is_some() {
+        if self.jobs[&id].depends.is_some() {
             self.deferred.jobs.insert(id);
         }
     }

@@ -10,12 +10,13 @@ use crate::cluster::apply::Context;
 use crate::job::array::Tally;
 use crate::job::dependency::{Progress, evaluate};
 use crate::{
-    Cluster, Dependencies, Dependency, DependencyKind, DependencyState, DependencyTasks, Errno,
-    Event, Hold, Job, JobBase, JobFlags, Reason, Refusal, annotation,
+    CLUSTER_VERSION_LIMITS, Cluster, Dependencies, Dependency, DependencyKind, DependencyState,
+    DependencyTasks, Errno, Event, Hold, Job, JobBase, JobFlags, Reason, Refusal, annotation,
+    compat_rules,
 };
 
 /// Maximum search depth for circular dependencies (`max_depend_depth`).
-const DEPTH_MAX: u32 = 10;
+pub(crate) const DEPTH_MAX: u32 = 10;
 /// Pending tasks of an `aftercorr` array that get a record in advance, as in Slurm.
 const CORRESPONDING_TASKS: u32 = 10;
 /// The protocol version of Slurm 23.02, which refuses `afterok` and `afternotok` on an unknown job.
@@ -89,56 +90,66 @@ impl Cluster {
         release: u16,
         text: &str,
     ) -> Result<Option<Dependencies>, Refusal> {
-        let parsed = Dependencies::parse(text, self.settings.array_size_max())?;
-        let Some(mut depends) = parsed else { return Ok(None) };
-        if depends.any
-            && self.version() >= crate::CLUSTER_VERSION_LIMITS
-            && super::split(text).len() > text.split('?').count()
-        {
+        let Some(depends) = self.parse_dependencies(text)? else { return Ok(None) };
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::read_dependencies(self, id, release, depends);
+        }
+        if depends.any && super::split(text).len() > text.split('?').count() {
             return Err(Refusal::new(Errno::Dependency, "`,` and `?` cannot be combined"));
         }
-        for one in &mut depends.list {
+        for one in &depends.list {
+            self.check_condition(id, release, one, self.target_of(one), || {
+                self.progress(one).is_none()
+            })?;
+        }
+        self.check_cycle(id, &depends)?;
+        Ok(Some(depends))
+    }
+
+    fn parse_dependencies(&self, text: &str) -> Result<Option<Dependencies>, Refusal> {
+        let mut parsed = Dependencies::parse(text, self.settings.array_size_max())?;
+        for one in parsed.iter_mut().flat_map(|depends| &mut depends.list) {
             // A bare array ID means the whole array; a task's own job ID means that task.
             if one.tasks == DependencyTasks::None && self.index.arrays.contains_key(&one.job) {
                 one.tasks = DependencyTasks::All;
             }
-            if id.is_some_and(|id| self.is_of(id, self.target_of(one))) {
-                return Err(Refusal::new(Errno::Dependency, "a job cannot depend on itself"));
-            }
-            if release >= NEEDS_OUTCOME_SINCE && self.lacks_outcome(one) {
-                let text = format!("job {} is unknown, or ended more than MinJobAge ago", one.job);
-                return Err(Refusal::new(Errno::Dependency, text));
-            }
         }
-        if id.is_some_and(|id| self.depends_on(&depends, id)) {
-            return Err(Refusal::from(Errno::CircularDependency));
-        }
-        Ok(Some(depends))
+        Ok(parsed)
     }
 
-    /// Whether a condition is on the outcome of a job of which there is no record.
-    fn lacks_outcome(&self, one: &Dependency) -> bool {
-        matches!(one.kind, DependencyKind::AfterOk | DependencyKind::AfterNotOk)
-            && self.version() >= crate::CLUSTER_VERSION_FEDERATION
+    /// Refuses a condition on job `id` itself, or on the outcome of a job that `is_unknown`.
+    pub(crate) fn check_condition(
+        &self,
+        id: Option<JobId>,
+        release: u16,
+        one: &Dependency,
+        target: (JobId, bool),
+        is_unknown: impl FnOnce() -> bool,
+    ) -> Result<(), Refusal> {
+        if id.is_some_and(|id| self.is_of(id, target)) {
+            return Err(Refusal::new(Errno::Dependency, "a job cannot depend on itself"));
+        }
+        let needs_outcome =
+            matches!(one.kind, DependencyKind::AfterOk | DependencyKind::AfterNotOk);
+        if needs_outcome
+            && release >= NEEDS_OUTCOME_SINCE
             && !self.is_remote(one.job)
-            && match self.version() >= crate::CLUSTER_VERSION_LIMITS {
-                true => self.progress(one).is_none(),
-                false => {
-                    !self.jobs.contains_key(&one.job) && !self.index.arrays.contains_key(&one.job)
-                }
-            }
+            && is_unknown()
+        {
+            let text = format!("job {} is unknown, or ended more than MinJobAge ago", one.job);
+            return Err(Refusal::new(Errno::Dependency, text));
+        }
+        Ok(())
     }
 
     /// The record that a condition names, and whether it stands for its whole array.
     fn target_of(&self, one: &Dependency) -> (JobId, bool) {
         match one.tasks {
-            DependencyTasks::One(task) if self.version() >= crate::CLUSTER_VERSION_LIMITS => {
+            DependencyTasks::One(task) => {
                 let own = self.index.arrays.get(&one.job).and_then(|array| array.tasks.get(&task));
                 (own.copied().unwrap_or(one.job), false)
             }
-            DependencyTasks::None | DependencyTasks::All | DependencyTasks::One(_) => {
-                (one.job, true)
-            }
+            DependencyTasks::None | DependencyTasks::All => (one.job, true),
         }
     }
 
@@ -148,9 +159,14 @@ impl Cluster {
         id == named || is_whole && array.is_some_and(|array| array.job == named)
     }
 
-    /// Returns whether a job named in `from` depends on `target` within [`DEPTH_MAX`] steps.
-    fn depends_on(&self, from: &Dependencies, target: JobId) -> bool {
-        self.reached(from).0.into_iter().any(|id| self.is_of(target, id))
+    /// Refuses `depends` for job `id` if a job that it names depends on `id` within [`DEPTH_MAX`] steps.
+    pub(crate) fn check_cycle(
+        &self,
+        id: Option<JobId>,
+        depends: &Dependencies,
+    ) -> Result<(), Refusal> {
+        let is_reached = |id| self.reached(depends).0.into_iter().any(|it| self.is_of(id, it));
+        if id.is_some_and(is_reached) { Err(Errno::CircularDependency.into()) } else { Ok(()) }
     }
 
     /// Returns the jobs that those named in `from` depend on within [`DEPTH_MAX`] steps, and the
@@ -159,9 +175,10 @@ impl Cluster {
     /// Visits each job once: this runs inside [`Cluster::apply`], where slow work stalls every
     /// replica. Breadth-first, so that a job is visited at its smallest depth.
     fn reached(&self, from: &Dependencies) -> (BTreeSet<(JobId, bool)>, u64) {
-        let counts = |job: &&Job| {
-            !(job.base.is_terminal() && self.version() >= crate::CLUSTER_VERSION_LIMITS)
-        };
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::reached(self, from);
+        }
+        let counts = |job: &&Job| !job.base.is_terminal();
         let mut visited: BTreeSet<_> = from.list.iter().map(|one| self.target_of(one)).collect();
         let mut level: Vec<_> = visited.iter().copied().collect();
         let mut examined = 0;
@@ -187,17 +204,37 @@ impl Cluster {
 
     /// Re-evaluates a job's dependencies. The job may become eligible, be split or be cancelled.
     pub(crate) fn evaluate_dependencies(&mut self, cx: &mut Context<'_>, id: JobId) {
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::evaluate_dependencies(self, cx, id);
+        }
         let at = cx.at;
-        self.split_corresponding(cx, id);
+        self.split_corresponding(cx, id, self.jobs[&id].base == JobBase::Pending);
         let job = &self.jobs[&id];
-        let Some(depends) = job.depends.clone().filter(|_| job.base == JobBase::Pending) else {
+        let Some(depends) = job.depends.as_ref().filter(|_| job.base == JobBase::Pending) else {
             return;
         };
-        let next = match self.has_failed_dependency(at, job) {
+        // As in Slurm, the conditions of a dependency that has failed stay.
+        let has_failed = job.reason == Reason::DependencyNeverSatisfied
+            && job.dependency_reason(at) == Some(job.reason);
+        let next = match has_failed {
             true => depends.clone(),
-            false => self.current_conditions(job, &depends),
+            false => self.current_conditions(job, depends),
         };
-        if next == depends && job.reason != Reason::None {
+        let (accrued, may_accrue) = (job.accrue, !self.awaits_reservation(at, job));
+        self.store_conditions(cx, id, next, |eligible| accrued.or(eligible.filter(|_| may_accrue)));
+    }
+
+    /// Gives a pending job its evaluated conditions. `accrue` derives its accrue time from its new
+    /// eligible time.
+    pub(crate) fn store_conditions(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: JobId,
+        next: Box<Dependencies>,
+        accrue: impl FnOnce(Option<Time>) -> Option<Time>,
+    ) {
+        let (at, job) = (cx.at, &self.jobs[&id]);
+        if job.depends.as_ref() == Some(&next) && job.reason != Reason::None {
             return;
         }
         let reason = next.reason(at);
@@ -205,15 +242,12 @@ impl Cluster {
         let newly_failed = never && job.reason != Reason::DependencyNeverSatisfied;
         let kills = job.spec.kill_on_invalid_dependency;
         let kills = kills.unwrap_or(self.settings.kill_invalid_dependency);
-        let accrued = job.accrue.filter(|_| self.version() >= crate::CLUSTER_VERSION_LIMITS);
-        let awaits_reservation =
-            self.version() >= crate::CLUSTER_VERSION_LIMITS && self.awaits_reservation(at, job);
         self.change_job(at, id, |job, _| {
             job.depends = reason.is_some().then_some(next);
             if job.hold == Hold::None && job.is_startable() {
                 let begin = job.spec.begin.map_or(at, |begin| begin.max(at));
                 job.eligible = reason.is_none().then_some(begin);
-                job.accrue = accrued.or(job.eligible.filter(|_| !awaits_reservation));
+                job.accrue = accrue(job.eligible);
                 let waits = job.spec.begin.is_some_and(|begin| begin > at);
                 let free = if waits { Reason::BeginTime } else { Reason::None };
                 job.reason = reason.unwrap_or(free);
@@ -244,15 +278,8 @@ impl Cluster {
         next
     }
 
-    /// Whether a job's dependency is known to have failed. As in Slurm, its conditions then stay.
-    fn has_failed_dependency(&self, at: Time, job: &Job) -> bool {
-        self.version() >= crate::CLUSTER_VERSION_LIMITS
-            && job.reason == Reason::DependencyNeverSatisfied
-            && job.dependency_reason(at) == Some(job.reason)
-    }
-
     /// The state of a condition, and whether a task of the target array has been seen to fail.
-    fn state_of(&self, job: &Job, one: &Dependency) -> (DependencyState, bool) {
+    pub(crate) fn state_of(&self, job: &Job, one: &Dependency) -> (DependencyState, bool) {
         work::tick();
         if one.kind == DependencyKind::Singleton {
             let state = match self.blocked_by_singleton(job) {
@@ -274,8 +301,7 @@ impl Cluster {
         };
         let tasks = corresponding.map_or(one.tasks, DependencyTasks::One);
         // A task without a counterpart depends on the whole array.
-        let of_array =
-            || self.progress(one).filter(|_| self.version() >= crate::CLUSTER_VERSION_LIMITS);
+        let of_array = || self.progress(one);
         let Some(mut progress) =
             self.progress(&Dependency { tasks, ..one.clone() }).or_else(of_array)
         else {
@@ -285,8 +311,7 @@ impl Cluster {
             );
         };
         // The failures that the meta record has seen do not concern a task's own counterpart.
-        let is_own = corresponding.is_some() && self.version() >= crate::CLUSTER_VERSION_LIMITS;
-        let saw_failure = one.saw_failure && !is_own || !progress.succeeded;
+        let saw_failure = one.saw_failure && corresponding.is_none() || !progress.succeeded;
         progress.succeeded = !saw_failure;
         (evaluate(one.kind, progress), saw_failure && tasks == DependencyTasks::All)
     }
@@ -349,8 +374,14 @@ impl Cluster {
         self.deferred.jobs.extend(first.copied().into_iter().chain(own));
     }
 
-    /// For `aftercorr`: splits off the tasks whose counterparts have finished.
-    fn split_corresponding(&mut self, cx: &mut Context<'_>, id: JobId) {
+    /// For `aftercorr`: splits off the tasks whose counterparts have finished. With `splits_all`,
+    /// also the next few and the last.
+    pub(crate) fn split_corresponding(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: JobId,
+        splits_all: bool,
+    ) {
         let job = &self.jobs[&id];
         let (Some(depends), Some(array)) = (&job.depends, &job.array) else { return };
         let corresponds = |one: &&Dependency| {
@@ -368,8 +399,6 @@ impl Cluster {
             array.undivided.contains(**task) && self.jobs.get(id).is_some_and(Job::is_finished)
         });
         let mut due: BTreeSet<u32> = over.map(|(task, _)| *task).collect();
-        let splits_all =
-            self.version() >= crate::CLUSTER_VERSION_LIMITS && job.base == JobBase::Pending;
         if splits_all {
             let split = self.index.arrays[&array.job].tally.pending.saturating_sub(1);
             due.extend(

@@ -10,7 +10,7 @@ use super::{Multifactor, priority_flags};
 use crate::cluster::apply::PRIORITY_MAX;
 use crate::{
     Amounts, CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, JobBase, Limit, PartitionConf,
-    PartitionName, annotation,
+    PartitionName, annotation, compat_rules,
 };
 
 /// The weighted factors of a job's priority.
@@ -50,8 +50,8 @@ impl Factors {
 
 /// Computes job priorities at one point in time, caching the cluster-wide inputs.
 pub struct PriorityCalculator<'a> {
-    cluster: &'a Cluster,
-    now: Time,
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) now: Time,
     rules: Option<&'a Multifactor>,
     inputs: Cow<'a, Inputs>,
 }
@@ -163,25 +163,29 @@ impl<'a> PriorityCalculator<'a> {
             return Factors { nice, site, ..Factors::default() };
         }
         let conf = self.cluster.partition(partition).map(|one| &*one.conf);
-        Factors {
-            age: self.age(job, rules) * f64::from(rules.age),
+        let shared = Factors {
             assoc: self.assoc(job, partition, rules) * f64::from(rules.assoc),
             fairshare: self.fairshare(job, partition).unwrap_or(0.0) * f64::from(rules.fairshare),
-            size: self.size(job, conf, rules) * f64::from(rules.size),
             partition: self.partition_factor(conf, rules) * f64::from(rules.partition),
             qos: self.qos(job, rules) * f64::from(rules.qos),
-            tres: self.tres(job, partition, rules),
             nice,
             site,
+            ..Factors::default()
+        };
+        if self.cluster.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::factors(self, job, partition, rules, shared);
         }
+        let requested = || self.weighted_amounts(job, rules);
+        // The sum is truncated, so the rounding must be Slurm's.
+        let tres =
+            self.tres(partition, rules, requested, |share, weight| share * (weight / 1_000.0));
+        let age = self.age(job, rules, self.waits_since(job)) * f64::from(rules.age);
+        Factors { age, size: self.size(job, conf, rules) * f64::from(rules.size), tres, ..shared }
     }
 
     /// Accrued age as a fraction of `PriorityMaxAge`.
-    fn age(&self, job: &Job, rules: &Multifactor) -> f64 {
-        let since = match rules.has(priority_flags::ACCRUE_ALWAYS) {
-            true => Some(job.submit),
-            false => self.waits_since(job),
-        };
+    pub(crate) fn age(&self, job: &Job, rules: &Multifactor, since: Option<Time>) -> f64 {
+        let since = if rules.has(priority_flags::ACCRUE_ALWAYS) { Some(job.submit) } else { since };
         let has_ended = job.base.is_terminal() && !self.follows_factors(job);
         let until = job.end.filter(|_| has_ended).unwrap_or(self.now);
         let waited = since.map_or(Span(0), |since| until.since(since));
@@ -193,12 +197,12 @@ impl<'a> PriorityCalculator<'a> {
 
     fn waits_since(&self, job: &Job) -> Option<Time> {
         // A dependency that is added later need not clear `AccrueTime`.
-        let accrues = job.accrue.is_some() && self.cluster.version() >= CLUSTER_VERSION_LIMITS;
+        let accrues = job.accrue.is_some();
         if job.hold != Hold::None || !accrues && job.dependency_reason(self.now).is_some() {
             return None;
         }
         let is_void = accrues && self.cluster.resets_age() && job.has_void_begin(self.now);
-        let is_stored = self.cluster.stores_priorities() && job.base != JobBase::Pending;
+        let is_stored = job.base != JobBase::Pending;
         let since =
             if is_stored { self.cluster.accrue_time(job, self.now) } else { job.accrues_since() };
         since.filter(|since| *since <= self.now && !is_void)
@@ -210,18 +214,37 @@ impl<'a> PriorityCalculator<'a> {
         if rules.size == 0 || nodes_all == 0.0 || cpus_all == 0.0 {
             return 0.0;
         }
-        let is_revised = self.cluster.version() >= CLUSTER_VERSION_LIMITS;
         let size = &job.spec.size;
-        let held = job.allocation.as_ref().filter(|_| !is_revised || job.base != JobBase::Pending);
+        let held = job.allocation.as_ref().filter(|_| job.base != JobBase::Pending);
         // The placed CPUs count from the next `PriorityCalcPeriod`.
-        let placed = || job.spec.placed_cpus().filter(|_| job.submit + rules.period <= self.now);
-        let held = held.map(|all| all.cpus()).or_else(placed);
-        let adjusted = || {
-            (is_revised && job.submit + rules.period <= self.now).then(|| self.requested_cpus(job))
-        };
+        let is_placed = job.submit + rules.period <= self.now;
+        let held =
+            held.map(|all| all.cpus()).or_else(|| job.spec.placed_cpus().filter(|_| is_placed));
+        let adjusted = || is_placed.then(|| self.requested_cpus(job));
         let cpus = f64::from(held.or(size.cpus_max).or_else(adjusted).unwrap_or(size.cpus_min));
-        let nodes = f64::from(size.nodes_min);
-        let share = if rules.has(priority_flags::SIZE_RELATIVE) {
+        let mut nodes = f64::from(size.nodes_min);
+        if rules.favors_small && !rules.has(priority_flags::SIZE_RELATIVE) {
+            if cpus > cpus_all {
+                // Slurm's unsigned difference wraps. Such a job cannot start.
+                return 1.0;
+            }
+            nodes = nodes.min(nodes_all);
+        }
+        self.size_of(job, conf, rules, nodes, cpus)
+    }
+
+    pub(crate) fn size_of(
+        &self,
+        job: &Job,
+        conf: Option<&PartitionConf>,
+        rules: &Multifactor,
+        nodes: f64,
+        cpus: f64,
+    ) -> f64 {
+        let (nodes_all, cpus_all) = (self.inputs.nodes as f64, self.inputs.cpus as f64);
+        let share = if nodes_all == 0.0 || cpus_all == 0.0 {
+            0.0
+        } else if rules.has(priority_flags::SIZE_RELATIVE) {
             let by_nodes = nodes * cpus_all / nodes_all;
             let limit = match job.time_limit {
                 Limit::Unlimited => conf.map_or(Limit::Unlimited, |conf| conf.time_max),
@@ -229,11 +252,7 @@ impl<'a> PriorityCalculator<'a> {
             };
             let share = by_nodes.max(cpus) / f64::from(limit.or(u32::MAX).max(1)) / cpus_all;
             if rules.favors_small { 1.0 - share } else { share }
-        } else if rules.favors_small && is_revised && cpus > cpus_all {
-            // Slurm's unsigned difference wraps. Such a job cannot start.
-            1.0
         } else if rules.favors_small {
-            let nodes = if is_revised { nodes.min(nodes_all) } else { nodes };
             ((nodes_all - nodes) / nodes_all + (cpus_all - cpus) / cpus_all) / 2.0
         } else {
             (nodes / nodes_all + cpus / cpus_all) / 2.0
@@ -292,11 +311,18 @@ impl<'a> PriorityCalculator<'a> {
         normalize(own, self.inputs.qos_max, rules.has(priority_flags::NO_NORMAL_QOS))
     }
 
-    fn tres(&self, job: &Job, partition: &PartitionName, rules: &Multifactor) -> Vec<f64> {
+    /// The TRES factors. `weigh` combines a share and its weight in thousandths.
+    pub(crate) fn tres(
+        &self,
+        partition: &PartitionName,
+        rules: &Multifactor,
+        requested: impl FnOnce() -> Amounts,
+        weigh: fn(f64, f64) -> f64,
+    ) -> Vec<f64> {
         if rules.tres.is_empty() {
             return Vec::new();
         }
-        let requested = self.weighted_amounts(job, rules);
+        let requested = requested();
         let all = self.inputs.tres.get(partition);
         let part = |(nth, (name, weight)): (usize, &(String, u64))| {
             let all = all.and_then(|all| all.get(nth)).map_or(0.0, |all| *all as f64);
@@ -306,20 +332,13 @@ impl<'a> PriorityCalculator<'a> {
                 (false, true) => requested / all,
                 (false, false) => 0.0,
             };
-            match self.cluster.version() >= CLUSTER_VERSION_LIMITS {
-                // The sum is truncated, so the rounding must be Slurm's.
-                true => share * (*weight as f64 / 1_000.0),
-                false => share * *weight as f64 / 1_000.0,
-            }
+            weigh(share, *weight as f64)
         };
         rules.tres.iter().enumerate().map(part).collect()
     }
 
     /// `AllocTRES` of a started job, or else `ReqTRES` (`_get_tres_factors`).
     fn weighted_amounts(&self, job: &Job, rules: &Multifactor) -> Amounts {
-        if self.cluster.version() < CLUSTER_VERSION_LIMITS {
-            return self.cluster.minimum_tres(&job.spec);
-        }
         if let Some(last) = job.last_tres().filter(|_| job.allocation.is_none()) {
             return Amounts { billing: self.cluster.billing(&job.partition, &last), ..last };
         }

@@ -157,8 +157,7 @@ impl Cluster {
     /// Recomputes the priorities of the jobs that a successful command changed. `stored` is
     /// [`Self::stores_priorities`] before it.
     pub(crate) fn settle_priorities(&mut self, command: &Command, stored: bool) {
-        let at = command.at().filter(|_| self.version() >= CLUSTER_VERSION_LIMITS);
-        let Some(at) = at else { return };
+        let Some(at) = command.at() else { return };
         if changes_inputs(command) {
             self.priority_inputs = None;
         }

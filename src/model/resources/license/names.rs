@@ -5,7 +5,7 @@ use flurm_base::JobId;
 use super::LicenseList;
 use crate::cluster::apply::Context;
 use crate::job::lifecycle::hold_for;
-use crate::{CLUSTER_VERSION_LIMITS, Cluster, Event, Hold, Reason, prolog_flags};
+use crate::{Cluster, Event, Hold, Reason, prolog_flags};
 
 impl Cluster {
     /// With `LicenseParameters=RemoteFuzzyMatch`, the remote license that `name` abbreviates, if
@@ -44,8 +44,7 @@ impl Cluster {
     /// licenses are spared, because they are unknown until the accounting storage has answered.
     pub(crate) fn hold_for_invalid_licenses(&mut self, cx: &mut Context<'_>, id: JobId) {
         let job = &self.jobs[&id];
-        if self.version() >= CLUSTER_VERSION_LIMITS
-            && job.hold == Hold::None
+        if job.hold == Hold::None
             && let Some(request) =
                 job.spec.requests.licenses.as_ref().filter(|it| !it.contains('@'))
             && self.check_licenses(&job.spec).is_err()

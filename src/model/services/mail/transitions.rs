@@ -4,7 +4,10 @@ use flurm_base::{AttemptId, JobId, Span, Time, work};
 
 use super::{MAIL_QUEUE_MAX, MailEvent, mail_types};
 use crate::cluster::apply::Context;
-use crate::{CLUSTER_VERSION_LIMITS, Cluster, EndCause, Event, Job, JobBase, Order, Reason, Reply};
+use crate::{
+    CLUSTER_VERSION_LIMITS, Cluster, EndCause, Event, Job, JobBase, Order, Reason, Reply,
+    compat_rules,
+};
 
 impl Cluster {
     /// Attempts that passed a time limit threshold, for `Command::MarkPassed`.
@@ -70,24 +73,14 @@ impl Cluster {
         Some(statuses.fold((u32::MAX, 0), widen))
     }
 
-    /// Queues the `END`, `FAIL` or `REQUEUE` mail that matches the job's state.
-    pub(crate) fn queue_end_mail(&mut self, at: Time, id: JobId) {
-        if self.version() >= CLUSTER_VERSION_LIMITS
-            && !flurm_base::planted::is("model_omits_end_mail_of_failed_jobs")
-        {
-            return self.queue_outcome_mail(at, id);
-        }
-        let kind = match self.jobs[&id].base {
-            JobBase::Pending => mail_types::REQUEUE,
-            JobBase::Completed | JobBase::Cancelled => mail_types::END,
-            _ => mail_types::FAIL,
-        };
-        self.queue_mail(at, id, kind);
-    }
-
     /// Queues `FAIL` for a failure if it is requested, or else `END` (`job_completion_logger`). An
     /// attempt that is requeued after a node failure or a preemption ends too.
-    fn queue_outcome_mail(&mut self, at: Time, id: JobId) {
+    pub(crate) fn queue_end_mail(&mut self, at: Time, id: JobId) {
+        if self.version() < CLUSTER_VERSION_LIMITS
+            || flurm_base::planted::is("model_omits_end_mail_of_failed_jobs")
+        {
+            return compat_rules::queue_end_mail(self, at, id);
+        }
         let job = &self.jobs[&id];
         let (types, is_requeued) = (job.spec.mail.types, job.base == JobBase::Pending);
         let is_summary = job.array.is_some() && types & mail_types::ARRAY_TASKS == 0;

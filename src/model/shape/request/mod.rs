@@ -20,7 +20,7 @@ mod started;
 #[cfg(test)]
 mod tests;
 mod tres;
-mod update;
+pub(crate) mod update;
 
 pub use counts::{check_task_count, cpus_needed, nodes_max, resolve};
 pub use gres::{gres_requests, total_gres};

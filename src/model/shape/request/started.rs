@@ -39,9 +39,6 @@ impl SubmittedRequest {
 impl Cluster {
     /// Stores the request that a starting job has in `partition`.
     pub(crate) fn fix_request(&mut self, at: Time, id: JobId, partition: &PartitionName) {
-        if self.version() < CLUSTER_VERSION_SHAPES {
-            return;
-        }
         let submitted = &self.jobs[&id].spec;
         let rules = PartitionMemory::of(self, &self.partitions[partition].conf);
         // In Slurm, an allocation with `DefMemPerGPU` still reports the default that it replaces.

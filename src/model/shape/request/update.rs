@@ -5,8 +5,8 @@ use super::flags::NTASKS_SET;
 use super::gres_counts::reconcile;
 use crate::job::update::{changed_request, changed_spec};
 use crate::{
-    CLUSTER_VERSION_SHAPES, Cluster, Job, JobBase, JobChanges, JobSpec, MEMORY_SET, Refusal, Size,
-    TresChanges, annotation,
+    CLUSTER_VERSION_LIMITS, Cluster, Job, JobBase, JobChanges, JobSpec, MEMORY_SET, Refusal, Size,
+    TresChanges, annotation, compat_rules,
 };
 
 impl Cluster {
@@ -25,62 +25,85 @@ impl Cluster {
         job: &Job,
         changes: &JobChanges,
     ) -> Result<JobSpec, Refusal> {
-        if self.version() < CLUSTER_VERSION_SHAPES || job.base != JobBase::Pending {
+        if job.base != JobBase::Pending {
             return Ok(changed_spec(job, changes));
         }
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::resolve_update(self, job, changes);
+        }
         let mut spec = changed_request(job, self.submitted_request(job).into_owned(), changes);
-        if changes.qos.is_some() && self.version() >= crate::CLUSTER_VERSION_LIMITS {
+        if changes.qos.is_some() {
             self.expand_qos(&mut spec)?;
         }
-        if changes.nodes.is_some() || changes.tasks_per_node.is_some() {
+        if follow_counts(&mut spec, changes)? {
             follow_nodes(&mut spec.size, changes);
         }
-        if changes.tasks.is_some() {
-            check_task_count(&spec.size)?;
-            spec.requests.bitflags |= NTASKS_SET;
+        if changes.moves_tasks() && spec.nodes_required.len() > spec.size.nodes_min as usize {
+            spec.requests.bitflags |= crate::NODES_ARE_CANDIDATES;
         }
-        if changes.cpus_per_task.is_some() {
-            spec.requests.tres_per_task = super::memory::tres_per_task(&spec);
-        }
-        let changes_counts = changes.tasks.is_some() || changes.nodes.is_some();
-        if changes_counts || changes.tres != TresChanges::default() {
-            // The CPU count may fall with the GPU count.
-            if spec.requests.cpus_per_tres.is_some() && changes.cpus.is_none() {
-                spec.size.cpus_min = 1;
+        if let Some((counts, frequency)) = changes.counts_and_frequency() {
+            if changes.nodes.is_some() {
+                spec.requests.set::<annotation::NodeCounts>(Some(counts));
             }
-            let nodes = spec.size.nodes_min;
-            reconcile(&spec.requests, &mut spec.size)?;
-            if spec.size.nodes_min > nodes && self.version() >= crate::CLUSTER_VERSION_LIMITS {
-                follow_nodes(&mut spec.size, changes);
-            }
-        }
-        if changes.nodes_required.is_some() || changes_counts {
-            spec.requests.set::<annotation::TaskHosts>(None);
-            let is_longer = spec.nodes_required.len() > spec.size.nodes_min as usize;
-            if is_longer && self.version() >= crate::CLUSTER_VERSION_LIMITS {
-                spec.requests.bitflags |= crate::NODES_ARE_CANDIDATES;
-            }
-        }
-        let listed = changes
-            .counts_and_frequency()
-            .filter(|_| self.version() >= crate::CLUSTER_VERSION_LIMITS);
-        if changes.nodes.is_some() {
-            spec.requests.set::<annotation::NodeCounts>(listed.map(|(counts, _)| counts));
-        }
-        if let Some((_, frequency)) = listed {
             let frequency = frequency.or(job.spec.requests.tres_freq.as_deref());
             spec.requests.tres_freq = frequency.filter(|text| !text.is_empty()).map(str::to_owned);
         }
+        self.with_licenses_and_memory(job, spec, changes)
+    }
+
+    /// Adapts the licenses of the tasks, and a default memory, to an update.
+    pub(crate) fn with_licenses_and_memory(
+        &self,
+        job: &Job,
+        mut spec: JobSpec,
+        changes: &JobChanges,
+    ) -> Result<JobSpec, Refusal> {
         self.add_task_licenses(&mut spec, changes.licenses.is_none().then_some(&job.spec))?;
-        if changes.changes_resources() {
-            spec.requests.set::<annotation::NodeEstimate>(None);
-        }
         let first = changes.partitions.iter().flatten().find_map(|name| self.partition(name));
         if let Some(first) = first.filter(|_| spec.requests.bitflags & MEMORY_SET == 0) {
             spec.size.memory = self.default_memory(&first.conf);
         }
         Ok(spec)
     }
+}
+
+impl JobChanges {
+    fn moves_tasks(&self) -> bool {
+        self.nodes_required.is_some() || self.tasks.is_some() || self.nodes.is_some()
+    }
+}
+
+/// Adapts the counts to an update, and returns whether its GRES have raised the node count.
+pub(crate) fn follow_counts(spec: &mut JobSpec, changes: &JobChanges) -> Result<bool, Refusal> {
+    if changes.nodes.is_some() || changes.tasks_per_node.is_some() {
+        follow_nodes(&mut spec.size, changes);
+    }
+    if changes.tasks.is_some() {
+        check_task_count(&spec.size)?;
+        spec.requests.bitflags |= NTASKS_SET;
+    }
+    if changes.cpus_per_task.is_some() {
+        spec.requests.tres_per_task = super::memory::tres_per_task(spec);
+    }
+    let nodes = spec.size.nodes_min;
+    if changes.tasks.is_some() || changes.nodes.is_some() || changes.tres != TresChanges::default()
+    {
+        // The CPU count may fall with the GPU count.
+        if spec.requests.cpus_per_tres.is_some() && changes.cpus.is_none() {
+            spec.size.cpus_min = 1;
+        }
+        reconcile(&spec.requests, &mut spec.size)?;
+    }
+    if changes.moves_tasks() {
+        spec.requests.set::<annotation::TaskHosts>(None);
+    }
+    if changes.nodes.is_some() {
+        spec.requests.set::<annotation::NodeCounts>(None);
+    }
+    if changes.changes_resources() {
+        spec.requests.set::<annotation::NodeEstimate>(None);
+    }
+    Ok(spec.size.nodes_min > nodes)
 }
 
 /// Adapts the tasks and CPUs that the update does not name to a new node count or tasks per node.

@@ -14,8 +14,8 @@ use flurm_base::{BitSet, work};
 use crate::step::create::TASKS_PER_NODE_MAX;
 use crate::step::step_flags;
 use crate::{
-    CoreMap, Errno, Job, JobSteps, Memory, NodeAllocation, NodeAllocationState, NodeName, Refusal,
-    StepPart, StepSpec,
+    Cluster, CoreMap, Errno, Job, JobSteps, Memory, NodeAllocation, NodeAllocationState, NodeBase,
+    NodeConf, NodeName, Refusal, StepPart, StepSpec,
 };
 
 /// Mask for the node level of a distribution (slurm.h, `SLURM_DIST_NODEMASK`).
@@ -38,8 +38,33 @@ struct Candidate<'a> {
     idle: bool,
 }
 
+/// Returns the request with its task count, the parts, and the CPUs per task.
+pub(crate) fn place_step(
+    cluster: &Cluster,
+    job: &Job,
+    spec: &StepSpec,
+) -> Result<(StepSpec, Vec<StepPart>, u16), Refusal> {
+    let none = JobSteps::default();
+    let steps = cluster.steps.get(&job.id).unwrap_or(&none);
+    let is_up = |name: &NodeName| cluster.nodes.get(name).is_some_and(|it| it.base == NodeBase::Up);
+    let cores = |name: &NodeName| {
+        cluster.nodes.get(name).map_or(CoreMap::of(&NodeConf::default()), |n| CoreMap::of(&n.conf))
+    };
+    let spec = sized(job, steps, spec, is_up)?;
+    let (parts, cpus_per_task) = match spec.has(step_flags::INTERACTIVE) {
+        true => interactive(job)?,
+        false => place(job, steps, &spec, is_up, cores)?,
+    };
+    let most = cluster.settings.tasks_per_node_max.unwrap_or(TASKS_PER_NODE_MAX);
+    if spec.tasks as usize > parts.len().saturating_mul(most as usize) {
+        let text = format!("the step exceeds MaxTasksPerNode ({most})");
+        return Err(Refusal::new(Errno::BadTaskCount, text));
+    }
+    Ok((spec.into_owned(), parts, cpus_per_task))
+}
+
 /// Fills in a missing task count with as many tasks as fit (`_set_max_num_tasks`).
-pub(crate) fn sized<'s>(
+fn sized<'s>(
     job: &Job,
     steps: &JobSteps,
     spec: &'s StepSpec,
@@ -73,7 +98,7 @@ pub(crate) fn sized<'s>(
 }
 
 /// Places a step and returns its per-node parts and CPUs per task.
-pub(crate) fn place(
+fn place(
     job: &Job,
     steps: &JobSteps,
     spec: &StepSpec,
@@ -422,7 +447,7 @@ fn part(spec: &StepSpec, at: &Candidate<'_>, tasks: Vec<u32>, cpus_per_task: u32
 }
 
 /// Places an interactive step: one task on the job's first node, consuming no resources.
-pub(super) fn interactive(job: &Job) -> Result<(Vec<StepPart>, u16), Refusal> {
+fn interactive(job: &Job) -> Result<(Vec<StepPart>, u16), Refusal> {
     let shares = job.allocation.iter().flat_map(|all| &all.shares);
     let mut held = shares.filter(|share| share.state == NodeAllocationState::Held);
     let first = held.next().ok_or_else(|| Refusal::from(Errno::NodeNotAvail))?;

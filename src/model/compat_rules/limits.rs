@@ -2,13 +2,14 @@
 
 use flurm_conf::associations::qos_flags;
 
-use super::bounds::Kind::{
+use crate::assoc::limits::bounds::Kind::{
     Grp, GrpJobs, GrpRunMins, GrpSubmit, Jobs, JobsPerAccount, MinPerJob, MinsPerJob, PerAccount,
     PerJob, PerNode, PerUser, RunMinsPerAccount, RunMinsPerUser, Submit, SubmitPerAccount, Wall,
 };
-use super::bounds::{Bound, Scope, Stage};
-use super::{LimitOwner, LimitUsage};
-use crate::{Cluster, Errno, JobSpec, Limit, PartitionName, Refusal, enforce};
+use crate::assoc::limits::bounds::{Bound, Scope, Stage};
+use crate::{
+    Cluster, Errno, JobSpec, Limit, LimitOwner, LimitUsage, PartitionName, Refusal, enforce,
+};
 
 const COUNTS: Stage =
     Stage { of_qos: &[GrpSubmit, SubmitPerAccount, Submit], of_association: &[GrpSubmit, Submit] };
@@ -48,7 +49,7 @@ impl Cluster {
     }
 
     /// The effective `MaxWall` in minutes, from the first QOS or association that sets it.
-    pub(crate) fn wall_max(&self, spec: &JobSpec, partition: &PartitionName) -> Option<u32> {
+    pub(super) fn wall_max(&self, spec: &JobSpec, partition: &PartitionName) -> Option<u32> {
         if self.settings.accounting.enforce & enforce::LIMITS == 0 {
             return None;
         }
@@ -56,7 +57,7 @@ impl Cluster {
     }
 
     /// The longest time limit that `MaxTRESMinsPerJob` allows a job, if at least a minute.
-    pub(crate) fn minutes_max(&self, spec: &JobSpec, partition: &PartitionName) -> Option<u32> {
+    pub(super) fn minutes_max(&self, spec: &JobSpec, partition: &PartitionName) -> Option<u32> {
         let accounting = &self.settings.accounting;
         if !accounting.is_current() || accounting.enforce & enforce::LIMITS == 0 {
             return None;
@@ -71,7 +72,7 @@ impl Cluster {
     }
 
     /// Checks the limits on pending and running jobs.
-    pub(crate) fn check_submit_limits(
+    pub(super) fn check_submit_limits(
         &self,
         spec: &JobSpec,
         partition: &PartitionName,
@@ -95,7 +96,7 @@ impl Cluster {
     }
 
     /// With a `DenyOnLimit` QOS, refuses a job that exceeds a limit on its own.
-    pub(crate) fn check_limits_alone(
+    pub(super) fn check_limits_alone(
         &self,
         spec: &JobSpec,
         partition: &PartitionName,

@@ -54,6 +54,7 @@ pub use cluster::version::{
 };
 pub use cluster::{Cluster, Updated};
 pub use codec::{CodecError, FORMAT_VERSION};
+pub use command::addition::{Addition, SettingDetails};
 pub use command::changes::{JobChanges, NodeChanges, NodeStateChange, PriorityChange, TresChanges};
 pub use command::reply::{Applied, Event, Reply, StartRefusal, TaskOutcome};
 pub use command::stamp::Stamp;

@@ -44,8 +44,9 @@ use flurm_base::{AttemptId, JobId, Time};
 
 use crate::cluster::index::{Holder, over_time_limit_of};
 use crate::{
-    Allocation, Applied, CLUSTER_VERSION_LIMITS, Cluster, Command, Errno, Event, Job, JobBase,
-    JobFlags, Node, NodeAllocation, NodeAllocationState, NodeName, Refusal, Reply, compat_rules,
+    Addition, Allocation, Applied, CLUSTER_VERSION_LIMITS, Cluster, Command, Errno, Event, Job,
+    JobBase, JobFlags, Node, NodeAllocation, NodeAllocationState, NodeName, Refusal, Reply,
+    compat_rules,
 };
 
 /// The result of a command handler; `apply` turns an error into [`Reply::Refused`].
@@ -55,15 +56,16 @@ pub(crate) type Events = Vec<Event>;
 /// The table of nodes.
 pub(crate) type Nodes = crate::cluster::table::Table<NodeName, Node>;
 
-/// The time of the command being applied, and the events that it has emitted so far.
+/// The time and the addition of the command being applied, and the events that it has emitted so far.
 pub(crate) struct Context<'a> {
     pub(crate) at: Time,
     pub(crate) events: &'a mut Events,
+    pub(crate) addition: Option<&'a Addition>,
 }
 
 impl<'a> Context<'a> {
     pub(crate) const fn new(at: Time, events: &'a mut Events) -> Self {
-        Self { at, events }
+        Self { at, events, addition: None }
     }
 }
 
@@ -74,21 +76,29 @@ impl Cluster {
         // Sizes and fingerprints of encoded values are part of the state.
         flurm_base::codec::in_version(self.version(), || match command {
             Command::Packed { texts, command } => self.apply_packed(texts, command),
-            other => self.apply_unpacked(other),
+            other => self.apply_unpacked(other, None),
         })
     }
 
     /// Applies a command that is not a [`Command::Packed`].
-    pub(crate) fn apply_unpacked(&mut self, command: &Command) -> Applied {
+    pub(crate) fn apply_unpacked(
+        &mut self,
+        command: &Command,
+        addition: Option<&Addition>,
+    ) -> Applied {
         match command {
             Command::Once { at, request, part, command } => {
-                self.apply_once(*at, *request, part, command.as_deref())
+                self.apply_once(*at, *request, part, command.as_deref(), addition)
             }
-            plain => self.apply_command(plain),
+            plain => self.apply_command(plain, addition),
         }
     }
 
-    pub(super) fn apply_command(&mut self, command: &Command) -> Applied {
+    pub(super) fn apply_command(
+        &mut self,
+        command: &Command,
+        addition: Option<&Addition>,
+    ) -> Applied {
         let mut events = Vec::new();
         self.touched.0.clear();
         let (command, usage) = command.split_usage();
@@ -96,7 +106,7 @@ impl Cluster {
         let stored_priorities = self.stores_priorities();
         // The handlers of commands without a time do not read it.
         let at = command.at().unwrap_or(self.updated.jobs);
-        let cx = &mut Context::new(at, &mut events);
+        let cx = &mut Context { at, events: &mut events, addition };
         let outcome = match self.version() < CLUSTER_VERSION_LIMITS {
             true => compat_rules::dispatch(self, cx, command),
             false => self.dispatch_and_reprice(cx, command),
@@ -190,6 +200,7 @@ impl Cluster {
     pub(crate) fn remove_job(&mut self, at: Time, id: JobId) {
         self.record_last(at, id, true);
         self.submitted_requests.remove(&id);
+        self.job_details.remove(&id);
         self.forget_run_time(id);
         let job = self.jobs.remove(&id).expect("the job to remove exists");
         self.touched.0.push(id);

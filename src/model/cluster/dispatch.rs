@@ -3,7 +3,7 @@
 //! | Column | Gives |
 //! |---|---|
 //! | `time` | [`Command::at`] |
-//! | `since` | [`Command::version_needed`]. A new command must name a version that no release has |
+//! | `since` | [`Command::version_needed`] |
 //! | `data` | The user and the bytes for [`Cluster::data_growth`], if a user's request stores data |
 //! | `apply` | The handler |
 
@@ -386,8 +386,10 @@ commands! {
         time: Some(*at), since: FAULTS, data: None,
         apply: Err(Errno::NotSupported.into()),
     }
-    Packed { command, .. } {
-        time: command.at(), since: PACKING, data: None,
+    Packed { texts, command } {
+        time: command.at(),
+        since: texts.addition.as_deref().map_or(PACKING, crate::Addition::version_needed),
+        data: None,
         apply: Err(Errno::NotSupported.into()),
     }
 }

@@ -140,6 +140,12 @@ pub struct Cluster {
     #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
     pub(crate) upgraded_from: Option<u8>,
+    #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
+    pub(crate) job_details: OrdMap<JobId, crate::job::details::Details>,
+    #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
+    pub(crate) setting_details: Shared<crate::SettingDetails>,
     #[serde(skip)]
     pub(crate) index: Index,
     #[serde(skip)]

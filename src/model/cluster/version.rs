@@ -30,8 +30,9 @@ pub const CLUSTER_VERSION_FABRIC: u8 = 24;
 pub const CLUSTER_VERSION_LEASES: u8 = 25;
 /// The version from which the state has the [run times](Cluster::predicted_run_time) of recent jobs.
 pub const CLUSTER_VERSION_RUN_TIMES: u8 = 26;
-/// The version from which the state tells whether it [predates](Cluster::predates_limits) version 22.
-const CLUSTER_VERSION_ORIGIN: u8 = 27;
+/// The version from which the state has [additions](crate::Addition) and the details of jobs, and
+/// tells whether it [predates](Cluster::predates_limits) version 22.
+pub(crate) const CLUSTER_VERSION_DETAILS: u8 = 27;
 
 /// A change of the cluster as a whole. Stored: append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,7 +130,7 @@ impl Cluster {
             }
             ClusterAct::Finalize(version) => {
                 flurm_base::sometimes!(self.is_configured(), "an upgrade was finalized");
-                if self.is_configured() && CLUSTER_VERSION_ORIGIN <= *version {
+                if self.is_configured() && CLUSTER_VERSION_DETAILS <= *version {
                     self.upgraded_from = self.upgraded_from.or(Some(self.version()));
                 }
                 self.version = *version;

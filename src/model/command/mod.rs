@@ -2,6 +2,7 @@
 //!
 //! Append new variants: the log identifies them by position.
 
+pub(crate) mod addition;
 pub(crate) mod changes;
 mod endings;
 mod parts;
@@ -775,11 +776,11 @@ pub enum Command {
         /// `None` only opens the receipt.
         command: Option<Box<Command>>,
     },
-    /// Applies a command whose jobs have [packed](crate::Cluster::pack) batches.
+    /// Applies a command with [packed](crate::Cluster::pack) batches, or with an [`crate::Addition`].
     Packed {
-        /// The texts to which those refer.
+        /// The texts to which the batches refer, and the addition.
         texts: crate::CommandTexts,
-        /// A command that adds jobs, or a [`Command::Once`] with one.
+        /// Any command but this one.
         command: Box<Command>,
     },
 }

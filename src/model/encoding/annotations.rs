@@ -62,7 +62,7 @@ table! {
     KeptRequest = "kept_request": (), "";
     /// The CPUs per node that a job is charged for but cannot use.
     UnusedCpus = "unused_cpus": UnusedCpus<'a>, "1,n2=0";
-    /// The time up to which a running job has been charged.
+    /// The time up to which a running job has been charged, below cluster version 27.
     ChargedUntil = "charged_until": Time, "1700000000000000";
     /// The billing of a running job, if the weights have changed since its start.
     FixedBilling = "fixed_billing": FixedBilling, "2.5,2000";

@@ -3,6 +3,7 @@
 pub(crate) mod array;
 pub(crate) mod control;
 pub(crate) mod dependency;
+pub(crate) mod details;
 mod eligibility;
 mod end_time;
 pub(crate) mod evaluation;

@@ -34,13 +34,16 @@ use crate::{
 /// Ends each entry of an environment that is stored as one text.
 const ENTRY_END: char = '\0';
 
-/// The texts to which the batches of a [`Command::Packed`] refer.
+/// The texts to which the batches of a [`Command::Packed`] refer, and its [`crate::Addition`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommandTexts {
     /// Texts to store, with the UID of their owner.
     new: Vec<(u32, String)>,
     /// Texts that must be stored already.
     required: Vec<TextKey>,
+    #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
+    pub(crate) addition: Option<Box<crate::Addition>>,
 }
 
 /// Whether [`Cluster::pack`] may refer to the texts of earlier jobs.
@@ -120,7 +123,7 @@ impl Cluster {
         let mut held = texts.required.clone();
         held.extend(texts.new.iter().map(|(uid, text)| stored.insert(*uid, text)));
         held.iter().for_each(|key| stored.acquire(key));
-        let applied = self.apply_unpacked(command);
+        let applied = self.apply_unpacked(command, texts.addition.as_deref());
         held.iter().for_each(|key| self.jobs.texts_mut().release(key));
         applied
     }

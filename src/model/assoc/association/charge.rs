@@ -43,7 +43,7 @@ impl Cluster {
         if self.version() < CLUSTER_VERSION_LIMITS {
             return compat_rules::charged_run(self, job, now);
         }
-        Some((job.start?.max(job.charged_until().unwrap_or_default()), now))
+        Some((job.start?.max(self.charged_until(job).unwrap_or_default()), now))
     }
 
     /// Like [`Self::use_counts_since`], for a QOS: `NoDecay` also exempts it from periodic resets.

@@ -6,14 +6,8 @@
 use flurm_base::{JobId, Time};
 
 use crate::cluster::apply::{Context, Outcome};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{Amounts, Cluster, Command, Event, Job, JobSpec, PartitionName, annotation, values};
-
-impl Job {
-    /// The end of the time for which the job has been charged, if that precedes its own.
-    pub(super) fn charged_until(&self) -> Option<Time> {
-        self.spec.requests.get::<annotation::ChargedUntil>().max(self.resized)
-    }
-}
 
 impl Cluster {
     /// The billing of a job that is allocated `held`, without rounding.
@@ -92,6 +86,12 @@ impl Cluster {
         is_changed
     }
 
+    /// The end of the time for which the job has been charged, if that precedes its own.
+    pub(super) fn charged_until(&self, job: &Job) -> Option<Time> {
+        let before_upgrade = job.spec.requests.get::<annotation::ChargedUntil>();
+        self.details(job.id).and_then(|it| it.charged_until).max(before_upgrade).max(job.resized)
+    }
+
     /// Returns whether the job has another `UsageFactor` or is charged to other QOS.
     fn charge_past(&mut self, at: Time, id: JobId, earlier: &Self) -> bool {
         let job = &self.jobs[&id];
@@ -99,9 +99,12 @@ impl Cluster {
             [earlier, self].map(|it| (it.usage_factor(&job.spec), it.charged_qos(job)));
         let is_changed = old != new;
         if is_changed {
-            let until = job.charged_until().map_or(at, |until| until.max(at));
+            let until = self.charged_until(job).map_or(at, |until| until.max(at));
             self.charge_at_rates(id, Some(until), &earlier.rates(job), old.1);
-            self.set_annotation::<annotation::ChargedUntil>(at, id, until);
+            match self.version() < CLUSTER_VERSION_DETAILS {
+                true => self.set_annotation::<annotation::ChargedUntil>(at, id, until),
+                false => self.change_details(at, id, |details| details.charged_until = Some(until)),
+            }
         }
         is_changed
     }

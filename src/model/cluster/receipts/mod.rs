@@ -14,7 +14,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::table::Receipts;
-use crate::{Applied, CLUSTER_VERSION_FAULTS, Cluster, Command, Reply};
+use crate::{Addition, Applied, CLUSTER_VERSION_FAULTS, Cluster, Command, Reply};
 
 /// Approximate memory of a stored reply, or of one of its task outcomes, besides texts and sets.
 const REPLY_BYTES: usize = 96;
@@ -111,6 +111,7 @@ impl Cluster {
         request: RequestId,
         part: &RequestPart,
         command: Option<&Command>,
+        addition: Option<&Addition>,
     ) -> Applied {
         self.touched.0.clear();
         let unchanged = |reply| Applied { reply, events: Vec::new() };
@@ -130,7 +131,7 @@ impl Cluster {
             },
         };
         let Some(command) = command else { return unchanged(Reply::Done) };
-        let applied = self.apply_command(command);
+        let applied = self.apply_command(command, addition);
         self.receipts.record(request, index, &applied.reply);
         applied
     }

@@ -62,44 +62,9 @@ impl Eq for ByScript {}
 impl SnapshotEncoder {
     /// Freezes the state. Takes constant time: nothing is copied or encoded yet.
     pub fn new(cluster: &Cluster) -> Self {
-        // No `..`: a new field must not be left out silently.
-        let head = Cluster {
-            settings: cluster.settings.clone(),
-            cluster_id: cluster.cluster_id,
-            jobs: Default::default(),
-            nodes: cluster.nodes.clone(),
-            partitions: cluster.partitions.clone(),
-            requests: cluster.requests.clone(),
-            submitted_requests: cluster.submitted_requests.clone(),
-            job_id_next: cluster.job_id_next,
-            attempt_last: cluster.attempt_last,
-            priority_next: cluster.priority_next,
-            priority_inputs: cluster.priority_inputs.clone(),
-            reservation_order: cluster.reservation_order.clone(),
-            overrides: cluster.overrides.clone(),
-            run_times: cluster.run_times.clone(),
-            upgraded_from: cluster.upgraded_from,
-            updated: cluster.updated,
-            starts_refused: cluster.starts_refused,
-            steps: Table::default(),
-            step_details: cluster.step_details.clone(),
-            reservations: cluster.reservations.clone(),
-            usage: cluster.usage.clone(),
-            crontabs: Table::default(),
-            triggers: cluster.triggers.clone(),
-            qos_usage: cluster.qos_usage.clone(),
-            tuning: Clone::clone(&cluster.tuning),
-            deferred: cluster.deferred.clone(),
-            tracker: cluster.tracker.clone(),
-            version: cluster.version,
-            epoch: cluster.epoch.clone(),
-            config_history: cluster.config_history.clone(),
-            site_factor_script: cluster.site_factor_script.clone(),
-            federation: cluster.federation.clone(),
-            receipts: cluster.receipts.clone(),
-            index: Default::default(),
-            touched: Default::default(),
-        };
+        // These tables follow in records of their own, and the indexes are not stored.
+        let mut head = cluster.clone();
+        (head.jobs, head.steps, head.crontabs, head.index) = Default::default();
         Self {
             version: cluster.version(),
             head: Some(Box::new(head)),

@@ -122,6 +122,7 @@ impl Cluster {
         array.undivided = TaskSet::default();
         array.task = Some(task);
         self.add_job(at, own);
+        self.job_details.extend(self.details(id).cloned().map(|details| (new, details)));
         cx.events.push(Event::JobChanged(new));
         Ok(new)
     }

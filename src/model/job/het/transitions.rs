@@ -7,15 +7,13 @@ use flurm_base::{JobId, RequestKey};
 use super::{COMPONENTS_MAX, Het};
 use crate::cluster::Accepted;
 use crate::cluster::apply::{Context, Events, Outcome};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::lifecycle::Ending;
 use crate::signals::SIGKILL;
 use crate::{
     Actor, AllocClient, Cluster, Errno, Event, Job, JobBase, JobSpec, JobSteps, Node, NodeName,
     Reason, Refusal, Reply, RequeueFlags, Start, StartRefusal, TaskAct,
 };
-
-/// The cluster version from which a rollback includes the run times and the submitted requests.
-const FULL_ROLLBACK_SINCE: u8 = 27;
 
 /// State restored if a component fails to start.
 struct Checkpoint {
@@ -24,6 +22,7 @@ struct Checkpoint {
     nodes: Vec<Node>,
     run_times: crate::run_times::RunTimes,
     submitted_requests: imbl::OrdMap<JobId, crate::shape::request::SubmittedRequest>,
+    details: imbl::OrdMap<JobId, crate::job::details::Details>,
     events: usize,
 }
 
@@ -353,6 +352,7 @@ impl Cluster {
             steps: steps.collect(),
             run_times: self.run_times.clone(),
             submitted_requests: self.submitted_requests.clone(),
+            details: self.job_details.clone(),
             events: events.len(),
         }
     }
@@ -370,8 +370,9 @@ impl Cluster {
             let name = saved.conf.name.clone();
             self.change_node(cx, &name, |node| *node = saved);
         }
-        if self.version() >= FULL_ROLLBACK_SINCE {
+        if self.version() >= CLUSTER_VERSION_DETAILS {
             self.run_times = before.run_times;
+            self.job_details = before.details;
             self.submitted_requests = before.submitted_requests;
         }
         cx.events.truncate(before.events);

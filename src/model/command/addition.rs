@@ -1,0 +1,65 @@
+//! Commands, arguments and settings that are newer than [`Command`] and [`crate::Settings`], which are
+//! released and cannot grow.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Cluster, Command, CommandTexts};
+
+/// What a command carries from cluster version 27. Its handler reads it from its context. Stored:
+/// append variants.
+///
+/// ```
+/// use flurm_base::Time;
+/// use flurm_model::{Addition, Cluster, ClusterAct, Command, Config, Reply, SettingDetails};
+///
+/// let at = Time::from_secs(1_000);
+/// let command = Command::Configure { at, config: Box::new(Config::default()) };
+/// let command = command.with(Addition::Settings(SettingDetails::default()));
+///
+/// // No leader can propose it while a replica may be too old to read it.
+/// let mut cluster = Cluster::default();
+/// assert!(command.encode_for(&cluster).is_err());
+/// cluster.apply(&Command::OfCluster { at, act: ClusterAct::Finalize(27) });
+/// let entry = command.encode_for(&cluster).unwrap();
+/// assert_eq!(Command::decode(&entry).unwrap(), command);
+/// assert_eq!(cluster.apply(&command).reply, Reply::Done);
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Addition {
+    /// For [`Command::Configure`], which without it restores their defaults.
+    Settings(SettingDetails),
+}
+
+/// The settings from cluster version 27. Stored: append fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SettingDetails {}
+
+impl Addition {
+    pub(crate) const fn version_needed(&self) -> u8 {
+        match self {
+            Self::Settings(_) => crate::cluster::version::CLUSTER_VERSION_DETAILS,
+        }
+    }
+}
+
+impl Command {
+    /// Attaches an addition. This is the last step before a proposal: the result is a
+    /// [`Command::Packed`], the one variant whose contents are private.
+    pub fn with(self, addition: Addition) -> Self {
+        let (mut texts, command) = match self {
+            Self::Packed { texts, command } => (texts, command),
+            plain => (CommandTexts::default(), Box::new(plain)),
+        };
+        texts.addition = Some(Box::new(addition));
+        Self::Packed { texts, command }
+    }
+}
+
+impl Cluster {
+    /// The settings that [`Self::settings`] does not have.
+    pub fn setting_details(&self) -> &SettingDetails {
+        &self.setting_details
+    }
+}

@@ -43,3 +43,15 @@ pub use zone::Zone;
 
 #[doc(hidden)]
 pub use crate::compat::root::*;
+
+/// Lets `?` turn a typed error into the `String` that a released signature returns.
+#[macro_export]
+macro_rules! into_string {
+    ($error:ty) => {
+        impl From<$error> for String {
+            fn from(error: $error) -> Self {
+                error.to_string()
+            }
+        }
+    };
+}

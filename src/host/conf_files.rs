@@ -46,11 +46,7 @@ pub(crate) enum ConfError {
     Invalid(Vec<Diagnostic>),
 }
 
-impl From<ConfError> for String {
-    fn from(error: ConfError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(ConfError);
 
 /// A file's path and its text or read error.
 type File = (String, Result<String, String>);
@@ -315,7 +311,9 @@ async fn read<E: Env, T>(
     let mut files: Vec<File> = Vec::new();
     let mut wanted = root.to_owned();
     for _ in 0..READS_MAX {
-        let text = read_text(env, &wanted).await;
+        let bytes = env.fs().read(Path::new(&wanted), FILE_BYTES_MAX).await;
+        let text =
+            bytes.map_err(|error| error.to_string()).and_then(|bytes| flurm_conf::decode(&bytes));
         files.push((wanted, text));
         wanted = match known.after(&files, basis) {
             Next::Whole(value) => return Ok(value),
@@ -348,12 +346,6 @@ fn try_parse<T>(
     };
     let parsed = parse(&load);
     (parsed, missing.into_inner())
-}
-
-async fn read_text<E: Env>(env: &E, path: &str) -> Result<String, String> {
-    let bytes = env.fs().read(Path::new(path), FILE_BYTES_MAX).await;
-    let bytes = bytes.map_err(|error| error.to_string())?;
-    flurm_conf::decode(&bytes)
 }
 
 fn joined(diagnostics: &[Diagnostic]) -> String {

@@ -26,11 +26,7 @@ pub(crate) enum PlugStackError {
     List { dir: String, source: io::Error },
 }
 
-impl From<PlugStackError> for String {
-    fn from(error: PlugStackError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(PlugStackError);
 
 /// Returns the configured plugins, in order, and the warnings about invalid lines.
 ///

@@ -57,11 +57,7 @@ pub(crate) enum SetupError {
     Settings(#[from] SettingsError),
 }
 
-impl From<SetupError> for String {
-    fn from(error: SetupError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(SetupError);
 
 /// The parsed configuration files. A reload replaces them atomically.
 pub(crate) struct Files {

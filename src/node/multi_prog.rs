@@ -17,7 +17,9 @@ pub fn argv(config: &str, task: u32) -> Result<Vec<String>, String> {
         let cut = cut.ok_or_else(|| format!("Invalid MPMD configuration line {number}"))?;
         let (tasks, command) = line.split_at(cut);
         if let Some(offset) = offset_in(tasks, task) {
-            let words = words(command.trim_start(), task, offset)?;
+            let command = command.trim_start();
+            let invalid = || format!("Program arguments specification format invalid: {command}");
+            let words = words(command, task, offset).ok_or_else(invalid)?;
             if words.is_empty() {
                 return Err(format!("Invalid MPMD configuration line {number}"));
             }
@@ -45,8 +47,8 @@ fn offset_in(tasks: &str, task: u32) -> Option<u32> {
 }
 
 /// Splits at whitespace, honouring single quotes and backslash escapes. Expands `%t` (task ID) and
-/// `%o` (offset).
-fn words(command: &str, task: u32, offset: u32) -> Result<Vec<String>, String> {
+/// `%o` (offset). `None` if a quote is not closed.
+fn words(command: &str, task: u32, offset: u32) -> Option<Vec<String>> {
     let mut all = Vec::new();
     let mut word: Option<String> = None;
     let mut rest = command.chars();
@@ -62,13 +64,9 @@ fn words(command: &str, task: u32, offset: u32) -> Result<Vec<String>, String> {
             '\'' => {
                 let word = word.get_or_insert_default();
                 loop {
-                    match rest.next() {
-                        Some('\'') => break,
-                        Some(inside) => word.push(inside),
-                        None => {
-                            let text = "Program arguments specification format invalid";
-                            return Err(format!("{text}: {command}"));
-                        }
+                    match rest.next()? {
+                        '\'' => break,
+                        inside => word.push(inside),
                     }
                 }
             }
@@ -76,7 +74,7 @@ fn words(command: &str, task: u32, offset: u32) -> Result<Vec<String>, String> {
         }
     }
     all.extend(word);
-    Ok(all)
+    Some(all)
 }
 
 #[cfg(test)]

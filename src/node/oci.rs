@@ -99,12 +99,14 @@ impl Task<'_> {
         let variables = variables.into_iter().map(|(name, value)| format!("{name}={value}"));
         let environment: Vec<String> = variables.filter(|entry| keeps(entry)).collect();
         let mut files = Vec::new();
+        let invalid = |problem: &str| format!("{}/{CONFIG} {problem}", self.bundle);
         let root = match &config {
-            Some(config) => self.root(config)?,
+            Some(config) => self.root(config).ok_or_else(|| invalid("has no root.path"))?,
             None => self.bundle.to_owned(),
         };
         if let Some(config) = config {
-            let config = self.rewrite_config(conf, config, &root, &environment)?;
+            let config = self.rewrite_config(conf, config, &root, &environment);
+            let config = config.ok_or_else(|| invalid("is not a valid OCI configuration"))?;
             files.push((CONFIG, config.to_string().into_bytes()));
         }
         if let Some(bytes) = env_file_bytes(conf.env_file, &environment) {
@@ -142,20 +144,23 @@ impl Task<'_> {
         )
     }
 
-    fn root(&self, config: &Value) -> Result<String, String> {
-        let root = config["root"]["path"].as_str();
-        let root = root.ok_or_else(|| format!("{}/{CONFIG} has no root.path", self.bundle))?;
-        Ok(if root.starts_with('/') { root.to_owned() } else { format!("{}/{root}", self.bundle) })
+    fn root(&self, config: &Value) -> Option<String> {
+        let root = config["root"]["path"].as_str()?;
+        Some(if root.starts_with('/') {
+            root.to_owned()
+        } else {
+            format!("{}/{root}", self.bundle)
+        })
     }
 
-    /// Rewrites the bundle's configuration to run this task.
+    /// Rewrites the bundle's configuration to run this task. `None` if it is malformed.
     fn rewrite_config(
         &self,
         conf: &OciConf,
         mut config: Value,
         root: &str,
         environment: &[String],
-    ) -> Result<Value, String> {
+    ) -> Option<Value> {
         let mut mounts = Vec::new();
         if let Some(target) = &conf.mount {
             let (target, source) = (self.expand(conf, target, root), self.step_folder(conf));
@@ -172,8 +177,7 @@ impl Task<'_> {
                 "destination": STARTUP, "type": "none", "source": script, "options": ["bind", "ro"]
             }));
         }
-        let wrong = || format!("{}/{CONFIG} is not a valid OCI configuration", self.bundle);
-        let whole = config.as_object_mut().ok_or_else(wrong)?;
+        let whole = config.as_object_mut()?;
         for (part, name, value) in [
             ("process", "terminal", json!(self.terminal)),
             ("process", "env", json!(environment)),
@@ -181,14 +185,14 @@ impl Task<'_> {
             ("root", "path", json!(root)),
         ] {
             let part = whole.entry(part).or_insert_with(|| json!({}));
-            part.as_object_mut().ok_or_else(wrong)?.insert(name.to_owned(), value);
+            part.as_object_mut()?.insert(name.to_owned(), value);
         }
         let all = whole.entry("mounts").or_insert_with(|| json!([]));
-        all.as_array_mut().ok_or_else(wrong)?.extend(mounts);
+        all.as_array_mut()?.extend(mounts);
         if let Some(hooks) = whole.get_mut("hooks").and_then(Value::as_object_mut) {
             hooks.retain(|name, _| !conf.hooks_disabled.contains(name));
         }
-        Ok(config)
+        Some(config)
     }
 
     /// Expands an OCI pattern (oci.conf(5)).

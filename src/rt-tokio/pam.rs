@@ -10,6 +10,7 @@ use std::io;
 
 use flurm_base::sync::Mutex;
 
+use crate::library::LibraryError;
 use crate::library::SharedLibrary;
 use crate::spawner;
 
@@ -94,25 +95,28 @@ struct Pam {
 }
 
 impl Pam {
-    #[expect(clippy::missing_transmute_annotations, reason = "the fields fix the types")]
-    fn open() -> Result<Self, String> {
+    fn open() -> Result<Self, LibraryError> {
         let library = SharedLibrary::open(FILE, libc::RTLD_NOW | libc::RTLD_GLOBAL)?;
-        let at = |name| library.at(name);
         // SAFETY: these signatures are fixed for the soname.
         unsafe {
             Ok(Self {
-                start: std::mem::transmute::<*mut c_void, _>(at(c"pam_start")?),
-                set_item: std::mem::transmute::<*mut c_void, _>(at(c"pam_set_item")?),
-                set_credentials: std::mem::transmute::<*mut c_void, _>(at(c"pam_setcred")?),
-                open_session: std::mem::transmute::<*mut c_void, _>(at(c"pam_open_session")?),
-                close_session: std::mem::transmute::<*mut c_void, _>(at(c"pam_close_session")?),
-                end: std::mem::transmute::<*mut c_void, _>(at(c"pam_end")?),
-                describe: std::mem::transmute::<*mut c_void, _>(at(c"pam_strerror")?),
+                start: library.function(c"pam_start")?,
+                set_item: library.function(c"pam_set_item")?,
+                set_credentials: library.function(c"pam_setcred")?,
+                open_session: library.function(c"pam_open_session")?,
+                close_session: library.function(c"pam_close_session")?,
+                end: library.function(c"pam_end")?,
+                describe: library.function(c"pam_strerror")?,
             })
         }
     }
 
-    fn check(&self, handle: *mut c_void, what: &str, code: c_int) -> Result<(), String> {
+    fn check(
+        &self,
+        handle: *mut c_void,
+        what: &'static str,
+        code: c_int,
+    ) -> Result<(), LibraryError> {
         if code == SUCCESS {
             return Ok(());
         }
@@ -121,7 +125,7 @@ impl Pam {
             let text = (self.describe)(handle, code);
             if text.is_null() { "?".into() } else { CStr::from_ptr(text).to_string_lossy() }
         };
-        Err(format!("{what}: {text}"))
+        Err(LibraryError::Call(what, text.into()))
     }
 }
 
@@ -139,7 +143,7 @@ unsafe impl Send for Session {}
 static SESSION: Mutex<Option<Session>> = Mutex::new(None);
 
 impl Session {
-    fn open(user: &CStr, host: &CStr) -> Result<Self, String> {
+    fn open(user: &CStr, host: &CStr) -> Result<Self, LibraryError> {
         let pam = Pam::open()?;
         let conversation = Box::new(Conversation { converse, data: std::ptr::null_mut() });
         let mut handle = std::ptr::null_mut();
@@ -159,7 +163,7 @@ impl Session {
         }
     }
 
-    fn begin(&self, user: &CStr, host: &CStr) -> Result<(), String> {
+    fn begin(&self, user: &CStr, host: &CStr) -> Result<(), LibraryError> {
         let (pam, handle) = (&self.pam, self.handle);
         // SAFETY: the handle is open; the library copies the texts.
         unsafe {
@@ -177,7 +181,7 @@ impl Session {
         }
     }
 
-    fn close(&self) -> Result<(), String> {
+    fn close(&self) -> Result<(), LibraryError> {
         let (pam, handle) = (&self.pam, self.handle);
         // SAFETY: the handle is open, and is used for the last time.
         unsafe {

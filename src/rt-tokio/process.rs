@@ -49,7 +49,7 @@ impl Processes {
     /// # Errors
     /// The settings cannot be followed, or a process or container already exists.
     pub fn set_up_cgroups(&self, settings: &CgroupSettings) -> Result<(), String> {
-        let placement = Placement::configure(settings)?;
+        let placement = Placement::configure(settings).map_err(|error| error.to_string())?;
         self.chosen.set(placement).map_err(|_| "cgroups are already in use".to_owned())
     }
 

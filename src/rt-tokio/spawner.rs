@@ -108,16 +108,13 @@ fn gone() -> io::Error {
 }
 
 fn requests() -> io::Result<mpsc::Sender<Request>> {
-    static REQUESTS: OnceLock<Result<mpsc::Sender<Request>, String>> = OnceLock::new();
+    static REQUESTS: OnceLock<io::Result<mpsc::Sender<Request>>> = OnceLock::new();
     let started = REQUESTS.get_or_init(|| {
         let (requests, inbox) = mpsc::channel();
         let builder = std::thread::Builder::new().name("flurm-spawner".to_owned());
-        match builder.spawn(move || serve(&inbox)) {
-            Ok(_) => Ok(requests),
-            Err(error) => Err(error.to_string()),
-        }
+        builder.spawn(move || serve(&inbox)).map(|_| requests)
     });
-    started.clone().map_err(io::Error::other)
+    started.as_ref().cloned().map_err(io::Error::other)
 }
 
 fn serve(inbox: &mpsc::Receiver<Request>) {

@@ -130,10 +130,20 @@ impl FenceResponse {
     }
 }
 
-fn read_text(r: &mut Reader<'_>) -> Result<Vec<u8>, String> {
-    let block = r.block().map_err(|error| error.to_string())?;
+#[derive(Debug, thiserror::Error)]
+enum TextError {
+    #[error(transparent)]
+    Decode(#[from] crate::DecodeError),
+    #[error("a key or value of {0} bytes is too long")]
+    TooLong(usize),
+}
+
+flurm_base::into_string!(TextError);
+
+fn read_text(r: &mut Reader<'_>) -> Result<Vec<u8>, TextError> {
+    let block = r.block()?;
     if block.len() > REQUEST_BYTES_MAX {
-        return Err(format!("a key or value of {} bytes is too long", block.len()));
+        return Err(TextError::TooLong(block.len()));
     }
     Ok(block.strip_suffix(b"\0").unwrap_or(block).to_vec())
 }

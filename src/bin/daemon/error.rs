@@ -32,11 +32,7 @@ pub(crate) enum DaemonError {
     InvalidConf(#[from] InvalidConf),
 }
 
-impl From<DaemonError> for String {
-    fn from(error: DaemonError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(DaemonError);
 
 /// Why `--conf-server` yields no configuration.
 #[derive(Debug, thiserror::Error)]
@@ -52,8 +48,4 @@ pub(crate) enum FetchError {
     InvalidConf(#[from] InvalidConf),
 }
 
-impl From<FetchError> for String {
-    fn from(error: FetchError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(FetchError);

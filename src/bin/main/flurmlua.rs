@@ -13,7 +13,7 @@ fn main() -> ExitCode {
         words.map(|word| flurm_wire::text::from_bytes(word.as_encoded_bytes())).collect();
     let outcome = match &words[..] {
         [option, file] if option == "--check" => {
-            lua::Engine::for_script(file).map(|engine| println!("{engine}"))
+            lua::Engine::for_script(file).map(|engine| println!("{engine}")).map_err(String::from)
         }
         [option, file] if option == "--job-submit" => {
             lua::serve_job_submit(file).map_err(String::from)

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use flurm_base::{Hostlist, JobId};
 use serde::{Deserialize, Serialize};
 
+use super::EventsError::Invalid;
 use super::cursor::EventsError;
 use super::record::{EventType, JobRecord, Record, Subject};
 
@@ -46,64 +47,67 @@ impl Filter {
     /// # Errors
     /// An item is malformed, or a list is too long.
     pub fn validate(&self) -> Result<Selection, EventsError> {
-        let parse = || {
-            Ok(Selection {
-                jobs: self.jobs.as_deref().map(parse_jobs).transpose()?,
-                users: self.users.as_deref().map(parse_users).transpose()?,
-                nodes: self.nodes.as_deref().map(parse_nodes).transpose()?,
-                types: self.types.as_deref().map(parse_types).transpose()?,
-            })
-        };
-        parse().map_err(EventsError::Invalid)
+        Ok(Selection {
+            jobs: self.jobs.as_deref().map(parse_jobs).transpose()?,
+            users: self.users.as_deref().map(parse_users).transpose()?,
+            nodes: self.nodes.as_deref().map(parse_nodes).transpose()?,
+            types: self.types.as_deref().map(parse_types).transpose()?,
+        })
     }
 }
 
-fn items<'a>(list: &'a str, subject: &str) -> Result<Vec<&'a str>, String> {
+fn items<'a>(list: &'a str, subject: &str) -> Result<Vec<&'a str>, EventsError> {
     let items: Vec<&str> = list.split(',').take(ITEMS_MAX + 1).collect();
     if items.len() > ITEMS_MAX
         || items.iter().any(|item| !(1..=ITEM_BYTES_MAX).contains(&item.len()))
     {
-        return Err(format!("invalid {subject} list: expected 1 to {ITEMS_MAX} items with commas"));
+        return Err(Invalid(format!(
+            "invalid {subject} list: expected 1 to {ITEMS_MAX} items with commas"
+        )));
     }
     Ok(items)
 }
 
-fn parse_jobs(list: &str) -> Result<BTreeSet<(JobId, Option<u32>)>, String> {
+fn parse_jobs(list: &str) -> Result<BTreeSet<(JobId, Option<u32>)>, EventsError> {
     // In a URL's query, an unescaped plus sign arrives as a space.
     let parse = |item: &str| match item.split_once(['_', '+', ' ']) {
         Some((id, member)) => Some((JobId(id.parse().ok()?), Some(member.parse().ok()?))),
         None => Some((JobId(item.parse().ok()?), None)),
     };
-    let invalid = |item| format!("invalid job ID {item:?}: expected a form like 12, 12_3 or 12+1");
+    let invalid =
+        |item| Invalid(format!("invalid job ID {item:?}: expected a form like 12, 12_3 or 12+1"));
     items(list, "job")?.into_iter().map(|item| parse(item).ok_or_else(|| invalid(item))).collect()
 }
 
-fn parse_users(list: &str) -> Result<(BTreeSet<String>, BTreeSet<u32>), String> {
+fn parse_users(list: &str) -> Result<(BTreeSet<String>, BTreeSet<u32>), EventsError> {
     let items = items(list, "user")?;
     let uids = items.iter().filter_map(|item| item.parse().ok()).collect();
     Ok((items.into_iter().map(str::to_owned).collect(), uids))
 }
 
-fn parse_nodes(expression: &str) -> Result<BTreeSet<String>, String> {
-    let list =
-        Hostlist::parse(expression).map_err(|error| format!("invalid node list: {error}"))?;
+fn parse_nodes(expression: &str) -> Result<BTreeSet<String>, EventsError> {
+    let list = Hostlist::parse(expression)
+        .map_err(|error| Invalid(format!("invalid node list: {error}")))?;
     if !(1..=NODES_MAX).contains(&list.len()) {
-        return Err(format!("invalid node list: expected 1 to {NODES_MAX} nodes"));
+        return Err(Invalid(format!("invalid node list: expected 1 to {NODES_MAX} nodes")));
     }
-    let too_long = || format!("invalid node list: a name exceeds {ITEM_BYTES_MAX} bytes");
+    let too_long = || Invalid(format!("invalid node list: a name exceeds {ITEM_BYTES_MAX} bytes"));
     let checked =
         |name: String| (name.len() <= ITEM_BYTES_MAX).then_some(name).ok_or_else(too_long);
     list.iter().map(checked).collect()
 }
 
-fn parse_types(list: &str) -> Result<Vec<EventType>, String> {
+fn parse_types(list: &str) -> Result<Vec<EventType>, EventsError> {
     let is_named = |kind: &EventType, item: &str| {
         kind.name() == item || kind.name().split('.').next() == Some(item)
     };
     let (all, items) = (EventType::ALL.iter(), items(list, "type")?);
     if let Some(item) = items.iter().find(|item| !all.clone().any(|kind| is_named(kind, item))) {
         let names: Vec<&str> = all.map(|kind| kind.name()).collect();
-        return Err(format!("unknown event type {item:?}: the types are {}", names.join(", ")));
+        return Err(Invalid(format!(
+            "unknown event type {item:?}: the types are {}",
+            names.join(", ")
+        )));
     }
     Ok(all.filter(|kind| items.iter().any(|item| is_named(kind, item))).copied().collect())
 }

@@ -11,6 +11,25 @@ use super::syntax::{self, Condition, Operator};
 use super::table::{Equality, Field, Table, Value, prefix};
 use super::unit::Unit;
 
+/// Why the values of a condition cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum ValueError {
+    #[error("only = and != take a list")]
+    List,
+    #[error("`~` applies only to text; use = != < <= > or >=")]
+    Contains,
+    #[error("text cannot be ordered; use = != ~ or !~")]
+    Order,
+    #[error("`{0}` is not {1}")]
+    Syntax(String, &'static str),
+    #[error(transparent)]
+    Hostlist(#[from] flurm_base::hostlist::Error),
+    #[error("the filter names more than {HOSTS_MAX} nodes")]
+    TooManyHosts,
+    #[error("unknown value `{0}`; use one of: {1}")]
+    Keyword(String, String),
+}
+
 /// Most words in a search.
 const WORDS_MAX: usize = 8;
 
@@ -114,13 +133,11 @@ impl<T: Table> Term<T> {
         let Condition { field, operator, is_negated, ref values } = *condition;
         let field = T::field(field)?;
         let test = match (&field.value, operator) {
-            (Value::Number(..), Operator::Contains) => {
-                Err("`~` applies only to text; use = != < <= > or >=".to_owned())
-            }
+            (Value::Number(..), Operator::Contains) => Err(ValueError::Contains),
             (Value::Number(unit, _), _) => numbers(*unit, operator, values, now),
             (Value::Text(..), Operator::Contains) => Ok(Test::Contains),
             (Value::Text(equality, _), Operator::Equal) => equal(*equality, values, hosts_left),
-            (Value::Text(..), _) => Err("text cannot be ordered; use = != ~ or !~".to_owned()),
+            (Value::Text(..), _) => Err(ValueError::Order),
         };
         let test = test.map_err(|why| QueryError::invalid(format!("{}: {why}", field.name)))?;
         let values = values.iter().map(|value| (*value).to_owned()).collect();
@@ -163,31 +180,29 @@ impl<T: Table> Term<T> {
     }
 }
 
-fn numbers(unit: Unit, operator: Operator, values: &[&str], now: Time) -> Result<Test, String> {
+fn numbers(unit: Unit, operator: Operator, values: &[&str], now: Time) -> Result<Test, ValueError> {
     if operator != Operator::Equal && values.len() > 1 {
-        return Err("only = and != take a list".to_owned());
+        return Err(ValueError::List);
     }
     let parse = |value: &&str| {
-        unit.parse(value, now).ok_or_else(|| format!("`{value}` is not {}", unit.expected()))
+        unit.parse(value, now).ok_or_else(|| ValueError::Syntax(value.to_string(), unit.expected()))
     };
     Ok(Test::Numbers(operator, values.iter().map(parse).collect::<Result<_, _>>()?))
 }
 
-fn equal(equality: Equality, values: &[&str], hosts_left: &mut usize) -> Result<Test, String> {
+fn equal(equality: Equality, values: &[&str], hosts_left: &mut usize) -> Result<Test, ValueError> {
     match equality {
         Equality::Exact => Ok(Test::Equal),
         Equality::IgnoringCase => Ok(Test::EqualIgnoringCase),
         Equality::Hosts => {
-            let hosts = Hostlist::parse(&values.join(",")).map_err(|error| error.to_string())?;
-            let too_many = || format!("the filter names more than {HOSTS_MAX} nodes");
-            *hosts_left = hosts_left.checked_sub(hosts.len()).ok_or_else(too_many)?;
+            let hosts = Hostlist::parse(&values.join(","))?;
+            *hosts_left = hosts_left.checked_sub(hosts.len()).ok_or(ValueError::TooManyHosts)?;
             Ok(Test::Hosts(hosts.iter().collect()))
         }
         Equality::Keyword(check) => {
             for value in values {
-                let unknown = |known: Vec<&str>| {
-                    format!("unknown value `{value}`; use one of: {}", known.join(", "))
-                };
+                let unknown =
+                    |known: Vec<&str>| ValueError::Keyword(value.to_string(), known.join(", "));
                 check(value).map_err(unknown)?;
             }
             Ok(Test::EqualIgnoringCase)

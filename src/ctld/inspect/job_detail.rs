@@ -98,7 +98,7 @@ pub(super) fn detail(session: &Session<'_>, id: &str) -> Result<JobDetail, Query
 pub(super) fn explain(session: &Session<'_>, id: &str) -> Result<Explanation, QueryError> {
     let _one_copy_at_a_time = session.state.acquire(Resource::Scheduler);
     let work = session.read(|viewer| viewer.view.explain_prepare_id(id, viewer.visibility));
-    let work = work.map_err(|text| QueryError::new(ErrorKind::NotFound, text))?;
+    let work = work.map_err(|error| QueryError::new(ErrorKind::NotFound, error.to_string()))?;
     let done = work.compute();
     Ok(session.read(|viewer| viewer.view.explain_finish(done, viewer.visibility)))
 }

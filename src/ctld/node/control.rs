@@ -8,6 +8,17 @@ use flurm_model::{
 };
 use serde::{Deserialize, Serialize};
 
+/// Why a node cannot be changed.
+#[derive(Debug, thiserror::Error)]
+enum Obstacle {
+    #[error("it has registered with fewer resources than are configured")]
+    InvalidRegistration,
+    #[error("it has jobs; wait for them, or fence it if it has stopped")]
+    Jobs,
+    #[error("it is in a reservation")]
+    Reservation,
+}
+
 /// Size limit of a reason, in bytes.
 const REASON_BYTES_MAX: usize = 1024;
 
@@ -65,11 +76,14 @@ impl NodeAction {
                 Self::Drain { .. } | Self::Resume { .. } => Err("no such node".to_owned()),
             };
         };
+        let text = |obstacle: Obstacle| obstacle.to_string();
         let changes = match self {
             Self::Drain { reason, prefix } => drain(node, reason, prefix.as_deref(), at),
-            Self::Resume { prefix } => resume(node, prefix.as_deref())?,
+            Self::Resume { prefix } => resume(node, prefix.as_deref()).map_err(text)?,
             Self::Fence => return Ok(fence(cluster, node, uid, at)),
-            Self::Delete { prefix } => return delete(cluster, node, prefix.as_deref(), at),
+            Self::Delete { prefix } => {
+                return delete(cluster, node, prefix.as_deref(), at).map_err(text);
+            }
         };
         Ok(changes.map(|changes| update(node, changes, uid, at)).into_iter().collect())
     }
@@ -103,12 +117,12 @@ fn drain(node: &Node, reason: &str, prefix: Option<&str>, at: Time) -> Option<No
     })
 }
 
-fn resume(node: &Node, prefix: Option<&str>) -> Result<Option<NodeChanges>, String> {
+fn resume(node: &Node, prefix: Option<&str>) -> Result<Option<NodeChanges>, Obstacle> {
     if !node.is_barred() || prefix.is_some_and(|prefix| !node.reason.starts_with(prefix)) {
         return Ok(None);
     }
     if node.flags.has(NodeFlags::INVALID_REG) {
-        return Err("it has registered with fewer resources than are configured".to_owned());
+        return Err(Obstacle::InvalidRegistration);
     }
     // Only the drain is the caller's; the outage ends with a registration.
     if prefix.is_some() && node.is_down() && !node.is_responding() {
@@ -140,15 +154,15 @@ fn delete(
     node: &Node,
     prefix: Option<&str>,
     at: Time,
-) -> Result<Vec<Command>, String> {
+) -> Result<Vec<Command>, Obstacle> {
     if is_barred_by_other(node, prefix) {
         return Ok(Vec::new());
     }
     if cluster.jobs_on(&node.conf.name).next().is_some() {
-        return Err("it has jobs; wait for them, or fence it if it has stopped".to_owned());
+        return Err(Obstacle::Jobs);
     }
     if is_reserved(cluster, node) {
-        return Err("it is in a reservation".to_owned());
+        return Err(Obstacle::Reservation);
     }
     Ok(vec![Command::DeleteNode { at, node: node.conf.name.clone() }])
 }

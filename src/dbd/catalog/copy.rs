@@ -16,8 +16,10 @@ use super::{CLUSTER_ID_MAX, Catalog};
 
 /// The flags of a QOS that are stored.
 const QOS_FLAGS: u32 = (1 << 11) - 1;
-/// The flags of a cluster that a reply derives: `DELETED` and `FED`.
-const DERIVED_CLUSTER_FLAGS: u32 = 1 << 1 | 1 << 11;
+const CLUSTER_DELETED: u32 = 1 << 1;
+const CLUSTER_FEDERATED: u32 = 1 << 11;
+/// The flags of a cluster that a reply derives.
+const DERIVED_CLUSTER_FLAGS: u32 = CLUSTER_DELETED | CLUSTER_FEDERATED;
 
 /// The progress of `flurm migrate accounting` in a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -50,11 +50,7 @@ pub(crate) enum BackupError {
     Io(#[from] io::Error),
 }
 
-impl From<BackupError> for String {
-    fn from(error: BackupError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(BackupError);
 
 /// The first record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -30,8 +30,4 @@ pub(crate) enum RequestError {
     Unauthenticated(String),
 }
 
-impl From<RequestError> for String {
-    fn from(error: RequestError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(RequestError);

@@ -51,11 +51,7 @@ pub(crate) enum RolloutError {
     Call(#[from] CallError),
 }
 
-impl From<RolloutError> for String {
-    fn from(error: RolloutError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(RolloutError);
 
 /// A daemon and its version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

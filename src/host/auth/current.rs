@@ -11,14 +11,9 @@ use crate::auth::Auth;
 use crate::auth::settings::AuthSettings;
 
 /// Holder of the active [`Auth`]. Clones share it.
+#[derive(Clone)]
 pub(crate) struct AuthCell<E: Env> {
     held: Arc<RwLock<Arc<Auth<E>>>>,
-}
-
-impl<E: Env> Clone for AuthCell<E> {
-    fn clone(&self) -> Self {
-        Self { held: self.held.clone() }
-    }
 }
 
 impl<E: Env> AuthCell<E> {

@@ -38,11 +38,7 @@ pub(crate) enum KeyError {
     NotFound,
 }
 
-impl From<KeyError> for String {
-    fn from(error: KeyError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(KeyError);
 
 /// An invalid or unsupported authentication setting.
 #[derive(Debug, thiserror::Error)]
@@ -67,11 +63,7 @@ pub(crate) enum SettingsError {
     HashPlugin(String),
 }
 
-impl From<SettingsError> for String {
-    fn from(error: SettingsError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(SettingsError);
 
 /// Why a credential cannot be signed or verified.
 #[derive(Debug, thiserror::Error)]
@@ -98,8 +90,4 @@ pub(crate) enum CredentialError {
     Decode(#[from] DecodeError),
 }
 
-impl From<CredentialError> for String {
-    fn from(error: CredentialError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(CredentialError);

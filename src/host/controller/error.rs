@@ -37,11 +37,7 @@ pub(crate) enum ControllerError {
     Setup(#[from] SetupError),
 }
 
-impl From<ControllerError> for String {
-    fn from(error: ControllerError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(ControllerError);
 
 /// Why a configuration is not put in force.
 #[derive(Debug, thiserror::Error)]
@@ -79,8 +75,4 @@ pub(crate) enum ReconfigureError {
     Decode(#[from] DecodeError),
 }
 
-impl From<ReconfigureError> for String {
-    fn from(error: ReconfigureError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(ReconfigureError);

@@ -81,10 +81,6 @@ impl Forwarded {
     pub(crate) fn encode(&self) -> Vec<u8> {
         codec::encode(self)
     }
-
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        codec::decode(bytes)
-    }
 }
 
 /// The leader's answer to a forwarded request.
@@ -105,9 +101,5 @@ pub(crate) enum ForwardedAnswer {
 impl ForwardedAnswer {
     pub(crate) fn encode(&self) -> Vec<u8> {
         codec::encode(self)
-    }
-
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        codec::decode(bytes)
     }
 }

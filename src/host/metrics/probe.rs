@@ -14,6 +14,23 @@ use super::Page;
 use crate::http::{Request, Response};
 use crate::setup::Setup;
 
+/// Why a check fails.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum NotReady {
+    #[error("{0}")]
+    Condition(&'static str),
+    #[error("{0} did not answer within {CHECK_MAX:?}")]
+    Timeout(&'static str),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl NotReady {
+    pub(crate) fn from_error(error: impl ToString) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
 /// How long a result is reused. It bounds the work that anonymous probes can cause.
 const FRESH: Span = Span::millis(250);
 /// Timeout of one check.
@@ -23,7 +40,7 @@ const SCRAPE_WAIT: Duration = Duration::from_millis(500);
 
 /// The conditions of readiness by name, each with the reason why it does not hold.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Checks(pub(crate) Vec<(&'static str, Result<(), String>)>);
+pub(crate) struct Checks(pub(crate) Vec<(&'static str, Result<(), NotReady>)>);
 
 impl Checks {
     /// False too if the checks have not run yet.
@@ -45,7 +62,7 @@ impl Checks {
         if !is_verbose {
             return verdict(self.is_ready());
         }
-        let line = |(name, result): &(&str, Result<(), String>)| match result {
+        let line = |(name, result): &(&str, Result<(), NotReady>)| match result {
             Ok(()) => format!("{name}: ok\n"),
             Err(reason) => format!("{name}: failed: {reason}\n"),
         };
@@ -111,24 +128,24 @@ pub(crate) fn is_verbose(request: &Request) -> bool {
 }
 
 /// The result of a check that needs no I/O.
-pub(crate) fn require(condition: bool, reason: &str) -> Result<(), String> {
-    if condition { Ok(()) } else { Err(reason.to_owned()) }
+pub(crate) fn require(condition: bool, reason: &'static str) -> Result<(), NotReady> {
+    if condition { Ok(()) } else { Err(NotReady::Condition(reason)) }
 }
 
 /// Runs a check that waits for `subject`, with a timeout.
 pub(crate) async fn bounded<E: Env>(
-    subject: &str,
-    check: BoxFuture<'_, Result<(), String>>,
-) -> Result<(), String> {
-    let late = |_| Err(format!("{subject} did not answer within {CHECK_MAX:?}"));
+    subject: &'static str,
+    check: BoxFuture<'_, Result<(), NotReady>>,
+) -> Result<(), NotReady> {
+    let late = |_| Err(NotReady::Timeout(subject));
     E::Rt::timeout(CHECK_MAX, check).await.unwrap_or_else(late)
 }
 
 /// Checks that the daemon can sign a request, which with auth/munge needs munged.
-pub(crate) async fn check_auth<E: Env>(setup: &Setup<E>) -> Result<(), String> {
+pub(crate) async fn check_auth<E: Env>(setup: &Setup<E>) -> Result<(), NotReady> {
     let sign = async {
         let signed = setup.rpc().sign(&Message::RequestPing, setup.slurmd_uid()).await;
-        signed.map(drop).map_err(|error| error.to_string())
+        signed.map(drop).map_err(NotReady::from_error)
     };
     bounded::<E>("munged", Box::pin(sign)).await
 }

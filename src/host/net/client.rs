@@ -41,11 +41,7 @@ pub(crate) enum SignError {
     Munge(#[from] MungeError),
 }
 
-impl From<SignError> for String {
-    fn from(error: SignError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(SignError);
 
 /// Credentials of the invoking user.
 #[derive(Clone, Debug)]

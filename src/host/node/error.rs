@@ -67,8 +67,4 @@ pub(crate) enum NodeError {
     Prepare(#[from] super::job::error::PrepareError),
 }
 
-impl From<NodeError> for String {
-    fn from(error: NodeError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(NodeError);

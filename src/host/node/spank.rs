@@ -41,11 +41,7 @@ pub(crate) enum SpankError {
     PlugStack(#[from] PlugStackError),
 }
 
-impl From<SpankError> for String {
-    fn from(error: SpankError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(SpankError);
 
 type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
 

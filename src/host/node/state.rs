@@ -69,6 +69,7 @@ type Lock<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<()>;
 pub(crate) type PrologLock<E> = Arc<Lock<E>>;
 
 /// Shared handle to a running node daemon.
+#[derive(Clone)]
 pub struct NodeDaemon<E: Env> {
     inner: Arc<Inner<E>>,
 }
@@ -173,12 +174,6 @@ struct Inner<E: Env> {
     /// Tasks that a restart would interrupt and repeat, such as prologs and epilogs.
     background: Drain,
     metrics: NodeMetrics,
-}
-
-impl<E: Env> Clone for NodeDaemon<E> {
-    fn clone(&self) -> Self {
-        Self { inner: self.inner.clone() }
-    }
 }
 
 async fn address_of<E: Env>(

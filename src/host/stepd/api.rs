@@ -101,14 +101,9 @@ impl Facts {
 }
 
 /// Shared handle to a step daemon's API server.
+#[derive(Clone)]
 pub(crate) struct StepdApi<E: Env> {
     inner: Arc<Inner<E>>,
-}
-
-impl<E: Env> Clone for StepdApi<E> {
-    fn clone(&self) -> Self {
-        Self { inner: self.inner.clone() }
-    }
 }
 
 struct Inner<E: Env> {

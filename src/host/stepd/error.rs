@@ -60,8 +60,4 @@ pub(crate) enum StepError {
     PlugStack(#[from] PlugStackError),
 }
 
-impl From<StepError> for String {
-    fn from(error: StepError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(StepError);

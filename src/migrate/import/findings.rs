@@ -2,6 +2,33 @@
 
 use std::collections::BTreeMap;
 
+/// Why a saved record cannot be imported.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Loss {
+    #[error("{0}")]
+    Damaged(&'static str),
+    #[error("{0}")]
+    Unsupported(&'static str),
+    #[error(transparent)]
+    File(#[from] crate::slurm_state::StateError),
+    #[error("its node {0} is not in slurm.conf")]
+    UnknownNode(String),
+    #[error("its partition {0} does not exist")]
+    UnknownPartition(String),
+    #[error("uid {0} is unknown")]
+    UnknownUser(u32),
+    #[error("its group {0} is unknown on this host")]
+    UnknownGroup(String),
+    #[error("its node list is invalid: {0}")]
+    NodeList(#[from] flurm_base::hostlist::Error),
+    #[error("the associations in {} are inconsistent", crate::slurm_state::file::ASSOC_MGR)]
+    Inconsistent,
+    #[error("{0}")]
+    Refused(String),
+}
+
+flurm_base::into_string!(Loss);
+
 /// The consequence of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -35,5 +62,14 @@ impl Findings {
     pub fn lost_count(&self) -> usize {
         let lost = self.iter().filter(|(severity, ..)| *severity == Severity::Lost);
         lost.map(|(_, _, subjects)| subjects.len()).sum()
+    }
+}
+
+impl From<flurm_model::Refusal> for Loss {
+    fn from(refusal: flurm_model::Refusal) -> Self {
+        Self::Refused(match refusal.text.is_empty() {
+            true => flurm_wire::Errno(refusal.errno.number()).to_string(),
+            false => refusal.text,
+        })
     }
 }

@@ -130,14 +130,14 @@ impl Import {
             job.accrue = job.accrue.or(Some(NOT_ACCRUING));
         }
         cluster.attempt_last = cluster.attempt_last.max(job.attempt.0);
-        cluster.check_job(&job)?;
+        cluster.check_job(&job).map_err(|error| error.to_string())?;
         let steps = JobSteps { attempt: job.attempt, ..steps };
         cluster.add_job(self.at, job);
         if !steps.is_empty()
-            && let Err(text) = cluster.check_steps(id, &steps)
+            && let Err(violation) = cluster.check_steps(id, &steps)
         {
             cluster.remove_job(self.at, id);
-            return Err(text);
+            return Err(violation.to_string());
         }
         cluster.change_steps(self.at, id, |own| *own = steps);
         if cluster.jobs[&id].allocation.is_some() {

@@ -15,17 +15,35 @@ use crate::{
     compat_rules,
 };
 
-/// Errnos that indicate a late request rather than a faulty node: ESLURM_ALREADY_DONE,
-/// ESLURMD_KILL_JOB_ALREADY_COMPLETE, ESLURMD_CREDENTIAL_REVOKED, ESLURMD_STEP_NOTRUNNING.
-const ERRNOS_OF_RACES: [u32; 4] = [2021, 4002, 4008, 4027];
-/// Slurm's errors that are not the node's fault: ESLURM_USER_ID_MISSING,
-/// ESLURMD_INVALID_ACCT_FREQ, ESLURM_AUTH_EXPIRED and a credential that expired on its way.
-const ERRNOS_OF_REQUESTS: [u32; 4] = [2010, 4003, 4007, 6001];
+const ESLURM_ALREADY_DONE: u32 = 2021;
+const ESLURM_AUTH_EXPIRED: u32 = 6001;
+const ESLURM_USER_ID_MISSING: u32 = 2010;
+const ESLURMD_CREDENTIAL_EXPIRED: u32 = 4007;
+const ESLURMD_CREDENTIAL_REVOKED: u32 = 4008;
+const ESLURMD_INVALID_ACCT_FREQ: u32 = 4003;
+const ESLURMD_KILL_JOB_ALREADY_COMPLETE: u32 = 4002;
+const ESLURMD_STEP_NOTRUNNING: u32 = 4027;
+/// Errnos that indicate a late request rather than a faulty node.
+const ERRNOS_OF_RACES: [u32; 4] = [
+    ESLURM_ALREADY_DONE,
+    ESLURMD_KILL_JOB_ALREADY_COMPLETE,
+    ESLURMD_CREDENTIAL_REVOKED,
+    ESLURMD_STEP_NOTRUNNING,
+];
+/// Errnos that are the fault of the request.
+const ERRNOS_OF_REQUESTS: [u32; 4] = [
+    ESLURM_USER_ID_MISSING,
+    ESLURMD_INVALID_ACCT_FREQ,
+    ESLURMD_CREDENTIAL_EXPIRED,
+    ESLURM_AUTH_EXPIRED,
+];
 /// ESLURMD_PROLOG_FAILED.
 const ERRNO_PROLOG_FAILED: u32 = 4022;
-/// The errno and status with which a node reports that `--get-user-env` failed. The errno,
-/// ESLURM_USER_ID_MISSING, drains the node in no release.
-pub const LOGIN_FAILURE: (u32, u32) = (2010, 1 << 8);
+/// The wait status of `exit 1`.
+const STATUS_EXIT_1: u32 = 1 << 8;
+/// The errno and status with which a node reports that `--get-user-env` failed. The errno drains
+/// the node in no release.
+pub const LOGIN_FAILURE: (u32, u32) = (ESLURM_USER_ID_MISSING, STATUS_EXIT_1);
 
 /// How an attempt ends.
 pub(crate) struct Ending {
@@ -306,7 +324,7 @@ impl Cluster {
         }
         if !self.may_requeue(job) && !forced {
             let mut ending = Ending::new(JobBase::Failed, EndCause::Killed, Reason::Launch);
-            ending.exit_status = if status == 0 { 1 << 8 } else { status };
+            ending.exit_status = if status == 0 { STATUS_EXIT_1 } else { status };
             self.end_attempt(cx, id, ending);
             return;
         }
@@ -404,7 +422,7 @@ impl Cluster {
     }
 
     fn is_requeued_by_exit(&self, job: &Job) -> bool {
-        let (settings, code) = (&self.settings, (job.exit_status >> 8 & 0xff) as usize);
+        let (settings, code) = (&self.settings, exit_code(job.exit_status));
         job.end_cause == Some(EndCause::Finished)
             && (settings.requeue_exit.contains(code)
                 || settings.requeue_exit_hold.contains(code)
@@ -413,7 +431,7 @@ impl Cluster {
 
     /// Applies `--requeue=expedite`, `RequeueExit` and `RequeueExitHold` (`_set_job_requeue_exit_value`).
     fn requeue_by_exit(&mut self, cx: &mut Context<'_>, end: &BatchEnd) {
-        let code = (end.status >> 8 & 0xff) as usize;
+        let code = exit_code(end.status);
         let settings = &self.settings;
         let job = &self.jobs[&end.job];
         let again = settings.requeue_exit.contains(code) || code != 0 && self.may_expedite(job);
@@ -652,6 +670,11 @@ pub(crate) fn hold_for(job: &mut Job, reason: Reason, text: &str) {
     job.eligible = None;
 }
 
+/// `WEXITSTATUS`.
+const fn exit_code(status: u32) -> usize {
+    (status >> 8 & 0xff) as usize
+}
+
 /// The job state that results from a batch script's completion.
 fn ending_of(end: &BatchEnd) -> Ending {
     ending_of_status(end.status, end.out_of_memory)
@@ -660,9 +683,8 @@ fn ending_of(end: &BatchEnd) -> Ending {
 /// The job state that results from the wait status of a batch script or allocation client.
 pub(crate) fn ending_of_status(status: u32, out_of_memory: bool) -> Ending {
     let signal = status & 0x7f;
-    let code = (status >> 8) & 0xff;
     let of_memory = out_of_memory || status & 0xff == SIG_OOM;
-    let (base, reason) = match (of_memory, signal, code) {
+    let (base, reason) = match (of_memory, signal, exit_code(status)) {
         (true, _, _) => (JobBase::OutOfMemory, Reason::OutOfMemory),
         (false, 0, 0) => (JobBase::Completed, Reason::None),
         (false, 0, _) => (JobBase::Failed, Reason::ExitCode),

@@ -5,6 +5,18 @@
 
 use crate::{Cluster, Config, NodeName, Switch, Topology};
 
+#[derive(Debug, thiserror::Error)]
+enum PathError {
+    #[error("{0} is not defined in topology.conf")]
+    Undefined(String),
+    #[error("{0} is not a leaf switch or base block")]
+    NotLeaf(String),
+    #[error("cannot add a switch below leaf switch {0}")]
+    BelowLeaf(String),
+    #[error("too many switches")]
+    TooMany,
+}
+
 /// The name of the topology that topology.conf defines.
 const NAME: &str = "default";
 
@@ -26,7 +38,7 @@ impl Topology {
             }
             // A flat topology ignores the position.
             if !after.is_flat() && !units.is_empty() {
-                let leaf = after.leaf(units)?;
+                let leaf = after.leaf(units).map_err(|error| error.to_string())?;
                 after.switches[leaf].nodes.push(node.clone());
             }
         }
@@ -35,28 +47,28 @@ impl Topology {
     }
 
     /// Resolves a colon-separated switch path to the index of its leaf.
-    fn leaf(&mut self, units: &str) -> Result<usize, String> {
+    fn leaf(&mut self, units: &str) -> Result<usize, PathError> {
         let mut last: Option<usize> = None;
         for unit in units.split(':') {
             let known = self.switches.iter().position(|switch| switch.name == unit);
             last = match (known, last) {
                 (Some(at), _) => Some(at),
                 (None, Some(above)) if self.block_size == 0 => Some(self.add(unit, above)?),
-                (None, _) => return Err(format!("{unit} is not defined in topology.conf")),
+                (None, _) => return Err(PathError::Undefined(unit.to_owned())),
             };
         }
-        let found = last.ok_or("no switch is named")?;
+        let found = last.ok_or_else(|| PathError::Undefined(units.to_owned()))?;
         match self.switches[found].level {
             0 => Ok(found),
-            _ => Err(format!("{} is not a leaf switch or base block", self.switches[found].name)),
+            _ => Err(PathError::NotLeaf(self.switches[found].name.clone())),
         }
     }
 
-    fn add(&mut self, name: &str, above: usize) -> Result<usize, String> {
-        let parent = u16::try_from(above).map_err(|_| "too many switches")?;
+    fn add(&mut self, name: &str, above: usize) -> Result<usize, PathError> {
+        let parent = u16::try_from(above).map_err(|_| PathError::TooMany)?;
         let switch = &mut self.switches[above];
         if !switch.nodes.is_empty() {
-            return Err(format!("cannot add a switch below leaf switch {}", switch.name));
+            return Err(PathError::BelowLeaf(switch.name.clone()));
         }
         switch.level = switch.level.max(1);
         let comma = if switch.children.is_empty() { "" } else { "," };

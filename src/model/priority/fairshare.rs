@@ -93,7 +93,7 @@ impl<'a> Tree<'a> {
             }
         }
         // The root has no siblings, and keeps Slurm's `NO_VAL`.
-        let mut level_shares = vec![0xffff_fffe; list.len()];
+        let mut level_shares = vec![u64::from(flurm_base::slurm::NO_VAL); list.len()];
         for level in &children {
             let shares = level.iter().map(|at| list[*at].shares);
             let sum = shares.filter(|shares| *shares != USE_PARENT).map(u64::from).sum();

@@ -8,6 +8,7 @@ use flurm_base::slurm::signal::SIG_TIME_LIMIT;
 use flurm_base::{AttemptId, JobId, RequestKey, Time};
 
 use crate::cluster::apply::{Context, Outcome};
+use crate::cluster::check::Violation;
 use crate::job::control::SIGNALS_MAX;
 use crate::job::lifecycle::{Ending, ending_of_status};
 use crate::signals::SIGKILL;
@@ -398,24 +399,25 @@ impl Cluster {
     }
 
     /// Checks the invariants of a job's steps.
-    pub(crate) fn check_steps(&self, id: JobId, steps: &JobSteps) -> Result<(), String> {
-        let job = self.jobs.get(&id).ok_or("steps exist without a job record")?;
+    pub(crate) fn check_steps(&self, id: JobId, steps: &JobSteps) -> Result<(), Violation> {
+        let job =
+            self.jobs.get(&id).ok_or(Violation::Broken("steps exist without a job record"))?;
         let shares = job.allocation.iter().flat_map(|all| all.all());
         let open: BTreeSet<&NodeName> =
             shares.clone().filter(|share| share.is_open()).map(|share| &share.node).collect();
         for step in steps.running.values() {
             let strays = step.parts.iter().filter(|part| !part.ended);
             if strays.clone().any(|part| !open.contains(&part.node)) {
-                return Err(format!("step {} runs outside the job's allocation", step.number));
+                return Err(Violation::Step(step.number, "runs outside the job's allocation"));
             }
             if step.parts.iter().all(|part| part.ended) {
-                return Err(format!("step {} completed but was not removed", step.number));
+                return Err(Violation::Step(step.number, "completed but was not removed"));
             }
         }
         for share in shares {
             let (cpus, memory_mb) = steps.used_on(&share.node);
             if cpus > share.cpus || (share.memory_mb > 0 && memory_mb > share.memory_mb) {
-                return Err(format!("steps use {cpus} CPUs, {memory_mb} MB of {}", share.node));
+                return Err(Violation::StepsExceed(cpus, memory_mb, share.node.clone()));
             }
         }
         Ok(())

@@ -73,14 +73,9 @@ enum Request<E: Env> {
 }
 
 /// Cloneable handle to the disk task.
+#[derive(Clone)]
 pub(crate) struct Disk<E: Env> {
     sender: Sender<E, Request<E>>,
-}
-
-impl<E: Env> Clone for Disk<E> {
-    fn clone(&self) -> Self {
-        Self { sender: self.sender.clone() }
-    }
 }
 
 fn gone() -> io::Error {

@@ -48,16 +48,11 @@ fn half_open(range: &impl RangeBounds<u64>) -> Range<u64> {
 }
 
 /// Cloneable handle to a member's log.
+#[derive(Clone)]
 pub(crate) struct Store<E: Env> {
     member: u64,
     memory: Arc<Mutex<Memory>>,
     disk: Disk<E>,
-}
-
-impl<E: Env> Clone for Store<E> {
-    fn clone(&self) -> Self {
-        Self { member: self.member, memory: Arc::clone(&self.memory), disk: self.disk.clone() }
-    }
 }
 
 impl<E: Env> Store<E> {

@@ -136,20 +136,11 @@ struct Shared<E: Env> {
 }
 
 /// Cloneable handle to a link.
+#[derive(Clone)]
 pub(crate) struct Link<E: Env> {
     shared: Arc<Mutex<Shared<E>>>,
     queue: QueueSender<E>,
     waiting_max: usize,
-}
-
-impl<E: Env> Clone for Link<E> {
-    fn clone(&self) -> Self {
-        Self {
-            shared: Arc::clone(&self.shared),
-            queue: self.queue.clone(),
-            waiting_max: self.waiting_max,
-        }
-    }
 }
 
 fn locked<E: Env>(shared: &Mutex<Shared<E>>) -> MutexGuard<'_, Shared<E>> {

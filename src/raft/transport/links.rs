@@ -36,14 +36,9 @@ struct Shared<E: Env> {
 }
 
 /// Cloneable handle to the links to all peers.
+#[derive(Clone)]
 pub(crate) struct Links<E: Env> {
     shared: Arc<Shared<E>>,
-}
-
-impl<E: Env> Clone for Links<E> {
-    fn clone(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared) }
-    }
 }
 
 impl<E: Env> Links<E> {

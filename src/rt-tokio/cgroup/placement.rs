@@ -9,6 +9,20 @@ use super::layout::{self, Layout};
 use super::mounts::Mounts;
 use super::scope::{self, Scope};
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SetupError {
+    #[error(
+        "CgroupMountpoint: no cgroup hierarchy is mounted in {0}; correct cgroup.conf, or set \
+         CgroupPlugin=disabled"
+    )]
+    NotMounted(PathBuf),
+    #[error(
+        "could not get a cgroup from systemd: {0}; check `systemctl status flurmstepd.scope`, or \
+         set IgnoreSystemdOnFailure=yes in cgroup.conf"
+    )]
+    Systemd(io::Error),
+}
+
 /// Environment variable by which the node daemon gives its placement to step daemons.
 const VARIABLE: &str = "FLURM_CGROUPS";
 /// Line prefixes in [`VARIABLE`].
@@ -77,7 +91,7 @@ impl Placement {
     }
 
     /// Sets up the node daemon's cgroups.
-    pub(crate) fn configure(settings: &CgroupSettings) -> Result<Self, String> {
+    pub(crate) fn configure(settings: &CgroupSettings) -> Result<Self, SetupError> {
         let (current, scope) = match settings.plugin.as_str() {
             "disabled" => (None, None),
             _ => create(&mounts_of(settings)?, settings)?,
@@ -133,16 +147,12 @@ fn must_ask_systemd() -> bool {
 }
 
 /// Returns the hierarchies that the settings allow.
-fn mounts_of(settings: &CgroupSettings) -> Result<Mounts, String> {
+fn mounts_of(settings: &CgroupSettings) -> Result<Mounts, SetupError> {
     let mut mounts = Mounts::read();
     if let Some(dir) = &settings.mountpoint {
         mounts = mounts.at(dir);
         if mounts.is_empty() {
-            return Err(format!(
-                "CgroupMountpoint: no cgroup hierarchy is mounted in {}; correct cgroup.conf, or \
-                 set CgroupPlugin=disabled",
-                dir.display()
-            ));
+            return Err(SetupError::NotMounted(dir.clone()));
         }
     }
     // A controller is bound to one hierarchy, so the host decides.
@@ -161,7 +171,7 @@ fn mounts_of(settings: &CgroupSettings) -> Result<Mounts, String> {
 fn create(
     mounts: &Mounts,
     settings: &CgroupSettings,
-) -> Result<(Option<Layout>, Option<Scope>), String> {
+) -> Result<(Option<Layout>, Option<Scope>), SetupError> {
     if must_ask_systemd() && !settings.ignore_systemd && !mounts.is_empty() {
         match Scope::start(mounts, settings).and_then(|scope| Ok((scope.prepare()?, Some(scope)))) {
             Ok(created) => return Ok(created),
@@ -170,12 +180,7 @@ fn create(
                     "creating cgroups without systemd (IgnoreSystemdOnFailure): {error}"
                 );
             }
-            Err(error) => {
-                return Err(format!(
-                    "could not get a cgroup from systemd: {error}; check `systemctl status \
-                     flurmstepd.scope`, or set IgnoreSystemdOnFailure=yes in cgroup.conf"
-                ));
-            }
+            Err(error) => return Err(SetupError::Systemd(error)),
         }
     }
     let Constraints { memory, swap, cores, .. } = settings.constraints;

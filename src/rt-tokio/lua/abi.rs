@@ -1,9 +1,10 @@
 //! The part of Lua's C API that is the same in versions 5.1 to 5.4, and two functions that 5.2
 //! renamed.
 
-use std::ffi::{CStr, c_char, c_int, c_void};
+use std::ffi::{c_char, c_int, c_void};
 use std::ptr;
 
+use crate::library::LibraryError;
 use crate::library::SharedLibrary;
 
 /// `lua_State *`.
@@ -53,49 +54,39 @@ enum Renamed {
     },
 }
 
-/// Looks up a function.
-///
-/// # Safety
-/// `F` is a pointer to a function with the symbol's signature.
-unsafe fn function<F>(library: SharedLibrary, name: &CStr) -> Result<F, String> {
-    let address = library.at(name)?;
-    // SAFETY: by the caller's promise, `F` has the size and meaning of this address.
-    Ok(unsafe { std::mem::transmute_copy(&address) })
-}
-
 impl Api {
-    pub(super) fn of(library: SharedLibrary) -> Result<Self, String> {
+    pub(super) fn of(library: SharedLibrary) -> Result<Self, LibraryError> {
         // SAFETY: the fields have the signatures of lua.h, lauxlib.h and lualib.h on 64-bit systems.
         unsafe {
-            let renamed = match function(library, c"lua_pcallk") {
+            let renamed = match library.function(c"lua_pcallk") {
                 Ok(pcall) => {
-                    Renamed::Since52 { pcall, to_number: function(library, c"lua_tonumberx")? }
+                    Renamed::Since52 { pcall, to_number: library.function(c"lua_tonumberx")? }
                 }
                 Err(_) => Renamed::Until51 {
-                    pcall: function(library, c"lua_pcall")?,
-                    to_number: function(library, c"lua_tonumber")?,
+                    pcall: library.function(c"lua_pcall")?,
+                    to_number: library.function(c"lua_tonumber")?,
                 },
             };
             Ok(Self {
-                new_state: function(library, c"lua_newstate")?,
-                close: function(library, c"lua_close")?,
-                open_libs: function(library, c"luaL_openlibs")?,
-                load_string: function(library, c"luaL_loadstring")?,
-                check_stack: function(library, c"lua_checkstack")?,
-                get_top: function(library, c"lua_gettop")?,
-                set_top: function(library, c"lua_settop")?,
-                type_of: function(library, c"lua_type")?,
-                to_boolean: function(library, c"lua_toboolean")?,
-                to_string: function(library, c"lua_tolstring")?,
-                next: function(library, c"lua_next")?,
-                push_nil: function(library, c"lua_pushnil")?,
-                push_boolean: function(library, c"lua_pushboolean")?,
-                push_integer: function(library, c"lua_pushinteger")?,
-                push_number: function(library, c"lua_pushnumber")?,
-                push_string: function(library, c"lua_pushlstring")?,
-                push_closure: function(library, c"lua_pushcclosure")?,
-                create_table: function(library, c"lua_createtable")?,
-                raw_set: function(library, c"lua_rawset")?,
+                new_state: library.function(c"lua_newstate")?,
+                close: library.function(c"lua_close")?,
+                open_libs: library.function(c"luaL_openlibs")?,
+                load_string: library.function(c"luaL_loadstring")?,
+                check_stack: library.function(c"lua_checkstack")?,
+                get_top: library.function(c"lua_gettop")?,
+                set_top: library.function(c"lua_settop")?,
+                type_of: library.function(c"lua_type")?,
+                to_boolean: library.function(c"lua_toboolean")?,
+                to_string: library.function(c"lua_tolstring")?,
+                next: library.function(c"lua_next")?,
+                push_nil: library.function(c"lua_pushnil")?,
+                push_boolean: library.function(c"lua_pushboolean")?,
+                push_integer: library.function(c"lua_pushinteger")?,
+                push_number: library.function(c"lua_pushnumber")?,
+                push_string: library.function(c"lua_pushlstring")?,
+                push_closure: library.function(c"lua_pushcclosure")?,
+                create_table: library.function(c"lua_createtable")?,
+                raw_set: library.function(c"lua_rawset")?,
                 renamed,
             })
         }

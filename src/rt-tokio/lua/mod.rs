@@ -82,7 +82,8 @@ impl SystemLua {
     /// # Errors
     /// The dynamic linker's message.
     pub fn export_symbols(&self) -> Result<(), String> {
-        SharedLibrary::open(self.file, libc::RTLD_NOW | libc::RTLD_GLOBAL).map(drop)
+        SharedLibrary::open(self.file, libc::RTLD_NOW | libc::RTLD_GLOBAL)?;
+        Ok(())
     }
 
     /// Runs `code` with the standard libraries and at most `memory_max` bytes. Its argument is a

@@ -6,6 +6,7 @@
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
 
+use super::PmixError;
 use crate::library::SharedLibrary;
 
 /// Soname of the supported library.
@@ -207,32 +208,26 @@ pub(crate) struct Library {
 
 impl Library {
     /// Loads the library. It is never unloaded, because its threads keep running.
-    #[expect(clippy::missing_transmute_annotations, reason = "the fields fix the types")]
-    pub(crate) fn open() -> Result<Self, String> {
+    pub(crate) fn open() -> Result<Self, PmixError> {
         // `RTLD_GLOBAL`: the library's plugins resolve its symbols.
         let library = SharedLibrary::open(FILE, libc::RTLD_LAZY | libc::RTLD_GLOBAL)?;
-        let at = |name: &CStr| library.at(name);
         // SAFETY: `PMIx_Get_version` has this signature in all releases, the others in the releases
         // checked below.
         unsafe {
             let version: unsafe extern "C" fn() -> *const c_char =
-                std::mem::transmute(at(c"PMIx_Get_version")?);
+                library.function(c"PMIx_Get_version")?;
             let version = CStr::from_ptr(version()).to_string_lossy().into_owned();
             if !version.split(' ').any(|word| MAJORS.iter().any(|major| word.starts_with(major))) {
-                return Err(format!("found {version}, but libpmix 4, 5 or 6 is required"));
+                return Err(PmixError::Version(version));
             }
             Ok(Self {
-                server_init: std::mem::transmute::<*mut c_void, _>(at(c"PMIx_server_init")?),
-                register_job: std::mem::transmute::<*mut c_void, _>(at(
-                    c"PMIx_server_register_nspace",
-                )?),
-                register_client: std::mem::transmute::<*mut c_void, _>(at(
-                    c"PMIx_server_register_client",
-                )?),
-                setup_fork: std::mem::transmute::<*mut c_void, _>(at(c"PMIx_server_setup_fork")?),
-                find: std::mem::transmute::<*mut c_void, _>(at(c"PMIx_server_dmodex_request")?),
-                compress_names: std::mem::transmute::<*mut c_void, _>(at(c"PMIx_generate_regex")?),
-                compress_ranks: std::mem::transmute::<*mut c_void, _>(at(c"PMIx_generate_ppn")?),
+                server_init: library.function(c"PMIx_server_init")?,
+                register_job: library.function(c"PMIx_server_register_nspace")?,
+                register_client: library.function(c"PMIx_server_register_client")?,
+                setup_fork: library.function(c"PMIx_server_setup_fork")?,
+                find: library.function(c"PMIx_server_dmodex_request")?,
+                compress_names: library.function(c"PMIx_generate_regex")?,
+                compress_ranks: library.function(c"PMIx_generate_ppn")?,
             })
         }
     }

@@ -21,6 +21,22 @@ use self::abi::{
     RANK_WILDCARD, SUCCESS,
 };
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PmixError {
+    #[error(transparent)]
+    Library(#[from] crate::library::LibraryError),
+    #[error("found {0}, but libpmix 4, 5 or 6 is required")]
+    Version(String),
+    #[error("{0} failed: {1}")]
+    Call(&'static str, c_int),
+    #[error(transparent)]
+    Nul(#[from] std::ffi::NulError),
+    #[error("{0} out of range")]
+    Range(&'static str),
+}
+
+flurm_base::into_string!(PmixError);
+
 /// Capacity of the event queue. Callbacks block while it is full.
 const EVENTS_MAX: usize = 64;
 
@@ -81,7 +97,11 @@ impl PmixServer for OpenPmix {
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let state = CallbackState { events: sender, pending: Mutex::default() };
         STATE.set(state).map_err(|_| "a PMIx server is already running".to_owned())?;
-        let server = Self { library, job: text(&job.name)?, events: events.into() };
+        let server = Self {
+            library,
+            job: CString::new(&*job.name).map_err(PmixError::Nul)?,
+            events: events.into(),
+        };
         ignore_signals();
         server.init(job)?;
         server.register(job)?;
@@ -146,14 +166,13 @@ impl PmixServer for OpenPmix {
 }
 
 impl OpenPmix {
-    fn init(&self, job: &PmixJob) -> Result<(), String> {
-        let dir = CString::new(job.folder.as_os_str().as_bytes());
-        let dir = dir.map_err(|error| error.to_string())?;
-        let node = job.nodes.get(job.node_id as usize).ok_or("node index out of range")?;
+    fn init(&self, job: &PmixJob) -> Result<(), PmixError> {
+        let dir = CString::new(job.folder.as_os_str().as_bytes())?;
+        let node = job.nodes.get(job.node_id as usize).ok_or(PmixError::Range("node index"))?;
         let about = vec![
             Info::new("pmix.srvr.tmpdir", InfoValue::Text(dir)),
             // Use the node name: several node daemons may share a hostname.
-            Info::new("pmix.hname", InfoValue::Text(text(&node.0)?)),
+            Info::new("pmix.hname", InfoValue::Text(CString::new(&*node.0)?)),
         ];
         let module = Box::leak(Box::new(Module {
             connected: Some(on_client),
@@ -169,11 +188,11 @@ impl OpenPmix {
         check_status("PMIx_server_init", rc)
     }
 
-    fn register(&self, job: &PmixJob) -> Result<(), String> {
+    fn register(&self, job: &PmixJob) -> Result<(), PmixError> {
         let own = &job.nodes[job.node_id as usize].1;
         let about = Vec::leak(self.describe(job)?);
         let name = Process::new(&self.job, 0);
-        let count = c_int::try_from(own.len()).map_err(|error| error.to_string())?;
+        let count = c_int::try_from(own.len()).map_err(|_| PmixError::Range("task count"))?;
         // SAFETY: the list is leaked. Without a callback the call is synchronous.
         let rc = unsafe {
             let (list, length) = (about.as_ptr(), about.len());
@@ -194,7 +213,7 @@ impl OpenPmix {
     }
 
     /// Builds the "job-level information" of the PMIx standard.
-    fn describe(&self, job: &PmixJob) -> Result<Vec<Info>, String> {
+    fn describe(&self, job: &PmixJob) -> Result<Vec<Info>, PmixError> {
         let own = &job.nodes[job.node_id as usize].1;
         let count = |ranks: &Vec<u32>| u32::try_from(ranks.len()).unwrap_or(u32::MAX);
         let all: u32 = job.nodes.iter().map(|(_, ranks)| count(ranks)).sum();
@@ -209,8 +228,8 @@ impl OpenPmix {
         let mut about = vec![
             Info::new("pmix.jobid", InfoValue::Text(self.job.clone())),
             Info::new("pmix.spawned", InfoValue::Flag(false)),
-            Info::new("pmix.tmpdir", InfoValue::Text(text(&dir)?)),
-            Info::new("pmix.nsdir", InfoValue::Text(text(&dir)?)),
+            Info::new("pmix.tmpdir", InfoValue::Text(CString::new(&*dir)?)),
+            Info::new("pmix.nsdir", InfoValue::Text(CString::new(&*dir)?)),
             number("pmix.univ.size", all),
             number("pmix.job.size", all),
             number("pmix.app.size", all),
@@ -218,7 +237,7 @@ impl OpenPmix {
             number("pmix.num.nodes", u32::try_from(names.len()).unwrap_or(u32::MAX)),
             number("pmix.local.size", count(own)),
             number("pmix.node.size", count(own)),
-            Info::new("pmix.lpeers", InfoValue::Text(text(&listed(own))?)),
+            Info::new("pmix.lpeers", InfoValue::Text(CString::new(listed(own))?)),
             Info::new("pmix.lldr", InfoValue::Rank(own.iter().min().copied().unwrap_or(0))),
             Info::new("pmix.nmap", self.compressed(self.library.compress_names, &names.join(","))?),
             Info::new("pmix.pmap", self.compressed(self.library.compress_ranks, &ranks.join(";"))?),
@@ -233,7 +252,7 @@ impl OpenPmix {
                     number("pmix.apprank", *rank),
                     Info::new("pmix.lrank", InfoValue::Short(local)),
                     Info::new("pmix.nrank", InfoValue::Short(local)),
-                    Info::new("pmix.hname", InfoValue::Text(text(name)?)),
+                    Info::new("pmix.hname", InfoValue::Text(CString::new(name.as_str())?)),
                     number("pmix.nodeid", u32::try_from(node).unwrap_or(u32::MAX)),
                 ];
                 about.push(Info::new("pmix.pdata", InfoValue::List(task)));
@@ -246,8 +265,8 @@ impl OpenPmix {
         &self,
         compress: unsafe extern "C" fn(*const c_char, *mut *mut c_char) -> c_int,
         list: &str,
-    ) -> Result<InfoValue, String> {
-        let list = text(list)?;
+    ) -> Result<InfoValue, PmixError> {
+        let list = CString::new(list)?;
         let mut made = ptr::null_mut();
         // SAFETY: the input is a C string; the output is leaked.
         check_status("PMIx_generate_regex", unsafe { compress(list.as_ptr(), &mut made) })?;
@@ -280,14 +299,10 @@ fn ignore_signals() {
     }
 }
 
-fn text(text: &str) -> Result<CString, String> {
-    CString::new(text).map_err(|error| error.to_string())
-}
-
-fn check_status(what: &str, status: c_int) -> Result<(), String> {
+fn check_status(what: &'static str, status: c_int) -> Result<(), PmixError> {
     match status {
         SUCCESS | OPERATION_SUCCEEDED => Ok(()),
-        other => Err(format!("{what} failed: {other}")),
+        other => Err(PmixError::Call(what, other)),
     }
 }
 

@@ -15,6 +15,18 @@ use crate::spank::state::{self, Phase, SYMBOLS, code};
 use crate::spank::strings::{Strings, leak, leak_text};
 use crate::spank::{log, options, task};
 
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LoadError {
+    #[error(transparent)]
+    Library(#[from] crate::library::LibraryError),
+    #[error("{0}")]
+    Unusable(&'static str),
+    #[error("could not prepare for SPANK plugins: {0}")]
+    Prepare(std::io::Error),
+    #[error("spank: could not load required plugin {0}: {1}")]
+    Required(String, Box<Self>),
+}
+
 /// `SLURM_VERSION_NUMBER` of 22.05.0, the first release with today's error codes.
 const OLDEST: u32 = 22 << 16 | 5 << 8;
 /// libslurm's major version in each release, by `SLURM_VERSION_NUMBER` without its last byte.
@@ -61,35 +73,36 @@ impl Loaded {
         Some(unsafe { *mode.cast::<c_int>() } == code::JOB_FAILURE)
     }
 
-    fn open(plugin: &Plugin, stack: &PluginStack) -> Result<Self, String> {
+    fn open(plugin: &Plugin, stack: &PluginStack) -> Result<Self, LoadError> {
         let mut found = stack.dirs.iter().map(|dir| Path::new(dir).join(&plugin.path));
         let path = found.find(|path| path.is_file()).unwrap_or_else(|| plugin.path.clone().into());
         let file = leak_text(&path.to_string_lossy());
         // A plugin may refer to symbols that only srun has, so only an actual use is an error.
         let complete = SharedLibrary::open(file, libc::RTLD_NOW);
         let library = complete.clone().or_else(|_| SharedLibrary::open(file, libc::RTLD_LAZY))?;
-        let at = |name| library.at(name).map_err(|_| "it lacks SPANK_PLUGIN()".to_owned());
+        let at =
+            |name| library.at(name).map_err(|_| LoadError::Unusable("it lacks SPANK_PLUGIN()"));
         at(c"plugin_type")?;
         // SAFETY: `SPANK_PLUGIN` defines these as a C string and an `unsigned int`.
         let (name, version) = unsafe {
             (CStr::from_ptr(at(c"plugin_name")?.cast()), *at(c"plugin_version")?.cast::<u32>())
         };
         if version < OLDEST {
-            return Err("it was compiled for a Slurm release before 22.05".to_owned());
+            return Err(LoadError::Unusable("it was compiled for a Slurm release before 22.05"));
         }
         provide_libslurm(library, complete.is_ok(), version, &stack.slurm_conf);
         // SAFETY: spank.h declares these symbols as `spank_f`.
         let function = |at| unsafe { std::mem::transmute::<*mut c_void, Function>(at) };
         let functions = SYMBOLS.map(|name| library.at(name).ok().map(function));
         if functions.iter().all(Option::is_none) {
-            return Err("it defines no callback".to_owned());
+            return Err(LoadError::Unusable("it defines no callback"));
         }
         if let Ok(init) = library.at(c"init") {
             // SAFETY: the entry point of every Slurm plugin has this type.
             let init =
                 unsafe { std::mem::transmute::<*mut c_void, extern "C" fn() -> c_int>(init) };
             if init() != 0 {
-                return Err("its init() failed".to_owned());
+                return Err(LoadError::Unusable("its init() failed"));
             }
         }
         Ok(Self {
@@ -123,10 +136,10 @@ fn provide_libslurm(plugin: SharedLibrary, is_complete: bool, version: u32, slur
 }
 
 /// Loads the plugins of a stack.
-pub(super) fn stack(stack: PluginStack) -> Result<JobScripts, String> {
+pub(super) fn stack(stack: PluginStack) -> Result<JobScripts, LoadError> {
     if let PluginContext::Remote(step) = &stack.context {
         let prepared = log::serve_children().and_then(|()| task::close_gate());
-        prepared.map_err(|error| format!("could not prepare for SPANK plugins: {error}"))?;
+        prepared.map_err(LoadError::Prepare)?;
         let mut state = state::lock();
         state.argv = Strings::of(&step.argv);
         state.environment = Strings::of(&step.environment);
@@ -137,10 +150,7 @@ pub(super) fn stack(stack: PluginStack) -> Result<JobScripts, String> {
         let loaded: &'static Loaded = match Loaded::open(plugin, &stack) {
             Ok(loaded) => Box::leak(Box::new(loaded)),
             Err(text) if plugin.required => {
-                return Err(format!(
-                    "spank: could not load required plugin {}: {text}",
-                    plugin.path
-                ));
+                return Err(LoadError::Required(plugin.path.clone(), Box::new(text)));
             }
             Err(text) => {
                 // Once for the node daemon, not for every step.

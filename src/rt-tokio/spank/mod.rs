@@ -28,7 +28,8 @@ pub(crate) struct Spank;
 impl Plugins for Spank {
     fn load(&self, stack: PluginStack) -> Pending<Result<JobScripts, String>> {
         Box::pin(async move {
-            spawner::run(move || load::stack(stack)).await.map_err(|error| error.to_string())?
+            let loaded = spawner::run(move || load::stack(stack)).await;
+            loaded.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
         })
     }
 

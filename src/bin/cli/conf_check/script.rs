@@ -26,11 +26,7 @@ pub(crate) enum ScriptError {
     Invalid(String),
 }
 
-impl From<ScriptError> for String {
-    fn from(error: ScriptError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(ScriptError);
 
 /// Returns why the script at `path` cannot be used, if it cannot.
 pub(super) fn check(path: &str) -> Result<(), ScriptError> {

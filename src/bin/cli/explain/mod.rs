@@ -48,11 +48,7 @@ pub(crate) enum ExplainError {
     Io(#[from] io::Error),
 }
 
-impl From<ExplainError> for String {
-    fn from(error: ExplainError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(ExplainError);
 
 /// Prints the explanation for the job ID expression `job`.
 ///

@@ -27,11 +27,7 @@ pub(crate) enum WireError {
     UnknownRelease { name: String, names: String },
 }
 
-impl From<WireError> for String {
-    fn from(error: WireError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(WireError);
 
 /// An exit status, or an error message for the user.
 type Outcome = Result<ExitCode, String>;

@@ -34,6 +34,7 @@ pub(crate) fn call(file: &str, function: &str, words: &[String]) -> ExitCode {
     let engine = Engine::for_script(file);
     if let Err(error) = engine.and_then(|engine| engine.run(include_str!("call.lua"), &mut native))
     {
+        let error = error.to_string();
         eprintln!("lua: {file}: {function}: {}", escaped(&error));
         (succeeded, output) = (false, error.lines().next().unwrap_or_default().into());
     }

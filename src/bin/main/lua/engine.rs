@@ -11,6 +11,16 @@ use flurm_rt_tokio::{LuaCallback, LuaData, SystemLua};
 
 use super::builtin;
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EngineError {
+    #[error("could not read {0}: {1}")]
+    Read(String, std::io::Error),
+    #[error("{0}")]
+    Lua(String),
+}
+
+flurm_base::into_string!(EngineError);
+
 /// Memory limit of a script, in bytes.
 const MEMORY_MAX: usize = 256 << 20;
 
@@ -57,16 +67,16 @@ impl Engine {
     ///
     /// # Errors
     /// The file is unreadable, or no version compiles it.
-    pub(crate) fn for_script(file: &str) -> Result<Self, String> {
+    pub(crate) fn for_script(file: &str) -> Result<Self, EngineError> {
         let path = flurm_wire::text::to_bytes(file);
         let source = std::fs::read(OsStr::from_bytes(&path));
-        let source = source.map_err(|error| format!("could not read {file}: {error}"))?;
+        let source = source.map_err(|error| EngineError::Read(file.to_owned(), error))?;
         Self::choose(&source, COMPILE, &path)
     }
 
     /// Like [`Self::for_script`], for the text of a file. Also returns the text as `loadstring`
     /// takes it, which unlike `loadfile` skips neither a byte order mark nor a `#!` line.
-    pub(super) fn for_text(text: &str) -> Result<(Self, String), String> {
+    pub(super) fn for_text(text: &str) -> Result<(Self, String), EngineError> {
         let text = text.trim_start_matches('\u{feff}');
         let code = if text.starts_with('#') { format!("--{text}") } else { text.to_owned() };
         let engine =
@@ -75,7 +85,7 @@ impl Engine {
     }
 
     /// Returns the first version for `source` in which `compile` succeeds on `argument`.
-    fn choose(source: &[u8], compile: &str, argument: &[u8]) -> Result<Self, String> {
+    fn choose(source: &[u8], compile: &str, argument: &[u8]) -> Result<Self, EngineError> {
         let first_line = source.split(|byte| *byte == b'\n').next().unwrap_or_default();
         let first_line = String::from_utf8_lossy(first_line);
         let mut candidates = CANDIDATES;
@@ -89,30 +99,32 @@ impl Engine {
             let engine = Self { version, library };
             match engine.execute(compile, &mut |_| Ok(LuaData::Text(argument.to_vec()))) {
                 Ok(()) => return Ok(engine),
-                Err(error) => errors.push(error),
+                Err(error) => errors.push(error.to_string()),
             }
         }
         // The version that got furthest is the one for which the script was written.
-        Err(errors.into_iter().rev().max_by_key(|error| line_of(error)).unwrap_or_default())
+        let furthest = errors.into_iter().rev().max_by_key(|error| line_of(error));
+        Err(EngineError::Lua(furthest.unwrap_or_default()))
     }
 
     /// Runs `code` after the definitions of the `slurm` table.
     ///
     /// # Errors
     /// The message of an error that the code does not catch.
-    pub(super) fn run(self, code: &str, native: &mut LuaCallback<'_>) -> Result<(), String> {
+    pub(super) fn run(self, code: &str, native: &mut LuaCallback<'_>) -> Result<(), EngineError> {
         if let Some((library, _)) = &self.library {
-            library.export_symbols()?;
+            library.export_symbols().map_err(EngineError::Lua)?;
         }
         let code = [include_str!("versions.lua"), include_str!("slurm.lua"), code].concat();
         self.execute(&code, native)
     }
 
-    fn execute(&self, code: &str, native: &mut LuaCallback<'_>) -> Result<(), String> {
-        match &self.library {
+    fn execute(&self, code: &str, native: &mut LuaCallback<'_>) -> Result<(), EngineError> {
+        let result = match &self.library {
             Some((library, _)) => library.run(code, MEMORY_MAX, native),
             None => builtin::run(code, MEMORY_MAX, native),
-        }
+        };
+        result.map_err(EngineError::Lua)
     }
 }
 

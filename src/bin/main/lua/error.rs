@@ -60,8 +60,4 @@ pub(crate) enum CallError {
     Document(#[from] DocumentError),
 }
 
-impl From<CallError> for String {
-    fn from(error: CallError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(CallError);

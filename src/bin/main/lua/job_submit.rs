@@ -25,9 +25,10 @@ pub(crate) fn serve(file: &str) -> Result<(), CallError> {
     let Some(call) = pipes.next_call()? else { return Ok(()) };
     let (modified, desc) = (modified(file), Description::new(call));
     let mut server = Server { file, modified, pipes, desc, jobs: BTreeMap::new() };
-    let ran = Engine::for_script(file).and_then(|engine| {
+    let ran = Engine::for_script(file).map_err(String::from).and_then(|engine| {
         server.pipes.log(ScriptLevel::Info, format!("loading {file} in {engine}"))?;
-        engine.run(include_str!("job_submit.lua"), &mut |request| Ok(server.perform(request)?))
+        Ok(engine
+            .run(include_str!("job_submit.lua"), &mut |request| Ok(server.perform(request)?))?)
     });
     ran.or_else(|error| server.pipes.send(&ScriptEvent::LoadFailed(error)))
 }

@@ -32,7 +32,7 @@ pub(crate) fn serve() -> Result<(), CallError> {
         server.script.text = code;
         engine.run(include_str!("site_factor.lua"), &mut |request| Ok(server.perform(request)?))
     });
-    ran.or_else(|error| server.send(&FactorEvent::Stopped(error)))
+    ran.or_else(|error| server.send(&FactorEvent::Stopped(error.into())))
 }
 
 struct Server {

@@ -1,7 +1,18 @@
 //! The syntax of one line: `Kind - 'name':Option=value:Option='value'`.
 
-const EXPECTED: &str =
-    "expected `Cluster`, `Parent`, `Account`, `User`, `QOS` or `Resource`, then ` - ` and a name";
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LineError {
+    #[error(
+        "expected `Cluster`, `Parent`, `Account`, `User`, `QOS` or `Resource`, then ` - ` and a name"
+    )]
+    Head,
+    #[error("the quote in `{0}` is not closed")]
+    OpenQuote(String),
+    #[error("`{0}` is not `name=value`")]
+    NotOption(String),
+    #[error("`{0}` has typographic quotes; use '")]
+    TypographicQuotes(String),
+}
 
 /// A line that is not blank.
 pub(super) struct Line {
@@ -23,7 +34,7 @@ pub(super) struct LineOption {
 pub(super) fn read<'t>(
     first: &'t str,
     mut rest: impl Iterator<Item = &'t str>,
-) -> Result<Option<Line>, String> {
+) -> Result<Option<Line>, LineError> {
     let mut pieces = Vec::new();
     let mut last = String::new();
     let mut next = Some(first);
@@ -36,10 +47,10 @@ pub(super) fn read<'t>(
     pieces.push(last);
     pieces.retain(|piece| !piece.trim().is_empty());
     let Some((head, pieces)) = pieces.split_first() else { return Ok(None) };
-    let (kind, name) = head.split_once('-').ok_or(EXPECTED)?;
+    let (kind, name) = head.split_once('-').ok_or(LineError::Head)?;
     let name = unquoted(name)?;
     if name.is_empty() {
-        return Err(EXPECTED.to_owned());
+        return Err(LineError::Head);
     }
     let mut options = Vec::new();
     for piece in pieces {
@@ -49,7 +60,7 @@ pub(super) fn read<'t>(
 }
 
 /// Splits `text` at the colons between options, up to a comment. `last` is the unfinished piece.
-fn split(text: &str, pieces: &mut Vec<String>, last: &mut String) -> Result<(), String> {
+fn split(text: &str, pieces: &mut Vec<String>, last: &mut String) -> Result<(), LineError> {
     let mut rest = text;
     while let Some(letter) = rest.chars().next() {
         let after = &rest[letter.len_utf8()..];
@@ -67,7 +78,7 @@ fn split(text: &str, pieces: &mut Vec<String>, last: &mut String) -> Result<(), 
             }
             '\'' | '"' if last.trim_end().ends_with(['=', '-', ',']) => {
                 let end = closing_quote(after, letter);
-                end.ok_or_else(|| format!("the quote in `{last}{rest}` is not closed"))? + 2
+                end.ok_or_else(|| LineError::OpenQuote(format!("{last}{rest}")))? + 2
             }
             _ => letter.len_utf8(),
         };
@@ -97,9 +108,8 @@ fn continues_value(before: &str, after: &str) -> bool {
 }
 
 /// Parses `name=value`. A dump writes an unset value as nothing or as `(null)`.
-fn option(piece: &str) -> Result<Option<LineOption>, String> {
-    let (name, value) =
-        piece.split_once('=').ok_or_else(|| format!("`{piece}` is not `name=value`"))?;
+fn option(piece: &str) -> Result<Option<LineOption>, LineError> {
+    let (name, value) = piece.split_once('=').ok_or_else(|| LineError::NotOption(piece.into()))?;
     let (name, value) = (name.trim().to_ascii_lowercase(), unquoted(value)?);
     if value.is_empty() || value == "(null)" {
         return Ok(None);
@@ -116,10 +126,10 @@ fn option(piece: &str) -> Result<Option<LineOption>, String> {
     Ok(Some(LineOption { name: bare.to_owned(), value }))
 }
 
-fn unquoted(text: &str) -> Result<&str, String> {
+fn unquoted(text: &str) -> Result<&str, LineError> {
     let text = text.trim();
     if text.starts_with(['‘', '’', '“', '”']) {
-        return Err(format!("`{text}` has typographic quotes; use '"));
+        return Err(LineError::TypographicQuotes(text.into()));
     }
     let inner = |quote: char| text.strip_prefix(quote).and_then(|rest| rest.strip_suffix(quote));
     Ok(inner('\'').or_else(|| inner('"')).unwrap_or(text))

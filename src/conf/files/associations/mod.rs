@@ -60,7 +60,7 @@ pub fn parse(load: Loader<'_>, path: &str) -> Result<Parsed, Vec<Diagnostic>> {
         match line::read(first, lines.by_ref().map(|(_, line)| line)) {
             Ok(Some(line)) => reader.line(&line, &place),
             Ok(None) => {}
-            Err(text) => reader.report.error(&place, None, text),
+            Err(error) => reader.report.error(&place, None, error.to_string()),
         }
     }
     reader.finish(&whole)

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::line::{Line, LineOption};
 use super::values::{
-    UNKNOWN_OPTION, millionths, names, number, seconds, set_limit, signed_names, unsigned,
+    OptionError, millionths, names, number, seconds, set_limit, signed_names, unsigned,
 };
 use super::{AdminLevel, Association, Associations, Qos, ROOT, Resource, USE_PARENT, qos_flags};
 use crate::diagnostic::{Place, Report};
@@ -140,8 +140,8 @@ impl Reader {
         }
         entry.inherits_priority = true;
         for option in options {
-            if let Err(text) = self.set(&mut entry, option, place) {
-                self.report.error(place, Some(&option.name), text);
+            if let Err(error) = self.set(&mut entry, option, place) {
+                self.report.error(place, Some(&option.name), error.to_string());
             }
         }
         Some(entry)
@@ -152,7 +152,7 @@ impl Reader {
         entry: &mut Association,
         option: &LineOption,
         place: &Place,
-    ) -> Result<(), String> {
+    ) -> Result<(), OptionError> {
         let value = option.value.as_str();
         match option.name.as_str() {
             "fairshare" | "share" | "shares" if value.eq_ignore_ascii_case("parent") => {
@@ -180,7 +180,7 @@ impl Reader {
             "comment" => value.clone_into(&mut entry.comment),
             "partition" | "defaultaccount" | "description" | "organization" | "adminlevel"
             | "coordinator" | "wckey" | "wckeys" | "defaultwckey" | "classification" => {}
-            name if is_only_for_qos(name) => return Err("is only valid for a QOS".to_owned()),
+            name if is_only_for_qos(name) => return Err(OptionError::OnlyForQos),
             name => return set_limit(&mut entry.limits, name, value),
         }
         Ok(())
@@ -192,14 +192,19 @@ impl Reader {
         }
         let mut qos = Qos::named(name);
         for option in options {
-            if let Err(text) = self.set_qos(&mut qos, option, place) {
-                self.report.error(place, Some(&option.name), text);
+            if let Err(error) = self.set_qos(&mut qos, option, place) {
+                self.report.error(place, Some(&option.name), error.to_string());
             }
         }
         self.found.qos.push(qos);
     }
 
-    fn set_qos(&mut self, qos: &mut Qos, option: &LineOption, place: &Place) -> Result<(), String> {
+    fn set_qos(
+        &mut self,
+        qos: &mut Qos,
+        option: &LineOption,
+        place: &Place,
+    ) -> Result<(), OptionError> {
         let value = option.value.as_str();
         match option.name.as_str() {
             "priority" => qos.priority = number(value)?.unwrap_or(0),
@@ -217,7 +222,7 @@ impl Reader {
             "preemptmode" => {
                 let modes = names(value);
                 if !modes.iter().all(|word| PREEMPT_MODES.contains(&word.as_str())) {
-                    return Err(format!("`{value}` may contain only {}", PREEMPT_MODES.join(", ")));
+                    return Err(OptionError::Choices(value.into(), PREEMPT_MODES.join(", ")));
                 }
                 qos.preempt_mode = modes.join(",");
             }
@@ -232,7 +237,7 @@ impl Reader {
     }
 
     /// A dump has `PreemptExemptTime` in seconds, whereas sacctmgr reads a bare number as minutes.
-    fn exempt_time(&mut self, value: &str, place: &Place) -> Result<Option<u32>, String> {
+    fn exempt_time(&mut self, value: &str, place: &Place) -> Result<Option<u32>, OptionError> {
         match value.parse::<u32>() {
             Ok(seconds) if self.is_dump => return Ok(Some(seconds)),
             Ok(1..) => {
@@ -262,8 +267,8 @@ impl Reader {
     fn resource(&mut self, name: String, options: &[LineOption], place: &Place) {
         let mut resource = Resource { name, allowed: 100, ..Resource::default() };
         for option in options {
-            if let Err(text) = set_resource(&mut resource, option) {
-                self.report.error(place, Some(&option.name), text);
+            if let Err(error) = set_resource(&mut resource, option) {
+                self.report.error(place, Some(&option.name), error.to_string());
             }
         }
         if resource.server.is_empty() {
@@ -281,7 +286,7 @@ fn is_only_for_qos(name: &str) -> bool {
     per_account || minimum || per_user.contains(&name) || name.starts_with("maxnodesperu")
 }
 
-fn set_resource(resource: &mut Resource, option: &LineOption) -> Result<(), String> {
+fn set_resource(resource: &mut Resource, option: &LineOption) -> Result<(), OptionError> {
     let value = option.value.as_str();
     match option.name.as_str() {
         "server" => value.clone_into(&mut resource.server),
@@ -292,7 +297,7 @@ fn set_resource(resource: &mut Resource, option: &LineOption) -> Result<(), Stri
         "lastconsumed" => resource.last_consumed = number(value)?.unwrap_or(0),
         "flags" => resource.is_absolute = names(value).iter().any(|flag| flag == "absolute"),
         "type" | "cluster" => {}
-        _ => return Err(UNKNOWN_OPTION.to_owned()),
+        _ => return Err(OptionError::Unknown),
     }
     Ok(())
 }

@@ -1,13 +1,27 @@
 //! Values of options: numbers, times, lists and limits.
 
+use self::OptionError::Expected;
 use super::{Limits, Tres};
 
-pub(super) const UNKNOWN_OPTION: &str = "is not a supported sacctmgr option";
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OptionError {
+    #[error("is not a supported sacctmgr option")]
+    Unknown,
+    #[error("is only valid for a QOS")]
+    OnlyForQos,
+    #[error("`{0}` is not {1}")]
+    Expected(String, &'static str),
+    #[error("`{0}` is not a number from 0 to {FACTOR_MAX}")]
+    Factor(String),
+    #[error("`{0}` may contain only {1}")]
+    Choices(String, String),
+}
+
 /// Largest `UsageFactor`, `LimitFactor` and `UsageThreshold`.
 const FACTOR_MAX: f64 = 1_000_000.0;
 
 /// Sets a limit by any of the names that sacctmgr accepts.
-pub(super) fn set_limit(limits: &mut Limits, name: &str, value: &str) -> Result<(), String> {
+pub(super) fn set_limit(limits: &mut Limits, name: &str, value: &str) -> Result<(), OptionError> {
     macro_rules! set {
         ($field:ident, $parse:ident, $name:literal, [$($alias:literal)*]) => {
             if name.eq_ignore_ascii_case($name) $(|| name == $alias)* {
@@ -30,7 +44,7 @@ pub(super) fn set_limit(limits: &mut Limits, name: &str, value: &str) -> Result<
         "maxcpurunmins" => add(&mut limits.max_tres_run_mins, "cpu", value)?,
         "maxnodesperuser" | "maxnodespu" => add(&mut limits.max_tres_per_user, "node", value)?,
         "mincpus" | "mincpusperjob" => add(&mut limits.min_tres_per_job, "cpu", value)?,
-        _ => return Err(UNKNOWN_OPTION.to_owned()),
+        _ => return Err(OptionError::Unknown),
     }
     Ok(())
 }
@@ -52,60 +66,56 @@ pub(super) fn names(text: &str) -> Vec<String> {
 }
 
 /// Parses a non-negative decimal into millionths; -1 means unset.
-pub(super) fn millionths(value: &str) -> Result<Option<u64>, String> {
+pub(super) fn millionths(value: &str) -> Result<Option<u64>, OptionError> {
     match value.parse::<f64>() {
         Ok(-1.0) => Ok(None),
         Ok(factor) if (0.0..=FACTOR_MAX).contains(&factor) => {
             Ok(Some((factor * 1e6).round() as u64))
         }
-        _ => Err(format!("`{value}` is not a number from 0 to {FACTOR_MAX}")),
+        _ => Err(OptionError::Factor(value.into())),
     }
 }
 
-fn not_number(value: &str) -> String {
-    format!("`{value}` is not a number")
-}
-
 /// Parses a number; -1 means unset.
-pub(super) fn number(value: &str) -> Result<Option<u32>, String> {
+pub(super) fn number(value: &str) -> Result<Option<u32>, OptionError> {
     match value {
         "-1" => Ok(None),
-        text => text.parse().map(Some).map_err(|_| not_number(value)),
+        text => text.parse().map(Some).map_err(|_| Expected(value.into(), "a number")),
     }
 }
 
 /// Parses a Slurm time string into minutes, rounding up; -1 means unset.
-fn minutes(value: &str) -> Result<Option<u32>, String> {
+fn minutes(value: &str) -> Result<Option<u32>, OptionError> {
     Ok(seconds(value)?.map(|seconds| seconds.div_ceil(60)))
 }
 
-pub(super) fn seconds(value: &str) -> Result<Option<u32>, String> {
+pub(super) fn seconds(value: &str) -> Result<Option<u32>, OptionError> {
     if value == "-1" {
         return Ok(None);
     }
     let seconds =
-        crate::syntax::value::time(value).ok_or_else(|| format!("`{value}` is not a time"))?;
+        crate::syntax::value::time(value).ok_or_else(|| Expected(value.into(), "a time"))?;
     Ok(u32::try_from(seconds).ok().filter(|seconds| *seconds != u32::MAX))
 }
 
 /// Parses a list such as `cpu=10,mem=4G,gres/gpu=2`. A count of -1 clears a limit.
-fn tres(value: &str) -> Result<Tres, String> {
+fn tres(value: &str) -> Result<Tres, OptionError> {
     let mut all = Tres::new();
     for part in value.split(',').map(str::trim).filter(|part| !part.is_empty()) {
         let (name, count) =
-            part.split_once('=').ok_or_else(|| format!("`{part}` is not `resource=count`"))?;
+            part.split_once('=').ok_or_else(|| Expected(part.into(), "`resource=count`"))?;
         add(&mut all, &name.trim().to_ascii_lowercase(), count.trim())?;
     }
     Ok(all)
 }
 
 /// Sets one count. Suffixes are powers of 1024, and a dump has fractions such as `1.50G`.
-fn add(all: &mut Tres, name: &str, count: &str) -> Result<(), String> {
+fn add(all: &mut Tres, name: &str, count: &str) -> Result<(), OptionError> {
     all.retain(|(known, _)| known != name);
     if count == "-1" {
         return Ok(());
     }
-    let bad = || format!("`{count}` is not a count");
+    let bad = || Expected(count.into(), "a count");
     let digits = count.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
     let in_megabytes = name == "mem" || name.starts_with("bb/");
     let power: i32 = match count[digits.len()..].to_ascii_lowercase().as_str() {

@@ -27,6 +27,14 @@ use crate::access::visibility::Visibility;
 use crate::job::target::{Found, Target};
 use crate::view::context::{ViewContext, clipped};
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum IdError {
+    #[error("{UNKNOWN_JOB}")]
+    Unknown,
+    #[error("{UNKNOWN_JOB}; the forms are 12, 12_3, 12_[1-5] and 12+1")]
+    Syntax,
+}
+
 /// FLURM's flag in a single-job query that requests the full explanation. Slurm uses only the lower
 /// bits (slurm.h, `SHOW_*`).
 pub const SHOW_FINDINGS: u16 = 1 << 15;
@@ -47,17 +55,17 @@ impl ViewContext<'_> {
         &self,
         id: &str,
         visibility: Visibility<'_>,
-    ) -> Result<ExplainWork, String> {
+    ) -> Result<ExplainWork, IdError> {
         let target = Target::parse(id, self.cluster.settings().array_size_max())
-            .map_err(|_| format!("{UNKNOWN_JOB}; the forms are 12, 12_3, 12_[1-5] and 12+1"))?;
+            .map_err(|_| IdError::Syntax)?;
         let found = target.find(self.cluster).ok().filter(|(_, job)| visibility.job(job));
-        let (found, _) = found.ok_or(UNKNOWN_JOB)?;
+        let (found, _) = found.ok_or(IdError::Unknown)?;
         let selected = found.records(self.cluster);
         let (mut pending, others): (Vec<_>, Vec<_>) =
             selected.into_iter().partition(|(job, _)| job.base == JobBase::Pending);
         let mut not_pending = others.iter().map(|(_, count)| *count as usize).sum();
         if pending.is_empty() && others.len() <= 1 {
-            (pending, not_pending) = (vec![*others.first().ok_or(UNKNOWN_JOB)?], 0);
+            (pending, not_pending) = (vec![*others.first().ok_or(IdError::Unknown)?], 0);
         }
         let tasks = match &found {
             Found::Tasks(_, tasks) => tasks.as_ref(),

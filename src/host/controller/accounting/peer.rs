@@ -66,7 +66,7 @@ pub(super) async fn ask<E: Env>(
     let uid = controller.setup().slurm_uid();
     let request = Forwarded::between_peers(uid, RELEASE, codec::encode(&question));
     let bytes = controller.raft().forward(id, request.encode(), wait).await.ok()?;
-    match ForwardedAnswer::decode(&bytes).ok()? {
+    match codec::decode(&bytes).ok()? {
         ForwardedAnswer::Reply { body, .. } => codec::decode(&body).ok(),
         ForwardedAnswer::NotLeader => None,
     }

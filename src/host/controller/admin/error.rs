@@ -50,8 +50,4 @@ pub(crate) enum AdminError {
     Propose(#[from] ProposeFailure),
 }
 
-impl From<AdminError> for String {
-    fn from(error: AdminError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(AdminError);

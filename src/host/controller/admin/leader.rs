@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use flurm_base::Span;
+use flurm_base::codec;
 use flurm_raft::ForwardError;
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
@@ -62,7 +63,7 @@ async fn ask_once<E: Env>(controller: &Controller<E>, forwarded: &Forwarded) -> 
         Ok(serve_peer(controller, forwarded).await)
     } else {
         match raft.forward(leader.id, forwarded.encode(), LEADER_WAIT).await {
-            Ok(bytes) => ForwardedAnswer::decode(&bytes),
+            Ok(bytes) => codec::decode(&bytes),
             Err(ForwardError::Unknown) => Err(IN_DOUBT.to_owned()),
             Err(ForwardError::Unreachable | ForwardError::Refused(_)) => return None,
         }

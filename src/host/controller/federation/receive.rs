@@ -1,6 +1,7 @@
 //! Answers the calls of other clusters, and applies their batches.
 
 use flurm_base::Span;
+use flurm_base::codec;
 use flurm_model::{
     BATCH_ENTRIES_MAX, Exchange, FederationAct, JobBatch, Notice, Offered, member_bit,
 };
@@ -53,7 +54,7 @@ async fn through_leader<E: Env>(controller: &Controller<E>, uid: u32, body: &[u8
         Some(leader) => {
             let forwarded = Forwarded::between_peers(uid, RELEASE, body.to_vec()).encode();
             let answer = raft.forward(leader.id, forwarded, FORWARD_MAX).await;
-            answer.ok().and_then(|bytes| ForwardedAnswer::decode(&bytes).ok())
+            answer.ok().and_then(|bytes| codec::decode(&bytes).ok())
         }
         None => None,
     };

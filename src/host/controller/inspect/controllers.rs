@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use flurm_base::Span;
+use flurm_base::codec;
 use flurm_ctld::inspect::{ControllerRow, Controllers, Query};
 use flurm_raft::Status;
 use flurm_rt::Env;
@@ -63,7 +64,7 @@ async fn row<E: Env>(controller: &Controller<E>, id: u64) -> ControllerRow {
 
 fn decode(answer: Option<&[u8]>) -> ControllerRow {
     let without = |role: &str| ControllerRow { role: role.to_owned(), ..ControllerRow::default() };
-    match answer.map(ForwardedAnswer::decode) {
+    match answer.map(codec::decode) {
         None => without("unreachable"),
         Some(Ok(ForwardedAnswer::Reply { body, .. })) => {
             super::decode(&body).unwrap_or_else(|_| without("unknown"))

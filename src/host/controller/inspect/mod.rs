@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_base::Span;
+use flurm_base::codec;
 use flurm_ctld::explain::Forecasts;
 use flurm_ctld::inspect::{Caller, ErrorKind, Query, QueryError, Reply};
 use flurm_raft::ForwardError;
@@ -156,7 +157,7 @@ fn request(uid: u32, query: &Query) -> Forwarded {
 
 /// Returns `None` if the query should be sent again.
 fn forwarded_reply(answer: Result<Vec<u8>, ForwardError>) -> Option<Result<Reply, QueryError>> {
-    match answer.map(|bytes| ForwardedAnswer::decode(&bytes)) {
+    match answer.map(|bytes| codec::decode(&bytes)) {
         Ok(Ok(ForwardedAnswer::Reply { body, .. })) => Some(decode(&body)),
         Ok(Err(text)) => Some(Err(unavailable(format!("the leader's reply is invalid: {text}")))),
         Ok(Ok(ForwardedAnswer::NotLeader)) | Err(_) => None,

@@ -35,8 +35,4 @@ pub(crate) enum RecoveryError {
     Reconfigure(#[from] ReconfigureError),
 }
 
-impl From<RecoveryError> for String {
-    fn from(error: RecoveryError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(RecoveryError);

@@ -35,6 +35,19 @@ use crate::admin::Executable;
 use crate::controller::observers::{AppliedEntry, Observers};
 use crate::notify::Notify;
 
+/// Why a replica must stop.
+#[derive(Debug, thiserror::Error)]
+enum ReplicaError {
+    #[error("{}", too_old(*.0, *.1))]
+    TooOld(u8, u8),
+    #[error("{}", unreadable(.0))]
+    Unreadable(CodecError),
+    #[error("{}", cannot_apply(*.0, .1))]
+    Entry(u64, String),
+}
+
+flurm_base::into_string!(ReplicaError);
+
 /// One replica's copy of the cluster.
 #[derive(Default)]
 pub struct Replica {
@@ -114,13 +127,14 @@ impl Replica {
     }
 
     /// Fails if this executable is too old for data of format `version`.
-    fn check_version(&self, version: u8) -> Result<(), String> {
+    fn check_version(&self, version: u8) -> Result<(), ReplicaError> {
         let max = self.version_max.unwrap_or(FORMAT_VERSION);
-        if max < version { Err(too_old(max, version)) } else { Ok(()) }
+        if max < version { Err(ReplicaError::TooOld(max, version)) } else { Ok(()) }
     }
 
     fn apply_entry(&mut self, index: u64, term: u64, bytes: &[u8]) -> Vec<u8> {
-        let result = self.failure.take().map_or_else(|| self.try_apply(index, term, bytes), Err);
+        let result =
+            self.failure.take().map_or_else(|| Ok(self.try_apply(index, term, bytes)?), Err);
         // Skipping an entry would make the replicas diverge, so this replica must stop.
         result.unwrap_or_else(|text| {
             self.failure = Some(text);
@@ -128,14 +142,16 @@ impl Replica {
         })
     }
 
-    fn try_apply(&mut self, index: u64, term: u64, bytes: &[u8]) -> Result<Vec<u8>, String> {
+    fn try_apply(&mut self, index: u64, term: u64, bytes: &[u8]) -> Result<Vec<u8>, ReplicaError> {
         let command = Command::decode(bytes).map_err(|error| match error {
-            CodecError::Version { found } if FORMAT_VERSION < found => unreadable(&error),
-            _ => cannot_apply(index, &error),
+            CodecError::Version { found } if FORMAT_VERSION < found => {
+                ReplicaError::Unreadable(error)
+            }
+            _ => ReplicaError::Entry(index, error.to_string()),
         })?;
         self.check_version(bytes[1])?;
         self.process(Entry { index, term, bytes, command: &command })
-            .map_err(|panic| cannot_apply(index, &panic))
+            .map_err(|panic| ReplicaError::Entry(index, panic.to_string()))
     }
 
     /// Updates the counters and observers after an entry was applied.
@@ -204,7 +220,7 @@ impl Replica {
     }
 
     /// Installs a restored state and returns the old one.
-    fn install(&mut self, cluster: Cluster) -> Result<Cluster, String> {
+    fn install(&mut self, cluster: Cluster) -> Result<Cluster, ReplicaError> {
         self.check_version(cluster.version())?;
         self.containment.forget();
         Ok(self.replace(cluster))
@@ -246,7 +262,7 @@ impl StateMachine for Replica {
     fn restore(&mut self, bytes: &[u8]) -> Result<(), String> {
         let mut decoder = SnapshotDecoder::replacing(&self.cluster);
         let cluster = decoder.push(bytes).and_then(|()| decoder.finish());
-        self.install(cluster.map_err(|error| unreadable(&error))?).map(drop)
+        Ok(self.install(cluster.map_err(ReplicaError::Unreadable)?).map(drop)?)
     }
 
     fn restored_at(&mut self, index: u64) {
@@ -301,7 +317,7 @@ impl Restorer<Replica> for Decoding {
         let cluster = self.0.finish().map_err(|error| error.to_string())?;
         let old = replica.write().unwrap_or_else(PoisonError::into_inner).install(cluster);
         // Freeing a large state takes long, so it follows the release of the lock.
-        old.map(drop)
+        Ok(old.map(drop)?)
     }
 }
 

@@ -78,7 +78,7 @@ async fn ask<E: Env>(
     let uid = controller.setup().slurm_uid();
     let request = Forwarded::between_peers(uid, RELEASE, codec::encode(&request));
     let bytes = controller.raft().forward(peer, request.encode(), wait).await.ok()?;
-    match ForwardedAnswer::decode(&bytes).ok()? {
+    match codec::decode(&bytes).ok()? {
         ForwardedAnswer::Reply { body, .. } => codec::decode(&body).ok(),
         ForwardedAnswer::NotLeader => None,
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use flurm_base::Span;
+use flurm_base::codec;
 use flurm_base::knob::Knob;
 use flurm_raft::{ForwardError, ForwardFuture};
 use flurm_rt::Env;
@@ -42,7 +43,7 @@ pub(super) async fn to_leader<E: Env>(
     let leader = raft.leader().filter(|leader| leader.id != raft.status().id);
     let leader = leader.ok_or(ForwardError::Unreachable)?;
     match raft.forward(leader.id, request.encode(), wait.min(FORWARD_MAX.get())).await {
-        Ok(bytes) => ForwardedAnswer::decode(&bytes).or(Err(ForwardError::Unknown)),
+        Ok(bytes) => codec::decode(&bytes).or(Err(ForwardError::Unknown)),
         Err(ForwardError::Unknown) => {
             flurm_base::sometimes!("a forwarded request got no answer");
             if flurm_base::planted::is("host_refuses_what_it_may_have_taken")
@@ -65,7 +66,7 @@ pub(crate) fn serve_forwarded<E: Env>(controller: &Controller<E>) {
     controller.raft().on_forward(Arc::new(move |peer, bytes: Vec<u8>| -> ForwardFuture {
         let controller = answering.upgrade();
         Box::pin(async move {
-            let answer = match (controller, Forwarded::decode(&bytes)) {
+            let answer = match (controller, codec::decode(&bytes)) {
                 (Some(controller), Ok(request)) if request.release == survey::RELEASE => {
                     survey::serve(&controller, &request.body).await
                 }

@@ -56,6 +56,7 @@ static LOCK_RETRY_DELAY: Knob<Duration> = Knob::new(
 const LOCK_TRIES_MAX: u32 = 200;
 
 /// A shared handle to a running controller.
+#[derive(Clone)]
 pub struct Controller<E: Env> {
     inner: Arc<Inner<E>>,
 }
@@ -104,12 +105,6 @@ struct Inner<E: Env> {
     admission: Admission,
     reads: Reads<E>,
     metrics: ControllerMetrics,
-}
-
-impl<E: Env> Clone for Controller<E> {
-    fn clone(&self) -> Self {
-        Self { inner: self.inner.clone() }
-    }
 }
 
 /// A handle that does not keep the controller alive.

@@ -42,11 +42,7 @@ pub(crate) enum ScriptError {
     Order(#[from] OrderError),
 }
 
-impl From<ScriptError> for String {
-    fn from(error: ScriptError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(ScriptError);
 
 type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
 

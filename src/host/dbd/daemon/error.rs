@@ -53,8 +53,4 @@ pub(crate) enum DaemonError {
     Store(#[from] StoreError),
 }
 
-impl From<DaemonError> for String {
-    fn from(error: DaemonError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(DaemonError);

@@ -103,13 +103,13 @@ async fn scrape<E: Env>(daemon: &Daemon<E>, own: &Process) -> Response {
 fn checks<E: Env>(daemon: Daemon<E>) -> BoxFuture<'static, Checks> {
     Box::pin(async move {
         let read = async {
-            let view = daemon.store.view().await.map_err(|error| error.to_string())?;
-            view.read(|_, _| Ok(())).await.map_err(|error| error.to_string())
+            let view = daemon.store.view().await.map_err(probe::NotReady::from_error)?;
+            view.read(|_, _| Ok(())).await.map_err(probe::NotReady::from_error)
         };
         let sign = async {
             let auth = daemon.auth();
             let signed = auth.sign(Release::NEWEST, names::REQUEST_PING, &[], UID_ANY).await;
-            signed.map(drop).map_err(|error| error.to_string())
+            signed.map(drop).map_err(probe::NotReady::from_error)
         };
         let (database, auth) = join(
             probe::bounded::<E>("the database", Box::pin(read)),

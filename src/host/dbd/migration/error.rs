@@ -55,8 +55,4 @@ pub(super) enum MigrationError {
     Store(#[from] StoreError),
 }
 
-impl From<MigrationError> for String {
-    fn from(error: MigrationError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(MigrationError);

@@ -27,11 +27,7 @@ impl QueryError {
     }
 }
 
-impl From<QueryError> for String {
-    fn from(error: QueryError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(QueryError);
 
 /// Sends a query and returns the records of its reply, which is the message `$reply`.
 macro_rules! list {

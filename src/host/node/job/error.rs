@@ -63,8 +63,4 @@ pub(crate) enum NamespaceError {
     Spawn(#[from] SpawnError),
 }
 
-impl From<NamespaceError> for String {
-    fn from(error: NamespaceError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(NamespaceError);

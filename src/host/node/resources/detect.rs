@@ -39,11 +39,7 @@ pub(crate) enum DetectError {
     Spawn(#[from] SpawnError),
 }
 
-impl From<DetectError> for String {
-    fn from(error: DetectError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(DetectError);
 
 /// Returns `/proc/cpuinfo` with sockets and cores on every architecture; empty if it is unreadable.
 pub(crate) async fn cpuinfo<E: Env>(env: &E, conf: &Conf) -> String {

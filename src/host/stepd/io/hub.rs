@@ -47,14 +47,9 @@ type Lock<E, T> = <<E as Env>::Rt as AsyncRuntime>::Mutex<T>;
 type PipeOf<E> = <<<E as Env>::Proc as Proc>::Child as Child>::Pipe;
 
 /// Shared handle to a step's clients.
+#[derive(Clone)]
 pub(crate) struct Hub<E: Env> {
     inner: Arc<Inner<E>>,
-}
-
-impl<E: Env> Clone for Hub<E> {
-    fn clone(&self) -> Self {
-        Self { inner: self.inner.clone() }
-    }
 }
 
 struct Inner<E: Env> {

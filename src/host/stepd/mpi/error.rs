@@ -56,8 +56,4 @@ pub(crate) enum MpiError {
     TryFromInt(#[from] TryFromIntError),
 }
 
-impl From<MpiError> for String {
-    fn from(error: MpiError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(MpiError);

@@ -38,14 +38,9 @@ type ChannelOf<E> = <<<E as Env>::Proc as Proc>::Child as Child>::Pipe;
 pub(crate) const CHANNEL: &str = "PMI_FD";
 
 /// Shared handle to a step's PMI server on this node.
+#[derive(Clone)]
 pub(crate) struct Pmi<E: Env> {
     inner: Arc<Inner<E>>,
-}
-
-impl<E: Env> Clone for Pmi<E> {
-    fn clone(&self) -> Self {
-        Self { inner: self.inner.clone() }
-    }
 }
 
 struct Inner<E: Env> {

@@ -48,14 +48,9 @@ type Lock<E, T> = <<E as Env>::Rt as AsyncRuntime>::Mutex<T>;
 type PipeOf<E> = <<<E as Env>::Proc as Proc>::Child as Child>::Pipe;
 
 /// Shared handle to a step's PMIx service on this node.
+#[derive(Clone)]
 pub(crate) struct Pmix<E: Env> {
     inner: Arc<Inner<E>>,
-}
-
-impl<E: Env> Clone for Pmix<E> {
-    fn clone(&self) -> Self {
-        Self { inner: self.inner.clone() }
-    }
 }
 
 struct Inner<E: Env> {

@@ -13,6 +13,7 @@ use flurm_wire::records::JobResources;
 
 use super::state::{is_completing, is_finished, is_running};
 use super::{Context, Saved, expand};
+use crate::import::findings::Loss;
 
 /// Returns the allocation; `None` for a finished job whose nodes are no longer known.
 pub(super) fn of(
@@ -20,7 +21,7 @@ pub(super) fn of(
     context: &Context<'_>,
     Saved { job: record, .. }: Saved<'_>,
     job: &Job,
-) -> Result<Option<Allocation>, String> {
+) -> Result<Option<Allocation>, Loss> {
     let resources = record.job_resrcs.as_ref();
     let mut names = expand(resources.and_then(|resources| resources.nodes.as_deref()))?;
     names.sort_by_key(|name| context.node_ranks.get(name.as_str()).copied());
@@ -28,8 +29,8 @@ pub(super) fn of(
     let resources = match (resources.filter(|_| !names.is_empty()), unknown) {
         (Some(resources), None) => resources,
         _ if is_finished(record) => return Ok(None),
-        (_, Some(name)) => return Err(format!("its node {name} is not in slurm.conf")),
-        (None, None) => return Err(String::from("slurmctld saved no allocation")),
+        (_, Some(name)) => return Err(Loss::UnknownNode(name.to_string())),
+        (None, None) => return Err(Loss::Damaged("slurmctld saved no allocation")),
     };
     let current = expand(record.nodes.as_deref())?;
     let completing = expand(record.nodes_completing.as_deref())?;

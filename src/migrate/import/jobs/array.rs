@@ -6,6 +6,7 @@ use flurm_base::JobId;
 use flurm_model::{ArrayRequest, JobArray, TaskSet};
 use flurm_wire::NO_VAL;
 
+use crate::import::findings::Loss;
 use crate::slurm_state::JobStateRecord;
 
 /// The highest `MaxArraySize` that Slurm accepts.
@@ -17,12 +18,12 @@ pub(super) fn first_id(job: &JobStateRecord) -> u32 {
 }
 
 /// The tasks that have no record of their own. Their mask is hexadecimal, lowest task last.
-fn undivided(job: &JobStateRecord) -> Result<BTreeSet<u32>, String> {
+fn undivided(job: &JobStateRecord) -> Result<BTreeSet<u32>, Loss> {
     let mask = job.array_recs.as_ref().and_then(|array| array.task_id_str.as_deref());
     let digits = mask.unwrap_or_default().trim_start_matches("0x");
     let mut tasks = BTreeSet::new();
     for (first, digit) in (0..SIZE_MAX).step_by(4).zip(digits.chars().rev()) {
-        let bits = digit.to_digit(16).ok_or("its mask of array tasks is damaged")?;
+        let bits = digit.to_digit(16).ok_or(Loss::Damaged("its mask of array tasks is damaged"))?;
         tasks.extend((0..4).filter(|bit| bits >> bit & 1 == 1).map(|bit| first + bit));
     }
     Ok(tasks)
@@ -69,7 +70,7 @@ fn request(records: &[&JobStateRecord]) -> ArrayRequest {
 }
 
 /// The job's place in its array, without the throttle, which only one record has.
-pub(super) fn membership(job: &JobStateRecord) -> Result<Option<JobArray>, String> {
+pub(super) fn membership(job: &JobStateRecord) -> Result<Option<JobArray>, Loss> {
     if job.array_job_id == 0 {
         return Ok(None);
     }
@@ -79,7 +80,7 @@ pub(super) fn membership(job: &JobStateRecord) -> Result<Option<JobArray>, Strin
         None => undivided(job)?.into_iter().collect(),
     };
     if task.is_none() && undivided.is_empty() && !super::state::is_finished(job) {
-        return Err(String::from("its array has no task left"));
+        return Err(Loss::Damaged("its array has no task left"));
     }
     Ok(Some(JobArray { job: JobId(job.array_job_id), task, undivided, running_max: None }))
 }

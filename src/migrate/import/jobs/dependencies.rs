@@ -4,19 +4,21 @@ use flurm_base::JobId;
 use flurm_model::{Dependencies, Dependency, DependencyKind, DependencyState, DependencyTasks};
 use flurm_wire::{INFINITE, NO_VAL, messages};
 
+use crate::import::findings::Loss;
+
 /// job_record.h, `SLURM_FLAGS_OR` and `SLURM_FLAGS_REMOTE`.
 const ANY: u16 = 1 << 0;
 const REMOTE: u16 = 1 << 1;
 
-pub(super) fn convert(saved: &[messages::Dependency]) -> Result<Option<Dependencies>, String> {
-    let list = saved.iter().map(condition).collect::<Result<Vec<Dependency>, String>>()?;
+pub(super) fn convert(saved: &[messages::Dependency]) -> Result<Option<Dependencies>, Loss> {
+    let list = saved.iter().map(condition).collect::<Result<Vec<Dependency>, Loss>>()?;
     let any = saved.iter().any(|one| one.depend_flags & ANY != 0);
     Ok((!list.is_empty()).then_some(Dependencies { any, list }))
 }
 
-fn condition(saved: &messages::Dependency) -> Result<Dependency, String> {
+fn condition(saved: &messages::Dependency) -> Result<Dependency, Loss> {
     if saved.depend_flags & REMOTE != 0 {
-        return Err(String::from("it depends on a job of another cluster"));
+        return Err(Loss::Unsupported("it depends on a job of another cluster"));
     }
     // job_record.h, `slurm_depend_types_t`.
     let kind = match saved.depend_type {
@@ -27,7 +29,7 @@ fn condition(saved: &messages::Dependency) -> Result<Dependency, String> {
         5 => DependencyKind::Singleton,
         7 => DependencyKind::AfterCorr,
         8 => DependencyKind::AfterBurstBuffer,
-        _ => return Err(String::from("--dependency=expand is not supported")),
+        _ => return Err(Loss::Unsupported("--dependency=expand is not supported")),
     };
     let tasks = match saved.array_task_id {
         _ if kind == DependencyKind::Singleton => DependencyTasks::None,

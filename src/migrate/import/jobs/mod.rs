@@ -21,6 +21,7 @@ use flurm_wire::{NO_VAL64, Release};
 
 use super::site::{Names, time};
 use super::{Findings, Source};
+use crate::import::findings::Loss;
 use crate::slurm_state::{self, JobState, JobStateDetails, JobStateRecord, StateError, file};
 
 /// Data that the conversion of each job needs.
@@ -85,11 +86,11 @@ fn add(
     context: &Context<'_>,
     record: &JobStateRecord,
     findings: &mut Findings,
-) -> Result<(), String> {
-    let details = record.details.as_deref().ok_or("slurmctld saved no details")?;
+) -> Result<(), Loss> {
+    let details = record.details.as_deref().ok_or(Loss::Damaged("slurmctld saved no details"))?;
     let saved = Saved { job: record, details };
     let spec = request::spec(import, context, saved, findings)?;
-    let mut job = import.new_job(JobId(record.job_id), spec).map_err(|refusal| refusal.text)?;
+    let mut job = import.new_job(JobId(record.job_id), spec)?;
     job.array = array::membership(record)?.map(Box::new);
     job.het = context.hetjobs.get(&record.het_job_id).map(|members| {
         let (leader, offset) = (JobId(record.het_job_id), record.het_job_offset);
@@ -111,7 +112,7 @@ fn add(
     // From 25.11, slurmdbd keeps all steps of a resized job under its first record.
     let first = JobKey { index: job.attempt.0, submit_s: job.submit.secs(), ..key };
     let keeps_steps = job.resized.is_some() && context.release >= Release::V25_11;
-    import.add_job(job, steps, key)?;
+    import.add_job(job, steps, key).map_err(Loss::Refused)?;
     if keeps_steps {
         import.continue_steps(first);
     }
@@ -170,8 +171,7 @@ fn subject(job: &JobStateRecord) -> String {
     format!("job {}", job.job_id)
 }
 
-fn expand(list: Option<&str>) -> Result<Vec<NodeName>, String> {
+fn expand(list: Option<&str>) -> Result<Vec<NodeName>, Loss> {
     let Some(list) = list.filter(|list| !list.is_empty()) else { return Ok(Vec::new()) };
-    let hosts = Hostlist::parse(list).map_err(|error| format!("node list {list}: {error}"))?;
-    Ok(hosts.iter().map(NodeName::from).collect())
+    Ok(Hostlist::parse(list)?.iter().map(NodeName::from).collect())
 }

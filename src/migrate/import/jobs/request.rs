@@ -9,6 +9,7 @@ use flurm_wire::{Errno, NO_VAL, NO_VAL16, NO_VAL64, Release, Text};
 use super::state::{has_started, is_finished};
 use super::{Context, Saved, admission, subject};
 use crate::import::Findings;
+use crate::import::findings::Loss;
 use crate::import::site::time;
 use crate::slurm_state::{self, JobStateRecord};
 
@@ -25,10 +26,10 @@ pub(super) fn spec(
     context: &Context<'_>,
     saved: Saved<'_>,
     findings: &mut Findings,
-) -> Result<JobSpec, String> {
+) -> Result<JobSpec, Loss> {
     let (job, cluster) = (saved.job, import.cluster());
     if job.bit_flags & job_flags::STEP_MANAGER != 0 && has_started(job) && !is_finished(job) {
-        return Err(String::from("it runs with a step manager (--stepmgr); let it finish"));
+        return Err(Loss::Unsupported("it runs with a step manager (--stepmgr); let it finish"));
     }
     let mut desc = description(context.release, saved);
     let is_batch = job.batch_flag != 0 && (job.het_job_id == 0 || job.het_job_offset == 0);
@@ -38,7 +39,7 @@ pub(super) fn spec(
     let known = || Some((job.user_name.clone()?, job.id.iter().flat_map(|id| &id.gids).copied()));
     let user = context.source.user(job.user_id);
     let user = user.or_else(|| known().map(|(name, gids)| (name, gids.collect())));
-    let (user_name, groups) = user.ok_or_else(|| format!("uid {} is unknown", job.user_id))?;
+    let (user_name, groups) = user.ok_or(Loss::UnknownUser(job.user_id))?;
     let identity = Identity { uid: 0, gid: 0 };
     let client = Release::from_version(job.start_protocol_ver).unwrap_or(context.release);
     let submitter = Submitter {
@@ -53,8 +54,8 @@ pub(super) fn spec(
     let translate = if is_batch { flurm_ctld::batch_job } else { flurm_ctld::allocation_job };
     let mut spec =
         translate(&desc, &submitter).map_err(|refused| match refused.text.is_empty() {
-            true => format!("FLURM refuses its request: {}", Errno(refused.errno)),
-            false => refused.text,
+            true => Loss::Refused(format!("FLURM refuses its request: {}", Errno(refused.errno))),
+            false => Loss::Refused(refused.text),
         })?;
     complete(import, context, saved, &mut spec);
     admission::restore(cluster, context, saved, &mut spec, findings);
@@ -119,14 +120,16 @@ fn add_batch_files(
     Saved { job, details }: Saved<'_>,
     desc: &mut JobDesc,
     findings: &mut Findings,
-) -> Result<(), String> {
+) -> Result<(), Loss> {
     let paths = slurm_state::batch_files(job).unwrap_or_default();
-    let read = |path: &str| context.source.file(path).ok_or("its script or environment is missing");
+    let read = |path: &str| {
+        context.source.file(path).ok_or(Loss::Damaged("its script or environment is missing"))
+    };
     let files = || {
         let script = slurm_state::read_script(&paths.script, &read(&paths.script)?);
         let environment = read(&paths.environment)?;
         let environment = slurm_state::read_environment(&paths.environment, &environment);
-        script.and_then(|script| Ok((script, environment?))).map_err(|error| error.to_string())
+        Ok::<_, Loss>((script?, environment?))
     };
     let (script, mut environment) = match files() {
         Ok(files) => files,

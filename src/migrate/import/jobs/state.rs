@@ -12,6 +12,7 @@ use flurm_wire::{NO_VAL, Release};
 
 use super::request::WARN_SENT;
 use super::{Context, Saved, allocation, dependencies};
+use crate::import::findings::Loss;
 use crate::import::site::time;
 use crate::slurm_state::JobStateRecord;
 
@@ -61,9 +62,9 @@ pub(super) fn apply(
     context: &Context<'_>,
     saved: Saved<'_>,
     job: &mut Job,
-) -> Result<(), String> {
+) -> Result<(), Loss> {
     let Saved { job: record, details } = saved;
-    job.base = base(record).ok_or("its state is unknown")?;
+    job.base = base(record).ok_or(Loss::Damaged("its state is unknown"))?;
     job.submit = time(details.submit_time).unwrap_or(import.at());
     job.restarts = record.restart_cnt;
     job.time_limit_fixed = record.limit_set.time == ADMIN_SET_LIMIT;

@@ -12,6 +12,7 @@ use flurm_wire::records::UpdatePartition;
 
 use super::request;
 use crate::import::Findings;
+use crate::import::findings::Loss;
 use crate::slurm_state::{PartStateRecord, PartitionState};
 
 /// The `PART_FLAG_*` bits from `DEFAULT` to `EXCLUSIVE_USER`. An update clears one with the bit
@@ -40,7 +41,7 @@ fn restore(
     saved: &PartStateRecord,
     subject: &str,
     findings: &mut Findings,
-) -> Result<(), String> {
+) -> Result<(), Loss> {
     let known = import.cluster().partition(saved.name.as_deref().unwrap_or_default());
     let configured = known.map(|partition| PartitionConf::clone(&partition.conf));
     let update = Box::new(update(saved, configured.as_ref()));
@@ -50,10 +51,10 @@ fn restore(
     };
     let mut command = request::command(import, Identity { uid: 0, gid: 0 }, &message)?;
     let Command::UpdatePartition { partition, .. } = &mut command else {
-        return Err(String::from("the controller does not take this request"));
+        return Err(Loss::Unsupported("the controller does not take this request"));
     };
     let Some(configured) = configured else {
-        import.apply(&command).map_err(|refusal| request::text_of(&refusal))?;
+        import.apply(&command)?;
         findings.changed(
             subject,
             "it is not in slurm.conf; add it there, or scontrol reconfigure removes it",
@@ -72,7 +73,7 @@ fn restore(
         **partition = PartitionConf { state: partition.state, ..configured };
     }
     if !keys.is_empty() && matches!(keep, KeepPartitions::State | KeepPartitions::All) {
-        import.apply(&command).map_err(|refusal| request::text_of(&refusal))?;
+        import.apply(&command)?;
     }
     Ok(())
 }

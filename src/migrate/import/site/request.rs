@@ -2,18 +2,17 @@
 //! the controller's own parsing and validation.
 
 use flurm_ctld::{Decision, Identity, Request, StartEstimates};
-use flurm_model::{Command, Import, Refusal};
+use flurm_model::{Command, Import};
 use flurm_wire::{Errno, Message, Release};
 
+use crate::import::findings::Loss;
+
 /// Returns the command for a request, without applying it.
-///
-/// # Errors
-/// The text of the controller's refusal.
 pub(super) fn command(
     import: &Import,
     identity: Identity,
     message: &Message,
-) -> Result<Command, String> {
+) -> Result<Command, Loss> {
     let request = Request {
         identity,
         message,
@@ -31,19 +30,11 @@ pub(super) fn command(
     match flurm_ctld::answer(&request, import.cluster(), import.at()) {
         Decision::Propose(command, _) => Ok(*command),
         Decision::Reply(Message::ResponseSlurmRc(reply)) => {
-            Err(Errno(reply.return_code).to_string())
+            Err(Loss::Refused(Errno(reply.return_code).to_string()))
         }
         Decision::Reply(Message::ResponseSlurmRcMsg(reply)) => {
-            Err(reply.err_msg.unwrap_or_default())
+            Err(Loss::Refused(reply.err_msg.unwrap_or_default()))
         }
-        _ => Err(String::from("the controller does not take this request")),
-    }
-}
-
-/// The text of a refusal, or the name of its errno.
-pub(super) fn text_of(refusal: &Refusal) -> String {
-    match refusal.text.is_empty() {
-        true => Errno(refusal.errno.number()).to_string(),
-        false => refusal.text.clone(),
+        _ => Err(Loss::Unsupported("the controller does not take this request")),
     }
 }

@@ -12,6 +12,7 @@ use flurm_wire::{Bits, INFINITE, NO_VAL};
 
 use super::{time, words};
 use crate::import::Findings;
+use crate::import::findings::Loss;
 use crate::slurm_state::{ReservationState, ResvStateRecord};
 
 // `RESV_CTLD_*` bits of `ctld_flags`.
@@ -68,19 +69,21 @@ fn convert(
     cluster: &Cluster,
     at: Time,
     gid_of: &dyn Fn(&str) -> Option<u32>,
-) -> Result<Reservation, String> {
+) -> Result<Reservation, Loss> {
     let text = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
     let seconds = |value: u32| (value > 0 && value < NO_VAL).then(|| Span::secs(value.into()));
     let group = |name: String| match gid_of(&name) {
         Some(gid) => Ok((name, gid)),
-        None => Err(format!("its group {name} is unknown on this host")),
+        None => Err(Loss::UnknownGroup(name)),
     };
     let partition = text(&saved.partition).map(PartitionName::from);
     if let Some(name) = partition.as_ref().filter(|name| cluster.partition(name).is_none()) {
-        return Err(format!("its partition {name} does not exist"));
+        return Err(Loss::UnknownPartition(name.to_string()));
     }
     let licenses = match text(&saved.licenses) {
-        Some(list) => LicenseList::parse(&list).ok_or("its Licenses cannot be parsed")?.items,
+        Some(list) => {
+            LicenseList::parse(&list).ok_or(Loss::Damaged("its Licenses cannot be parsed"))?.items
+        }
         None => Vec::new(),
     };
     let mut reservation = Reservation {
@@ -121,12 +124,11 @@ fn convert(
     Ok(reservation)
 }
 
-fn nodes(list: Option<&str>, cluster: &Cluster) -> Result<Vec<NodeName>, String> {
-    let hosts = Hostlist::parse(list.unwrap_or_default());
-    let hosts = hosts.map_err(|error| format!("its node list is invalid: {error}"))?;
+fn nodes(list: Option<&str>, cluster: &Cluster) -> Result<Vec<NodeName>, Loss> {
+    let hosts = Hostlist::parse(list.unwrap_or_default())?;
     let known = |name: String| match cluster.node(&name) {
         Some(_) => Ok(NodeName::from(name)),
-        None => Err(format!("its node {name} is not in slurm.conf")),
+        None => Err(Loss::UnknownNode(name)),
     };
     hosts.iter().map(known).collect()
 }
@@ -149,8 +151,8 @@ fn reserve_parts(
     resources: &JobResources,
     gres: &[GresJobState],
     cluster: &Cluster,
-) -> Result<(), String> {
-    const DAMAGED: &str = "its saved cores do not match its nodes";
+) -> Result<(), Loss> {
+    const DAMAGED: Loss = Loss::Damaged("its saved cores do not match its nodes");
     let bitmap = resources.core_bitmap.as_ref().ok_or(DAMAGED)?;
     // The bitmap has the cores of one node after the other; the node shapes are run-length encoded.
     let shapes = resources.sockets_per_node.iter().zip(resources.cores_per_socket.iter());
@@ -175,15 +177,15 @@ fn reserve_gres(
     reservation: &mut Reservation,
     gres: &GresJobState,
     cluster: &Cluster,
-) -> Result<(), String> {
+) -> Result<(), Loss> {
     let mut types = cluster.settings().gres_types.iter();
     let name = types.find(|name| gres_plugin_id(name) == gres.plugin_id);
-    let name = name.ok_or("its GRES is not in GresTypes")?;
+    let name = name.ok_or(Loss::Unsupported("its GRES is not in GresTypes"))?;
     let counts = gres.nodes.gres_cnt_node_alloc.as_deref().unwrap_or_default();
     // The arrays span slurmctld's whole node table. Each reserved node has at least one unit.
     let held: Vec<usize> = (0..counts.len()).filter(|index| counts[*index] > 0).collect();
     if held.len() != reservation.parts.len() {
-        return Err(String::from("its saved GRES do not match its nodes"));
+        return Err(Loss::Damaged("its saved GRES do not match its nodes"));
     }
     let bitmaps = gres.nodes.gres_bit_alloc.as_deref().unwrap_or_default();
     for ((node, part), index) in reservation.parts.iter_mut().zip(held) {

@@ -7,6 +7,7 @@ use flurm_wire::messages::{Trigger, Triggers};
 
 use super::request;
 use crate::import::Findings;
+use crate::import::findings::Loss;
 use crate::slurm_state::{TriggerState, TriggerStateRecord};
 
 const PENDING: u8 = 0;
@@ -30,18 +31,19 @@ pub(super) fn import(import: &mut Import, state: &TriggerState, findings: &mut F
     }
 }
 
-fn set(import: &mut Import, saved: &TriggerStateRecord) -> Result<(), String> {
+fn set(import: &mut Import, saved: &TriggerStateRecord) -> Result<(), Loss> {
     let trigger = Trigger {
         flags: saved.flags,
         res_type: saved.res_type,
         res_id: saved.res_id.clone(),
         trig_type: saved.trig_type,
-        offset: u16::try_from(saved.trig_time.0).map_err(|_| "its offset is invalid")?,
+        offset: u16::try_from(saved.trig_time.0)
+            .map_err(|_| Loss::Damaged("its offset is invalid"))?,
         program: saved.program.clone(),
         ..Trigger::default()
     };
     let message = Message::RequestTriggerSet(Triggers { triggers: vec![trigger] });
     let owner = Identity { uid: saved.user_id, gid: saved.group_id };
     let command = request::command(import, owner, &message)?;
-    import.apply(&command).map(drop).map_err(|refusal| request::text_of(&refusal))
+    Ok(import.apply(&command).map(drop)?)
 }

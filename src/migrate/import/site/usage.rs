@@ -8,8 +8,9 @@ use flurm_model::{Command, Import, Usage};
 use flurm_wire::dbd::{Association, Tres};
 use flurm_wire::{NO_VAL, Release};
 
-use super::{Files, Names, read, request, time};
+use super::{Files, Names, read, time};
 use crate::import::Findings;
+use crate::import::findings::Loss;
 use crate::slurm_state::{self, StateError, UsageRecord, UsageState, file};
 
 /// Bounds the walk to the root, which a damaged file could make endless.
@@ -81,7 +82,7 @@ fn tres_name(tres: &Tres) -> String {
 /// Installs the cached associations, if the accounting storage is their source. Without them the
 /// first reconfiguration would discard the usage, and no limit would hold until the storage
 /// answers.
-fn install(import: &mut Import, tables: &Tables, release: Release) -> Result<(), String> {
+fn install(import: &mut Import, tables: &Tables, release: Release) -> Result<(), Loss> {
     if tables.associations.is_empty() {
         return Ok(());
     }
@@ -91,9 +92,9 @@ fn install(import: &mut Import, tables: &Tables, release: Release) -> Result<(),
     for _ in 0..PARTS_MAX {
         let Some(act) = policy::changes(import.cluster(), &wanted, &uids) else { return Ok(()) };
         let command = Command::OfAssociations { at: import.at(), act: Box::new(act) };
-        import.apply(&command).map_err(|refusal| request::text_of(&refusal))?;
+        import.apply(&command)?;
     }
-    Err(format!("the associations in {} are inconsistent", file::ASSOC_MGR))
+    Err(Loss::Inconsistent)
 }
 
 /// The usage of each association with that of its descendants, which Slurm's file leaves out.

@@ -6,6 +6,20 @@
 use flurm_base::{BitSet, work};
 use serde::{Deserialize, Serialize};
 
+#[derive(Debug, thiserror::Error)]
+enum RunError<'a> {
+    #[error("invalid array task ID or range {0:?}")]
+    Syntax(&'a str),
+    #[error("{0:?} has a step without a range")]
+    StepWithoutRange(&'a str),
+    #[error("{0:?} ends before it begins")]
+    Reversed(&'a str),
+    #[error("task {0} is not below MaxArraySize, which is {1}")]
+    TaskTooLarge(u32, u32),
+    #[error("step {0} must be positive and below MaxArraySize ({1})")]
+    Step(u32, u32),
+}
+
 /// Tasks `first`, `first + step`, … up to `last`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Run {
@@ -42,11 +56,8 @@ impl TaskSet {
     pub fn parse(text: &str, size_max: u32) -> Result<Self, String> {
         let inner =
             text.strip_prefix('[').map_or(text, |rest| rest.strip_suffix(']').unwrap_or(rest));
-        let mut runs = Vec::new();
-        for part in inner.split(',') {
-            runs.push(parse_run(part, size_max)?);
-        }
-        Ok(Self::of_runs(runs))
+        let runs = inner.split(',').map(|part| parse_run(part, size_max));
+        runs.collect::<Result<_, _>>().map(Self::of_runs).map_err(|error| error.to_string())
     }
 
     fn of_runs(mut runs: Vec<Run>) -> Self {
@@ -190,15 +201,15 @@ impl std::fmt::Display for TaskSet {
     }
 }
 
-fn parse_run(text: &str, size_max: u32) -> Result<Run, String> {
+fn parse_run(text: &str, size_max: u32) -> Result<Run, RunError<'_>> {
     let number = |digits: &str| {
         let plain = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
         let value = digits.parse::<u32>().ok().filter(|_| plain);
-        value.ok_or_else(|| format!("invalid array task ID or range {text:?}"))
+        value.ok_or(RunError::Syntax(text))
     };
     let (range, step) = match text.split_once(':') {
         Some((range, step)) if range.contains('-') => (range, number(step)?),
-        Some(_) => return Err(format!("{text:?} has a step without a range")),
+        Some(_) => return Err(RunError::StepWithoutRange(text)),
         None => (text, 1),
     };
     let (first, last) = match range.split_once('-') {
@@ -206,13 +217,13 @@ fn parse_run(text: &str, size_max: u32) -> Result<Run, String> {
         None => (number(range)?, number(range)?),
     };
     if last < first {
-        return Err(format!("{text:?} ends before it begins"));
+        return Err(RunError::Reversed(text));
     }
     if last >= size_max {
-        return Err(format!("task {last} is not below MaxArraySize, which is {size_max}"));
+        return Err(RunError::TaskTooLarge(last, size_max));
     }
     if step == 0 || step >= size_max {
-        return Err(format!("step {step} must be positive and below MaxArraySize ({size_max})"));
+        return Err(RunError::Step(step, size_max));
     }
     let last = last - (last - first) % step;
     Ok(one_step(Run { first, last, step }))

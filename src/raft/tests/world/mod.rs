@@ -16,11 +16,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use flurm_base::{Span, Time};
-use flurm_rt::{
-    Access, AsyncRuntime, Child, Clock, Container, Entry, Env, Executor, ExitStatus, File, Fs,
-    Ident, Net, OpenMode, Proc, Spawn, SpawnError, SpawnStage, Usage, User,
-};
+use flurm_rt::{Access, AsyncRuntime, Entry, Env, Executor, File, Fs, Net, OpenMode};
+use flurm_rt_tokio::{Processes, SystemClock, Users};
 use rand::Rng;
 
 /// One member's environment, on runtime `R` and network `N`.
@@ -76,9 +73,9 @@ impl<R: AsyncRuntime, N: Net> Env for TestEnv<R, N> {
     type Rt = R;
     type Net = N;
     type Fs = TestFs;
-    type Clock = NoClock;
-    type Proc = NoProc;
-    type Ident = NoIdent;
+    type Clock = SystemClock;
+    type Proc = Processes;
+    type Ident = Users;
 
     fn net(&self) -> &N {
         &self.net
@@ -88,16 +85,16 @@ impl<R: AsyncRuntime, N: Net> Env for TestEnv<R, N> {
         &self.fs
     }
 
-    fn clock(&self) -> &NoClock {
-        &NoClock
+    fn clock(&self) -> &SystemClock {
+        &SystemClock
     }
 
-    fn proc(&self) -> &NoProc {
-        &NoProc
+    fn proc(&self) -> &Processes {
+        unreachable!("replication starts no processes")
     }
 
-    fn ident(&self) -> &NoIdent {
-        &NoIdent
+    fn ident(&self) -> &Users {
+        &Users
     }
 
     fn random(&self, bytes: &mut [u8]) {
@@ -236,153 +233,6 @@ impl File for TestFile {
 
     async fn sync(&self) -> io::Result<()> {
         self.syncs.sync(&self.file)
-    }
-}
-
-/// Replication uses no clock.
-pub(crate) struct NoClock;
-
-impl Clock for NoClock {
-    fn wall(&self) -> Time {
-        unreachable!("replication uses no wall clock")
-    }
-
-    fn monotonic(&self) -> Span {
-        unreachable!("replication takes time from its runtime")
-    }
-
-    fn boot(&self) -> Time {
-        unreachable!("replication uses no wall clock")
-    }
-}
-
-/// Replication starts no processes.
-pub(crate) struct NoProc;
-pub(crate) struct NoChild;
-pub(crate) struct NoContainer;
-
-fn unsupported<T>() -> io::Result<T> {
-    Err(io::ErrorKind::Unsupported.into())
-}
-
-pub(crate) enum NoTerminal {}
-
-impl flurm_rt::Terminal for NoTerminal {
-    fn resize(&self, _window: flurm_rt::Window) -> io::Result<()> {
-        unsupported()
-    }
-}
-
-impl Child for NoChild {
-    type Pipe = tokio::io::Empty;
-    type Terminal = NoTerminal;
-
-    fn take_terminal(&mut self) -> Option<NoTerminal> {
-        None
-    }
-
-    fn take_channel(&mut self) -> Option<tokio::io::Empty> {
-        None
-    }
-
-    fn take_pipe(&mut self, _which: flurm_rt::Standard) -> Option<tokio::io::Empty> {
-        None
-    }
-
-    fn pid(&self) -> u32 {
-        0
-    }
-
-    async fn wait(&mut self) -> io::Result<ExitStatus> {
-        unsupported()
-    }
-}
-
-impl Container for NoContainer {
-    async fn adopt(&self, _pid: u32) -> io::Result<()> {
-        unsupported()
-    }
-
-    async fn signal(&self, _signal: i32) -> io::Result<bool> {
-        unsupported()
-    }
-
-    async fn wake(&self) -> io::Result<bool> {
-        unsupported()
-    }
-
-    async fn signal_first(&self, _signal: i32) -> io::Result<bool> {
-        unsupported()
-    }
-
-    async fn kill(&self) -> io::Result<bool> {
-        unsupported()
-    }
-
-    async fn pids(&self) -> io::Result<Vec<u32>> {
-        unsupported()
-    }
-
-    async fn hold(&self, _bounds: &flurm_base::Bounds) -> io::Result<()> {
-        unsupported()
-    }
-
-    async fn killed_for_memory(&self) -> io::Result<u64> {
-        unsupported()
-    }
-
-    async fn usage(&self) -> io::Result<Usage> {
-        unsupported()
-    }
-
-    async fn remove(&self) -> io::Result<()> {
-        unsupported()
-    }
-}
-
-impl Proc for NoProc {
-    type Child = NoChild;
-    type Container = NoContainer;
-
-    async fn spawn(&self, _spawn: Spawn) -> Result<NoChild, SpawnError> {
-        Err(SpawnError { stage: SpawnStage::Fork, source: io::ErrorKind::Unsupported.into() })
-    }
-
-    async fn container(&self, _name: &str) -> io::Result<NoContainer> {
-        unsupported()
-    }
-
-    fn alive(&self, _pid: u32, _started: u64) -> bool {
-        false
-    }
-
-    fn started_at(&self, _pid: u32) -> Option<u64> {
-        None
-    }
-
-    fn own_pid(&self) -> u32 {
-        0
-    }
-}
-
-/// Replication looks up no users.
-pub(crate) struct NoIdent;
-
-impl Ident for NoIdent {
-    async fn user_by_id(&self, _uid: u32) -> io::Result<Option<User>> {
-        unsupported()
-    }
-
-    async fn user_by_name(&self, _name: &str) -> io::Result<Option<User>> {
-        unsupported()
-    }
-
-    async fn group_name(&self, _gid: u32) -> io::Result<Option<String>> {
-        unsupported()
-    }
-
-    async fn group_id(&self, _name: &str) -> io::Result<Option<u32>> {
-        unsupported()
     }
 }
 

@@ -35,11 +35,7 @@ pub(crate) enum SiteError {
     Io(#[from] io::Error),
 }
 
-impl From<SiteError> for String {
-    fn from(error: SiteError) -> Self {
-        error.to_string()
-    }
-}
+flurm_base::into_string!(SiteError);
 
 /// The kinds of daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,7 +14,11 @@ const READ_INTERVAL: Span = Span::secs(1);
 const SCRIPT_BYTES_MAX: usize = 256 << 10;
 
 /// The file's text, or why it cannot be read.
-type Content = Result<String, String>;
+type Content = Result<String, Unreadable>;
+
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[error("could not read {0}: {1}")]
+struct Unreadable(std::path::PathBuf, String);
 
 #[derive(Default)]
 pub(super) struct ScriptFile {
@@ -67,7 +71,7 @@ impl ScriptFile {
         }
         let tried = match &content {
             Ok(text) => trial(controller, term, text).await,
-            Err(cause) => Err(ScriptError::Failed(cause.clone())),
+            Err(cause) => Err(ScriptError::Failed(cause.to_string())),
         };
         self.awaits_jobs = tried.is_err() && !has_jobs;
         // A text that works is settled once it is in force, so a failed proposal is repeated.
@@ -86,7 +90,7 @@ impl ScriptFile {
 async fn read<E: Env>(controller: &Controller<E>) -> Content {
     let path = controller.setup().conf_path().with_file_name("site_factor.lua");
     let bytes = controller.env().fs().read(&path, SCRIPT_BYTES_MAX).await;
-    let bytes = bytes.map_err(|error| format!("could not read {}: {error}", path.display()))?;
+    let bytes = bytes.map_err(|error| Unreadable(path.clone(), error.to_string()))?;
     Ok(flurm_wire::text::from_bytes(&bytes))
 }
 

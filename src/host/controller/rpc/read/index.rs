@@ -164,7 +164,7 @@ pub(super) async fn call_leader<E: Env>(
     let Select2::First(Ok(bytes)) = E::Rt::select2(call, replaced).await else {
         return Err(Unserved::NoLeader);
     };
-    match ForwardedAnswer::decode(&bytes) {
+    match codec::decode(&bytes) {
         Ok(ForwardedAnswer::Reply { body, .. }) => Ok(body),
         Ok(ForwardedAnswer::NotLeader) | Err(_) => Err(Unserved::Forward),
     }

@@ -9,6 +9,7 @@ pub mod layout;
 pub mod links;
 pub mod tidy;
 pub mod tree;
+pub mod versions;
 
 use std::fmt;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flurm_base::{AttemptId, JobId, Time};
+use flurm_base::{AttemptId, JobId, Span, Time};
 use flurm_model::shape::allocation::Rules;
 use flurm_model::shape::request::resolve;
 use flurm_model::{
@@ -12,7 +12,7 @@ use flurm_model::{
 };
 use proptest::prelude::*;
 
-use crate::{JobView, NodeView, PartitionView, Plan, Snapshot};
+use crate::{ExpectedRelease, JobView, NodeView, PartitionView, Plan, Snapshot};
 
 pub(crate) const NOW: Time = Time::from_secs(1_000_000);
 
@@ -87,6 +87,19 @@ pub(crate) fn change_node(snapshot: &mut Snapshot, at: usize, change: impl FnOnc
 pub(crate) fn set_unit(snapshot: &mut Snapshot, unit: SelectUnit) {
     snapshot.select.unit = unit;
     (0..snapshot.nodes.len()).for_each(|at| change_node(snapshot, at, |_| {}));
+}
+
+/// The release of `cpus`, and nothing else, by a job that is not in the snapshot.
+pub(crate) fn release(node: usize, cpus: u32, at: Time) -> ExpectedRelease {
+    let (job, gres) = (JobId(0), Vec::new());
+    ExpectedRelease { job, at, node, cpus, memory_mb: 0, whole_node: false, shared: false, gres }
+}
+
+/// Allocates CPUs of a node, without memory, for `minutes`.
+pub(crate) fn occupy(snapshot: &mut Snapshot, node: usize, cpus: u32, minutes: u64) {
+    snapshot.nodes[node].cpus_used += cpus;
+    snapshot.nodes[node].jobs += 1;
+    snapshot.leaves.push(release(node, cpus, NOW + Span::secs(minutes * 60)));
 }
 
 /// An unconfigured replicated state.

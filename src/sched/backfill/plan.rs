@@ -38,6 +38,8 @@ pub(crate) struct BackfillRequest<'a, 'd> {
     pub(crate) partition: &'a str,
     pub(crate) demand: &'d Demand,
     pub(crate) length: Span,
+    pub(crate) gate: &'d ReservationFilter<'d>,
+    pub(crate) usable: &'d [usize],
     /// Tasks of an array to book; 1 for a job.
     pub(crate) tasks: u32,
     /// Whether only one task waits, whose booking may then move to another partition.
@@ -232,16 +234,11 @@ impl<'a> Backfill<'a> {
 
     /// Books starts for the requested tasks. Returns false if the job has no booking, because the
     /// booking limit is reached or it never fits.
-    pub(crate) fn plan(
-        &mut self,
-        request: &BackfillRequest<'a, '_>,
-        gate: &ReservationFilter<'_>,
-        usable: &[usize],
-    ) -> bool {
+    pub(crate) fn plan(&mut self, request: &BackfillRequest<'a, '_>) -> bool {
         if let Some(before) = self.bookings.get(&request.job) {
             let before = before.first().map(|booking| booking.from);
             if request.is_single {
-                self.move_earlier(request, gate, usable, before);
+                self.move_earlier(request, before);
             }
             return true;
         }
@@ -250,7 +247,7 @@ impl<'a> Backfill<'a> {
             if self.planned >= self.snapshot.planned_max && (is_planned || !request.is_first) {
                 break;
             }
-            let Some(slot) = self.find_slot(request, gate, usable) else { break };
+            let Some(slot) = self.find_slot(request) else { break };
             self.book(request, slot);
             is_planned = true;
         }
@@ -258,29 +255,18 @@ impl<'a> Backfill<'a> {
     }
 
     /// Plans a job in this partition instead of another, if it starts earlier here.
-    fn move_earlier(
-        &mut self,
-        request: &BackfillRequest<'a, '_>,
-        gate: &ReservationFilter<'_>,
-        usable: &[usize],
-        before: Option<Time>,
-    ) {
-        let found = self.find_slot(request, gate, usable);
+    fn move_earlier(&mut self, request: &BackfillRequest<'a, '_>, before: Option<Time>) {
+        let found = self.find_slot(request);
         let Some(slot) = found.filter(|slot| Some(slot.from) < before) else { return };
         self.give_back(request.job);
         self.book(request, slot);
     }
 
     /// Finds the earliest start with both nodes and licenses.
-    fn find_slot(
-        &mut self,
-        request: &BackfillRequest<'a, '_>,
-        gate: &ReservationFilter<'_>,
-        usable: &[usize],
-    ) -> Option<Slot> {
+    fn find_slot(&mut self, request: &BackfillRequest<'a, '_>) -> Option<Slot> {
         let mut request = *request;
         loop {
-            let (from, placed) = self.earliest(&request, gate, usable)?;
+            let (from, placed) = self.earliest(&request)?;
             let (licensed, licenses) = match self.licenses(request.spec) {
                 Some(timeline) => timeline.earliest(request.spec, from, request.length)?,
                 None => (from, Vec::new()),
@@ -288,7 +274,7 @@ impl<'a> Backfill<'a> {
             if licensed == from {
                 let mut slot = Slot { from, placed, licenses };
                 if self.policy.booking.prefers_busy_nodes || self.policy.learns_run_times {
-                    self.move_to_busy_nodes(&mut slot, &request, gate, usable);
+                    self.move_to_busy_nodes(&mut slot, &request);
                 }
                 return Some(slot);
             }
@@ -298,23 +284,18 @@ impl<'a> Backfill<'a> {
 
     /// Applies `bf_busy_nodes`. The intervals are fixed, so that the start cannot slide from one
     /// pass to the next. `bf_learned_times` alone moves a booking only if it starts no later.
-    fn move_to_busy_nodes(
-        &mut self,
-        slot: &mut Slot,
-        request: &BackfillRequest<'a, '_>,
-        gate: &ReservationFilter<'_>,
-        usable: &[usize],
-    ) {
+    fn move_to_busy_nodes(&mut self, slot: &mut Slot, request: &BackfillRequest<'a, '_>) {
+        let BackfillRequest { demand, length, gate, usable, .. } = *request;
         let is_exact = slot.from < self.snapshot.now + BUSY_RESOLUTION
             || !self.policy.booking.prefers_busy_nodes;
         let timeline = self.timeline();
         let idle = timeline.idle_count(&slot.placed);
-        if idle == 0 || request.demand.contiguous {
+        if idle == 0 || demand.contiguous {
             return;
         }
         let rounded = Span(slot.from.since(Time(0)).0.next_multiple_of(BUSY_RESOLUTION.0));
         let from = if is_exact { slot.from } else { Time(0) + rounded };
-        let busy = timeline.place_on_busy_nodes(request.demand, usable, request.length, from, gate);
+        let busy = timeline.place_on_busy_nodes(demand, usable, length, from, gate);
         if let Some(busy) = busy.filter(|busy| timeline.idle_count(busy) < idle) {
             slot.placed = busy;
         }
@@ -342,13 +323,8 @@ impl<'a> Backfill<'a> {
         }
     }
 
-    fn earliest(
-        &mut self,
-        request: &BackfillRequest<'a, '_>,
-        gate: &ReservationFilter<'_>,
-        usable: &[usize],
-    ) -> Option<(Time, Placed)> {
-        let BackfillRequest { partition, demand, length, .. } = *request;
+    fn earliest(&mut self, request: &BackfillRequest<'a, '_>) -> Option<(Time, Placed)> {
+        let BackfillRequest { partition, demand, length, gate, usable, .. } = *request;
         let now = self.snapshot.now;
         // The job failed to start now on core or device layout, which the timeline's counts do not
         // show.

@@ -15,7 +15,7 @@ use crate::select::place::Share;
 use crate::select::reservations::ReservationFilter;
 use crate::select::tests::could_start;
 use crate::test_support::{
-    NOW, add_job, add_partition, cluster, cluster_at, line, state_at, version,
+    NOW, add_job, add_partition, cluster, cluster_at, line, release, state_at, version,
 };
 use crate::{ExpectedRelease, JobView, NodeView, Plan, Snapshot};
 
@@ -31,16 +31,7 @@ fn occupy(snapshot: &mut Snapshot, node: usize, cpus: u32, until: u64) {
     view.memory_used_mb += memory_mb;
     view.jobs += 1;
     let at = NOW + minutes(until);
-    snapshot.leaves.push(ExpectedRelease {
-        job: flurm_base::JobId(0),
-        at,
-        node,
-        cpus,
-        memory_mb,
-        whole_node: false,
-        shared: false,
-        gres: vec![],
-    });
+    snapshot.leaves.push(ExpectedRelease { memory_mb, ..release(node, cpus, at) });
 }
 
 /// `1@10:n1,n2` for each job with a forecast: minutes from now, and nodes.
@@ -332,14 +323,9 @@ fn show(snapshot: &mut Snapshot, running: &[(Time, Vec<Placement>, Time)]) {
             view.jobs += 1;
             view.whole_node_taken |= whole_node;
             snapshot.leaves.push(ExpectedRelease {
-                job: flurm_base::JobId(0),
-                at: *at,
-                node,
-                cpus,
                 memory_mb,
                 whole_node,
-                shared: false,
-                gres: vec![],
+                ..release(node, cpus, *at)
             });
         }
     }

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use flurm_base::JobId;
+use flurm_model::Reason;
 use flurm_model::reservation_flags::{ANY_NODES, FLEX};
-use flurm_model::{NodeBounds, Reason};
 
-use crate::pass::placement::within;
+use crate::pass::placement::{NodeRequest, within};
 use crate::pass::state::Pass;
 use crate::select::demand::Demand;
 use crate::select::place::place;
@@ -66,14 +66,9 @@ impl Blocking<'_> {
 
 impl<'a> Pass<'a> {
     /// Records the reason of a job that does not start, and blocks what it waits for.
-    pub(super) fn leave_pending(
-        &mut self,
-        job: &'a JobView,
-        partition: &'a PartitionView,
-        demand: &Demand,
-        bounds: &NodeBounds,
-        lack: Lack,
-    ) {
+    pub(super) fn leave_pending(&mut self, request: NodeRequest<'a, '_>, lack: Lack) {
+        let NodeRequest { job, partition, bounds, .. } = request;
+        let demand = request.last_demand();
         if self.hints.is_some() || job.spec.requests.is_attracted() {
             return;
         }
@@ -130,21 +125,17 @@ impl<'a> Pass<'a> {
                 .contended
                 .insert((partition.conf.name.as_str(), job.spec.requests.reservation.as_deref()));
         }
-        if !self.withhold_required(job, partition, demand) && reason == Reason::Resources {
+        if !self.withhold_required(request) && reason == Reason::Resources {
             self.block(job, partition);
         }
     }
 
     /// Withholds the nodes of a job that names all of them, and returns whether it does.
-    pub(super) fn withhold_required(
-        &mut self,
-        job: &JobView,
-        partition: &'a PartitionView,
-        demand: &Demand,
-    ) -> bool {
+    pub(super) fn withhold_required(&mut self, request: NodeRequest<'a, '_>) -> bool {
+        let (job, demand) = (request.job, request.last_demand());
         let names_all = demand.required.len() >= job.spec.size.nodes_min.max(1) as usize;
         if names_all {
-            let remaining = self.remaining(partition);
+            let remaining = self.remaining(request.partition);
             self.withhold(&self.required(demand, &remaining));
         }
         names_all

@@ -6,12 +6,9 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use flurm_model::NodeBounds;
-
 use crate::backfill::plan::BackfillRequest;
-use crate::backfill::timeline::length;
 use crate::pass::limits::BACKFILL_WINDOW;
-use crate::pass::placement::within;
+use crate::pass::placement::{NodeRequest, within};
 use crate::pass::state::Pass;
 use crate::select::demand::Demand;
 use crate::{JobView, PartitionView};
@@ -40,16 +37,15 @@ impl<'a> Pass<'a> {
     pub(super) fn book_or_defer(
         &mut self,
         booking: Booking<'a>,
-        demand: &Demand,
-        bounds: &NodeBounds,
+        request: NodeRequest<'a, '_>,
     ) -> bool {
-        if self.deferred.count < DEFERRED_MAX && self.is_passed_over(&booking, demand, bounds) {
-            self.deferred.open.push((booking, demand.clone()));
+        if self.deferred.count < DEFERRED_MAX && self.is_passed_over(request, booking.is_first) {
+            self.deferred.open.push((booking, request.last_demand().clone()));
             self.deferred.count += 1;
             return false;
         }
         self.book_deferred();
-        self.book(&booking, demand)
+        self.book(&booking, request.last_demand())
     }
 
     pub(super) fn book_deferred(&mut self) {
@@ -61,14 +57,10 @@ impl<'a> Pass<'a> {
         }
     }
 
-    fn is_passed_over(
-        &mut self,
-        booking: &Booking<'a>,
-        demand: &Demand,
-        bounds: &NodeBounds,
-    ) -> bool {
-        let Booking { job, partition, .. } = *booking;
-        let is_plain = booking.is_first && job.het.is_none() && demand.required.is_empty();
+    fn is_passed_over(&mut self, request: NodeRequest<'a, '_>, is_first: bool) -> bool {
+        let NodeRequest { job, partition, bounds, .. } = request;
+        let demand = request.last_demand();
+        let is_plain = is_first && job.het.is_none() && demand.required.is_empty();
         if bounds.is_open() || self.hints.is_some() || !is_plain || !self.is_tried(job, partition) {
             return false;
         }
@@ -84,22 +76,23 @@ impl<'a> Pass<'a> {
         let Booking { job, partition, tasks, waiting, is_first } = *booking;
         let closed = Some(&partition.closed).filter(|closed| !closed.is_empty());
         let fenced = closed.map(|closed| demand.fenced(&Arc::new(closed.clone())));
+        let usable = self.usable(partition);
+        let (open, filter) = (self.beside(Cow::Borrowed(&usable)), self.gate(job, partition));
         let request = BackfillRequest {
             job: job.id,
             spec: &job.spec,
             is_first,
             partition: partition.conf.name.as_str(),
             demand: fenced.as_ref().unwrap_or(demand),
-            length: length(job.time_limit_in(partition), self.over(partition)),
+            length: self.full_length(job, partition),
+            gate: &filter,
+            usable: &open,
             tasks,
             is_single: waiting == 1,
             from: self.planned_from,
             alone: self.apart.is_empty(),
         };
-        let usable = self.usable(partition);
-        let (open, filter) = (self.beside(Cow::Borrowed(&usable)), self.gate(job, partition));
-        let is_planned =
-            self.backfill.as_mut().is_some_and(|backfill| backfill.plan(&request, &filter, &open));
+        let is_planned = self.backfill.as_mut().is_some_and(|backfill| backfill.plan(&request));
         if is_planned && request.length >= BACKFILL_WINDOW {
             self.blocking.long_bookings += demand.nodes_min as usize;
         }

@@ -2,15 +2,14 @@
 
 use flurm_base::Span;
 use flurm_base::license::LicenseList;
-use flurm_model::{Limit, NodeBounds, Reason};
+use flurm_model::{Limit, Reason};
 
 use crate::backfill::timeline::{Placed, length};
 use crate::pass::blocking::Lack;
-use crate::pass::placement::within;
+use crate::pass::placement::{NodeRequest, within};
 use crate::pass::plan::STARTS_MAX;
 use crate::pass::state::Pass;
 use crate::preempt::requests::{PreemptOutcome, PreemptRequest};
-use crate::select::demand::Demand;
 use crate::select::reservations::ReservationFilter;
 use crate::{JobView, PartitionView};
 
@@ -59,6 +58,7 @@ impl<'a> Pass<'a> {
         if demands.is_empty() {
             return self.explain(job, Reason::BadConstraints, "invalid feature constraint".into());
         }
+        let request = NodeRequest { job, partition, demands: &demands, bounds: &bounds };
         let length = self.gap_needed(job, partition);
         for nth in started..job.tasks_startable {
             if self.starts.len() >= STARTS_MAX {
@@ -75,26 +75,25 @@ impl<'a> Pass<'a> {
                 return self.explain(job, Reason::ImexChannels, String::new());
             }
             let Some(licenses) = self.choose_licenses(job, length) else {
-                return self.wait_for_licenses(job, partition, &demands, &bounds, nth);
+                return self.wait_for_licenses(request, nth);
             };
-            match self.place_job(job, partition, &demands, length, &bounds) {
+            match self.place_job(request, length) {
                 Some(placed) => {
                     if let Some(reason) = self.limited(job, partition, &placed) {
                         return self.explain_limit(job, reason);
                     }
-                    self.start_placed(job, partition, placed, length, &licenses);
+                    self.start_placed(request, placed, length, &licenses);
                 }
                 None if job.spec.requests.is_attracted() => return,
-                None if self.waits_for_quota(partition, &demands, length, &bounds) => {
+                None if self.waits_for_quota(request, length) => {
                     let text = String::from("the partition has reached MaxCPUsPerNode");
                     return self.explain(job, Reason::Resources, text);
                 }
                 None => {
-                    if self.start_shortened(job, partition, &demands, &licenses) {
+                    if self.start_shortened(request, &licenses) {
                         continue;
                     }
-                    let requested = (nth, &licenses[..]);
-                    return self.wait_unplaced(job, partition, &demands, &bounds, requested);
+                    return self.wait_unplaced(request, nth, &licenses);
                 }
             }
         }
@@ -106,18 +105,17 @@ impl<'a> Pass<'a> {
     /// Makes a job wait for nodes on fewer switches, or else for any nodes.
     fn wait_unplaced(
         &mut self,
-        job: &'a JobView,
-        partition: &'a PartitionView,
-        demands: &[Demand],
-        bounds: &NodeBounds,
-        requested: (u32, &[(String, u32)]),
+        request: NodeRequest<'a, '_>,
+        nth: u32,
+        licenses: &[(String, u32)],
     ) {
-        if self.waits_for_switches(partition, demands, self.gap_needed(job, partition), bounds) {
+        let NodeRequest { job, partition, demands, .. } = request;
+        if self.waits_for_switches(request, self.gap_needed(job, partition)) {
             let text = String::from("waiting for nodes on fewer switches (--switches)");
             return self.explain(job, Reason::Resources, text);
         }
         let demands = crate::select::switches::anywhere(demands);
-        self.wait_for_resources(job, partition, &demands, bounds, requested);
+        self.wait_for_resources(NodeRequest { demands: &demands, ..request }, nth, licenses);
     }
 
     /// The first limit that an `--immediate` job meets refuses it, whatever its other choices.
@@ -134,12 +132,12 @@ impl<'a> Pass<'a> {
 
     pub(super) fn start_placed(
         &mut self,
-        job: &'a JobView,
-        partition: &'a PartitionView,
+        request: NodeRequest<'a, '_>,
         placed: Placed,
         length: Span,
         licenses: &[(String, u32)],
     ) {
+        let NodeRequest { job, partition, .. } = request;
         self.take_licenses(job, licenses, length);
         self.count_start(job, partition);
         let time_limit = self.backfill_time_limit(job, partition);
@@ -160,56 +158,43 @@ impl<'a> Pass<'a> {
     }
 
     /// Whether only `MaxCPUsPerNode` prevents the start.
-    fn waits_for_quota(
-        &mut self,
-        partition: &'a PartitionView,
-        demands: &[Demand],
-        length: Span,
-        bounds: &NodeBounds,
-    ) -> bool {
-        if !self.quotas.may_be_why(partition) {
+    fn waits_for_quota(&mut self, request: NodeRequest<'a, '_>, length: Span) -> bool {
+        if !self.quotas.may_be_why(request.partition) {
             return false;
         }
         let quotas = std::mem::take(&mut self.quotas);
-        let waits = self.place_now(partition, demands, length, bounds).is_some();
+        let waits = self.place_now(request, length).is_some();
         self.quotas = quotas;
         if waits {
-            self.quotas.spend(partition);
+            self.quotas.spend(request.partition);
         }
         waits
     }
 
     /// Whether only `--switches` prevents the start. Such a job blocks no other.
-    fn waits_for_switches(
-        &mut self,
-        partition: &'a PartitionView,
-        demands: &[Demand],
-        length: Span,
-        bounds: &NodeBounds,
-    ) -> bool {
-        let limited = demands.iter().any(|demand| demand.switches_max.is_some());
-        let anywhere = crate::select::switches::anywhere(demands);
-        limited && self.place_now(partition, &anywhere, length, bounds).is_some()
+    fn waits_for_switches(&mut self, request: NodeRequest<'a, '_>, length: Span) -> bool {
+        let limited = request.demands.iter().any(|demand| demand.switches_max.is_some());
+        let anywhere = crate::select::switches::anywhere(request.demands);
+        limited && self.place_now(NodeRequest { demands: &anywhere, ..request }, length).is_some()
     }
 
     /// Handles a job that does not fit: tries preemption, then books or blocks resources for it.
     /// `nth` of its array tasks have started.
     fn wait_for_resources(
         &mut self,
-        job: &'a JobView,
-        partition: &'a PartitionView,
-        demands: &[Demand],
-        bounds: &NodeBounds,
-        (nth, licenses): (u32, &[(String, u32)]),
+        request: NodeRequest<'a, '_>,
+        nth: u32,
+        licenses: &[(String, u32)],
     ) {
-        let demand = demands.last().expect("the caller checked that there is a demand");
+        let NodeRequest { job, partition, .. } = request;
+        let demand = request.last_demand();
         if let Some(hints) = self.hints {
-            return self.wait_in_head(hints, (job, partition), demand, bounds, nth, licenses);
+            return self.wait_in_head(hints, request, nth, licenses);
         }
         // No job is preempted for one that a limit would then keep from starting.
         let is_limited =
             !self.preemption.is_idle() && self.expected_limit(job, partition, demand).is_some();
-        if !is_limited && self.preempts(job, partition, demands, bounds, (nth, licenses)) {
+        if !is_limited && self.preempts(request, nth, licenses) {
             return;
         }
         let is_planned =
@@ -218,21 +203,15 @@ impl<'a> Pass<'a> {
             (is_planned || self.is_tried(job, partition)) && !self.awaited.contains(&job.id);
         match is_tried.then(|| self.expected_limit(job, partition, demand)).flatten() {
             Some(reason) => self.explain_limit(job, reason),
-            None => self.book_or_block(job, partition, demand, bounds, nth),
+            None => self.book_or_block(request, nth),
         }
     }
 
     /// Handles a job that lacks licenses. It delays no other job, except with `reclaim_licenses`
     /// or `bf_licenses`.
-    fn wait_for_licenses(
-        &mut self,
-        job: &'a JobView,
-        partition: &'a PartitionView,
-        demands: &[Demand],
-        bounds: &NodeBounds,
-        nth: u32,
-    ) {
-        let demand = demands.last().expect("the caller checked that there is a demand");
+    fn wait_for_licenses(&mut self, request: NodeRequest<'a, '_>, nth: u32) {
+        let NodeRequest { job, partition, .. } = request;
+        let demand = request.last_demand();
         if job.spec.requests.is_attracted() {
             return;
         }
@@ -241,7 +220,7 @@ impl<'a> Pass<'a> {
             && let Some(list) = job.spec.requests.licenses.as_deref().and_then(LicenseList::parse)
             && !list.any
             && self.licenses.choose(&job.spec).is_none()
-            && self.preempts(job, partition, demands, bounds, (nth, &list.items))
+            && self.preempts(request, nth, &list.items)
         {
             return;
         }
@@ -254,21 +233,20 @@ impl<'a> Pass<'a> {
         }
         let is_booked = self.policy.booking.includes_licenses && self.backfill.is_some();
         match is_booked || self.awaited.contains(&job.id) {
-            true => self.book_or_block(job, partition, demand, bounds, nth),
-            false => self.leave_pending(job, partition, demand, bounds, Lack::Licenses),
+            true => self.book_or_block(request, nth),
+            false => self.leave_pending(request, Lack::Licenses),
         }
     }
 
     /// Tries preemption. Returns whether that has decided the job, which ends the pass.
     fn preempts(
         &mut self,
-        job: &'a JobView,
-        partition: &'a PartitionView,
-        demands: &[Demand],
-        bounds: &NodeBounds,
-        (nth, licenses): (u32, &[(String, u32)]),
+        request: NodeRequest<'a, '_>,
+        nth: u32,
+        licenses: &[(String, u32)],
     ) -> bool {
-        match self.request_preemption(job, partition, demands, bounds, nth, licenses) {
+        let job = request.job;
+        match self.request_preemption(request, nth, licenses) {
             PreemptOutcome::Preempt(preempt) => {
                 self.preempt = Some(preempt);
                 let text = String::from("waiting for preempted jobs to release resources");
@@ -294,34 +272,25 @@ impl<'a> Pass<'a> {
         self.preempt.is_some() || self.starts_on_suspended
     }
 
-    fn book_or_block(
-        &mut self,
-        job: &'a JobView,
-        partition: &'a PartitionView,
-        demand: &Demand,
-        bounds: &NodeBounds,
-        nth: u32,
-    ) {
+    fn book_or_block(&mut self, request: NodeRequest<'a, '_>, nth: u32) {
         match self.backfill.is_some() {
             true => {
-                let tasks = job.tasks_startable - nth;
-                let booked = self.depth.book(job, partition, tasks);
-                self.plan_backfill(job, partition, demand, bounds, booked, tasks);
+                let tasks = request.job.tasks_startable - nth;
+                let booked = self.depth.book(request.job, request.partition, tasks);
+                self.plan_backfill(request, booked, tasks);
             }
-            false => self.find_blocked(job, partition, demand, bounds),
+            false => self.find_blocked(request),
         }
     }
 
     /// Tries to obtain resources for the job by preemption.
     fn request_preemption(
         &mut self,
-        job: &'a JobView,
-        partition: &'a PartitionView,
-        demands: &[Demand],
-        bounds: &NodeBounds,
+        request: NodeRequest<'a, '_>,
         started: u32,
         licenses: &[(String, u32)],
     ) -> PreemptOutcome {
+        let NodeRequest { job, partition, demands, bounds } = request;
         if self.preemption.is_idle() {
             return PreemptOutcome::Nobody;
         }
@@ -351,16 +320,15 @@ impl<'a> Pass<'a> {
     /// Starts the job with a reduced time limit if `--time-min` allows that and it then fits.
     fn start_shortened(
         &mut self,
-        job: &'a JobView,
-        partition: &'a PartitionView,
-        demands: &[Demand],
+        request: NodeRequest<'a, '_>,
         licenses: &[(String, u32)],
     ) -> bool {
+        let NodeRequest { job, partition, .. } = request;
         if self.backfill.is_none() {
             return false;
         }
         let over = self.over(partition);
-        let Some((placed, minutes)) = self.shorten(job, partition, demands, over) else {
+        let Some((placed, minutes)) = self.shorten(request, over) else {
             return false;
         };
         if self.limited(job, partition, &placed).is_some() {
@@ -376,13 +344,8 @@ impl<'a> Pass<'a> {
 
     /// Finds the longest reduced time limit, at least `--time-min`, with which the job starts now.
     /// Returns the placement and the limit in minutes.
-    fn shorten(
-        &mut self,
-        job: &'a JobView,
-        partition: &'a PartitionView,
-        demands: &[Demand],
-        over: Limit,
-    ) -> Option<(Placed, u32)> {
+    fn shorten(&mut self, request: NodeRequest<'a, '_>, over: Limit) -> Option<(Placed, u32)> {
+        let NodeRequest { job, partition, .. } = request;
         let least = job.spec.time_min?;
         // Its own limit has been tried, but not a lower `MaxTime`.
         let most = job
@@ -397,7 +360,7 @@ impl<'a> Pass<'a> {
             let limit = Limit::Max(minutes);
             let gate = ReservationFilter::new(self.snapshot, &job.spec, limit);
             let bounds = gate.bounds(self.snapshot.now).ok()?;
-            self.place_now(partition, demands, length(limit, over), &bounds)
+            self.place_now(NodeRequest { bounds: &bounds, ..request }, length(limit, over))
         };
         let mut found = (attempt(least)?, least);
         let (mut low, mut high) = (least + 1, most);

@@ -2,13 +2,12 @@
 //! that nodes become idle as a whole.
 
 use flurm_base::{Span, Time};
-use flurm_model::{Job, NodeBounds};
+use flurm_model::Job;
 
 use crate::backfill::timeline::Placed;
+use crate::pass::placement::NodeRequest;
 use crate::pass::state::Pass;
-use crate::select::demand::Demand;
 use crate::select::place::units_at;
-use crate::{JobView, PartitionView};
 
 /// The number of nodes that are tried before the default choice stands.
 const ATTEMPTS_MAX: usize = 8;
@@ -21,11 +20,10 @@ impl<'a> Pass<'a> {
     pub(super) fn pack_by_end_time(
         &mut self,
         placed: Placed,
-        (job, partition): (&JobView, &'a PartitionView),
-        demands: &[Demand],
+        request: NodeRequest<'a, '_>,
         length: Span,
-        bounds: &NodeBounds,
     ) -> Placed {
+        let NodeRequest { job, partition, demands, .. } = request;
         let ([(chosen, share)], [demand]) = (&placed[..], demands) else { return placed };
         if share.whole_node
             || share.shared
@@ -46,8 +44,7 @@ impl<'a> Pass<'a> {
         let end = self.snapshot.now + self.full_length(job, partition);
         order.sort_unstable_by_key(|(until, at)| (end.since(*until), until.since(end), *at));
         let mut best = order.into_iter().take(ATTEMPTS_MAX);
-        best.find_map(|(_, at)| self.place_on(Some(at), partition, demands, length, bounds))
-            .unwrap_or(placed)
+        best.find_map(|(_, at)| self.place_on(Some(at), request, length)).unwrap_or(placed)
     }
 
     /// When the last job on a node reaches its time limit.

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use flurm_base::JobId;
-use flurm_model::{Cluster, Job, JobSpec, LimitUsage, NodeBounds, NodeName, PartitionName, Start};
+use flurm_model::{Cluster, Job, JobSpec, LimitUsage, NodeName, PartitionName, Start};
 
 use crate::backlog::capacity::Capacity;
+use crate::pass::placement::NodeRequest;
 use crate::pass::state::Pass;
-use crate::select::demand::Demand;
 use crate::{JobView, PartitionView, Plan, Policy, Snapshot};
 
 /// Requests that do not fit in a partition even if all its usable nodes are idle.
@@ -135,12 +135,11 @@ impl<'a> Pass<'a> {
     pub(super) fn wait_in_head(
         &mut self,
         hints: &HeadHints,
-        (job, partition): (&'a JobView, &'a PartitionView),
-        demand: &Demand,
-        bounds: &NodeBounds,
+        request: NodeRequest<'a, '_>,
         nth: u32,
         licenses: &[(String, u32)],
     ) {
+        let NodeRequest { job, partition, .. } = request;
         if hints.is_infeasible(job, partition) {
             return;
         }
@@ -152,7 +151,7 @@ impl<'a> Pass<'a> {
         } else if self.backfill.is_some() && hints.is_booked(job) {
             let tasks = job.tasks_startable - nth;
             let booked = self.depth.book(job, partition, tasks);
-            self.plan_backfill(job, partition, demand, bounds, booked, tasks);
+            self.plan_backfill(request, booked, tasks);
             // On the nodes of a halted partition, an earlier job may need the same time.
             let is_safe = self.backfill.as_ref().is_some_and(|it| {
                 it.start_of(job.id).is_some()

@@ -6,10 +6,11 @@
 use std::sync::Arc;
 
 use flurm_base::Span;
-use flurm_model::{JobLimits, Limit, NodeBounds, Reason};
+use flurm_model::{JobLimits, Limit, Reason};
 
-use crate::backfill::timeline::{Placed, length};
+use crate::backfill::timeline::Placed;
 use crate::pass::blocking::Lack;
+use crate::pass::placement::NodeRequest;
 use crate::pass::state::Pass;
 use crate::select::demand::Demand;
 use crate::select::place::{place, units_at};
@@ -196,22 +197,22 @@ impl<'a> Pass<'a> {
         let (Some(demand), Ok(bounds)) = (demands.last(), self.bounds(job, partition)) else {
             return self.explain_limit(job, certain);
         };
+        let request = NodeRequest { job, partition, demands: &demands, bounds: &bounds };
         let is_behind = self.blocking.blocks(job, partition);
         if !is_behind && !self.is_tried(job, partition) {
-            return self.leave_pending(job, partition, demand, &bounds, Lack::FreeResources);
+            return self.leave_pending(request, Lack::FreeResources);
         }
         if is_behind && self.licenses.choose(&job.spec).is_none() {
             return self.explain_behind(job);
         }
-        let length = length(job.time_limit_in(partition), self.over(partition));
-        let shown = match self.place_job(job, partition, &demands, length, &bounds) {
+        let shown = match self.place_job(request, self.full_length(job, partition)) {
             Some(placed) => self.limited(job, partition, &placed),
             None if is_behind && !self.is_within_window(job, partition) => Some(Reason::Priority),
             None => self.expected_limit(job, partition, demand),
         };
         self.explain_limit(job, shown.unwrap_or(certain));
         if !is_behind {
-            self.withhold_required(job, partition, demand);
+            self.withhold_required(request);
         }
     }
 
@@ -270,16 +271,14 @@ impl<'a> Pass<'a> {
     /// already count against the job's limits.
     pub(crate) fn place_job(
         &mut self,
-        job: &JobView,
-        partition: &'a PartitionView,
-        demands: &[Demand],
+        request: NodeRequest<'a, '_>,
         length: Span,
-        bounds: &NodeBounds,
     ) -> Option<Placed> {
+        let NodeRequest { job, partition, demands, .. } = request;
         let length = self.reserved_for(job).map_or(length, |left| length.min(left));
-        let mut placed = self.place_on_remaining(job, partition, demands, length, bounds)?;
+        let mut placed = self.place_on_remaining(request, length)?;
         if self.policy.packs_by_end_time {
-            placed = self.pack_by_end_time(placed, (job, partition), demands, length, bounds);
+            placed = self.pack_by_end_time(placed, request, length);
         }
         let counted = self.tres_limits(job, partition).map(|limits| limits.counted_nodes());
         let flexible =
@@ -307,6 +306,6 @@ impl<'a> Pass<'a> {
             }
             preferred.push(demand);
         }
-        self.place_now(partition, &preferred, length, bounds).or(Some(placed))
+        self.place_now(NodeRequest { demands: &preferred, ..request }, length).or(Some(placed))
     }
 }

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use flurm_model::{Hold, Limit, NodeBounds, PartitionState, Reason};
+use flurm_model::{Hold, Limit, PartitionState, Reason};
 
-use crate::backfill::timeline::length;
 use crate::pass::blocking::Lack;
 use crate::pass::booking::Booking;
-use crate::pass::placement::{VACANT, within};
+use crate::pass::placement::{NodeRequest, VACANT, within};
 use crate::pass::state::Pass;
 use crate::select::demand::Demand;
 use crate::select::place::place;
@@ -110,22 +109,16 @@ impl<'a> Pass<'a> {
 
     /// Books the earliest intervals for `tasks` of the job's `waiting` tasks, and records its
     /// pending reason.
-    pub(crate) fn plan_backfill(
-        &mut self,
-        job: &'a JobView,
-        partition: &'a PartitionView,
-        demand: &Demand,
-        bounds: &NodeBounds,
-        tasks: u32,
-        waiting: u32,
-    ) {
+    pub(crate) fn plan_backfill(&mut self, request: NodeRequest<'a, '_>, tasks: u32, waiting: u32) {
+        let NodeRequest { job, partition, bounds, .. } = request;
+        let demand = request.last_demand();
         let name = partition.conf.name.as_str();
-        let length = length(job.time_limit_in(partition), self.over(partition));
+        let length = self.full_length(job, partition);
         let usable = self.usable(partition);
         let may_reserve = job.may_reserve && self.may_delay(job, partition);
         let is_first = job.spec.requests.reservation.is_none() && !self.is_behind(job, partition);
         let booking = Booking { job, partition, tasks, waiting, is_first };
-        let planned = may_reserve && self.book_or_defer(booking, demand, bounds);
+        let planned = may_reserve && self.book_or_defer(booking, request);
         let allowed = within(&self.nodes, bounds, &usable);
         let fenced = self.fenced(std::slice::from_ref(demand), partition, bounds, Some(VACANT));
         let look = || place(&fenced[0], self.vacant.of(self.snapshot), &allowed).is_some();
@@ -135,7 +128,7 @@ impl<'a> Pass<'a> {
             false => look(),
         };
         if !waits_for_others {
-            return self.explain_shortfall(job, partition, demand, bounds);
+            return self.explain_shortfall(request);
         }
         let lacks_licenses = self.policy.booking.includes_licenses
             && !self.awaited.contains(&job.id)
@@ -148,35 +141,27 @@ impl<'a> Pass<'a> {
         }
         match lacks_licenses {
             true => self.set_reason(job, Reason::Licenses, String::new()),
-            false => self.leave_pending(job, partition, demand, bounds, Lack::FreeResources),
+            false => self.leave_pending(request, Lack::FreeResources),
         }
     }
 
     /// Without backfill: handles a job that does not fit.
-    pub(crate) fn find_blocked(
-        &mut self,
-        job: &'a JobView,
-        partition: &'a PartitionView,
-        demand: &Demand,
-        bounds: &NodeBounds,
-    ) {
+    pub(crate) fn find_blocked(&mut self, request: NodeRequest<'a, '_>) {
+        let NodeRequest { partition, bounds, .. } = request;
+        let demand = request.last_demand();
         let usable = self.usable(partition);
         let allowed = within(&self.nodes, bounds, &usable);
         let fenced = self.fenced(std::slice::from_ref(demand), partition, bounds, Some(VACANT));
         match place(&fenced[0], self.vacant.of(self.snapshot), &allowed) {
-            Some(_) => self.leave_pending(job, partition, demand, bounds, Lack::FreeResources),
-            None => self.explain_shortfall(job, partition, demand, bounds),
+            Some(_) => self.leave_pending(request, Lack::FreeResources),
+            None => self.explain_shortfall(request),
         }
     }
 
     /// Records why a job would not fit even if all usable nodes were idle.
-    fn explain_shortfall(
-        &mut self,
-        job: &'a JobView,
-        partition: &'a PartitionView,
-        demand: &Demand,
-        bounds: &NodeBounds,
-    ) {
+    fn explain_shortfall(&mut self, request: NodeRequest<'a, '_>) {
+        let NodeRequest { job, partition, bounds, .. } = request;
+        let demand = request.last_demand();
         let effects = self.reserved.len();
         let allowed = within(&self.nodes, bounds, &partition.nodes);
         let required = demand.required.iter().any(|name| {
@@ -192,7 +177,7 @@ impl<'a> Pass<'a> {
             } else {
                 "required nodes are DOWN, drained or not responding"
             };
-            self.leave_pending(job, partition, demand, bounds, Lack::Nodes(text));
+            self.leave_pending(request, Lack::Nodes(text));
         } else if u64::from(job.spec.size.cpus_min)
             > partition
                 .nodes
@@ -219,7 +204,7 @@ impl<'a> Pass<'a> {
             let text = "its tasks, memory or GRES cannot be divided even among idle nodes";
             self.explain(job, Reason::Resources, text.into());
         } else {
-            self.explain_unsatisfiable(job, partition, demand, bounds);
+            self.explain_unsatisfiable(request);
         }
         // Head passes may skip a job that keeps no nodes from the others.
         if self.reserved.len() == effects {
@@ -229,19 +214,15 @@ impl<'a> Pass<'a> {
 
     /// Handles a job that never fits in the partition. Slurm notices that only when it tries the
     /// job, and gives it up only if it has no other partition and no reservation.
-    fn explain_unsatisfiable(
-        &mut self,
-        job: &'a JobView,
-        partition: &'a PartitionView,
-        demand: &Demand,
-        bounds: &NodeBounds,
-    ) {
+    fn explain_unsatisfiable(&mut self, request: NodeRequest<'a, '_>) {
+        let NodeRequest { job, partition, .. } = request;
+        let demand = request.last_demand();
         let text = String::from("no nodes in the partition can ever satisfy the request");
         let has_others = self.policy.job(job.id).is_some_and(|record| record.partitions.len() > 1);
         let has_suitable_node = || partition.nodes.iter().any(|at| demand.suits(&self.nodes[*at]));
         let waits = (has_others || job.spec.requests.reservation.is_some()) && has_suitable_node();
         if job.reason != Reason::BadConstraints && !self.is_tried(job, partition) {
-            self.leave_pending(job, partition, demand, bounds, Lack::FreeResources);
+            self.leave_pending(request, Lack::FreeResources);
         } else {
             self.set_reason(
                 job,

@@ -40,6 +40,23 @@ pub(crate) struct Candidates {
     lasts: usize,
 }
 
+/// A job's request for nodes in one partition.
+#[derive(Clone, Copy)]
+pub(crate) struct NodeRequest<'a, 'r> {
+    pub(super) job: &'a JobView,
+    pub(super) partition: &'a PartitionView,
+    /// The alternatives, most preferred first.
+    pub(super) demands: &'r [Demand],
+    pub(super) bounds: &'r NodeBounds,
+}
+
+impl<'r> NodeRequest<'_, 'r> {
+    /// The alternative for which the job waits if none fits.
+    pub(super) fn last_demand(self) -> &'r Demand {
+        self.demands.last().expect("the caller checked that there is a demand")
+    }
+}
+
 /// A time at which all running jobs have ended.
 pub(super) const VACANT: Time = Time(i64::MAX);
 
@@ -131,23 +148,20 @@ impl<'a> Pass<'a> {
     /// Finds an immediate placement for the first demand that fits.
     pub(crate) fn place_now(
         &mut self,
-        partition: &'a PartitionView,
-        demands: &[Demand],
+        request: NodeRequest<'a, '_>,
         length: Span,
-        bounds: &NodeBounds,
     ) -> Option<Placed> {
-        self.place_on(None, partition, demands, length, bounds)
+        self.place_on(None, request, length)
     }
 
     /// Like [`Self::place_now`], confined to the node `only` if that is given.
     pub(super) fn place_on(
         &mut self,
         only: Option<usize>,
-        partition: &'a PartitionView,
-        demands: &[Demand],
+        request: NodeRequest<'a, '_>,
         length: Span,
-        bounds: &NodeBounds,
     ) -> Option<Placed> {
+        let NodeRequest { partition, demands, bounds, .. } = request;
         let candidates = self.candidates(partition);
         let name = partition.conf.name.as_str();
         let mut demands =
@@ -175,20 +189,17 @@ impl<'a> Pass<'a> {
     /// scheduler would start the job without them.
     pub(super) fn place_on_remaining(
         &mut self,
-        job: &JobView,
-        partition: &'a PartitionView,
-        demands: &[Demand],
+        request: NodeRequest<'a, '_>,
         length: Span,
-        bounds: &NodeBounds,
     ) -> Option<Placed> {
-        let placed = self.place_now(partition, demands, length, bounds)?;
+        let placed = self.place_now(request, length)?;
         if !placed.iter().any(|(at, _)| self.blocking.withheld.contains(at))
-            || !self.is_tried(job, partition)
+            || !self.is_tried(request.job, request.partition)
         {
             return Some(placed);
         }
         std::mem::swap(&mut self.apart, &mut self.blocking.withheld);
-        let elsewhere = self.place_now(partition, demands, length, bounds);
+        let elsewhere = self.place_now(request, length);
         std::mem::swap(&mut self.apart, &mut self.blocking.withheld);
         elsewhere.or(Some(placed))
     }

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use crate::plan;
 use crate::preempt::victims::{ProjectedNodes, Victim, VictimAllocation};
-use crate::test_support::{NOW, add_job, add_partition, cluster};
+use crate::test_support::{NOW, add_job, add_partition, cluster, release};
 use crate::{ExpectedRelease, Snapshot};
 
 /// A cluster in which partition `urgent` preempts `main`.
@@ -65,18 +65,8 @@ fn runs_for(s: &mut Snapshot, node: usize, tier: u16, minutes: u64) -> u32 {
     let at = NOW + Span::secs(minutes * 60);
     let victim = s.room.victims.iter_mut().find(|one| one.job.0 == number);
     let part = &mut victim.expect("it was put there").parts[0];
-    let (cpus, memory_mb, gres) = (part.cpus, part.memory_mb, Vec::new());
-    let job = JobId(number);
-    s.leaves.push(ExpectedRelease {
-        job,
-        at,
-        node,
-        cpus,
-        memory_mb,
-        whole_node: false,
-        shared: false,
-        gres,
-    });
+    let (job, cpus, memory_mb) = (JobId(number), part.cpus, part.memory_mb);
+    s.leaves.push(ExpectedRelease { job, memory_mb, ..release(node, cpus, at) });
     number
 }
 

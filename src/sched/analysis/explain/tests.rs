@@ -4,8 +4,8 @@ use flurm_base::{JobId, Span};
 use flurm_model::{Het, Hold, JobSpec, Limit, Memory, Reason};
 
 use crate::analysis::explain::find;
-use crate::test_support::{NOW, add_job, add_partition, cluster};
-use crate::{Cause, Diagnoser, ExpectedRelease, Findings, Snapshot, Suggestion};
+use crate::test_support::{NOW, add_job, add_partition, cluster, occupy};
+use crate::{Cause, Diagnoser, Findings, Snapshot, Suggestion};
 
 fn found(snapshot: &Snapshot, job: JobId) -> Findings {
     find(snapshot.clone(), None, job).expect("the job waits")
@@ -19,19 +19,7 @@ fn words(found: &Findings) -> Vec<&'static str> {
 fn taken() -> Snapshot {
     let mut s = cluster(&[4]);
     s.planned_max = 500;
-    s.nodes[0].cpus_used = 4;
-    s.nodes[0].jobs = 1;
-    let at = NOW + Span::secs(3_600);
-    s.leaves.push(ExpectedRelease {
-        job: JobId(0),
-        at,
-        node: 0,
-        cpus: 4,
-        memory_mb: 0,
-        whole_node: false,
-        shared: false,
-        gres: vec![],
-    });
+    occupy(&mut s, 0, 4, 60);
     s
 }
 
@@ -86,19 +74,7 @@ fn a_shorter_job_fits_into_the_gap_and_another_partition_has_room() {
     let mut s = cluster(&[4, 4]);
     s.planned_max = 500;
     // One node is free now; the first job waits for both, which are free in an hour.
-    s.nodes[0].cpus_used = 4;
-    s.nodes[0].jobs = 1;
-    let at = NOW + Span::secs(3_600);
-    s.leaves.push(ExpectedRelease {
-        job: JobId(0),
-        at,
-        node: 0,
-        cpus: 4,
-        memory_mb: 0,
-        whole_node: false,
-        shared: false,
-        gres: vec![],
-    });
+    occupy(&mut s, 0, 4, 60);
     add_job(&mut s, 8, |_, spec| spec.size.nodes_min = 2);
     let job = add_job(&mut s, 4, |job, _| job.time_limit = Limit::Max(300));
     let found_here = found(&s, job);

@@ -9,7 +9,7 @@ use flurm_base::{JobId, Time};
 use flurm_model::{Reason, Start};
 
 use crate::backfill::plan::Backfill;
-use crate::backfill::timeline::length;
+use crate::pass::placement::NodeRequest;
 use crate::pass::state::Pass;
 use crate::{JobView, NodeView, PartitionView};
 
@@ -115,9 +115,10 @@ impl<'a> Pass<'a> {
         }
         let Ok(bounds) = self.bounds(job, partition) else { return false };
         let demands = self.demands(job, partition);
-        let length = length(job.time_limit_in(partition), self.over(partition));
+        let length = self.full_length(job, partition);
         let Some(licenses) = self.choose_licenses(job, length) else { return false };
-        let Some(placed) = self.place_now(partition, &demands, length, &bounds) else {
+        let request = NodeRequest { job, partition, demands: &demands, bounds: &bounds };
+        let Some(placed) = self.place_now(request, length) else {
             return false;
         };
         if self.limited(job, partition, &placed).is_some() {
@@ -159,16 +160,17 @@ impl<'a> Pass<'a> {
         for partition in self.partitions_of(job) {
             let Ok(bounds) = self.bounds(job, partition) else { continue };
             let demands = self.demands(job, partition);
-            let Some(last) = demands.last() else {
+            if demands.is_empty() {
                 return self.explain(job, Reason::BadConstraints, String::new());
-            };
+            }
             let is_booked = self.policy.booking.includes_licenses && self.backfill.is_some();
             if !is_booked && self.licenses.choose(&job.spec).is_none() {
                 return self.explain(job, Reason::Licenses, String::new());
             }
+            let request = NodeRequest { job, partition, demands: &demands, bounds: &bounds };
             match self.backfill.is_some() {
-                true => self.plan_backfill(job, partition, last, &bounds, 1, 1),
-                false => self.find_blocked(job, partition, last, &bounds),
+                true => self.plan_backfill(request, 1, 1),
+                false => self.find_blocked(request),
             }
         }
     }

@@ -3,9 +3,9 @@
 use flurm_base::JobId;
 use flurm_model::{Het, Limit};
 
+use crate::Snapshot;
 use crate::plan;
-use crate::test_support::{NOW, add_job, cluster, summary};
-use crate::{ExpectedRelease, Snapshot};
+use crate::test_support::{NOW, add_job, cluster, occupy, summary};
 
 /// Adds a hetjob with the given task count per component.
 fn add_together(s: &mut Snapshot, tasks: &[u32]) -> JobId {
@@ -17,22 +17,6 @@ fn add_together(s: &mut Snapshot, tasks: &[u32]) -> JobId {
         view.het = Some(Box::new(Het { leader: ids[0], offset, members: ids.clone() }));
     }
     ids[0]
-}
-
-fn occupy(s: &mut Snapshot, node: usize, cpus: u32, minutes: u64) {
-    s.nodes[node].cpus_used += cpus;
-    s.nodes[node].jobs += 1;
-    let at = NOW + flurm_base::Span::secs(minutes * 60);
-    s.leaves.push(ExpectedRelease {
-        job: flurm_base::JobId(0),
-        at,
-        node,
-        cpus,
-        memory_mb: 0,
-        whole_node: false,
-        shared: false,
-        gres: vec![],
-    });
 }
 
 #[test]

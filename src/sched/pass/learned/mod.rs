@@ -14,6 +14,7 @@ mod tests;
 
 use flurm_base::{JobId, Span, Time};
 
+use crate::pass::placement::NodeRequest;
 use crate::pass::plan::STARTS_MAX;
 use crate::pass::queue::{Entry, is_same_level};
 use crate::pass::state::Pass;
@@ -112,13 +113,14 @@ impl<'a> Pass<'a> {
             let Ok(bounds) = self.bounds(job, partition) else { return };
             let Some(licenses) = self.choose_licenses(job, full) else { return };
             let demands = self.demands(job, partition);
-            let placed = self.place_job(job, partition, &demands, length, &bounds);
+            let request = NodeRequest { job, partition, demands: &demands, bounds: &bounds };
+            let placed = self.place_job(request, length);
             let Some(placed) = placed.filter(|it| self.limited(job, partition, it).is_none())
             else {
                 return;
             };
             flurm_base::sometimes!(length < full, "a job was backfilled by its predicted run time");
-            self.start_placed(job, partition, placed, full, &licenses);
+            self.start_placed(request, placed, full, &licenses);
         }
     }
 }

@@ -7,7 +7,9 @@ use flurm_model::{CLUSTER_VERSION_SHAPES, GresPart, JobSpec, Size};
 use proptest::prelude::*;
 
 use crate::plan;
-use crate::test_support::{NOW, add_job, change_node, cluster, cluster_at, summary, version};
+use crate::test_support::{
+    NOW, add_job, change_node, cluster, cluster_at, release, summary, version,
+};
 use crate::{ExpectedRelease, NodeView, Snapshot};
 
 fn gpus(snapshot: &mut Snapshot, at: usize, parts: &str, used: &[u64]) {
@@ -106,16 +108,7 @@ fn backfill_reserves_gres() {
         (s.nodes[at].cpus_used, s.nodes[at].jobs) = (1, 1);
     }
     let at = NOW + Span::secs(300);
-    s.leaves.push(ExpectedRelease {
-        job: flurm_base::JobId(0),
-        at,
-        node: 0,
-        cpus: 1,
-        memory_mb: 0,
-        whole_node: false,
-        shared: false,
-        gres: vec![3],
-    });
+    s.leaves.push(ExpectedRelease { gres: vec![3], ..release(0, 1, at) });
     // The first job is booked on n1 in five minutes; longer jobs must not take a GPU there.
     wants(&mut s, 1, |spec| spec.requests.tres_per_node = Some("gpu:4".into()));
     wants(&mut s, 1, |spec| spec.requests.tres_per_node = Some("gpu:1".into()));

@@ -1,7 +1,7 @@
 //! Input and output types of the request handlers.
 
-use flurm_base::{JobId, RequestKey};
-use flurm_model::{Command, JobSpec, NodeName};
+use flurm_base::{JobId, RequestKey, Time};
+use flurm_model::{Cluster, Command, JobSpec, NodeName};
 use flurm_wire::Message;
 use flurm_wire::messages::ReturnCode;
 use serde::{Deserialize, Serialize};
@@ -36,6 +36,16 @@ pub struct Request<'a> {
     pub has_scheduler_log: bool,
     /// The scheduler's start estimates for pending jobs.
     pub outlook: &'a StartEstimates,
+}
+
+/// An authorized request, with the state and the time at which it is decided.
+#[derive(Clone, Copy)]
+pub(crate) struct Rpc<'a> {
+    pub(crate) request: &'a Request<'a>,
+    /// The user whose permissions apply: the sender, unless a job update acts for another user.
+    pub(crate) caller: Identity,
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) now: Time,
 }
 
 /// A handler's result. [`crate::decide`] turns it into an [`crate::Action`].

@@ -139,6 +139,7 @@ mod tests {
     use flurm_wire::messages::{JobInfoRequest, JobStateRequest, JobUserInfoRequest};
 
     use super::*;
+    use crate::test_support::request_from;
     use crate::{Decision, Request, answer};
 
     const SLURM_UID: u32 = 64_030;
@@ -173,20 +174,7 @@ mod tests {
     }
 
     fn reply(cluster: &Cluster, uid: u32, private_data: u16, message: &Message) -> Message {
-        let request = Request {
-            identity: Identity { uid, gid: uid },
-            message,
-            key: None,
-            release: 0,
-            user: None,
-            group_names: Vec::new(),
-            named_groups: Vec::new(),
-            peer: String::new(),
-            private_data,
-            gather_s: 0,
-            has_scheduler_log: false,
-            outlook: &crate::StartEstimates::default(),
-        };
+        let request = Request { private_data, ..request_from(uid, message) };
         match answer(&request, cluster, Time::from_secs(2)) {
             Decision::Reply(reply) => reply,
             other => panic!("{other:?}"),

@@ -9,8 +9,8 @@ use super::*;
 use crate::access::job::sbcast_credential;
 use crate::access::rpc::STATS_RESET;
 use crate::request::code;
-use crate::test_support::new_cluster;
-use crate::{Lookups, StartEstimates, cluster_config, lookups};
+use crate::test_support::{new_cluster, request_from};
+use crate::{Lookups, cluster_config, lookups};
 
 const SLURM_UID: u32 = 64_030;
 const ALICE: u32 = 1000;
@@ -47,20 +47,8 @@ fn user(uid: u32) -> Identity {
 }
 
 fn action(cluster: &Cluster, uid: u32, key: Option<RequestKey>, message: &Message) -> Action {
-    let request = Request {
-        identity: user(uid),
-        message,
-        key,
-        release: 0,
-        user: Some((format!("u{uid}"), vec![uid])),
-        group_names: Vec::new(),
-        named_groups: Vec::new(),
-        peer: String::new(),
-        private_data: 0,
-        gather_s: 0,
-        has_scheduler_log: false,
-        outlook: &StartEstimates::default(),
-    };
+    let request =
+        Request { key, user: Some((format!("u{uid}"), vec![uid])), ..request_from(uid, message) };
     decide(&request, cluster, NOW)
 }
 

@@ -1,6 +1,5 @@
 //! `scontrol create`, `update` and `delete partition`.
 
-use flurm_base::Time;
 use flurm_base::slurm::SHARED_FORCE;
 use flurm_model::extension::{ExclusiveTopology, PartitionTopology};
 use flurm_model::{
@@ -10,11 +9,10 @@ use flurm_model::{
 use flurm_wire::records::{DeletePartition, UpdatePartition};
 use flurm_wire::{NO_VAL, NO_VAL16, NO_VAL64};
 
-use crate::access::identity::Identity;
 use crate::job::submit::{limit, memory, nodes, text};
 use crate::node::selection;
 use crate::refused::Refused;
-use crate::request::{Decision, Gather, ReplyKind};
+use crate::request::{Decision, Gather, ReplyKind, Rpc};
 
 /// Pairs of (set, clear) bits in an update's flags (slurm.h, `PART_FLAG_*`).
 const FLAG_DEFAULT: (u32, u32) = (1, 1 << 8);
@@ -29,12 +27,11 @@ const FLAG_EXCLUSIVE_TOPO: (u32, u32) = (1 << 16, 1 << 17);
 
 /// Handles `scontrol create partition` and `scontrol update partition`.
 pub(crate) fn answer(
-    caller: Identity,
+    rpc: Rpc<'_>,
     change: &UpdatePartition,
     create: bool,
-    cluster: &Cluster,
-    now: Time,
 ) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let name = change.name.clone().filter(|name| !name.is_empty());
     let name = PartitionName::from(name.ok_or_else(|| Refused::from(Errno::InvalidPartitionName))?);
     let mut conf = match (cluster.partition(&name), create) {
@@ -62,12 +59,8 @@ pub(crate) fn answer(
 }
 
 /// Handles `scontrol delete partition`.
-pub(crate) fn delete(
-    caller: Identity,
-    delete: &DeletePartition,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn delete(rpc: Rpc<'_>, delete: &DeletePartition) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let name = delete.name.as_deref().unwrap_or("");
     let partition = PartitionName::from(name);
     cluster.partition(&partition).ok_or_else(|| Refused::from(Errno::InvalidPartitionName))?;

@@ -1,17 +1,16 @@
 //! `strigger`: sets, shows and clears event triggers (`trigger_mgr.c`).
 
+use flurm_base::JobId;
 use flurm_base::slurm::spare_bits::BY_SLUID;
-use flurm_base::{JobId, Time};
 use flurm_model::{
     Cluster, Command, Errno, Trigger, TriggerAct, TriggerArgument, Watched, trigger_events as on,
 };
 use flurm_wire::messages::{Trigger as Sent, Triggers};
 use flurm_wire::{Message, NO_VAL};
 
-use crate::access::identity::Identity;
 use crate::job::submit::nodes;
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind};
+use crate::request::{Decision, ReplyKind, Rpc};
 use crate::view::context::ViewContext;
 
 /// The trigger stays after it has fired (slurm.h, `TRIGGER_FLAG_PERM`).
@@ -59,12 +58,8 @@ pub fn program_of(message: &Message) -> Option<&str> {
 
 /// Handles `strigger --set`. Other users than SlurmUser need `allow_user_triggers`, and SlurmUser
 /// must be root so that the controller can switch to them.
-pub(crate) fn set(
-    caller: Identity,
-    msg: &Triggers,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn set(rpc: Rpc<'_>, msg: &Triggers) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let settings = cluster.settings();
     let slurm_uid = settings.slurm_uid;
     if !settings.user_triggers && !caller.is_slurm_user(settings) {
@@ -129,12 +124,8 @@ fn job_of(sent: &Sent, cluster: &Cluster) -> Result<JobId, Refused> {
 }
 
 /// Clears the triggers that a request describes.
-pub(crate) fn clear(
-    caller: Identity,
-    msg: &Triggers,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn clear(rpc: Rpc<'_>, msg: &Triggers) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let [sent] = &msg.triggers[..] else { return Err(Errno::NoSuchTrigger.into()) };
     let job = if sent.res_type == OF_JOB { Some(job_of(sent, cluster)?) } else { None };
     let id = Some(sent.trig_id).filter(|id| *id != 0);

@@ -1,6 +1,5 @@
 //! Allocation requests from salloc and srun: create, query and release.
 
-use flurm_base::Time;
 use flurm_base::slurm::spare_bits::REMOTE_CLIENT;
 use flurm_model::{
     AllocClient, Cluster, Command, Errno, Job, JobBase, JobFlags, MEMORY_SET, Reason,
@@ -9,14 +8,13 @@ use flurm_wire::messages::{CompleteJobAllocation, ReturnCode, SrunTimeout};
 use flurm_wire::records::{Allocation, JobDesc};
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release, StepId};
 
-use crate::access::identity::Identity;
 use crate::access::job::{job_to_report, visible_job};
 use crate::access::visibility::Visibility;
 use crate::job::admission::{admit, submitter_of};
 use crate::job::remote;
 use crate::job::submit::{allocation_job, text};
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Request};
+use crate::request::{Decision, ReplyKind, Request, Rpc};
 use crate::view::context::{ViewContext, memory, ordered_hosts, unix};
 use crate::view::job_shape::ANY;
 
@@ -26,13 +24,8 @@ const READY: u32 = 1 | 2 | 4;
 const READY_JOB: u32 = 2;
 
 /// Validates an allocation request and proposes the job.
-pub(crate) fn allocate(
-    request: &Request<'_>,
-    desc: &JobDesc,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
-    let caller = request.identity;
+pub(crate) fn allocate(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused> {
+    let Rpc { request, caller, cluster, now } = rpc;
     let settings = cluster.settings();
     let mut spec = Box::new(allocation_job(desc, &submitter_of(request, desc, cluster))?);
     remote::note_origin(&mut spec, desc, cluster);
@@ -96,12 +89,8 @@ pub(crate) fn end_time(cluster: &Cluster, job_id: u32) -> Result<Message, Refuse
 }
 
 /// Releases an allocation.
-pub(crate) fn complete(
-    caller: Identity,
-    end: &CompleteJobAllocation,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn complete(rpc: Rpc<'_>, end: &CompleteJobAllocation) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let job = job_to_report(caller, cluster, end.job.0.job_id)?.id;
     let by = caller.actor(cluster.settings());
     // Older clients send NO_VAL if they do not know the steps' exit status.

@@ -1,6 +1,5 @@
 //! sbatch and `scontrol write batch_script`.
 
-use flurm_base::Time;
 use flurm_model::{Cluster, Command};
 use flurm_wire::messages::BatchScript;
 use flurm_wire::records::JobDesc;
@@ -11,15 +10,10 @@ use crate::access::job::owned_job;
 use crate::job::admission::{admit, submitter_of};
 use crate::job::submit::batch_job;
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Request};
+use crate::request::{Decision, ReplyKind, Rpc};
 
-pub(crate) fn submit(
-    request: &Request<'_>,
-    desc: &JobDesc,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
-    let caller = request.identity;
+pub(crate) fn submit(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused> {
+    let Rpc { request, caller, cluster, now } = rpc;
     let settings = cluster.settings();
     let mut spec = Box::new(batch_job(desc, &submitter_of(request, desc, cluster))?);
     crate::plugins::burst_buffer::parse_request(desc, &mut spec, settings)?;

@@ -1,16 +1,14 @@
 //! `scrontab`: a user's crontab and its jobs (`crontab.c`, `cron.c`).
 
-use flurm_base::Time;
 use flurm_model::{Cluster, Command, Cron, Errno, JobSpec, Reply};
 use flurm_wire::messages::{CrontabRequest, CrontabResponse, CrontabUpdate, CrontabUpdateResponse};
 use flurm_wire::records::{CronEntry, JobDesc};
 use flurm_wire::{Bits, Errno as WireErrno, Message};
 
-use crate::access::identity::Identity;
 use crate::job::admission::{admit, submitter_of};
 use crate::job::submit::batch_job;
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Request};
+use crate::request::{Decision, ReplyKind, Rpc};
 
 // Flags for the fields that are `*` (cron.h, `CRON_WILD_*`).
 const WILD_MINUTE: u32 = 1 << 1;
@@ -25,11 +23,8 @@ fn check_enabled(cluster: &Cluster) -> Result<(), Refused> {
 }
 
 /// Answers `scrontab -l`.
-pub(crate) fn shown(
-    caller: Identity,
-    msg: &CrontabRequest,
-    cluster: &Cluster,
-) -> Result<Decision, Refused> {
+pub(crate) fn shown(rpc: Rpc<'_>, msg: &CrontabRequest) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, .. } = rpc;
     check_enabled(cluster)?;
     if caller.uid != msg.uid && !caller.is_operator(cluster.settings()) {
         return Err(Errno::UserIdMissing.into());
@@ -43,14 +38,9 @@ pub(crate) fn shown(
 }
 
 /// Replaces or removes a crontab.
-pub(crate) fn set(
-    request: &Request<'_>,
-    msg: &CrontabUpdate,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn set(rpc: Rpc<'_>, msg: &CrontabUpdate) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     check_enabled(cluster)?;
-    let caller = request.identity;
     let settings = cluster.settings();
     let own = caller.uid == msg.uid && caller.gid == msg.gid;
     if !own && !caller.is_slurm_user(settings) {
@@ -58,7 +48,7 @@ pub(crate) fn set(
     }
     let mut specs = Vec::with_capacity(msg.jobs.len());
     for desc in &msg.jobs {
-        match job(request, msg, desc, cluster) {
+        match job(rpc, msg, desc) {
             Ok(spec) => specs.push(spec),
             Err(why) => {
                 let lines = desc.crontab_entry.as_ref().map(|at| (at.line_start, at.line_end));
@@ -72,12 +62,8 @@ pub(crate) fn set(
 }
 
 /// Builds and validates the job of one crontab entry.
-fn job(
-    request: &Request<'_>,
-    msg: &CrontabUpdate,
-    desc: &JobDesc,
-    cluster: &Cluster,
-) -> Result<JobSpec, Refused> {
+fn job(rpc: Rpc<'_>, msg: &CrontabUpdate, desc: &JobDesc) -> Result<JobSpec, Refused> {
+    let Rpc { request, cluster, .. } = rpc;
     let mut desc = desc.clone();
     (desc.user_id, desc.group_id) = (msg.uid, msg.gid);
     let entry = desc.crontab_entry.take();

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use flurm_base::Time;
-use flurm_model::{Cluster, Command, Errno, Job, JobSpec, Mail, Memory, NodeName, TaskSet};
+use flurm_model::{Command, Errno, Job, JobSpec, Mail, Memory, NodeName, TaskSet};
 use flurm_wire::records::{Allocation, AllocationList, JobDescList, JobInfo};
 use flurm_wire::{Errno as WireErrno, Message, StepId};
 
@@ -13,7 +12,7 @@ use crate::job::admission::{admit, submitter_of};
 use crate::job::allocate::client_of;
 use crate::job::submit::{allocation_job, batch_job, owner_uid};
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Request};
+use crate::request::{Decision, ReplyKind, Rpc};
 use crate::view::context::{ViewContext, ordered_hosts};
 
 /// `SLURM_ERROR`, which Slurm returns for an empty component list.
@@ -21,12 +20,11 @@ const NO_COMPONENTS: u32 = u32::MAX;
 
 /// Validates a hetjob submission, or an allocation request if `interactive`.
 pub(crate) fn submit(
-    request: &Request<'_>,
+    rpc: Rpc<'_>,
     list: &JobDescList,
     interactive: bool,
-    cluster: &Cluster,
-    now: Time,
 ) -> Result<Decision, Refused> {
+    let Rpc { request, cluster, now, .. } = rpc;
     let Some(first) = list.components.first() else { return Err(Refused::plain(NO_COMPONENTS)) };
     let mut specs = Vec::with_capacity(list.components.len());
     for (offset, desc) in list.components.iter().enumerate() {

@@ -2,31 +2,26 @@
 
 use std::collections::BTreeSet;
 
+use flurm_base::JobId;
 use flurm_base::slurm::EAGAIN;
 use flurm_base::slurm::signal::SIGNAL_MAX;
-use flurm_base::{JobId, Time};
 use flurm_model::{Cluster, Command, Errno, Job, JobBase, JobChanges, Reply, TaskAct};
 use flurm_wire::messages::{
     JobStepKill, KillJobs, KillJobsResponse, KilledJob, SelectedStep, kill_flags,
 };
 use flurm_wire::{Errno as WireErrno, Message, StepId};
 
-use crate::access::identity::Identity;
 use crate::access::job::{modifiable_job, modifiable_target};
 use crate::job::kill_filter::{KillFilter, NamedTasks};
 use crate::job::target::{Found, Target};
 use crate::refused::Refused;
-use crate::request::{Decision, Gather, ReplyKind, code};
+use crate::request::{Decision, Gather, ReplyKind, Rpc, code};
 
 /// Longest `--admin-comment`. Each signalled job gets a copy.
 const ADMIN_COMMENT_BYTES_MAX: usize = 1_024;
 
-pub(crate) fn kill_job(
-    caller: Identity,
-    kill: &JobStepKill,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn kill_job(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let named = kill.sjob_id.as_deref().filter(|text| !text.is_empty());
     let target = match named {
         Some(text) => Target::parse(text, cluster.settings().array_size_max())?,
@@ -43,16 +38,12 @@ pub(crate) fn kill_job(
 }
 
 /// Cancels or signals a step.
-pub(crate) fn cancel_step(
-    caller: Identity,
-    kill: &JobStepKill,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn cancel_step(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let job = modifiable_job(caller, cluster, kill.step_id.job_id, Errno::AccessDenied)?;
     let mut commands = match crate::job::steps::signal(job, kill, cluster, now)? {
         Some(commands) => commands,
-        None => vec![kill_command(caller, job.id, kill, cluster, now)?],
+        None => vec![kill_command(rpc, job.id, kill)?],
     };
     if commands.len() > 1 {
         let commands = commands.into_iter().map(Box::new).collect();
@@ -62,13 +53,8 @@ pub(crate) fn cancel_step(
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
-fn kill_command(
-    caller: Identity,
-    job: JobId,
-    kill: &JobStepKill,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Command, Refused> {
+fn kill_command(rpc: Rpc<'_>, job: JobId, kill: &JobStepKill) -> Result<Command, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     check_signal(kill.signal)?;
     let by = caller.actor(cluster.settings());
     Ok(Command::Kill { at: now, job, by, signal: kill.signal, flags: kill.flags })
@@ -83,12 +69,8 @@ fn check_signal(signal: u16) -> Result<(), Refused> {
 }
 
 /// `scancel --ctld`: signals every job that matches the filters and that the caller may modify.
-pub(crate) fn kill_jobs(
-    caller: Identity,
-    kill: &KillJobs,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn kill_jobs(rpc: Rpc<'_>, kill: &KillJobs) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     check_signal(kill.signal)?;
     let settings = cluster.settings();
     let by = caller.actor(settings);

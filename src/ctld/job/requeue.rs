@@ -1,39 +1,29 @@
 //! `scontrol requeue` and `scontrol requeuehold`.
 
-use flurm_base::Time;
 use flurm_base::slurm::job_state;
-use flurm_model::{Cluster, RequeueFlags, TaskAct};
+use flurm_model::{RequeueFlags, TaskAct};
 use flurm_wire::messages::Requeue;
 
-use crate::access::identity::Identity;
 use crate::access::job::modifiable_target;
 use crate::job::target::Target;
 use crate::refused::Refused;
-use crate::request::{Decision, Request};
+use crate::request::{Decision, Rpc};
 
 /// The bit that scontrol sends for `Incomplete`.
 const JOB_INCOMPLETE: u32 = job_state::RUNNING;
 
-pub(crate) fn answer(
-    request: &Request<'_>,
-    requeue: &Requeue,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
-    requeue_job(request.identity, requeue, cluster, now).or_else(|refused| {
+pub(crate) fn answer(rpc: Rpc<'_>, requeue: &Requeue) -> Result<Decision, Refused> {
+    let Rpc { request, cluster, .. } = rpc;
+    requeue_job(rpc, requeue).or_else(|refused| {
         Ok(Decision::Reply(crate::refusal_reply(request.message, &refused, cluster)))
     })
 }
 
-fn requeue_job(
-    caller: Identity,
-    requeue: &Requeue,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+fn requeue_job(rpc: Rpc<'_>, requeue: &Requeue) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let named = requeue.job_id_str.as_deref().filter(|text| !text.is_empty());
     if crate::slurmd::is_launch_failure(requeue) {
-        return crate::slurmd::launch_failed(caller, requeue.job.0, cluster, now);
+        return crate::slurmd::launch_failed(rpc, requeue.job.0);
     }
     let target = match named {
         Some(text) => Target::parse(text, cluster.settings().array_size_max())?,

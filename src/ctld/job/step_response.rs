@@ -6,7 +6,7 @@ use flurm_base::Span;
 use flurm_model::{Allocation, Job, NodeAllocation, Step, step_flags};
 use flurm_wire::launch_fields::{ATTEMPT_MARK, mixed_aliases, task_cpus_aliases};
 use flurm_wire::records::{
-    Credential, CredentialBody, Identity, Runs, SbcastBody, StepCreated, StepLayout, SwitchJobInfo,
+    Credential, CredentialBody, Runs, SbcastBody, StepCreated, StepLayout, SwitchJobInfo,
 };
 use flurm_wire::{NO_VAL, Release, StepId, UnixTime};
 
@@ -96,13 +96,7 @@ impl ViewContext<'_> {
         let expiration = crate::launch::end_time(job).unwrap_or(forever);
         Some(SbcastBody {
             step_id: StepId::numbered(job.id.0, step).with_sluid(job.attempt.0),
-            id: Identity {
-                uid: spec.uid,
-                gid: spec.gid,
-                pw_name: spec.user_name.clone(),
-                gids: spec.groups.clone(),
-                ..Identity::default()
-            },
+            id: crate::launch::owner_identity(spec),
             ctime: UnixTime(self.now.secs()),
             expiration: UnixTime(expiration.secs()),
             job_id: job.id.0,

@@ -9,13 +9,12 @@ use flurm_wire::records::{StepInfo, StepInfoMsg, StepLayoutAnswer};
 use flurm_wire::{BATCH_STEP, EXTERN_STEP};
 use flurm_wire::{INFINITE, Message, NO_VAL, StepId, UnixTime};
 
-use crate::access::identity::Identity;
 use crate::access::job::{job_to_report, modifiable_job, visible_job};
 use crate::access::visibility::Visibility;
 use crate::job::submit::{limit, number};
 use crate::listing::select::{Records, job_of_steps};
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind};
+use crate::request::{Decision, ReplyKind, Rpc};
 use crate::view::context::{ViewContext, clipped, given, seconds, unix};
 
 /// Slurm's pseudo-signals (slurm_protocol_defs.h, `SIG_*`). All terminate a step gracefully.
@@ -23,12 +22,8 @@ const SLURM_SIGNALS: std::ops::RangeInclusive<u16> = 991..=999;
 
 /// Handles step completion on a range of nodes, reported by a node or by an srun whose launch
 /// failed.
-pub(crate) fn complete(
-    caller: Identity,
-    end: &StepComplete,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn complete(rpc: Rpc<'_>, end: &StepComplete) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let step = end.step_id;
     let job = job_to_report(caller, cluster, step.job_id)?;
     let attempt = if step.sluid == 0 { job.attempt } else { AttemptId(step.sluid) };
@@ -45,12 +40,8 @@ pub(crate) fn complete(
 }
 
 /// `scontrol update StepId=`.
-pub(crate) fn update(
-    caller: Identity,
-    change: &UpdateStep,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn update(rpc: Rpc<'_>, change: &UpdateStep) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let job = modifiable_job(caller, cluster, change.step_id.job_id, Errno::UserIdMissing)?.id;
     let time_limit = limit(change.time_limit).filter(|limit| *limit != Limit::Max(0));
     let Some(time_limit) = time_limit else {

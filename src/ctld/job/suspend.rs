@@ -3,15 +3,15 @@
 //! A node must ignore an order that a later one has overtaken. The message has no sequence number,
 //! so it travels in the step ID's het component field, which batch jobs do not use.
 
-use flurm_base::{AttemptId, JobId, Time};
-use flurm_model::{Cluster, Errno, TaskAct};
+use flurm_base::{AttemptId, JobId};
+use flurm_model::{Errno, TaskAct};
 use flurm_wire::StepId;
 use flurm_wire::messages::{Suspend, SuspendProcesses};
 
 use crate::access::job::modifiable_target;
 use crate::job::target::Target;
 use crate::refused::Refused;
-use crate::request::Decision;
+use crate::request::{Decision, Rpc};
 
 /// Operation code to suspend (slurm.h, `suspend_opts`).
 const SUSPEND_JOB: u16 = 0;
@@ -19,13 +19,9 @@ const SUSPEND_JOB: u16 = 0;
 const RESUME_JOB: u16 = 1;
 
 /// Handles a suspend or resume request. Since Slurm 26.05, the owner may send it too.
-pub(crate) fn answer(
-    request: &crate::Request<'_>,
-    msg: &Suspend,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
-    let (caller, settings) = (request.identity, cluster.settings());
+pub(crate) fn answer(rpc: Rpc<'_>, msg: &Suspend) -> Result<Decision, Refused> {
+    let Rpc { request, caller, cluster, now } = rpc;
+    let settings = cluster.settings();
     let named = msg.job_id_str.as_deref().filter(|text| !text.is_empty());
     let target = match named {
         Some(text) => Target::parse(text, settings.array_size_max())?,

@@ -1,13 +1,14 @@
 //! Refusals of updates and requeues, which Slurm reports for each record of an array.
 
-use flurm_base::Time;
 use flurm_model::{Cluster, Errno, Job, JobBase, TaskSet};
 use flurm_wire::Message;
+use flurm_wire::records::JobDesc;
 
-use crate::access::identity::{Identity, Level};
+use crate::access::identity::Level;
 use crate::job::target::{Found, Target, array_errors};
 use crate::job::update;
 use crate::refused::Refused;
+use crate::request::Rpc;
 
 /// Builds the reply to a request that is refused as a whole.
 pub fn refusal_reply(message: &Message, refused: &Refused, cluster: &Cluster) -> Message {
@@ -24,28 +25,9 @@ pub fn refusal_reply(message: &Message, refused: &Refused, cluster: &Cluster) ->
     )
 }
 
-/// Builds the reply to an invalid update.
-pub(super) fn invalid_update(
-    caller: Identity,
-    desc: &flurm_wire::records::JobDesc,
-    found: &Found,
-    job: &Job,
-    refused: &Refused,
-    cluster: &Cluster,
-    now: Time,
-) -> Message {
-    reply(found, job, cluster, |job| update_error(caller, desc, job, refused, cluster, now))
-}
-
 /// Returns one job's error. Where its state rules the update out, that is the error.
-pub(super) fn update_error(
-    caller: Identity,
-    desc: &flurm_wire::records::JobDesc,
-    job: &Job,
-    refused: &Refused,
-    cluster: &Cluster,
-    now: Time,
-) -> Refused {
+pub(super) fn update_error(rpc: Rpc<'_>, desc: &JobDesc, job: &Job, refused: &Refused) -> Refused {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let (by, changes) = (caller.actor(cluster.settings()), update::changes(desc, Level::SlurmUser));
     let precedes_state = refused.errno == Errno::InvalidQos.number()
         && desc.account.is_none()
@@ -65,7 +47,13 @@ pub(super) fn update_error(
     }
 }
 
-fn reply(found: &Found, job: &Job, cluster: &Cluster, error: impl Fn(&Job) -> Refused) -> Message {
+/// Builds a reply with the `error` of each record.
+pub(super) fn reply(
+    found: &Found,
+    job: &Job,
+    cluster: &Cluster,
+    error: impl Fn(&Job) -> Refused,
+) -> Message {
     let Found::Tasks(array, named) = found else { return error(job).message() };
     let of_record = |(job, _): (&Job, u32)| {
         let own = job.array.as_ref()?;

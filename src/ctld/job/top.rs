@@ -1,24 +1,19 @@
 //! `scontrol top`: moves jobs ahead of their owner's other jobs.
 
-use flurm_base::{JobId, Time};
+use flurm_base::JobId;
 use flurm_model::{Cluster, Command, Errno, JobBase};
 use flurm_wire::messages::TopJob;
 
-use crate::access::identity::Identity;
 use crate::job::target::{Found, Target};
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind};
+use crate::request::{Decision, ReplyKind, Rpc};
 
 /// Maximum number of jobs per request.
 const JOBS_MAX: usize = 1_000;
 
 /// Handles the request: for operators, or for all users with `enable_user_top` (`job_set_top`).
-pub(crate) fn answer(
-    caller: Identity,
-    msg: &TopJob,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn answer(rpc: Rpc<'_>, msg: &TopJob) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let settings = cluster.settings();
     if !caller.is_operator(settings) && !settings.user_top {
         return Err(Errno::AccessDenied.into());

@@ -1,6 +1,5 @@
 //! `scontrol update job`, `hold` and `release`: converts a sparse [`JobDesc`] to [`JobChanges`].
 
-use flurm_base::Time;
 use flurm_base::slurm::signal::SIGKILL;
 use flurm_model::{
     Cluster, Command, Errno, Job, JobChanges, PartitionName, PriorityChange, TaskAct, TresChanges,
@@ -16,10 +15,10 @@ use crate::job::submit::{
     NICE_OFFSET, count, flag, limit, memory, nodes, number, owner_uid, sharing, time,
 };
 use crate::job::target::{Found, Target};
-use crate::job::task_errors::{invalid_update, update_error};
+use crate::job::task_errors::{self, update_error};
 use crate::job::{constraint, update_admission};
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Request};
+use crate::request::{Decision, ReplyKind, Rpc};
 
 /// `ResetAccrueTime` among the `bitflags` (slurm.h).
 const RESET_ACCRUE_TIME: u64 = 1 << 21;
@@ -27,13 +26,9 @@ const RESET_ACCRUE_TIME: u64 = 1 << 21;
 const ALLOC_SID_USER_HOLD: u32 = 2;
 
 /// Handles a job update.
-pub(crate) fn answer(
-    request: &Request<'_>,
-    desc: &JobDesc,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
-    let caller = acting_user(desc, request.identity);
+pub(crate) fn answer(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused> {
+    let rpc = Rpc { caller: acting_user(desc, rpc.caller), ..rpc };
+    let Rpc { caller, cluster, now, .. } = rpc;
     let (found, job) = updatable_target(caller, desc, cluster)?;
     // A numeric ID, as slurmrestd sends it, names only the array's own record.
     let own = match found {
@@ -43,21 +38,22 @@ pub(crate) fn answer(
         _ => None,
     };
     let (found, job) = own.map_or((found, job), |own| (Found::Job(own.id), own));
-    propose(request, desc, found.clone(), job, cluster, now).or_else(|mut refused| {
+    propose(rpc, desc, found.clone(), job).or_else(|mut refused| {
         let reprioritized = reprioritized(&found, cluster).filter(|_| {
             refused.errno != Errno::UserIdMissing.number()
                 && desc.array_inx.is_none()
                 && desc.burst_buffer.is_none()
         });
         if let Some(job) = reprioritized {
-            refused = update_error(caller, desc, job, &refused, cluster, now);
+            refused = update_error(rpc, desc, job, &refused);
         }
         if reprioritized.is_some() || splits_despite(&refused, &found, cluster) {
             let nothing = TaskAct::Update(Box::default());
             let (command, _) = found.command(now, caller.actor(cluster.settings()), nothing);
             return Ok(Decision::Propose(Box::new(command), ReplyKind::But(refused.errno)));
         }
-        Ok(Decision::Reply(invalid_update(caller, desc, &found, job, &refused, cluster, now)))
+        let error = |job: &Job| update_error(rpc, desc, job, &refused);
+        Ok(Decision::Reply(task_errors::reply(&found, job, cluster, error)))
     })
 }
 
@@ -89,15 +85,8 @@ pub(crate) fn updatable_target<'a>(
     })
 }
 
-fn propose(
-    request: &Request<'_>,
-    desc: &JobDesc,
-    found: Found,
-    job: &Job,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
-    let caller = acting_user(desc, request.identity);
+fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Decision, Refused> {
+    let Rpc { request, caller, cluster, now } = rpc;
     if desc.array_inx.is_some() && !matches!(found, Found::Tasks(_, None) | Found::Het(_)) {
         let text = "Update of ArrayTaskThrottle is only allowed on ArrayJobId";
         return Err(Refused::because(Errno::NotSupported.number(), text));
@@ -143,12 +132,12 @@ fn propose(
     }
     super::tres_per_task::check(desc.tres_per_task.as_deref())?;
     super::tres_bind::check(desc.tres_bind.as_deref(), request.release)?;
-    update_admission::validate(request, caller, &found, &mut changes, cluster, now)?;
+    update_admission::validate(rpc, &found, &mut changes)?;
     let by = caller.actor(settings);
     if let Some(job) = reprioritized(&found, cluster) {
         cluster.check_update(now, by, job, &changes)?;
     }
-    let warning = update_admission::warning(by, &found, &changes, cluster, now);
+    let warning = update_admission::warning(rpc, &found, &changes);
     let (command, kind) = found.command(now, by, TaskAct::Update(changes));
     Ok(Decision::Propose(Box::new(command), warning.map_or(kind, ReplyKind::But)))
 }

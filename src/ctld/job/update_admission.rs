@@ -5,21 +5,20 @@
 
 use std::collections::BTreeMap;
 
-use flurm_base::{JobId, Time};
+use flurm_base::JobId;
 use flurm_model::{
-    Actor, Cluster, Errno, Job, JobBase, JobChanges, JobSpec, McsLabels, PriorityCalculator,
-    PriorityChange, Reason,
+    Errno, Job, JobBase, JobChanges, JobSpec, McsLabels, PriorityCalculator, PriorityChange, Reason,
 };
 use flurm_wire::Message;
 
-use crate::access::identity::{Identity, Level};
+use crate::access::identity::Level;
 use crate::access::{self, Applicant};
 use crate::job::admission::check_frequency;
 use crate::job::feasibility::infeasible;
 use crate::job::target::Found;
 use crate::job::{constraint, update};
 use crate::refused::Refused;
-use crate::request::Request;
+use crate::request::Rpc;
 
 /// Returns whether a request may change a job's association, QOS or resources.
 ///
@@ -33,13 +32,11 @@ pub fn changes_association(message: &Message) -> bool {
 /// Validates the update for every selected job, and replaces the account and QOS in `changes` with
 /// their canonical names. An empty value selects the default.
 pub(crate) fn validate(
-    request: &Request<'_>,
-    caller: Identity,
+    rpc: Rpc<'_>,
     found: &Found,
     changes: &mut JobChanges,
-    cluster: &Cluster,
-    now: Time,
 ) -> Result<(), Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let selected = found.records(cluster);
     let by = caller.actor(cluster.settings());
     let is_older = cluster.version() < flurm_model::CLUSTER_VERSION_LIMITS;
@@ -50,12 +47,12 @@ pub(crate) fn validate(
         return Ok(());
     }
     if changes.moves_job() {
-        validate_association(request, caller, &selected, changes, cluster)?;
+        validate_association(rpc, &selected, changes)?;
     }
     if !is_older {
         let is_checked = changes.features.is_some() || changes.memory.is_some();
         return selected.iter().filter(|_| is_checked).try_for_each(|(job, _)| {
-            check_request(request, &job.updated_spec(changes), true, changes, cluster, now)
+            check_request(rpc, &job.updated_spec(changes), true, changes)
         });
     }
     let mut previous = None;
@@ -69,7 +66,7 @@ pub(crate) fn validate(
         previous = key;
         cluster.validate_update(now, by, job, changes)?;
         // A job that is not pending is checked too, as it may be requeued before the commit.
-        match check_request(request, &spec, by.privileged, changes, cluster, now) {
+        match check_request(rpc, &spec, by.privileged, changes) {
             Err(refused) if job.base == JobBase::Pending => return Err(refused),
             Err(_) if !job.only_shrinks(changes) => return Err(job.not_pending().into()),
             _ => {}
@@ -79,16 +76,11 @@ pub(crate) fn validate(
 }
 
 /// Returns the error that Slurm reports for an update that nevertheless takes effect.
-pub(crate) fn warning(
-    by: Actor,
-    found: &Found,
-    changes: &JobChanges,
-    cluster: &Cluster,
-    now: Time,
-) -> Option<u32> {
+pub(crate) fn warning(rpc: Rpc<'_>, found: &Found, changes: &JobChanges) -> Option<u32> {
+    let Rpc { cluster, now, .. } = rpc;
     let (job, _) = found.records(cluster).into_iter().find(|(job, _)| !job.base.is_terminal())?;
     if let Some(PriorityChange::Set(priority)) = changes.priority
-        && !by.privileged
+        && !rpc.caller.actor(cluster.settings()).privileged
         && priority != PriorityCalculator::new(cluster, now).priority(job)
     {
         return Some(flurm_wire::Errno::ESLURM_PRIO_RESET_FAIL.0);
@@ -125,13 +117,12 @@ fn check_operator_fields(job: &Job, changes: &JobChanges) -> Result<(), Refused>
 
 /// Repeats those checks of a submission that are not the model's.
 fn check_request(
-    request: &Request<'_>,
+    rpc: Rpc<'_>,
     spec: &JobSpec,
     may_be_infeasible: bool,
     changes: &JobChanges,
-    cluster: &Cluster,
-    now: Time,
 ) -> Result<(), Refused> {
+    let Rpc { request, cluster, now, .. } = rpc;
     if changes.features.is_some() {
         constraint::check_batch(spec)?;
     }
@@ -145,12 +136,11 @@ fn check_request(
 }
 
 fn validate_association(
-    request: &Request<'_>,
-    caller: Identity,
+    rpc: Rpc<'_>,
     selected: &[(&Job, u32)],
     changes: &mut JobChanges,
-    cluster: &Cluster,
 ) -> Result<(), Refused> {
+    let Rpc { request, caller, cluster, .. } = rpc;
     let by = caller.actor(cluster.settings());
     // Records that are not pending count no tasks, but may be requeued before the commit.
     let pending = |(job, tasks): &(&Job, u32)| {

@@ -1,7 +1,7 @@
 //! `--test-only`: estimates when a job would start.
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Errno, JobBase, JobSpec, PartitionName, Placement};
+use flurm_model::{Errno, JobBase, JobSpec, PartitionName, Placement};
 use flurm_sched::{Forecast, ForecastTarget};
 use flurm_wire::records::{JobDesc, WillRun};
 use flurm_wire::{JobRef, Message, UnixTime};
@@ -12,16 +12,12 @@ use crate::job::admission::{admit, submitter_of};
 use crate::job::feasibility::infeasible;
 use crate::job::submit::{allocation_job, batch_job};
 use crate::refused::Refused;
-use crate::request::{Decision, Request, WillRunQuery};
+use crate::request::{Decision, Rpc, WillRunQuery};
 use crate::view::context::ViewContext;
 
 /// Validates the request and returns the query for [`forecast`].
-pub(crate) fn decide(
-    request: &Request<'_>,
-    desc: &JobDesc,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn decide(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused> {
+    let Rpc { request, cluster, now, .. } = rpc;
     if let Some(number) = desc.job_number() {
         let job = visible_job(Visibility::of(request, cluster), cluster, number)?;
         if job.base != JobBase::Pending {

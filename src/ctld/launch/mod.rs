@@ -10,7 +10,7 @@ pub(crate) mod prepare;
 
 use flurm_base::{Span, Time};
 use flurm_model::shape::task;
-use flurm_model::{Job, JobBase, JobFlags, Limit, NodeAllocation, NodeName, OpenMode};
+use flurm_model::{Job, JobBase, JobFlags, JobSpec, Limit, NodeAllocation, NodeName, OpenMode};
 use flurm_wire::launch_fields::{CLIENT_ENTRY, RUN_ENTRY, TERM_ENTRY};
 use flurm_wire::records::{
     BatchJobLaunch, CredentialBody, Identity, KillJob, PartitionAndSwitch, Runs, SignedCredential,
@@ -24,6 +24,12 @@ const REPLACED_NODES: &str = "FLURM_REPLACED_NODES=";
 
 /// Entry of the alias list in the credential of a step whose attempt has leases.
 pub(crate) const LEASE_MARK: &str = "flurm-lease";
+
+/// A job's owner, as credentials name it.
+pub(crate) fn owner_identity(spec: &JobSpec) -> Identity {
+    let (pw_name, gids) = (spec.user_name.clone(), spec.groups.clone());
+    Identity { uid: spec.uid, gid: spec.gid, pw_name, gids, ..Identity::default() }
+}
 
 /// Whether a step may run only under a lease. A node that has rebooted would not know otherwise.
 pub fn needs_lease(credential: &CredentialBody) -> bool {
@@ -162,13 +168,7 @@ impl ViewContext<'_> {
             switch_step: self.imex_channels(job, flurm_wire::Release::NEWEST),
             job_gres_list: crate::node::gres::job_states(self.cluster, shares),
             step_id: StepId::step(job.id.0, BATCH_STEP).with_sluid(job.attempt.0),
-            id: Identity {
-                uid: spec.uid,
-                gid: spec.gid,
-                pw_name: spec.user_name.clone(),
-                gids: spec.groups.clone(),
-                ..Identity::default()
-            },
+            id: owner_identity(spec),
             job_core_spec: spec.size.core_spec.unwrap_or(NO_VAL16),
             job_account: spec.account.clone(),
             job_comment: spec.comment.clone(),

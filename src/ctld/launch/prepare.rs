@@ -2,14 +2,14 @@
 //!
 //! Source: `launch_prolog`, `prolog_complete`.
 
-use flurm_base::{AttemptId, JobId, Time};
-use flurm_model::{Cluster, Command, Job, JobBase, JobSpec, NodeName, Settings, prolog_flags};
+use flurm_base::{AttemptId, JobId};
+use flurm_model::{Command, Job, JobBase, JobSpec, NodeName, Settings, prolog_flags};
 use flurm_wire::launch_fields::{CLIENT_ENTRY, TERM_ENTRY, mixed_aliases};
 use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch, StepInfo};
 use flurm_wire::{EXTERN_STEP, Errno, INFINITE, NO_VAL, StepId};
 
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind};
+use crate::request::{Decision, ReplyKind, Rpc};
 use crate::view::context::{ViewContext, ordered_hosts, unix};
 
 /// A prolog launch message whose credential is not signed yet.
@@ -92,11 +92,8 @@ impl ViewContext<'_> {
 }
 
 /// Handles a node's prolog completion report.
-pub(crate) fn complete(
-    end: &PrologComplete,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn complete(rpc: Rpc<'_>, end: &PrologComplete) -> Result<Decision, Refused> {
+    let Rpc { cluster, now, .. } = rpc;
     let step = end.job.0;
     let job = cluster.job(JobId(step.job_id));
     let job = job.ok_or_else(|| Refused::from(flurm_model::Errno::InvalidJobId))?;

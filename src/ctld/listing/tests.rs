@@ -5,8 +5,8 @@ use flurm_model::{Actor, Command, Config, JobSpec, Multifactor, PartitionConf, S
 use flurm_wire::messages::{JobInfoRequest, JobUserInfoRequest};
 
 use super::*;
-use crate::test_support::new_cluster;
-use crate::{Decision, Expected, Identity, StartEstimates};
+use crate::test_support::{new_cluster, request_from};
+use crate::{Decision, Expected, StartEstimates};
 
 const JOBS: u32 = 300;
 const START: Time = Time::from_secs(1_000);
@@ -42,18 +42,9 @@ impl Site {
     /// Checks a cached listing, and returns the number of records that it encoded.
     fn list(&mut self, message: &Message) -> u64 {
         let request = Request {
-            identity: Identity { uid: 1, gid: 1 },
-            message,
-            key: None,
             release: Release::OLDEST.version(),
-            user: None,
-            group_names: Vec::new(),
-            named_groups: Vec::new(),
-            peer: String::new(),
-            private_data: 0,
-            gather_s: 0,
-            has_scheduler_log: false,
             outlook: &self.estimates,
+            ..request_from(1, message)
         };
         let before = self.cache.encoded();
         let listing = build(&request, &self.cluster, self.now, None, Some(&mut self.cache));

@@ -3,16 +3,15 @@
 use flurm_base::Time;
 use flurm_conf::{Conf, Parameters};
 use flurm_model::{
-    Cluster, ClusterAct, Command, Errno, ExceptionChange, Extension, Job, JobFlags, Limit,
-    NodeBase, NodeName, PowerRules, Reply,
+    ClusterAct, Command, Errno, ExceptionChange, Extension, Job, JobFlags, Limit, NodeBase,
+    NodeName, PowerRules, Reply,
 };
 use flurm_wire::messages::{RcMsg, RebootNodes, SuspendExceptions};
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release};
 
-use crate::access::identity::Identity;
 use crate::node::selection::select;
 use crate::refused::Refused;
-use crate::request::{Decision, Gather, ReplyKind, code};
+use crate::request::{Decision, Gather, ReplyKind, Rpc, code};
 use crate::view::context::ViewContext;
 
 /// Drain the node until it reboots (slurm_protocol_defs.h, `REBOOT_FLAGS_ASAP`).
@@ -21,13 +20,8 @@ const FLAG_ASAP: u16 = 1;
 const FLAG_FORCE: u16 = 2;
 
 /// Handles `scontrol reboot` with one command per node. Administrators only.
-pub(crate) fn reboot(
-    caller: Identity,
-    msg: &RebootNodes,
-    release: u16,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn reboot(rpc: Rpc<'_>, msg: &RebootNodes, release: u16) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let settings = cluster.settings();
     if !settings.power.reboots || msg.power_action_name.is_some() {
         let text = "RebootProgram is not set, or the power action is unknown";

@@ -10,17 +10,14 @@ use flurm_wire::{EXTERN_STEP, Errno as WireErrno, StepId, UnixTime};
 use crate::accounting::usage::with_usage;
 use crate::node::{dynamic, lost_spool};
 use crate::refused::Refused;
-use crate::request::{Decision, Gather, ReplyKind};
+use crate::request::{Decision, Gather, ReplyKind, Rpc};
 
 /// Registration flags of a node daemon (slurm_protocol_defs.h, `SLURMD_REG_FLAG_*`).
 const REGISTRATION_WANTS_TRES: u16 = 1 << 1;
 
-pub(crate) fn register(
-    registration: &NodeRegistration,
-    peer: &str,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn register(rpc: Rpc<'_>, registration: &NodeRegistration) -> Result<Decision, Refused> {
+    let Rpc { cluster, now, .. } = rpc;
+    let peer = rpc.request.peer.as_str();
     // The daemon registers again after its node is created.
     if let Some(command) = dynamic::of_daemon(registration, peer, cluster, now)? {
         return Ok(Decision::Propose(Box::new(command), ReplyKind::Again));
@@ -108,11 +105,8 @@ pub(super) fn facts(registration: &NodeRegistration) -> NodeFacts {
     }
 }
 
-pub(crate) fn batch_complete(
-    end: &CompleteBatchScript,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn batch_complete(rpc: Rpc<'_>, end: &CompleteBatchScript) -> Result<Decision, Refused> {
+    let Rpc { cluster, now, .. } = rpc;
     let step = end.step_id.0;
     let lost = end.slurm_rc == WireErrno::ESLURMD_STEP_NOTRUNNING.0;
     let usage = end.jobacct.as_ref();

@@ -1,24 +1,19 @@
 //! `scontrol update node`.
 
 use flurm_base::slurm::node_state;
-use flurm_base::{Hostlist, Span, Time};
+use flurm_base::{Hostlist, Span};
 use flurm_model::{Cluster, Command, Errno, NodeChanges, NodeName, NodeStateChange};
 use flurm_wire::records::UpdateNode;
 use flurm_wire::{INFINITE, NO_VAL};
 
-use crate::access::identity::Identity;
 use crate::job::submit::number;
 use crate::node::selection::select;
 use crate::refused::Refused;
-use crate::request::{Decision, Gather};
+use crate::request::{Decision, Gather, Rpc};
 
 /// Handles a node update with one command per node. Administrators only.
-pub(crate) fn answer(
-    caller: Identity,
-    change: &UpdateNode,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn answer(rpc: Rpc<'_>, change: &UpdateNode) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let settings = cluster.settings();
     let names = select(cluster, change.node_names.as_deref().unwrap_or_default(), "NodeName")?;
     if names.is_empty() {

@@ -34,7 +34,8 @@ macro_rules! job_id {
 
 macro_rules! requests {
     (
-        |$request:ident, $caller:ident, $visibility:ident, $view:ident, $cluster:ident, $now:ident|
+        |$rpc:ident, $request:ident, $caller:ident, $visibility:ident, $view:ident,
+            $cluster:ident, $now:ident|
         local: $($local:ident)*;
         $($variant:ident $(($msg:ident))? {
             class: $class:ident,
@@ -113,6 +114,7 @@ macro_rules! requests {
             $now: Time,
         ) -> Result<Decision, Refused> {
             let ($caller, $visibility) = ($request.identity, Visibility::of($request, $cluster));
+            let $rpc = Rpc { request: $request, caller: $caller, cluster: $cluster, now: $now };
             let $view = || ViewContext::new($cluster, $now).read_by($request.release);
             match $request.message {
                 $(Message::$variant $(($msg))? => {

@@ -22,12 +22,12 @@ use crate::job::{
 use crate::launch::prepare;
 use crate::lookups::Needs;
 use crate::refused::Refused;
-use crate::request::{Decision, Request};
+use crate::request::{Decision, Request, Rpc};
 use crate::view::context::ViewContext;
 use crate::{federation, node};
 
 requests! {
-    |request, caller, visibility, view, cluster, now|
+    |rpc, request, caller, visibility, view, cluster, now|
 
     local: RequestPing RequestControlStatus RequestBuildInfo RequestConfig RequestAuthToken
         RequestShutdown RequestTakeover;
@@ -36,72 +36,72 @@ requests! {
     RequestSubmitBatchJob(msg) {
         class: Creation, cost: Cost::of_job(msg), lookups: Owner(Some(msg)), job: (),
         federated: None, size: size::job(msg, cluster),
-        handler: decide(batch::submit(request, msg, cluster, now)),
+        handler: decide(batch::submit(rpc, msg)),
     }
     RequestResourceAllocation(msg) {
         class: Creation, cost: Cost::of_job(msg), lookups: Owner(Some(msg)), job: (),
         federated: None, size: size::job(msg, cluster),
-        handler: decide(allocate::allocate(request, msg, cluster, now)),
+        handler: decide(allocate::allocate(rpc, msg)),
     }
     RequestSubmitBatchHetJob(msg) {
         class: Creation, cost: Varies, lookups: Owner(msg.components.first()), job: (),
         federated: None, size: size::hetjob(&msg.components, cluster),
-        handler: decide(het::submit(request, msg, false, cluster, now)),
+        handler: decide(het::submit(rpc, msg, false)),
     }
     RequestHetJobAllocation(msg) {
         class: Creation, cost: Varies, lookups: Owner(msg.components.first()), job: (),
         federated: None, size: size::hetjob(&msg.components, cluster),
-        handler: decide(het::submit(request, msg, true, cluster, now)),
+        handler: decide(het::submit(rpc, msg, true)),
     }
     // Runs the leader's job_submit plugins.
     RequestJobWillRun(msg) {
         class: Query, cost: Varies, lookups: Owner(Some(msg)), job: (), federated: None,
         size: size::job(msg, cluster),
-        handler: decide(will_run::decide(request, msg, cluster, now)),
+        handler: decide(will_run::decide(rpc, msg)),
     }
     RequestUpdateCrontab(msg) {
         class: Change, cost: Varies, lookups: User(msg.uid), job: (), federated: None,
         size: size::crontab(&msg.crontab, &msg.jobs, cluster),
-        handler: decide(cron::set(request, msg, cluster, now)),
+        handler: decide(cron::set(rpc, msg)),
     }
     RequestCrontab(msg) {
         class: Read, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
-        handler: decide(cron::shown(caller, msg, cluster)),
+        handler: decide(cron::shown(rpc, msg)),
     }
 
     // Job control.
     RequestUpdateJob(msg) {
         class: Change, cost: Varies, lookups: UpdatedJob(msg), job: (msg.step_id),
         federated: routing::updated(msg, cluster), size: size::job_update(msg, cluster),
-        handler: decide(update::answer(request, msg, cluster, now)),
+        handler: decide(update::answer(rpc, msg)),
     }
     RequestKillJob(msg) {
         class: Change, cost: Cost::of_kill(msg), lookups: Nothing, job: (msg.step_id),
         federated: routing::named(&msg.sjob_id, msg.step_id, routing::kind_of(msg)),
         size: LONG_TEXT.text("job ID", &msg.sjob_id),
-        handler: decide(kill::kill_job(caller, msg, cluster, now)),
+        handler: decide(kill::kill_job(rpc, msg)),
     }
     RequestKillJobs(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (), federated: None,
         size: size::job_filter(&msg.jobs, &msg.nodelist),
-        handler: decide(kill::kill_jobs(caller, msg, cluster, now)),
+        handler: decide(kill::kill_jobs(rpc, msg)),
     }
     RequestJobRequeue(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (msg.job.0),
         federated: routing::named(&msg.job_id_str, msg.job.0, Kind::Requeue),
         size: LONG_TEXT.text("job ID", &msg.job_id_str),
-        handler: decide(requeue::answer(request, msg, cluster, now)),
+        handler: decide(requeue::answer(rpc, msg)),
     }
     RequestSuspend(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (msg.job.0),
         federated: routing::named(&msg.job_id_str, msg.job.0, Kind::Control),
         size: LONG_TEXT.text("job ID", &msg.job_id_str),
-        handler: decide(suspend::answer(request, msg, cluster, now)),
+        handler: decide(suspend::answer(rpc, msg)),
     }
     RequestTopJob(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (), federated: None,
         size: LONG_TEXT.text("job IDs", &msg.job_id_str),
-        handler: decide(top::answer(caller, msg, cluster, now)),
+        handler: decide(top::answer(rpc, msg)),
     }
     RequestJobNotify(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (msg.step_id),
@@ -110,7 +110,7 @@ requests! {
     }
     RequestCompleteJobAllocation(msg) {
         class: Release, cost: Cheap, lookups: Nothing, job: (), federated: None, size: Ok(()),
-        handler: decide(allocate::complete(caller, msg, cluster, now)),
+        handler: decide(allocate::complete(rpc, msg)),
     }
     RequestJobSbcastCred(msg) {
         class: Query, cost: Varies, lookups: Nothing, job: (msg.step_id), federated: None,
@@ -124,21 +124,21 @@ requests! {
     RequestJobStepCreate(msg) {
         class: Creation, cost: Cheap, lookups: Nothing, job: (), federated: None,
         size: size::step(msg, cluster.settings()),
-        handler: decide(step_create::create(request, msg, cluster, now)),
+        handler: decide(step_create::create(rpc, msg)),
     }
     RequestCancelJobStep(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (msg.step_id),
         federated: routing::control(msg.step_id), size: Ok(()),
-        handler: decide(kill::cancel_step(caller, msg, cluster, now)),
+        handler: decide(kill::cancel_step(rpc, msg)),
     }
     RequestUpdateJobStep(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (msg.step_id), federated: None,
         size: Ok(()),
-        handler: decide(steps::update(caller, msg, cluster, now)),
+        handler: decide(steps::update(rpc, msg)),
     }
     RequestStepComplete(msg) {
         class: Report, cost: Cheap, lookups: Nothing, job: (), federated: None, size: Ok(()),
-        handler: decide(steps::complete(caller, msg, cluster, now)),
+        handler: decide(steps::complete(rpc, msg)),
     }
 
     // Queries about jobs.
@@ -275,25 +275,25 @@ requests! {
     RequestCreateReservation(msg) {
         class: Change, cost: Varies, lookups: NewReservation(msg), job: (), federated: None,
         size: size::reservation(msg),
-        handler: decide(reservation::answer(request, msg, true, cluster, now)),
+        handler: decide(reservation::answer(rpc, msg, true)),
     }
     RequestUpdateReservation(msg) {
         class: Change, cost: Varies, lookups: UpdatedReservation(msg), job: (), federated: None,
         size: size::reservation(msg),
-        handler: decide(reservation::answer(request, msg, false, cluster, now)),
+        handler: decide(reservation::answer(rpc, msg, false)),
     }
     RequestDeleteReservation(msg) {
         class: Change, cost: Varies, lookups: Caller, job: (), federated: None, size: Ok(()),
-        handler: decide(reservation::delete(request, msg, cluster, now)),
+        handler: decide(reservation::delete(rpc, msg)),
     }
     RequestTriggerSet(msg) {
         class: Change, cost: Varies, lookups: TriggerProgram, job: (), federated: None,
         size: msg.triggers.iter().try_for_each(|it| size::PATH.text("program", &it.program)),
-        handler: decide(trigger::set(caller, msg, cluster, now)),
+        handler: decide(trigger::set(rpc, msg)),
     }
     RequestTriggerClear(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
-        handler: decide(trigger::clear(caller, msg, cluster, now)),
+        handler: decide(trigger::clear(rpc, msg)),
     }
     RequestCreateNode(msg) {
         class: NodeChange, cost: Varies, lookups: Nothing, job: (), federated: None,
@@ -303,7 +303,7 @@ requests! {
     RequestUpdateNode(msg) {
         class: NodeChange, cost: Varies, lookups: Nothing, job: (), federated: None,
         size: size::node_update(msg, cluster),
-        handler: decide(node::update::answer(caller, msg, cluster, now)),
+        handler: decide(node::update::answer(rpc, msg)),
     }
     RequestDeleteNode(msg) {
         class: NodeChange, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
@@ -312,21 +312,21 @@ requests! {
     RequestRebootNodes(msg) {
         class: NodeChange, cost: Varies, lookups: Nothing, job: (), federated: None,
         size: size::node_texts(&[&msg.reason, &msg.features], &msg.node_list, cluster),
-        handler: decide(node::power::reboot(caller, msg, request.release, cluster, now)),
+        handler: decide(node::power::reboot(rpc, msg, request.release)),
     }
     RequestCreatePartition(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (), federated: None,
         size: size::partition(msg),
-        handler: decide(partition_update::answer(caller, msg, true, cluster, now)),
+        handler: decide(partition_update::answer(rpc, msg, true)),
     }
     RequestUpdatePartition(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (), federated: None,
         size: size::partition(msg),
-        handler: decide(partition_update::answer(caller, msg, false, cluster, now)),
+        handler: decide(partition_update::answer(rpc, msg, false)),
     }
     RequestDeletePartition(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
-        handler: decide(partition_update::delete(caller, msg, cluster, now)),
+        handler: decide(partition_update::delete(rpc, msg)),
     }
     RequestReconfigure {
         class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
@@ -380,7 +380,7 @@ requests! {
     MessageNodeRegistrationStatus(msg) {
         class: Registration, cost: if msg.dynamic_conf.is_none() { Cheap } else { Varies },
         lookups: Nothing, job: (), federated: None, size: Ok(()),
-        handler: decide(node::reports::register(msg, &request.peer, cluster, now)),
+        handler: decide(node::reports::register(rpc, msg)),
     }
     MessageEpilogComplete(msg) {
         class: Report, cost: Cheap, lookups: Nothing, job: (), federated: None, size: Ok(()),
@@ -388,10 +388,10 @@ requests! {
     }
     RequestCompleteProlog(msg) {
         class: Report, cost: Cheap, lookups: Nothing, job: (), federated: None, size: Ok(()),
-        handler: decide(prepare::complete(msg, cluster, now)),
+        handler: decide(prepare::complete(rpc, msg)),
     }
     RequestCompleteBatchScript(msg) {
         class: Report, cost: Cheap, lookups: Nothing, job: (), federated: None, size: Ok(()),
-        handler: decide(node::reports::batch_complete(msg, cluster, now)),
+        handler: decide(node::reports::batch_complete(rpc, msg)),
     }
 }

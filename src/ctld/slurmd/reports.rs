@@ -10,11 +10,10 @@ use flurm_wire::messages::Requeue;
 use flurm_wire::records::NodeRegistration;
 use flurm_wire::{BATCH_STEP, Errno, Message, Release, StepId};
 
-use crate::access::identity::Identity;
 use crate::access::job::modifiable_target;
 use crate::job::target::Target;
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, code};
+use crate::request::{Decision, ReplyKind, Rpc, code};
 use crate::slurmd::{is_among, release_in, release_of};
 
 /// The lowest job ID of `srun --no-allocate`, which the controller does not know.
@@ -187,12 +186,8 @@ pub fn awaits_confirmation(message: &Message, cluster: &Cluster, now: Time) -> b
 
 /// Handles the requeue request with which slurmd reports a failed launch. It succeeds if the
 /// attempt has already ended, because a refusal makes slurmd cancel the job.
-pub(crate) fn launch_failed(
-    caller: Identity,
-    id: StepId,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn launch_failed(rpc: Rpc<'_>, id: StepId) -> Result<Decision, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let is_current = |job: &&Job| id.sluid == 0 || id.sluid == job.attempt.0 || job.het.is_some();
     let runs = |job: &&Job| matches!(job.base, JobBase::Running | JobBase::Suspended);
     let Some(job) = cluster.job(JobId(id.job_id)).filter(is_current).filter(runs) else {

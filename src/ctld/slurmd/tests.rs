@@ -7,7 +7,8 @@ use flurm_wire::records::{JobDesc, NodeRegistration};
 use flurm_wire::{BATCH_STEP, JobRef, Message, StepId, UnixTime};
 
 use super::*;
-use crate::{Action, Identity, Request, StartEstimates, cluster_config, decide};
+use crate::test_support::request_from;
+use crate::{Action, Request, cluster_config, decide};
 
 const JOB: JobId = JobId(1);
 
@@ -90,18 +91,9 @@ impl Site {
         let release = Release::V22_05.version();
         let report = with_attempts(message, release, &self.cluster, self.now, Span::secs(10));
         let request = Request {
-            identity: Identity { uid: 0, gid: 0 },
-            message: report.as_ref().unwrap_or(message),
-            key: None,
             release,
             user: Some(("root".to_owned(), vec![0])),
-            group_names: Vec::new(),
-            named_groups: Vec::new(),
-            peer: String::new(),
-            private_data: 0,
-            gather_s: 0,
-            has_scheduler_log: false,
-            outlook: &StartEstimates::default(),
+            ..request_from(0, report.as_ref().unwrap_or(message))
         };
         let action = decide(&request, &self.cluster, self.now);
         let Action::Propose(command, _) = action else { panic!("{action:?}") };

@@ -9,7 +9,8 @@ use flurm_wire::records::JobDesc;
 use flurm_wire::{JobRef, Message, StepId};
 
 use super::{DECISIONS, changes, chooses_unweighted_multifactor, keep_basic_priority};
-use crate::{Action, Identity, Request, StartEstimates, cluster_config, decide};
+use crate::test_support::request_from;
+use crate::{Action, Request, cluster_config, decide};
 
 const NOW: Time = Time(1_000_000_000);
 const USER: u32 = 1000;
@@ -65,18 +66,10 @@ fn cluster(versions: &[u8], lines: &str) -> Cluster {
 /// Returns the command that the leader proposes for a request, or the error number of its refusal.
 fn send(cluster: &Cluster, uid: u32, message: &Message) -> Result<Box<Command>, u32> {
     let request = Request {
-        identity: Identity { uid, gid: uid },
-        message,
-        key: None,
-        release: 0,
         user: Some(("u".to_owned(), vec![uid])),
         group_names: vec!["users".to_owned()],
-        named_groups: Vec::new(),
-        peer: String::new(),
-        private_data: 0,
         gather_s: 30,
-        has_scheduler_log: false,
-        outlook: &StartEstimates::default(),
+        ..request_from(uid, message)
     };
     match decide(&request, cluster, NOW) {
         Action::Propose(command, _) => Ok(command),

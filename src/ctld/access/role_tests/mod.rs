@@ -9,7 +9,8 @@ use flurm_wire::Message;
 use flurm_wire::records::JobDesc;
 
 use crate::request::code;
-use crate::{Action, Identity, Request, StartEstimates, cluster_config, committed, decide};
+use crate::test_support::request_from;
+use crate::{Action, Identity, Request, cluster_config, committed, decide};
 
 const NOW: Time = Time(1_000_000_000);
 const STRANGER: u32 = 1000;
@@ -75,18 +76,11 @@ impl Site {
     fn request<T>(&self, uid: u32, message: &Message, with: impl FnOnce(&Request<'_>) -> T) -> T {
         let looked_up = crate::lookups(message, uid, &self.cluster).uid;
         with(&Request {
-            identity: Identity { uid, gid: uid },
-            message,
-            key: None,
-            release: 0,
             user: looked_up.map(|uid| (format!("u{uid}"), vec![uid])),
-            group_names: Vec::new(),
-            named_groups: Vec::new(),
-            peer: String::new(),
             private_data: self.private_data,
             gather_s: 30,
             has_scheduler_log: true,
-            outlook: &StartEstimates::default(),
+            ..request_from(uid, message)
         })
     }
 

@@ -11,7 +11,7 @@ use super::amounts::Amounts;
 use super::flag_rules::{self, PURGE_AFTER, REPLACING};
 use super::{YEAR, given_duration, given_time, lists, nodes, refuse_if};
 use crate::refused::Refused;
-use crate::request::Request;
+use crate::request::Rpc;
 
 /// Start and end times may be this far in the past, as in Slurm.
 const LATE_MAX: Span = Span::secs(600);
@@ -20,11 +20,10 @@ const SUFFIX_MAX: u64 = 9_999;
 
 /// Builds and validates the new reservation.
 pub(super) fn reservation(
-    request: &Request<'_>,
+    rpc: Rpc<'_>,
     change: &UpdateReservation,
-    cluster: &Cluster,
-    now: Time,
 ) -> Result<Reservation, Refused> {
+    let Rpc { request, cluster, now, .. } = rpc;
     let amounts = Amounts::of(change, cluster)?;
     let mut wanted = Reservation {
         name: change.name.clone().unwrap_or_default(),

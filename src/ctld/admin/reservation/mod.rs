@@ -16,7 +16,7 @@ use flurm_wire::records::{ReservationName, UpdateReservation};
 use flurm_wire::{INFINITE, Message, NO_VAL, UnixTime};
 
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Request};
+use crate::request::{Decision, ReplyKind, Request, Rpc};
 
 /// `SLURM_ERROR`.
 pub(crate) const UNSPECIFIED: u32 = u32::MAX;
@@ -25,25 +25,24 @@ const YEAR: Span = Span::secs(365 * 24 * 3_600);
 
 /// Handles `scontrol create reservation` and `scontrol update reservation`.
 pub(crate) fn answer(
-    request: &Request<'_>,
+    rpc: Rpc<'_>,
     change: &UpdateReservation,
     create: bool,
-    cluster: &Cluster,
-    now: Time,
 ) -> Result<Decision, Refused> {
-    let (caller, settings) = (request.identity, cluster.settings());
+    let Rpc { request, caller, cluster, now } = rpc;
+    let settings = cluster.settings();
     check_user(request, change.name.as_deref(), cluster)?;
     let (wanted, kind) = if caller.is_operator(settings) && create {
-        let wanted = create::reservation(request, change, cluster, now)?;
+        let wanted = create::reservation(rpc, change)?;
         let kind = ReplyKind::Reserved(wanted.name.clone());
         (wanted, kind)
     } else if caller.is_operator(settings) {
-        (update::reservation(request, change, cluster, now)?, ReplyKind::Code)
+        (update::reservation(rpc, change)?, ReplyKind::Code)
     } else if !create && change.flags & flags::SKIP != 0 {
         // A reservation's user may only skip it; other fields of the request are ignored.
         let name = change.name.clone();
         let skip = UpdateReservation { name, flags: flags::SKIP, ..UpdateReservation::default() };
-        (update::reservation(request, &skip, cluster, now)?, ReplyKind::Code)
+        (update::reservation(rpc, &skip)?, ReplyKind::Code)
     } else {
         return Err(Errno::UserIdMissing.into());
     };
@@ -53,13 +52,9 @@ pub(crate) fn answer(
 }
 
 /// Handles `scontrol delete reservation`: for operators and, with `USER_DELETE`, its users.
-pub(crate) fn delete(
-    request: &Request<'_>,
-    msg: &ReservationName,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
-    let (caller, settings) = (request.identity, cluster.settings());
+pub(crate) fn delete(rpc: Rpc<'_>, msg: &ReservationName) -> Result<Decision, Refused> {
+    let Rpc { request, caller, cluster, now } = rpc;
+    let settings = cluster.settings();
     check_user(request, msg.name.as_deref(), cluster)?;
     let name = msg.name.as_deref().unwrap_or("").to_owned();
     let command = Command::DeleteReservation { at: now, by: caller.actor(settings), name };

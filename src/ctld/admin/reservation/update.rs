@@ -11,18 +11,17 @@ use super::amounts::Amounts;
 use super::flag_rules::{self, LONGER, REPLACING, SHORTER, requests};
 use super::{given_duration, given_time, lists, nodes, refuse_if};
 use crate::refused::Refused;
-use crate::request::Request;
+use crate::request::Rpc;
 
 /// New start and end times may be this far in the past, as in Slurm.
 const LATE_MAX: Span = Span::secs(60);
 
 /// Builds and validates the changed reservation.
 pub(super) fn reservation(
-    request: &Request<'_>,
+    rpc: Rpc<'_>,
     change: &UpdateReservation,
-    cluster: &Cluster,
-    now: Time,
 ) -> Result<Reservation, Refused> {
+    let Rpc { request, cluster, now, .. } = rpc;
     let amounts = Amounts::of(change, cluster)?;
     let before = change.name.as_deref().and_then(|name| cluster.reservation(name));
     let before = before.ok_or(Errno::ReservationInvalid)?;

@@ -3,7 +3,6 @@
 mod older_srun;
 mod v19;
 
-use flurm_base::Time;
 use flurm_base::hostlist::Hostlist;
 use flurm_model::shape::layout::Distribution;
 use flurm_model::shape::step::StepOptions;
@@ -17,7 +16,7 @@ use flurm_wire::{INFINITE, NO_VAL, NO_VAL16, Release};
 use crate::access::job::job_to_run_in;
 use crate::job::submit::{limit, memory, number, text};
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Request};
+use crate::request::{Decision, ReplyKind, Rpc};
 
 /// Node count that means all of the job's nodes.
 const ALL_NODES: u32 = INFINITE;
@@ -25,12 +24,8 @@ const ALL_NODES: u32 = INFINITE;
 /// [`step_flags`] take effect in srun or on the nodes.
 const FLAGS_KNOWN: u32 = (1 << 12) - 1;
 
-pub(crate) fn create(
-    request: &Request<'_>,
-    msg: &StepCreate,
-    cluster: &Cluster,
-    at: Time,
-) -> Result<Decision, Refused> {
+pub(crate) fn create(rpc: Rpc<'_>, msg: &StepCreate) -> Result<Decision, Refused> {
+    let Rpc { request, cluster, now: at, .. } = rpc;
     let (key, release) = (request.key, request.release);
     let job = job_to_run_in(request.identity, cluster, msg.step_id.job_id)?;
     refuse_unsupported(msg)?;

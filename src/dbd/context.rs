@@ -2,7 +2,8 @@
 
 use flurm_base::{Time, Zone};
 use flurm_store::StoreError;
-use flurm_wire::{Errno, Release};
+use flurm_wire::dbd::Listing;
+use flurm_wire::{Errno, List, Release};
 use serde::{Deserialize, Serialize};
 
 /// Bits of `PrivateData` (slurm.h, `PRIVATE_DATA_*`).
@@ -103,4 +104,21 @@ impl Refusal {
     pub fn new(errno: Errno, comment: impl Into<String>) -> Self {
         Self::Request { errno, comment: comment.into() }
     }
+}
+
+pub(crate) fn denied() -> Refusal {
+    let comment = "Your user doesn't have privilege to perform this action";
+    Refusal::new(Errno::ESLURM_ACCESS_DENIED, comment)
+}
+
+pub(crate) fn no_change() -> Refusal {
+    Refusal::new(Errno::SLURM_NO_CHANGE_IN_DATA, "Request didn't affect anything")
+}
+
+pub(crate) fn items<T>(list: &List<T>) -> &[T] {
+    list.as_deref().unwrap_or_default()
+}
+
+pub(crate) fn listing<T>(records: Vec<T>) -> Listing<T> {
+    Listing { records: Some(records), return_code: 0 }
 }

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use flurm_store::Tx;
-use flurm_wire::dbd::{DbdMessage, JobCond, JobRecord, Listing, Modify, RollUsage, Transaction};
+use flurm_wire::dbd::{DbdMessage, JobCond, JobRecord, Modify, RollUsage, Transaction};
 use flurm_wire::{Errno, NO_VAL, Registry as _, Release};
 
 use super::codes::{ALTERED, cond, state};
 use super::ingest::Batch;
 use super::period::{self, or_open, seconds};
 use super::rows::{Job, PAGE_ROWS, Record as _};
-use super::terms::items;
-use super::{JobQuery, denied, log_transactions, reply, rollup, tres};
+use super::{JobQuery, Scope, denied, log_transactions, reply, rollup, tres};
+use crate::context::{items, listing, no_change};
 use crate::cost::{Meter, ROW_BYTES};
 use crate::{Catalog, Context, Refusal};
 
@@ -45,14 +45,12 @@ pub(crate) fn change_metered(
     meter: &mut Meter,
 ) -> Option<Result<(DbdMessage, bool), Refusal>> {
     let done = || reply(request, Errno::SLURM_SUCCESS, None);
+    let scope = Scope { cx, catalog, tx };
     Some(match request {
         DbdMessage::DbdModifyJob(modify) => {
-            match modify_jobs(cx, catalog, tx, modify, commit, meter) {
+            match modify_jobs(scope, modify, commit, meter) {
                 Ok(_) if modify.cond.flags & cond::NO_WAIT != 0 => Ok((done(), true)),
-                Ok(jobs) => Ok((
-                    DbdMessage::DbdGotList(Listing { records: Some(jobs), return_code: 0 }),
-                    true,
-                )),
+                Ok(jobs) => Ok((DbdMessage::DbdGotList(listing(jobs)), true)),
                 // Before 23.11 sacctmgr would print this as an error.
                 Err(Refusal::Request { errno: Errno::SLURM_NO_CHANGE_IN_DATA, comment })
                     if cx.caller.release() < Release::V23_11 =>
@@ -63,10 +61,10 @@ pub(crate) fn change_metered(
             }
         }
         DbdMessage::DbdFixRunawayJob(list) => {
-            fix_runaways(cx, catalog, tx, items(&list.records), commit).map(|any| (done(), any))
+            fix_runaways(scope, items(&list.records), commit).map(|any| (done(), any))
         }
         DbdMessage::DbdRollUsage(range) => {
-            repeat_rollup(cx, catalog, tx, range, commit).map(|()| (done(), true))
+            repeat_rollup(scope, range, commit).map(|()| (done(), true))
         }
         _ => return None,
     })
@@ -77,15 +75,9 @@ pub(super) fn runaways_denied() -> Refusal {
     Refusal::new(Errno::ESLURM_ACCESS_DENIED, comment)
 }
 
-fn unchanged() -> Refusal {
-    Refusal::new(Errno::SLURM_NO_CHANGE_IN_DATA, "Request didn't affect anything")
-}
-
 /// Modifies jobs, and returns a line for each.
 pub(super) fn modify_jobs(
-    cx: &Context,
-    catalog: &Catalog,
-    tx: &mut dyn Tx,
+    Scope { cx, catalog, tx }: Scope,
     Modify { cond, rec: values }: &Modify<JobCond, JobRecord>,
     commit: bool,
     meter: &mut Meter,
@@ -95,7 +87,7 @@ pub(super) fn modify_jobs(
     if !is_operator && restricted.iter().any(|value| value.is_some()) {
         return Err(denied());
     }
-    let info = describe(values).ok_or_else(unchanged)?;
+    let info = describe(values).ok_or_else(no_change)?;
     if info.len() > JOB_TEXT_BYTES_MAX {
         let comment = format!("the new values are longer than {JOB_TEXT_BYTES_MAX} bytes");
         return Err(Refusal::new(Errno::ESLURM_RESULT_TOO_LARGE, comment));
@@ -119,7 +111,7 @@ pub(super) fn modify_jobs(
         }
     }
     if targets.is_empty() {
-        return Err(unchanged());
+        return Err(no_change());
     }
     let clusters = targets.chunk_by(|one, other| one.0 == other.0).filter(|_| commit);
     for page in clusters.flat_map(|jobs| jobs.chunks(PAGE_ROWS)) {
@@ -216,13 +208,8 @@ fn set(job: &mut Job, values: &JobRecord, wckey_id: u32) {
 }
 
 /// Ends jobs that the controller no longer knows at their last known time, so that they use nothing.
-fn fix_runaways(
-    cx: &Context,
-    catalog: &Catalog,
-    tx: &mut dyn Tx,
-    jobs: &[JobRecord],
-    commit: bool,
-) -> Result<bool, Refusal> {
+fn fix_runaways(scope: Scope, jobs: &[JobRecord], commit: bool) -> Result<bool, Refusal> {
+    let Scope { cx, catalog, tx } = scope;
     if !catalog.is_operator(cx.caller) {
         return Err(runaways_denied());
     }
@@ -260,13 +247,8 @@ fn fix_runaways(
     Ok(is_changed)
 }
 
-fn repeat_rollup(
-    cx: &Context,
-    catalog: &Catalog,
-    tx: &mut dyn Tx,
-    range: &RollUsage,
-    commit: bool,
-) -> Result<(), Refusal> {
+fn repeat_rollup(scope: Scope, range: &RollUsage, commit: bool) -> Result<(), Refusal> {
+    let Scope { cx, catalog, tx } = scope;
     if !catalog.is_operator(cx.caller) {
         return Err(denied());
     }

@@ -36,7 +36,8 @@ pub use rollup::{DeferredHour, HourUsage, RollupPiece, roll_up, roll_up_or_defer
 pub(crate) use rows::TABLES;
 
 use self::rows::Record as _;
-use crate::Refusal;
+use crate::context::denied;
+use crate::{Catalog, Context};
 
 /// A pending, running or suspended job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +82,9 @@ fn reply(request: &DbdMessage, errno: Errno, comment: Option<String>) -> DbdMess
     DbdMessage::PersistRc(PersistRc { comment, flags: 0, rc: errno.0, ret_info })
 }
 
-fn denied() -> Refusal {
-    let comment = "Your user doesn't have privilege to perform this action";
-    Refusal::new(Errno::ESLURM_ACCESS_DENIED, comment)
+/// The caller and the state with which a request is handled.
+struct Scope<'a> {
+    cx: &'a Context<'a>,
+    catalog: &'a Catalog,
+    tx: &'a mut dyn Tx,
 }

@@ -5,11 +5,8 @@ use std::collections::BTreeSet;
 use flurm_base::Hostlist;
 use flurm_wire::{Errno, List};
 
+pub(super) use crate::context::items;
 use crate::{Catalog, Refusal};
-
-pub(super) fn items<T>(list: &List<T>) -> &[T] {
-    list.as_deref().unwrap_or_default()
-}
 
 /// Returns the clusters that a filter names, or else all.
 pub(super) fn clusters(catalog: &Catalog, list: &List<String>) -> Vec<String> {

@@ -23,6 +23,7 @@ use flurm_wire::{DbdMessage, Errno, List, Release, UnixTime};
 use super::entities::Association;
 use super::filter::Wanted;
 use super::{Catalog, Changed, present};
+use crate::context::{denied, items, no_change};
 use crate::cost::{Meter, ROW_BYTES};
 use crate::{Context, Refusal, Rules};
 
@@ -170,21 +171,8 @@ fn handler(request: &DbdMessage) -> Option<Handler<'_>> {
     })
 }
 
-fn items<T>(list: &List<T>) -> &[T] {
-    list.as_deref().unwrap_or_default()
-}
-
 fn required<T>(cond: &Option<T>) -> Result<&T, Refusal> {
     cond.as_ref().ok_or_else(|| Refusal::new(Errno::SLURM_ERROR, "The request has no condition"))
-}
-
-fn no_change() -> Refusal {
-    Refusal::new(Errno::SLURM_NO_CHANGE_IN_DATA, "Request didn't affect anything")
-}
-
-fn denied() -> Refusal {
-    let text = "Your user doesn't have privilege to perform this action";
-    Refusal::new(Errno::ESLURM_ACCESS_DENIED, text)
 }
 
 fn require(is_permitted: bool) -> Result<(), Refusal> {

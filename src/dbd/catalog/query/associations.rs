@@ -65,21 +65,13 @@ impl Query<'_> {
         cluster: &str,
         ids: &[u32],
     ) -> Result<BTreeMap<u32, Vec<wire::AccountingRecord>>, Refusal> {
+        let (catalog, cx) = (self.catalog, self.cx);
         let (start, end) = filter.period;
         if filter.has(assoc_flags::QOS_USAGE) {
             let qos: Vec<u32> = filter.qos.0.iter().filter_map(|id| id.parse().ok()).collect();
-            return Ok(history::qos_usage(
-                self.cx,
-                self.catalog,
-                self.tx,
-                cluster,
-                ids,
-                &qos,
-                start,
-                end,
-            )?);
+            return Ok(history::qos_usage(cx, catalog, self.tx, cluster, ids, &qos, start, end)?);
         }
-        Ok(history::association_usage(self.cx, self.catalog, self.tx, cluster, ids, start, end)?)
+        Ok(history::association_usage(cx, catalog, self.tx, cluster, ids, start, end)?)
     }
 
     pub(super) fn accounts(&mut self, cond: &AccountCond) -> Result<Vec<wire::Account>, Refusal> {

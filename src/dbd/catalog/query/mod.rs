@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use flurm_base::slurm::SELECT_CONS_TRES;
 use flurm_store::Tx;
 use flurm_wire::dbd::{
-    self as wire, AssocCond, ClusterCond, FederationCond, Listing, ResourceCond, TresCond,
-    WcKeyCond, assoc_flags,
+    self as wire, AssocCond, ClusterCond, FederationCond, ResourceCond, TresCond, WcKeyCond,
+    assoc_flags,
 };
 use flurm_wire::{DbdMessage, Release};
 
@@ -17,6 +17,7 @@ use super::entities::ROOT;
 use super::filter::{AssocFilter, Wanted, select_wckeys};
 use super::records::{self, flag};
 use super::{Catalog, TRES_ID_FIRST, present};
+use crate::context::{denied, listing};
 use crate::{Context, Refusal, history, private};
 
 /// The flag of a deleted cluster.
@@ -27,10 +28,6 @@ struct Query<'a> {
     catalog: &'a Catalog,
     cx: &'a Context<'a>,
     tx: &'a mut dyn Tx,
-}
-
-fn listing<T>(records: Vec<T>) -> Listing<T> {
-    Listing { records: Some(records), return_code: 0 }
 }
 
 impl Catalog {
@@ -56,10 +53,7 @@ impl Catalog {
             M::DbdGetClusters(cond) => query.clusters(cond).map(listing).map(M::DbdGotClusters),
             M::DbdGetUsers(cond) => query.users(cond).map(listing).map(M::DbdGotUsers),
             // Others see wckeys only as part of a user.
-            M::DbdGetWckeys(_) if !self.is_operator(cx.caller) => {
-                let text = "Your user doesn't have privilege to perform this action";
-                Err(Refusal::new(flurm_wire::Errno::ESLURM_ACCESS_DENIED, text))
-            }
+            M::DbdGetWckeys(_) if !self.is_operator(cx.caller) => Err(denied()),
             M::DbdGetWckeys(cond) => query.wckeys(cond).map(listing).map(M::DbdGotWckeys),
             M::DbdGetProbs(cond) => {
                 query.problems(&filter(cond), unknown_users).map(listing).map(M::DbdGotProbs)

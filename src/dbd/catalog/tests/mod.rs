@@ -13,9 +13,10 @@ use std::collections::BTreeSet;
 
 use flurm_base::Time;
 use flurm_store::Memory;
-use flurm_wire::dbd::{self as wire, AddAssocCond, AssocCond, Listing, Modify, UserCond};
+use flurm_wire::dbd::{self as wire, AddAssocCond, AssocCond, Modify, UserCond};
 use flurm_wire::{DbdMessage as M, Errno, List, Release};
 
+use crate::context::listing;
 use crate::cost::Meter;
 use crate::{Caller, Catalog, Context, Refusal, Rules, Settings};
 
@@ -33,10 +34,6 @@ struct Site {
 
 fn names(list: &str) -> List<String> {
     (!list.is_empty()).then(|| list.split(',').map(str::to_owned).collect())
-}
-
-fn listing<T>(records: Vec<T>) -> Listing<T> {
-    Listing { records: Some(records), return_code: 0 }
 }
 
 fn cond(accounts: &str, users: &str) -> AssocCond {

@@ -127,21 +127,7 @@ pub fn put_transactions(
     tx: &mut dyn Tx,
     transactions: Vec<wire::Transaction>,
 ) -> Result<(), StoreError> {
-    for it in transactions {
-        let row = Transaction {
-            id: it.id,
-            time_made: seconds(it.timestamp),
-            action: it.action,
-            actor: text(it.actor_name),
-            target: text(it.where_query),
-            info: text(it.set_info),
-            clusters: text(it.clusters),
-            accounts: text(it.accts),
-            users: text(it.users),
-        };
-        row.put(tx)?;
-    }
-    Ok(())
+    transactions.into_iter().try_for_each(|it| Transaction::from(it).put(tx))
 }
 
 /// Returns the ID and the time of the newest transaction, which identify the source of a copy.

@@ -17,7 +17,7 @@ use flurm_wire::{Errno, Registry as _};
 pub(super) use batch::Batch;
 
 use super::terms::items;
-use super::{change, reply};
+use super::{Scope, change, reply};
 use crate::{Catalog, Context, Refusal};
 
 /// Returns whether [`record`] takes the message.
@@ -103,7 +103,8 @@ fn store(
         M::DbdModifyJob(request) => {
             batch.save()?;
             let meter = &mut crate::cost::Meter::unlimited();
-            change::modify_jobs(&batch.cx, catalog, batch.tx, request, true, meter).map(|_| ())
+            let scope = Scope { cx: &batch.cx, catalog, tx: batch.tx };
+            change::modify_jobs(scope, request, true, meter).map(|_| ())
         }
         _ => Err(invalid(&format!("{} is not a report", message.name()))),
     };

@@ -1,16 +1,15 @@
 //! `sacctmgr show event` and `show instance`.
 
-use flurm_store::Tx;
 use flurm_wire::UnixTime;
 use flurm_wire::dbd::{self as wire, EventCond, Instance, InstanceCond};
 
-use super::{is_hidden, non_empty};
+use super::{Found, Scope, is_hidden, non_empty};
 use crate::history::codes::node;
 use crate::history::period::{Period, TIME_MAX, or_open, seconds};
 use crate::history::rows::{self, Event};
 use crate::history::terms::{self, Names, Nodes, Numbers, is_within, items, mentions};
 use crate::history::{denied, tres};
-use crate::{Catalog, Context, Refusal, private};
+use crate::private;
 
 /// Values of `event_type`.
 const CLUSTER: u16 = 1;
@@ -18,12 +17,8 @@ const NODE: u16 = 2;
 /// The bit of `cond_flags` for events that have not ended.
 const OPEN: u32 = 1;
 
-pub(super) fn events(
-    cx: &Context,
-    catalog: &Catalog,
-    tx: &mut dyn Tx,
-    cond: &EventCond,
-) -> Result<Vec<wire::Event>, Refusal> {
+pub(super) fn events(scope: Scope, cond: &EventCond) -> Found<wire::Event> {
+    let Scope { cx, catalog, tx } = scope;
     if is_hidden(cx, catalog, private::EVENTS) {
         return Err(denied());
     }
@@ -77,12 +72,8 @@ pub(super) fn events(
 }
 
 /// Returns the intervals between the events in which a node was powered down.
-pub(super) fn instances(
-    cx: &Context,
-    catalog: &Catalog,
-    tx: &mut dyn Tx,
-    cond: &InstanceCond,
-) -> Result<Vec<Instance>, Refusal> {
+pub(super) fn instances(scope: Scope, cond: &InstanceCond) -> Found<Instance> {
+    let Scope { cx, catalog, tx } = scope;
     if is_hidden(cx, catalog, private::EVENTS) {
         return Err(denied());
     }

@@ -6,12 +6,16 @@ mod transactions;
 mod usage;
 
 use flurm_store::Tx;
-use flurm_wire::dbd::{DbdMessage, Listing};
+use flurm_wire::dbd::DbdMessage;
 
 pub use transactions::log_transactions;
 pub use usage::{association_usage, cluster_usage, qos_usage, wckey_usage};
 
+use super::Scope;
+use crate::context::listing;
 use crate::{Catalog, Context, Refusal};
+
+type Found<T> = Result<Vec<T>, Refusal>;
 
 /// Answers a query of history other than a listing of jobs; `None` for other requests.
 pub fn query(
@@ -21,28 +25,23 @@ pub fn query(
     request: &DbdMessage,
 ) -> Option<Result<DbdMessage, Refusal>> {
     use DbdMessage as M;
+    let scope = Scope { cx, catalog, tx };
     Some(match request {
-        M::DbdGetEvents(cond) => {
-            events::events(cx, catalog, tx, cond).map(list).map(M::DbdGotEvents)
-        }
+        M::DbdGetEvents(cond) => events::events(scope, cond).map(listing).map(M::DbdGotEvents),
         M::DbdGetInstances(cond) => {
-            events::instances(cx, catalog, tx, cond).map(list).map(M::DbdGotInstances)
+            events::instances(scope, cond).map(listing).map(M::DbdGotInstances)
         }
         M::DbdGetResvs(cond) => {
-            reservations::reservations(cx, catalog, tx, cond).map(list).map(M::DbdGotResvs)
+            reservations::reservations(scope, cond).map(listing).map(M::DbdGotResvs)
         }
         M::DbdGetTxn(cond) => {
-            transactions::transactions(cx, catalog, tx, cond).map(list).map(M::DbdGotTxn)
+            transactions::transactions(scope, cond).map(listing).map(M::DbdGotTxn)
         }
-        M::DbdGetAssocUsage(one) => usage::of_association(cx, catalog, tx, one),
-        M::DbdGetWckeyUsage(one) => usage::of_wckey(cx, catalog, tx, one),
-        M::DbdGetClusterUsage(one) => usage::of_cluster(cx, catalog, tx, one),
+        M::DbdGetAssocUsage(one) => usage::of_association(scope, one),
+        M::DbdGetWckeyUsage(one) => usage::of_wckey(scope, one),
+        M::DbdGetClusterUsage(one) => usage::of_cluster(scope, one),
         _ => return None,
     })
-}
-
-fn list<T>(records: Vec<T>) -> Listing<T> {
-    Listing { records: Some(records), return_code: 0 }
 }
 
 /// Returns whether `PrivateData` hides a kind of data from the caller.

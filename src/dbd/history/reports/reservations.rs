@@ -6,19 +6,15 @@ use flurm_store::{StoreError, Tx};
 use flurm_wire::UnixTime;
 use flurm_wire::dbd::{ReservationCond, ReservationRecord, Tres};
 
-use super::is_hidden;
+use super::{Found, Scope, is_hidden};
 use crate::history::period::{Period, or_open, overlap, seconds};
 use crate::history::rows::{self, Job, Range, Record, Reservation, ReservationUsage};
 use crate::history::terms::{self, Names, Nodes, Numbers};
 use crate::history::{denied, tres};
-use crate::{Catalog, Context, Refusal, private};
+use crate::{Context, private};
 
-pub(super) fn reservations(
-    cx: &Context,
-    catalog: &Catalog,
-    tx: &mut dyn Tx,
-    cond: &ReservationCond,
-) -> Result<Vec<ReservationRecord>, Refusal> {
+pub(super) fn reservations(scope: Scope, cond: &ReservationCond) -> Found<ReservationRecord> {
+    let Scope { cx, catalog, tx } = scope;
     if is_hidden(cx, catalog, private::RESERVATIONS) {
         return Err(denied());
     }

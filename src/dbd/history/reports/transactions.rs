@@ -4,7 +4,7 @@ use flurm_store::{StoreError, Tx};
 use flurm_wire::dbd::{self as wire, TransactionCond};
 use flurm_wire::{Errno, List, UnixTime, names};
 
-use super::{is_hidden, non_empty};
+use super::{Found, Scope, is_hidden, non_empty};
 use crate::history::period::{or_open, seconds};
 use crate::history::rows::{Counter, Range, Record, Transaction};
 use crate::history::terms::{Names, Numbers, items};
@@ -16,6 +16,22 @@ const LISTING_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 256 << 20 };
 const USER_LISTING_BYTES_MAX: usize = 32 << 20;
 /// Rows per read. One can have hundreds of KiB.
 const PAGE_ROWS: usize = 128;
+
+impl From<wire::Transaction> for Transaction {
+    fn from(one: wire::Transaction) -> Self {
+        Self {
+            id: one.id,
+            time_made: seconds(one.timestamp),
+            action: one.action,
+            actor: one.actor_name.unwrap_or_default(),
+            target: one.where_query.unwrap_or_default(),
+            info: one.set_info.unwrap_or_default(),
+            clusters: one.clusters.unwrap_or_default(),
+            accounts: one.accts.unwrap_or_default(),
+            users: one.users.unwrap_or_default(),
+        }
+    }
+}
 
 /// Appends to the log, with consecutive IDs.
 pub fn log_transactions(
@@ -32,18 +48,7 @@ pub fn log_transactions(
     let mut id = counted.max(last.map_or(0, |last| last.id));
     for one in transactions {
         id = id.wrapping_add(1);
-        let row = Transaction {
-            id,
-            time_made: seconds(one.timestamp),
-            action: one.action,
-            actor: one.actor_name.unwrap_or_default(),
-            target: one.where_query.unwrap_or_default(),
-            info: one.set_info.unwrap_or_default(),
-            clusters: one.clusters.unwrap_or_default(),
-            accounts: one.accts.unwrap_or_default(),
-            users: one.users.unwrap_or_default(),
-        };
-        row.put(tx)?;
+        Transaction { id, ..Transaction::from(one) }.put(tx)?;
     }
     Counter { name: name.into(), last_id: id }.put(tx)
 }
@@ -62,12 +67,8 @@ fn visibility(cx: &Context, catalog: &Catalog) -> impl Fn(&Transaction) -> bool 
     }
 }
 
-pub(super) fn transactions(
-    cx: &Context,
-    catalog: &Catalog,
-    tx: &mut dyn Tx,
-    cond: &TransactionCond,
-) -> Result<Vec<wire::Transaction>, Refusal> {
+pub(super) fn transactions(scope: Scope, cond: &TransactionCond) -> Found<wire::Transaction> {
+    let Scope { cx, catalog, tx } = scope;
     let (ids, actions) = (Numbers::new(&cond.id_list), Numbers::new(&cond.action_list));
     let (actors, clusters) = (Names::new(&cond.actor_list), Names::new(&cond.cluster_list));
     let (accounts, users) = (Names::new(&cond.acct_list), Names::new(&cond.user_list));

@@ -8,7 +8,7 @@ use flurm_wire::dbd::{
     AccountingRecord, Association, Cluster, ClusterAccounting, DbdMessage, Tres, Usage, WcKey,
 };
 
-use super::is_hidden;
+use super::{Scope, is_hidden};
 use crate::history::denied;
 use crate::history::period::{HOUR_S, Period, seconds};
 use crate::history::rows::{self, AssociationUsage, ClusterUsage, Range, Record, WcKeyUsage};
@@ -16,6 +16,7 @@ use crate::history::terms::Numbers;
 use crate::{Catalog, Context, Refusal, private};
 
 type ById = BTreeMap<u32, Vec<AccountingRecord>>;
+type Reply = Result<DbdMessage, Refusal>;
 
 /// Records in a reply beyond which its periods are merged.
 const RECORDS_MAX: usize = 500_000;
@@ -187,12 +188,8 @@ pub fn cluster_usage(
     Ok(found)
 }
 
-pub(super) fn of_association(
-    cx: &Context,
-    catalog: &Catalog,
-    tx: &mut dyn Tx,
-    request: &Usage<Association>,
-) -> Result<DbdMessage, Refusal> {
+pub(super) fn of_association(scope: Scope, request: &Usage<Association>) -> Reply {
+    let Scope { cx, catalog, tx } = scope;
     let mut reply = request.clone();
     let (cluster, id) = (request.rec.cluster.clone().unwrap_or_default(), request.rec.id);
     // The names in the request are the client's claim; the stored ones decide.
@@ -213,12 +210,8 @@ pub(super) fn of_association(
     Ok(DbdMessage::DbdGotAssocUsage(Box::new(reply)))
 }
 
-pub(super) fn of_wckey(
-    cx: &Context,
-    catalog: &Catalog,
-    tx: &mut dyn Tx,
-    request: &Usage<WcKey>,
-) -> Result<DbdMessage, Refusal> {
+pub(super) fn of_wckey(scope: Scope, request: &Usage<WcKey>) -> Reply {
+    let Scope { cx, catalog, tx } = scope;
     let mut reply = request.clone();
     let (cluster, id) = (request.rec.cluster.clone().unwrap_or_default(), request.rec.id);
     let name = request.rec.name.as_deref().unwrap_or_default();
@@ -231,12 +224,8 @@ pub(super) fn of_wckey(
     Ok(DbdMessage::DbdGotWckeyUsage(Box::new(reply)))
 }
 
-pub(super) fn of_cluster(
-    cx: &Context,
-    catalog: &Catalog,
-    tx: &mut dyn Tx,
-    request: &Usage<Cluster>,
-) -> Result<DbdMessage, Refusal> {
+pub(super) fn of_cluster(scope: Scope, request: &Usage<Cluster>) -> Reply {
+    let Scope { cx, catalog, tx } = scope;
     let mut reply = request.clone();
     let cluster = request.rec.name.as_deref().unwrap_or_default();
     reply.rec.accounting_list =

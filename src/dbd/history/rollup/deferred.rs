@@ -8,7 +8,8 @@ use flurm_base::Zone;
 use flurm_store::{StoreError, Tx};
 
 use super::hour::Hour;
-use super::{advance_redo, begin_redo, due, first_new_hour, is_due, mark, piece, step};
+use super::piece::Rollup;
+use super::{advance_redo, begin_redo, due, first_new_hour, is_due, mark, step};
 use crate::Context;
 use crate::history::period::{Period, seconds};
 use crate::history::rows::{Progress, Record};
@@ -53,7 +54,8 @@ pub fn roll_up_or_defer(
         begin_redo(&mut progress, hour);
     }
     let from = if is_redo { progress.redo_from } else { first_new_hour(zone, &progress, hour) };
-    if from >= hour || !piece::has_more_jobs(zone, tx, &progress.cluster, from, jobs_max)? {
+    let mut rollup = Rollup { zone, tx, cluster: &progress.cluster };
+    if from >= hour || !rollup.has_more_jobs(from, jobs_max)? {
         step(zone, tx, &mut progress, hour)?;
         let has_more = due.next().is_some() || is_due(&progress, hour);
         return Ok(RollupPiece { has_more, deferred: None });
@@ -77,7 +79,7 @@ impl DeferredHour {
     pub fn read(self, tx: &mut dyn Tx) -> Result<HourUsage, StoreError> {
         let (cluster, from) = (&self.progress.cluster, self.progress.redo_from);
         let end = Period::Hour.end(&self.zone, from);
-        let (hours, end) = piece::read_hours(&self.zone, tx, cluster, from, end)?;
+        let (hours, end) = Rollup { zone: &self.zone, tx, cluster }.read_hours(from, end)?;
         Ok(HourUsage { deferred: self, hours, end })
     }
 }
@@ -93,8 +95,9 @@ impl HourUsage {
         let Some(mut progress) = stored.filter(|now| place(now) == place(&before)) else {
             return Ok(());
         };
-        piece::save_hours(tx, &before.cluster, self.hours)?;
-        advance_redo(&zone, tx, &mut progress, before.rolled_until, self.end)?;
+        let mut rollup = Rollup { zone: &zone, tx, cluster: &before.cluster };
+        rollup.save_hours(self.hours)?;
+        advance_redo(&mut rollup, &mut progress, before.rolled_until, self.end)?;
         progress.put(tx)
     }
 }

@@ -16,6 +16,7 @@ use flurm_store::{StoreError, Tx};
 pub(super) use changes::Changes;
 pub use deferred::{DeferredHour, HourUsage, RollupPiece, roll_up_or_defer};
 
+use self::piece::Rollup;
 use super::period::{Period, TIME_MAX, seconds};
 use super::rows::{self, Progress, Range, Record};
 use crate::{Catalog, Context};
@@ -70,7 +71,7 @@ pub(super) fn repeat(
         let mut from = Period::Hour.start(zone, now).max(progress.final_until);
         let until = Period::Hour.start(zone, interval.1.min(now + DAY_S));
         while from < until {
-            from = piece::roll_hours(zone, tx, cluster, from, until)?;
+            from = Rollup { zone, tx, cluster }.roll_hours(from, until)?;
         }
     }
     progress.put(tx)
@@ -146,15 +147,14 @@ fn begin_redo(progress: &mut Progress, hour: i64) {
 
 /// Notes that the repetition has reached `end`, and sums the day and the month if they are complete.
 fn advance_redo(
-    zone: &Zone,
-    tx: &mut dyn Tx,
+    rollup: &mut Rollup,
     progress: &mut Progress,
     hour: i64,
     end: i64,
 ) -> Result<(), StoreError> {
     let (from, until) = (progress.redo_from, progress.redo_until.min(hour));
     let is_last = end >= until;
-    piece::roll_periods(zone, tx, &progress.cluster, from, if is_last { hour } else { end })?;
+    rollup.roll_periods(from, if is_last { hour } else { end })?;
     (progress.redo_from, progress.redo_until) = if is_last { (0, 0) } else { (end, until) };
     Ok(())
 }
@@ -167,21 +167,20 @@ fn step(
     hour: i64,
 ) -> Result<(), StoreError> {
     let cluster = progress.cluster.clone();
+    let mut rollup = Rollup { zone, tx, cluster: &cluster };
     if progress.rolled_until > hour {
         // The clock was set back.
         progress.rolled_until = hour;
     } else if progress.rolled_until < hour {
         let from = first_new_hour(zone, progress, hour);
-        let end =
-            if from < hour { piece::roll_hours(zone, tx, &cluster, from, hour)? } else { hour };
-        piece::roll_periods(zone, tx, &cluster, from, end)?;
+        let end = if from < hour { rollup.roll_hours(from, hour)? } else { hour };
+        rollup.roll_periods(from, end)?;
         progress.rolled_until = end;
     } else {
         begin_redo(progress, hour);
         let (from, until) = (progress.redo_from, progress.redo_until.min(hour));
-        let end =
-            if from < until { piece::roll_hours(zone, tx, &cluster, from, until)? } else { from };
-        advance_redo(zone, tx, progress, hour, end)?;
+        let end = if from < until { rollup.roll_hours(from, until)? } else { from };
+        advance_redo(&mut rollup, progress, hour, end)?;
     }
     progress.put(tx)
 }

@@ -373,14 +373,7 @@ fn totals(list: &str) -> Option<(u32, u32)> {
 }
 
 fn run_length(values: &[u32]) -> Vec<(u32, u32)> {
-    let mut runs: Vec<(u32, u32)> = Vec::new();
-    for value in values {
-        match runs.last_mut() {
-            Some((last, count)) if last == value => *count += 1,
-            Some(_) | None => runs.push((*value, 1)),
-        }
-    }
-    runs
+    values.chunk_by(|one, other| one == other).map(|run| (run[0], run.len() as u32)).collect()
 }
 
 /// Slurm's compressed form of per-node counts: `4(x2),2`.

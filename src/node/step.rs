@@ -491,10 +491,10 @@ pub fn sendable(buffered: bool, pending: &[u8], longest: usize) -> usize {
 pub use crate::compat::step::*;
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    fn order() -> StepOrder {
+    pub(crate) fn order() -> StepOrder {
         StepOrder {
             job: JobId(12),
             attempt: AttemptId(5),

@@ -285,15 +285,12 @@ fn raise_open_files(is_small: bool) {
     }
 }
 
-/// Permanently switches from root to the user `name`. First chowns `files` so that they can be
-/// reopened.
-pub(crate) async fn drop_privileges(
-    name: &str,
-    files: [&Option<PathBuf>; 3],
-) -> Result<(), DaemonError> {
-    switch_user(name, &files.into_iter().flatten().cloned().collect::<Vec<_>>()).await
+/// Permanently switches from root to the user `name`.
+pub(crate) async fn drop_privileges(name: &str) -> Result<(), DaemonError> {
+    switch_user(name, &[]).await
 }
 
+/// Like [`drop_privileges`], but first chowns `files` so that they can be reopened.
 async fn switch_user(name: &str, files: &[PathBuf]) -> Result<(), DaemonError> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());

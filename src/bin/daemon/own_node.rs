@@ -9,6 +9,7 @@ use std::time::Duration;
 use flurm_conf::{Conf, NodeConf, Parameters, Paths};
 use flurm_host::configless;
 use flurm_node::machine;
+use flurm_node::pattern::short;
 use flurm_rt::{Clock, Env, Net};
 use flurm_rt_tokio::Tokio;
 
@@ -36,10 +37,6 @@ pub fn find<'a>(conf: &'a Conf, name: Option<&str>) -> Result<&'a NodeConf, Stri
     let hostname = Tokio::new().hostname();
     let found = conf.nodes.iter().find(|node| short(&node.hostname) == hostname);
     found.ok_or_else(|| format!("slurm.conf has no node with NodeHostname={hostname}"))
-}
-
-fn short(name: &str) -> &str {
-    name.split('.').next().unwrap_or(name)
 }
 
 /// Describes the detected hardware like `slurmd -C`.

@@ -50,13 +50,13 @@ impl Drop for Site {
     }
 }
 
-fn run(program: &str, args: &[&str], conf: Option<&Path>) -> Output {
+fn run(program: &str, args: &[&str], conf: Option<&Path>) -> (Option<i32>, String, String) {
     let mut command = Command::new(program);
     command.args(args).env_remove("SLURM_CONF");
     if let Some(conf) = conf {
         command.env("SLURM_CONF", conf);
     }
-    command.output().unwrap()
+    outcome(&command.output().unwrap())
 }
 
 fn outcome(output: &Output) -> (Option<i32>, String, String) {
@@ -79,13 +79,13 @@ fn eventually(what: &str, condition: impl Fn() -> bool) {
 fn every_program_prints_its_version_and_its_help() {
     let version = concat!("flurm ", env!("CARGO_PKG_VERSION"), "\n");
     for program in [FLURM, FLURMCTLD, FLURMD, FLURMSTEPD] {
-        let printed = outcome(&run(program, &["-V"], None));
+        let printed = run(program, &["-V"], None);
         assert_eq!(printed, (Some(0), version.to_owned(), String::new()), "{program}");
-        let (code, out, _) = outcome(&run(program, &["-h"], None));
+        let (code, out, _) = run(program, &["-h"], None);
         assert_eq!(code, Some(0), "{program}");
         assert!(out.starts_with("Usage: "), "{program}: {out}");
     }
-    assert_eq!(outcome(&run(FLURM, &["version"], None)).1, version);
+    assert_eq!(run(FLURM, &["version"], None).1, version);
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn a_closed_pipe_does_not_fail_a_command() {
         drop(reader);
         let mut command = Command::new(FLURM);
         let closed = command.args(args).env("SLURM_CONF", site.conf()).stdout(writer).output();
-        let (code, _, err) = outcome(&run(FLURM, args, Some(&site.conf())));
+        let (code, _, err) = run(FLURM, args, Some(&site.conf()));
         assert_eq!(outcome(&closed.unwrap()), (code, String::new(), err), "{args:?}");
     }
 }
@@ -104,13 +104,13 @@ fn a_closed_pipe_does_not_fail_a_command() {
 #[test]
 fn usage_errors_exit_with_one() {
     for program in [FLURM, FLURMCTLD, FLURMD, FLURMSTEPD] {
-        let (code, out, err) = outcome(&run(program, &["-Q"], None));
+        let (code, out, err) = run(program, &["-Q"], None);
         assert_eq!((code, out.as_str()), (Some(1), ""), "{program}");
         let expected = if program == FLURM { "'-Q'" } else { "invalid option -- 'Q'" };
         assert!(err.contains(expected), "{program}: {err}");
     }
     for args in [&[][..], &["frobnicate"], &["conf"], &["explain"], &["whatif"]] {
-        let (code, out, err) = outcome(&run(FLURM, args, None));
+        let (code, out, err) = run(FLURM, args, None);
         assert_eq!((code, out.as_str()), (Some(1), ""), "{args:?}");
         assert!(err.contains("Usage: flurm"), "{args:?}: {err}");
     }
@@ -121,12 +121,12 @@ fn every_subcommand_prints_its_own_help() {
     for name in ["explain", "whatif", "conf", "conf check", "version", "wire", "wire diff"] {
         let with = |option| {
             let args: Vec<&str> = name.split(' ').chain([option]).collect();
-            outcome(&run(FLURM, &args, None))
+            run(FLURM, &args, None)
         };
         let (code, out, _) = with("--help");
         assert_eq!(code, Some(0), "{name}");
         assert!(out.contains(&format!("Usage: flurm {name}")), "{out}");
-        assert_eq!(with("-V"), outcome(&run(FLURM, &["version"], None)), "{name}");
+        assert_eq!(with("-V"), run(FLURM, &["version"], None), "{name}");
     }
 }
 
@@ -138,9 +138,9 @@ fn daemons_accept_all_their_options() {
         (FLURMSTEPD, "-vfa -Nb --folder c --spool d --pmix --nursery e --fork-server f"),
     ] {
         let mut args: Vec<&str> = line.split(' ').chain(["--version"]).collect();
-        assert_eq!(run(program, &args, None).status.code(), Some(0), "{program}");
+        assert_eq!(run(program, &args, None).0, Some(0), "{program}");
         args.push("extra");
-        let (code, _, err) = outcome(&run(program, &args, None));
+        let (code, _, err) = run(program, &args, None);
         assert_eq!(code, Some(1), "{program}");
         assert!(err.contains("unexpected argument 'extra'"), "{err}");
     }
@@ -149,7 +149,7 @@ fn daemons_accept_all_their_options() {
 #[test]
 fn a_missing_configuration_is_named() {
     for program in [FLURMCTLD, FLURMD] {
-        let (code, _, err) = outcome(&run(program, &["-D", "-f", "/nonexistent/slurm.conf"], None));
+        let (code, _, err) = run(program, &["-D", "-f", "/nonexistent/slurm.conf"], None);
         assert_eq!(code, Some(1), "{program}");
         assert!(err.contains("/nonexistent/slurm.conf"), "{program}: {err}");
     }
@@ -158,27 +158,26 @@ fn a_missing_configuration_is_named() {
 #[test]
 fn ignoring_state_errors_is_refused_with_advice() {
     let site = Site::new("refused", 21_490, "");
-    let (code, _, err) = outcome(&run(FLURMCTLD, &["-i"], Some(&site.conf())));
+    let (code, _, err) = run(FLURMCTLD, &["-i"], Some(&site.conf()));
     assert_eq!(code, Some(1));
     assert!(err.contains("-i") && err.contains("data director"), "{err}");
-    let (_, _, err) = outcome(&run(FLURMCTLD, &["-c", "-i", "-f", "/nonexistent"], None));
+    let (_, _, err) = run(FLURMCTLD, &["-c", "-i", "-f", "/nonexistent"], None);
     assert!(err.contains("/nonexistent"), "{err}");
 }
 
 #[test]
 fn configuration_errors_have_a_location() {
     let good = Site::new("good", 21_491, "");
-    let (code, out, _) = outcome(&run(FLURM, &["conf", "check"], Some(&good.conf())));
+    let (code, out, _) = run(FLURM, &["conf", "check"], Some(&good.conf()));
     assert_eq!(code, Some(0), "{out}");
     assert!(out.ends_with(": 0 errors, 0 warnings\n"), "{out}");
     let bad = Site::new("bad", 21_491, "SlurmdTimeuot=5\n");
     let conf = bad.conf();
-    let (code, out, _) =
-        outcome(&run(FLURM, &["conf", "check", "-f", conf.to_str().unwrap()], None));
+    let (code, out, _) = run(FLURM, &["conf", "check", "-f", conf.to_str().unwrap()], None);
     assert_eq!(code, Some(1), "{out}");
     assert!(out.contains("slurm.conf:15:1: error: "), "{out}");
     assert!(out.contains("SlurmdTimeout"), "the likely key is named: {out}");
-    let (code, _, err) = outcome(&run(FLURMCTLD, &["-D"], Some(&conf)));
+    let (code, _, err) = run(FLURMCTLD, &["-D"], Some(&conf));
     assert_eq!(code, Some(1));
     assert!(err.contains("slurm.conf:15:1: error: "), "{err}");
 }
@@ -186,7 +185,7 @@ fn configuration_errors_have_a_location() {
 /// Runs `flurm conf check` and returns its exit code and its output without the directory.
 fn check(site: &Site, options: &[&str]) -> (Option<i32>, String) {
     let args = [&["conf", "check"], options].concat();
-    let (code, out, _) = outcome(&run(FLURM, &args, Some(&site.conf())));
+    let (code, out, _) = run(FLURM, &args, Some(&site.conf()));
     (code, out.replace(&format!("{}/", site.0.display()), ""))
 }
 
@@ -279,7 +278,7 @@ fn a_controller_does_not_start_with_a_missing_or_wrong_side_file() {
     ] {
         let site = Site::new("standby", 21_498, line);
         text.inspect(|text| std::fs::write(site.0.join(name), text).unwrap());
-        let (code, _, err) = outcome(&run(FLURMCTLD, &["-D", "--host", "c1"], Some(&site.conf())));
+        let (code, _, err) = run(FLURMCTLD, &["-D", "--host", "c1"], Some(&site.conf()));
         assert_eq!((code, check(&site, &[]).0), (Some(1), Some(1)), "{name}");
         assert!(err.contains(name), "{err}");
     }
@@ -290,13 +289,13 @@ fn a_controller_does_not_start_with_accounts_that_cannot_be_read() {
     let site = Site::new("accounts", 21_497, "");
     let file = site.conf().with_file_name("associations.conf");
     std::fs::write(&file, "Nonsense\n").unwrap();
-    let (code, _, err) = outcome(&run(FLURMCTLD, &["-D", "--host", "c1"], Some(&site.conf())));
+    let (code, _, err) = run(FLURMCTLD, &["-D", "--host", "c1"], Some(&site.conf()));
     assert_eq!(code, Some(1));
     assert!(err.contains("associations.conf:1"), "{err}");
     // An unreadable file must not be treated as an absent one.
     std::fs::remove_file(&file).unwrap();
     std::fs::create_dir(&file).unwrap();
-    let (code, _, err) = outcome(&run(FLURMCTLD, &["-D", "--host", "c1"], Some(&site.conf())));
+    let (code, _, err) = run(FLURMCTLD, &["-D", "--host", "c1"], Some(&site.conf()));
     assert_eq!(code, Some(1));
     assert!(err.contains("associations.conf"), "{err}");
 }
@@ -306,7 +305,7 @@ fn a_failed_start_is_reported_to_the_parent() {
     let site = Site::new("no-log", 21_492, "");
     // The log is opened after the fork.
     let args = ["--host", "c1", "-L", "/dev/null/log"];
-    let (code, _, err) = outcome(&run(FLURMCTLD, &args, Some(&site.conf())));
+    let (code, _, err) = run(FLURMCTLD, &args, Some(&site.conf()));
     assert_eq!(code, Some(1));
     assert!(err.contains("flurmctld: fatal: could not open the log /dev/null/log"), "{err}");
 }
@@ -317,10 +316,10 @@ fn an_unlisted_controller_does_not_start() {
     let is_reported =
         |text: &str| ["fatal: ", "nobody", "SlurmctldHost"].iter().all(|part| text.contains(part));
     // A daemon on a slow machine can fail after its parent has exited with success.
-    let (code, _, err) = outcome(&run(FLURMCTLD, &["--host", "nobody"], Some(&site.conf())));
+    let (code, _, err) = run(FLURMCTLD, &["--host", "nobody"], Some(&site.conf()));
     assert!(code == Some(0) || (code == Some(1) && is_reported(&err)), "{code:?}: {err}");
     eventually("the error is logged", || is_reported(&site.text("ctld.log")));
-    let (code, _, err) = outcome(&run(FLURMCTLD, &["-D", "--host", "nobody"], Some(&site.conf())));
+    let (code, _, err) = run(FLURMCTLD, &["-D", "--host", "nobody"], Some(&site.conf()));
     assert_eq!(code, Some(1));
     assert!(is_reported(&err), "{err}");
 }
@@ -336,7 +335,7 @@ fn a_controller_started_by_root_becomes_slurm_user() {
     std::fs::write(site.conf(), conf.replace("SlurmUser=root", "SlurmUser=nobody")).unwrap();
     let nobody = 65_534;
     std::os::unix::fs::chown(&site.0, Some(nobody), Some(nobody)).unwrap();
-    let (code, _, err) = outcome(&run(FLURMCTLD, &["--host", "c1"], Some(&site.conf())));
+    let (code, _, err) = run(FLURMCTLD, &["--host", "c1"], Some(&site.conf()));
     assert_eq!(code, Some(0), "{err}");
     let pid = site.text("ctld.pid").trim().to_owned();
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
@@ -351,7 +350,7 @@ fn a_controller_started_by_root_becomes_slurm_user() {
 #[test]
 fn a_daemonized_controller_handles_signals() {
     let site = Site::new("daemon", 21_494, "");
-    let (code, out, err) = outcome(&run(FLURMCTLD, &["--host", "c1"], Some(&site.conf())));
+    let (code, out, err) = run(FLURMCTLD, &["--host", "c1"], Some(&site.conf()));
     assert_eq!((code, out.as_str()), (Some(0), ""), "{err}");
     let pid = site.text("ctld.pid").trim().to_owned();
     let state = || {
@@ -407,11 +406,7 @@ fn whatif_reports_groups_and_writes_names_as_text() {
     let (record, page) = (site.0.join("past"), site.0.join("report.html"));
     std::fs::write(&record, hourly_jobs()).unwrap();
     let whatif = |options: &[&str]| {
-        outcome(&run(
-            FLURM,
-            &[&["whatif", record.to_str().unwrap()], options].concat(),
-            Some(&site.conf()),
-        ))
+        run(FLURM, &[&["whatif", record.to_str().unwrap()], options].concat(), Some(&site.conf()))
     };
     let (code, out, err) = whatif(&["--html", page.to_str().unwrap(), "--cleanup", "5"]);
     assert_eq!(code, Some(0), "{err}");
@@ -459,7 +454,7 @@ fn whatif_tune_recommends_what_the_later_jobs_confirm() {
     std::fs::write(&record, rows).unwrap();
     let before = site.text("slurm.conf");
     let (_, out, err) =
-        outcome(&run(FLURM, &["whatif", "--tune", record.to_str().unwrap()], Some(&site.conf())));
+        run(FLURM, &["whatif", "--tune", record.to_str().unwrap()], Some(&site.conf()));
     assert!(out.starts_with("21 jobs since"), "{out}{err}");
     assert!(
         out.contains("slurm.conf:\nSchedulerParameters=enable_user_top,bf_learned_times\n"),

@@ -170,10 +170,15 @@ impl KeyValueSpace {
             (V1_1, "spawn") if request.number("spawnssofar") < request.number("totspawns") => {
                 return;
             }
-            (_, "abort") => return self.on_abort(task, version, request, actions),
+            // `MPI_Abort`. In PMI 2.0 only `isworld` terminates the step.
+            (V2_0, "abort") if !request.is_true("isworld") => return,
+            (_, "abort") => {
+                let rank = self.tasks[task].rank;
+                return actions.push(Action::EndStep(format!("task {rank} aborted")));
+            }
             (V1_1, "publish_name" | "unpublish_name" | "lookup_name")
             | (V2_0, "name-publish" | "name-unpublish" | "name-lookup") => {
-                return self.on_name(task, version, request, actions);
+                return actions.push(Self::name_query(task, version, request));
             }
             (V2_0, "info-getnodeattr") => return self.on_node_attribute(task, request, actions),
             (V2_0, "info-putnodeattr") => self.put_node_attribute(request, actions),
@@ -323,27 +328,7 @@ impl KeyValueSpace {
         actions
     }
 
-    /// Handles `MPI_Abort`. In PMI 2.0 only `isworld` terminates the step.
-    fn on_abort(
-        &mut self,
-        task: usize,
-        version: Version,
-        request: &Request,
-        actions: &mut Vec<Action>,
-    ) {
-        if version == Version::V1_1 || request.is_true("isworld") {
-            let rank = self.tasks[task].rank;
-            actions.push(Action::EndStep(format!("task {rank} aborted")));
-        }
-    }
-
-    fn on_name(
-        &mut self,
-        task: usize,
-        version: Version,
-        request: &Request,
-        actions: &mut Vec<Action>,
-    ) {
+    fn name_query(task: usize, version: Version, request: &Request) -> Action {
         let key = if version == Version::V1_1 { "service" } else { "name" };
         let value = |key| request.value(key).unwrap_or_default().to_vec();
         let name = value(key);
@@ -357,7 +342,7 @@ impl KeyValueSpace {
             _ => (NameOperation::Lookup, ToSrun::Lookup { name }),
         };
         let question = NameQuery { task, version, operation };
-        actions.push(Action::Ask { question, bytes: message.to_bytes() });
+        Action::Ask { question, bytes: message.to_bytes() }
     }
 
     /// Handles srun's name service reply; `None` if the request failed.

@@ -1,54 +1,21 @@
 //! PMI tests with two nodes of two tasks each and a mock srun.
 
-use std::net::IpAddr;
+use flurm_base::JobId;
 
-use flurm_base::{AttemptId, JobId};
-
-use crate::binding::Binding;
 use crate::pmi::{Action, KeyValueSpace};
 use crate::step::{Mpi, StepOrder};
 
 fn space(node: u32) -> KeyValueSpace {
     KeyValueSpace::new(&StepOrder {
         job: JobId(7),
-        attempt: AttemptId(1),
         step: 0,
-        uid: 1000,
-        gid: 100,
-        user_name: "alice".into(),
-        groups: Vec::new(),
         node_name: format!("n{}", node + 1),
-        hostname: format!("n{}", node + 1),
         node_id: node,
         ntasks: 4,
         tasks: vec![node * 2, node * 2 + 1],
-        cpus_on_node: 2,
-        partition: "p".into(),
-        argv: vec!["program".into()],
         environment: vec!["SLURM_PMI2_PROC_MAPPING=(vector,(0,2,2))".into()],
-        work_dir: "/tmp".into(),
-        flags: 0,
-        files: [None, None, None],
-        append: false,
-        srun: IpAddr::from([127, 0, 0, 1]),
-        io_ports: Vec::new(),
-        response_ports: Vec::new(),
-        io_key: None,
-        release: 0x2600,
-        binding: Binding::default(),
-        cpus: Vec::new(),
-        memory_mb: 0,
-        holds: flurm_base::CgroupLimits::default(),
-        address: crate::batch::NodeAddress { names: "n1".into(), pattern: "node".into() },
-        windows: None,
-        devices: Vec::new(),
-        container: None,
-        ends_together: false,
-        log_level: 2,
-        task_prolog: None,
-        task_epilog: None,
-        het: None,
         mpi: Mpi::Pmi2,
+        ..crate::step::tests::order()
     })
 }
 

@@ -78,17 +78,14 @@ pub(super) struct SideFile {
     /// Its keys, if it has the syntax of slurm.conf.
     keys: Option<&'static [Key]>,
     /// Returns the errors and warnings of the file at a path.
-    validate: fn(&Site<'_>, &str) -> Vec<Diagnostic>,
+    validate: Check,
 }
+
+type Check = fn(&Site<'_>, &str) -> Vec<Diagnostic>;
 
 /// Every side file but flurm.conf, on which some of them depend.
 pub(super) const SIDE_FILES: &[SideFile] = &[
-    SideFile {
-        name: "associations.conf",
-        need: |_| Need::Optional,
-        keys: None,
-        validate: accounts,
-    },
+    SideFile::optional("associations.conf", None, accounts),
     SideFile {
         name: "gres.conf",
         need: |Site { conf, .. }| {
@@ -98,20 +95,10 @@ pub(super) const SIDE_FILES: &[SideFile] = &[
         keys: Some(table::GRES),
         validate: gres,
     },
-    SideFile {
-        name: "cgroup.conf",
-        need: |_| Need::Optional,
-        keys: Some(table::CGROUP),
-        validate: cgroup,
-    },
-    SideFile {
-        name: "topology.yaml",
-        need: |_| Need::Optional,
-        keys: None,
-        validate: |site, path| {
-            topologies(site, path, Topologies::parse_yaml(site.load, path, site.conf))
-        },
-    },
+    SideFile::optional("cgroup.conf", Some(table::CGROUP), cgroup),
+    SideFile::optional("topology.yaml", None, |site, path| {
+        topologies(site, path, Topologies::parse_yaml(site.load, path, site.conf))
+    }),
     SideFile {
         name: "topology.conf",
         need: |site| {
@@ -132,12 +119,9 @@ pub(super) const SIDE_FILES: &[SideFile] = &[
         keys: None,
         validate: |site, path| topologies(site, path, Topologies::without_file(site.conf)),
     },
-    SideFile {
-        name: "oci.conf",
-        need: |_| Need::Optional,
-        keys: Some(table::OCI),
-        validate: |site, path| all(OciConf::parse(site.load, path), |conf| conf.warnings),
-    },
+    SideFile::optional("oci.conf", Some(table::OCI), |site, path| {
+        all(OciConf::parse(site.load, path), |conf| conf.warnings)
+    }),
     SideFile {
         name: "burst_buffer.conf",
         need: |site| Need::optional_if(site.has_bursts()),
@@ -192,15 +176,16 @@ pub(super) const SIDE_FILES: &[SideFile] = &[
     SideFile::unread("acct_gather.conf"),
     SideFile::unread("helpers.conf"),
     SideFile::unread("mpi.conf"),
-    SideFile {
-        name: "resources.yaml",
-        need: |_| Need::Optional,
-        keys: None,
-        validate: |_, path| vec![about(path, Severity::Warning, "is not enforced")],
-    },
+    SideFile::optional("resources.yaml", None, |_, path| {
+        vec![about(path, Severity::Warning, "is not enforced")]
+    }),
 ];
 
 impl SideFile {
+    const fn optional(name: &'static str, keys: Option<&'static [Key]>, validate: Check) -> Self {
+        Self { name, need: |_| Need::Optional, keys, validate }
+    }
+
     const fn unread(name: &'static str) -> Self {
         Self { name, need: |_| Need::Unread, keys: None, validate: |_, _| Vec::new() }
     }

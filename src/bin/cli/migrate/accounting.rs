@@ -43,7 +43,7 @@ pub(super) fn run(conf: &Path, options: &Options) -> Result<ExitCode, MigrateErr
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let omissions = runtime?.block_on(async {
         // flurmdbd must be able to open the files of an SQLite database.
-        drop_privileges(&target.text("SlurmUser").unwrap_or("root".into()), [&None; 3]).await?;
+        drop_privileges(&target.text("SlurmUser").unwrap_or("root".into())).await?;
         let copy = migration::Options {
             slurm_conf: conf,
             target: &target,

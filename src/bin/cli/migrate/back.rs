@@ -38,7 +38,7 @@ pub(in crate::cli) struct Options {
 pub(super) fn run(path: &Path, options: &Options) -> Result<ExitCode, MigrateError> {
     let conf = conf_files::slurm_conf(path).map_err(InvalidConf::from)?;
     let (runtime, location) = (state::runtime()?, &conf.paths.state_save_location);
-    runtime.block_on(drop_privileges(&conf.slurm_user, [&None; 3]))?;
+    runtime.block_on(drop_privileges(&conf.slurm_user))?;
     let file = Path::new(location).join(SLURM_JOB_STATE);
     let failed = |source| MigrateError::File { path: file.clone(), source };
     let bytes = std::fs::read(&file).map_err(|error| match error.kind() {

@@ -147,7 +147,7 @@ pub(super) fn import(path: &Path, options: &Options) -> Result<ExitCode, Migrate
     slurmctld::check_stopped(&conf)?;
     let runtime = runtime()?;
     let (stopped, digest) = runtime.block_on(async {
-        drop_privileges(&conf.slurm_user, [&None; 3]).await?;
+        drop_privileges(&conf.slurm_user).await?;
         let host = options.host.as_deref();
         let stopped = Stopped::open(Tokio::new(), path, &startup::own(), host)
             .await

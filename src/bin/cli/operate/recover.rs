@@ -113,7 +113,7 @@ async fn open(
         return Err(OperateError::Serving);
     }
     let slurm_conf = conf_files::slurm_conf(conf).map_err(InvalidConf::from)?;
-    drop_privileges(&slurm_conf.slurm_user, [&None; 3]).await?;
+    drop_privileges(&slurm_conf.slurm_user).await?;
     let stopped = Stopped::open(Tokio::new(), conf, &startup::own(), options.host.as_deref()).await;
     Ok((stopped.map_err(OperateError::Recovery)?, health))
 }

@@ -19,7 +19,7 @@ pub(in crate::cli) fn run(conf: &Path, host: Option<&str>) -> Result<ExitCode, O
         if !health::survey(client).await.quorum {
             return Err(OperateError::NoQuorumToJoin);
         }
-        drop_privileges(&slurm_conf.slurm_user, [&None; 3]).await?;
+        drop_privileges(&slurm_conf.slurm_user).await?;
         let stopped = Stopped::open(Tokio::new(), conf, &startup::own(), host).await;
         let stopped = stopped.map_err(OperateError::Recovery)?;
         let former = stopped.set_aside().await?;

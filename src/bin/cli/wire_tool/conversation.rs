@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{self, Write};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use flurm_wire::stream::{Framing, Stream, StreamItem};
@@ -88,6 +89,7 @@ impl std::fmt::Display for Summary<'_> {
 /// One connection.
 #[derive(Debug)]
 pub(super) struct Conversation {
+    recorder: Arc<Recorder>,
     number: u64,
     /// Addresses of client and server.
     names: [String; 2],
@@ -97,19 +99,14 @@ pub(super) struct Conversation {
 
 impl Conversation {
     /// Starts tracking a new connection.
-    pub(super) fn new(recorder: &Recorder, client: String, server: String) -> Self {
+    pub(super) fn new(recorder: Arc<Recorder>, client: String, server: String) -> Self {
         let number = recorder.connections.fetch_add(1, Ordering::Relaxed) + 1;
         let streams = [(); 2].map(|()| Stream::new(Framing::Frames));
-        Self { number, names: [client, server], streams, last_request: None }
+        Self { recorder, number, names: [client, server], streams, last_request: None }
     }
 
     /// Processes bytes sent by `side`. Fails if a message cannot be printed or saved.
-    pub(super) fn receive(
-        &mut self,
-        recorder: &Recorder,
-        side: Side,
-        bytes: &[u8],
-    ) -> io::Result<()> {
+    pub(super) fn receive(&mut self, side: Side, bytes: &[u8]) -> io::Result<()> {
         let (own, other) = match side {
             Side::Client => (0, 1),
             Side::Server => (1, 0),
@@ -121,40 +118,30 @@ impl Conversation {
         {
             self.streams[other].set_speech(framing);
         }
-        pieces.iter().try_for_each(|piece| self.print(recorder, side, piece))
+        pieces.iter().try_for_each(|piece| self.print(side, piece))
     }
 
     /// Handles EOF from `side`, reporting an incomplete message.
-    pub(super) fn end(&self, recorder: &Recorder, side: Side) -> io::Result<()> {
+    pub(super) fn end(&self, side: Side) -> io::Result<()> {
         let stream = &self.streams[side as usize];
         match stream.unfinished().len() {
             0 => Ok(()),
-            left => {
-                self.line(recorder, side, &format!("ends within a message, after {left} bytes"))
-            }
+            left => self.line(side, &format!("ends within a message, after {left} bytes")),
         }
     }
 
-    fn print(&mut self, recorder: &Recorder, side: Side, piece: &StreamItem) -> io::Result<()> {
+    fn print(&mut self, side: Side, piece: &StreamItem) -> io::Result<()> {
         let (bytes, persistent) = match piece {
             StreamItem::Introduction(bytes) | StreamItem::Channel(bytes) => {
-                return self.print_channel(recorder, side, piece, bytes.len());
+                return self.print_channel(side, piece, bytes.len());
             }
             StreamItem::Frame(bytes) => (bytes, None),
             StreamItem::Persistent(release, bytes) => (bytes, Some(*release)),
             StreamItem::TooLong(length) => {
-                return self.line(
-                    recorder,
-                    side,
-                    &format!("a message of {length} bytes, not kept"),
-                );
+                return self.line(side, &format!("a message of {length} bytes, not kept"));
             }
             StreamItem::Raw(bytes) => {
-                return self.line(
-                    recorder,
-                    side,
-                    &format!("{} bytes without messages", bytes.len()),
-                );
+                return self.line(side, &format!("{} bytes without messages", bytes.len()));
             }
         };
         let found = decode::dissected(piece);
@@ -166,9 +153,9 @@ impl Conversation {
         }
         let [from, to] = self.endpoints(side);
         let summary = Summary { release: found.release, msg_type, name, from, to, answers };
-        recorder.save(&summary, persistent, bytes)?;
+        self.recorder.save(&summary, persistent, bytes)?;
         let value = found.to_value(false);
-        if recorder.as_json {
+        if self.recorder.as_json {
             return self.json(side, &value);
         }
         let mut out = io::stdout().lock();
@@ -179,15 +166,9 @@ impl Conversation {
     }
 
     /// Prints a step I/O frame. These frames are not saved.
-    fn print_channel(
-        &self,
-        recorder: &Recorder,
-        side: Side,
-        piece: &StreamItem,
-        length: usize,
-    ) -> io::Result<()> {
+    fn print_channel(&self, side: Side, piece: &StreamItem, length: usize) -> io::Result<()> {
         let value = decode::dissected(piece).to_value(false);
-        if recorder.as_json {
+        if self.recorder.as_json {
             return self.json(side, &value);
         }
         let what = match piece {
@@ -219,8 +200,8 @@ impl Conversation {
         out.flush()
     }
 
-    fn line(&self, recorder: &Recorder, side: Side, text: &str) -> io::Result<()> {
-        if recorder.as_json {
+    fn line(&self, side: Side, text: &str) -> io::Result<()> {
+        if self.recorder.as_json {
             return self.json(side, &Value::Text(text.to_owned()));
         }
         let [from, to] = self.endpoints(side);

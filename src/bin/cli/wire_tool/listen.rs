@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
 use std::os::fd::OwnedFd;
+use std::sync::Arc;
 
 use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, sockopt};
 
@@ -21,7 +22,7 @@ const ETHERTYPE_ALL: u16 = 0x0003;
 
 /// Captures until the process is killed.
 pub(super) fn run(options: &Options) -> super::Outcome {
-    let recorder = Recorder::new(options)?;
+    let recorder = Arc::new(Recorder::new(options)?);
     let ports = options.port.clone();
     let socket = open().map_err(|error| format!("could not open a packet socket: {error}"))?;
     eprintln!("flurm: listening to all connections");
@@ -57,7 +58,7 @@ struct Link {
 }
 
 struct Tracker {
-    recorder: Recorder,
+    recorder: Arc<Recorder>,
     ports: Vec<u16>,
     links: BTreeMap<Ends, Link>,
 }
@@ -85,9 +86,9 @@ impl Tracker {
         let Some(direction) = direction else { return Ok(()) };
         let (was_over, bytes) = (direction.is_over(), direction.take(segment));
         let ends_now = direction.is_over() && !was_over;
-        link.conversation.receive(&self.recorder, side, &bytes)?;
+        link.conversation.receive(side, &bytes)?;
         if ends_now {
-            link.conversation.end(&self.recorder, side)?;
+            link.conversation.end(side)?;
         }
         let is_over = link.client.is_over() && link.server.as_ref().is_some_and(Direction::is_over);
         if is_over || segment.breaks() {
@@ -109,7 +110,7 @@ impl Tracker {
             return;
         }
         let [from, to] = [segment.source, segment.target].map(|end| end.to_string());
-        let conversation = Conversation::new(&self.recorder, from, to);
+        let conversation = Conversation::new(Arc::clone(&self.recorder), from, to);
         self.links.insert(ends, Link { conversation, client, server: None });
     }
 }

@@ -44,7 +44,7 @@ pub(super) fn run(options: &Options) -> super::Outcome {
         open.fetch_add(1, Ordering::AcqRel);
         let (recorder, open) = (Arc::clone(&recorder), Arc::clone(&open));
         std::thread::spawn(move || {
-            if let Err(error) = forward(&recorder, client, from, server) {
+            if let Err(error) = forward(recorder, client, from, server) {
                 eprintln!("flurm: connection from {from}: {error}");
             }
             open.fetch_sub(1, Ordering::AcqRel);
@@ -53,7 +53,7 @@ pub(super) fn run(options: &Options) -> super::Outcome {
 }
 
 fn forward(
-    recorder: &Arc<Recorder>,
+    recorder: Arc<Recorder>,
     client: TcpStream,
     from: SocketAddr,
     address: SocketAddr,
@@ -64,11 +64,11 @@ fn forward(
     let conversation = Conversation::new(recorder, from.to_string(), address.to_string());
     let conversation = Arc::new(Mutex::new(conversation));
     let responses = {
-        let (recorder, conversation) = (Arc::clone(recorder), Arc::clone(&conversation));
+        let conversation = Arc::clone(&conversation);
         let (source, target) = (server.try_clone()?, client.try_clone()?);
-        std::thread::spawn(move || copy(&recorder, &conversation, Side::Server, source, target))
+        std::thread::spawn(move || copy(&conversation, Side::Server, source, target))
     };
-    let there = copy(recorder, &conversation, Side::Client, client, server);
+    let there = copy(&conversation, Side::Client, client, server);
     let back =
         responses.join().unwrap_or_else(|_| Err(io::Error::other("the response thread panicked")));
     there.and(back)
@@ -77,7 +77,6 @@ fn forward(
 /// Copies one direction and propagates EOF. Bytes are recorded before they are forwarded, so a
 /// request is always recorded before its response.
 fn copy(
-    recorder: &Recorder,
     conversation: &Mutex<Conversation>,
     side: Side,
     mut source: TcpStream,
@@ -93,7 +92,7 @@ fn copy(
         };
         if recorded.is_ok() {
             let mut locked = conversation.lock();
-            recorded = locked.receive(recorder, side, &chunk[..count]);
+            recorded = locked.receive(side, &chunk[..count]);
         }
         if let Err(error) = target.write_all(&chunk[..count]) {
             break Err(error);
@@ -102,5 +101,5 @@ fn copy(
     // The other side may have closed already.
     let _closed = target.shutdown(Shutdown::Write);
     let locked = conversation.lock();
-    recorded.and(locked.end(recorder, side)).and(passed)
+    recorded.and(locked.end(side)).and(passed)
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use flurm_base::hostlist::compress;
 use flurm_conf::{Conf, FlurmConf, NodeState};
 use flurm_host::admin::Endpoint;
+use flurm_node::pattern::short;
 use flurm_rt::{Env, Ident, Net, User};
 use flurm_rt_tokio::{Tokio, Users};
 
@@ -81,10 +82,6 @@ impl Kind {
 /// Formats the names of daemons as a hostlist.
 pub(super) fn names<'a>(daemons: impl IntoIterator<Item = &'a Daemon>) -> String {
     compress(daemons.into_iter().map(|daemon| daemon.endpoint.name.as_str()))
-}
-
-fn short(name: &str) -> &str {
-    name.split('.').next().unwrap_or(name)
 }
 
 /// Whether an interface of this host has the address, so that it is the source of the route to

@@ -5,7 +5,6 @@
 //! be wrong, so a difference is only reported.
 
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
@@ -41,16 +40,12 @@ pub(crate) type Digest = [u8; 32];
 pub(crate) struct Digests(Mutex<(BTreeMap<u64, Digest>, Option<DigestCheck>)>);
 
 impl Digests {
-    fn lock(&self) -> MutexGuard<'_, (BTreeMap<u64, Digest>, Option<DigestCheck>)> {
-        self.0.lock()
-    }
-
     pub(crate) fn at(&self, index: u64) -> Option<Digest> {
-        self.lock().0.get(&index).copied()
+        self.0.lock().0.get(&index).copied()
     }
 
     pub(crate) fn last_check(&self) -> Option<DigestCheck> {
-        self.lock().1.clone()
+        self.0.lock().1.clone()
     }
 }
 
@@ -63,7 +58,7 @@ pub(crate) async fn run<E: Env>(controller: Controller<E>) {
         let hash = move || chunks.fold(Sha256::new(), Sha256::chain_update).finalize().into();
         let Ok(digest) = E::Rt::spawn_blocking(hash).await else { continue };
         {
-            let kept = &mut controller.digests().lock().0;
+            let kept = &mut controller.local().digests.0.lock().0;
             kept.insert(index, digest);
             if kept.len() > KEPT_MAX {
                 kept.pop_first();
@@ -116,7 +111,7 @@ async fn compare<E: Env>(controller: Controller<E>, index: u64, own: Digest) {
         tracing::error!("the state at log index {index} differs from that of Id {others:?}");
     }
     {
-        let last = &mut controller.digests().lock().1;
+        let last = &mut controller.local().digests.0.lock().1;
         if last.as_ref().is_none_or(|last| last.index < index) {
             *last = Some(check);
         }
@@ -148,22 +143,19 @@ fn interval(jobs: usize) -> Duration {
 }
 
 /// Commits checkpoints in the background until `term` ends.
-pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
-    let controller = controller.clone();
-    detach::<E>(async move {
-        let mut last = None;
-        loop {
-            let jobs = controller.locked().cluster().jobs_count();
-            E::Rt::sleep(interval(jobs)).await;
-            let status = controller.raft().status();
-            if status.leading() != Some(term) {
-                return;
-            }
-            if status.voters.len() > 1 && status.applied != last {
-                last = checkpoint(&controller).await;
-            }
+pub(crate) async fn commit_checkpoints<E: Env>(controller: Controller<E>, term: u64) {
+    let mut last = None;
+    loop {
+        let jobs = controller.locked().cluster().jobs_count();
+        E::Rt::sleep(interval(jobs)).await;
+        let status = controller.raft().status();
+        if status.leading() != Some(term) {
+            return;
         }
-    });
+        if status.voters.len() > 1 && status.applied != last {
+            last = checkpoint(&controller).await;
+        }
+    }
 }
 
 /// Compares the voters' states now; `None` if this controller does not lead.

@@ -58,7 +58,7 @@ pub(crate) async fn step_down<E: Env>(
     controller: &Controller<E>,
     is_wanted: impl Fn(u64) -> bool,
 ) -> Result<(), &'static str> {
-    let _one_at_a_time = controller.handover_lock().lock().await;
+    let _one_at_a_time = controller.local().handover_lock.lock().await;
     controller.leading().ok_or("this controller is not the leader")?;
     let status = controller.raft().status();
     let others = status.voters.iter().copied().filter(|id| *id != status.id && is_wanted(*id));
@@ -72,7 +72,7 @@ pub(crate) async fn step_down<E: Env>(
         _ => None,
     });
     let (.., successor) = able.max().ok_or("no other controller is up to date")?;
-    let requests = controller.leader_requests();
+    let requests = &controller.local().leader_requests;
     requests.set_closed(true);
     requests.idle_within::<E>(PREPARE_MAX).await;
     tracing::info!("transferring leadership to the controller with Id {successor}");
@@ -115,8 +115,8 @@ pub(crate) async fn retire<E: Env>(controller: &Controller<E>) {
     {
         tracing::warn!("could not transfer leadership: {text}");
     }
-    controller.sessions().set_closed(true);
-    if !controller.sessions().idle_within::<E>(DRAIN_MAX).await {
+    controller.local().sessions.set_closed(true);
+    if !controller.local().sessions.idle_within::<E>(DRAIN_MAX).await {
         tracing::warn!("closing connections that are still open after {DRAIN_MAX:?}");
     }
 }

@@ -1,7 +1,6 @@
 //! Keeps the [`JobCounters`] of Slurm's metrics while this controller leads and `MetricsType` is
 //! set. Otherwise there are none, and applying an entry costs nothing more.
 
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 use flurm_base::sync::Mutex;
@@ -31,10 +30,6 @@ impl JobCountersCell {
             *cell = Some(counters);
         }
     }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Box<JobCounters>>> {
-        self.0.lock()
-    }
 }
 
 /// Starts or drops the counters after a change of role or configuration.
@@ -43,12 +38,12 @@ pub(crate) fn poll<E: Env>(controller: &Controller<E>) {
     if !MetricsAccess::of(&conf).is_enabled(&controller.setup().flurm())
         || controller.leading().is_none()
     {
-        let unwanted = controller.locked().observers().job_counters.lock().take();
+        let unwanted = controller.locked().observers().job_counters.0.lock().take();
         // Freeing them takes time in proportion to the jobs, so it follows the release of the lock.
         return drop(unwanted);
     }
     let replica = controller.locked();
-    let mut cell = replica.observers().job_counters.lock();
+    let mut cell = replica.observers().job_counters.0.lock();
     if cell.is_none() {
         *cell = Some(Box::default());
         let controller = controller.clone();
@@ -65,7 +60,7 @@ pub(crate) async fn read<E: Env, T>(
     loop {
         {
             let replica = controller.locked();
-            let mut cell = replica.observers().job_counters.lock();
+            let mut cell = replica.observers().job_counters.0.lock();
             let counters = cell.as_mut()?;
             if counters.count_more(replica.cluster(), SLICE_JOBS) {
                 return Some(reader(&replica, counters));

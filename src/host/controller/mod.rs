@@ -207,12 +207,12 @@ async fn run_until<E: Env>(
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), ControllerError> {
     let retire = async {
-        E::Rt::select2(Box::pin(stop), Box::pin(controller.retirement().notified())).await;
+        E::Rt::select2(Box::pin(stop), Box::pin(controller.local().retirement.notified())).await;
         handover::retire(controller).await;
     };
     // `scontrol shutdown` stops all controllers, so there is nobody to hand over to.
     let stop = async {
-        E::Rt::select2(Box::pin(retire), Box::pin(controller.ending().notified())).await;
+        E::Rt::select2(Box::pin(retire), Box::pin(controller.local().ending.notified())).await;
     };
     let stopped = controller.stopped();
     match E::Rt::select2(Box::pin(stop), Box::pin(stopped)).await {

@@ -5,14 +5,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
-use flurm_base::{AttemptId, JobId, Span};
-use flurm_model::{Command, Job, NodeName};
+use flurm_base::{AttemptId, JobId, Span, Time};
+use flurm_model::{Command, Job, NodeBase, NodeName};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::{Errno, Message, Release};
 
 use crate::auth::munge::MungeError;
 use crate::controller::replica::isolate::is_discarded;
 use crate::controller::state::{Controller, ProposeFailure};
+use crate::log_target::AGENT;
 use crate::net::rpc::{Rpc, RpcError, TRY_AGAIN, return_code};
 
 /// The reason an order is not complete. The agent retries it while it is outstanding.
@@ -56,6 +57,75 @@ static RPC_TIMEOUT: Knob<Duration> = Knob::new(
 const COMMIT_TRIES_MAX: u32 = 720;
 const COMMIT_RETRY_PAUSE: Duration = Duration::from_secs(5);
 
+/// An order to launch or terminate an attempt on one node, whichever daemon runs there.
+pub(crate) struct NodeOrder<'a, E: Env> {
+    pub(crate) controller: &'a Controller<E>,
+    pub(crate) term: u64,
+    pub(crate) job: JobId,
+    pub(crate) attempt: AttemptId,
+    pub(crate) node: &'a NodeName,
+}
+
+impl<E: Env> NodeOrder<'_, E> {
+    pub(crate) fn now(&self) -> Time {
+        self.controller.env().clock().wall()
+    }
+
+    /// Calls [`current`] for the order's attempt.
+    pub(crate) fn current<T>(
+        &self,
+        read: impl FnOnce(&flurm_ctld::ViewContext<'_>, &Job) -> T,
+    ) -> Result<Option<T>, OrderError> {
+        current(self.controller, self.term, self.job, self.attempt, read)
+    }
+
+    /// Commits the node's reply to a batch launch.
+    pub(crate) async fn commit_launch(&self, errno: Errno) -> Result<(), OrderError> {
+        let (job, attempt, node) = (self.job, self.attempt, self.node.clone());
+        if errno != Errno::SLURM_SUCCESS {
+            tracing::warn!(target: AGENT, job = job.0, "{node} refused the launch: {errno}");
+            return self.fail_launch(errno).await;
+        }
+        let confirmed = Command::LaunchConfirmed { at: self.now(), job, attempt, node };
+        commit(self.controller, &confirmed).await
+    }
+
+    pub(crate) async fn fail_launch(&self, errno: Errno) -> Result<(), OrderError> {
+        let (at, job, attempt, node) = (self.now(), self.job, self.attempt, self.node.clone());
+        let failed = Command::LaunchFailed { at, job, attempt, node, errno: errno.0 };
+        commit(self.controller, &failed).await
+    }
+
+    /// Commits the result of a prolog launch for which the node sends no report.
+    pub(crate) async fn commit_prolog(&self, errno: Errno) -> Result<(), OrderError> {
+        let (at, job, attempt, node) = (self.now(), self.job, self.attempt, self.node.clone());
+        let prepared = Command::NodePrepared { at, job, attempt, node, errno: errno.0 };
+        commit(self.controller, &prepared).await
+    }
+
+    /// Commits that the attempt is gone from the node.
+    pub(crate) async fn commit_end(&self) -> Result<(), OrderError> {
+        let (at, job, attempt, node) = (self.now(), self.job, self.attempt, self.node.clone());
+        commit(self.controller, &Command::EpilogComplete { at, job, attempt, node, rc: 0 }).await
+    }
+
+    /// Sends a termination RPC. Succeeds only once the node confirms that the attempt is gone.
+    pub(crate) async fn end(&self, message: &Message) -> Result<(), OrderError> {
+        let reply = call_node(self.controller, self.node, message).await?;
+        match return_code(&reply)? {
+            Errno::ESLURMD_KILL_JOB_ALREADY_COMPLETE => self.commit_end().await,
+            // The node reports when cleanup is complete; until then the order is retried.
+            Errno::SLURM_SUCCESS => Err(OrderError::InProgress),
+            errno => Err(OrderError::Refused(errno)),
+        }
+    }
+}
+
+/// Fails unless this replica leads in `term`.
+pub(crate) fn require_term(controller: &Controller<impl Env>, term: u64) -> Result<(), OrderError> {
+    (controller.leading() == Some(term)).then_some(()).ok_or(OrderError::NotLeader)
+}
+
 /// Applies `read` to the job. Returns `None` if `attempt` is not current, and fails if this replica
 /// does not lead in `term`.
 pub(crate) fn current<T>(
@@ -65,9 +135,7 @@ pub(crate) fn current<T>(
     attempt: AttemptId,
     read: impl FnOnce(&flurm_ctld::ViewContext<'_>, &Job) -> T,
 ) -> Result<Option<T>, OrderError> {
-    if controller.leading() != Some(term) {
-        return Err(OrderError::NotLeader);
-    }
+    require_term(controller, term)?;
     Ok(controller.with_tables(|view| {
         let job = view.cluster.job(job).filter(|job| job.attempt == attempt)?;
         Some(read(view, job))
@@ -154,6 +222,14 @@ pub(crate) async fn call_node_in<E: Env>(
     let reply = reply.inspect_err(|_| resolver.expire(&host))?;
     record_response(controller, node);
     Ok(reply)
+}
+
+/// Returns the nodes that a request to all of them goes to, those that respond first.
+pub(crate) fn broadcast_nodes<E: Env>(controller: &Controller<E>) -> Vec<NodeName> {
+    let cluster = controller.cluster();
+    let mut nodes: Vec<_> = cluster.nodes().filter(|node| node.base != NodeBase::Future).collect();
+    nodes.sort_by_key(|node| !node.is_responding());
+    nodes.into_iter().map(|node| node.conf.name.clone()).collect()
 }
 
 /// Records that a node responded.

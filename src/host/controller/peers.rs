@@ -1,11 +1,14 @@
 //! Messages between controllers outside Raft: the authentication handshake and forwarded requests.
 
-use flurm_base::{RequestKey, codec};
+use flurm_base::{RequestKey, Span, codec};
 use flurm_ctld::Identity;
 use flurm_raft::Handshake;
 use flurm_rt::Env;
+use flurm_wire::Release;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::controller::state::Controller;
 use crate::setup::Setup;
 
 /// Authenticates a controller with a credential that only SlurmUser or root can create.
@@ -68,6 +71,15 @@ impl Forwarded {
         Self { uid, gid: 0, key: None, user: None, peer: String::new(), release, msg_type: 0, body }
     }
 
+    /// A client's request, without a key, a user, an address or a body.
+    pub(crate) fn of_client(
+        Identity { uid, gid }: Identity,
+        release: Release,
+        msg_type: u16,
+    ) -> Self {
+        Self { gid, msg_type, ..Self::between_peers(uid, release.version(), Vec::new()) }
+    }
+
     /// The client's verified identity.
     pub(crate) fn identity(&self) -> Identity {
         Identity { uid: self.uid, gid: self.gid }
@@ -99,7 +111,28 @@ pub(crate) enum ForwardedAnswer {
 }
 
 impl ForwardedAnswer {
+    /// The reply to [`ask`].
+    pub(crate) fn of(answer: Option<impl Serialize>) -> Self {
+        answer.map_or(Self::NotLeader, |it| Self::Reply { msg_type: 0, body: codec::encode(&it) })
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         codec::encode(self)
+    }
+}
+
+/// Sends an encoded question to the handler `release` of controller `id`, and decodes the answer.
+pub(crate) async fn ask<E: Env, A: DeserializeOwned>(
+    controller: &Controller<E>,
+    id: u64,
+    release: u16,
+    question: Vec<u8>,
+    wait: Span,
+) -> Option<A> {
+    let request = Forwarded::between_peers(controller.setup().slurm_uid(), release, question);
+    let bytes = controller.raft().forward(id, request.encode(), wait).await.ok()?;
+    match codec::decode(&bytes).ok()? {
+        ForwardedAnswer::Reply { body, .. } => codec::decode(&body).ok(),
+        ForwardedAnswer::NotLeader => None,
     }
 }

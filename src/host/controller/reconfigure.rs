@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
-use flurm_model::{Command, Config, McsLabels, NodeBase, NodeName};
+use flurm_model::{Command, Config, McsLabels, NodeName};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Message;
 use futures_util::future::join_all;
@@ -55,13 +55,7 @@ pub(crate) async fn reconfigure<E: Env>(attempt: &Attempt<'_, E>) -> Result<(), 
         Some(_) => {}
         None => configure(attempt, ReloadCause::Order).await?,
     }
-    let nodes: Vec<NodeName> = {
-        let cluster = controller.cluster();
-        let nodes = cluster.nodes().filter(|node| node.base != NodeBase::Future);
-        let mut nodes: Vec<_> = nodes.collect();
-        nodes.sort_by_key(|node| !node.is_responding());
-        nodes.into_iter().map(|node| node.conf.name.clone()).collect()
-    };
+    let nodes = orders::broadcast_nodes(controller);
     let controller = controller.clone();
     detach::<E>(async move {
         let tell = |node| reconfigure_node(controller.clone(), before.clone(), node);
@@ -113,9 +107,7 @@ async fn resolve_groups<E: Env>(
         match (gid, before.iter().find(|(known, _)| *known == name)) {
             (Ok(Some(gid)), _) | (Ok(None) | Err(_), Some(&(_, gid))) => groups.push((name, gid)),
             (Ok(None), None) => tracing::warn!("MCSParameters: unknown group {name}"),
-            (Err(error), None) => {
-                return Err(ReconfigureError::GroupLookup { name: name.clone(), source: error });
-            }
+            (Err(source), None) => return Err(ReconfigureError::GroupLookup { name, source }),
         }
     }
     Ok(())

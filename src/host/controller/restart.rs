@@ -18,7 +18,6 @@ use crate::controller::reconfigure;
 use crate::controller::state::Controller;
 use crate::controller::survey::{self, Answer, Question};
 use crate::setup::Setup;
-use crate::task::detach;
 
 /// First and maximum interval between two questions to the other controllers.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
@@ -67,18 +66,15 @@ pub(crate) async fn note_start<E: Env>(controller: Controller<E>) {
 
 /// On a new leader, applies its files once all controllers have restarted with them, and warns
 /// while they are not in force.
-pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
-    let controller = controller.clone();
-    detach::<E>(async move {
-        let mut is_pending = poll(&controller, term).await;
-        warn_of_other_files(&controller).await;
-        let mut pause = PAUSE.0;
-        while is_pending && controller.leading() == Some(term) {
-            E::Rt::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE.1);
-            is_pending = poll(&controller, term).await;
-        }
-    });
+pub(crate) async fn run<E: Env>(controller: Controller<E>, term: u64) {
+    let mut is_pending = poll(&controller, term).await;
+    warn_of_other_files(&controller).await;
+    let mut pause = PAUSE.0;
+    while is_pending && controller.leading() == Some(term) {
+        E::Rt::sleep(pause).await;
+        pause = (pause * 2).min(PAUSE.1);
+        is_pending = poll(&controller, term).await;
+    }
 }
 
 /// Applies this controller's files if the others agree. Returns whether they may do so later.

@@ -6,13 +6,14 @@
 use std::time::Duration;
 
 use flurm_ctld::Identity;
-use flurm_model::{NodeBase, NodeName};
+use flurm_model::NodeName;
 use flurm_rt::{AsyncRuntime, Env, Select2};
-use flurm_wire::messages::{ReturnCode, Shutdown};
+use flurm_wire::messages::Shutdown;
 use flurm_wire::{Errno, Message};
 
 use crate::controller::fan_out::fan_out;
 use crate::controller::orders;
+use crate::controller::rpc::reply::code;
 use crate::controller::state::Controller;
 
 /// Controllers and node daemons (`SLURMCTLD_SHUTDOWN_ALL` in slurm.h).
@@ -44,13 +45,7 @@ pub(crate) async fn handle<E: Env>(
 }
 
 async fn stop_nodes<E: Env>(controller: &Controller<E>) {
-    let nodes: Vec<NodeName> = {
-        let cluster = controller.cluster();
-        let nodes = cluster.nodes().filter(|node| node.base != NodeBase::Future);
-        let mut nodes: Vec<_> = nodes.collect();
-        nodes.sort_by_key(|node| !node.is_responding());
-        nodes.into_iter().map(|node| node.conf.name.clone()).collect()
-    };
+    let nodes = orders::broadcast_nodes(controller);
     let stop = |node: NodeName| {
         let controller = controller.clone();
         async move {
@@ -61,8 +56,4 @@ async fn stop_nodes<E: Env>(controller: &Controller<E>) {
         }
     };
     fan_out::<E, _, _>(FANOUT_MAX, nodes, stop).await;
-}
-
-fn code(errno: Errno) -> Message {
-    Message::ResponseSlurmRc(ReturnCode { return_code: errno.0 })
 }

@@ -25,15 +25,11 @@ pub(crate) async fn run<E: Env>(controller: Controller<E>, sighup: Notify) {
 
 async fn ask_leader<E: Env>(controller: &Controller<E>) -> Result<(), ReconfigureError> {
     let (release, message) = (Release::NEWEST, Message::RequestReconfigure);
+    let (uid, body) = (controller.setup().slurm_uid(), message.to_bytes(release));
     let request = Forwarded {
-        uid: controller.setup().slurm_uid(),
-        gid: 0,
         key: Some(fresh_key(controller).0),
-        user: None,
-        peer: String::new(),
-        release: release.version(),
         msg_type: message.msg_type(),
-        body: message.to_bytes(release),
+        ..Forwarded::between_peers(uid, release.version(), body)
     };
     let wait = controller.hold_max();
     let (msg_type, body) = match forward::ask_leader(controller, &request, wait).await {

@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 use crate::controller::digest::Digest;
 use crate::controller::handover;
 use crate::controller::leader::fitness;
-use crate::controller::peers::{Forwarded, ForwardedAnswer};
+use crate::controller::peers::{self, ForwardedAnswer};
 use crate::controller::state::Controller;
 
-/// [`Forwarded::release`] of a question.
+/// [`peers::Forwarded::release`] of a question.
 pub(crate) const RELEASE: u16 = 0;
 /// How long a peer may take to answer.
 const ANSWER_MAX: Span = Span::secs(5);
@@ -63,13 +63,7 @@ pub(crate) async fn ask<E: Env>(
     if id == controller.raft().status().id {
         return answer(controller, question).await;
     }
-    let uid = controller.setup().slurm_uid();
-    let request = Forwarded::between_peers(uid, RELEASE, codec::encode(question));
-    let bytes = controller.raft().forward(id, request.encode(), ANSWER_MAX).await.ok()?;
-    match codec::decode(&bytes).ok()? {
-        ForwardedAnswer::Reply { body, .. } => codec::decode(&body).ok(),
-        ForwardedAnswer::NotLeader => None,
-    }
+    peers::ask(controller, id, RELEASE, codec::encode(question), ANSWER_MAX).await
 }
 
 /// Asks the controllers `ids` concurrently. The answers have the same order.
@@ -102,10 +96,7 @@ pub(crate) async fn serve<E: Env>(controller: &Controller<E>, body: &[u8]) -> Fo
     {
         tracing::warn!("could not hand over to the controller with Id {to}: {text}");
     }
-    match answer(controller, &question).await {
-        Some(answer) => ForwardedAnswer::Reply { msg_type: 0, body: codec::encode(&answer) },
-        None => ForwardedAnswer::NotLeader,
-    }
+    ForwardedAnswer::of(answer(controller, &question).await)
 }
 
 async fn answer<E: Env>(controller: &Controller<E>, question: &Question) -> Option<Answer> {
@@ -125,7 +116,7 @@ async fn answer<E: Env>(controller: &Controller<E>, question: &Question) -> Opti
         Question::VersionMax => {
             Some(Answer::VersionMax(controller.executable().running().cluster_version_max))
         }
-        Question::Digest(index) => controller.digests().at(*index).map(Answer::Digest),
+        Question::Digest(index) => controller.local().digests.at(*index).map(Answer::Digest),
         Question::ReadIndex => controller.raft().read_barrier().await.ok().map(Answer::Index),
         Question::Candidacy => handover::candidacy(controller).await.map(Answer::Index),
         // Only a peer asks this; see `serve`.

@@ -41,6 +41,10 @@ fn unavailable(text: &str) -> Refusal {
     Refusal::new(Errno::ESLURM_DB_CONNECTION, text)
 }
 
+fn unsupported(text: &str) -> Refusal {
+    Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text)
+}
+
 /// The settings of slurmdbd.conf, if there is one. `PrivateData` and `TrackWCKey` of slurm.conf
 /// apply too.
 pub(super) fn server_conf<E: Env>(controller: &Controller<E>) -> ServerConf {
@@ -65,14 +69,14 @@ pub(super) fn hand_over<E: Env>(controller: &Controller<E>, outcomes: Outcomes) 
 pub(super) async fn serve<E: Env>(controller: &Controller<E>) {
     const SUBJECT: &str = "the accounting port";
     let (server, backend, mut outage) = (
-        Server::new(controller.sessions().clone(), None),
+        Server::new(controller.local().sessions.clone(), None),
         Embedded(controller.clone()),
         Outage::default(),
     );
     let port = || flurm_ctld::accounting::storage_port(&controller.setup().conf());
     let mut progress = controller.accounting().progress.clone();
     loop {
-        controller.sessions().opened().await;
+        controller.local().sessions.opened().await;
         let bound = port();
         let listeners = match listen(controller, bound).await {
             Ok(listeners) => listeners,
@@ -244,7 +248,7 @@ impl<E: Env> Backend<E> for Embedded<E> {
         let (controller, key) = (&self.0, write.key.expect("a session's write has a key"));
         if matches!(write.operation, Operation::Register { .. }) {
             let text = "embedded accounting serves only its own controllers; use flurmdbd for several clusters";
-            return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
+            return Err(unsupported(text));
         }
         controller.accounting().lock().outcomes.insert(key, None);
         let _awaited = Awaited(controller, key);
@@ -280,26 +284,21 @@ impl<E: Env> Backend<E> for Embedded<E> {
     fn admit(&self, request: &DbdMessage) -> Result<(), Refusal> {
         if flurm_dbd::catalog::changes_federations(request) {
             let text = "embedded accounting serves one cluster; federations need flurmdbd";
-            return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
+            return Err(unsupported(text));
         }
         Ok(())
     }
 
     async fn deliver(&self, _: &str, _: Batch) -> Result<Cursor, Refusal> {
-        Err(Refusal::new(
-            Errno::ESLURM_NOT_SUPPORTED,
-            "embedded accounting serves only its own controllers",
-        ))
+        Err(unsupported("embedded accounting serves only its own controllers"))
     }
 
     async fn reconfigure(&self) -> Result<(), Refusal> {
-        let text = "accounting is embedded in the controllers; use `scontrol reconfigure`";
-        Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text))
+        Err(unsupported("accounting is embedded in the controllers; use `scontrol reconfigure`"))
     }
 
     fn shut_down(&self) -> Result<(), Refusal> {
-        let text = "accounting is embedded in the controllers; use `scontrol shutdown`";
-        Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text))
+        Err(unsupported("accounting is embedded in the controllers; use `scontrol shutdown`"))
     }
 
     /// Names this controller as that of its cluster, for `--clusters`. Any replica takes any

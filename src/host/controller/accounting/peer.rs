@@ -10,10 +10,10 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::{policy, propose, recovery, window};
-use crate::controller::peers::{Forwarded, ForwardedAnswer};
+use crate::controller::peers::{self, ForwardedAnswer};
 use crate::controller::state::{Controller, ProposeFailure};
 
-/// [`Forwarded::release`] of a request.
+/// [`peers::Forwarded::release`] of a request.
 pub(crate) const RELEASE: u16 = 1;
 /// How long a peer may take to report its cursor.
 pub(super) const CURSOR_WAIT: Span = Span::millis(500);
@@ -63,13 +63,7 @@ pub(super) async fn ask<E: Env>(
     if id == controller.raft().status().id {
         return answer(controller, id, question).await;
     }
-    let uid = controller.setup().slurm_uid();
-    let request = Forwarded::between_peers(uid, RELEASE, codec::encode(&question));
-    let bytes = controller.raft().forward(id, request.encode(), wait).await.ok()?;
-    match codec::decode(&bytes).ok()? {
-        ForwardedAnswer::Reply { body, .. } => codec::decode(&body).ok(),
-        ForwardedAnswer::NotLeader => None,
-    }
+    peers::ask(controller, id, RELEASE, codec::encode(&question), wait).await
 }
 
 /// Asks the leader once.
@@ -100,10 +94,7 @@ pub(crate) async fn serve<E: Env>(
     body: &[u8],
 ) -> ForwardedAnswer {
     let Ok(question) = codec::decode(body) else { return ForwardedAnswer::NotLeader };
-    match answer(controller, peer, question).await {
-        Some(answer) => ForwardedAnswer::Reply { msg_type: 0, body: codec::encode(&answer) },
-        None => ForwardedAnswer::NotLeader,
-    }
+    ForwardedAnswer::of(answer(controller, peer, question).await)
 }
 
 async fn answer<E: Env>(

@@ -130,7 +130,7 @@ async fn answer<E: Env>(
             Box::pin(nodes::change(attempt, &nodes, &action, uid)).await?
         }
         Request::ConfApply => {
-            let _counted = controller.leader_requests().try_enter()?;
+            let _counted = controller.local().leader_requests.try_enter()?;
             Box::pin(conf::apply(attempt)).await
         }
         Request::ReportLease { holder, report } => {

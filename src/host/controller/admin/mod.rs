@@ -66,6 +66,6 @@ async fn reload<E: Env>(controller: &Controller<E>, stream: &mut <E::Net as Net>
     admin::send_reply::<E>(stream, &prepared.as_ref().map_err(ToString::to_string).and_then(json))
         .await;
     if prepared.is_ok() {
-        controller.retirement().notify();
+        controller.local().retirement.notify();
     }
 }

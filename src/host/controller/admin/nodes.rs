@@ -72,8 +72,8 @@ pub(super) async fn change<E: Env>(
     if is_fence {
         failures = answering(controller, &pinged, &names).await;
     }
-    let _counted = controller.leader_requests().try_enter()?;
-    let _lock = controller.node_lock().exclude::<E>().await?;
+    let _counted = controller.local().leader_requests.try_enter()?;
+    let _lock = controller.local().node_lock.exclude::<E>().await?;
     if is_fence {
         let cluster = controller.cluster();
         let daemon = |of: &Cluster, name: &str| of.node(name).map(daemon_of);

@@ -94,7 +94,7 @@ async fn status<E: Env>(controller: &Controller<E>, uid: u32) -> ControllerStatu
         data_bytes,
         disk_bytes: disk.0,
         disk_free_bytes: disk.1,
-        digest: controller.digests().last_check(),
+        digest: controller.local().digests.last_check(),
         awaited_nodes: cluster.awaited_nodes().len(),
         awaited_names: cluster.awaited_nodes().take(names_max).map(ToString::to_string).collect(),
     }

@@ -56,10 +56,8 @@ pub(super) async fn finalize<E: Env>(
         match answer {
             _ if flurm_base::planted::is("host_finalizes_unasked") => {}
             Some(Answer::VersionMax(max)) if target <= max => {}
-            Some(_) => {
-                return Err(AdminError::OutdatedMember { name: name.clone(), target });
-            }
-            None => return Err(AdminError::SilentMember(name.clone())),
+            Some(_) => return Err(AdminError::OutdatedMember { name, target }),
+            None => return Err(AdminError::SilentMember(name)),
         }
     }
     propose(controller, ClusterAct::Finalize(target)).await.map_err(|failure| match failure {

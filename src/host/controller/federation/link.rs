@@ -48,7 +48,7 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64, peer: u8)
     let clock = controller.env().clock();
     let name = name_of(controller.locked().cluster(), peer).map(str::to_owned);
     let Some(name) = name else { return };
-    controller.contacts().lock().insert(peer, clock.monotonic());
+    controller.local().contacts.lock().insert(peer, clock.monotonic());
     let mut link = Link {
         controller,
         peer,
@@ -136,7 +136,7 @@ impl<E: Env> Link<'_, E> {
         if sender_of(controller.locked().cluster(), &reply)? != peer {
             return Err(LinkError::OtherCluster(reply.from.1.clone()));
         }
-        controller.contacts().lock().insert(peer, controller.env().clock().monotonic());
+        controller.local().contacts.lock().insert(peer, controller.env().clock().monotonic());
         (self.answered, self.failures) = (Some(endpoint.clone()), 0);
         self.position = Some(reply.batch.received);
         self.must_follow_up = reply.batch.clock != request.batch.received;
@@ -158,7 +158,7 @@ impl<E: Env> Link<'_, E> {
         tracing::debug!("call to cluster {} failed: {text}", self.name);
         self.failures += usize::from(self.answered.take().is_none());
         let received =
-            self.controller.contacts().lock().get(&self.peer).copied().unwrap_or(Span(0));
+            self.controller.local().contacts.lock().get(&self.peer).copied().unwrap_or(Span(0));
         if received + SILENCE_MAX.get() <= self.controller.env().clock().monotonic() {
             self.record(None, text).await;
         }

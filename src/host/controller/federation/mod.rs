@@ -7,7 +7,7 @@ pub(crate) mod storage;
 mod transport;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
 use flurm_base::knob::Knob;
 use flurm_base::sync::Mutex;
@@ -26,14 +26,7 @@ static GRANT_MAX: Knob<Span> =
     Knob::new("host.federation.grant_max", Span::secs(5), Span::millis(200), Span::secs(10));
 
 /// When each peer last called or answered this controller, in monotonic time.
-#[derive(Default)]
-pub(crate) struct Contacts(Mutex<BTreeMap<u8, Span>>);
-
-impl Contacts {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u8, Span>> {
-        self.0.lock()
-    }
-}
+pub(crate) type Contacts = Mutex<BTreeMap<u8, Span>>;
 
 /// The leader's tasks for the federation.
 #[derive(Default)]

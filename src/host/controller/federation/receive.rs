@@ -83,7 +83,7 @@ async fn answer<E: Env>(controller: &Controller<E>, body: &[u8]) -> Result<Excha
         return Err(LinkError::NoLeader);
     }
     let peer = sender_of(controller.locked().cluster(), &request)?;
-    controller.contacts().lock().insert(peer, controller.env().clock().monotonic());
+    controller.local().contacts.lock().insert(peer, controller.env().clock().monotonic());
     let known = controller.locked().cluster().peer(peer).cloned().unwrap_or_default();
     if known.is_down {
         request.controllers.truncate(CONTROLLERS_MAX);

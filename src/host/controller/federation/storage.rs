@@ -38,15 +38,9 @@ impl Membership {
         if controller.locked().cluster().federation() == next.as_ref() {
             return Ok(());
         }
-        match super::commit(controller, FederationAct::Membership(next)).await {
-            Ok(Reply::Refused(refusal)) => {
-                tracing::error!(
-                    "this cluster does not take part in its federation: {}",
-                    refusal.text
-                );
-            }
-            Ok(_) => {}
-            Err(failure) => return Err(failure.into()),
+        let reply = super::commit(controller, FederationAct::Membership(next)).await?;
+        if let Reply::Refused(refusal) = reply {
+            tracing::error!("this cluster does not take part in its federation: {}", refusal.text);
         }
         Ok(())
     }

@@ -26,18 +26,21 @@
 
 use std::sync::Arc;
 
+use flurm_base::Span;
 use flurm_base::sync::Mutex;
-use flurm_base::{AttemptId, JobId, Span};
 use flurm_ctld::{SuspendOrder, UnsignedLaunch, UnsignedPrepare};
-use flurm_model::{Cluster, Command, NodeName, Order};
+use flurm_model::{Cluster, Command, EndCause, NodeName, Order};
 use flurm_rt::{AsyncRuntime, Clock, Env, Net, Select2};
 use flurm_wire::records::{Credential, CredentialBody};
 use flurm_wire::{Errno, Message, Release};
 
+use crate::auth::munge::MungeError;
 use crate::controller::leader::deliveries::Deliveries;
 use crate::controller::leader::signals::Signals;
 use crate::controller::leader::{burst_buffer, job_programs, mail, power, trigger};
-use crate::controller::orders::{OrderError, call_node, commit, current, send_launch};
+use crate::controller::orders::{
+    NodeOrder, OrderError, call_node, commit, require_term, send_launch,
+};
 use crate::controller::rpc::allocations;
 use crate::controller::scan::{Pace, scan};
 use crate::controller::slurmd::orders::{Sent, Try};
@@ -186,35 +189,33 @@ async fn dispatch<E: Env>(
     failures: u32,
 ) -> Result<(), OrderError> {
     let (controller, term) = (&agent.controller, agent.term);
+    let on = |job, attempt, node| NodeOrder { controller, term, job, attempt, node };
     match order {
-        Order::Launch { job, attempt, node } => {
-            launch(controller, term, *job, *attempt, node).await
-        }
-        Order::Prepare { job, attempt, node } => {
-            prepare(controller, term, *job, *attempt, node).await
-        }
+        Order::Launch { job, attempt, node } => launch(&on(*job, *attempt, node)).await,
+        Order::Prepare { job, attempt, node } => prepare(&on(*job, *attempt, node)).await,
         Order::Terminate { job, attempt, node, cause, .. } => {
-            terminate(controller, term, (*job, *attempt), node, *cause, failures == 0).await
+            terminate(&on(*job, *attempt, node), *cause, failures == 0).await
         }
-        Order::EndOrphan { job, attempt, node } => {
-            end_orphan(controller, term, *job, *attempt, node).await
-        }
+        Order::EndOrphan { job, attempt, node } => end_orphan(&on(*job, *attempt, node)).await,
         Order::Signal { .. } | Order::SignalStep { .. } => {
             agent.signals.deliver(controller, order).await
         }
         Order::Tell { job, attempt, news } => {
             allocations::send_notice(controller, term, *job, *attempt, *news, failures).await
         }
-        Order::Mail { job, kind, written } => {
-            mail::send(controller, term, *job, *kind, *written).await
+        Order::Mail { .. } | Order::Burst { .. } | Order::Trigger { .. } | Order::Power { .. }
+            if controller.leading() != Some(term) =>
+        {
+            Err(OrderError::NotLeader)
         }
-        Order::Burst { job, turn } => burst_buffer::work(controller, term, *job, *turn).await,
+        Order::Mail { job, kind, written } => mail::send(controller, *job, *kind, *written).await,
+        Order::Burst { job, turn } => burst_buffer::work(controller, *job, *turn).await,
         Order::Program { job, attempt, program } => {
             job_programs::run(controller, term, *job, *attempt, *program).await
         }
-        Order::Trigger { run } => trigger::run(controller, term, *run).await,
+        Order::Trigger { run } => trigger::run(controller, *run).await,
         Order::Power { program, since, nodes } => {
-            power::run(controller, term, *program, *since, nodes).await
+            power::run(controller, *program, *since, nodes).await
         }
         Order::Suspend { job, attempt, node, resume, sequence } => {
             let (job, attempt, sequence, resume) = (*job, *attempt, *sequence, *resume);
@@ -223,39 +224,15 @@ async fn dispatch<E: Env>(
     }
 }
 
-async fn launch<E: Env>(
-    controller: &Controller<E>,
-    term: u64,
-    job: JobId,
-    attempt: AttemptId,
-    node: &NodeName,
-) -> Result<(), OrderError> {
-    let unsigned = current(controller, term, job, attempt, |view, job| {
-        view.launch(job, view.cluster.order_term(term))
-    })?;
-    let Some(mut unsigned) = unsigned.flatten() else { return Ok(()) };
-    trace::export_to_script(controller, attempt, &mut unsigned.launch.environment);
-    let message = sign(controller, unsigned).await?;
-    let reply = send_launch(Release::NEWEST, controller, node, &message).await?;
-    let errno = return_code(&reply)?;
-    let at = controller.env().clock().wall();
-    let node = node.clone();
-    let command = if errno == Errno::SLURM_SUCCESS {
-        Command::LaunchConfirmed { at, job, attempt, node }
-    } else {
-        tracing::warn!(target: AGENT, job = job.0, "{node} refused the launch: {errno}");
-        Command::LaunchFailed { at, job, attempt, node, errno: errno.0 }
-    };
-    commit(controller, &command).await
-}
-
-async fn sign<E: Env>(
-    controller: &Controller<E>,
-    unsigned: UnsignedLaunch,
-) -> Result<Message, OrderError> {
-    let UnsignedLaunch { mut launch, credential } = unsigned;
+async fn launch<E: Env>(order: &NodeOrder<'_, E>) -> Result<(), OrderError> {
+    let NodeOrder { controller, term, attempt, node, .. } = *order;
+    let unsigned = order.current(|view, job| view.launch(job, view.cluster.order_term(term)))?;
+    let Some(UnsignedLaunch { mut launch, credential }) = unsigned.flatten() else { return Ok(()) };
+    trace::export_to_script(controller, attempt, &mut launch.environment);
     launch.cred = sign_credential(controller, credential, Release::NEWEST).await?.into();
-    Ok(Message::RequestBatchJobLaunch(Box::new(launch)))
+    let request = Message::RequestBatchJobLaunch(Box::new(launch));
+    let reply = send_launch(Release::NEWEST, controller, node, &request).await?;
+    order.commit_launch(return_code(&reply)?).await
 }
 
 /// Completes the user's identity in a job credential and signs it for `release`.
@@ -263,24 +240,17 @@ pub(crate) async fn sign_credential<E: Env>(
     controller: &Controller<E>,
     mut body: CredentialBody,
     release: Release,
-) -> Result<Credential, OrderError> {
+) -> Result<Credential, MungeError> {
     crate::controller::passwd::complete(controller.setup(), &mut body.id).await;
     let reader = controller.setup().slurmd_uid();
-    let signed = controller.setup().auth().sign_credential(body, release, reader).await;
-    Ok(signed?)
+    controller.setup().auth().sign_credential(body, release, reader).await
 }
 
 /// Sends `REQUEST_LAUNCH_PROLOG`. The order stays outstanding until the node reports completion.
-async fn prepare<E: Env>(
-    controller: &Controller<E>,
-    term: u64,
-    job: JobId,
-    attempt: AttemptId,
-    node: &NodeName,
-) -> Result<(), OrderError> {
-    let unsigned = current(controller, term, job, attempt, |view, job| {
-        view.prepare(job, node, view.cluster.order_term(term))
-    })?;
+async fn prepare<E: Env>(order: &NodeOrder<'_, E>) -> Result<(), OrderError> {
+    let NodeOrder { controller, term, job, node, .. } = *order;
+    let unsigned =
+        order.current(|view, job| view.prepare(job, node, view.cluster.order_term(term)))?;
     let Some(UnsignedPrepare { mut launch, credential }) = unsigned.flatten() else {
         return Ok(());
     };
@@ -291,27 +261,22 @@ async fn prepare<E: Env>(
         Errno::SLURM_SUCCESS => Err(OrderError::InProgress),
         errno => {
             tracing::warn!(target: AGENT, job = job.0, "{node} refused the prolog launch: {errno}");
-            let (at, node) = (controller.env().clock().wall(), node.clone());
-            let failed = Command::NodePrepared { at, job, attempt, node, errno: errno.0 };
-            commit(controller, &failed).await
+            order.commit_prolog(errno).await
         }
     }
 }
 
 async fn terminate<E: Env>(
-    controller: &Controller<E>,
-    term: u64,
-    (job, attempt): (JobId, AttemptId),
-    node: &NodeName,
-    cause: flurm_model::EndCause,
+    order: &NodeOrder<'_, E>,
+    cause: EndCause,
     is_first: bool,
 ) -> Result<(), OrderError> {
-    if is_first && cause != flurm_model::EndCause::Finished {
-        allocations::notify_steps(controller, term, job, attempt, node);
+    if is_first && cause != EndCause::Finished {
+        allocations::notify_steps(order);
     }
-    let has_epilog = !controller.setup().conf().paths.epilog.is_empty();
-    let kill = current(controller, term, job, attempt, |view, job| {
-        let term = view.cluster.order_term(term);
+    let has_epilog = !order.controller.setup().conf().paths.epilog.is_empty();
+    let kill = order.current(|view, job| {
+        let term = view.cluster.order_term(order.term);
         Box::new(match has_epilog {
             true => view.terminate_with_epilog(job, term),
             false => view.terminate(job, term),
@@ -319,35 +284,11 @@ async fn terminate<E: Env>(
     })?;
     let Some(kill) = kill else { return Ok(()) };
     let message = match cause {
-        flurm_model::EndCause::TimeLimit => Message::RequestKillTimelimit(kill),
-        flurm_model::EndCause::Preempted => Message::RequestKillPreempted(kill),
-        flurm_model::EndCause::Finished | flurm_model::EndCause::Killed => {
-            Message::RequestTerminateJob(kill)
-        }
+        EndCause::TimeLimit => Message::RequestKillTimelimit(kill),
+        EndCause::Preempted => Message::RequestKillPreempted(kill),
+        EndCause::Finished | EndCause::Killed => Message::RequestTerminateJob(kill),
     };
-    end(controller, job, attempt, node, &message).await
-}
-
-/// Sends a termination RPC. Succeeds only once the node confirms that the attempt is gone.
-pub(crate) async fn end<E: Env>(
-    controller: &Controller<E>,
-    job: JobId,
-    attempt: AttemptId,
-    node: &NodeName,
-    message: &Message,
-) -> Result<(), OrderError> {
-    let reply = call_node(controller, node, message).await?;
-    match return_code(&reply)? {
-        Errno::ESLURMD_KILL_JOB_ALREADY_COMPLETE => {
-            let at = controller.env().clock().wall();
-            let node = node.clone();
-            let done = Command::EpilogComplete { at, job, attempt, node, rc: 0 };
-            commit(controller, &done).await
-        }
-        // The node reports when cleanup is complete; until then the order is retried.
-        Errno::SLURM_SUCCESS => Err(OrderError::InProgress),
-        errno => Err(OrderError::Refused(errno)),
-    }
+    order.end(&message).await
 }
 
 async fn suspend<E: Env>(
@@ -367,18 +308,11 @@ async fn suspend<E: Env>(
 }
 
 /// Terminates an orphaned attempt that may still run on a node.
-async fn end_orphan<E: Env>(
-    controller: &Controller<E>,
-    term: u64,
-    job: JobId,
-    attempt: AttemptId,
-    node: &NodeName,
-) -> Result<(), OrderError> {
-    if controller.leading() != Some(term) {
-        return Err(OrderError::NotLeader);
-    }
-    let now = controller.env().clock().wall();
+async fn end_orphan<E: Env>(order: &NodeOrder<'_, E>) -> Result<(), OrderError> {
+    let NodeOrder { controller, term, job, attempt, node } = *order;
+    require_term(controller, term)?;
+    let now = order.now();
     let term = controller.locked().cluster().order_term(term);
     let kill = flurm_ctld::terminate_orphan(job.0, attempt.0, node, term, now);
-    end(controller, job, attempt, node, &Message::RequestTerminateJob(Box::new(kill))).await
+    order.end(&Message::RequestTerminateJob(Box::new(kill))).await
 }

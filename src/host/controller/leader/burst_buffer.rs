@@ -81,13 +81,9 @@ async fn work_dir<E: Env>(controller: &Controller<E>) -> Result<PathBuf, OrderEr
 /// Runs the functions of a stage and commits the result.
 pub(crate) async fn work<E: Env>(
     controller: &Controller<E>,
-    term: u64,
     job: JobId,
     turn: u32,
 ) -> Result<(), OrderError> {
-    if controller.leading() != Some(term) {
-        return Err(OrderError::NotLeader);
-    }
     let work_dir = work_dir(controller).await?;
     let (script, paths) =
         (work_dir.join(format!("{job}.script")), work_dir.join(format!("{job}.paths")));

@@ -1,7 +1,7 @@
 //! Declares unresponsive nodes lost, and runs `FenceProgram` for them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use flurm_base::sync::Mutex;
 use flurm_base::{Span, Time};
@@ -41,18 +41,15 @@ struct Progress {
 type Runs = Arc<Mutex<BTreeMap<Outage, Progress>>>;
 
 /// Watches for lost nodes in the background until `term` ends.
-pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
-    let controller = controller.clone();
-    detach::<E>(async move {
-        let runs = Runs::default();
-        while controller.leading() == Some(term) {
-            if let Err(error) = release_lost_nodes(&controller, term).await {
-                tracing::debug!(target: NODE_PING, "could not commit the loss of a node: {error}");
-            }
-            start_programs(&controller, term, &runs).await;
-            E::Rt::sleep(POLL_INTERVAL.duration()).await;
+pub(crate) async fn run<E: Env>(controller: Controller<E>, term: u64) {
+    let runs = Runs::default();
+    while controller.leading() == Some(term) {
+        if let Err(error) = release_lost_nodes(&controller, term).await {
+            tracing::debug!(target: NODE_PING, "could not commit the loss of a node: {error}");
         }
-    });
+        start_programs(&controller, term, &runs).await;
+        E::Rt::sleep(POLL_INTERVAL.duration()).await;
+    }
 }
 
 async fn release_lost_nodes<E: Env>(
@@ -82,7 +79,7 @@ async fn start_programs<E: Env>(controller: &Controller<E>, term: u64, runs: &Ru
     let outages = scan(controller, Cluster::order_sources, flurm_ctld::fences_needed).await;
     let Some(outages) = outages else { return };
     let now = clock_now(controller);
-    let mut table = lock(runs);
+    let mut table = runs.lock();
     table.retain(|outage, run| run.running || outages.contains(outage));
     for outage in outages {
         table.entry(outage).or_default();
@@ -101,7 +98,7 @@ async fn start_programs<E: Env>(controller: &Controller<E>, term: u64, runs: &Ru
             }
             let pause = Span(RETRY_MIN.0 << failures.min(10)).min(RETRY_MAX);
             let (due, failures) = (clock_now(&controller) + pause, failures.saturating_add(1));
-            lock(&runs).insert(outage, Progress { running: false, failures, due });
+            runs.lock().insert(outage, Progress { running: false, failures, due });
         });
     }
 }
@@ -154,8 +151,4 @@ pub(crate) async fn record<E: Env>(
 ) -> Result<(), OrderError> {
     let at = controller.env().clock().wall();
     commit(controller, &Command::NodeFenced { at, node, since, fence }).await
-}
-
-fn lock(runs: &Runs) -> MutexGuard<'_, BTreeMap<Outage, Progress>> {
-    runs.lock()
 }

@@ -15,7 +15,6 @@ use crate::controller::scan::scan;
 use crate::controller::state::Controller;
 use crate::controller::survey::{self, Answer, Question};
 use crate::lookup::is_literal;
-use crate::task::detach;
 
 /// Interval between checks.
 const CHECK_PAUSE: Duration = Duration::from_secs(5);
@@ -23,26 +22,23 @@ const CHECK_PAUSE: Duration = Duration::from_secs(5);
 const SAMPLE_MAX: usize = 8;
 
 /// Checks this controller in the background until `term` ends.
-pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
-    let controller = controller.clone();
-    detach::<E>(async move {
-        let mut is_logged = false;
-        loop {
-            E::Rt::sleep(CHECK_PAUSE).await;
-            if controller.leading() != Some(term) {
-                return;
-            }
-            let hosts = scan(&controller, Cluster::nodes_count, sample).await.unwrap_or_default();
-            let Err(reason) = check(&controller, &hosts).await else {
-                is_logged = false;
-                continue;
-            };
-            if !std::mem::replace(&mut is_logged, true) {
-                tracing::error!("this controller cannot send requests to nodes: {reason}");
-            }
-            hand_over(&controller, term, hosts).await;
+pub(crate) async fn run<E: Env>(controller: Controller<E>, term: u64) {
+    let mut is_logged = false;
+    loop {
+        E::Rt::sleep(CHECK_PAUSE).await;
+        if controller.leading() != Some(term) {
+            return;
         }
-    });
+        let hosts = scan(&controller, Cluster::nodes_count, sample).await.unwrap_or_default();
+        let Err(reason) = check(&controller, &hosts).await else {
+            is_logged = false;
+            continue;
+        };
+        if !std::mem::replace(&mut is_logged, true) {
+            tracing::error!("this controller cannot send requests to nodes: {reason}");
+        }
+        hand_over(&controller, term, hosts).await;
+    }
 }
 
 /// Returns the host names of a few responding nodes.

@@ -23,13 +23,10 @@ const FANOUT_MAX: usize = 64;
 const IDLE_PAUSE: Duration = Duration::from_secs(30);
 
 /// Runs health checks in the background until `term` ends.
-pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
-    let controller = controller.clone();
-    detach::<E>(async move {
-        while controller.leading() == Some(term) {
-            round(&controller, term).await;
-        }
-    });
+pub(crate) async fn run<E: Env>(controller: Controller<E>, term: u64) {
+    while controller.leading() == Some(term) {
+        round(&controller, term).await;
+    }
 }
 
 /// Sends one request to each selected node. Takes one interval.

@@ -36,7 +36,7 @@ struct Inquiry<'a, E: Env> {
 
 impl<E: Env> Drop for Inquiry<'_, E> {
     fn drop(&mut self) {
-        self.controller.inquiries().0.lock().remove(self.holder);
+        self.controller.local().inquiries.0.lock().remove(self.holder);
     }
 }
 
@@ -82,7 +82,7 @@ impl<'a, E: Env> Inquiry<'a, E> {
         let cluster = controller.cluster();
         let terms = cluster.lease_terms(cluster.open_lease(holder)?.0, &holder.node)?;
         let most = INQUIRIES_MAX.min(controller.env().net().connections_max().div_ceil(16));
-        let mut running = controller.inquiries().0.lock();
+        let mut running = controller.local().inquiries.0.lock();
         (running.len() < most && running.insert(holder.clone())).then(|| Self {
             controller,
             holder,

@@ -19,14 +19,10 @@ const MAIL_MAX: Duration = Duration::from_secs(120);
 
 pub(crate) async fn send<E: Env>(
     controller: &Controller<E>,
-    term: u64,
     job: JobId,
     kind: u16,
     written: Time,
 ) -> Result<(), OrderError> {
-    if controller.leading() != Some(term) {
-        return Err(OrderError::NotLeader);
-    }
     let envelope = controller.with_tables(|view| {
         Some((view.envelope(job, kind, written)?, view.cluster.job(job)?.spec.gid))
     });

@@ -119,16 +119,16 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64, backlog: Option<Bac
         return;
     }
     agent::begin(controller, term).await;
-    restart::begin(controller, term);
-    uids::begin(controller, term);
-    fitness::begin(controller, term);
+    detach::<E>(restart::run(controller.clone(), term));
+    detach::<E>(uids::run(controller.clone(), term));
+    detach::<E>(fitness::run(controller.clone(), term));
     node_ping::begin(controller, term);
-    fencing::begin(controller, term);
-    health_check::begin(controller, term);
-    srun_ping::begin(controller, term);
+    detach::<E>(fencing::run(controller.clone(), term));
+    detach::<E>(health_check::run(controller.clone(), term));
+    detach::<E>(srun_ping::run(controller.clone(), term));
     site_factor::begin(controller, term);
-    priorities::begin(controller, term);
-    digest::begin(controller, term);
+    detach::<E>(priorities::run(controller.clone(), term));
+    detach::<E>(digest::commit_checkpoints(controller.clone(), term));
     handover::hand_back(controller, term);
     scheduler::begin(controller, term, backlog);
     let mut membership = MembershipReconciler::default();

@@ -30,14 +30,12 @@ pub(crate) fn log(command: &Command) {
 /// Runs a power saving program for `nodes`, or sends them a reboot request.
 pub(crate) async fn run<E: Env>(
     controller: &Controller<E>,
-    term: u64,
     program: PowerProgram,
     since: Time,
     nodes: &[NodeName],
 ) -> Result<(), OrderError> {
-    if controller.leading() != Some(term) {
-        return Err(OrderError::NotLeader);
-    }
+    let clock = controller.env().clock();
+    let done = || Command::PowerTold { at: clock.wall(), program, since, nodes: nodes.to_vec() };
     let conf = controller.setup().conf();
     let options = flurm_conf::Parameters(conf.text("SlurmctldParameters").to_owned());
     let key = match program {
@@ -46,7 +44,7 @@ pub(crate) async fn run<E: Env>(
             for node in nodes {
                 reboot(controller, node).await?;
             }
-            return commit_done(controller, program, since, nodes).await;
+            return commit(controller, &done()).await;
         }
         PowerProgram::Suspend => "SuspendProgram",
         PowerProgram::Resume => "ResumeProgram",
@@ -96,7 +94,7 @@ pub(crate) async fn run<E: Env>(
     {
         tracing::debug!(target: POWER, "{}: {error}", path.display());
     }
-    commit_done(controller, program, since, nodes).await
+    commit(controller, &done()).await
 }
 
 /// Returns the time that a program may take: the longest timeout of the cluster or a partition.
@@ -104,17 +102,6 @@ fn longest_timeout(conf: &Conf) -> Span {
     let own = conf.partitions.iter().filter_map(|it| it.suspend_timeout_s.max(it.resume_timeout_s));
     let own = Span::secs(own.max().unwrap_or(0).into());
     own.max(conf.times.suspend_timeout).max(conf.times.resume_timeout)
-}
-
-async fn commit_done<E: Env>(
-    controller: &Controller<E>,
-    program: PowerProgram,
-    since: Time,
-    nodes: &[NodeName],
-) -> Result<(), OrderError> {
-    let at = controller.env().clock().wall();
-    let nodes = nodes.to_vec();
-    commit(controller, &Command::PowerTold { at, program, since, nodes }).await
 }
 
 async fn reboot<E: Env>(controller: &Controller<E>, node: &NodeName) -> Result<(), OrderError> {

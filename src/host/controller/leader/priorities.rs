@@ -7,7 +7,6 @@ use flurm_rt::{AsyncRuntime, Clock, Env};
 use crate::controller::bulk::propose_all;
 use crate::controller::scan::scan;
 use crate::controller::state::Controller;
-use crate::task::detach;
 
 /// Interval between two looks at the configuration.
 const PAUSE: Span = Span::secs(5);
@@ -15,19 +14,16 @@ const PAUSE: Span = Span::secs(5);
 const COMMAND_JOBS_MAX: usize = 1_000;
 
 /// Runs in the background until `term` ends.
-pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
-    let controller = controller.clone();
-    detach::<E>(async move {
-        let mut last: Option<Span> = None;
-        while controller.leading() == Some(term) {
-            let period = period(controller.locked().cluster());
-            let now = controller.env().clock().monotonic();
-            if period.is_some_and(|period| last.is_none_or(|last| last + period <= now)) {
-                last = Box::pin(raise(&controller, term)).await.map(|()| now);
-            }
-            E::Rt::sleep(PAUSE.duration()).await;
+pub(crate) async fn run<E: Env>(controller: Controller<E>, term: u64) {
+    let mut last: Option<Span> = None;
+    while controller.leading() == Some(term) {
+        let period = period(controller.locked().cluster());
+        let now = controller.env().clock().monotonic();
+        if period.is_some_and(|period| last.is_none_or(|last| last + period <= now)) {
+            last = Box::pin(raise(&controller, term)).await.map(|()| now);
         }
-    });
+        E::Rt::sleep(PAUSE.duration()).await;
+    }
 }
 
 fn period(cluster: &Cluster) -> Option<Span> {

@@ -5,7 +5,7 @@
 //! incomplete signal to all nodes again, and they recognize it by its [tag](signal_tag).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use flurm_base::sync::Mutex;
 use flurm_base::{AttemptId, JobId};
@@ -104,7 +104,7 @@ impl Signals {
             };
             open.insert(signal);
             let nodes: BTreeSet<NodeName> = nodes.iter().cloned().collect();
-            let mut all = self.lock();
+            let mut all = self.0.lock();
             let waiting = all.entry(signal).or_insert_with(|| nodes.clone());
             waiting.retain(|node| nodes.contains(node));
             if waiting.is_empty() {
@@ -117,7 +117,7 @@ impl Signals {
                 }
             }
         }
-        self.lock().retain(|signal, _| open.contains(signal));
+        self.0.lock().retain(|signal, _| open.contains(signal));
         orders
     }
 
@@ -141,18 +141,14 @@ impl Signals {
             && self.awaits(signal, node)
         {
             send(controller, signal, node).await?;
-            let mut all = self.lock();
+            let mut all = self.0.lock();
             is_last = all.get_mut(&signal).is_some_and(|left| left.remove(node) && left.is_empty());
         }
         if is_last { commit(controller, &signal.confirmation()).await } else { Ok(()) }
     }
 
     fn awaits(&self, signal: Signal, node: &NodeName) -> bool {
-        self.lock().get(&signal).is_some_and(|waiting| waiting.contains(node))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Signal, BTreeSet<NodeName>>> {
-        self.0.lock()
+        self.0.lock().get(&signal).is_some_and(|waiting| waiting.contains(node))
     }
 }
 

@@ -40,22 +40,17 @@ const NOTICE: Span = Span::secs(60);
 type LastSeen = BTreeMap<(JobId, AttemptId), Span>;
 
 /// Monitors the clients in the background until `term` ends.
-pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
-    let controller = controller.clone();
-    detach::<E>(async move { monitor(&controller, term).await });
-}
-
-async fn monitor<E: Env>(controller: &Controller<E>, term: u64) {
+pub(crate) async fn run<E: Env>(controller: Controller<E>, term: u64) {
     let mut last_seen = LastSeen::new();
     let mut warned = BTreeSet::new();
     while controller.leading() == Some(term) {
-        warn(controller, &mut warned).await;
+        warn(&controller, &mut warned).await;
         let Some(limit) = controller.setup().conf().times.inactive_limit else {
             last_seen.clear();
             E::Rt::sleep(IDLE_PAUSE.get()).await;
             continue;
         };
-        let clients = scan(controller, Cluster::holding_count, clients).await.unwrap_or_default();
+        let clients = scan(&controller, Cluster::holding_count, clients).await.unwrap_or_default();
         let now = controller.env().clock().monotonic();
         let carried = clients.iter().map(|(key, _)| (*key, *last_seen.get(key).unwrap_or(&now)));
         last_seen = LastSeen::from_iter(carried);
@@ -66,7 +61,7 @@ async fn monitor<E: Env>(controller: &Controller<E>, term: u64) {
         };
         let seen = fan_out::<E, _, _>(FANOUT_MAX.get(), clients, ping).await;
         last_seen.extend(seen.into_iter().flatten().map(|key| (key, now)));
-        end_inactive(controller, term, &last_seen, now, limit).await;
+        end_inactive(&controller, term, &last_seen, now, limit).await;
         E::Rt::sleep(third.min(IDLE_PAUSE.get())).await;
     }
 }

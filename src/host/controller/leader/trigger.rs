@@ -31,14 +31,7 @@ pub(crate) async fn record_leader<E: Env>(
 }
 
 /// Starts a program that is due.
-pub(crate) async fn run<E: Env>(
-    controller: &Controller<E>,
-    term: u64,
-    run: u32,
-) -> Result<(), OrderError> {
-    if controller.leading() != Some(term) {
-        return Err(OrderError::NotLeader);
-    }
+pub(crate) async fn run<E: Env>(controller: &Controller<E>, run: u32) -> Result<(), OrderError> {
     let call = controller.with_tables(|view| view.trigger_call(run));
     if let Some(call) = call
         && let Err(text) = start(controller, run, call).await
@@ -65,10 +58,7 @@ async fn start<E: Env>(
     tracing::debug!(target: TRIGGER, uid, "trigger {run} runs {program}");
     let own = controller.setup().own_uid();
     if own != 0 && own != uid {
-        return Err(LeaderError::Unprivileged {
-            program: program.clone(),
-            user: user.name.clone(),
-        });
+        return Err(LeaderError::Unprivileged { program, user: user.name });
     }
     let proc = controller.env().proc();
     let name = controller.container_name(format_args!("trigger_{run}"));

@@ -12,7 +12,6 @@ use flurm_rt::{AsyncRuntime, Clock, Env};
 
 use crate::controller::fan_out::fan_out;
 use crate::controller::state::Controller;
-use crate::task::detach;
 
 /// Number of concurrent lookups; leaves room for those of requests.
 const FANOUT_MAX: usize = 8;
@@ -101,34 +100,31 @@ pub(crate) async fn resolve<E: Env>(controller: &Controller<E>, accounting: &mut
 
 /// Looks up users in the background until `term` ends: those without a uid, and after a
 /// reconfiguration all, because it may have kept old uids.
-pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
-    let controller = controller.clone();
-    detach::<E>(async move {
-        let (mut seen, mut changes_seen) = {
-            let replica = controller.locked();
-            (replica.configured(), replica.associations_changed())
-        };
-        let mut pending = missing(&controller.cluster().settings().accounting);
-        let (mut pause, mut due) = (RETRY.0, Span(0));
-        while controller.leading() == Some(term) {
-            let configured = controller.locked().configured();
-            if std::mem::replace(&mut seen, configured) != configured {
-                pending = names(&controller.cluster().settings().accounting);
-                (pause, due) = (RETRY.0, Span(0));
-            }
-            let changes = controller.locked().associations_changed();
-            if std::mem::replace(&mut changes_seen, changes) != changes {
-                pending.extend(missing(&controller.cluster().settings().accounting));
-                (pause, due) = (RETRY.0, Span(0));
-            }
-            if !pending.is_empty() && due <= controller.env().clock().monotonic() {
-                retry(&controller, &mut pending).await;
-                due = controller.env().clock().monotonic() + pause;
-                pause = (pause + pause).min(RETRY.1);
-            }
-            E::Rt::sleep(RETRY.0.duration()).await;
+pub(crate) async fn run<E: Env>(controller: Controller<E>, term: u64) {
+    let (mut seen, mut changes_seen) = {
+        let replica = controller.locked();
+        (replica.configured(), replica.associations_changed())
+    };
+    let mut pending = missing(&controller.cluster().settings().accounting);
+    let (mut pause, mut due) = (RETRY.0, Span(0));
+    while controller.leading() == Some(term) {
+        let configured = controller.locked().configured();
+        if std::mem::replace(&mut seen, configured) != configured {
+            pending = names(&controller.cluster().settings().accounting);
+            (pause, due) = (RETRY.0, Span(0));
         }
-    });
+        let changes = controller.locked().associations_changed();
+        if std::mem::replace(&mut changes_seen, changes) != changes {
+            pending.extend(missing(&controller.cluster().settings().accounting));
+            (pause, due) = (RETRY.0, Span(0));
+        }
+        if !pending.is_empty() && due <= controller.env().clock().monotonic() {
+            retry(&controller, &mut pending).await;
+            due = controller.env().clock().monotonic() + pause;
+            pause = (pause + pause).min(RETRY.1);
+        }
+        E::Rt::sleep(RETRY.0.duration()).await;
+    }
 }
 
 /// Commits the uids that can be found now, and removes their users from `pending`.

@@ -31,7 +31,7 @@ impl Member {
         let learners = statistics.matched.keys().filter(|id| !status.voters.contains(id));
         let ids = status.voters.iter().chain(learners).filter(|id| **id != status.id);
         let peer = |&id| Peer { id, name: controller.name_of(id), is_connected: raft.reaches(id) };
-        let digest = controller.digests().last_check();
+        let digest = controller.local().digests.last_check();
         Self {
             peers: ids.map(peer).collect(),
             has_quorum: checks.holds("quorum"),

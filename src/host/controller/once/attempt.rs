@@ -1,7 +1,7 @@
 //! One try of a leader to answer a request.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use flurm_base::sync::Mutex;
 use flurm_model::{Command, Receipt, Reply, RequestId};
@@ -12,14 +12,7 @@ use crate::controller::peers::Forwarded;
 use crate::controller::state::{Controller, ProposeFailure};
 
 /// The requests that have an [`Attempt`] on this controller.
-#[derive(Default)]
-pub(crate) struct InFlight(Mutex<BTreeSet<RequestId>>);
-
-impl InFlight {
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<RequestId>> {
-        self.0.lock()
-    }
-}
+pub(crate) type InFlight = Mutex<BTreeSet<RequestId>>;
 
 /// Commits the commands of a request under its key. Without a key, it commits them as they are.
 pub(crate) struct Attempt<'a, E: Env> {
@@ -47,7 +40,7 @@ impl<'a, E: Env> Attempt<'a, E> {
         let mut attempt = Self::unkeyed(controller);
         if let Some(key) = sender.key().filter(|_| super::is_enabled(controller)) {
             let request = RequestId::new(sender.uid, key);
-            if !controller.in_flight().lock().insert(request) {
+            if !controller.local().in_flight.lock().insert(request) {
                 return Err(ProposeFailure::Unknown);
             }
             attempt.request = Some(request);
@@ -130,7 +123,7 @@ impl<'a, E: Env> Attempt<'a, E> {
 impl<E: Env> Drop for Attempt<'_, E> {
     fn drop(&mut self) {
         if let Some(request) = self.request {
-            self.controller.in_flight().lock().remove(&request);
+            self.controller.local().in_flight.lock().remove(&request);
         }
     }
 }

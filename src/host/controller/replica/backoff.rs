@@ -1,7 +1,7 @@
 //! Keeps a command on which `apply` has panicked out of the log for a growing time.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use flurm_base::kangaroo_twelve;
 use flurm_base::sync::Mutex;
@@ -44,25 +44,21 @@ struct Delays {
 pub(crate) struct Backoff(Mutex<Delays>);
 
 impl Backoff {
-    fn lock(&self) -> MutexGuard<'_, Delays> {
-        self.0.lock()
-    }
-
     pub(super) fn is_delayed(&self, command: &Command, now: Span) -> bool {
-        if self.lock().end <= now {
+        if self.0.lock().end <= now {
             return false;
         }
         let key = fingerprint(command);
-        self.lock().by_command.get(&key).is_some_and(|(_, end)| now < *end)
+        self.0.lock().by_command.get(&key).is_some_and(|(_, end)| now < *end)
     }
 
     pub(super) fn skip_job(&self, job: JobId, now: Span) {
-        self.lock().skipped.insert(job, now + DELAY_MAX);
+        self.0.lock().skipped.insert(job, now + DELAY_MAX);
     }
 
     /// Returns the version of `cluster` that the scheduler is to read.
     pub(crate) fn without_skipped_jobs(&self, cluster: Arc<Cluster>, now: Span) -> Arc<Cluster> {
-        let skipped = &mut self.lock().skipped;
+        let skipped = &mut self.0.lock().skipped;
         skipped.retain(|_, until| now < *until);
         if skipped.is_empty() {
             cluster
@@ -72,7 +68,7 @@ impl Backoff {
     }
 
     pub(super) fn record(&self, command: &Command, now: Span) {
-        let (key, mut delays) = (fingerprint(command), self.lock());
+        let (key, mut delays) = (fingerprint(command), self.0.lock());
         delays.by_command.retain(|_, (_, end)| now < *end + DELAY_MAX);
         let last = delays.by_command.remove(&key);
         let delay = last.map_or(DELAY_MIN, |(delay, _)| Span(delay.0 * GROWTH).min(DELAY_MAX));

@@ -39,7 +39,7 @@ async fn attempt<E: Env>(
     controller: &Controller<E>,
     command: &Command,
 ) -> Result<Attempt, ProposeFailure> {
-    let (backoff, clock) = (controller.panic_backoff(), controller.env().clock());
+    let (backoff, clock) = (&controller.local().panic_backoff, controller.env().clock());
     if backoff.is_delayed(command.unwrapped(), clock.monotonic()) {
         return Ok(Attempt::Delayed);
     }
@@ -125,7 +125,10 @@ async fn hold_jobs<E: Env>(
             Attempt::Applied(_) => {}
             Attempt::Panicked | Attempt::Delayed => {
                 tracing::error!("skipping JobId={job}, because apply panics on its start and hold");
-                controller.panic_backoff().skip_job(job, controller.env().clock().monotonic());
+                controller
+                    .local()
+                    .panic_backoff
+                    .skip_job(job, controller.env().clock().monotonic());
                 // The state is unchanged, so only a failure makes the scheduler plan again.
                 return Err(ProposeFailure::Busy);
             }

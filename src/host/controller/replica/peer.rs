@@ -3,7 +3,6 @@
 //! They travel like forwarded requests, with a protocol version that no client can have.
 
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 
 use flurm_base::sync::Mutex;
 use flurm_base::{Span, codec};
@@ -12,11 +11,11 @@ use flurm_rt::{AsyncRuntime, Env};
 use serde::{Deserialize, Serialize};
 
 use super::position::Stall;
-use crate::controller::peers::{Forwarded, ForwardedAnswer};
+use crate::controller::peers::{self, ForwardedAnswer};
 use crate::controller::state::Controller;
 use crate::task::detach;
 
-/// [`Forwarded::release`] of these requests.
+/// [`peers::Forwarded::release`] of these requests.
 pub(crate) const RELEASE: u16 = 9;
 /// How long a peer may take to report its position.
 const REPORT_WAIT: Span = Span::secs(1);
@@ -58,12 +57,8 @@ enum Response {
 pub(crate) struct Copies(Mutex<BTreeMap<u64, (ChunkId, SnapshotEncoder)>>);
 
 impl Copies {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, (ChunkId, SnapshotEncoder)>> {
-        self.0.lock()
-    }
-
     fn take(&self, peer: u64, id: ChunkId) -> Option<SnapshotEncoder> {
-        let mut copies = self.lock();
+        let mut copies = self.0.lock();
         copies.get(&peer).filter(|(next, _)| *next == id)?;
         copies.remove(&peer).map(|(_, encoder)| encoder)
     }
@@ -75,13 +70,7 @@ async fn ask<E: Env>(
     request: Request,
     wait: Span,
 ) -> Option<Response> {
-    let uid = controller.setup().slurm_uid();
-    let request = Forwarded::between_peers(uid, RELEASE, codec::encode(&request));
-    let bytes = controller.raft().forward(peer, request.encode(), wait).await.ok()?;
-    match codec::decode(&bytes).ok()? {
-        ForwardedAnswer::Reply { body, .. } => codec::decode(&body).ok(),
-        ForwardedAnswer::NotLeader => None,
-    }
+    peers::ask(controller, peer, RELEASE, codec::encode(&request), wait).await
 }
 
 /// Asks a peer for its position.
@@ -121,10 +110,7 @@ pub(crate) async fn serve<E: Env>(
     peer: u64,
     body: &[u8],
 ) -> ForwardedAnswer {
-    match respond(controller, peer, body).await {
-        Some(response) => ForwardedAnswer::Reply { msg_type: 0, body: codec::encode(&response) },
-        None => ForwardedAnswer::NotLeader,
-    }
+    ForwardedAnswer::of(respond(controller, peer, body).await)
 }
 
 async fn respond<E: Env>(controller: &Controller<E>, peer: u64, body: &[u8]) -> Option<Response> {
@@ -141,7 +127,7 @@ async fn respond<E: Env>(controller: &Controller<E>, peer: u64, body: &[u8]) -> 
             Some(Response::Begun(id))
         }
         Request::Chunk(id) => {
-            let mut encoder = controller.state_copies().take(peer, id)?;
+            let mut encoder = controller.local().state_copies.take(peer, id)?;
             let encode = move || encoder.next().map(|bytes| (bytes, encoder));
             let Some((bytes, encoder)) = E::Rt::spawn_blocking(encode).await.ok()? else {
                 return Some(Response::End);
@@ -154,10 +140,10 @@ async fn respond<E: Env>(controller: &Controller<E>, peer: u64, body: &[u8]) -> 
 
 /// Keeps a copy until `peer` asks for the chunk `next`, or has given up.
 fn keep<E: Env>(controller: &Controller<E>, peer: u64, next: ChunkId, encoder: SnapshotEncoder) {
-    controller.state_copies().lock().insert(peer, (next, encoder));
+    controller.local().state_copies.0.lock().insert(peer, (next, encoder));
     let controller = controller.clone();
     detach::<E>(async move {
         E::Rt::sleep(CHUNK_WAIT.duration()).await;
-        drop(controller.state_copies().take(peer, next));
+        drop(controller.local().state_copies.take(peer, next));
     });
 }

@@ -11,11 +11,13 @@ use flurm_model::{
     AllocClient, AllocationNotice, Cluster, Command, JobBase, NodeName, Reason, StepSpec,
 };
 use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
-use flurm_wire::messages::{JobNotify, JobStepKill, ReturnCode, SrunUserMsg};
+use flurm_wire::messages::{JobNotify, JobStepKill, SrunUserMsg};
 use flurm_wire::records::{SbcastAnswer, SbcastBody};
 use flurm_wire::{Errno, JobRef, Message, Release, StepId};
 
-use crate::controller::orders::{OrderError, call_node, commit, current};
+use crate::controller::leader::agent::sign_credential;
+use crate::controller::orders::{NodeOrder, OrderError, call_node, commit, current};
+use crate::controller::rpc::reply::code;
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::ALLOCATION;
 use crate::net::rpc::{RpcError, return_code};
@@ -85,7 +87,7 @@ pub(crate) async fn allocated<E: Env>(
     if let Some(queued) = queued {
         return Ok(Message::ResponseResourceAllocation(Box::new(queued)));
     }
-    controller.answers().begin(job);
+    controller.local().answers.begin(job);
     wait_for_scheduler(controller, job, immediate).await;
     let found = controller.with_tables(|view| {
         // A retry finds the job that the first attempt has ended for not starting at once.
@@ -98,7 +100,7 @@ pub(crate) async fn allocated<E: Env>(
             Box::new(view.allocation(job)),
         ))
     });
-    controller.answers().end(job, found.as_ref().is_some_and(|(waits, ..)| !waits));
+    controller.local().answers.end(job, found.as_ref().is_some_and(|(waits, ..)| !waits));
     let Some((waits, refusal, allocation)) = found else { return Ok(flurm_ctld::not_now()) };
     if waits && immediate {
         let (at, by) =
@@ -220,12 +222,9 @@ pub(crate) async fn step_created<E: Env>(
         Some(view.step_credential(view.cluster.job(job)?, made, release))
     });
     let gone = || Refused::plain(Errno::ESLURM_ALREADY_DONE.0).message();
-    let Some(mut body) = body else { return gone() };
+    let Some(body) = body else { return gone() };
     tracing::debug!(target: ALLOCATION, job = job.0, "created step {step}");
-    crate::controller::passwd::complete(controller.setup(), &mut body.id).await;
-    let reader = controller.setup().slurmd_uid();
-    let signed = controller.setup().auth().sign_credential(body, release, reader).await;
-    let credential = match signed {
+    let credential = match sign_credential(controller, body, release).await {
         Ok(credential) => credential,
         Err(error) => {
             tracing::error!(target: ALLOCATION, job = job.0, "could not sign a step's credential: {error}");
@@ -280,7 +279,7 @@ pub(crate) fn notify_client<E: Env>(
             tracing::info!(target: ALLOCATION, job = id.0, "could not deliver scontrol notify: {text}");
         }
     });
-    Message::ResponseSlurmRc(ReturnCode { return_code: Errno::SLURM_SUCCESS.0 })
+    code(Errno::SLURM_SUCCESS)
 }
 
 /// Sends an `scontrol notify` message to the batch host, for the job's output.
@@ -292,11 +291,8 @@ pub(crate) fn notify_batch_host<E: Env>(
     let (controller, message) = (controller.clone(), Message::RequestJobNotify(wanted.clone()));
     let job = wanted.step_id.job_id;
     detach::<E>(async move {
-        let shown = match call_node(&controller, &host, &message).await {
-            Ok(reply) => return_code(&reply).map_err(OrderError::Rpc),
-            Err(text) => Err(text),
-        };
-        match shown {
+        let reply = call_node(&controller, &host, &message).await;
+        match reply.and_then(|reply| return_code(&reply).map_err(OrderError::Rpc)) {
             Ok(Errno::SLURM_SUCCESS) => {}
             Ok(errno) => {
                 tracing::info!(target: ALLOCATION, job, "{host} refused scontrol notify: {errno}")
@@ -306,7 +302,7 @@ pub(crate) fn notify_batch_host<E: Env>(
             }
         }
     });
-    Message::ResponseSlurmRc(ReturnCode { return_code: Errno::SLURM_SUCCESS.0 })
+    code(Errno::SLURM_SUCCESS)
 }
 
 /// Updates sruns after a step command: registers a blocked one, wakes those that wait when a step
@@ -320,7 +316,7 @@ pub(crate) fn on_answer<E: Env>(
         (Command::CreateStep { job, spec, .. } | Command::PlaceStep { job, spec, .. }, _)
             if is_busy(reply) =>
         {
-            controller.waiters().add(*job, spec);
+            controller.local().waiters.add(*job, spec);
             // The blocking step may have ended since the refusal; avoid a lost wakeup.
             if has_room(controller.locked().cluster(), command) {
                 flurm_base::sometimes!("a step found room just after it was refused");
@@ -345,7 +341,7 @@ pub(crate) fn on_answer<E: Env>(
 
 /// Prompts the waiting sruns of a job to retry.
 fn wake<E: Env>(controller: &Controller<E>, job: JobId) {
-    for waiter in controller.waiters().take(job) {
+    for waiter in controller.local().waiters.take(job) {
         let controller = controller.clone();
         detach::<E>(async move {
             let message = Message::SrunStepSignal(JobStepKill {
@@ -408,14 +404,9 @@ pub(crate) async fn send_notice<E: Env>(
 
 /// Notifies a job's sruns of its termination. Acts only for the batch host, hence once per job.
 /// Best effort: srun waits for its tasks anyway and only loses a diagnostic.
-pub(crate) fn notify_steps<E: Env>(
-    controller: &Controller<E>,
-    term: u64,
-    job: JobId,
-    attempt: AttemptId,
-    node: &NodeName,
-) {
-    let steps = current(controller, term, job, attempt, |view, job| {
+pub(crate) fn notify_steps<E: Env>(order: &NodeOrder<'_, E>) {
+    let NodeOrder { controller, job, attempt, node, .. } = *order;
+    let steps = order.current(|view, job| {
         let first = job.allocation.as_ref().is_some_and(|all| all.batch_host() == node);
         let steps = view.cluster.steps_of(job.id).filter(|_| first)?;
         // The allocation's own client is notified separately.
@@ -491,8 +482,10 @@ pub(crate) async fn complete_on_node<E: Env>(
 async fn reply_had_nodes<E: Env>(controller: &Controller<E>, job: JobId) -> bool {
     let clock = controller.env().clock();
     let deadline = clock.monotonic() + SCHEDULER_WAIT_MAX.get() + SCHEDULER_WAIT_MAX.get();
-    while controller.answers().lock().get(&job) == Some(&false) && clock.monotonic() < deadline {
+    while controller.local().answers.lock().get(&job) == Some(&false)
+        && clock.monotonic() < deadline
+    {
         E::Rt::sleep(ANSWER_PAUSE.get()).await;
     }
-    controller.answers().lock().remove(&job) == Some(true)
+    controller.local().answers.lock().remove(&job) == Some(true)
 }

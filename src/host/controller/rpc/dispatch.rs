@@ -81,7 +81,7 @@ pub(super) async fn serve<E: Env>(
     let response = if requests::is_read(message) {
         Box::pin(read::as_leader(controller, request, message, release)).await?
     } else {
-        let _counted = controller.leader_requests().try_enter()?;
+        let _counted = controller.local().leader_requests.try_enter()?;
         let reply = match answer(controller, request, message, release).await {
             Ok(reply) => {
                 log_refusal(request.identity(), message, &reply);
@@ -137,7 +137,7 @@ async fn answer<E: Env>(
         attempt.earlier().filter(|_| !flurm_base::planted::is("host_validates_retries_again"));
     let result = match earlier {
         Some(receipt) => {
-            let _shared = controller.node_lock().share_for(message).await;
+            let _shared = controller.local().node_lock.share_for(message).await;
             Box::pin(resume::answer(&attempt, leadership.term(), receipt)).await
         }
         None => answer_new(&attempt, leadership, request, message, release, began).await,
@@ -196,10 +196,10 @@ async fn answer_new<E: Env>(
             }
         };
     let _serialized = match flurm_ctld::changes_association(&message) {
-        true => Some(controller.association_updates().lock().await),
+        true => Some(controller.local().association_updates.lock().await),
         false => None,
     };
-    let _shared = controller.node_lock().share_for(&message).await;
+    let _shared = controller.local().node_lock.share_for(&message).await;
     let inputs = Inputs::new(request, release, resolved, LeaderView::own(controller));
     let (mut action, charge) = decide_and_charge(controller, inputs, &message).await;
     let second = match &mut action {

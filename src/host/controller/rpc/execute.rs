@@ -107,7 +107,12 @@ async fn commit<E: Env>(
     }
     let (user_message, second) = (additions.user_message.clone(), additions.second.clone());
     let plan = Plan::One { kind: kind.clone(), user_message, second };
-    let reply = propose(attempt, leadership, &plan, command).await?;
+    let reply = attempt.open(&plan, Some(command)).await?;
+    // A command that needs a later cluster version is refused without a commit.
+    let is_refused = matches!(reply, Reply::Refused(_));
+    if is_refused && command.encode_for(controller.locked().cluster()).is_err() {
+        leadership.confirm(controller).await?;
+    }
     trace::submitted(controller, began, &reply);
     super::lost_steps::end_earlier_try(controller, command);
     let reply = allocations::retry_busy_step(controller, command, reply).await?;
@@ -116,54 +121,32 @@ async fn commit<E: Env>(
     reply_for(controller, kind, &reply).await
 }
 
-/// Proposes a command. One that needs a later cluster version is refused without a commit.
-async fn propose<E: Env>(
-    attempt: &Attempt<'_, E>,
-    leadership: Leadership,
-    plan: &Plan<'_>,
-    command: &Command,
-) -> Result<Reply, ProposeFailure> {
-    let controller = attempt.controller();
-    let reply = attempt.open(plan, Some(command)).await?;
-    let is_refused = matches!(reply, Reply::Refused(_));
-    if is_refused && command.encode_for(controller.locked().cluster()).is_err() {
-        leadership.confirm(controller).await?;
-    }
-    Ok(reply)
-}
-
 /// Builds the reply for a committed command.
 pub(super) async fn reply_for<E: Env>(
     controller: &Controller<E>,
     kind: &ReplyKind,
     reply: &Reply,
 ) -> Result<Message, ProposeFailure> {
-    let built = contain_future(build_reply(controller, kind, reply)).await;
-    let mut message = built.unwrap_or_else(|panic| {
+    let built = contain_future(async {
+        match (kind, reply) {
+            (ReplyKind::Allocated { immediate }, Reply::Submitted { job, .. }) => {
+                allocations::allocated(controller, *job, *immediate).await
+            }
+            (ReplyKind::HetAllocated { immediate }, Reply::Submitted { job, .. }) => {
+                allocations::het_allocated(controller, *job, *immediate).await
+            }
+            (ReplyKind::StepCreated { release }, Reply::StepCreated { job, step }) => {
+                Ok(allocations::step_created(controller, *job, *step, *release).await)
+            }
+            _ => Ok(flurm_ctld::committed(kind, reply)),
+        }
+    });
+    let mut message = built.await.unwrap_or_else(|panic| {
         let note = String::from("the request was committed, but its reply could not be built");
         Ok(flurm_ctld::with_user_message(internal_error(panic), Some(note)))
     })?;
     trace::export_to_client(controller, &mut message);
     Ok(message)
-}
-
-async fn build_reply<E: Env>(
-    controller: &Controller<E>,
-    kind: &ReplyKind,
-    reply: &Reply,
-) -> Result<Message, ProposeFailure> {
-    match (kind, reply) {
-        (ReplyKind::Allocated { immediate }, Reply::Submitted { job, .. }) => {
-            allocations::allocated(controller, *job, *immediate).await
-        }
-        (ReplyKind::HetAllocated { immediate }, Reply::Submitted { job, .. }) => {
-            allocations::het_allocated(controller, *job, *immediate).await
-        }
-        (ReplyKind::StepCreated { release }, Reply::StepCreated { job, step }) => {
-            Ok(allocations::step_created(controller, *job, *step, *release).await)
-        }
-        _ => Ok(flurm_ctld::committed(kind, reply)),
-    }
 }
 
 /// Planted bugs: returns a result before the command has committed.

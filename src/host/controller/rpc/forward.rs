@@ -66,24 +66,8 @@ pub(crate) fn serve_forwarded<E: Env>(controller: &Controller<E>) {
     controller.raft().on_forward(Arc::new(move |peer, bytes: Vec<u8>| -> ForwardFuture {
         let controller = answering.upgrade();
         Box::pin(async move {
-            let answer = match (controller, codec::decode(&bytes)) {
-                (Some(controller), Ok(request)) if request.release == survey::RELEASE => {
-                    survey::serve(&controller, &request.body).await
-                }
-                (Some(controller), Ok(request)) if request.release == accounting::PEER_RELEASE => {
-                    accounting::serve_peer(&controller, peer, &request.body).await
-                }
-(Some(controller), Ok(request)) if request.release == replica::peer::RELEASE => { Box::pin(replica::peer::serve(&controller, peer, &request.body)).await }
-                (Some(controller), Ok(request)) if request.release == admin::RELEASE => {
-                    Box::pin(admin::serve_peer(&controller, &request)).await
-                }
-                (Some(controller), Ok(request)) if request.release == read::RELEASE => {
-                    read::serve_peer(&controller, &request.body).await
-                }
-                (Some(controller), Ok(request)) if request.release == federation::RELEASE => {
-                    federation::serve_peer(&controller, &request.body).await
-                }
-                (Some(controller), Ok(request)) => serve_client(&controller, &request).await,
+            let answer = match (controller, codec::decode::<Forwarded>(&bytes)) {
+                (Some(controller), Ok(request)) => serve(&controller, peer, &request).await,
                 (None, _) => ForwardedAnswer::NotLeader,
                 (Some(_), Err(error)) => {
                     tracing::error!(target: CONTROLLER_RPC, "could not decode a forwarded request: {error}");
@@ -95,10 +79,24 @@ pub(crate) fn serve_forwarded<E: Env>(controller: &Controller<E>) {
     }));
 }
 
-/// Answers a client's request once it has a slot here too.
-async fn serve_client<E: Env>(controller: &Controller<E>, request: &Forwarded) -> ForwardedAnswer {
-    match admission::admit_forwarded(controller, request).await {
-        Some(_slot) => dispatch::as_leader(controller, request).await,
-        None => ForwardedAnswer::NotLeader,
+/// Calls the handler that [`Forwarded::release`] selects.
+async fn serve<E: Env>(
+    controller: &Controller<E>,
+    peer: u64,
+    request: &Forwarded,
+) -> ForwardedAnswer {
+    let body = &request.body;
+    match request.release {
+        survey::RELEASE => survey::serve(controller, body).await,
+        accounting::PEER_RELEASE => accounting::serve_peer(controller, peer, body).await,
+        replica::peer::RELEASE => Box::pin(replica::peer::serve(controller, peer, body)).await,
+        admin::RELEASE => Box::pin(admin::serve_peer(controller, request)).await,
+        read::RELEASE => read::serve_peer(controller, body).await,
+        federation::RELEASE => federation::serve_peer(controller, body).await,
+        // A client's request is answered once it has a slot here too.
+        _ => match admission::admit_forwarded(controller, request).await {
+            Some(_slot) => dispatch::as_leader(controller, request).await,
+            None => ForwardedAnswer::NotLeader,
+        },
     }
 }

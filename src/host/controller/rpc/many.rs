@@ -60,7 +60,7 @@ pub(super) async fn answer<E: Env>(
     };
     // It needs no receipt: a repetition selects only the jobs that are left.
     let controller = attempt.controller().clone();
-    let turn = controller.cancellations().begin(uid).ok_or(ProposeFailure::Busy)?;
+    let turn = controller.local().cancellations.begin(uid).ok_or(ProposeFailure::Busy)?;
     let task = E::Rt::spawn(async move {
         let _turn = turn;
         propose_all(&controller, term, commands).await

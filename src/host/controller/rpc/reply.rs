@@ -191,6 +191,6 @@ async fn yield_now() {
     .await;
 }
 
-pub(super) fn code(errno: Errno) -> Message {
+pub(crate) fn code(errno: Errno) -> Message {
     Message::ResponseSlurmRc(ReturnCode { return_code: errno.0 })
 }

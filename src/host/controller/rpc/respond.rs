@@ -71,14 +71,10 @@ pub(super) async fn respond<E: Env>(
         }
     };
     let sender = Forwarded {
-        uid: verified.identity.uid,
-        gid: verified.identity.gid,
         key: Some(verified.key.unwrap_or_else(|| fresh_key(controller)).0),
         user,
         peer: super::submit_host::sender(controller, &peer.addr),
-        release: release.version(),
-        msg_type: frame.header.msg_type,
-        body: Vec::new(),
+        ..Forwarded::of_client(verified.identity, release, frame.header.msg_type)
     };
     let call = Call { sender, release, message: &message, body: frame.body };
     Some(for_release(route(controller, Some(stream), call).await?, &message, release))

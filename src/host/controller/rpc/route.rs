@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use flurm_base::Span;
 use flurm_base::knob::Knob;
-use flurm_ctld::{Identity, Refused, requests};
+use flurm_ctld::{Refused, requests};
 use flurm_raft::ForwardError;
-use flurm_rt::{AsyncRuntime, Clock, Env, Net, Select2};
+use flurm_rt::{AsyncRuntime, Clock, Env, Net};
 use flurm_wire::{Errno, Message, Release, names};
 
 use crate::auth::Verified;
@@ -76,13 +76,11 @@ pub(crate) async fn call_as<E: Env>(
         Ok(user) => user,
         Err(error) => return failed(error.to_string()),
     };
-    let (release, Identity { uid, gid }) = (Release::NEWEST, caller.identity);
+    let release = Release::NEWEST;
     let sender = Forwarded {
-        gid,
         key: Some(once::fresh_key(controller).0),
         user,
-        msg_type: message.msg_type(),
-        ..Forwarded::between_peers(uid, release.version(), Vec::new())
+        ..Forwarded::of_client(caller.identity, release, message.msg_type())
     };
     let body = message.to_bytes(release);
     let response =
@@ -185,7 +183,5 @@ async fn wait_for_leader<E: Env>(controller: &Controller<E>) {
         }
     };
     let pause = E::Rt::sleep(WAIT_PAUSE.get());
-    match E::Rt::select2(Box::pin(leader_change), Box::pin(pause)).await {
-        Select2::First(()) | Select2::Second(()) => {}
-    }
+    E::Rt::select2(Box::pin(leader_change), Box::pin(pause)).await;
 }

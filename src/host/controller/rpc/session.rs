@@ -62,10 +62,10 @@ pub(crate) async fn accept<E: Env>(
     mut listener: <E::Net as Net>::Listener,
 ) {
     let connections = controller.admission().connections();
-    let _accepting = controller.sessions().enter();
+    let _accepting = controller.local().sessions.enter();
     let shared = listener.share_with_guard();
     let serve = |(stream, peer): (<E::Net as Net>::Stream, Peer)| {
-        let counted = (connections.add(&peer), controller.sessions().enter());
+        let counted = (connections.add(&peer), controller.local().sessions.enter());
         let controller = controller.clone();
         // The session's future is large, and spawning would copy it several times.
         detach::<E>(async move { Box::pin(session(&controller, counted, stream, &peer)).await });
@@ -75,7 +75,7 @@ pub(crate) async fn accept<E: Env>(
             E::Rt::sleep(ACCEPT_PAUSE.get()).await;
             continue;
         }
-        match controller.sessions().accept::<E>(&mut listener).await {
+        match controller.local().sessions.accept::<E>(&mut listener).await {
             Some(Ok(accepted)) => serve(accepted),
             Some(Err(error)) => {
                 tracing::warn!(target: CONTROLLER_RPC, "could not accept a connection: {error}");
@@ -225,16 +225,8 @@ async fn persistent<E: Env>(
     verified: &Verified,
 ) {
     let Ok(Message::RequestPersistInit(init)) = frame.message() else { return };
-    let sender = Forwarded {
-        uid: verified.identity.uid,
-        gid: verified.identity.gid,
-        key: None,
-        user: None,
-        peer: String::new(),
-        release: frame.header.release.version(),
-        msg_type: frame.header.msg_type,
-        body: Vec::new(),
-    };
+    let sender =
+        Forwarded::of_client(verified.identity, frame.header.release, frame.header.msg_type);
     accounting::updates::serve_connection(controller, stream, &init, sender).await;
 }
 

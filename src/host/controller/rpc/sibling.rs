@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 
-use flurm_ctld::Action;
+use flurm_ctld::{Action, Identity};
 use flurm_model::{AllocClient, Cluster, Command, JobSpec};
 use flurm_rt::Env;
 use flurm_wire::{Errno, Message, Release};
@@ -41,16 +41,10 @@ pub(crate) async fn admit<E: Env>(
     let user = user.ok_or(HandlerError::UserMismatch(uid))?;
     let release = Release::from_version(spec.client_release).unwrap_or(Release::NEWEST);
     let message = flurm_ctld::federation::submission(spec, client, origin);
+    // The origin may not have verified the submit host, so it satisfies no `AllocNodes`.
     let sender = Forwarded {
-        uid,
-        gid: spec.gid,
-        key: None,
         user: Some((user.name, user.groups)),
-        // The origin may not have verified the submit host, so it satisfies no `AllocNodes`.
-        peer: String::new(),
-        release: release.version(),
-        msg_type: message.msg_type(),
-        body: Vec::new(),
+        ..Forwarded::of_client(Identity { uid, gid: spec.gid }, release, message.msg_type())
     };
     let prepared = contain_future(pin!(prepare(controller, &sender, &message))).await;
     let prepared =

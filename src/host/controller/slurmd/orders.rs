@@ -7,18 +7,18 @@
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use flurm_base::sync::Mutex;
-use flurm_base::{AttemptId, JobId, Span, Time};
+use flurm_base::{Span, Time};
 use flurm_ctld::slurmd::{LaunchGate, may_be_starting, release_on};
 use flurm_ctld::{UnsignedLaunch, UnsignedPrepare};
-use flurm_model::{Cluster, Command, EndCause, Launch, NodeName, Order, prolog_flags};
-use flurm_rt::{Clock, Env};
+use flurm_model::{Cluster, EndCause, Launch, Order, prolog_flags};
+use flurm_rt::Env;
 use flurm_wire::{Errno, Message, Release};
 
-use crate::controller::leader::agent::{end, sign_credential};
-use crate::controller::orders::{OrderError, call_node, commit, current, send_launch};
+use crate::controller::leader::agent::sign_credential;
+use crate::controller::orders::{NodeOrder, OrderError, call_node, require_term, send_launch};
 use crate::controller::rpc::allocations;
 use crate::controller::state::Controller;
 use crate::log_target::AGENT;
@@ -55,24 +55,16 @@ impl Sent {
             _ => !open.contains(*order),
         };
         // The tries in flight need the lock, so it is not held while the state is read.
-        let sent: Vec<Order> = self.lock().keys().cloned().collect();
-        sent.iter().filter(is_complete).for_each(|order| _ = self.lock().remove(order));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Order, Time>> {
-        self.0.lock()
+        let sent: Vec<Order> = self.0.lock().keys().cloned().collect();
+        sent.iter().filter(is_complete).for_each(|order| _ = self.0.lock().remove(order));
     }
 }
 
 /// One try of an order to a slurmd.
 pub(crate) struct Try<'a, E: Env> {
-    controller: &'a Controller<E>,
-    term: u64,
+    target: NodeOrder<'a, E>,
     sent: &'a Sent,
     order: &'a Order,
-    job: JobId,
-    attempt: AttemptId,
-    node: &'a NodeName,
     release: Release,
 }
 
@@ -92,7 +84,8 @@ impl<'a, E: Env> Try<'a, E> {
             return None;
         };
         let release = release_on(controller.locked().cluster(), node)?;
-        Some(Self { controller, term, sent, order, job: *job, attempt: *attempt, node, release })
+        let target = NodeOrder { controller, term, job: *job, attempt: *attempt, node };
+        Some(Self { target, sent, order, release })
     }
 
     /// Executes the order; `is_first` is false on a retry.
@@ -105,20 +98,16 @@ impl<'a, E: Env> Try<'a, E> {
         }
     }
 
-    fn now(&self) -> Time {
-        self.controller.env().clock().wall()
-    }
-
     fn sent_at(&self) -> Option<Time> {
-        self.sent.lock().get(self.order).copied()
+        self.sent.0.lock().get(self.order).copied()
     }
 
     fn mark_sent(&self) {
-        self.sent.lock().insert(self.order.clone(), self.now());
+        self.sent.0.lock().insert(self.order.clone(), self.target.now());
     }
 
     fn wait_since_sent(&self, interval: Span) -> Result<(), OrderError> {
-        let now = self.now();
+        let now = self.target.now();
         match self.sent_at().is_some_and(|at| at <= now && now < at + interval) {
             true => Err(OrderError::InProgress),
             false => Ok(()),
@@ -126,19 +115,19 @@ impl<'a, E: Env> Try<'a, E> {
     }
 
     async fn send_launch(&self, request: &Message) -> Result<Message, OrderError> {
-        send_launch(self.release, self.controller, self.node, request).await
+        send_launch(self.release, self.target.controller, self.target.node, request).await
     }
 
     async fn launch(&self) -> Result<(), OrderError> {
-        let Self { controller, term, job, attempt, node, .. } = *self;
+        let NodeOrder { controller, job, attempt, node, .. } = self.target;
         if let Some(sent_at) = self.sent_at() {
             self.await_registration(sent_at).await?;
             if self.may_be_starting()? {
                 tracing::warn!(target: AGENT, job = job.0, "revoking an unconfirmed launch on {node}");
-                return self.fail_launch(Errno::ESLURMD_CREDENTIAL_EXPIRED).await;
+                return self.target.fail_launch(Errno::ESLURMD_CREDENTIAL_EXPIRED).await;
             }
         }
-        let gate = current(controller, term, job, attempt, |view, job| {
+        let gate = self.target.current(|view, job| {
             view.slurmd_launch(job).filter(|_| matches!(job.launch, Launch::Needed { .. }))
         })?;
         let Some(gate) = gate.flatten() else { return Ok(()) };
@@ -152,33 +141,27 @@ impl<'a, E: Env> Try<'a, E> {
             self.mark_sent();
         }
         match return_code(&reply?)? {
-            Errno::SLURM_SUCCESS | Errno::ESLURM_DUPLICATE_JOB_ID => {
-                let (at, node) = (self.now(), node.clone());
-                commit(controller, &Command::LaunchConfirmed { at, job, attempt, node }).await
-            }
-            errno => {
-                tracing::warn!(target: AGENT, job = job.0, "{node} refused the launch: {errno}");
-                self.fail_launch(errno).await
-            }
+            Errno::ESLURM_DUPLICATE_JOB_ID => self.target.commit_launch(Errno::SLURM_SUCCESS).await,
+            errno => self.target.commit_launch(errno).await,
         }
     }
 
     /// Fails until the node has registered `BatchStartTimeout` after a launch may have reached it.
     /// A registration that lists the job confirms the launch.
     async fn await_registration(&self, sent_at: Time) -> Result<(), OrderError> {
-        let due = sent_at + self.controller.setup().conf().times.batch_start_timeout;
-        let registered =
-            self.controller.locked().cluster().node(self.node).and_then(|node| node.registered);
+        let NodeOrder { controller, node, .. } = self.target;
+        let due = sent_at + controller.setup().conf().times.batch_start_timeout;
+        let registered = controller.locked().cluster().node(node).and_then(|node| node.registered);
         if registered.is_some_and(|at| due < at) {
             return Ok(());
         }
-        call_node(self.controller, self.node, &Message::RequestNodeRegistrationStatus).await?;
+        call_node(controller, node, &Message::RequestNodeRegistrationStatus).await?;
         Err(OrderError::InProgress)
     }
 
     fn may_be_starting(&self) -> Result<bool, OrderError> {
-        let has_prolog = !self.controller.setup().conf().paths.prolog.is_empty();
-        let found = current(self.controller, self.term, self.job, self.attempt, |view, job| {
+        let has_prolog = !self.target.controller.setup().conf().paths.prolog.is_empty();
+        let found = self.target.current(|view, job| {
             let is_needed = matches!(job.launch, Launch::Needed { .. });
             let mut job = job.clone();
             Arc::make_mut(&mut job.spec).batch = view.cluster.batch_of(&job.spec);
@@ -187,17 +170,10 @@ impl<'a, E: Env> Try<'a, E> {
         Ok(found == Some(true))
     }
 
-    async fn fail_launch(&self, errno: Errno) -> Result<(), OrderError> {
-        let (at, job, attempt, node) = (self.now(), self.job, self.attempt, self.node.clone());
-        let failed = Command::LaunchFailed { at, job, attempt, node, errno: errno.0 };
-        commit(self.controller, &failed).await
-    }
-
     async fn prepare(&self) -> Result<(), OrderError> {
-        let Self { controller, term, job, attempt, node, .. } = *self;
+        let NodeOrder { controller, node, .. } = self.target;
         self.wait_since_sent(PREPARE_AGAIN)?;
-        let gate =
-            current(controller, term, job, attempt, |view, job| view.slurmd_prepare(job, node))?;
+        let gate = self.target.current(|view, job| view.slurmd_prepare(job, node))?;
         let Some(gate) = gate.flatten() else { return Ok(()) };
         let LaunchGate::Open(UnsignedPrepare { mut launch, credential }) = gate else {
             return Err(OrderError::NotReady);
@@ -211,18 +187,16 @@ impl<'a, E: Env> Try<'a, E> {
             self.mark_sent();
             return Err(OrderError::InProgress);
         }
-        let (at, node) = (self.now(), node.clone());
-        commit(controller, &Command::NodePrepared { at, job, attempt, node, errno: errno.0 }).await
+        self.target.commit_prolog(errno).await
     }
 
     async fn terminate(&self, cause: EndCause, is_first: bool) -> Result<(), OrderError> {
-        let Self { controller, term, job, attempt, node, .. } = *self;
+        let controller = self.target.controller;
         if is_first && cause != EndCause::Finished {
-            allocations::notify_steps(controller, term, job, attempt, node);
+            allocations::notify_steps(&self.target);
         }
         self.wait_since_sent(TERMINATE_AGAIN)?;
-        let found =
-            current(controller, term, job, attempt, |view, job| view.slurmd_terminate(job))?;
+        let found = self.target.current(|view, job| view.slurmd_terminate(job))?;
         let Some((mut kill, credential)) = found else { return Ok(()) };
         kill.cred = Some(Box::new(sign_credential(controller, credential, self.release).await?));
         let kill = Box::new(kill);
@@ -235,10 +209,8 @@ impl<'a, E: Env> Try<'a, E> {
     }
 
     async fn end_orphan(&self) -> Result<(), OrderError> {
-        let Self { controller, term, job, attempt, node, .. } = *self;
-        if controller.leading() != Some(term) {
-            return Err(OrderError::NotLeader);
-        }
+        let NodeOrder { controller, term, job, attempt, node } = self.target;
+        require_term(controller, term)?;
         // slurmd terminates by job ID. If a later attempt has the node, leave it to that one's end.
         let is_allocated = controller.with_tables(|view| {
             let later = view.cluster.job(job).filter(|job| job.attempt != attempt);
@@ -246,18 +218,17 @@ impl<'a, E: Env> Try<'a, E> {
             share.is_some_and(flurm_model::NodeAllocation::is_open)
         });
         if is_allocated {
-            let (at, node) = (self.now(), node.clone());
-            let done = Command::EpilogComplete { at, job, attempt, node, rc: 0 };
-            return commit(controller, &done).await;
+            return self.target.commit_end().await;
         }
         self.wait_since_sent(TERMINATE_AGAIN)?;
-        let mut kill = flurm_ctld::terminate_orphan(job.0, attempt.0, node, term, self.now());
+        let mut kill =
+            flurm_ctld::terminate_orphan(job.0, attempt.0, node, term, self.target.now());
         kill.spank_job_env.clear();
         self.end(&Message::RequestTerminateJob(Box::new(kill))).await
     }
 
     async fn end(&self, request: &Message) -> Result<(), OrderError> {
-        let result = end(self.controller, self.job, self.attempt, self.node, request).await;
+        let result = self.target.end(request).await;
         if matches!(result, Err(OrderError::InProgress)) {
             self.mark_sent();
         }

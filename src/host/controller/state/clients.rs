@@ -56,13 +56,9 @@ pub(crate) struct Waiter {
 }
 
 impl Waiters {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<JobId, Vec<Waiter>>> {
-        self.waiting.lock()
-    }
-
     pub(crate) fn add(&self, job: JobId, spec: &StepSpec) {
         let Some(host) = spec.host.clone().filter(|_| spec.port != 0) else { return };
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         if waiting.values().map(Vec::len).sum::<usize>() < WAITERS_MAX {
             let waiter = Waiter { host, port: spec.port, release: spec.client_release };
             waiting.entry(job).or_default().push(waiter);
@@ -70,6 +66,6 @@ impl Waiters {
     }
 
     pub(crate) fn take(&self, job: JobId) -> Vec<Waiter> {
-        self.lock().remove(&job).unwrap_or_default()
+        self.waiting.lock().remove(&job).unwrap_or_default()
     }
 }

@@ -68,42 +68,56 @@ struct Inner<E: Env> {
     /// Data directory.
     data_dir: PathBuf,
     start_files: StartFiles,
-    health: Mutex<NodeLiveness>,
-    inquiries: Inquiries,
-    waiters: Waiters,
-    cancellations: Cancellations,
-    in_flight: InFlight,
-    answers: AllocationReplies,
+    local: Local,
     lua: PathBuf,
     script: Script<E>,
+    log_control: LogControl,
+    accounting: Accounting<E>,
+    executable: Arc<dyn Executable>,
+    queries: Gate<E>,
+    admission: Admission,
+    reads: Reads<E>,
+}
+
+/// The unreplicated state that every controller starts empty.
+#[derive(Default)]
+pub(crate) struct Local {
+    health: Mutex<NodeLiveness>,
+    /// The leases into which the leader is looking.
+    pub(crate) inquiries: Inquiries,
+    /// The sruns whose steps this replica refused for lack of free resources.
+    pub(crate) waiters: Waiters,
+    /// The cancellations that continue in the background.
+    pub(crate) cancellations: Cancellations,
+    pub(crate) in_flight: InFlight,
+    /// Progress of this replica's replies to allocation requests.
+    pub(crate) answers: AllocationReplies,
     /// Start estimates from the last scheduling pass.
     estimates: Mutex<Arc<StartEstimates>>,
     /// Set while the [`ConfigLock`] is held.
     configuring: AtomicBool,
-    association_updates: futures_util::lock::Mutex<()>,
+    /// Held from decision to commit of a request that [`flurm_ctld::changes_association`].
+    pub(crate) association_updates: futures_util::lock::Mutex<()>,
     record_allowances: Mutex<RecordAllowances>,
-    node_lock: NodeLock,
-    log_control: LogControl,
+    /// Held from decision to commit of a request that changes nodes.
+    pub(crate) node_lock: NodeLock,
     /// Shutdown was requested; `ending` is notified once the reply is sent.
     shutdown_requested: AtomicBool,
-    ending: Notify,
-    accounting: Accounting<E>,
-    executable: Arc<dyn Executable>,
+    /// Notified once `scontrol shutdown` has been answered.
+    pub(crate) ending: Notify,
     /// Notified to hand over and stop, for a reload.
-    retirement: Notify,
+    pub(crate) retirement: Notify,
     is_stopping: AtomicBool,
     /// Client connections. Closing it closes the ports.
-    sessions: Drain,
+    pub(crate) sessions: Drain,
     /// Requests that this replica answers as the leader. It is closed during a handover.
-    leader_requests: Drain,
-    handover_lock: futures_util::lock::Mutex<()>,
-    digests: Digests,
-    panic_backoff: Backoff,
-    state_copies: Copies,
-    contacts: Contacts,
-    queries: Gate<E>,
-    admission: Admission,
-    reads: Reads<E>,
+    pub(crate) leader_requests: Drain,
+    /// Held during a transfer of leadership.
+    pub(crate) handover_lock: futures_util::lock::Mutex<()>,
+    pub(crate) digests: Digests,
+    pub(crate) panic_backoff: Backoff,
+    pub(crate) state_copies: Copies,
+    pub(crate) contacts: Contacts,
     metrics: ControllerMetrics,
 }
 
@@ -130,7 +144,7 @@ impl<E: Env> ConfigLock<E> {
     /// Acquires the lock. After a timeout, proceeds without it so that the leader's loop cannot
     /// stall.
     pub(crate) async fn take(controller: &Controller<E>) -> Self {
-        let is_free = || !controller.inner.configuring.swap(true, Ordering::AcqRel);
+        let is_free = || !controller.inner.local.configuring.swap(true, Ordering::AcqRel);
         let mut acquired = is_free();
         for _ in 0..LOCK_TRIES_MAX {
             if acquired {
@@ -146,7 +160,7 @@ impl<E: Env> ConfigLock<E> {
 impl<E: Env> Drop for ConfigLock<E> {
     fn drop(&mut self) {
         if self.acquired {
-            self.controller.inner.configuring.store(false, Ordering::Release);
+            self.controller.inner.local.configuring.store(false, Ordering::Release);
         }
     }
 }
@@ -186,91 +200,37 @@ impl<E: Env> Controller<E> {
                 replica,
                 data_dir,
                 start_files,
-                health: Mutex::default(),
-                inquiries: Inquiries::default(),
-                waiters: Waiters::default(),
-                cancellations: Cancellations::default(),
-                in_flight: InFlight::default(),
-                answers: AllocationReplies::default(),
+                local: Local::default(),
                 lua,
                 script: Script::default(),
-                estimates: Mutex::default(),
-                configuring: AtomicBool::new(false),
-                association_updates: futures_util::lock::Mutex::new(()),
-                record_allowances: Mutex::default(),
-                node_lock: NodeLock::default(),
                 log_control,
-                shutdown_requested: AtomicBool::new(false),
-                ending: Notify::default(),
                 accounting: Accounting::default(),
                 executable,
-                retirement: Notify::default(),
-                is_stopping: AtomicBool::new(false),
-                sessions: Drain::default(),
-                leader_requests: Drain::default(),
-                handover_lock: futures_util::lock::Mutex::new(()),
-                digests: Digests::default(),
-                panic_backoff: Backoff::default(),
-                state_copies: Copies::default(),
-                contacts: Contacts::default(),
                 queries: Gate::default(),
                 reads: Reads::default(),
-                metrics: ControllerMetrics::default(),
             }),
         }
+    }
+
+    pub(crate) fn local(&self) -> &Local {
+        &self.inner.local
     }
 
     pub(crate) fn executable(&self) -> &dyn Executable {
         &*self.inner.executable
     }
 
-    /// Notified to hand over and stop, for a reload.
-    pub(crate) fn retirement(&self) -> &Notify {
-        &self.inner.retirement
-    }
-
     /// Whether this controller is about to stop, and so must not be made the leader.
     pub(crate) fn is_stopping(&self) -> bool {
-        self.inner.is_stopping.load(Ordering::Acquire)
+        self.inner.local.is_stopping.load(Ordering::Acquire)
     }
 
     pub(crate) fn begin_stopping(&self) {
-        self.inner.is_stopping.store(true, Ordering::Release);
-    }
-
-    /// The open client connections.
-    pub(crate) fn sessions(&self) -> &Drain {
-        &self.inner.sessions
-    }
-
-    /// The requests that this replica is answering as the leader.
-    pub(crate) fn leader_requests(&self) -> &Drain {
-        &self.inner.leader_requests
-    }
-
-    /// Held during a transfer of leadership.
-    pub(crate) fn handover_lock(&self) -> &futures_util::lock::Mutex<()> {
-        &self.inner.handover_lock
-    }
-
-    pub(crate) fn contacts(&self) -> &Contacts {
-        &self.inner.contacts
-    }
-
-    pub(crate) fn panic_backoff(&self) -> &Backoff {
-        &self.inner.panic_backoff
-    }
-
-    pub(crate) fn state_copies(&self) -> &Copies {
-        &self.inner.state_copies
-    }
-
-    pub(crate) fn digests(&self) -> &Digests {
-        &self.inner.digests
+        self.inner.local.is_stopping.store(true, Ordering::Release);
     }
 
     pub(crate) fn metrics(&self) -> &ControllerMetrics {
-        &self.inner.metrics
+        &self.inner.local.metrics
     }
 
     /// The limits on the requests of clients and nodes.
@@ -296,28 +256,13 @@ impl<E: Env> Controller<E> {
         known.map(|one| one.name.clone()).or_else(listed).unwrap_or_else(|| format!("Id {id}"))
     }
 
-    /// Notified once `scontrol shutdown` has been answered.
-    pub(super) fn ending(&self) -> &Notify {
-        &self.inner.ending
-    }
-
     /// The state of the accounting tasks.
     pub(crate) fn accounting(&self) -> &Accounting<E> {
         &self.inner.accounting
     }
 
     pub(crate) fn record_allowances(&self) -> MutexGuard<'_, RecordAllowances> {
-        self.inner.record_allowances.lock()
-    }
-
-    /// Held from decision to commit of a request that [`flurm_ctld::changes_association`].
-    pub(crate) fn association_updates(&self) -> &futures_util::lock::Mutex<()> {
-        &self.inner.association_updates
-    }
-
-    /// Held from decision to commit of a request that changes nodes.
-    pub(crate) fn node_lock(&self) -> &NodeLock {
-        &self.inner.node_lock
+        self.inner.local.record_allowances.lock()
     }
 
     /// A handle that does not keep the controller alive.
@@ -335,33 +280,14 @@ impl<E: Env> Controller<E> {
         self.inner.setup.env()
     }
 
-    /// Progress of this replica's replies to allocation requests.
-    pub(crate) fn answers(&self) -> &AllocationReplies {
-        &self.inner.answers
-    }
-
-    /// The sruns whose steps this replica refused for lack of free resources.
-    pub(crate) fn waiters(&self) -> &Waiters {
-        &self.inner.waiters
-    }
-
-    pub(crate) fn in_flight(&self) -> &InFlight {
-        &self.inner.in_flight
-    }
-
-    /// The cancellations that continue in the background.
-    pub(crate) fn cancellations(&self) -> &Cancellations {
-        &self.inner.cancellations
-    }
-
     /// Start estimates of pending jobs; empty on a follower.
     pub(crate) fn estimates(&self) -> Arc<StartEstimates> {
-        self.inner.estimates.lock().clone()
+        self.inner.local.estimates.lock().clone()
     }
 
     /// Publishes the start estimates for job listings.
     pub(crate) fn set_estimates(&self, estimates: StartEstimates) {
-        let mut kept = self.inner.estimates.lock();
+        let mut kept = self.inner.local.estimates.lock();
         *kept = Arc::new(estimates);
     }
 
@@ -402,24 +328,19 @@ impl<E: Env> Controller<E> {
 
     /// Requests a shutdown once the current reply is sent.
     pub(crate) fn shut_down_after_reply(&self) {
-        self.inner.shutdown_requested.store(true, Ordering::Release);
+        self.inner.local.shutdown_requested.store(true, Ordering::Release);
     }
 
     /// Completes a requested shutdown. Called after each reply.
     pub(crate) fn answered(&self) {
-        if self.inner.shutdown_requested.load(Ordering::Acquire) {
-            self.inner.ending.notify();
+        if self.inner.local.shutdown_requested.load(Ordering::Acquire) {
+            self.inner.local.ending.notify();
         }
-    }
-
-    /// The leases into which the leader is looking.
-    pub(crate) fn inquiries(&self) -> &Inquiries {
-        &self.inner.inquiries
     }
 
     /// The leader's record of node liveness. It is locked after the replica, never before.
     pub(crate) fn health(&self) -> &Mutex<NodeLiveness> {
-        &self.inner.health
+        &self.inner.local.health
     }
 
     /// An immutable version of the replicated state. Holding it does not delay `apply`, which then

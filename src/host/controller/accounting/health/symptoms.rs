@@ -3,7 +3,7 @@
 //! Durations count the monitor's ticks, so time in which the whole process did not run is not held
 //! against the store.
 
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use flurm_base::sync::Mutex;
 use flurm_store::StoreError;
@@ -82,22 +82,18 @@ pub(super) struct PendingWrite<'a>(&'a Symptoms);
 
 impl Drop for PendingWrite<'_> {
     fn drop(&mut self) {
-        let mut state = self.0.lock();
+        let mut state = self.0.state.lock();
         (state.pending_writes, state.stalled_ticks) = (state.pending_writes - 1, 0);
     }
 }
 
 impl Symptoms {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     pub(super) fn fault(&self) -> Option<Fault> {
-        self.lock().fault()
+        self.state.lock().fault()
     }
 
     pub(super) fn is_healthy(&self) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         state.probation_ticks == 0 && state.fault().is_none()
     }
 
@@ -106,23 +102,23 @@ impl Symptoms {
     }
 
     pub(crate) fn needs_replacement(&self) -> bool {
-        self.is_damaged() || matches!(self.lock().failure, Some((_, REPLACE_TICKS..)))
+        self.is_damaged() || matches!(self.state.lock().failure, Some((_, REPLACE_TICKS..)))
     }
 
     pub(super) fn begin_write(&self) -> PendingWrite<'_> {
-        self.lock().pending_writes += 1;
+        self.state.lock().pending_writes += 1;
         PendingWrite(self)
     }
 
     /// Has the store replaced by a peer's.
     pub(crate) fn declare_damaged(&self, cause: StoreError) {
-        self.lock().damage.get_or_insert(cause);
+        self.state.lock().damage.get_or_insert(cause);
     }
 
     /// Notes the failure of any operation. A row that cannot be decoded may be in every store, and
     /// a query for it must not cause one copy after another. So a copy is left to the scrub.
     pub(super) fn note_error(&self, error: &StoreError) {
-        let is_copy = self.lock().is_copy;
+        let is_copy = self.state.lock().is_copy;
         match error {
             StoreError::Unreadable(_) if !is_copy => self.declare_damaged(error.clone()),
             StoreError::Unreadable(_) => self.suspicion.notify(),
@@ -131,25 +127,25 @@ impl Symptoms {
     }
 
     pub(super) fn note_scrub(&self, failure: Option<StoreError>) {
-        self.lock().scrub_failure = failure;
+        self.state.lock().scrub_failure = failure;
     }
 
     /// Notes the result of one step of the applier.
     pub(crate) fn note_step(&self, failure: Option<&StoreError>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let ticks = state.failure.as_ref().map_or(0, |(_, ticks)| *ticks);
         state.failure = failure.map(|cause| (cause.clone(), ticks));
     }
 
     /// Forgets the faults of a store that is no longer used.
     pub(crate) fn reset(&self, is_copy: bool) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let State { pending_writes, probation_ticks, .. } = *state;
         *state = State { pending_writes, probation_ticks, is_copy, ..State::default() };
     }
 
     pub(super) fn tick(&self, has_cursor: bool) {
-        let state = &mut *self.lock();
+        let state = &mut *self.state.lock();
         let count = |ticks: u32, goes_on| if goes_on { ticks.saturating_add(1) } else { 0 };
         state.stalled_ticks = count(state.stalled_ticks, state.pending_writes > 0);
         state.recovering_ticks = count(state.recovering_ticks, !has_cursor);

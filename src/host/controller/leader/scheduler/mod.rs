@@ -140,7 +140,7 @@ impl<E: Env> Task<E> {
             (self.moment(&replica), replica.frozen())
         };
         let cluster =
-            self.controller.panic_backoff().without_skipped_jobs(cluster, begun.monotonic);
+            self.controller.local().panic_backoff.without_skipped_jobs(cluster, begun.monotonic);
         self.pinned_at = begun.monotonic;
         let conf = self.controller.setup().conf();
         (begun, Input { cluster, now: begun.wall, conf, backlog: self.backlog.take() })

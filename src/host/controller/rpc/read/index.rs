@@ -4,7 +4,7 @@
 //! messages travel like forwarded requests, with a protocol version that no client can have. An
 //! older leader answers them with [`ForwardedAnswer::NotLeader`], and is then sent the reads.
 
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use flurm_base::sync::Mutex;
 use flurm_base::{Time, codec};
@@ -93,17 +93,11 @@ impl<E: Env> Default for Rounds<E> {
     }
 }
 
-impl<E: Env> Rounds<E> {
-    fn lock(&self) -> MutexGuard<'_, Queue<E>> {
-        self.0.lock()
-    }
-}
-
 /// Obtains a read index in a round that begins after this call.
 pub(super) async fn ask<E: Env>(controller: &Controller<E>, wants_estimates: bool) -> Outcome {
     let (promise, outcome) = <E::Rt as AsyncRuntime>::Oneshot::channel();
     let idle = {
-        let mut queue = controller.reads().rounds.lock();
+        let mut queue = controller.reads().rounds.0.lock();
         queue.waiting.push((promise, wants_estimates));
         queue.idle.take()
     };
@@ -117,7 +111,7 @@ pub(super) async fn ask<E: Env>(controller: &Controller<E>, wants_estimates: boo
 async fn run_rounds<E: Env>(controller: Controller<E>, mut fetched: Fetched) {
     loop {
         let waiting = {
-            let mut queue = controller.reads().rounds.lock();
+            let mut queue = controller.reads().rounds.0.lock();
             if queue.waiting.is_empty() {
                 queue.idle = Some(fetched);
                 return;

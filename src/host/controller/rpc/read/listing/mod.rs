@@ -19,7 +19,8 @@ use flurm_wire::{Errno, Message};
 
 pub(in crate::controller::rpc) use self::turns::Turn;
 use self::turns::Turns;
-use crate::controller::rpc::decide::{self, Inputs, internal_error, log_refusal};
+use super::refuse;
+use crate::controller::rpc::decide::{self, Inputs, internal_error};
 use crate::controller::rpc::reply::{Response, code};
 use crate::controller::state::Controller;
 use crate::task::detach;
@@ -78,8 +79,7 @@ pub(super) async fn answer<E: Env>(
     };
     let Some(turn) = take_turn(controller, inputs.identity.uid).await else {
         let refusal = code(Errno::SLURMCTLD_COMMUNICATIONS_BACKOFF);
-        log_refusal(inputs.identity, message, &refusal);
-        return Response::of(&refusal, inputs.release);
+        return refuse(inputs.identity, message, &refusal, inputs.release);
     };
     let query = Arc::new((inputs, message.clone()));
     // The version is taken last, so that waiting requests hold none.
@@ -120,11 +120,7 @@ fn respond(
 ) -> Response {
     let listing = match built {
         Ok(listing) => listing,
-        Err(refused) => {
-            let refusal = refused.message();
-            log_refusal(inputs.identity, query, &refusal);
-            return Response::of(&refusal, inputs.release);
-        }
+        Err(refused) => return refuse(inputs.identity, query, &refused.message(), inputs.release),
     };
     let is_current = Poll::of(&inputs.request(query)).is_some_and(|poll| {
         let mut freshness = freshness.lock();

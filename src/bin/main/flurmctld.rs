@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use flurm_bin::arguments::{Getopt, Matches};
+use flurm_bin::arguments::{Getopt, UsageError};
 use flurm_bin::conf_files::InvalidConf;
 use flurm_bin::daemon::{Daemon, Mode, guard};
 use flurm_bin::logging::{Settings, Verbosity};
@@ -41,37 +41,79 @@ enum StartError {
     InvalidConf(#[from] InvalidConf),
 }
 
+/// The parsed command line; see [`usage::flurmctld`].
+struct Args {
+    clear_state: bool,
+    check: bool,
+    ignore_state_errors: bool,
+    host: Option<String>,
+    foreground: bool,
+    log_file: Option<String>,
+    nice: Option<String>,
+    change_directory: bool,
+    systemd: bool,
+    conf: Option<String>,
+    help: bool,
+    verbose: usize,
+    version: bool,
+}
+
+impl Args {
+    /// Parses `argv`, which includes the program name. Exits on a usage error.
+    fn parse(argv: impl IntoIterator<Item = String>) -> Self {
+        Self::try_parse(Getopt::new(argv.into_iter().skip(1)))
+            .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()))
+    }
+
+    fn try_parse(getopt: Getopt) -> Result<Self, UsageError> {
+        // Not in the help, because it is refused without -c.
+        let ignore = clap::Arg::new("i").short('i').action(clap::ArgAction::SetTrue);
+        let given = getopt.parse(usage::flurmctld().arg(ignore))?;
+        Ok(Self {
+            clear_state: given.has("c"),
+            check: given.has("check"),
+            ignore_state_errors: given.has("i"),
+            host: given.value("host"),
+            foreground: given.last("D") > given.last("d"),
+            log_file: given.value("L"),
+            nice: given.value("n"),
+            change_directory: given.has("s"),
+            systemd: given.has("systemd"),
+            conf: given.value("f"),
+            help: given.has("help"),
+            verbose: given.count("v"),
+            version: given.has("version"),
+        })
+    }
+}
+
 fn main() -> ExitCode {
     Allocator::use_small_pages();
     if let Some(code) = guard::run_if_guard() {
         return code;
     }
     let process = reload::begin(PROGRAM);
-    // Not in the help, because it is refused without -c.
-    let ignore = clap::Arg::new("i").short('i').action(clap::ArgAction::SetTrue);
-    let args = Getopt::new(std::env::args().skip(1))
-        .parse(usage::flurmctld().arg(ignore))
-        .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()));
+    let args = Args::parse(std::env::args());
     if flurm_base::planted::possible()
         && let Ok(bug) = std::env::var("FLURM_PLANTED_BUG")
         && !flurm_base::planted::plant_in_process(&bug)
     {
         startup::fail(PROGRAM, &format!("FLURM_PLANTED_BUG: unknown bug {bug:?}"));
     }
-    if args.has("help") {
+    if args.help {
         println!("{}", usage::help(usage::flurmctld()));
         return ExitCode::SUCCESS;
     }
-    if args.has("version") {
+    if args.version {
         println!("{}", startup::VERSION);
         return ExitCode::SUCCESS;
     }
     match prepare(&args) {
-        Ok((_, conf, _)) if args.has("check") => process.report(Some((&conf, Role::Controller))),
+        Ok((_, conf, _)) if args.check => process.report(Some((&conf, Role::Controller))),
         Ok((daemon, conf, host)) => {
             guard::enable(&conf);
             let checks_slurm_state = !process.is_reloaded() && has_slurm_state(&conf);
-            let clears = args.has("c") && !process.is_reloaded();
+            let clears = args.clear_state && !process.is_reloaded();
             let (wake, log_control) =
                 (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());
             daemon.serve(move |env, stop| async move {
@@ -106,46 +148,46 @@ fn has_slurm_state(path: &Path) -> bool {
 }
 
 /// Returns the daemon settings, the path of slurm.conf and the `--host` name.
-fn prepare(args: &Matches) -> Result<(Daemon, PathBuf, Option<String>), StartError> {
+fn prepare(args: &Args) -> Result<(Daemon, PathBuf, Option<String>), StartError> {
     // With -c, no job or node is recovered, so -i has nothing to ignore.
-    if args.has("i") && !args.has("c") {
+    if args.ignore_state_errors && !args.clear_state {
         return Err(StartError::IgnoreStateErrors);
     }
-    let path = startup::conf_path(args.value("f").as_deref())?;
+    let path = startup::conf_path(args.conf.as_deref())?;
     let conf = conf_files::slurm_conf(&path).map_err(InvalidConf::from)?;
     conf_files::select_log_format(&path, &conf);
-    let mode = Mode::of(args.last("D") > args.last("d"), args.has("systemd"));
+    let mode = Mode::of(args.foreground, args.systemd);
     let daemon = Daemon {
         program: PROGRAM,
         mode,
         pid_file: startup::file(&conf.paths.slurmctld_pid_file),
         log: log(args, &conf, mode)?,
         user: Some(conf.slurm_user.clone()),
-        nice: args.value("n"),
+        nice: args.nice.clone(),
         small: false,
         files_in_place: false,
         bell: Some(Notify::default()),
         dial: LogControl::with_syslog_level(conf.number("SlurmctldSyslogDebug")),
     };
-    if args.has("s") || args.has("systemd") {
+    if args.change_directory || args.systemd {
         let fallback = Some(conf.paths.state_save_location.as_str());
         startup::change_directory(daemon.log.file.as_deref(), fallback)
             .map_err(StartError::WorkDir)?;
     }
-    Ok((daemon, path, args.value("host")))
+    Ok((daemon, path, args.host.clone()))
 }
 
-fn log(args: &Matches, conf: &Conf, mode: Mode) -> Result<Settings, StartError> {
-    let file = args.value("L").unwrap_or_else(|| conf.paths.slurmctld_log_file.clone());
+fn log(args: &Args, conf: &Conf, mode: Mode) -> Result<Settings, StartError> {
+    let file = args.log_file.as_deref().unwrap_or(&conf.paths.slurmctld_log_file);
     let level = conf.text("SlurmctldDebug");
     let verbosity = Verbosity::parse(level);
     let verbosity = verbosity.ok_or_else(|| StartError::LogLevel(level.to_owned()))?;
     Ok(Settings {
         program: PROGRAM,
-        file: startup::file(&file),
+        file: startup::file(file),
         stderr: mode.keeps_stderr(),
         scheduler_file: startup::file(conf.text("SlurmSchedLogFile")),
         verbosity,
-        raised: args.count("v"),
+        raised: args.verbose,
     })
 }

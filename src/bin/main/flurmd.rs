@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use flurm_bin::arguments::{Getopt, Matches, UsageError};
+use flurm_bin::arguments::{Getopt, UsageError};
 use flurm_bin::conf_files::InvalidConf;
 use flurm_bin::daemon::{Daemon, Mode, cgroups};
 use flurm_bin::logging::{Settings, Verbosity};
@@ -37,6 +37,62 @@ enum StartError {
     InvalidConf(#[from] InvalidConf),
 }
 
+/// The parsed command line; see [`usage::flurmd`].
+struct Args {
+    authinfo: Option<String>,
+    rebooted: bool,
+    check: bool,
+    print_hardware: bool,
+    node_conf: Option<String>,
+    conf_server: Option<String>,
+    stepd: Option<String>,
+    node: Option<String>,
+    dynamic: bool,
+    foreground: bool,
+    log_file: Option<String>,
+    nice: Option<String>,
+    lock_memory: bool,
+    change_directory: bool,
+    systemd: bool,
+    conf: Option<String>,
+    help: bool,
+    verbose: usize,
+    version: bool,
+}
+
+impl Args {
+    /// Parses `argv`, which includes the program name. Exits on a usage error.
+    fn parse(argv: impl IntoIterator<Item = String>) -> Self {
+        Self::try_parse(Getopt::new(argv.into_iter().skip(1)))
+            .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()))
+    }
+
+    fn try_parse(getopt: Getopt) -> Result<Self, UsageError> {
+        let given = getopt.parse(usage::flurmd()).inspect_err(exit_if_unsupported)?;
+        Ok(Self {
+            authinfo: given.value("authinfo"),
+            rebooted: given.has("b"),
+            print_hardware: given.has("C"),
+            check: given.has("check"),
+            node_conf: given.value("conf"),
+            conf_server: given.value("conf-server"),
+            stepd: given.value("d"),
+            node: given.value("N"),
+            dynamic: given.has("Z"),
+            foreground: given.has("D"),
+            log_file: given.value("L"),
+            nice: given.value("n"),
+            lock_memory: given.has("M"),
+            change_directory: given.has("s"),
+            systemd: given.has("systemd"),
+            conf: given.value("f"),
+            help: given.has("help"),
+            verbose: given.count("v"),
+            version: given.has("version"),
+        })
+    }
+}
+
 /// Exits for an option of slurmd that this daemon does not implement.
 fn exit_if_unsupported(error: &UsageError) {
     let option = match error {
@@ -63,28 +119,22 @@ fn lock_memory() {
 
 fn main() -> ExitCode {
     let process = reload::begin(PROGRAM);
-    let args = Getopt::new(std::env::args().skip(1))
-        .parse(usage::flurmd())
-        .inspect_err(exit_if_unsupported)
-        .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()));
-    if args.has("help") {
+    let args = Args::parse(std::env::args());
+    if args.help {
         println!("{}", usage::help(usage::flurmd()));
         return ExitCode::SUCCESS;
     }
-    if args.has("version") {
+    if args.version {
         println!("{}", startup::VERSION);
         return ExitCode::SUCCESS;
     }
-    if args.has("C") {
+    if args.print_hardware {
         println!("{}", own_node::describe());
         return ExitCode::SUCCESS;
     }
     match prepare(&args) {
-        Ok((_, prepared)) if args.has("check") => {
-            process.report(Some((&prepared.conf, Role::Node)))
-        }
+        Ok((_, prepared)) if args.check => process.report(Some((&prepared.conf, Role::Node))),
         Ok((daemon, prepared)) => {
-            let locks_memory = args.has("M");
             let (wake, log_control) =
                 (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());
             daemon.serve(move |env, stop| async move {
@@ -92,7 +142,7 @@ fn main() -> ExitCode {
                 if let Err(error) = flurm_rt_tokio::set_node_daemon_oom_score() {
                     tracing::warn!("{error}");
                 }
-                if locks_memory {
+                if args.lock_memory {
                     lock_memory();
                 }
                 let options = node::Options {
@@ -121,24 +171,23 @@ struct Prepared {
     dynamic: Option<String>,
 }
 
-fn prepare(args: &Matches) -> Result<(Daemon, Prepared), StartError> {
-    let name = args.value("N");
-    let path = match args.value("conf-server").as_deref() {
+fn prepare(args: &Args) -> Result<(Daemon, Prepared), StartError> {
+    let path = match args.conf_server.as_deref() {
         Some(servers) => {
-            own_node::fetch_conf(servers, args.value("authinfo").as_deref(), name.as_deref())
+            own_node::fetch_conf(servers, args.authinfo.as_deref(), args.node.as_deref())
                 .map_err(StartError::OwnNode)?
         }
-        None => startup::conf_path(args.value("f").as_deref())?,
+        None => startup::conf_path(args.conf.as_deref())?,
     };
-    let (path, dynamic) = match args.has("Z") {
+    let (path, dynamic) = match args.dynamic {
         false => (path, None),
-        true => own_node::make(&path, name.as_deref(), args.value("conf").as_deref())
+        true => own_node::make(&path, args.node.as_deref(), args.node_conf.as_deref())
             .map_err(StartError::OwnNode)?,
     };
     let conf = conf_files::slurm_conf(&path).map_err(InvalidConf::from)?;
-    let node = own_node::find(&conf, name.as_deref()).map_err(StartError::OwnNode)?;
+    let node = own_node::find(&conf, args.node.as_deref()).map_err(StartError::OwnNode)?;
     conf_files::select_log_format(&path, &conf);
-    let mode = Mode::of(args.has("D"), args.has("systemd"));
+    let mode = Mode::of(args.foreground, args.systemd);
     let daemon = Daemon {
         program: PROGRAM,
         mode,
@@ -146,13 +195,13 @@ fn prepare(args: &Matches) -> Result<(Daemon, Prepared), StartError> {
         log: log(args, &conf, node, mode)?,
         // Keep root, which is needed to run jobs as their users.
         user: None,
-        nice: args.value("n"),
+        nice: args.nice.clone(),
         small: false,
         files_in_place: true,
         bell: Some(Notify::default()),
         dial: LogControl::with_syslog_level(conf.number("SlurmdSyslogDebug")),
     };
-    let stepd = match args.value("d").as_deref() {
+    let stepd = match args.stepd.as_deref() {
         Some(path) => reload::absolute(path),
         None => std::env::current_exe().map(|own| own.with_file_name("flurmstepd")),
     };
@@ -160,28 +209,28 @@ fn prepare(args: &Matches) -> Result<(Daemon, Prepared), StartError> {
     if !stepd.exists() {
         return Err(StartError::StepdMissing(stepd.to_path_buf()));
     }
-    if args.has("s") || args.has("systemd") {
+    if args.change_directory || args.systemd {
         let spool = conf.paths.slurmd_spool_dir(node);
         startup::change_directory(daemon.log.file.as_deref(), Some(&spool))
             .map_err(StartError::WorkDir)?;
     }
     Ok((
         daemon,
-        Prepared { conf: path, node: node.name.clone(), stepd, boots: args.has("b"), dynamic },
+        Prepared { conf: path, node: node.name.clone(), stepd, boots: args.rebooted, dynamic },
     ))
 }
 
-fn log(args: &Matches, conf: &Conf, node: &NodeConf, mode: Mode) -> Result<Settings, StartError> {
+fn log(args: &Args, conf: &Conf, node: &NodeConf, mode: Mode) -> Result<Settings, StartError> {
     let own = Paths::for_node(&conf.paths.slurmd_log_file, node);
     let level = conf.text("SlurmdDebug");
     let verbosity = Verbosity::parse(level);
     let verbosity = verbosity.ok_or_else(|| StartError::LogLevel(level.to_owned()))?;
     Ok(Settings {
         program: PROGRAM,
-        file: startup::file(&args.value("L").unwrap_or(own)),
+        file: startup::file(args.log_file.as_deref().unwrap_or(&own)),
         stderr: mode.keeps_stderr(),
         scheduler_file: None,
         verbosity,
-        raised: args.count("v"),
+        raised: args.verbose,
     })
 }

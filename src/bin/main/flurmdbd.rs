@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use flurm_bin::arguments::{Getopt, Matches, UsageError};
+use flurm_bin::arguments::{Getopt, UsageError};
 use flurm_bin::conf_files::InvalidConf;
 use flurm_bin::daemon::{Daemon, Mode};
 use flurm_bin::logging::{Settings, Verbosity};
@@ -26,6 +26,40 @@ enum StartError {
     InvalidConf(#[from] InvalidConf),
 }
 
+/// The parsed command line; see [`usage::flurmdbd`].
+struct Args {
+    foreground: bool,
+    conf: Option<String>,
+    nice: Option<String>,
+    change_directory: bool,
+    systemd: bool,
+    validate: bool,
+    check: bool,
+    verbose: usize,
+    /// Text to print instead of running.
+    print: Option<String>,
+}
+
+impl Args {
+    fn parse(getopt: Getopt) -> Result<Self, UsageError> {
+        let given = getopt.parse(usage::flurmdbd()).inspect_err(exit_if_unsupported)?;
+        Ok(Self {
+            foreground: given.has("D"),
+            conf: given.value("f"),
+            nice: given.value("n"),
+            change_directory: given.has("s"),
+            systemd: given.has("systemd"),
+            check: given.has("check"),
+            validate: given.has("t"),
+            verbose: given.count("v"),
+            print: match given.last("help") > given.last("version") {
+                true => Some(usage::help(usage::flurmdbd())),
+                false => given.has("version").then(|| startup::VERSION.to_owned()),
+            },
+        })
+    }
+}
+
 /// Exits for an option of slurmdbd that this daemon does not implement.
 fn exit_if_unsupported(error: &UsageError) {
     let UsageError::UnknownShort(name) = error else { return };
@@ -38,30 +72,24 @@ fn exit_if_unsupported(error: &UsageError) {
 
 fn main() -> ExitCode {
     let executable = reload::begin(PROGRAM);
-    let args = Getopt::new(std::env::args().skip(1))
-        .parse(usage::flurmdbd())
-        .inspect_err(exit_if_unsupported)
+    let args = Args::parse(Getopt::new(std::env::args().skip(1)))
         .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()));
-    let print = match args.last("help") > args.last("version") {
-        true => Some(usage::help(usage::flurmdbd())),
-        false => args.has("version").then(|| startup::VERSION.to_owned()),
-    };
-    if let Some(text) = print {
+    if let Some(text) = &args.print {
         println!("{text}");
         return ExitCode::SUCCESS;
     }
     let (path, conf) =
         read_conf(&args).unwrap_or_else(|error| startup::fail(PROGRAM, &error.to_string()));
-    if args.has("check") {
+    if args.check {
         return executable.report(None);
     }
-    if args.has("t") {
+    if args.validate {
         conf.warnings.iter().for_each(|warning| println!("{warning}"));
         return ExitCode::SUCCESS;
     }
     flurm_bin::logging::use_json(conf.parameters("Parameters").has("log_json"));
     let process = process(&args, &conf);
-    if args.has("s") || args.has("systemd") {
+    if args.change_directory || args.systemd {
         startup::change_directory(process.log.file.as_deref(), None)
             .unwrap_or_else(|error| startup::fail(PROGRAM, &error.to_string()));
     }
@@ -73,9 +101,9 @@ fn main() -> ExitCode {
     })
 }
 
-fn read_conf(args: &Matches) -> Result<(PathBuf, DbdConf), StartError> {
-    let mut path = startup::conf_path(args.value("f").as_deref())?;
-    if !args.has("f") {
+fn read_conf(args: &Args) -> Result<(PathBuf, DbdConf), StartError> {
+    let mut path = startup::conf_path(args.conf.as_deref())?;
+    if args.conf.is_none() {
         path.set_file_name("slurmdbd.conf");
     }
     let conf = DbdConf::parse(&conf_files::load, &path.to_string_lossy());
@@ -84,8 +112,8 @@ fn read_conf(args: &Matches) -> Result<(PathBuf, DbdConf), StartError> {
     Ok((path, conf))
 }
 
-fn process(args: &Matches, conf: &DbdConf) -> Daemon {
-    let mode = Mode::of(args.has("D"), args.has("systemd"));
+fn process(args: &Args, conf: &DbdConf) -> Daemon {
+    let mode = Mode::of(args.foreground, args.systemd);
     let file = |key| conf.text(key).and_then(|path| startup::file(&path));
     let level = conf.text("DebugLevel").and_then(|level| Verbosity::parse(&level));
     Daemon {
@@ -98,10 +126,10 @@ fn process(args: &Matches, conf: &DbdConf) -> Daemon {
             scheduler_file: None,
             stderr: mode.keeps_stderr(),
             verbosity: level.unwrap_or(Verbosity::INFO),
-            raised: args.count("v"),
+            raised: args.verbose,
         },
         user: conf.text("SlurmUser"),
-        nice: args.value("n"),
+        nice: args.nice.clone(),
         small: false,
         files_in_place: false,
         bell: Some(Notify::default()),

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use flurm_bin::arguments::{Getopt, Matches};
+use flurm_bin::arguments::{Getopt, UsageError};
 use flurm_bin::conf_files::InvalidConf;
 use flurm_bin::daemon::{Daemon, Mode, Stop};
 use flurm_bin::logging::{Settings, Verbosity};
@@ -49,36 +49,69 @@ enum StartError {
     InvalidConf(#[from] InvalidConf),
 }
 
-/// Parses `argv`, which includes the program name. Exits on a usage error.
-fn parse(argv: impl IntoIterator<Item = String>) -> Matches {
-    Getopt::new(argv.into_iter().skip(1))
-        .parse(usage::flurmstepd())
-        .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()))
+/// The parsed command line; see [`usage::flurmstepd`].
+struct Args {
+    dir: Option<String>,
+    spool: Option<String>,
+    pmix: bool,
+    spank: Option<String>,
+    fork_server: Option<String>,
+    node: Option<String>,
+    conf: Option<String>,
+    help: bool,
+    verbose: usize,
+    version: bool,
+}
+
+impl Args {
+    /// Parses `argv`, which includes the program name. Exits on a usage error.
+    fn parse(argv: impl IntoIterator<Item = String>) -> Self {
+        Self::try_parse(Getopt::new(argv.into_iter().skip(1)))
+            .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()))
+    }
+
+    fn try_parse(getopt: Getopt) -> Result<Self, UsageError> {
+        let given = getopt.parse(usage::flurmstepd())?;
+        Ok(Self {
+            dir: given.value("folder"),
+            spool: given.value("spool"),
+            spank: given.value("spank"),
+            pmix: given.has("pmix"),
+            fork_server: given.value("fork-server"),
+            node: given.value("N"),
+            conf: given.value("f"),
+            help: given.has("help"),
+            verbose: given.count("v"),
+            version: given.has("version"),
+        })
+    }
 }
 
 fn main() -> ExitCode {
-    let args = parse(std::env::args());
-    if args.has("help") {
+    let args = Args::parse(std::env::args());
+    if args.help {
         println!("{}", usage::help(usage::flurmstepd()));
         return ExitCode::SUCCESS;
     }
-    if args.has("version") {
+    if args.version {
         println!("{}", startup::VERSION);
         return ExitCode::SUCCESS;
     }
-    if args.has("pmix") {
+    if args.pmix {
         return match serve_pmix() {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => startup::fail(PROGRAM, &error.to_string()),
         };
     }
-    if let Some(context) = &args.value("spank") {
+    if let Some(context) = &args.spank {
         return run_spank(&args, context)
             .unwrap_or_else(|error| startup::fail(PROGRAM, &error.to_string()));
     }
-    if args.has("fork-server") {
+    if args.fork_server.is_some() {
         return match run_fork_server(&args) {
-            Ok(Some(Forked { daemon, setup, argv })) => run(daemon, Some(setup), &parse(argv)),
+            Ok(Some(Forked { daemon, setup, argv })) => {
+                run(daemon, Some(setup), &Args::parse(argv))
+            }
             Ok(None) => ExitCode::SUCCESS,
             Err(error) => startup::fail(PROGRAM, &error.to_string()),
         };
@@ -95,12 +128,13 @@ fn main() -> ExitCode {
 }
 
 /// Runs the order in `--folder`. `setup` is inherited from the fork server, if there is one.
-fn run(daemon: Daemon, setup: Option<Setup<Tokio>>, args: &Matches) -> ExitCode {
-    let path = |name| args.value(name).map(PathBuf::from);
-    let Some((dir, spool)) = path("folder").zip(path("spool")) else {
+fn run(daemon: Daemon, setup: Option<Setup<Tokio>>, args: &Args) -> ExitCode {
+    let dirs = args.dir.as_deref().zip(args.spool.as_deref());
+    let Some((dir, spool)) = dirs.map(|(one, other)| (PathBuf::from(one), PathBuf::from(other)))
+    else {
         startup::fail(PROGRAM, "--folder or --spool is missing");
     };
-    let conf = startup::conf_path(args.value("f").as_deref());
+    let conf = startup::conf_path(args.conf.as_deref());
     daemon.run(move |env, stop| async move {
         if let Err(error) = flurm_rt_tokio::set_step_daemon_oom_score() {
             tracing::debug!("this step daemon is not protected from the OOM killer: {error}");
@@ -140,9 +174,9 @@ struct Forked {
 }
 
 /// Loads the shared configuration and runs the fork server. Returns `Some` in each child.
-fn run_fork_server(args: &Matches) -> Result<Option<Forked>, StartError> {
+fn run_fork_server(args: &Args) -> Result<Option<Forked>, StartError> {
     let daemon = prepare(args)?;
-    let conf = startup::conf_path(args.value("f").as_deref())?;
+    let conf = startup::conf_path(args.conf.as_deref())?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let setup = runtime
         .block_on(stepd::load(Tokio::new(), &conf, &startup::own()))
@@ -167,8 +201,8 @@ fn serve_pmix() -> Result<(), StartError> {
 }
 
 /// Runs the SPANK plugins in a context without a step.
-fn run_spank(args: &Matches, context: &str) -> Result<ExitCode, StartError> {
-    let path = startup::conf_path(args.value("f").as_deref())?;
+fn run_spank(args: &Args, context: &str) -> Result<ExitCode, StartError> {
+    let path = startup::conf_path(args.conf.as_deref())?;
     let conf = conf_files::slurm_conf(&path).map_err(InvalidConf::from)?;
     let daemon = daemon_of(args, &path, &conf)?;
     let callback = match context {
@@ -215,15 +249,15 @@ async fn parent_ends(stop: Stop) {
 }
 
 /// Builds the daemon settings.
-fn prepare(args: &Matches) -> Result<Daemon, StartError> {
-    let path = startup::conf_path(args.value("f").as_deref())?;
+fn prepare(args: &Args) -> Result<Daemon, StartError> {
+    let path = startup::conf_path(args.conf.as_deref())?;
     let conf = conf_files::slurm_conf(&path).map_err(InvalidConf::from)?;
     daemon_of(args, &path, &conf)
 }
 
-fn daemon_of(args: &Matches, path: &std::path::Path, conf: &Conf) -> Result<Daemon, StartError> {
+fn daemon_of(args: &Args, path: &std::path::Path, conf: &Conf) -> Result<Daemon, StartError> {
     conf_files::select_log_format(path, conf);
-    let node = own_node::find(conf, args.value("N").as_deref()).map_err(StartError::Setup)?;
+    let node = own_node::find(conf, args.node.as_deref()).map_err(StartError::Setup)?;
     let level = conf.text("SlurmdDebug");
     let verbosity = Verbosity::parse(level);
     let verbosity = verbosity.ok_or_else(|| StartError::LogLevel(level.to_owned()))?;
@@ -233,7 +267,7 @@ fn daemon_of(args: &Matches, path: &std::path::Path, conf: &Conf) -> Result<Daem
         stderr: true,
         scheduler_file: None,
         verbosity,
-        raised: args.count("v"),
+        raised: args.verbose,
     };
     // The node daemon has detached it already.
     let mode = Mode::Foreground;

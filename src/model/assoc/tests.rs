@@ -110,6 +110,24 @@ fn usage_is_charged_to_ancestors_and_decays() {
 }
 
 #[test]
+fn a_new_usage_factor_applies_from_its_change_across_a_snapshot() {
+    let mut fixture = accounted(TREE, priority_flags::FAIR_TREE);
+    let job = submits(&mut fixture, ALICE, None, Some("twice"));
+    fixture.starts(job, &["n1"]);
+    fixture.passes(100);
+    let mut settings = fixture.cluster.settings().clone();
+    settings.accounting.associations = associations(&TREE.replace("Factor=2", "Factor=1"));
+    fixture.configure(crate::Config { settings, ..config(2) });
+    assert_eq!(fixture.cluster.details(job).unwrap().charged_until, Some(fixture.now));
+    fixture.cluster = crate::Cluster::restore(&fixture.cluster.snapshot()).unwrap();
+    fixture.passes(100);
+    let cpus =
+        f64::from(fixture.cluster.job(job).unwrap().allocation.as_ref().unwrap().shares[0].cpus);
+    let used = of(&fixture, "a", "alice").usage.raw_s() / cpus;
+    assert!((295.0..=300.0).contains(&used), "100 s twice and 100 s once, with decay: {used}");
+}
+
+#[test]
 fn a_running_job_counts_while_it_runs() {
     let mut fixture = accounted(TREE, priority_flags::FAIR_TREE);
     let job = submits(&mut fixture, ALICE, None, None);

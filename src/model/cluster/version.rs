@@ -3,6 +3,17 @@
 //! A binary behaves as any version from [`CLUSTER_VERSION_OLDEST`] to [`FORMAT_VERSION`], so
 //! replicas of different releases stay equal until [`ClusterAct::Finalize`] raises it. To change a
 //! stored type or a rule of `apply`, see docs/development/versions.md.
+//!
+//! ```
+//! use flurm_model::{Cluster, ClusterAct, Command, FORMAT_VERSION};
+//!
+//! // An earlier version has its own format, and applies the rules of `compat_rules`.
+//! let mut cluster = Cluster::default();
+//! assert!(cluster.require_version(FORMAT_VERSION, "a new option").is_err());
+//! let (at, act) = (flurm_base::Time(0), ClusterAct::Finalize(FORMAT_VERSION));
+//! cluster.apply(&Command::OfCluster { at, act });
+//! assert!(cluster.require_version(FORMAT_VERSION, "a new option").is_ok());
+//! ```
 
 use flurm_base::JobId;
 use serde::{Deserialize, Serialize};

@@ -17,12 +17,10 @@ impl Cluster {
         by: Actor,
         changes: &JobChanges,
     ) -> Outcome {
-        let at = cx.at;
         if self.version() < CLUSTER_VERSION_LIMITS {
             return compat_rules::update_job(self, cx, id, by, changes);
         }
-
-        let job = self.find_job(id)?;
+        let (at, job) = (cx.at, self.find_job(id)?);
         if let (Some(most), true) = (changes.array_running_max, job.base.is_terminal()) {
             return self.throttle_finished(cx, id, most);
         }

@@ -24,11 +24,11 @@ jobs:
       # The tests create cgroups, namespaces and mounts, and need an init that reaps their daemons.
       options: --privileged --cgroupns=host --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
         with:
           persist-credentials: false
       # ci/actionlint installs its linter with Go.
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@40f1582b2485089dde7abd97c1529aa768e1baff # v5.6.0
         with:
           go-version: stable
           cache: false
@@ -39,7 +39,7 @@ jobs:
       - run: ci/test
       - name: Upload the stage logs
         if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: gate-logs
           path: target/ci-logs

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use flurm_base::sync::Mutex;
-use flurm_conf::associations::{Associations, Parsed};
+use flurm_conf::associations::{self, Associations, Parsed};
 use flurm_conf::{
     BurstConf, CgroupConf, Conf, DbdConf, Diagnostic, FILE_BYTES_MAX, FlurmConf, GresConf,
     JobContainerConf, Loader, OciConf, Topologies,
@@ -106,12 +106,8 @@ impl<T> ParseCache<T> {
 
 /// Reads slurm.conf at `path`.
 pub(crate) async fn read_conf<E: Env>(env: &E, path: &Path) -> Result<Arc<Conf>, ConfError> {
-    let root = path.to_string_lossy().into_owned();
-    let parse = |load: Loader<'_>| flurm_conf::parse(load, &root);
-    let conf = read(env, &root, None, &CONFS, parse).await?;
-    for warning in &conf.warnings {
-        tracing::warn!("{warning}");
-    }
+    let conf = read(env, path, None, &CONFS, flurm_conf::parse).await?;
+    warn(&conf.warnings);
     Ok(conf)
 }
 
@@ -120,9 +116,7 @@ pub(crate) async fn read_connection_conf<E: Env>(
     env: &E,
     path: &Path,
 ) -> Result<Arc<Conf>, ConfError> {
-    let root = path.to_string_lossy().into_owned();
-    let parse = |load: Loader<'_>| flurm_conf::parse_connection(load, &root);
-    read(env, &root, None, &ParseCache::new(), parse).await
+    read(env, path, None, &ParseCache::new(), flurm_conf::parse_connection).await
 }
 
 /// Reads flurm.conf beside slurm.conf, where there is one.
@@ -140,12 +134,9 @@ pub(crate) async fn read_flurm_conf<E: Env>(
         FLURM_CONFS.keep(Vec::new(), Some(conf), &flurm);
         return Ok(flurm);
     }
-    let root = path.to_string_lossy().into_owned();
-    let parse = |load: Loader<'_>| FlurmConf::parse(load, &root, conf);
-    let flurm = read(env, &root, Some(conf), &FLURM_CONFS, parse).await?;
-    for warning in &flurm.warnings {
-        tracing::warn!("{warning}");
-    }
+    let parse = |load: Loader<'_>, root: &str| FlurmConf::parse(load, root, conf);
+    let flurm = read(env, &path, Some(conf), &FLURM_CONFS, parse).await?;
+    warn(&flurm.warnings);
     Ok(flurm)
 }
 
@@ -155,15 +146,9 @@ pub(crate) async fn read_associations<E: Env>(
     conf_path: &Path,
 ) -> Result<Option<Associations>, ConfError> {
     let path = conf_path.with_file_name("associations.conf");
-    if !exists(env, &path).await? {
-        return Ok(None);
-    }
-    let root = path.to_string_lossy().into_owned();
-    let parse = |load: Loader<'_>| flurm_conf::associations::parse(load, &root);
-    let parsed = read(env, &root, None, &ASSOCIATIONS, parse).await?;
-    for warning in &parsed.warnings {
-        tracing::warn!("{warning}");
-    }
+    let parsed = read_optional(env, &path, &ASSOCIATIONS, associations::parse).await?;
+    let Some(parsed) = parsed else { return Ok(None) };
+    warn(&parsed.warnings);
     Ok(Some(parsed.associations.clone()))
 }
 
@@ -181,12 +166,8 @@ pub(crate) async fn read_dbd_conf<E: Env>(
 
 /// Reads slurmdbd.conf at `path`.
 pub(crate) async fn read_dbd_file<E: Env>(env: &E, path: &Path) -> Result<Arc<DbdConf>, ConfError> {
-    let root = path.to_string_lossy().into_owned();
-    let conf =
-        read(env, &root, None, &DBD_CONFS, |load: Loader<'_>| DbdConf::parse(load, &root)).await?;
-    for warning in &conf.warnings {
-        tracing::warn!("{warning}");
-    }
+    let conf = read(env, path, None, &DBD_CONFS, DbdConf::parse).await?;
+    warn(&conf.warnings);
     Ok(conf)
 }
 
@@ -196,12 +177,7 @@ pub(crate) async fn read_gres_conf<E: Env>(
     conf_path: &Path,
 ) -> Result<Arc<GresConf>, ConfError> {
     let path = conf_path.with_file_name("gres.conf");
-    if !exists(env, &path).await? {
-        return Ok(Arc::default());
-    }
-    let root = path.to_string_lossy().into_owned();
-    let parse = |load: Loader<'_>| GresConf::parse(load, &root);
-    read(env, &root, None, &GRES_CONFS, parse).await
+    Ok(read_optional(env, &path, &GRES_CONFS, GresConf::parse).await?.unwrap_or_default())
 }
 
 /// Reads cgroup.conf beside slurm.conf, where there is one.
@@ -210,12 +186,7 @@ pub(crate) async fn read_cgroup_conf<E: Env>(
     conf_path: &Path,
 ) -> Result<Arc<CgroupConf>, ConfError> {
     let path = conf_path.with_file_name("cgroup.conf");
-    if !exists(env, &path).await? {
-        return Ok(Arc::default());
-    }
-    let root = path.to_string_lossy().into_owned();
-    let parse = |load: Loader<'_>| CgroupConf::parse(load, &root);
-    read(env, &root, None, &CGROUP_CONFS, parse).await
+    Ok(read_optional(env, &path, &CGROUP_CONFS, CgroupConf::parse).await?.unwrap_or_default())
 }
 
 /// Reads burst_buffer.conf beside slurm.conf, or burst_buffer_lua.conf, where there is one.
@@ -225,10 +196,8 @@ pub(crate) async fn read_burst_conf<E: Env>(
 ) -> Result<Arc<BurstConf>, ConfError> {
     for name in ["burst_buffer.conf", "burst_buffer_lua.conf"] {
         let path = conf_path.with_file_name(name);
-        if exists(env, &path).await? {
-            let root = path.to_string_lossy().into_owned();
-            let parse = |load: Loader<'_>| BurstConf::parse(load, &root);
-            return read(env, &root, None, &BURST_CONFS, parse).await;
+        if let Some(conf) = read_optional(env, &path, &BURST_CONFS, BurstConf::parse).await? {
+            return Ok(conf);
         }
     }
     Ok(Arc::default())
@@ -239,13 +208,7 @@ pub(crate) async fn read_oci_conf<E: Env>(
     env: &E,
     conf_path: &Path,
 ) -> Result<Option<Arc<OciConf>>, ConfError> {
-    let path = conf_path.with_file_name("oci.conf");
-    if !exists(env, &path).await? {
-        return Ok(None);
-    }
-    let root = path.to_string_lossy().into_owned();
-    let parse = |load: Loader<'_>| OciConf::parse(load, &root);
-    read(env, &root, None, &OCI_CONFS, parse).await.map(Some)
+    read_optional(env, &conf_path.with_file_name("oci.conf"), &OCI_CONFS, OciConf::parse).await
 }
 
 /// Reads a node's settings from job_container.conf beside slurm.conf.
@@ -254,10 +217,10 @@ pub(crate) async fn read_job_container_conf<E: Env>(
     conf_path: &Path,
     node: &str,
 ) -> Result<Arc<JobContainerConf>, ConfError> {
-    let root = conf_path.with_file_name("job_container.conf").to_string_lossy().into_owned();
-    let parse = |load: Loader<'_>| JobContainerConf::parse(load, &root, node);
+    let path = conf_path.with_file_name("job_container.conf");
+    let parse = |load: Loader<'_>, root: &str| JobContainerConf::parse(load, root, node);
     // Not cached, because the result depends on the node.
-    read(env, &root, None, &ParseCache::new(), parse).await
+    read(env, &path, None, &ParseCache::new(), parse).await
 }
 
 /// Reads topology.yaml beside slurm.conf, or else topology.conf if `TopologyPlugin` uses it.
@@ -272,12 +235,11 @@ pub(crate) async fn read_topologies<E: Env>(
         return Topologies::without_file(conf).map(Arc::new).map_err(ConfError::Invalid);
     }
     let path = if is_yaml { yaml } else { conf_path.with_file_name("topology.conf") };
-    let root = path.to_string_lossy().into_owned();
-    let parse = |load: Loader<'_>| match is_yaml {
-        true => Topologies::parse_yaml(load, &root, conf),
-        false => Topologies::parse_conf(load, &root, conf),
+    let parse = |load: Loader<'_>, root: &str| match is_yaml {
+        true => Topologies::parse_yaml(load, root, conf),
+        false => Topologies::parse_conf(load, root, conf),
     };
-    read(env, &root, Some(conf), &TOPOLOGIES, parse).await
+    read(env, &path, Some(conf), &TOPOLOGIES, parse).await
 }
 
 /// Reads the default topology.
@@ -300,16 +262,36 @@ async fn exists<E: Env>(env: &E, path: &Path) -> Result<bool, ConfError> {
     }
 }
 
+/// Like [`read`], for a file that need not exist.
+async fn read_optional<E: Env, T>(
+    env: &E,
+    path: &Path,
+    known: &ParseCache<T>,
+    parse: impl Fn(Loader<'_>, &str) -> Result<T, Vec<Diagnostic>> + Send,
+) -> Result<Option<Arc<T>>, ConfError> {
+    if !exists(env, path).await? {
+        return Ok(None);
+    }
+    read(env, path, None, known, parse).await.map(Some)
+}
+
+fn warn(warnings: &[Diagnostic]) {
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
+}
+
 /// Parsing is pure and asks for files by name, so files are read until it asks for no new one.
 async fn read<E: Env, T>(
     env: &E,
-    root: &str,
+    root: &Path,
     basis: Option<&Arc<Conf>>,
     known: &ParseCache<T>,
-    parse: impl Fn(Loader<'_>) -> Result<T, Vec<Diagnostic>> + Send,
+    parse: impl Fn(Loader<'_>, &str) -> Result<T, Vec<Diagnostic>> + Send,
 ) -> Result<Arc<T>, ConfError> {
     let mut files: Vec<File> = Vec::new();
-    let mut wanted = root.to_owned();
+    let root = root.to_string_lossy().into_owned();
+    let mut wanted = root.clone();
     for _ in 0..READS_MAX {
         let bytes = env.fs().read(Path::new(&wanted), FILE_BYTES_MAX).await;
         let text =
@@ -318,7 +300,7 @@ async fn read<E: Env, T>(
         wanted = match known.after(&files, basis) {
             Next::Whole(value) => return Ok(value),
             Next::Wants(path) => path,
-            Next::Unknown => match try_parse(&files, &parse) {
+            Next::Unknown => match try_parse(&files, &root, &parse) {
                 (_, Some(path)) => path,
                 (parsed, None) => {
                     let value = Arc::new(parsed.map_err(ConfError::Invalid)?);
@@ -334,7 +316,8 @@ async fn read<E: Env, T>(
 /// Parses from the files read so far; the second value is the first file that was missing.
 fn try_parse<T>(
     files: &[File],
-    parse: &impl Fn(Loader<'_>) -> Result<T, Vec<Diagnostic>>,
+    root: &str,
+    parse: &impl Fn(Loader<'_>, &str) -> Result<T, Vec<Diagnostic>>,
 ) -> (Result<T, Vec<Diagnostic>>, Option<String>) {
     let missing = RefCell::new(None);
     let load = |path: &str| match files.iter().find(|(name, _)| name == path) {
@@ -344,7 +327,7 @@ fn try_parse<T>(
             Err("not read yet".into())
         }
     };
-    let parsed = parse(&load);
+    let parsed = parse(&load, root);
     (parsed, missing.into_inner())
 }
 

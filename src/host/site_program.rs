@@ -54,20 +54,10 @@ pub(crate) struct SiteProgram {
     pub(crate) limit: Duration,
 }
 
-/// Spawn options to run a program as the daemon's user, without standard I/O.
-pub(crate) fn as_daemon(
-    program: PathBuf,
-    argv: Vec<String>,
-    environment: Vec<String>,
-    container: String,
-) -> Spawn {
-    Spawn { environment, container: Some(container), ..Spawn::new(program, argv) }
-}
-
 /// Spawn options for `flurmlua`, which replies on stdout and logs to stderr.
 pub(crate) fn as_lua(program: PathBuf, argv: Vec<String>, container: String) -> Spawn {
     let environment = vec!["PATH=/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin".into()];
-    let spawn = as_daemon(program, argv, environment, container);
+    let spawn = Spawn { environment, container: Some(container), ..Spawn::new(program, argv) };
     Spawn { stdout: Output::Pipe, stderr: Output::Inherit, ..spawn }
 }
 
@@ -95,7 +85,8 @@ pub(crate) async fn run_while<E: Env>(
     let proc = env.proc();
     let failed = |source| ProgramError::Container { program: program.clone(), source };
     let container = proc.container(&site.container).await.map_err(failed)?;
-    let spawn = as_daemon(PathBuf::from(&program), argv, site.environment, site.container);
+    let (environment, name) = (site.environment, site.container);
+    let spawn = Spawn { environment, container: Some(name), ..Spawn::new(&program, argv) };
     let outcome = match proc.spawn(spawn).await {
         Err(error) => Err(ProgramError::Spawn { program: program.clone(), source: error }),
         Ok(child) => {

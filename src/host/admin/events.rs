@@ -69,7 +69,8 @@ impl<'a, E: Env> Follower<'a, E> {
     pub async fn new(client: &'a Client<E>, since: Since, filter: Filter) -> Self {
         let probe = Poll { since: Since::Oldest, filter: Filter::default(), mode: Mode::Probe };
         let request = Request::Events(probe);
-        let probes = client.controllers().iter().map(|to| ask(client, to, &request, PROBE_TIMEOUT));
+        let probes =
+            client.controllers().iter().map(|to| client.call::<Reply>(to, &request, PROBE_TIMEOUT));
         let oldest = join_all(probes).await.into_iter().map(|page| Some(page.ok()?.ok()?.cursor));
         let mut ranked: Vec<_> = oldest.zip(client.controllers()).collect();
         ranked.sort_by_key(|(oldest, _)| (oldest.is_none(), *oldest));
@@ -92,7 +93,7 @@ impl<'a, E: Env> Follower<'a, E> {
         let mut round = Round::default();
         for _ in 0..self.controllers.len() {
             let controller = &self.controllers[0];
-            match ask(self.client, controller, &request, POLL_TIMEOUT).await {
+            match self.client.call::<Reply>(controller, &request, POLL_TIMEOUT).await {
                 Ok(Ok(page)) => {
                     (self.since, self.doubts) = (Since::Cursor(page.cursor), 0);
                     return Ok(page);
@@ -107,14 +108,8 @@ impl<'a, E: Env> Follower<'a, E> {
     }
 }
 
-async fn ask<E: Env>(
-    client: &Client<E>,
-    to: &Endpoint,
-    request: &Request,
-    timeout: Duration,
-) -> Result<Result<Page, EventsError>, CallError> {
-    client.call(to, request, timeout).await
-}
+/// A controller's reply to a poll.
+type Reply = Result<Page, EventsError>;
 
 /// The failures of one poll at every controller.
 #[derive(Default)]

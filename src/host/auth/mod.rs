@@ -218,7 +218,10 @@ impl<E: Env> Auth<E> {
             }
             AuthBlock::Munge { credential } => self.verify_munge(credential.as_deref()).await,
             AuthBlock::Jwt { token, username } => {
-                let sender = self.verify_jwt(token.as_deref(), username.as_deref()).await?;
+                let keys =
+                    self.jwt.as_ref().expect("keys were loaded for the kinds that need them");
+                let token = token.as_deref().ok_or_else(|| Unverified::refused("empty token"))?;
+                let sender = self.verify_jwt_with(keys, token, username.as_deref()).await?;
                 Ok(Claim { sender, payload: None })
             }
             AuthBlock::Slurm { token } => self.verify_slurm(token.as_deref()),
@@ -540,16 +543,6 @@ impl<E: Env> Auth<E> {
         let identity = Identity { uid: token.uid, gid: token.gid };
         let sender = Verified { key, user, ..verified(Kind::Slurm, identity) };
         Ok(Claim { sender, payload: Some(token.payload) })
-    }
-
-    async fn verify_jwt(
-        &self,
-        token: Option<&str>,
-        username: Option<&str>,
-    ) -> Result<Verified, Unverified> {
-        let keys = self.jwt.as_ref().expect("keys were loaded for the kinds that need them");
-        let token = token.ok_or_else(|| Unverified::refused("empty token"))?;
-        self.verify_jwt_with(keys, token, username).await
     }
 
     /// Verifies a JWT against `keys`. Only root and SlurmUser may name another user.

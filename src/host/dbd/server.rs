@@ -147,7 +147,8 @@ impl Server {
         };
         let verified = request.authenticate::<E>(connection, stream, claim).await;
         if msg_type == crate::admin::MSG_TYPE {
-            self.process.as_ref()?.serve(&auth, verified, stream).await;
+            let reply = self.process.as_ref()?.answer(&auth, verified).await;
+            crate::admin::send_reply::<E>(stream, &reply).await;
             return None;
         }
         Some(identify(backend, verified).await)

@@ -79,9 +79,8 @@ async fn quiesce<E: Env>(daemon: &NodeDaemon<E>) -> bool {
         return false;
     }
     // The next executable would take a step daemon that does not listen yet for dead.
-    let live: Vec<_> = daemon.ledger().live().collect();
-    for (job, attempt, _) in live {
-        for part in attempts::parts(daemon, job, attempt).await {
+    for attempt in daemon.live_attempts() {
+        for part in attempt.parts().await {
             attempts::wait_for_stepd_start(daemon, &part.dir).await;
         }
     }

@@ -10,7 +10,6 @@ use flurm_rt::{Env, Fs};
 use flurm_wire::messages::{NetworkCallerId, NetworkCallerIdAnswer};
 use flurm_wire::{JobRef, Message, NO_VAL};
 
-use crate::node::job::attempts;
 use crate::node::job::steps;
 use crate::node::stat;
 use crate::node::state::NodeDaemon;
@@ -72,14 +71,13 @@ fn to_ipv6(addr: SocketAddr) -> SocketAddr {
 
 /// Returns the job that has the socket open, if the caller owns it.
 async fn holder<E: Env>(daemon: &NodeDaemon<E>, link: &Path, caller: Identity) -> Option<u32> {
-    let live: Vec<_> = daemon.ledger().live().map(|(job, attempt, _)| (job, attempt)).collect();
-    for (job, attempt) in live {
-        for part in attempts::parts(daemon, job, attempt).await {
+    for attempt in daemon.live_attempts() {
+        for part in attempt.parts().await {
             let pids = stat::processes(daemon, &part).await.map_or_else(Vec::new, |it| it.0);
             for pid in pids {
                 if has_open(daemon.env().fs(), pid, link).await {
                     let own = steps::owns(daemon, &part.dir, caller).await;
-                    return own.then_some(job.0);
+                    return own.then_some(attempt.job.0);
                 }
             }
         }

@@ -42,7 +42,7 @@ use crate::node::resources::energy;
 use crate::node::state::NodeDaemon;
 use crate::node::trial::{orders, slurmctld, tree};
 use crate::node::{admin, callerid, forward, pmi, power, register, stat};
-use crate::spool::{batch_container, container_name, stepd_client};
+use crate::spool::stepd_client;
 use crate::task::detach;
 use crate::trace::Phase;
 
@@ -513,7 +513,7 @@ async fn launch_batch<E: Env>(
     }
     let facts = daemon.with_local(|local| job_facts(local, &credential, attempt, &order.work_dir));
     let facts = facts.with_job_control(&launch.spank_job_env).with_het_job(launch.het_job_id);
-    if prolog::is_unprepared(daemon, job, attempt).await
+    if prolog::is_unprepared(&daemon.attempt(job, attempt)).await
         && let Err(text) = prolog::prepare(daemon, &facts).await
     {
         tracing::error!(target: NODE_RPC, job = job.0, "{text}");
@@ -549,7 +549,7 @@ async fn act_on_launch<E: Env>(
         LaunchVerdict::OlderAttemptEnding if is_slurmctld => return Errno::ESLURM_DUPLICATE_JOB_ID,
         LaunchVerdict::OlderAttemptEnding => return TRY_AGAIN,
     }
-    let span = OpenSpan::begin(daemon, job, attempt);
+    let span = OpenSpan::begin(&daemon.attempt(job, attempt));
     let started = record_and_start(daemon, &order).await;
     if let Some(span) = span {
         span.end(daemon, Phase::Start, started.as_ref().err().map(|(_, text)| text.as_str()));
@@ -666,9 +666,8 @@ async fn signal_job<E: Env>(daemon: &NodeDaemon<E>, request: &SignalTasks) -> Er
     if request.flags & (kill_flags::BATCH | kill_flags::FULL_JOB) == 0 {
         return Errno::SLURM_SUCCESS;
     }
-    let scope = container_name(&daemon.setup().cluster_realm(), &daemon.conf().name, job, attempt);
-    let name = batch_container(&scope);
-    let container = match daemon.env().proc().container(&name).await {
+    let script = daemon.attempt(job, attempt).script();
+    let container = match daemon.env().proc().container(&script.container).await {
         Ok(container) => container,
         Err(error) => {
             tracing::warn!(target: NODE_RPC, job = job.0, "could not open the container: {error}");
@@ -676,7 +675,7 @@ async fn signal_job<E: Env>(daemon: &NodeDaemon<E>, request: &SignalTasks) -> Er
         }
     };
     if termination::ends(request.signal) {
-        let socket = daemon.spool().attempt(job, attempt).socket();
+        let socket = script.dir.socket();
         stepd_client::announce_termination(daemon.env(), &socket, request.signal).await;
     }
     // `--batch` alone signals only the script's own process.
@@ -695,6 +694,6 @@ async fn signal_job<E: Env>(daemon: &NodeDaemon<E>, request: &SignalTasks) -> Er
     }
 }
 
-fn code(errno: Errno) -> Message {
+pub(super) fn code(errno: Errno) -> Message {
     Message::ResponseSlurmRc(ReturnCode { return_code: errno.0 })
 }

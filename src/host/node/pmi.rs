@@ -50,15 +50,15 @@ pub(crate) async fn forward<E: Env>(
 
 /// Finds a step, or this node's component of a heterogeneous step with these IDs.
 async fn find<E: Env>(daemon: &NodeDaemon<E>, job: JobId, step: u32) -> Option<Part> {
-    let live: Vec<_> = daemon.ledger().live().map(|(id, attempt, _)| (id, attempt)).collect();
-    if let Some(&(_, attempt)) = live.iter().find(|(id, _)| *id == job) {
-        let part = Part::of_step(daemon, job, attempt, step);
+    let live = daemon.live_attempts();
+    if let Some(attempt) = live.iter().find(|attempt| attempt.job == job) {
+        let part = attempt.step(step);
         if attempts::has(daemon, &part.dir.launch()).await {
             return Some(part);
         }
     }
-    for (id, attempt) in live {
-        for part in attempts::parts(daemon, id, attempt).await {
+    for attempt in live {
+        for part in attempt.parts().await {
             if part.step.is_none_or(|number| flurm_base::steps::split(number).0 != step) {
                 continue;
             }

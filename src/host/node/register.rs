@@ -57,10 +57,9 @@ pub(crate) fn record_contact<E: Env>(daemon: &NodeDaemon<E>) {
 /// Builds the reply for `scontrol show slurmd`.
 pub(crate) async fn status<E: Env>(daemon: &NodeDaemon<E>) -> Message {
     let found = registration(daemon).await;
-    let live: Vec<_> = daemon.ledger().live().map(|(job, attempt, _)| (job, attempt)).collect();
     let mut steps = Vec::new();
-    for (job, attempt) in live {
-        let parts = crate::node::job::attempts::parts(daemon, job, attempt).await;
+    for attempt in daemon.live_attempts() {
+        let (job, parts) = (attempt.job, attempt.parts().await);
         steps.extend(parts.iter().map(|part| match part.step {
             None => job.to_string(),
             Some(EXTERN_STEP) => format!("{job}.extern"),
@@ -289,7 +288,7 @@ async fn registration<E: Env>(daemon: &NodeDaemon<E>) -> NodeRegistration {
     let mut step_id: Vec<StepId> = live.iter().map(step).collect();
     // slurmctld tells srun that a step is missing unless it is listed.
     for (job, attempt, _) in if slurmctld(daemon).is_some() { live } else { Vec::new() } {
-        let parts = crate::node::job::attempts::parts(daemon, job, attempt).await;
+        let parts = daemon.attempt(job, attempt).parts().await;
         let steps = parts.iter().filter_map(|part| part.step);
         step_id.extend(steps.map(|step| StepId::numbered(job.0, step).with_sluid(attempt.0)));
     }

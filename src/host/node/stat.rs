@@ -5,10 +5,11 @@ use flurm_node::attach::RunningTask;
 use flurm_node::trial::fit_usage;
 use flurm_node::usage::{account, tracks_gpu_usage, with_gpu_usage};
 use flurm_rt::{Container, Env, Proc};
-use flurm_wire::messages::{JobAcct, JobIdResponse, ReturnCode, StepPids, StepStat};
+use flurm_wire::messages::{JobAcct, JobIdResponse, StepPids, StepStat};
 use flurm_wire::{BATCH_STEP, Errno, JobRef, Message, StepId};
 
-use crate::node::job::attempts::{self, Part};
+use crate::node::dispatch::code;
+use crate::node::job::attempts::Part;
 use crate::node::job::steps;
 use crate::node::resources::energy;
 use crate::node::state::NodeDaemon;
@@ -22,7 +23,7 @@ pub(crate) async fn stat<E: Env>(
 ) -> Message {
     let (part, pids, cpu_ms) = match inspect(daemon, wanted, caller).await {
         Ok(found) => found,
-        Err(errno) => return refused(errno),
+        Err(errno) => return code(errno),
     };
     let tasks = tasks(daemon, &part, &pids).await;
     let measure = flurm_node::usage::MemoryMeasure::of(&daemon.setup().conf());
@@ -59,50 +60,34 @@ pub(crate) async fn pids<E: Env>(
             node_name: Some(daemon.conf().name.clone()),
             pids,
         }),
-        Err(errno) => refused(errno),
+        Err(errno) => code(errno),
     }
 }
 
 /// Maps a PID to its job for `scontrol pidinfo`. Open to all users; a PID outside any job gets
 /// `ESLURM_INVALID_JOB_ID` (source: `_rpc_pid2jid`).
 pub(crate) async fn job_of<E: Env>(daemon: &NodeDaemon<E>, pid: u32) -> Message {
-    let live: Vec<_> = daemon.ledger().live().map(|(job, attempt, _)| (job, attempt)).collect();
-    for (job, attempt) in live {
-        for part in attempts::parts(daemon, job, attempt).await {
+    for attempt in daemon.live_attempts() {
+        for part in attempt.parts().await {
             let found = processes(daemon, &part).await;
             if found.is_some_and(|(pids, _)| pids.contains(&pid)) {
-                let job = JobRef::job(job.0);
+                let job = JobRef::job(attempt.job.0);
                 return Message::ResponseJobId(JobIdResponse { job, return_code: 0 });
             }
         }
     }
-    refused(Errno::ESLURM_INVALID_JOB_ID)
+    code(Errno::ESLURM_INVALID_JOB_ID)
 }
 
-fn refused(errno: Errno) -> Message {
-    Message::ResponseSlurmRc(ReturnCode { return_code: errno.0 })
-}
-
-/// Returns the caller's step with its [`processes`].
+/// Finds a step and checks that the caller may access it. Returns it with its [`processes`].
 async fn inspect<E: Env>(
     daemon: &NodeDaemon<E>,
     wanted: StepId,
     caller: Identity,
 ) -> Result<(Part, Vec<u32>, u64), Errno> {
-    let part = part(daemon, wanted, caller).await?;
-    let found = processes(daemon, &part).await.ok_or(Errno::ESLURM_INVALID_JOB_ID)?;
-    Ok((part, found.0, found.1))
-}
-
-/// Finds a step and checks that the caller may access it.
-async fn part<E: Env>(
-    daemon: &NodeDaemon<E>,
-    wanted: StepId,
-    caller: Identity,
-) -> Result<Part, Errno> {
     let live = daemon.ledger().live_attempt(wanted);
     let (job, attempt) = live.ok_or(Errno::ESLURM_INVALID_JOB_ID)?;
-    let parts = attempts::parts(daemon, job, attempt).await;
+    let parts = daemon.attempt(job, attempt).parts().await;
     let part = parts.into_iter().find(|part| match part.step {
         None => wanted.step_id == BATCH_STEP,
         Some(step) => wanted.means(step),
@@ -112,7 +97,8 @@ async fn part<E: Env>(
         tracing::warn!(job = job.0, "uid {} may not query this step", caller.uid);
         return Err(Errno::ESLURM_USER_ID_MISSING);
     }
-    Ok(part)
+    let (pids, cpu_ms) = processes(daemon, &part).await.ok_or(Errno::ESLURM_INVALID_JOB_ID)?;
+    Ok((part, pids, cpu_ms))
 }
 
 /// Returns a step's PIDs and its CPU time in milliseconds, including exited processes.

@@ -28,6 +28,7 @@ use crate::conf_files::read_topology;
 use crate::drain::Drain;
 use crate::log_control::{LogControl, LogLevels};
 use crate::node::boot::{self, Boot};
+use crate::node::job::attempts::Attempt;
 use crate::node::job::bcast_state::Broadcasts;
 use crate::node::job::signal_history::SignalHistory;
 use crate::node::lease::Leases;
@@ -561,16 +562,12 @@ impl<E: Env> NodeDaemon<E> {
 
     /// Marks a prolog launch as in progress; `false` if it already is.
     pub(crate) fn begin_prepare(&self, job: JobId, attempt: AttemptId) -> bool {
-        self.preparing().insert((job, attempt))
+        self.inner.preparing.lock().insert((job, attempt))
     }
 
     /// Marks a prolog launch as finished.
     pub(crate) fn end_prepare(&self, job: JobId, attempt: AttemptId) {
-        self.preparing().remove(&(job, attempt));
-    }
-
-    fn preparing(&self) -> MutexGuard<'_, BTreeSet<(JobId, AttemptId)>> {
-        self.inner.preparing.lock()
+        self.inner.preparing.lock().remove(&(job, attempt));
     }
 
     /// Serializes `Prolog` and `Epilog` under `PrologFlags=Serial`.
@@ -597,6 +594,15 @@ impl<E: Env> NodeDaemon<E> {
     /// The ledger. Must not be held across an await.
     pub(crate) fn ledger(&self) -> MutexGuard<'_, Ledger> {
         self.inner.ledger.lock()
+    }
+
+    pub(crate) fn attempt(&self, job: JobId, id: AttemptId) -> Attempt<E> {
+        Attempt { daemon: self.clone(), job, id }
+    }
+
+    /// The attempts that have not ended.
+    pub(crate) fn live_attempts(&self) -> Vec<Attempt<E>> {
+        self.ledger().live().map(|(job, id, _)| self.attempt(job, id)).collect()
     }
 
     /// Persists the current ledger or a later state. Concurrent callers share one write, and an

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
+use flurm_base::{AttemptId, JobId};
 use flurm_conf::Conf;
 use flurm_node::batch::{BatchEnd, BatchOrder};
 use flurm_node::launch::is_unallocated;
@@ -36,22 +37,36 @@ static PAUSE_MAX: Knob<Duration> = Knob::new(
     Duration::from_secs(20),
 );
 
+/// The batch script that a completion report is about.
+pub(crate) struct Subject<'a> {
+    pub job: JobId,
+    pub attempt: AttemptId,
+    pub uid: u32,
+    pub node_name: &'a str,
+}
+
+impl<'a> Subject<'a> {
+    pub(crate) fn of(order: &'a BatchOrder) -> Self {
+        Self { job: order.job, attempt: order.attempt, uid: order.uid, node_name: &order.node_name }
+    }
+}
+
 /// Reports a batch script's completion. The attempt's records must be kept until this returns.
 pub(crate) async fn report_end<E: Env>(
     setup: &Setup<E>,
     dir: &AttemptDir,
-    order: &BatchOrder,
+    script: Subject<'_>,
     end: &BatchEnd,
 ) {
     let records = [dir.usage(), dir.durable_usage()];
     let jobacct = usage(setup, &records, 0, (end.user_us, end.system_us)).await;
-    let message = Message::RequestCompleteBatchScript(Box::new(completion(order, end, jobacct)));
+    let message = Message::RequestCompleteBatchScript(Box::new(completion(&script, end, jobacct)));
     let errno = send_until_acknowledged(setup, &message).await;
     if errno != Errno::SLURM_SUCCESS {
-        tracing::info!(target: COMPLETION_REPORT, job = order.job.0, "the controllers ignored the batch completion: {errno}");
+        tracing::info!(target: COMPLETION_REPORT, job = script.job.0, "the controllers ignored the batch completion: {errno}");
     }
     if let Err(error) = setup.env().fs().put(&dir.reported(), b"", 0o600).await {
-        tracing::debug!(target: COMPLETION_REPORT, job = order.job.0, "could not mark the completion as reported: {error}");
+        tracing::debug!(target: COMPLETION_REPORT, job = script.job.0, "could not mark the completion as reported: {error}");
     }
 }
 
@@ -184,8 +199,8 @@ fn is_final(errno: Errno) -> bool {
     FINAL_REPLIES.contains(&errno) || flurm_base::planted::is("host_gives_up_a_refused_report")
 }
 
-fn completion(order: &BatchOrder, end: &BatchEnd, jobacct: JobAcct) -> CompleteBatchScript {
-    let step = StepId::step(order.job.0, BATCH_STEP).with_sluid(order.attempt.0);
+fn completion(script: &Subject<'_>, end: &BatchEnd, jobacct: JobAcct) -> CompleteBatchScript {
+    let step = StepId::step(script.job.0, BATCH_STEP).with_sluid(script.attempt.0);
     CompleteBatchScript {
         jobacct: Some(jobacct),
         job_rc: match flurm_base::planted::is("host_loses_exit_codes") {
@@ -194,7 +209,7 @@ fn completion(order: &BatchOrder, end: &BatchEnd, jobacct: JobAcct) -> CompleteB
         },
         slurm_rc: end.slurm_rc,
         step_id: JobRef(step),
-        user_id: order.uid,
-        node_name: Some(order.node_name.clone()),
+        user_id: script.uid,
+        node_name: Some(script.node_name.to_owned()),
     }
 }

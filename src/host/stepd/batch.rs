@@ -15,7 +15,7 @@ use flurm_wire::{BATCH_STEP, Errno};
 
 use super::error::StepError;
 use crate::setup::Setup;
-use crate::spool::report::{gathers, report_end};
+use crate::spool::report::{Subject, gathers, report_end};
 use crate::spool::{
     AttemptDir, RECORD_MAX, batch_container, container_name, cpu_frequency, limits, user_message,
 };
@@ -60,7 +60,7 @@ pub(crate) async fn run<E: Env>(
     };
     cpu_frequency::restore(env, dir).await;
     api.close().await;
-    let mut report = pin!(report_end(setup, dir, order, &end));
+    let mut report = pin!(report_end(setup, dir, Subject::of(order), &end));
     if E::Rt::timeout(PERSIST_AFTER.get(), report.as_mut()).await.is_err() {
         // The node may lose power before a controller replies.
         flurm_base::sometimes!("a report had to wait, and was made to last");
@@ -112,7 +112,7 @@ async fn run_and_record<E: Env>(
     let (mut wait_status, slurm_rc);
     let mut gather = Gather::new(setup, dir).await;
     let (spank, mut task) = (Spank::new(setup, dir), None);
-    match start_limited(setup, dir, order, &scope, &name, &spank).await {
+    match start(setup, dir, order, (&scope, &name), &spank).await {
         Ok(Started { mut child, spawn, oci }) => {
             script.runs(&spawn);
             if let Some(gather) = &mut gather {
@@ -163,19 +163,6 @@ async fn run_and_record<E: Env>(
         tracing::error!(job = order.job.0, "could not record the exit status: {error}");
     }
     Ok(end)
-}
-
-/// Applies the cgroup limits and starts the script.
-async fn start_limited<E: Env>(
-    setup: &Setup<E>,
-    dir: &AttemptDir,
-    order: &BatchOrder,
-    scope: &str,
-    name: &str,
-    spank: &Spank<E>,
-) -> Result<Started<E>, Failure> {
-    limits::apply(setup, scope, name, &order.holds).await.map_err(setup_failure)?;
-    start(setup, dir, order, name, spank).await
 }
 
 fn setup_failure(error: impl ToString) -> Failure {
@@ -249,13 +236,15 @@ fn login_failure() -> Failure {
     Failure { errno: Errno(errno), status, text: "it has no login environment".to_owned() }
 }
 
+/// Applies the cgroup limits and starts the script.
 async fn start<E: Env>(
     setup: &Setup<E>,
     dir: &AttemptDir,
     order: &BatchOrder,
-    container: &str,
+    (scope, container): (&str, &str),
     spank: &Spank<E>,
 ) -> Result<Started<E>, Failure> {
+    limits::apply(setup, scope, container, &order.holds).await.map_err(setup_failure)?;
     let env = setup.env();
     let user = job_user::find(env, (order.uid, order.gid), &order.groups).await;
     let user = user.map_err(|error| Failure {
@@ -294,9 +283,7 @@ async fn start<E: Env>(
     }
     match task_programs::prologs(env, programs, &mut spawn).await {
         Ok(text) => show_first(env, &text, &mut spawn).await,
-        Err(Failed { text, code }) => {
-            return Err(user_error(env, &mut spawn, text, code).await);
-        }
+        Err(Failed { text, code }) => return Err(user_error(env, &mut spawn, text, code).await),
     }
     let problems = if defers { Vec::new() } else { settle_tmpdir(env, &mut spawn).await };
     for text in problems {
@@ -331,9 +318,7 @@ async fn init_plugins<E: Env>(
     check(env, &spank.init(user, &spawn.argv, &spawn.environment).await, spawn).await?;
     let outcome = spank.user_init(work_dir).await;
     check(env, &outcome, spawn).await?;
-    if !outcome.messages.is_empty() {
-        task_programs::write_first(env, &outcome.messages, spawn).await;
-    }
+    show_first(env, &outcome.messages, spawn).await;
     spawn.environment = spank.edit(std::mem::take(&mut spawn.environment));
     Ok(())
 }
@@ -442,20 +427,13 @@ fn spawn_of(
 /// Classifies a spawn error. A user error fails only the job; any other makes the controller drain
 /// the node.
 fn failure(error: SpawnError) -> Failure {
-    let text = error.to_string();
-    match error.stage {
-        SpawnStage::Fork | SpawnStage::WorkDir => {
-            Failure { errno: Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, status: 0, text }
-        }
-        SpawnStage::Identity => {
-            Failure { errno: Errno::ESLURMD_SET_UID_OR_GID_ERROR, status: 0, text }
-        }
+    let (errno, status) = match error.stage {
+        SpawnStage::Fork | SpawnStage::WorkDir => (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, 0),
+        SpawnStage::Identity => (Errno::ESLURMD_SET_UID_OR_GID_ERROR, 0),
         SpawnStage::Stdin | SpawnStage::Stdout | SpawnStage::Stderr => {
-            let status = ExitStatus::signaled(NO_FILE_SIGNAL).0;
-            Failure { errno: Errno::SLURM_SUCCESS, status, text }
+            (Errno::SLURM_SUCCESS, ExitStatus::signaled(NO_FILE_SIGNAL).0)
         }
-        SpawnStage::Exec => {
-            Failure { errno: Errno::SLURM_SUCCESS, status: ExitStatus::exited(1).0, text }
-        }
-    }
+        SpawnStage::Exec => (Errno::SLURM_SUCCESS, ExitStatus::exited(1).0),
+    };
+    Failure { errno, status, text: error.to_string() }
 }

@@ -108,7 +108,7 @@ async fn run_and_record<E: Env>(
     Ok(record(env, dir, order, end).await)
 }
 
-/// Applies the cgroup limits and starts the plugins.
+/// Applies the cgroup limits, and calls the plugins as for a step without tasks.
 async fn prepare<E: Env>(
     setup: &Setup<E>,
     order: &StepOrder,
@@ -116,19 +116,10 @@ async fn prepare<E: Env>(
     spank: &Spank<E>,
 ) -> Result<(), StepError> {
     limits::apply(setup, scope, name, &order.holds).await?;
-    start_plugins(setup.env(), order, spank).await
-}
-
-/// Calls the plugins as for a step without tasks.
-async fn start_plugins<E: Env>(
-    env: &E,
-    order: &StepOrder,
-    spank: &Spank<E>,
-) -> Result<(), StepError> {
     if !spank.is_ordered().await {
         return Ok(());
     }
-    let user = job_user::find(env, (order.uid, order.gid), &order.groups).await?;
+    let user = job_user::find(setup.env(), (order.uid, order.gid), &order.groups).await?;
     let mut outcome = spank.init(&user, &[], &[]).await;
     if outcome.failure.is_none() {
         outcome = spank.call(Callback::TaskPostFork(None)).await;

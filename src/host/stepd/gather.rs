@@ -1,7 +1,7 @@
 //! Samples a step's resource usage (`JobAcctGatherType`) and records it for the completion report.
 
 use std::path::Path;
-use std::sync::{Arc, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use flurm_base::Span;
@@ -68,7 +68,7 @@ impl<E: Env> Gather<E> {
         environment: &[String],
     ) {
         let (env, conf) = (self.setup.env().clone(), self.setup.conf());
-        lock(&self.samples).tally = Tally::new(&tasks);
+        self.samples.lock().tally = Tally::new(&tasks);
         let every_s = step_interval_s(conf.text("JobAcctGatherFrequency"), environment);
         if every_s == 0 {
             return;
@@ -98,7 +98,7 @@ impl<E: Env> Gather<E> {
         let is_resident = MemoryMeasure::of(&self.setup.conf()) == MemoryMeasure::Resident;
         let peak_kib = if is_long || !is_resident { 0 } else { used.max_rss_kib };
         let bytes = {
-            let mut samples = lock(&self.samples);
+            let mut samples = self.samples.lock();
             let last = Final {
                 cpu_ms: used.user_us.saturating_add(used.system_us) / 1_000,
                 resident_max: peak_kib.saturating_mul(1_024),
@@ -114,10 +114,6 @@ impl<E: Env> Gather<E> {
             tracing::error!("could not record the step's usage: {error}");
         }
     }
-}
-
-fn lock(samples: &Mutex<Samples>) -> MutexGuard<'_, Samples> {
-    samples.lock()
 }
 
 async fn sample<E: Env>(
@@ -142,7 +138,7 @@ async fn sample<E: Env>(
             None => (Vec::new(), 0),
         };
         {
-            let mut samples = lock(&samples);
+            let mut samples = samples.lock();
             samples.tally.sample(&tasks, &uses);
             samples.tally.sample_gpus(&of_gpus);
             samples.read += read + read_for_gpus;

@@ -101,7 +101,7 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
     if let (Some(order), Some(links)) = (&step, &links) {
         let hub = Some(links.hub.clone());
         let api = api::start(&setup, &dir, Facts::of_step(order), hub, None);
-        let work = Box::pin(step::run(&env, &setup, &dir, order, links));
+        let work = Box::pin(step::run(&setup, &dir, order, links));
         let container = container_of(&setup, order);
         let ran = lease::enforce(&env, &dir, (&order.environment, &container), work).await;
         api.close().await;

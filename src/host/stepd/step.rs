@@ -91,27 +91,26 @@ impl<E: Env> Links<E> {
 
 /// Runs the step and reports its completion.
 pub(crate) async fn run<E: Env>(
-    env: &E,
     setup: &Setup<E>,
     dir: &AttemptDir,
     order: &StepOrder,
     links: &Links<E>,
 ) -> Result<(), StepError> {
-    let end = match env.fs().read(&dir.end(), RECORD_MAX).await {
+    let end = match setup.env().fs().read(&dir.end(), RECORD_MAX).await {
         Ok(bytes) => StepEnd::decode(&bytes).map_err(StepError::Undecodable)?,
-        Err(_) => run_and_record(env, setup, dir, order, links).await?,
+        Err(_) => run_and_record(setup, dir, order, links).await?,
     };
     report_step(setup, dir, order, &end).await;
     Ok(())
 }
 
 async fn run_and_record<E: Env>(
-    env: &E,
     setup: &Setup<E>,
     dir: &AttemptDir,
     order: &StepOrder,
     links: &Links<E>,
 ) -> Result<StepEnd, StepError> {
+    let env = setup.env();
     let scope = container_name(&setup.cluster_realm(), &order.node_name, order.job, order.attempt);
     let name = step_container(&scope, order.step);
     let container = env.proc().container(&name).await;
@@ -125,7 +124,7 @@ async fn run_and_record<E: Env>(
         Ok(joined) => {
             downlink = Some(joined);
             match &limited {
-                Ok(()) => Step::begin((env, setup), order, links, &name, dir, &mut downlink).await,
+                Ok(()) => Step::begin(setup, order, links, &name, dir, &mut downlink).await,
                 Err(error) => Err((Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, error.to_string())),
             }
         }
@@ -176,9 +175,10 @@ async fn run_and_record<E: Env>(
 }
 
 type Join<E, T> = <<E as Env>::Rt as AsyncRuntime>::JoinHandle<T>;
+type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
 
-/// Local task ID, the process if it started, and the wait status if it did not.
-type Started<E> = (usize, Option<<<E as Env>::Proc as Proc>::Child>, u32);
+/// A task's process and the writers of its labelled output.
+type Started<E> = (ChildOf<E>, Vec<Join<E, ()>>);
 
 /// A step whose tasks were started.
 struct Step<'a, E: Env> {
@@ -218,7 +218,7 @@ impl<'a, E: Env> Step<'a, E> {
     /// Starts the tasks and sends srun the launch response. Takes `downlink`, srun's stdin, once
     /// the tasks can read it.
     async fn begin(
-        (env, setup): (&E, &'a Setup<E>),
+        setup: &'a Setup<E>,
         order: &'a StepOrder,
         links: &Links<E>,
         container: &str,
@@ -230,7 +230,7 @@ impl<'a, E: Env> Step<'a, E> {
         let mut inputs = BTreeMap::new();
         let mut children = Vec::new();
         for local_id in 0..order.tasks.len() {
-            let started = step.launcher.start_bound(env, local_id, container).await;
+            let started = step.launcher.start_bound(local_id, container).await;
             let mut child = match started {
                 Ok((child, writers)) => {
                     step.pumps.extend(writers);
@@ -251,7 +251,7 @@ impl<'a, E: Env> Step<'a, E> {
             if let (Some(pmi), Some(channel)) = (&links.pmi, child.take_channel()) {
                 pmi.serve(local_id, channel).await;
             }
-            step.launcher.follow_window(env, &mut child);
+            step.launcher.follow_window(&mut child);
             children.push((local_id, Some(child), 0));
         }
         let pids: Vec<(u32, u32)> = children
@@ -269,13 +269,13 @@ impl<'a, E: Env> Step<'a, E> {
         step.launcher.srun.launched(Errno::SLURM_SUCCESS, &pids).await;
         for (local_id, child, status) in children {
             let spawn = step.launcher.spawn_of(local_id, order.argv.clone(), container);
-            step.await_end(env, (local_id, child, status), spawn);
+            step.await_end(local_id, child, status, spawn);
         }
         Ok(step)
     }
 
     /// Starts forwarding a task's output.
-    fn forward_output(&mut self, child: &mut <E::Proc as Proc>::Child, local_id: usize) {
+    fn forward_output(&mut self, child: &mut ChildOf<E>, local_id: usize) {
         for (stream, which) in
             [(Stream::Stdout, Standard::Output), (Stream::Stderr, Standard::Error)]
         {
@@ -297,11 +297,12 @@ impl<'a, E: Env> Step<'a, E> {
         }
     }
 
-    /// In the background, waits for a task, runs its epilogs and reports its exit.
-    fn await_end(&mut self, env: &E, (local_id, child, status): Started<E>, spawn: Spawn) {
+    /// In the background, waits for a task, runs its epilogs and reports its exit. `status` is
+    /// the wait status of a task that did not start.
+    fn await_end(&mut self, local_id: usize, child: Option<ChildOf<E>>, status: u32, spawn: Spawn) {
         let srun = &self.launcher.srun;
         let (setup, order) = (srun.setup.clone(), srun.order.clone());
-        let (hub, env) = (self.launcher.links.hub.clone(), env.clone());
+        let (hub, env) = (self.launcher.links.hub.clone(), setup.env().clone());
         let termination = self.launcher.links.termination.clone();
         let (watch, source) =
             (self.launcher.watch.clone(), self.launcher.source(Stream::Stderr, local_id));
@@ -428,6 +429,10 @@ impl<'a, E: Env> Launcher<'a, E> {
         Ok(launcher)
     }
 
+    fn env(&self) -> &E {
+        self.srun.setup.env()
+    }
+
     /// Returns whether a standard stream is connected to srun.
     fn pipes(&self, which: Standard, local_id: usize) -> bool {
         let order = self.srun.order;
@@ -450,40 +455,34 @@ impl<'a, E: Env> Launcher<'a, E> {
     }
 
     /// Starts forwarding srun's terminal resizes.
-    fn follow_window(&self, env: &E, child: &mut <E::Proc as Proc>::Child) {
+    fn follow_window(&self, child: &mut ChildOf<E>) {
         let order = self.srun.order;
         if let (Some(terminal), Some(port)) = (child.take_terminal(), order.window_port()) {
             let addr = SocketAddr::new(order.srun, port);
-            detach::<E>(channel::follow_window(env.clone(), addr, terminal));
+            detach::<E>(channel::follow_window(self.env().clone(), addr, terminal));
         }
     }
 
     /// Starts a task and its prologs under the task's memory policy.
     async fn start_bound(
         &self,
-        env: &E,
         local_id: usize,
         container: &str,
-    ) -> Result<(<E::Proc as Proc>::Child, Vec<Join<E, ()>>), StartError> {
+    ) -> Result<Started<E>, StartError> {
         if let Some(memory) = &self.memory
-            && let Err(text) = memory.bind(env, self.srun.order, local_id).await
+            && let Err(text) = memory.bind(self.env(), self.srun.order, local_id).await
         {
             return Err(self.failed(local_id, &text.to_string(), 1).await);
         }
-        let started = self.start(env, local_id, container).await;
+        let started = self.start(local_id, container).await;
         if self.memory.is_some() {
-            MemoryBinder::unbind(env).await;
+            MemoryBinder::unbind(self.env()).await;
         }
         started
     }
 
-    async fn start(
-        &self,
-        env: &E,
-        local_id: usize,
-        container: &str,
-    ) -> Result<(<E::Proc as Proc>::Child, Vec<Join<E, ()>>), StartError> {
-        let order = self.srun.order;
+    async fn start(&self, local_id: usize, container: &str) -> Result<Started<E>, StartError> {
+        let (env, order) = (self.env(), self.srun.order);
         if local_id == 0 {
             self.log.begins(order.tasks.len()).await;
         }
@@ -502,7 +501,7 @@ impl<'a, E: Env> Launcher<'a, E> {
         let defers = has_plugins && self.oci.is_none();
         let (_, own) = programs.split(defers);
         if !defers {
-            self.run_prologs(env, local_id, programs, &mut spawn).await?;
+            self.run_prologs(local_id, programs, &mut spawn).await?;
         }
         if let Some(oci) = &self.oci {
             let argv = spawn.argv.clone();
@@ -514,7 +513,7 @@ impl<'a, E: Env> Launcher<'a, E> {
         let opening = Box::pin(Labels::take(env, order, local_id, &mut spawn));
         let labels = match E::Rt::timeout(LABELS_OPEN_MAX, opening).await {
             Ok(Ok(labels)) => labels,
-            Ok(Err(error)) => return Err(self.not_started(env, local_id, &spawn, error).await),
+            Ok(Err(error)) => return Err(self.not_started(local_id, &spawn, error).await),
             Err(_) => {
                 let text = "timed out opening the output files".to_owned();
                 self.write_error(local_id, &text).await;
@@ -525,10 +524,10 @@ impl<'a, E: Env> Launcher<'a, E> {
             let task = own.of_plugin_task(local_id, defers && local_id == 0);
             match env.proc().spawn_task(spawn.clone(), task).await {
                 Ok(child) => child,
-                Err(error) => return Err(self.not_started(env, local_id, &spawn, error).await),
+                Err(error) => return Err(self.not_started(local_id, &spawn, error).await),
             }
         } else {
-            self.launch(env, local_id, spawn).await?
+            self.launch(local_id, spawn).await?
         };
         let writers = labels.follow(&mut child);
         Ok((child, writers))
@@ -537,12 +536,11 @@ impl<'a, E: Env> Launcher<'a, E> {
     /// Runs a task's prologs and settles its directories.
     async fn run_prologs(
         &self,
-        env: &E,
         local_id: usize,
         programs: Programs<'_>,
         spawn: &mut Spawn,
     ) -> Result<(), StartError> {
-        let order = self.srun.order;
+        let (env, order) = (self.env(), self.srun.order);
         // Without helpers that need it, the directory is examined only if the launch fails.
         if programs.any()
             && let Some(text) = settle_work_dir(env, spawn).await
@@ -571,13 +569,8 @@ impl<'a, E: Env> Launcher<'a, E> {
     }
 
     /// Starts a task in its working directory, or else in /tmp.
-    async fn launch(
-        &self,
-        env: &E,
-        local_id: usize,
-        mut spawn: Spawn,
-    ) -> Result<<E::Proc as Proc>::Child, StartError> {
-        let candidates = candidates(&spawn);
+    async fn launch(&self, local_id: usize, mut spawn: Spawn) -> Result<ChildOf<E>, StartError> {
+        let (env, candidates) = (self.env(), candidates(&spawn));
         let mut started = env.proc().spawn_first(spawn.clone(), &candidates).await;
         if let Err(SpawnError { stage: SpawnStage::WorkDir, .. }) = &started {
             if let Some(text) = settle_work_dir(env, &mut spawn).await {
@@ -587,19 +580,13 @@ impl<'a, E: Env> Launcher<'a, E> {
         }
         match started {
             Ok(child) => Ok(child),
-            Err(error) => Err(self.not_started(env, local_id, &spawn, error).await),
+            Err(error) => Err(self.not_started(local_id, &spawn, error).await),
         }
     }
 
     /// Attributes a spawn error to the task or the node, and reports a task's error to the user.
-    async fn not_started(
-        &self,
-        env: &E,
-        local_id: usize,
-        task: &Spawn,
-        error: SpawnError,
-    ) -> StartError {
-        let order = self.srun.order;
+    async fn not_started(&self, local_id: usize, task: &Spawn, error: SpawnError) -> StartError {
+        let (env, order) = (self.env(), self.srun.order);
         let number = error.source.raw_os_error().and_then(|number| u8::try_from(number).ok());
         match error.stage {
             SpawnStage::Exec => {
@@ -639,12 +626,12 @@ impl<'a, E: Env> Launcher<'a, E> {
     }
 
     async fn write_error(&self, local_id: usize, text: &str) {
-        let line = user_message::error(self.srun.setup.env(), text).await;
+        let line = user_message::error(self.env(), text).await;
         self.write_text(local_id, line.trim_end()).await;
     }
 
     async fn write_text(&self, local_id: usize, text: &str) {
-        let (env, task) = (self.srun.setup.env(), self.spawn_of(local_id, Vec::new(), ""));
+        let (env, task) = (self.env(), self.spawn_of(local_id, Vec::new(), ""));
         let (hub, source) = (&self.links.hub, self.source(Stream::Stderr, local_id));
         TaskStderr { env, hub, source, task: &task }.write(&format!("{text}\n")).await;
     }
@@ -693,9 +680,6 @@ impl<'a, E: Env> Launcher<'a, E> {
         let own = self.variables.get(local_id).cloned().unwrap_or_default();
         let environment = with_overrides(&order.environment_of(&facts, local_id), own);
         Spawn {
-            handed: None,
-            program: argv.first().map(PathBuf::from).unwrap_or_default(),
-            argv,
             environment: self.links.spank.edit(environment),
             own_pid_variable: Some("SLURM_TASK_PID".to_owned()),
             work_dir: PathBuf::from(&order.work_dir),
@@ -712,8 +696,7 @@ impl<'a, E: Env> Launcher<'a, E> {
             channel_variable: self.links.pmi.as_ref().map(|_| pmi::CHANNEL.to_owned()),
             container: Some(container.to_owned()),
             stopped: order.flags & launch_flags::PARALLEL_DEBUG != 0,
-            detached: false,
-            nursery: None,
+            ..Spawn::new(argv.first().map(PathBuf::from).unwrap_or_default(), argv)
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use flurm_base::Time;
-use flurm_rt::{Env, Net};
+use flurm_rt::Env;
 use flurm_wire::Frame;
 
 use crate::Notify;
@@ -20,16 +20,7 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) async fn serve<E: Env>(
-        &self,
-        auth: &Auth<E>,
-        request: Result<(Frame<'_>, Verified), Unverified>,
-        stream: &mut <E::Net as Net>::Stream,
-    ) {
-        admin::send_reply::<E>(stream, &self.answer(auth, request).await).await;
-    }
-
-    async fn answer<E: Env>(
+    pub(crate) async fn answer<E: Env>(
         &self,
         auth: &Auth<E>,
         request: Result<(Frame<'_>, Verified), Unverified>,

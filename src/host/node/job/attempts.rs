@@ -10,7 +10,7 @@ use flurm_base::spank::Plugin;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_node::batch::{BatchEnd, BatchOrder};
 use flurm_node::launch::{SpankOrder, is_unallocated};
-use flurm_node::ledger::Phase;
+use flurm_node::ledger::{Pause, Phase};
 use flurm_node::termination::{self, signals};
 use flurm_rt::{
     Addr, AsyncRuntime, Clock, Container, Env, ForkServer, Fs, Handed, Net, Output, Proc, Spawn,
@@ -24,13 +24,13 @@ use crate::auth::keyring::KeyFiles;
 use crate::log_target::ATTEMPT;
 use crate::node::error::NodeError;
 use crate::node::job::trace::OpenSpan;
-use crate::node::job::{namespace, prolog, resume, unallocated, unkillable};
+use crate::node::job::{namespace, prolog, resume, steps, unallocated, unkillable};
 use crate::node::resources::energy;
 use crate::node::state::NodeDaemon;
 use crate::node::trial::{failure, slurmctld};
 use crate::node::{lease, spank};
 use crate::spool::plugins::{PLUGIN_FAILED, died_in_callback, was_in_callback};
-use crate::spool::report::{report_end, send_until_acknowledged};
+use crate::spool::report::{Subject, report_end, send_until_acknowledged};
 use crate::spool::{
     AttemptDir, RECORD_MAX, Spool, batch_container, container_name, step_container, stepd_client,
 };
@@ -106,12 +106,12 @@ pub(crate) async fn start<E: Env>(
     daemon: &NodeDaemon<E>,
     order: &BatchOrder,
 ) -> Result<(), PrepareError> {
-    let dir = daemon.spool().attempt(order.job, order.attempt);
-    if let Err(error) = spawn_stepd(daemon, &dir, &order.holds, None).await {
+    let attempt = daemon.attempt(order.job, order.attempt);
+    if let Err(error) = spawn_stepd(daemon, &attempt.dir(), &order.holds, None).await {
         flurm_base::sometimes!("a node could not make a step daemon");
         return Err(error);
     }
-    detach::<E>(watch(daemon.clone(), order.job, order.attempt, true));
+    detach::<E>(watch(attempt, true));
     Ok(())
 }
 
@@ -158,56 +158,93 @@ pub(crate) struct Part {
     pub container: String,
 }
 
-impl Part {
+/// An attempt of a job, as this node sees it. The ledger need not have it.
+#[derive(Clone)]
+pub(crate) struct Attempt<E: Env> {
+    pub daemon: NodeDaemon<E>,
+    pub job: JobId,
+    pub id: AttemptId,
+}
+
+impl<E: Env> Attempt<E> {
+    pub(crate) fn dir(&self) -> AttemptDir {
+        self.daemon.spool().attempt(self.job, self.id)
+    }
+
+    pub(crate) fn phase(&self) -> Option<Phase> {
+        self.daemon.ledger().phase(self.job, self.id)
+    }
+
+    pub(crate) fn is_launched(&self) -> bool {
+        self.phase() == Some(Phase::Launched)
+    }
+
+    pub(crate) fn pause(&self) -> Option<Pause> {
+        self.daemon.ledger().pause(self.job, self.id)
+    }
+
+    /// Returns the name of the attempt's container, the parent of its parts' containers.
+    pub(crate) fn container(&self) -> String {
+        let Self { daemon, job, id } = self;
+        container_name(&daemon.setup().cluster_realm(), &daemon.conf().name, *job, *id)
+    }
+
     /// A step.
-    pub(crate) fn of_step<E: Env>(
-        daemon: &NodeDaemon<E>,
-        job: JobId,
-        attempt: AttemptId,
-        step: u32,
-    ) -> Self {
-        let dir = daemon.spool().attempt(job, attempt).step(step);
-        let container = own_container(daemon, job, attempt);
-        Self { step: Some(step), dir, container: step_container(&container, step) }
+    pub(crate) fn step(&self, step: u32) -> Part {
+        let container = step_container(&self.container(), step);
+        Part { step: Some(step), dir: self.dir().step(step), container }
     }
 
     /// The batch script.
-    fn of_script<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId) -> Self {
-        let dir = daemon.spool().attempt(job, attempt);
-        let container = batch_container(&own_container(daemon, job, attempt));
-        Self { step: None, dir, container }
+    pub(crate) fn script(&self) -> Part {
+        Part { step: None, dir: self.dir(), container: batch_container(&self.container()) }
     }
-}
 
-/// Returns the name of the attempt's container, the parent of its parts' containers.
-pub(crate) fn own_container<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-) -> String {
-    container_name(&daemon.setup().cluster_realm(), &daemon.conf().name, job, attempt)
-}
+    /// Lists the attempt's batch script and steps on this node.
+    pub(crate) async fn parts(&self) -> Vec<Part> {
+        let (daemon, dir) = (&self.daemon, self.dir());
+        let mut parts = Vec::new();
+        let forgets = flurm_base::planted::is("host_loses_orders_with_the_power");
+        let came = daemon.ledger().has_script(self.job, self.id) && !forgets;
+        if came || has(daemon, &dir.launch()).await {
+            parts.push(self.script());
+        }
+        if flurm_base::planted::is("host_leaves_steps_behind") {
+            return parts;
+        }
+        let entries = daemon.env().fs().list(dir.path()).await.unwrap_or_default();
+        let steps = entries.iter().filter_map(|entry| AttemptDir::parse_step(&entry.name));
+        parts.extend(steps.map(|step| self.step(step)));
+        parts
+    }
 
-/// Lists the attempt's batch script and steps on this node.
-pub(crate) async fn parts<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-) -> Vec<Part> {
-    let dir = daemon.spool().attempt(job, attempt);
-    let mut parts = Vec::new();
-    let forgets = flurm_base::planted::is("host_loses_orders_with_the_power");
-    let came = daemon.ledger().has_script(job, attempt) && !forgets;
-    if came || has(daemon, &dir.launch()).await {
-        parts.push(Part::of_script(daemon, job, attempt));
+    /// Waits until a step daemon, which may still be starting, has exited.
+    pub(crate) async fn wait_for_stepd_exit(&self, dir: &AttemptDir, is_new: bool) {
+        let daemon = &self.daemon;
+        let clock = daemon.env().clock();
+        let deadline = clock.monotonic() + STEPD_START_MAX.get();
+        while clock.monotonic() < deadline {
+            if wait_on_socket(daemon, dir).await {
+                return;
+            }
+            if has(daemon, &dir.end()).await || !is_new && !self.is_fresh() {
+                return;
+            }
+            if died_in_callback(daemon.env(), dir).await {
+                return;
+            }
+            if !has(daemon, &dir.launch()).await {
+                // It has already finished and been cleaned up.
+                return;
+            }
+            E::Rt::sleep(POLL_INTERVAL.get()).await;
+        }
     }
-    if flurm_base::planted::is("host_leaves_steps_behind") {
-        return parts;
+
+    /// Only an attempt launched by this run can have a step daemon that is still starting.
+    fn is_fresh(&self) -> bool {
+        self.daemon.registrar().is_registered() && self.phase().is_some()
     }
-    let entries = daemon.env().fs().list(dir.path()).await.unwrap_or_default();
-    let steps = entries.iter().filter_map(|entry| AttemptDir::parse_step(&entry.name));
-    parts.extend(steps.map(|step| Part::of_step(daemon, job, attempt, step)));
-    parts
 }
 
 /// Returns a step daemon's environment, which points it at the node daemon's keys.
@@ -233,11 +270,11 @@ pub(crate) async fn recover<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), NodeEr
     lease::recover(daemon, &volatile).await;
     let names = entries.iter().chain(&volatile).filter_map(|entry| Spool::parse(&entry.name));
     for (job, attempt) in names.collect::<BTreeSet<_>>() {
-        let phase = daemon.ledger().phase(job, attempt);
-        match phase {
+        let attempt = daemon.attempt(job, attempt);
+        match attempt.phase() {
             Some(Phase::Launched | Phase::Ending) => {}
             // Written but never accepted, or ended but not yet removed.
-            Some(Phase::Ended) | None => remove_dirs(daemon, job, attempt).await,
+            Some(Phase::Ended) | None => remove_dirs(&attempt).await,
         }
     }
     remove_stale_sockets(daemon, &entries).await;
@@ -245,23 +282,16 @@ pub(crate) async fn recover<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), NodeEr
     for (job, attempt, phase) in live {
         flurm_base::sometimes!("a node daemon found an attempt of an earlier run");
         tracing::info!(target: ATTEMPT, job = job.0, "found attempt {attempt} of an earlier run");
-        let parts = parts(daemon, job, attempt).await;
+        let attempt = daemon.attempt(job, attempt);
+        let parts = attempt.parts().await;
         if parts.is_empty() && is_unallocated(job) {
-            unallocated::forget(daemon, job, attempt).await;
+            unallocated::forget(&attempt).await;
         }
         for part in parts {
             match part.step {
-                None if phase == Phase::Launched => resume::script(daemon, job, attempt).await,
-                None => detach::<E>(watch(daemon.clone(), job, attempt, false)),
-                Some(step) => {
-                    detach::<E>(crate::node::job::steps::watch(
-                        daemon.clone(),
-                        job,
-                        attempt,
-                        step,
-                        false,
-                    ));
-                }
+                None if phase == Phase::Launched => resume::script(&attempt).await,
+                None => detach::<E>(watch(attempt.clone(), false)),
+                Some(step) => detach::<E>(steps::watch(attempt.clone(), step, false)),
             }
         }
         if phase == Phase::Ending {
@@ -289,22 +319,15 @@ async fn remove_stale_sockets<E: Env>(daemon: &NodeDaemon<E>, entries: &[flurm_r
 
 /// Monitors a batch step daemon and reports for it if it dies first. `is_new` means that it was
 /// just spawned, possibly before this daemon registered.
-pub(super) async fn watch<E: Env>(
-    daemon: NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-    is_new: bool,
-) {
-    let dir = daemon.spool().attempt(job, attempt);
-    let span = OpenSpan::of_stepd(&daemon, &dir, job, attempt, is_new).await;
-    wait_for_stepd_exit(&daemon, &dir, job, attempt, is_new).await;
+pub(super) async fn watch<E: Env>(attempt: Attempt<E>, is_new: bool) {
+    let dir = attempt.dir();
+    let span = OpenSpan::of_stepd(&attempt, &dir, is_new).await;
+    attempt.wait_for_stepd_exit(&dir, is_new).await;
     if let Some(span) = span {
-        span.end_batch(&daemon, &dir).await;
+        span.end_batch(&attempt.daemon, &dir).await;
     }
-    if daemon.ledger().phase(job, attempt) == Some(Phase::Launched)
-        && !has(&daemon, &dir.reported()).await
-    {
-        report_for_stepd(&daemon, &dir, job, attempt).await;
+    if attempt.is_launched() && !has(&attempt.daemon, &dir.reported()).await {
+        report_for_stepd(&attempt).await;
     }
 }
 
@@ -317,42 +340,10 @@ pub(crate) async fn repeat_completions<E: Env>(daemon: NodeDaemon<E>) {
     {
         return;
     }
-    let live: Vec<_> = daemon.ledger().live().collect();
-    for (job, attempt, _) in live {
-        let dir = daemon.spool().attempt(job, attempt);
-        if has(&daemon, &dir.reported()).await
-            && daemon.ledger().phase(job, attempt) == Some(Phase::Launched)
-        {
-            report_for_stepd(&daemon, &dir, job, attempt).await;
+    for attempt in daemon.live_attempts() {
+        if has(&daemon, &attempt.dir().reported()).await && attempt.is_launched() {
+            report_for_stepd(&attempt).await;
         }
-    }
-}
-
-/// Waits until a step daemon, which may still be starting, has exited.
-pub(crate) async fn wait_for_stepd_exit<E: Env>(
-    daemon: &NodeDaemon<E>,
-    dir: &AttemptDir,
-    job: JobId,
-    attempt: AttemptId,
-    is_new: bool,
-) {
-    let clock = daemon.env().clock();
-    let deadline = clock.monotonic() + STEPD_START_MAX.get();
-    while clock.monotonic() < deadline {
-        if wait_on_socket(daemon, dir).await {
-            return;
-        }
-        if has(daemon, &dir.end()).await || !is_new && !is_fresh(daemon, job, attempt) {
-            return;
-        }
-        if died_in_callback(daemon.env(), dir).await {
-            return;
-        }
-        if !has(daemon, &dir.launch()).await {
-            // It has already finished and been cleaned up.
-            return;
-        }
-        E::Rt::sleep(POLL_INTERVAL.get()).await;
     }
 }
 
@@ -382,30 +373,21 @@ pub(crate) async fn wait_for_stepd_start<E: Env>(daemon: &NodeDaemon<E>, dir: &A
 
 /// Waits until the extern step has started, for a prolog that runs inside it. The batch launch that
 /// triggers the prolog may arrive first.
-pub(crate) async fn wait_for_extern_step<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-) {
-    let dir = Part::of_step(daemon, job, attempt, EXTERN_STEP).dir;
+pub(crate) async fn wait_for_extern_step<E: Env>(attempt: &Attempt<E>) {
+    let (daemon, dir) = (&attempt.daemon, attempt.step(EXTERN_STEP).dir);
     let clock = daemon.env().clock();
     let deadline = clock.monotonic() + EXTERN_STEP_MAX.get();
     while !has(daemon, &dir.launch()).await {
-        if daemon.ledger().phase(job, attempt) != Some(Phase::Launched) {
+        if !attempt.is_launched() {
             return;
         }
         if clock.monotonic() >= deadline {
-            tracing::warn!(target: ATTEMPT, job = job.0, "timed out waiting for the extern step; running the prolog without it");
+            tracing::warn!(target: ATTEMPT, job = attempt.job.0, "timed out waiting for the extern step; running the prolog without it");
             return;
         }
         E::Rt::sleep(POLL_INTERVAL.get()).await;
     }
     wait_for_stepd_start(daemon, &dir).await;
-}
-
-/// Only an attempt launched by this run can have a step daemon that is still starting.
-fn is_fresh<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId) -> bool {
-    daemon.registrar().is_registered() && daemon.ledger().phase(job, attempt).is_some()
 }
 
 /// Connects to a step daemon and waits for it to exit; `false` if none is listening.
@@ -420,12 +402,11 @@ async fn wait_on_socket<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir) -> boo
 /// Asks every step daemon to reload its keys. One that misses this reloads them when a report fails
 /// authentication.
 pub(crate) async fn reload_stepd_keys<E: Env>(daemon: &NodeDaemon<E>) {
-    let live: Vec<_> = daemon.ledger().live().collect();
-    for (job, attempt, _) in live {
-        for part in parts(daemon, job, attempt).await {
+    for attempt in daemon.live_attempts() {
+        for part in attempt.parts().await {
             let sent = stepd_client::reload_keys(daemon.env(), &part.dir.socket()).await;
             if let Err(error) = sent {
-                tracing::debug!(target: ATTEMPT, job = job.0, "could not ask a step daemon to reload its keys: {error}");
+                tracing::debug!(target: ATTEMPT, job = attempt.job.0, "could not ask a step daemon to reload its keys: {error}");
             }
         }
     }
@@ -466,12 +447,8 @@ pub(crate) async fn has<E: Env>(daemon: &NodeDaemon<E>, path: &Path) -> bool {
 }
 
 /// Reports for a dead step daemon: the recorded exit status, or else that the attempt was lost.
-pub(super) async fn report_for_stepd<E: Env>(
-    daemon: &NodeDaemon<E>,
-    dir: &AttemptDir,
-    job: JobId,
-    attempt: AttemptId,
-) {
+pub(super) async fn report_for_stepd<E: Env>(attempt: &Attempt<E>) {
+    let (daemon, job, dir) = (&attempt.daemon, attempt.job, &attempt.dir());
     // A power loss can tear the unsynced record, if `RunDir` is on a disk.
     let end = match decoded(daemon, &dir.end(), BatchEnd::decode).await {
         Some(end) => Some(end),
@@ -480,80 +457,34 @@ pub(super) async fn report_for_stepd<E: Env>(
     let end = match end {
         Some(end) => end,
         None => {
-            let end = if was_in_callback(daemon.env(), dir).await {
+            let (status, errno) = if was_in_callback(daemon.env(), dir).await {
                 // Not as lost: that would requeue the job, to crash again.
                 tracing::error!(target: ATTEMPT, job = job.0, "spank: a plugin crashed the batch step");
-                BatchEnd { status: PLUGIN_FAILED, slurm_rc: 0, ..lost(daemon) }
+                (PLUGIN_FAILED, Errno::SLURM_SUCCESS)
             } else {
                 flurm_base::sometimes!("an attempt was lost with its machine or step daemon");
-                tracing::warn!(target: ATTEMPT, job = job.0, "attempt {attempt} was lost");
-                lost(daemon)
+                tracing::warn!(target: ATTEMPT, job = job.0, "attempt {} was lost", attempt.id);
+                (KILLED, Errno::ESLURMD_STEP_NOTRUNNING)
             };
-            let part = Part::of_script(daemon, job, attempt);
-            kill_all(daemon, (job, attempt), part.step, &part.container).await;
-            BatchEnd { ended_at: daemon.env().clock().wall(), ..end }
+            let part = attempt.script();
+            kill_all(attempt, part.step, &part.container).await;
+            end_now(daemon, status, errno)
         }
     };
     let is_lost = end.slurm_rc == Errno::ESLURMD_STEP_NOTRUNNING.0;
-    if is_lost && Box::pin(failure::give_up(daemon, job, attempt, Errno(end.slurm_rc))).await {
+    if is_lost && Box::pin(failure::give_up(attempt, Errno(end.slurm_rc))).await {
         return;
     }
     let order = decoded(daemon, &dir.launch(), BatchOrder::decode).await;
-    let order = order.unwrap_or_else(|| unknown_order(daemon, job, attempt));
-    report_end(daemon.setup(), dir, &order, &end).await;
+    // An attempt is reported even if its launch record is unreadable.
+    let unknown = Subject { job, attempt: attempt.id, uid: 0, node_name: &daemon.conf().name };
+    report_end(daemon.setup(), dir, order.as_ref().map_or(unknown, Subject::of), &end).await;
 }
 
-fn lost<E: Env>(daemon: &NodeDaemon<E>) -> BatchEnd {
-    BatchEnd {
-        status: KILLED,
-        slurm_rc: Errno::ESLURMD_STEP_NOTRUNNING.0,
-        ended_at: daemon.env().clock().wall(),
-        user_us: 0,
-        system_us: 0,
-        max_rss_kib: 0,
-    }
-}
-
-/// Returns a placeholder order for reporting an attempt whose launch record is unreadable.
-fn unknown_order<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId) -> BatchOrder {
-    BatchOrder {
-        job,
-        attempt,
-        restart_count: 0,
-        uid: 0,
-        gid: 0,
-        user_name: String::new(),
-        groups: Vec::new(),
-        nodes: String::new(),
-        node_name: daemon.conf().name.clone(),
-        cpus_per_node: Vec::new(),
-        ntasks: 0,
-        cpus_per_task: 0,
-        pn_min_memory: 0,
-        partition: String::new(),
-        account: None,
-        qos: None,
-        reservation: None,
-        array_job_id: None,
-        array_task_id: None,
-        script: String::new(),
-        argv: Vec::new(),
-        environment: Vec::new(),
-        work_dir: String::new(),
-        std_in: None,
-        std_out: None,
-        std_err: None,
-        open_mode: 0,
-        tres_per_task: None,
-        start_time: daemon.env().clock().wall(),
-        end_time: None,
-        cpus: flurm_base::BitSet::new(),
-        memory_mb: 0,
-        holds: flurm_base::CgroupLimits::default(),
-        address: daemon.address(),
-        container: None,
-        ends_together: false,
-    }
+/// Returns the exit record of a batch script whose step daemon has left none.
+pub(super) fn end_now<E: Env>(daemon: &NodeDaemon<E>, status: u32, errno: Errno) -> BatchEnd {
+    let ended_at = daemon.env().clock().wall();
+    BatchEnd { status, slurm_rc: errno.0, ended_at, user_us: 0, system_us: 0, max_rss_kib: 0 }
 }
 
 /// An attempt that has been cleaned up.
@@ -614,10 +545,11 @@ async fn clean_up<E: Env>(
     signal: u16,
 ) -> Option<CleanedUp> {
     let found = daemon.ledger().live().find(|(id, ..)| *id == job);
-    let (_, attempt, _) = found?;
-    let span = OpenSpan::begin(&daemon, job, attempt);
-    let may_have_started = prolog::wait_until_finished(&daemon, job, attempt).await;
-    let parts = parts(&daemon, job, attempt).await;
+    let (_, id, _) = found?;
+    let attempt = daemon.attempt(job, id);
+    let span = OpenSpan::begin(&attempt);
+    let may_have_started = prolog::wait_until_finished(&attempt).await;
+    let parts = attempt.parts().await;
     for part in &parts {
         if may_have_started && has(&daemon, &part.dir.launch()).await {
             wait_for_stepd_start(&daemon, &part.dir).await;
@@ -632,27 +564,27 @@ async fn clean_up<E: Env>(
     }
     // Step daemons write their exit records here; remove the directories only afterwards.
     for part in &parts {
-        destroy_part(&daemon, (job, attempt), part).await;
+        destroy_part(&attempt, part).await;
     }
-    Box::pin(lease::end_enforcement(&daemon, job, attempt)).await;
+    Box::pin(lease::end_enforcement(&daemon, (job, id))).await;
     // Before the epilog, which may remove the files.
-    daemon.broadcasts().abort(job, attempt);
-    namespace::destroy(&daemon, job, attempt).await;
+    daemon.broadcasts().abort(job, id);
+    namespace::destroy(&attempt).await;
     if let Some(span) = span {
         span.end(&daemon, trace::Phase::Terminate, None);
     }
-    let return_code = prolog::epilog(&daemon, job, attempt, ended).await;
+    let return_code = prolog::epilog(&attempt, ended).await;
     if return_code != 0 {
         // Once the attempt has ended, the reply to a repeated order counts as a successful epilog.
         // The caller reports again, without a time limit.
-        let report = report_epilog_complete(&daemon, CleanedUp { job, attempt, return_code });
+        let report = report_epilog_complete(&daemon, CleanedUp { job, attempt: id, return_code });
         let limit = daemon.setup().conf().times.message_timeout.duration();
         let _late = E::Rt::timeout(limit, Box::pin(report)).await;
     }
-    daemon.note_ended(job, attempt).await;
-    remove_dirs(&daemon, job, attempt).await;
-    tracing::info!(target: ATTEMPT, job = job.0, "attempt {attempt} is cleaned up");
-    Some(CleanedUp { job, attempt, return_code })
+    daemon.note_ended(job, id).await;
+    remove_dirs(&attempt).await;
+    tracing::info!(target: ATTEMPT, job = job.0, "attempt {id} is cleaned up");
+    Some(CleanedUp { job, attempt: id, return_code })
 }
 
 /// Returns once a part has no processes and no step daemon, and cannot get any.
@@ -660,14 +592,11 @@ async fn clean_up<E: Env>(
 /// This removes the launch record before probing the socket, while a step daemon listens before it
 /// checks the record. A late step daemon is therefore either found or starts nothing. Processes
 /// that it starts meanwhile are killed in the next iteration.
-pub(crate) async fn destroy_part<E: Env>(
-    daemon: &NodeDaemon<E>,
-    of: (JobId, AttemptId),
-    part: &Part,
-) {
+pub(crate) async fn destroy_part<E: Env>(attempt: &Attempt<E>, part: &Part) {
+    let daemon = &attempt.daemon;
     withdraw(daemon, &part.dir).await;
     loop {
-        kill_all(daemon, of, part.step, &part.container).await;
+        kill_all(attempt, part.step, &part.container).await;
         let gone = E::Rt::timeout(KILL_PAUSE.get(), wait_on_socket(daemon, &part.dir)).await;
         if matches!(gone, Ok(false)) || planted_once() {
             break;
@@ -676,7 +605,7 @@ pub(crate) async fn destroy_part<E: Env>(
     // The step daemon may have died before it could do this.
     crate::spool::cpu_frequency::restore(daemon.env(), &part.dir).await;
     if let Some(step) = part.step {
-        let _ = daemon.env().fs().remove_tree(&part.dir.pmix(of.0, step)).await;
+        let _ = daemon.env().fs().remove_tree(&part.dir.pmix(attempt.job, step)).await;
     }
 }
 
@@ -753,12 +682,8 @@ async fn is_empty<C: Container>(container: &C) -> bool {
 
 /// Sends SIGKILL until the container is empty. An unkillable process blocks this on purpose: its
 /// resources must not go to another job.
-pub(crate) async fn kill_all<E: Env>(
-    daemon: &NodeDaemon<E>,
-    (job, attempt): (JobId, AttemptId),
-    step: Option<u32>,
-    name: &str,
-) {
+pub(crate) async fn kill_all<E: Env>(attempt: &Attempt<E>, step: Option<u32>, name: &str) {
+    let (daemon, job) = (&attempt.daemon, attempt.job);
     let clock = daemon.env().clock();
     let timeout = daemon.setup().conf().times.unkillable_step_timeout;
     let began = clock.monotonic();
@@ -776,7 +701,7 @@ pub(crate) async fn kill_all<E: Env>(
         if !complained && clock.monotonic() - began > timeout {
             complained = true;
             tracing::error!(target: ATTEMPT, job = job.0, "processes in {name} cannot be killed");
-            detach::<E>(unkillable::drain_node(daemon.clone(), job, attempt, step));
+            detach::<E>(unkillable::drain_node(attempt.clone(), step));
         }
         E::Rt::sleep(if complained { KILL_PAUSE.get() * 5 } else { KILL_PAUSE.get() / 10 }).await;
     }
@@ -786,13 +711,13 @@ fn planted_once() -> bool {
     flurm_base::planted::is("host_kills_once")
 }
 
-pub(super) async fn remove_dirs<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId) {
-    let dir = daemon.spool().attempt(job, attempt);
+pub(super) async fn remove_dirs<E: Env>(attempt: &Attempt<E>) {
+    let dir = attempt.dir();
     for part in [dir.path(), dir.durable()] {
-        if let Err(error) = daemon.env().fs().remove_tree(part).await
+        if let Err(error) = attempt.daemon.env().fs().remove_tree(part).await
             && error.kind() != io::ErrorKind::NotFound
         {
-            tracing::warn!(target: ATTEMPT, job = job.0, "could not remove {}: {error}", part.display());
+            tracing::warn!(target: ATTEMPT, job = attempt.job.0, "could not remove {}: {error}", part.display());
         }
     }
 }

@@ -20,7 +20,7 @@ use flurm_wire::{Errno, Release, StepId};
 
 use crate::node::job::bcast_state::{Key, Program, Transfer, Verified};
 use crate::node::job::bcast_writer::{Attributes, Block, Destination, Writer};
-use crate::node::job::{attempts, namespace};
+use crate::node::job::namespace;
 use crate::node::state::NodeDaemon;
 
 /// Flag: overwrite an existing file.
@@ -182,7 +182,7 @@ fn begin<E: Env>(
     (owner, namespace): (Identity, Option<PathBuf>),
 ) -> Result<(), Errno> {
     let (job, _, path) = key.clone();
-    let scope = attempts::own_container(daemon, job, AttemptId(verified.body.step().sluid));
+    let scope = daemon.attempt(job, AttemptId(verified.body.step().sluid)).container();
     let mut broadcasts = daemon.broadcasts();
     let Some(number) = broadcasts.make_room(key) else {
         tracing::warn!(job = job.0, "refused a file broadcast: too many are in progress");

@@ -12,7 +12,8 @@ use flurm_rt::{AsyncRuntime, Child, Clock, Env, ExitStatus, Fs, MountNamespace, 
 
 use super::error::NamespaceError;
 use crate::conf_files::read_job_container_conf;
-use crate::node::job::{attempts, programs};
+use crate::node::job::attempts::{self, Attempt};
+use crate::node::job::programs;
 use crate::node::state::NodeDaemon;
 use crate::spool::plugins::required_namespace;
 
@@ -112,8 +113,8 @@ async fn build<E: Env>(
         format!("SLURM_JOB_USER={}", facts.user_name),
         format!("SLURM_JOB_WORK_DIR={}", facts.work_dir),
     ];
-    let of = (job, facts.attempt);
-    script(daemon, of, own.init_script.as_ref(), environment.clone()).await?;
+    let attempt = daemon.attempt(job, facts.attempt);
+    script(&attempt, own.init_script.as_ref(), environment.clone()).await?;
     let mut mounts = Vec::new();
     for dir in &own.dirs {
         let source = namespace.source_of(job, dir).map(PathBuf::from);
@@ -126,19 +127,20 @@ async fn build<E: Env>(
     let wanted = MountNamespace { holder, mounts, follows_machine: own.shared };
     namespaces.create(wanted).await?;
     environment.push(format!("SLURM_NS={}", namespace.holder()));
-    script(daemon, of, own.clone_script.as_ref(), environment).await
+    script(&attempt, own.clone_script.as_ref(), environment).await
 }
 
 /// Removes an attempt's namespace and files. Its processes must have ended.
-pub(crate) async fn destroy<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId) {
+pub(crate) async fn destroy<E: Env>(attempt: &Attempt<E>) {
+    let (daemon, job) = (&attempt.daemon, attempt.job);
     if daemon.env().proc().namespaces().is_none() {
         return;
     }
-    let record = daemon.spool().attempt(job, attempt).namespace();
+    let record = attempt.dir().namespace();
     let dir = match attempts::decoded(daemon, &record, JobNamespace::decode).await {
         Some(Some(namespace)) => {
             let environment = vec![format!("SLURM_NS={}", namespace.holder())];
-            let ran = script(daemon, (job, attempt), namespace.epilog.as_ref(), environment).await;
+            let ran = script(attempt, namespace.epilog.as_ref(), environment).await;
             ran.unwrap_or_else(|text| tracing::error!(job = job.0, "{text}"));
             namespace.dir
         }
@@ -207,19 +209,18 @@ async fn remove<E: Env>(daemon: &NodeDaemon<E>, dir: &str) -> Result<(), Namespa
 }
 
 async fn script<E: Env>(
-    daemon: &NodeDaemon<E>,
-    (job, attempt): (JobId, AttemptId),
+    attempt: &Attempt<E>,
     script: Option<&(String, Span)>,
     mut environment: Vec<String>,
 ) -> Result<(), NamespaceError> {
     let Some((program, limit)) = script else { return Ok(()) };
     environment.extend([
-        format!("SLURM_JOB_ID={job}"),
-        format!("SLURM_CONF={}", daemon.setup().conf_path().display()),
-        format!("SLURMD_NODENAME={}", daemon.conf().name),
+        format!("SLURM_JOB_ID={}", attempt.job),
+        format!("SLURM_CONF={}", attempt.daemon.setup().conf_path().display()),
+        format!("SLURMD_NODENAME={}", attempt.daemon.conf().name),
     ]);
-    let of = (job, attempt, "namespace");
-    match programs::run_in_own_container(daemon, program, of, environment, Some(*limit)).await {
+    let (argv, limit) = (vec![program.clone()], Some(*limit));
+    match programs::run_in_own_container(attempt, argv, "namespace", environment, limit).await {
         0 => Ok(()),
         status => Err(NamespaceError::Script { program: program.clone(), status }),
     }

@@ -6,14 +6,15 @@
 use flurm_base::{AttemptId, JobId};
 use flurm_model::{LeaseTerms, prolog_flags};
 use flurm_node::launch::{SpankOrder, extern_step_order, job_facts};
-use flurm_node::ledger::{LaunchVerdict, Phase};
+use flurm_node::ledger::LaunchVerdict;
 use flurm_rt::Env;
 use flurm_wire::launch_fields::{lease_of, names_other_spool, run_of, term_of};
 use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch};
 use flurm_wire::{EXTERN_STEP, Errno, JobRef, Message, Release, StepId};
 
 use crate::net::rpc::TRY_AGAIN;
-use crate::node::job::{attempts, programs, prolog, steps};
+use crate::node::job::attempts::{self, Attempt};
+use crate::node::job::{programs, prolog, steps};
 use crate::node::state::NodeDaemon;
 use crate::node::trial::{failure, orders, tree};
 use crate::node::{lease, register, spank};
@@ -42,11 +43,12 @@ pub(crate) async fn launch_prolog<E: Env>(
         }
     };
     orders::complete_credential(daemon, &mut body).await;
-    let (job, attempt) = (JobId(body.step_id.job_id), AttemptId(body.step_id.sluid));
+    let (job, id) = (JobId(body.step_id.job_id), AttemptId(body.step_id.sluid));
+    let attempt = daemon.attempt(job, id);
     let work_dir = launch.work_dir.as_deref().unwrap_or("/");
-    let facts = daemon.with_local(|local| job_facts(local, &body, attempt, work_dir));
+    let facts = daemon.with_local(|local| job_facts(local, &body, id, work_dir));
     let facts = facts.with_job_control(&launch.spank_job_env).with_het_job(launch.het_job_id);
-    if prolog::is_unprepared(daemon, job, attempt).await
+    if prolog::is_unprepared(&attempt).await
         && let Err(text) = prolog::prepare(daemon, &facts).await
     {
         tracing::error!(job = job.0, "{text}");
@@ -58,7 +60,7 @@ pub(crate) async fn launch_prolog<E: Env>(
         tracing::error!(job = job.0, "refused a prolog launch: its lease is unreadable");
         return Errno::ESLURM_NOT_SUPPORTED;
     }
-    let verdict = daemon.ledger().on_prepare(term, run, job, attempt);
+    let verdict = daemon.ledger().on_prepare(term, run, job, id);
     match verdict {
         LaunchVerdict::Start | LaunchVerdict::AlreadyLaunched => {}
         LaunchVerdict::Stale | LaunchVerdict::Ended => return Errno::ESLURMD_CREDENTIAL_REVOKED,
@@ -66,7 +68,7 @@ pub(crate) async fn launch_prolog<E: Env>(
         LaunchVerdict::OlderAttemptEnding => return TRY_AGAIN,
     }
     if let Some(terms) = terms.flatten() {
-        lease::enrol(daemon, (job, attempt), terms);
+        lease::enrol(daemon, (job, id), terms);
     }
     // Always save: an entry made by another request may not be durable yet. On failure the entry
     // stays until termination, since another request may have saved it and started processes.
@@ -75,30 +77,29 @@ pub(crate) async fn launch_prolog<E: Env>(
         return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
     }
     let parent = tree::parent(daemon, &body, release);
-    tree::record(daemon, (job, attempt), EXTERN_STEP, parent.as_ref()).await;
-    if daemon.begin_prepare(job, attempt) {
-        detach::<E>(daemon.counted(prepare_and_report(daemon.clone(), launch, body)));
+    tree::record(&attempt, EXTERN_STEP, parent.as_ref()).await;
+    if daemon.begin_prepare(job, id) {
+        detach::<E>(daemon.counted(prepare_and_report(attempt, launch, body)));
     }
     Errno::SLURM_SUCCESS
 }
 
 async fn prepare_and_report<E: Env>(
-    daemon: NodeDaemon<E>,
+    attempt: Attempt<E>,
     launch: PrologLaunch,
     body: CredentialBody,
 ) {
-    let (job, attempt) = (JobId(body.step_id.job_id), AttemptId(body.step_id.sluid));
-    let errno = match run_prolog_and_extern_step(&daemon, &launch, &body).await {
+    let (daemon, job) = (&attempt.daemon, attempt.job);
+    let errno = match run_prolog_and_extern_step(&attempt, &launch, &body).await {
         Ok(()) => Errno::SLURM_SUCCESS,
         Err(errno) => errno,
     };
-    let lives = daemon.ledger().phase(job, attempt) == Some(Phase::Launched);
-    if lives && errno != Errno::ESLURMD_CREDENTIAL_REVOKED {
+    if attempt.is_launched() && errno != Errno::ESLURMD_CREDENTIAL_REVOKED {
         // First, because slurmctld starts the job after the report, whatever its result.
         if errno != Errno::SLURM_SUCCESS {
-            Box::pin(failure::give_up(&daemon, job, attempt, errno)).await;
+            Box::pin(failure::give_up(&attempt, errno)).await;
         }
-        let step = StepId::job(job.0).with_sluid(attempt.0);
+        let step = StepId::job(job.0).with_sluid(attempt.id.0);
         let report = Message::RequestCompleteProlog(PrologComplete {
             job: JobRef(step),
             node_name: Some(daemon.conf().name.clone()),
@@ -106,17 +107,17 @@ async fn prepare_and_report<E: Env>(
         });
         send_until_acknowledged(daemon.setup(), &report).await;
     }
-    daemon.end_prepare(job, attempt);
+    daemon.end_prepare(job, attempt.id);
 }
 
 /// Runs the prolog and starts the extern step. With `PrologFlags=RunInJob` the step comes first.
 async fn run_prolog_and_extern_step<E: Env>(
-    daemon: &NodeDaemon<E>,
+    attempt: &Attempt<E>,
     launch: &PrologLaunch,
     body: &CredentialBody,
 ) -> Result<(), Errno> {
-    let (job, attempt) = (JobId(body.step_id.job_id), AttemptId(body.step_id.sluid));
-    if !lease::await_first(daemon, (job, attempt)).await {
+    let daemon = &attempt.daemon;
+    if !lease::await_first(daemon, (attempt.job, attempt.id)).await {
         return Err(Errno::ESLURMD_CREDENTIAL_REVOKED);
     }
     let contains = daemon.setup().conf().prolog_flags & prolog_flags::CONTAIN != 0;
@@ -124,7 +125,7 @@ async fn run_prolog_and_extern_step<E: Env>(
     if first {
         begin_extern_step(daemon, launch, body).await?;
     }
-    prolog::await_for_step(daemon, job, attempt).await?;
+    prolog::await_for_step(attempt).await?;
     if contains && !first {
         begin_extern_step(daemon, launch, body).await?;
     }
@@ -145,13 +146,14 @@ async fn begin_extern_step<E: Env>(
         }
     };
     flurm_node::lease::mark(&mut order.environment, lease_of(&launch.spank_job_env).is_some());
-    let dir = daemon.spool().attempt(order.job, order.attempt).step(order.step);
+    let attempt = daemon.attempt(order.job, order.attempt);
+    let dir = attempt.dir().step(order.step);
     let plugins = spank::order(daemon, |plugins| SpankOrder::of_extern_step(plugins, &order, body));
     let plugins = plugins.await.map_err(|text| {
         tracing::error!(job = order.job.0, "could not launch the extern step: {text}");
         Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR
     })?;
-    let begun = steps::begin(daemon, &dir, (&order, plugins.as_ref()), &body.id).await;
+    let begun = steps::begin(&attempt, (&order, plugins.as_ref()), &body.id).await;
     if !matches!(begun, Errno::SLURM_SUCCESS | Errno::ESLURMD_STEP_EXISTS) {
         return Err(begun);
     }

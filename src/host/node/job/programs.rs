@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use flurm_base::{AttemptId, JobId, Span};
+use flurm_base::{JobId, Span};
 use flurm_model::prolog_flags;
 use flurm_node::programs::{JobFacts, ScriptContext, Site, is_pattern, matches};
 use flurm_node::step::StepOrder;
@@ -11,7 +11,7 @@ use flurm_wire::EXTERN_STEP;
 
 use super::error::PrepareError;
 use crate::log_target::NODE_PROGRAM;
-use crate::node::job::attempts;
+use crate::node::job::attempts::{self, Attempt};
 use crate::node::job::trace::OpenSpan;
 use crate::node::spank;
 use crate::node::state::NodeDaemon;
@@ -43,7 +43,7 @@ pub(crate) async fn run_all<E: Env>(
     facts: &JobFacts,
     context: ScriptContext,
 ) -> u32 {
-    let span = OpenSpan::begin(daemon, facts.job, facts.attempt);
+    let span = OpenSpan::begin(&daemon.attempt(facts.job, facts.attempt));
     let status = run_in_sequence(daemon, facts, context).await;
     if let Some(span) = span {
         let phase = if context == ScriptContext::Prolog { Phase::Prolog } else { Phase::Epilog };
@@ -122,15 +122,14 @@ async fn run<E: Env>(
     let slurm_conf = setup.conf_path().to_string_lossy().into_owned();
     let site = Site { cluster_name: &cluster, slurm_conf: &slurm_conf, node_name: node };
     let environment = facts.environment(&site, context);
-    let (job, attempt) = (facts.job, facts.attempt);
+    let (job, attempt) = (facts.job, daemon.attempt(facts.job, facts.attempt));
     if !run_in_job(daemon) {
-        let container = own_container(daemon, (job, attempt, kind));
-        return run_at(daemon, argv, job, &container, environment, limit).await;
+        return run_in_own_container(&attempt, argv, kind, environment, limit).await;
     }
     if matches!(context, ScriptContext::Prolog) {
-        attempts::wait_for_extern_step(daemon, job, attempt).await;
+        attempts::wait_for_extern_step(&attempt).await;
     }
-    let container = match extern_container(daemon, job, attempt).await {
+    let container = match extern_container(&attempt).await {
         Ok(container) => container,
         Err(text) => {
             tracing::error!(target: NODE_PROGRAM, job = job.0, "{text}");
@@ -140,26 +139,22 @@ async fn run<E: Env>(
     let status = run_at(daemon, argv, job, &container, environment, limit).await;
     if matches!(context, ScriptContext::Epilog(_)) {
         // No later cleanup would kill processes that the epilog leaves behind.
-        attempts::kill_all(daemon, (job, attempt), Some(EXTERN_STEP), &container).await;
+        attempts::kill_all(&attempt, Some(EXTERN_STEP), &container).await;
     }
     status
 }
 
 /// Returns the extern step's container, recreating it with the step's limits if necessary.
-async fn extern_container<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-) -> Result<String, PrepareError> {
-    let step = attempts::Part::of_step(daemon, job, attempt, EXTERN_STEP);
+async fn extern_container<E: Env>(attempt: &Attempt<E>) -> Result<String, PrepareError> {
+    let (daemon, step) = (&attempt.daemon, attempt.step(EXTERN_STEP));
     let order = daemon.env().fs().read(&step.dir.launch(), RECORD_MAX).await.ok();
     match order.and_then(|bytes| StepOrder::decode(&bytes).ok()) {
         Some(order) => {
-            let scope = attempts::own_container(daemon, job, attempt);
+            let scope = attempt.container();
             limits::apply(daemon.setup(), &scope, &step.container, &order.holds).await?;
         }
         None => {
-            tracing::debug!(target: NODE_PROGRAM, job = job.0, "the job has no extern step on this node")
+            tracing::debug!(target: NODE_PROGRAM, job = attempt.job.0, "the job has no extern step on this node")
         }
     }
     Ok(step.container)
@@ -167,21 +162,14 @@ async fn extern_container<E: Env>(
 
 /// Runs a site program in its own container, named after `kind`. Returns its wait status.
 pub(crate) async fn run_in_own_container<E: Env>(
-    daemon: &NodeDaemon<E>,
-    program: &str,
-    (job, attempt, kind): (JobId, AttemptId, &str),
+    attempt: &Attempt<E>,
+    argv: Vec<String>,
+    kind: &str,
     environment: Vec<String>,
     limit: Option<Span>,
 ) -> u32 {
-    let container = own_container(daemon, (job, attempt, kind));
-    run_at(daemon, vec![program.to_owned()], job, &container, environment, limit).await
-}
-
-fn own_container<E: Env>(
-    daemon: &NodeDaemon<E>,
-    (job, attempt, kind): (JobId, AttemptId, &str),
-) -> String {
-    format!("{}_{kind}", attempts::own_container(daemon, job, attempt))
+    let container = format!("{}_{kind}", attempt.container());
+    run_at(&attempt.daemon, argv, attempt.job, &container, environment, limit).await
 }
 
 /// Runs a site program in the named container. Returns its wait status.

@@ -5,24 +5,22 @@
 //! anything starts, so a node daemon that restarts in between reruns it. Later steps and job
 //! termination wait for it.
 
-use std::sync::Arc;
-
 use flurm_base::slurm::node_state;
 use flurm_base::{AttemptId, JobId};
-use flurm_node::batch::{BatchEnd, BatchOrder};
+use flurm_node::batch::BatchOrder;
 use flurm_node::launch::job_facts;
-use flurm_node::ledger::Phase;
 use flurm_node::programs::{JobExit, JobFacts, ScriptContext};
-use flurm_rt::{Clock, Env, Fs, Mutex as AsyncMutex};
+use flurm_rt::{Env, Fs, Mutex as AsyncMutex};
 use flurm_wire::launch_fields::term_of;
 use flurm_wire::records::{KillJob, UpdateNode};
 use flurm_wire::{Errno, Message, NO_VAL, Release};
 
 use super::error::PrepareError;
-use crate::node::job::{attempts, namespace, programs};
+use crate::node::job::attempts::{self, Attempt};
+use crate::node::job::{namespace, programs};
 use crate::node::state::NodeDaemon;
 use crate::node::trial::failure;
-use crate::spool::report::{report_end, send_until_acknowledged};
+use crate::spool::report::{Subject, report_end, send_until_acknowledged};
 use crate::task::detach;
 
 const PENDING: &[u8] = b"pending\n";
@@ -81,14 +79,13 @@ pub(crate) async fn prepare_once<E: Env>(
     daemon: &NodeDaemon<E>,
     facts: &JobFacts,
 ) -> Result<(), PrepareError> {
-    let (job, attempt) = (facts.job, facts.attempt);
+    let attempt = daemon.attempt(facts.job, facts.attempt);
     if !has_prolog(daemon) && !programs::has_epilog(daemon) {
         return Ok(());
     }
-    let lock = daemon.prolog_lock(job, attempt);
+    let lock = daemon.prolog_lock(facts.job, facts.attempt);
     let _guard = lock.lock().await;
-    let is_over = daemon.ledger().phase(job, attempt) != Some(Phase::Launched);
-    if is_over || attempts::has(daemon, &daemon.spool().attempt(job, attempt).facts()).await {
+    if !attempt.is_launched() || attempts::has(daemon, &attempt.dir().facts()).await {
         return Ok(());
     }
     prepare(daemon, facts).await
@@ -96,25 +93,16 @@ pub(crate) async fn prepare_once<E: Env>(
 
 /// Returns whether [`prepare`] is needed: the attempt is new, or a power loss erased its records
 /// between the prolog launch and the batch launch.
-pub(crate) async fn is_unprepared<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-) -> bool {
-    if daemon.ledger().phase(job, attempt).is_none() {
+pub(crate) async fn is_unprepared<E: Env>(attempt: &Attempt<E>) -> bool {
+    if attempt.phase().is_none() {
         return true;
     }
-    let awaits = daemon.ledger().awaits_script(job, attempt);
-    awaits && !attempts::has(daemon, &daemon.spool().attempt(job, attempt).facts()).await
+    let awaits = attempt.daemon.ledger().awaits_script(attempt.job, attempt.id);
+    awaits && !attempts::has(&attempt.daemon, &attempt.dir().facts()).await
 }
 
-async fn prolog_state<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-) -> PrologState {
-    let dir = daemon.spool().attempt(job, attempt);
-    match attempts::record(daemon, &dir.prolog()).await {
+async fn prolog_state<E: Env>(attempt: &Attempt<E>) -> PrologState {
+    match attempts::record(&attempt.daemon, &attempt.dir().prolog()).await {
         Ok(bytes) if bytes == DONE => PrologState::Clear,
         Ok(bytes) if bytes == PENDING => PrologState::Pending,
         Ok(bytes) if bytes == LATE => PrologState::Late,
@@ -124,13 +112,8 @@ async fn prolog_state<E: Env>(
 }
 
 /// Reads the job attributes that [`prepare`] stored.
-async fn facts<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-) -> Result<JobFacts, PrepareError> {
-    let dir = daemon.spool().attempt(job, attempt);
-    let bytes = attempts::record(daemon, &dir.facts()).await;
+async fn facts<E: Env>(attempt: &Attempt<E>) -> Result<JobFacts, PrepareError> {
+    let bytes = attempts::record(&attempt.daemon, &attempt.dir().facts()).await;
     JobFacts::decode(&bytes?).map_err(PrepareError::Undecodable)
 }
 
@@ -152,42 +135,36 @@ async fn run<E: Env>(daemon: &NodeDaemon<E>, facts: &JobFacts) -> u32 {
 /// Runs the attempt's prolog if pending, or waits for it. On success, runs `then` while still
 /// holding the prolog lock.
 async fn after_prolog<E: Env, T>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
+    attempt: &Attempt<E>,
     then: impl AsyncFnOnce() -> T,
 ) -> Result<T, Errno> {
-    let lock = daemon.prolog_lock(job, attempt);
+    let (daemon, job) = (&attempt.daemon, attempt.job);
+    let lock = daemon.prolog_lock(job, attempt.id);
     let _guard = lock.lock().await;
-    match prolog_state(daemon, job, attempt).await {
+    match prolog_state(attempt).await {
         PrologState::Clear => return Ok(then().await),
         PrologState::Failed => return Err(Errno::ESLURMD_PROLOG_FAILED),
         PrologState::Late => return Err(Errno::ESLURMD_CREDENTIAL_REVOKED),
         PrologState::Pending => {}
     }
-    let status = match facts(daemon, job, attempt).await {
+    let status = match facts(attempt).await {
         Ok(facts) => run(daemon, &facts).await,
         Err(text) => {
             tracing::error!(job = job.0, "prolog failed: could not read the job record: {text}");
             1
         }
     };
-    let launched = daemon.ledger().phase(job, attempt) == Some(Phase::Launched);
-    let kept = match (status, launched) {
-        (0, true) => DONE,
-        (0, false) => LATE,
-        (_, true | false) => FAILED,
+    let (kept, result) = match (status, attempt.is_launched()) {
+        (0, true) => (DONE, Ok(())),
+        (0, false) => (LATE, Err(Errno::ESLURMD_CREDENTIAL_REVOKED)),
+        (_, true | false) => (FAILED, Err(Errno::ESLURMD_PROLOG_FAILED)),
     };
-    let dir = daemon.spool().attempt(job, attempt);
-    if let Err(error) = daemon.env().fs().put(&dir.prolog(), kept, 0o600).await {
+    if let Err(error) = daemon.env().fs().put(&attempt.dir().prolog(), kept, 0o600).await {
         tracing::error!(job = job.0, "could not record the prolog's result: {error}");
         return Err(Errno::ESLURMD_PROLOG_FAILED);
     }
-    match (status, launched) {
-        (0, true) => Ok(then().await),
-        (0, false) => Err(Errno::ESLURMD_CREDENTIAL_REVOKED),
-        (_, true | false) => Err(Errno::ESLURMD_PROLOG_FAILED),
-    }
+    result?;
+    Ok(then().await)
 }
 
 /// Starts a batch job after its prolog; before returning if none is pending.
@@ -198,21 +175,19 @@ pub(crate) async fn start_batch<E: Env>(
     daemon: &NodeDaemon<E>,
     order: &BatchOrder,
 ) -> Result<(), PrepareError> {
-    let (job, attempt) = (order.job, order.attempt);
-    if prolog_state(daemon, job, attempt).await == PrologState::Clear {
+    let attempt = daemon.attempt(order.job, order.attempt);
+    if prolog_state(&attempt).await == PrologState::Clear {
         return attempts::start(daemon, order).await;
     }
     let (daemon, order) = (daemon.clone(), order.clone());
     let active = daemon.background().enter();
     detach::<E>(async move {
         let _active = active;
-        let started =
-            after_prolog(&daemon, job, attempt, async || attempts::start(&daemon, &order).await)
-                .await;
+        let started = after_prolog(&attempt, async || attempts::start(&daemon, &order).await).await;
         let errno = match started {
             Ok(Ok(())) => return,
             Ok(Err(text)) => {
-                tracing::error!(job = job.0, "{text}");
+                tracing::error!(job = order.job.0, "{text}");
                 Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR
             }
             Err(errno) => errno,
@@ -227,38 +202,27 @@ pub(crate) async fn start_batch<E: Env>(
 /// Reports that an accepted batch script will not start. The attempt may have an extern step or
 /// prolog side effects, so it stays in the ledger until the controllers terminate it.
 pub(crate) async fn fail_launch<E: Env>(daemon: NodeDaemon<E>, order: BatchOrder, errno: Errno) {
-    let end = BatchEnd {
-        status: 0,
-        slurm_rc: errno.0,
-        ended_at: daemon.env().clock().wall(),
-        user_us: 0,
-        system_us: 0,
-        max_rss_kib: 0,
-    };
-    let dir = daemon.spool().attempt(order.job, order.attempt);
-    attempts::withdraw(&daemon, &dir).await;
-    if !Box::pin(failure::give_up(&daemon, order.job, order.attempt, errno)).await {
-        report_end(daemon.setup(), &dir, &order, &end).await;
+    let end = attempts::end_now(&daemon, 0, errno);
+    let attempt = daemon.attempt(order.job, order.attempt);
+    attempts::withdraw(&daemon, &attempt.dir()).await;
+    if !Box::pin(failure::give_up(&attempt, errno)).await {
+        report_end(daemon.setup(), &attempt.dir(), Subject::of(&order), &end).await;
     }
 }
 
 /// After a restart, resumes a batch launch whose prolog was pending or had failed. Returns `false`
 /// if there is nothing to resume.
-pub(crate) async fn resume_batch<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-) -> bool {
-    if prolog_state(daemon, job, attempt).await == PrologState::Clear {
+pub(crate) async fn resume_batch<E: Env>(attempt: &Attempt<E>) -> bool {
+    if prolog_state(attempt).await == PrologState::Clear {
         return false;
     }
-    let dir = daemon.spool().attempt(job, attempt);
+    let (daemon, dir) = (&attempt.daemon, attempt.dir());
     let order = attempts::decoded(daemon, &dir.launch(), BatchOrder::decode).await;
     let Some(order) = order else { return false };
     match start_batch(daemon, &order).await {
         Ok(()) => true,
         Err(text) => {
-            tracing::error!(job = job.0, "{text}");
+            tracing::error!(job = attempt.job.0, "{text}");
             false
         }
     }
@@ -268,18 +232,14 @@ pub(crate) async fn resume_batch<E: Env>(
 ///
 /// # Errors
 /// The errno for srun.
-pub(crate) async fn await_for_step<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-) -> Result<(), Errno> {
-    let before = prolog_state(daemon, job, attempt).await;
+pub(crate) async fn await_for_step<E: Env>(attempt: &Attempt<E>) -> Result<(), Errno> {
+    let before = prolog_state(attempt).await;
     if before == PrologState::Clear {
         return Ok(());
     }
-    let cleared = after_prolog(daemon, job, attempt, async || ()).await;
+    let cleared = after_prolog(attempt, async || ()).await;
     if before == PrologState::Pending && cleared == Err(Errno::ESLURMD_PROLOG_FAILED) {
-        detach::<E>(drain(daemon.clone(), REASON));
+        detach::<E>(drain(attempt.daemon.clone(), REASON));
     }
     cleared
 }
@@ -302,14 +262,10 @@ pub(crate) async fn drain<E: Env>(daemon: NodeDaemon<E>, reason: &str) {
 }
 
 /// Waits for a running prolog. Returns `false` if it did not succeed, so nothing was started.
-pub(crate) async fn wait_until_finished<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-) -> bool {
-    let lock: Arc<_> = daemon.prolog_lock(job, attempt);
+pub(crate) async fn wait_until_finished<E: Env>(attempt: &Attempt<E>) -> bool {
+    let lock = attempt.daemon.prolog_lock(attempt.job, attempt.id);
     let _guard = lock.lock().await;
-    prolog_state(daemon, job, attempt).await == PrologState::Clear
+    prolog_state(attempt).await == PrologState::Clear
 }
 
 /// The state of a job when its termination order arrives.
@@ -345,19 +301,15 @@ impl JobEnd {
 }
 
 /// Runs the epilog. Returns 0, or the wait status of the program that failed.
-pub(crate) async fn epilog<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-    ended: Option<JobEnd>,
-) -> u32 {
-    daemon.drop_prolog_lock(job, attempt);
+pub(crate) async fn epilog<E: Env>(attempt: &Attempt<E>, ended: Option<JobEnd>) -> u32 {
+    let (daemon, job) = (&attempt.daemon, attempt.job);
+    daemon.drop_prolog_lock(job, attempt.id);
     if !programs::has_epilog(daemon) {
         return 0;
     }
     let context = ScriptContext::Epilog(ended.as_ref().map(|ended| ended.exit));
-    let current = ended.and_then(|ended| ended.facts).filter(|facts| facts.attempt == attempt);
-    let facts = match (facts(daemon, job, attempt).await, current) {
+    let current = ended.and_then(|ended| ended.facts).filter(|facts| facts.attempt == attempt.id);
+    let facts = match (facts(attempt).await, current) {
         (Ok(stored), Some(current)) => stored.updated(*current),
         (Ok(stored), None) => stored,
         (Err(_), Some(current)) => *current,

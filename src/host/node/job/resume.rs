@@ -6,13 +6,13 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use flurm_base::{AttemptId, JobId};
 use flurm_node::batch::BatchOrder;
 use flurm_node::ledger::Phase;
 use flurm_rt::{AsyncRuntime, Env, Fs};
 
 use crate::log_target::ATTEMPT;
-use crate::node::job::{attempts, prolog, steps, suspend};
+use crate::node::job::attempts::{self, Attempt};
+use crate::node::job::{prolog, steps, suspend};
 use crate::node::state::NodeDaemon;
 use crate::node::trial::slurmctld;
 use crate::spool::AttemptDir;
@@ -22,22 +22,23 @@ use crate::task::detach;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Monitors or starts the script of an attempt that the ledger has as launched.
-pub(super) async fn script<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId) {
+pub(super) async fn script<E: Env>(attempt: &Attempt<E>) {
+    let daemon = &attempt.daemon;
     // The launch record was written but not accepted. The controllers repeat the launch.
-    if daemon.ledger().awaits_script(job, attempt) {
+    if daemon.ledger().awaits_script(attempt.job, attempt.id) {
         return;
     }
-    let is_intact = !daemon.boot().record.is_interrupted(job, attempt);
-    if is_intact && prolog::resume_batch(daemon, job, attempt).await {
+    let is_intact = !daemon.boot().record.is_interrupted(attempt.job, attempt.id);
+    if is_intact && prolog::resume_batch(attempt).await {
         return;
     }
     let may_start = is_intact
         && daemon.boot().is_restart
         && !flurm_base::planted::is("host_requeues_unstarted_scripts");
-    if may_start && is_unstarted(daemon, &daemon.spool().attempt(job, attempt)).await {
-        detach::<E>(start(daemon.clone(), job, attempt));
+    if may_start && is_unstarted(daemon, &attempt.dir()).await {
+        detach::<E>(start(attempt.clone()));
     } else {
-        detach::<E>(attempts::watch(daemon.clone(), job, attempt, false));
+        detach::<E>(attempts::watch(attempt.clone(), false));
     }
 }
 
@@ -55,30 +56,29 @@ async fn is_unstarted<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir) -> bool 
 
 /// Starts the script once the controllers confirm the attempt: while this daemon was down, they may
 /// have ended the job or started it elsewhere.
-async fn start<E: Env>(daemon: NodeDaemon<E>, job: JobId, attempt: AttemptId) {
-    let dir = daemon.spool().attempt(job, attempt);
-    let is_launched = || daemon.ledger().phase(job, attempt) == Some(Phase::Launched);
+async fn start<E: Env>(attempt: Attempt<E>) {
+    let (daemon, job, dir) = (&attempt.daemon, attempt.job, attempt.dir());
     let mut is_wanted = None;
-    while is_wanted.is_none() && is_launched() {
+    while is_wanted.is_none() && attempt.is_launched() {
         if daemon.registrar().is_registered() {
-            is_wanted = steps::is_allocated(&daemon, job, attempt).await;
+            is_wanted = steps::is_allocated(&attempt).await;
         }
         if is_wanted.is_none() {
             E::Rt::sleep(RETRY_PAUSE).await;
         }
     }
-    if is_unstarted(&daemon, &dir).await {
-        let order = attempts::decoded(&daemon, &dir.launch(), BatchOrder::decode).await;
-        if let Some(order) = order.filter(|_| is_wanted == Some(true) && is_launched()) {
-            tracing::info!(target: ATTEMPT, job = job.0, "resuming the launch of attempt {attempt}");
-            match attempts::start(&daemon, &order).await {
-                Ok(()) => return suspend::suspend_new_step(daemon.clone(), job, attempt).await,
+    if is_unstarted(daemon, &dir).await {
+        let order = attempts::decoded(daemon, &dir.launch(), BatchOrder::decode).await;
+        if let Some(order) = order.filter(|_| is_wanted == Some(true) && attempt.is_launched()) {
+            tracing::info!(target: ATTEMPT, job = job.0, "resuming the launch of attempt {}", attempt.id);
+            match attempts::start(daemon, &order).await {
+                Ok(()) => return suspend::suspend_new_step(attempt.clone()).await,
                 Err(text) => tracing::error!(target: ATTEMPT, job = job.0, "{text}"),
             }
         }
-        attempts::withdraw(&daemon, &dir).await;
+        attempts::withdraw(daemon, &dir).await;
     }
-    attempts::watch(daemon.clone(), job, attempt, false).await;
+    attempts::watch(attempt.clone(), false).await;
 }
 
 /// Reports the scripts that had exited when the node went down. That must precede the registration,
@@ -93,7 +93,7 @@ pub(crate) async fn report_exits_before_boot<E: Env>(daemon: &NodeDaemon<E>) {
             && attempts::has(daemon, &dir.durable_end()).await
         {
             flurm_base::sometimes!("an exit from before a boot was reported");
-            attempts::report_for_stepd(daemon, &dir, job, attempt).await;
+            attempts::report_for_stepd(&daemon.attempt(job, attempt)).await;
         }
     }
 }

@@ -11,7 +11,7 @@ use flurm_node::attach::AttachOrder;
 use flurm_node::launch::{
     LaunchError, SpankOrder, StepRequest, is_unallocated, job_facts, step_order, with_overrides,
 };
-use flurm_node::ledger::{LaunchVerdict, Phase};
+use flurm_node::ledger::LaunchVerdict;
 use flurm_node::programs::JobFacts;
 use flurm_node::step::{StepEnd, StepOrder, launch_flags};
 use flurm_node::termination::{self, signals};
@@ -24,9 +24,9 @@ use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, Message, Release, StepI
 
 use super::error::PrepareError;
 use crate::net::rpc::{TRY_AGAIN, return_code};
-use crate::node::job::attempts::Part;
+use crate::node::job::attempts::{self, Attempt, Part};
 use crate::node::job::trace::{self, OpenSpan};
-use crate::node::job::{attempts, bcast, prolog, srun_io, unallocated};
+use crate::node::job::{bcast, prolog, srun_io, suspend, unallocated};
 use crate::node::spank;
 use crate::node::state::NodeDaemon;
 use crate::node::trial::{orders, slurmctld, tree};
@@ -134,10 +134,11 @@ async fn confirm_old_credential<E: Env>(
     issued: flurm_wire::UnixTime,
 ) -> Result<(), Errno> {
     let age = daemon.env().clock().wall().since(flurm_base::Time::from_secs(issued.0));
-    if age <= CREDENTIAL_AGE_MAX || daemon.ledger().phase(order.job, order.attempt).is_some() {
+    let attempt = daemon.attempt(order.job, order.attempt);
+    if age <= CREDENTIAL_AGE_MAX || attempt.phase().is_some() {
         return Ok(());
     }
-    let runs = is_allocated(daemon, order.job, order.attempt).await.ok_or(TRY_AGAIN)?;
+    let runs = is_allocated(&attempt).await.ok_or(TRY_AGAIN)?;
     if runs { Ok(()) } else { Err(Errno::ESLURMD_CREDENTIAL_REVOKED) }
 }
 
@@ -145,16 +146,12 @@ async fn confirm_old_credential<E: Env>(
 ///
 /// A diskless node loses its ledger at boot while step credentials remain valid. A termination
 /// decided after the reply reaches this run's ledger.
-async fn confirm_after_boot<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-) -> Result<(), Errno> {
-    let up_for = daemon.env().clock().wall().since(daemon.booted());
-    if CONFIRM_AFTER_BOOT < up_for || daemon.ledger().phase(job, attempt).is_some() {
+async fn confirm_after_boot<E: Env>(attempt: &Attempt<E>) -> Result<(), Errno> {
+    let up_for = attempt.daemon.env().clock().wall().since(attempt.daemon.booted());
+    if CONFIRM_AFTER_BOOT < up_for || attempt.phase().is_some() {
         return Ok(());
     }
-    if is_allocated(daemon, job, attempt).await.ok_or(TRY_AGAIN)? {
+    if is_allocated(attempt).await.ok_or(TRY_AGAIN)? {
         return Ok(());
     }
     flurm_base::sometimes!("a node that had booted was told that a step's job is over");
@@ -162,13 +159,9 @@ async fn confirm_after_boot<E: Env>(
 }
 
 /// Asks the controllers whether the attempt is running on this node; `None` without an answer.
-pub(in crate::node) async fn is_allocated<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-) -> Option<bool> {
-    let ask = JobAllocInfo { job: JobRef(StepId::job(job.0)), req_cluster: None };
-    let controllers = daemon.setup().controllers();
+pub(in crate::node) async fn is_allocated<E: Env>(attempt: &Attempt<E>) -> Option<bool> {
+    let ask = JobAllocInfo { job: JobRef(StepId::job(attempt.job.0)), req_cluster: None };
+    let controllers = attempt.daemon.setup().controllers();
     let reply = controllers.call(&Message::RequestJobAllocationInfo(ask)).await.ok()?;
     let Message::ResponseJobAllocationInfo(granted) = reply else {
         let over =
@@ -176,9 +169,9 @@ pub(in crate::node) async fn is_allocated<E: Env>(
         return over.contains(&return_code(&reply).ok()?).then_some(false);
     };
     let hosts = Hostlist::parse(granted.node_list.as_deref().unwrap_or_default());
-    let is_here = hosts.is_ok_and(|hosts| hosts.contains(&daemon.conf().name));
+    let is_here = hosts.is_ok_and(|hosts| hosts.contains(&attempt.daemon.conf().name));
     // slurmctld before 25.11 names no attempt.
-    Some(is_here && [0, attempt.0].contains(&granted.step_id.sluid))
+    Some(is_here && [0, attempt.id.0].contains(&granted.step_id.sluid))
 }
 
 /// Records the step's attempt in the ledger and starts the step daemon.
@@ -190,18 +183,18 @@ async fn accept<E: Env>(
     parent: Option<Parent>,
 ) -> Errno {
     let (order, _) = orders;
-    let (job, attempt) = (order.job, order.attempt);
+    let (job, attempt) = (order.job, daemon.attempt(order.job, order.attempt));
     // Its claims were not synced, so this step may have run.
-    if daemon.boot().record.is_interrupted(job, attempt)
+    if daemon.boot().record.is_interrupted(job, attempt.id)
         && !flurm_base::planted::is("host_forgets_steps_with_the_power")
     {
         tracing::info!(job = job.0, "refused a step: the node has rebooted during the job");
         return Errno::ESLURMD_CREDENTIAL_REVOKED;
     }
-    if let Err(errno) = confirm_after_boot(daemon, job, attempt).await {
+    if let Err(errno) = confirm_after_boot(&attempt).await {
         return errno;
     }
-    let verdict = daemon.ledger().on_step(job, attempt);
+    let verdict = daemon.ledger().on_step(job, attempt.id);
     match verdict {
         LaunchVerdict::Start | LaunchVerdict::AlreadyLaunched => {}
         LaunchVerdict::OlderAttemptEnding | LaunchVerdict::OtherRun => {
@@ -218,25 +211,22 @@ async fn accept<E: Env>(
         tracing::error!(job = job.0, "{text}");
         return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
     }
-    if let Err(errno) = prolog::await_for_step(daemon, job, attempt).await {
+    if let Err(errno) = prolog::await_for_step(&attempt).await {
         return errno;
     }
-    tree::record(daemon, (job, attempt), order.step, parent.as_ref()).await;
-    let dir = daemon.spool().attempt(job, attempt).step(order.step);
-    begin(daemon, &dir, orders, user).await
+    tree::record(&attempt, order.step, parent.as_ref()).await;
+    begin(&attempt, orders, user).await
 }
 
 /// Starts the step daemon of an accepted step, at most once.
 pub(crate) async fn begin<E: Env>(
-    daemon: &NodeDaemon<E>,
-    dir: &AttemptDir,
+    attempt: &Attempt<E>,
     orders: Orders<'_>,
     user: &flurm_wire::records::Identity,
 ) -> Errno {
     let (order, _) = orders;
-    let (job, attempt) = (order.job, order.attempt);
-    let of_attempt = daemon.spool().attempt(job, attempt);
-    match claim(daemon, &of_attempt, order.step).await {
+    let (daemon, job, of_attempt) = (&attempt.daemon, attempt.job, attempt.dir());
+    match claim(attempt, order.step).await {
         Ok(true) => {}
         Ok(false) if flurm_base::planted::is("host_starts_a_step_again") => {}
         Ok(false) => return Errno::ESLURMD_STEP_EXISTS,
@@ -246,7 +236,7 @@ pub(crate) async fn begin<E: Env>(
         }
     }
     crate::spool::passwd::save(daemon.env(), of_attempt.path(), order.step, user).await;
-    let started = start(daemon, dir, orders).await;
+    let started = start(attempt, orders).await;
     if started != Errno::SLURM_SUCCESS
         && let Err(error) = daemon.env().fs().remove(&of_attempt.claim(order.step)).await
     {
@@ -256,12 +246,8 @@ pub(crate) async fn begin<E: Env>(
 }
 
 /// Atomically claims a step ID for the rest of the attempt; `false` if it is taken.
-async fn claim<E: Env>(
-    daemon: &NodeDaemon<E>,
-    of_attempt: &AttemptDir,
-    step: u32,
-) -> std::io::Result<bool> {
-    let fs = daemon.env().fs();
+async fn claim<E: Env>(attempt: &Attempt<E>, step: u32) -> std::io::Result<bool> {
+    let (fs, of_attempt) = (attempt.daemon.env().fs(), attempt.dir());
     fs.create_folder(&of_attempt.claims(), 0o751).await?;
     match fs.open(&of_attempt.claim(step), flurm_rt::OpenMode::CreateNew).await {
         Ok(_) => Ok(true),
@@ -270,9 +256,9 @@ async fn claim<E: Env>(
     }
 }
 
-async fn start<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir, orders: Orders<'_>) -> Errno {
+async fn start<E: Env>(attempt: &Attempt<E>, orders: Orders<'_>) -> Errno {
     let (order, _) = orders;
-    let (job, attempt) = (order.job, order.attempt);
+    let (daemon, job, dir) = (&attempt.daemon, attempt.job, &attempt.dir().step(order.step));
     let (env, own_order) = (daemon.env().clone(), order.clone());
     let connecting = E::Rt::spawn(async move { srun_io::connect(&env, &own_order).await });
     if let Err(text) = write(daemon, dir, orders).await {
@@ -280,8 +266,7 @@ async fn start<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir, orders: Orders<
         return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
     }
     // Termination updates the ledger before it lists steps, so one side always sees the other.
-    let still = daemon.ledger().phase(job, attempt);
-    if still != Some(Phase::Launched) {
+    if !attempt.is_launched() {
         flurm_base::sometimes!("a step came while its job was being ended");
         remove(daemon, dir).await;
         return Errno::ESLURMD_CREDENTIAL_REVOKED;
@@ -294,9 +279,9 @@ async fn start<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir, orders: Orders<
         remove(daemon, dir).await;
         return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
     }
-    detach::<E>(watch(daemon.clone(), job, attempt, order.step, true));
-    if daemon.ledger().pause(job, attempt).is_some_and(|pause| pause.stops) {
-        detach::<E>(crate::node::job::suspend::suspend_new_step(daemon.clone(), job, attempt));
+    detach::<E>(watch(attempt.clone(), order.step, true));
+    if attempt.pause().is_some_and(|pause| pause.stops) {
+        detach::<E>(suspend::suspend_new_step(attempt.clone()));
     }
     Errno::SLURM_SUCCESS
 }
@@ -323,33 +308,26 @@ async fn remove<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir) {
 
 /// Monitors a step daemon, reports for it if it dies first, and cleans up after it. `is_new` means
 /// that this run of the daemon has spawned it.
-pub(crate) async fn watch<E: Env>(
-    daemon: NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-    step: u32,
-    is_new: bool,
-) {
-    let part = Part::of_step(&daemon, job, attempt, step);
-    let span = OpenSpan::of_stepd(&daemon, &part.dir, job, attempt, is_new).await;
-    attempts::wait_for_stepd_exit(&daemon, &part.dir, job, attempt, false).await;
+pub(crate) async fn watch<E: Env>(attempt: Attempt<E>, step: u32, is_new: bool) {
+    let (daemon, part) = (&attempt.daemon, attempt.step(step));
+    let span = OpenSpan::of_stepd(&attempt, &part.dir, is_new).await;
+    attempt.wait_for_stepd_exit(&part.dir, false).await;
     if let Some(span) = span {
-        span.end_step(&daemon, &part.dir, step).await;
+        span.end_step(daemon, &part.dir, step).await;
     }
-    let launched = daemon.ledger().phase(job, attempt);
-    if launched != Some(Phase::Launched) {
+    if !attempt.is_launched() {
         // Job termination cleans up the remaining steps.
         return;
     }
-    if !attempts::has(&daemon, &part.dir.reported()).await {
+    if !attempts::has(daemon, &part.dir.reported()).await {
         flurm_base::sometimes!("a step daemon was gone before it had reported its step");
-        attempts::kill_all(&daemon, (job, attempt), part.step, &part.container).await;
-        report_for_stepd(&daemon, &part.dir).await;
+        attempts::kill_all(&attempt, part.step, &part.container).await;
+        report_for_stepd(daemon, &part.dir).await;
     }
-    attempts::destroy_part(&daemon, (job, attempt), &part).await;
-    remove(&daemon, &part.dir).await;
-    if is_unallocated(job) {
-        unallocated::forget(&daemon, job, attempt).await;
+    attempts::destroy_part(&attempt, &part).await;
+    remove(daemon, &part.dir).await;
+    if is_unallocated(attempt.job) {
+        unallocated::forget(&attempt).await;
     }
 }
 
@@ -381,8 +359,9 @@ pub(crate) async fn signal<E: Env>(
         sluid => Some(AttemptId(sluid)),
     };
     let Some(attempt) = attempt else { return Errno::ESLURM_INVALID_JOB_ID };
+    let attempt = daemon.attempt(job, attempt);
     let mut sent = Errno::ESLURMD_STEP_NOTRUNNING;
-    for part in attempts::parts(daemon, job, attempt).await {
+    for part in attempt.parts().await {
         // The extern step is never signalled; it ends with the job.
         let Some(step) = part.step.filter(|step| *step != EXTERN_STEP) else { continue };
         if request.step_id.step_id != BATCH_STEP && !request.step_id.means(step) {
@@ -399,7 +378,7 @@ pub(crate) async fn signal<E: Env>(
         && revokes
         && daemon.setup().auth().is_slurm_user(caller.uid)
     {
-        revoke(daemon, job, attempt, request.step_id.number()).await;
+        revoke(&attempt, request.step_id.number()).await;
     }
     sent
 }
@@ -423,7 +402,7 @@ pub(crate) async fn attach<E: Env>(
     };
     let live = daemon.ledger().live_attempt(request.step_id);
     let Some((job, attempt)) = live else { return refused(Errno::ESLURM_INVALID_JOB_ID) };
-    let parts = attempts::parts(daemon, job, attempt).await.into_iter();
+    let parts = daemon.attempt(job, attempt).parts().await.into_iter();
     let mut here = parts.filter(|part| part.step.is_some_and(|step| request.step_id.means(step)));
     let Some(part) = here.next() else { return refused(Errno::ESLURM_INVALID_JOB_ID) };
     if !attempts::has(daemon, &part.dir.launch()).await {
@@ -464,13 +443,11 @@ pub(crate) async fn attach<E: Env>(
 }
 
 /// Claims the ID of a step that was killed before its launch arrived, so it never starts.
-async fn revoke<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId, step: u32) {
-    let live = daemon.ledger().phase(job, attempt);
-    if live != Some(Phase::Launched) {
-        return;
-    }
-    if let Err(error) = claim(daemon, &daemon.spool().attempt(job, attempt), step).await {
-        tracing::warn!(job = job.0, "could not revoke step {step}: {error}");
+async fn revoke<E: Env>(attempt: &Attempt<E>, step: u32) {
+    if attempt.is_launched()
+        && let Err(error) = claim(attempt, step).await
+    {
+        tracing::warn!(job = attempt.job.0, "could not revoke step {step}: {error}");
     }
 }
 
@@ -559,7 +536,7 @@ pub(crate) const fn concerns_steps(request: &SignalTasks) -> bool {
 pub(crate) async fn notify_job<E: Env>(daemon: &NodeDaemon<E>, request: &JobNotify) -> Errno {
     let live = daemon.ledger().live_attempt(request.step_id);
     let Some((job, attempt)) = live else { return Errno::ESLURM_INVALID_JOB_ID };
-    let parts = attempts::parts(daemon, job, attempt).await;
+    let parts = daemon.attempt(job, attempt).parts().await;
     let Some(script) = parts.into_iter().find(|part| part.step.is_none()) else {
         return Errno::ESLURM_INVALID_JOB_ID;
     };

@@ -6,16 +6,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use flurm_base::JobId;
 use flurm_base::knob::Knob;
 use flurm_base::slurm::signal::{SIGCONT, SIGSTOP, SIGTSTP};
-use flurm_base::{AttemptId, JobId};
 use flurm_ctld::SuspendOrder;
 use flurm_node::ledger::{Pause, PauseVerdict};
 use flurm_rt::{AsyncRuntime, Container, Env, Proc};
 use flurm_wire::Errno;
 
 use crate::net::rpc::TRY_AGAIN;
-use crate::node::job::attempts;
+use crate::node::job::attempts::{self, Attempt};
 use crate::node::state::NodeDaemon;
 use crate::spool::cpu_frequency;
 use crate::task::detach;
@@ -58,7 +58,7 @@ pub(crate) async fn handle<E: Env>(daemon: &NodeDaemon<E>, order: SuspendOrder) 
             if resume { "resuming" } else { "suspending" }
         );
     }
-    match apply_latest(daemon, job, attempt, verdict == PauseVerdict::Obey).await {
+    match apply_latest(&daemon.attempt(job, attempt), verdict == PauseVerdict::Obey).await {
         true => Errno::SLURM_SUCCESS,
         false => TRY_AGAIN,
     }
@@ -69,7 +69,7 @@ pub(crate) async fn handle<E: Env>(daemon: &NodeDaemon<E>, order: SuspendOrder) 
 pub(crate) async fn handle_once<E: Env>(daemon: &NodeDaemon<E>, order: SuspendOrder) -> Errno {
     match handle(daemon, order).await {
         TRY_AGAIN => {
-            detach::<E>(suspend_new_step(daemon.clone(), order.job, order.attempt));
+            detach::<E>(suspend_new_step(daemon.attempt(order.job, order.attempt)));
             Errno::SLURM_SUCCESS
         }
         errno => errno,
@@ -77,14 +77,10 @@ pub(crate) async fn handle_once<E: Env>(daemon: &NodeDaemon<E>, order: SuspendOr
 }
 
 /// Suspends a newly launched step if its job is suspended.
-pub(crate) async fn suspend_new_step<E: Env>(
-    daemon: NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-) {
+pub(crate) async fn suspend_new_step<E: Env>(attempt: Attempt<E>) {
     for _ in 0..POLLS_MAX {
-        let stops = daemon.ledger().pause(job, attempt).is_some_and(|pause| pause.stops);
-        if !stops || apply_latest(&daemon, job, attempt, false).await {
+        let stops = attempt.pause().is_some_and(|pause| pause.stops);
+        if !stops || apply_latest(&attempt, false).await {
             return;
         }
         E::Rt::sleep(POLL_INTERVAL.get()).await;
@@ -92,19 +88,14 @@ pub(crate) async fn suspend_new_step<E: Env>(
 }
 
 /// Applies the attempt's latest order. Returns `false` while one of its parts is still starting.
-async fn apply_latest<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-    gently: bool,
-) -> bool {
+async fn apply_latest<E: Env>(attempt: &Attempt<E>, gently: bool) -> bool {
     loop {
-        let Some(wanted) = daemon.ledger().pause(job, attempt) else { return true };
+        let Some(wanted) = attempt.pause() else { return true };
         let done = match wanted.stops {
-            true => stop(daemon, job, wanted, gently).await,
-            false => resume_all(daemon, job, wanted).await,
+            true => stop(attempt, wanted, gently).await,
+            false => resume_all(attempt).await,
         };
-        if daemon.ledger().pause(job, attempt) == Some(wanted) {
+        if attempt.pause() == Some(wanted) {
             return done;
         }
     }
@@ -113,14 +104,11 @@ async fn apply_latest<E: Env>(
 type Contained<E> = <<E as Env>::Proc as Proc>::Container;
 
 /// Returns the attempt's non-empty containers, and `false` if another is about to get processes.
-async fn containers<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-) -> (Vec<Contained<E>>, bool) {
+async fn containers<E: Env>(attempt: &Attempt<E>) -> (Vec<Contained<E>>, bool) {
+    let (daemon, job) = (&attempt.daemon, attempt.job);
     let mut found = Vec::new();
     let mut complete = true;
-    for part in attempts::parts(daemon, job, attempt).await {
+    for part in attempt.parts().await {
         if !attempts::has(daemon, &part.dir.launch()).await {
             continue;
         }
@@ -137,23 +125,23 @@ async fn containers<E: Env>(
     (found, complete)
 }
 
-async fn stop<E: Env>(daemon: &NodeDaemon<E>, job: JobId, wanted: Pause, gently: bool) -> bool {
+async fn stop<E: Env>(attempt: &Attempt<E>, wanted: Pause, gently: bool) -> bool {
     if flurm_base::planted::is("host_stops_no_process") {
         return true;
     }
-    let (containers, complete) = containers(daemon, job, wanted.attempt).await;
+    let (containers, complete) = containers(attempt).await;
     if gently && !containers.is_empty() {
         for container in &containers {
-            signal(container, job, SIGTSTP.into()).await;
+            signal(container, attempt.job, SIGTSTP.into()).await;
         }
         E::Rt::sleep(GRACE.get()).await;
-        if daemon.ledger().pause(job, wanted.attempt) != Some(wanted) {
+        if attempt.pause() != Some(wanted) {
             return false;
         }
     }
     let mut done = complete;
     for container in &containers {
-        done &= stop_all::<E>(container, job).await;
+        done &= stop_all::<E>(container, attempt.job).await;
     }
     done
 }
@@ -173,13 +161,13 @@ async fn stop_all<E: Env>(container: &Contained<E>, job: JobId) -> bool {
     false
 }
 
-async fn resume_all<E: Env>(daemon: &NodeDaemon<E>, job: JobId, wanted: Pause) -> bool {
-    let (containers, _) = containers(daemon, job, wanted.attempt).await;
+async fn resume_all<E: Env>(attempt: &Attempt<E>) -> bool {
+    let (containers, _) = containers(attempt).await;
     for container in &containers {
-        signal(container, job, SIGCONT.into()).await;
+        signal(container, attempt.job, SIGCONT.into()).await;
     }
-    for part in attempts::parts(daemon, job, wanted.attempt).await {
-        cpu_frequency::resume(daemon.env(), &part.dir).await;
+    for part in attempt.parts().await {
+        cpu_frequency::resume(attempt.daemon.env(), &part.dir).await;
     }
     true
 }

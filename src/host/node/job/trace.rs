@@ -1,14 +1,14 @@
 //! A node's part of a job's [trace]. The node daemon reports for the step daemons,
 //! which never contact a collector.
 
-use flurm_base::{AttemptId, JobId, Time, steps};
+use flurm_base::{JobId, Time, steps};
 use flurm_node::batch::{BatchEnd, BatchOrder};
 use flurm_node::launch::is_unallocated;
 use flurm_node::step::{StepEnd, StepOrder};
 use flurm_rt::{Clock, Env};
 use flurm_wire::{EXTERN_STEP, Errno, INTERACTIVE_STEP};
 
-use crate::node::job::attempts;
+use crate::node::job::attempts::{self, Attempt};
 use crate::node::state::NodeDaemon;
 use crate::node::trial::slurmctld;
 use crate::spool::AttemptDir;
@@ -38,33 +38,28 @@ pub(crate) struct OpenSpan {
 
 impl OpenSpan {
     /// Returns `None` unless the attempt is sampled.
-    pub(crate) fn begin<E: Env>(
-        daemon: &NodeDaemon<E>,
-        job: JobId,
-        attempt: AttemptId,
-    ) -> Option<Self> {
-        let trace = sampler(daemon, job)?.sampled(&daemon.setup().conf().cluster_name, attempt)?;
+    pub(crate) fn begin<E: Env>(attempt: &Attempt<E>) -> Option<Self> {
+        let (daemon, job, id) = (&attempt.daemon, attempt.job, attempt.id);
+        let trace = sampler(daemon, job)?.sampled(&daemon.setup().conf().cluster_name, id)?;
         Some(Self { trace, job, start: daemon.env().clock().wall(), is_recovered: false })
     }
 
     /// Begins the span of the step daemon in `dir`. Unless `is_new`, an earlier run of this daemon
     /// has started it, and has reported it if it has finished.
     pub(crate) async fn of_stepd<E: Env>(
-        daemon: &NodeDaemon<E>,
+        attempt: &Attempt<E>,
         dir: &AttemptDir,
-        job: JobId,
-        attempt: AttemptId,
         is_new: bool,
     ) -> Option<Self> {
-        let span = Self::begin(daemon, job, attempt)?;
+        let span = Self::begin(attempt)?;
         if is_new {
             return Some(span);
         }
-        if attempts::has(daemon, &dir.reported()).await {
+        if attempts::has(&attempt.daemon, &dir.reported()).await {
             return None;
         }
         // Only a batch script's launch record has a time: the job's start, in seconds.
-        let order = attempts::decoded(daemon, &dir.launch(), BatchOrder::decode).await;
+        let order = attempts::decoded(&attempt.daemon, &dir.launch(), BatchOrder::decode).await;
         let start = order.map_or(span.start, |order| order.start_time);
         Some(Self { start, is_recovered: true, ..span })
     }

@@ -3,7 +3,6 @@
 
 use std::net::IpAddr;
 
-use flurm_base::{AttemptId, JobId};
 use flurm_ctld::Identity;
 use flurm_node::access::Caller;
 use flurm_node::launch::{
@@ -14,7 +13,8 @@ use flurm_rt::{Clock, Env};
 use flurm_wire::records::LaunchTasks;
 use flurm_wire::{Errno, Release};
 
-use crate::node::job::{attempts, steps};
+use crate::node::job::attempts::{self, Attempt};
+use crate::node::job::steps;
 use crate::node::spank;
 use crate::node::state::NodeDaemon;
 
@@ -38,32 +38,29 @@ pub(super) async fn launch<E: Env>(
     };
     let request = StepRequest { launch, credential: &body, release, caller, srun };
     let order = without_allocation(daemon.with_local(|local| step_order(local, request, now))?);
-    let (job, attempt) = (order.job, order.attempt);
+    let (job, attempt) = (order.job, daemon.attempt(order.job, order.attempt));
     let plugins = spank::order(daemon, |all| SpankOrder::of_step(all, &order, launch, &body)).await;
-    if daemon.ledger().on_step(job, attempt) != LaunchVerdict::Start {
+    if daemon.ledger().on_step(job, attempt.id) != LaunchVerdict::Start {
         return Ok(Errno::ESLURMD_STEP_EXISTS);
     }
     let errno = match daemon.save_ledger().await.and(plugins.map_err(Into::into)) {
-        Ok(plugins) => {
-            let dir = daemon.spool().attempt(job, attempt).step(order.step);
-            steps::begin(daemon, &dir, (&order, plugins.as_ref()), &body.id).await
-        }
+        Ok(plugins) => steps::begin(&attempt, (&order, plugins.as_ref()), &body.id).await,
         Err(text) => {
             tracing::error!(job = job.0, "refused a step: {text}");
             Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR
         }
     };
     if errno != Errno::SLURM_SUCCESS {
-        forget(daemon, job, attempt).await;
+        forget(&attempt).await;
     }
     Ok(errno)
 }
 
 /// Removes the files and the ledger entry of a step that has no processes.
-pub(super) async fn forget<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId) {
-    attempts::remove_dirs(daemon, job, attempt).await;
-    daemon.ledger().forget(job, attempt);
-    if let Err(text) = daemon.save_ledger().await {
-        tracing::error!(job = job.0, "{text}");
+pub(super) async fn forget<E: Env>(attempt: &Attempt<E>) {
+    attempts::remove_dirs(attempt).await;
+    attempt.daemon.ledger().forget(attempt.job, attempt.id);
+    if let Err(text) = attempt.daemon.save_ledger().await {
+        tracing::error!(job = attempt.job.0, "{text}");
     }
 }

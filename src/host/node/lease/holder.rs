@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use flurm_base::{AttemptId, JobId, Span};
+use flurm_base::Span;
 use flurm_model::LeaseTerms;
 use flurm_node::ledger::Phase;
 use flurm_rt::{AsyncRuntime, Clock, Container, Env};
@@ -88,7 +88,7 @@ async fn enforce<E: Env>(daemon: &NodeDaemon<E>, key: Key, terms: &LeaseTerms) {
 /// Sends SIGKILL to the attempt's processes. Returns whether any may be left.
 async fn kill<E: Env>(daemon: &NodeDaemon<E>, (job, attempt): Key) -> bool {
     let mut is_left = false;
-    for part in attempts::parts(daemon, job, attempt).await {
+    for part in daemon.attempt(job, attempt).parts().await {
         if let Some(container) = attempts::container(daemon, job, &part.container).await {
             is_left |= !matches!(container.kill().await, Ok(false));
         }
@@ -112,12 +112,7 @@ pub(crate) async fn await_first<E: Env>(daemon: &NodeDaemon<E>, key: Key) -> boo
 /// Notes that the attempt's processes are gone, so that its epilog is not killed.
 ///
 /// A loss is reported before the cleanup is, or the failure that it caused would pass for the script's.
-pub(crate) async fn end_enforcement<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-) {
-    let key = (job, attempt);
+pub(crate) async fn end_enforcement<E: Env>(daemon: &NodeDaemon<E>, key: Key) {
     let lost = with(daemon, key, |it, now| {
         it.is_enforced = false;
         it.lease.holder.remaining(now).is_none().then(|| it.lease.terms.clone())

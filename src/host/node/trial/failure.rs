@@ -3,13 +3,14 @@
 //! slurmctld would record the completion that flurmctld gets as the job's own result, and never
 //! requeue it. It expects the node to ask for the requeue (source: `_launch_job_fail`).
 
+use flurm_base::Hostlist;
 use flurm_base::slurm::job_state;
 use flurm_base::slurm::signal::SIGKILL;
-use flurm_base::{AttemptId, Hostlist, JobId};
 use flurm_rt::Env;
 use flurm_wire::messages::{JobAllocInfo, JobStepKill, Requeue};
 use flurm_wire::{Errno, JobRef, Message, StepId};
 
+use crate::node::job::attempts::Attempt;
 use crate::node::job::prolog;
 use crate::node::state::NodeDaemon;
 use crate::node::trial::slurmctld;
@@ -19,16 +20,12 @@ use crate::spool::report::{ask_until_answered, send_until_acknowledged};
 /// `ESLURMD_STEP_NOTRUNNING`, also drains this node.
 ///
 /// Returns `false`, having done neither, if the controller is flurmctld.
-pub(crate) async fn give_up<E: Env>(
-    daemon: &NodeDaemon<E>,
-    job: JobId,
-    attempt: AttemptId,
-    errno: Errno,
-) -> bool {
+pub(crate) async fn give_up<E: Env>(attempt: &Attempt<E>, errno: Errno) -> bool {
+    let (daemon, job) = (&attempt.daemon, attempt.job);
     if slurmctld(daemon).is_none() {
         return false;
     }
-    let step_id = StepId::job(job.0).with_sluid(attempt.0);
+    let step_id = StepId::job(job.0).with_sluid(attempt.id.0);
     let is_here = is_allocated_here(daemon, step_id).await;
     if slurmctld(daemon).is_none() {
         return false;

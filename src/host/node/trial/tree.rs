@@ -1,7 +1,7 @@
 //! This node's part in slurmstepd's completion tree. It relays each report at once instead of
 //! aggregating its subtree, since every receiver accepts any range of ranks.
 
-use flurm_base::{AttemptId, JobId};
+use flurm_base::JobId;
 use flurm_node::ledger::Phase;
 use flurm_node::trial::Parent;
 use flurm_rt::{Env, Fs};
@@ -11,7 +11,7 @@ use flurm_wire::records::CredentialBody;
 use flurm_wire::{Errno, Message, Release};
 
 use crate::net::rpc::{TRY_AGAIN, return_code};
-use crate::node::job::attempts;
+use crate::node::job::attempts::{self, Attempt};
 use crate::node::state::NodeDaemon;
 use crate::node::trial::slurmctld;
 use crate::spool::tree::send_to_parent;
@@ -29,23 +29,21 @@ pub(crate) fn parent<E: Env>(
 
 /// Records a step's parent for the rest of the attempt: children may end after this node's tasks.
 /// A failure only delays the step's completion.
-pub(crate) async fn record<E: Env>(
-    daemon: &NodeDaemon<E>,
-    (job, attempt): (JobId, AttemptId),
-    step: u32,
-    parent: Option<&Parent>,
-) {
+pub(crate) async fn record<E: Env>(attempt: &Attempt<E>, step: u32, parent: Option<&Parent>) {
     let Some(parent) = parent else { return };
-    if daemon.ledger().phase(job, attempt) != Some(Phase::Launched) {
+    if !attempt.is_launched() {
         return;
     }
-    let (fs, dir) = (daemon.env().fs(), daemon.spool().attempt(job, attempt));
+    let (fs, dir) = (attempt.daemon.env().fs(), attempt.dir());
     let written = async {
         fs.create_folder(dir.path(), 0o751).await?;
         fs.put(&dir.parent(step), &parent.encode(), 0o600).await
     };
     if let Err(error) = written.await {
-        tracing::warn!(job = job.0, "could not record the parent node of step {step}: {error}");
+        tracing::warn!(
+            job = attempt.job.0,
+            "could not record the parent node of step {step}: {error}"
+        );
     }
 }
 

@@ -6,11 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
-use flurm_base::{Span, Time, codec, fnv1a};
-use flurm_conf::{CgroupConf, Conf, FlurmConf, Parameters, Topologies};
+use flurm_base::{Span, Time, Zone, codec, fnv1a};
+use flurm_conf::{
+    BurstConf, CgroupConf, Conf, DbdConf, FlurmConf, NodeState, Parameters, Topologies,
+};
 use flurm_ctld::BuildFacts;
 use flurm_ctld::metrics::MetricsAccess;
-use flurm_model::{AssociationSource, Storage, Tuning};
+use flurm_model::{AssociationSource, Config, Storage, Tuning};
 use flurm_raft::Member;
 use flurm_rt::{Clock, Env, Ident};
 use flurm_wire::messages::ReturnCode;
@@ -70,11 +72,11 @@ pub(crate) struct Files {
     /// Read on controllers only, for `scontrol show config`.
     cgroup: Arc<CgroupConf>,
     /// Read on controllers with embedded accounting only.
-    pub(crate) dbd: Arc<flurm_conf::DbdConf>,
+    pub(crate) dbd: Arc<DbdConf>,
     /// Read on controllers only.
     pub(crate) topologies: Arc<Topologies>,
     /// Read on controllers with burst buffers only.
-    burst: Arc<flurm_conf::BurstConf>,
+    burst: Arc<BurstConf>,
     /// The keys of `SlurmctldHttpAuthParameters`; read on controllers whose metrics need a token.
     pub(crate) metrics_keys: Option<JwtKeys>,
 }
@@ -359,8 +361,7 @@ impl<E: Env> Setup<E> {
         let conf = self.conf();
         let has_dns =
             flurm_conf::Parameters(conf.text("SlurmctldParameters").to_owned()).has("cloud_dns");
-        let node =
-            conf.node(node).filter(|it| has_dns || it.state != flurm_conf::NodeState::Cloud)?;
+        let node = conf.node(node).filter(|it| has_dns || it.state != NodeState::Cloud)?;
         Some((node.addr.clone(), node.port))
     }
 
@@ -453,10 +454,7 @@ impl<E: Env> Setup<E> {
 
     /// Builds the replicated part of the configuration from the files alone, with their digest. The
     /// leader adds what depends on its machine: uids, gids, the time zone and the controller list.
-    pub(crate) async fn cluster_config(
-        &self,
-        read: &Files,
-    ) -> Result<flurm_model::Config, SetupError> {
+    pub(crate) async fn cluster_config(&self, read: &Files) -> Result<Config, SetupError> {
         let mut config = flurm_ctld::cluster_config(&read.conf, self.slurm_uid);
         flurm_ctld::add_flurm_settings(&mut config.settings, &read.flurm);
         flurm_ctld::topology_names::configure(&mut config, &read.conf, &read.topologies);
@@ -491,7 +489,7 @@ impl<E: Env> Setup<E> {
     }
 
     /// Returns this daemon's time zone.
-    pub(crate) async fn zone(&self) -> flurm_base::Zone {
+    pub(crate) async fn zone(&self) -> Zone {
         crate::time_zone::load(&self.env).await
     }
 

@@ -392,3 +392,10 @@ pub(crate) fn names_job(event: &Event, job: JobId) -> bool {
         Event::PartitionChanged(_) | Event::PartitionRemoved(_) => false,
     }
 }
+
+pub(crate) fn refused(reply: Reply) -> crate::Errno {
+    match reply {
+        Reply::Refused(refusal) => refusal.errno,
+        other => panic!("not refused but {other:?}"),
+    }
+}

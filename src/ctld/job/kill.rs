@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 use flurm_base::JobId;
 use flurm_base::slurm::EAGAIN;
 use flurm_base::slurm::signal::SIGNAL_MAX;
-use flurm_model::{Cluster, Command, Errno, Job, JobBase, JobChanges, Reply, TaskAct};
+use flurm_model::{
+    CLUSTER_VERSION_LIMITS, Cluster, Command, Errno, Job, JobBase, JobChanges, Reply, TaskAct,
+};
 use flurm_wire::messages::{
     JobStepKill, KillJobs, KillJobsResponse, KilledJob, SelectedStep, kill_flags,
 };
-use flurm_wire::{Errno as WireErrno, Message, StepId};
+use flurm_wire::{Errno as WireErrno, Message, NO_VAL, StepId};
 
 use crate::access::job::{modifiable_job, modifiable_target};
 use crate::job::kill_filter::{KillFilter, NamedTasks};
@@ -138,7 +140,7 @@ fn comment_updates(
     cluster: &Cluster,
 ) -> Result<Vec<Box<Command>>, Refused> {
     let Some(text) = &kill.admin_comment else { return Ok(Vec::new()) };
-    cluster.require_version(flurm_model::CLUSTER_VERSION_LIMITS, "--admin-comment")?;
+    cluster.require_version(CLUSTER_VERSION_LIMITS, "--admin-comment")?;
     if text.len() > ADMIN_COMMENT_BYTES_MAX {
         let text = format!("--admin-comment may have at most {ADMIN_COMMENT_BYTES_MAX} bytes");
         return Err(Refused::because(Errno::NotSupported.number(), text));
@@ -174,7 +176,7 @@ fn gather(
     cluster: &Cluster,
 ) -> Gather {
     let is_quiet = kill.flags & kill_flags::VERBOSE == 0;
-    if is_quiet && cluster.version() >= flurm_model::CLUSTER_VERSION_LIMITS {
+    if is_quiet && cluster.version() >= CLUSTER_VERSION_LIMITS {
         Gather::KillErrors { jobs, refused }
     } else if refused.is_empty() {
         Gather::Killed(jobs)
@@ -243,11 +245,7 @@ pub fn committed_many(gather: &Gather, replies: &[Reply]) -> Message {
         error_code,
         error_msg: error_text(error_code).map(str::to_owned),
         id: SelectedStep { step_id: StepId::job(job.0), ..SelectedStep::default() },
-        real_job_id: if error_code == Errno::InvalidJobId.number() {
-            flurm_wire::NO_VAL
-        } else {
-            job.0
-        },
+        real_job_id: if error_code == Errno::InvalidJobId.number() { NO_VAL } else { job.0 },
         sibling_name: None,
     };
     let updates = replies.len().saturating_sub(jobs.len());

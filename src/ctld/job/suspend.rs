@@ -5,8 +5,8 @@
 
 use flurm_base::{AttemptId, JobId};
 use flurm_model::{Errno, TaskAct};
-use flurm_wire::StepId;
 use flurm_wire::messages::{Suspend, SuspendProcesses};
+use flurm_wire::{JobRef, NO_VAL16, Release, StepId};
 
 use crate::access::job::modifiable_target;
 use crate::job::target::Target;
@@ -41,9 +41,7 @@ pub(crate) fn answer(rpc: Rpc<'_>, msg: &Suspend) -> Result<Decision, Refused> {
 
 /// slurmctld 26.05 does not answer for an unknown job. Its clients get the same error, and the cause.
 fn for_release(refused: Refused, release: u16) -> Refused {
-    match refused.errno == Errno::InvalidJobId.number()
-        && release >= flurm_wire::Release::V26_05.version()
-    {
+    match refused.errno == Errno::InvalidJobId.number() && release >= Release::V26_05.version() {
         true => Refused::because(
             flurm_wire::Errno::SLURM_UNEXPECTED_MSG_ERROR.0,
             "Invalid job id specified",
@@ -71,8 +69,8 @@ impl SuspendOrder {
         let step = StepId::job(self.job.0).with_sluid(self.attempt.0);
         SuspendProcesses {
             indf_susp: 1,
-            job_core_spec: flurm_wire::NO_VAL16,
-            job: flurm_wire::JobRef(StepId { step_het_comp: self.sequence, ..step }),
+            job_core_spec: NO_VAL16,
+            job: JobRef(StepId { step_het_comp: self.sequence, ..step }),
             op: if self.resume { RESUME_JOB } else { SUSPEND_JOB },
         }
     }

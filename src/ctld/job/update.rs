@@ -2,12 +2,12 @@
 
 use flurm_base::slurm::signal::SIGKILL;
 use flurm_model::{
-    Cluster, Command, Errno, Job, JobChanges, PartitionName, PriorityChange, TaskAct, TresChanges,
-    annotation,
+    CLUSTER_VERSION_LIMITS, Cluster, Command, Errno, Job, JobBase, JobChanges, NodeName,
+    PartitionName, PriorityChange, TaskAct, TresChanges, annotation,
 };
 use flurm_wire::messages::kill_flags;
 use flurm_wire::records::JobDesc;
-use flurm_wire::{INFINITE, NO_VAL, NO_VAL16, Text};
+use flurm_wire::{INFINITE, NO_VAL, NO_VAL16, Release, Text};
 
 use crate::access::identity::{Identity, Level};
 use crate::access::job::modifiable_target;
@@ -60,10 +60,10 @@ pub(crate) fn answer(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused> 
 /// Returns the one running job of an update, if even a refused update changes its priority.
 fn reprioritized<'a>(found: &Found, cluster: &'a Cluster) -> Option<&'a Job> {
     let rules = cluster.settings().priority.as_ref();
-    let is_stored = cluster.version() >= flurm_model::CLUSTER_VERSION_LIMITS;
+    let is_stored = cluster.version() >= CLUSTER_VERSION_LIMITS;
     rules.filter(|rules| is_stored && rules.has_weights())?;
     let [(job, _)] = found.records(cluster)[..] else { return None };
-    (job.base == flurm_model::JobBase::Running).then_some(job)
+    (job.base == JobBase::Running).then_some(job)
 }
 
 /// Returns whether the named tasks get their own records although the update is invalid, as they do
@@ -106,7 +106,7 @@ fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Deci
     add_node_counts(desc, &mut changes, cluster)?;
     cluster.complete_license_names(&mut changes.licenses);
     if desc.bitflags & RESET_ACCRUE_TIME != 0 {
-        cluster.require_version(flurm_model::CLUSTER_VERSION_LIMITS, "ResetAccrueTime")?;
+        cluster.require_version(CLUSTER_VERSION_LIMITS, "ResetAccrueTime")?;
         changes.reset_accrual();
     }
     if let Some(names) = &mut changes.partitions {
@@ -151,8 +151,7 @@ fn add_node_counts(
         return Err(Errno::InvalidTres.into());
     }
     let Some(counts) = crate::options::values::node_counts(desc)? else { return Ok(()) };
-    cluster
-        .require_version(flurm_model::CLUSTER_VERSION_LIMITS, "NumNodes with a list of counts")?;
+    cluster.require_version(CLUSTER_VERSION_LIMITS, "NumNodes with a list of counts")?;
     if changes.nodes.is_none_or(|(min, max)| max <= Some(min)) {
         let text = "a list of node counts needs their range";
         return Err(Refused::because(Errno::InvalidNodeCount.number(), text));
@@ -176,7 +175,7 @@ fn check_tres_names(tres: &TresChanges, release: u16) -> Result<(), Refused> {
     let lists = [&tres.per_job, &tres.per_node, &tres.per_socket, &tres.per_task];
     let mut entries = lists.into_iter().flatten().flat_map(|list| list.split_terminator(','));
     let is_typed = |entry: &str| ["gres", "cpu", "license"].iter().any(|it| entry.starts_with(it));
-    match release < flurm_wire::Release::V23_02.version() || entries.all(is_typed) {
+    match release < Release::V23_02.version() || entries.all(is_typed) {
         true => Ok(()),
         false => Err(Errno::InvalidTres.into()),
     }
@@ -305,10 +304,7 @@ fn partitions(desc: &JobDesc) -> Option<Vec<PartitionName>> {
     Some(names.map(PartitionName::from).collect())
 }
 
-fn node_list(
-    value: &Option<Text>,
-    key: &str,
-) -> Result<Option<Vec<flurm_model::NodeName>>, Refused> {
+fn node_list(value: &Option<Text>, key: &str) -> Result<Option<Vec<NodeName>>, Refused> {
     match value {
         None => Ok(None),
         Some(_) => nodes(value, key).map(Some),

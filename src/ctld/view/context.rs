@@ -4,9 +4,10 @@ use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
-use flurm_base::{Time, hostlist};
+use flurm_base::{Span, Time, hostlist};
 use flurm_model::{
-    Cluster, Memory, NodeFlags, NodeName, PartitionConf, PriorityCalculator, reservation_flags,
+    Cluster, Limit, Memory, NodeBase, NodeFlags, NodeName, PartitionConf, PartitionName,
+    PriorityCalculator, Reservation, reservation_flags,
 };
 use flurm_wire::{Bits, INFINITE, NO_VAL, Release, UnixTime};
 
@@ -28,7 +29,7 @@ pub struct ViewContext<'a> {
     reserved: OnceCell<BTreeMap<&'a str, (u32, &'a str)>>,
     calculator: OnceCell<PriorityCalculator<'a>>,
     /// Whether a reservation has all nodes of a partition, by their names.
-    covered: RefCell<BTreeMap<(String, flurm_model::PartitionName), bool>>,
+    covered: RefCell<BTreeMap<(String, PartitionName), bool>>,
     /// The DOWN nodes of each partition.
     down: RefCell<BTreeMap<&'a str, Option<String>>>,
 }
@@ -98,11 +99,7 @@ impl<'a> ViewContext<'a> {
     }
 
     /// Whether a reservation has all nodes of a partition.
-    pub(crate) fn covers(
-        &self,
-        reservation: &flurm_model::Reservation,
-        partition: &PartitionConf,
-    ) -> bool {
+    pub(crate) fn covers(&self, reservation: &Reservation, partition: &PartitionConf) -> bool {
         let key = (reservation.name.clone(), partition.name.clone());
         *self.covered.borrow_mut().entry(key).or_insert_with(|| {
             let reserved: std::collections::BTreeSet<_> = reservation.nodes.iter().collect();
@@ -122,9 +119,8 @@ impl<'a> ViewContext<'a> {
         &self,
         names: impl Iterator<Item = &'n NodeName>,
     ) -> Option<String> {
-        let is_down = |name: &&NodeName| {
-            self.cluster.node(name).is_some_and(|n| n.base == flurm_model::NodeBase::Down)
-        };
+        let is_down =
+            |name: &&NodeName| self.cluster.node(name).is_some_and(|n| n.base == NodeBase::Down);
         let nodes: Vec<&NodeName> = names.filter(is_down).collect();
         (!nodes.is_empty()).then(|| self.host_list(nodes))
     }
@@ -171,7 +167,7 @@ pub(crate) fn unix(time: Option<Time>) -> UnixTime {
 }
 
 /// A limit as Slurm sends it.
-pub(crate) fn limit(limit: flurm_model::Limit) -> u32 {
+pub(crate) fn limit(limit: Limit) -> u32 {
     limit.or(INFINITE)
 }
 
@@ -190,6 +186,6 @@ pub(crate) fn given(value: Option<u32>) -> u32 {
 }
 
 /// Converts to the wire's signed whole seconds.
-pub(crate) fn seconds(span: flurm_base::Span) -> i64 {
+pub(crate) fn seconds(span: Span) -> i64 {
     i64::try_from(span.as_secs()).unwrap_or(i64::MAX)
 }

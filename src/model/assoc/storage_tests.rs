@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use flurm_base::JobId;
+use flurm_base::{JobId, Span};
 use flurm_conf::associations::{Associations, parse};
 
 use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
     Accounting, Amounts, AssociationAct, AssociationChanges, AssociationSource, Command, Config,
-    Errno, FORMAT_VERSION, JobBase, JobChanges, JobSpec, Limit, LimitUsage, Reason, Reply, enforce,
+    EnforcePartLimits, Errno, FORMAT_VERSION, JobBase, JobChanges, JobSpec, Limit, LimitUsage,
+    Multifactor, Reason, Reply, enforce,
 };
 
 const ENFORCED: u16 = enforce::ASSOCIATIONS | enforce::LIMITS | enforce::QOS;
@@ -162,10 +163,7 @@ fn cycles_and_dangling_names_are_harmless() {
     acts(&mut fixture, AssociationAct::Change(changes));
     fixture.passes(10);
     assert_eq!(wall_s(&fixture, "c", "alice"), 10.0);
-    assert_eq!(
-        crate::standings(&fixture.cluster, &crate::Multifactor::default(), fixture.now).len(),
-        5
-    );
+    assert_eq!(crate::standings(&fixture.cluster, &Multifactor::default(), fixture.now).len(), 5);
     assert_eq!(delta(&fixture, &wanted), None);
 }
 
@@ -242,7 +240,7 @@ fn only_so_many_jobs_accrue_age() {
         assert_eq!(since(&fixture)[1..], [Some(fixture.now), None]);
         assert_eq!(fixture.cluster.review_limits(fixture.now), None);
         stores(&mut fixture, &one_user("", ""));
-        assert_eq!(since(&fixture)[2], Some(submitted + flurm_base::Span::secs(lost_s)));
+        assert_eq!(since(&fixture)[2], Some(submitted + Span::secs(lost_s)));
     }
 }
 
@@ -295,7 +293,7 @@ fn a_job_without_a_time_limit_gets_the_minutes_that_it_may_use() {
 #[test]
 fn flags_exempt_from_partition_limits() {
     let mut config = from_storage();
-    config.settings.enforce_part_limits = crate::EnforcePartLimits::All;
+    config.settings.enforce_part_limits = EnforcePartLimits::All;
     (config.partitions[0].time_max, config.partitions[0].nodes_min) = (Limit::Max(5), 2);
     let mut spec = JobSpec { time_limit: Some(Limit::Max(10)), ..spec() };
     spec.size.nodes_max = Some(1);

@@ -6,8 +6,8 @@ use flurm_base::BitSet;
 
 use crate::cluster::index::Index;
 use crate::{
-    Allocation, Cluster, Hold, Job, JobBase, JobFlags, Launch, NodeAllocation, NodeAllocationState,
-    NodeName,
+    Allocation, Cluster, Hold, Job, JobBase, JobFlags, Launch, Node, NodeAllocation,
+    NodeAllocationState, NodeName,
 };
 
 /// A state that no command should lead to.
@@ -123,10 +123,7 @@ impl Cluster {
             let held = held.filter(|share| share.state == NodeAllocationState::Held);
             let mut nodes = held.filter_map(|share| self.nodes.get(&share.node));
             let planted = flurm_base::planted::is("model_powers_down_busy_nodes");
-            ensure(
-                planted || !nodes.any(crate::Node::is_away),
-                "runs on a node that is off or boots",
-            )?;
+            ensure(planted || !nodes.any(Node::is_away), "runs on a node that is off or boots")?;
         }
         ensure(job.signals.is_empty() || runs, "signals queued while not running")?;
         let room = job.making_room.is_some();

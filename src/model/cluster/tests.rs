@@ -10,11 +10,13 @@ use crate::test_support::{
     names_job, spec,
 };
 use crate::{
-    Actor, AllocClient, AllocationNotice, Applied, BatchEnd, Cluster, Command, DownCause, Event,
-    FORMAT_VERSION, GresGrant, Job, JobChanges, JobSpec, Limit, Memory, NodeAllocationState,
-    NodeChanges, NodeFacts, NodeName, NodeStateChange, OverSubscribe, PartitionName, Placement,
-    PowerStep, PreemptMode, PreemptType, Preemption, PriorityChange, Reason, Reply, RequeueFlags,
-    Size, Start, StepSpec,
+    Actor, AllocClient, AllocationNotice, Applied, BatchEnd, BurstAct, CLUSTER_VERSION_OLDEST,
+    CLUSTER_VERSION_SHAPES, Chosen, Cluster, ClusterAct, Command, DownCause, Event, FORMAT_VERSION,
+    GresGrant, Job, JobChanges, JobFlags, JobProgram, JobSpec, Limit, Mail, Memory,
+    NodeAllocationState, NodeChanges, NodeFacts, NodeName, NodeStateChange, Order, OverSubscribe,
+    PartitionName, Placement, PowerStep, PreemptMode, PreemptType, Preemption, PriorityChange,
+    ProgramRules, Reason, Reply, Requests, RequeueFlags, ReturnToService, Size, Start, StepSpec,
+    Trigger, TriggerAct, Warning, Watched,
 };
 
 const NODES: u32 = 3;
@@ -36,7 +38,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 /// The version at which a sequence begins. It may upgrade to the newest.
 fn version() -> impl Strategy<Value = u8> {
-    let earlier = crate::CLUSTER_VERSION_OLDEST..FORMAT_VERSION;
+    let earlier = CLUSTER_VERSION_OLDEST..FORMAT_VERSION;
     prop_oneof![4 => Just(FORMAT_VERSION), 1 => Just(SHAPE_VERSIONS[0]), 1 => earlier]
 }
 
@@ -74,7 +76,7 @@ impl Step {
             _ => ["short", "main"].map(PartitionName::from).to_vec(),
         };
         let batch = if self.job.is_multiple_of(5) { None } else { spec().batch };
-        let warning = self.x.is_multiple_of(5).then_some(crate::Warning {
+        let warning = self.x.is_multiple_of(5).then_some(Warning {
             signal: 10,
             before_s: 3_000,
             flags: u16::from(self.node % 2),
@@ -85,13 +87,13 @@ impl Step {
             batch,
             warning,
             requeue: Some(!self.job.is_multiple_of(3)),
-            mail: crate::Mail { types: u16::from(self.job % 4) * 0x155, user: None }.into(),
+            mail: Mail { types: u16::from(self.job % 4) * 0x155, user: None }.into(),
             kill_on_node_fail: !self.job.is_multiple_of(4),
             priority: self.job.is_multiple_of(7).then_some(0),
-            requests: crate::Requests {
+            requests: Requests {
                 burst_buffer: self.job.is_multiple_of(3).then(|| String::from("#BB")),
                 licenses: (self.node > 128).then(|| String::from("a:2|b")),
-                ..crate::Requests::default()
+                ..Requests::default()
             }
             .into(),
             ..spec()
@@ -126,11 +128,11 @@ impl Step {
     fn schedule_command(self, at: Time, cluster: &Cluster) -> Command {
         let start = self.start(cluster);
         let reasons = vec![(start.job, Reason::Resources)];
-        if self.kind < 7 || cluster.version() < crate::CLUSTER_VERSION_SHAPES {
+        if self.kind < 7 || cluster.version() < CLUSTER_VERSION_SHAPES {
             return Command::Schedule { at, starts: vec![start], reasons };
         }
         let core = |nth: u32| ((u32::from(self.job) + nth) % NODE_CPUS) as usize;
-        let chosen = |part: &Placement| crate::Chosen {
+        let chosen = |part: &Placement| Chosen {
             cores: (0..part.cpus).map(core).collect(),
             gres: Vec::new(),
         };
@@ -202,7 +204,7 @@ impl Step {
             24 => self.configuration(at),
             26..=33 => self.step_command(at, job, attempt),
             38..=45 => self.power_command(at, node, fixture),
-            50 => Command::OfCluster { at, act: crate::ClusterAct::Finalize(FORMAT_VERSION) },
+            50 => Command::OfCluster { at, act: ClusterAct::Finalize(FORMAT_VERSION) },
             46..=49 => self.preemption_command(at, (job, attempt), fixture),
             37 => Command::Top { at, by: self.by(), jobs: vec![job, JobId(7)] },
             34 | 35 => Command::Suspend { at, job, by: ROOT, resume: self.kind == 35 },
@@ -246,7 +248,7 @@ impl Step {
         let reported = fixture.cluster.power_orders();
         match (self.kind, due.into_iter().next(), reported.into_iter().next()) {
             (38..=41, Some((step, nodes)), _) => Command::Power { at, step, nodes },
-            (42, _, Some(crate::Order::Power { program, since, nodes })) => {
+            (42, _, Some(Order::Power { program, since, nodes })) => {
                 Command::PowerTold { at, program, since, nodes }
             }
             (43, ..) => {
@@ -333,19 +335,19 @@ impl Step {
     /// A trigger, burst buffer, prolog or epilog command.
     fn trigger_command(self, at: Time, job: JobId, node: NodeName, cluster: &Cluster) -> Command {
         if self.job.is_multiple_of(5) {
-            let done = crate::BurstAct::Done {
+            let done = BurstAct::Done {
                 turn: u32::from(self.node % 4),
                 error: self.node.is_multiple_of(9).then(|| String::from("bad")),
                 environment: Vec::new(),
             };
-            let act = if self.x % 7 == 6 { crate::BurstAct::Begin } else { done };
+            let act = if self.x % 7 == 6 { BurstAct::Begin } else { done };
             return Command::OfBurst { at, job, act: Box::new(act) };
         }
         if self.job % 5 == 1 {
             let attempt = self.job(cluster).1;
             let program = match self.node % 3 {
-                0 => crate::JobProgram::Epilog,
-                _ => crate::JobProgram::Prolog,
+                0 => JobProgram::Epilog,
+                _ => JobProgram::Prolog,
             };
             if self.x.is_multiple_of(2) {
                 let errno = if self.x.is_multiple_of(6) { 4022 } else { 0 };
@@ -357,19 +359,19 @@ impl Step {
         if self.x % 7 == 6 {
             let silent = (1..4).filter(|id| self.job >> id & 1 == 1).collect();
             let act = match self.job % 4 {
-                0 => crate::TriggerAct::Silent(silent),
-                1 => crate::TriggerAct::Leads(u32::from(self.node % 3)),
-                _ => crate::TriggerAct::Judge,
+                0 => TriggerAct::Silent(silent),
+                1 => TriggerAct::Leads(u32::from(self.node % 3)),
+                _ => TriggerAct::Judge,
             };
             return Command::OfTriggers { at, act: Box::new(act) };
         }
         let of = match self.node % 4 {
-            0 => crate::Watched::Job(job),
-            1 => crate::Watched::Nodes(vec![node]),
-            2 => crate::Watched::Controllers,
-            _ => crate::Watched::Nodes(Vec::new()),
+            0 => Watched::Job(job),
+            1 => Watched::Nodes(vec![node]),
+            2 => Watched::Controllers,
+            _ => Watched::Nodes(Vec::new()),
         };
-        let trigger = crate::Trigger {
+        let trigger = Trigger {
             of,
             events: u32::from(self.job) << 1 | u32::from(self.node & 1),
             offset_s: i32::from(self.node % 8) - 4,
@@ -378,7 +380,7 @@ impl Step {
             gid: 0,
             program: String::from("/bin/true"),
         };
-        Command::OfTriggers { at, act: Box::new(crate::TriggerAct::Set(trigger)) }
+        Command::OfTriggers { at, act: Box::new(TriggerAct::Set(trigger)) }
     }
 
     fn node_command(self, at: Time, node: NodeName, cluster: &Cluster) -> Command {
@@ -433,15 +435,15 @@ impl Step {
         config.settings.licenses = vec![("a".into(), u32::from(self.node % 5)), ("b".into(), 1)];
         config.settings.power.saves = self.x > 64;
         config.settings.power.suspend_time_s = Limit::Max(u32::from(self.node));
-        config.settings.programs = crate::ProgramRules {
+        config.settings.programs = ProgramRules {
             prolog: self.x.is_multiple_of(3),
             epilog: self.node.is_multiple_of(2),
             node_flags: u16::from(self.x & 0x7f),
         };
         config.settings.return_to_service = match self.node % 3 {
-            0 => crate::ReturnToService::ByHand,
-            1 => crate::ReturnToService::AfterSilence,
-            _ => crate::ReturnToService::Always,
+            0 => ReturnToService::ByHand,
+            1 => ReturnToService::AfterSilence,
+            _ => ReturnToService::Always,
         };
         let modes = [PreemptMode::Suspend, PreemptMode::Cancel, PreemptMode::Requeue];
         config.settings.preemption = Preemption {
@@ -489,7 +491,7 @@ impl Oracle {
             self.confirmed.insert((*job, *attempt, node.clone()));
         }
         // A CONFIGURING job was never launched.
-        for job in before.jobs().filter(|job| job.flags.has(crate::JobFlags::CONFIGURING)) {
+        for job in before.jobs().filter(|job| job.flags.has(JobFlags::CONFIGURING)) {
             let shares = job.allocation.iter().flat_map(|all| &all.shares);
             let shares = shares.map(|share| (job.id, job.attempt, share.node.clone()));
             self.confirmed.extend(shares);
@@ -691,47 +693,43 @@ proptest! {
 /// message.
 fn drain(fixture: &mut Fixture) {
     for _round in 0..4 + crate::services::mail::MAIL_QUEUE_MAX {
-        let orders: Vec<crate::Order> = fixture.cluster.outstanding().collect();
+        let orders: Vec<Order> = fixture.cluster.outstanding().collect();
         let at = fixture.now;
         for order in orders {
             let command = match order {
-                crate::Order::Launch { job, attempt, node } => {
+                Order::Launch { job, attempt, node } => {
                     Command::LaunchConfirmed { at, job, attempt, node }
                 }
-                crate::Order::Terminate { job, attempt, node, .. }
-                | crate::Order::EndOrphan { job, attempt, node } => {
+                Order::Terminate { job, attempt, node, .. }
+                | Order::EndOrphan { job, attempt, node } => {
                     Command::EpilogComplete { at, job, attempt, node, rc: 0 }
                 }
-                crate::Order::Signal { job, attempt, sequence, .. } => {
+                Order::Signal { job, attempt, sequence, .. } => {
                     Command::SignalDelivered { job, attempt, sequence }
                 }
-                crate::Order::Tell { job, attempt, news } => {
-                    Command::NewsTold { at, job, attempt, news }
-                }
-                crate::Order::SignalStep { job, attempt, step, sequence, .. } => {
+                Order::Tell { job, attempt, news } => Command::NewsTold { at, job, attempt, news },
+                Order::SignalStep { job, attempt, step, sequence, .. } => {
                     Command::StepSignalDelivered { job, attempt, step, sequence }
                 }
-                crate::Order::Burst { job, turn } => {
+                Order::Burst { job, turn } => {
                     let (error, environment) = (None, Vec::new());
-                    let act = Box::new(crate::BurstAct::Done { turn, error, environment });
+                    let act = Box::new(BurstAct::Done { turn, error, environment });
                     Command::OfBurst { at, job, act }
                 }
-                crate::Order::Program { job, attempt, program } => {
+                Order::Program { job, attempt, program } => {
                     Command::ProgramRan { at, job, attempt, program, failed: false }
                 }
-                crate::Order::Prepare { job, attempt, node } => {
+                Order::Prepare { job, attempt, node } => {
                     Command::NodePrepared { at, job, attempt, node, errno: 0 }
                 }
-                crate::Order::Trigger { run } => {
-                    Command::OfTriggers { at, act: Box::new(crate::TriggerAct::Ran(run)) }
+                Order::Trigger { run } => {
+                    Command::OfTriggers { at, act: Box::new(TriggerAct::Ran(run)) }
                 }
-                crate::Order::Mail { job, kind, written } => {
-                    Command::MailSent { at, job, kind, written }
-                }
-                crate::Order::Power { program, since, nodes } => {
+                Order::Mail { job, kind, written } => Command::MailSent { at, job, kind, written },
+                Order::Power { program, since, nodes } => {
                     Command::PowerTold { at, program, since, nodes }
                 }
-                crate::Order::Suspend { job, attempt, node, sequence, .. } => {
+                Order::Suspend { job, attempt, node, sequence, .. } => {
                     Command::SuspensionTold { at, job, attempt, node, sequence }
                 }
             };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Limit, Memory, NodeName, PartitionName};
+use crate::{JobSpec, Limit, Memory, NodeName, PartitionName, Sharing};
 
 /// Whether a partition accepts and starts jobs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -150,12 +150,10 @@ pub struct PartitionConf {
 impl PartitionConf {
     /// The oversubscription factor for a job: how many jobs may share each of its CPUs
     /// (slurm.conf(5), `OverSubscribe`).
-    pub fn rows(&self, spec: &crate::JobSpec) -> u16 {
+    pub fn rows(&self, spec: &JobSpec) -> u16 {
         match self.over_subscribe {
             OverSubscribe::Force(rows) => rows.max(1),
-            OverSubscribe::Yes(rows) if spec.sharing == Some(crate::Sharing::Oversubscribe) => {
-                rows.max(1)
-            }
+            OverSubscribe::Yes(rows) if spec.sharing == Some(Sharing::Oversubscribe) => rows.max(1),
             OverSubscribe::Yes(_) | OverSubscribe::No | OverSubscribe::Exclusive => 1,
         }
     }

@@ -9,11 +9,12 @@ use crate::priority::gang::Preempted;
 use crate::resources::cores::CoreRequest;
 use crate::shape::{allocation, request};
 use crate::{
-    Allocation, AvailabilityMap, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_SHAPES, Chosen, Cluster,
-    Constraint, CoreMap, Cores, Event, GresHeld, GresPart, GresRequest, Hold, Job, JobBase,
-    JobFlags, JobSpec, Launch, Layout, Limit, Memory, Node, NodeAllocation, NodeAllocationState,
-    NodeAvailability, NodeBounds, NodeConf, NodeName, NodeRoom, NodeUse, PartitionConf,
-    PartitionName, Placement, Reason, Reply, Start, StartRefusal, annotation, compat_rules,
+    Allocation, AvailabilityMap, BurstStage, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_SHAPES,
+    Chosen, Cluster, Constraint, CoreMap, Cores, Event, GresGrant, GresHeld, GresPart, GresRequest,
+    Hold, Job, JobBase, JobFlags, JobSpec, Launch, Layout, Limit, Memory, Node, NodeAllocation,
+    NodeAllocationState, NodeAvailability, NodeBounds, NodeConf, NodeName, NodeRoom, NodeUse,
+    PartitionConf, PartitionName, Placement, PreemptType, ProgramRules, Reason, Reply, Start,
+    StartRefusal, annotation, compat_rules,
 };
 
 /// The circumstances of one node that affect a starting job.
@@ -116,8 +117,7 @@ impl Cluster {
     }
 
     fn prepare_start(&mut self, at: Time, start: &Start, selected: &[Chosen]) {
-        if self.settings.preemption.kind != crate::PreemptType::None && !self.priorities_only_rise()
-        {
+        if self.settings.preemption.kind != PreemptType::None && !self.priorities_only_rise() {
             // The priority can decide whose suspended CPUs the job may use.
             self.store_start_priority(at, start.job, &start.partition);
         }
@@ -374,7 +374,7 @@ impl Cluster {
         }
         let used = self.gres_use(&part.node);
         let parts = self.gres_of(&part.node);
-        let fits = |take: &crate::GresGrant| {
+        let fits = |take: &GresGrant| {
             let has = parts.iter().find(|has| has.name == take.name && has.kind == take.kind);
             let in_use = used.and_then(|used| used.get(&(take.name.clone(), take.kind.clone())));
             let in_use = in_use.map_or(0, |used| used.count);
@@ -634,7 +634,7 @@ pub(crate) struct Grant {
     time_max: Limit,
     /// Whether the job waits for a node to boot.
     boots: bool,
-    programs: crate::ProgramRules,
+    programs: ProgramRules,
 }
 
 impl Job {
@@ -655,7 +655,7 @@ impl Job {
         self.flags.set(JobFlags::CONFIGURING, grant.boots || grant.programs.prolog);
         self.programs.prolog = grant.programs.prolog.then_some(at);
         if let Some(burst) = &mut self.burst {
-            burst.enter(at, crate::BurstStage::Before);
+            burst.enter(at, BurstStage::Before);
         }
         self.reason = Reason::None;
         self.reason_text.clear();
@@ -682,8 +682,7 @@ impl Job {
 fn has_gres(requested: &[GresRequest], parts: &[Placement]) -> bool {
     requested.iter().all(|request| {
         let on = |part: &Placement| {
-            let like =
-                |take: &&crate::GresGrant| request.is_met_by(&take.name, take.kind.as_deref());
+            let like = |take: &&GresGrant| request.is_met_by(&take.name, take.kind.as_deref());
             part.gres.iter().filter(like).map(|take| take.count).fold(0, u64::saturating_add)
         };
         let total = parts.iter().map(on).fold(0, u64::saturating_add);

@@ -2,7 +2,7 @@
 
 use flurm_base::{JobId, RequestKey, Time};
 
-use crate::test_support::{ALICE, Fixture, NODE_CPUS, ROOT, config, name, spec};
+use crate::test_support::{ALICE, Fixture, NODE_CPUS, ROOT, config, name, refused, spec};
 use crate::{
     Command, EnforcePartLimits, Errno, Event, Hold, JobBase, JobChanges, JobSpec, Launch, Limit,
     NodeFlags, PartitionName, Placement, PriorityChange, Reason, Refusal, Reply, RequeueFlags,
@@ -11,13 +11,6 @@ use crate::{
 
 fn errno(result: Result<JobId, Refusal>) -> Errno {
     result.expect_err("the submission is refused").errno
-}
-
-fn refused(reply: Reply) -> Errno {
-    match reply {
-        Reply::Refused(refusal) => refusal.errno,
-        other => panic!("not refused but {other:?}"),
-    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use flurm_base::Hostlist;
 
-use crate::{Cluster, PartitionName, Topology, extension};
+use crate::{Cluster, JobSpec, PartitionName, Sharing, Topology, extension};
 
 /// A switch, or a base block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -155,9 +155,8 @@ impl Fabrics {
     }
 
     /// The topology in which a job takes whole base blocks, if it does.
-    pub fn exclusive_for(&self, spec: &crate::JobSpec, partition: &str) -> Option<&Arc<Fabric>> {
-        let asks =
-            spec.sharing == Some(crate::Sharing::Topology) || self.exclusive.contains(partition);
+    pub fn exclusive_for(&self, spec: &JobSpec, partition: &str) -> Option<&Arc<Fabric>> {
+        let asks = spec.sharing == Some(Sharing::Topology) || self.exclusive.contains(partition);
         let asks = asks && !flurm_base::planted::is("model_shares_closed_blocks");
         self.of_partition(partition).filter(|fabric| asks && fabric.has_blocks())
     }

@@ -1,19 +1,12 @@
 //! Tests of the node lifecycle and of reconfiguration with active jobs.
 
-use crate::test_support::{ALICE, Fixture, ROOT, config, facts, name, spec};
+use crate::test_support::{ALICE, Fixture, ROOT, config, facts, name, refused, spec};
 use crate::{
-    Command, Config, DownCause, Errno, Event, Hold, InitialState, JobChanges, JobSpec, NodeBase,
-    NodeChanges, NodeFacts, NodeFlags, NodeStateChange, PartitionConf, PartitionName,
-    PartitionState, Reason, Reply, ReturnToService, Size,
+    AllocClient, Command, Config, DownCause, Errno, Event, FORMAT_VERSION, Hold, InitialState,
+    JobChanges, JobSpec, NodeBase, NodeChanges, NodeFacts, NodeFlags, NodeStateChange,
+    PartitionConf, PartitionName, PartitionState, Reason, Reply, ReturnToService, Size,
 };
-use flurm_base::Time;
-
-fn refused(reply: Reply) -> Errno {
-    match reply {
-        Reply::Refused(refusal) => refusal.errno,
-        other => panic!("not refused but {other:?}"),
-    }
-}
+use flurm_base::{AttemptId, JobId, Time};
 
 fn state(fixture: &Fixture, node: &str) -> u32 {
     fixture.cluster.node_state_number(fixture.cluster.node(node).expect("exists"))
@@ -26,7 +19,7 @@ fn returning(mut config: Config, returns: ReturnToService) -> Config {
 
 #[test]
 fn a_node_is_unknown_until_it_registers() {
-    let mut fixture = Fixture::unconfigured(crate::FORMAT_VERSION, Time::from_secs(1));
+    let mut fixture = Fixture::unconfigured(FORMAT_VERSION, Time::from_secs(1));
     fixture.configure(config(1));
     assert_eq!(state(&fixture, "n1"), 0);
     fixture.registers("n1", &[]);
@@ -165,7 +158,7 @@ fn a_no_kill_allocation_survives_its_first_node_except_in_older_logs() {
         let size = Size { nodes_min: 2, cpus_min: 2, ..spec().size };
         let spec = Box::new(JobSpec { size, batch: None, kill_on_node_fail: false, ..spec() });
         let (at, host) = (fixture.now, String::from("login"));
-        let client = crate::AllocClient { host, allocation_port: 1, message_port: 2, release: 0 };
+        let client = AllocClient { host, allocation_port: 1, message_port: 2, release: 0 };
         let client = Box::new(client);
         let reply =
             fixture.apply(&Command::Allocate { at, key: None, by: ALICE, spec, client }).reply;
@@ -247,7 +240,7 @@ fn registration_reports_orphans() {
     fixture.epilog(job, "n1");
     fixture.starts(job, &["n2"]);
     let current = fixture.attempt(job);
-    let unknown = (flurm_base::JobId(99), flurm_base::AttemptId(5));
+    let unknown = (JobId(99), AttemptId(5));
     let reply = fixture.registers("n1", &[(job, old), (job, current), unknown]);
     let orphans = vec![(job, old), (job, current), unknown];
     assert_eq!(reply, Reply::Registered { orphans });
@@ -524,7 +517,7 @@ fn partitions_can_be_made_changed_and_deleted_by_hand() {
 
 #[test]
 fn a_node_starts_in_its_configured_state() {
-    let mut fixture = Fixture::unconfigured(crate::FORMAT_VERSION, Time::from_secs(1));
+    let mut fixture = Fixture::unconfigured(FORMAT_VERSION, Time::from_secs(1));
     let mut various = config(3);
     various.nodes[0].initial = InitialState::Down;
     various.nodes[1].initial = InitialState::Drain;

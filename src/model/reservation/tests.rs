@@ -4,8 +4,8 @@ use flurm_base::{JobId, Span};
 
 use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
-    Command, Errno, JobBase, JobSpec, Limit, Reply, Requests, Reservation, StartRefusal, Warning,
-    reservation_flags,
+    Cluster, Command, Errno, FORMAT_VERSION, JobBase, JobSpec, Limit, NodeBounds, Reply, Requests,
+    Reservation, Start, StartRefusal, Warning, reservation_flags,
 };
 
 fn reserve(fixture: &Fixture, node: &str, from_s: u64, until_s: u64) -> Reservation {
@@ -179,10 +179,7 @@ fn the_whole_time_limit_counts_against_the_next_reservation() {
     let all = [reserve(&fixture, "n1", 0, 600), next];
     let barred = [14, 16].map(|minutes| {
         let (spec, limit) = (of("bob", Some("r"), minutes), Limit::Max(minutes));
-        crate::NodeBounds::for_whole_limit(all.iter(), &spec, limit, fixture.now)
-            .unwrap()
-            .barred
-            .len()
+        NodeBounds::for_whole_limit(all.iter(), &spec, limit, fixture.now).unwrap().barred.len()
     });
     assert_eq!(barred, [0, 1]);
 }
@@ -219,7 +216,7 @@ fn max_start_delay_lends_nodes() {
 
 #[test]
 fn nodes_that_jobs_or_other_reservations_have_are_not_given_twice() {
-    for (version, put) in [(17, put_as_0_1_0 as fn(&mut _, _) -> _), (crate::FORMAT_VERSION, put)] {
+    for (version, put) in [(17, put_as_0_1_0 as fn(&mut _, _) -> _), (FORMAT_VERSION, put)] {
         let mut fixture = Fixture::at(version, 3);
         fixture.runs("n1");
         let taken = reserve(&fixture, "n1", 0, 600);
@@ -262,7 +259,7 @@ fn a_daily_reservation_comes_again() {
     );
     let next = fixture.cluster.reservation("r").unwrap().start;
     assert_eq!(next.since(start).as_secs(), 24 * 3_600);
-    let restored = crate::Cluster::restore(&fixture.cluster.snapshot()).expect("it is readable");
+    let restored = Cluster::restore(&fixture.cluster.snapshot()).expect("it is readable");
     assert!(restored == fixture.cluster);
 }
 
@@ -521,7 +518,7 @@ fn start_in_a_missing_partition_is_refused_with_several_reservations() {
     let mut spec = of("bob", None, 5);
     spec.requests.reserve(Some("r,s"));
     let id = fixture.try_submit(spec).unwrap();
-    let start = crate::Start { partition: "removed".into(), ..fixture.start_of(id, &["n1"]) };
+    let start = Start { partition: "removed".into(), ..fixture.start_of(id, &["n1"]) };
     fixture.schedule(vec![start]);
     assert_eq!(fixture.job(id).base, JobBase::Pending);
 }

@@ -1,12 +1,12 @@
 //! Creating, updating, deleting and expiring reservations.
 
-use flurm_base::Time;
+use flurm_base::{JobId, Span, Time};
 
 use super::{PERIODS_MAX, Reservation, reservation_flags as flags};
 use crate::cluster::apply::{Context, Outcome};
 use crate::{
-    CLUSTER_VERSION_LIMITS, Cluster, Errno, Event, Hold, Job, JobBase, JobFlags, JobSpec, NodeName,
-    Reason, Refusal, Reply, annotation,
+    CLUSTER_VERSION_LIMITS, Cluster, Constraint, Errno, Event, Hold, Job, JobBase, JobFlags,
+    JobSpec, Node, NodeFlags, NodeName, Reason, Refusal, Reply, annotation,
 };
 
 /// Maximum number of reservations.
@@ -15,7 +15,7 @@ pub(crate) const RESERVATIONS_MAX: usize = 1_000;
 impl Reservation {
     /// When it is deleted or advanced. As in Slurm, its jobs keep the second of its `EndTime`.
     fn expiry(&self) -> Time {
-        self.end + flurm_base::Span::secs(1)
+        self.end + Span::secs(1)
     }
 }
 
@@ -296,22 +296,19 @@ impl Cluster {
     }
 
     /// The nodes of the reservation's partition that have its features.
-    pub(super) fn matching_nodes(
-        &self,
-        wanted: &Reservation,
-    ) -> Result<Vec<&crate::Node>, Refusal> {
+    pub(super) fn matching_nodes(&self, wanted: &Reservation) -> Result<Vec<&Node>, Refusal> {
         let partition = match &wanted.partition {
             Some(name) => self.partitions.get(name),
             None => self.partition_default(),
         };
         let partition = partition.ok_or_else(|| Refusal::from(Errno::InvalidPartitionName))?;
         let members = &self.index.members[&partition.conf.name];
-        let features = wanted.features.as_deref().map(crate::Constraint::parse);
+        let features = wanted.features.as_deref().map(Constraint::parse);
         if let Some(None) = features {
             return Err(Refusal::from(Errno::InvalidFeature));
         }
         let constraint = features.flatten().unwrap_or_default();
-        let suits = |node: &&crate::Node| {
+        let suits = |node: &&Node| {
             let each = constraint.each.as_ref();
             let features = each.is_none_or(|each| each.met_by(node.features_active()));
             members.contains(&node.conf.name) && features
@@ -428,7 +425,7 @@ impl Cluster {
     }
 
     /// Removes the reservations that no longer exist from a job that returns to the queue.
-    pub(crate) fn forget_deleted_reservations(&mut self, at: Time, id: flurm_base::JobId) {
+    pub(crate) fn forget_deleted_reservations(&mut self, at: Time, id: JobId) {
         let is_deleted = |name: &&String| !self.reservations.contains_key(*name);
         for name in
             Vec::from_iter(self.jobs[&id].spec.requests.reservations().filter(is_deleted).cloned())
@@ -442,8 +439,8 @@ impl Cluster {
     pub fn reserved_state(&self, node: &NodeName, now: Time) -> u32 {
         let active = self.reservations.values().filter(|one| one.is_active(now));
         active.filter(|one| one.nodes.contains(node)).fold(0, |bits, one| {
-            let maint = if one.has(flags::MAINT) { crate::NodeFlags::MAINT } else { 0 };
-            bits | crate::NodeFlags::RESERVED | maint
+            let maint = if one.has(flags::MAINT) { NodeFlags::MAINT } else { 0 };
+            bits | NodeFlags::RESERVED | maint
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of CPU oversubscription and MCS labels.
 
 use crate::test_support::{Fixture, config, spec};
-use crate::{Errno, JobSpec, NodeUse, OverSubscribe, Reply, Size, StartRefusal};
+use crate::{Errno, JobSpec, NodeUse, OverSubscribe, Reply, Requests, Size, StartRefusal};
 
 /// One node of four CPUs with `OverSubscribe=FORCE:2`.
 fn forced() -> Fixture {
@@ -54,10 +54,7 @@ fn labels_are_given_by_user_account_or_group() {
         let mut config = crate::test_support::config(1);
         config.settings.mcs = rules;
         fixture.configure(config);
-        let requests = crate::Requests {
-            mcs_label: requested.map(str::to_owned),
-            ..crate::Requests::default()
-        };
+        let requests = Requests { mcs_label: requested.map(str::to_owned), ..Requests::default() };
         let (user_name, account) = (Some("alice".into()), Some("science".into()));
         let groups = vec![7, 8];
         let spec =

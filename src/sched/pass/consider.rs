@@ -2,7 +2,7 @@
 
 use flurm_base::Span;
 use flurm_base::license::LicenseList;
-use flurm_model::{Limit, Reason};
+use flurm_model::{CLUSTER_VERSION_LIMITS, Limit, Reason};
 
 use crate::backfill::timeline::{Placed, length};
 use crate::pass::blocking::Lack;
@@ -149,10 +149,7 @@ impl<'a> Pass<'a> {
     fn backfill_time_limit(&mut self, job: &JobView, partition: &'a PartitionView) -> Option<u32> {
         let is_open = job.spec.time_limit.is_none()
             && job.time_limit == Limit::Unlimited
-            && self
-                .policy
-                .cluster()
-                .is_some_and(|it| it.version() >= flurm_model::CLUSTER_VERSION_LIMITS);
+            && self.policy.cluster().is_some_and(|it| it.version() >= CLUSTER_VERSION_LIMITS);
         let is_backfilled = is_open && self.hints.is_none() && !self.is_tried(job, partition);
         is_backfilled.then_some(MINUTES_MAX)
     }

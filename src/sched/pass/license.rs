@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use flurm_base::Time;
 use flurm_base::license::LicenseList;
-use flurm_model::{Cluster, JobSpec, KeptLicenses};
+use flurm_model::{Cluster, JobSpec, KeptLicenses, License};
 
 /// Free count of each license, and the counts held by reservations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -13,8 +13,7 @@ pub struct Licenses(BTreeMap<String, u32>, KeptLicenses, Time);
 impl Licenses {
     /// Reads the cluster's current license usage.
     pub fn of(cluster: &Cluster, now: Time) -> Self {
-        let free =
-            |one: flurm_model::License<'_>| (one.name.to_owned(), cluster.free_licenses(one));
+        let free = |one: License<'_>| (one.name.to_owned(), cluster.free_licenses(one));
         Self(cluster.licenses().map(free).collect(), cluster.kept_licenses(), now)
     }
 

@@ -2,16 +2,16 @@
 
 use flurm_base::Span;
 use flurm_model::{
-    Errno, Hold, JobSpec, Limit, Memory, NodeName, OverSubscribe, PartitionName, PartitionState,
-    Reason, SelectUnit, Sharing, Size,
+    Command, Errno, FORMAT_VERSION, Hold, JobSpec, Limit, Memory, NodeName, OverSubscribe,
+    PartitionConf, PartitionName, PartitionState, Reason, SelectUnit, Sharing, Size,
 };
 
-use crate::JobView;
 use crate::feasible;
 use crate::plan;
 use crate::test_support::{
     NOW, add_job, add_partition, change_node, cluster, cluster_at, line, set_unit,
 };
+use crate::{JobView, STARTS_MAX};
 
 #[test]
 fn jobs_start_in_order_while_there_is_room() {
@@ -203,7 +203,7 @@ fn whole_cores_are_handed_out() {
 #[test]
 fn one_task_per_core_takes_whole_cores() {
     // From version 20, `CR_CPU` counts only the requested CPUs of those cores.
-    for (version, cpus) in [(19, 6), (flurm_model::FORMAT_VERSION, 3)] {
+    for (version, cpus) in [(19, 6), (FORMAT_VERSION, 3)] {
         let mut s = cluster_at(version, &[8]);
         change_node(&mut s, 0, |node| (node.cpus_per_core, node.cores_per_socket) = (2, 4));
         set_unit(&mut s, SelectUnit::Cpu);
@@ -260,7 +260,7 @@ fn an_exclusive_job_is_alone_and_has_all_cpus() {
     add_job(&mut s, 1, |_, _| {});
     assert_eq!(line(&s), "1=n2:4, 2=n1:1");
     s.partitions.clear();
-    let exclusive = |conf: &mut flurm_model::PartitionConf| {
+    let exclusive = |conf: &mut PartitionConf| {
         conf.over_subscribe = OverSubscribe::Exclusive;
     };
     add_partition(&mut s, "main", [0, 1], exclusive);
@@ -350,9 +350,7 @@ fn only_changed_reasons_are_proposed() {
     add_job(&mut s, 1, |job, _| job.reason = Reason::Resources);
     let starts = plan(&s);
     let command = starts.command(NOW).expect("there is a start");
-    let flurm_model::Command::Schedule { starts, reasons, .. } = command else {
-        panic!("a plan is a schedule")
-    };
+    let Command::Schedule { starts, reasons, .. } = command else { panic!("a plan is a schedule") };
     assert_eq!((starts.len(), reasons.len()), (1, 0));
     s.pending.remove(0);
     (s.nodes[0].cpus_used, s.nodes[0].jobs) = (1, 1);
@@ -390,14 +388,14 @@ fn several_light_nodes_go_before_one_heavy_node() {
 
 #[test]
 fn a_pass_starts_a_bounded_number_of_jobs_and_the_next_goes_on() {
-    let mut s = cluster(&[u32::try_from(crate::STARTS_MAX).expect("small") + 7]);
-    for _ in 0..crate::STARTS_MAX + 8 {
+    let mut s = cluster(&[u32::try_from(STARTS_MAX).expect("small") + 7]);
+    for _ in 0..STARTS_MAX + 8 {
         add_job(&mut s, 1, |_, _| {});
     }
     let first = plan(&s);
-    assert_eq!((first.starts.len(), first.waiting.len()), (crate::STARTS_MAX, 0));
-    s.pending.drain(..crate::STARTS_MAX);
-    let used = u32::try_from(crate::STARTS_MAX).expect("small");
+    assert_eq!((first.starts.len(), first.waiting.len()), (STARTS_MAX, 0));
+    s.pending.drain(..STARTS_MAX);
+    let used = u32::try_from(STARTS_MAX).expect("small");
     (s.nodes[0].cpus_used, s.nodes[0].jobs) = (used, used);
     let second = plan(&s);
     assert_eq!((second.starts.len(), second.waiting.len()), (7, 1));

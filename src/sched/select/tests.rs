@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use flurm_base::{JobId, Time};
 use flurm_model::{
-    CLUSTER_VERSION_SHAPES, Cluster, Command, Config, FORMAT_VERSION, JobSpec, Memory, NodeName,
-    Reply, Sharing, Size,
+    Actor, CLUSTER_VERSION_SHAPES, Cluster, Command, Config, FORMAT_VERSION, GresPart, JobSpec,
+    Memory, NodeConf, NodeFacts, NodeName, PartitionConf, Reply, Sharing, Size,
 };
 use proptest::prelude::*;
 
@@ -229,7 +229,7 @@ proptest! {
             let submit = Command::Submit {
                 at: snapshot.now,
                 key: None,
-                by: flurm_model::Actor { uid: 1, privileged: false },
+                by: Actor { uid: 1, privileged: false },
                 spec: Box::new((*job.spec).clone()),
             };
             cluster.apply(&submit);
@@ -279,21 +279,21 @@ proptest! {
 
 /// A real cluster with the snapshot's rules and nodes, empty.
 fn replicated(snapshot: &Snapshot) -> (Cluster, Config) {
-    let node = |view: &NodeView| flurm_model::NodeConf {
+    let node = |view: &NodeView| NodeConf {
         name: view.name.clone(),
         cpus: view.cpus,
         cores_per_socket: u16::try_from(view.cpus).expect("few"),
         real_memory_mb: view.memory_mb,
         weight: view.weight,
-        ..flurm_model::NodeConf::default()
+        ..NodeConf::default()
     };
-    let nodes: Vec<flurm_model::NodeConf> = snapshot.nodes.iter().map(node).collect();
+    let nodes: Vec<NodeConf> = snapshot.nodes.iter().map(node).collect();
     let names: Vec<NodeName> = nodes.iter().map(|node| node.name.clone()).collect();
-    let main = flurm_model::PartitionConf {
+    let main = PartitionConf {
         name: "main".into(),
         nodes: names.clone(),
         is_default: true,
-        ..flurm_model::PartitionConf::default()
+        ..PartitionConf::default()
     };
     let config = Config { nodes, partitions: vec![main], ..Config::default() };
     let is_legacy = snapshot.rules().is_legacy;
@@ -303,13 +303,13 @@ fn replicated(snapshot: &Snapshot) -> (Cluster, Config) {
         snapshot.nodes.iter().map(|view| (&view.name, view)).collect();
     for node in names.iter().filter(|name| views[name].usable) {
         let view = views[node];
-        let facts = flurm_model::NodeFacts {
+        let facts = NodeFacts {
             cpus: view.cpus,
             sockets: 1,
             cores_per_socket: u16::try_from(view.cpus).expect("few"),
             threads_per_core: 1,
             real_memory_mb: view.memory_mb,
-            ..flurm_model::NodeFacts::default()
+            ..NodeFacts::default()
         };
         let (at, node, facts) = (Time(1), node.clone(), Box::new(facts));
         cluster.apply(&Command::NodeRegistered { at, node, facts, running: Vec::new() });
@@ -393,13 +393,7 @@ fn what_could_run_is_found_among_few_nodes_or_all() {
 fn overcommitted_tasks_get_no_more_than_the_node_has() {
     let mut snapshot = cluster(&[2]);
     let devices = Vec::new();
-    let net = flurm_model::GresPart {
-        name: "net".into(),
-        kind: None,
-        count: 4,
-        devices,
-        one_at_once: false,
-    };
+    let net = GresPart { name: "net".into(), kind: None, count: 4, devices, one_at_once: false };
     change_node(&mut snapshot, 0, |node| node.gres = Some([net].into()));
     for per_task in [Some("net:1"), None] {
         add_job(&mut snapshot, 100, |_, spec| {

@@ -7,7 +7,7 @@
 mod record;
 mod repeats;
 
-use std::fs::{File, OpenOptions};
+use std::fs::{File, Metadata, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::os::unix::net::UnixDatagram;
@@ -18,7 +18,7 @@ use std::time::Instant;
 use flurm_base::sync::Mutex;
 use flurm_host::{LogControl, LogLevels};
 use flurm_rt::Clock;
-use flurm_rt_tokio::SystemClock;
+use flurm_rt_tokio::{SYSLOG_SOCKET, SystemClock};
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::Targets;
@@ -137,8 +137,7 @@ impl Log {
     /// Like [`Log::start`], with the syslog level that `control` holds.
     pub(crate) fn start_with_syslog(settings: Settings, control: LogControl) -> io::Result<Self> {
         let Settings { program, file, scheduler_file, stderr, verbosity, raised } = settings;
-        let socket =
-            std::env::var_os(flurm_rt_tokio::SYSLOG_SOCKET).map_or(SYSLOG.into(), PathBuf::from);
+        let socket = std::env::var_os(SYSLOG_SOCKET).map_or(SYSLOG.into(), PathBuf::from);
         let has_only_syslog = file.is_none() && !stderr;
         if has_only_syslog && !socket.exists() {
             eprintln!("{program}: no log file is set and syslog is unavailable");
@@ -228,7 +227,7 @@ fn open(path: &Path) -> io::Result<File> {
 /// Reopens `path` if `file` has been renamed or removed. Step daemons get no SIGUSR2, and neither
 /// does a daemon whose log is rotated by the logrotate file of Slurm's package.
 fn follow_rotation(file: &mut File, path: &Path) {
-    let inode = |found: std::fs::Metadata| (found.dev(), found.ino());
+    let inode = |found: Metadata| (found.dev(), found.ino());
     if std::fs::metadata(path).map(inode).ok() != file.metadata().map(inode).ok()
         && let Ok(fresh) = open(path)
     {

@@ -76,7 +76,7 @@ fn checks<E: Env>(controller: Controller<E>) -> BoxFuture<'static, Checks> {
         if controller.accounting().embedded_store().is_some() {
             // If every store has a fault, failing would take all controllers from their clients.
             let fault = store_fault(&controller).filter(|_| controller.accounting().stands_aside());
-            checks.push(("accounting", fault.map_or(Ok(()), Err)));
+            checks.push(("accounting", fault.map(probe::NotReady::Failed).map_or(Ok(()), Err)));
         }
         Checks(checks)
     })

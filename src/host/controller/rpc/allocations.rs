@@ -6,9 +6,9 @@ use std::time::Duration;
 use flurm_base::knob::Knob;
 pub(crate) use flurm_base::slurm::signal::SIGKILL;
 use flurm_base::{AttemptId, JobId, Span};
-use flurm_ctld::Refused;
+use flurm_ctld::{Refused, ViewContext};
 use flurm_model::{
-    AllocClient, AllocationNotice, Cluster, Command, JobBase, NodeName, Reason, StepSpec,
+    Actor, AllocClient, AllocationNotice, Cluster, Command, JobBase, NodeName, Reason, StepSpec,
 };
 use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
 use flurm_wire::messages::{JobNotify, JobStepKill, SrunUserMsg};
@@ -103,8 +103,7 @@ pub(crate) async fn allocated<E: Env>(
     controller.local().answers.end(job, found.as_ref().is_some_and(|(waits, ..)| !waits));
     let Some((waits, refusal, allocation)) = found else { return Ok(flurm_ctld::not_now()) };
     if waits && immediate {
-        let (at, by) =
-            (controller.env().clock().wall(), flurm_model::Actor { uid: 0, privileged: true });
+        let (at, by) = (controller.env().clock().wall(), Actor { uid: 0, privileged: true });
         let over = Command::AllocationOver { at, job, by, status: 0 };
         controller.propose(&over).await?;
         return Ok(refusal);
@@ -120,9 +119,8 @@ pub(crate) async fn het_allocated<E: Env>(
     immediate: bool,
 ) -> Result<Message, ProposeFailure> {
     if !immediate {
-        let waits = |view: &flurm_ctld::ViewContext<'_>| {
-            Some(view.waiting_allocations(view.cluster.job(leader)?))
-        };
+        let waits =
+            |view: &ViewContext<'_>| Some(view.waiting_allocations(view.cluster.job(leader)?));
         let all = controller.with_tables(waits);
         return Ok(all.map_or_else(flurm_ctld::not_now, Message::ResponseHetJobAllocation));
     }

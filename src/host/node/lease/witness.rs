@@ -28,7 +28,8 @@ pub(in crate::node) async fn serve<E: Env>(
     match action {
         LeaseAction::Renew => {
             if flurm_base::planted::is("host_grants_only_with_a_leader") {
-                let runs = crate::node::job::steps::is_allocated(daemon, key.0, key.1).await;
+                let runs =
+                    crate::node::job::steps::is_allocated(&daemon.attempt(key.0, key.1)).await;
                 runs.ok_or("no controller answers")?;
             }
             json(with(daemon, key, |it, now| it.lease.witness.grant(node, now)) == Some(true))

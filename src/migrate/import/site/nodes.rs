@@ -69,8 +69,9 @@ fn create_dynamic(import: &mut Import, state: &NodeState, findings: &mut Finding
     }
     let names: Vec<NodeName> = nodes.iter().map(|conf| conf.name.clone()).collect();
     if let Err(refusal) = import.apply(&Command::CreateNodes { at: import.at(), nodes }) {
+        let cause = crate::import::findings::Loss::from(refusal);
         for name in names {
-            findings.lost(format!("dynamic node {name}"), super::request::text_of(&refusal));
+            findings.lost(format!("dynamic node {name}"), cause.to_string());
         }
     }
 }

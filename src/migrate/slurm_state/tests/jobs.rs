@@ -5,7 +5,7 @@ use flurm_wire::{BATCH_STEP, Bits, NO_VAL, Release};
 
 use super::{bytes, text};
 use crate::slurm_state::{
-    JobStateDetails, JobStateRecord, RELEASES, StepStateRecord, batch_files, file,
+    JobState, JobStateDetails, JobStateRecord, RELEASES, StepStateRecord, batch_files, file,
     read_environment, read_jobs, read_script,
 };
 
@@ -222,12 +222,7 @@ fn pending_jobs_are_written_as_slurmctld_wrote_them() {
     for release in crate::slurm_state::RELEASES {
         let saved = bytes(release, "job_state");
         let state = crate::slurm_state::read_jobs(&saved).unwrap();
-        let write = |jobs| {
-            crate::slurm_state::write_idle_jobs(&crate::slurm_state::JobState {
-                jobs,
-                ..state.clone()
-            })
-        };
+        let write = |jobs| crate::slurm_state::write_idle_jobs(&JobState { jobs, ..state.clone() });
         let header = write(Vec::new());
         assert!(saved.starts_with(&header), "{release}");
         let pending: Vec<_> = state.jobs.iter().filter(|job| job.job_state == 0).collect();

@@ -10,8 +10,8 @@ use crate::job::dependency::dependents::Settled;
 use crate::signals::SIGKILL;
 use crate::values::Cancelled;
 use crate::{
-    Actor, Cluster, Errno, Event, Job, JobBase, Refusal, Reply, TaskAct, TaskOutcome, TaskSet,
-    annotation,
+    Actor, CLUSTER_VERSION_LIMITS, Cluster, Errno, Event, Job, JobBase, Refusal, Reply, TaskAct,
+    TaskOutcome, TaskSet, annotation,
 };
 
 impl Cluster {
@@ -34,7 +34,7 @@ impl Cluster {
             }
             return Ok(Reply::Tasks { array, outcomes });
         };
-        let is_current = self.version() >= crate::CLUSTER_VERSION_LIMITS;
+        let is_current = self.version() >= CLUSTER_VERSION_LIMITS;
         let undivided =
             known.undivided.iter().copied().find(|id| is_current || self.is_meta_record(*id));
         let mut left = tasks.clone();
@@ -85,9 +85,7 @@ impl Cluster {
         // Only pending tasks can be split off, and only an update or a cancellation needs that.
         let divides =
             self.is_meta_record(id) && matches!(act, TaskAct::Update(_) | TaskAct::Kill { .. });
-        if selected.count() == all.count()
-            || !divides && self.version() >= crate::CLUSTER_VERSION_LIMITS
-        {
+        if selected.count() == all.count() || !divides && self.version() >= CLUSTER_VERSION_LIMITS {
             let refusal = self.act_on(cx, by, id, act).err();
             if refusal.is_none() && matches!(act, TaskAct::Kill { .. }) {
                 self.set_annotation::<annotation::CancelledTasks>(cx.at, id, Cancelled::All);

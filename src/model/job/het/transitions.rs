@@ -11,8 +11,9 @@ use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::lifecycle::Ending;
 use crate::signals::SIGKILL;
 use crate::{
-    Actor, AllocClient, Cluster, Errno, Event, Job, JobBase, JobSpec, JobSteps, Node, NodeName,
-    Reason, Refusal, Reply, RequeueFlags, Start, StartRefusal, TaskAct,
+    Actor, AllocClient, CLUSTER_VERSION_LIMITS, Chosen, Cluster, Errno, Event, Job, JobBase,
+    JobSpec, JobSteps, Node, NodeName, Reason, Refusal, Reply, RequeueFlags, Start, StartRefusal,
+    TaskAct,
 };
 
 /// State restored if a component fails to start.
@@ -61,9 +62,7 @@ impl Cluster {
         for (offset, spec) in specs.iter().enumerate() {
             let of_component = |refusal: Refusal| match refusal.errno {
                 // Tools match the name of the limit.
-                Errno::AccountingPolicy if self.version() >= crate::CLUSTER_VERSION_LIMITS => {
-                    refusal
-                }
+                Errno::AccountingPolicy if self.version() >= CLUSTER_VERSION_LIMITS => refusal,
                 _ => name_component(offset, refusal),
             };
             let component = self.resolve_component(at, spec).map_err(of_component)?;
@@ -310,7 +309,7 @@ impl Cluster {
         &mut self,
         cx: &mut Context<'_>,
         starts: &[Start],
-        selected: &[Vec<crate::Chosen>],
+        selected: &[Vec<Chosen>],
     ) -> Result<(), (JobId, StartRefusal)> {
         let first = starts[0].job;
         let known = self.jobs.get(&first).ok_or((first, StartRefusal::NotPending))?;

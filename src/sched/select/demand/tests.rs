@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use flurm_base::Span;
-use flurm_model::{CLUSTER_VERSION_SHAPES, GresPart, JobSpec, Size};
+use flurm_base::{JobId, Span};
+use flurm_model::{CLUSTER_VERSION_SHAPES, GresGrant, GresPart, JobSpec, Placement, Sharing, Size};
 use proptest::prelude::*;
 
 use crate::plan;
@@ -32,10 +32,9 @@ fn wants(snapshot: &mut Snapshot, tasks: u32, change: impl FnOnce(&mut JobSpec))
 }
 
 fn amounts(snapshot: &Snapshot) -> Vec<Vec<(String, u64)>> {
-    let of = |part: &flurm_model::Placement| {
-        let take = |take: &flurm_model::GresGrant| {
-            (take.kind.clone().unwrap_or_else(|| take.name.clone()), take.count)
-        };
+    let of = |part: &Placement| {
+        let take =
+            |take: &GresGrant| (take.kind.clone().unwrap_or_else(|| take.name.clone()), take.count);
         part.gres.iter().map(take).collect()
     };
     let starts = plan(snapshot).starts;
@@ -95,7 +94,7 @@ fn cpus_and_memory_come_with_each() {
 #[test]
 fn exclusive_job_gets_all_gres() {
     let mut s = two_nodes();
-    wants(&mut s, 1, |spec| spec.sharing = Some(flurm_model::Sharing::Exclusive));
+    wants(&mut s, 1, |spec| spec.sharing = Some(Sharing::Exclusive));
     assert_eq!(amounts(&s), [list(&[("tesla", 2), ("kepler", 2), ("net", 3)])]);
 }
 
@@ -117,7 +116,7 @@ fn backfill_reserves_gres() {
     let summary = summary(&plan);
     assert_eq!((summary[&1].as_str(), summary[&2].as_str()), ("Resources", "n2:1"));
     assert_eq!(summary[&3], "Priority", "the one that is free on n1 is planned for");
-    assert_eq!(plan.planned[&flurm_base::JobId(1)].start, at);
+    assert_eq!(plan.planned[&JobId(1)].start, at);
 }
 
 /// Tasks, request kind, count, device type, minimum and maximum nodes.

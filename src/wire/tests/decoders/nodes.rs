@@ -2,7 +2,7 @@
 
 use flurm_wire::messages as m;
 use flurm_wire::records as r;
-use flurm_wire::{Bits, Gen, Message, Release, StepId, Wire, names};
+use flurm_wire::{Bits, Gen, Message, NO_VAL, Release, StepId, Wire, names};
 
 use crate::cases::{self, Case, Sample, case};
 use crate::client::ANSWERS;
@@ -119,12 +119,7 @@ pub(crate) fn known_partitions() -> Message {
 
 /// The only job.
 pub(crate) fn known_jobs() -> Message {
-    let job = r::JobInfo {
-        job_id: 1,
-        job_state: 1,
-        array_task_id: flurm_wire::NO_VAL,
-        ..Default::default()
-    };
+    let job = r::JobInfo { job_id: 1, job_state: 1, array_task_id: NO_VAL, ..Default::default() };
     Message::ResponseJobInfo(r::JobInfoMsg { jobs: vec![job], ..Default::default() })
 }
 

@@ -122,7 +122,6 @@ impl StoreBuilder<Types, Padded<Store<Tokio>>, Padded<Applier<Tokio, Stateless>>
 }
 
 #[tokio::test]
-#[expect(clippy::disallowed_methods, reason = "the test needs a real directory")]
 async fn the_store_passes_the_suite_of_openraft() {
     let dir = std::env::temp_dir().join(format!("flurm-raft-suite-{}", std::process::id()));
     Suite::test_all(Config::new("suite", 0, Vec::new(), dir.clone())).await.unwrap();

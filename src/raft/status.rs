@@ -130,10 +130,15 @@ type Receiver<E> = <<<E as Env>::Rt as AsyncRuntime>::Watch as Watch>::Receiver<
 type Mapping = Arc<dyn Fn(&mut Status) + Send + Sync>;
 
 /// A subscription to a node's [`Status`].
-#[derive(Clone)]
 pub struct StatusWatch<E: Env> {
     receiver: Receiver<E>,
     mappings: Vec<Mapping>,
+}
+
+impl<E: Env> Clone for StatusWatch<E> {
+    fn clone(&self) -> Self {
+        Self { receiver: self.receiver.clone(), mappings: self.mappings.clone() }
+    }
 }
 
 impl<E: Env> StatusWatch<E> {

@@ -70,9 +70,14 @@ type Lock<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<()>;
 pub(crate) type PrologLock<E> = Arc<Lock<E>>;
 
 /// Shared handle to a running node daemon.
-#[derive(Clone)]
 pub struct NodeDaemon<E: Env> {
     inner: Arc<Inner<E>>,
+}
+
+impl<E: Env> Clone for NodeDaemon<E> {
+    fn clone(&self) -> Self {
+        Self { inner: self.inner.clone() }
+    }
 }
 
 /// Registration state of this run.

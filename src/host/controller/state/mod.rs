@@ -56,9 +56,14 @@ static LOCK_RETRY_DELAY: Knob<Duration> = Knob::new(
 const LOCK_TRIES_MAX: u32 = 200;
 
 /// A shared handle to a running controller.
-#[derive(Clone)]
 pub struct Controller<E: Env> {
     inner: Arc<Inner<E>>,
+}
+
+impl<E: Env> Clone for Controller<E> {
+    fn clone(&self) -> Self {
+        Self { inner: self.inner.clone() }
+    }
 }
 
 struct Inner<E: Env> {

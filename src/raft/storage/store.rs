@@ -72,6 +72,11 @@ impl<E: Env> Store<E> {
         if !memory.committed.is_some_and(|id| memory.log.holds(id)) {
             memory.committed = None;
         }
+        if flurm_base::planted::is("raft_forgets_its_vote") {
+            // It can vote again in its last entry's term. In an earlier one, openraft would panic.
+            memory.vote =
+                memory.log.last().map(|id| Vote::new(id.leader_id.term.saturating_sub(1), member));
+        }
         Ok(Self { member, memory: Arc::new(Mutex::new(memory)), disk })
     }
 

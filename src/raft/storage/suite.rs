@@ -15,6 +15,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 
 use super::disk::Disk;
 use super::log::{Log, LogConfig};
+use super::snapshot_file::{Draft, draft_number};
 use super::store::Store;
 use crate::applier::{Applier, Builder, OpenraftSnapshot, SnapshotData};
 use crate::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, TC, Vote};
@@ -22,7 +23,8 @@ use crate::{Config, StateMachine};
 
 type Types = TC<TokioRuntime>;
 
-struct Padded<T>(T);
+/// A part of the storage, and its directory.
+struct Padded<T>(T, std::path::PathBuf);
 
 /// Returns `entries`, after blank ones from `last` up to the first of them.
 fn padded(last: Option<LogId>, entries: Vec<Entry>) -> Vec<Entry> {
@@ -70,8 +72,19 @@ impl RaftStateMachine<Types> for Padded<Applier<Tokio, Stateless>> {
         applied_state() -> io::Result<(Option<LogId>, StoredMembership)>;
         try_create_snapshot_builder(force: bool) -> Option<Builder<Tokio>>;
         get_snapshot_builder() -> Builder<Tokio>;
-        install_snapshot(meta: &SnapshotMeta, data: SnapshotData<Tokio>) -> io::Result<()>;
         get_current_snapshot() -> io::Result<Option<OpenraftSnapshot<Tokio>>>;
+    }
+
+    /// The suite passes another member's file, for which the transport would write a draft.
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta,
+        data: SnapshotData<Tokio>,
+    ) -> io::Result<()> {
+        let env = Tokio::default();
+        let mut draft = Draft::create(env.fs(), &self.1, 0, meta.into()).await?;
+        draft.append(&data.unwrap().reader().next(usize::MAX).await?).await?;
+        self.0.install_snapshot(meta, Some(draft.finish().await?)).await
     }
 
     async fn apply<S>(&mut self, entries: S) -> io::Result<()>
@@ -108,8 +121,8 @@ type Parts = ((), Padded<Store<Tokio>>, Padded<Applier<Tokio, Stateless>>);
 impl StoreBuilder<Types, Padded<Store<Tokio>>, Padded<Applier<Tokio, Stateless>>> for Config {
     async fn build(&self) -> Result<Parts, StorageError<Types>> {
         let env = Tokio::default();
-        let folder = self.folder.join(super::snapshot_file::draft_number(&env).to_string());
-        let config = Config { folder, ..self.clone() };
+        let folder = self.folder.join(draft_number(&env).to_string());
+        let config = Config { folder: folder.clone(), ..self.clone() };
         env.fs().create_folder(&config.folder, 0o700).await.unwrap();
         let opened = Log::open(env.fs(), LogConfig::of(&config), Box::new(|| 1)).await;
         let (log, recovered) = opened.unwrap();
@@ -117,7 +130,7 @@ impl StoreBuilder<Types, Padded<Store<Tokio>>, Padded<Applier<Tokio, Stateless>>
         let store = Store::new(config.id, recovered.contents, disk).unwrap();
         let applier =
             Applier::new(env, config.into(), RwLock::new(Stateless).into(), Arc::default());
-        Ok(((), Padded(store), Padded(applier)))
+        Ok(((), Padded(store, folder.clone()), Padded(applier, folder)))
     }
 }
 

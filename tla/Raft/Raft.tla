@@ -1,6 +1,6 @@
 -------------------------------- MODULE Raft --------------------------------
 (* A minimal Raft over openraft's observable state: term, vote, role, log and commit index, with
-   membership change by joint consensus.
+   membership change: of one voter directly, and of more by joint consensus.
 
    Time and messages are abstracted away. A request and its response form one action, enabled whenever
    its guard holds, so a delayed or duplicated message is a later or repeated step. Past responses
@@ -43,6 +43,8 @@ Groups(l) ==
     LET at == {i \in 1 .. Len(l) : l[i].groups # {}}
     IN IF at = {} THEN {Old} ELSE l[CHOOSE i \in at : \A j \in at : j <= i].groups
 IsQuorum(q, groups) == \A g \in groups : 2 * Cardinality(q \intersect g) > Cardinality(g)
+\* Every majority of one such set meets every majority of the other.
+DifferByOne(a, b) == Cardinality((a \ b) \union (b \ a)) = 1
 
 TypeOK ==
     /\ term \in [Servers -> 0 .. MaxTerm]
@@ -103,14 +105,16 @@ Propose(s) ==
     /\ log' = [log EXCEPT ![s] = Append(@, Entry(term[s], s, {}))]
     /\ UNCHANGED <<term, vote, role, commit, matched, elected, committed>>
 
-\* Openraft's change_membership: the joint configuration first and, once it commits, the new one.
+\* Openraft's change_membership. A change of one voter is one entry. For more, the joint configuration
+\* comes first and, once it commits, the new one.
 Change(s) ==
     /\ Changes
     /\ role[s] = "leader"
     /\ Len(log[s]) < MaxLog
     /\ LastTerm(SubSeq(log[s], 1, commit[s])) = term[s]
     /\ LET now == Groups(log[s])
-           next == IF now = {Old} /\ "no-joint" \notin Bugs THEN {Old, New} ELSE {New}
+           direct == DifferByOne(Old, New) \/ "no-joint" \in Bugs
+           next == IF now = {Old} /\ ~direct THEN {Old, New} ELSE {New}
        IN /\ now # {New}
           /\ Groups(SubSeq(log[s], 1, commit[s])) = now
           /\ log' = [log EXCEPT ![s] = Append(@, Entry(term[s], s, next))]

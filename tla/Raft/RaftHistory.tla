@@ -137,13 +137,12 @@ MembersAt(l) ==
     LET said == {i \in 1 .. Len(l) : l[i].groups # {}}
     IN IF said = {} THEN 0 ELSE CHOOSE i \in said : \A j \in said : j <= i
 
-\* Voters change by joint consensus; a learner change leaves the voter sets alone. The previous change
+\* FLURM changes one voter at a time, in one entry; a learner change leaves the voter sets alone. The previous change
 \* and an entry of the leader's term must be committed first.
 MayChange(s, next) ==
     LET now == Groups(log[s])
     IN /\ \/ next = now
-          \/ Cardinality(now) = 1 /\ Cardinality(next) = 2 /\ now \subseteq next
-          \/ Cardinality(now) = 2 /\ Cardinality(next) = 1 /\ next \subseteq now
+          \/ \E a \in now, b \in next : now = {a} /\ next = {b} /\ DifferByOne(a, b)
        /\ MembersAt(log[s]) <= Len(agreed)
        /\ \E i \in 1 .. Len(agreed) : agreed[i].term = term[s]
 

@@ -18,8 +18,8 @@ pub(crate) fn alter(reported: &Trace, altered: &Altered) -> Option<Trace> {
     let at = events.position(|event| is_it(&event) && counts(event));
     let at = at.or_else(|| reported.told.iter().position(|event| is_it(&event)))?;
     let mut copy = reported.clone();
-    if altered.how == "without the former group" {
-        let (at, groups) = events_of_two_groups(&reported.told)?;
+    if altered.how == "with two voters changed" {
+        let (at, groups) = wider_change(&reported.told)?;
         change(&mut copy.told[at], &[], "groups", |_| Some(groups))?;
         return Some(copy);
     }
@@ -63,17 +63,18 @@ pub(crate) fn alter(reported: &Trace, altered: &Altered) -> Option<Trace> {
     Some(copy)
 }
 
-/// Index of the first joint-consensus event, and the new membership that a later event holds alone.
-fn events_of_two_groups(events: &[Value]) -> Option<(usize, Value)> {
-    let groups = |event: &Value| match value_of(event, "groups") {
-        Some(Value::Set(groups)) => Some(groups.clone()),
-        _ => None,
-    };
-    let at =
-        events.iter().position(|event| groups(event).is_some_and(|groups| groups.len() == 2))?;
-    let both = groups(&events[at])?;
-    let later = events[at..].iter().filter_map(groups).find(|groups| groups.len() == 1)?;
-    later.is_subset(&both).then_some((at, Value::Set(later)))
+/// The index of the first change of voters, and its voters without one that it keeps.
+fn wider_change(events: &[Value]) -> Option<(usize, Value)> {
+    let mut memberships = events.iter().enumerate().filter_map(|(at, event)| {
+        let Value::Set(groups) = value_of(event, "groups")? else { return None };
+        let Value::Set(voters) = groups.first()? else { return None };
+        Some((at, voters))
+    });
+    let (_, old) = memberships.next()?;
+    let (at, new) = memberships.find(|(_, voters)| *voters != old)?;
+    let kept = old.intersection(new).next()?;
+    let voters = Value::set(new.iter().filter(|voter| *voter != kept).cloned());
+    Some((at, Value::set([voters])))
 }
 
 fn moved(number: &Value, by: i64) -> Option<Value> {

@@ -3,8 +3,8 @@
 //! The next step is a function of the membership in the log, the reachable members and the desired
 //! members. Every step is a log entry, so a new leader resumes where its predecessor stopped. New
 //! members start as learners and are promoted once they have caught up. Removals wait until all
-//! desired members are voters, and the leader is removed last. Voters change one at a time, by
-//! joint consensus.
+//! desired members are voters, and the leader is removed last. Voters change one at a time, which needs
+//! no joint consensus; a leader of an earlier release uses it, and may leave it to be completed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Cluster, Command, CommandTexts};
 
-/// What a command carries from cluster version 27. Its handler reads it from its context. Stored:
+/// An extra argument of a command, from cluster version 27. The handler finds it in its context. Stored:
 /// append variants.
 ///
 /// ```

@@ -627,7 +627,7 @@ impl Cluster {
     }
 }
 
-/// What a job gets at its start.
+/// The allocation and other values that a start assigns to a job.
 pub(crate) struct Grant {
     allocation: Box<Allocation>,
     licenses: Vec<(String, u32)>,

@@ -81,10 +81,13 @@ impl Job {
 impl Cluster {
     /// Whether any enforced limit concerns accrual.
     pub(crate) fn limits_accrual(&self) -> bool {
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::limits_accrual(self);
+        }
         let rules = self.settings.priority.as_ref();
         let always = rules.is_some_and(|rules| rules.has(priority_flags::ACCRUE_ALWAYS));
         self.index.directory.limits_accrual
-            && (self.version() < CLUSTER_VERSION_LIMITS || !always)
+            && !always
             && self.settings.accounting.enforce & enforce::LIMITS != 0
     }
 

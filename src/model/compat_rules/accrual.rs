@@ -25,3 +25,9 @@ pub(crate) fn accrual_plan(cluster: &Cluster, now: Time) -> Vec<(JobId, Change)>
     }
     changes
 }
+
+/// `ACCRUE_ALWAYS` does not lift the limits.
+pub(crate) fn limits_accrual(cluster: &Cluster) -> bool {
+    cluster.index.directory.limits_accrual
+        && cluster.settings.accounting.enforce & crate::enforce::LIMITS != 0
+}

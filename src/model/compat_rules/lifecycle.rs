@@ -4,8 +4,12 @@ use flurm_base::{JobId, Span, Time};
 
 use crate::assoc::usage::{Rates, Real};
 use crate::cluster::apply::Context;
-use crate::job::lifecycle::{Ending, open_nodes};
-use crate::{Amounts, CLUSTER_VERSION_LIMITS, Cluster, Event, Job, JobBase, mail_types};
+use crate::job::control::SPECIAL_EXIT_TEXT;
+use crate::job::lifecycle::{ESLURM_AUTH_EXPIRED, Ending, open_nodes};
+use crate::{
+    Amounts, BatchEnd, CLUSTER_VERSION_LIMITS, Cluster, Event, Job, JobBase, JobFlags,
+    LOGIN_FAILURE, NodeName, Reply, mail_types,
+};
 
 /// Also for versions 22 and 23, in which a `CONFIGURING` job leaves orphans too.
 pub(crate) fn end_attempt(cluster: &mut Cluster, cx: &mut Context<'_>, id: JobId, ending: Ending) {
@@ -17,6 +21,25 @@ pub(crate) fn end_attempt(cluster: &mut Cluster, cx: &mut Context<'_>, id: JobId
     cluster.stop_attempt(cx, id, ending, &open_nodes(&cluster.jobs[&id]));
     cluster.charge_usage(id, until);
     cluster.begin_cleanup(cx, id);
+}
+
+/// A failed `--get-user-env` is like any other fault of the request, and `RequeueExitHold` describes its hold.
+pub(super) fn batch_complete(cluster: &mut Cluster, cx: &mut Context<'_>, end: &BatchEnd) -> Reply {
+    let errno =
+        if (end.errno, end.status) == LOGIN_FAILURE { ESLURM_AUTH_EXPIRED } else { end.errno };
+    let is_special = |job: &Job| job.flags.has(JobFlags::SPECIAL_EXIT);
+    let was_special = cluster.job(end.job).is_some_and(is_special);
+    let reply = cluster.batch_complete(cx, &BatchEnd { errno, ..end.clone() });
+    if !was_special && cluster.job(end.job).is_some_and(is_special) {
+        cluster.change_job(cx.at, end.job, |job, _| job.reason_text = SPECIAL_EXIT_TEXT.into());
+    }
+    reply
+}
+
+/// Every start and end of a job sets `LastBusyTime`.
+pub(crate) fn stamp_node(cluster: &mut Cluster, cx: &mut Context<'_>, name: &NodeName) {
+    let at = cx.at;
+    cluster.change_node(cx, name, |node| node.last_busy = Some(at));
 }
 
 pub(crate) fn queue_end_mail(cluster: &mut Cluster, at: Time, id: JobId) {

@@ -9,28 +9,41 @@ mod dependencies;
 mod lifecycle;
 mod limits;
 mod priority;
+mod request;
 mod start;
 mod step;
 mod submit;
 mod update;
 
-pub(crate) use accrual::accrual_plan;
+pub(crate) use accrual::{accrual_plan, limits_accrual};
 pub(crate) use dependencies::{evaluate_dependencies, reached, read_dependencies};
-pub(crate) use lifecycle::{charged_run, end_attempt, queue_end_mail, queue_new_attempt, rates};
+pub(crate) use lifecycle::{
+    charged_run, end_attempt, queue_end_mail, queue_new_attempt, rates, stamp_node,
+};
 pub(crate) use priority::factors;
+pub(crate) use request::*;
 pub(crate) use start::{check_start, choose, start};
 pub(crate) use step::place_step;
 pub(crate) use submit::{complete_request, resolve_association, resolve_spec};
 pub(crate) use update::{resolve_update, update_job};
 
 use crate::cluster::apply::{Context, Outcome};
+use crate::job::submit::REQUESTS_MAX;
 use crate::{
-    Annotation, CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_LEASES, CLUSTER_VERSION_LIMITS, Cluster,
-    Command, Extension, JobBase,
+    Annotation, CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_FAULTS, CLUSTER_VERSION_LEASES,
+    CLUSTER_VERSION_LIMITS, Cluster, Command, Extension, JobBase,
 };
 
-/// Applies a command below cluster version 22.
+/// Applies a command below cluster version 22. Version 21 is the first to spare young request keys.
 pub(crate) fn dispatch(cluster: &mut Cluster, cx: &mut Context<'_>, command: &Command) -> Outcome {
+    let outcome = handle(cluster, cx, command);
+    while cluster.version() < CLUSTER_VERSION_FAULTS && cluster.requests.len() > REQUESTS_MAX {
+        cluster.forget_oldest_request();
+    }
+    outcome
+}
+
+fn handle(cluster: &mut Cluster, cx: &mut Context<'_>, command: &Command) -> Outcome {
     let is_pending = |id| cluster.job(id).is_some_and(|job| job.base == JobBase::Pending);
     let subject = match command {
         Command::Schedule { starts, reasons, .. } => {
@@ -38,6 +51,9 @@ pub(crate) fn dispatch(cluster: &mut Cluster, cx: &mut Context<'_>, command: &Co
         }
         Command::ScheduleSelected { starts, selected, reasons, .. } => {
             return Ok(start::schedule(cluster, cx, starts, selected, reasons));
+        }
+        Command::BatchComplete { end, .. } => {
+            return Ok(lifecycle::batch_complete(cluster, cx, end));
         }
         Command::Top { by, jobs, .. } => return priority::top(cluster, cx, *by, jobs),
         Command::AllocationOver { job, by, .. } if is_pending(*job) => {

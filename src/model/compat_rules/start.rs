@@ -107,7 +107,5 @@ pub(crate) fn start(
         job.time_limit = start.time_limit.map_or(job.time_limit_from(at), Limit::Max);
     });
     cluster.announce_start(cx, start);
-    for part in &start.placements {
-        cluster.change_node(cx, &part.node, |node| node.last_busy = Some(at));
-    }
+    start.placements.iter().for_each(|part| super::stamp_node(cluster, cx, &part.node));
 }

@@ -260,14 +260,12 @@ fn is_due(job: &Job, at: Time) -> bool {
     job.warning_due().is_some_and(|due| due <= at)
 }
 
+pub(crate) const SPECIAL_EXIT_TEXT: &str = "job requeued in special exit state";
+
 // REQUEUE_HOLD is the state of a job that failed to launch too often; one held by `requeuehold` is
 // plainly PENDING, and shows SPECIAL_EXIT when asked to (source: `_job_requeue_op`).
 pub(crate) fn mark_requeue_hold(job: &mut Job, flags: RequeueFlags) {
-    let text = if flags.hold {
-        "job requeued in held state"
-    } else {
-        "job requeued in special exit state"
-    };
+    let text = if flags.hold { "job requeued in held state" } else { SPECIAL_EXIT_TEXT };
     hold_for(job, Reason::HeldUser, text);
     job.hold = Hold::User;
     job.flags.set(JobFlags::REQUEUE_HOLD, false);

@@ -16,7 +16,7 @@ use crate::{
 };
 
 const ESLURM_ALREADY_DONE: u32 = 2021;
-const ESLURM_AUTH_EXPIRED: u32 = 6001;
+pub(crate) const ESLURM_AUTH_EXPIRED: u32 = 6001;
 const ESLURM_USER_ID_MISSING: u32 = 2010;
 const ESLURMD_CREDENTIAL_EXPIRED: u32 = 4007;
 const ESLURMD_CREDENTIAL_REVOKED: u32 = 4008;
@@ -316,7 +316,6 @@ impl Cluster {
             && errno == ERRNO_PROLOG_FAILED
             && job.is_batch();
         let lacks_login = (errno, status) == LOGIN_FAILURE
-            && self.version() >= crate::CLUSTER_VERSION_LIMITS
             && !flurm_base::planted::is("model_retries_failed_logins");
         if lacks_login && !self.may_requeue(job) {
             let ending = Ending::new(JobBase::Cancelled, EndCause::Killed, Reason::None);
@@ -446,7 +445,7 @@ impl Cluster {
         }
         let flags = crate::RequeueFlags { special_exit, ..crate::RequeueFlags::default() };
         _ = self.requeue_job_from(cx, end.job, flags, None);
-        if special_exit && self.version() >= crate::CLUSTER_VERSION_LIMITS {
+        if special_exit {
             // Only `scontrol requeuehold` describes the hold.
             self.change_job(cx.at, end.job, |job, _| job.reason_text.clear());
         }
@@ -522,14 +521,10 @@ impl Cluster {
             let partition = self.partitions.get(&self.jobs[&id].partition);
             let off = partition.is_some_and(|partition| partition.conf.power_down_on_idle)
                 && self.settings.power.saves;
-            self.stamp_if_idle(cx, node);
-            let stamp = self.stamps_busy_nodes().then_some(at);
-            self.change_node(cx, node, |node| {
-                node.last_busy = stamp.or(node.last_busy);
-                if off {
-                    node.flags.set(NodeFlags::POWER_DOWN, true);
-                }
-            });
+            self.stamp_freed_node(cx, node);
+            if off {
+                self.change_node(cx, node, |node| node.flags.set(NodeFlags::POWER_DOWN, true));
+            }
             self.touch_node(cx, node);
         }
         self.complete_cleanup(cx, id);

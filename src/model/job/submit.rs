@@ -16,7 +16,7 @@ use crate::{
 
 /// Maximum request keys kept for deduplication; the oldest are evicted first.
 pub(crate) const REQUESTS_MAX: usize = 100_000;
-/// From cluster version 21, a flood of submissions evicts no key that is younger than this.
+/// A flood of submissions evicts no key that is younger than this.
 const REQUEST_AGE_MIN: Span = Span::secs(30);
 /// Limit on the keys including those young ones. Reaching it takes 33,000 accepted jobs a second.
 const YOUNG_REQUESTS_MAX: usize = 1_000_000;
@@ -454,27 +454,27 @@ impl Cluster {
     pub(crate) fn remember(&mut self, key: RequestKey, accepted: Accepted) {
         self.index.requests_by_age.insert((accepted.at, key));
         self.requests.insert(key, accepted);
-        let spares_young = self.version() >= crate::CLUSTER_VERSION_FAULTS
-            && self.requests.len() <= YOUNG_REQUESTS_MAX;
+        let spares_young = self.requests.len() <= YOUNG_REQUESTS_MAX;
         for _ in 0..self.requests.len().saturating_sub(REQUESTS_MAX).min(EVICTIONS_MAX) {
-            let (stored, oldest) =
+            let (stored, _) =
                 *self.index.requests_by_age.get_min().expect("every request is indexed");
             if spares_young && accepted.at < stored + REQUEST_AGE_MIN {
                 break;
             }
-            self.index.requests_by_age.remove_min();
-            self.requests.remove(&oldest);
+            self.forget_oldest_request();
         }
         assert_eq!(self.requests.len(), self.index.requests_by_age.len(), "stale request index");
     }
 
     pub(crate) fn purge_requests(&mut self, at: Time) {
         self.receipts.expire(at);
-        while let Some((stored, key)) = self.index.requests_by_age.get_min().copied() {
-            if stored + REQUEST_AGE_MAX > at {
-                break;
-            }
-            self.index.requests_by_age.remove_min();
+        while self.index.requests_by_age.get_min().is_some_and(|it| it.0 + REQUEST_AGE_MAX <= at) {
+            self.forget_oldest_request();
+        }
+    }
+
+    pub(crate) fn forget_oldest_request(&mut self) {
+        if let Some((_, key)) = self.index.requests_by_age.remove_min() {
             self.requests.remove(&key);
         }
     }

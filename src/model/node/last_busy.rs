@@ -3,22 +3,25 @@
 use flurm_base::JobId;
 
 use crate::cluster::apply::Context;
-use crate::{CLUSTER_VERSION_LIMITS, Cluster, JobBase, NodeFlags, NodeName};
+use crate::{CLUSTER_VERSION_LIMITS, Cluster, JobBase, NodeFlags, NodeName, compat_rules};
 
 impl Cluster {
-    /// Whether every start and end of a job sets the time, as before cluster version 22.
-    pub(crate) fn stamps_busy_nodes(&self) -> bool {
-        self.version() < CLUSTER_VERSION_LIMITS
+    /// Sets the time of a node that a job has left.
+    pub(crate) fn stamp_freed_node(&mut self, cx: &mut Context<'_>, name: &NodeName) {
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::stamp_node(self, cx, name);
+        }
+        self.stamp_if_idle(cx, name);
     }
 
     /// Sets the time of a node that is powered up, unless a job runs there.
     pub(crate) fn stamp_if_idle(&mut self, cx: &mut Context<'_>, name: &NodeName) {
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return;
+        }
         let at = cx.at;
         let is_on = self.nodes.get(name).is_some_and(|it| !it.flags.has(NodeFlags::POWERED_DOWN));
-        if is_on
-            && !self.stamps_busy_nodes()
-            && self.jobs_on(name).all(|job| job.base != JobBase::Running)
-        {
+        if is_on && self.jobs_on(name).all(|job| job.base != JobBase::Running) {
             self.change_node(cx, name, |node| node.last_busy = Some(at));
         }
     }

@@ -58,14 +58,14 @@ impl Cluster {
     /// # Errors
     /// If the list is too long, or the cluster version has no QOS lists.
     pub fn expand_qos(&self, spec: &mut JobSpec) -> Result<(), Refusal> {
-        let Some(text) = spec.qos.clone() else { return Ok(()) };
-        if self.version() >= CLUSTER_VERSION_LIMITS {
-            spec.requests.set::<annotation::QosRequest>(Some(&text));
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return crate::compat_rules::expand_qos(self, spec);
         }
+        let Some(text) = spec.qos.clone() else { return Ok(()) };
+        spec.requests.set::<annotation::QosRequest>(Some(&text));
         if !text.contains(',') || self.qos_all().is_empty() {
             return Ok(());
         }
-        self.require_version(CLUSTER_VERSION_LIMITS, "a list of QOS")?;
         if text.split(',').nth(QOS_LIST_MAX).is_some() {
             let text = format!("a job may request at most {QOS_LIST_MAX} QOS");
             return Err(Refusal::new(Errno::InvalidQos, text));

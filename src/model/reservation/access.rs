@@ -5,9 +5,6 @@ use std::slice;
 use super::listed;
 use crate::{CLUSTER_VERSION_LIMITS, Cluster, JobSpec, PartitionName, Reservation, enforce};
 
-/// Protocol version of Slurm 23.11, from which root and `SlurmUser` may use any reservation.
-const RELEASE_23_11: u16 = 40 << 8;
-
 /// Whether `names` is a deny list.
 fn denies(names: &[String]) -> bool {
     names.first().is_some_and(|first| first.starts_with('-'))
@@ -45,7 +42,17 @@ impl Cluster {
     /// Whether a job may request a reservation. Its `QOS` and `AllowedPartitions` matter only when
     /// nodes are selected (`_valid_job_access_resv`).
     pub fn reservation_accepts(&self, one: &Reservation, spec: &JobSpec) -> bool {
-        self.admits_in_any(one, spec, &spec.partitions, self.version() < CLUSTER_VERSION_LIMITS)
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return self.admits_in_any(one, spec, &spec.partitions, true);
+        }
+        self.admits_in_any(one, spec, &spec.partitions, false)
+    }
+
+    fn overrides_reservations(&self, spec: &JobSpec) -> bool {
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return crate::compat_rules::overrides_reservations(self, spec);
+        }
+        [0, self.settings.slurm_uid].contains(&spec.uid)
     }
 
     /// Whether a job may use a reservation in at least one of `partitions`. `at_start` includes
@@ -60,10 +67,7 @@ impl Cluster {
         if !one.postdates_0_1_0() || one.floats.is_some() {
             return one.lets_in(spec);
         }
-        let is_slurm_user = spec.uid == 0 || spec.uid == self.settings.slurm_uid;
-        if is_slurm_user
-            && (spec.client_release >= RELEASE_23_11 || self.version() >= CLUSTER_VERSION_LIMITS)
-        {
+        if self.overrides_reservations(spec) {
             return true;
         }
         let permits = |names: &[String], name| names.is_empty() || listed(names, name);

@@ -54,7 +54,7 @@ impl Cluster {
         if self.version() < CLUSTER_VERSION_LIMITS {
             return amounts;
         }
-        amounts.add_alternative_licenses(spec);
+        self.add_alternative_licenses(&mut amounts, spec);
         for part in parts {
             let Some(node) = self.rounding_node(&part.node, part.whole_node) else { continue };
             let sockets = part.cpus.checked_next_multiple_of(socket_cpus(&CoreMap::of(&node.conf)));

@@ -140,18 +140,6 @@ impl Amounts {
         self
     }
 
-    /// Adds the other licenses of a `|` list. The job may get any, so limits count all until it starts.
-    pub(crate) fn add_alternative_licenses(&mut self, spec: &JobSpec) {
-        let text = spec.requests.licenses.as_deref().filter(|text| text.contains('|'));
-        for (name, count) in
-            text.and_then(LicenseList::parse).iter().flat_map(|list| list.items.iter().skip(1))
-        {
-            let most =
-                self.others.entry(format!("license/{}", name.to_ascii_lowercase())).or_default();
-            *most = u64::from(*count).max(*most);
-        }
-    }
-
     /// The amount of TRES `name`; zero if absent.
     pub fn of(&self, name: &str) -> u64 {
         match name {

@@ -236,15 +236,13 @@ impl Cluster {
 
     /// Like [`Self::access_reason`], but regardless of the partition's limits and state.
     pub(crate) fn list_reason(&self, spec: &JobSpec, conf: &PartitionConf) -> Option<Reason> {
-        let errno = self.access_error(spec, conf, spec.uid)?;
-        // Older replicas know neither reason.
-        let is_known = self.version() >= crate::CLUSTER_VERSION_LIMITS;
-        Some(match errno {
-            Errno::InvalidQos if is_known => Reason::QosNotAllowed,
-            _ if is_known && !self.excludes(Exclusion::Account, spec, conf) => {
-                Reason::AccountNotAllowed
-            }
-            _ => Reason::PartitionConfig,
+        if self.version() < crate::CLUSTER_VERSION_LIMITS {
+            return self.access_error(spec, conf, spec.uid).map(|_| Reason::PartitionConfig);
+        }
+        Some(match self.access_error(spec, conf, spec.uid)? {
+            Errno::InvalidQos => Reason::QosNotAllowed,
+            _ if self.excludes(Exclusion::Account, spec, conf) => Reason::PartitionConfig,
+            _ => Reason::AccountNotAllowed,
         })
     }
 

@@ -39,19 +39,22 @@ impl Class {
         }
     }
 
-    /// Whether its jobs count against the QOS with index `at`. A pending job counts in all of its
-    /// partitions.
+    /// Whether its jobs count against the QOS with index `at`.
     fn counts_in_qos(&self, cluster: &Cluster, at: usize) -> bool {
         let name = cluster.qos_all()[at].name.as_str();
         let has_it = |partition: &PartitionName| {
             let own = cluster.partition(partition).and_then(|it| it.conf.qos.as_deref());
             own.is_some_and(|own| own.eq_ignore_ascii_case(name))
         };
-        self.qos.as_deref() == Some(name)
-            || match !self.partitions.is_empty() && cluster.version() >= CLUSTER_VERSION_LIMITS {
-                true => self.partitions.iter().any(has_it),
-                false => has_it(&self.partition),
-            }
+        self.qos.as_deref() == Some(name) || self.counted_partitions(cluster).iter().any(has_it)
+    }
+
+    /// A pending job counts in all of its partitions.
+    fn counted_partitions(&self, cluster: &Cluster) -> &[PartitionName] {
+        if cluster.version() < CLUSTER_VERSION_LIMITS || self.partitions.is_empty() {
+            return std::slice::from_ref(&self.partition);
+        }
+        &self.partitions
     }
 }
 

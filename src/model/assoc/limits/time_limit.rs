@@ -44,15 +44,19 @@ impl Cluster {
 
     /// The time limit that a pending job shows: its own, or `MaxTime` of its first partition.
     pub fn pending_time_limit(&self, spec: &JobSpec) -> Limit {
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return spec.time_limit.unwrap_or(Limit::Unlimited);
+        }
         let first = || Some(self.partition(spec.partitions.first()?)?.conf.time_max);
-        let first = || first().filter(|_| self.version() >= CLUSTER_VERSION_LIMITS);
         spec.time_limit.or_else(first).unwrap_or(Limit::Unlimited)
     }
 
     /// The time limit that a job without any gets if it starts in a partition.
     pub fn partition_time_limit(&self, spec: &JobSpec, conf: &PartitionConf) -> Option<Limit> {
-        let is_open = spec.time_limit.is_none() && self.version() >= CLUSTER_VERSION_LIMITS;
-        is_open.then(|| conf.time_default.unwrap_or(conf.time_max).min(conf.time_max))
+        if self.version() < CLUSTER_VERSION_LIMITS || spec.time_limit.is_some() {
+            return None;
+        }
+        Some(conf.time_default.unwrap_or(conf.time_max).min(conf.time_max))
     }
 
     /// Gives a job without a time limit that of the partition in which it is about to start.

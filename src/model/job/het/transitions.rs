@@ -60,13 +60,8 @@ impl Cluster {
         self.check_max_job_count(more)?;
         let mut settled = Vec::with_capacity(specs.len());
         for (offset, spec) in specs.iter().enumerate() {
-            let of_component = |refusal: Refusal| match refusal.errno {
-                // Tools match the name of the limit.
-                Errno::AccountingPolicy if self.version() >= CLUSTER_VERSION_LIMITS => refusal,
-                _ => name_component(offset, refusal),
-            };
-            let component = self.resolve_component(at, spec).map_err(of_component)?;
-            settled.push(component);
+            let component = self.resolve_component(at, spec);
+            settled.push(component.map_err(|refusal| self.name_component(offset, refusal))?);
         }
         self.check_component_limits(settled.iter().map(|(spec, ..)| spec))?;
         // The leader's requeue setting applies to all components.
@@ -382,9 +377,13 @@ fn runs(job: &Job) -> bool {
     matches!(job.base, JobBase::Running | JobBase::Suspended)
 }
 
-/// Prefixes a refusal's text with the component offset.
-fn name_component(offset: usize, mut refusal: Refusal) -> Refusal {
-    let text = if refusal.text.is_empty() { "refused" } else { refusal.text.as_str() };
-    refusal.text = format!("component {offset}: {text}");
-    refusal
+impl Cluster {
+    /// Names the component in a refusal, except in that of a limit, whose name tools match.
+    fn name_component(&self, offset: usize, mut refusal: Refusal) -> Refusal {
+        if self.version() < CLUSTER_VERSION_LIMITS || refusal.errno != Errno::AccountingPolicy {
+            let text = if refusal.text.is_empty() { "refused" } else { refusal.text.as_str() };
+            refusal.text = format!("component {offset}: {text}");
+        }
+        refusal
+    }
 }

@@ -70,13 +70,13 @@ impl Cluster {
     /// If the list is malformed, names an unknown license or exceeds a configured count.
     pub fn check_licenses(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let Some(text) = &spec.requests.licenses else { return Ok(()) };
+        if self.version() < crate::CLUSTER_VERSION_LIMITS {
+            crate::compat_rules::check_license_names(text)?;
+        }
         let refuse = |text: String| Err(Refusal::new(Errno::InvalidLicenses, text));
         let Some(list) = LicenseList::parse(text) else {
             return refuse(format!("{text} is not a list of licenses"));
         };
-        if text.contains('=') && self.version() < crate::CLUSTER_VERSION_LIMITS {
-            return refuse(format!("unknown license {text}"));
-        }
         for (name, count) in &list.items {
             match self.settings.licenses.iter().find(|(known, _)| known == name) {
                 None => return refuse(format!("unknown license {name}")),

@@ -50,15 +50,20 @@ impl Cluster {
             return Err(Refusal::from(Errno::InvalidMcsLabel));
         }
         spec.requests.mcs_label = own.filter(|_| requested.is_some() || needed);
-        let labelled = spec.requests.mcs_label.is_some();
-        match (rules.select, spec.sharing) {
-            (McsSelect::Always, _) if self.version() >= crate::CLUSTER_VERSION_LIMITS => {
-                spec.requests.mark::<annotation::LabelSelects>(labelled);
-            }
-            (McsSelect::Always, None) if labelled => spec.sharing = Some(Sharing::Mcs),
-            (McsSelect::Never, Some(Sharing::Mcs)) if labelled => spec.sharing = None,
-            _ => {}
+        if rules.select == McsSelect::Never && spec.requests.mcs_label.is_some() {
+            spec.sharing.take_if(|sharing| *sharing == Sharing::Mcs);
         }
+        self.select_by_label(spec);
         Ok(())
+    }
+
+    fn select_by_label(&self, spec: &mut JobSpec) {
+        if self.version() < crate::CLUSTER_VERSION_LIMITS {
+            return crate::compat_rules::select_by_label(self, spec);
+        }
+        if self.settings.mcs.select == McsSelect::Always {
+            let has_label = spec.requests.mcs_label.is_some();
+            spec.requests.mark::<annotation::LabelSelects>(has_label);
+        }
     }
 }

@@ -12,7 +12,6 @@ use crate::{
 /// A partition's memory rules and defaults per GPU. The default value changes no request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PartitionMemory {
-    /// Whether the cluster version has these rules.
     enabled: bool,
     default: Option<Memory>,
     max: Option<Memory>,
@@ -27,8 +26,11 @@ pub struct PartitionMemory {
 impl PartitionMemory {
     /// The rules of a partition, which inherits unset values from the cluster.
     pub fn of(cluster: &Cluster, conf: &PartitionConf) -> Self {
+        if cluster.version() < CLUSTER_VERSION_SHAPES {
+            return Self::default();
+        }
         Self {
-            enabled: cluster.version() >= CLUSTER_VERSION_SHAPES,
+            enabled: true,
             default: cluster.default_memory(conf),
             max: nonzero(conf.memory_max).or(nonzero(cluster.settings().memory_max)),
             node_mb: cluster.first_node_memory_mb(conf),
@@ -42,11 +44,10 @@ impl PartitionMemory {
     ///
     /// A job that exceeds `MaxMemPerCPU` gets more CPUs instead.
     pub fn apply<'s>(&self, spec: &'s JobSpec) -> Option<Cow<'s, JobSpec>> {
-        if !self.enabled {
-            return Some(Cow::Borrowed(spec));
-        }
         let mut request = self.with_defaults(spec)?;
-        super::gpu_defaults::drop_default_memory(&mut request);
+        if self.enabled {
+            super::gpu_defaults::drop_default_memory(&mut request);
+        }
         Some(request)
     }
 
@@ -61,6 +62,9 @@ impl PartitionMemory {
 
     /// The first half of [`Self::apply`], without the defaults per GPU.
     pub(super) fn with_memory<'s>(&self, spec: &'s JobSpec) -> Option<Cow<'s, JobSpec>> {
+        if !self.enabled {
+            return Some(Cow::Borrowed(spec));
+        }
         let mut size = spec.size.clone();
         // Jobs of earlier cluster versions were stored without these counts.
         derive_tasks(&mut size);

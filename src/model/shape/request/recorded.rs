@@ -18,13 +18,19 @@ impl Cluster {
     /// `ReqTRES` with billing.
     pub fn billed_request(&self, job: &Job) -> Amounts {
         let mut requested = self.requested_tres(job);
-        let first =
-            job.spec.partitions.first().filter(|_| self.version() >= crate::CLUSTER_VERSION_LIMITS);
         let fixed = || Some(job.spec.requests.get::<annotation::FixedBilling>()?.requested);
         let known = job.spec.recorded_tres().map(|[.., billing]| billing).or_else(fixed);
         requested.billing =
-            known.unwrap_or_else(|| self.billing(first.unwrap_or(&job.partition), &requested));
+            known.unwrap_or_else(|| self.billing(self.pricing_partition(job), &requested));
         requested
+    }
+
+    /// The partition whose weights price a request: the first that it names.
+    fn pricing_partition<'j>(&self, job: &'j Job) -> &'j crate::PartitionName {
+        if self.version() < crate::CLUSTER_VERSION_LIMITS {
+            return &job.partition;
+        }
+        job.spec.partitions.first().unwrap_or(&job.partition)
     }
 
     /// Records `ReqTRES` in `spec`, the request of `job` after `changes`.

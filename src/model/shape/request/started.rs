@@ -7,7 +7,7 @@ use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use super::PartitionMemory;
-use crate::{CLUSTER_VERSION_SHAPES, Cluster, Hold, Job, JobSpec, PartitionName, Reason, Size};
+use crate::{Cluster, Hold, Job, JobSpec, PartitionName, Reason, Size};
 
 /// The submitted values of the fields that a start may replace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,9 +84,7 @@ impl Cluster {
             job.reason,
             Reason::PartitionConfig | Reason::PartitionNodeLimit | Reason::PartitionTimeLimit
         );
-        let waits =
-            job.allocation.is_none() && !is_over_limit && self.version() >= CLUSTER_VERSION_SHAPES;
-        let rules = waits
+        let rules = (job.allocation.is_none() && !is_over_limit)
             .then(|| self.adjusting_partition(job))
             .flatten()
             .map(|conf| PartitionMemory::of(self, conf));

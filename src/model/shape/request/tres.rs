@@ -1,8 +1,13 @@
 //! The TRES of a request.
 
+use flurm_base::license::LicenseList;
+
 use super::gres::{GPU, gres_requests, total_gres};
 use super::memory::nonzero;
-use crate::{Amounts, CLUSTER_VERSION_SHAPES, Cluster, GresRequest, Job, JobSpec, MEMORY_SET};
+use crate::{
+    Amounts, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_SHAPES, Cluster, GresRequest, Job, JobSpec,
+    MEMORY_SET, compat_rules,
+};
 
 impl Cluster {
     /// The TRES that a job needs on any nodes, for limits and priorities.
@@ -15,12 +20,13 @@ impl Cluster {
 
     /// `ReqTRES` without billing: the submitted request, estimated for the first partition.
     pub fn requested_tres(&self, job: &Job) -> Amounts {
-        if self.version() < CLUSTER_VERSION_SHAPES {
-            return Amounts::asked(&job.spec);
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return compat_rules::requested_tres(self, job);
         }
-        if job.requests_its_allocation() && self.version() >= crate::CLUSTER_VERSION_LIMITS {
-            return Amounts::held(job);
-        }
+        if job.requests_its_allocation() { Amounts::held(job) } else { self.submitted_tres(job) }
+    }
+
+    pub(crate) fn submitted_tres(&self, job: &Job) -> Amounts {
         let first = job.spec.partitions.first().and_then(|name| self.partition(name));
         let node_mb = first.map_or(0, |first| self.first_node_memory_mb(&first.conf));
         let derived = self.tres_with(&self.submitted_request(job), node_mb);
@@ -43,9 +49,7 @@ impl Cluster {
     pub(crate) fn tres_with(&self, spec: &JobSpec, node_mb: u64) -> Amounts {
         let gres = gres_requests(spec);
         let mut all = Amounts::requested_without_gres(spec);
-        if self.version() >= crate::CLUSTER_VERSION_LIMITS {
-            all.add_alternative_licenses(spec);
-        }
+        self.add_alternative_licenses(&mut all, spec);
         if nonzero(spec.size.memory).is_none() {
             all.memory_mb = node_mb.saturating_mul(all.nodes);
         }
@@ -54,6 +58,20 @@ impl Cluster {
             all.add_gres(&request.name, request.kind.as_deref(), units(request, spec));
         }
         all
+    }
+
+    /// Adds the other licenses of a `|` list. The job may get any, so limits count all until it starts.
+    pub(crate) fn add_alternative_licenses(&self, all: &mut Amounts, spec: &JobSpec) {
+        if self.version() < CLUSTER_VERSION_LIMITS {
+            return;
+        }
+        let text = spec.requests.licenses.as_deref().filter(|text| text.contains('|'));
+        let Some(list) = text.and_then(LicenseList::parse) else { return };
+        for (name, count) in list.items.iter().skip(1) {
+            let most =
+                all.others.entry(format!("license/{}", name.to_ascii_lowercase())).or_default();
+            *most = u64::from(*count).max(*most);
+        }
     }
 
     /// The memory that follows from `--mem-per-gpu` or `DefMemPerGPU`, if either applies.

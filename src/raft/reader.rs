@@ -46,10 +46,8 @@ async fn serve<E: Env, S: StateMachine>(raft: Raft<E, S>, wait: Span, mut queue:
             }
         }
         let round = Box::pin(confirm(&raft, wait));
-        let outcome = match E::Rt::timeout(wait.duration(), round).await {
-            Ok(outcome) => outcome,
-            Err(_) => Err(ReadError::NoQuorum),
-        };
+        let outcome =
+            E::Rt::timeout(wait.duration(), round).await.unwrap_or(Err(ReadError::NoQuorum));
         for promise in waiting {
             // The caller may have timed out.
             drop(promise.send(outcome.clone()));
@@ -71,8 +69,6 @@ async fn confirm<E: Env, S: StateMachine>(raft: &Raft<E, S>, wait: Span) -> Outc
         }
         Err(RaftError::Fatal(_)) => return Err(ReadError::Stopped),
     };
-    match linearizer.await_ready(raft).await {
-        Ok(state) => Ok(state.read_log_id().index()),
-        Err(_) => Err(ReadError::Stopped),
-    }
+    let state = linearizer.await_ready(raft).await.map_err(|_| ReadError::Stopped)?;
+    Ok(state.read_log_id().index())
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use flurm_bin::arguments::{Getopt, UsageError};
+use flurm_bin::arguments::Getopt;
 use flurm_bin::conf_files::InvalidConf;
 use flurm_bin::daemon::{Daemon, Mode, guard};
 use flurm_bin::logging::{Settings, Verbosity};
@@ -61,15 +61,12 @@ struct Args {
 impl Args {
     /// Parses `argv`, which includes the program name. Exits on a usage error.
     fn parse(argv: impl IntoIterator<Item = String>) -> Self {
-        Self::try_parse(Getopt::new(argv.into_iter().skip(1)))
-            .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()))
-    }
-
-    fn try_parse(getopt: Getopt) -> Result<Self, UsageError> {
         // Not in the help, because it is refused without -c.
         let ignore = clap::Arg::new("i").short('i').action(clap::ArgAction::SetTrue);
-        let given = getopt.parse(usage::flurmctld().arg(ignore))?;
-        Ok(Self {
+        let given = Getopt::new(argv.into_iter().skip(1))
+            .parse(usage::flurmctld().arg(ignore))
+            .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()));
+        Self {
             clear_state: given.has("c"),
             check: given.has("check"),
             ignore_state_errors: given.has("i"),
@@ -83,7 +80,7 @@ impl Args {
             help: given.has("help"),
             verbose: given.count("v"),
             version: given.has("version"),
-        })
+        }
     }
 }
 

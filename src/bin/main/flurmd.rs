@@ -63,13 +63,11 @@ struct Args {
 impl Args {
     /// Parses `argv`, which includes the program name. Exits on a usage error.
     fn parse(argv: impl IntoIterator<Item = String>) -> Self {
-        Self::try_parse(Getopt::new(argv.into_iter().skip(1)))
-            .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()))
-    }
-
-    fn try_parse(getopt: Getopt) -> Result<Self, UsageError> {
-        let given = getopt.parse(usage::flurmd()).inspect_err(exit_if_unsupported)?;
-        Ok(Self {
+        let given = Getopt::new(argv.into_iter().skip(1))
+            .parse(usage::flurmd())
+            .inspect_err(exit_if_unsupported)
+            .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()));
+        Self {
             authinfo: given.value("authinfo"),
             rebooted: given.has("b"),
             print_hardware: given.has("C"),
@@ -89,7 +87,7 @@ impl Args {
             help: given.has("help"),
             verbose: given.count("v"),
             version: given.has("version"),
-        })
+        }
     }
 }
 

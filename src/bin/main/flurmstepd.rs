@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use flurm_bin::arguments::{Getopt, UsageError};
+use flurm_bin::arguments::Getopt;
 use flurm_bin::conf_files::InvalidConf;
 use flurm_bin::daemon::{Daemon, Mode, Stop};
 use flurm_bin::logging::{Settings, Verbosity};
@@ -66,13 +66,10 @@ struct Args {
 impl Args {
     /// Parses `argv`, which includes the program name. Exits on a usage error.
     fn parse(argv: impl IntoIterator<Item = String>) -> Self {
-        Self::try_parse(Getopt::new(argv.into_iter().skip(1)))
-            .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()))
-    }
-
-    fn try_parse(getopt: Getopt) -> Result<Self, UsageError> {
-        let given = getopt.parse(usage::flurmstepd())?;
-        Ok(Self {
+        let given = Getopt::new(argv.into_iter().skip(1))
+            .parse(usage::flurmstepd())
+            .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()));
+        Self {
             dir: given.value("folder"),
             spool: given.value("spool"),
             spank: given.value("spank"),
@@ -83,7 +80,7 @@ impl Args {
             help: given.has("help"),
             verbose: given.count("v"),
             version: given.has("version"),
-        })
+        }
     }
 }
 

@@ -4,7 +4,6 @@ use crate::diagnostic::{Diagnostic, Report};
 use crate::keys::key;
 use crate::keys::table;
 use crate::syntax::source::{self, Loader, Source};
-use crate::syntax::value;
 
 /// The settings of burst_buffer.conf that `burst_buffer/lua` uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,17 +42,12 @@ impl BurstConf {
     }
 
     fn of(source: &Source) -> Self {
-        let written = |key: &str| source.settings.get(key).and_then(|values| values.last());
         let text = |name: &str| {
             let usual = key::find(table::BURST, name).map_or("", |key| key.default);
-            written(name).map_or_else(|| usual.to_owned(), |written| written.value.text.clone())
+            source.last(name).map_or_else(|| usual.to_owned(), |written| written.value.text.clone())
         };
         let seconds = |name: &str| {
-            let usual = || {
-                let key = key::find(table::BURST, name)?;
-                value::read(key.kind, key.default).ok()?.number
-            };
-            let number = written(name).and_then(|written| written.value.number).or_else(usual);
+            let number = source.number(table::BURST, name);
             u32::try_from(number.unwrap_or(0)).unwrap_or(u32::MAX)
         };
         let list = |name: &str| {

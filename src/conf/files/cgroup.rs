@@ -6,7 +6,6 @@ use flurm_base::Bounds;
 
 use crate::Release;
 use crate::diagnostic::{Diagnostic, Report};
-use crate::keys::key;
 use crate::keys::key::Key;
 use crate::keys::table;
 use crate::syntax::source::{self, Loader, LocatedValue, Source};
@@ -69,14 +68,7 @@ impl CgroupConf {
     }
 
     fn of(source: &Source) -> Self {
-        let written = |key: &str| source.settings.get(key).and_then(|values| values.last());
-        let number = |name: &str| {
-            let usual = || {
-                let key = key::find(table::CGROUP, name).filter(|key| !key.default.is_empty())?;
-                value::read(key.kind, key.default).ok()?.number
-            };
-            written(name).and_then(|written| written.value.number).or_else(usual).unwrap_or(0)
-        };
+        let number = |name: &str| source.number(table::CGROUP, name).unwrap_or(0);
         let text = |(key, values): (&&'static str, &Vec<LocatedValue>)| {
             Some((*key, values.last()?.value.text.clone()))
         };

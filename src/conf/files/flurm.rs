@@ -7,11 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::Conf;
 use crate::diagnostic::{Diagnostic, Place, Report};
-use crate::keys::key;
 use crate::keys::table;
 use crate::syntax::fields::Fields;
 use crate::syntax::source::{self, Loader, Source};
-use crate::syntax::value;
 
 /// Default offset of the Raft port from the first `SlurmctldPort`. Avoids Slurm's ports 6817 to
 /// 6819 and slurmrestd's 6820.
@@ -146,14 +144,10 @@ fn resolve(
     mut report: Report,
 ) -> Result<FlurmConf, Vec<Diagnostic>> {
     let whole_file = Place { file: path.to_owned(), ..Place::default() };
-    let written = |key: &str| source.settings.get(key).and_then(|values| values.last());
-    let place = |key: &str| written(key).map_or(&whole_file, |written| &written.place);
-    let number = |key: &str| {
-        let set = written(key).and_then(|written| written.value.number);
-        set.or_else(|| default_number(key))
-    };
+    let place = |key: &str| source.last(key).map_or(&whole_file, |written| &written.place);
+    let number = |key: &str| source.number(table::FLURM, key);
     let span = |key: &str| Span(number(key).unwrap_or(0));
-    let text = |key: &str| written(key).map_or("", |written| written.value.text.as_str());
+    let text = |key: &str| source.last(key).map_or("", |written| written.value.text.as_str());
 
     let (heartbeat, least) = (span("HeartbeatInterval"), span("ElectionTimeoutMin"));
     let most = span("ElectionTimeoutMax");
@@ -211,7 +205,7 @@ fn resolve(
 
 fn fence_program(source: &Source, conf: &Conf, report: &mut Report) -> Option<String> {
     const KEY: &str = "FenceProgram";
-    let written = source.settings.get(KEY)?.last()?;
+    let written = source.last(KEY)?;
     let lacks = |key| conf.text(key).trim().is_empty();
     if written.value.text.eq_ignore_ascii_case(BY_SUSPEND)
         && (lacks("SuspendProgram") || lacks("ResumeProgram"))
@@ -236,7 +230,7 @@ fn default_data_dir(conf: &Conf) -> String {
 
 fn is_embedded(source: &Source, conf: &Conf, report: &mut Report) -> bool {
     const KEY: &str = "AccountingStorage";
-    let Some(written) = source.settings.get(KEY).and_then(|values| values.last()) else {
+    let Some(written) = source.last(KEY) else {
         return false;
     };
     let embedded = written.value.number == Some(1);
@@ -244,7 +238,7 @@ fn is_embedded(source: &Source, conf: &Conf, report: &mut Report) -> bool {
         let text = "needs AccountingStorageType=accounting_storage/slurmdbd in slurm.conf, which clients read";
         report.error(&written.place, Some(KEY), text);
     }
-    let own = source.settings.get("AccountingPort").and_then(|values| values.last());
+    let own = source.last("AccountingPort");
     let named =
         conf.number("AccountingStoragePort").filter(|port| *port != 0).unwrap_or(STORAGE_PORT);
     if let Some(own) = own.filter(|own| embedded && own.value.number != Some(named)) {
@@ -272,7 +266,7 @@ fn raft_port(configured: Option<u64>, conf: &Conf, place: &Place, report: &mut R
 
 fn has_dashboard(source: &Source, conf: &Conf, file: &Place, report: &mut Report) -> bool {
     const KEY: &str = "Dashboard";
-    let written = source.settings.get(KEY).and_then(|values| values.last());
+    let written = source.last(KEY);
     let Some(written) = written.filter(|written| written.value.number == Some(1)) else {
         if conf.slurmctld_parameters.has("dashboard_actions") {
             let text = "is off, so SlurmctldParameters=dashboard_actions has no effect";
@@ -286,11 +280,6 @@ fn has_dashboard(source: &Source, conf: &Conf, file: &Place, report: &mut Report
         report.error(&written.place, Some(KEY), text);
     }
     true
-}
-
-fn default_number(name: &str) -> Option<u64> {
-    let key = key::find(table::FLURM, name).filter(|key| !key.default.is_empty())?;
-    value::read(key.kind, key.default).ok().and_then(|value| value.number)
 }
 
 fn peers(source: &Source, conf: &Conf, port: u16, report: &mut Report) -> Vec<Peer> {

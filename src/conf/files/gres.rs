@@ -72,8 +72,7 @@ impl GresConf {
         let mut report = Report::default();
         let source = source::read(table::GRES, load, path, &mut report);
         let mut detect = Vec::new();
-        let whole = source.settings.get("AutoDetect").and_then(|values| values.last());
-        detect.extend(whole.map(|written| (None, detect_of(written))));
+        detect.extend(source.last("AutoDetect").map(|written| (None, detect_of(written))));
         for record in source.records.iter().filter(|record| record.key == "NodeName") {
             let Some(written) = record.fields.get("AutoDetect") else { continue };
             let nodes = expanded(&record.name, "NodeName", record, &mut report);

@@ -80,10 +80,8 @@ impl OciConf {
 
     fn of(source: &Source) -> Self {
         let text = |key| text(source, key);
-        let is_set = |key: &str| {
-            let written = source.settings.get(key).and_then(|values| values.last());
-            written.and_then(|written| written.value.number) == Some(1)
-        };
+        let is_set =
+            |key: &str| source.last(key).and_then(|written| written.value.number) == Some(1);
         let hooks = text("DisableHooks").unwrap_or_default();
         Self {
             folder: text("ContainerPath"),
@@ -120,7 +118,7 @@ impl OciConf {
 }
 
 fn text(source: &Source, key: &str) -> Option<String> {
-    let written = source.settings.get(key).and_then(|values| values.last())?;
+    let written = source.last(key)?;
     Some(written.value.text.clone()).filter(|text| !text.is_empty())
 }
 

@@ -66,7 +66,7 @@ pub(crate) fn read(load: Loader<'_>, path: &str, report: &mut Report) -> Topolog
     if let Some(switch) = switches.first() {
         report.error(&switch.place, Some("SwitchName"), "cannot be combined with BlockName");
     }
-    let sizes = source.settings.get("BlockSizes").and_then(|values| values.last());
+    let sizes = source.last("BlockSizes");
     let sizes = sizes.map(|written| (written.value.text.clone(), &written.place));
     let (switches, block_size) =
         blocks::blocks(&blocks, sizes, ["BlockName", "BlockSizes"], report);

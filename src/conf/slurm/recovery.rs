@@ -1,6 +1,5 @@
 //! FLURM's options of `SlurmctldParameters` for jobs with `--requeue=expedite`.
 
-use std::fmt;
 use std::ops::RangeInclusive;
 
 use crate::Parameters;
@@ -25,23 +24,17 @@ pub struct Recovery {
 }
 
 /// An option whose value is out of range.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{name}: `{text}` is neither 0 nor a whole number from {} to {}",
+    .range.start(), .range.end()
+)]
 #[non_exhaustive]
 pub struct RecoveryError {
     name: &'static str,
     text: String,
     range: RangeInclusive<u16>,
 }
-
-impl fmt::Display for RecoveryError {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, text, least, most) =
-            (self.name, &self.text, self.range.start(), self.range.end());
-        write!(formatter, "{name}: `{text}` is neither 0 nor a whole number from {least} to {most}")
-    }
-}
-
-impl std::error::Error for RecoveryError {}
 
 impl Recovery {
     /// Reads `SlurmctldParameters`; `None` without `enable_expedited_requeue`.

@@ -624,8 +624,7 @@ impl Resolver<'_> {
 
     /// Returns the location of a key, or the whole file if it is unset.
     fn place(&self, key: &str) -> Place {
-        let written = self.source.settings.get(key).and_then(|values| values.last());
-        written.map_or_else(|| self.whole_file(), |written| written.place.clone())
+        self.source.last(key).map_or_else(|| self.whole_file(), |written| written.place.clone())
     }
 
     fn whole_file(&self) -> Place {

@@ -55,6 +55,21 @@ pub(crate) struct Source {
     pub(crate) verdicts: Vec<Verdict>,
 }
 
+impl Source {
+    /// Returns the last value that the files give `key`.
+    pub(crate) fn last(&self, key: &str) -> Option<&LocatedValue> {
+        self.settings.get(key)?.last()
+    }
+
+    /// Returns the number of the key `name`, or else its default in `table`.
+    pub(crate) fn number(&self, table: &'static [Key], name: &str) -> Option<u64> {
+        self.last(name).and_then(|written| written.value.number).or_else(|| {
+            let key = key::find(table, name).filter(|key| !key.default.is_empty())?;
+            value::read(key.kind, key.default).ok()?.number
+        })
+    }
+}
+
 /// Reads `root` and what it includes.
 pub(crate) fn read(
     table: &'static [Key],
@@ -133,8 +148,7 @@ impl Reader<'_> {
             return self.report.error(&place, Some("Include"), text);
         }
         if file.contains("%c") {
-            let cluster = self.source.settings.get("ClusterName").and_then(|values| values.last());
-            let Some(cluster) = cluster else {
+            let Some(cluster) = self.source.last("ClusterName") else {
                 let text = "%c needs ClusterName to be set on an earlier line";
                 return self.report.error(&place, Some("Include"), text);
             };

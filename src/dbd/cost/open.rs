@@ -2,7 +2,7 @@
 //! user can have hundreds of connections.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use flurm_base::sync::Mutex;
 
@@ -36,13 +36,9 @@ pub(crate) struct Reservation {
 }
 
 impl OpenTransactions {
-    fn lock(&self) -> MutexGuard<'_, Totals> {
-        self.0.lock()
-    }
-
     /// Returns the meter for a user's next request.
     pub(crate) fn meter(&self, uid: u32, allowance: &Allowance) -> Meter {
-        self.lock().meter(uid, allowance).for_draft()
+        self.0.lock().meter(uid, allowance).for_draft()
     }
 
     /// Reserves `bytes`, unless concurrent requests have taken them since [`Self::meter`].
@@ -52,7 +48,7 @@ impl OpenTransactions {
         allowance: &Allowance,
         bytes: usize,
     ) -> Result<Reservation, Refusal> {
-        let mut totals = self.lock();
+        let mut totals = self.0.lock();
         totals.meter(uid, allowance).charge(bytes)?;
         let shared = if allowance.is_shared() { bytes } else { 0 };
         *totals.users.entry(uid).or_default() += bytes;
@@ -63,7 +59,7 @@ impl OpenTransactions {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let mut totals = self.open.lock();
+        let mut totals = self.open.0.lock();
         totals.shared -= self.shared;
         let left = totals.users.remove(&self.uid).unwrap_or(0) - self.own;
         totals.users.extend((left > 0).then_some((self.uid, left)));

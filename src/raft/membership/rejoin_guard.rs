@@ -4,7 +4,6 @@
 //! earlier votes and acknowledgements may have completed a quorum, and voting again could undo that
 //! decision. It therefore rejects Raft requests until it has recovered from its peers.
 
-use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use flurm_base::sync::Mutex;
@@ -40,17 +39,13 @@ impl RejoinGuard {
         Self { phase, doubtful: AtomicBool::new(false), dismissed: AtomicBool::new(false) }
     }
 
-    fn locked(&self) -> MutexGuard<'_, Phase> {
-        self.phase.lock()
-    }
-
     pub(crate) fn phase(&self) -> Phase {
-        *self.locked()
+        *self.phase.lock()
     }
 
     /// Advances to `phase`. [`Phase::Open`] is final.
     pub(crate) fn set(&self, phase: Phase) {
-        let mut current = self.locked();
+        let mut current = self.phase.lock();
         assert!(*current != Phase::Open, "the open phase is final");
         *current = phase;
     }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use crate::codec;
 use crate::storage::error::FormatError;
+use crate::storage::segment::{u32_at, u64_at};
 use crate::storage::stored::StoredSnapshotMeta;
 
 /// File name of the snapshot.
@@ -34,10 +35,6 @@ pub(crate) struct Header {
     pub(crate) meta: StoredSnapshotMeta,
     pub(crate) data_len: u64,
     pub(crate) data_crc: u32,
-}
-
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
 }
 
 impl Header {
@@ -78,7 +75,7 @@ impl Header {
         if crc32c::crc32c(&head) != u32_at(bytes, 16) {
             return Err(FormatError::HeaderChecksum);
         }
-        let data_len = u64::from(u32_at(bytes, 24)) | (u64::from(u32_at(bytes, 28)) << 32);
+        let data_len = u64_at(bytes, 24);
         let held = file_len.saturating_sub(head.len() as u64);
         if held != data_len {
             return Err(FormatError::Length { held, expected: data_len });

@@ -7,7 +7,7 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use flurm_base::knob::Knob;
 use flurm_base::sync::Mutex;
@@ -80,13 +80,9 @@ impl<E: Env> Store<E> {
         Ok(Self { member, memory: Arc::new(Mutex::new(memory)), disk })
     }
 
-    fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock()
-    }
-
     /// The term of the durable vote; `None` if this member has seen no election.
     pub(crate) fn term(&self) -> Option<u64> {
-        self.memory().vote.map(|vote| vote.leader_id.term).filter(|term| *term > 0)
+        self.memory.lock().vote.map(|vote| vote.leader_id.term).filter(|term| *term > 0)
     }
 
     /// Flushes pending writes and stops the disk task.
@@ -96,18 +92,18 @@ impl<E: Env> Store<E> {
 
     /// See [`Cache::purge_point`].
     pub(crate) fn purge_point(&self, snapshot: u64, count: u64, bytes: u64) -> Option<u64> {
-        self.memory().log.purge_point(snapshot, count, bytes)
+        self.memory.lock().log.purge_point(snapshot, count, bytes)
     }
 
     /// See [`Cache::evict`].
     pub(crate) fn evict(&self, applied: u64) {
-        self.memory().log.evict(applied);
+        self.memory.lock().log.evict(applied);
     }
 
     /// Reads a prefix of the unpurged entries in `range`, in about [`MESSAGE_BYTES`].
     async fn read(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
         let wanted = {
-            let log = &self.memory().log;
+            let log = &self.memory.lock().log;
             let evicted = log.evicted();
             let wanted = range.start.max(evicted.start)..range.end.min(evicted.end);
             if wanted.is_empty() {
@@ -118,7 +114,7 @@ impl<E: Env> Store<E> {
         let stored = self.disk.read(wanted.clone(), MESSAGE_BYTES.get()).await?;
         let entries: Result<Vec<Entry>, _> = stored.into_iter().map(Entry::try_from).collect();
         let entries = entries.map_err(io::Error::other)?;
-        let log = &self.memory().log;
+        let log = &self.memory.lock().log;
         // Purged or truncated during the read.
         if log.evicted().start > wanted.start || log.evicted().end < wanted.end {
             return Ok(Vec::new());
@@ -134,7 +130,7 @@ impl<E: Env> Store<E> {
 
     /// Appends entries to the in-memory log.
     fn remember(&self, entries: &[Entry]) -> io::Result<()> {
-        let mut memory = self.memory();
+        let mut memory = self.memory.lock();
         for entry in entries {
             let expected = memory.log.last().map_or(0, |id| id.index + 1);
             if entry.log_id.index != expected {
@@ -171,7 +167,7 @@ impl<E: Env> RaftLogReader<TC<E::Rt>> for Store<E> {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.memory().vote)
+        Ok(self.memory.lock().vote)
     }
 }
 
@@ -179,7 +175,7 @@ impl<E: Env> RaftLogStorage<TC<E::Rt>> for Store<E> {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TC<E::Rt>>> {
-        let memory = self.memory();
+        let memory = self.memory.lock();
         Ok(LogState { last_purged_log_id: memory.log.purged(), last_log_id: memory.log.last() })
     }
 
@@ -192,14 +188,14 @@ impl<E: Env> RaftLogStorage<TC<E::Rt>> for Store<E> {
             self.disk.write_through(vec![Record::Vote((*vote).into())]).await?;
         }
         // Publish the vote only once it is durable: readers use it to detect a leader change.
-        self.memory().vote = Some(*vote);
+        self.memory.lock().vote = Some(*vote);
         observer::show(self.member, || Visible::Voted(StoredVote::from(*vote).into()));
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         // The commit index needs no sync of its own; it is written with the next append.
-        self.memory().committed = committed;
+        self.memory.lock().committed = committed;
         if let Some(upto) = committed.map(StoredLogId::from) {
             observer::show(self.member, || Visible::Committed(upto.into()));
         }
@@ -207,7 +203,7 @@ impl<E: Env> RaftLogStorage<TC<E::Rt>> for Store<E> {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        Ok(self.memory().committed)
+        Ok(self.memory.lock().committed)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TC<E::Rt>>) -> io::Result<()>
@@ -219,13 +215,13 @@ impl<E: Env> RaftLogStorage<TC<E::Rt>> for Store<E> {
         self.remember(&entries)?;
         let mut records = Vec::with_capacity(entries.len() + 1);
         records.extend(entries.iter().map(|entry| Record::Entry(entry.into())));
-        let committed = self.memory().committed;
+        let committed = self.memory.lock().committed;
         records.push(Record::Committed(committed.map(Into::into)));
         self.disk.write(records, Done::Flushed(callback)).await
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        let has_cut = self.memory().log.truncate(last.map_or(0, |id| id.index + 1));
+        let has_cut = self.memory.lock().log.truncate(last.map_or(0, |id| id.index + 1));
         flurm_base::sometimes!(has_cut, "entries of a deposed leader were cut");
         observer::show(self.member, || Visible::Cut(last.map(|id| id.index)));
         self.disk.write_through(vec![Record::Truncate(last.map(Into::into))]).await
@@ -233,7 +229,7 @@ impl<E: Env> RaftLogStorage<TC<E::Rt>> for Store<E> {
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let restart = {
-            let log = &mut self.memory().log;
+            let log = &mut self.memory.lock().log;
             if log.purged().is_some_and(|purged| upto.index <= purged.index) {
                 return Ok(());
             }

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use flurm_rt::{File, Fs, OpenMode};
 
-use crate::storage::segment::SECTOR;
+use crate::storage::segment::{self, SECTOR};
 
 /// File name of the watermark.
 pub(crate) const MARK_FILE: &str = "log-mark";
@@ -60,9 +60,7 @@ fn encode(generation: u64, position: Position) -> Vec<u8> {
 
 fn decode(slot: &[u8]) -> Option<(u64, Position)> {
     let used = slot.get(..USED)?;
-    let u32_at =
-        |at: usize| u32::from_le_bytes([used[at], used[at + 1], used[at + 2], used[at + 3]]);
-    let u64_at = |at: usize| u64::from(u32_at(at)) | (u64::from(u32_at(at + 4)) << 32);
+    let (u32_at, u64_at) = (|at| segment::u32_at(used, at), |at| segment::u64_at(used, at));
     let mut zeroed = used.to_vec();
     zeroed[12..16].fill(0);
     if &used[..8] != MAGIC || u32_at(8) != VERSION || u32_at(12) != crc32c::crc32c(&zeroed) {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -143,10 +143,6 @@ pub(crate) struct Link<E: Env> {
     waiting_max: usize,
 }
 
-fn locked<E: Env>(shared: &Mutex<Shared<E>>) -> MutexGuard<'_, Shared<E>> {
-    shared.lock()
-}
-
 /// Endpoint and limits of a link.
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
@@ -167,7 +163,7 @@ struct Waiting<'a, E: Env> {
 
 impl<E: Env> Drop for Waiting<'_, E> {
     fn drop(&mut self) {
-        locked(self.shared).waiting.remove(&self.id);
+        self.shared.lock().waiting.remove(&self.id);
     }
 }
 
@@ -198,13 +194,13 @@ impl<E: Env> Link<E> {
 
     /// Whether there is a connection at the moment.
     pub(crate) fn is_connected(&self) -> bool {
-        locked(&self.shared).connected
+        self.shared.lock().connected
     }
 
     /// Returns the peer's epoch. A member changes its epoch only while it is stopped or empty, so
     /// one answer serves the whole connection.
     pub(crate) async fn peer_epoch(&self, wait: Duration) -> Result<u64, CallError> {
-        let connection = match &*locked(&self.shared) {
+        let connection = match &*self.shared.lock() {
             Shared { peer_epoch: Some((known, epoch)), connection, .. } if known == connection => {
                 return Ok(*epoch);
             }
@@ -215,7 +211,7 @@ impl<E: Env> Link<E> {
         };
         let epoch = epoch_of(survey.term);
         if survey.established && !survey.joining {
-            locked(&self.shared).peer_epoch = Some((connection, epoch));
+            self.shared.lock().peer_epoch = Some((connection, epoch));
         }
         Ok(epoch)
     }
@@ -224,7 +220,7 @@ impl<E: Env> Link<E> {
     pub(crate) async fn call(&self, request: &Request, wait: Duration) -> Result<Reply, CallError> {
         let (promise, answer) = <Rt<E> as AsyncRuntime>::Oneshot::channel();
         let (id, connection) = {
-            let mut shared = locked(&self.shared);
+            let mut shared = self.shared.lock();
             if !shared.connected {
                 return Err(CallError::Unreachable);
             }
@@ -245,10 +241,7 @@ impl<E: Env> Link<E> {
                 .map_err(|_| CallError::Unreachable)?;
             answer.await.map_err(|_| CallError::Lost)
         };
-        let payload = match Rt::<E>::timeout(wait, exchange).await {
-            Ok(result) => result?,
-            Err(_) => return Err(CallError::Lost),
-        };
+        let payload = Rt::<E>::timeout(wait, exchange).await.map_err(|_| CallError::Lost)??;
         codec::decode(&payload).map_err(|_| CallError::Lost)
     }
 }
@@ -347,7 +340,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
     }
 
     fn disconnect(&mut self) {
-        let mut shared = locked(&self.shared);
+        let mut shared = self.shared.lock();
         shared.connected = false;
         // Dropping the senders wakes the callers.
         shared.waiting.clear();
@@ -367,7 +360,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
         // Dropped with this session, which ends the reader and so closes the connection.
         let (_open, over) = <Rt<E> as AsyncRuntime>::Oneshot::channel::<()>();
         {
-            let mut shared = locked(&self.shared);
+            let mut shared = self.shared.lock();
             shared.last_received = InstantOf::<E>::now();
             shared.connected = true;
             shared.connection += 1;
@@ -402,7 +395,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
             let now = InstantOf::<E>::now();
             if tick <= now {
                 tick = now + PING_EVERY.get();
-                let silence = now.saturating_duration_since(locked(&self.shared).last_received);
+                let silence = now.saturating_duration_since(self.shared.lock().last_received);
                 if SILENCE_MAX.get() <= silence {
                     return Some(format!("nothing received for {} ms", silence.as_millis()));
                 }
@@ -422,7 +415,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
 
     /// Batches `first` with the other queued requests.
     fn gather(&mut self, first: Queued) -> Vec<u8> {
-        let connection = locked(&self.shared).connection;
+        let connection = self.shared.lock().connection;
         let mut bytes = Vec::new();
         let mut next = first;
         loop {
@@ -477,7 +470,7 @@ where
             Err(error) => return error.to_string(),
         };
         let promise = {
-            let mut shared = locked(&shared);
+            let mut shared = shared.lock();
             shared.last_received = InstantOf::<E>::now();
             match frame.kind {
                 Kind::Reply => shared.waiting.remove(&frame.id),

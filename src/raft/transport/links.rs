@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard};
 
 use flurm_base::sync::Mutex;
 use flurm_rt::Env;
@@ -75,10 +75,6 @@ impl<E: Env> Links<E> {
         links
     }
 
-    fn held(&self) -> MutexGuard<'_, BTreeMap<u64, Held<E>>> {
-        self.shared.held.lock()
-    }
-
     /// This member.
     pub(crate) fn own_id(&self) -> u64 {
         self.shared.own_id
@@ -91,12 +87,12 @@ impl<E: Env> Links<E> {
 
     /// The link to a peer, `None` when it is not a peer.
     pub(crate) fn link(&self, peer: u64, lane: Lane) -> Option<Link<E>> {
-        self.held().get(&peer).and_then(|held| held.lanes.get(&lane)).cloned()
+        self.shared.held.lock().get(&peer).and_then(|held| held.lanes.get(&lane)).cloned()
     }
 
     /// The ids of all peers.
     pub(crate) fn peers(&self) -> Vec<u64> {
-        self.held().keys().copied().collect()
+        self.shared.held.lock().keys().copied().collect()
     }
 
     /// Whether a peer is connected at the moment.
@@ -109,7 +105,7 @@ impl<E: Env> Links<E> {
         if peer == self.shared.own_id {
             return;
         }
-        let mut held = self.held();
+        let mut held = self.shared.held.lock();
         if held.get(&peer).is_some_and(|held| held.addr == addr) {
             return;
         }
@@ -124,7 +120,7 @@ impl<E: Env> Links<E> {
 
     /// Connects to another address of `peer`, if it is a peer.
     pub(crate) fn relocate(&self, peer: u64, addr: SocketAddr) {
-        let is_peer = self.held().contains_key(&peer);
+        let is_peer = self.shared.held.lock().contains_key(&peer);
         if is_peer {
             self.reach(peer, addr);
         }
@@ -151,7 +147,8 @@ impl<E: Env> Links<E> {
         drop(logged);
         for (id, addr) in &known {
             // A member whose own name resolves to loopback records an address that only it can use.
-            let is_remote = self.held().get(id).is_some_and(|held| !held.addr.ip().is_loopback());
+            let is_remote =
+                self.shared.held.lock().get(id).is_some_and(|held| !held.addr.ip().is_loopback());
             let keeps_address =
                 is_first || before.get(id) == Some(addr) || is_remote && addr.ip().is_loopback();
             if keeps_address { self.meet(*id, *addr) } else { self.reach(*id, *addr) }
@@ -160,6 +157,6 @@ impl<E: Env> Links<E> {
             return;
         }
         // A link stops when its last handle is dropped.
-        self.held().retain(|id, _| known.contains_key(id));
+        self.shared.held.lock().retain(|id, _| known.contains_key(id));
     }
 }

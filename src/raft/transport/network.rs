@@ -133,19 +133,10 @@ impl<E: Env> Client<E> {
         request: &Request,
         wait: Duration,
     ) -> Result<VoteResponse<TC<E::Rt>>, Rpc<E>> {
-        match self.call(action, request, wait).await? {
-            Reply::Vote { vote, granted, last } => {
-                Ok(VoteResponse::new(Vote::from(vote), last.map(Into::into), granted))
-            }
-            Reply::Append(_)
-            | Reply::SnapshotMore
-            | Reply::SnapshotDone(_)
-            | Reply::Transfer(_)
-            | Reply::Survey(_)
-            | Reply::Forward(_)
-            | Reply::Refused(_)
-            | Reply::Dismissed => self.unexpected_reply(),
-        }
+        let Reply::Vote { vote, granted, last } = self.call(action, request, wait).await? else {
+            return self.unexpected_reply();
+        };
+        Ok(VoteResponse::new(Vote::from(vote), last.map(Into::into), granted))
     }
 
     /// Sends the file chunk by chunk. If it proves damaged, the last chunk is not sent.
@@ -222,19 +213,11 @@ impl<E: Env> RaftNetworkV2<TC<E::Rt>> for Client<E> {
             Lane::Log => APPEND_WAIT.get(),
             Lane::Control | Lane::Bulk => option.hard_ttl(),
         };
-        match self.call(RPCTypes::AppendEntries, &request, wait).await? {
-            Reply::Append(answer) => {
-                answer.into_result(&rpc).map_or_else(|| self.unexpected_reply(), Ok)
-            }
-            Reply::Vote { .. }
-            | Reply::SnapshotMore
-            | Reply::SnapshotDone(_)
-            | Reply::Transfer(_)
-            | Reply::Survey(_)
-            | Reply::Forward(_)
-            | Reply::Refused(_)
-            | Reply::Dismissed => self.unexpected_reply(),
-        }
+        let Reply::Append(answer) = self.call(RPCTypes::AppendEntries, &request, wait).await?
+        else {
+            return self.unexpected_reply();
+        };
+        answer.into_result(&rpc).map_or_else(|| self.unexpected_reply(), Ok)
     }
 
     fn stream_append<'s, S>(
@@ -292,21 +275,13 @@ impl<E: Env> RaftNetworkV2<TC<E::Rt>> for Client<E> {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TC<E::Rt>>, Rpc<E>> {
         let request = Request::transfer(&request);
-        match self.call(RPCTypes::TransferLeader, &request, option.hard_ttl()).await? {
-            Reply::Transfer(true) => Ok(Ok(())),
-            Reply::Transfer(false) => {
-                let text = "the peer refused the leadership transfer";
-                Err(RPCError::Network(NetworkError::from_string(text)))
-            }
-            Reply::Append(_)
-            | Reply::Vote { .. }
-            | Reply::SnapshotMore
-            | Reply::SnapshotDone(_)
-            | Reply::Survey(_)
-            | Reply::Forward(_)
-            | Reply::Refused(_)
-            | Reply::Dismissed => self.unexpected_reply(),
+        let reply = self.call(RPCTypes::TransferLeader, &request, option.hard_ttl()).await?;
+        let Reply::Transfer(accepted) = reply else { return self.unexpected_reply() };
+        if !accepted {
+            let text = "the peer refused the leadership transfer";
+            return Err(RPCError::Network(NetworkError::from_string(text)));
         }
+        Ok(Ok(()))
     }
 
     fn backoff(&self) -> Option<Backoff> {

@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use flurm_base::sync::Mutex;
 use flurm_rt::{Addr, AsyncRuntime, Oneshot};
@@ -31,10 +31,6 @@ struct Entry<R: AsyncRuntime> {
 
 /// Connections by order of arrival.
 type Entries<R> = BTreeMap<u64, Entry<R>>;
-
-fn locked<R: AsyncRuntime>(entries: &Mutex<Entries<R>>) -> MutexGuard<'_, Entries<R>> {
-    entries.lock()
-}
 
 /// The unauthenticated connections of one listener.
 pub(crate) struct Pending<R: AsyncRuntime> {
@@ -63,13 +59,13 @@ impl<R: AsyncRuntime> Pending<R> {
         let (open, closed) = R::Oneshot::channel();
         self.arrivals += 1;
         let entry = Entry { group: Group { source, sent_hello: false }, keep, closed };
-        locked(&self.entries).insert(self.arrivals, entry);
+        self.entries.lock().insert(self.arrivals, entry);
         let place = Place { entries: Arc::clone(&self.entries), arrival: self.arrivals };
         Ticket { place, displaced, _open: open }
     }
 
     fn displace(&self) -> Option<Entry<R>> {
-        let mut entries = locked(&self.entries);
+        let mut entries = self.entries.lock();
         if entries.len() < self.max {
             return None;
         }
@@ -101,7 +97,7 @@ pub(crate) struct Place<R: AsyncRuntime> {
 impl<R: AsyncRuntime> Place<R> {
     /// Records that a valid `Hello` arrived.
     pub(crate) fn sent_hello(&self) {
-        if let Some(entry) = locked(&self.entries).get_mut(&self.arrival) {
+        if let Some(entry) = self.entries.lock().get_mut(&self.arrival) {
             entry.group.sent_hello = true;
         }
     }
@@ -109,6 +105,6 @@ impl<R: AsyncRuntime> Place<R> {
 
 impl<R: AsyncRuntime> Drop for Place<R> {
     fn drop(&mut self) {
-        locked(&self.entries).remove(&self.arrival);
+        self.entries.lock().remove(&self.arrival);
     }
 }

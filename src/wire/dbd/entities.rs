@@ -4,6 +4,7 @@
 
 use super::shapes::{Flagged, Present};
 use super::usage::{AccountingRecord, ClusterAccounting};
+use crate::encoding::codec::Flag8;
 use crate::records::TresRecord;
 use crate::records::codec::{U16Until, V22_05, V23_11};
 use crate::{
@@ -307,10 +308,7 @@ impl<T: Wire + std::fmt::Debug> Codec<Option<T>> for ZeroOrNoVal {
     }
 
     fn view(value: &Option<T>, v: &mut dyn Visitor) {
-        match value {
-            Some(value) => value.view(v),
-            None => v.null(),
-        }
+        <Flag8 as Codec<Option<T>>>::view(value, v);
     }
 
     fn schema(release: Release, s: &mut Schema) {

@@ -53,6 +53,11 @@ impl Value {
 
     /// Appends compact JSON. Bytes become hexadecimal strings.
     pub fn push_json(&self, out: &mut String) {
+        self.push_line(",", ":", out);
+    }
+
+    /// Appends single-line JSON with these separators.
+    fn push_line(&self, comma: &str, colon: &str, out: &mut String) {
         match self {
             Self::Null => out.push_str("null"),
             Self::Boolean(value) => out.push_str(if *value { "true" } else { "false" }),
@@ -64,18 +69,18 @@ impl Value {
             Self::List(items) => {
                 out.push('[');
                 for (index, item) in items.iter().enumerate() {
-                    out.push_str(if index == 0 { "" } else { "," });
-                    item.push_json(out);
+                    out.push_str(if index == 0 { "" } else { comma });
+                    item.push_line(comma, colon, out);
                 }
                 out.push(']');
             }
             Self::Record(fields) => {
                 out.push('{');
                 for (index, (name, value)) in fields.iter().enumerate() {
-                    out.push_str(if index == 0 { "" } else { "," });
+                    out.push_str(if index == 0 { "" } else { comma });
                     push_quoted(name, out);
-                    out.push(':');
-                    value.push_json(out);
+                    out.push_str(colon);
+                    value.push_line(comma, colon, out);
                 }
                 out.push('}');
             }
@@ -92,7 +97,7 @@ impl Value {
     /// `depth` is the number of containers around it, `used` the columns before it.
     fn push_pretty(&self, depth: usize, used: usize, out: &mut String) {
         let start = out.len();
-        self.push_line(out);
+        self.push_line(", ", ": ", out);
         let fits = used + (out.len() - start) <= LINE_COLUMNS_MAX;
         let (open, close, count) = match self {
             Self::List(items) => ('[', ']', items.len()),
@@ -122,31 +127,6 @@ impl Value {
         out.push('\n');
         out.extend(std::iter::repeat_n(' ', depth * INDENT_COLUMNS));
         out.push(close);
-    }
-
-    /// Appends single-line JSON with spaces.
-    fn push_line(&self, out: &mut String) {
-        match self {
-            Self::List(items) => {
-                out.push('[');
-                for (index, item) in items.iter().enumerate() {
-                    out.push_str(if index == 0 { "" } else { ", " });
-                    item.push_line(out);
-                }
-                out.push(']');
-            }
-            Self::Record(fields) => {
-                out.push('{');
-                for (index, (name, value)) in fields.iter().enumerate() {
-                    out.push_str(if index == 0 { "" } else { ", " });
-                    push_quoted(name, out);
-                    out.push_str(": ");
-                    value.push_line(out);
-                }
-                out.push('}');
-            }
-            plain => plain.push_json(out),
-        }
     }
 
     /// Formats compact JSON.

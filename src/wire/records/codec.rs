@@ -101,10 +101,7 @@ impl<T: Wire + Debug> Codec<Option<T>> for UnlessNoVal {
     }
 
     fn view(value: &Option<T>, v: &mut dyn Visitor) {
-        match value {
-            Some(value) => value.view(v),
-            None => v.null(),
-        }
+        <Flag8 as Codec<Option<T>>>::view(value, v);
     }
 
     fn schema(release: Release, s: &mut Schema) {

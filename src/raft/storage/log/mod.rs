@@ -364,10 +364,8 @@ impl<F: Fs> Log<F> {
             .collect();
         sequences.sort_unstable();
         let mark = Watermark::open(fs, &config.folder).await?;
-        let marked = match &mark {
-            Some(mark) => mark.position(),
-            None => Position { sequence: 0, offset: 0, chain: 0 },
-        };
+        let start = Position { sequence: 0, offset: 0, chain: 0 };
+        let marked = mark.as_ref().map_or(start, Watermark::position);
         let removed = drop_unfinished_segment(fs, &config, &mut sequences, marked).await?;
         if sequences.is_empty() {
             if 0 < marked.sequence {

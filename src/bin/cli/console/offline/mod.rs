@@ -107,10 +107,8 @@ impl Offline {
 
     /// Moves to another index. After an error the position is unchanged.
     pub(super) fn seek(&mut self, seek: Seek) -> Result<(), OfflineError> {
-        let (archive, here) = (
-            self.archive.as_ref().ok_or(OfflineError::BackupHasNoLog)?,
-            self.state.index.unwrap_or(0),
-        );
+        let archive = self.archive.as_ref().ok_or(OfflineError::BackupHasNoLog)?;
+        let here = self.state.index.unwrap_or(0);
         let index = match seek {
             Seek::To(index) => index,
             Seek::Forward(count) => here.saturating_add(count),
@@ -137,10 +135,8 @@ impl Offline {
         from: Option<u64>,
         to: Option<u64>,
     ) -> Result<Vec<LogRow>, OfflineError> {
-        let (archive, here) = (
-            self.archive.as_ref().ok_or(OfflineError::BackupHasNoLog)?,
-            self.state.index.unwrap_or(0),
-        );
+        let archive = self.archive.as_ref().ok_or(OfflineError::BackupHasNoLog)?;
+        let here = self.state.index.unwrap_or(0);
         let to = to.unwrap_or_else(|| from.map_or(here, |from| from.saturating_add(LOG_ROWS - 1)));
         let from = from.unwrap_or_else(|| here.saturating_sub(LOG_ROWS - 1));
         let rows = log::rows(archive, from..=to)?;

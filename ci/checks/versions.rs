@@ -16,8 +16,8 @@ const ALLOWED: [(&str, usize); 6] = [
     ("src/bin/", 2),
     ("src/ctld/", 11),
     ("src/host/", 8),
-    ("src/model/", 85),
-    ("src/model/compat_rules/", 7),
+    ("src/model/", 81),
+    ("src/model/compat_rules/", 9),
     ("src/sched/", 2),
 ];
 /// The tables of hidden encodings, and their numbers of rows.

@@ -41,6 +41,7 @@ pub(crate) fn record(command: &Command, cluster: &Cluster) {
             kind: kind(command.unwrapped().split_usage().0),
             jobs: ids.into_iter().map(|id| (id.0, job(id))).collect(),
             nodes: history.evidence.site.nodes.iter().map(|node| state(&node.name)).collect(),
+            has_epilog: cluster.setting_details().has_epilog,
         };
         w.history.evidence.commits.push(commit);
     });

@@ -15,6 +15,7 @@ mod changes_apply_once;
 mod components_start_together;
 mod decisions;
 mod drains_are_kept;
+mod epilogs_precede_starts;
 mod estimates_are_kept;
 mod events_are_exact;
 mod every_job_ends;
@@ -118,6 +119,7 @@ oracles! {
     arrays_are_whole::ArraysAreWhole,
     afterok_needs_success::AfterokNeedsSuccess,
     drains_are_kept::DrainsAreKept,
+    epilogs_precede_starts::EpilogsPrecedeStarts,
     features_are_met::FeaturesAreMet,
     limits_hold::LimitsHold,
     estimates_are_kept::EstimatesAreKept,

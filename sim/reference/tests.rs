@@ -63,6 +63,7 @@ impl RunBuilder {
             JobStatus { state, shares: shares.collect(), ..self.1[job as usize - 1].clone() };
         let at = self.0.evidence.commits.len() as u64 * SECOND / 10;
         self.0.evidence.commits.push(Commit {
+            has_epilog: false,
             at,
             decided: at,
             jobs: vec![(job, Some(status))],

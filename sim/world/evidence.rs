@@ -92,6 +92,8 @@ pub(crate) struct Commit {
     pub(crate) jobs: Vec<(u32, Option<JobStatus>)>,
     /// The state of each node, as Slurm numbers it.
     pub(crate) nodes: Vec<u32>,
+    /// Whether the configuration in force has an `Epilog`.
+    pub(crate) has_epilog: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -184,6 +184,7 @@ pub const KNOWN: &[(&str, &str)] = &[
         "a submission repeated after a restart is a second job",
     ),
     ("model_starts_beside_orphans", "a node gets new jobs while orphaned attempts are terminating"),
+    ("model_starts_during_epilogs", "a node gets new jobs while it runs an epilog"),
     ("model_starts_on_drained_nodes", "a node that an operator drained gets new jobs"),
     ("model_starts_components_apart", "a hetjob component starts although the others do not fit"),
     ("model_steps_share_devices", "a step gets devices that another step of its job holds"),

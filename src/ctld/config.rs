@@ -7,8 +7,8 @@ use flurm_model::{
     BurstRules, Config, EnforcePartLimits, InitialState, JobDefaults, KeepPartitions, Limit,
     McsLabels, McsRules, McsSelect, Memory, Multifactor, NodeConf, NodeName, OverSubscribe,
     PartitionConf, PartitionName, PartitionState, PreemptMode, PreemptType, Preemption,
-    ProgramRules, ReturnToService, Select, SelectUnit, Settings, UsageReset, priority_flags,
-    prolog_flags,
+    ProgramRules, ReturnToService, Select, SelectUnit, SettingDetails, Settings, UsageReset,
+    priority_flags, prolog_flags,
 };
 
 // `SelectTypeParameters` as bits (slurm.h, `select_type_plugin_info` and `CR_*`).
@@ -30,6 +30,13 @@ pub fn cluster_config(conf: &Conf, slurm_uid: u32) -> Config {
         partitions: conf.partitions.iter().map(|one| partition(conf, one)).collect(),
         by_order: false,
     }
+}
+
+/// The replicated settings that [`cluster_config`] has no place for.
+pub fn setting_details(conf: &Conf) -> SettingDetails {
+    let mut details = SettingDetails::default();
+    details.has_epilog = !conf.paths.epilog.is_empty();
+    details
 }
 
 /// Adds the replicated settings of flurm.conf to the result of [`cluster_config`].

@@ -46,7 +46,7 @@ pub use access::token::TokenPolicy;
 pub use action::{Action, decide};
 pub use admin::trigger::{TriggerCall, program_of as trigger_program};
 pub use admin::tuning::tune_of;
-pub use config::{add_flurm_settings, cluster_config};
+pub use config::{add_flurm_settings, cluster_config, setting_details};
 pub use dispatch::{answer, committed};
 pub use flurm_wire::launch_fields::{
     CLIENT_ENTRY, GRES_CONF_HAS_FILE, GRES_CONF_ONE_SHARING, GRES_CONF_SHARED, RUN_ENTRY,

@@ -89,7 +89,7 @@ pub use job::dependency::{
 pub use job::evaluation::Evaluation;
 pub use job::expedite::lease::{LeaseHolder, LeaseTerms, Witness};
 pub use job::het::{COMPONENTS_MAX, Het};
-pub use job::lifecycle::LOGIN_FAILURE;
+pub use job::launch_failure::{FailedProlog, LOGIN_FAILURE};
 pub use job::prolog::prolog_flags;
 pub use job::requeue_delay::RequeueDelay;
 pub use job::spec::{

@@ -42,6 +42,7 @@ Marks == {
     "fenced",      \* the lost node is fenced, its lease is over, or RequeueOnTimeout is set
     "grace",       \* the job is in the grace time of a preemption
     "nologin",     \* --get-user-env failed
+    "prolog",      \* a node's prolog failed
     "well",        \* the script exited with status 0
     "badly",       \* the script exited with another status, or on a signal
     "oom",
@@ -189,7 +190,8 @@ LaunchFailed(c) ==
     LET failed == FailedLaunch(job, c.answered) IN
     \/ Becomes(c, failed)
     \/ failed.base = "pending" /\ job' = [failed EXCEPT !.held = TRUE]
-    \/ failed.base = "failed" /\ Has(c, "nologin") /\ job' = Cancelled(job, c.answered)
+    \/ failed.base = "failed" /\ (Has(c, "nologin") \/ Has(c, "prolog"))
+       /\ job' = Cancelled(job, c.answered)
 
 \* Command::LaunchFailed, or Command::NodePrepared with a failure. Cluster::launch_failed,
 \* Cluster::node_prepared
@@ -279,6 +281,7 @@ WithOthers(c) ==
        \/ job.base = "pending" /\ \E base \in Terminal : job' = [job EXCEPT !.base = base]
        \/ Exists(job) /\ job.base # "pending"
           /\ Becomes(c, HeldToo(c, Requeued(job, c.answered)))
+       \/ Runs(job) /\ Has(c, "prolog") /\ job' = [Requeued(job, c.answered) EXCEPT !.held = TRUE]
 
 \* Command::Configure. Cluster::end_on_removed_nodes, Cluster::hold_unrunnable
 Configure(c) ==

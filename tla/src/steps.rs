@@ -412,6 +412,13 @@ impl Subject<'_> {
 
     /// Describes node reports and node state changes.
     fn describe_report(&self, command: &Command, about: &mut CommandView) {
+        if let Command::LaunchFailed { errno, .. }
+        | Command::NodePrepared { errno, .. }
+        | Command::BatchComplete { end: flurm_model::BatchEnd { errno, .. }, .. } = command
+            && *errno == ESLURMD_PROLOG_FAILED
+        {
+            about.marks.insert("prolog");
+        }
         let (kind, job, attempt, node) = match command {
             Command::LaunchConfirmed { job, attempt, node, .. } => {
                 ("confirmed", Some(*job), Some(*attempt), node)
@@ -533,6 +540,8 @@ fn describe_requeue(flags: RequeueFlags, about: &mut CommandView) {
         about.marks.insert("hold");
     }
 }
+
+const ESLURMD_PROLOG_FAILED: u32 = 4022;
 
 /// The outcomes that a batch completion permits.
 fn ends_of(end: &flurm_model::BatchEnd) -> Vec<&'static str> {

@@ -1,5 +1,6 @@
 //! Allocation requests from salloc and srun: create, query and release.
 
+use flurm_base::slurm::signal::SIGKILL;
 use flurm_base::slurm::spare_bits::REMOTE_CLIENT;
 use flurm_model::{
     AllocClient, Cluster, Command, Errno, Job, JobBase, JobFlags, MEMORY_SET, Reason,
@@ -22,6 +23,8 @@ use crate::view::job_shape::ANY;
 const READY: u32 = 1 | 2 | 4;
 /// The job runs, but its nodes are not ready (`READY_JOB_STATE`).
 const READY_JOB: u32 = 2;
+/// No prolog runs (`READY_PROLOG_STATE`). Alone, it means that the job has ended.
+const READY_PROLOG: u32 = 4;
 
 /// Validates an allocation request and proposes the job.
 pub(crate) fn allocate(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused> {
@@ -75,7 +78,9 @@ pub(crate) fn ready(cluster: &Cluster, job_id: u32) -> Result<Message, Refused> 
         _ if job.flags.has(JobFlags::CONFIGURING) => READY_JOB,
         JobBase::Running | JobBase::Suspended => READY,
         JobBase::Pending => 0,
-        _ => return Err(Errno::InvalidJobId.into()),
+        // The client exits once it sees the end, so it must have got the cause.
+        _ if cluster.steps_of(job.id).is_some_and(|steps| !steps.news.is_empty()) => READY_JOB,
+        _ => READY_PROLOG,
     };
     Ok(Message::ResponseJobReady(ReturnCode { return_code }))
 }
@@ -91,11 +96,15 @@ pub(crate) fn end_time(cluster: &Cluster, job_id: u32) -> Result<Message, Refuse
 /// Releases an allocation.
 pub(crate) fn complete(rpc: Rpc<'_>, end: &CompleteJobAllocation) -> Result<Decision, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
-    let job = job_to_report(caller, cluster, end.job.0.job_id)?.id;
-    let by = caller.actor(cluster.settings());
-    // Older clients send NO_VAL if they do not know the steps' exit status.
-    let status = if end.job_rc == NO_VAL { 0 } else { end.job_rc };
-    let command = Command::AllocationOver { at: now, job, by, status };
+    let job = job_to_report(caller, cluster, end.job.0.job_id)?;
+    let is_cancellable = job.base != JobBase::Pending && job.making_room.is_none();
+    let (job, by) = (job.id, caller.actor(cluster.settings()));
+    // A client that was interrupted, or the child that outlives a killed srun, sends no status.
+    let command = match end.job_rc {
+        NO_VAL if is_cancellable => Command::Kill { at: now, job, by, signal: SIGKILL, flags: 0 },
+        NO_VAL => Command::AllocationOver { at: now, job, by, status: 0 },
+        status => Command::AllocationOver { at: now, job, by, status },
+    };
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 

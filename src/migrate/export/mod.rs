@@ -12,7 +12,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, DependencyKind, DependencyState, Job, JobBase, JobFlags, annotation};
+use flurm_model::{Cluster, DependencyKind, DependencyState, Job, JobBase, JobFlags};
 use flurm_wire::UnixTime;
 use flurm_wire::token::sluid_text;
 
@@ -114,8 +114,7 @@ fn is_waiting(job: &Job) -> bool {
 /// The arrays with an unsuccessful task, on which a later `afterok` must fail.
 fn arrays_with_failure(cluster: &Cluster) -> BTreeSet<JobId> {
     let has_failed = |job: &&Job| {
-        job.is_finished() && job.base != JobBase::Completed
-            || job.spec.requests.has::<annotation::CancelledTasks>()
+        job.is_finished() && job.base != JobBase::Completed || cluster.has_lost_task(job.id)
     };
     cluster.jobs().filter(has_failed).filter_map(|job| Some(job.array.as_ref()?.job)).collect()
 }

@@ -199,6 +199,7 @@ impl Cluster {
     /// Removes a job and its steps. The job must exist.
     pub(crate) fn remove_job(&mut self, at: Time, id: JobId) {
         self.record_last(at, id, true);
+        self.remember_failed_task(at, id);
         self.submitted_requests.remove(&id);
         self.job_details.remove(&id);
         self.forget_run_time(id);

@@ -132,7 +132,10 @@ impl Cluster {
             }
             ClusterAct::LeaseLost(holder) => return Ok(self.lease_lost(cx, holder)),
             ClusterAct::LeaseFenced(holder) => return Ok(self.lease_fenced(cx, holder)),
-            ClusterAct::PurgeExpired => self.purge_expired(cx.at),
+            ClusterAct::PurgeExpired => match cx.addition {
+                Some(crate::Addition::Settings(new)) => self.setting_details = new.clone().into(),
+                None => self.purge_expired(cx.at),
+            },
             ClusterAct::PurgeJob(id) => return Ok(self.purge_job(cx, *id)),
             ClusterAct::EvaluateJob(id) => return Ok(self.evaluate_deferred_job(cx, *id)),
             ClusterAct::Finalize(version) if *version <= self.version() => return Ok(Reply::Stale),

@@ -3,18 +3,20 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Cluster, Command, CommandTexts};
+use crate::{Cluster, Command, CommandTexts, NodeName};
 
 /// An extra argument of a command, from cluster version 27. The handler finds it in its context. Stored:
 /// append variants.
 ///
 /// ```
 /// use flurm_base::Time;
-/// use flurm_model::{Addition, Cluster, ClusterAct, Command, Config, Reply, SettingDetails};
+/// use flurm_model::{Addition, Cluster, ClusterAct, Command, Reply, SettingDetails};
 ///
+/// let mut details = SettingDetails::default();
+/// details.has_epilog = true;
 /// let at = Time::from_secs(1_000);
-/// let command = Command::Configure { at, config: Box::new(Config::default()) };
-/// let command = command.with(Addition::Settings(SettingDetails::default()));
+/// let command = Command::OfCluster { at, act: ClusterAct::PurgeExpired };
+/// let command = command.with(Addition::Settings(details));
 ///
 /// // No leader can propose it while a replica may be too old to read it.
 /// let mut cluster = Cluster::default();
@@ -23,18 +25,22 @@ use crate::{Cluster, Command, CommandTexts};
 /// let entry = command.encode_for(&cluster).unwrap();
 /// assert_eq!(Command::decode(&entry).unwrap(), command);
 /// assert_eq!(cluster.apply(&command).reply, Reply::Done);
+/// assert!(cluster.setting_details().has_epilog);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Addition {
-    /// For [`Command::Configure`], which without it restores their defaults.
+    /// For [`crate::ClusterAct::PurgeExpired`], which it replaces.
     Settings(SettingDetails),
 }
 
 /// The settings from cluster version 27. Stored: append fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct SettingDetails {}
+pub struct SettingDetails {
+    /// Whether slurm.conf has an `Epilog`.
+    pub has_epilog: bool,
+}
 
 impl Addition {
     pub(crate) const fn version_needed(&self) -> u8 {
@@ -61,5 +67,13 @@ impl Cluster {
     /// The settings that [`Self::settings`] does not have.
     pub fn setting_details(&self) -> &SettingDetails {
         &self.setting_details
+    }
+
+    /// Whether the node takes no job because it is COMPLETING. An `Epilog` may rely on that, for example
+    /// to clean up after a user's last job. Without one, the node's other resources stay available.
+    pub fn awaits_epilog(&self, node: &NodeName) -> bool {
+        self.setting_details.has_epilog
+            && self.node_use(node).ending > 0
+            && !flurm_base::planted::is("model_starts_during_epilogs")
     }
 }

@@ -5,7 +5,8 @@ use flurm_base::{JobId, Span, Time};
 use crate::assoc::usage::{Rates, Real};
 use crate::cluster::apply::Context;
 use crate::job::control::SPECIAL_EXIT_TEXT;
-use crate::job::lifecycle::{ESLURM_AUTH_EXPIRED, Ending, open_nodes};
+use crate::job::launch_failure::ESLURM_AUTH_EXPIRED;
+use crate::job::lifecycle::{Ending, open_nodes};
 use crate::{
     Amounts, BatchEnd, CLUSTER_VERSION_LIMITS, Cluster, Event, Job, JobBase, JobFlags,
     LOGIN_FAILURE, NodeName, Reply, mail_types,

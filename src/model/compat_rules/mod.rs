@@ -9,6 +9,7 @@ mod dependencies;
 mod lifecycle;
 mod limits;
 mod priority;
+mod prologs;
 mod request;
 mod start;
 mod step;
@@ -21,6 +22,7 @@ pub(crate) use lifecycle::{
     charged_run, end_attempt, queue_end_mail, queue_new_attempt, rates, stamp_node,
 };
 pub(crate) use priority::factors;
+pub(crate) use prologs::{cancel_for_controller_prolog, fail_node_prolog};
 pub(crate) use request::*;
 pub(crate) use start::{check_start, choose, start};
 pub(crate) use step::place_step;

@@ -13,8 +13,8 @@ use flurm_base::{JobId, Time, fnv1a};
 use crate::cluster::apply::{Context, Events, Outcome, PRIORITY_FIRST};
 use crate::job::lifecycle::hold_for;
 use crate::{
-    Addition, CLUSTER_VERSION_LIMITS, Cluster, Config, Errno, Event, InitialState, KeepPartitions,
-    Node, NodeBase, NodeConf, NodeFlags, NodeName, Partition, PartitionConf, PartitionName, Reason,
+    CLUSTER_VERSION_LIMITS, Cluster, Config, Errno, Event, InitialState, KeepPartitions, Node,
+    NodeBase, NodeConf, NodeFlags, NodeName, Partition, PartitionConf, PartitionName, Reason,
     Refusal, Reply,
 };
 
@@ -34,8 +34,6 @@ impl Cluster {
         let before = (self.settings.clone(), self.nodes.clone(), self.partitions.clone());
         let max_times = self.max_times();
         self.settings = config.settings.clone().into();
-        self.setting_details =
-            cx.addition.map(|Addition::Settings(new)| new.clone()).unwrap_or_default().into();
         self.settings.keep_stored_associations(&before.0);
         if config.by_order {
             self.undo_changes();

@@ -3,7 +3,7 @@
 use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
-use crate::Cluster;
+use crate::{Cluster, FailedProlog};
 
 /// The state of one job from cluster version 27. An array task starts with that of its array's
 /// record. Stored: append fields.
@@ -11,6 +11,10 @@ use crate::Cluster;
 pub(crate) struct Details {
     /// The time up to which the job has been charged at earlier prices.
     pub(crate) charged_until: Option<Time>,
+    /// Why an allocation was cancelled, for its client.
+    pub(crate) failed_prolog: Option<FailedProlog>,
+    /// In the record with an array's ID: a task has failed, and its record has been purged.
+    pub(crate) has_purged_failure: bool,
 }
 
 impl Cluster {

@@ -9,41 +9,12 @@ use flurm_base::{AttemptId, JobId, Span, Time};
 use crate::cluster::apply::{Context, Nodes};
 use crate::cluster::index::{end_due, over_time_limit_of};
 use crate::job::expedite::Blame;
+use crate::job::launch_failure::ERRNOS_OF_RACES;
 use crate::{
     BatchEnd, CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_LIMITS, Cluster, EndCause, Event, Hold, Job,
     JobBase, JobFlags, Launch, NodeAllocationState, NodeFlags, NodeName, Reason, Reply, annotation,
     compat_rules,
 };
-
-const ESLURM_ALREADY_DONE: u32 = 2021;
-pub(crate) const ESLURM_AUTH_EXPIRED: u32 = 6001;
-const ESLURM_USER_ID_MISSING: u32 = 2010;
-const ESLURMD_CREDENTIAL_EXPIRED: u32 = 4007;
-const ESLURMD_CREDENTIAL_REVOKED: u32 = 4008;
-const ESLURMD_INVALID_ACCT_FREQ: u32 = 4003;
-const ESLURMD_KILL_JOB_ALREADY_COMPLETE: u32 = 4002;
-const ESLURMD_STEP_NOTRUNNING: u32 = 4027;
-/// Errnos that indicate a late request rather than a faulty node.
-const ERRNOS_OF_RACES: [u32; 4] = [
-    ESLURM_ALREADY_DONE,
-    ESLURMD_KILL_JOB_ALREADY_COMPLETE,
-    ESLURMD_CREDENTIAL_REVOKED,
-    ESLURMD_STEP_NOTRUNNING,
-];
-/// Errnos that are the fault of the request.
-const ERRNOS_OF_REQUESTS: [u32; 4] = [
-    ESLURM_USER_ID_MISSING,
-    ESLURMD_INVALID_ACCT_FREQ,
-    ESLURMD_CREDENTIAL_EXPIRED,
-    ESLURM_AUTH_EXPIRED,
-];
-/// ESLURMD_PROLOG_FAILED.
-const ERRNO_PROLOG_FAILED: u32 = 4022;
-/// The wait status of `exit 1`.
-const STATUS_EXIT_1: u32 = 1 << 8;
-/// The errno and status with which a node reports that `--get-user-env` failed. The errno drains
-/// the node in no release.
-pub const LOGIN_FAILURE: (u32, u32) = (ESLURM_USER_ID_MISSING, STATUS_EXIT_1);
 
 /// How an attempt ends.
 pub(crate) struct Ending {
@@ -304,74 +275,8 @@ impl Cluster {
         if batch_host(job) != Some(node) {
             return Reply::Stale;
         }
-        self.drain_at_fault(cx, node, errno);
-        self.fail_launch(cx, id, errno, 0);
+        self.fail_launch_on(cx, id, node, errno, 0);
         Reply::Done
-    }
-
-    /// Handles a launch failure: requeues, holds or fails the job.
-    pub(crate) fn fail_launch(&mut self, cx: &mut Context<'_>, id: JobId, errno: u32, status: u32) {
-        let job = &self.jobs[&id];
-        let forced = self.settings.programs.has(crate::prolog_flags::FORCE_REQUEUE)
-            && errno == ERRNO_PROLOG_FAILED
-            && job.is_batch();
-        let lacks_login = (errno, status) == LOGIN_FAILURE
-            && !flurm_base::planted::is("model_retries_failed_logins");
-        if lacks_login && !self.may_requeue(job) {
-            let ending = Ending::new(JobBase::Cancelled, EndCause::Killed, Reason::None);
-            return self.end_attempt(cx, id, ending);
-        }
-        if !self.may_requeue(job) && !forced {
-            let mut ending = Ending::new(JobBase::Failed, EndCause::Killed, Reason::Launch);
-            ending.exit_status = if status == 0 { STATUS_EXIT_1 } else { status };
-            self.end_attempt(cx, id, ending);
-            return;
-        }
-        flurm_base::sometimes!("a job was requeued because its launch failed");
-        let failures_max = self.settings.batch_requeue_max;
-        self.change_job(cx.at, id, |job, _| {
-            job.launch_failures = job.launch_failures.saturating_add(1);
-        });
-        self.requeue_attempt(cx, id, Reason::Launch);
-        let failures = self.jobs[&id].launch_failures;
-        flurm_base::sometimes!(
-            failures > failures_max,
-            "a job was held after too many failed launches"
-        );
-        let (reason, text) = if failures > failures_max {
-            (Reason::MaxRequeue, "launch failure limit exceeded requeued held")
-        } else if lacks_login {
-            (Reason::HeldUser, "user env retrieval failed requeued held")
-        } else if errno == ERRNO_PROLOG_FAILED
-            && !self.settings.programs.has(crate::prolog_flags::RETRY_ELSEWHERE)
-        {
-            (Reason::HeldUser, "launch failed requeued held")
-        } else {
-            return;
-        };
-        self.change_job(cx.at, id, |job, _| {
-            hold_for(job, reason, text);
-            job.hold = Hold::User;
-            if reason == Reason::MaxRequeue {
-                job.flags.set(JobFlags::REQUEUE_HOLD, true);
-                job.launch_failures = 0;
-            }
-        });
-    }
-
-    /// Drains a node if `errno` indicates that it cannot run jobs.
-    pub(crate) fn drain_at_fault(&mut self, cx: &mut Context<'_>, node: &NodeName, errno: u32) {
-        let harmless = ERRNOS_OF_RACES.contains(&errno) || ERRNOS_OF_REQUESTS.contains(&errno);
-        let blind = flurm_base::planted::is("model_keeps_bad_nodes");
-        if errno == 0 || harmless || blind {
-            return;
-        }
-        let reason = match errno {
-            ERRNO_PROLOG_FAILED => "Prolog error",
-            _ => "batch job complete failure",
-        };
-        flurm_base::sometimes!("a node was drained because it failed a job");
-        self.drain(cx, node, reason);
     }
 
     /// Drains a node as `SlurmUser`. A node that is already drained keeps its reason.
@@ -405,8 +310,7 @@ impl Cluster {
         }
         let failed = end.errno != 0 && !ERRNOS_OF_RACES.contains(&end.errno);
         if failed {
-            self.drain_at_fault(cx, &end.node, end.errno);
-            self.fail_launch(cx, end.job, end.errno, end.status);
+            self.fail_launch_on(cx, end.job, &end.node, end.errno, end.status);
             return Reply::Done;
         }
         let ending = ending_of(end);

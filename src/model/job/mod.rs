@@ -11,6 +11,7 @@ pub(crate) mod expedite;
 pub(crate) mod het;
 mod last_attempt;
 mod last_tried;
+pub(crate) mod launch_failure;
 pub(crate) mod lifecycle;
 mod limit_reasons;
 mod preference;

@@ -7,7 +7,11 @@
 use flurm_base::{AttemptId, JobId};
 
 use crate::cluster::apply::Context;
-use crate::{Cluster, Event, Job, JobBase, JobFlags, NodeName, Order, ProgramRules, Reason, Reply};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
+use crate::{
+    Cluster, Event, Job, JobBase, JobFlags, NodeAllocationState, NodeName, Order, ProgramRules,
+    Reason, Reply,
+};
 
 /// `PrologFlags` (slurm.h, `PROLOG_FLAG_*`).
 pub mod prolog_flags {
@@ -89,6 +93,16 @@ impl Cluster {
         })
     }
 
+    /// Whether the node may run the prolog before the job's first step there, as it does without
+    /// `PrologFlags=Alloc`. It then reports only a failure.
+    fn runs_prolog_late(&self, job: &Job, node: &NodeName) -> bool {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return false;
+        }
+        let share = job.allocation.as_ref().and_then(|all| all.share(node));
+        share.is_some_and(|share| share.state == NodeAllocationState::Held)
+    }
+
     /// Handles the result of a node's prolog.
     pub(crate) fn node_prepared(
         &mut self,
@@ -99,13 +113,14 @@ impl Cluster {
         errno: u32,
     ) -> Reply {
         let job = self.jobs.get(&id).filter(|job| job.attempt == attempt);
-        if !job.is_some_and(|job| job.unready.contains(node)) {
+        if !job.is_some_and(|job| {
+            job.unready.contains(node) || errno != 0 && self.runs_prolog_late(job, node)
+        }) {
             return Reply::Stale;
         }
         if errno != 0 {
             flurm_base::sometimes!("a node could not be made ready for a job");
-            self.drain_at_fault(cx, node, errno);
-            self.fail_launch(cx, id, errno, 0);
+            self.fail_launch_on(cx, id, node, errno, 0);
             return Reply::Done;
         }
         let rules = self.settings.programs;
@@ -122,7 +137,7 @@ impl Cluster {
 mod tests {
     use super::*;
     use crate::test_support::{Fixture, config, name, spec};
-    use crate::{Command, JobSpec, Size};
+    use crate::{Addition, ClusterAct, Command, JobSpec, SettingDetails, Size};
 
     fn fixture(flags: u16) -> Fixture {
         let mut fixture = Fixture::new(2);
@@ -185,9 +200,52 @@ mod tests {
     }
 
     #[test]
+    fn prolog_failure_before_a_step_holds_the_job() {
+        let mut fixture = fixture(0);
+        let job = submits(&mut fixture);
+        fixture.starts(job, &["n1", "n2"]);
+        assert_eq!(ready(&mut fixture, job, "n2", 0), Reply::Stale);
+        assert_eq!(ready(&mut fixture, job, "n2", 4022), Reply::Done);
+        assert_eq!(ready(&mut fixture, job, "n2", 4022), Reply::Stale);
+        fixture.epilog(job, "n1");
+        fixture.epilog(job, "n2");
+        assert_eq!(fixture.job(job).reason_text, "launch failed requeued held");
+        assert_eq!(fixture.cluster.node("n2").unwrap().reason, "Prolog error");
+    }
+
+    #[test]
+    fn prolog_failure_cancels_an_allocation_and_names_the_node() {
+        let mut fixture = fixture(flags::ALLOC);
+        let job = fixture.try_submit(JobSpec { batch: None, ..spec() }).unwrap();
+        fixture.starts(job, &["n2"]);
+        ready(&mut fixture, job, "n2", 4022);
+        assert_eq!(fixture.state(job), "Cancelled+COMPLETING");
+        assert_eq!(fixture.job(job).ended_by, Some(0));
+        let message = fixture.cluster.failed_prolog(job).unwrap().to_string();
+        assert_eq!(message, "Prolog failure on node n2");
+    }
+
+    #[test]
+    fn no_job_starts_on_a_node_that_runs_an_epilog() {
+        for has_epilog in [false, true] {
+            let mut fixture = fixture(0);
+            let command = Command::OfCluster { at: fixture.now, act: ClusterAct::PurgeExpired };
+            fixture.apply(&command.with(Addition::Settings(SettingDetails { has_epilog })));
+            let (first, second) = (fixture.runs("n1"), fixture.submits());
+            fixture.ends(first, "n1", 0);
+            let start = fixture.start_of(second, &["n1"]);
+            fixture.schedule(vec![start.clone()]);
+            assert_eq!(fixture.state(second), if has_epilog { "Pending" } else { "Running" });
+            fixture.epilog(first, "n1");
+            fixture.schedule(vec![start]);
+            assert_eq!(fixture.state(second), "Running");
+        }
+    }
+
+    #[test]
     fn force_requeue_overrides_no_requeue() {
         for (flags, state) in
-            [(flags::ALLOC, "Failed"), (flags::ALLOC | flags::FORCE_REQUEUE, "Pending")]
+            [(flags::ALLOC, "Cancelled"), (flags::ALLOC | flags::FORCE_REQUEUE, "Pending")]
         {
             let mut fixture = fixture(flags);
             let job = fixture.try_submit(JobSpec { requeue: Some(false), ..spec() }).unwrap();

@@ -210,6 +210,9 @@ impl Cluster {
             if !serves || !may || !members.contains(&placement.node) {
                 return Err(StartRefusal::Node);
             }
+            if self.awaits_epilog(&placement.node) {
+                return Err(StartRefusal::Resources);
+            }
             let context =
                 self.context(&placement.node, job, &start.partition, &fences, selected.get(nth));
             self.check_free_resources(job, spec, node, placement, conf, &context)?;

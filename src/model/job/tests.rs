@@ -534,7 +534,7 @@ fn a_failed_prolog_drains_the_node_and_holds_the_job() {
 fn a_job_whose_launches_keep_failing_is_held() {
     let mut fixture = Fixture::new(8);
     let job = fixture.submits();
-    for number in 1..=6 {
+    for number in 1..=5 {
         let node = format!("n{number}");
         fixture.starts(job, &[&node]);
         let (at, attempt) = (fixture.now, fixture.attempt(job));
@@ -543,7 +543,7 @@ fn a_job_whose_launches_keep_failing_is_held() {
     }
     assert_eq!(fixture.job(job).reason, Reason::MaxRequeue);
     assert_eq!(fixture.job(job).priority, 0);
-    assert_eq!(fixture.job(job).restarts, 6);
+    assert_eq!(fixture.job(job).restarts, 5);
 }
 
 #[test]

@@ -204,7 +204,7 @@ pub(crate) fn occupants(cluster: &Cluster, snapshot: &Snapshot) -> Occupants {
             cpus: cpus_blocked(cluster, share),
             memory_mb: share.memory_mb,
             tasks: share.tasks,
-            whole_node: share.whole_node,
+            whole_node: crate::snapshot::build::closes_node(cluster, share),
             shared: share.is_shared(),
             gres: share.gres.iter().map(taken).collect(),
         };

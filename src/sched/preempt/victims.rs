@@ -144,7 +144,7 @@ impl PreemptCandidates {
                         cpus_blocked(cluster, share)
                     },
                     memory_mb: share.memory_mb,
-                    whole_node: share.whole_node,
+                    whole_node: crate::snapshot::build::closes_node(cluster, share),
                     shared: share.is_shared(),
                     gres: crate::snapshot::build::gres_counts(cluster, share),
                     stays: held && (is_aside || mode == Some(PreemptMode::Suspend)),

@@ -222,7 +222,7 @@ pub(super) fn node_view(cluster: &Cluster, node: &Node, rooms: Rooms) -> NodeVie
         cpus_alone: used.cpus_of(&node.conf).saturating_sub(used.shared),
         memory_used_mb: used.memory_mb,
         jobs: used.jobs,
-        whole_node_taken: used.whole_node_jobs > 0,
+        whole_node_taken: used.whole_node_jobs > 0 || cluster.awaits_epilog(&node.conf.name),
         tenants: cluster.tenants(&node.conf.name),
         gres_used: gres_used(cluster, &node.conf.name),
         way_up: Arc::default(),
@@ -275,12 +275,18 @@ pub(super) fn add_leaves(
                 node,
                 cpus: aside.left_by(job, share),
                 memory_mb: share.memory_mb,
-                whole_node: share.whole_node,
+                whole_node: closes_node(cluster, share),
                 shared: share.is_shared(),
                 gres: gres_counts(cluster, share),
             });
         }
     }
+}
+
+/// Whether no other job can start on the node until this allocation is freed.
+pub(crate) fn closes_node(cluster: &Cluster, share: &NodeAllocation) -> bool {
+    share.whole_node
+        || share.state != NodeAllocationState::Held && cluster.awaits_epilog(&share.node)
 }
 
 /// Marks as taken the nodes in the base blocks of `--exclusive=topo` jobs, and those that expediting

@@ -19,6 +19,7 @@ pub(crate) mod peer_liveness;
 pub(crate) mod power;
 mod priorities;
 pub(crate) mod scheduler;
+mod setting_details;
 mod signals;
 pub(crate) mod site_factor;
 pub(crate) mod srun_ping;
@@ -135,10 +136,12 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64, backlog: Option<Bac
     let mut energy = EnergyPoller::default();
     let mut accounting = accounting::LeaderTasks::default();
     let mut federation = FederationTasks::default();
+    let mut details = setting_details::SettingDetailsTask::default();
     let mut timers = Timers::new(term, controller.env().clock().wall());
     let mut watch = controller.raft().watch();
     while controller.leading() == Some(term) {
         let _ = watch.current();
+        details.poll(controller).await;
         if timers.poll(controller).await.is_err() {
             E::Rt::sleep(RETRY_DELAY.get()).await;
         }

@@ -8,10 +8,11 @@ pub(crate) use flurm_base::slurm::signal::SIGKILL;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_ctld::{Refused, ViewContext};
 use flurm_model::{
-    Actor, AllocClient, AllocationNotice, Cluster, Command, JobBase, NodeName, Reason, StepSpec,
+    Actor, AllocClient, AllocationNotice, Cluster, Command, Job, JobBase, NodeName, Reason,
+    StepSpec,
 };
 use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
-use flurm_wire::messages::{JobNotify, JobStepKill, SrunUserMsg};
+use flurm_wire::messages::{JobNotify, JobStepKill, SrunNodes, SrunUserMsg};
 use flurm_wire::records::{SbcastAnswer, SbcastBody};
 use flurm_wire::{Errno, JobRef, Message, Release, StepId};
 
@@ -373,11 +374,15 @@ pub(crate) async fn send_notice<E: Env>(
             Some(_) => Message::ResponseHetJobAllocation(view.allocations(job)),
             None => Message::ResponseResourceAllocation(Box::new(view.allocation(job))),
         };
-        Some((client, granted))
+        Some((client, granted, cause_of_end(view.cluster, job)))
     })?;
     let knows = news == AllocationNotice::Allocated && reply_had_nodes(controller, job).await;
-    if let Some((client, granted)) = found.flatten().filter(|_| !knows) {
+    if let Some((client, granted, cause)) = found.flatten().filter(|_| !knows) {
         let AllocClient { host, allocation_port, message_port, release } = &client;
+        if let Some(cause) = cause.filter(|_| news == AllocationNotice::Over && failures == 0) {
+            // Only a diagnostic. The next message shows whether the client is reachable.
+            _ = send(controller, host, *message_port, *release, &cause).await;
+        }
         let (port, message) = match news {
             AllocationNotice::Allocated => (*allocation_port, granted),
             AllocationNotice::Over => {
@@ -398,6 +403,17 @@ pub(crate) async fn send_notice<E: Env>(
     }
     let at = controller.env().clock().wall();
     commit(controller, &Command::NewsTold { at, job, attempt, news }).await
+}
+
+/// The message that tells a client of the failure that has ended its job.
+fn cause_of_end(cluster: &Cluster, job: &Job) -> Option<Message> {
+    if let Some(prolog) = cluster.failed_prolog(job.id) {
+        let text = SrunUserMsg { job: JobRef::job(job.id.0), msg: Some(prolog.to_string()) };
+        return Some(Message::SrunUserMsg(text));
+    }
+    let node = job.failed_node.as_ref().filter(|_| job.base == JobBase::NodeFail)?;
+    let step_id = StepId::job(job.id.0).with_sluid(job.attempt.0);
+    Some(Message::SrunNodeFail(SrunNodes { step_id, nodelist: Some(node.to_string()) }))
 }
 
 /// Notifies a job's sruns of its termination. Acts only for the batch host, hence once per job.

@@ -9,17 +9,16 @@ use flurm_node::launch::{SpankOrder, extern_step_order, job_facts};
 use flurm_node::ledger::LaunchVerdict;
 use flurm_rt::Env;
 use flurm_wire::launch_fields::{lease_of, names_other_spool, run_of, term_of};
-use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch};
-use flurm_wire::{EXTERN_STEP, Errno, JobRef, Message, Release, StepId};
+use flurm_wire::records::{CredentialBody, PrologLaunch};
+use flurm_wire::{EXTERN_STEP, Errno, Release};
 
 use crate::net::rpc::TRY_AGAIN;
 use crate::node::job::attempts::{self, Attempt};
 use crate::node::job::{programs, prolog, steps};
 use crate::node::state::NodeDaemon;
-use crate::node::trial::{failure, orders, tree};
+use crate::node::trial::{orders, tree};
 use crate::node::{lease, register, spank};
 use crate::spool::plugins::died_in_callback;
-use crate::spool::report::send_until_acknowledged;
 use crate::task::detach;
 
 /// Accepts the request. The result is reported separately, because a prolog may run for long.
@@ -95,17 +94,7 @@ async fn prepare_and_report<E: Env>(
         Err(errno) => errno,
     };
     if attempt.is_launched() && errno != Errno::ESLURMD_CREDENTIAL_REVOKED {
-        // First, because slurmctld starts the job after the report, whatever its result.
-        if errno != Errno::SLURM_SUCCESS {
-            Box::pin(failure::give_up(&attempt, errno)).await;
-        }
-        let step = StepId::job(job.0).with_sluid(attempt.id.0);
-        let report = Message::RequestCompleteProlog(PrologComplete {
-            job: JobRef(step),
-            node_name: Some(daemon.conf().name.clone()),
-            prolog_rc: errno.0,
-        });
-        send_until_acknowledged(daemon.setup(), &report).await;
+        prolog::report(&attempt, errno).await;
     }
     daemon.end_prepare(job, attempt.id);
 }
@@ -125,7 +114,7 @@ async fn run_prolog_and_extern_step<E: Env>(
     if first {
         begin_extern_step(daemon, launch, body).await?;
     }
-    prolog::await_for_step(attempt).await?;
+    prolog::await_success(attempt).await?;
     if contains && !first {
         begin_extern_step(daemon, launch, body).await?;
     }

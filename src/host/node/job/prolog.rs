@@ -12,8 +12,8 @@ use flurm_node::launch::job_facts;
 use flurm_node::programs::{JobExit, JobFacts, ScriptContext};
 use flurm_rt::{Env, Fs, Mutex as AsyncMutex};
 use flurm_wire::launch_fields::term_of;
-use flurm_wire::records::{KillJob, UpdateNode};
-use flurm_wire::{Errno, Message, NO_VAL, Release};
+use flurm_wire::records::{KillJob, PrologComplete, UpdateNode};
+use flurm_wire::{Errno, JobRef, Message, NO_VAL, Release, StepId};
 
 use super::error::PrepareError;
 use crate::node::job::attempts::{self, Attempt};
@@ -228,11 +228,11 @@ pub(crate) async fn resume_batch<E: Env>(attempt: &Attempt<E>) -> bool {
     }
 }
 
-/// Waits for the attempt's prolog before a step starts. Drains the node if it fails.
+/// Waits for the attempt's prolog. Drains the node if it fails, also for an attempt that has ended.
 ///
 /// # Errors
-/// The errno for srun.
-pub(crate) async fn await_for_step<E: Env>(attempt: &Attempt<E>) -> Result<(), Errno> {
+/// It has failed, or the attempt has ended.
+pub(crate) async fn await_success<E: Env>(attempt: &Attempt<E>) -> Result<(), Errno> {
     let before = prolog_state(attempt).await;
     if before == PrologState::Clear {
         return Ok(());
@@ -242,6 +242,34 @@ pub(crate) async fn await_for_step<E: Env>(attempt: &Attempt<E>) -> Result<(), E
         detach::<E>(drain(attempt.daemon.clone(), REASON));
     }
     cleared
+}
+
+/// Waits for the attempt's prolog before a step starts, and reports its failure.
+///
+/// # Errors
+/// The errno for srun.
+pub(crate) async fn await_for_step<E: Env>(attempt: &Attempt<E>) -> Result<(), Errno> {
+    let result = await_success(attempt).await;
+    if result == Err(Errno::ESLURMD_PROLOG_FAILED) {
+        let attempt = attempt.daemon.attempt(attempt.job, attempt.id);
+        detach::<E>(async move { Box::pin(report(&attempt, Errno::ESLURMD_PROLOG_FAILED)).await });
+    }
+    result
+}
+
+/// Reports the result of the attempt's preparation.
+pub(crate) async fn report<E: Env>(attempt: &Attempt<E>, errno: Errno) {
+    let daemon = &attempt.daemon;
+    // First, because slurmctld starts the job after the report, whatever its result.
+    if errno != Errno::SLURM_SUCCESS {
+        Box::pin(failure::give_up(attempt, errno)).await;
+    }
+    let report = Message::RequestCompleteProlog(PrologComplete {
+        job: JobRef(StepId::job(attempt.job.0).with_sluid(attempt.id.0)),
+        node_name: Some(daemon.conf().name.clone()),
+        prolog_rc: errno.0,
+    });
+    send_until_acknowledged(daemon.setup(), &report).await;
 }
 
 /// Asks the controllers to drain this node.

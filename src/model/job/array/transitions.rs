@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
-use flurm_base::JobId;
+use flurm_base::{JobId, Time};
 
 use crate::cluster::apply::Context;
-use crate::{Cluster, Errno, Event, Job, JobSpec, Refusal, Start, StartRefusal, TaskSet};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
+use crate::{
+    Cluster, Errno, Event, Job, JobBase, JobSpec, Refusal, Start, StartRefusal, TaskSet, annotation,
+};
 
 impl Cluster {
     /// Validates an array request against the configured limits.
@@ -36,6 +39,30 @@ impl Cluster {
         let Some(membership) = &job.array else { return false };
         let running = self.index.arrays.get(&membership.job).map_or(0, |array| array.running);
         membership.running_max.is_some_and(|most| running >= most)
+    }
+
+    /// Notes the failure of a task whose record is about to be purged.
+    pub(crate) fn remember_failed_task(&mut self, at: Time, id: JobId) {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return;
+        }
+        let job = &self.jobs[&id];
+        let has_failed = job.is_finished() && job.base != JobBase::Completed;
+        let array = job.array.as_ref().map(|array| array.job).filter(|it| has_failed && *it != id);
+        if let Some(array) =
+            array.filter(|it| self.jobs.contains_key(it) && !self.has_lost_task(*it))
+        {
+            self.change_details(at, array, |details| details.has_purged_failure = true);
+        }
+    }
+
+    /// Whether an array has an unsuccessful task without a record: a purged one, or one that was cancelled
+    /// before it got one.
+    pub fn has_lost_task(&self, array: JobId) -> bool {
+        self.details(array).is_some_and(|details| details.has_purged_failure)
+            || self
+                .job(array)
+                .is_some_and(|job| job.spec.requests.has::<annotation::CancelledTasks>())
     }
 
     /// How many tasks the scheduler may start from a record; 1 for a job that is not an array.

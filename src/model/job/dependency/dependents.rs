@@ -11,8 +11,7 @@ use crate::job::array::Tally;
 use crate::job::dependency::{Progress, evaluate};
 use crate::{
     CLUSTER_VERSION_LIMITS, Cluster, Dependencies, Dependency, DependencyKind, DependencyState,
-    DependencyTasks, Errno, Event, Hold, Job, JobBase, JobFlags, Reason, Refusal, annotation,
-    compat_rules,
+    DependencyTasks, Errno, Event, Hold, Job, JobBase, JobFlags, Reason, Refusal, compat_rules,
 };
 
 /// Maximum search depth for circular dependencies (`max_depend_depth`).
@@ -323,10 +322,7 @@ impl Cluster {
             DependencyTasks::None => self.jobs.get(&one.job).into_iter().collect(),
             DependencyTasks::All => {
                 if let Some(progress) = tallied(array?.tally, one.kind) {
-                    let own = self.jobs.get(&one.job).map(|job| &job.spec.requests);
-                    let is_cancelled =
-                        own.is_some_and(|own| own.has::<annotation::CancelledTasks>());
-                    let succeeded = progress.succeeded && !is_cancelled;
+                    let succeeded = progress.succeeded && !self.has_lost_task(one.job);
                     return Some(Progress { succeeded, ..progress });
                 }
                 array?.records.iter().filter_map(|id| self.jobs.get(id)).collect()

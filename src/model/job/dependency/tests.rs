@@ -176,8 +176,12 @@ fn array_dependency_remembers_purged_failures() {
     fixture.passes(301);
     fixture.apply(&crate::Command::Purge { at: fixture.now });
     assert!(fixture.cluster.job(JobId(4)).is_none(), "the failed task is purged");
+    let (later, on_failure) =
+        (fixture.submit_dependent("afterok:1"), fixture.submit_dependent("afternotok:1"));
     fixture.begins(id);
     fixture.finishes(id, "n1", 0);
+    assert_eq!(fixture.dependency_status(later), never("afterok:1_*(failed)"));
+    assert_eq!(fixture.dependency_status(on_failure), free());
     assert_eq!(fixture.dependency_status(all), never("afterok:1_*(failed)"));
     assert_eq!(fixture.dependency_status(one), free());
 }

@@ -4,8 +4,9 @@ use flurm_base::{AttemptId, JobId};
 
 use super::JobProgram;
 use crate::cluster::apply::Context;
-use crate::job::lifecycle::Ending;
-use crate::{Cluster, EndCause, Event, Job, JobBase, JobFlags, Order, Reason, Reply};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
+use crate::{Cluster, Event, Job, JobFlags, Order, Reason, Reply};
+use crate::{FailedProlog, compat_rules};
 
 impl Cluster {
     /// Orders for the outstanding programs.
@@ -52,9 +53,15 @@ impl Cluster {
             flurm_base::sometimes!("a job was requeued because the controller's prolog failed");
             self.requeue_attempt(cx, id, Reason::None);
         } else {
-            let ending = Ending::new(JobBase::Cancelled, EndCause::Killed, Reason::None);
-            self.end_attempt(cx, id, ending);
+            self.cancel_for_controller_prolog(cx, id);
         }
+    }
+
+    fn cancel_for_controller_prolog(&mut self, cx: &mut Context<'_>, id: JobId) {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return compat_rules::cancel_for_controller_prolog(self, cx, id);
+        }
+        self.cancel_for_prolog(cx, id, FailedProlog::Controller);
     }
 
     /// Clears CONFIGURING once the job's nodes have booted and `PrologSlurmctld` has finished.

@@ -1,0 +1,39 @@
+//! Commits the [`flurm_model::SettingDetails`] of the configuration in force. They follow it in an entry of their own,
+//! so that a cluster also gets them after an import or the finalization of an upgrade.
+
+use flurm_model::{Addition, ClusterAct, Command};
+use flurm_rt::{Clock, Env};
+
+use crate::controller::state::Controller;
+
+/// The configuration's serial number and the cluster version at the last comparison in this term.
+#[derive(Default)]
+pub(super) struct SettingDetailsTask(Option<(u64, u8)>);
+
+impl SettingDetailsTask {
+    pub(super) async fn poll<E: Env>(&mut self, controller: &Controller<E>) {
+        let (in_force, version) = {
+            let replica = controller.locked();
+            (replica.cluster().settings().files, replica.cluster().version())
+        };
+        if self.0 == Some((in_force.serial, version)) {
+            return;
+        }
+        let (setup, at) = (controller.setup(), controller.env().clock().wall());
+        let files = setup.files();
+        let details = flurm_ctld::setting_details(&files.conf);
+        let differs = *controller.locked().cluster().setting_details() != details;
+        let command = Command::OfCluster { at, act: ClusterAct::PurgeExpired };
+        let command = command.with(Addition::Settings(details));
+        // An election changes no setting, so stale files do not count.
+        let is_due = differs
+            && command.version_needed() <= version
+            && setup
+                .cluster_config(&files)
+                .await
+                .is_ok_and(|it| it.settings.files.digest == in_force.digest);
+        if !is_due || controller.propose(&command).await.is_ok() {
+            self.0 = Some((in_force.serial, version));
+        }
+    }
+}

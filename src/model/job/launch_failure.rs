@@ -1,0 +1,213 @@
+//! What happens to a job and its node when a launch or a prolog fails.
+
+use std::fmt;
+
+use flurm_base::JobId;
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::apply::Context;
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
+use crate::job::lifecycle::{Ending, hold_for};
+use crate::{
+    Cluster, EndCause, Hold, JobBase, JobFlags, Node, NodeName, Reason, compat_rules, prolog_flags,
+};
+
+const ESLURM_ALREADY_DONE: u32 = 2021;
+pub(crate) const ESLURM_AUTH_EXPIRED: u32 = 6001;
+const ESLURM_USER_ID_MISSING: u32 = 2010;
+const ESLURMD_CREDENTIAL_EXPIRED: u32 = 4007;
+const ESLURMD_CREDENTIAL_REVOKED: u32 = 4008;
+const ESLURMD_INVALID_ACCT_FREQ: u32 = 4003;
+const ESLURMD_KILL_JOB_ALREADY_COMPLETE: u32 = 4002;
+const ESLURMD_STEP_NOTRUNNING: u32 = 4027;
+/// Errnos that indicate a late request rather than a faulty node.
+pub(super) const ERRNOS_OF_RACES: [u32; 4] = [
+    ESLURM_ALREADY_DONE,
+    ESLURMD_KILL_JOB_ALREADY_COMPLETE,
+    ESLURMD_CREDENTIAL_REVOKED,
+    ESLURMD_STEP_NOTRUNNING,
+];
+/// Errnos that are the fault of the request.
+const ERRNOS_OF_REQUESTS: [u32; 4] = [
+    ESLURM_USER_ID_MISSING,
+    ESLURMD_INVALID_ACCT_FREQ,
+    ESLURMD_CREDENTIAL_EXPIRED,
+    ESLURM_AUTH_EXPIRED,
+];
+/// ESLURMD_PROLOG_FAILED.
+const ERRNO_PROLOG_FAILED: u32 = 4022;
+/// The wait status of `exit 1`.
+const STATUS_EXIT_1: u32 = 1 << 8;
+/// The errno and status with which a node reports that `--get-user-env` failed. The errno drains
+/// the node in no release.
+pub const LOGIN_FAILURE: (u32, u32) = (ESLURM_USER_ID_MISSING, STATUS_EXIT_1);
+
+/// The prolog for whose failure an allocation was cancelled. Stored: append variants.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum FailedProlog {
+    /// `Prolog`, on this node.
+    Node(NodeName),
+    /// `PrologSlurmctld`.
+    Controller,
+}
+
+/// The message for the allocation's client.
+impl fmt::Display for FailedProlog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Node(node) => write!(f, "Prolog failure on node {node}"),
+            Self::Controller => f.write_str("PrologSlurmctld failed, job killed"),
+        }
+    }
+}
+
+impl Cluster {
+    /// The prolog for whose failure an allocation was cancelled.
+    pub fn failed_prolog(&self, id: JobId) -> Option<&FailedProlog> {
+        self.details(id)?.failed_prolog.as_ref()
+    }
+
+    /// Handles a node's report that it could not run its part of a job.
+    pub(crate) fn fail_launch_on(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: JobId,
+        node: &NodeName,
+        errno: u32,
+        status: u32,
+    ) {
+        self.drain_at_fault(cx, node, errno);
+        match errno {
+            ERRNO_PROLOG_FAILED => self.fail_node_prolog(cx, id, node, status),
+            _ => self.fail_launch(cx, id, errno, status),
+        }
+    }
+
+    /// Requeues a job whose launch has failed, or else ends it.
+    pub(crate) fn fail_launch(&mut self, cx: &mut Context<'_>, id: JobId, errno: u32, status: u32) {
+        let lacks_login = (errno, status) == LOGIN_FAILURE
+            && !flurm_base::planted::is("model_retries_failed_logins");
+        if self.may_requeue(&self.jobs[&id]) {
+            let hold = lacks_login.then_some("user env retrieval failed requeued held");
+            return self.retry_launch(cx, id, Reason::Launch, hold);
+        }
+        let mut ending = Ending::new(JobBase::Cancelled, EndCause::Killed, Reason::None);
+        if !lacks_login {
+            ending = Ending::new(JobBase::Failed, EndCause::Killed, Reason::Launch);
+            ending.exit_status = if status == 0 { STATUS_EXIT_1 } else { status };
+        }
+        self.end_attempt(cx, id, ending);
+    }
+
+    /// Requeues and holds a job with all of its components, or else cancels it (`_launch_job_fail`).
+    fn fail_node_prolog(&mut self, cx: &mut Context<'_>, id: JobId, node: &NodeName, status: u32) {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return compat_rules::fail_node_prolog(self, cx, id, status);
+        }
+        if !self.requeues_after_prolog(id) {
+            return self.cancel_for_prolog(cx, id, FailedProlog::Node(node.clone()));
+        }
+        let hold = self.hold_after_prolog();
+        self.retry_launch(cx, id, Reason::Cleaning, hold);
+        let Some(text) = hold else { return };
+        for member in self.components(&self.jobs[&id]) {
+            if self
+                .job(member)
+                .is_some_and(|it| it.base == JobBase::Pending && it.hold == Hold::None)
+            {
+                self.hold_after_launch(cx, member, Reason::HeldUser, text);
+            }
+        }
+    }
+
+    pub(crate) fn requeues_after_prolog(&self, id: JobId) -> bool {
+        let job = &self.jobs[&id];
+        self.may_requeue(job)
+            || job.is_batch() && self.settings.programs.has(prolog_flags::FORCE_REQUEUE)
+    }
+
+    /// The text of the hold, unless `nohold_on_prolog_fail` is set.
+    pub(crate) fn hold_after_prolog(&self) -> Option<&'static str> {
+        let holds = !self.settings.programs.has(prolog_flags::RETRY_ELSEWHERE);
+        holds.then_some("launch failed requeued held")
+    }
+
+    /// Cancels a running job as root. The leader of a hetjob ends the other components.
+    pub(crate) fn cancel_for_prolog(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: JobId,
+        prolog: FailedProlog,
+    ) {
+        let leader = self.jobs[&id].het.as_ref().and_then(|het| self.job(het.leader));
+        let leader = leader.filter(|it| matches!(it.base, JobBase::Running | JobBase::Suspended));
+        let id = leader.map_or(id, |leader| leader.id);
+        if !self.jobs[&id].is_batch() {
+            self.change_details(cx.at, id, |details| details.failed_prolog = Some(prolog));
+        }
+        self.change_job(cx.at, id, |job, _| job.ended_by = Some(0));
+        self.end_attempt(cx, id, Ending::new(JobBase::Cancelled, EndCause::Killed, Reason::None));
+    }
+
+    /// Requeues a job whose launch has failed. Holds it with the text `hold`, or after too many failures.
+    pub(crate) fn retry_launch(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: JobId,
+        reason: Reason,
+        hold: Option<&str>,
+    ) {
+        flurm_base::sometimes!("a job was requeued because its launch failed");
+        self.change_job(cx.at, id, |job, _| {
+            job.launch_failures = job.launch_failures.saturating_add(1);
+        });
+        self.requeue_attempt(cx, id, reason);
+        let is_exhausted = self.exhausts_requeues(self.jobs[&id].launch_failures);
+        flurm_base::sometimes!(is_exhausted, "a job was held after too many failed launches");
+        if is_exhausted {
+            self.change_job(cx.at, id, |job, _| {
+                job.flags.set(JobFlags::REQUEUE_HOLD, true);
+                job.launch_failures = 0;
+            });
+            self.hold_after_launch(
+                cx,
+                id,
+                Reason::MaxRequeue,
+                "launch failure limit exceeded requeued held",
+            );
+        } else if let Some(text) = hold {
+            self.hold_after_launch(cx, id, Reason::HeldUser, text);
+        }
+    }
+
+    /// Whether that many failed launches reach `MaxBatchRequeue` (`_handle_requeue_limit`).
+    fn exhausts_requeues(&self, failures: u16) -> bool {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return failures > self.settings.batch_requeue_max;
+        }
+        failures >= self.settings.batch_requeue_max
+    }
+
+    fn hold_after_launch(&mut self, cx: &mut Context<'_>, id: JobId, reason: Reason, text: &str) {
+        self.change_job(cx.at, id, |job, _| {
+            hold_for(job, reason, text);
+            job.hold = Hold::User;
+        });
+    }
+
+    /// Drains a node if `errno` indicates that it cannot run jobs.
+    fn drain_at_fault(&mut self, cx: &mut Context<'_>, node: &NodeName, errno: u32) {
+        let harmless = ERRNOS_OF_RACES.contains(&errno) || ERRNOS_OF_REQUESTS.contains(&errno);
+        let blind = flurm_base::planted::is("model_keeps_bad_nodes");
+        if errno == 0 || harmless || blind {
+            return;
+        }
+        let reason = match errno {
+            ERRNO_PROLOG_FAILED => "Prolog error",
+            _ => "batch job complete failure",
+        };
+        flurm_base::sometimes!("a node was drained because it failed a job");
+        self.drain(cx, node, reason);
+    }
+}

@@ -67,11 +67,14 @@ impl<'h> Model<'h> {
             matches!(&exchange.request, Message::RequestUpdateNode(it)
                 if it.node_state == node_state::DOWN && it.node_names.as_ref() == Some(name))
         };
+        let is_drained_in_boot = |state: &u32| node_state::is_drained_before_boot(*state);
+        let mut commits = self.evidence.commits.iter().filter(|it| it.at <= now);
         self.evidence.altered_at.is_some_and(|at| at <= now)
             || self.history.left_broken.contains(name)
             || self.evidence.faults.iter().any(|it| it.at <= now && reaches_it(&it.act))
             || self.evidence.outages.iter().any(|(at, machine)| *at <= now && is_it(*machine))
             || self.evidence.exchanges.iter().any(|it| it.sent <= now && sets_it_down(it))
+            || commits.any(|it| it.nodes.get(node).is_some_and(is_drained_in_boot))
     }
 
     /// Applies `rule` to the states from which the leader may have made the commit `index`. It must

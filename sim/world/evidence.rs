@@ -27,6 +27,14 @@ pub(crate) mod node_state {
     pub(crate) const HAS_ORPHANS: u32 = 1 << 31;
     /// RESERVED, MAINT and PLANNED.
     const INFORMATIVE: u32 = 1 << 5 | 1 << 15 | 1 << 21;
+    const DRAIN: u32 = 1 << 9;
+    /// POWERED_DOWN and POWERING_UP.
+    const AWAITS_BOOT: u32 = 1 << 12 | 1 << 14;
+
+    /// Whether the node is drained and has yet to boot. The jobs that wait for it are requeued.
+    pub(crate) fn is_drained_before_boot(state: u32) -> bool {
+        state & DRAIN != 0 && state & AWAITS_BOOT != 0
+    }
 
     /// Whether the node is IDLE, ALLOCATED or MIXED, with no flag that keeps jobs away.
     pub(crate) fn is_in_service(state: u32) -> bool {

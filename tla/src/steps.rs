@@ -100,6 +100,14 @@ struct Subject<'a> {
     after: Option<&'a Job>,
 }
 
+/// Whether the command drains a node that has yet to boot, which fails its jobs from version 27.
+fn drains_booting_node(command: &Command, cluster: &Cluster) -> bool {
+    let Command::UpdateNode { node, changes, .. } = command else { return false };
+    matches!(changes.state, Some(NodeStateChange::Drain | NodeStateChange::Fail))
+        && cluster.node(node).is_some_and(flurm_model::Node::boots_for_jobs)
+        && cluster.version() > flurm_model::CLUSTER_VERSION_RUN_TIMES
+}
+
 impl Steps {
     /// Returns the transitions caused by `command`, which was just applied to `cluster`.
     pub fn after(
@@ -294,6 +302,7 @@ impl Steps {
                 .marks
                 .extend(down.then_some("down").into_iter().chain(booted.then_some("booted")));
         }
+        about.marks.extend(drains_booting_node(command, cluster).then_some("down"));
         about.marks.extend(is_fence(command, cluster).then_some("fenced"));
         subject.describe(command, &mut about);
         about

@@ -63,7 +63,7 @@ impl Preview {
         if let Reply::Refused(refusal) = applied.reply {
             return Err(refusal.text);
         }
-        let affected = |job: &Job| affected_job(job, after.job(job.id)?);
+        let affected = |job: &Job| affected_job(job, &after);
         let mut jobs: Vec<AffectedJob> = before.jobs().filter_map(affected).collect();
         jobs.sort_by_key(|job| (job.effect, job.id));
         let mut changes = changes(&before.config_in_force(), &after.config_in_force());
@@ -97,7 +97,8 @@ fn cut<T>(list: &mut Vec<T>) -> usize {
     list.drain(list.len().min(LISTED_MAX)..).count()
 }
 
-fn affected_job(old: &Job, new: &Job) -> Option<AffectedJob> {
+fn affected_job(old: &Job, after: &Cluster) -> Option<AffectedJob> {
+    let new = after.job(old.id)?;
     let nodes = |job: &Job| job.allocation.as_ref().map_or(0, |it| it.shares.len());
     let is_started = old.base != JobBase::Pending;
     let is_held_anew = old.hold != new.hold || old.reason_text != new.reason_text;
@@ -112,7 +113,10 @@ fn affected_job(old: &Job, new: &Job) -> Option<AffectedJob> {
     };
     let reason = match (effect, &new.failed_node) {
         (JobEffect::Shrunk, _) => format!("{} of {} nodes remain", nodes(new), nodes(old)),
-        (_, Some(node)) if is_started => format!("node {node} was removed"),
+        (_, Some(node)) if is_started => match after.node(node).is_none_or(|it| it.removed) {
+            true => format!("node {node} was removed"),
+            false => format!("node {node} was set DOWN"),
+        },
         _ => new.reason_text.clone(),
     };
     let user = old.spec.user_name.clone().unwrap_or_else(|| old.spec.uid.to_string());

@@ -142,7 +142,10 @@ pub(super) fn fence(cluster: &Cluster, node: &Node, uid: u32, at: Time) -> Vec<C
     if is_vacant && is_settled && is_off {
         return Vec::new();
     }
-    let down = Command::NodeDown { at, node: name(), cause: DownCause::Silence };
+    let down = match node.reason.is_empty() {
+        true => Command::NodeDown { at, node: name(), cause: DownCause::Silence },
+        false => Command::NodeNotResponding { at, node: name() },
+    };
     let confirmed = update(node, to_state(NodeStateChange::Down), uid, at);
     let lost = Command::NodeLost { at, node: name() };
     // A node that has left slurm.conf accepts a state only once it is lost.

@@ -8,6 +8,7 @@ mod accrual;
 mod dependencies;
 mod lifecycle;
 mod limits;
+mod nodes;
 mod priority;
 mod prologs;
 mod request;
@@ -20,6 +21,10 @@ pub(crate) use accrual::{accrual_plan, limits_accrual};
 pub(crate) use dependencies::{evaluate_dependencies, reached, read_dependencies};
 pub(crate) use lifecycle::{
     charged_run, end_attempt, queue_end_mail, queue_new_attempt, rates, stamp_node,
+};
+pub(crate) use nodes::{
+    admit_node, apply_node_changes, check_state_change, redefine_node, refuses_reboot,
+    take_power_step, undo_node_updates,
 };
 pub(crate) use priority::factors;
 pub(crate) use prologs::{cancel_for_controller_prolog, fail_node_prolog};

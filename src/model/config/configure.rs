@@ -40,7 +40,7 @@ impl Cluster {
         }
         self.apply_tuning();
         self.apply_suspend_exceptions();
-        self.configure_nodes(cx, &config.nodes);
+        self.configure_nodes(cx, &config.nodes, config.by_order);
         self.place_nodes();
         self.configure_partitions(&config.partitions, cx.events);
         self.join_partitions();
@@ -52,6 +52,7 @@ impl Cluster {
         self.reset_usage_now(at, &before.0, config.by_order);
         self.follow_max_times(at, &max_times);
         self.end_on_removed_nodes(cx);
+        self.end_on_nodes_configured_down(cx);
         self.hold_unrunnable(cx);
         if before.0.licenses != self.settings.licenses && self.version() >= CLUSTER_VERSION_LIMITS {
             let licensed = self.pending().filter(|job| job.spec.requests.licenses.is_some());
@@ -69,15 +70,12 @@ impl Cluster {
         Ok(Reply::Done)
     }
 
-    /// Reverts runtime overrides, node feature updates, and the partition updates that
+    /// Reverts runtime overrides, node updates, and the partition updates that
     /// `ReconfigFlags` does not keep (scontrol(1), slurm.conf(5)).
     fn undo_changes(&mut self) {
         self.tuning = crate::Tuning::default();
         self.undo_overrides();
-        self.nodes.update_all(|node| {
-            node.conf.features.clone_from(&node.configured.features);
-            node.features_active = None;
-        });
+        self.undo_node_updates();
         let keep = self.settings.keep_partitions;
         if keep == KeepPartitions::All {
             return;
@@ -92,7 +90,7 @@ impl Cluster {
         }
     }
 
-    fn configure_nodes(&mut self, cx: &mut Context<'_>, confs: &[NodeConf]) {
+    fn configure_nodes(&mut self, cx: &mut Context<'_>, confs: &[NodeConf], by_order: bool) {
         let at = cx.at;
         let named: BTreeSet<&NodeName> = confs.iter().map(|conf| &conf.name).collect();
         let gone: Vec<NodeName> = self.unconfigured(&named);
@@ -116,20 +114,11 @@ impl Cluster {
         }
         for (index, conf) in confs.iter().enumerate() {
             let index = u32::try_from(index).expect("the node count fits in u32");
-            let used = self.node_use(&conf.name);
-            match self.nodes.get_mut(&conf.name) {
-                Some(node) => {
-                    let before = node.clone();
-                    node.index = index;
-                    reconfigure(node, conf, (used.cpus, used.memory_mb));
-                    if *node != before {
-                        self.touch_node(cx, &conf.name);
-                    }
-                }
-                None => {
-                    self.nodes.insert(conf.name.clone(), new_node(at, conf, index));
-                    self.touch_node(cx, &conf.name);
-                }
+            if self.nodes.contains_key(&conf.name) {
+                self.redefine_node(cx, conf, index, by_order);
+            } else {
+                self.nodes.insert(conf.name.clone(), new_node(at, conf, index));
+                self.touch_node(cx, &conf.name);
             }
         }
     }
@@ -332,7 +321,7 @@ fn check_config(config: &Config) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn reconfigure(node: &mut Node, conf: &NodeConf, used: (u32, u64)) {
+pub(crate) fn reconfigure(node: &mut Node, conf: &NodeConf, used: (u32, u64)) {
     if node.removed {
         node.removed = false;
         node.base = if node.registered.is_some() { NodeBase::Up } else { NodeBase::Unknown };

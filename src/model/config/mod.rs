@@ -4,6 +4,7 @@ pub(crate) mod admission;
 pub(crate) mod configure;
 pub(crate) mod history;
 pub(crate) mod job_defaults;
+mod nodes;
 pub(crate) mod origin;
 pub(crate) mod overrides;
 pub(crate) mod partition;

@@ -1,15 +1,13 @@
-//! Node lifecycle: registration, failure, state updates and return to service.
+//! Node lifecycle: registration, failure, and the attempts that they affect.
 
 use flurm_base::{AttemptId, JobId, Span, Time};
 
 use crate::cluster::apply::{Context, Outcome};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::node::BOOT_TIME_JITTER;
-use crate::node::power::transitions::change_power;
-use crate::node::resume::resume_at;
 use crate::{
-    Actor, Cluster, DownCause, Errno, Event, Launch, Node, NodeAllocationState, NodeBase,
-    NodeChanges, NodeConf, NodeFacts, NodeFlags, NodeName, NodeStateChange, PowerUse, Refusal,
-    Reply, ReturnToService, extension,
+    Cluster, DownCause, Event, Launch, Node, NodeAllocationState, NodeBase, NodeFacts, NodeFlags,
+    NodeName, PowerUse, Reply,
 };
 
 /// How long after a launch confirmation an older registration, which lacks the attempt, may still
@@ -28,7 +26,6 @@ impl Cluster {
         facts: &NodeFacts,
         running: &[(JobId, AttemptId)],
     ) -> Outcome {
-        let at = cx.at;
         let node = self.find_node(name)?;
         if node.is_stale_registration(facts) {
             return Ok(Reply::Registered { orphans: Vec::new() });
@@ -37,33 +34,7 @@ impl Cluster {
         let awaited = node.flags.0 & awaited != 0;
         let rebooted = !awaited && has_rebooted(node, facts);
         let restarted = rebooted || !awaited && has_restarted(node, facts);
-        if node.is_away() {
-            self.finish_boot(cx, name);
-        }
-        let node = &self.nodes[name];
-        let shortage = self.shortage(&node.conf, facts);
-        let slurm_uid = self.settings.slurm_uid;
-        let returns = self.settings.return_to_service;
-        let stored = self.with_shard_types(name, facts);
-        self.change_node(cx, name, |node| {
-            node.facts = Some(stored);
-            node.registered = Some(at);
-            node.flags.set(NodeFlags::NO_RESPOND, false);
-            node.operator_down = false;
-            node.loss = None;
-            node.flags.set(NodeFlags::INVALID_REG, !shortage.is_empty());
-            if node.removed {
-                return;
-            }
-            if shortage.is_empty() {
-                accept_registration(at, node, returns, rebooted, slurm_uid);
-            } else {
-                drain_for_shortage(at, node, &shortage, slurm_uid);
-            }
-        });
-        if rebooted && self.nodes[name].base == NodeBase::Down {
-            self.fail_jobs_on(cx, name);
-        }
+        self.admit_node(cx, name, facts, rebooted);
         self.reconcile_attempts(cx, name, running, rebooted, restarted);
         let leaves = flurm_base::planted::is("model_leaves_orphans_alone");
         let orphan = |(job, attempt): &(JobId, AttemptId)| {
@@ -73,14 +44,6 @@ impl Cluster {
         self.note_orphans(cx, name, &orphans);
         self.configure_jobs_on(cx, name);
         Ok(Reply::Registered { orphans })
-    }
-
-    /// The part of its `RealMemory` that a node must report (`node_reg_mem_percent`).
-    fn memory_percent(&self, conf: &NodeConf) -> u128 {
-        let is_cloud = conf.initial == crate::InitialState::Cloud
-            && self.version() >= crate::CLUSTER_VERSION_FABRIC;
-        let configured = self.applied_setting::<extension::MemoryPercent>();
-        configured.unwrap_or(if is_cloud { 90 } else { 100 }).into()
     }
 
     /// Records attempts that may be alive on a node without an allocation. The node gets no new
@@ -196,53 +159,6 @@ impl Cluster {
             && facts.boot.is_none_or(|boot| boot <= confirmed)
     }
 
-    /// Describes, with Slurm's texts, the resources reported below the configuration; empty if
-    /// none.
-    fn shortage(&self, conf: &NodeConf, facts: &NodeFacts) -> String {
-        if self.settings.config_overrides {
-            return String::new();
-        }
-        let mut found: Vec<String> = Vec::new();
-        let threads = |sockets: u16, cores: u16, threads: u16| {
-            u64::from(sockets) * u64::from(cores) * u64::from(threads)
-        };
-        let has = threads(facts.sockets, facts.cores_per_socket, facts.threads_per_core);
-        let configured = threads(conf.sockets, conf.cores_per_socket, conf.threads_per_core);
-        if has < configured {
-            found.push(format!(
-                "Low socket*core*thread count (reported:{has} < configured:{configured})"
-            ));
-        }
-        if facts.cpus < conf.cpus {
-            found.push(format!("Low CPUs (reported:{} < configured:{})", facts.cpus, conf.cpus));
-        }
-        let percent = self.memory_percent(conf);
-        if u128::from(facts.real_memory_mb) * 100 < u128::from(conf.real_memory_mb) * percent {
-            found.push(format!(
-                "Low RealMemory (reported:{} < {percent}.00% of configured:{})",
-                facts.real_memory_mb, conf.real_memory_mb
-            ));
-        }
-        if facts.tmp_disk_mb < conf.tmp_disk_mb {
-            found.push(String::from("Low TmpDisk"));
-        }
-        found.extend(self.gpu_core_shortage(conf, facts));
-        // A node that does not report GRES is assumed to match the configuration.
-        if let Some(has) = &facts.gres {
-            let has = crate::found_counts(has);
-            let configured = crate::found_counts(conf.gres.as_deref().unwrap_or_default());
-            for (name, count) in configured {
-                let has = has.get(&name).copied().unwrap_or(0);
-                if has < count {
-                    found.push(format!(
-                        "gres/{name} count reported lower than configured ({has} < {count})"
-                    ));
-                }
-            }
-        }
-        found.join(", ")
-    }
-
     pub(crate) fn node_not_responding(&mut self, cx: &mut Context<'_>, name: &NodeName) -> Outcome {
         self.find_node(name)?;
         self.change_node(cx, name, |node| node.flags.set(NodeFlags::NO_RESPOND, true));
@@ -300,6 +216,9 @@ impl Cluster {
         let at = cx.at;
         self.find_node(name)?;
         let uid = self.settings.slurm_uid;
+        if cause == DownCause::Silence {
+            self.add_timeout_to_reason(cx, name);
+        }
         self.change_node(cx, name, |node| {
             let reason = match cause {
                 DownCause::Silence => {
@@ -320,6 +239,17 @@ impl Cluster {
         }
         self.free_on_operator_down(cx, name);
         Ok(Reply::Done)
+    }
+
+    /// Adds the timeout to the reason of a node that is not yet DOWN, such as a drained one.
+    fn add_timeout_to_reason(&mut self, cx: &mut Context<'_>, name: &NodeName) {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return;
+        }
+        let (at, uid, node) = (cx.at, self.settings.slurm_uid, &self.nodes[name]);
+        if !node.is_down() && !node.reason.is_empty() {
+            self.change_node(cx, name, |node| node.append_reason(at, uid, NOT_RESPONDING));
+        }
     }
 
     /// Fails all attempts on a node. Their resources stay allocated until termination is confirmed.
@@ -348,105 +278,6 @@ impl Cluster {
             self.free_share(cx, id, name);
         }
     }
-
-    pub(crate) fn update_node(
-        &mut self,
-        cx: &mut Context<'_>,
-        name: &NodeName,
-        by: Actor,
-        changes: &NodeChanges,
-    ) -> Outcome {
-        let at = cx.at;
-        let node = self.find_node(name)?;
-        if let Some(state) = changes.state {
-            self.check_state_change(at, node, state)?;
-        }
-        check_features(node, changes)?;
-        let is_repeated =
-            self.version() >= crate::CLUSTER_VERSION_LIMITS && repeats_reason(node, changes);
-        if let Some(gres) = &changes.gres {
-            self.check_gres_change(node, gres)?;
-        }
-        if let Some(place) = &changes.topology {
-            let put = self.settings.topology.put(name, place);
-            put.map_err(|text| Refusal::new(Errno::RequestedTopoConfigUnavailable, text))?;
-            self.reindex_tables();
-        }
-        let idle = self.is_vacant(name);
-
-        self.change_node(cx, name, |node| {
-            change_fields(node, changes);
-            if let Some(reason) = changes.reason.as_ref().filter(|_| !is_repeated) {
-                match reason.as_str() {
-                    "" => node.clear_reason(),
-                    text => node.set_reason(at, by.uid, text),
-                }
-            }
-            if let Some(state) = changes.state {
-                node.resume_at = resume_at(at, node, state, changes.resume_after);
-                change_state(at, node, by.uid, state, idle);
-            }
-            // As in Slurm, a node in service has no reason, even when one was given.
-            if !node.is_barred() && node.base == NodeBase::Up {
-                node.clear_reason();
-            }
-        });
-        let returns = [
-            NodeStateChange::Resume,
-            NodeStateChange::ResumeDue,
-            NodeStateChange::Idle,
-            NodeStateChange::Undrain,
-        ];
-        if changes.state.is_some_and(|state| returns.contains(&state))
-            && !self.nodes[name].is_down()
-        {
-            self.stamp_if_idle(cx, name);
-        }
-        let ends =
-            [NodeStateChange::Down, NodeStateChange::Future, NodeStateChange::PowerDownForce];
-        if changes.state.is_some_and(|state| ends.contains(&state)) {
-            self.fail_jobs_on(cx, name);
-        }
-        if self.nodes.get(name).is_some_and(Node::is_fenced) {
-            self.confirm_orphans(cx, name);
-        }
-        self.free_on_operator_down(cx, name);
-        self.note_reconfiguration(at);
-        Ok(Reply::Done)
-    }
-
-    fn check_state_change(
-        &self,
-        at: Time,
-        node: &Node,
-        state: NodeStateChange,
-    ) -> Result<(), Refusal> {
-        let invalid = node.flags.has(NodeFlags::INVALID_REG);
-        let idle = self.is_vacant(&node.conf.name);
-        let barred = node.flags.has(NodeFlags::DRAIN) || node.flags.has(NodeFlags::FAIL);
-        let leaves = NodeFlags::REBOOT_REQUESTED | NodeFlags::POWERING_DOWN;
-        let barred = barred || node.flags.0 & leaves != 0;
-        let allowed = match state {
-            NodeStateChange::RebootCancel
-            | NodeStateChange::PowerUp
-            | NodeStateChange::PowerDown
-            | NodeStateChange::PowerDownAsap
-            | NodeStateChange::PowerDownForce => {
-                self.check_power_change(node, state)?;
-                true
-            }
-            NodeStateChange::Down | NodeStateChange::Drain => true,
-            NodeStateChange::Fail | NodeStateChange::NoRespond => true,
-            NodeStateChange::Undrain => !invalid,
-            NodeStateChange::Resume => !invalid && (node.is_down() || barred),
-            NodeStateChange::ResumeDue => !invalid && node.resume_at.is_some_and(|due| due <= at),
-            NodeStateChange::Idle => !invalid && (node.base == NodeBase::Down || idle),
-            NodeStateChange::Future => node.base == NodeBase::Down || idle,
-        };
-        // A removed node stays until its jobs are released, so it can still be fenced.
-        let known = !node.removed || state == NodeStateChange::Down && node.loss.is_some();
-        if allowed && known { Ok(()) } else { Err(Refusal::from(Errno::InvalidNodeState)) }
-    }
 }
 
 /// Whether the node daemon restarted since its last registration. A daemon accepts no launch before
@@ -473,182 +304,4 @@ fn has_rebooted(node: &Node, facts: &NodeFacts) -> bool {
         (Some(earlier), Some(boot)) => earlier + BOOT_TIME_JITTER < boot,
         (None, _) | (_, None) => false,
     }
-}
-
-/// Updates the node state after a valid registration, according to `ReturnToService`.
-fn accept_registration(
-    at: Time,
-    node: &mut Node,
-    returns: ReturnToService,
-    rebooted: bool,
-    uid: u32,
-) {
-    let down = node.base == NodeBase::Down;
-    let not_responding = node.reason == NOT_RESPONDING;
-    let back = match returns {
-        ReturnToService::Always => true,
-        ReturnToService::AfterSilence => not_responding && !rebooted,
-        ReturnToService::ByHand => false,
-    };
-    if matches!(node.base, NodeBase::Unknown | NodeBase::Future) || (down && back) {
-        let kept = node.flags.has(NodeFlags::DRAIN) || node.flags.has(NodeFlags::FAIL);
-        node.base = NodeBase::Up;
-        node.last_busy = Some(at);
-        if !kept {
-            node.clear_reason();
-        }
-        return;
-    }
-    let barred = node.flags.has(NodeFlags::DRAIN) || node.flags.has(NodeFlags::MAINT);
-    if rebooted && !barred && returns != ReturnToService::Always {
-        node.base = NodeBase::Down;
-        if node.reason.is_empty() || not_responding {
-            node.set_reason(at, uid, REBOOTED);
-        }
-    }
-}
-
-/// Drains a node that registered with fewer resources than configured.
-fn drain_for_shortage(at: Time, node: &mut Node, shortage: &str, uid: u32) {
-    let barred = node.flags.has(NodeFlags::DRAIN) || node.flags.has(NodeFlags::FAIL);
-    if node.base == NodeBase::Unknown {
-        node.base = NodeBase::Up;
-    }
-    if node.base == NodeBase::Down || barred {
-        if node.reason.is_empty() {
-            node.set_reason(at, uid, shortage);
-        }
-        return;
-    }
-    node.flags.set(NodeFlags::DRAIN, true);
-    node.set_reason(at, uid, shortage);
-}
-
-/// Checks that the active features are a subset of the available ones.
-fn check_features(node: &Node, changes: &NodeChanges) -> Result<(), Refusal> {
-    if changes.features.is_none() && changes.features_active.is_none() {
-        return Ok(());
-    }
-    let available = changes.features.as_ref().unwrap_or(&node.conf.features);
-    let active = changes.features_active.as_deref().unwrap_or(node.features_active());
-    let stray = active.iter().find(|feature| !available.contains(feature));
-    match stray {
-        None => Ok(()),
-        Some(feature) => {
-            let text = format!("{feature} is not among the available features");
-            Err(Refusal::new(Errno::ActiveFeatureNotSubset, text))
-        }
-    }
-}
-
-fn change_fields(node: &mut Node, changes: &NodeChanges) {
-    if let Some(bits) = changes.cpu_bind {
-        node.conf.cpu_bind = bits;
-    }
-    if let Some(weight) = changes.weight {
-        node.conf.weight = weight;
-    }
-    if let Some(features) = &changes.features {
-        node.conf.features = features.clone();
-        node.features_active = None;
-    }
-    if let Some(active) = &changes.features_active {
-        node.features_active = Some(active.clone()).filter(|all| *all != node.conf.features);
-    }
-    if let Some(extra) = &changes.extra {
-        node.extra = Some(extra.clone());
-    }
-    if let Some(gres) = &changes.gres {
-        node.conf.gres = (!gres.is_empty()).then(|| gres.clone());
-    }
-    for (own, change) in node.instance.iter_mut().zip(&changes.instance) {
-        if let Some(text) = change {
-            own.clone_from(text);
-        }
-    }
-    if let Some(place) = &changes.topology {
-        node.conf.topology.clone_from(place);
-    }
-    if let Some(comment) = &changes.comment {
-        node.comment = comment.clone();
-    }
-    if let Some(address) = &changes.address {
-        node.conf.address = address.clone();
-    }
-    if let Some(hostname) = &changes.hostname {
-        node.conf.hostname = hostname.clone();
-    }
-}
-
-/// Whether an operator's DOWN counts as confirmation that the node's jobs are dead. It does only if
-/// the node is not responding at that time; it says nothing about a later outage.
-fn down_confirms_termination(node: &Node) -> bool {
-    !node.is_responding()
-        || flurm_base::planted::is("model_takes_a_word_for_nodes_that_answer")
-        || flurm_base::planted::is("model_frees_on_nodes_that_answer")
-}
-
-fn record_operator_down(node: &mut Node) {
-    node.operator_down = down_confirms_termination(node);
-    if let Some(loss) = &mut node.loss {
-        loss.fence = Some(crate::FenceKind::Operator);
-    }
-}
-
-fn change_state(at: Time, node: &mut Node, by: u32, state: NodeStateChange, idle: bool) {
-    match state {
-        NodeStateChange::RebootCancel
-        | NodeStateChange::PowerUp
-        | NodeStateChange::PowerDown
-        | NodeStateChange::PowerDownAsap
-        | NodeStateChange::PowerDownForce => change_power(at, node, by, state),
-        NodeStateChange::Down => {
-            node.base = NodeBase::Down;
-            record_operator_down(node);
-        }
-        NodeStateChange::Drain => {
-            node.flags.set(NodeFlags::FAIL, false);
-            node.flags.set(NodeFlags::DRAIN, true);
-        }
-        NodeStateChange::Fail => {
-            node.flags.set(NodeFlags::DRAIN, false);
-            node.flags.set(NodeFlags::FAIL, true);
-        }
-        NodeStateChange::Resume | NodeStateChange::ResumeDue | NodeStateChange::Idle => {
-            node.flags.set(NodeFlags::DRAIN | NodeFlags::FAIL, false);
-            node.flags.set(NodeFlags::REBOOT_REQUESTED | NodeFlags::REBOOT_ISSUED, false);
-            node.power.next_state = None;
-            if node.flags.has(NodeFlags::POWERING_DOWN) {
-                node.flags.set(NodeFlags::POWERING_DOWN, false);
-                node.flags.set(NodeFlags::POWERED_DOWN, true);
-            }
-            if node.is_down() {
-                node.base =
-                    if node.registered.is_some() { NodeBase::Up } else { NodeBase::Unknown };
-            }
-            node.operator_down &= flurm_base::planted::is("model_keeps_an_operators_word");
-            node.clear_reason();
-        }
-        NodeStateChange::Undrain => node.flags.set(NodeFlags::DRAIN, false),
-        NodeStateChange::NoRespond => node.flags.set(NodeFlags::NO_RESPOND, true),
-        NodeStateChange::Future => {
-            assert!(idle || node.base == NodeBase::Down, "checked before");
-            node.base = NodeBase::Future;
-            record_operator_down(node);
-            node.flags = NodeFlags(node.flags.0 & NodeFlags::DYNAMIC_NORM);
-        }
-    }
-}
-
-/// Whether the node has this state and reason already, as when a health check drains it again. The
-/// reason then keeps its time and user.
-fn repeats_reason(node: &Node, changes: &NodeChanges) -> bool {
-    let has_state = match changes.state {
-        None => true,
-        Some(NodeStateChange::Down) => node.is_down(),
-        Some(NodeStateChange::Drain) => node.flags.has(NodeFlags::DRAIN),
-        Some(NodeStateChange::Fail) => node.flags.has(NodeFlags::FAIL),
-        Some(_) => false,
-    };
-    has_state && changes.reason.as_ref() == Some(&node.reason)
 }

@@ -1,5 +1,6 @@
 //! The node record: configuration, reported hardware and state.
 
+pub(crate) mod admission;
 pub(crate) mod dynamic;
 mod exclusive_blocks;
 pub(crate) mod fabric;
@@ -12,6 +13,7 @@ pub(crate) mod resume;
 mod tests;
 pub(crate) mod topology;
 pub(crate) mod topology_position;
+pub(crate) mod update;
 
 use std::collections::BTreeSet;
 
@@ -137,7 +139,7 @@ impl NodeConf {
     }
 }
 
-/// `State=` in a node's configuration; applies only when the node is first added.
+/// `State=` in a node's configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InitialState {
     /// Usable once it registers.
@@ -358,8 +360,12 @@ impl Node {
 
     /// Whether it is DOWN, FUTURE, DRAIN or FAIL: the states that keep a reason.
     pub fn is_barred(&self) -> bool {
-        let barred = NodeFlags::DRAIN | NodeFlags::FAIL;
-        self.is_down() || self.flags.0 & barred != 0
+        self.is_down() || self.is_drained()
+    }
+
+    /// Whether it has the DRAIN or FAIL flag.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.flags.0 & (NodeFlags::DRAIN | NodeFlags::FAIL) != 0
     }
 
     /// Whether its reason is none, or one that the controllers give for an outage or a reboot.
@@ -384,6 +390,22 @@ impl Node {
         self.reason = String::from(reason);
         self.reason_uid = uid;
         self.reason_at = Some(at);
+    }
+
+    /// Adds an event to the reason, unless it is there already.
+    pub(crate) fn append_reason(&mut self, at: Time, uid: u32, event: &str) {
+        let text = match self.reason.as_str() {
+            "" => event.to_owned(),
+            reason if reason.split(" : ").any(|part| part == event) => reason.to_owned(),
+            reason => format!("{reason} : {event}"),
+        };
+        self.set_reason(at, uid, &text);
+    }
+
+    pub(crate) fn clear_reason_if_in_service(&mut self) {
+        if self.base != NodeBase::Down && !self.is_drained() {
+            self.clear_reason();
+        }
     }
 
     pub(crate) fn clear_reason(&mut self) {

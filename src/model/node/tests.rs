@@ -4,9 +4,10 @@ use crate::test_support::{ALICE, Fixture, ROOT, config, facts, name, refused, sp
 use crate::{
     AllocClient, Command, Config, DownCause, Errno, Event, FORMAT_VERSION, Hold, InitialState,
     JobChanges, JobSpec, NodeBase, NodeChanges, NodeFacts, NodeFlags, NodeStateChange,
-    PartitionConf, PartitionName, PartitionState, Reason, Reply, ReturnToService, Size,
+    PartitionConf, PartitionName, PartitionState, Reason, Reply, Reservation, ReturnToService,
+    Size, reservation_flags,
 };
-use flurm_base::{AttemptId, JobId, Time};
+use flurm_base::{AttemptId, JobId, Span, Time};
 
 fn state(fixture: &Fixture, node: &str) -> u32 {
     fixture.cluster.node_state_number(fixture.cluster.node(node).expect("exists"))
@@ -534,4 +535,98 @@ fn a_reboot_seen_by_the_leader_takes_a_node_out_of_service() {
     fixture.apply(&Command::NodeDown { at, node, cause: DownCause::Reboot });
     assert_eq!(state(&fixture, "n1"), 1);
     assert_eq!(fixture.cluster.node("n1").expect("exists").reason, "Node unexpectedly rebooted");
+}
+
+fn reason(fixture: &Fixture) -> &str {
+    &fixture.cluster.node("n1").expect("exists").reason
+}
+
+fn update_n1(fixture: &mut Fixture, changes: NodeChanges) -> Reply {
+    let (at, node, changes) = (fixture.now, name("n1"), Box::new(changes));
+    fixture.apply(&Command::UpdateNode { at, node, by: ROOT, changes }).reply
+}
+
+#[test]
+fn a_node_that_has_never_registered_is_not_responding_after_resume() {
+    let mut fixture = Fixture::unconfigured(FORMAT_VERSION, Time::from_secs(1));
+    fixture.configure(config(1));
+    for change in [NodeStateChange::Idle, NodeStateChange::Future, NodeStateChange::Resume] {
+        assert_eq!(refused(fixture.operator("n1", change)), Errno::InvalidNodeState);
+    }
+    fixture.operator("n1", NodeStateChange::Down);
+    fixture.operator("n1", NodeStateChange::Resume);
+    assert_eq!(state(&fixture, "n1"), 2 | NodeFlags::NO_RESPOND);
+    assert!(!fixture.cluster.node("n1").expect("exists").is_usable());
+}
+
+#[test]
+fn a_timeout_extends_the_reason_of_a_drain_and_a_shortage_replaces_it() {
+    let mut fixture = Fixture::new(1);
+    fixture.operator("n1", NodeStateChange::Drain);
+    fixture.times_out("n1");
+    assert_eq!(reason(&fixture), "by hand : Not responding");
+    fixture.registers_with("n1", NodeFacts { cpus: 2, cores_per_socket: 2, ..facts() }, &[]);
+    assert_eq!(reason(&fixture), "Low socket*core*thread count, Low CPUs");
+}
+
+#[test]
+fn a_node_may_reboot_during_a_maintenance_reservation() {
+    let mut fixture = Fixture::new(1);
+    let reservation = Box::new(Reservation {
+        name: "r".into(),
+        start: fixture.now,
+        end: fixture.now + Span::secs(600),
+        nodes: vec![name("n1")],
+        users: vec!["bob".into()],
+        flags: reservation_flags::MAINT | reservation_flags::REVISED,
+        ..Reservation::default()
+    });
+    let at = fixture.now;
+    let put = Command::PutReservation { at, by: ROOT, create: true, reservation };
+    assert!(!matches!(fixture.apply(&put).reply, Reply::Refused(_)));
+    let rebooted = NodeFacts { boot: Some(at), daemon_start: Some(at), ..facts() };
+    fixture.registers_with("n1", rebooted, &[]);
+    assert_eq!(state(&fixture, "n1"), 2);
+}
+
+#[test]
+fn resume_after_expires_on_a_node_that_cannot_be_resumed() {
+    let mut fixture = Fixture::new(1);
+    fixture.registers_with("n1", NodeFacts { real_memory_mb: 1, ..facts() }, &[]);
+    let (drain, resume_after) = (Some(NodeStateChange::Drain), Some(Some(Span::secs(5))));
+    update_n1(&mut fixture, NodeChanges { state: drain, resume_after, ..NodeChanges::default() });
+    fixture.passes(5);
+    let due = Some(NodeStateChange::ResumeDue);
+    update_n1(&mut fixture, NodeChanges { state: due, ..NodeChanges::default() });
+    assert_eq!(fixture.cluster.node_resume_next(), None);
+    assert_eq!(state(&fixture, "n1"), 2 | NodeFlags::DRAIN | NodeFlags::INVALID_REG);
+}
+
+#[test]
+fn reconfigure_reverts_the_weight_and_address_of_a_node() {
+    let mut fixture = Fixture::new(1);
+    let (weight, address) = (Some(7), Some("elsewhere".into()));
+    update_n1(&mut fixture, NodeChanges { weight, address, ..NodeChanges::default() });
+    fixture.configure(Config { by_order: true, ..config(1) });
+    assert_eq!(fixture.cluster.node("n1").expect("exists").conf, config(1).nodes[0]);
+}
+
+#[test]
+fn reconfigure_applies_the_configured_state() {
+    let mut fixture = Fixture::new(1);
+    let job = fixture.runs("n1");
+    let with = |initial, by_order| {
+        let mut config = Config { by_order, ..config(1) };
+        (config.nodes[0].initial, config.nodes[0].reason) = (initial, Some("fan".into()));
+        config
+    };
+    fixture.configure(with(InitialState::Drain, false));
+    assert_eq!((state(&fixture, "n1"), reason(&fixture)), (5 | NodeFlags::DRAIN, "fan"));
+    fixture.operator("n1", NodeStateChange::Resume);
+    fixture.configure(with(InitialState::Drain, false));
+    assert_eq!(state(&fixture, "n1"), 5, "a restart keeps the operator's change");
+    fixture.configure(with(InitialState::Drain, true));
+    assert_eq!(state(&fixture, "n1"), 5 | NodeFlags::DRAIN);
+    fixture.configure(with(InitialState::Down, true));
+    assert_eq!(fixture.state(job), "Pending+COMPLETING");
 }

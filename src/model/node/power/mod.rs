@@ -7,6 +7,7 @@
 //! all its jobs are confirmed terminated, and jobs are not launched while it boots.
 
 pub(crate) mod exceptions;
+mod states;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transitions;
@@ -140,6 +141,13 @@ impl Node {
         self.is_away() || self.flags.0 & requested != 0 || self.power.untold.is_some()
     }
 
+    /// The program that has yet to run for this node, and when it became due.
+    pub fn power_program_due(&self) -> Option<(PowerProgram, Time)> {
+        // A node that an operator has resumed accepts jobs, which a late reboot would kill.
+        let boots = self.flags.0 & (NodeFlags::REBOOT_ISSUED | NodeFlags::POWERING_UP) != 0;
+        self.power.untold.filter(|(program, _)| boots || *program != PowerProgram::Reboot)
+    }
+
     /// Whether a registration is from before the ordered reboot or power-down. Boot times have a
     /// resolution of one second (`waiting_for_node_boot`).
     pub(crate) fn is_stale_registration(&self, facts: &NodeFacts) -> bool {
@@ -167,14 +175,5 @@ impl Node {
         self.flags.set(NodeFlags::POWERING_UP | NodeFlags::NO_RESPOND, true);
         self.power.boot_asked = Some(at);
         self.power.untold = Some((PowerProgram::Reboot, at));
-    }
-
-    /// Appends a reboot status to the reason (`set_node_reboot_reason`).
-    fn add_reason(&mut self, at: Time, uid: u32, status: &str) {
-        let text = match self.reason.is_empty() || self.reason.contains(status) {
-            true => status.to_owned(),
-            false => format!("{} : {status}", self.reason),
-        };
-        self.set_reason(at, uid, &text);
     }
 }

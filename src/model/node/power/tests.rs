@@ -1,9 +1,11 @@
 //! Tests of power saving and reboots.
 
+use flurm_base::JobId;
+
 use crate::test_support::{ALICE, Fixture, ROOT, config, facts, name, spec};
 use crate::{
-    Command, Errno, JobSpec, Limit, NodeFacts, NodeStateChange, PowerProgram, PowerStep, Reply,
-    Size,
+    Command, Errno, InitialState, JobSpec, Limit, NodeChanges, NodeFacts, NodeFlags,
+    NodeStateChange, PowerProgram, PowerStep, Reply, ReturnToService, Size, next_states,
 };
 
 /// A cluster that powers nodes down after five minutes.
@@ -104,11 +106,11 @@ fn resuming_a_node_withdraws_an_undelivered_reboot() {
 #[test]
 fn a_node_that_does_not_return_is_down() {
     let mut fixture = Fixture::new(1);
-    reboots(&mut fixture, "n1", true, Some(crate::next_states::DOWN));
+    reboots(&mut fixture, "n1", true, Some(next_states::DOWN));
     apply_due(&mut fixture);
     fixture.passes(60);
     assert_eq!(apply_due(&mut fixture), [""; 0]);
-    let refused = Reply::Refused(Errno::RebootInProgress.into());
+    let refused = Reply::Refused(Errno::InvalidNodeState.into());
     assert_eq!(fixture.operator("n1", NodeStateChange::RebootCancel), refused);
     fixture.passes(1);
     assert_eq!(apply_due(&mut fixture), ["Late n1"]);
@@ -230,6 +232,8 @@ fn suspend_exc_nodes_and_suspend_rate_keep_nodes_up() {
     assert_eq!(apply_due(&mut fixture), [""; 0], "two a minute");
     fixture.passes(60);
     assert_eq!(apply_due(&mut fixture), ["Suspend n1 n2", "Asleep n3 n4"]);
+    assert_eq!(apply_due(&mut fixture), [""; 0], "POWER_UP came while it was powering down");
+    fixture.operator("n3", NodeStateChange::PowerUp);
     assert_eq!(apply_due(&mut fixture), ["Resume n3"]);
 }
 
@@ -242,4 +246,137 @@ fn an_operator_forces_a_busy_node_down() {
     assert_eq!(apply_due(&mut fixture), [""; 0]);
     fixture.epilog(job, "n1");
     assert_eq!(apply_due(&mut fixture), ["Suspend n1"]);
+}
+
+/// A job waits for the cloud node n1, which powers up for the first time.
+fn first_cloud_boot() -> (Fixture, JobId) {
+    let mut fixture = Fixture::new(0);
+    let mut config = config(1);
+    config.settings.power.saves = true;
+    config.nodes[0].initial = InitialState::Cloud;
+    fixture.configure(config);
+    let job = fixture.submits();
+    fixture.starts(job, &["n1"]);
+    assert_eq!(apply_due(&mut fixture), ["Resume n1"]);
+    (fixture, job)
+}
+
+fn returning_always() -> Fixture {
+    let (mut fixture, mut config) = (Fixture::new(1), config(1));
+    config.settings.return_to_service = ReturnToService::Always;
+    fixture.configure(config);
+    fixture
+}
+
+#[test]
+fn a_cloud_node_whose_first_boot_failed_is_usable_after_resume_or_idle() {
+    for change in [NodeStateChange::Resume, NodeStateChange::Idle] {
+        let (mut fixture, _) = first_cloud_boot();
+        fixture.passes(61);
+        assert_eq!(apply_due(&mut fixture), ["Late n1"]);
+        assert_eq!(fixture.operator("n1", change), Reply::Done);
+        assert_eq!(state(&fixture, "n1"), (2, (NodeFlags::CLOUD | NodeFlags::POWERED_DOWN) >> 4));
+        let job = fixture.submits();
+        fixture.starts(job, &["n1"]);
+        assert_eq!(apply_due(&mut fixture), ["Resume n1"]);
+    }
+}
+
+#[test]
+fn jobs_leave_a_booting_node_that_is_drained_or_registers_short() {
+    let failures: [fn(&mut Fixture); 3] = [
+        |fixture| _ = fixture.operator("n1", NodeStateChange::Drain),
+        |fixture| _ = fixture.operator("n1", NodeStateChange::Fail),
+        |fixture| {
+            let short = NodeFacts { boot: Some(fixture.now), real_memory_mb: 1, ..facts() };
+            fixture.registers_with("n1", short, &[]);
+        },
+    ];
+    for fail in failures {
+        let (mut fixture, job) = first_cloud_boot();
+        fail(&mut fixture);
+        assert_eq!((fixture.state(job).as_str(), fixture.job(job).restarts), ("Pending", 1));
+    }
+}
+
+#[test]
+fn a_booting_node_takes_another_power_up_and_a_reboot() {
+    let (mut fixture, _) = first_cloud_boot();
+    fixture.passes(5);
+    fixture.operator("n1", NodeStateChange::PowerUp);
+    let due = fixture.cluster.node("n1").expect("it exists").power_program_due();
+    assert_eq!(due, Some((PowerProgram::Resume, fixture.now)));
+    assert_eq!(reboots(&mut fixture, "n1", false, None), Reply::Done);
+}
+
+#[test]
+fn a_cloud_node_keeps_its_address_and_instance_until_it_is_powered_down() {
+    let (mut fixture, _) = first_cloud_boot();
+    let (address, instance) = (Some("10.0.0.1".into()), [Some("i-1".into()), None]);
+    let changes = Box::new(NodeChanges { address, instance, ..NodeChanges::default() });
+    fixture.apply(&Command::UpdateNode { at: fixture.now, node: name("n1"), by: ROOT, changes });
+    let mut changed = config(1);
+    (changed.settings.power.saves, changed.by_order) = (true, true);
+    (changed.nodes[0].initial, changed.nodes[0].weight) = (InitialState::Cloud, 5);
+    fixture.configure(changed);
+    let machine = |fixture: &Fixture| {
+        let node = fixture.cluster.node("n1").expect("it exists");
+        [node.conf.address.clone(), node.instance[0].clone()]
+    };
+    assert_eq!(machine(&fixture), ["10.0.0.1", "i-1"]);
+    fixture.operator("n1", NodeStateChange::PowerDownForce);
+    assert_eq!(apply_due(&mut fixture), ["Suspend n1"]);
+    fixture.passes(31);
+    assert_eq!(apply_due(&mut fixture), ["Asleep n1"]);
+    assert_eq!(machine(&fixture), ["", ""]);
+}
+
+#[test]
+fn the_reason_for_a_power_down_stays_until_the_power_up() {
+    for change in [NodeStateChange::PowerDown, NodeStateChange::PowerDownAsap] {
+        let mut fixture = with_power_saving(1);
+        fixture.operator("n1", change);
+        apply_due(&mut fixture);
+        fixture.passes(31);
+        apply_due(&mut fixture);
+        assert_eq!(
+            (state(&fixture, "n1"), reason(&fixture, "n1")),
+            ((2, 1 << 8), "by hand".into())
+        );
+        fixture.operator("n1", NodeStateChange::PowerUp);
+        assert_eq!(apply_due(&mut fixture), ["Resume n1"]);
+        assert_eq!(reason(&fixture, "n1"), "");
+    }
+}
+
+#[test]
+fn idle_does_not_end_a_reboot() {
+    let mut fixture = Fixture::new(1);
+    reboots(&mut fixture, "n1", false, None);
+    assert_eq!(fixture.operator("n1", NodeStateChange::Idle), Reply::Done);
+    assert_eq!(apply_due(&mut fixture), ["Reboot n1"]);
+    let refused = Reply::Refused(Errno::InvalidNodeState.into());
+    assert_eq!(fixture.operator("n1", NodeStateChange::Idle), refused);
+}
+
+#[test]
+fn next_state_applies_with_return_to_service_2_even_after_the_timeout() {
+    for (next, waits_s, base) in [(next_states::DOWN, 5, 1), (next_states::RESUME, 61, 2)] {
+        let mut fixture = returning_always();
+        reboots(&mut fixture, "n1", true, Some(next));
+        apply_due(&mut fixture);
+        fixture.passes(waits_s);
+        apply_due(&mut fixture);
+        boots(&mut fixture, "n1");
+        assert_eq!(state(&fixture, "n1"), (base, 0));
+    }
+}
+
+#[test]
+fn an_unexpected_reboot_cancels_a_requested_one() {
+    let mut fixture = Fixture::new(1);
+    reboots(&mut fixture, "n1", false, None);
+    boots(&mut fixture, "n1");
+    assert_eq!(state(&fixture, "n1"), (1, 0));
+    assert_eq!(reason(&fixture, "n1"), "Node unexpectedly rebooted");
 }

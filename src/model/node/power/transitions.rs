@@ -6,9 +6,10 @@ use flurm_base::{JobId, Span, Time};
 
 use super::{PowerProgram, PowerStep, next_states};
 use crate::cluster::apply::{Context, Outcome};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
-    Actor, Cluster, Errno, JobFlags, Limit, Node, NodeBase, NodeFlags, NodeName, NodeStateChange,
-    Order, PartitionName, Refusal, Reply,
+    Actor, Cluster, Errno, JobFlags, Limit, Node, NodeBase, NodeFlags, NodeName, Order,
+    PartitionName, Refusal, Reply, compat_rules,
 };
 
 /// The window for `SuspendRate` and `ResumeRate`.
@@ -193,128 +194,28 @@ impl Cluster {
                 continue;
             }
             done = true;
-            match step {
-                PowerStep::Reboot => self.reboot_now(cx, name),
-                PowerStep::Suspend => self.power_down_now(cx, name),
-                PowerStep::Asleep => self.mark_powered_down(cx, name),
-                PowerStep::Resume => self.power_up_now(cx, name),
-                PowerStep::Late => self.boot_failed(cx, name),
-            }
+            self.take_power_step(cx, step, name);
         }
         if done { Reply::Done } else { Reply::Stale }
     }
 
-    fn reboot_now(&mut self, cx: &mut Context<'_>, name: &NodeName) {
-        let at = cx.at;
-        let uid = self.settings.slurm_uid;
-        self.change_node(cx, name, |node| {
-            node.base = NodeBase::Down;
-            node.flags.set(NodeFlags::REBOOT_REQUESTED, false);
-            node.flags.set(NodeFlags::REBOOT_ISSUED, true);
-            node.power.boot_asked = Some(at);
-            node.power.untold = Some((PowerProgram::Reboot, at));
-            node.add_reason(at, uid, "reboot issued");
+    fn take_power_step(&mut self, cx: &mut Context<'_>, step: PowerStep, name: &NodeName) {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return compat_rules::take_power_step(self, cx, step, name);
+        }
+        let (at, uid, rules) = (cx.at, self.settings.slurm_uid, &self.settings.power);
+        let (idles, has_fail_program) = (rules.heals, rules.tells_failures);
+        self.change_node(cx, name, |node| match step {
+            PowerStep::Reboot => node.begin_reboot(at, uid),
+            PowerStep::Suspend => node.begin_power_down(at, idles),
+            PowerStep::Asleep => node.finish_power_down(),
+            PowerStep::Resume => node.begin_power_up(at),
+            PowerStep::Late => node.fail_boot(at, uid, has_fail_program),
         });
-    }
-
-    fn power_down_now(&mut self, cx: &mut Context<'_>, name: &NodeName) {
-        let at = cx.at;
-        let heals = self.settings.power.heals;
-        self.change_node(cx, name, |node| {
-            // Clear the DRAIN set by POWER_DOWN_ASAP.
-            if node.flags.has(NodeFlags::POWER_DOWN | NodeFlags::DRAIN) {
-                node.flags.set(NodeFlags::DRAIN, false);
-                node.clear_reason();
-            }
-            node.flags.set(
-                NodeFlags::POWER_DOWN | NodeFlags::POWERED_DOWN | NodeFlags::NO_RESPOND,
-                false,
-            );
-            node.flags.set(NodeFlags::POWERING_DOWN, true);
-            node.power.down_asked = Some(at);
-            node.power.untold = Some((PowerProgram::Suspend, at));
-            if heals {
-                node.base = NodeBase::Up;
-                node.flags.set(NodeFlags::DRAIN | NodeFlags::FAIL, false);
-                node.clear_reason();
-            }
-        });
-    }
-
-    fn mark_powered_down(&mut self, cx: &mut Context<'_>, name: &NodeName) {
-        self.change_node(cx, name, |node| {
-            node.flags.set(NodeFlags::POWERING_DOWN | NodeFlags::INVALID_REG, false);
-            node.flags.set(NodeFlags::POWERED_DOWN, true);
-            node.last_busy = None;
-        });
-    }
-
-    fn power_up_now(&mut self, cx: &mut Context<'_>, name: &NodeName) {
-        let at = cx.at;
-        self.change_node(cx, name, |node| {
-            node.flags.set(NodeFlags::POWER_UP | NodeFlags::POWERED_DOWN, false);
-            node.flags.set(NodeFlags::POWERING_UP | NodeFlags::NO_RESPOND, true);
-            node.power.boot_asked = Some(at);
-            node.power.untold = Some((PowerProgram::Resume, at));
-        });
-    }
-
-    /// Handles a node that did not reboot or power up within `ResumeTimeout`.
-    fn boot_failed(&mut self, cx: &mut Context<'_>, name: &NodeName) {
-        let at = cx.at;
-        flurm_base::sometimes!("a node did not boot in time");
-        let uid = self.settings.slurm_uid;
-        let has_fail_program = self.settings.power.tells_failures;
-        self.change_node(cx, name, |node| {
-            let powered = node.flags.has(NodeFlags::POWERING_UP);
-            node.base = NodeBase::Down;
-            node.flags.set(NodeFlags::REBOOT_ISSUED | NodeFlags::POWERING_UP, false);
-            node.power.next_state = None;
-            if powered {
-                let gone = NodeFlags::DRAIN | NodeFlags::POWER_DOWN | NodeFlags::NO_RESPOND;
-                node.flags.set(gone, false);
-                node.flags.set(NodeFlags::POWERED_DOWN, true);
-                node.last_busy = None;
-                node.power.untold = has_fail_program.then_some((PowerProgram::ResumeFail, at));
-                node.set_reason(at, uid, "ResumeTimeout reached");
-            } else {
-                node.power.untold = None;
-                node.add_reason(at, uid, "reboot timed out");
-            }
-        });
-        self.fail_jobs_on(cx, name);
-    }
-
-    /// Handles the first registration after a power-up or reboot, applying `NextState`.
-    pub(crate) fn finish_boot(&mut self, cx: &mut Context<'_>, name: &NodeName) {
-        let at = cx.at;
-        let uid = self.settings.slurm_uid;
-        self.change_node(cx, name, |node| {
-            let rebooted = node.flags.has(NodeFlags::REBOOT_ISSUED);
-            let away = NodeFlags::POWERED_DOWN
-                | NodeFlags::POWERING_DOWN
-                | NodeFlags::POWERING_UP
-                | NodeFlags::POWER_UP
-                | NodeFlags::REBOOT_ISSUED;
-            node.flags.set(away, false);
-            node.last_busy = Some(at);
-            node.power.untold = None;
-            if !rebooted {
-                return;
-            }
-            let next = node.power.next_state.take();
-            if next.is_some() {
-                node.flags.set(NodeFlags::DRAIN, false);
-            }
-            if next.is_some_and(|next| next & 0xf == next_states::DOWN) {
-                node.add_reason(at, uid, "reboot complete");
-                return;
-            }
-            node.base = NodeBase::Up;
-            if !node.is_barred() {
-                node.clear_reason();
-            }
-        });
+        if step == PowerStep::Late {
+            flurm_base::sometimes!("a node did not boot in time");
+            self.fail_jobs_on(cx, name);
+        }
     }
 
     /// Ends CONFIGURING for the node's jobs whose nodes have all booted.
@@ -338,9 +239,7 @@ impl Cluster {
     ) -> Outcome {
         let at = cx.at;
         let node = self.find_node(name)?;
-        let busy = NodeFlags::REBOOT_REQUESTED | NodeFlags::POWER_DOWN;
-        let changes = node.is_away() || node.flags.0 & busy != 0;
-        if changes || node.base == NodeBase::Future || node.removed {
+        if self.refuses_reboot(node) || node.base == NodeBase::Future || node.removed {
             return Err(Refusal::from(Errno::InvalidNodeState));
         }
         self.change_node(cx, name, |node| {
@@ -362,24 +261,14 @@ impl Cluster {
         Ok(Reply::Done)
     }
 
-    /// Validates a requested power state change.
-    pub(crate) fn check_power_change(
-        &self,
-        node: &Node,
-        state: NodeStateChange,
-    ) -> Result<(), Refusal> {
-        match state {
-            NodeStateChange::RebootCancel if node.flags.has(NodeFlags::REBOOT_ISSUED) => {
-                Err(Refusal::from(Errno::RebootInProgress))
-            }
-            NodeStateChange::RebootCancel if node.flags.has(NodeFlags::REBOOT_REQUESTED) => Ok(()),
-            NodeStateChange::RebootCancel => Err(Refusal::from(Errno::InvalidNodeState)),
-            _ if self.settings.power.saves => Ok(()),
-            _ => {
-                let text = "power saving needs SuspendProgram and ResumeProgram";
-                Err(Refusal::new(Errno::InvalidNodeState, text))
-            }
+    /// Whether a node's power state rules out a reboot. One that is powering up reboots afterwards.
+    fn refuses_reboot(&self, node: &Node) -> bool {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return compat_rules::refuses_reboot(node);
         }
+        let reboots = NodeFlags::REBOOT_REQUESTED | NodeFlags::REBOOT_ISSUED;
+        let leaves = NodeFlags::POWER_DOWN | NodeFlags::POWERING_DOWN | NodeFlags::POWERED_DOWN;
+        node.flags.0 & (reboots | leaves) != 0
     }
 
     /// Orders for outstanding power programs, grouping nodes by program and due time.
@@ -387,12 +276,7 @@ impl Cluster {
         let mut due: BTreeMap<(PowerProgram, Time, Option<&NodeName>), Vec<NodeName>> =
             BTreeMap::new();
         for name in &self.index.powered {
-            let Some((program, since)) = self.nodes[name].power.untold else { continue };
-            // A node that an operator has resumed accepts jobs, which a late reboot would kill.
-            let boots = NodeFlags::REBOOT_ISSUED | NodeFlags::POWERING_UP;
-            if program == PowerProgram::Reboot && self.nodes[name].flags.0 & boots == 0 {
-                continue;
-            }
+            let Some((program, since)) = self.nodes[name].power_program_due() else { continue };
             // Each node runs its own RebootProgram.
             let alone = (program == PowerProgram::Reboot).then_some(name);
             due.entry((program, since, alone)).or_default().push(name.clone());
@@ -416,47 +300,5 @@ impl Cluster {
             }
         }
         if done { Reply::Done } else { Reply::Stale }
-    }
-}
-
-/// Applies an operator's power state change.
-pub(crate) fn change_power(at: Time, node: &mut Node, by: u32, state: NodeStateChange) {
-    match state {
-        NodeStateChange::RebootCancel => {
-            node.flags.set(NodeFlags::REBOOT_REQUESTED, false);
-            let next = node.power.next_state.take();
-            if next.is_some_and(|next| next & next_states::UNDRAIN != 0) {
-                node.flags.set(NodeFlags::DRAIN, false);
-            }
-        }
-        NodeStateChange::PowerUp => {
-            node.flags.set(NodeFlags::POWER_DOWN, false);
-            let off = node.flags.0 & (NodeFlags::POWERED_DOWN | NodeFlags::POWERING_DOWN) != 0;
-            node.flags.set(NodeFlags::POWER_UP, off);
-        }
-        NodeStateChange::PowerDown
-        | NodeStateChange::PowerDownAsap
-        | NodeStateChange::PowerDownForce => {
-            if node.flags.has(NodeFlags::POWERING_DOWN) {
-                return;
-            }
-            node.flags.set(NodeFlags::REBOOT_REQUESTED | NodeFlags::POWER_UP, false);
-            if state == NodeStateChange::PowerDownAsap && !node.flags.has(NodeFlags::DRAIN) {
-                node.flags.set(NodeFlags::DRAIN, true);
-                node.set_reason(at, by, "POWER_DOWN_ASAP");
-            }
-            if node.flags.has(NodeFlags::REBOOT_ISSUED) {
-                node.flags.set(NodeFlags::REBOOT_ISSUED, false);
-                node.base = NodeBase::Up;
-            }
-            if state == NodeStateChange::PowerDownForce || node.base == NodeBase::Down {
-                let booting = node.flags.has(NodeFlags::POWERING_UP);
-                node.flags.set(NodeFlags::POWERING_UP, false);
-                node.flags
-                    .set(NodeFlags::NO_RESPOND, node.flags.has(NodeFlags::NO_RESPOND) && !booting);
-            }
-            node.flags.set(NodeFlags::POWER_DOWN, true);
-        }
-        _ => unreachable!("not a power state change"),
     }
 }

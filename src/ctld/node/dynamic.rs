@@ -142,7 +142,9 @@ fn defined(
     let mut nodes = line(registration.dynamic_conf.as_deref().unwrap_or(""), cluster)?;
     nodes.retain(|node| node.name.as_str() == name);
     for node in &mut nodes {
-        node.initial = InitialState::Unknown;
+        if !matches!(node.initial, InitialState::Down | InitialState::Drain) {
+            node.initial = InitialState::Unknown;
+        }
         if let Some(hostname) = &registration.hostname {
             node.hostname.clone_from(hostname);
         }

@@ -3,8 +3,8 @@
 use flurm_base::Time;
 use flurm_conf::{Conf, Parameters};
 use flurm_model::{
-    ClusterAct, Command, Errno, ExceptionChange, Extension, Job, JobFlags, Limit, NodeBase,
-    NodeName, PowerRules, Reply,
+    ClusterAct, Command, Errno, ExceptionChange, Extension, Job, JobFlags, Limit, NodeName,
+    PowerRules, Reply,
 };
 use flurm_wire::messages::{RcMsg, RebootNodes, SuspendExceptions};
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release};
@@ -34,7 +34,7 @@ pub(crate) fn reboot(rpc: Rpc<'_>, msg: &RebootNodes, release: u16) -> Result<De
     let list = msg.node_list.as_ref().filter(|list| !list.eq_ignore_ascii_case("ALL"));
     let names = match list {
         None => {
-            let there = cluster.nodes().filter(|node| node.base != NodeBase::Future);
+            let there = cluster.nodes().filter(|node| !node.removed);
             there.map(|node| node.conf.name.clone()).collect()
         }
         Some(list) => select(cluster, list, "nodes")?,

@@ -96,7 +96,7 @@ fn changes(change: &UpdateNode) -> Result<NodeChanges, Refused> {
     };
     Ok(NodeChanges {
         state: state(change.node_state)?,
-        reason: change.reason.clone(),
+        reason: change.reason.clone().filter(|text| !text.is_empty()),
         weight: number(change.weight),
         features: change.features.as_ref().map(split),
         features_active: change.features_act.as_ref().map(split),

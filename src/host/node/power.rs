@@ -54,7 +54,7 @@ async fn run<E: Env>(daemon: NodeDaemon<E>, kind: &str, command: String, limit: 
         container: format!("{}_{node}_{kind}", daemon.setup().cluster_realm()),
         command,
         arguments: Vec::new(),
-        environment: vec![format!("SLURMD_NODENAME={node}")],
+        environment: vec![format!("SLURMD_NODENAME={node}"), format!("SLURM_NODE_NAME={node}")],
         limit,
     };
     if let Err(text) = site_program::run(daemon.env(), program).await {

@@ -360,3 +360,19 @@ fn a_partitions_timeout_extends_that_of_the_power_programs() {
     cluster.client().run("scontrol", &["update", "NodeName=n1", "State=POWER_DOWN"]).ok();
     wait_calls(&cluster, &["suspend n1"]);
 }
+
+#[test]
+fn reboot_from_controller_runs_the_program_once_for_the_nodes_of_a_job() {
+    let shape = ClusterSpec::small().nodes(2).line("RebootProgram=FOLDER/reboot");
+    let shape = shape.line("SlurmctldParameters=reboot_from_controller").line("ResumeTimeout=600");
+    let cluster = prepared(&shape, &[("reboot", LOG_CALL)]);
+    let root = cluster.client();
+    let id = root.sbatch(&["--reboot", "-N2"], "exit 0");
+    wait_calls(&cluster, &["reboot n[1-2]"]);
+    for node in ["n1", "n2"] {
+        power_off(&cluster, node);
+        cluster.boot(node);
+    }
+    assert_eq!(ended(&root, id).get("JobState"), "COMPLETED");
+    wait_calls(&cluster, &["reboot n[1-2]"]);
+}

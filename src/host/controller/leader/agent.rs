@@ -65,9 +65,9 @@ pub(crate) async fn begin<E: Env>(controller: &Controller<E>, term: u64) {
             None => E::Rt::sleep(SCAN_INTERVAL.duration()).await,
         }
     };
-    let (signals, deliveries, ended, wake) = Default::default();
+    let (signals, power, deliveries, ended, wake) = Default::default();
     let controller = controller.clone();
-    let agent = Agent { controller, term, to_slurmd, signals, deliveries, ended, wake };
+    let agent = Agent { controller, term, to_slurmd, signals, power, deliveries, ended, wake };
     detach::<E>(agent.run());
 }
 
@@ -78,6 +78,7 @@ struct Agent<E: Env> {
     term: u64,
     to_slurmd: Sent,
     signals: Signals,
+    power: power::Running,
     /// Locked only by the agent's own task and by the scan that it waits for.
     deliveries: Arc<Mutex<Deliveries>>,
     /// The tries that have ended, and whether each completed its order.
@@ -215,7 +216,7 @@ async fn dispatch<E: Env>(
         }
         Order::Trigger { run } => trigger::run(controller, *run).await,
         Order::Power { program, since, nodes } => {
-            power::run(controller, *program, *since, nodes).await
+            power::run(controller, &agent.power, *program, *since, nodes).await
         }
         Order::Suspend { job, attempt, node, resume, sequence } => {
             let (job, attempt, sequence, resume) = (*job, *attempt, *sequence, *resume);

@@ -4,12 +4,15 @@
 //! the program's run is committed. As in Slurm, a failure is logged and not retried: the outcome
 //! depends on whether the node comes up or goes down in time.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
+use flurm_base::sync::Mutex;
 use flurm_base::{Span, Time, hostlist};
 use flurm_conf::Conf;
-use flurm_model::{Command, FenceKind, NodeName, PowerProgram};
+use flurm_model::{Cluster, Command, FenceKind, NodeName, PowerProgram};
 use flurm_rt::{Clock, Env, Fs};
 use flurm_wire::{Errno, Message};
 
@@ -20,6 +23,29 @@ use crate::log_target::POWER;
 use crate::net::rpc::return_code;
 use crate::site_program::{self, SiteProgram};
 
+/// The programs that run on this leader, each with the time at which it became due. Clones share them.
+///
+/// Several orders can lead to one run: each rebooting node has its own, and an order changes when
+/// one of its nodes registers while the program still runs.
+#[derive(Clone, Default)]
+pub(super) struct Running(Arc<Mutex<BTreeSet<(PowerProgram, Time)>>>);
+
+/// An entry of [`Running`], until it is dropped.
+struct Run<'a>(&'a Running, (PowerProgram, Time));
+
+impl Running {
+    fn begin(&self, due: (PowerProgram, Time)) -> Option<Run<'_>> {
+        let is_first = self.0.lock().insert(due);
+        is_first.then(|| Run(self, due))
+    }
+}
+
+impl Drop for Run<'_> {
+    fn drop(&mut self) {
+        self.0.0.lock().remove(&self.1);
+    }
+}
+
 /// Logs a power transition that is about to be proposed; ignores other commands.
 pub(crate) fn log(command: &Command) {
     if let Command::Power { step, nodes, .. } = command {
@@ -27,25 +53,47 @@ pub(crate) fn log(command: &Command) {
     }
 }
 
-/// Runs a power saving program for `nodes`, or sends them a reboot request.
-pub(crate) async fn run<E: Env>(
+/// Sends `nodes` a reboot request, or runs a program for all nodes for which it is due since then.
+pub(super) async fn run<E: Env>(
     controller: &Controller<E>,
+    running: &Running,
     program: PowerProgram,
     since: Time,
     nodes: &[NodeName],
 ) -> Result<(), OrderError> {
     let clock = controller.env().clock();
-    let done = || Command::PowerTold { at: clock.wall(), program, since, nodes: nodes.to_vec() };
+    let done = |nodes| Command::PowerTold { at: clock.wall(), program, since, nodes };
     let conf = controller.setup().conf();
     let options = flurm_conf::Parameters(conf.text("SlurmctldParameters").to_owned());
-    let key = match program {
-        PowerProgram::Reboot if options.has("reboot_from_controller") => "RebootProgram",
-        PowerProgram::Reboot => {
-            for node in nodes {
-                reboot(controller, node).await?;
-            }
-            return commit(controller, &done()).await;
+    if program == PowerProgram::Reboot && !options.has("reboot_from_controller") {
+        for node in nodes {
+            reboot(controller, node).await?;
         }
+        return commit(controller, &done(nodes.to_vec())).await;
+    }
+    let _run = running.begin((program, since)).ok_or(OrderError::InProgress)?;
+    let nodes = nodes_due(&controller.cluster(), (program, since));
+    if nodes.is_empty() {
+        return Ok(());
+    }
+    run_program(controller, &conf, program, since, &nodes).await?;
+    commit(controller, &done(nodes)).await
+}
+
+fn nodes_due(cluster: &Cluster, due: (PowerProgram, Time)) -> Vec<NodeName> {
+    let nodes = cluster.nodes().filter(|node| node.power_program_due() == Some(due));
+    nodes.map(|node| node.conf.name.clone()).collect()
+}
+
+async fn run_program<E: Env>(
+    controller: &Controller<E>,
+    conf: &Conf,
+    program: PowerProgram,
+    since: Time,
+    nodes: &[NodeName],
+) -> Result<(), OrderError> {
+    let key = match program {
+        PowerProgram::Reboot => "RebootProgram",
         PowerProgram::Suspend => "SuspendProgram",
         PowerProgram::Resume => "ResumeProgram",
         PowerProgram::ResumeFail => "ResumeFailProgram",
@@ -58,7 +106,7 @@ pub(crate) async fn run<E: Env>(
     };
     environment.extend(file.iter().map(|path| format!("SLURM_RESUME_FILE={}", path.display())));
     tracing::debug!(target: POWER, "running {key} for {} nodes", nodes.len());
-    let longest = longest_timeout(&conf);
+    let longest = longest_timeout(conf);
     let site = SiteProgram {
         container: controller.container_name(format_args!("{program:?}_{}", since.0)),
         command: conf.text(key).to_owned(),
@@ -94,7 +142,7 @@ pub(crate) async fn run<E: Env>(
     {
         tracing::debug!(target: POWER, "{}: {error}", path.display());
     }
-    commit(controller, &done()).await
+    Ok(())
 }
 
 /// Returns the time that a program may take: the longest timeout of the cluster or a partition.

@@ -24,7 +24,7 @@ pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
             }
         }
         if !daemon.setup().reload_or_log().await {
-            register_with_slurmctld(&daemon);
+            register_again(&daemon);
             continue;
         }
         daemon.reset_log_levels();
@@ -35,7 +35,7 @@ pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
             tracing::error!("could not reload node resources, keeping the old ones: {text}");
         }
         daemon.begin_edition();
-        register_with_slurmctld(&daemon);
+        register_again(&daemon);
         attempts::reload_stepd_keys(&daemon).await;
         if let Err(text) = spank::start(&daemon).await {
             tracing::error!("{text}");
@@ -43,9 +43,10 @@ pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
     }
 }
 
-/// slurmctld expects a registration after a reconfiguration, and its TRES may have changed.
-fn register_with_slurmctld<E: Env>(daemon: &NodeDaemon<E>) {
-    if trial::slurmctld(daemon).is_some() {
+/// Registers, so that the controllers check this node against its new definition. slurmctld's TRES
+/// may have changed too.
+fn register_again<E: Env>(daemon: &NodeDaemon<E>) {
+    if daemon.registrar().is_registered() || trial::slurmctld(daemon).is_some() {
         let daemon = daemon.clone();
         detach::<E>(async move {
             register::register(&daemon).await;

@@ -534,7 +534,8 @@ impl<E: Env> NodeDaemon<E> {
         let (path, conf) = (self.setup().conf_path(), self.setup().conf());
         let source = gres::Source {
             conf_path: path,
-            node: self.conf(),
+            // Its `Gres` may have changed since this daemon started.
+            node: conf.node(&self.conf().name).unwrap_or(self.conf()),
             is_dynamic: self.dynamic().is_some(),
             topology: self.topology(),
             stepd: self.stepd(),

@@ -30,7 +30,10 @@ pub(crate) async fn serve<E: Env>(
             json(admin::describe(daemon.executable(), daemon.setup().started(), is_ready))
         }
         Ok(Request::Clock) => json(daemon.env().clock().wall().0),
-        Ok(Request::Files) => json(admin::drift::of_daemon(daemon.setup()).await),
+        Ok(Request::Files) => {
+            let dynamic = daemon.dynamic().map(|_| daemon.conf().name.as_str());
+            json(admin::drift::of_daemon(daemon.setup(), dynamic).await)
+        }
         Ok(Request::Reload { cluster_version }) => {
             prepare_reload(daemon, cluster_version).await.map_err(String::from).and_then(json)
         }

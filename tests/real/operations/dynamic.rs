@@ -33,6 +33,8 @@ fn dynamic_node_joins_its_partitions_and_is_deleted() {
     });
     assert_eq!(in_partition("main"), "idle");
     assert!(client.node("d1").get("State").contains("DYNAMIC_NORM"));
+    let newest = cluster.client().release(flurm_tests::Release::V26_05);
+    assert_eq!(newest.run("scontrol", &["reconfigure"]).err, "");
     cluster.kill(&cluster.wait_leader());
     cluster.wait_leader();
     let id = client.sbatch(&["-p", "big"], "while [ ! -e go ]; do sleep 0.1; done");

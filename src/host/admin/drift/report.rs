@@ -74,8 +74,9 @@ struct Cached {
     report: FilesReport,
 }
 
-/// Describes the files of the daemon that `setup` belongs to.
-pub(crate) async fn of_daemon<E: Env>(setup: &Setup<E>) -> FilesReport {
+/// Describes the files of the daemon that `setup` belongs to. `dynamic` names the node that a
+/// `flurmd -Z` has added to its own slurm.conf, and that is left out.
+pub(crate) async fn of_daemon<E: Env>(setup: &Setup<E>, dynamic: Option<&str>) -> FilesReport {
     let (loaded, now) = (setup.files(), setup.env().clock().monotonic());
     let last = setup.report_cache().0.lock().clone();
     let last = last.filter(|last| last.loaded.ptr_eq(&Arc::downgrade(&loaded)));
@@ -88,7 +89,7 @@ pub(crate) async fn of_daemon<E: Env>(setup: &Setup<E>) -> FilesReport {
     let flags = loaded.conf.number("DebugFlags").unwrap_or(0);
     let mut report = FilesReport {
         cluster_name: loaded.conf.cluster_name.clone(),
-        loaded: checksums(&loaded.conf),
+        loaded: checksums(&loaded.conf, dynamic),
         is_copy: configless::cache::directory(&loaded.conf).is_some(),
         exempts_nodes: flags & words::NO_CONF_HASH != 0,
         ..FilesReport::default()
@@ -98,7 +99,7 @@ pub(crate) async fn of_daemon<E: Env>(setup: &Setup<E>) -> FilesReport {
         let [old, new] = [&*loaded, &read].map(|files| (&*files.conf, &*files.flurm));
         let edits = flurm_ctld::conf_diff::file_changes(old, new).into_iter();
         report.edited = edits.take(EDITED_MAX).map(|field| field.key).collect();
-        (report.on_disk, report.digest) = (Some(checksums(&read.conf)), digest);
+        (report.on_disk, report.digest) = (Some(checksums(&read.conf, dynamic)), digest);
         (paths, expires) = (read.conf.files.clone(), now + REUSE_MAX);
     }
     let cached = Cached {
@@ -135,12 +136,12 @@ async fn contents<E: Env>(setup: &Setup<E>, paths: &[String]) -> [u8; 32] {
 }
 
 /// Daemons of different releases compare these, so defaults are left out.
-fn checksums(conf: &Conf) -> Checksums {
+fn checksums(conf: &Conf, dynamic: Option<&str>) -> Checksums {
     let set = conf.settings.iter().filter(|(_, setting)| setting.set);
     let mut all: Checksums = set.map(|(key, it)| (key.clone(), fnv1a(it.text.bytes()))).collect();
     let controllers = conf.controllers.iter().map(|it| format!("{} {}\n", it.name, it.addr));
     all.insert("SlurmctldHost".to_owned(), fnv1a(controllers.flat_map(String::into_bytes)));
-    let nodes = conf.nodes.iter().map(|it| {
+    let nodes = conf.nodes.iter().filter(|it| dynamic != Some(it.name.as_str())).map(|it| {
         let size = (it.cpus, it.sockets, it.threads_per_core, it.real_memory_mib);
         let gres = it.gres.as_deref().unwrap_or_default();
         format!("{} {} {} {} {size:?} {gres}\n", it.name, it.hostname, it.addr, it.port)

@@ -8,7 +8,7 @@ use crate::admin::{self, Endpoint};
 use crate::controller::state::Controller;
 
 pub(super) async fn report<E: Env>(controller: &Controller<E>) -> FilesReport {
-    let mut report = drift::of_daemon(controller.setup()).await;
+    let mut report = drift::of_daemon(controller.setup(), None).await;
     let in_force = controller.locked().cluster().settings().files.digest;
     // An import, and the state of an older format, have no digest.
     report.digest_in_force = Some(in_force).filter(|digest| *digest != 0);

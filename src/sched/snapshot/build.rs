@@ -8,8 +8,8 @@ use std::sync::Arc;
 use flurm_base::panics::{Place, fault_point};
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{
-    Cluster, CoreMap, GresPart, Job, Limit, Node, NodeAllocation, NodeAllocationState, NodeName,
-    PriorityCalculator, Reason, ReservedParts,
+    Cluster, CoreMap, GresPart, Job, Limit, Node, NodeAllocation, NodeAllocationState, NodeFlags,
+    NodeName, PriorityCalculator, Reason, ReservedParts,
 };
 
 use crate::{ExpectedRelease, JobView, NodeView, PartitionView, Snapshot, TopologyPolicy};
@@ -188,6 +188,8 @@ const SAMPLE_NODES_MAX: usize = 32;
 
 /// Added to the weight of nodes that have to boot first: they come after all others.
 const ASLEEP: u32 = 1 << 31;
+/// The requests for which a node leaves service once it is idle.
+const LEAVES: u32 = NodeFlags::REBOOT_REQUESTED | NodeFlags::POWER_DOWN;
 
 /// The nodes whose cores and devices a snapshot copies.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -206,9 +208,8 @@ pub(super) fn node_view(cluster: &Cluster, node: &Node, rooms: Rooms) -> NodeVie
         name: node.conf.name.clone(),
         index: node.index,
         weight: if node.boots_for_jobs() { ASLEEP } else { 0 } | node.conf.weight,
-        // An idle node is about to reboot, which a start would postpone.
-        usable: node.is_usable()
-            && !(used.jobs == 0 && node.flags.has(flurm_model::NodeFlags::REBOOT_REQUESTED)),
+        // An idle node is about to reboot or power down, which a start would postpone.
+        usable: node.is_usable() && !(used.jobs == used.ending && node.flags.0 & LEAVES != 0),
         cpus: node.conf.usable_cpus(),
         cpus_kept: node.conf.cpus - node.conf.usable_cpus(),
         sockets: u32::from(node.conf.sockets.max(1)),

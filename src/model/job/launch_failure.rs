@@ -9,7 +9,7 @@ use crate::cluster::apply::Context;
 use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::lifecycle::{Ending, hold_for};
 use crate::{
-    Cluster, EndCause, Hold, JobBase, JobFlags, Node, NodeName, Reason, compat_rules, prolog_flags,
+    Cluster, EndCause, Hold, JobBase, JobFlags, NodeName, Reason, compat_rules, prolog_flags,
 };
 
 const ESLURM_ALREADY_DONE: u32 = 2021;

@@ -6,12 +6,13 @@
 use flurm_base::JobId;
 
 use crate::cluster::apply::{Context, Outcome};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::dependency::dependents::Settled;
 use crate::signals::SIGKILL;
 use crate::values::Cancelled;
 use crate::{
-    Actor, CLUSTER_VERSION_LIMITS, Cluster, Errno, Event, Job, JobBase, Refusal, Reply, TaskAct,
-    TaskOutcome, TaskSet, annotation,
+    Actor, CLUSTER_VERSION_LIMITS, Cluster, Errno, Event, Job, JobBase, JobChanges, Refusal, Reply,
+    TaskAct, TaskOutcome, TaskSet, TresChanges, annotation,
 };
 
 impl Cluster {
@@ -29,7 +30,8 @@ impl Cluster {
         let Some(tasks) = tasks else {
             for id in Vec::from_iter(known.records.iter().copied()) {
                 let names = task_ids_of(&self.jobs[&id]);
-                let outcome = self.act_on(cx, by, id, act);
+                let reduced = self.update_of_started_task(array, id, act);
+                let outcome = self.act_on(cx, by, id, reduced.as_ref().unwrap_or(act));
                 outcomes.push(TaskOutcome { tasks: names, refusal: outcome.err() });
             }
             return Ok(Reply::Tasks { array, outcomes });
@@ -61,6 +63,21 @@ impl Cluster {
             outcomes.push(TaskOutcome { tasks: unknown.into_iter().collect(), refusal });
         }
         Ok(Reply::Tasks { array, outcomes })
+    }
+
+    /// The part of a whole array's update that reaches a task which has started; `None` if all does.
+    /// While the array's own record is pending, a new QOS or GRES count is no error for such a task.
+    fn update_of_started_task(&self, array: JobId, id: JobId, act: &TaskAct) -> Option<TaskAct> {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return None;
+        }
+        let TaskAct::Update(changes) = act else { return None };
+        let is_pending = |id| self.job(id).is_some_and(|job| job.base == JobBase::Pending);
+        (is_pending(array) && !is_pending(id)).then(|| {
+            let (bind, freq) = (changes.tres.bind.clone(), changes.tres.freq.clone());
+            let tres = TresChanges { bind, freq, ..TresChanges::default() };
+            TaskAct::Update(Box::new(JobChanges { qos: None, tres, ..(**changes).clone() }))
+        })
     }
 
     fn is_meta_record(&self, id: JobId) -> bool {

@@ -266,3 +266,19 @@ fn requeue_mail_of_an_array_is_sent_at_its_end() {
     let kinds: Vec<_> = fixture.job(last).letters.iter().map(|event| event.kind).collect();
     assert_eq!(kinds, [crate::mail_types::REQUEUE]);
 }
+
+#[test]
+fn a_new_qos_for_an_array_is_no_error_for_its_running_tasks() {
+    let cases = [(26, "1: JobNotPending"), (crate::FORMAT_VERSION, "1")];
+    for (version, outcome) in cases {
+        let mut fixture = Fixture::at(version, 2);
+        let id = fixture.submits_array("1-3", None);
+        let task = fixture.starts_one(id, "n1").expect("the node is idle");
+        let changes = JobChanges { qos: Some("low".into()), ..JobChanges::default() };
+        let update = TaskAct::Update(Box::new(changes));
+        assert_eq!(fixture.act_on_tasks(id, None, update.clone())[1], outcome);
+        assert_eq!(fixture.job(id).spec.qos.as_deref(), Some("low"));
+        assert_eq!(fixture.job(task).spec.qos, None);
+        assert_eq!(fixture.act_on_tasks(id, Some("1"), update), ["1: JobNotPending"]);
+    }
+}

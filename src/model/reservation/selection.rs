@@ -81,7 +81,10 @@ impl Cluster {
             let jobs = self.jobs_on(&node.conf.name).filter(|job| wanted.conflicts_with(job));
             jobs.map(|job| job.id).min()
         };
-        nodes.retain(|node| !self.is_taken(wanted, &node.conf.name));
+        nodes.retain(|node| {
+            let name = &node.conf.name;
+            !self.is_taken(wanted, name) && !self.is_freed_at_start(wanted, name)
+        });
         if let Some(constraint) = wanted.set_constraint() {
             let kept: Vec<&NodeName> = wanted.nodes.iter().collect();
             let offered: Vec<&NodeName> = nodes.iter().map(|node| &node.conf.name).collect();

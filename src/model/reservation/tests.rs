@@ -522,3 +522,14 @@ fn start_in_a_missing_partition_is_refused_with_several_reservations() {
     fixture.schedule(vec![start]);
     assert_eq!(fixture.job(id).base, JobBase::Pending);
 }
+
+#[test]
+fn a_node_whose_job_ends_at_the_start_can_be_named_but_is_not_selected() {
+    let mut fixture = Fixture::new(1);
+    let job = fixture.try_submit(of("alice", None, 10)).unwrap();
+    assert_eq!(starts(&mut fixture, job, "n1"), Ok(()));
+    let named = reserve(&fixture, "n1", 600, 1_200);
+    let counted = Reservation { nodes: Vec::new(), nodes_wanted: 1, ..named.clone() };
+    assert!(refused(Errno::NodesBusy, &put(&mut fixture, counted)));
+    assert_eq!(put(&mut fixture, named), Reply::Done);
+}

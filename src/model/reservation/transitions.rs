@@ -4,6 +4,7 @@ use flurm_base::{JobId, Span, Time};
 
 use super::{PERIODS_MAX, Reservation, reservation_flags as flags};
 use crate::cluster::apply::{Context, Outcome};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
     CLUSTER_VERSION_LIMITS, Cluster, Constraint, Errno, Event, Hold, Job, JobBase, JobFlags,
     JobSpec, Node, NodeFlags, NodeName, Reason, Refusal, Reply, annotation,
@@ -240,6 +241,21 @@ impl Cluster {
         self.jobs_on(node).any(|job| wanted.conflicts_with(job))
     }
 
+    /// Whether a job on `node` ends in the second in which the reservation starts. Such a node can
+    /// be named, but is not selected (`_pick_node_cnt`).
+    pub(super) fn is_freed_at_start(&self, wanted: &Reservation, node: &NodeName) -> bool {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return false;
+        }
+        let ends_then = |job: &Job| {
+            matches!(job.base, JobBase::Running | JobBase::Suspended)
+                && job.spec.requests.reservation.as_ref() != Some(&wanted.name)
+                && !wanted.lends_to(&job.spec)
+                && job.time_limit_end().is_some_and(|end| end.secs() == wanted.start.secs())
+        };
+        !wanted.has(flags::IGNORE_JOBS) && self.jobs_on(node).any(ends_then)
+    }
+
     fn pick_nodes(&self, wanted: &Reservation) -> Result<Vec<NodeName>, Refusal> {
         let count = wanted.nodes_wanted as usize;
         if count == 0 {
@@ -274,6 +290,7 @@ impl Cluster {
             !self.is_reserved_by_other(wanted, name)
                 && !self.is_partly_reserved(wanted, name)
                 && !self.is_taken(wanted, name)
+                && !self.is_freed_at_start(wanted, name)
         };
         let mut nodes = self.candidate_nodes(wanted)?;
         nodes.retain(free);

@@ -46,9 +46,14 @@ impl<'a> Pass<'a> {
         let own = job.spec.requests.reservation.as_ref();
         let before_reservation = || own.and_then(|_| self.bounds(job, partition).err());
         let reason = match self.ineligible(job) {
-            // Slurm checks the QOS only when it tries the job.
+            // Slurm checks the QOS only when it tries the job, which a partition's limit prevents.
             found @ (None | Some(Reason::InvalidQos)) if job.reason != Reason::InvalidQos => {
-                before_reservation().or(found)
+                let is_tried = || {
+                    self.policy.job(job.id).is_some_and(|record| record.partitions.len() > 1)
+                        || self.exceeds_partition(job, partition).is_none()
+                            && self.partition_limit(job, partition).is_none()
+                };
+                before_reservation().or(found.filter(|_| is_tried()))
             }
             found => found.or_else(before_reservation),
         };

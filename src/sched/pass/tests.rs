@@ -489,3 +489,17 @@ fn contiguous_range_takes_the_smallest_sufficient_run() {
     assert_eq!(asks(&[2, 2, 1, 2, 2, 2], (1, 2)), "1=n1:1 n2:1");
     assert_eq!(asks(&[2, 2, 1, 2, 2, 2], (4, 5)), "1=ReqNodeNotAvail");
 }
+
+#[test]
+fn a_partition_limit_hides_a_qos_that_has_become_invalid() {
+    let mut s = cluster(&[4]);
+    add_partition(&mut s, "down", [0], |conf| conf.state = PartitionState::Down);
+    let cases = [("main", Reason::None), ("down", Reason::None), ("down", Reason::InvalidQos)];
+    for (partition, reason) in cases {
+        add_job(&mut s, 1, |job, _| {
+            (job.depends, job.reason) = (Some(Reason::InvalidQos), reason);
+            job.partitions = vec![PartitionName::from(partition)];
+        });
+    }
+    assert_eq!(line(&s), "1=InvalidQOS, 2=PartitionDown, 3=InvalidQOS");
+}

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use flurm_base::JobId;
 use flurm_model::{
-    Errno, Job, JobBase, JobChanges, JobSpec, McsLabels, PriorityCalculator, PriorityChange, Reason,
+    Errno, Job, JobBase, JobChanges, JobSpec, McsLabels, PriorityCalculator, PriorityChange,
+    Reason, enforce,
 };
 use flurm_wire::Message;
 
@@ -30,7 +31,7 @@ pub fn changes_association(message: &Message) -> bool {
 }
 
 /// Validates the update for every selected job, and replaces the account and QOS in `changes` with
-/// their canonical names. An empty value selects the default.
+/// their canonical names. An empty QOS selects the default.
 pub(crate) fn validate(
     rpc: Rpc<'_>,
     found: &Found,
@@ -85,7 +86,12 @@ pub(crate) fn warning(rpc: Rpc<'_>, found: &Found, changes: &JobChanges) -> Opti
     {
         return Some(flurm_wire::Errno::ESLURM_PRIO_RESET_FAIL.0);
     }
-    let spec = cluster.updated_request(job, changes).ok()?;
+    let mut spec = cluster.updated_request(job, changes).ok()?;
+    let names_total = changes.cpus.is_some() || changes.tasks.is_some() || changes.nodes.is_some();
+    if changes.cpus_per_task.is_some() && !names_total {
+        // Slurm keeps the CPU count, and compares that with the partition's.
+        spec.size.cpus_min = spec.size.cpus_min.min(job.spec.size.cpus_min);
+    }
 
     // Sorting a new list leaves the job in its last partition.
     let tier = |name: &&flurm_model::PartitionName| {
@@ -149,6 +155,10 @@ fn validate_association(
     let moved: BTreeMap<JobId, u32> = selected.iter().map(pending).collect();
     if let Some((job, _)) = selected.first().filter(|_| changes.partitions.is_some()) {
         super::choices::check_associations(&job.updated_spec(changes), cluster)?;
+    }
+    let is_enforced = cluster.settings().accounting.enforce & enforce::ASSOCIATIONS != 0;
+    if is_enforced && changes.account.as_deref() == Some("") && moved.values().any(|it| *it > 0) {
+        return Err(Errno::InvalidAccount.into());
     }
     let specs = cluster.validate_association_update(by, &moved, changes)?;
     for spec in specs.iter().filter(|_| !by.privileged || changes.partitions.is_some()) {

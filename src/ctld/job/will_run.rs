@@ -95,10 +95,16 @@ pub(crate) fn forecast(view: &ViewContext<'_>, query: &WillRunQuery) -> Message 
         return Refused::from(Errno::RequestedNodeConfigUnavailable).message();
     };
     let mut reply = view.will_run(job, start, &partition, &placements);
-    if let Message::ResponseJobWillRun(reply) = &mut reply
-        && !preemptees.is_empty()
-    {
-        reply.preemptee_job_id = Some(preemptees.iter().map(|id| id.0).collect());
+    if let Message::ResponseJobWillRun(reply) = &mut reply {
+        if !preemptees.is_empty() {
+            reply.preemptee_job_id = Some(preemptees.iter().map(|id| id.0).collect());
+        }
+        // Slurm names no more nodes than `MaxNodes`, even for a job that needs more.
+        if let (WillRunQuery::New(spec), Some(own)) = (query, cluster.partition(&partition)) {
+            let most = cluster.exemptions(spec).nodes_max(&own.conf).or(u32::MAX).max(1);
+            let named = placements.iter().take(most as usize).map(|part| &part.node);
+            reply.node_list = Some(view.host_list(named));
+        }
     }
     reply
 }

@@ -407,7 +407,8 @@ fn job_update_is_validated_against_associations() {
         refused(&alice, &format!("{array}_2"), "Account=small", "violates accounting/QOS policy");
         refused(&alice, &job, "Partition=side", "Invalid account");
         refused(&alice, &array, "QOS=urgent", "Invalid qos");
-        update(&alice, &job, "Account=").ok();
+        refused(&alice, &job, "Account=", "Invalid account");
+        update(&alice, &job, "Account=physics").ok();
         update(&alice, &job, "QOS=URGENT").ok();
         assert_eq!(shown(job), "physics urgent");
         update(&alice, &job, "QOS=").ok();

@@ -221,3 +221,15 @@ fn slurmrestd_cancels_a_named_job_but_never_all_jobs() {
     assert_eq!(errno(&site.send(OWNER, &Message::RequestKillJobs(Box::new(one)))), 0);
     assert!(site.cluster.job(JobId(1)).unwrap().is_finished());
 }
+
+#[test]
+fn an_empty_account_is_refused() {
+    let message = update(edited(JobDesc::default(), set!(account = "")));
+    assert_eq!(errno(&with_job(|_| ()).send(OWNER, &message)), Errno::InvalidAccount.number());
+}
+
+#[test]
+fn cpus_per_task_alone_is_not_compared_with_the_size_of_the_partition() {
+    let message = update(JobDesc { cpus_per_task: 5, ..JobDesc::default() });
+    with_job(set!(partition = "one")).accept(OWNER, &message);
+}

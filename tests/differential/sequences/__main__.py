@@ -13,6 +13,7 @@ from ..session import SandboxError
 from . import corpus, migration, report, session
 from .arguments import build_parser
 from .compare import compare, is_divergence
+from .deliberate import compare_with_rules
 from .draw import draw_sequence, with_migration
 from .model import Sequence, Transcript
 from .report import Result
@@ -46,17 +47,20 @@ def _run(arguments: Namespace) -> int:
             report.print_sequence(result, arguments.field, arguments.show)
     else:
         report.print_fields(results, arguments.field, arguments.examples)
+    report.print_rules(results)
     diverging = sum(is_divergence(one.field) for result in results for one in result.differences)
     print(f"{diverging} of {len(results)} sequences diverge in a status, state or node list")
     good = sum(not result.differences for result in results)
     percent = 100 * good / len(results)
     verdict = "are recorded" if arguments.record else "agree in every field"
+    if deliberate := sum(bool(result.rules) and not result.differences for result in results):
+        verdict += f", {deliberate} of them but for deliberate differences"
     if _attributes(arguments):
         migration.print_summary(results)
         verdict = "have no difference that the migration causes"
     print(f"{good} of {len(results)} sequences ({percent:.1f} %) {verdict}")
     if arguments.export:
-        if good < len(results):
+        if good < len(results) or deliberate:
             return 1
         corpus.save(results)
     return 0 if percent >= arguments.min_agreement else 1
@@ -91,6 +95,9 @@ def _result(arguments: Namespace, drawn: Sequence) -> Result | None:
         return Result(sequence, expected, [], compare(expected, expected))
 
     def compared(actual: Transcript) -> Result:
+        if not (arguments.migrate or arguments.strict or arguments.self_check):
+            found, rules = compare_with_rules(sequence, expected, actual)
+            return Result(sequence, expected, actual, found, rules=frozenset(rules))
         result = Result(sequence, expected, actual, compare(expected, actual))
         return migration.attribute(result, arguments) if _attributes(arguments) else result
 

@@ -34,7 +34,7 @@ def build_parser() -> argparse.ArgumentParser:
     add(
         "--strict",
         action="store_true",
-        help="with --migrate, also list differences of other causes",
+        help="also list deliberate differences or, with --migrate, those of other causes",
     )
     add("--field", type=pattern, default="", help="regular expression for the differences to print")
     add("--show", type=pattern, metavar="FIELD", help="print each side's values of these fields")

@@ -55,19 +55,22 @@ def compare_with_all(references: list[Transcript], actual: Transcript) -> list[D
             for index, reference in enumerate(references)
             if number <= len(reference)
         }
-        causes = {index: cause for index in followed if (cause := _divergence(found[index]))}
+        causes = {index: cause for index in followed if (cause := divergence(found[index]))}
         if len(causes) == len(followed):
             return [*first.values(), causes[followed[0]]]
         followed = [index for index in followed if index not in causes]
         for index, each in found.items():
-            diverged[index].update(_job(one) for one in each if is_divergence(one.field))
+            diverged[index].update(
+                submission(one.record) for one in each if is_divergence(one.field)
+            )
             diverged[index].discard("")
         for index in followed:
             for difference in found[index]:
                 if number < start or difference[1:] in matched:
                     continue
                 if any(
-                    _job(difference) not in diverged[other] and not _contains(each, difference)
+                    submission(difference.record) not in diverged[other]
+                    and not _contains(each, difference)
                     for other, each in found.items()
                 ):
                     matched.add(difference[1:])
@@ -76,13 +79,13 @@ def compare_with_all(references: list[Transcript], actual: Transcript) -> list[D
     return list(first.values())
 
 
-def _job(difference: Difference) -> str:
-    """Returns the submission that a record belongs to, or an empty string."""
-    name = re.search(r"J\d+", difference.record)
+def submission(text: str) -> str:
+    """Returns the first submission that a record's name or a command has, or an empty string."""
+    name = re.search(r"J\d+", text)
     return name[0] if name else ""
 
 
-def _divergence(found: list[Difference]) -> Difference | None:
+def divergence(found: list[Difference]) -> Difference | None:
     causes = (one for cause in _DIVERGENCES for one in found if re.fullmatch(cause, one.field))
     return next(causes, None)
 

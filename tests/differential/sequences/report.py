@@ -21,6 +21,15 @@ class Result(NamedTuple):
     differences: list[Difference]
     # For a migration: the transcripts of Slurm and of FLURM without it, if they were needed.
     others: tuple[Transcript, ...] = ()
+    # The names of the rules that have recognized a deliberate difference.
+    rules: frozenset[str] = frozenset()
+
+
+def print_rules(results: list[Result]) -> None:
+    """Prints the sequences in which each rule has recognized a deliberate difference."""
+    for rule in sorted({rule for result in results for rule in result.rules}):
+        names = [result.sequence.name for result in results if rule in result.rules]
+        print(f"deliberate, {rule}: {len(names)} sequences ({' '.join(names)})")
 
 
 def print_fields(results: list[Result], pattern: str, examples: int) -> None:

@@ -1,0 +1,383 @@
+"""One rule for each deliberate difference that drawn sequences meet."""
+
+import re
+from collections.abc import Callable
+from typing import NamedTuple
+
+from ..compare import Difference, submission
+from .moment import Job, Moment
+
+EVERY_RECORD = "*"
+_CHANGE_OF_LIMITS = r"sacctmgr .*(modify|delete) |(POST|DELETE) /slurmdb/"
+_SPENT_USAGE = r"(Assoc|QOS)Grp(Wall|(?!\w*Run)\w+Minutes)\w*"
+
+
+class Rule(NamedTuple):
+    """Recognizes one row of `slurm-differences.md`."""
+
+    name: str
+    # The row's first cell.
+    row: str
+    # Returns the submissions, or other records, that the last command has brought into this case.
+    recognize: Callable[[Moment], set[str]]
+    # Whether a difference of such a record belongs to the case, then or after a later command.
+    explains: Callable[[Difference], bool]
+    # Whether the sites go different ways, so that the comparison ends with that command.
+    ends: bool = False
+
+
+def _matching(field: str, slurm: str = ".*", flurm: str = ".*") -> Callable[[Difference], bool]:
+    def explains(found: Difference) -> bool:
+        pairs = (field, found.field), (slurm, found.expected), (flurm, found.actual)
+        return all(re.fullmatch(pattern, text, re.DOTALL) for pattern, text in pairs)
+
+    return explains
+
+
+def _split_by_refused_update(at: Moment) -> set[str]:
+    own = submission(at.commands[-1])
+    slurm, flurm, before = (
+        {name for name in jobs if submission(name) == own}
+        for jobs in (at.slurm.jobs, at.flurm.jobs, at.slurm.before)
+    )
+    is_refused = (
+        at.runs(r"scontrol (update JobId=|u?hold |release )J\d+_\d")
+        and not (at.slurm.succeeded or at.flurm.succeeded)
+        and re.search("Invalid user id|only allowed on ArrayJobId", at.slurm.errors)
+    )
+    is_split = flurm == before and len(slurm) > len(before)
+    are_pending = all(at.slurm.jobs[name]["JobState"] == "PENDING" for name in slurm - before)
+    return {own} if is_refused and is_split and are_pending else set()
+
+
+def _held_over_new_limit(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if at.runs(_CHANGE_OF_LIMITS)
+        and job.before.get("Reason") == "JobHeldUser"
+        and job.values("Reason") == ("JobHeldAdmin", "JobHeldUser")
+    }
+
+
+def _is_kind_of_hold(found: Difference) -> bool:
+    reason = _matching(r".*[._][Rr]eason", "JobHeldAdmin", "JobHeldUser")
+    release = _matching(r"scontrol-release\.status", "1 .*Access/permission denied", "0")
+    errors = _matching(r"scontrol-release\.stderr", ".*Access/permission denied", "")
+    return reason(found) or release(found) or errors(found)
+
+
+def _requeued_while_suspended(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if job.before.get("JobState") == "SUSPENDED"
+        and at.has_run(rf"scontrol suspend {job.submission}(?!\d)")
+        and job.slurm["Reason"] == "JobHeldAdmin"
+        and job.flurm["Reason"] not in ("JobHeldAdmin", "JobHeldUser")
+        and job.slurm["JobState"] == "PENDING"
+        and job.values("Restarts")[0] == job.values("Restarts")[1] != job.before.get("Restarts")
+    }
+
+
+def _has_only_flurm_changed_qos(job: Job) -> bool:
+    slurm, flurm = job.values("QOS")
+    return job.before.get("JobState") == "PENDING" and job.before.get("QOS") == slurm != flurm
+
+
+def _qos_of_one_array_record(at: Moment) -> set[str]:
+    jobs = list(at.updated_jobs("QOS"))
+    changed = {job.slurm["QOS"] for job in jobs if job.slurm["QOS"] != job.before.get("QOS")}
+    return {
+        job.submission
+        for job in jobs
+        if _has_only_flurm_changed_qos(job) and job.flurm["QOS"] in changed
+    }
+
+
+def _qos_from_own_list(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.updated_jobs("QOS")
+        if _has_only_flurm_changed_qos(job) and job.flurm["QOS"] in job.slurm["QOS"].split(",")
+    }
+
+
+def _updated_with_invalid_qos(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.updated_jobs(r"\w+")
+        if not at.runs(r'(?i) QOS=|"qos"')
+        and job.flurm["Reason"] == "InvalidQOS" != job.slurm["Reason"]
+        and any(
+            submission(name) == job.submission and record["Reason"] == "InvalidQOS"
+            for name, record in at.slurm.before.items()
+        )
+    }
+
+
+def _fewer_cpus_than_tasks(at: Moment) -> set[str]:
+    def lacks_cpus(job: Job) -> bool:
+        cpus, tasks, each = (job.slurm.get(key, "") for key in ("NumCPUs", "NumTasks", "CPUs/Task"))
+        return (cpus + tasks + each).isdigit() and int(cpus) < int(tasks) * int(each)
+
+    return {
+        job.submission
+        for job in at.jobs()
+        if at.has_run(rf"scontrol update JobId={job.submission}(?!\d).* (NumCPUs|CPUsPerTask)=")
+        and job.slurm["JobState"] == "PENDING"
+        and lacks_cpus(job)
+        and (job.flurm["JobState"] == "RUNNING" or job.flurm["Reason"] == "PartitionConfig")
+    }
+
+
+def _immediate_beyond_max_time(at: Moment) -> set[str]:
+    is_case = (
+        at.runs("salloc .*--immediate")
+        and "has been revoked" in at.slurm.errors
+        and "Unable to allocate resources: Requested nodes are busy" in at.flurm.errors
+    )
+    # No submission returns the ID of that job, and salloc's own output is in no record.
+    return {"J0", "", submission(at.commands[-1])} if is_case else set()
+
+
+def _is_revocation(found: Difference) -> bool:
+    outcome = "(Job)?State|Reason|ExitCode|StartTime|Preempt(Eligible)?Time"
+    in_json = r"exit_code\..*|job_state|state_reason|start_time|preemptable_time|state\.current"
+    record = _matching(rf"refused-[\w-]+\.({outcome}|{in_json}|kill_request_user)")
+    return record(found) or _matching(r"salloc\.stderr", ".*has been revoked.*")(found)
+
+
+def _usage_under_basic_priority(at: Moment) -> set[str]:
+    def is_limited(job: Job) -> bool:
+        waits = job.flurm["JobState"] == "PENDING" and re.fullmatch(
+            _SPENT_USAGE, job.flurm["Reason"]
+        )
+        return bool(waits) and job.slurm["JobState"] == "RUNNING"
+
+    def has_next_qos(job: Job) -> bool:
+        slurm, flurm = job.values("QOS")
+        return (
+            job.values("JobState") == ("RUNNING", "RUNNING")
+            and slurm != flurm
+            and at.has_run(rf"-q ({slurm},{flurm}|{flurm},{slurm})\b")
+            and at.has_qos(slurm, "Grp(TRESMins|Wall)=")
+        )
+
+    def is_ended(job: Job) -> bool:
+        return (
+            job.values("JobState") == ("RUNNING", "TIMEOUT")
+            and job.flurm["EndTime"] < job.slurm["EndTime"]
+            and at.has_run("sacctmgr .* Grp(TRESMins|Wall)=")
+        )
+
+    if not at.has_setting("PriorityType=priority/basic"):
+        return set()
+    return {it.submission for it in at.jobs() if is_limited(it) or has_next_qos(it) or is_ended(it)}
+
+
+def _backfilled_without_reserving(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if at.has_setting("PreemptType=preempt/(qos|partition_prio)")
+        and job.values("JobState") == ("RUNNING", "PENDING")
+        and job.slurm.get("Scheduler") == "Backfill"
+        and re.search("Min(ute)?s", job.flurm["Reason"])
+        and at.has_qos(job.slurm["QOS"], r"Flags=\S*NoReserve")
+    }
+
+
+def _preemptor_with_qos_list(at: Moment) -> set[str]:
+    has_victim = any(
+        job.before.get("JobState") == "RUNNING"
+        and job.flurm["JobState"] in ("PREEMPTED", "PENDING", "SUSPENDED")
+        for job in at.jobs()
+    )
+    return {
+        job.submission
+        for job in at.jobs()
+        if has_victim
+        and at.has_setting("PreemptType=preempt/qos")
+        and job.values("JobState") == ("PENDING", "RUNNING")
+        and "," in job.slurm["QOS"]
+        and at.has_qos(job.flurm["QOS"], "Preempt=")
+    }
+
+
+def _expired_grace_time(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if job.flurm.get("PreemptTime", "None") == job.before.get("PreemptTime") != "None"
+        and job.slurm["PreemptTime"] == job.before["EndTime"] != job.flurm["PreemptTime"]
+    }
+
+
+def _oblivious_usage(at: Moment) -> set[str]:
+    if not at.has_setting(r"PriorityFlags=.*DEPTH_OBLIVIOUS"):
+        return set()
+    slurm, flurm = (side.records("sshare", "sshare") for side in (at.slurm, at.flurm))
+    users = {
+        name: (row["Account"].strip(), row["User"])
+        for name, row in slurm.items()
+        if row["User"]
+        and name in flurm
+        and row["RawUsage"] == flurm[name]["RawUsage"]
+        and row["EffectvUsage"] != flurm[name]["EffectvUsage"]
+    }
+    return set(users) | {
+        job.submission
+        for job in at.jobs()
+        if (job.slurm["Account"], job.slurm["UserId"].partition("(")[0]) in users.values()
+    }
+
+
+def _licenses_of_running_job(at: Moment) -> set[str]:
+    jobs = at.updated_jobs("Licenses")
+    return {job.submission for job in jobs if job.before.get("JobState") == "RUNNING"}
+
+
+def _differs_in_licenses(found: Difference) -> bool:
+    slurm, flurm = (
+        [entry for entry in text.split(",") if not entry.startswith("license/")]
+        for text in (found.expected, found.actual)
+    )
+    return "tres" in found.field.lower() and slurm == flurm
+
+
+def _updated_reservation(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if job.slurm["JobState"] == "PENDING"
+        and at.runs(rf"scontrol update ReservationName={job.slurm.get('Reservation', '-')} ")
+    }
+
+
+def _is_repeated_line(found: Difference) -> bool:
+    is_missing = _matching(r"(sacct|dbjson-jobs)\.exists", "PENDING.*|present", r"\(absent\)")
+    return "#" in found.record and is_missing(found)
+
+
+def _skipped_association_id(at: Moment) -> set[str]:
+    was_refused = at.runs("sacctmgr .*add (user|account) ") and not at.slurm.succeeded
+    return {EVERY_RECORD} if was_refused else set()
+
+
+def _is_next_id(found: Difference) -> bool:
+    is_id = _matching(r".*\.(AssocID|association[._]id)", r"\d+", r"\d+")
+    return is_id(found) and int(found.expected) == int(found.actual) + 1
+
+
+RULES = (
+    Rule(
+        "split-by-refused-update",
+        "An update of pending array tasks by a user without the right,"
+        " or of their `ArrayTaskThrottle`",
+        _split_by_refused_update,
+        _matching(r"job\.exists"),
+        ends=True,
+    ),
+    Rule(
+        "held-over-new-limit",
+        "A held job exceeds a new limit, or loses one of its QOS",
+        _held_over_new_limit,
+        _is_kind_of_hold,
+    ),
+    Rule(
+        "requeued-while-suspended",
+        "A job under `scontrol suspend` is requeued, or its node fails",
+        _requeued_while_suspended,
+        _matching(r"job\.Reason"),
+        ends=True,
+    ),
+    Rule(
+        "qos-of-one-array-record",
+        "`QOS=` or `Gres=` for an array with several pending records",
+        _qos_of_one_array_record,
+        _matching(r"job\.QOS"),
+        ends=True,
+    ),
+    Rule(
+        "qos-from-own-list",
+        "`QOS=a` for a job with a list, of which `a` was tried last",
+        _qos_from_own_list,
+        _matching(r"job\.QOS"),
+        ends=True,
+    ),
+    Rule(
+        "updated-with-invalid-qos",
+        "An update of another field of a job that waits with `InvalidQOS`",
+        _updated_with_invalid_qos,
+        _matching(r"job\.Reason"),
+        ends=True,
+    ),
+    Rule(
+        "fewer-cpus-than-tasks",
+        "An update that leaves `NumCPUs` below the tasks times `CPUsPerTask`",
+        _fewer_cpus_than_tasks,
+        _matching(r"job\.(JobState|Reason)"),
+        ends=True,
+    ),
+    Rule(
+        "immediate-beyond-max-time",
+        "`salloc --immediate` beyond a partition's `MaxTime`",
+        _immediate_beyond_max_time,
+        _is_revocation,
+    ),
+    Rule(
+        "usage-under-basic-priority",
+        "`GrpTRESMins` or `GrpWall` with `priority/basic`",
+        _usage_under_basic_priority,
+        _matching(r"job\.(JobState|QOS)"),
+        ends=True,
+    ),
+    Rule(
+        "backfilled-without-reserving",
+        "A job in a `NoReserve` QOS, with preemption",
+        _backfilled_without_reserving,
+        _matching(r"job\.JobState"),
+        ends=True,
+    ),
+    Rule(
+        "preemptor-with-qos-list",
+        "A job whose QOS list has an entry that preempts",
+        _preemptor_with_qos_list,
+        _matching(r"job\.JobState"),
+        ends=True,
+    ),
+    Rule(
+        "expired-grace-time",
+        "`PreemptTime` once the grace time has expired",
+        _expired_grace_time,
+        _matching(r"job\.PreemptTime|json-jobs\.preempt_time"),
+    ),
+    Rule(
+        "oblivious-usage",
+        "A user's `EffectvUsage` under `DEPTH_OBLIVIOUS`",
+        _oblivious_usage,
+        _matching(
+            r"sshare\.(EffectvUsage|FairShare)|sprio\.(PRIORITY|FAIRSHARE)'?"
+            r"|(job|sacct)\.Priority|(db)?json-jobs\.priority"
+        ),
+    ),
+    Rule(
+        "licenses-of-running-job",
+        "`Licenses=` for a running job",
+        _licenses_of_running_job,
+        _differs_in_licenses,
+    ),
+    Rule(
+        "updated-reservation",
+        "`sacct --duplicates` of a pending job whose active reservation was updated",
+        _updated_reservation,
+        _is_repeated_line,
+    ),
+    Rule(
+        "skipped-association-id",
+        "Association IDs after a refused `sacctmgr add`",
+        _skipped_association_id,
+        _is_next_id,
+    ),
+)

@@ -1,0 +1,264 @@
+"""The rules for deliberate differences: each recognizes its case, and no neighbouring one."""
+
+import unittest
+from pathlib import Path
+from typing import NamedTuple
+
+from ..sequences.deliberate import compare_with_rules
+from ..sequences.deliberate.rules import RULES
+from ..sequences.model import Sequence, Step
+
+_Views = dict[str, str]
+_DEFAULTS = (
+    "JobState=PENDING Reason=None UserId=alice(1) Account=lab QOS=normal Restarts=0 NodeList="
+    " StartTime=08:01 EndTime=08:30"
+)
+
+
+def _job(fields: str, name: str = "J1") -> str:
+    values = dict(word.split("=", 1) for word in f"{_DEFAULTS} {fields}".split())
+    return f"JobId={name} " + " ".join(f"{key}={value}" for key, value in values.items()) + "\n"
+
+
+def _queue(*jobs: str, status: str = "0", stderr: str = "", **views: str) -> _Views:
+    return {"status": status, "stderr": stderr, "scontrol": "".join(jobs)} | views
+
+
+class _Step(NamedTuple):
+    command: str
+    slurm: _Views
+    # `None` if it is the same as Slurm's.
+    flurm: _Views | None = None
+
+
+class _Case(NamedTuple):
+    steps: tuple[_Step, ...]
+    # Each of these replacements, in the configuration, commands and views, makes it another case.
+    near_misses: tuple[tuple[str, str], ...]
+    conf: str = ""
+
+
+def _after(job: str, command: str, slurm: str, flurm: str) -> tuple[_Step, ...]:
+    return (
+        _Step("alice: sbatch", _queue(_job(job))),
+        _Step(command, _queue(_job(slurm)), _queue(_job(flurm))),
+    )
+
+
+def _qos(setting: str) -> _Step:
+    return _Step(f"setup: sacctmgr -i modify qos normal set {setting}", _queue())
+
+
+_DENIED = {"status": "1", "stderr": "J1_[2]: Invalid user id"}
+_RUNS = "JobState=RUNNING"
+_SHARES = "Account|User|RawUsage|EffectvUsage\nlab|alice|60|"
+_RECORDS = "JobID|State\nJ1|PENDING\n"
+_CASES = {
+    "split-by-refused-update": _Case(
+        (
+            _Step("alice: sbatch -a 1-2", _queue(_job("", "J1_1-2"))),
+            _Step(
+                "bob: scontrol update JobId=J1_2 Nice=1",
+                _queue(_job("", "J1_1"), _job("", "J1_2"), **_DENIED),
+                _queue(_job("", "J1_1-2"), **_DENIED),
+            ),
+        ),
+        (("Invalid user id", "Invalid qos"), ("JobId=J1_2 Nice", "JobId=J2_2 Nice")),
+    ),
+    "held-over-new-limit": _Case(
+        (
+            *_after(
+                "Reason=JobHeldUser",
+                "root: sacctmgr -i modify user alice set GrpTRES=cpu=2",
+                "Reason=JobHeldAdmin",
+                "Reason=JobHeldUser",
+            ),
+            _Step(
+                "alice: scontrol release J1",
+                _queue(_job("Reason=JobHeldAdmin"), status="1", stderr="Access/permission denied"),
+                _queue(_job(_RUNS)),
+            ),
+        ),
+        (("sacctmgr -i modify user", "scontrol hold"), ("release J1", "release J2")),
+    ),
+    "requeued-while-suspended": _Case(
+        (
+            _Step("root: scontrol suspend J1", _queue(_job("JobState=SUSPENDED"))),
+            _Step(
+                "alice: scontrol requeue J1",
+                _queue(_job("Reason=JobHeldAdmin Restarts=1")),
+                _queue(_job("Reason=BeginTime Restarts=1")),
+            ),
+        ),
+        (("scontrol suspend J1", "wait 1"), ("BeginTime", "JobHeldUser")),
+    ),
+    "qos-of-one-array-record": _Case(
+        (
+            _Step("alice: sbatch", _queue(_job("", "J1_1"), _job("", "J1_2"))),
+            _Step(
+                "alice: scontrol update JobId=J1 QOS=low",
+                _queue(_job("", "J1_1"), _job("QOS=low Nice=0", "J1_2")),
+                _queue(_job("QOS=low", "J1_1"), _job("QOS=low Nice=0", "J1_2")),
+            ),
+        ),
+        (("J1 QOS=low", "J1 Nice=0"), ("JobId=J1_2 ", "JobId=J2 ")),
+    ),
+    "qos-from-own-list": _Case(
+        _after(
+            "QOS=high,low", "alice: scontrol update JobId=J1 QOS=low", "QOS=high,low", "QOS=low"
+        ),
+        (("high,low", "high,normal"),),
+    ),
+    "updated-with-invalid-qos": _Case(
+        _after(
+            "Reason=InvalidQOS",
+            "alice: scontrol update JobId=J1 Requeue=1",
+            "Reason=Priority",
+            "Reason=InvalidQOS",
+        ),
+        (("Requeue=1", "QOS=low"), ("InvalidQOS", "InvalidAccount")),
+    ),
+    "fewer-cpus-than-tasks": _Case(
+        _after(
+            "",
+            "alice: scontrol update JobId=J1 NumCPUs=2",
+            "NumCPUs=2 NumTasks=8 CPUs/Task=1",
+            f"{_RUNS} NumCPUs=8 NumTasks=8 CPUs/Task=1",
+        ),
+        (("NumTasks=8", "NumTasks=2"), ("J1 NumCPUs=2", "J1 Nice=2")),
+    ),
+    "immediate-beyond-max-time": _Case(
+        (
+            _Step(
+                "alice: salloc --immediate -t120",
+                _queue(_job("JobState=CANCELLED", "J0"), stderr="allocation has been revoked"),
+                _queue(
+                    _job("JobState=FAILED", "J0"),
+                    stderr="Unable to allocate resources: Requested nodes are busy",
+                ),
+            ),
+        ),
+        (("has been revoked", "is granted"), ("--immediate", "--no-shell")),
+    ),
+    "usage-under-basic-priority": _Case(
+        _after("", "root: wait 1", _RUNS, "Reason=QOSGrpNodeMinutes"),
+        (("priority/basic", "priority/multifactor"), ("NodeMinutes", "NodeRunMinutes")),
+        "PriorityType=priority/basic",
+    ),
+    "backfilled-without-reserving": _Case(
+        (
+            _qos("Flags=NoReserve"),
+            *_after("", "root: wait 1", f"{_RUNS} Scheduler=Backfill", "Reason=QOSGrpNodeMinutes"),
+        ),
+        (("NoReserve", "NoDecay"), ("=Backfill", "=Main"), ("NodeMinutes", "NodeLimit")),
+        "PreemptType=preempt/qos",
+    ),
+    "preemptor-with-qos-list": _Case(
+        (
+            _qos("Preempt=low"),
+            _Step("alice: sbatch", _queue(_job(_RUNS), _job("QOS=normal,low", "J2"))),
+            _Step(
+                "root: wait 1",
+                _queue(_job("JobState=PREEMPTED"), _job("QOS=normal,low", "J2")),
+                _queue(_job("JobState=PREEMPTED"), _job(_RUNS, "J2")),
+            ),
+        ),
+        (("normal,low", "normal"), ("PREEMPTED", "COMPLETED"), ("Preempt=low", "Priority=1")),
+        "PreemptType=preempt/qos",
+    ),
+    "expired-grace-time": _Case(
+        _after(
+            f"{_RUNS} PreemptTime=08:28",
+            "root: wait 2",
+            "JobState=PREEMPTED PreemptTime=08:30",
+            "JobState=PREEMPTED PreemptTime=08:28",
+        ),
+        (("PreemptTime=08:30", "PreemptTime=08:29"),),
+    ),
+    "oblivious-usage": _Case(
+        (
+            _Step(
+                "root: wait 1",
+                _queue(_job("Priority=5"), sshare=f"{_SHARES}1.0"),
+                _queue(_job("Priority=6"), sshare=f"{_SHARES}0.9"),
+            ),
+        ),
+        (("DEPTH_OBLIVIOUS", "NO_FAIR_TREE"), ("60|0.9", "61|0.9"), ("=alice(", "=bob(")),
+        "PriorityFlags=DEPTH_OBLIVIOUS",
+    ),
+    "licenses-of-running-job": _Case(
+        _after(
+            _RUNS,
+            "alice: scontrol update JobId=J1 Licenses=",
+            f"{_RUNS} AllocTRES=cpu=8,license/matlab=2",
+            f"{_RUNS} AllocTRES=cpu=8",
+        ),
+        (("cpu=8,", "cpu=4,"), ("RUNNING", "PENDING")),
+    ),
+    "updated-reservation": _Case(
+        (
+            _Step(
+                "root: scontrol update ReservationName=r1 Users+=bob",
+                _queue(_job("Reservation=r1"), sacct=f"{_RECORDS}J1|PENDING\n"),
+                _queue(_job("Reservation=r1"), sacct=_RECORDS),
+            ),
+        ),
+        (("Name=r1", "Name=r2"), ("PENDING\nJ1|PENDING", "PENDING\nJ1|REQUEUED")),
+    ),
+    "skipped-association-id": _Case(
+        (
+            _Step("root: sacctmgr -i add user bob", _queue(status="1")),
+            _Step(
+                "alice: sbatch",
+                _queue(sacct="JobID|AssocID\nJ1|7"),
+                _queue(sacct="JobID|AssocID\nJ1|6"),
+            ),
+        ),
+        (("J1|7", "J1|8"), ("add user", "delete user")),
+    ),
+}
+
+
+def _compare(case: _Case, change: tuple[str, str] = ("", "")) -> tuple[list[str], set[str]]:
+    def step(command: str, views: _Views) -> Step:
+        changed = {name: text.replace(*change) for name, text in views.items()}
+        return Step(command=command.replace(*change), views=changed)
+
+    expected = [step(one.command, one.slurm) for one in case.steps]
+    actual = [step(one.command, one.flurm or one.slurm) for one in case.steps]
+    sequence = Sequence("case", (case.conf.replace(*change),), ())
+    found, rules = compare_with_rules(sequence, expected, actual)
+    return [one.field for one in found], rules
+
+
+class Rules(unittest.TestCase):
+    def test_each_has_a_documented_row(self) -> None:
+        page = Path(__file__).parents[3] / "docs/reference/slurm-differences.md"
+        for rule in RULES:
+            self.assertEqual(page.read_text().count(f"\n| {rule.row} |"), 1, rule.name)
+
+    def test_each_recognizes_its_case(self) -> None:
+        for rule in RULES:
+            self.assertEqual(_compare(_CASES[rule.name]), ([], {rule.name}))
+
+    def test_a_near_miss_still_differs(self) -> None:
+        for name, case in _CASES.items():
+            for change in case.near_misses:
+                self.assertNotEqual(_compare(case, change)[0], [], (name, change))
+
+    def test_an_earlier_difference_still_counts(self) -> None:
+        earlier = _Step("bob: sbatch", _queue(_job("Nice=1", "J9")), _queue(_job("Nice=2", "J9")))
+        for case in _CASES.values():
+            self.assertEqual(_compare(case._replace(steps=(earlier, *case.steps)))[0], ["job.Nice"])
+
+    def test_the_comparison_goes_on_after_a_difference_in_a_value(self) -> None:
+        case = _CASES["expired-grace-time"]
+        later = _Step("root: wait 1", _queue(_job("Nice=1")), _queue(_job("Nice=2")))
+        self.assertEqual(_compare(case._replace(steps=(*case.steps, later)))[0], ["job.Nice"])
+
+    def test_the_status_of_the_last_compared_command_counts(self) -> None:
+        case = _CASES["usage-under-basic-priority"]
+        last = case.steps[-1]
+        failed = last._replace(slurm=last.slurm | {"status": "1"})
+        found = _compare(case._replace(steps=(*case.steps[:-1], failed)))[0]
+        self.assertEqual(found, ["wait.status"])

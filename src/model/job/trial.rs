@@ -7,9 +7,10 @@ use std::borrow::Cow;
 
 use flurm_base::Time;
 
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::reservation_flags::{ALL_NODES, FLEX};
 use crate::{
-    Cluster, Constraint, EnforcePartLimits, JobSpec, Limit, LimitUsage, Node, PartitionConf,
+    Cluster, Constraint, EnforcePartLimits, Errno, JobSpec, Limit, LimitUsage, Node, PartitionConf,
     PartitionName, Reason, Refusal, Sharing,
 };
 
@@ -185,21 +186,14 @@ impl Cluster {
         count: usize,
     ) -> (Reason, usize) {
         let is_available = self.availability(at, spec, conf);
-        let features = spec.features.as_deref().and_then(Constraint::parse).and_then(|it| it.each);
-        let gres = crate::shape::request::gres_requests(spec);
-        let suits = |node: &&Node| {
-            features.as_ref().is_none_or(|each| each.met_by(node.features_active()))
-                && gres
-                    .iter()
-                    .all(|it| self.gres_of(&node.conf.name).iter().any(|part| part.name == it.name))
-        };
+        let suits = self.suitability(spec);
         let names =
             if spec.nodes_required.len() >= count { &spec.nodes_required } else { &conf.nodes };
         let available = names
             .iter()
             .filter_map(|name| self.node(name))
             .filter(|node| is_available(node))
-            .filter(suits);
+            .filter(|node| suits(node));
         let needs_idle = spec.sharing == Some(Sharing::Exclusive)
             && self.settings.preemption.kind == crate::PreemptType::None;
         let is_open = |node: &&Node| {
@@ -214,6 +208,36 @@ impl Cluster {
                 (self.unavailability(at, spec, conf), count)
             }
             _ => (Reason::Resources, count),
+        }
+    }
+
+    /// A [`Select`] that selects no cores: a request gets its minimum, if as many nodes suit it.
+    pub(crate) fn select_roughly(
+        &self,
+        spec: &JobSpec,
+        conf: &PartitionConf,
+    ) -> Result<usize, Refusal> {
+        let least = spec.size.nodes_min as usize;
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return Ok(least);
+        }
+        let suits = self.suitability(spec);
+        let members = conf.nodes.iter().filter_map(|name| self.node(name));
+        match members.filter(|node| suits(node)).take(least).count() == least {
+            true => Ok(least),
+            false => Err(Errno::RequestedNodeConfigUnavailable.into()),
+        }
+    }
+
+    /// Returns the test for a node that has the features and the kinds of GRES of a request.
+    fn suitability(&self, spec: &JobSpec) -> impl Fn(&Node) -> bool {
+        let features = spec.features.as_deref().and_then(Constraint::parse).and_then(|it| it.each);
+        let gres = crate::shape::request::gres_requests(spec);
+        move |node| {
+            features.as_ref().is_none_or(|each| each.met_by(node.features_active()))
+                && gres
+                    .iter()
+                    .all(|it| self.gres_of(&node.conf.name).iter().any(|part| part.name == it.name))
         }
     }
 

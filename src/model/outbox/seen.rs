@@ -114,7 +114,7 @@ impl Cluster {
             job.submit,
             &job.spec,
             &self.usage_at_submission(job.submit),
-            &|spec, _| Ok(spec.size.nodes_min as usize),
+            &|spec, conf| self.select_roughly(spec, conf),
         )
         .reason
     }

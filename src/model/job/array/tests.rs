@@ -282,3 +282,18 @@ fn a_new_qos_for_an_array_is_no_error_for_its_running_tasks() {
         assert_eq!(fixture.act_on_tasks(id, Some("1"), update), ["1: JobNotPending"]);
     }
 }
+
+#[test]
+fn a_partition_without_suitable_nodes_does_not_count_as_unavailable() {
+    for (version, is_unavailable) in [(26, true), (crate::FORMAT_VERSION, false)] {
+        let Fixture { cluster, now } = Fixture::at(version, 2);
+        let partitions = vec![cluster.partition_default().expect("one").conf.name.clone()];
+        let mut spec =
+            JobSpec { features: Some("nowhere".into()), partitions, ..array("1-2", None) };
+        spec.size.nodes_min = 1;
+        let usage = cluster.usage_at_submission(now);
+        let trial = cluster
+            .test_submission(now, &spec, &usage, &|spec, conf| cluster.select_roughly(spec, conf));
+        assert_eq!(trial.reason == Reason::RequiredNodeNotAvailable, is_unavailable);
+    }
+}

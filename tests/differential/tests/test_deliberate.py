@@ -54,6 +54,17 @@ _RUNS = "JobState=RUNNING"
 _SHARES = "Account|User|RawUsage|EffectvUsage\nlab|alice|60|"
 _RECORDS = "JobID|State\nJ1|PENDING\n"
 _CASES = {
+    "partly-applied-update": _Case(
+        (
+            _Step("alice: sbatch", _queue(_job("NumCPUs=8 Nice=0"))),
+            _Step(
+                "alice: scontrol update JobId=J1 NumTasks=1",
+                _queue(_job("Nice=0 NumCPUs=1"), status="1"),
+                _queue(_job("Nice=0 NumCPUs=8"), status="1"),
+            ),
+        ),
+        (("NumTasks=1", "Nice=1"), ("NumCPUs=8 Nice", "NumCPUs=4 Nice")),
+    ),
     "split-by-refused-update": _Case(
         (
             _Step("alice: sbatch -a 1-2", _queue(_job("", "J1_1-2"))),

@@ -50,6 +50,16 @@ def _split_by_refused_update(at: Moment) -> set[str]:
     return {own} if is_refused and is_split and are_pending else set()
 
 
+def _partly_applied_update(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if at.runs(rf"scontrol update JobId={job.submission}(?!\d).* NumTasks=")
+        and not (at.slurm.succeeded or at.flurm.succeeded)
+        and job.slurm.get("NumCPUs") != job.flurm.get("NumCPUs") == job.before.get("NumCPUs")
+    }
+
+
 def _held_over_new_limit(at: Moment) -> set[str]:
     return {
         job.submission
@@ -271,6 +281,13 @@ def _is_next_id(found: Difference) -> bool:
 
 
 RULES = (
+    Rule(
+        "partly-applied-update",
+        "An update of several fields, of which one is refused",
+        _partly_applied_update,
+        _matching(r"job\.NumCPUs"),
+        ends=True,
+    ),
     Rule(
         "split-by-refused-update",
         "An update of pending array tasks by a user without the right,"

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use flurm_base::Span;
-use flurm_model::{JobLimits, Limit, Reason};
+use flurm_model::{JobLimits, Limit, Reason, Reservation};
 
 use crate::backfill::timeline::Placed;
 use crate::pass::blocking::Lack;
@@ -57,7 +57,9 @@ impl<'a> Pass<'a> {
             }
             found => found.or_else(before_reservation),
         };
-        if let Some(reason) = reason {
+        if reason == Some(Reason::Reservation) && self.outlasts_reservation(job) {
+            self.explain(job, job.reason, String::new());
+        } else if let Some(reason) = reason {
             self.explain_ineligible(job, partition, reason);
         } else if let Some((reason, text)) = self.exceeds_partition(job, partition) {
             self.infeasible.insert((job.id, partition.conf.name.clone()), Arc::clone(&job.spec));
@@ -83,6 +85,16 @@ impl<'a> Pass<'a> {
             return false;
         }
         true
+    }
+
+    /// Whether a queued job's reservation has reached its `EndTime`. In Slurm it is active during
+    /// that second, so the job keeps its reason until the reservation is deleted or advanced.
+    pub(super) fn outlasts_reservation(&self, job: &JobView) -> bool {
+        let has_ended = |own: &Reservation| own.floats.is_none() && own.end <= self.snapshot.now;
+        self.reservation(job).is_some_and(has_ended)
+            && !job.spec.requests.is_attracted()
+            && job.spec.requests.reservations_any.is_empty()
+            && (job.reason.is_limit() || matches!(job.reason, Reason::Resources | Reason::Priority))
     }
 
     /// Access lists are checked when a job is tried, after its limits on jobs and wall time.

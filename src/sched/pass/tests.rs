@@ -503,3 +503,25 @@ fn a_partition_limit_hides_a_qos_that_has_become_invalid() {
     }
     assert_eq!(line(&s), "1=InvalidQOS, 2=PartitionDown, 3=InvalidQOS");
 }
+
+#[test]
+fn a_job_keeps_its_reason_in_the_last_second_of_its_reservation() {
+    let shown = |start, end| {
+        let mut s = cluster(&[4]);
+        let (name, nodes) = (String::from("r"), vec![NodeName::from("n1")]);
+        s.reservations.push(flurm_model::Reservation {
+            name,
+            start,
+            end,
+            nodes,
+            ..Default::default()
+        });
+        add_job(&mut s, 1, |job, spec| {
+            job.reason = Reason::QosGrpJobs;
+            spec.requests.reserve(Some("r"));
+        });
+        line(&s)
+    };
+    assert_eq!(shown(flurm_base::Time(0), NOW), "1=QOSGrpJobsLimit");
+    assert_eq!(shown(NOW + Span::secs(60), NOW + Span::secs(120)), "1=Reservation");
+}

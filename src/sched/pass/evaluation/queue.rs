@@ -73,7 +73,8 @@ impl<'a> Pass<'a> {
         let (mut head, mut seen, mut count) = (Vec::new(), BTreeSet::new(), 0);
         for (view, _) in crate::pass::queue::queue(self.snapshot) {
             let is_eligible =
-                self.reasons.get(&view.id).is_some_and(|(reason, _)| is_queued(*reason));
+                self.reasons.get(&view.id).is_some_and(|(reason, _)| is_queued(*reason))
+                    && !self.outlasts_reservation(view);
             let job = cluster.job(view.id).filter(|job| is_eligible && job.hold == Hold::None);
             let Some(job) = job.filter(|job| seen.insert(job.id)) else { continue };
             count += job.partitions.len() * job.spec.qos_choices().count().max(1) * magnets;

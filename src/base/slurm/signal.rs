@@ -2,6 +2,7 @@
 
 #![expect(missing_docs, reason = "the names follow Slurm's")]
 
+pub const SIGINT: u16 = 2;
 pub const SIGKILL: u16 = 9;
 pub const SIGTERM: u16 = 15;
 pub const SIGCONT: u16 = 18;

@@ -13,7 +13,12 @@ pub(crate) fn fail_node_prolog(
     status: u32,
 ) {
     match cluster.requeues_after_prolog(id) {
-        true => cluster.retry_launch(cx, id, Reason::Launch, cluster.hold_after_prolog()),
+        true => cluster.retry_launch(
+            cx,
+            id,
+            Ending::requeue(Reason::Launch),
+            cluster.hold_after_prolog(),
+        ),
         false => cluster.fail_launch(cx, id, 0, status),
     }
 }

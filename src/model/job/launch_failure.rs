@@ -35,7 +35,7 @@ const ERRNOS_OF_REQUESTS: [u32; 4] = [
     ESLURM_AUTH_EXPIRED,
 ];
 /// ESLURMD_PROLOG_FAILED.
-const ERRNO_PROLOG_FAILED: u32 = 4022;
+pub(crate) const ERRNO_PROLOG_FAILED: u32 = 4022;
 /// The wait status of `exit 1`.
 const STATUS_EXIT_1: u32 = 1 << 8;
 /// The errno and status with which a node reports that `--get-user-env` failed. The errno drains
@@ -90,7 +90,7 @@ impl Cluster {
             && !flurm_base::planted::is("model_retries_failed_logins");
         if self.may_requeue(&self.jobs[&id]) {
             let hold = lacks_login.then_some("user env retrieval failed requeued held");
-            return self.retry_launch(cx, id, Reason::Launch, hold);
+            return self.retry_launch(cx, id, Ending::requeue(Reason::Launch), hold);
         }
         let mut ending = Ending::new(JobBase::Cancelled, EndCause::Killed, Reason::None);
         if !lacks_login {
@@ -105,11 +105,20 @@ impl Cluster {
         if self.version() < CLUSTER_VERSION_DETAILS {
             return compat_rules::fail_node_prolog(self, cx, id, status);
         }
+        // slurmctld takes the errno of a prolog for which clients wait as the job's wait status.
+        let rules = self.settings.programs;
+        let is_awaited = rules.has(prolog_flags::ALLOC) && !rules.has(prolog_flags::NO_HOLD);
+        let exit_status = if is_awaited { ERRNO_PROLOG_FAILED } else { 0 };
         if !self.requeues_after_prolog(id) {
-            return self.cancel_for_prolog(cx, id, FailedProlog::Node(node.clone()));
+            return self.cancel_for_prolog(cx, id, FailedProlog::Node(node.clone()), exit_status);
         }
         let hold = self.hold_after_prolog();
-        self.retry_launch(cx, id, Reason::Cleaning, hold);
+        self.retry_launch(
+            cx,
+            id,
+            Ending { exit_status, ..Ending::requeue(Reason::Cleaning) },
+            hold,
+        );
         let Some(text) = hold else { return };
         for member in self.components(&self.jobs[&id]) {
             if self
@@ -139,6 +148,7 @@ impl Cluster {
         cx: &mut Context<'_>,
         id: JobId,
         prolog: FailedProlog,
+        exit_status: u32,
     ) {
         let leader = self.jobs[&id].het.as_ref().and_then(|het| self.job(het.leader));
         let leader = leader.filter(|it| matches!(it.base, JobBase::Running | JobBase::Suspended));
@@ -147,7 +157,8 @@ impl Cluster {
             self.change_details(cx.at, id, |details| details.failed_prolog = Some(prolog));
         }
         self.change_job(cx.at, id, |job, _| job.ended_by = Some(0));
-        self.end_attempt(cx, id, Ending::new(JobBase::Cancelled, EndCause::Killed, Reason::None));
+        let ending = Ending::new(JobBase::Cancelled, EndCause::Killed, Reason::None);
+        self.end_attempt(cx, id, Ending { exit_status, ..ending });
     }
 
     /// Requeues a job whose launch has failed. Holds it with the text `hold`, or after too many failures.
@@ -155,14 +166,14 @@ impl Cluster {
         &mut self,
         cx: &mut Context<'_>,
         id: JobId,
-        reason: Reason,
+        ending: Ending,
         hold: Option<&str>,
     ) {
         flurm_base::sometimes!("a job was requeued because its launch failed");
         self.change_job(cx.at, id, |job, _| {
             job.launch_failures = job.launch_failures.saturating_add(1);
         });
-        self.requeue_attempt(cx, id, reason);
+        self.requeue_with(cx, id, ending);
         let is_exhausted = self.exhausts_requeues(self.jobs[&id].launch_failures);
         flurm_base::sometimes!(is_exhausted, "a job was held after too many failed launches");
         if is_exhausted {

@@ -29,6 +29,10 @@ impl Ending {
     pub(crate) fn new(base: JobBase, cause: EndCause, reason: Reason) -> Self {
         Self { base, cause, reason, reason_text: String::new(), exit_status: 0 }
     }
+
+    pub(crate) fn requeue(reason: Reason) -> Self {
+        Self::new(JobBase::Pending, EndCause::Killed, reason)
+    }
 }
 
 impl Cluster {
@@ -119,7 +123,10 @@ impl Cluster {
 
     /// Ends the attempt and requeues the job once its nodes have confirmed.
     pub(crate) fn requeue_attempt(&mut self, cx: &mut Context<'_>, id: JobId, reason: Reason) {
-        let ending = Ending::new(JobBase::Pending, EndCause::Killed, reason);
+        self.requeue_with(cx, id, Ending::requeue(reason));
+    }
+
+    pub(crate) fn requeue_with(&mut self, cx: &mut Context<'_>, id: JobId, ending: Ending) {
         self.change_job(cx.at, id, |job, _| job.restarts = job.restarts.saturating_add(1));
         self.end_attempt(cx, id, ending);
     }

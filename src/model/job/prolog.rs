@@ -220,7 +220,7 @@ mod tests {
         fixture.starts(job, &["n2"]);
         ready(&mut fixture, job, "n2", 4022);
         assert_eq!(fixture.state(job), "Cancelled+COMPLETING");
-        assert_eq!(fixture.job(job).ended_by, Some(0));
+        assert_eq!((fixture.job(job).ended_by, fixture.job(job).exit_status), (Some(0), 4022));
         let message = fixture.cluster.failed_prolog(job).unwrap().to_string();
         assert_eq!(message, "Prolog failure on node n2");
     }

@@ -8,9 +8,11 @@ use serde::{Deserialize, Serialize};
 use super::jobs::{TEXT_BYTES_MAX, cut};
 use super::reported::lost_only_node;
 use super::tracker::counts;
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
+use crate::job::launch_failure::ERRNO_PROLOG_FAILED;
 use crate::{
-    Amounts, Cluster, Command, GresHeld, JobBase, JobKey, Launch, NodeAllocation, Record, StepEnd,
-    StepStart, StepUsage, TresCounts, prolog_flags,
+    Amounts, BatchEnd, Cluster, Command, GresHeld, JobBase, JobKey, Launch, NodeAllocation, Record,
+    StepEnd, StepStart, StepUsage, TresCounts, prolog_flags,
 };
 
 /// `AccountingStorageEnforce=nosteps`.
@@ -182,7 +184,7 @@ impl Cluster {
     /// once.
     pub(crate) fn record_report(&mut self, report: &Command, usage: Option<&StepUsage>) {
         match report {
-            Command::BatchComplete { at, end } if !end.node_restarted => {
+            Command::BatchComplete { at, end } if self.reports_batch_step(end) => {
                 if self.job(end.job).is_some_and(|it| it.attempt == end.attempt && it.end.is_none())
                     && let Some(seen) =
                         self.tracker.jobs.get_mut(&end.job).and_then(|it| it.seen.as_mut())
@@ -203,6 +205,14 @@ impl Cluster {
             }
             _ => {}
         }
+    }
+
+    /// Whether a report ends the batch step. One whose prolog has failed ends with its job, as CANCELLED.
+    fn reports_batch_step(&self, end: &BatchEnd) -> bool {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return !end.node_restarted;
+        }
+        !end.node_restarted && end.errno != ERRNO_PROLOG_FAILED
     }
 
     /// Returns whether all nodes of the step have now reported.

@@ -1,9 +1,10 @@
 //! Steps on this node: launch, signals, attach and cleanup.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use flurm_base::hostlist::Hostlist;
-use flurm_base::slurm::signal::{SIGCONT, SIGKILL, SIGNAL_MAX, SIGTERM};
+use flurm_base::slurm::signal::{SIGCONT, SIGINT, SIGKILL, SIGNAL_MAX, SIGTERM};
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_ctld::Identity;
 use flurm_node::access::{CREDENTIAL_AGE_MAX, Caller, owner_of};
@@ -35,6 +36,8 @@ use crate::spool::report::report_step;
 use crate::spool::{AttemptDir, RECORD_MAX, stepd_client};
 use crate::task::detach;
 
+/// The head start of the reply to a SIGINT; see [`forward_signal`].
+const INTERRUPT_DELAY: Duration = Duration::from_millis(100);
 /// For this long after boot, a valid credential may predate the boot: its lifetime plus the 300 s
 /// of clock skew that munge tolerates.
 const CONFIRM_AFTER_BOOT: Span = Span(CREDENTIAL_AGE_MAX.0 + Span::secs(300).0);
@@ -370,7 +373,10 @@ pub(crate) async fn signal<E: Env>(
         if !owns(daemon, &part.dir, caller).await {
             return Errno::ESLURM_USER_ID_MISSING;
         }
-        sent = signal_part(daemon, &part, request.signal).await;
+        sent = match daemon.setup().auth().is_slurm_user(caller.uid) {
+            true => signal_part(daemon, &part, request.signal).await,
+            false => forward_signal(daemon, part, request.signal).await,
+        };
     }
     let revokes = matches!(request.signal, SIGKILL | signals::TIME_LIMIT)
         && request.step_id.step_id != BATCH_STEP;
@@ -509,6 +515,31 @@ async fn signal_part<E: Env>(daemon: &NodeDaemon<E>, part: &Part, signal: u16) -
             Errno::ESLURMD_KILL_TASK_FAILED
         }
     }
+}
+
+/// Delivers a signal that srun forwards. An interrupted srun cancels its job only if the reply to its
+/// SIGINT arrives before the exits of the tasks. So that signal follows the reply, and srun's SIGKILL follows both.
+async fn forward_signal<E: Env>(daemon: &NodeDaemon<E>, part: Part, signal: u16) -> Errno {
+    if signal == SIGKILL {
+        E::Rt::sleep(2 * INTERRUPT_DELAY).await;
+    }
+    if signal != SIGINT || !has_processes(daemon, &part).await {
+        return signal_part(daemon, &part, signal).await;
+    }
+    let own = daemon.clone();
+    detach::<E>(daemon.counted(async move {
+        E::Rt::sleep(INTERRUPT_DELAY).await;
+        signal_part(&own, &part, signal).await;
+    }));
+    Errno::SLURM_SUCCESS
+}
+
+async fn has_processes<E: Env>(daemon: &NodeDaemon<E>, part: &Part) -> bool {
+    if !attempts::has(daemon, &part.dir.launch()).await {
+        return false;
+    }
+    let Ok(container) = daemon.env().proc().container(&part.container).await else { return false };
+    container.pids().await.is_ok_and(|pids| !pids.is_empty())
 }
 
 /// Implements Slurm's terminating pseudo-signals: SIGTERM, `KillWait`, SIGKILL.

@@ -61,7 +61,7 @@ impl Cluster {
         if self.version() < CLUSTER_VERSION_DETAILS {
             return compat_rules::cancel_for_controller_prolog(self, cx, id);
         }
-        self.cancel_for_prolog(cx, id, FailedProlog::Controller);
+        self.cancel_for_prolog(cx, id, FailedProlog::Controller, 0);
     }
 
     /// Clears CONFIGURING once the job's nodes have booted and `PrologSlurmctld` has finished.

@@ -2,6 +2,9 @@
 //!
 //! The messages are Slurm's. The attempt ID travels as the SLUID. The leader's term and the start
 //! time of the target daemon travel in the SPANK environment ([`flurm_wire::launch_fields`]).
+//!
+//! A slurmd that has replaced flurmd accepts these launches until it has registered, so they must
+//! run there too.
 
 pub(crate) mod job_environment;
 pub(crate) mod option_env;
@@ -91,7 +94,8 @@ impl ViewContext<'_> {
             work_dir: Some(spec.work_dir.clone()),
             std_err: spec.streams.std_err.clone(),
             std_in: spec.streams.std_in.clone(),
-            std_out: spec.streams.std_out.clone(),
+            // slurmstepd 26.05 dies without it.
+            std_out: self.output_pattern(job),
             argv: batch.argv.clone(),
             spank_job_env: spank,
             environment: self.batch_environment(job),

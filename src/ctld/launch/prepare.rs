@@ -52,6 +52,7 @@ impl ViewContext<'_> {
             ..PrologLaunch::default()
         };
         let mut credential = self.credential(job, &allocation.shares, nodes);
+        credential.step_id.step_id = EXTERN_STEP;
         if crate::slurmd::is_among(self.cluster, allocation.shares.iter().map(|it| &it.node)) {
             credential.job_alias_list = Some(mixed_aliases(job.attempt.0));
         }

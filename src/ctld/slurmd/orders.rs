@@ -5,7 +5,7 @@ use flurm_base::{Span, Time};
 use flurm_model::{Job, NodeAllocation, NodeName, Settings, prolog_flags};
 use flurm_wire::messages::{ReturnCode, SignalTasks, kill_flags};
 use flurm_wire::records::{CredentialBody, GresJobState, GresPrep, GresPrepNodes, KillJob};
-use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, List, Message, NO_VAL, StepId, UnixTime};
+use flurm_wire::{BATCH_STEP, Errno, JobRef, List, Message, NO_VAL, StepId, UnixTime};
 
 use crate::launch::prepare::UnsignedPrepare;
 use crate::launch::{UnsignedLaunch, user_spank_environment};
@@ -37,8 +37,6 @@ impl ViewContext<'_> {
         let launch = &mut unsigned.launch;
         launch.spank_job_env = user_spank_environment(&job.spec).collect();
         launch.job_mem = launch.pn_min_memory;
-        // Recent releases leave the default output file to the controller.
-        launch.std_out = self.output_pattern(job);
         Some(LaunchGate::Open(unsigned))
     }
 
@@ -54,7 +52,6 @@ impl ViewContext<'_> {
         let mut unsigned = self.prepare(job, node, 0)?;
         unsigned.launch.spank_job_env = user_spank_environment(&job.spec).collect();
         unsigned.launch.job_gres_prep = gres_prep(&unsigned.credential.job_gres_list);
-        unsigned.credential.step_id.step_id = EXTERN_STEP;
         Some(LaunchGate::Open(unsigned))
     }
 

@@ -97,7 +97,7 @@ fn registration(
     now: Time,
     start_timeout: Span,
 ) -> Option<NodeRegistration> {
-    let release = release_in(report.version.as_deref()?)?;
+    let release = sender(report)?;
     let node = cluster.node(report.node_name.as_deref()?)?;
     let mut report = report.clone();
     report.step_id.retain(|step| step.job_id < NO_ALLOCATE_FIRST);
@@ -106,6 +106,10 @@ fn registration(
     for step in report.step_id.iter_mut().filter(|step| !has_attempts || step.sluid == 0) {
         let is_open = |state| state != NodeAllocationState::Freed;
         step.sluid = attempt_on(cluster, node, JobId(step.job_id), is_open).map_or(0, |it| it.0);
+    }
+    // An unlisted script may be flurmd's, which `drain_instead` must see.
+    if changes_daemon(&report, node) {
+        return Some(report);
     }
     // slurmd accepts a launch at once, even before its first registration, but lists the job only
     // when the prolog has ended and slurmstepd runs.
@@ -125,17 +129,12 @@ pub(crate) fn drain_instead(
     cluster: &Cluster,
     now: Time,
 ) -> Option<Decision> {
-    let is_slurmd = report.version.as_deref().and_then(release_in).is_some();
-    let is_known = node.facts.as_ref().is_some_and(|facts| facts.version.is_some());
-    let changed = is_known && is_slurmd != release_of(node).is_some();
+    let is_slurmd = sender(report).is_some();
     // Neither daemon sees the other's jobs, so accepting it would requeue jobs that still run.
-    if changed && has_processes(cluster, node, booted(report, now)) {
-        let (old, new) = if is_slurmd { ("flurmd", "slurmd") } else { ("slurmd", "flurmd") };
-        let reason = format!("{new} started while jobs of {old} were running");
-        return Some(match node.reason == reason {
-            true => Decision::Reply(code(EAGAIN)),
-            false => Decision::Propose(drain(cluster, node, reason, now), ReplyKind::Again),
-        });
+    if changes_daemon(report, node)
+        && let Some(refusal) = refuse_other_daemon(report, node, cluster, now)
+    {
+        return Some(refusal);
     }
     let reason = match Errno(report.status) {
         _ if !is_slurmd || node.flags.has(NodeFlags::DRAIN) => return None,
@@ -146,17 +145,58 @@ pub(crate) fn drain_instead(
     Some(Decision::Propose(drain(cluster, node, reason.to_owned(), now), ReplyKind::Code))
 }
 
-/// Whether a running job has a script or step that started on the node after `boot`.
-fn has_processes(cluster: &Cluster, node: &Node, boot: Time) -> bool {
-    let name = &node.conf.name;
-    let has_step = |job: &Job| {
-        let steps = cluster.steps_of(job.id).into_iter().flat_map(|steps| steps.running.values());
-        let mut parts = steps.filter(|step| boot <= step.start).flat_map(|step| &step.parts);
-        parts.any(|part| part.node == *name && !part.ended)
+/// Returns the release of the slurmd that registers; `None` for flurmd.
+fn sender(report: &NodeRegistration) -> Option<Release> {
+    release_in(report.version.as_deref()?)
+}
+
+/// Whether slurmd registers in place of flurmd, or the reverse.
+fn changes_daemon(report: &NodeRegistration, node: &Node) -> bool {
+    let is_known = node.facts.as_ref().is_some_and(|facts| facts.version.is_some());
+    is_known && sender(report).is_some() != release_of(node).is_some()
+}
+
+/// Refuses the registration of the other kind of daemon while the former one's jobs may run.
+fn refuse_other_daemon(
+    report: &NodeRegistration,
+    node: &Node,
+    cluster: &Cluster,
+    now: Time,
+) -> Option<Decision> {
+    // Only this slurmd reads the protocol of flurmd's launches, and so can have accepted one.
+    let takes_launches = sender(report) == Some(Release::NEWEST);
+    let is_listed = |job: &Job| {
+        let script = (job.id.0, BATCH_STEP, job.attempt.0);
+        report.step_id.iter().any(|step| (step.job_id, step.step_id, step.sluid) == script)
     };
-    let has_script = |job: &Job| launched_on(job, node).is_some_and(|at| boot <= at);
-    let is_held = |job: &&Job| state_on(job, node) == Some(NodeAllocationState::Held);
-    cluster.jobs_on(name).filter(is_held).any(|job| has_script(job) || has_step(job))
+    let may_be_starting =
+        |job: &Job| launched_on(job, node).is_some_and(|at| now < at + START_TIMEOUT_MIN);
+    let (boot, mut must_wait) = (booted(report, now), false);
+    for job in cluster.jobs_on(&node.conf.name) {
+        if !has_processes(cluster, job, node, boot) || (takes_launches && is_listed(job)) {
+            continue;
+        }
+        must_wait = true;
+        if takes_launches && may_be_starting(job) {
+            continue;
+        }
+        let is_slurmd = sender(report).is_some();
+        let (old, new) = if is_slurmd { ("flurmd", "slurmd") } else { ("slurmd", "flurmd") };
+        let reason = format!("{new} started while jobs of {old} were running");
+        if node.reason != reason {
+            return Some(Decision::Propose(drain(cluster, node, reason, now), ReplyKind::Again));
+        }
+    }
+    must_wait.then(|| Decision::Reply(code(EAGAIN)))
+}
+
+/// Whether a job runs on the node, with a script or step that started after `boot`.
+fn has_processes(cluster: &Cluster, job: &Job, node: &Node, boot: Time) -> bool {
+    let steps = cluster.steps_of(job.id).into_iter().flat_map(|steps| steps.running.values());
+    let mut parts = steps.filter(|step| boot <= step.start).flat_map(|step| &step.parts);
+    let has_step = parts.any(|part| part.node == node.conf.name && !part.ended);
+    let has_script = launched_on(job, node).is_some_and(|at| boot <= at);
+    state_on(job, node) == Some(NodeAllocationState::Held) && (has_script || has_step)
 }
 
 fn drain(cluster: &Cluster, node: &Node, reason: String, now: Time) -> Box<Command> {

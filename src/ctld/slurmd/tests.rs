@@ -43,6 +43,16 @@ impl Site {
         site
     }
 
+    /// Like [`Self::new`], but the node was last known to run flurmd.
+    fn with_flurmd() -> Self {
+        let mut site = Self::new();
+        site.requeue();
+        site.send(&site.registration("0.3.0", 2, Vec::new()));
+        assert_eq!(release_on(&site.cluster, "n1"), None);
+        site.start();
+        site
+    }
+
     fn job(&self) -> &Job {
         self.cluster.job(JOB).unwrap()
     }
@@ -88,6 +98,12 @@ impl Site {
     }
 
     fn command_for(&self, message: &Message) -> Command {
+        let action = self.action_for(message);
+        let Action::Propose(command, _) = action else { panic!("{action:?}") };
+        *command
+    }
+
+    fn action_for(&self, message: &Message) -> Action {
         let release = Release::V22_05.version();
         let report = with_attempts(message, release, &self.cluster, self.now, Span::secs(10));
         let request = Request {
@@ -95,9 +111,7 @@ impl Site {
             user: Some(("root".to_owned(), vec![0])),
             ..request_from(0, report.as_ref().unwrap_or(message))
         };
-        let action = decide(&request, &self.cluster, self.now);
-        let Action::Propose(command, _) = action else { panic!("{action:?}") };
-        *command
+        decide(&request, &self.cluster, self.now)
     }
 
     fn register(&mut self, daemon_start: i64, jobs: &[u32]) {
@@ -182,6 +196,29 @@ fn a_registration_names_attempts_only_from_25_11() {
         let orphans = site.cluster.node("n1").unwrap().orphans.len();
         assert_eq!((site.job().base, orphans), expected, "{version}");
     }
+}
+
+#[test]
+fn a_returning_slurmd_keeps_the_scripts_that_it_lists() {
+    let mut site = Site::with_flurmd();
+    let script = StepId::step(JOB.0, BATCH_STEP).with_sluid(site.job().attempt.0);
+    site.send(&site.registration("26.05.5", 3, vec![script]));
+    assert_eq!(release_on(&site.cluster, "n1"), Some(Release::V26_05));
+    assert_eq!(site.job().base, JobBase::Running);
+}
+
+#[test]
+fn a_returning_slurmd_gets_time_to_list_a_script_before_its_node_is_drained() {
+    let mut site = Site::with_flurmd();
+    let action = site.action_for(&site.registration("26.05.5", 3, Vec::new()));
+    assert!(matches!(action, Action::Reply(_)), "{action:?}");
+    let older = site.command_for(&site.registration("24.11.5", 3, Vec::new()));
+    assert!(matches!(older, Command::UpdateNode { .. }), "{older:?}");
+    site.now = site.now + Span::secs(61);
+    site.send(&site.registration("26.05.5", 3, Vec::new()));
+    let node = site.cluster.node("n1").unwrap();
+    assert_eq!(node.reason, "slurmd started while jobs of flurmd were running");
+    assert_eq!((release_of(node), site.job().base), (None, JobBase::Running));
 }
 
 #[test]

@@ -217,7 +217,7 @@ fn a_node_changes_its_daemon_once_its_jobs_have_ended() {
 
 #[test]
 fn jobs_scheduled_before_a_converted_node_registers_run_once() {
-    // flurmd listens during its first health check, and registers after it.
+    // Both daemons listen during their first health check, and register after it.
     let shape = ClusterSpec::small().nodes(1).cpus(4).line("ReturnToService=0");
     let shape = shape.line("HealthCheckProgram=FOLDER/health").line("HealthCheckInterval=3600");
     let prepare = |dir: &Path| {
@@ -227,9 +227,7 @@ fn jobs_scheduled_before_a_converted_node_registers_run_once() {
     for shape in [shape.clone(), with_programs(shape).line("PrologFlags=Alloc")] {
         with_slurmd(&shape, &["n1"], prepare, |cluster, client| {
             write_program(&cluster.folder.join("health"), "sleep 2");
-            // The newest slurmd accepts flurmd's launches, so the way back to it needs the guide's wait.
-            let back = Some(cluster.kind("n1")).filter(|_| client.of_release() != Release::V26_05);
-            for daemon in [Daemons::Flurm].into_iter().chain(back) {
+            for daemon in [Daemons::Flurm, cluster.kind("n1")] {
                 cluster.wait_idle();
                 cluster.stop("n1");
                 let options = ["--no-requeue", "--mem=10"];
@@ -242,6 +240,8 @@ fn jobs_scheduled_before_a_converted_node_registers_run_once() {
                     assert_eq!(read(cluster, &format!("runs.{id}")), "run\n", "{daemon:?}");
                 }
             }
+            node_has(client, "n1", "Version", client.of_release().number());
+            assert!(!client.node("n1").get("State").contains("DRAIN"));
         });
     }
 }

@@ -19,16 +19,21 @@ const MONITOR_PAUSE: Duration = Duration::from_secs(5);
 pub(crate) async fn confirm<E: Env>(controller: &Controller<E>) -> Option<u64> {
     let attempts = async {
         loop {
-            let leader: Vec<u64> = controller.raft().leader().map(|it| it.id).into_iter().collect();
-            let answers =
-                survey::ask_within(controller, &leader, &Question::ReadIndex, ASK_MAX).await;
-            if let [Some(Answer::Index(index))] = answers[..] {
+            if let Some(index) = read_index(controller).await {
                 return index;
             }
             E::Rt::sleep(RETRY_PAUSE).await;
         }
     };
     E::Rt::timeout(CHECK_MAX, attempts).await.ok()
+}
+
+/// Like [`confirm`], but asks only the current leader, and only once.
+pub(crate) async fn read_index<E: Env>(controller: &Controller<E>) -> Option<u64> {
+    let leader: Vec<u64> = controller.raft().leader().map(|it| it.id).into_iter().collect();
+    let answers = survey::ask_within(controller, &leader, &Question::ReadIndex, ASK_MAX).await;
+    let [Some(Answer::Index(index))] = answers[..] else { return None };
+    Some(index)
 }
 
 /// Logs the loss and the return of the quorum. Returns when Raft stops.

@@ -8,6 +8,7 @@
 //! Requests to nodes are signed with the previous keys, because nodes have not loaded the new ones.
 //! An invalid file is logged and reported to the caller, and the previous keys stay in effect.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
@@ -81,11 +82,10 @@ async fn reconfigure_node<E: Env>(controller: Controller<E>, before: AuthCell<E>
 /// Reloads a follower's files if it has applied a configuration since version `seen`.
 pub(crate) async fn follow<E: Env>(controller: &Controller<E>, seen: &mut u64) {
     let configured = controller.locked().configured();
-    if *seen == configured {
-        return;
+    if std::mem::replace(seen, configured) != configured {
+        controller.setup().reload_or_log().await;
     }
-    *seen = configured;
-    controller.setup().reload_or_log().await;
+    controller.local().reloaded.fetch_max(configured, Ordering::AcqRel);
 }
 
 /// Resolves the gids of the MCS groups, and drops those that have never been found.

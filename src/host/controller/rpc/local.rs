@@ -1,9 +1,11 @@
 //! Requests that every controller answers without a leader's state, such as pings.
 
 use std::pin::Pin;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use flurm_ctld::Identity;
-use flurm_rt::Env;
+use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::messages::ControlStatus;
 use flurm_wire::{Errno, Message, Release};
 
@@ -12,6 +14,10 @@ use crate::controller::rpc::reply::code;
 use crate::controller::rpc::token_request;
 use crate::controller::state::Controller;
 use crate::controller::{handover, quorum, shutdown};
+
+/// How long a follower delays `scontrol show config` for a reconfiguration that it lacks.
+const RELOAD_WAIT_MAX: Duration = Duration::from_secs(2);
+const RELOAD_POLL: Duration = Duration::from_millis(10);
 
 /// Handles requests that need no leader, such as pings and configuration queries; `None` for
 /// others.
@@ -27,7 +33,13 @@ pub(super) async fn answer<E: Env>(
         Message::RequestAuthToken(query) => Box::pin(token_request::answer(setup, caller, query)),
         Message::RequestPing => Box::pin(ping(controller)),
         Message::RequestConfig(query) => Box::pin(setup.config_files(query.flags)),
-        Message::RequestBuildInfo(_) => Box::pin(async move { build_info(controller, release) }),
+        Message::RequestBuildInfo(query) => Box::pin(async move {
+            // A daemon that only identifies the controller names a time in the future.
+            if query.last_update.0 <= controller.env().clock().wall().secs() {
+                let _ = E::Rt::timeout(RELOAD_WAIT_MAX, await_reload(controller)).await;
+            }
+            build_info(controller, release)
+        }),
         Message::RequestControlStatus => Box::pin(async move { control_status(controller) }),
         Message::RequestShutdown(order) => Box::pin(shutdown::handle(controller, caller, *order)),
         Message::RequestTakeover => Box::pin(take_over(controller)),
@@ -68,7 +80,22 @@ async fn take_over<E: Env>(controller: &Controller<E>) -> Message {
     }
 }
 
-/// Builds the `scontrol show config` reply. The next job ID may be stale on a follower.
+/// Waits until a follower has reloaded its files for every committed configuration. Without a
+/// leader it returns, because the configuration is also needed to diagnose an outage.
+async fn await_reload<E: Env>(controller: &Controller<E>) {
+    if controller.leading().is_some() {
+        return;
+    }
+    let Some(index) = quorum::read_index(controller).await else { return };
+    let mut watch = controller.raft().watch();
+    watch.until(|status| status.applied >= Some(index)).await;
+    let configured = controller.locked().configured();
+    while controller.local().reloaded.load(Ordering::Acquire) < configured {
+        E::Rt::sleep(RELOAD_POLL).await;
+    }
+}
+
+/// Builds the `scontrol show config` reply.
 fn build_info<E: Env>(controller: &Controller<E>, release: Release) -> Message {
     let (job_id_next, tuning, exceptions, is_basic) = {
         let replica = controller.locked();

@@ -6,7 +6,7 @@ pub(crate) mod node_lock;
 pub(crate) mod script;
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Weak};
 use std::time::Duration;
 
@@ -101,6 +101,8 @@ pub(crate) struct Local {
     estimates: Mutex<Arc<StartEstimates>>,
     /// Set while the [`ConfigLock`] is held.
     configuring: AtomicBool,
+    /// The [`Replica::configured`] count for which a follower has reloaded its files.
+    pub(crate) reloaded: AtomicU64,
     /// Held from decision to commit of a request that [`flurm_ctld::changes_association`].
     pub(crate) association_updates: futures_util::lock::Mutex<()>,
     record_allowances: Mutex<RecordAllowances>,

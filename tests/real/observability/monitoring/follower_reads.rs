@@ -71,6 +71,15 @@ fn followers_show_the_start_estimates(cluster: &Cluster) {
     all_list(cluster, &options, |listed| listed.trim() == format!("{end} n1"));
 }
 
+fn a_follower_shows_the_values_of_a_reconfiguration_at_once(cluster: &Cluster) {
+    let client = client_of(cluster, &a_follower(cluster));
+    append(&cluster.slurm_conf(), "ResumeRate=77");
+    cluster.client().run("scontrol", &["reconfigure"]).ok();
+    let shown = client.run("scontrol", &["show", "config"]).ok();
+    let line = shown.lines().find(|line| line.starts_with("ResumeRate"));
+    assert!(line.is_some_and(|line| line.contains("= 77")), "{line:?}");
+}
+
 fn a_follower_with_other_private_data_defers_to_the_leader(cluster: &Cluster) {
     cluster.client().sbatch(&["--hold", "-J", "of-root"], "exit 0");
     let name = a_follower(cluster);
@@ -90,6 +99,7 @@ fn a_follower_answers_reads_like_the_leader() {
     reads_own_write_without_forwarding(&cluster);
     sdiag_counts_the_reads_of_followers(&cluster);
     followers_show_the_start_estimates(&cluster);
+    a_follower_shows_the_values_of_a_reconfiguration_at_once(&cluster);
     a_follower_with_other_private_data_defers_to_the_leader(&cluster);
     cluster.assert_no_panic();
 }

@@ -19,12 +19,16 @@ fn check(cases: &[(&str, String, &str)]) {
 }
 
 fn check_with(release: Release, cases: &[(&str, String, &str)]) {
+    check_on("CR_Core_Memory", release, cases);
+}
+
+fn check_on(selection: &str, release: Release, cases: &[(&str, String, &str)]) {
     let node =
         "Sockets=2 CoresPerSocket=4 ThreadsPerCore=2 Gres=gpu:tesla:2,gpu:kepler:2,craynet:3";
     let shape = ClusterSpec::small()
         .cpus(16)
         .node_words(node)
-        .line("SelectTypeParameters=CR_Core_Memory")
+        .line(format!("SelectTypeParameters={selection}"))
         .line("GresTypes=gpu,craynet");
     let test = |cluster: &Cluster, client: &Client| {
         for (options, script, expected) in cases {
@@ -103,6 +107,7 @@ fn steps_of_22_05_get_the_cpus_and_gpus_of_26_05() {
     if flurm_tests::conf::against_slurm() {
         return flurm_tests::skip("Slurm 26.05 does not serve clients of 22.05");
     }
+    let count = "printenv SLURM_GPUS_ON_NODE";
     check_with(
         Release::V22_05,
         &[
@@ -110,8 +115,17 @@ fn steps_of_22_05_get_the_cpus_and_gpus_of_26_05() {
             ("-N1 -n1 --exclusive --gres=gpu:1 --cpus-per-gpu=4", format!("srun {CPUS}"), "4"),
             ("-N1 --gpus-per-node=1", format!("srun --gres=none {GPUS}"), "none"),
             ("-N1 -n2 --gpus-per-task=tesla:1", format!("srun {GPUS} | sort"), "0 1"),
+            ("-N1 --gres=gpu:1 --cpus-per-gpu=2", format!("srun -n1 --gres=none {count}"), "1"),
         ],
     );
+}
+
+#[test]
+fn steps_of_22_05_do_not_inherit_the_default_of_one_task_per_core() {
+    let show =
+        "srun -n1 -c1 sh -c 'scontrol -o show step $SLURM_JOB_ID.0' | grep -ow 'CPUs=[0-9]*'";
+    let cases = [("-N1 -n1 -c2", show.to_owned(), "CPUs=1")];
+    check_on("CR_Core_Memory,CR_ONE_TASK_PER_CORE", Release::V22_05, &cases);
 }
 
 #[test]
@@ -122,6 +136,7 @@ fn steps_of_22_05_keep_the_cpus_that_scripts_rely_on() {
             ("-N1 -n4 -c2", format!("srun -n1 --job-name=orted {CPUS}"), "8"),
             ("-N1 -n1 -c4", format!("srun -n4 {CPUS}"), "4 4 4 4"),
             ("-N1 -n1 -c4", format!("srun -n1 --exact {CPUS}"), "2"),
+            ("-N1 -n1 -c2 --exclusive", format!("srun -N1 --ntasks-per-node=4 {CPUS}"), "16"),
         ],
     );
 }

@@ -46,7 +46,7 @@ pub(crate) fn create(rpc: Rpc<'_>, msg: &StepCreate) -> Result<Decision, Refused
         v19::resolve(msg, job, &mut spec)?;
         Command::CreateStep { at, job: job.id, key, spec }
     } else {
-        let (spec, options) = resolve(cluster, job, *spec, options(msg, job, release))?;
+        let (spec, options) = resolve(cluster, job, *spec, options(msg, cluster, job, release))?;
         Command::PlaceStep { at, job: job.id, key, spec: spec.into(), options: options.into() }
     };
     Ok(Decision::Propose(Box::new(command), ReplyKind::StepCreated { release }))
@@ -59,10 +59,10 @@ fn resolve(
     options: StepOptions,
 ) -> Result<(StepSpec, StepOptions), Refused> {
     let resolved = |mut spec: StepSpec| {
+        older_srun::apply_gres_none(&mut spec);
         let mut options = options.clone();
         cluster.resolve_step(job, &mut spec, &mut options).map(|()| (spec, options))
     };
-    older_srun::apply_gres_none(&mut spec);
     if spec.client_release >= Release::V23_11.version() {
         return Ok(resolved(spec)?);
     }
@@ -126,13 +126,13 @@ fn names(list: &Option<String>) -> Result<Vec<NodeName>, Refused> {
     Ok(hosts.iter().map(|host| NodeName::from(host.to_string())).collect())
 }
 
-fn options(msg: &StepCreate, job: &Job, release: u16) -> StepOptions {
+fn options(msg: &StepCreate, cluster: &Cluster, job: &Job, release: u16) -> StepOptions {
     let count = |value: u16| Some(value).filter(|value| (1..NO_VAL16).contains(value));
     let mut options = StepOptions::default();
     options.threads_per_core = count(msg.threads_per_core);
     options.tasks_per_core = match release < Release::V23_02.version() {
         // The request of 22.05 has no such field.
-        true => job.spec.size.tasks_per_core.and_then(count),
+        true => older_srun::tasks_per_core(cluster, job).and_then(count),
         false => count(msg.ntasks_per_core),
     };
     options.tasks_per_gpu = count(msg.ntasks_per_tres);

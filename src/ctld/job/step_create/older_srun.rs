@@ -20,6 +20,14 @@ pub(super) fn apply_gres_none(spec: &mut StepSpec) {
     }
 }
 
+/// The job's `--ntasks-per-core`, which srun inherits. It does not inherit the default that
+/// `CR_ONE_TASK_PER_CORE` has given the job.
+pub(super) fn tasks_per_core(cluster: &Cluster, job: &Job) -> Option<u16> {
+    let is_named = job.spec.submit_line.as_ref().is_some_and(|it| it.contains("--ntasks-per-core"));
+    let has_default = cluster.settings().one_task_per_core && !is_named;
+    job.spec.size.tasks_per_core.filter(|tasks| !has_default || *tasks != 1)
+}
+
 /// The request with the CPUs per task or per GPU that the step would have in 26.05, if they differ.
 pub(super) fn with_implied_cpus(cluster: &Cluster, job: &Job, spec: &StepSpec) -> Option<StepSpec> {
     let nodes = job.allocation.as_ref()?.shares.iter().map(|share| &share.node);
@@ -35,8 +43,14 @@ pub(super) fn with_implied_cpus(cluster: &Cluster, job: &Job, spec: &StepSpec) -
     implied.flags |= step_flags::IMPLIED_CPUS;
     if own.is_empty() && spec.asked.cpus_each.is_some() {
         implied.flags &= !step_flags::WHOLE;
+        // Without a GPU count, 26.05 leaves the CPUs open, and the step gets the job's GPUs.
+        if spec.asked.per_node.as_ref().is_some_and(|it| it.eq_ignore_ascii_case("none"))
+            && !spec.asked.per_step.as_ref().is_some_and(|it| it.contains("gres"))
+        {
+            implied.cpus = 0;
+        }
         // `--ntasks-per-core` can need more cores than the CPUs of the GPUs amount to.
-        return job.spec.size.tasks_per_core.is_none().then_some(implied);
+        return tasks_per_core(cluster, job).is_none().then_some(implied);
     }
     // A memory limit can also lower the job's count, below the CPUs that its tasks were given.
     let submitted = cluster.submitted_request(job).size.cpus_per_task;
@@ -70,9 +84,25 @@ fn inherits(cluster: &Cluster, job: &Job, spec: &StepSpec) -> bool {
         && spec.tasks < fitting;
     let is_requested = job.spec.requests.bitflags & CPUS_SET != 0;
     // This srun drops a `--ntasks-per-node` that contradicts the job's task count.
-    let names_per_node =
-        spec.submit_line.as_ref().is_some_and(|it| it.contains("--ntasks-per-node"));
-    let by_nodes = spec.nodes_max.saturating_mul(spec.plane_size.into());
-    let has_other_tasks = names_per_node && spec.tasks != by_nodes;
+    let per_node = spec.submit_line.as_deref().and_then(tasks_per_node_in);
+    let has_other_tasks =
+        per_node.is_some_and(|each| spec.tasks != spec.nodes_max.saturating_mul(each));
     is_requested && !divides_task && !leaves_cpus && !has_other_tasks
+}
+
+/// The value of `--ntasks-per-node` in a command line.
+fn tasks_per_node_in(line: &str) -> Option<u32> {
+    let (_, rest) = line.split_once("--ntasks-per-node")?;
+    rest.split(['=', ' ']).nth(1)?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::tasks_per_node_in;
+
+    #[test]
+    fn tasks_per_node_are_read_in_both_spellings() {
+        let lines = ["srun --ntasks-per-node=4 a", "srun --ntasks-per-node 12 a", "srun -n4 a"];
+        assert_eq!(lines.map(tasks_per_node_in), [Some(4), Some(12), None]);
+    }
 }

@@ -5,7 +5,7 @@
 
 use flurm_model::shape::request::flags::CPUS_SET;
 use flurm_model::shape::task::requested_tasks;
-use flurm_model::{Cluster, Job, StepSpec, step_flags};
+use flurm_model::{Cluster, Job, Memory, StepSpec, step_flags};
 
 /// The daemons that mpirun starts. They need all CPUs of their nodes, and this srun has no
 /// `--external-launcher` to say so.
@@ -55,9 +55,12 @@ pub(super) fn with_implied_cpus(cluster: &Cluster, job: &Job, spec: &StepSpec) -
     // A memory limit can also lower the job's count, below the CPUs that its tasks were given.
     let submitted = cluster.submitted_request(job).size.cpus_per_task;
     let each = job.spec.size.cpus_per_task.filter(|each| Some(*each) >= submitted)?;
+    // 26.05 tells srun of a raised count only if the limit has split the memory per CPU.
+    let is_known =
+        Some(each) == submitted || matches!(job.spec.size.memory, Some(Memory::PerCpu(_)));
     let applies = match spec.submit_line.is_some() && spec.submit_line == job.spec.submit_line {
         // The srun that allocated the job does not learn that a memory limit has raised its count.
-        true => !own.is_empty(),
+        true => !own.is_empty() && is_known,
         false => own.is_empty() && inherits(cluster, job, spec),
     };
     if !spec.has(step_flags::OVERCOMMIT) {

@@ -9,7 +9,7 @@ from itertools import groupby
 from . import conf, report, store
 from .arguments import build_parser
 from .cases import case_named, cluster_named, draw_cases
-from .compare import SHAPE, matching
+from .compare import SHAPE, matching, unaccepted
 from .comparison import Comparison, Results
 from .model import REFERENCE, Case, Job, Side
 from .session import SandboxError
@@ -47,8 +47,11 @@ def _run(arguments: Namespace) -> int:
     if not results and not arguments.differing:
         raise ValueError("none of these jobs has run on FLURM yet")
     _print_results(arguments, comparison, results)
-    percent, required = _agreement(results, "", "every field"), 99
-    if arguments.clients != REFERENCE:
+    is_older = arguments.clients != REFERENCE
+    pattern = SHAPE if is_older else ""
+    report.print_accepted({case: matching(found, pattern) for case, found in results.items()})
+    percent, required = _agreement(results, "", "every field"), 100 if arguments.topology else 99
+    if is_older:
         percent, required = _agreement(results, SHAPE, "refusal and shape"), 100
     if arguments.min_agreement is not None:
         required = arguments.min_agreement
@@ -56,8 +59,8 @@ def _run(arguments: Namespace) -> int:
 
 
 def _agreement(results: Results, pattern: str, subject: str) -> float:
-    """Prints and returns the percentage of jobs without a difference in the matching fields."""
-    agreeing = sum(not matching(differences, pattern) for differences in results.values())
+    """Prints and returns the percentage of jobs whose matching fields agree or are accepted."""
+    agreeing = sum(not unaccepted(differences, pattern) for differences in results.values())
     percent = 100 * agreeing / len(results) if results else 100
     print(f"{agreeing} of {len(results)} jobs ({percent:.2f} %) agree in {subject}")
     return percent
@@ -70,17 +73,18 @@ def _select(arguments: Namespace, comparison: Comparison) -> list[Case]:
     cases = cases or draw_cases(arguments.seed, arguments.jobs, arguments.first, arguments.topology)
     if arguments.differing:
         stored = comparison.stored(cases)
-        return [case for case, found in stored.items() if matching(found, arguments.field)]
+        return [case for case, found in stored.items() if unaccepted(found, arguments.field)]
     return cases
 
 
 def _print_results(arguments: Namespace, comparison: Comparison, results: Results) -> None:
     shown = {case: matching(found, arguments.field) for case, found in results.items()}
-    differing = {case: found for case, found in shown.items() if found}
+    new = ((case, unaccepted(found, "")) for case, found in shown.items())
+    differing = {case: found for case, found in new if found}
     if arguments.full:
         _print_cases(shown, [*comparison.references, comparison.flurm])
     elif arguments.cases or arguments.job or arguments.details:
-        _print_cases(differing, [])
+        _print_cases({case: found for case, found in shown.items() if found}, [])
     else:
         report.print_groups(differing)
     if arguments.shrink and not arguments.self_check:

@@ -45,7 +45,12 @@ def build_parser() -> argparse.ArgumentParser:
     add = parser.add_argument_group("comparison").add_argument
     add("--clients", choices=RELEASES, default=REFERENCE, help="default: %(default)s")
     add("--parallel", type=positive, default=12, help="clusters at a time (default: %(default)s)")
-    add("--min-agreement", type=float, metavar="PERCENT", help="default: 99; older clients: 100")
+    add(
+        "--min-agreement",
+        type=float,
+        metavar="PERCENT",
+        help="default: 99; 100 with --topology or older clients",
+    )
     add("--shrink", type=positive, metavar="N", help="shrink one job of up to N kinds")
     add("--field", type=pattern, default="", help="regular expression for the fields to show")
     add("--details", action="store_true", help="print every differing job")

@@ -22,6 +22,8 @@ class Difference(NamedTuple):
     field: Field
     expected: tuple[str, ...]
     actual: str
+    rule: str = ""
+    """The rule that accepts it, if any."""
 
 
 def compare(cluster: Cluster, references: Sequence[Answer], answer: Answer) -> list[Difference]:
@@ -50,6 +52,11 @@ def compare(cluster: Cluster, references: Sequence[Answer], answer: Answer) -> l
 def matching(differences: list[Difference], pattern: str) -> list[Difference]:
     """Returns the differences whose kind, such as `step.CPUs`, contains a regular expression."""
     return [found for found in differences if re.search(pattern, found.field.kind)]
+
+
+def unaccepted(differences: list[Difference], pattern: str) -> list[Difference]:
+    """Like `matching`, without the differences that a rule accepts."""
+    return [found for found in matching(differences, pattern) if not found.rule]
 
 
 def _outcomes_before(field: Field) -> list[Field]:

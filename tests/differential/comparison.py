@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import TypeVar
 
 from . import store
+from .accepted import mark_accepted
 from .answer import Answer, Outcome
 from .compare import Difference, compare
 from .model import REFERENCE, Case, Cluster, Job, Side
@@ -66,16 +67,18 @@ class Comparison:
             sessions = [stack.enter_context(closing(Session(side, case.cluster))) for side in sides]
 
             def differs(job: Job) -> bool:
-                answer, *others = (session.answer(replace(case, job=job)) for session in sessions)
-                differences = compare(case.cluster, others, answer)
-                return any(found.field.kind == kind for found in differences)
+                variant = replace(case, job=job)
+                answer, *_ = (session.answer(variant) for session in sessions)
+                differences = self._compare(variant, answer)
+                return any(found.field.kind == kind and not found.rule for found in differences)
 
             job = shrink(case.job, differs)
         return self.stored([Case(f"{case.name}, shrunk", case.cluster, job)])
 
     def _compare(self, case: Case, answer: Answer) -> list[Difference]:
         references = [store.load_answer(side, case) for side in self.references]
-        return compare(case.cluster, references, answer)
+        differences = compare(case.cluster, references, answer)
+        return mark_accepted(case, self.flurm.release, references, answer, differences)
 
     def _each(
         self, side: Side, cases: Iterable[Case], action: Callable[[Session, Case], T]

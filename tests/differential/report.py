@@ -14,8 +14,19 @@ VALUE_WIDTH = 70
 
 def print_case(case: Case, differences: list[Difference]) -> None:
     print(f"{case.name}: {case.job}")
-    for field, expected, actual in differences:
-        print(f"    {_label(field)}: expected {' or '.join(expected)}, got {actual}")
+    for field, expected, actual, rule in differences:
+        note = f" (accepted: {rule})" if rule else ""
+        print(f"    {_label(field)}: expected {' or '.join(expected)}, got {actual}{note}")
+
+
+def print_accepted(results: Mapping[Case, list[Difference]]) -> None:
+    """Prints the jobs in which each rule has accepted a difference."""
+    by_rule: dict[str, list[str]] = defaultdict(list)
+    for case, differences in results.items():
+        for rule in {found.rule for found in differences if found.rule}:
+            by_rule[rule].append(case.name)
+    for rule, names in sorted(by_rule.items()):
+        print(f"accepted in {len(names)} jobs: {rule} ({' '.join(names[:EXAMPLES])})")
 
 
 def print_answer(side: Side, answer: Answer, cluster: Cluster) -> None:
@@ -44,7 +55,7 @@ def print_groups(results: Mapping[Case, list[Difference]]) -> None:
         for first, total, kind in sorted(rows, reverse=True):
             cases = groups[stage, kind]
             names = " ".join(case.name for case in list(cases)[:EXAMPLES])
-            _, expected, actual = next(iter(cases.values()))
+            _, expected, actual, _ = next(iter(cases.values()))
             wanted = " or ".join(value[:VALUE_WIDTH] for value in expected)
             example = f"expected {wanted}, got {actual[:VALUE_WIDTH]}"
             print(f"  {first:4} of {total:<4} {kind} ({names}): {example}")

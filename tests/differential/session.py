@@ -19,6 +19,7 @@ FLURM_BIN_DIR = Path(os.environ.get("FLURM_BIN_DIR", "target/debug")).resolve()
 _PACKAGE = Path(__file__).resolve().parent
 _PROGRAMS = {
     "probe": ("probe.c", "-static"),
+    "actor": ("actor.c", "-static"),
     "affinity.so": ("affinity.c", "-shared"),
     "clock.so": ("clock.c", "-shared"),
     "idle.so": ("idle.c", "-shared"),

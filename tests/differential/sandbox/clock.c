@@ -2,19 +2,27 @@
  *
  * In slurmctld, timed waits never expire. The sandbox ends them by writing a letter to a FIFO, and
  * so runs the periodic threads one at a time. In flurmctld, the monotonic clock stands still too,
- * and the FIFO announces that it has moved. */
+ * and the FIFO announces that it has moved.
+ *
+ * If the sandbox sets `nodes_ms`, the pauses of Slurm's programs and the timers of FLURM's node
+ * daemons follow that clock. slurmd's uptime then counts from DIFFERENTIAL_BOOT. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/futex.h>
+#include <poll.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/syscall.h>
+#include <sys/sysinfo.h>
 #include <sys/time.h>
 #include <time.h>
 #include <unistd.h>
@@ -40,9 +48,13 @@ struct waiter {
     struct waiter *next;
 };
 
-static const volatile struct { int64_t wall, monotonic_ms; } *shared;
+/* `next_ms` is the earliest end of a pause. `ticks` is a futex that changes with `nodes_ms`. */
+static struct { _Atomic int64_t wall, monotonic_ms, nodes_ms, next_ms, ticks; } *shared;
+/* The monotonic clock of one of FLURM's daemons, if it is simulated. */
+static _Atomic int64_t *flurm_ms;
+static int64_t boot;
 static int (*real_clock)(clockid_t, struct timespec *);
-static int in_slurmctld, in_flurmctld;
+static int in_slurmctld, has_simulated_pauses;
 static pthread_mutex_t waiters_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct waiter *waiters;
 static _Atomic int scheduler_passes, skipped_ms;
@@ -54,14 +66,21 @@ __attribute__((constructor)) static void attach(void)
 {
     if (shared)
         return;
-    int fd = open("/run/differential/clock", O_RDONLY | O_CLOEXEC);
-    shared = mmap(NULL, sizeof *shared, PROT_READ, MAP_SHARED, fd, 0);
+    int fd = open("/run/differential/clock", O_RDWR | O_CLOEXEC);
+    shared = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     if (shared == MAP_FAILED)
         abort();
     close(fd);
     real_clock = NEXT(clock_gettime);
-    in_slurmctld = !strcmp(program_invocation_short_name, "slurmctld");
-    in_flurmctld = !strcmp(program_invocation_short_name, "flurmctld");
+    const char *program = program_invocation_short_name, *booted = getenv("DIFFERENTIAL_BOOT");
+    in_slurmctld = !strcmp(program, "slurmctld");
+    if (!strcmp(program, "flurmctld"))
+        flurm_ms = &shared->monotonic_ms;
+    else if (shared->nodes_ms && !strncmp(program, "flurm", strlen("flurm")))
+        flurm_ms = &shared->nodes_ms;
+    else
+        has_simulated_pauses = shared->nodes_ms && strcmp(program, "slurmdbd");
+    boot = booted ? atoll(booted) : 0;
 }
 
 static enum role thread_role(void)
@@ -96,11 +115,19 @@ int clock_gettime(clockid_t clock, struct timespec *out)
         *out = (struct timespec){.tv_sec = shared->wall};
         return 0;
     }
-    if (!in_flurmctld || (clock != CLOCK_MONOTONIC && clock != CLOCK_BOOTTIME))
+    if (!flurm_ms || (clock != CLOCK_MONOTONIC && clock != CLOCK_BOOTTIME))
         return real_clock(clock, out);
-    int64_t now = shared->monotonic_ms + skipped_ms;
+    int64_t now = *flurm_ms + skipped_ms;
     *out = (struct timespec){now / 1000, now % 1000 * 1000000};
     return 0;
+}
+
+int sysinfo(struct sysinfo *out)
+{
+    int result = syscall(SYS_sysinfo, out);
+    if (boot)
+        out->uptime = shared->wall - boot;
+    return result;
 }
 
 /* To tokio, an event with the token 0 is a plain wake-up. */
@@ -108,7 +135,7 @@ int epoll_create1(int flags)
 {
     int fd = NEXT(epoll_create1)(flags);
     struct epoll_event event = {.events = EPOLLIN | EPOLLET};
-    if (in_flurmctld && epoll_ctl(fd, EPOLL_CTL_ADD, open(WAKE_FIFO, O_RDWR | O_CLOEXEC), &event))
+    if (flurm_ms && epoll_ctl(fd, EPOLL_CTL_ADD, open(WAKE_FIFO, O_RDWR | O_CLOEXEC), &event))
         abort();
     return fd;
 }
@@ -117,8 +144,8 @@ int epoll_create1(int flags)
 static int may_skip(void)
 {
     static _Atomic int64_t tick, skips;
-    if (tick != shared->monotonic_ms) {
-        tick = shared->monotonic_ms;
+    if (tick != *flurm_ms) {
+        tick = *flurm_ms;
         skips = 0;
     }
     return ++skips <= SKIPS_PER_TICK_MAX;
@@ -127,11 +154,11 @@ static int may_skip(void)
 int epoll_wait(int fd, struct epoll_event *events, int count, int timeout)
 {
     /* tokio rounds every deadline up to the next millisecond, and each commit has one. */
-    if (in_flurmctld && timeout == 1 && may_skip()) {
+    if (flurm_ms && timeout == 1 && may_skip()) {
         skipped_ms++;
         timeout = 0;
     }
-    return epoll_pwait(fd, events, count, in_flurmctld && timeout ? -1 : timeout, NULL);
+    return epoll_pwait(fd, events, count, flurm_ms && timeout ? -1 : timeout, NULL);
 }
 
 /* The main scheduler measures sched_min_interval with this, so it runs once per wake-up. */
@@ -245,6 +272,27 @@ static int wait_for_period(void)
     return pthread_mutex_unlock(&mutex);
 }
 
+static int pause_on_clock(int64_t milliseconds)
+{
+    int64_t end = shared->nodes_ms + milliseconds;
+    for (int ticks; ticks = shared->ticks, shared->nodes_ms < end;) {
+        int64_t next = shared->next_ms;
+        while (end < next && !atomic_compare_exchange_weak(&shared->next_ms, &next, end))
+            continue;
+        if (syscall(SYS_futex, &shared->ticks, FUTEX_WAIT, ticks, NULL) && errno == EINTR)
+            return -1;
+    }
+    return 0;
+}
+
+int poll(struct pollfd *fds, nfds_t count, int timeout)
+{
+    if (has_simulated_pauses && !count && timeout > 0)
+        return pause_on_clock(timeout);
+    struct timespec limit = {timeout / 1000, timeout % 1000 * 1000000L};
+    return ppoll(fds, count, timeout < 0 ? NULL : &limit, NULL);
+}
+
 /* A thread that pauses has work left, which idle.c sees by its name. slurmdbd pauses when idle,
  * and so do two threads of slurmctld 22.05. */
 int usleep(useconds_t microseconds)
@@ -256,6 +304,8 @@ int usleep(useconds_t microseconds)
         return tenths++ % 10 ? 0 : wait_for_period();
     if (!strcmp(name, "fed_test_dep"))
         return wait_for_period();
+    if (has_simulated_pauses)
+        return pause_on_clock((microseconds + 999) / 1000);
     if (strcmp(program_invocation_short_name, "slurmdbd"))
         prctl(PR_SET_NAME, "pausing");
     int result = nanosleep(&(struct timespec){microseconds / 1000000, microseconds % 1000000 * 1000}, NULL);
@@ -268,6 +318,8 @@ unsigned sleep(unsigned seconds)
     /* scancel pauses between its attempts to signal a pending job, which cannot start meanwhile. */
     if (!strcmp(program_invocation_short_name, "scancel"))
         return 0;
+    if (has_simulated_pauses)
+        return pause_on_clock(seconds * INT64_C(1000)) ? 1 : 0;
     while (seconds && !usleep(1000000))
         seconds--;
     return seconds;

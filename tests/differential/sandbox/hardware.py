@@ -28,7 +28,7 @@ def become_node(name: str, node: Node) -> None:
     for socket in range(node.sockets):
         own = ids[socket * per_socket : (socket + 1) * per_socket]
         domain = directory / "numa" / f"node{socket}"
-        domain.mkdir(parents=True)
+        domain.mkdir(parents=True, exist_ok=True)
         high, low = divmod(sum(1 << cpu for cpu in own), 1 << 32)
         (domain / "cpumap").write_text(f"{high:08x},{low:08x}\n")
         (domain / "cpulist").write_text(",".join(map(str, sorted(own))) + "\n")

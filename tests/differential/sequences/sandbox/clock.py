@@ -13,6 +13,7 @@ from ...model import Side
 from ..model import START
 
 DEADLINE_SECONDS = 120
+_CLOCK_BYTES = 40
 # Decay runs twice, because without Fair Tree it derives the factors before it adds new usage.
 _SLURM_PRIORITIES = "dd"
 # The periodic checks and the main scheduler, backfill, and the first two again. The checks run
@@ -45,7 +46,8 @@ class Clock:
 
     def __init__(self, directory: Path, side: Side) -> None:
         self.has_flurmctld = self._has_flurmd = side.flurm
-        (directory / "clock").write_bytes(bytes(16))
+        (directory / "clock").write_bytes(bytes(_CLOCK_BYTES))
+        (directory / "clock").chmod(0o666)
         with (directory / "clock").open("r+b") as file:
             self._shared = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
         self._shared[0] = START

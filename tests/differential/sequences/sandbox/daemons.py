@@ -60,7 +60,7 @@ class Daemons:
 
     def start_storage(self, cluster: Cluster) -> None:
         """Writes the configuration, and starts the accounting storage unless it is embedded."""
-        for name, text in conf.files(cluster, self._side, self._is_embedded).items():
+        for name, text in self._files(cluster).items():
             (DIRECTORY / name).touch(0o600 if name in ("jwt.key", "slurmdbd.conf") else 0o644)
             (DIRECTORY / name).write_text(text)
         for index in range(max(len(node.gpus) for node in cluster.nodes)):
@@ -68,12 +68,18 @@ class Daemons:
         if not self._is_embedded:
             self._start_storage(self._side)
 
+    def _files(self, cluster: Cluster) -> dict[str, str]:
+        return conf.files(cluster, self._side, self._is_embedded)
+
     def start(self, cluster: Cluster) -> None:
         """Returns once every node is idle and the cluster is in the database."""
         self.start_storage(cluster)
         self._start_controller(self._side)
-        self._processes += [self._start_node(*node) for node in cluster.named_nodes.items()]
+        self._start_nodes(cluster)
         wait_until("the site is ready", self._is_ready, pause=0.1)
+
+    def _start_nodes(self, cluster: Cluster) -> None:
+        self._processes += [self._start_node(*node) for node in cluster.named_nodes.items()]
 
     def replace_controller(self, side: Side) -> None:
         """Stops slurmctld, and starts the controller of `side` on the state that it has saved."""
@@ -105,17 +111,18 @@ class Daemons:
         for name in run(self._clock, ["sinfo", "-ah", "--format=%R"]).stdout.split():
             run(self._clock, ["scontrol", "update", f"PartitionName={name}", "State=INACTIVE"])
         self._migrate("back")
-        flurmctld = self._terminate(f"{DIRECTORY}/flurm/flurmctld")
-
-        def has_ended() -> bool:
-            self._clock.unblock()
-            return flurmctld.poll() is not None
-
-        wait_until("flurmctld has ended", has_ended, pause=0.01)
+        self._await_end(self._terminate(f"{DIRECTORY}/flurm/flurmctld"))
         self._clock.discard_wakeups()
         for directory in (DIRECTORY / "state").glob("flurm-*"):
             shutil.rmtree(directory)
         self._resume_with(Side(side.release))
+
+    def _await_end(self, process: subprocess.Popen[bytes]) -> None:
+        def has_ended() -> bool:
+            self._clock.unblock()
+            return process.poll() is not None
+
+        wait_until(f"{process.args!r} has ended", has_ended, pause=0.01)
 
     def replace_storage(self, side: Side) -> None:
         """Restarts slurmdbd, or follows the steps of docs/guide/accounting-migration.md."""
@@ -165,9 +172,8 @@ class Daemons:
     def _is_ready(self) -> bool:
         self.check_alive()
         self._clock.run_timers()
-        states = set(
-            run(self._clock, ["sinfo", "--all", "--noheader", "--format=%T"]).stdout.split()
-        )
+        listed = run(self._clock, ["sinfo", "--all", "--noheader", "--format=%T"]).stdout
+        states = set(listed.replace("idle~", "idle").split())
         ports = ["sacctmgr", "-nP", "show", "cluster", "format=ControlPort"]
         return states == {"idle"} and run(self._clock, ports).stdout.strip() == str(CONTROLLER_PORT)
 
@@ -183,20 +189,26 @@ class Daemons:
         self._clock.wait_until_idle()
         self.check_alive()
 
-    def _start_node(self, name: str, node: Node) -> subprocess.Popen[bytes]:
-        (DIRECTORY / "spool" / name).mkdir()
-        prepare = partial(hardware.become_node, name, node)
+    def _become_node(self, name: str, node: Node) -> None:
+        hardware.become_node(name, node)
+
+    def _node_environment(self, name: str) -> dict[str, str]:
+        return ENVIRONMENT
+
+    def _start_node(self, name: str, node: Node, *options: str) -> subprocess.Popen[bytes]:
+        (DIRECTORY / "spool" / name).mkdir(exist_ok=True)
+        prepare = partial(self._become_node, name, node)
         if not self._side.flurm:
-            variables = ENVIRONMENT | {
+            variables = self._node_environment(name) | {
                 "HWLOC_SYNTHETIC": hardware.hwloc_topology(node),
                 "HWLOC_PLUGINS_PATH": "/nonexistent",
             }
-            return spawn(name, ["slurmd", "-D", "-N", name], variables, prepare)
+            return spawn(name, ["slurmd", "-D", "-N", name, *options], variables, prepare)
         # flurmd does not pass its environment on to step daemons.
         stepd = DIRECTORY / f"flurmstepd-{name}"
         stepd.write_text(
             f'#!/bin/sh\nLD_PRELOAD={CLOCK_LIBRARY} exec {DIRECTORY}/flurm/flurmstepd "$@"\n'
         )
         stepd.chmod(0o755)
-        arguments = [f"{DIRECTORY}/flurm/flurmd", "-D", "-N", name, "-d", str(stepd)]
-        return spawn(name, arguments, ENVIRONMENT, prepare)
+        arguments = [f"{DIRECTORY}/flurm/flurmd", "-D", "-N", name, "-d", str(stepd), *options]
+        return spawn(name, arguments, self._node_environment(name), prepare)

@@ -1,0 +1,114 @@
+"""Compares two transcripts, and classes each field as an outcome, an order, a count or other."""
+
+import json
+import re
+from collections import Counter
+from collections.abc import Iterator
+
+from ..sequences import parse
+from ..sequences.compare import ABSENT, Difference
+from ..sequences.model import Step, Transcript
+from ..sequences.normalize import normalize
+from .deliberate import is_deliberate
+
+OTHER = "other"
+_CLASSES = {
+    "outcome": (
+        r"fault|[\w-]+\.status|(job|node|step)\.exists|job\.(JobState|NodeList|ExitCode)"
+        r"|(node|step)\.State|sacct(-step)?\.(State|ExitCode)|(process|hook)\.(state|arguments|uid)"
+    ),
+    "order": r"\w+\.(after|signal-order)",
+    "count": r"[\w-]+\.(exists|signals|[Rr]estarts)",
+}
+# After a difference in one of these, the two sites are in different states.
+_DIVERGENCE = re.compile(r"fault|job\.(exists|JobState|NodeList)|node\.(exists|State)")
+# Process IDs, ports, random IDs and the build. They must be present on both sides.
+_VARIABLE = re.compile(
+    r"AllocNode:Sid|SrunHost:Pid|env\.\w*(_PID|_PORT|SLUID|RESUME_FILE)|env\.SLURM_VERSION|CPULoad|FreeMem"
+)
+# The machine's memory, in the reason of a node that has too little.
+_MEMORY = re.compile(r"(?<=reported:)\d+")
+# The sandbox's own variables, and the one by which FLURM finds a hook's processes without cgroups.
+_IGNORED = re.compile(r"env\.(LD_PRELOAD|DIFFERENTIAL_\w+|HWLOC_\w+|FLURM_CONTAINER)")
+
+
+def class_of(field: str) -> str:
+    return next((name for name, fields in _CLASSES.items() if re.fullmatch(fields, field)), OTHER)
+
+
+def compare(expected: Transcript, actual: Transcript) -> list[Difference]:
+    """Returns each field's first difference, up to the command at which the sites diverge."""
+    first: dict[str, Difference] = {}
+    for number, steps in enumerate(zip(expected, actual, strict=False), 1):
+        for difference in _differences(number, *steps):
+            first.setdefault(difference.field, difference)
+        if any(map(_DIVERGENCE.fullmatch, first)):
+            break
+    return list(first.values())
+
+
+def records(step: Step) -> parse.Records:
+    """Returns what is compared after a command. Repeated runs of a process are numbered."""
+    views = step["views"]
+    found = {
+        key: normalize(key[0], record)
+        for view in ("scontrol", "sacct")
+        for key, record in parse.records(view, _MEMORY.sub("*", views.get(view, "")), "").items()
+    }
+    seen: Counter[str] = Counter()
+    for kind, name, record in json.loads(views.get("events", "[]")):
+        seen[name] += 1
+        if "output" in record:  # Threads and tasks write their lines in any order.
+            record["output"] = "\n".join(sorted(record["output"].splitlines()))
+        found[kind, name + (f" #{seen[name]}" if seen[name] > 1 else "")] = record
+    return {
+        key: {
+            field: "*" if _VARIABLE.fullmatch(field) else value
+            for field, value in record.items()
+            if not _IGNORED.fullmatch(field)
+        }
+        for key, record in found.items()
+    }
+
+
+def state(record: parse.Record | None) -> str:
+    """Returns a summary of a record."""
+    if record is None:
+        return ABSENT
+    keys = ("JobState", "State", "Reason", "NodeList", "ExitCode", "state", "signals", "status")
+    values = (record.get(key, "") for key in keys)
+    return " ".join(value for value in values if value not in ("", "None", "(null)")) or "present"
+
+
+def _differences(number: int, expected: Step, actual: Step) -> Iterator[Difference]:
+    faults = [step["views"].get("fault", "") for step in (expected, actual)]
+    if any(faults):
+        yield Difference(number, "fault", "", *faults)
+        return
+    left, right = records(expected), records(actual)
+    for kind, name in left | right:
+        for field, *values in _fields(left.get((kind, name)), right.get((kind, name))):
+            if is_deliberate(name.split()[0], field, *values):
+                continue
+            # Each hook has an environment of its own.
+            is_context = field.startswith("env.") or field == "cwd"
+            prefix = name.split()[0] if is_context else kind
+            yield Difference(number, f"{prefix}.{field}", name, *values)
+
+
+def _fields(
+    left: parse.Record | None, right: parse.Record | None
+) -> Iterator[tuple[str, str, str]]:
+    if left is None or right is None:
+        yield "exists", state(left), state(right)
+        return
+    for field in left | right:
+        expected, actual = left.get(field, ABSENT), right.get(field, ABSENT)
+        if expected == actual:
+            continue
+        if field == "JobState":
+            yield field, state(left), state(right)
+        elif field == "signals" and sorted(expected.split()) == sorted(actual.split()):
+            yield "signal-order", expected, actual
+        else:
+            yield field, expected, actual

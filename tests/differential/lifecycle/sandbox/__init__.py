@@ -1,0 +1,1 @@
+"""Runs one sequence on one side, with real processes and on simulated clocks."""

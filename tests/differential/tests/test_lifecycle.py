@@ -1,0 +1,64 @@
+"""Drawing and comparing lifecycle sequences."""
+
+import json
+import unittest
+from pathlib import Path
+
+from .. import lifecycle
+from ..lifecycle.compare import class_of, compare
+from ..lifecycle.draw import draw_sequence
+from ..lifecycle.model import Events
+from ..sequences.model import Sequence, Step, Transcript
+
+
+def _transcript(*steps: Events) -> Transcript:
+    return [Step(command="root: wait 1", views={"events": json.dumps(one)}) for one in steps]
+
+
+def _classes(expected: Events, actual: Events) -> list[str]:
+    return [class_of(one.field) for one in compare(_transcript(expected), _transcript(actual))]
+
+
+def _task(**fields: str) -> Events:
+    return [("process", "task J1.0:0 on n1", fields)]
+
+
+def _hook(kind: str, **variables: str) -> Events:
+    return [("hook", f"{kind} J1 on n1", {f"env.{key}": one for key, one in variables.items()})]
+
+
+class Text(unittest.TestCase):
+    def test_drawn_sequences_parse_back(self) -> None:
+        for number in range(300):
+            drawn = draw_sequence(1, number)
+            self.assertEqual(Sequence.parse(drawn.name, str(drawn)), draw_sequence(1, number))
+            self.assertGreaterEqual(len(drawn.cluster.nodes), 2)
+
+    def test_written_sequences_parse(self) -> None:
+        paths = list(Path(lifecycle.__file__).with_name("written").iterdir())
+        self.assertTrue(paths)
+        for path in paths:
+            self.assertTrue(Sequence.parse(path.name, path.read_text()).cluster.nodes)
+
+
+class Compare(unittest.TestCase):
+    def test_signals_differ_in_count_or_in_order(self) -> None:
+        expected = _task(signals="CONT TERM")
+        self.assertEqual(_classes(expected, _task(signals="CONT TERM TERM")), ["count"])
+        self.assertEqual(_classes(expected, _task(signals="TERM CONT")), ["order"])
+
+    def test_the_end_of_a_process_is_an_outcome(self) -> None:
+        self.assertEqual(_classes(_task(state="die 15"), _task(state="killed")), ["outcome"])
+
+    def test_a_second_run_of_a_hook_is_a_count(self) -> None:
+        self.assertEqual(_classes(_hook("Epilog"), _hook("Epilog") * 2), ["count"])
+
+    def test_lines_may_come_in_any_order_but_not_be_missing(self) -> None:
+        expected = _task(output="a\nb\n")
+        self.assertEqual(_classes(expected, _task(output="b\na\n")), [])
+        self.assertEqual(_classes(expected, _task(output="a\n")), ["other"])
+
+    def test_only_a_task_epilog_may_have_more_variables(self) -> None:
+        self.assertEqual(_classes(_hook("TaskEpilog"), _hook("TaskEpilog", A="1")), [])
+        self.assertEqual(_classes(_hook("TaskEpilog", A="1"), _hook("TaskEpilog")), ["other"])
+        self.assertEqual(_classes(_hook("Epilog"), _hook("Epilog", A="1")), ["other"])

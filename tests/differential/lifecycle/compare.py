@@ -26,8 +26,8 @@ _DIVERGENCE = re.compile(r"fault|job\.(exists|JobState|NodeList)|node\.(exists|S
 _VARIABLE = re.compile(
     r"AllocNode:Sid|SrunHost:Pid|env\.\w*(_PID|_PORT|SLUID|RESUME_FILE)|env\.SLURM_VERSION|CPULoad|FreeMem"
 )
-# The machine's memory, in the reason of a node that has too little.
-_MEMORY = re.compile(r"(?<=reported:)\d+")
+# In a node's reason: the machine's memory, and the time of slurmctld's periodic check for reboots.
+_IN_REASON = re.compile(r"(?<=reported:)\d+|(?<=reboot issued \[root@)[\w:-]+")
 # The sandbox's own variables, and the one by which FLURM finds a hook's processes without cgroups.
 _IGNORED = re.compile(r"env\.(LD_PRELOAD|DIFFERENTIAL_\w+|HWLOC_\w+|FLURM_CONTAINER)")
 
@@ -53,7 +53,7 @@ def records(step: Step) -> parse.Records:
     found = {
         key: normalize(key[0], record)
         for view in ("scontrol", "sacct")
-        for key, record in parse.records(view, _MEMORY.sub("*", views.get(view, "")), "").items()
+        for key, record in parse.records(view, _IN_REASON.sub("*", views.get(view, "")), "").items()
     }
     seen: Counter[str] = Counter()
     for kind, name, record in json.loads(views.get("events", "[]")):

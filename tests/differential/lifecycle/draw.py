@@ -98,10 +98,14 @@ def _submit(site: _Site) -> list[str]:
     if site.saves_power:
         site.due += dice.some({f"root: boot {site.nodes[-1]}": 40, "root: wait 4": 25})
     if dice.percent(30):
-        options.append(f"-t{dice.pick((2, 3, 4))}")
+        minutes = dice.pick((2, 3, 4))
+        options.append(f"-t{minutes}")
         if dice.percent(40):
             prefix = "B:" if client == "sbatch" and dice.percent(60) else ""
-            options.append(f"--signal={prefix}{dice.pick(('USR1', 'TERM'))}@{dice.pick((60, 90))}")
+            name = dice.pick(("USR1", "TERM"))
+            # Slurm signals up to 30 s early, which is then still in the same turn.
+            lead = 60 * minutes - min(dice.pick((60, 120)), 60 * minutes - 60)
+            options.append(f"--signal={prefix}{name}@{lead}")
     if site.submissions > 1 and dice.percent(20):
         kind = dice.weighted({"afterok": 4, "afterany": 1, "afternotok": 2})
         options.append(f"-d {kind}:J{dice.pick(range(1, site.submissions))}")
@@ -263,6 +267,7 @@ _ACTIONS: dict[Callable[[_Site], list[str]], int] = {
     **{_submit: 14, _step: 5, _end: 14, _cancel: 14, _interrupt: 9, _control: 9, _hook: 14},
     **{_node: 9, _reboot: 4, _daemons: 7, _statistics: 3, _wait: 2},
 }
+_FIRST_ACTIONS: dict[Callable[[_Site], list[str]], int] = {_submit: 3, _hook: 1}
 
 
 def draw_sequence(seed: int, number: int) -> Sequence:
@@ -274,6 +279,6 @@ def draw_sequence(seed: int, number: int) -> Sequence:
         if site.due and dice.percent(45):
             commands.append(site.due.pop(0))
         else:
-            commands += dice.weighted(actions if site.jobs else {_submit: 3, _hook: 1})(site)
+            commands += dice.weighted(actions if site.jobs else _FIRST_ACTIONS)(site)
     lines = (" ".join(command.split()) for command in (*commands, *site.due[:2]))
     return Sequence(f"{seed}/{number}", tuple(site.conf), tuple(lines))

@@ -12,7 +12,7 @@ from pathlib import Path
 from ...conf import DIRECTORY
 from ...sequences.parse import Record
 from ..model import CHECKPOINT, Events
-from .clients import Client
+from .clients import ORPHANED, Client
 
 PROGRAM = DIRECTORY / "programs/actor"
 BLOCK = "block"
@@ -108,8 +108,12 @@ class Actors:
     def serve(self) -> bool:
         """Reads all reports, and then ends at most one actor. Returns whether it did."""
         for actor in self._alive():
+            running = [child for child in actor.children if child.status == "running"]
             while actor.is_alive and _is_readable(actor.connection):
                 self._read(actor)
+            # Whether a script outlives its srun is a race, if one signal ends both.
+            for child in running if actor.end or not actor.is_alive else ():
+                child.status = ORPHANED
         started = []
         while _is_readable(self._listener):
             with suppress(ValueError):  # It was killed before its first report.
@@ -195,8 +199,6 @@ class Actors:
                 actor.is_alive = False
                 actor.end = actor.end.replace("ending", "")
                 actor.connection.close()
-                for child in (child for child in actor.children if child.status == "running"):
-                    child.status = "orphaned"
 
     def _react(self, actor: Actor, received: signal.Signals) -> None:
         actor.signals.append(received.name.removeprefix("SIG"))

@@ -10,6 +10,8 @@ from ...sequences.model import USERS
 from ...sequences.parse import Record
 from ...sequences.sandbox.clients import ENVIRONMENT
 
+ORPHANED = "orphaned"
+
 
 class Client:
     """A client that the sandbox or a job's script starts."""
@@ -48,5 +50,6 @@ class Client:
                 os.kill(self.pid, signal.Signals[f"SIG{name}"])
 
     def record(self) -> Record:
-        self.is_running()
+        if not self.is_running() and self.status == ORPHANED:  # It is killed while it writes.
+            return {"status": self.status}
         return {"status": self.status, "output": self.output.read_text(errors="replace")}

@@ -68,10 +68,9 @@ class Daemons(daemons.Daemons):
             with suppress(OSError):
                 if f"/hardware/{name}/" in (process / "mountinfo").read_text():
                     members.append(int(process.name))
-        for how in (signal.SIGSTOP, signal.SIGKILL):  # None may see another end.
-            for pid in members:
-                with suppress(ProcessLookupError):
-                    os.kill(pid, how)
+        for pid in sorted(members):  # Parents first, so that none reports the end of a child.
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
 
     def edit(self, words: list[str]) -> None:
         """Sets a key of slurm.conf, or keys in the line of a node or partition."""

@@ -167,8 +167,10 @@ class Runner:
         """slurmctld powers and reboots nodes only once the clock has moved since its last scan."""
         self._clock.advance(60)
         self._clock.run_timers()
-        self._clock.elapse(_MINUTE_MS)
-        self._clock.run_timers()
+        for milliseconds in (_MINUTE_MS, _ROUND_MS):
+            self._clock.elapse(milliseconds)
+            self._clock.run_timers()
+        self._clock.elapse(_ROUND_MS)
         self._clock.advance(_POWER_SCAN_SECONDS)
         self._settle()
         self._clock.advance(1)

@@ -10,6 +10,7 @@ from ..sequences.compare import ABSENT, Difference
 from ..sequences.model import Step, Transcript
 from ..sequences.normalize import normalize
 from .deliberate import is_deliberate
+from .model import SUBMITTERS
 
 OTHER = "other"
 _CLASSES = {
@@ -39,8 +40,11 @@ def class_of(field: str) -> str:
 def compare(expected: Transcript, actual: Transcript) -> list[Difference]:
     """Returns each field's first difference, up to the command at which the sites diverge."""
     first: dict[str, Difference] = {}
+    commands = (step["command"] for step in expected)
+    submissions = [command for command in commands if command.split()[1] in SUBMITTERS]
+    warned = {f"J{n}" for n, command in enumerate(submissions, 1) if "--signal" in command}
     for number, steps in enumerate(zip(expected, actual, strict=False), 1):
-        for difference in _differences(number, *steps):
+        for difference in _differences(number, warned, *steps):
             first.setdefault(difference.field, difference)
         if any(map(_DIVERGENCE.fullmatch, first)):
             break
@@ -80,12 +84,28 @@ def state(record: parse.Record | None) -> str:
     return " ".join(value for value in values if value not in ("", "None", "(null)")) or "present"
 
 
-def _differences(number: int, expected: Step, actual: Step) -> Iterator[Difference]:
+def _without_warning_race(record: parse.Record) -> None:
+    """For --signal, slurmctld sends SIGCONT and the signal in two concurrent requests.
+
+    They arrive in either order, and a process that dies of the signal may miss SIGCONT.
+    """
+    signals = record["signals"].split()
+    others = [name for name in signals if name != "CONT"]
+    continued = 0 if record["state"].startswith("die") else len(signals) - len(others)
+    record["signals"] = " ".join(["CONT"] * continued + others)
+
+
+def _differences(
+    number: int, warned: set[str], expected: Step, actual: Step
+) -> Iterator[Difference]:
     faults = [step["views"].get("fault", "") for step in (expected, actual)]
     if any(faults):
         yield Difference(number, "fault", "", *faults)
         return
     left, right = records(expected), records(actual)
+    for (kind, name), record in (*left.items(), *right.items()):
+        if kind == "process" and warned.intersection(re.findall(r"J\d+", name)):
+            _without_warning_race(record)
     for kind, name in left | right:
         for field, *values in _fields(left.get((kind, name)), right.get((kind, name))):
             if is_deliberate(name.split()[0], field, *values):

@@ -280,5 +280,8 @@ def draw_sequence(seed: int, number: int) -> Sequence:
             commands.append(site.due.pop(0))
         else:
             commands += dice.weighted(actions if site.jobs else _FIRST_ACTIONS)(site)
+    if any("State=DOWN" in command for command in commands):
+        # The node would return at its next registration, whose time is not defined.
+        site.conf = [line.replace("ReturnToService=2", "ReturnToService=1") for line in site.conf]
     lines = (" ".join(command.split()) for command in (*commands, *site.due[:2]))
     return Sequence(f"{seed}/{number}", tuple(site.conf), tuple(lines))

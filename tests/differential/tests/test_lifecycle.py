@@ -47,6 +47,16 @@ class Compare(unittest.TestCase):
         self.assertEqual(_classes(expected, _task(signals="CONT TERM TERM")), ["count"])
         self.assertEqual(_classes(expected, _task(signals="TERM CONT")), ["order"])
 
+    def test_a_warning_and_its_sigcont_come_in_any_order(self) -> None:
+        def fields(state: str, *signals: str) -> list[str]:
+            sides = [_transcript(_task(state=state, signals=one)) for one in signals]
+            sides[0][0]["command"] = "alice: srun -t2 --signal=USR1@60"
+            return [one.field for one in compare(*sides)]
+
+        self.assertEqual(fields("running", "CONT USR1", "USR1 CONT"), [])
+        self.assertEqual(fields("running", "CONT USR1", "USR1"), ["process.signals"])
+        self.assertEqual(fields("die 10", "CONT USR1", "USR1"), [])
+
     def test_the_end_of_a_process_is_an_outcome(self) -> None:
         self.assertEqual(_classes(_task(state="die 15"), _task(state="killed")), ["outcome"])
 

@@ -11,7 +11,7 @@ from typing import cast
 from .. import store
 from ..model import Side
 from ..sequences.model import Sequence, Transcript
-from ..sequences.session import _database_template
+from ..sequences.session import database_template
 from ..session import SANDBOX, SandboxError, directories
 
 # Raise this when a change in the sandbox changes transcripts.
@@ -23,7 +23,7 @@ _CHOOSING_CPU = threading.Lock()
 
 def run(sequence: Sequence, side: Side) -> Transcript:
     """Runs a sequence on the least used CPU, without reading or storing its transcript."""
-    template = None if side.flurm else _database_template(side.release)
+    template = None if side.flurm else database_template(side.release)
     request = (sequence, side, *directories(side), template)
     with _CHOOSING_CPU:
         cpu = _SANDBOXES_BY_CPU.most_common()[-1][0]

@@ -25,7 +25,7 @@ def run(sequence: Sequence, side: Side, mounts: dict[str, Path] | None = None) -
     """Runs a sequence, without reading or storing its transcript."""
     has_slurmdbd = sequence.migrates or not side.flurm
     output = _sandbox(
-        sequence, side, mounts or {}, _database_template(side.release) if has_slurmdbd else None
+        sequence, side, mounts or {}, database_template(side.release) if has_slurmdbd else None
     )
     return cast(Transcript, pickle.loads(output))
 
@@ -64,7 +64,7 @@ def _sandbox(
     return result.stdout
 
 
-def _database_template(release: str) -> Path:
+def database_template(release: str) -> Path:
     """Returns a data directory of MariaDB with slurmdbd's tables, which take seconds to create."""
     template = _DIRECTORY / f"database-{release}"
     with _CREATING_TEMPLATE:

@@ -219,11 +219,18 @@ impl ViewContext<'_> {
     pub fn terminate_with_epilog(&self, job: &Job, term: u64) -> KillJob {
         let (mut kill, mut body) = self.slurmd_terminate(job);
         (body.job_core_bitmap, body.step_core_bitmap) = (None, None);
-        // A requeue has already counted the next attempt.
-        body.job_restart_cnt = job.restarts.saturating_sub((job.base == JobBase::Pending).into());
+        // After a node failure, slurmctld counts the restart only once it has sent the termination.
+        let is_uncounted = job.base == JobBase::Pending && job.failed_node.is_some();
+        body.job_restart_cnt = job.restarts.saturating_sub(is_uncounted.into());
+        kill.details = self.termination_message(job);
         kill.cred = Some(Box::new(SignedCredential { body, ..Default::default() }.into()));
         kill.spank_job_env.push(format!("{TERM_ENTRY}{term}"));
         kill
+    }
+
+    /// Returns the line that flurmd adds to the output of a batch job that it terminates.
+    fn termination_message(&self, job: &Job) -> Option<String> {
+        self.cluster.failed_prolog(job.id).filter(|_| job.is_batch()).map(ToString::to_string)
     }
 
     /// Builds the termination message for an attempt. The message type conveys a timeout or
@@ -238,6 +245,7 @@ impl ViewContext<'_> {
             .as_ref()
             .map(|allocation| self.host_list(allocation.all().map(|share| &share.node)));
         KillJob {
+            details: self.termination_message(job),
             derived_ec: job.derived_exit_status,
             exit_code: job.exit_status,
             step_id: StepId { step_id: NO_VAL, ..StepId::job(job.id.0).with_sluid(job.attempt.0) },

@@ -63,6 +63,7 @@ impl ViewContext<'_> {
         let nodes = ordered_hosts(shares.iter().map(|share| &share.node));
         let credential = self.credential(job, &shares, nodes);
         let kill = KillJob {
+            details: None,
             het_job_id: job.het.as_ref().map_or(NO_VAL, |het| het.leader.0),
             job_gres_prep: gres_prep(&credential.job_gres_list),
             spank_job_env: user_spank_environment(&job.spec).collect(),

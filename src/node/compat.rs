@@ -1,4 +1,4 @@
-//! Released names of renamed items. Each group is re-exported by the module that it is named for.
+//! Released names of renamed and replaced items. Each group is re-exported by the module that it is named for.
 
 pub(crate) mod binding {
     pub use crate::binding::BindRequest as Wish;
@@ -28,4 +28,18 @@ pub(crate) mod replay {
 
 pub(crate) mod step {
     pub use crate::step::{HetOffsets as HetPlace, X11Forwarding as Windows};
+}
+
+pub(crate) mod termination {
+    use flurm_base::slurm::signal::SIGCONT;
+
+    use crate::termination::signals;
+
+    /// Returns the first two signals that the steps of a terminated job get.
+    pub const fn job_signals(reason: u16) -> [u16; 2] {
+        match reason {
+            signals::TIME_LIMIT | signals::PREEMPTED => [signals::TERM, SIGCONT],
+            _ => [SIGCONT, signals::TERM],
+        }
+    }
 }

@@ -18,13 +18,16 @@ use crate::record;
 const FACTS_KIND: [u8; 6] = *b"FLMJOB";
 const FACTS_FORMAT: u16 = 1;
 /// The variables that can change while a job runs.
-const CHANGING: [&str; 5] = [
+const CHANGING: [&str; 6] = [
     "SLURM_JOB_COMMENT",
     "SLURM_JOB_END_TIME",
     "SLURM_JOB_EXTRA",
     "SLURM_JOB_LICENSES",
     "SLURM_JOB_QOS",
+    "SLURM_JOB_RESTART_COUNT",
 ];
+/// The variables with the host list.
+const NODE_LISTS: [&str; 2] = ["SLURM_NODELIST", "SLURM_JOB_NODELIST"];
 
 /// Job attributes for `Prolog` and `Epilog`, stored from the first launch on the node until the
 /// epilog.
@@ -145,6 +148,14 @@ impl JobFacts {
         self
     }
 
+    /// Gives the prolog the nodes of the step whose launch starts it, in place of the job's.
+    pub fn with_step_nodes(mut self, nodes: Option<&str>) -> Self {
+        if let Some(nodes) = nodes {
+            self.named.extend(NODE_LISTS.map(|name| (name.to_owned(), nodes.to_owned())));
+        }
+        self
+    }
+
     /// Takes the attributes that can change while the job runs from `later`.
     pub fn updated(mut self, mut later: Self) -> Self {
         for name in CHANGING {
@@ -168,8 +179,10 @@ impl JobFacts {
         set("SLURM_JOB_GID", self.gid.to_string());
         set("SLURM_JOB_USER", self.user_name.clone());
         set("SLURM_JOB_WORK_DIR", self.work_dir.clone());
-        set("SLURM_NODELIST", self.nodes.clone());
-        set("SLURM_JOB_NODELIST", self.nodes.clone());
+        for name in NODE_LISTS {
+            let of_step = self.named.get(name).filter(|_| context == ScriptContext::Prolog);
+            set(name, of_step.unwrap_or(&self.nodes).clone());
+        }
         match context {
             ScriptContext::Prolog => {
                 set("SLURM_SCRIPT_CONTEXT", "prolog_slurmd".to_owned());
@@ -332,6 +345,21 @@ mod tests {
         let env = facts.environment(&site, ScriptContext::Epilog(Some(ended)));
         assert!(has(&env, "SLURM_JOB_EXIT_CODE2=0:9"));
         assert_eq!(JobFacts::decode(&facts.encode()), Ok(facts));
+    }
+
+    #[test]
+    fn prolog_gets_the_nodes_of_its_step_and_epilog_the_current_restart_count() {
+        let site = Site { cluster_name: "c", slurm_conf: "/etc/slurm.conf", node_name: "n2" };
+        let has = |facts: &JobFacts, context, entry: &str| {
+            facts.environment(&site, context).iter().any(|one| one == entry)
+        };
+        let facts = JobFacts::of(&body(), AttemptId(5), "/").with_step_nodes(Some("n2"));
+        assert!(has(&facts, ScriptContext::Prolog, "SLURM_JOB_NODELIST=n2"));
+        let requeued = CredentialBody { job_restart_cnt: 1, ..body() };
+        let facts = facts.updated(JobFacts::of(&requeued, AttemptId(5), "/"));
+        for entry in ["SLURM_JOB_NODELIST=n[1-2]", "SLURM_JOB_RESTART_COUNT=1"] {
+            assert!(has(&facts, ScriptContext::Epilog(None), entry), "{entry}");
+        }
     }
 
     #[test]

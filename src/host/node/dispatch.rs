@@ -359,7 +359,6 @@ async fn signal_tasks<E: Env>(
 ) -> Errno {
     let of_job = request.step_id.step_id == flurm_wire::BATCH_STEP;
     let is_privileged = daemon.setup().auth().is_slurm_user(caller.uid);
-    // Steps first: if the signal ends the script, its steps are terminated too.
     let steps = match steps::concerns_steps(request) {
         true => steps::signal(daemon, request, caller).await,
         false if is_privileged => Errno::SLURM_SUCCESS,
@@ -583,6 +582,8 @@ fn reason_of(kill: &KillJob) -> u16 {
         signals::REQUEUED
     } else if base == JobBase::NodeFail.number() {
         signals::NODE_FAIL
+    } else if base == JobBase::Failed.number() {
+        signals::FAILURE
     } else {
         signals::TERM
     }

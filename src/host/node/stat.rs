@@ -6,13 +6,14 @@ use flurm_node::trial::fit_usage;
 use flurm_node::usage::{account, tracks_gpu_usage, with_gpu_usage};
 use flurm_rt::{Container, Env, Proc};
 use flurm_wire::messages::{JobAcct, JobIdResponse, StepPids, StepStat};
-use flurm_wire::{BATCH_STEP, Errno, JobRef, Message, StepId};
+use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, Message, StepId};
 
 use crate::node::dispatch::code;
 use crate::node::job::attempts::Part;
 use crate::node::job::steps;
 use crate::node::resources::energy;
 use crate::node::state::NodeDaemon;
+use crate::spool::report::gathers;
 use crate::spool::{gpus, procfs, stepd_client};
 
 /// Handles `REQUEST_JOB_STEP_STAT`.
@@ -41,9 +42,11 @@ pub(crate) async fn stat<E: Env>(
         None => Some(usage),
         tres_list => fit_usage(&controller, usage).map(|usage| JobAcct { tres_list, ..usage }),
     };
+    // slurmstepd counts the tasks whose usage it gathers.
+    let is_counted = gathers(&daemon.setup().conf()) || part.step == Some(EXTERN_STEP);
     Message::ResponseJobStepStat(Box::new(StepStat {
         return_code: 0,
-        num_tasks: u32::try_from(tasks.len()).unwrap_or(u32::MAX),
+        num_tasks: if is_counted { u32::try_from(tasks.len()).unwrap_or(u32::MAX) } else { 0 },
         jobacct,
         step_pids: StepPids { node_name: Some(daemon.conf().name.clone()), pids },
     }))

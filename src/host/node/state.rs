@@ -31,6 +31,7 @@ use crate::node::boot::{self, Boot};
 use crate::node::job::attempts::Attempt;
 use crate::node::job::bcast_state::Broadcasts;
 use crate::node::job::signal_history::SignalHistory;
+use crate::node::job::steps::Interrupts;
 use crate::node::lease::Leases;
 use crate::node::metrics::NodeMetrics;
 use crate::node::resources::{binding, cgroup, gres};
@@ -167,6 +168,7 @@ struct Inner<E: Env> {
     /// sbcast state.
     broadcasts: Mutex<Broadcasts<E>>,
     signals: SignalHistory,
+    interrupts: Interrupts,
     inventory: Mutex<Arc<gres::Inventory>>,
     rules: Mutex<Arc<CgroupRules>>,
     /// This node's topology address.
@@ -309,6 +311,7 @@ impl<E: Env> NodeDaemon<E> {
                 seen: Mutex::new(ReplayCache::default()),
                 broadcasts: Mutex::default(),
                 signals: SignalHistory::default(),
+                interrupts: Interrupts::default(),
                 inventory: Mutex::new(Arc::new(inventory)),
                 rules: Mutex::new(Arc::new(rules)),
                 address: Mutex::new(address),
@@ -590,6 +593,11 @@ impl<E: Env> NodeDaemon<E> {
     /// sbcast state. Must not be held across an await.
     pub(crate) fn broadcasts(&self) -> MutexGuard<'_, Broadcasts<E>> {
         self.inner.broadcasts.lock()
+    }
+
+    /// The steps whose SIGINT is being delivered.
+    pub(crate) fn interrupts(&self) -> &Interrupts {
+        &self.inner.interrupts
     }
 
     /// The signals that this run has delivered.

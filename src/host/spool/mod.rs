@@ -318,6 +318,12 @@ pub(crate) fn step_container(of_attempt: &str, step: u32) -> String {
     format!("{of_attempt}/step{step}")
 }
 
+/// Returns the name of the container for the task epilogs of a batch script or step. Signals to the
+/// tasks do not reach it.
+pub(crate) fn epilog_container(of_tasks: &str) -> String {
+    format!("{of_tasks}.epilog")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

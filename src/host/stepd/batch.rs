@@ -114,13 +114,14 @@ async fn run_and_record<E: Env>(
     let (spank, mut task) = (Spank::new(setup, dir), None);
     match start(setup, dir, order, (&scope, &name), &spank).await {
         Ok(Started { mut child, spawn, oci }) => {
-            script.runs(&spawn);
+            script.runs(&spawn, order);
             if let Some(gather) = &mut gather {
                 gather.start(&name, only_task(0, child.pid()), &order.environment);
             }
             let limits = (order.memory_mb, order.ends_together);
             let watch = MemoryWatch::start(env, &setup.conf(), &name, limits);
             (wait_status, slurm_rc) = (wait(&mut child).await?.0, 0);
+            script.exited();
             super::lease::discard_if_expired(env, dir, &order.environment, wait_status).await;
             if let Some(oci) = oci {
                 oci.leave(&oci.task(task_of(order, &spawn.argv)), &spawn, child.pid()).await;
@@ -134,11 +135,7 @@ async fn run_and_record<E: Env>(
                 wait_status = OUT_OF_MEMORY;
                 show_error(env, &text, &spawn).await;
             }
-            let conf = setup.conf();
-            let programs = Programs { site: &conf.paths.task_epilog, user: None };
-            for text in task_programs::epilogs(env, programs, &spawn).await {
-                show_error(env, &text, &spawn).await;
-            }
+            run_epilog(setup, order, &spawn).await;
             show_last(env, spank.call(Callback::TaskExit(0, wait_status)).await, Some(&spawn))
                 .await;
             task = Some(spawn);
@@ -163,6 +160,18 @@ async fn run_and_record<E: Env>(
         tracing::error!(job = order.job.0, "could not record the exit status: {error}");
     }
     Ok(end)
+}
+
+/// Runs `TaskEpilog`, and appends its failure to the script's output.
+async fn run_epilog<E: Env>(setup: &Setup<E>, order: &BatchOrder, task: &Spawn) {
+    let (env, conf) = (setup.env(), setup.conf());
+    let programs = Programs { site: &conf.paths.task_epilog, user: None };
+    for text in task_programs::epilogs(env, programs, &order.environment, task).await {
+        show_error(env, &text, task).await;
+    }
+    if let Some(container) = &task.container {
+        task_programs::kill_epilogs(env, programs, container).await;
+    }
 }
 
 fn setup_failure(error: impl ToString) -> Failure {
@@ -281,9 +290,10 @@ async fn start<E: Env>(
     if programs.any() {
         enter_work_dir(env, order, &mut spawn).await;
     }
-    match task_programs::prologs(env, programs, &mut spawn).await {
+    let limits = (order.environment.as_slice(), order.memory_mb);
+    match task_programs::prologs(env, programs, limits, &mut spawn).await {
         Ok(text) => show_first(env, &text, &mut spawn).await,
-        Err(Failed { text, code }) => return Err(user_error(env, &mut spawn, text, code).await),
+        Err(failed) => return Err(task_error(setup, order, &mut spawn, failed).await),
     }
     let problems = if defers { Vec::new() } else { settle_tmpdir(env, &mut spawn).await };
     for text in problems {
@@ -302,7 +312,7 @@ async fn start<E: Env>(
     }
     let child = match spank.is_active() {
         true => launch_with_plugins(env, spank, spawn, own.of_plugin_task(0, defers)).await?,
-        false => launch(env, order, spawn).await?,
+        false => launch(setup, order, spawn).await?,
     };
     Ok(Started { child, spawn: outside, oci })
 }
@@ -348,10 +358,11 @@ async fn enter_work_dir<E: Env>(env: &E, order: &BatchOrder, spawn: &mut Spawn) 
 
 /// Starts the script in its working directory, or else in /tmp.
 async fn launch<E: Env>(
-    env: &E,
+    setup: &Setup<E>,
     order: &BatchOrder,
     mut spawn: Spawn,
 ) -> Result<<E::Proc as Proc>::Child, Failure> {
+    let env = setup.env();
     let mut started = spawn_script(env, &spawn).await;
     if let Err(SpawnError { stage: SpawnStage::WorkDir, .. }) = &started {
         enter_work_dir(env, order, &mut spawn).await;
@@ -361,7 +372,8 @@ async fn launch<E: Env>(
         Err(SpawnError { stage: SpawnStage::Exec, source }) => {
             let text = exec_error::exec_message(env, &spawn, &[], &source).await;
             let number = source.raw_os_error().and_then(|number| u8::try_from(number).ok());
-            Err(user_error(env, &mut spawn, text, number.unwrap_or(1)).await)
+            let failed = Failed { text, code: number.unwrap_or(1) };
+            Err(task_error(setup, order, &mut spawn, failed).await)
         }
         started => started.map_err(failure),
     }
@@ -371,6 +383,18 @@ async fn launch<E: Env>(
 async fn user_error<E: Env>(env: &E, spawn: &mut Spawn, text: String, code: u8) -> Failure {
     task_programs::write_first(env, &user_message::error(env, &text).await, spawn).await;
     Failure { errno: Errno::SLURM_SUCCESS, status: ExitStatus::exited(code).0, text }
+}
+
+/// Like [`user_error`], for a failure after slurmstepd's fork, which `TaskEpilog` follows.
+async fn task_error<E: Env>(
+    setup: &Setup<E>,
+    order: &BatchOrder,
+    spawn: &mut Spawn,
+    Failed { text, code }: Failed,
+) -> Failure {
+    let failure = user_error(setup.env(), spawn, text, code).await;
+    Box::pin(run_epilog(setup, order, spawn)).await;
+    failure
 }
 
 /// Starts the script, retrying on `ETXTBSY`: a child that the node daemon forked while writing the

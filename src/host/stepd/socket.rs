@@ -9,6 +9,7 @@ use flurm_base::Time;
 use flurm_base::sync::Mutex;
 use flurm_node::access::{Caller, may_ask_stepd};
 use flurm_node::attach::{AttachOrder, Attached, BYTES_MAX};
+use flurm_node::batch::BatchOrder;
 use flurm_node::step::StepOrder;
 use flurm_node::termination;
 use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Fs, Net, Peer, Spawn};
@@ -48,17 +49,40 @@ pub(crate) struct Handlers<E: Env> {
 
 /// Shared process specification of the batch script, once it runs.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Script(Arc<Mutex<Option<Spawn>>>);
+pub(crate) struct Script(Arc<Mutex<ScriptState>>);
+
+#[derive(Clone, Debug, Default)]
+struct ScriptState {
+    spawn: Option<Spawn>,
+    /// The job and the node in the termination message, until the script exits.
+    names: Option<(String, String)>,
+}
 
 impl Script {
     /// Records that the script has started.
-    pub(crate) fn runs(&self, spawn: &Spawn) {
-        *self.0.lock() = Some(spawn.clone());
+    pub(crate) fn runs(&self, spawn: &Spawn, order: &BatchOrder) {
+        let names = Some((format!("JOB {}", order.job), order.node_name.clone()));
+        *self.0.lock() = ScriptState { spawn: Some(spawn.clone()), names };
+    }
+
+    /// Records that the script has exited, so that the end of its job adds no termination message.
+    pub(crate) fn exited(&self) {
+        self.0.lock().names = None;
+    }
+
+    /// Writes the termination message while the script runs: it may survive the signal.
+    async fn write_termination<E: Env>(&self, setup: &Setup<E>, termination: &Termination) {
+        let state = self.0.lock().clone();
+        if let ScriptState { spawn: Some(spawn), names: Some((entity, node)) } = state
+            && let Some(line) = termination.line(setup, &entity, &node).await
+        {
+            task_programs::write_last(setup.env(), &line, &spawn).await;
+        }
     }
 
     /// Writes `text` to the script's stderr file.
     async fn write_text<E: Env>(&self, env: &E, text: &[u8]) {
-        let spawn = self.0.lock().clone();
+        let spawn = self.0.lock().spawn.clone();
         if let Some(spawn) = spawn {
             let line = user_message::error(env, &String::from_utf8_lossy(text)).await;
             task_programs::write_last(env, &line, &spawn).await;
@@ -157,7 +181,7 @@ pub(crate) async fn listen<E: Env>(
             let (setup, handlers) = (setup.clone(), handlers.clone());
             async move {
                 let Some(peer) = credential else { return };
-                serve(setup.env(), stream, caller(&setup, peer.uid), &handlers).await;
+                serve(&setup, stream, caller(&setup, peer.uid), &handlers).await;
             }
         };
         serve_each::<E, _>(WATCHERS_MAX, listener, answer).await;
@@ -170,13 +194,13 @@ pub(crate) fn caller<E: Env>(setup: &Setup<E>, uid: u32) -> Caller {
 }
 
 async fn serve<E: Env>(
-    env: &E,
+    setup: &Setup<E>,
     mut stream: <E::Net as Net>::Stream,
     caller: Caller,
     handlers: &Handlers<E>,
 ) {
     let Handlers { bell: wake, links, termination, writer, script } = handlers;
-    let hub = links.as_ref().map(|links| &links.hub);
+    let (env, hub) = (setup.env(), links.as_ref().map(|links| &links.hub));
     let mut byte = [0];
     while let Ok(1) = stream.read(&mut byte).await {
         // No rule of this socket depends on the job's owner.
@@ -201,6 +225,7 @@ async fn serve<E: Env>(
                     source.write_text(hub, &line).await;
                 }
             }
+            Box::pin(script.write_termination(setup, termination)).await;
             if stream.write_all(&[TERMINATING]).await.is_err() {
                 return;
             }

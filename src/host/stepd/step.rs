@@ -155,6 +155,9 @@ async fn run_and_record<E: Env>(
         }
     };
     let used = container.usage().await.unwrap_or_default();
+    let conf = setup.conf();
+    let epilogs = Programs { site: &conf.paths.task_epilog, user: order.task_epilog.as_deref() };
+    task_programs::kill_epilogs(env, epilogs, &name).await;
     kill_remaining::<E>(&container).await;
     cpu_frequency::restore(env, dir).await;
     if links.pmix.is_some() {
@@ -343,7 +346,7 @@ impl<'a, E: Env> Step<'a, E> {
             let conf = setup.conf();
             let programs =
                 Programs { site: &conf.paths.task_epilog, user: order.task_epilog.as_deref() };
-            for text in task_programs::epilogs(&env, programs, &spawn).await {
+            for text in task_programs::epilogs(&env, programs, &order.environment, &spawn).await {
                 stderr.error(&text).await;
             }
             if has_started {
@@ -547,7 +550,8 @@ impl<'a, E: Env> Launcher<'a, E> {
         {
             self.write_error(local_id, &text).await;
         }
-        match task_programs::prologs(env, programs, spawn).await {
+        let limits = (order.environment.as_slice(), order.memory_mb);
+        match task_programs::prologs(env, programs, limits, spawn).await {
             Ok(text) if text.is_empty() => {}
             Ok(text) if order.carries_output(local_id) => {
                 let text = match order.terminal(local_id) {

@@ -9,12 +9,14 @@ use flurm_node::binding::mask_of;
 use flurm_node::programs::{TaskPrologOutput, task_prolog_said};
 use flurm_node::step::StepOrder;
 use flurm_rt::{
-    AsyncRuntime, Child, Env, ExitStatus, Limit, Output, PluginTask, Proc, PrologEffect, Spawn,
-    Standard,
+    AsyncRuntime, Child, Container, Env, ExitStatus, Limit, Output, PluginTask, Proc, PrologEffect,
+    Spawn, Standard,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::spool::epilog_container;
 use crate::stepd::directories::settle_work_dir;
+use crate::stepd::process::kill_remaining;
 
 /// Maximum captured output, bytes.
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
@@ -76,18 +78,21 @@ pub(crate) struct Failed {
 }
 
 /// Runs a task's prologs and applies their changes to `task`. Returns the text to prepend to its
-/// output.
+/// output. `submitted` is the environment from the client, and `memory_mb` the allocated memory.
 ///
 /// # Errors
 /// The first prolog that fails.
 pub(crate) async fn prologs<E: Env>(
     env: &E,
     programs: Programs<'_>,
+    (submitted, memory_mb): (&[String], u64),
     task: &mut Spawn,
 ) -> Result<String, Failed> {
     let mut printed = String::new();
+    let mut propagated = limit_entries(submitted);
     for (name, path) in programs.prologs() {
-        let spawn = helper_of(task, &path, "prolog_task");
+        let mut spawn = helper_of(task, &path, "prolog_task");
+        spawn.environment.append(&mut propagated);
         let (status, output) = run(env, Spawn { stdout: Output::Pipe, ..spawn.clone() }).await;
         if status != ExitStatus(0) {
             let code = status.code().unwrap_or(1);
@@ -96,8 +101,9 @@ pub(crate) async fn prologs<E: Env>(
         let PrologEffect { print, environment, cpus } = effect_of(&output, &spawn.environment);
         printed.push_str(&print);
         // As in Slurm, a prolog can change the limits that are propagated.
-        let limits = flurm_node::rlimits::soft_limits(&environment, 0).into_iter();
+        let limits = flurm_node::rlimits::soft_limits(&environment, memory_mb).into_iter();
         task.limits = limits.map(|(name, soft)| Limit { name, soft }).collect();
+        propagated = limit_entries(&environment);
         task.environment = environment;
         task.environment.retain(|entry| !entry.starts_with(LIMIT_PREFIX));
         // The mask is ignored if tasks are not bound.
@@ -108,6 +114,11 @@ pub(crate) async fn prologs<E: Env>(
     Ok(printed)
 }
 
+/// Returns the entries that hold propagated limits, which prologs and epilogs get and tasks do not.
+fn limit_entries(environment: &[String]) -> Vec<String> {
+    environment.iter().filter(|entry| entry.starts_with(LIMIT_PREFIX)).cloned().collect()
+}
+
 /// Interprets the output of a prolog that ran with `environment`.
 fn effect_of(output: &str, environment: &[String]) -> PrologEffect {
     let TaskPrologOutput { print, environment } = task_prolog_said(output, environment);
@@ -116,7 +127,13 @@ fn effect_of(output: &str, environment: &[String]) -> PrologEffect {
 }
 
 /// Runs a task's epilogs. Returns failure messages for the user; the task's status is unaffected.
-pub(crate) async fn epilogs<E: Env>(env: &E, programs: Programs<'_>, task: &Spawn) -> Vec<String> {
+/// The caller ends with [`kill_epilogs`].
+pub(crate) async fn epilogs<E: Env>(
+    env: &E,
+    programs: Programs<'_>,
+    submitted: &[String],
+    task: &Spawn,
+) -> Vec<String> {
     let mut failures = Vec::new();
     let site = Some(programs.site).filter(|path| !path.is_empty());
     let user = programs.user.filter(|path| !path.is_empty());
@@ -127,12 +144,14 @@ pub(crate) async fn epilogs<E: Env>(env: &E, programs: Programs<'_>, task: &Spaw
         let Some(path) = path else { continue };
         let running = async {
             let mut spawn = helper_of(task, path, "epilog_task");
+            spawn.environment.extend(limit_entries(submitted));
+            spawn.container = task.container.as_deref().map(epilog_container);
             // The task may have removed its directory, or never entered it.
             settle_work_dir(env, &mut spawn).await;
             run(env, spawn).await
         };
         let ended = match limit {
-            // After a timeout the process is killed with the container.
+            // After a timeout the process is left to `kill_epilogs`.
             Some(limit) => E::Rt::timeout(limit, running).await.ok(),
             None => Some(running.await),
         };
@@ -145,6 +164,23 @@ pub(crate) async fn epilogs<E: Env>(env: &E, programs: Programs<'_>, task: &Spaw
         }
     }
     failures
+}
+
+/// Kills what remains of the epilogs of the tasks in `container`.
+pub(crate) async fn kill_epilogs<E: Env>(env: &E, programs: Programs<'_>, container: &str) {
+    if !programs.any() {
+        return;
+    }
+    let removed = match env.proc().container(&epilog_container(container)).await {
+        Ok(container) => {
+            kill_remaining::<E>(&container).await;
+            container.remove().await
+        }
+        Err(error) => Err(error),
+    };
+    if let Err(error) = removed {
+        tracing::warn!("could not clean up after the task epilogs: {error}");
+    }
 }
 
 /// Returns a process that copies its stdin to the task's output file, as the task's user.
@@ -206,8 +242,6 @@ pub(crate) fn helper_of(task: &Spawn, path: &str, context: &str) -> Spawn {
     let mut environment = task.environment.clone();
     environment.retain(|entry| !entry.starts_with("SLURM_SCRIPT_CONTEXT="));
     environment.push(format!("SLURM_SCRIPT_CONTEXT={context}"));
-    environment
-        .extend(task.limits.iter().map(|it| format!("{LIMIT_PREFIX}{}={}", it.name, it.soft)));
     Spawn {
         program: PathBuf::from(path),
         argv: vec![path.to_owned()],

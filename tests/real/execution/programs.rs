@@ -401,3 +401,17 @@ fn denied_pam_session_fails_the_launch_and_drains_the_node() {
     });
     assert!(!cluster.work().join("none").exists());
 }
+
+#[test]
+fn a_task_epilog_outlives_the_cancellation_of_its_job_and_precedes_the_epilog() {
+    let shape = ClusterSpec::small().line("TaskEpilog=FOLDER/task").line("Epilog=FOLDER/job");
+    let task = "echo began > WORK/began; sleep 1; echo ended > WORK/ended";
+    let job = "cat WORK/ended > WORK/new 2>&1; mv WORK/new WORK/seen";
+    let cluster = prepared(&shape, &[("task", task), ("job", job)]);
+    let client = alice(&cluster);
+    let id = client.sbatch(&["-w", "n1"], "true");
+    first_text(&cluster.work().join("began"));
+    // On a slow machine the job may have ended already.
+    let _ = client.run("scancel", &[&id.to_string()]);
+    assert_eq!(seen(&cluster, "seen"), ["ended"]);
+}

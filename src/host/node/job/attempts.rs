@@ -32,7 +32,8 @@ use crate::node::{lease, spank};
 use crate::spool::plugins::{PLUGIN_FAILED, died_in_callback, was_in_callback};
 use crate::spool::report::{Subject, report_end, send_until_acknowledged};
 use crate::spool::{
-    AttemptDir, RECORD_MAX, Spool, batch_container, container_name, step_container, stepd_client,
+    AttemptDir, RECORD_MAX, Spool, batch_container, container_name, epilog_container,
+    step_container, stepd_client,
 };
 use crate::task::detach;
 use crate::trace;
@@ -555,6 +556,12 @@ async fn clean_up<E: Env>(
             wait_for_stepd_start(&daemon, &part.dir).await;
         }
     }
+    if let Some(text) = ended.as_ref().and_then(|ended| ended.message.as_deref())
+        && let Err(error) =
+            Box::pin(stepd_client::notify(daemon.env(), &attempt.dir().socket(), text)).await
+    {
+        tracing::debug!(target: ATTEMPT, job = job.0, "no batch script took the message: {error}");
+    }
     for part in &parts {
         stepd_client::announce_termination(daemon.env(), &part.dir.socket(), signal).await;
     }
@@ -591,16 +598,27 @@ async fn clean_up<E: Env>(
 ///
 /// This removes the launch record before probing the socket, while a step daemon listens before it
 /// checks the record. A late step daemon is therefore either found or starts nothing. Processes
-/// that it starts meanwhile are killed in the next iteration.
+/// that it starts meanwhile are killed in the next iteration. Task epilogs may run for
+/// `UnkillableStepTimeout`.
 pub(crate) async fn destroy_part<E: Env>(attempt: &Attempt<E>, part: &Part) {
     let daemon = &attempt.daemon;
     withdraw(daemon, &part.dir).await;
-    loop {
-        kill_all(attempt, part.step, &part.container).await;
+    let (clock, epilogs) = (daemon.env().clock(), epilog_container(&part.container));
+    let deadline = clock.monotonic() + daemon.setup().conf().times.unkillable_step_timeout;
+    let emptied = loop {
+        let emptied = empty(attempt, part.step, &part.container).await;
         let gone = E::Rt::timeout(KILL_PAUSE.get(), wait_on_socket(daemon, &part.dir)).await;
         if matches!(gone, Ok(false)) || planted_once() {
-            break;
+            break emptied;
         }
+        if clock.monotonic() >= deadline {
+            kill_all(attempt, part.step, &epilogs).await;
+        }
+    };
+    // Only now: the step daemon reads the usage after the task epilogs.
+    remove_container(attempt.job, &emptied).await;
+    if !has(daemon, &part.dir.end()).await {
+        kill_all(attempt, part.step, &epilogs).await;
     }
     // The step daemon may have died before it could do this.
     crate::spool::cpu_frequency::restore(daemon.env(), &part.dir).await;
@@ -643,18 +661,23 @@ async fn terminate_gracefully<E: Env>(
 ) {
     let mut containers = Vec::new();
     for part in parts {
-        containers.extend(container(daemon, job, &part.container).await);
+        let opened = container(daemon, job, &part.container).await;
+        containers.extend(opened.map(|container| (part.step.is_none(), container)));
     }
-    for container in &containers {
-        for signal in termination::job_signals(reason) {
-            if let Err(error) = container.signal(signal.into()).await {
+    // The script comes last: an srun that gets SIGTERM has its step killed.
+    containers.sort_by_key(|(is_script, _)| *is_script);
+    for round in termination::rounds(reason) {
+        for (is_script, container) in &containers {
+            if (round.has_script || !is_script)
+                && let Err(error) = container.signal(round.signal.into()).await
+            {
                 tracing::warn!(target: ATTEMPT, job = job.0, "could not signal the job: {error}");
             }
         }
     }
     let clock = daemon.env().clock();
     let deadline = clock.monotonic() + daemon.setup().conf().times.kill_wait;
-    for container in &containers {
+    for (_, container) in &containers {
         while clock.monotonic() < deadline && !is_empty(container).await {
             E::Rt::sleep(POLL_INTERVAL.get()).await;
         }
@@ -680,9 +703,25 @@ async fn is_empty<C: Container>(container: &C) -> bool {
     container.pids().await.is_ok_and(|pids| pids.is_empty())
 }
 
+/// Empties and removes a container.
+pub(crate) async fn kill_all<E: Env>(attempt: &Attempt<E>, step: Option<u32>, name: &str) {
+    let emptied = empty(attempt, step, name).await;
+    remove_container(attempt.job, &emptied).await;
+}
+
+async fn remove_container<C: Container>(job: JobId, container: &C) {
+    if let Err(error) = container.remove().await {
+        tracing::debug!(target: ATTEMPT, job = job.0, "could not remove the container: {error}");
+    }
+}
+
 /// Sends SIGKILL until the container is empty. An unkillable process blocks this on purpose: its
 /// resources must not go to another job.
-pub(crate) async fn kill_all<E: Env>(attempt: &Attempt<E>, step: Option<u32>, name: &str) {
+async fn empty<E: Env>(
+    attempt: &Attempt<E>,
+    step: Option<u32>,
+    name: &str,
+) -> <E::Proc as Proc>::Container {
     let (daemon, job) = (&attempt.daemon, attempt.job);
     let clock = daemon.env().clock();
     let timeout = daemon.setup().conf().times.unkillable_step_timeout;
@@ -693,10 +732,7 @@ pub(crate) async fn kill_all<E: Env>(attempt: &Attempt<E>, step: Option<u32>, na
             && (matches!(container.kill().await, Ok(false)) || planted_once())
             && (is_empty(&container).await || planted_once())
         {
-            if let Err(error) = container.remove().await {
-                tracing::debug!(target: ATTEMPT, job = job.0, "could not remove the container: {error}");
-            }
-            return;
+            return container;
         }
         if !complained && clock.monotonic() - began > timeout {
             complained = true;

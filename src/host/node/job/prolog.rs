@@ -300,6 +300,8 @@ pub(crate) async fn wait_until_finished<E: Env>(attempt: &Attempt<E>) -> bool {
 pub(crate) struct JobEnd {
     /// Its processes are stopped.
     pub is_suspended: bool,
+    /// A line for the batch script's output, from a FLURM controller.
+    pub message: Option<String>,
     exit: JobExit,
     /// The job's current attributes, if a FLURM controller has sent them.
     facts: Option<Box<JobFacts>>,
@@ -309,7 +311,8 @@ impl JobEnd {
     pub(crate) fn of<E: Env>(daemon: &NodeDaemon<E>, kill: &KillJob) -> Self {
         let (job, attempt) = (JobId(kill.step_id.job_id), AttemptId(kill.step_id.sluid));
         let is_suspended = daemon.ledger().pause(job, attempt).is_some_and(|pause| pause.stops);
-        let credential = kill.cred.as_ref().filter(|_| term_of(&kill.spank_job_env) != 0);
+        let is_flurm = term_of(&kill.spank_job_env) != 0;
+        let credential = kill.cred.as_ref().filter(|_| is_flurm);
         let facts = credential.and_then(|it| it.body(Release::NEWEST)).map(|body| {
             let dir = kill.work_dir.as_deref().unwrap_or("/");
             let facts = daemon.with_local(|local| job_facts(local, &body, attempt, dir));
@@ -317,6 +320,7 @@ impl JobEnd {
         });
         Self {
             is_suspended,
+            message: kill.details.clone().filter(|_| is_flurm),
             exit: JobExit { status: kill.exit_code, derived: kill.derived_ec },
             facts,
         }

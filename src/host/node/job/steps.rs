@@ -1,10 +1,12 @@
 //! Steps on this node: launch, signals, attach and cleanup.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use flurm_base::hostlist::Hostlist;
 use flurm_base::slurm::signal::{SIGCONT, SIGINT, SIGKILL, SIGNAL_MAX, SIGTERM};
+use flurm_base::sync::Mutex;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_ctld::Identity;
 use flurm_node::access::{CREDENTIAL_AGE_MAX, Caller, owner_of};
@@ -36,7 +38,7 @@ use crate::spool::report::report_step;
 use crate::spool::{AttemptDir, RECORD_MAX, stepd_client};
 use crate::task::detach;
 
-/// The head start of the reply to a SIGINT; see [`forward_signal`].
+/// The head start of the reply to a SIGINT; see [`interrupt`].
 const INTERRUPT_DELAY: Duration = Duration::from_millis(100);
 /// For this long after boot, a valid credential may predate the boot: its lifetime plus the 300 s
 /// of clock skew that munge tolerates.
@@ -110,6 +112,7 @@ pub(crate) async fn launch<E: Env>(
     }
     let facts = daemon.with_local(|local| job_facts(local, &body, order.attempt, &order.work_dir));
     let facts = facts.with_job_control(&launch.spank_job_env).with_het_job(launch.het_job_id);
+    let facts = facts.with_step_nodes(launch.complete_nodelist.as_deref());
     match spank::order(daemon, |it| SpankOrder::of_step(it, &order, &launch, &body)).await {
         Ok(plugins) => {
             let parent = tree::parent(daemon, &body, message_release);
@@ -373,9 +376,12 @@ pub(crate) async fn signal<E: Env>(
         if !owns(daemon, &part.dir, caller).await {
             return Errno::ESLURM_USER_ID_MISSING;
         }
-        sent = match daemon.setup().auth().is_slurm_user(caller.uid) {
-            true => signal_part(daemon, &part, request.signal).await,
-            false => forward_signal(daemon, part, request.signal).await,
+        while daemon.interrupts().is_pending(&part.container) {
+            E::Rt::sleep(INTERRUPT_DELAY).await;
+        }
+        sent = match request.signal == SIGINT && !daemon.setup().auth().is_slurm_user(caller.uid) {
+            true => interrupt(daemon, part).await,
+            false => signal_part(daemon, &part, request.signal).await,
         };
     }
     let revokes = matches!(request.signal, SIGKILL | signals::TIME_LIMIT)
@@ -517,19 +523,29 @@ async fn signal_part<E: Env>(daemon: &NodeDaemon<E>, part: &Part, signal: u16) -
     }
 }
 
-/// Delivers a signal that srun forwards. An interrupted srun cancels its job only if the reply to its
-/// SIGINT arrives before the exits of the tasks. So that signal follows the reply, and srun's SIGKILL follows both.
-async fn forward_signal<E: Env>(daemon: &NodeDaemon<E>, part: Part, signal: u16) -> Errno {
-    if signal == SIGKILL {
-        E::Rt::sleep(2 * INTERRUPT_DELAY).await;
+/// The containers of the steps that [`interrupt`] is busy with.
+#[derive(Default)]
+pub(crate) struct Interrupts(Mutex<BTreeSet<String>>);
+
+impl Interrupts {
+    fn is_pending(&self, container: &str) -> bool {
+        self.0.lock().contains(container)
     }
-    if signal != SIGINT || !has_processes(daemon, &part).await {
-        return signal_part(daemon, &part, signal).await;
+}
+
+/// Delivers srun's SIGINT after the reply: srun cancels its job only if that arrives before the
+/// exits of the tasks. The SIGKILL that srun then requests waits until the tasks could react.
+async fn interrupt<E: Env>(daemon: &NodeDaemon<E>, part: Part) -> Errno {
+    if !has_processes(daemon, &part).await {
+        return signal_part(daemon, &part, SIGINT).await;
     }
+    daemon.interrupts().0.lock().insert(part.container.clone());
     let own = daemon.clone();
     detach::<E>(daemon.counted(async move {
         E::Rt::sleep(INTERRUPT_DELAY).await;
-        signal_part(&own, &part, signal).await;
+        signal_part(&own, &part, SIGINT).await;
+        E::Rt::sleep(INTERRUPT_DELAY).await;
+        own.interrupts().0.lock().remove(&part.container);
     }));
     Errno::SLURM_SUCCESS
 }
@@ -558,9 +574,10 @@ async fn terminate_gracefully<E: Env>(
     }
 }
 
-/// Whether a signal for a job also concerns its steps.
+/// Whether a signal is for steps. Those of `scancel --full` get it from the script's srun.
 pub(crate) const fn concerns_steps(request: &SignalTasks) -> bool {
-    request.step_id.step_id != BATCH_STEP || request.flags & kill_flags::BATCH == 0
+    request.step_id.step_id != BATCH_STEP
+        || request.flags & (kill_flags::BATCH | kill_flags::FULL_JOB) == 0
 }
 
 /// Writes a message to a batch job's stderr file (`_rpc_job_notify`).

@@ -130,7 +130,8 @@ pub(crate) fn listed<'a>(
         let running = cluster.steps_of(job.id).into_iter();
         let running = running.flat_map(|steps| steps.running.values());
         let asked = move |step: &&Step| wanted.step_id == NO_VAL || wanted.means(step.number);
-        let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
+        let runs = matches!(job.base, JobBase::Running | JobBase::Suspended)
+            && !job.flags.has(flurm_model::JobFlags::CONFIGURING);
         let outer = wants(EXTERN_STEP).then(|| view.extern_step(job)).flatten();
         let batch = (runs && job.is_batch() && wants(BATCH_STEP)).then(|| view.batch_step(job));
         let mut running: Vec<&Step> = running.filter(asked).collect();

@@ -1,7 +1,7 @@
 //! The environment of the programs that a controller runs for a job (`job_common_env_vars`).
 
 use flurm_base::{AttemptId, JobId};
-use flurm_model::{Job, JobProgram};
+use flurm_model::{Job, JobBase, JobProgram, Node, Reason};
 use flurm_wire::launch_fields::{job_control_variables, sharing_names};
 use flurm_wire::token::sluid_text;
 
@@ -20,13 +20,25 @@ impl ViewContext<'_> {
     ) -> Option<Vec<String>> {
         let job = self.cluster.job(id).filter(|job| job.attempt == attempt)?;
         job.programs.since(program)?;
+        let (status, restarts) = self.epilog_values(job);
         let (ended, context) = match program {
             JobProgram::Prolog => (None, "prolog_slurmctld"),
-            JobProgram::Epilog => (Some(job.exit_status), "epilog_slurmctld"),
+            JobProgram::Epilog => (Some(status), "epilog_slurmctld"),
         };
-        let mut environment = self.job_environment(job, ended);
+        let mut environment = self.job_environment(&Job { restarts, ..job.clone() }, ended);
         environment.push(format!("SLURM_SCRIPT_CONTEXT={context}"));
         Some(environment)
+    }
+
+    /// The wait status and the restart count that a job's epilogs get. For a node that goes DOWN,
+    /// slurmctld starts them as for a failed job, and counts the requeue afterwards.
+    pub(crate) fn epilog_values(&self, job: &Job) -> (u32, u16) {
+        let failed = job.failed_node.as_ref().and_then(|name| self.cluster.node(name.as_str()));
+        let is_requeued = job.base == JobBase::Pending && job.reason == Reason::NodeDown;
+        match is_requeued && failed.is_some_and(Node::is_down) {
+            true => (1, job.restarts.saturating_sub(1)),
+            false => (job.exit_status, job.restarts),
+        }
     }
 
     /// Builds the variables common to all programs. `ended` is the wait status of a finished job.

@@ -112,7 +112,7 @@ impl ViewContext<'_> {
             admin_comment: spec.admin_comment.as_deref().map(shown),
             alloc_node: spec.submit_host.as_deref().map(shown),
             alloc_sid: spec.alloc_sid,
-            batch_flag: u16::from(batch.is_some()),
+            batch_flag: if batch.is_some() { job.launch_failures.saturating_add(1) } else { 0 },
             cronspec: spec.cron.as_ref().map(|cron| cron.text.as_str().into()),
             comment: spec.comment.as_deref().map(shown),
             cluster: Some(self.cluster.settings().cluster_name.as_str().into()),

@@ -36,6 +36,7 @@ Marks == {
     "homeless",    \* none of the job's partitions exists
     "expedited",   \* the job has --requeue=expedite
     "cleans",      \* EpilogSlurmctld has yet to run for the attempt
+    "configuring", \* the job ends while it is CONFIGURING
     "listed",      \* the node's registration lists the attempt
     "booted",      \* the node reports a later boot than at its last registration
     "down",        \* the node is DOWN now, or has lost its lease
@@ -64,6 +65,12 @@ Becomes(c, next) ==
                              !.shares = [n \in Nodes(job) |-> "freed"]]
 
 HeldToo(c, next) == IF Has(c, "hold") THEN [next EXCEPT !.held = TRUE] ELSE next
+
+\* The node fails. --no-kill does not apply to a CONFIGURING job. Cluster::fail_on_node
+NodeFails(c) ==
+    IF Has(c, "configuring") /\ Runs(job) /\ job.shares[c.node] = "held"
+    THEN Ended(job, IF job.requeue /\ job.batch THEN "pending" ELSE "nodefail", c.answered)
+    ELSE FailedOn(job, c.node, c.answered)
 
 \* Command::Submit, Command::Allocate, and an array task that gets its own job ID. Cluster::submit,
 \* Cluster::split_task
@@ -240,7 +247,7 @@ Registered(c) ==
              \/ Has(c, "down")
              \* After a reboot, the node itself reports only lost batch scripts.
              \/ Has(c, "booted") /\ ~(job.batch /\ job.host = c.node)
-          /\ Becomes(c, FailedOn(job, c.node, c.answered))
+          /\ Becomes(c, NodeFails(c))
 
 \* A manual DOWN releases completing allocations on an unresponsive node. Cluster::free_on_operator_down
 WithAnswer(next, n, answered) ==
@@ -262,7 +269,7 @@ Down(c) ==
     /\ IsOpenOn(job, c.node)
     /\ \/ Has(c, "down")
        \/ c.node \in c.answered
-    /\ LET failed == IF Has(c, "down") THEN FailedOn(job, c.node, c.answered) ELSE job
+    /\ LET failed == IF Has(c, "down") THEN NodeFails(c) ELSE job
        IN Becomes(c, WithAnswer(failed, c.node, c.answered))
 
 \* Command::NodeLost, Command::NodeFenced, ClusterAct::LeaseFenced. Cluster::release_lost

@@ -267,7 +267,13 @@ impl Steps {
         // A CONFIGURING job that ends needs no confirmation, but one that shrinks does.
         let configuring = subject.before.is_some_and(|known| known.configuring)
             && subject.after.is_none_or(|job| job.base != flurm_model::JobBase::Running);
-        about.answered = nodes().filter(|node| configuring || answered(node)).cloned().collect();
+        // So do its nodes that are up, if they run an `Epilog`.
+        let runs_epilog = |node: &NodeName| {
+            cluster.setting_details().has_epilog
+                && cluster.node(node).is_some_and(|node| !node.is_down() && !node.boots_for_jobs())
+        };
+        let is_freed = |node: &NodeName| configuring && !runs_epilog(node) || answered(node);
+        about.answered = nodes().filter(|node| is_freed(node)).cloned().collect();
         let depends = subject.before.is_some_and(|known| known.depends)
             || subject.after.is_some_and(|job| job.depends.is_some());
         let homeless = subject.after.is_some_and(|job| {
@@ -286,6 +292,7 @@ impl Steps {
             ("cleans", cleans),
             ("fresh", fresh),
             ("grace", grace),
+            ("configuring", configuring && cluster.version() >= 27),
         ];
         for (mark, holds) in marks {
             if holds {

@@ -58,6 +58,19 @@ pub fn messages(record: &Record, target: &Target<'_>) -> Vec<DbdMessage> {
     }
 }
 
+/// Like [`messages`], with the entry's [`flurm_model::Outbox::killer`].
+pub fn entry_messages(
+    record: &Record,
+    killer: Option<u32>,
+    target: &Target<'_>,
+) -> Vec<DbdMessage> {
+    let mut all = messages(record, target);
+    if let (Some(uid), [DbdMessage::DbdStepComplete(step)]) = (killer, all.as_mut_slice()) {
+        step.req_uid = uid;
+    }
+    all
+}
+
 /// Returns the request that adds those of the TRES `names` that the storage lacks, if any.
 pub fn tres_to_add(names: &[String], ids: &Ids) -> Option<DbdMessage> {
     let record = |name: &String| {

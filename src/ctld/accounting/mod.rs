@@ -11,6 +11,6 @@ mod tables;
 pub(crate) mod usage;
 
 pub use ids::Ids;
-pub use messages::{Target, messages, tres_to_add};
+pub use messages::{Target, entry_messages, messages, tres_to_add};
 pub use settings::{recording, storage_port};
 pub use tables::Tables;

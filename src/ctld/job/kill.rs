@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use flurm_base::JobId;
 use flurm_base::slurm::EAGAIN;
-use flurm_base::slurm::signal::SIGNAL_MAX;
+use flurm_base::slurm::signal::{SIGKILL, SIGNAL_MAX};
 use flurm_model::{
-    CLUSTER_VERSION_LIMITS, Cluster, Command, Errno, Job, JobBase, JobChanges, Reply, TaskAct,
+    Addition, CLUSTER_VERSION_LIMITS, Cluster, Command, Errno, Job, JobBase, JobChanges, Reply,
+    TaskAct,
 };
 use flurm_wire::messages::{
     JobStepKill, KillJobs, KillJobsResponse, KilledJob, SelectedStep, kill_flags,
@@ -44,6 +45,13 @@ pub(crate) fn cancel_step(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Decision, 
     let Rpc { caller, cluster, now, .. } = rpc;
     let job = modifiable_job(caller, cluster, kill.step_id.job_id, Errno::AccessDenied)?;
     let mut commands = match crate::job::steps::signal(job, kill, cluster, now)? {
+        Some(commands) if kill.signal == SIGKILL => {
+            let killer = Addition::StepKiller(caller.actor(cluster.settings()).uid);
+            commands
+                .into_iter()
+                .map(|command| command.with_optional(killer.clone(), cluster))
+                .collect()
+        }
         Some(commands) => commands,
         None => vec![kill_command(rpc, job.id, kill)?],
     };

@@ -32,6 +32,8 @@ use crate::{Cluster, Command, CommandTexts, NodeName};
 pub enum Addition {
     /// For [`crate::ClusterAct::PurgeExpired`], which it replaces.
     Settings(SettingDetails),
+    /// For [`Command::SignalStep`] with SIGKILL: the UID of the sender, for accounting.
+    StepKiller(u32),
 }
 
 /// The settings from cluster version 27. Stored: append fields.
@@ -45,13 +47,15 @@ pub struct SettingDetails {
 impl Addition {
     pub(crate) const fn version_needed(&self) -> u8 {
         match self {
-            Self::Settings(_) => crate::cluster::version::CLUSTER_VERSION_DETAILS,
+            Self::Settings(_) | Self::StepKiller(_) => {
+                crate::cluster::version::CLUSTER_VERSION_DETAILS
+            }
         }
     }
 }
 
 impl Command {
-    /// Attaches an addition. This is the last step before a proposal: the result is a
+    /// Attaches an addition. Only a receipt may be added afterwards: the result is a
     /// [`Command::Packed`], the one variant whose contents are private.
     pub fn with(self, addition: Addition) -> Self {
         let (mut texts, command) = match self {
@@ -60,6 +64,11 @@ impl Command {
         };
         texts.addition = Some(Box::new(addition));
         Self::Packed { texts, command }
+    }
+
+    /// Like [`Self::with`], for an addition that is omitted while `cluster` cannot store it.
+    pub fn with_optional(self, addition: Addition, cluster: &Cluster) -> Self {
+        if cluster.version() < addition.version_needed() { self } else { self.with(addition) }
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod accrual;
 mod dependencies;
+mod endings;
 mod lifecycle;
 mod limits;
 mod nodes;
@@ -19,6 +20,7 @@ mod update;
 
 pub(crate) use accrual::{accrual_plan, limits_accrual};
 pub(crate) use dependencies::{evaluate_dependencies, reached, read_dependencies};
+pub(crate) use endings::{ending_like, late_end};
 pub(crate) use lifecycle::{
     charged_run, end_attempt, queue_end_mail, queue_new_attempt, rates, stamp_node,
 };

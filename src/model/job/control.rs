@@ -93,6 +93,7 @@ impl Cluster {
         });
         cx.events.push(Event::JobChanged(id));
         self.queue_end_mail(at, id);
+        self.abort_allocation(at, id);
         self.complete_cleanup(cx, id);
         self.cancel_components(cx, id);
         Reply::Done

@@ -152,13 +152,17 @@ impl Cluster {
     ) {
         let leader = self.jobs[&id].het.as_ref().and_then(|het| self.job(het.leader));
         let leader = leader.filter(|it| matches!(it.base, JobBase::Running | JobBase::Suspended));
-        let id = leader.map_or(id, |leader| leader.id);
-        if !self.jobs[&id].is_batch() {
-            self.change_details(cx.at, id, |details| details.failed_prolog = Some(prolog));
+        let leader = leader.map_or(id, |leader| leader.id);
+        if !self.jobs[&leader].is_batch() {
+            self.change_details(cx.at, leader, |details| details.failed_prolog = Some(prolog));
         }
-        self.change_job(cx.at, id, |job, _| job.ended_by = Some(0));
-        let ending = Ending::new(JobBase::Cancelled, EndCause::Killed, Reason::None);
-        self.end_attempt(cx, id, Ending { exit_status, ..ending });
+        for (member, exit_status) in [(id, exit_status), (leader, 0)] {
+            if !self.jobs[&member].base.is_terminal() {
+                self.change_job(cx.at, member, |job, _| job.ended_by = Some(0));
+                let ending = Ending::new(JobBase::Cancelled, EndCause::Killed, Reason::None);
+                self.end_attempt(cx, member, Ending { exit_status, ..ending });
+            }
+        }
     }
 
     /// Requeues a job whose launch has failed. Holds it with the text `hold`, or after too many failures.

@@ -8,6 +8,7 @@ use flurm_base::{AttemptId, JobId, Span, Time};
 
 use crate::cluster::apply::{Context, Nodes};
 use crate::cluster::index::{end_due, over_time_limit_of};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::expedite::Blame;
 use crate::job::launch_failure::ERRNOS_OF_RACES;
 use crate::{
@@ -76,6 +77,8 @@ impl Cluster {
         open: &[NodeName],
     ) {
         let (at, epilog) = (cx.at, self.settings.programs.epilog);
+        // Never set below cluster version 27.
+        let has_node_epilog = self.setting_details().has_epilog;
         self.change_job(at, id, |job, nodes| {
             assert!(!job.base.is_terminal(), "attempt ended twice");
             let waited = job.flags.has(JobFlags::CONFIGURING);
@@ -100,9 +103,14 @@ impl Cluster {
             job.signals.clear();
             job.unready.clear();
             end_shares(job, nodes, at, |_| true);
-            // A CONFIGURING job launched nothing, so no confirmation is needed.
+            // A CONFIGURING job launched nothing, so only the `Epilog` of nodes that are up is awaited.
             if waited && let Some(allocation) = &mut job.allocation {
-                allocation.all_mut().for_each(|share| share.state = NodeAllocationState::Freed);
+                let is_up = |node: &crate::Node| !node.is_down() && !node.boots_for_jobs();
+                for share in allocation.all_mut() {
+                    if !(has_node_epilog && nodes.get(&share.node).is_some_and(is_up)) {
+                        share.state = NodeAllocationState::Freed;
+                    }
+                }
             }
         });
         self.record_job(at, id);
@@ -320,7 +328,7 @@ impl Cluster {
             self.fail_launch_on(cx, end.job, &end.node, end.errno, end.status);
             return Reply::Done;
         }
-        let ending = ending_of(end);
+        let ending = self.ending_of_status(end.status, end.out_of_memory);
         self.change_job(cx.at, end.job, |job, _| job.launch_failures = 0);
         if self.exits_as_preempted(end.job) {
             self.finish_preemption(cx, end.job);
@@ -362,20 +370,85 @@ impl Cluster {
         }
     }
 
-    /// Records the script's exit status for an attempt that is already being terminated.
+    /// Records the script's exit status for an attempt that has been terminated.
     fn late_end(&mut self, cx: &mut Context<'_>, end: &BatchEnd) -> Reply {
-        let job = self.jobs.get(&end.job).expect("the caller found the job");
-        let is_new = matches!(job.base, JobBase::Cancelled | JobBase::Timeout | JobBase::Preempted)
-            && job.flags.has(JobFlags::COMPLETING)
-            && job.exit_status == 0
-            && end.status != 0;
-        if !is_new {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return compat_rules::late_end(self, cx, end);
+        }
+        self.keep_late_status(cx, end.job, end.status)
+    }
+
+    /// Gives the wait status of a script or client to its terminated job, and to the components that
+    /// the job leads, where they have none (`_job_complete`). Accounting does not get it.
+    pub(crate) fn keep_late_status(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: JobId,
+        status: u32,
+    ) -> Reply {
+        let job = &self.jobs[&id];
+        let mut ids = if job.is_led() { vec![id] } else { self.components(job) };
+        // A script reports before the cleanup ends, and a client at any time.
+        let is_from_client = !job.is_batch();
+        let lacks_status = |job: &Job| {
+            let is_open = is_from_client || job.flags.has(JobFlags::COMPLETING);
+            let was_terminated = job.end_cause.is_some_and(|cause| cause != EndCause::Finished);
+            job.base.is_terminal() && is_open && was_terminated && job.exit_status == 0
+        };
+        ids.retain(|id| self.job(*id).is_some_and(lacks_status));
+        if status == 0 || ids.is_empty() {
             return Reply::Stale;
         }
         flurm_base::sometimes!("a cancelled script told how it ended");
-        self.change_job(cx.at, end.job, |job, _| job.exit_status = end.status);
-        cx.events.push(Event::JobChanged(end.job));
+        for id in ids {
+            self.change_job(cx.at, id, |job, _| job.exit_status = status);
+            cx.events.push(Event::JobChanged(id));
+        }
         Reply::Done
+    }
+
+    /// The job state that results from the wait status of a batch script or allocation client.
+    pub(crate) fn ending_of_status(&self, status: u32, out_of_memory: bool) -> Ending {
+        let signal = status & 0x7f;
+        let of_memory = out_of_memory || status & 0xff == SIG_OOM;
+        let (base, reason) = match (of_memory, signal, exit_code(status)) {
+            (true, _, _) => (JobBase::OutOfMemory, Reason::OutOfMemory),
+            (false, 0, 0) => (JobBase::Completed, Reason::None),
+            (false, 0, _) => (JobBase::Failed, Reason::ExitCode),
+            (false, _, _) => (JobBase::Failed, Reason::Signal),
+        };
+        let mut ending = Ending::new(base, EndCause::Finished, reason);
+        if reason == Reason::Signal {
+            ending.reason_text = format!("RaisedSignal:{signal}({})", self.signal_text(signal));
+        }
+        ending.exit_status = status;
+        ending
+    }
+
+    /// glibc's `strsignal`.
+    fn signal_text(&self, signal: u32) -> String {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return crate::signals::text(signal).to_owned();
+        }
+        let text = match signal {
+            16 => "Stack fault",
+            17 => "Child exited",
+            18 => "Continued",
+            19 => "Stopped (signal)",
+            20 => "Stopped",
+            21 => "Stopped (tty input)",
+            22 => "Stopped (tty output)",
+            23 => "Urgent I/O condition",
+            26 => "Virtual timer expired",
+            27 => "Profiling timer expired",
+            28 => "Window changed",
+            29 => "I/O possible",
+            30 => "Power failure",
+            34..=64 => return format!("Real-time signal {}", signal - 34),
+            32 | 33 | 65.. => return format!("Unknown signal {signal}"),
+            _ => crate::signals::text(signal),
+        };
+        text.to_owned()
     }
 
     pub(crate) fn epilog_complete(
@@ -462,9 +535,10 @@ impl Cluster {
         }
         let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
         let gone = !shares.iter().any(|share| share.node == *node);
-        let survives = !job.spec.kill_on_node_fail && shares.len() > 1;
+        let survives = self.may_lose_nodes(job) && shares.len() > 1;
         let has_no_script = self.settings.revised_job_control && !job.is_batch();
         if gone || (survives && (has_no_script || batch_host(job) != Some(node))) {
+            self.kill_steps_on(cx, id, node);
             return self.shrink_job(cx, id, std::slice::from_ref(node));
         }
         let again = self.may_requeue(job);
@@ -480,6 +554,14 @@ impl Cluster {
             ending.exit_status = 1;
             self.end_attempt(cx, id, ending);
         }
+    }
+
+    /// Whether `--no-kill` applies, which it does only once the job's nodes have booted.
+    fn may_lose_nodes(&self, job: &Job) -> bool {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return !job.spec.kill_on_node_fail;
+        }
+        !job.spec.kill_on_node_fail && !job.flags.has(JobFlags::CONFIGURING)
     }
 
     pub(crate) fn time_limit_reached(
@@ -579,27 +661,4 @@ pub(crate) fn hold_for(job: &mut Job, reason: Reason, text: &str) {
 /// `WEXITSTATUS`.
 const fn exit_code(status: u32) -> usize {
     (status >> 8 & 0xff) as usize
-}
-
-/// The job state that results from a batch script's completion.
-fn ending_of(end: &BatchEnd) -> Ending {
-    ending_of_status(end.status, end.out_of_memory)
-}
-
-/// The job state that results from the wait status of a batch script or allocation client.
-pub(crate) fn ending_of_status(status: u32, out_of_memory: bool) -> Ending {
-    let signal = status & 0x7f;
-    let of_memory = out_of_memory || status & 0xff == SIG_OOM;
-    let (base, reason) = match (of_memory, signal, exit_code(status)) {
-        (true, _, _) => (JobBase::OutOfMemory, Reason::OutOfMemory),
-        (false, 0, 0) => (JobBase::Completed, Reason::None),
-        (false, 0, _) => (JobBase::Failed, Reason::ExitCode),
-        (false, _, _) => (JobBase::Failed, Reason::Signal),
-    };
-    let mut ending = Ending::new(base, EndCause::Finished, reason);
-    if reason == Reason::Signal {
-        ending.reason_text = format!("RaisedSignal:{signal}({})", crate::signals::text(signal));
-    }
-    ending.exit_status = status;
-    ending
 }

@@ -110,6 +110,10 @@ pub struct Outbox {
     expendable: OrdSet<(u8, u64)>,
     bytes: u64,
     discarded: u64,
+    /// The UIDs that killed the steps of [`Record::StepEnd`] entries, which cannot gain a field.
+    #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
+    killers: OrdMap<u64, u32>,
 }
 
 impl Outbox {
@@ -141,6 +145,15 @@ impl Outbox {
     /// The entries after number `cursor`. Discarded ones leave gaps.
     pub fn after(&self, cursor: u64) -> impl Iterator<Item = (u64, &Arc<Record>)> {
         self.entries.range(cursor.saturating_add(1)..).map(|(number, record)| (*number, record))
+    }
+
+    /// The UID that killed the step whose end is entry `number`.
+    pub fn killer(&self, number: u64) -> Option<u32> {
+        self.killers.get(&number).copied()
+    }
+
+    fn set_last_killer(&mut self, uid: u32) {
+        self.killers.insert(self.last, uid);
     }
 
     /// Appends a record and returns whether it was kept. Like slurmctld, a full outbox first
@@ -176,9 +189,12 @@ impl Outbox {
     /// Begins `epoch` with the entries that are left, apart from writes for the old store.
     pub(crate) fn restart(&mut self, epoch: u64) {
         let old = std::mem::replace(self, Self { epoch, ..Self::default() });
-        for (_, record) in old.entries {
-            if !matches!(*record, Record::Write(_) | Record::Import(..)) {
-                self.push(record, u32::MAX);
+        for (number, record) in old.entries {
+            if !matches!(*record, Record::Write(_) | Record::Import(..))
+                && self.push(record, u32::MAX)
+                && let Some(uid) = old.killers.get(&number)
+            {
+                self.set_last_killer(*uid);
             }
         }
     }
@@ -186,6 +202,7 @@ impl Outbox {
     fn remove(&mut self, number: u64) {
         let record = self.entries.remove(&number).expect("the entry to remove exists");
         self.bytes -= record.bytes();
+        self.killers.remove(&number);
         if let Some(rank) = record.discard_rank() {
             self.expendable.remove(&(rank, number));
         }

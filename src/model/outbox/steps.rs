@@ -32,6 +32,10 @@ pub(crate) struct OpenStep {
     usage: Option<Box<StepUsage>>,
     /// Whether it reached its own time limit.
     timed_out: bool,
+    /// The UID that last sent it SIGKILL.
+    #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
+    killed_by: Option<u32>,
 }
 
 /// The TRES of a step from its CPUs, memory and GRES on each node.
@@ -79,6 +83,7 @@ impl Cluster {
             reported,
             usage: None,
             timed_out: false,
+            killed_by: None,
         };
         let tracked = self.tracker.jobs.get_mut(&key.job).expect("the job is tracked");
         tracked.steps.insert(start.step, open);
@@ -245,13 +250,41 @@ impl Cluster {
         }
     }
 
+    pub(crate) fn record_step_killer(&mut self, id: JobId, step: u32, uid: u32) {
+        if let Some(open) = self.tracker.jobs.get_mut(&id).and_then(|job| job.steps.get_mut(&step))
+        {
+            open.killed_by = Some(uid);
+        }
+    }
+
     pub(crate) fn record_step_end(&mut self, at: Time, id: JobId, step: u32, status: u32) {
-        self.close_step(at, id, step, None, status);
+        match self.lost_at(id).filter(|_| step != EXTERN_STEP) {
+            Some(at) => self.close_step(at, id, step, Some(JobBase::Cancelled), NO_STATUS),
+            None => self.close_step(at, id, step, None, status),
+        }
+    }
+
+    /// When the job lost its only node. slurmctld ends the steps then, without their reports.
+    fn lost_at(&self, id: JobId) -> Option<Time> {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return None;
+        }
+        let job = self.job(id).filter(|job| lost_only_node(job))?;
+        // The node of another component may have failed instead.
+        job.allocation.as_ref()?.share(job.failed_node.as_ref()?).and(job.end)
+    }
+
+    /// The status of a step that ends without a report.
+    fn unreported_status(&self) -> u32 {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return 0;
+        }
+        NO_STATUS
     }
 
     fn close_step(&mut self, at: Time, id: JobId, step: u32, state: Option<JobBase>, status: u32) {
         let Some(tracked) = self.tracker.jobs.get_mut(&id) else { return };
-        let Some(OpenStep { key, start, tasks, usage, timed_out, .. }) =
+        let Some(OpenStep { key, start, tasks, usage, timed_out, killed_by, .. }) =
             tracked.steps.remove(&step)
         else {
             return;
@@ -268,15 +301,22 @@ impl Cluster {
         let state = timed_out.then_some(JobBase::Timeout).or(state);
         let (end, state) = (at.max(start), state.map(JobBase::number));
         let end = StepEnd { key, step, start, end, tasks, state, status, usage, job_allocated };
+        let before = self.tracker.accounting.last();
         self.record_of_job(Record::StepEnd(Box::new(end)));
+        if let Some(uid) = killed_by.filter(|_| self.tracker.accounting.last() > before) {
+            self.tracker.accounting.set_last_killer(uid);
+        }
     }
 
     /// Closes the steps that no node has reported, at the end of their job.
     pub(super) fn close_steps(&mut self, at: Time, id: JobId) {
         let at = self.jobs[&id].end.unwrap_or(at);
         for step in self.tracker.jobs[&id].steps.keys().copied().collect::<Vec<_>>() {
-            let state = if step == EXTERN_STEP { JobBase::Completed } else { JobBase::Cancelled };
-            self.close_step(at, id, step, Some(state), 0);
+            let (state, status) = match step {
+                EXTERN_STEP => (JobBase::Completed, 0),
+                _ => (JobBase::Cancelled, self.unreported_status()),
+            };
+            self.close_step(at, id, step, Some(state), status);
         }
     }
 }

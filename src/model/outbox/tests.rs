@@ -82,6 +82,52 @@ fn a_job_is_recorded_at_submission_start_and_end_only() {
     assert_eq!(fixture.cluster.tracker.jobs.len(), 0, "a purged job leaves nothing behind");
 }
 
+/// A job with a step on n1.
+fn job_with_step(fixture: &mut Fixture) -> (JobId, u32) {
+    let job = fixture.runs("n1");
+    let one = crate::StepSpec { nodes_min: Some(1), cpus: 1, tasks: 1, ..Default::default() };
+    let spec = crate::StepSpec { distribution: 2, client_release: 0x2d00, ..one };
+    let reply = fixture.create_step(job, spec);
+    let Reply::StepCreated { step, .. } = reply else { panic!("{reply:?}") };
+    (job, step)
+}
+
+fn end_step(fixture: &mut Fixture, job: JobId, step: u32) {
+    let (at, attempt) = (fixture.now, fixture.attempt(job));
+    fixture.apply(&Command::StepPartEnded { at, job, attempt, step, range: (0, 0), status: 9 });
+}
+
+#[test]
+fn the_end_of_a_killed_step_names_the_sender() {
+    let mut fixture = fixture_with(|_| {});
+    let (job, step) = job_with_step(&mut fixture);
+    let kill = Command::SignalStep { at: fixture.now, job, step, signal: 9, flags: 0 };
+    let kill = kill.with_optional(crate::Addition::StepKiller(ALICE.uid), &fixture.cluster);
+    let request = crate::RequestId::new(ALICE.uid, flurm_base::RequestKey([1; 16]));
+    let kill = request.opening(fixture.now, Vec::new(), Some(kill));
+    assert_eq!(fixture.apply(&kill).reply, Reply::Done);
+    end_step(&mut fixture, job, step);
+    let outbox = fixture.cluster.outbox(Queue::Accounting);
+    let (number, _) = outbox.after(0).find(|(_, it)| matches!(***it, Record::StepEnd(_))).unwrap();
+    assert_eq!(outbox.killer(number), Some(ALICE.uid));
+    take(&mut fixture);
+    assert_eq!(fixture.cluster.outbox(Queue::Accounting).killer(number), None);
+}
+
+#[test]
+fn a_step_that_has_lost_its_only_node_has_no_status() {
+    let mut fixture = fixture_with(|_| {});
+    let (job, step) = job_with_step(&mut fixture);
+    fixture.times_out("n1");
+    end_step(&mut fixture, job, step);
+    let records = take(&mut fixture);
+    let status = |record: &Arc<Record>| match &**record {
+        Record::StepEnd(end) if end.step == step => Some(end.status),
+        _ => None,
+    };
+    assert_eq!(records.iter().find_map(status), Some(0xffff_fffe));
+}
+
 #[test]
 fn each_attempt_has_a_record_with_its_own_submit_time() {
     let mut fixture = fixture_with(|_| {});

@@ -9,12 +9,13 @@ use flurm_base::{AttemptId, JobId, RequestKey, Time};
 
 use crate::cluster::apply::{Context, Outcome};
 use crate::cluster::check::Violation;
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::control::SIGNALS_MAX;
-use crate::job::lifecycle::{Ending, ending_of_status};
+use crate::job::lifecycle::Ending;
 use crate::signals::SIGKILL;
 use crate::{
-    Actor, AllocClient, AllocationNotice, Cluster, EndCause, Errno, Event, Job, JobBase, JobSpec,
-    JobSteps, Limit, NodeName, Order, Reason, Refusal, Reply, SignalRequest, Step,
+    Actor, Addition, AllocClient, AllocationNotice, Cluster, EndCause, Errno, Event, Job, JobBase,
+    JobSpec, JobSteps, Limit, NodeName, Order, Reason, Refusal, Reply, SignalRequest, Step,
 };
 
 impl Cluster {
@@ -113,17 +114,49 @@ impl Cluster {
 
     /// On job start: binds the steps to the attempt and notifies a waiting client.
     pub(crate) fn begin_steps(&mut self, at: Time, id: JobId) {
-        let (submit, attempt) = (self.jobs[&id].submit, self.jobs[&id].attempt);
         if !self.steps.contains_key(&id) {
             return;
         }
+        let (attempt, may_wait) = (self.jobs[&id].attempt, self.client_may_wait(at, id));
         self.change_steps(at, id, |steps| {
             steps.attempt = attempt;
             let waits = steps.client.as_ref().is_some_and(|client| client.allocation_port != 0);
-            if waits && submit < at {
+            if waits && may_wait {
                 steps.news.push(AllocationNotice::Allocated);
             }
         });
+    }
+
+    /// Whether the client of a job that starts at `at` may have been told that it is pending. Times
+    /// cannot show that, so the leader omits the notice if its reply had the nodes.
+    fn client_may_wait(&self, at: Time, id: JobId) -> bool {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return self.jobs[&id].submit < at;
+        }
+        true
+    }
+
+    /// Notifies the client that waits for a job that has ended while pending (`srun_allocate_abort`).
+    pub(crate) fn abort_allocation(&mut self, at: Time, id: JobId) {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return;
+        }
+        let job = &self.jobs[&id];
+        let client = self.steps.get(&id).and_then(|steps| steps.client.as_ref());
+        if client.is_none_or(|client| client.allocation_port == 0) || job.was_rejected() {
+            return;
+        }
+        let attempt = job.attempt;
+        self.change_steps(at, id, |steps| {
+            steps.attempt = attempt;
+            steps.news = vec![AllocationNotice::Over];
+        });
+    }
+
+    /// Whether an undelivered notice of the start outlasts the job. A client that waits for it
+    /// does not exit on the notice of the end alone.
+    fn keeps_start_notice(&self) -> bool {
+        self.version() >= CLUSTER_VERSION_DETAILS
     }
 
     /// On the end of an attempt: drops step signals and time limits, and notifies the client.
@@ -131,13 +164,14 @@ impl Cluster {
         if !self.steps.contains_key(&id) {
             return;
         }
+        let keeps_start = self.keeps_start_notice();
         self.change_steps(at, id, |steps| {
             steps.paused_at = None;
             for step in steps.running.values_mut() {
                 step.signals.clear();
                 step.timed_out = true;
             }
-            steps.news.clear();
+            steps.news.retain(|news| keeps_start && *news == AllocationNotice::Allocated);
             if steps.client.as_ref().is_some_and(|client| client.message_port != 0) {
                 steps.news.push(AllocationNotice::Over);
             }
@@ -216,9 +250,21 @@ impl Cluster {
                 Ok(Reply::Done)
             }
             JobBase::Running | JobBase::Suspended => {
-                self.end_attempt(cx, id, ending_of_status(status, false));
+                let ending = self.ending_of_status(status, false);
+                self.end_attempt(cx, id, ending);
                 Ok(Reply::Done)
             }
+            _ => self.release_ended(cx, id, status),
+        }
+    }
+
+    /// Handles the release of an allocation that has already ended. Clients ignore `AlreadyDone`.
+    fn release_ended(&mut self, cx: &mut Context<'_>, id: JobId, status: u32) -> Outcome {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return Err(Refusal::from(Errno::AlreadyDone));
+        }
+        match self.keep_late_status(cx, id, status) {
+            Reply::Done => Ok(Reply::Done),
             _ => Err(Refusal::from(Errno::AlreadyDone)),
         }
     }
@@ -319,8 +365,37 @@ impl Cluster {
             let step = steps.running.get_mut(&number).expect("looked up above");
             push_signal(step, cx.at, signal, flags);
         });
+        if let Some(Addition::StepKiller(uid)) = cx.addition {
+            self.record_step_killer(id, number, *uid);
+        }
         cx.events.push(Event::StepChanged(id, number));
         Ok(Reply::Done)
+    }
+
+    /// Kills the steps without `--no-kill` that run on a failed node, which their job outlives
+    /// (`kill_step_on_node`).
+    pub(crate) fn kill_steps_on(&mut self, cx: &mut Context<'_>, id: JobId, node: &NodeName) {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return;
+        }
+        let is_lost = |step: &&Step| {
+            step.spec.flags & crate::step_flags::NO_KILL == 0
+                && step.signals.iter().all(|request| request.signal != SIGKILL)
+                && step.parts.iter().any(|part| !part.ended && part.node == *node)
+        };
+        let running = self.steps.get(&id).into_iter().flat_map(|steps| steps.running.values());
+        let lost: Vec<u32> = running.filter(is_lost).map(|step| step.number).collect();
+        if lost.is_empty() {
+            return;
+        }
+        self.change_steps(cx.at, id, |steps| {
+            for number in &lost {
+                let step = steps.running.get_mut(number).expect("looked up above");
+                step.signals.clear();
+                push_signal(step, cx.at, SIGKILL, 0);
+            }
+        });
+        cx.events.extend(lost.into_iter().map(|number| Event::StepChanged(id, number)));
     }
 
     pub(crate) fn step_signal_delivered(

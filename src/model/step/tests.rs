@@ -231,6 +231,68 @@ fn an_allocation_ends_with_the_status_of_its_client() {
     );
 }
 
+fn requests_allocation(fixture: &mut Fixture) -> JobId {
+    let (at, spec) = (fixture.now, Box::new(JobSpec { batch: None, ..spec() }));
+    let command = Command::Allocate { at, key: None, by: ALICE, spec, client: Box::new(client()) };
+    let Reply::Submitted { job, .. } = fixture.apply(&command).reply else { panic!("refused") };
+    job
+}
+
+#[test]
+fn the_client_of_a_cancelled_pending_allocation_is_notified() {
+    let mut fixture = Fixture::new(1);
+    let job = requests_allocation(&mut fixture);
+    fixture.cancels(job, ROOT);
+    assert_eq!(fixture.orders(), [format!("notify {job} Over")]);
+    let (at, attempt) = (fixture.now, fixture.attempt(job));
+    fixture.apply(&Command::NewsTold { at, job, attempt, news: AllocationNotice::Over });
+    assert_eq!(fixture.cluster.steps_of(job), None);
+}
+
+#[test]
+fn a_client_learns_of_a_job_that_starts_and_ends_at_its_submit_time() {
+    let mut fixture = Fixture::new(1);
+    let job = requests_allocation(&mut fixture);
+    fixture.starts(job, &["n1"]);
+    fixture.cancels(job, ROOT);
+    let news = &fixture.cluster.steps_of(job).unwrap().news;
+    assert_eq!(*news, [AllocationNotice::Allocated, AllocationNotice::Over]);
+}
+
+#[test]
+fn a_cancelled_allocation_keeps_the_first_status_of_its_client() {
+    let mut fixture = Fixture::new(1);
+    let job = allocation(&mut fixture, &["n1"]);
+    fixture.cancels(job, ROOT);
+    fixture.epilog(job, "n1");
+    for status in [15, 9] {
+        fixture.apply(&Command::AllocationOver { at: fixture.now, job, by: ALICE, status });
+        assert_eq!((fixture.state(job).as_str(), fixture.job(job).exit_status), ("Cancelled", 15));
+    }
+}
+
+#[test]
+fn a_failed_node_kills_the_steps_without_no_kill() {
+    let mut fixture = Fixture::new(2);
+    let size = Size { nodes_min: 2, cpus_min: 2, ..spec().size };
+    let job = fixture.try_submit(JobSpec { size, kill_on_node_fail: false, ..spec() }).unwrap();
+    fixture.starts(job, &["n1", "n2"]);
+    fixture.launches(job, "n1");
+    let steps = [0, step_flags::NO_KILL]
+        .map(|flags| creates(&mut fixture, job, wants(2, 2, flags | step_flags::OVERLAP)).unwrap());
+    fixture.times_out("n2");
+    let signals = steps.map(|step| fixture.cluster.step(job, step).unwrap().signals.len());
+    assert_eq!(signals, [1, 0]);
+}
+
+#[test]
+fn the_reason_describes_a_real_time_signal() {
+    let mut fixture = Fixture::new(1);
+    let job = allocation(&mut fixture, &["n1"]);
+    fixture.apply(&Command::AllocationOver { at: fixture.now, job, by: ALICE, status: 4022 });
+    assert_eq!(fixture.job(job).reason_text, "RaisedSignal:54(Real-time signal 20)");
+}
+
 #[test]
 fn a_step_gets_another_time_limit_while_it_runs() {
     let mut fixture = Fixture::new(1);

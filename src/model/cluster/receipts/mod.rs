@@ -44,14 +44,23 @@ impl RequestId {
 
     /// The first entry of this request. It gets [`Reply::Repeated`] if there is a receipt already.
     pub fn opening(self, at: Time, plan: Vec<u8>, command: Option<Command>) -> Command {
-        let (part, command) = (RequestPart::Opening(plan), command.map(Box::new));
-        Command::Once { at, request: self, part, command }
+        self.wrap(at, RequestPart::Opening(plan), command)
     }
 
     /// A later entry of this request. A repetition gets the first reply.
     pub fn part(self, at: Time, index: u32, command: Command) -> Command {
-        let (part, command) = (RequestPart::Index(index), Some(Box::new(command)));
-        Command::Once { at, request: self, part, command }
+        self.wrap(at, RequestPart::Index(index), Some(command))
+    }
+
+    /// Keeps a [`Command::Packed`] outermost, where `apply` expects it.
+    fn wrap(self, at: Time, part: RequestPart, command: Option<Command>) -> Command {
+        let once = |command| Command::Once { at, request: self, part, command };
+        match command {
+            Some(Command::Packed { texts, command }) if texts.addition.is_some() => {
+                Command::Packed { texts, command: Box::new(once(Some(command))) }
+            }
+            other => once(other.map(Box::new)),
+        }
     }
 }
 

@@ -235,9 +235,7 @@ impl Cluster {
         let model = &self.jobs[&like];
         let (base, reason) = (model.base, model.reason);
         let (ended_by, failed_node) = (model.ended_by, model.failed_node.clone());
-        let cause = model.end_cause.unwrap_or(crate::EndCause::Killed);
-        let mut ending = Ending::new(base, cause, reason);
-        ending.exit_status = model.exit_status;
+        let ending = self.ending_like(model);
         self.change_job(cx.at, id, |job, _| {
             job.ended_by = job.ended_by.or(ended_by);
             job.failed_node = failed_node;
@@ -245,6 +243,21 @@ impl Cluster {
         match base {
             JobBase::Pending => self.requeue_attempt(cx, id, reason),
             _ => self.end_attempt(cx, id, ending),
+        }
+    }
+
+    /// The ending that `job` passes on to other components. A cancelled job has a status only from
+    /// its own prolog.
+    fn ending_like(&self, job: &Job) -> Ending {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return crate::compat_rules::ending_like(job);
+        }
+        Ending {
+            base: job.base,
+            cause: job.end_cause.unwrap_or(crate::EndCause::Killed),
+            reason: job.reason,
+            reason_text: job.reason_text.clone(),
+            exit_status: if job.base == JobBase::Cancelled { 0 } else { job.exit_status },
         }
     }
 

@@ -61,6 +61,24 @@ fn a_failed_prolog_queues_the_job_again_or_ends_it() {
 }
 
 #[test]
+fn a_configuring_job_fails_with_a_node_and_runs_the_epilog_on_the_others() {
+    let mut fixture = Fixture::new(2);
+    let mut config = config(2);
+    config.settings.programs.prolog = true;
+    fixture.configure(config);
+    let details = crate::SettingDetails { has_epilog: true };
+    let command = Command::OfCluster { at: fixture.now, act: crate::ClusterAct::PurgeExpired };
+    fixture.apply(&command.with(crate::Addition::Settings(details)));
+    let size = crate::Size { nodes_min: 2, cpus_min: 2, ..spec().size };
+    let spec = crate::JobSpec { size, requeue: Some(false), kill_on_node_fail: false, ..spec() };
+    let job = fixture.try_submit(spec).unwrap();
+    fixture.starts(job, &["n1", "n2"]);
+    fixture.times_out("n2");
+    assert_eq!(fixture.job(job).base, crate::JobBase::NodeFail);
+    assert_eq!(fixture.orders(), ["terminate 1 n1 Killed"]);
+}
+
+#[test]
 fn a_job_that_is_cancelled_in_its_prolog_is_over() {
     let mut fixture = fixture();
     let job = fixture.submits();

@@ -121,6 +121,14 @@ impl ViewContext<'_> {
         }
     }
 
+    /// The error that the client of a pending job prints.
+    fn waiting_errno(&self, job: &Job) -> WireErrno {
+        match self.estimates.is_some_and(|it| it.is_short_of_nodes(job.id)) {
+            true => WireErrno::ESLURM_NODE_NOT_AVAIL,
+            false => pending_errno(job.reason),
+        }
+    }
+
     /// Builds a job's allocation record. A pending job has no nodes.
     pub fn allocation(&self, job: &Job) -> Allocation {
         let spec = &job.spec;
@@ -138,7 +146,7 @@ impl ViewContext<'_> {
         let mut allocation = Allocation {
             account: spec.account.clone(),
             environment: tasks.map(|n| format!("SLURM_TASKS_PER_NODE={n}")).into_iter().collect(),
-            error_code: if job.base == JobBase::Pending { pending_errno(job.reason).0 } else { 0 },
+            error_code: if job.base == JobBase::Pending { self.waiting_errno(job).0 } else { 0 },
             batch_host: shares.first().map(|share| share.node.to_string()),
             gid: spec.gid,
             job_id: job.id.0,

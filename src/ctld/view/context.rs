@@ -57,7 +57,7 @@ impl<'a> ViewContext<'a> {
     }
 
     /// Attaches the scheduler's start estimates.
-    pub(crate) fn with_estimates(mut self, estimates: &'a StartEstimates) -> Self {
+    pub fn with_estimates(mut self, estimates: &'a StartEstimates) -> Self {
         self.estimates = Some(estimates);
         self
     }

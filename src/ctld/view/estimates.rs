@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use flurm_base::{JobId, Time};
 use flurm_model::NodeName;
 
+const NODE_SHORTAGE: &str =
+    "Nodes required for job are DOWN, DRAINED or reserved for jobs in higher priority partitions";
+
 /// The expected start of a pending job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expected {
@@ -28,10 +31,12 @@ pub struct StartEstimates {
 impl StartEstimates {
     /// Gives Slurm's description, which tools match, to [`flurm_sched::FullPass::short_of_nodes`].
     pub fn describe_node_shortage(&mut self, jobs: &[JobId]) {
-        const TEXT: &str = "Nodes required for job are DOWN, DRAINED or reserved for jobs in \
-                            higher priority partitions";
         for job in jobs {
-            self.sentences.entry(*job).or_insert_with(|| TEXT.to_owned());
+            self.sentences.entry(*job).or_insert_with(|| NODE_SHORTAGE.to_owned());
         }
+    }
+
+    pub(crate) fn is_short_of_nodes(&self, job: JobId) -> bool {
+        self.sentences.get(&job).is_some_and(|text| text == NODE_SHORTAGE)
     }
 }

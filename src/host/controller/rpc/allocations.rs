@@ -90,7 +90,9 @@ pub(crate) async fn allocated<E: Env>(
     }
     controller.local().answers.begin(job);
     wait_for_scheduler(controller, job, immediate).await;
+    let estimates = controller.estimates();
     let found = controller.with_tables(|view| {
+        let view = ViewContext::new(view.cluster, view.now).with_estimates(&estimates);
         // A retry finds the job that the first attempt has ended for not starting at once.
         let is_live =
             |base| matches!(base, JobBase::Pending | JobBase::Running | JobBase::Suspended);
@@ -311,7 +313,7 @@ pub(crate) fn on_answer<E: Env>(
     command: &Command,
     reply: &flurm_model::Reply,
 ) {
-    match (command.split_usage().0, reply) {
+    match (command.unwrapped().split_usage().0, reply) {
         (Command::CreateStep { job, spec, .. } | Command::PlaceStep { job, spec, .. }, _)
             if is_busy(reply) =>
         {
@@ -331,7 +333,7 @@ pub(crate) fn on_answer<E: Env>(
                 Some((attempt, steps.running.get(step)?.spec.clone()))
             });
             if let Some((attempt, spec)) = ended {
-                notify_srun(controller, *job, attempt, *step, &spec);
+                notify_srun(controller, *job, &spec, vec![step_over(*job, attempt, *step)]);
             }
         }
         _ => {}
@@ -374,10 +376,10 @@ pub(crate) async fn send_notice<E: Env>(
             Some(_) => Message::ResponseHetJobAllocation(view.allocations(job)),
             None => Message::ResponseResourceAllocation(Box::new(view.allocation(job))),
         };
-        Some((client, granted, cause_of_end(view.cluster, job)))
+        Some((client, granted, cause_of_end(view.cluster, job), job.allocation.is_some()))
     })?;
     let knows = news == AllocationNotice::Allocated && reply_had_nodes(controller, job).await;
-    if let Some((client, granted, cause)) = found.flatten().filter(|_| !knows) {
+    if let Some((client, granted, cause, has_started)) = found.flatten().filter(|_| !knows) {
         let AllocClient { host, allocation_port, message_port, release } = &client;
         if let Some(cause) = cause.filter(|_| news == AllocationNotice::Over && failures == 0) {
             // Only a diagnostic. The next message shows whether the client is reachable.
@@ -386,8 +388,12 @@ pub(crate) async fn send_notice<E: Env>(
         let (port, message) = match news {
             AllocationNotice::Allocated => (*allocation_port, granted),
             AllocationNotice::Over => {
-                let over = StepId::job(job.0).with_sluid(attempt.0);
-                (*message_port, Message::SrunJobComplete(over))
+                let over = Message::SrunJobComplete(StepId::job(job.0).with_sluid(attempt.0));
+                if !has_started && failures == 0 && *message_port != 0 {
+                    // Only a diagnostic: the client of a pending job waits on its other port.
+                    _ = send(controller, host, *message_port, *release, &over).await;
+                }
+                (if has_started { *message_port } else { *allocation_port }, over)
             }
         };
         let mut message = with_lookups(controller, *release, message).await;
@@ -412,41 +418,82 @@ fn cause_of_end(cluster: &Cluster, job: &Job) -> Option<Message> {
         return Some(Message::SrunUserMsg(text));
     }
     let node = job.failed_node.as_ref().filter(|_| job.base == JobBase::NodeFail)?;
-    let step_id = StepId::job(job.id.0).with_sluid(job.attempt.0);
-    Some(Message::SrunNodeFail(SrunNodes { step_id, nodelist: Some(node.to_string()) }))
+    Some(node_failure(StepId::job(job.id.0).with_sluid(job.attempt.0), node))
 }
 
-/// Notifies a job's sruns of its termination. Acts only for the batch host, hence once per job.
-/// Best effort: srun waits for its tasks anyway and only loses a diagnostic.
+fn node_failure(step_id: StepId, node: &NodeName) -> Message {
+    Message::SrunNodeFail(SrunNodes { step_id, nodelist: Some(node.to_string()) })
+}
+
+fn step_over(job: JobId, attempt: AttemptId, number: u32) -> Message {
+    Message::SrunJobComplete(StepId::numbered(job.0, number).with_sluid(attempt.0))
+}
+
+/// Notifies a job's sruns of its termination and of a failed node. Acts once per job, for the batch
+/// host, or for the failed node if the job continues (`--no-kill`). As in Slurm, it is not retried.
 pub(crate) fn notify_steps<E: Env>(order: &NodeOrder<'_, E>) {
-    let NodeOrder { controller, job, attempt, node, .. } = *order;
-    let steps = order.current(|view, job| {
-        let first = job.allocation.as_ref().is_some_and(|all| all.batch_host() == node);
-        let steps = view.cluster.steps_of(job.id).filter(|_| first)?;
-        // The allocation's own client is notified separately.
+    let NodeOrder { controller, job: id, attempt, node, .. } = *order;
+    let found = order.current(|view, job| {
+        let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
+        let failed = if runs {
+            view.cluster.node(node.as_str()).filter(|it| it.is_down())?;
+            Some(node)
+        } else {
+            job.allocation.as_ref().filter(|all| all.batch_host() == node)?;
+            job.failed_node.as_ref().filter(|_| job.reason == Reason::NodeDown)
+        };
+        let steps = view.cluster.steps_of(id)?;
+        // The allocation's own client is notified of the end separately.
         let own = steps.client.as_ref().map_or(0, |client| client.message_port);
-        let sruns = steps.running.values().filter(|step| step.spec.port != own);
-        Some(sruns.map(|step| (step.number, step.spec.clone())).collect::<Vec<_>>())
+        let sruns = steps.running.values().filter(|step| step.spec.port != own).map(|step| {
+            let step_id = StepId::numbered(id.0, step.number).with_sluid(attempt.0);
+            let lost = failed.filter(|node| step.parts.iter().any(|part| part.node == **node));
+            // An srun that has lost its only node exits by itself.
+            let is_aborted = !runs && (lost.is_none() || step.parts.len() > 1);
+            let failure = lost.map(|node| node_failure(step_id, node));
+            let over = is_aborted.then(|| step_over(id, attempt, step.number));
+            (step.spec.clone(), failure.into_iter().chain(over).collect::<Vec<_>>())
+        });
+        Some((sruns.collect::<Vec<_>>(), steps.client.clone().filter(|_| runs)))
     });
-    for (number, spec) in steps.ok().flatten().flatten().into_iter().flatten() {
-        notify_srun(controller, job, attempt, number, &spec);
+    let Some((sruns, client)) = found.ok().flatten().flatten() else { return };
+    for (spec, messages) in sruns {
+        notify_srun(controller, id, &spec, messages);
+    }
+    if let Some(AllocClient { host, message_port, release, .. }) = client {
+        let failure = node_failure(StepId::job(id.0).with_sluid(attempt.0), node);
+        send_detached(controller, id, (host, message_port), release, vec![failure]);
     }
 }
 
-/// Notifies an srun that its step is being terminated.
 fn notify_srun<E: Env>(
     controller: &Controller<E>,
     job: JobId,
-    attempt: AttemptId,
-    number: u32,
     spec: &StepSpec,
+    messages: Vec<Message>,
 ) {
-    let Some(host) = spec.host.clone().filter(|_| spec.port != 0) else { return };
-    let (controller, port, release) = (controller.clone(), spec.port, spec.client_release);
-    let over = Message::SrunJobComplete(StepId::numbered(job.0, number).with_sluid(attempt.0));
+    if let Some(host) = spec.host.clone() {
+        send_detached(controller, job, (host, spec.port), spec.client_release, messages);
+    }
+}
+
+/// Sends messages to a client in the background, in order.
+fn send_detached<E: Env>(
+    controller: &Controller<E>,
+    job: JobId,
+    (host, port): (String, u16),
+    release: u16,
+    messages: Vec<Message>,
+) {
+    if port == 0 || messages.is_empty() {
+        return;
+    }
+    let controller = controller.clone();
     detach::<E>(async move {
-        if let Err(text) = send(&controller, &host, port, release, &over).await {
-            tracing::debug!(target: ALLOCATION, job = job.0, "could not notify the srun of step {number}: {text}");
+        for message in messages {
+            if let Err(text) = send(&controller, &host, port, release, &message).await {
+                tracing::debug!(target: ALLOCATION, job = job.0, "could not notify the client at {host}:{port}: {text}");
+            }
         }
     });
 }

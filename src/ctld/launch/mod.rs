@@ -219,9 +219,7 @@ impl ViewContext<'_> {
     pub fn terminate_with_epilog(&self, job: &Job, term: u64) -> KillJob {
         let (mut kill, mut body) = self.slurmd_terminate(job);
         (body.job_core_bitmap, body.step_core_bitmap) = (None, None);
-        // After a node failure, slurmctld counts the restart only once it has sent the termination.
-        let is_uncounted = job.base == JobBase::Pending && job.failed_node.is_some();
-        body.job_restart_cnt = job.restarts.saturating_sub(is_uncounted.into());
+        (kill.exit_code, body.job_restart_cnt) = self.epilog_values(job);
         kill.details = self.termination_message(job);
         kill.cred = Some(Box::new(SignedCredential { body, ..Default::default() }.into()));
         kill.spank_job_env.push(format!("{TERM_ENTRY}{term}"));

@@ -3,6 +3,7 @@
 use flurm_base::{AttemptId, JobId, Time};
 
 use crate::cluster::apply::{Context, Events, Outcome};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::lifecycle::{Ending, hold_for};
 use crate::signals::{SIGCONT, SIGKILL, SIGSTOP};
 use crate::{
@@ -121,9 +122,25 @@ impl Cluster {
         };
         self.change_job(cx.at, id, |job, _| job.warned = true);
         cx.events.push(Event::JobChanged(id));
+        self.continue_for_warning(cx.at, id, warning.flags);
         // The warning is dropped if it is refused, as for a job without a batch script.
         let _ = self.send_signal(cx, id, warning.signal, warning.flags);
         Reply::Done
+    }
+
+    /// Sends SIGCONT to the targets of a warning, if both fit into the queue.
+    fn continue_for_warning(&mut self, at: Time, id: JobId, flags: u16) {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return;
+        }
+        self.change_job(at, id, |job, _| {
+            let has_target = flags & KILL_JOB_BATCH == 0 || job.is_batch();
+            if has_target && job.signals.len() + 2 <= SIGNALS_MAX {
+                let sequence = job.signal_next;
+                job.signal_next = job.signal_next.wrapping_add(1);
+                job.signals.push(SignalRequest { sequence, signal: SIGCONT, flags, at });
+            }
+        });
     }
 
     fn send_signal(&mut self, cx: &mut Context<'_>, id: JobId, signal: u16, flags: u16) -> Outcome {

@@ -11,7 +11,7 @@ use crate::{Cluster, FailedProlog};
 pub(crate) struct Details {
     /// The time up to which the job has been charged at earlier prices.
     pub(crate) charged_until: Option<Time>,
-    /// Why an allocation was cancelled, for its client.
+    /// Why the attempt was cancelled, for its client or output.
     pub(crate) failed_prolog: Option<FailedProlog>,
     /// In the record with an array's ID: a task has failed, and its record has been purged.
     pub(crate) has_purged_failure: bool,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use flurm_base::JobId;
+use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::Context;
@@ -42,7 +42,7 @@ const STATUS_EXIT_1: u32 = 1 << 8;
 /// the node in no release.
 pub const LOGIN_FAILURE: (u32, u32) = (ESLURM_USER_ID_MISSING, STATUS_EXIT_1);
 
-/// The prolog for whose failure an allocation was cancelled. Stored: append variants.
+/// The prolog for whose failure a job was cancelled. Stored: append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum FailedProlog {
@@ -52,7 +52,7 @@ pub enum FailedProlog {
     Controller,
 }
 
-/// The message for the allocation's client.
+/// The message for the job's client or output.
 impl fmt::Display for FailedProlog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -63,9 +63,15 @@ impl fmt::Display for FailedProlog {
 }
 
 impl Cluster {
-    /// The prolog for whose failure an allocation was cancelled.
+    /// The prolog for whose failure a job was cancelled.
     pub fn failed_prolog(&self, id: JobId) -> Option<&FailedProlog> {
         self.details(id)?.failed_prolog.as_ref()
+    }
+
+    pub(super) fn forget_failed_prolog(&mut self, at: Time, id: JobId) {
+        if self.failed_prolog(id).is_some() {
+            self.change_details(at, id, |details| details.failed_prolog = None);
+        }
     }
 
     /// Handles a node's report that it could not run its part of a job.
@@ -153,9 +159,7 @@ impl Cluster {
         let leader = self.jobs[&id].het.as_ref().and_then(|het| self.job(het.leader));
         let leader = leader.filter(|it| matches!(it.base, JobBase::Running | JobBase::Suspended));
         let leader = leader.map_or(id, |leader| leader.id);
-        if !self.jobs[&leader].is_batch() {
-            self.change_details(cx.at, leader, |details| details.failed_prolog = Some(prolog));
-        }
+        self.change_details(cx.at, leader, |details| details.failed_prolog = Some(prolog));
         for (member, exit_status) in [(id, exit_status), (leader, 0)] {
             if !self.jobs[&member].base.is_terminal() {
                 self.change_job(cx.at, member, |job, _| job.ended_by = Some(0));

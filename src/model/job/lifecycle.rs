@@ -190,6 +190,7 @@ impl Cluster {
         }
         let at = cx.at;
         self.record_last(at, id, false);
+        self.forget_failed_prolog(at, id);
         self.remember_billing(at, id);
         self.remember_selection(at, id);
         self.forget_deleted_reservations(at, id);
@@ -300,13 +301,24 @@ impl Cluster {
         if !self.nodes.contains_key(name) {
             return;
         }
-        let uid = self.settings.slurm_uid;
+        let (uid, keeps_reason) = (self.settings.slurm_uid, self.keeps_reason(name));
         self.change_node(cx, name, |node| {
             if !node.flags.has(NodeFlags::DRAIN) {
                 node.flags.set(NodeFlags::DRAIN, true);
-                node.set_reason(at, uid, reason);
+                if !keeps_reason {
+                    node.set_reason(at, uid, reason);
+                }
             }
         });
+    }
+
+    /// Whether a node has a reason that an automatic drain does not replace.
+    fn keeps_reason(&self, name: &NodeName) -> bool {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return false;
+        }
+        let reason = &self.nodes[name].reason;
+        !reason.is_empty() && !reason.starts_with(crate::NOT_RESPONDING)
     }
 
     pub(crate) fn batch_complete(&mut self, cx: &mut Context<'_>, end: &BatchEnd) -> Reply {

@@ -665,7 +665,7 @@ fn a_job_is_warned_of_its_end_once_in_each_attempt() {
         fixture.passes(3_540);
         let warn = Command::Warn { at: fixture.now, job, attempt };
         assert_eq!(fixture.apply(&warn).reply, Reply::Done);
-        assert_eq!(fixture.orders(), ["signal 1 10"]);
+        assert_eq!(fixture.orders(), ["signal 1 18", "signal 1 10"]);
         assert_eq!(fixture.apply(&warn).reply, Reply::Stale);
         assert_eq!(fixture.cluster.warning_next(), None);
         fixture.requeues(job);

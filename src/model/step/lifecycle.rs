@@ -356,6 +356,7 @@ impl Cluster {
         if job.base.is_terminal() {
             return Err(Refusal::from(Errno::AlreadyDone));
         }
+        self.check_not_requeued(job)?;
         let step = self.step(id, number).ok_or_else(|| Refusal::from(Errno::InvalidJobId))?;
         if step.signals.len() >= SIGNALS_MAX {
             let text = "earlier signals have not been delivered yet";
@@ -370,6 +371,14 @@ impl Cluster {
         }
         cx.events.push(Event::StepChanged(id, number));
         Ok(Reply::Done)
+    }
+
+    /// The steps of a requeued job keep their `KillWait`, although a terminated srun asks to kill them.
+    fn check_not_requeued(&self, job: &Job) -> Result<(), Refusal> {
+        if self.version() < CLUSTER_VERSION_DETAILS || job.base != JobBase::Pending {
+            return Ok(());
+        }
+        Err(Refusal::from(Errno::TransitionStateNoUpdate))
     }
 
     /// Kills the steps without `--no-kill` that run on a failed node, which their job outlives

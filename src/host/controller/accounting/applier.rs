@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_base::{Span, Time};
-use flurm_ctld::accounting::{Ids, Tables, Target, messages, tres_to_add};
+use flurm_ctld::accounting::{Ids, Tables, Target, entry_messages, tres_to_add};
 use flurm_dbd::journal::{self, Batch, Outcomes};
 use flurm_dbd::replication::{self, Cursor, Next};
 use flurm_dbd::write::{self, Messages, Operation, Write};
@@ -46,8 +46,8 @@ const BATCH_BYTES_MAX: u64 = 8 << 20;
 /// Size limit of a write after decompression.
 const WRITE_BYTES_MAX: usize = 512 << 20;
 
-/// Outbox entries with their numbers.
-pub(super) type Entries = Vec<(u64, Arc<Record>)>;
+/// Outbox entries with their numbers and [killers](flurm_model::Outbox::killer).
+pub(super) type Entries = Vec<(u64, Arc<Record>, Option<u32>)>;
 
 /// Returns the next entries after number `done`. One that `is_alone` selects forms a batch of its
 /// own.
@@ -57,11 +57,12 @@ pub(super) fn next_entries(
     is_alone: impl Fn(&Record) -> bool,
 ) -> Entries {
     let (mut entries, mut bytes) = (Entries::new(), 0);
-    for (number, record) in cluster.outbox(Queue::Accounting).after(done).take(BATCH_ENTRIES_MAX) {
+    let outbox = cluster.outbox(Queue::Accounting);
+    for (number, record) in outbox.after(done).take(BATCH_ENTRIES_MAX) {
         if is_alone(record) && !entries.is_empty() {
             break;
         }
-        entries.push((number, record.clone()));
+        entries.push((number, record.clone(), outbox.killer(number)));
         bytes += record.bytes();
         if is_alone(record) || bytes > BATCH_BYTES_MAX {
             break;
@@ -104,7 +105,12 @@ pub(super) fn tables(
 }
 
 /// The writes of one record.
-fn writes(record: &Record, target: &Target<'_>, now: Time) -> Result<Vec<Write>, StoreError> {
+fn writes(
+    record: &Record,
+    killer: Option<u32>,
+    target: &Target<'_>,
+    now: Time,
+) -> Result<Vec<Write>, StoreError> {
     let own = |at, operation| Write::of_daemon(target.cluster, at, operation);
     let newest = |list| Messages { release: Release::NEWEST, list };
     Ok(match record {
@@ -116,7 +122,9 @@ fn writes(record: &Record, target: &Target<'_>, now: Time) -> Result<Vec<Write>,
             let add = tres_to_add(tres, target.ids).map(|add| Operation::Commit(newest(vec![add])));
             [register].into_iter().chain(add).map(|operation| own(*at, operation)).collect()
         }
-        report => vec![own(now, Operation::Records(newest(messages(report, target))))],
+        report => {
+            vec![own(now, Operation::Records(newest(entry_messages(report, killer, target))))]
+        }
     })
 }
 
@@ -145,7 +153,7 @@ impl Transaction {
         }
         // A series of sacctmgr commands would otherwise list the catalog after each.
         let needs_ids =
-            !matches!(&self.entries[..], [(_, only)] if matches!(**only, Record::Write(_)));
+            !matches!(&self.entries[..], [(_, only, _)] if matches!(**only, Record::Write(_)));
         let mut known = self.ids.filter(|(version, _)| *version == catalog.version());
         if known.is_none() && needs_ids {
             let mut ids = Ids::default();
@@ -155,8 +163,8 @@ impl Transaction {
         let ids = known.as_ref().map_or_else(Arc::default, |(_, ids)| ids.clone());
         let target =
             Target { cluster: &self.cluster, ids: &ids, flags: self.flags, takes_indexes: true };
-        for (number, record) in &self.entries {
-            let writes = writes(record, &target, self.now)?;
+        for (number, record, killer) in &self.entries {
+            let writes = writes(record, *killer, &target, self.now)?;
             self.batch.writes.extend(writes.into_iter().map(|write| (*number, write)));
         }
         journal::keep(tx, &self.batch)?;
@@ -277,7 +285,7 @@ impl<E: Env> Applier<'_, E> {
             return Ok(false);
         }
         // Without entries, the rest was discarded from a full outbox.
-        let sequence = entries.last().map_or(window.last, |(number, _)| *number);
+        let sequence = entries.last().map_or(window.last, |(number, ..)| *number);
         let through = Cursor { sequence, ..window.end() };
         self.apply(&store, Batch { after: cursor, through, writes: Vec::new() }, entries).await?;
         self.roll_up(&store).await?;

@@ -4,7 +4,7 @@
 //! flurmdbd skips the entries below its cursor. For slurmdbd, each message overwrites the row that
 //! it names, except a suspension, which is therefore sent alone and checked first.
 
-use flurm_ctld::accounting::{Ids, Target, messages};
+use flurm_ctld::accounting::{Ids, Target, entry_messages};
 use flurm_dbd::journal::Batch;
 use flurm_dbd::replication::{self, Cursor, Window};
 use flurm_dbd::write::{self, Messages, Operation, Write};
@@ -59,7 +59,7 @@ impl Delivery {
                 |record: &Record| !is_flurmdbd && matches!(record, Record::Suspension { .. });
             (window, applier::next_entries(state, window.trimmed, is_alone))
         };
-        let Some(&(through, _)) = entries.last() else { return Ok(false) };
+        let Some(&(through, ..)) = entries.last() else { return Ok(false) };
         let takes_indexes = is_flurmdbd || client.release >= Release::V24_11;
         let target =
             Target { cluster: &cluster, ids, flags: target_flags(controller), takes_indexes };
@@ -83,16 +83,18 @@ impl Delivery {
         entries: &Entries,
         target: &Target<'_>,
     ) -> Result<(), AccountingError> {
-        if let [(_, record)] = &entries[..]
+        if let [(_, record, _)] = &entries[..]
             && let Record::Suspension { key, suspended, .. } = **record
             && self.may_repeat
             && is_suspended(client, target.cluster, key).await? == suspended
         {
             return Ok(());
         }
-        let numbered = |(number, record): &(u64, std::sync::Arc<Record>)| {
+        let numbered = |(number, record, killer): &(u64, std::sync::Arc<Record>, Option<u32>)| {
             let number = *number;
-            messages(record, target).into_iter().map(move |message| (number, message))
+            entry_messages(record, *killer, target)
+                .into_iter()
+                .map(move |message| (number, message))
         };
         let mut all: Vec<(u64, DbdMessage)> = entries.iter().flat_map(numbered).collect();
         for (_, message) in &mut all {
@@ -195,17 +197,17 @@ async fn send_sequenced<E: Env>(
     target: &Target<'_>,
 ) -> Result<Cursor, AccountingError> {
     let (now, release) = (controller.env().clock().wall(), client.release);
-    let write = |record| {
+    let write = |record: &Record, killer| {
         Write::of_daemon(
             target.cluster,
             now,
-            Operation::Records(Messages { release, list: messages(record, target) }),
+            Operation::Records(Messages { release, list: entry_messages(record, killer, target) }),
         )
     };
     let writes: Vec<(u64, Write)> =
-        entries.iter().map(|(number, record)| (*number, write(record))).collect();
+        entries.iter().map(|(number, record, killer)| (*number, write(record, *killer))).collect();
     let at = |sequence| Cursor { epoch: window.epoch, sequence };
-    let through = at(entries.last().map_or(window.trimmed, |(number, _)| *number));
+    let through = at(entries.last().map_or(window.trimmed, |(number, ..)| *number));
     let batch = write::encode(&Batch { after: at(window.trimmed), through, writes });
     let DbdMessage::PersistRc(reply) =
         client.call_framed(&persist::build(SEQUENCED_BATCH, &batch)).await?

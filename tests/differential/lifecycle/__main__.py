@@ -18,6 +18,9 @@ from . import corpus, report, session
 from .compare import compare
 from .draw import draw_sequence
 
+# Slurm has races of its own. A sequence agrees if it does so with one of this many recordings.
+_RECORDINGS_MAX = 4
+
 
 def main() -> int:
     parser = build_parser()
@@ -88,10 +91,18 @@ def _result(arguments: Namespace, sequence: Sequence) -> Result | None:
     if arguments.record or "fault" in expected[-1]["views"]:
         return Result(sequence, expected, [], compare(expected, expected))
     last = session.stored(sequence, FLURM) if arguments.differing else None
-    if last and not compare(expected, last):
+    if last and not compare(expected, last, sequence.conf):
         return Result(sequence, expected, last, [])
     actual = session.run(sequence, slurm) if arguments.self_check else obtain(sequence, FLURM)
-    return Result(sequence, expected, actual, compare(expected, actual)) if actual else None
+    if not actual:
+        return None
+    differences = compare(expected, actual, sequence.conf)
+    if differences and not arguments.self_check and "fault" not in actual[-1]["views"]:
+        for number in range(1, _RECORDINGS_MAX):
+            other = obtain(sequence, slurm, number)
+            if other and not compare(other, actual, sequence.conf):
+                return Result(sequence, other, actual, [])
+    return Result(sequence, expected, actual, differences)
 
 
 if __name__ == "__main__":

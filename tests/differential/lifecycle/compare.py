@@ -9,8 +9,7 @@ from ..sequences import parse
 from ..sequences.compare import ABSENT, Difference
 from ..sequences.model import Step, Transcript
 from ..sequences.normalize import normalize
-from .deliberate import is_deliberate
-from .model import SUBMITTERS
+from .deliberate import Moment, Sites, rule_for
 
 OTHER = "other"
 _CLASSES = {
@@ -29,23 +28,37 @@ _VARIABLE = re.compile(
 )
 # In a node's reason: the machine's memory, and the time of slurmctld's periodic check for reboots.
 _IN_REASON = re.compile(r"(?<=reported:)\d+|(?<=reboot issued \[root@)[\w:-]+")
-# The sandbox's own variables, and the one by which FLURM finds a hook's processes without cgroups.
-_IGNORED = re.compile(r"env\.(LD_PRELOAD|DIFFERENTIAL_\w+|HWLOC_\w+|FLURM_CONTAINER)")
+# The sandbox's own variables.
+_IGNORED = re.compile(r"env\.(LD_PRELOAD|DIFFERENTIAL_\w+|HWLOC_\w+)")
 
 
 def class_of(field: str) -> str:
     return next((name for name, fields in _CLASSES.items() if re.fullmatch(fields, field)), OTHER)
 
 
-def compare(expected: Transcript, actual: Transcript) -> list[Difference]:
-    """Returns each field's first difference, up to the command at which the sites diverge."""
+def compare(
+    expected: Transcript, actual: Transcript, conf: tuple[str, ...] = ()
+) -> list[Difference]:
+    """Returns each field's first difference, up to the command at which the sites diverge.
+
+    A difference that a rule has explained stays so while both of its values are unchanged.
+    """
     first: dict[str, Difference] = {}
-    commands = (step["command"] for step in expected)
-    submissions = [command for command in commands if command.split()[1] in SUBMITTERS]
-    warned = {f"J{n}" for n, command in enumerate(submissions, 1) if "--signal" in command}
+    explained: set[Difference] = set()
+    at = Moment(conf, (), Sites({}, {}), Sites({}, {}))
     for number, steps in enumerate(zip(expected, actual, strict=False), 1):
-        for difference in _differences(number, warned, *steps):
-            first.setdefault(difference.field, difference)
+        faults = [step["views"].get("fault", "") for step in steps]
+        if any(faults):
+            return [*first.values(), Difference(number, "fault", "", *faults)]
+        before = at.after if at.after.slurm else at.before  # Nothing is recorded after `setup:`.
+        at = Moment(conf, (*at.commands, steps[0]["command"]), before, Sites(*map(records, steps)))
+        found = {one: rule_for(at, one) for one in _differences(number, at)}
+        if any(rule and rule.ends for rule in found.values()):
+            break
+        explained.update(one._replace(step=0) for one, rule in found.items() if rule)
+        for one in found:
+            if one._replace(step=0) not in explained:
+                first.setdefault(one.field, one)
         if any(map(_DIVERGENCE.fullmatch, first)):
             break
     return list(first.values())
@@ -95,21 +108,14 @@ def _without_warning_race(record: parse.Record) -> None:
     record["signals"] = " ".join(["CONT"] * continued + others)
 
 
-def _differences(
-    number: int, warned: set[str], expected: Step, actual: Step
-) -> Iterator[Difference]:
-    faults = [step["views"].get("fault", "") for step in (expected, actual)]
-    if any(faults):
-        yield Difference(number, "fault", "", *faults)
-        return
-    left, right = records(expected), records(actual)
+def _differences(number: int, at: Moment) -> Iterator[Difference]:
+    left, right = at.after
+    warned = {job for job, command in at.submissions().items() if "--signal" in command}
     for (kind, name), record in (*left.items(), *right.items()):
         if kind == "process" and warned.intersection(re.findall(r"J\d+", name)):
             _without_warning_race(record)
     for kind, name in left | right:
         for field, *values in _fields(left.get((kind, name)), right.get((kind, name))):
-            if is_deliberate(name.split()[0], field, *values):
-                continue
             # Each hook has an environment of its own.
             is_context = field.startswith("env.") or field == "cwd"
             prefix = name.split()[0] if is_context else kind

@@ -27,7 +27,7 @@ def save(results: list[Result]) -> None:
 def replay(sequence: Sequence, expected: Transcript) -> Result:
     for attempt in range(1, ATTEMPTS_MAX + 1):
         actual = session.run(sequence, FLURM)
-        differences = compare(expected, actual)
+        differences = compare(expected, actual, sequence.conf)
         if not differences or "fault" in actual[-1]["views"]:
             break
         print(f"CI: sequence {sequence.name} differs in {differences[0].field}, attempt {attempt}")

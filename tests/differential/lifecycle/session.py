@@ -42,20 +42,20 @@ def run(sequence: Sequence, side: Side) -> Transcript:
     return cast(Transcript, pickle.loads(result.stdout))
 
 
-def stored(sequence: Sequence, side: Side) -> Transcript | None:
-    path = _path(sequence, side)
+def stored(sequence: Sequence, side: Side, recording: int = 0) -> Transcript | None:
+    path = _path(sequence, side, recording)
     return cast(Transcript, store.read(path)) if path.exists() else None
 
 
-def answer(sequence: Sequence, side: Side) -> Transcript:
+def answer(sequence: Sequence, side: Side, recording: int = 0) -> Transcript:
     """Runs a sequence and stores the transcript, unless Slurm has completed it before."""
-    transcript = None if side.flurm else stored(sequence, side)
+    transcript = None if side.flurm else stored(sequence, side, recording)
     if not transcript or "fault" in transcript[-1]["views"]:
         transcript = run(sequence, side)
-        store.write(_path(sequence, side), transcript)
+        store.write(_path(sequence, side, recording), transcript)
     return transcript
 
 
-def _path(sequence: Sequence, side: Side) -> Path:
-    name = store.digest(f"{VERSION} {sequence}")
+def _path(sequence: Sequence, side: Side, recording: int) -> Path:
+    name = store.digest(f"{VERSION} {sequence}") + (f"-{recording}" if recording else "")
     return store.DIRECTORY / "lifecycle" / str(side) / f"{name}.json.gz"

@@ -51,7 +51,7 @@ class Compare(unittest.TestCase):
         def fields(state: str, *signals: str) -> list[str]:
             sides = [_transcript(_task(state=state, signals=one)) for one in signals]
             sides[0][0]["command"] = "alice: srun -t2 --signal=USR1@60"
-            return [one.field for one in compare(*sides)]
+            return [one.field for one in compare(sides[0], sides[1])]
 
         self.assertEqual(fields("running", "CONT USR1", "USR1 CONT"), [])
         self.assertEqual(fields("running", "CONT USR1", "USR1"), ["process.signals"])

@@ -169,8 +169,8 @@ pub(super) fn gpus(viewer: &Viewer<'_>, node: &Node) -> u64 {
 }
 
 pub(super) fn gpus_allocated(viewer: &Viewer<'_>, node: &Node) -> u64 {
-    let uses = viewer.cluster.gres_use(&node.conf.name).filter(|_| !node.is_down());
-    let gpus = uses.into_iter().flatten().filter(|((name, _), _)| name == "gpu");
+    let uses = viewer.cluster.held_gres(&node.conf.name).filter(|_| !node.is_down());
+    let gpus = uses.as_deref().into_iter().flatten().filter(|((name, _), _)| name == "gpu");
     gpus.map(|(_, used)| used.count).fold(0, u64::saturating_add)
 }
 

@@ -38,8 +38,9 @@ impl NodeSample {
     fn of(view: &ViewContext<'_>, node: &Node) -> Self {
         let (conf, used) = (&node.conf, view.shown_use(node));
         let gpus = view.cluster.gres_of(&conf.name).iter().filter(|part| is_gpu(&part.name));
-        let gres_used = view.cluster.gres_use(&conf.name).into_iter().flatten();
-        let gpus_used = gres_used.filter(|((name, _), _)| is_gpu(name));
+        let gres_used = view.cluster.held_gres(&conf.name);
+        let gpus_used =
+            gres_used.as_deref().into_iter().flatten().filter(|((name, _), _)| is_gpu(name));
         Self {
             name: conf.name.clone(),
             state: view.state(node),

@@ -106,7 +106,8 @@ fn with_suffix(count: u64) -> String {
 /// `GresUsed=` of a node; `None` where it has none.
 fn used(cluster: &Cluster, node: &NodeName) -> Option<String> {
     let parts = cluster.gres_of(node);
-    let in_use = cluster.gres_use(node);
+    let held = cluster.held_gres(node);
+    let in_use = held.as_deref();
     let one = |part: &GresPart| {
         let used = in_use.and_then(|used| used.get(&part.key()));
         let count = used.map_or(0, |used| used.count);

@@ -3,7 +3,10 @@
 use flurm_base::slurm::node_state;
 pub(crate) use flurm_base::slurm::node_state::PLANNED;
 use flurm_base::{BitSet, Time};
-use flurm_model::{Amounts, CoreMap, Job, Node, NodeConf, NodeFacts, NodeUse, PowerUse, Sharing};
+use flurm_model::{
+    Amounts, CoreMap, Job, Node, NodeAllocation, NodeAllocationState, NodeConf, NodeFacts,
+    NodeFlags, NodeUse, PowerUse, Sharing,
+};
 use flurm_wire::records::{Energy, ExtSensors, NodeInfo, PowerCap, SelectNodeInfo};
 use flurm_wire::{NO_VAL, NO_VAL64, Text, UnixTime};
 
@@ -13,10 +16,66 @@ impl ViewContext<'_> {
     /// Returns the node's state with the reservation, blocked and planned flags.
     pub(crate) fn state(&self, node: &Node) -> u32 {
         let name = &node.conf.name;
-        let state = self.cluster.node_state_number(node);
+        let state = self.state_without_ending_jobs(node) | self.reboot_for_job(node);
         let planned = state & 0xf != node_state::ALLOCATED && self.is_planned(name);
         let blocked = if self.cluster.is_blocked(node) { node_state::BLOCKED } else { 0 };
         state | self.reserved_state(name) | blocked | if planned { PLANNED } else { 0 }
+    }
+
+    fn state_without_ending_jobs(&self, node: &Node) -> u32 {
+        let state = self.cluster.node_state_number(node);
+        let is_mixed = state & node_state::BASE == node_state::ALLOCATED
+            && self.cluster.node_use(&node.conf.name).ending > 0
+            && self.shown_use(node).cpus < node.conf.usable_cpus();
+        if is_mixed { (state & !node_state::BASE) | node_state::MIXED } else { state }
+    }
+
+    /// Returns REBOOT_ISSUED if the node boots for a job with `--reboot`.
+    fn reboot_for_job(&self, node: &Node) -> u32 {
+        let reboots = node.flags.has(NodeFlags::POWERING_UP)
+            && self.cluster.settings().power.reboots
+            && self.cluster.jobs_on(&node.conf.name).any(|job| job.spec.reboot);
+        if reboots { NodeFlags::REBOOT_ISSUED } else { 0 }
+    }
+
+    /// The node's jobs, each with its allocation there.
+    fn shares_on(&self, node: &Node) -> Vec<(&Job, &NodeAllocation)> {
+        let name = &node.conf.name;
+        let jobs = self.cluster.jobs_on(name);
+        jobs.filter_map(|job| Some((job, job.allocation.as_ref()?.share(name)?))).collect()
+    }
+
+    /// The CPUs, cores and memory of the jobs that are not ending. slurmctld shows a job's resources
+    /// as free from its end, although its epilog still runs.
+    fn held_use(&self, node: &Node) -> NodeUse {
+        let mut used = self.cluster.node_use(&node.conf.name);
+        if used.ending == 0 {
+            return used;
+        }
+        let mut cores = BitSet::new();
+        for (job, share) in self.shares_on(node) {
+            if share.state != NodeAllocationState::Held {
+                used.cpus = used.cpus.saturating_sub(share.cpus);
+                used.memory_mb = used.memory_mb.saturating_sub(share.memory_mb);
+                used.whole_node_jobs = used.whole_node_jobs.saturating_sub(share.whole_node.into());
+            } else if !job.gives_cpus_away() {
+                cores.union_with(&share.cores);
+            }
+        }
+        NodeUse { cores: u32::try_from(cores.len()).unwrap_or(u32::MAX), ..used }
+    }
+
+    /// `LastBusyTime`. For slurmctld a node is idle from the end of its last running job.
+    fn last_busy(&self, node: &Node) -> Option<Time> {
+        let used = self.cluster.node_use(&node.conf.name);
+        if used.ending == 0 || used.jobs > used.ending {
+            return node.last_busy;
+        }
+        let ends = self.shares_on(node).into_iter().filter_map(|(_, share)| match share.state {
+            NodeAllocationState::Ending { since } => Some(since),
+            NodeAllocationState::Held | NodeAllocationState::Freed => None,
+        });
+        node.last_busy.map(|busy| ends.fold(busy, Time::max))
     }
 
     /// Reports a DOWN node as unused, as slurmctld does. Otherwise clients would show it as MIXED
@@ -25,7 +84,7 @@ impl ViewContext<'_> {
         if node.is_down() {
             return NodeUse::default();
         }
-        let used = self.cluster.node_use(&node.conf.name);
+        let used = self.held_use(node);
         let cpus = match used.cores {
             // The cores of `--core-spec` count as allocated.
             1.. if used.whole_node_jobs > 0 => u32::MAX,
@@ -40,8 +99,12 @@ impl ViewContext<'_> {
     fn alloc_tres(&self, node: &Node, used: &NodeUse) -> Option<String> {
         // A suspended job keeps its memory and GRES.
         self.cluster.jobs_on(&node.conf.name).next().filter(|_| !node.is_down())?;
-        let gres = self.cluster.allocated_gres(&node.conf.name);
-        let amounts = Amounts { cpus: used.cpus.into(), memory_mb: used.memory_mb, ..gres };
+        let mut amounts =
+            Amounts { cpus: used.cpus.into(), memory_mb: used.memory_mb, ..Amounts::default() };
+        let gres = self.cluster.held_gres(&node.conf.name);
+        for ((name, kind), held) in gres.as_deref().into_iter().flatten() {
+            amounts.add_gres(name, kind.as_deref(), held.count);
+        }
         Some(self.tres_text(&amounts)).filter(|text| !text.is_empty())
     }
 
@@ -87,7 +150,7 @@ impl ViewContext<'_> {
             suspend_time: limit(self.cluster.suspend_time(&conf.name)),
             boot_time: unix(facts.boot),
             resume_after: unix(node.resume_at),
-            last_busy: unix(node.last_busy),
+            last_busy: unix(self.last_busy(node)),
             reason_time: unix(node.reason_at),
             slurmd_start_time: unix(facts.daemon_start),
             select_nodeinfo: SelectNodeInfo {

@@ -5,6 +5,7 @@ pub(crate) mod dynamic;
 mod exclusive_blocks;
 pub(crate) mod fabric;
 pub(crate) mod fence;
+mod held_gres;
 mod last_busy;
 pub(crate) mod lifecycle;
 pub(crate) mod power;

@@ -370,9 +370,27 @@ fn reboot_from_controller_runs_the_program_once_for_the_nodes_of_a_job() {
     let id = root.sbatch(&["--reboot", "-N2"], "exit 0");
     wait_calls(&cluster, &["reboot n[1-2]"]);
     for node in ["n1", "n2"] {
+        assert!(root.node(node).get("State").contains("REBOOT_ISSUED"));
         power_off(&cluster, node);
         cluster.boot(node);
     }
     assert_eq!(ended(&root, id).get("JobState"), "COMPLETED");
     wait_calls(&cluster, &["reboot n[1-2]"]);
+}
+
+#[test]
+fn a_completing_node_shows_no_resources_of_its_ending_job() {
+    let shape = ClusterSpec::small().line("Epilog=FOLDER/epilog");
+    let epilog = "while [ ! -e WORK/go ]; do sleep 0.1; done";
+    let cluster = prepared(&shape, &[("epilog", epilog)]);
+    let root = cluster.client();
+    root.sbatch(&["-w", "n1"], "true");
+    eventually("n1 is completing", || {
+        let node = root.node("n1");
+        if node.get("State") == "IDLE+COMPLETING" { Ok(()) } else { Err(node) }
+    });
+    let node = root.node("n1");
+    assert_eq!((node.get("CPUAlloc"), node.get("AllocMem")), ("0", "0"));
+    fs::write(cluster.work().join("go"), "").unwrap();
+    cluster.wait_idle();
 }

@@ -2,6 +2,7 @@
 
 use flurm_base::Time;
 use flurm_model::{Cluster, Command, Errno, InitialState, Node, NodeChanges, NodeConf, NodeFlags};
+use flurm_wire::Errno as WireErrno;
 use flurm_wire::records::{NodeRegistration, UpdateNode};
 
 use crate::node::control;
@@ -35,12 +36,17 @@ fn line(text: &str, cluster: &Cluster) -> Result<Vec<NodeConf>, Refused> {
 }
 
 pub(crate) fn create(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<Decision, Refused> {
-    let nodes = line(msg.extra.as_deref().unwrap_or(""), cluster)?;
+    let nodes = line(msg.extra.as_deref().unwrap_or(""), cluster)
+        .map_err(|refused| Refused { errno: WireErrno::SLURM_ERROR.0, ..refused })?;
     let comes_later =
         |node: &NodeConf| matches!(node.initial, InitialState::Future | InitialState::Cloud);
     if !nodes.iter().all(comes_later) {
         let text = "Only State=FUTURE and State=CLOUD allowed for nodes created by scontrol";
         return Err(Refused::because(Errno::InvalidNodeState.number(), text));
+    }
+    if let Some(known) = nodes.iter().find(|node| cluster.node(&node.name).is_some()) {
+        let text = format!("Node already exists in the node table ({})", known.name);
+        return Err(Refused::because(WireErrno::ESLURM_NODE_ALREADY_EXISTS.0, text));
     }
     Ok(Decision::Propose(Box::new(Command::CreateNodes { at: now, nodes }), ReplyKind::Code))
 }

@@ -62,7 +62,7 @@ fn scontrol_creates_cloud_nodes() {
     let state = root.node("f1").get("State").to_owned();
     assert!(state.contains("CLOUD") && state.contains("POWERED_DOWN"), "{state}");
     let again = root.run("scontrol", &["create", "NodeName=f1", "CPUs=4", "State=CLOUD"]);
-    assert!(against_slurm() || again.status != 0, "{again:?}");
+    assert!(against_slurm() || again.err.contains("already exists in the node table"), "{again:?}");
     root.run("scontrol", &["delete", "NodeName=f1"]).ok();
     assert_ne!(root.run("scontrol", &["show", "node", "f1"]).status, 0);
 }

@@ -33,6 +33,8 @@ impl Cluster {
             return compat_rules::redefine_node(self, cx, conf, index);
         }
         let (at, used) = (cx.at, self.node_use(&conf.name));
+        // slurmctld starts anew, and counts a node as idle from its next registration.
+        let restarts_idle_time = by_order && self.is_vacant(&conf.name);
         self.change_node(cx, &conf.name, |node| {
             let before = node.configured.initial;
             let changed = (node.configured != *conf).then(|| with_cloud_location(node, conf));
@@ -43,6 +45,9 @@ impl Cluster {
             }
             if by_order || before != conf.initial {
                 apply_configured_state(at, node);
+            }
+            if restarts_idle_time && node.base == NodeBase::Up && !node.is_away() {
+                node.last_busy = Some(at);
             }
         });
     }

@@ -3,7 +3,8 @@
 use flurm_base::JobId;
 
 use crate::cluster::apply::Context;
-use crate::{CLUSTER_VERSION_LIMITS, Cluster, JobBase, NodeFlags, NodeName, compat_rules};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
+use crate::{CLUSTER_VERSION_LIMITS, Cluster, JobBase, Node, NodeFlags, NodeName, compat_rules};
 
 impl Cluster {
     /// Sets the time of a node that a job has left.
@@ -11,7 +12,24 @@ impl Cluster {
         if self.version() < CLUSTER_VERSION_LIMITS {
             return compat_rules::stamp_node(self, cx, name);
         }
-        self.stamp_if_idle(cx, name);
+        if !self.was_stamped_at_failure(name) {
+            self.stamp_if_idle(cx, name);
+        }
+    }
+
+    /// Whether a node is DOWN, and so idle since its jobs failed and not since their cleanup.
+    fn was_stamped_at_failure(&self, name: &NodeName) -> bool {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return false;
+        }
+        self.nodes.get(name).is_some_and(Node::is_down)
+    }
+
+    /// Sets the time of a node whose jobs have just failed.
+    pub(super) fn stamp_failed_node(&mut self, cx: &mut Context<'_>, name: &NodeName) {
+        if self.was_stamped_at_failure(name) {
+            self.stamp_if_idle(cx, name);
+        }
     }
 
     /// Sets the time of a node that is powered up, unless a job runs there.

@@ -255,8 +255,11 @@ impl Cluster {
     /// Fails all attempts on a node. Their resources stay allocated until termination is confirmed.
     pub(crate) fn fail_jobs_on(&mut self, cx: &mut Context<'_>, name: &NodeName) {
         let ids: Vec<JobId> = self.jobs_on(name).map(|job| job.id).collect();
-        for id in ids {
+        for &id in &ids {
             self.fail_on_node(cx, id, name);
+        }
+        if !ids.is_empty() {
+            self.stamp_failed_node(cx, name);
         }
     }
 

@@ -630,3 +630,34 @@ fn reconfigure_applies_the_configured_state() {
     fixture.configure(with(InitialState::Down, true));
     assert_eq!(fixture.state(job), "Pending+COMPLETING");
 }
+
+fn last_busy(fixture: &Fixture, node: &str) -> Option<Time> {
+    fixture.cluster.node(node).expect("exists").last_busy
+}
+
+#[test]
+fn reconfigure_restarts_the_idle_time_of_idle_nodes() {
+    let mut fixture = Fixture::new(2);
+    fixture.runs("n1");
+    let before = ["n1", "n2"].map(|node| last_busy(&fixture, node));
+    fixture.passes(10);
+    fixture.configure(config(2));
+    assert_eq!(["n1", "n2"].map(|node| last_busy(&fixture, node)), before);
+    fixture.configure(Config { by_order: true, ..config(2) });
+    let after = ["n1", "n2"].map(|node| last_busy(&fixture, node));
+    assert_eq!(after, [before[0], Some(fixture.now)]);
+}
+
+#[test]
+fn a_down_node_is_idle_from_the_failure_of_its_jobs() {
+    let mut fixture = Fixture::new(1);
+    let job = fixture.runs("n1");
+    let attempt = fixture.attempt(job);
+    fixture.passes(10);
+    let failed = fixture.now;
+    fixture.operator("n1", NodeStateChange::Down);
+    fixture.passes(10);
+    fixture.epilog_of(job, attempt, "n1");
+    assert_eq!(fixture.cluster.jobs_on("n1").count(), 0);
+    assert_eq!(last_busy(&fixture, "n1"), Some(failed));
+}

@@ -47,6 +47,10 @@ impl Node {
         self.last_busy = None;
         self.features_active = None;
         self.instance = Default::default();
+        self.energy = None;
+        if let Some(facts) = &mut self.facts {
+            facts.cpu_load = Some(0);
+        }
     }
 
     pub(super) fn begin_power_up(&mut self, at: Time) {

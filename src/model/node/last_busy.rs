@@ -32,6 +32,14 @@ impl Cluster {
         }
     }
 
+    /// Sets the time of a node that a job has left without a cleanup there.
+    pub(super) fn stamp_unconfirmed_node(&mut self, cx: &mut Context<'_>, name: &NodeName) {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return;
+        }
+        self.stamp_if_idle(cx, name);
+    }
+
     /// Sets the time of a node that is powered up, unless a job runs there.
     pub(crate) fn stamp_if_idle(&mut self, cx: &mut Context<'_>, name: &NodeName) {
         if self.version() < CLUSTER_VERSION_LIMITS {

@@ -91,6 +91,7 @@ impl Cluster {
         let freed = shares.filter(|share| !share.is_open() && open.contains(&share.node));
         let names: Vec<NodeName> = freed.map(|share| share.node.clone()).collect();
         for name in names {
+            self.stamp_unconfirmed_node(cx, &name);
             if self.nodes.get(&name).is_some_and(Node::is_answered_for) {
                 self.note_orphans(cx, &name, &[orphan]);
             }

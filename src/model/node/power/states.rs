@@ -89,8 +89,11 @@ impl Node {
         }
         let down = NodeFlags::POWERED_DOWN | NodeFlags::POWERING_DOWN;
         let up = NodeFlags::POWERING_UP | NodeFlags::POWER_UP | NodeFlags::REBOOT_ISSUED;
+        // After a reboot, only the return to service sets the time.
+        if !self.flags.has(NodeFlags::REBOOT_ISSUED) {
+            self.last_busy = Some(at);
+        }
         self.flags.set(down | up, false);
-        self.last_busy = Some(at);
         self.power.untold = None;
     }
 

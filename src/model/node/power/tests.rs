@@ -380,3 +380,23 @@ fn an_unexpected_reboot_cancels_a_requested_one() {
     assert_eq!(state(&fixture, "n1"), (1, 0));
     assert_eq!(reason(&fixture, "n1"), "Node unexpectedly rebooted");
 }
+
+#[test]
+fn a_node_that_stays_down_after_its_reboot_keeps_its_last_busy_time() {
+    let mut fixture = Fixture::new(1);
+    let last_busy = |fixture: &Fixture| fixture.cluster.node("n1").expect("it exists").last_busy;
+    let before = last_busy(&fixture);
+    reboots(&mut fixture, "n1", false, Some(next_states::DOWN));
+    apply_due(&mut fixture);
+    fixture.passes(5);
+    boots(&mut fixture, "n1");
+    assert_eq!((state(&fixture, "n1"), last_busy(&fixture)), ((1, 0), before));
+}
+
+#[test]
+fn a_job_that_ends_before_its_launch_has_made_its_node_busy() {
+    let (mut fixture, job) = first_cloud_boot();
+    fixture.passes(5);
+    fixture.cancels(job, ALICE);
+    assert_eq!(fixture.cluster.node("n1").expect("it exists").last_busy, Some(fixture.now));
+}

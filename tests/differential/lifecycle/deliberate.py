@@ -165,6 +165,14 @@ RULES = (
         lambda _, found: found.expected == ABSENT,
     ),
     Rule(
+        "power-program-environment",
+        "`SLURM_CLUSTER_NAME` for power and reboot programs,"
+        " and `SLURMD_NODENAME` for the `RebootProgram` of a node",
+        r"(Suspend|Resume|ResumeFail|Reboot)Program\.env\.SLURM_CLUSTER_NAME"
+        r"|RebootProgram\.env\.SLURMD_NODENAME",
+        lambda _, found: found.expected == ABSENT,
+    ),
+    Rule(
         "task-epilog-environment",
         "Environment of task epilogs",
         r"TaskEpilog\.env\..*",

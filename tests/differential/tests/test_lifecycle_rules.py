@@ -57,6 +57,13 @@ _CASES = {
         "hook/Prolog_J1_on_n1 env.FLURM_CONTAINER=a",
         (("CONTAINER", "OTHER"),),
     ),
+    "power-program-environment": _Case(
+        "",
+        "root: wait 1",
+        "hook/ResumeProgram_n1",
+        "hook/ResumeProgram_n1 env.SLURM_CLUSTER_NAME=a",
+        (("SLURM_CLUSTER_NAME", "SLURMD_NODENAME"), ("ResumeProgram", "Prolog")),
+    ),
     "task-epilog-environment": _Case(
         "",
         "root: wait 1",

@@ -6,6 +6,7 @@
 
 use flurm_base::{JobId, Time};
 
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, Reason, enforce, priority_flags};
 
 impl Job {
@@ -48,6 +49,23 @@ impl Cluster {
             Reason::ArrayTaskLimit => *since > now,
             _ => true,
         })
+    }
+
+    /// The begin time that stays a job's `EligibleTime` when its dependency is evaluated, although
+    /// it has come. Slurm clears it only in a later second, while the job waits and is not held.
+    pub(crate) fn begin_kept_by_evaluation(
+        &self,
+        at: Time,
+        job: &Job,
+        has_failed: bool,
+    ) -> Option<Time> {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return None;
+        }
+        let has_come = |begin: &Time| job.submit < *begin && *begin <= at;
+        let begin = job.spec.begin.filter(has_come).filter(|begin| job.eligible == Some(*begin))?;
+        let was_tested = job.reason != Reason::DependencyNeverSatisfied && begin.secs() < at.secs();
+        (job.hold != Hold::None || has_failed && !was_tested).then_some(begin)
     }
 
     /// Forgets a begin time that has passed while the job's array was at its throttle.

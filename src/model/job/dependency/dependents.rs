@@ -7,6 +7,7 @@ use flurm_base::{JobId, Time, work};
 use imbl::{OrdMap, OrdSet};
 
 use crate::cluster::apply::Context;
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::array::Tally;
 use crate::job::dependency::{Progress, evaluate};
 use crate::{
@@ -208,6 +209,7 @@ impl Cluster {
         }
         let at = cx.at;
         self.split_corresponding(cx, id, self.jobs[&id].base == JobBase::Pending);
+        self.split_behind_one_job(cx, id);
         let job = &self.jobs[&id];
         let Some(depends) = job.depends.as_ref().filter(|_| job.base == JobBase::Pending) else {
             return;
@@ -239,6 +241,7 @@ impl Cluster {
         let reason = next.reason(at);
         let never = reason == Some(Reason::DependencyNeverSatisfied);
         let newly_failed = never && job.reason != Reason::DependencyNeverSatisfied;
+        let kept_begin = self.begin_kept_by_evaluation(at, job, never);
         let kills = job.spec.kill_on_invalid_dependency;
         let kills = kills.unwrap_or(self.settings.kill_invalid_dependency);
         self.change_job(at, id, |job, _| {
@@ -255,6 +258,9 @@ impl Cluster {
         });
         cx.events.push(Event::JobChanged(id));
         self.update_eligibility(at, id);
+        if kept_begin.is_some() {
+            self.change_job(at, id, |job, _| job.eligible = kept_begin);
+        }
         if newly_failed {
             self.queue_mail(at, id, crate::mail_types::INVALID_DEPEND);
         }
@@ -396,10 +402,7 @@ impl Cluster {
         });
         let mut due: BTreeSet<u32> = over.map(|(task, _)| *task).collect();
         if splits_all {
-            let split = self.index.arrays[&array.job].tally.pending.saturating_sub(1);
-            due.extend(
-                array.undivided.iter().take(CORRESPONDING_TASKS.saturating_sub(split) as usize),
-            );
+            due.extend(array.undivided.iter().take(self.tasks_to_split(array.job)));
         }
         let all = array.undivided.count() as usize;
         for (nth, task) in due.into_iter().enumerate() {
@@ -410,6 +413,35 @@ impl Cluster {
             let Ok(own) = self.split_task(cx, id, task) else { return };
             self.evaluate_dependencies(cx, own);
         }
+    }
+
+    /// Splits off the next few tasks of an array whose `aftercorr` waits for a single job or task.
+    fn split_behind_one_job(&mut self, cx: &mut Context<'_>, id: JobId) {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return;
+        }
+        let job = &self.jobs[&id];
+        let (Some(depends), Some(array)) = (&job.depends, &job.array) else { return };
+        let waits = |one: &Dependency| {
+            one.kind == DependencyKind::AfterCorr
+                && one.tasks != DependencyTasks::All
+                && one.state == DependencyState::Waits
+                && self.state_of(job, one).0 == DependencyState::Waits
+        };
+        if job.base != JobBase::Pending || array.task.is_some() || !depends.list.iter().any(waits) {
+            return;
+        }
+        let due: Vec<u32> = array.undivided.iter().take(self.tasks_to_split(array.job)).collect();
+        for task in due {
+            let Ok(own) = self.split_task(cx, id, task) else { return };
+            self.evaluate_dependencies(cx, own);
+        }
+    }
+
+    /// How many more pending tasks of an array get their own records because of `aftercorr`.
+    fn tasks_to_split(&self, array: JobId) -> usize {
+        let split = self.index.arrays[&array].tally.pending.saturating_sub(1);
+        CORRESPONDING_TASKS.saturating_sub(split) as usize
     }
 
     /// Re-evaluates the jobs that depend on job `id`, except those in `settled`. Defers those

@@ -1,6 +1,6 @@
 //! Tests of dependency parsing and evaluation.
 
-use flurm_base::JobId;
+use flurm_base::{JobId, Span};
 
 use super::Dependencies;
 use crate::test_support::{ALICE, Fixture, ROOT, spec};
@@ -121,7 +121,7 @@ fn the_scheduler_wakes_at_the_delay_that_decides_a_list() {
             fixture.begins(job);
         }
         fixture.submit_dependent(list);
-        let due = fixture.now + flurm_base::Span::secs(secs);
+        let due = fixture.now + Span::secs(secs);
         fixture.passes(secs - 1);
         assert_eq!(fixture.cluster.begin_next(fixture.now), Some(due), "{list}");
     }
@@ -136,7 +136,7 @@ fn after_waits_for_the_start_and_so_many_minutes() {
     fixture.begins(first);
     assert_eq!(fixture.dependency_status(at_once), free());
     assert_eq!(fixture.dependency_status(later), waiting("after:1+5(unfulfilled)"));
-    let due = fixture.now + flurm_base::Span::secs(300);
+    let due = fixture.now + Span::secs(300);
     assert_eq!(fixture.cluster.begin_next(fixture.now), Some(due));
     fixture.passes(299);
     assert!(fixture.job(later).dependency_reason(fixture.now).is_some());
@@ -207,6 +207,50 @@ fn corresponding_tasks_follow_one_by_one() {
         assert_eq!(fixture.dependency_status(JobId(after_two)), never("aftercorr:1_*(failed)"));
         assert_eq!(fixture.dependency_status(second).0, Reason::Dependency);
     }
+}
+
+#[test]
+fn aftercorr_on_a_plain_job_splits_the_array() {
+    for (version, expected) in
+        [(26, &["1", "2_[1-3]"][..]), (crate::FORMAT_VERSION, &["1", "2_3", "2_1", "2_2"][..])]
+    {
+        let mut fixture = Fixture::at(version, 2);
+        fixture.submits();
+        let last = fixture.try_submit(array(after("aftercorr:1"), "1-3")).expect("accepted");
+        let names: Vec<String> = fixture.cluster.jobs().map(crate::Job::name_in_words).collect();
+        assert_eq!(names, expected);
+        assert_eq!(fixture.job(last).reason, Reason::Dependency);
+    }
+}
+
+#[test]
+fn a_dependency_that_fails_in_the_second_of_the_begin_time_keeps_it() {
+    for (version, seconds, is_kept) in
+        [(26, 180, false), (crate::FORMAT_VERSION, 180, true), (crate::FORMAT_VERSION, 181, false)]
+    {
+        let mut fixture = Fixture::at(version, 2);
+        let (target, begin) = (fixture.submits(), fixture.now + Span::secs(180));
+        let mut deferred = after("afterok:1");
+        deferred.begin = Some(begin);
+        let id = fixture.try_submit(deferred).expect("accepted");
+        fixture.passes(seconds);
+        fixture.cancels(target, ALICE);
+        assert_eq!(fixture.job(id).reason, Reason::DependencyNeverSatisfied);
+        assert_eq!(fixture.job(id).eligible, is_kept.then_some(begin), "{version} {seconds}");
+    }
+}
+
+#[test]
+fn a_held_job_keeps_its_begin_time_when_its_dependency_is_met() {
+    let mut fixture = Fixture::at(crate::FORMAT_VERSION, 2);
+    let (target, begin) = (fixture.submits(), fixture.now + Span::secs(180));
+    let mut deferred = after("afterany:1");
+    deferred.begin = Some(begin);
+    let id = fixture.try_submit(deferred).expect("accepted");
+    assert_eq!(fixture.holds(id, ALICE), Reply::Done);
+    fixture.passes(240);
+    fixture.cancels(target, ALICE);
+    assert_eq!(fixture.job(id).eligible, Some(begin));
 }
 
 #[test]

@@ -67,7 +67,8 @@ impl Job {
     /// so it follows the tasks that were split off, although their IDs are higher.
     pub fn queued_at(&self) -> Time {
         let own = self.array.as_ref().filter(|array| array.job == self.id);
-        let is_last = own.is_some_and(|it| it.task.is_some() || self.accrue == Some(NOT_ACCRUING));
+        let is_behind = self.restarts > 0 || self.accrue == Some(NOT_ACCRUING);
+        let is_last = own.is_some_and(|it| it.task.is_some() || is_behind);
         let is_split = own.is_none() && self.array.is_some() && self.restarts == 0;
         Time(self.submit.0.saturating_add(i64::from(is_last) - i64::from(is_split)))
     }

@@ -268,6 +268,19 @@ fn requeue_mail_of_an_array_is_sent_at_its_end() {
 }
 
 #[test]
+fn requeued_tasks_keep_their_order() {
+    let mut fixture = Fixture::new(2);
+    let last = fixture.submits_array("1-2", None);
+    let first = fixture.starts_one(last, "n1").unwrap();
+    fixture.launches(first, "n1");
+    fixture.cancels(last, ALICE);
+    assert_eq!(fixture.requeues(first), Reply::Done);
+    fixture.epilog(first, "n1");
+    assert_eq!(fixture.requeues(last), Reply::Done);
+    assert!(fixture.job(first).queued_at() < fixture.job(last).queued_at());
+}
+
+#[test]
 fn a_new_qos_for_an_array_is_no_error_for_its_running_tasks() {
     let cases = [(26, "1: JobNotPending"), (crate::FORMAT_VERSION, "1")];
     for (version, outcome) in cases {

@@ -46,6 +46,7 @@ class Clock:
 
     def __init__(self, directory: Path, side: Side) -> None:
         self.has_flurmctld = self._has_flurmd = side.flurm
+        self._round_ms = _FLURM_ROUND_MS
         (directory / "clock").write_bytes(bytes(_CLOCK_BYTES))
         (directory / "clock").chmod(0o666)
         with (directory / "clock").open("r+b") as file:
@@ -69,10 +70,14 @@ class Clock:
         self._shared[0] += 60
         self._shared[1] += _FLURM_MINUTE_MS
 
+    def review_limits_in_each_round(self) -> None:
+        """Makes flurmctld's periodic check of limits due whenever Slurm's would run."""
+        self._round_ms = _FLURM_MINUTE_MS
+
     def unblock(self) -> None:
         """Lets time pass for flurmctld if nothing else can happen, to end a pause in a request."""
         if self.has_flurmctld and self._is_idle():
-            self._tick()
+            self._tick(_FLURM_ROUND_MS)
 
     def wake_threads(self) -> None:
         """Ends every timed wait of a slurmctld that is shutting down.
@@ -87,15 +92,15 @@ class Clock:
         while select.select([self._wake], [], [], 0)[0]:
             os.read(self._wake, 4096)
 
-    def _tick(self) -> None:
-        self._shared[1] += _FLURM_ROUND_MS
+    def _tick(self, milliseconds: int) -> None:
+        self._shared[1] += milliseconds
         os.write(self._wake, b"t")
 
     def run_timers(self) -> None:
         """Makes the controller do all of its periodic work once."""
         self.wait_until_idle()
         if self.has_flurmctld:
-            self._tick()
+            self._tick(self._round_ms)
             self.wait_until_idle()
             return
         for thread in _SLURM_PRIORITIES + _SLURM_PASSES:

@@ -13,6 +13,9 @@ from .clock import Clock, wait_until
 from .daemons import Daemons
 from .jobs import Jobs
 
+# The limits that flurmctld enforces in a periodic check.
+_REVIEWED_LIMITS = r"(Grp|Max)TRESMins|GrpWall|JobsAccrue"
+
 
 class Runner:
     """A site whose daemons have not started yet."""
@@ -24,6 +27,8 @@ class Runner:
         """After a crash or a timeout, the transcript ends with the view `fault`."""
         transcript: Transcript = []
         dice, command = Dice(str(sequence)), sequence.commands[0]
+        if re.search(_REVIEWED_LIMITS, str(sequence)):
+            self._clock.review_limits_in_each_round()
         try:
             self._daemons.start(sequence.cluster)
             for line, following in zip(

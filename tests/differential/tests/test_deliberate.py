@@ -53,7 +53,44 @@ _DENIED = {"status": "1", "stderr": "J1_[2]: Invalid user id"}
 _RUNS = "JobState=RUNNING"
 _SHARES = "Account|User|RawUsage|EffectvUsage\nlab|alice|60|"
 _RECORDS = "JobID|State\nJ1|PENDING\n"
+_LIMITED = "Reason=AssocMaxWallDurationPerJobLimit TimeLimit="
+_ONE_WAITS = _queue(_job(f"{_LIMITED}60", "J1_1"), _job(f"{_RUNS} TimeLimit=3", "J1_2"))
+_BOTH_WAIT = _queue(_job(f"{_LIMITED}60", "J1_1"), _job(f"{_LIMITED}3", "J1_2"))
+_ON_N2 = f"{_RUNS} NodeList=n2"
+_SIGNALLED = (_job("JobState=FAILED", "J1_1"), _job("", "J1_2-3"))
 _CASES = {
+    "array-usage-under-basic-priority": _Case(
+        (_qos("GrpTRESMins=cpu=6"), _Step("root: wait 1", _ONE_WAITS, _BOTH_WAIT)),
+        (("basic", "multifactor"), ("GrpTRESMins", "GrpTRES"), ("TimeLimit=60", "TimeLimit=3")),
+        "PriorityType=priority/basic",
+    ),
+    "skipped-array-task": _Case(
+        (_Step("root: wait 1", _BOTH_WAIT, _ONE_WAITS),),
+        (("TimeLimit=60", "TimeLimit=3"), ("AssocMaxWallDurationPerJobLimit", "Resources")),
+    ),
+    "counted-node-of-other-kind": _Case(
+        (
+            _qos("MaxTRESPerUser=node=1"),
+            _Step(
+                "alice: sbatch",
+                _queue(_job(_ON_N2), _job("", "J2")),
+                _queue(_job(_ON_N2), _job(_ON_N2, "J2")),
+            ),
+        ),
+        (("node=1", "cpu=1"), (" Features=fast", "")),
+        "NodeName=n1 CPUs=4\nNodeName=n2 CPUs=4 Features=fast",
+    ),
+    "signal-beside-pending-tasks": _Case(
+        (
+            _Step("alice: sbatch -a 1-3", _queue(_job(_RUNS, "J1_1"), _job("", "J1_2-3"))),
+            _Step(
+                "alice: scancel -b -s USR1 J1_1",
+                _queue(*_SIGNALLED, status="229"),
+                _queue(*_SIGNALLED),
+            ),
+        ),
+        (("-b -s USR1 ", ""), ("J1_2-3", "J2_2-3"), ("229", "210")),
+    ),
     "partly-applied-update": _Case(
         (
             _Step("alice: sbatch", _queue(_job("NumCPUs=8 Nice=0"))),
@@ -91,6 +128,22 @@ _CASES = {
             ),
         ),
         (("sacctmgr -i modify user", "scontrol hold"), ("release J1", "release J2")),
+    ),
+    "held-with-failed-dependency": _Case(
+        (
+            *_after(
+                "Reason=DependencyNeverSatisfied",
+                "alice: scontrol hold J1",
+                "Reason=JobHeldAdmin",
+                "Reason=JobHeldAdmin",
+            ),
+            _Step(
+                "alice: scontrol release J1",
+                _queue(_job("Reason=JobHeldAdmin"), status="1", stderr="Access/permission denied"),
+                _queue(_job("Reason=DependencyNeverSatisfied")),
+            ),
+        ),
+        (("NeverSatisfied", ""), ("alice: scontrol hold", "root: scontrol hold")),
     ),
     "requeued-while-suspended": _Case(
         (
@@ -237,7 +290,7 @@ def _compare(case: _Case, change: tuple[str, str] = ("", "")) -> tuple[list[str]
 
     expected = [step(one.command, one.slurm) for one in case.steps]
     actual = [step(one.command, one.flurm or one.slurm) for one in case.steps]
-    sequence = Sequence("case", (case.conf.replace(*change),), ())
+    sequence = Sequence("case", tuple(case.conf.replace(*change).splitlines()), ())
     found, rules = compare_with_rules(sequence, expected, actual)
     return [one.field for one in found], rules
 

@@ -34,9 +34,26 @@ class Site:
     def errors(self) -> str:
         return self.views.get("stderr", "")
 
+    def jobs_of(self, own: str, state: str) -> list[Record]:
+        """The records of a submission that are in a state."""
+        named = (record for name, record in self.jobs.items() if submission(name) == own)
+        return [record for record in named if record["JobState"] == state]
+
     def records(self, view: str, kind: str) -> dict[str, Record]:
         found = parse.records(view, self.views.get(view, ""), "") if self.views.get(view) else {}
         return {name: record for (own, name), record in found.items() if own == kind}
+
+
+def running_only_on(site: Site, other: Site) -> Iterator[tuple[str, Record]]:
+    """The jobs, with their submissions, that have just started on `site` and wait on `other`."""
+    for name, record in site.jobs.items():
+        own = submission(name)
+        states = (
+            jobs.get(name, {}).get("JobState", "PENDING") for jobs in (site.before, other.jobs)
+        )
+        has_started = record["JobState"] == "RUNNING" and set(states) == {"PENDING"}
+        if has_started and other.jobs_of(own, "PENDING"):
+            yield own, record
 
 
 class Job(NamedTuple):

@@ -5,7 +5,8 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from ..compare import Difference, submission
-from .moment import Job, Moment
+from ..parse import Record
+from .moment import Job, Moment, running_only_on
 
 EVERY_RECORD = "*"
 _CHANGE_OF_LIMITS = r"sacctmgr .*(modify|delete) |(POST|DELETE) /slurmdb/"
@@ -67,6 +68,17 @@ def _held_over_new_limit(at: Moment) -> set[str]:
         if at.runs(_CHANGE_OF_LIMITS)
         and job.before.get("Reason") == "JobHeldUser"
         and job.values("Reason") == ("JobHeldAdmin", "JobHeldUser")
+    }
+
+
+def _held_with_failed_dependency(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if at.runs(rf"scontrol hold {job.submission}(?!\d)")
+        and job.before.get("Reason") == "DependencyNeverSatisfied"
+        and job.values("Reason") == ("JobHeldAdmin", "JobHeldAdmin")
+        and at.commands[-1].startswith(job.slurm["UserId"].partition("(")[0] + ":")
     }
 
 
@@ -186,6 +198,59 @@ def _usage_under_basic_priority(at: Moment) -> set[str]:
     return {it.submission for it in at.jobs() if is_limited(it) or has_next_qos(it) or is_ended(it)}
 
 
+def _share_one_reason(pending: list[Record]) -> bool:
+    """Whether an array's records with different time limits all show the same limit as reason."""
+    reasons, limits = (
+        {record.get(key, "") for record in pending} for key in ("Reason", "TimeLimit")
+    )
+    return len(limits) > 1 and len(reasons) == 1 and reasons.pop().startswith(("Assoc", "QOS"))
+
+
+def _array_usage_under_basic_priority(at: Moment) -> set[str]:
+    """As above, for a task that shows the reason of an earlier one."""
+    return {
+        own
+        for own, _ in running_only_on(at.slurm, at.flurm)
+        if at.has_setting("PriorityType=priority/basic")
+        and at.has_run("sacctmgr .* Grp(TRESMins|Wall)=")
+        and _share_one_reason(at.flurm.jobs_of(own, "PENDING"))
+    }
+
+
+def _skipped_array_task(at: Moment) -> set[str]:
+    def has_qos_list(record: Record) -> bool:
+        return "ArrayTaskId" in record and "," in record["QOS"]
+
+    return {
+        own
+        for own, _ in running_only_on(at.flurm, at.slurm)
+        if _share_one_reason(pending := at.slurm.jobs_of(own, "PENDING"))
+        or (all(map(has_qos_list, pending)) and at.has_run(r"sacctmgr .*\bqos .* (Max|Grp|Min)"))
+    }
+
+
+def _counted_node_of_other_kind(at: Moment) -> set[str]:
+    def is_counted(started: Record) -> bool:
+        return any(
+            all(record[key] == started[key] for key in ("JobState", "UserId", "NodeList"))
+            for record in at.slurm.jobs.values()
+        )
+
+    kinds = {line.partition(" ")[2] for line in at.conf if line.startswith("NodeName=")}
+    is_limited = at.has_run(r"sacctmgr .* (GrpTRES|MaxTRESPer(User|Account))=\S*\bnode=")
+    started = running_only_on(at.flurm, at.slurm)
+    return {own for own, record in started if len(kinds) > 1 and is_limited and is_counted(record)}
+
+
+def _signal_beside_pending_tasks(at: Moment) -> set[str]:
+    task = re.search(r"scancel .*(?:-s |--signal=).* (J\d+_\d+)$", at.commands[-1])
+    if not task or at.slurm.before.get(task[1], {}).get("JobState") != "RUNNING":
+        return set()
+    own = submission(task[1])
+    others = (record for name, record in at.slurm.before.items() if submission(name) == own)
+    return {own} if any(record["JobState"] == "PENDING" for record in others) else set()
+
+
 def _backfilled_without_reserving(at: Moment) -> set[str]:
     return {
         job.submission
@@ -303,6 +368,12 @@ RULES = (
         _is_kind_of_hold,
     ),
     Rule(
+        "held-with-failed-dependency",
+        "An owner holds a job whose dependency has failed",
+        _held_with_failed_dependency,
+        _is_kind_of_hold,
+    ),
+    Rule(
         "requeued-while-suspended",
         "A job under `scontrol suspend` is requeued, or its node fails",
         _requeued_while_suspended,
@@ -349,6 +420,33 @@ RULES = (
         _usage_under_basic_priority,
         _matching(r"job\.(JobState|QOS)"),
         ends=True,
+    ),
+    Rule(
+        "array-usage-under-basic-priority",
+        "`GrpTRESMins` or `GrpWall` with `priority/basic`",
+        _array_usage_under_basic_priority,
+        _matching(r"job\.(exists|JobState)"),
+        ends=True,
+    ),
+    Rule(
+        "skipped-array-task",
+        "An array task that could start after another task, or another of its QOS, was rejected",
+        _skipped_array_task,
+        _matching(r"job\.(exists|JobState)"),
+        ends=True,
+    ),
+    Rule(
+        "counted-node-of-other-kind",
+        "A job that fits under a group's limit on nodes only on a node that already counts",
+        _counted_node_of_other_kind,
+        _matching(r"job\.(exists|JobState)"),
+        ends=True,
+    ),
+    Rule(
+        "signal-beside-pending-tasks",
+        "`scancel --signal` for a running task of an array that has pending tasks",
+        _signal_beside_pending_tasks,
+        _matching(r"scancel\.status", "229", "0"),
     ),
     Rule(
         "backfilled-without-reserving",

@@ -56,6 +56,8 @@ static RPC_TIMEOUT: Knob<Duration> = Knob::new(
 /// Tries to commit a result on which `apply` panics, and the pause between them: an hour in all.
 const COMMIT_TRIES_MAX: u32 = 720;
 const COMMIT_RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// The pause after Raft has refused a proposal.
+const PROPOSAL_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// An order to launch or terminate an attempt on one node, whichever daemon runs there.
 pub(crate) struct NodeOrder<'a, E: Env> {
@@ -142,23 +144,34 @@ pub(crate) fn current<T>(
     }))
 }
 
-/// Commits the result of an order. If `apply` panics on it, only the commit is repeated at first,
-/// because the order may have sent a mail or a signal.
+/// Commits the result of an order. If that fails while this replica leads, as when its followers are
+/// slow or `apply` panics, only the commit is repeated at first: the order may have sent a mail or run a program.
 pub(crate) async fn commit<E: Env>(
     controller: &Controller<E>,
     command: &Command,
 ) -> Result<(), OrderError> {
     let term = controller.leading();
+    let mut error = OrderError::Discarded;
     for _ in 0..COMMIT_TRIES_MAX {
-        if !is_discarded(&controller.propose(command).await?) {
-            return Ok(());
-        }
-        E::Rt::sleep(COMMIT_RETRY_PAUSE).await;
+        error = match controller.propose(command).await {
+            Ok(reply) if is_discarded(&reply) => OrderError::Discarded,
+            Ok(_) => return Ok(()),
+            Err(failure)
+                if failure == ProposeFailure::TooLarge
+                    || term.is_none()
+                    || controller.leading() != term =>
+            {
+                return Err(failure.into());
+            }
+            Err(failure) => failure.into(),
+        };
+        let is_discarded = matches!(error, OrderError::Discarded);
+        E::Rt::sleep(if is_discarded { COMMIT_RETRY_PAUSE } else { PROPOSAL_RETRY_PAUSE }).await;
         if controller.leading() != term {
             return Err(OrderError::NotLeader);
         }
     }
-    Err(OrderError::Discarded)
+    Err(error)
 }
 
 /// Sends an RPC to a node daemon. A reply counts towards the node's liveness.

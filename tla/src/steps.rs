@@ -26,6 +26,8 @@ struct Known {
     depends: bool,
     /// Nothing was launched yet: its nodes boot, or PrologSlurmctld runs.
     configuring: bool,
+    /// PrologSlurmctld has yet to succeed.
+    in_prolog: bool,
     /// It is being preempted.
     in_grace_time: bool,
     /// The reservation that it is to run in.
@@ -42,6 +44,7 @@ impl Known {
             leader: leader_of(job),
             depends: job.depends.is_some(),
             configuring: job.flags.has(JobFlags::CONFIGURING),
+            in_prolog: job.programs.prolog.is_some(),
             in_grace_time: job.making_room.is_some(),
             reservation: job.spec.requests.reservation.clone(),
         }
@@ -51,6 +54,7 @@ impl Known {
     fn look(&mut self, job: &Job) {
         self.depends = job.depends.is_some();
         self.configuring = job.flags.has(JobFlags::CONFIGURING);
+        self.in_prolog = job.programs.prolog.is_some();
         self.in_grace_time = job.making_room.is_some();
         self.reservation.clone_from(&job.spec.requests.reservation);
     }
@@ -270,6 +274,7 @@ impl Steps {
         // So do its nodes that are up, if they run an `Epilog`.
         let runs_epilog = |node: &NodeName| {
             cluster.setting_details().has_epilog
+                && subject.before.is_some_and(|known| !known.in_prolog)
                 && cluster.node(node).is_some_and(|node| !node.is_down() && !node.boots_for_jobs())
         };
         let is_freed = |node: &NodeName| configuring && !runs_epilog(node) || answered(node);

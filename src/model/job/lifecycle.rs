@@ -82,6 +82,8 @@ impl Cluster {
         self.change_job(at, id, |job, nodes| {
             assert!(!job.base.is_terminal(), "attempt ended twice");
             let waited = job.flags.has(JobFlags::CONFIGURING);
+            // No node runs its `Epilog` before `PrologSlurmctld` has succeeded (`deallocate_nodes`).
+            let runs_epilog = has_node_epilog && job.programs.prolog.is_none();
             job.flags.set(JobFlags::SIGNALING | JobFlags::STOPPED | JobFlags::CONFIGURING, false);
             job.reason = ending.reason;
             job.reason_text = ending.reason_text;
@@ -107,7 +109,7 @@ impl Cluster {
             if waited && let Some(allocation) = &mut job.allocation {
                 let is_up = |node: &crate::Node| !node.is_down() && !node.boots_for_jobs();
                 for share in allocation.all_mut() {
-                    if !(has_node_epilog && nodes.get(&share.node).is_some_and(is_up)) {
+                    if !(runs_epilog && nodes.get(&share.node).is_some_and(is_up)) {
                         share.state = NodeAllocationState::Freed;
                     }
                 }

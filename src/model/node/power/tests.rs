@@ -145,6 +145,27 @@ fn an_idle_node_powers_down_and_a_job_powers_it_up() {
 }
 
 #[test]
+fn a_job_whose_node_fails_to_boot_runs_the_epilog_on_the_others() {
+    let mut fixture = with_power_saving(2);
+    let details = crate::SettingDetails { has_epilog: true };
+    let command = Command::OfCluster { at: fixture.now, act: crate::ClusterAct::PurgeExpired };
+    fixture.apply(&command.with(crate::Addition::Settings(details)));
+    fixture.operator("n2", NodeStateChange::PowerDown);
+    apply_due(&mut fixture);
+    fixture.passes(31);
+    apply_due(&mut fixture);
+    let size = Size { nodes_min: 2, cpus_min: 2, ..spec().size };
+    let job = fixture.try_submit(JobSpec { size, requeue: Some(false), ..spec() }).unwrap();
+    fixture.starts(job, &["n1", "n2"]);
+    apply_due(&mut fixture);
+    fixture.passes(61);
+    assert_eq!(apply_due(&mut fixture), ["Late n2"]);
+    let mut orders = fixture.orders();
+    orders.retain(|order| order.starts_with("terminate"));
+    assert_eq!(orders, ["terminate 1 n1 Killed"]);
+}
+
+#[test]
 fn resume_timeout_requeues_jobs_at_once() {
     let mut fixture = with_power_saving(1);
     assert_eq!(fixture.operator("n1", NodeStateChange::PowerDown), Reply::Done);

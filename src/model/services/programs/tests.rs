@@ -61,7 +61,7 @@ fn a_failed_prolog_queues_the_job_again_or_ends_it() {
 }
 
 #[test]
-fn a_configuring_job_fails_with_a_node_and_runs_the_epilog_on_the_others() {
+fn a_job_in_its_prolog_fails_with_a_node_and_runs_no_node_epilog() {
     let mut fixture = Fixture::new(2);
     let mut config = config(2);
     config.settings.programs.prolog = true;
@@ -75,7 +75,7 @@ fn a_configuring_job_fails_with_a_node_and_runs_the_epilog_on_the_others() {
     fixture.starts(job, &["n1", "n2"]);
     fixture.times_out("n2");
     assert_eq!(fixture.job(job).base, crate::JobBase::NodeFail);
-    assert_eq!(fixture.orders(), ["terminate 1 n1 Killed"]);
+    assert_eq!(fixture.orders(), [""; 0]);
 }
 
 #[test]

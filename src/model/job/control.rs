@@ -147,7 +147,7 @@ impl Cluster {
         let at = cx.at;
         let job = self.find_job(id)?;
         if flags & KILL_JOB_BATCH != 0 && !job.is_batch() {
-            return Err(Refusal::from(Errno::JobScriptMissing));
+            return self.signal_missing_script(job);
         }
         let stops = signal == SIGSTOP || signal == SIGCONT;
         let busy = stops && job.flags.has(JobFlags::SIGNALING);
@@ -163,6 +163,18 @@ impl Cluster {
         });
         cx.events.push(Event::JobChanged(id));
         Ok(Reply::Done)
+    }
+
+    /// Handles a signal for the script of a job that has none. Slurm counts every component of a
+    /// batch hetjob as a batch job, so it succeeds there without an effect.
+    fn signal_missing_script(&self, job: &Job) -> Outcome {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return Err(Refusal::from(Errno::JobScriptMissing));
+        }
+        match job.het.as_ref().and_then(|het| self.jobs.get(&het.leader)) {
+            Some(leader) if leader.is_batch() => Ok(Reply::Done),
+            _ => Err(Refusal::from(Errno::JobScriptMissing)),
+        }
     }
 
     pub(crate) fn signal_delivered(

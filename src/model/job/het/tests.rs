@@ -146,6 +146,13 @@ fn only_a_running_component_can_be_cancelled_alone() {
 }
 
 #[test]
+fn a_signal_for_the_script_reaches_only_the_leader_and_succeeds() {
+    let (mut fixture, ids) = running();
+    assert_eq!(acts(&mut fixture, ids[0], TaskAct::Kill { signal: 10, flags: 1 }), Reply::Done);
+    assert_eq!(fixture.orders(), [format!("signal {} 10", ids[0])]);
+}
+
+#[test]
 fn node_failure_requeues_all_components() {
     let (mut fixture, ids) = running();
     fixture.operator("n2", NodeStateChange::Down);

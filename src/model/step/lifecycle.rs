@@ -356,7 +356,7 @@ impl Cluster {
         if job.base.is_terminal() {
             return Err(Refusal::from(Errno::AlreadyDone));
         }
-        self.check_not_requeued(job)?;
+        self.check_steps_take_signals(job)?;
         let step = self.step(id, number).ok_or_else(|| Refusal::from(Errno::InvalidJobId))?;
         if step.signals.len() >= SIGNALS_MAX {
             let text = "earlier signals have not been delivered yet";
@@ -373,9 +373,10 @@ impl Cluster {
         Ok(Reply::Done)
     }
 
-    /// The steps of a requeued job keep their `KillWait`, although a terminated srun asks to kill them.
-    fn check_not_requeued(&self, job: &Job) -> Result<(), Refusal> {
-        if self.version() < CLUSTER_VERSION_DETAILS || job.base != JobBase::Pending {
+    /// Only the steps of a running job can be signalled (`job_step_signal`). Those of a requeued job
+    /// thus keep their `KillWait`, although a terminated srun asks to kill them.
+    fn check_steps_take_signals(&self, job: &Job) -> Result<(), Refusal> {
+        if self.version() < CLUSTER_VERSION_DETAILS || job.base == JobBase::Running {
             return Ok(());
         }
         Err(Refusal::from(Errno::TransitionStateNoUpdate))

@@ -393,6 +393,16 @@ fn a_step_from_before_the_finalization_keeps_its_cores_and_memory() {
 }
 
 #[test]
+fn the_steps_of_a_suspended_job_take_no_signal() {
+    let mut fixture = Fixture::new(1);
+    let job = allocation(&mut fixture, &["n1"]);
+    let step = creates(&mut fixture, job, wants(1, 1, WHOLE)).unwrap();
+    assert_eq!(fixture.suspends(job), Reply::Done);
+    let kill = Command::SignalStep { at: fixture.now, job, step, signal: 9, flags: 0 };
+    assert_eq!(fixture.apply(&kill).reply, Reply::Refused(Errno::TransitionStateNoUpdate.into()));
+}
+
+#[test]
 fn the_next_node_survives_a_snapshot() {
     let mut fixture = Fixture::new(3);
     let job = allocation(&mut fixture, &["n1", "n2", "n3"]);

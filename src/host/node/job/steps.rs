@@ -40,6 +40,10 @@ use crate::task::detach;
 
 /// The head start of the reply to a SIGINT; see [`interrupt`].
 const INTERRUPT_DELAY: Duration = Duration::from_millis(100);
+/// How long after the registration the report of a lost step waits; see [`wait_for_termination`].
+const LOST_STEP_DELAY: Duration = Duration::from_secs(3);
+/// Interval between checks during that wait.
+const LOST_STEP_PAUSE: Duration = Duration::from_millis(100);
 /// For this long after boot, a valid credential may predate the boot: its lifetime plus the 300 s
 /// of clock skew that munge tolerates.
 const CONFIRM_AFTER_BOOT: Span = Span(CREDENTIAL_AGE_MAX.0 + Span::secs(300).0);
@@ -328,12 +332,27 @@ pub(crate) async fn watch<E: Env>(attempt: Attempt<E>, step: u32, is_new: bool) 
     if !attempts::has(daemon, &part.dir.reported()).await {
         flurm_base::sometimes!("a step daemon was gone before it had reported its step");
         attempts::kill_all(&attempt, part.step, &part.container).await;
+        if !is_new && !attempts::has(daemon, &part.dir.end()).await {
+            wait_for_termination(&attempt).await;
+        }
         report_for_stepd(daemon, &part.dir).await;
     }
     attempts::destroy_part(&attempt, &part).await;
     remove(daemon, &part.dir).await;
     if is_unallocated(attempt.job) {
         unallocated::forget(&attempt).await;
+    }
+}
+
+/// Gives the controllers time to fail the job, in case the node has booted. They send the node
+/// failure only to the sruns of steps that have not ended, and without it srun waits for ever.
+async fn wait_for_termination<E: Env>(attempt: &Attempt<E>) {
+    let mut waited = Duration::ZERO;
+    while attempt.is_launched() && waited < LOST_STEP_DELAY {
+        E::Rt::sleep(LOST_STEP_PAUSE).await;
+        if attempt.daemon.registrar().is_registered() {
+            waited += LOST_STEP_PAUSE;
+        }
     }
 }
 

@@ -356,6 +356,25 @@ fn steps_reserve_disjoint_ports() {
 }
 
 #[test]
+fn an_allocation_fails_if_its_client_died_in_the_queue() {
+    let cluster = Cluster::start(&ClusterSpec::small());
+    let client = alice(&cluster);
+    let mut salloc = client.command("sh", &["-c", "echo $$ > pid; exec salloc --hold -n1 true"]);
+    salloc.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    let mut salloc = salloc.spawn().unwrap();
+    let id = eventually("the job is queued", || {
+        let listed = client.run("squeue", &["-h", "-o", "%i"]);
+        listed.out.trim().parse::<u32>().map_err(|error| error.to_string())
+    });
+    let pid = first_text(&cluster.work().join("pid"));
+    assert!(process::signal(pid.trim().parse().unwrap(), "KILL"));
+    salloc.wait().unwrap();
+    client.run("scontrol", &["release", &id.to_string()]).ok();
+    let record = crate::ended(&client, id);
+    assert_eq!((record.get("JobState"), record.get("ExitCode")), ("FAILED", "1:0"));
+}
+
+#[test]
 fn inactive_limit_ends_an_allocation_whose_client_died() {
     let cluster = Cluster::start(&ClusterSpec::small().line("InactiveLimit=10"));
     crate::each_release_on(cluster, |cluster, client| {

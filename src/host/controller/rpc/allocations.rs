@@ -400,15 +400,44 @@ pub(crate) async fn send_notice<E: Env>(
         crate::controller::trace::export_to_client(controller, &mut message);
         if let Err(error) = send(controller, host, port, *release, &message).await {
             // Do not retry a refused connection: another user's client could take over the port.
-            if failures < CLIENT_TRIES_MAX.get() && !matches!(error, RpcError::NobodyListens(_)) {
+            let is_closed = matches!(error, RpcError::NobodyListens(_));
+            if failures < CLIENT_TRIES_MAX.get() && !is_closed {
                 return Err(error.into());
             }
             flurm_base::sometimes!("the client of an allocation could not be told");
             tracing::info!(target: ALLOCATION, job = job.0, "allocation client is unreachable: {error}");
+            if is_closed && news == AllocationNotice::Allocated {
+                Box::pin(fail_if_abandoned(controller, job, &client)).await?;
+            }
         }
     }
     let at = controller.env().clock().wall();
     commit(controller, &Command::NewsTold { at, job, attempt, news }).await
+}
+
+/// Fails a job whose client has died in the queue. A closed allocation port does not show that: a
+/// client also closes it once it has its nodes, which a new leader cannot know.
+async fn fail_if_abandoned<E: Env>(
+    controller: &Controller<E>,
+    job: JobId,
+    client: &AllocClient,
+) -> Result<(), OrderError> {
+    let AllocClient { host, message_port, release, .. } = client;
+    if *message_port == 0 {
+        return Ok(());
+    }
+    let ping = send(controller, host, *message_port, *release, &Message::SrunPing).await;
+    let is_unused = controller.with_tables(|view| {
+        view.cluster.job(job).is_some_and(|job| !job.base.is_terminal())
+            && view.cluster.steps_of(job).is_some_and(|steps| steps.next == 0)
+    });
+    if !is_unused || !matches!(ping, Err(RpcError::NobodyListens(_))) {
+        return Ok(());
+    }
+    tracing::info!(target: ALLOCATION, job = job.0, "ending the allocation: its client has exited");
+    let (at, by) = (controller.env().clock().wall(), Actor { uid: 0, privileged: true });
+    let status = flurm_rt::ExitStatus::exited(1).0;
+    commit(controller, &Command::AllocationOver { at, job, by, status }).await
 }
 
 /// The message that tells a client of the failure that has ended its job.

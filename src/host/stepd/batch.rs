@@ -265,8 +265,7 @@ async fn start<E: Env>(
     let script = dir.script();
     let script_path = script.to_string_lossy().into_owned();
     let conf_path = setup.conf_path().to_string_lossy().into_owned();
-    let cluster_name = setup.cluster_name();
-    let hostname = env.hostname();
+    let (cluster_name, hostname) = (setup.cluster_name(), env.hostname());
     let facts = BatchFacts {
         hostname: &hostname,
         cluster_name: &cluster_name,
@@ -289,6 +288,7 @@ async fn start<E: Env>(
     // Without a prolog that needs it, the directory is examined only if the launch fails.
     if programs.any() {
         enter_work_dir(env, order, &mut spawn).await;
+        task_programs::create_output(env, &mut spawn).await;
     }
     let limits = (order.environment.as_slice(), order.memory_mb);
     match task_programs::prologs(env, programs, limits, &mut spawn).await {

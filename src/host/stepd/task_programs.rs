@@ -9,8 +9,8 @@ use flurm_node::binding::mask_of;
 use flurm_node::programs::{TaskPrologOutput, task_prolog_said};
 use flurm_node::step::StepOrder;
 use flurm_rt::{
-    AsyncRuntime, Child, Container, Env, ExitStatus, Limit, Output, PluginTask, Proc, PrologEffect,
-    Spawn, Standard,
+    AsyncRuntime, Child, Container, Env, ExitStatus, Fs, Limit, Output, PluginTask, Proc,
+    PrologEffect, Spawn, Standard,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -196,6 +196,16 @@ pub(crate) fn copier(task: &Spawn) -> Spawn {
         channel_variable: None,
         stopped: false,
         ..task.clone()
+    }
+}
+
+/// Creates the task's output file, which slurmstepd opens before the prologs. One that exists is
+/// left alone, because the reader of a FIFO would see its end.
+pub(crate) async fn create_output<E: Env>(env: &E, task: &mut Spawn) {
+    let Output::File { path, .. } = &task.stdout else { return };
+    let found = env.fs().access(path).await;
+    if found.is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound) {
+        Box::pin(write_first(env, "", task)).await;
     }
 }
 

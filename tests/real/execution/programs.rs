@@ -189,6 +189,16 @@ const TASK_PROLOG: &str = "echo print hello from $SLURM_SCRIPT_CONTEXT $(id -un)
     echo export ADDED=by prolog; echo unset DROPPED";
 
 #[test]
+fn the_output_file_of_a_script_exists_before_its_task_prolog() {
+    let shape = ClusterSpec::small().line("TaskProlog=FOLDER/prolog");
+    let cluster = prepared(&shape, &[("prolog", "test -e WORK/batch")]);
+    let client = alice(&cluster);
+    let id = client.sbatch(&["-o", "batch"], "echo ran");
+    assert_eq!(ended(&client, id).get("JobState"), "COMPLETED");
+    assert_eq!(fs::read_to_string(cluster.work().join("batch")).unwrap(), "ran\n");
+}
+
+#[test]
 fn task_prolog_changes_the_environment() {
     let shape =
         ClusterSpec::small().line("TaskProlog=FOLDER/prolog").line("TaskEpilog=FOLDER/epilog");

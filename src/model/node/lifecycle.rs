@@ -27,7 +27,7 @@ impl Cluster {
         running: &[(JobId, AttemptId)],
     ) -> Outcome {
         let node = self.find_node(name)?;
-        if node.is_stale_registration(facts) {
+        if node.is_stale_registration(facts) || self.has_booted_while_powering_down(node, facts) {
             return Ok(Reply::Registered { orphans: Vec::new() });
         }
         let awaited = NodeFlags::POWERING_UP | NodeFlags::REBOOT_ISSUED;

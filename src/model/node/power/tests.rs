@@ -166,6 +166,19 @@ fn a_job_whose_node_fails_to_boot_runs_the_epilog_on_the_others() {
 }
 
 #[test]
+fn a_boot_within_suspend_timeout_does_not_end_a_power_down() {
+    let mut fixture = with_power_saving(1);
+    fixture.passes(301);
+    assert_eq!(apply_due(&mut fixture), ["Suspend n1"]);
+    fixture.passes(16);
+    boots(&mut fixture, "n1");
+    assert_eq!((state(&fixture, "n1"), reason(&fixture, "n1")), ((2, 1 << 14), String::new()));
+    assert_eq!(fixture.orders(), ["Suspend n1"]);
+    fixture.passes(15);
+    assert_eq!(apply_due(&mut fixture), ["Asleep n1"]);
+}
+
+#[test]
 fn resume_timeout_requeues_jobs_at_once() {
     let mut fixture = with_power_saving(1);
     assert_eq!(fixture.operator("n1", NodeStateChange::PowerDown), Reply::Done);

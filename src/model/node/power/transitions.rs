@@ -8,7 +8,7 @@ use super::{PowerProgram, PowerStep, next_states};
 use crate::cluster::apply::{Context, Outcome};
 use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
-    Actor, Cluster, Errno, JobFlags, Limit, Node, NodeBase, NodeFlags, NodeName, Order,
+    Actor, Cluster, Errno, JobFlags, Limit, Node, NodeBase, NodeFacts, NodeFlags, NodeName, Order,
     PartitionName, Refusal, Reply, compat_rules,
 };
 
@@ -124,6 +124,18 @@ impl Cluster {
     fn suspend_timeout(&self, name: &NodeName) -> Span {
         let own = self.partition_override(name, |conf| conf.suspend_timeout_s);
         own.map_or(self.settings.power.suspend_timeout, |seconds| Span::secs(u64::from(seconds)))
+    }
+
+    /// Whether a node reports a boot within `SuspendTimeout`, which `SuspendProgram` may yet end
+    /// (`waiting_for_node_power_down`).
+    pub(crate) fn has_booted_while_powering_down(&self, node: &Node, facts: &NodeFacts) -> bool {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return false;
+        }
+        let timeout = self.settings.power.suspend_timeout;
+        let times = facts.boot.zip(node.power.down_asked);
+        node.flags.has(NodeFlags::POWERING_DOWN)
+            && times.is_some_and(|(boot, requested)| boot < requested + timeout)
     }
 
     /// Whether a job needs a node to be up. A lost node cannot terminate its jobs, so those do not

@@ -15,10 +15,10 @@ from ..sequences.report import Result
 from ..sequences.session import FLURM
 from ..session import SandboxError
 from . import corpus, report, session
-from .compare import compare
+from .compare import compare, compare_with_any, is_strict
 from .draw import draw_sequence
 
-# Slurm has races of its own. A sequence agrees if it does so with one of this many recordings.
+# Slurm has races of its own. Outcomes, orders and counts must match one of this many recordings.
 _RECORDINGS_MAX = 4
 
 
@@ -53,7 +53,7 @@ def _run(arguments: Namespace) -> int:
             report.print_sequence(result, arguments.field, arguments.show)
     else:
         report.print_fields(results, arguments.field, arguments.examples)
-    failed = [result.sequence.name for result in results if report.is_strict(result)]
+    failed = [result.sequence.name for result in results if is_strict(result.differences)]
     print(f"{len(failed)} of {len(results)} differ in an outcome, an order or a count", *failed)
     good = sum(not result.differences for result in results)
     percent = 100 * good / len(results)
@@ -96,12 +96,9 @@ def _result(arguments: Namespace, sequence: Sequence) -> Result | None:
     actual = session.run(sequence, slurm) if arguments.self_check else obtain(sequence, FLURM)
     if not actual:
         return None
-    differences = compare(expected, actual, sequence.conf)
-    if differences and not arguments.self_check and "fault" not in actual[-1]["views"]:
-        for number in range(1, _RECORDINGS_MAX):
-            other = obtain(sequence, slurm, number)
-            if other and not compare(other, actual, sequence.conf):
-                return Result(sequence, other, actual, [])
+    numbers = range(1, 1 if arguments.self_check else _RECORDINGS_MAX)
+    others = filter(None, (obtain(sequence, slurm, number) for number in numbers))
+    expected, differences = compare_with_any(expected, others, actual, sequence.conf)
     return Result(sequence, expected, actual, differences)
 
 

@@ -3,7 +3,7 @@
 import json
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from ..sequences import parse
 from ..sequences.compare import ABSENT, Difference
@@ -34,6 +34,26 @@ _IGNORED = re.compile(r"env\.(LD_PRELOAD|DIFFERENTIAL_\w+|HWLOC_\w+)")
 
 def class_of(field: str) -> str:
     return next((name for name, fields in _CLASSES.items() if re.fullmatch(fields, field)), OTHER)
+
+
+def is_strict(differences: list[Difference]) -> bool:
+    """Whether an outcome, an order or a count differs."""
+    return any(class_of(one.field) != OTHER for one in differences)
+
+
+def compare_with_any(
+    expected: Transcript, others: Iterable[Transcript], actual: Transcript, conf: tuple[str, ...]
+) -> tuple[Transcript, list[Difference]]:
+    """Compares with the first recording that has the same outcomes, orders and counts.
+
+    `others` is read only as far as needed. If none has them, the result is that for `expected`.
+    """
+    differences = compare(expected, actual, conf)
+    if is_strict(differences) and "fault" not in actual[-1]["views"]:
+        for other in others:
+            if not is_strict(found := compare(other, actual, conf)):
+                return other, found
+    return expected, differences
 
 
 def compare(

@@ -7,11 +7,6 @@ from ..sequences.report import Result
 from .compare import OTHER, class_of, records, state
 
 
-def is_strict(result: Result) -> bool:
-    """Whether an outcome, an order or a count differs."""
-    return any(class_of(one.field) != OTHER for one in result.differences)
-
-
 def print_fields(results: list[Result], pattern: str, examples: int) -> None:
     for name in ("outcome", "order", "count", OTHER):
         print(f"## {name}")

@@ -5,7 +5,7 @@ import unittest
 from pathlib import Path
 
 from .. import lifecycle
-from ..lifecycle.compare import class_of, compare
+from ..lifecycle.compare import class_of, compare, compare_with_any
 from ..lifecycle.draw import draw_sequence
 from ..lifecycle.model import Events
 from ..sequences.model import Sequence, Step, Transcript
@@ -72,3 +72,24 @@ class Compare(unittest.TestCase):
         self.assertEqual(_classes(_hook("TaskEpilog"), _hook("TaskEpilog", A="1")), [])
         self.assertEqual(_classes(_hook("TaskEpilog", A="1"), _hook("TaskEpilog")), ["other"])
         self.assertEqual(_classes(_hook("Epilog"), _hook("Epilog", A="1")), ["other"])
+
+
+class Recordings(unittest.TestCase):
+    def _compare(self, *recordings: Events) -> tuple[list[str], int]:
+        """Returns the fields that differ, and the number of recordings that were not needed."""
+        rest = map(_transcript, recordings)
+        actual = _transcript(_task(state="killed", output="a"))
+        _, found = compare_with_any(next(rest), rest, actual, ())
+        return [one.field for one in found], len(list(rest))
+
+    def test_another_field_causes_no_further_recording(self) -> None:
+        found = self._compare(_task(state="killed", output="b"), _task(state="killed", output="a"))
+        self.assertEqual(found, (["process.output"], 1))
+
+    def test_the_first_recording_with_the_same_outcome_counts(self) -> None:
+        other, same = _task(state="die 15", output="a"), _task(state="killed", output="b")
+        self.assertEqual(self._compare(other, other, same, same), (["process.output"], 1))
+
+    def test_an_outcome_that_no_recording_has_differs(self) -> None:
+        found = self._compare(_task(state="die 15", output="a"), _task(state="die 2", output="b"))
+        self.assertEqual(found, (["process.state"], 0))

@@ -122,10 +122,13 @@ def _is_requeued_while_suspended(at: Moment, found: Difference) -> bool:
     return before.get("JobState") == "SUSPENDED" and is_requeued and is_held
 
 
-def _is_resumed_node(at: Moment, found: Difference) -> bool:
-    slurm, flurm = map(_flags, at.after.of("node", found.record))
-    is_resumed = at.runs(rf"NodeName={found.record} State=(RESUME|UNDRAIN)")
-    return bool(is_resumed) and slurm == flurm | {"NOT_RESPONDING"}
+def _responds_after(states: str) -> Callable[[Moment, Difference], bool]:
+    def explains(at: Moment, found: Difference) -> bool:
+        slurm, flurm = map(_flags, at.after.of("node", found.record))
+        is_updated = at.runs(f"NodeName={found.record} State=({states})")
+        return bool(is_updated) and slurm == flurm | {"NOT_RESPONDING"}
+
+    return explains
 
 
 def _is_start_on_completing_node(at: Moment, found: Difference) -> bool:
@@ -155,6 +158,53 @@ def _is_earlier_reboot(at: Moment, found: Difference) -> bool:
     was_busy = not _flags(before[0]).isdisjoint({"MIXED", "ALLOCATED", "COMPLETING"})
     is_due = _flags(after[0]) - {"DRAIN"} == {"IDLE", "REBOOT_REQUESTED"}
     return was_busy and is_due and "REBOOT_ISSUED" in _flags(after[1])
+
+
+def _is_changed_by_restart(at: Moment, found: Difference) -> bool:
+    """The sides agreed before slurmctld restarted, and FLURM has kept the value."""
+    kind, field = found.field.split(".")
+    is_kept = all(one.get(field) == found.actual for one in at.before.of(kind, found.record))
+    return is_kept and bool(at.runs(": (reconfigure|restart controller)"))
+
+
+def _is_end_reported_again(at: Moment, found: Difference) -> bool:
+    """A new slurmctld sends the end of each finished job to slurmdbd, from its saved record."""
+    if found.field == "sacct.State":
+        is_saved = found.expected == "CANCELLED" and found.actual.startswith("CANCELLED by ")
+    else:
+        name = found.record.partition("#")[0].removesuffix("+0")
+        jobs = at.before.of("job", f"id({name})" if "+" in name else name)
+        is_saved = all(job.get("ExitCode") == found.expected for job in jobs)
+    return is_saved and _is_changed_by_restart(at, found)
+
+
+def _is_restored_node_count(at: Moment, found: Difference) -> bool:
+    is_pending = all(job["JobState"] == "PENDING" for job in at.after.of("job", found.record))
+    is_minimum = found.actual.startswith(f"{found.expected}-")
+    return is_pending and is_minimum and _is_changed_by_restart(at, found)
+
+
+def _is_rerun_hook(at: Moment, found: Difference) -> bool:
+    hook = re.fullmatch(r"((?:Prolog|Epilog) \S+ on (\w+))(?: #(\d+))?", found.record)
+    if not hook or not at.runs(f": restart {hook[2]}$"):
+        return False
+    slurm, flurm = at.after.of("hook", f"{hook[1]} #{int(hook[3] or 1) + 1}")
+    return (found.expected, found.actual) == ("running", "killed") and bool(flurm) and not slurm
+
+
+def _is_power_up_for_failed_job(at: Moment, found: Difference) -> bool:
+    """During this command, a job got the node and lost it to its `PrologSlurmctld`."""
+    slurm, flurm = map(_flags, at.after.of("node", found.record))
+    is_earlier = slurm ^ flurm == {"POWERED_DOWN", "POWERING_UP", "NOT_RESPONDING"}
+
+    def has_failed_there(hook: Record) -> bool:
+        nodes = _nodes({"NodeList": hook.get("env.SLURM_JOB_NODELIST", "")})
+        return hook.get("state") == "exit 1" and found.record in nodes
+
+    started = at.after.slurm.keys() - at.before.slurm.keys()
+    prologs = (at.after.of(*key) for key in started if key[1].startswith("PrologSlurmctld "))
+    has_failed = any(all(map(has_failed_there, sides)) for sides in prologs)
+    return is_earlier and {"IDLE", "POWERED_DOWN"} <= slurm and has_failed
 
 
 RULES = (
@@ -226,7 +276,7 @@ RULES = (
         "resumed-node",
         "A node after `State=RESUME` or `UNDRAIN`",
         r"node\.State",
-        _is_resumed_node,
+        _responds_after("RESUME|UNDRAIN"),
         ends=True,
     ),
     Rule(
@@ -248,6 +298,39 @@ RULES = (
         "`scontrol reboot` once the node is idle",
         r"node\.State",
         _is_earlier_reboot,
+        ends=True,
+    ),
+    Rule(
+        "end-reported-again",
+        "`State` and `ExitCode` of a finished job after a controller's restart or reconfiguration",
+        r"sacct\.(State|ExitCode)",
+        _is_end_reported_again,
+    ),
+    Rule(
+        "restored-node-count",
+        "`NumNodes` of a pending job after a controller's restart or reconfiguration",
+        r"job\.NumNodes",
+        _is_restored_node_count,
+    ),
+    Rule(
+        "rerun-hook",
+        "The node daemon dies while `Prolog` or `Epilog` runs",
+        r"hook\.state",
+        _is_rerun_hook,
+        ends=True,
+    ),
+    Rule(
+        "earlier-ping",
+        "A node that responds, after `State=NoResp`",
+        r"node\.State",
+        _responds_after("NoResp"),
+        ends=True,
+    ),
+    Rule(
+        "earlier-power-up",
+        "`PrologSlurmctld` fails at once for a job on powered-down nodes",
+        r"node\.State",
+        _is_power_up_for_failed_job,
         ends=True,
     ),
 )

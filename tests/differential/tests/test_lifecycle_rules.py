@@ -13,7 +13,10 @@ from ..sequences.model import Step, Transcript
 
 
 class _Case(NamedTuple):
-    """Records are `KIND/NAME KEY=VALUE ...`, separated by `;`. Both sides begin with `before`."""
+    """Records are `KIND/NAME KEY=VALUE ...`, separated by `;`. Both sides begin with `before`.
+
+    `_` in a name and `~` in a value stand for a space.
+    """
 
     before: str
     command: str
@@ -28,7 +31,8 @@ def _step(command: str, text: str) -> Step:
     for record in filter(None, text.split(";")):
         label, *fields = record.split()
         kind, name = label.split("/")
-        events.append((kind, name.replace("_", " "), dict(one.split("=") for one in fields)))
+        values = dict(one.replace("~", " ").split("=") for one in fields)
+        events.append((kind, name.replace("_", " "), values))
     return Step(command=command, views={"events": json.dumps(events)})
 
 
@@ -49,6 +53,9 @@ def _fields(case: _Case, change: tuple[str, str] = ("", ""), later: str = "") ->
 _EPILOG = "hook/Epilog_J1_on_n1 env.SLURM_JOB_EXIT_CODE=768 env.SLURM_JOB_DERIVED_EC="
 _CLOUD = "node/n1 State=IDLE+CLOUD+POWERED_DOWN NodeAddr="
 _BOOTING = "node/n2 State=MIXED+POWERING_UP; job/J1 NodeList=n[1-2] BatchFlag=1 BatchHost=n1"
+_CANCELLED = "job/J1 ExitCode=0:15; sacct/J1#2 State=CANCELLED"
+_HOOK = "hook/Epilog_J1_on_n1 state="
+_FAILED = "hook/PrologSlurmctld_J2 state=exit~1 env.SLURM_JOB_NODELIST=n[1-2]; node/n2 State="
 _CASES = {
     "hook-container": _Case(
         "",
@@ -147,6 +154,57 @@ _CASES = {
         "node/n1 State=IDLE+REBOOT_REQUESTED",
         "node/n1 State=DOWN+REBOOT_ISSUED",
         (("IDLE", "MIXED"), ("State=MIXED", "State=IDLE"), ("+REBOOT_ISSUED", "")),
+    ),
+    "end-reported-again": _Case(
+        f"{_CANCELLED}~by~0 ExitCode=0:0",
+        "root: reconfigure",
+        f"{_CANCELLED} ExitCode=0:15",
+        f"{_CANCELLED}~by~0 ExitCode=0:0 ",
+        (
+            ("reconfigure", "restart n1"),
+            ("J1 ExitCode=0:15", "J1 ExitCode=0:9"),
+            ("CANCELLED ExitCode", "FAILED ExitCode"),
+            ("0:0 ", "1:0"),
+            ("by~0 ExitCode=0:0 ", "by~1 ExitCode=0:0"),
+        ),
+    ),
+    "restored-node-count": _Case(
+        "job/J1 NumNodes=2-2 JobState=PENDING",
+        "root: restart controller",
+        "job/J1 JobState=PENDING NumNodes=2",
+        "job/J1 NumNodes=2-2 JobState=PENDING",
+        (("controller", "n1"), ("PENDING", "RUNNING"), ("G NumNodes=2", "G NumNodes=1")),
+    ),
+    "rerun-hook": _Case(
+        f"{_HOOK}running",
+        "root: restart n1",
+        f"{_HOOK}running",
+        f"{_HOOK}killed; {_HOOK}running",
+        (
+            ("restart n1", "restart n2"),
+            ("Epilog", "TaskEpilog"),
+            ("killed", "exit~0"),
+            (f"; {_HOOK}running", ""),
+        ),
+    ),
+    "earlier-ping": _Case(
+        "node/n1 State=IDLE",
+        "root: scontrol update NodeName=n1 State=NoResp",
+        "node/n1 State=IDLE+NOT_RESPONDING",
+        "node/n1 State=IDLE",
+        (("NodeName=n1", "NodeName=n2"), ("NoResp", "IDLE"), ("+NOT", "+DRAIN+NOT")),
+    ),
+    "earlier-power-up": _Case(
+        "node/n2 State=IDLE+POWERED_DOWN",
+        "bob: sbatch -N2",
+        f"{_FAILED}IDLE+POWERED_DOWN",
+        f"{_FAILED}IDLE+NOT_RESPONDING+POWERING_UP",
+        (
+            ("exit~1", "exit~0"),
+            ("n[1-2]", "n1"),
+            ("PrologSlurmctld", "Prolog"),
+            ("IDLE+NOT", "MIXED+NOT"),
+        ),
     ),
 }
 

@@ -201,6 +201,7 @@ fn a_node_whose_prolog_fails_takes_the_allocation_with_it() {
     let client = alice(&cluster);
     let ran = client.run("salloc", &["-N2", "sleep", "1000"]);
     assert_ne!(ran.status, 0, "{}", ran.err);
+    assert!(ran.err.contains("Prolog failure on node n2"), "{}", ran.err);
     eventually("the node is drained", || {
         let node = cluster.client().node("n2");
         let drained =

@@ -88,6 +88,18 @@ fn a_failed_prolog_drains_its_node_and_holds_the_job() {
 }
 
 #[test]
+fn a_prolog_that_fails_on_a_later_node_holds_the_job() {
+    let shape = ClusterSpec::small().line("Prolog=FOLDER/prolog");
+    let cluster = prepared(&shape, &[("prolog", "[ $SLURMD_NODENAME = n1 ]")]);
+    let client = alice(&cluster);
+    let id = client.sbatch(&["-N2"], "srun true; sleep 1000");
+    eventually("the job is held", || {
+        let record = client.job(id);
+        if record.get("Reason") == "launch_failed_requeued_held" { Ok(()) } else { Err(record) }
+    });
+}
+
+#[test]
 fn a_failed_prolog_fails_the_step_that_came_first() {
     let shape = ClusterSpec::small().line("Prolog=FOLDER/prolog");
     let cluster = prepared(&shape, &[("prolog", "exit 1")]);

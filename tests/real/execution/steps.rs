@@ -356,6 +356,21 @@ fn steps_reserve_disjoint_ports() {
 }
 
 #[test]
+fn the_job_of_a_killed_srun_is_cancelled() {
+    let cluster = Cluster::start(&ClusterSpec::small());
+    let client = alice(&cluster);
+    let script = "echo $$ > pid; exec srun -n1 sh -c 'echo $SLURM_JOB_ID > job; exec sleep 1000'";
+    let mut srun = client.command("sh", &["-c", script]);
+    let mut srun =
+        srun.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    let number = |name| first_text(&cluster.work().join(name)).trim().parse::<u32>().unwrap();
+    let id = number("job");
+    assert!(process::signal(number("pid").try_into().unwrap(), "KILL"));
+    srun.wait().unwrap();
+    assert_eq!(crate::ended(&client, id).get("JobState"), "CANCELLED");
+}
+
+#[test]
 fn an_allocation_fails_if_its_client_died_in_the_queue() {
     let cluster = Cluster::start(&ClusterSpec::small());
     let client = alice(&cluster);

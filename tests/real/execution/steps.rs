@@ -365,7 +365,7 @@ fn the_job_of_a_killed_srun_is_cancelled() {
         srun.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let number = |name| first_text(&cluster.work().join(name)).trim().parse::<u32>().unwrap();
     let id = number("job");
-    assert!(process::signal(number("pid").try_into().unwrap(), "KILL"));
+    assert!(process::signal(number("pid"), "KILL"));
     srun.wait().unwrap();
     assert_eq!(crate::ended(&client, id).get("JobState"), "CANCELLED");
 }

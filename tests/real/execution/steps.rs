@@ -631,9 +631,10 @@ fn a_stopped_task_does_not_run_again_at_the_time_limit() {
     let users = format!("Users={}", crate::ALICE);
     let words = ["create", "ReservationName=r", "StartTime=now", "Duration=60", &users, "Nodes=n1"];
     root.run("scontrol", &words).ok();
-    let id = client.sbatch(&["--reservation=r"], "echo $$ > pid; kill -STOP $$; : > ran");
+    let script = "srun sh -c 'echo $$ > pid; kill -STOP $$; : > ran'";
+    let id = client.sbatch(&["--reservation=r"], script);
     let pid = first_text(&cluster.work().join("pid"));
-    eventually("the script is stopped", || {
+    eventually("the task is stopped", || {
         let stat = fs::read_to_string(format!("/proc/{}/stat", pid.trim())).unwrap_or_default();
         if stat.contains(") T ") { Ok(()) } else { Err(stat) }
     });

@@ -110,7 +110,7 @@ fn reboot_option_reboots_nodes_before_the_job() {
         let names = ["Reboot", "OverSubscribe", "NumCPUs"];
         assert_eq!(names.map(|name| record.get(name)), ["1", "NO", "4"]);
         let state = client.node("n1").get("State").to_owned();
-        assert_eq!(state, "ALLOCATED+NOT_RESPONDING+POWERING_UP");
+        assert_eq!(state, "ALLOCATED+REBOOT_ISSUED+NOT_RESPONDING+POWERING_UP");
         power_off(cluster, "n1");
         cluster.boot("n1");
         assert_eq!(ended(&root, id).get("JobState"), "COMPLETED");

@@ -52,11 +52,15 @@ impl Cluster {
         let at = cx.at;
         self.store_final_priority(at, id);
         self.end_run_time(at, id, ending.base);
-        // An orphan would keep a node that has failed to boot from being powered down.
-        let job = &self.jobs[&id];
-        let open = if job.flags.has(JobFlags::CONFIGURING) { Vec::new() } else { open_nodes(job) };
+        let open = open_nodes(&self.jobs[&id]);
         self.drop_suspended_priority(at, id, &ending);
-        self.stop_attempt(cx, id, ending, &open);
+        if self.jobs[&id].flags.has(JobFlags::CONFIGURING) {
+            // An orphan would keep a node that has failed to boot from being powered down.
+            self.stop_attempt(cx, id, ending, &[]);
+            open.iter().for_each(|name| self.stamp_unconfirmed_node(cx, name));
+        } else {
+            self.stop_attempt(cx, id, ending, &open);
+        }
         self.charge_usage(id, Some(at));
         self.begin_cleanup(cx, id);
     }

@@ -33,7 +33,7 @@ impl Cluster {
     }
 
     /// Sets the time of a node that a job has left without a cleanup there.
-    pub(super) fn stamp_unconfirmed_node(&mut self, cx: &mut Context<'_>, name: &NodeName) {
+    pub(crate) fn stamp_unconfirmed_node(&mut self, cx: &mut Context<'_>, name: &NodeName) {
         if self.version() < CLUSTER_VERSION_DETAILS {
             return;
         }

@@ -30,7 +30,7 @@ const INVALID_USER: u32 = 2010;
 const INVALID_JOB: u32 = 2017;
 const EACCES: u32 = 13;
 /// The reply omits the object.
-const OMITTED: u32 = u32::MAX;
+const OMITTED: u32 = u32::MAX / 2;
 /// The requests that any controller answers itself.
 const LOCAL: &str = "PING CONTROL_STATUS BUILD_INFO CONFIG AUTH_TOKEN SHUTDOWN TAKEOVER";
 

@@ -141,13 +141,8 @@ async fn run_and_record<E: Env>(
         }
         Err((errno, text)) => {
             tracing::error!(job = order.job.0, "could not start a step: {text}");
-            let srun = Srun { setup, order };
-            // srun waits for every task that the response does not list.
-            let none: Vec<(u32, u32)> = order.tasks.iter().map(|task| (0, *task)).collect();
-            match links.spank.has_failed() || limited.is_err() {
-                true => Box::pin(fail_tasks(setup, order, errno)).await,
-                false => srun.launched(errno, &none).await,
-            }
+            report_failed_launch(setup, order, errno, links.spank.has_failed() || limited.is_err())
+                .await;
             if let Some(downlink) = downlink {
                 links.hub.leave(order, downlink).await;
             }
@@ -175,6 +170,20 @@ async fn run_and_record<E: Env>(
         tracing::error!(job = order.job.0, "could not record the step's exit status: {error}");
     }
     Ok(end)
+}
+
+async fn report_failed_launch<E: Env>(
+    setup: &Setup<E>,
+    order: &StepOrder,
+    errno: Errno,
+    with_task_exit: bool,
+) {
+    if with_task_exit {
+        return Box::pin(fail_tasks(setup, order, errno)).await;
+    }
+    // srun waits for every task that the response does not list.
+    let none: Vec<(u32, u32)> = order.tasks.iter().map(|task| (0, *task)).collect();
+    Srun { setup, order }.launched(errno, &none).await;
 }
 
 type Join<E, T> = <<E as Env>::Rt as AsyncRuntime>::JoinHandle<T>;

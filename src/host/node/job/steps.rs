@@ -76,12 +76,7 @@ pub(crate) async fn launch<E: Env>(
         tracing::error!(job, "refused a step: flurmd does not support jobs with --stepmgr");
         return Ok(Errno::ESLURM_NOT_SUPPORTED);
     }
-    let log = |error: &LaunchError| match error {
-        LaunchError::Credential(_) | LaunchError::NoTasks => {
-            tracing::warn!(job, "refused a step: {error}");
-        }
-        _ => tracing::info!(job, "refused a step: {error}"),
-    };
+    let log = |error: &LaunchError| log_refusal(job, error);
     if launch.flags & launch_flags::NO_ALLOC != 0 {
         let launched =
             Box::pin(unallocated::launch(daemon, message_release, &launch, caller, srun));
@@ -126,6 +121,15 @@ pub(crate) async fn launch<E: Env>(
             tracing::error!(job, "refused a step: {text}");
             Ok(Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR)
         }
+    }
+}
+
+fn log_refusal(job: u32, error: &LaunchError) {
+    match error {
+        LaunchError::Credential(_) | LaunchError::NoTasks => {
+            tracing::warn!(job, "refused a step: {error}");
+        }
+        _ => tracing::info!(job, "refused a step: {error}"),
     }
 }
 

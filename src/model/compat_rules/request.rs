@@ -1,4 +1,4 @@
-//! What a request amounts to and may use below cluster version 22.
+//! Resource counts and limits of a job request below cluster version 22.
 
 use flurm_base::license::LicenseList;
 

@@ -1,4 +1,4 @@
-//! What a reconfiguration does to the nodes that it finds.
+//! Updates existing nodes at a reconfiguration.
 
 use flurm_base::Time;
 
@@ -33,7 +33,7 @@ impl Cluster {
             return compat_rules::redefine_node(self, cx, conf, index);
         }
         let (at, used) = (cx.at, self.node_use(&conf.name));
-        // slurmctld starts anew, and counts a node as idle from its next registration.
+        // slurmctld restarts, and counts a node as idle from its next registration.
         let restarts_idle_time = by_order && self.is_vacant(&conf.name);
         self.change_node(cx, &conf.name, |node| {
             let before = node.configured.initial;

@@ -1,4 +1,4 @@
-//! What happens to a job and its node when a launch or a prolog fails.
+//! Job and node state changes after a failed launch or prolog.
 
 use std::fmt;
 

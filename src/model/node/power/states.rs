@@ -1,4 +1,4 @@
-//! What each power transition and each request for one changes in a node's record.
+//! Node state changes for power saving and reboots.
 
 use flurm_base::Time;
 

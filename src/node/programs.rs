@@ -18,11 +18,13 @@ use crate::record;
 const FACTS_KIND: [u8; 6] = *b"FLMJOB";
 const FACTS_FORMAT: u16 = 1;
 /// The variables that can change while a job runs.
-const CHANGING: [&str; 6] = [
+const CHANGING: [&str; 8] = [
     "SLURM_JOB_COMMENT",
+    "SLURM_JOB_CPUS_PER_NODE",
     "SLURM_JOB_END_TIME",
     "SLURM_JOB_EXTRA",
     "SLURM_JOB_LICENSES",
+    "SLURM_JOB_NUM_NODES",
     "SLURM_JOB_QOS",
     "SLURM_JOB_RESTART_COUNT",
 ];
@@ -162,7 +164,7 @@ impl JobFacts {
             self.named.remove(name);
             self.named.extend(later.named.remove_entry(name));
         }
-        self
+        Self { nodes: later.nodes, ..self }
     }
 
     /// Returns the script's environment.

@@ -17,6 +17,8 @@ use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Rpc};
 use crate::view::context::{ViewContext, clipped, given, seconds, unix};
 
+/// slurm.h, `SLURM_DIST_UNKNOWN`.
+const DISTRIBUTION_UNKNOWN: u32 = 0x2000;
 /// Slurm's pseudo-signals (slurm_protocol_defs.h, `SIG_*`). All terminate a step gracefully.
 const SLURM_SIGNALS: std::ops::RangeInclusive<u16> = 991..=999;
 
@@ -108,7 +110,8 @@ pub(crate) fn listing(
     Ok(Decision::Reply(Message::ResponseJobStepInfo(listed)))
 }
 
-/// Returns the records of the requested steps. Only jobs that hold resources have any.
+/// Returns the records of the requested steps. Only jobs that hold resources have any. An array's ID
+/// selects all of its tasks.
 pub(crate) fn listed<'a>(
     wanted: StepId,
     view: &'a ViewContext<'_>,
@@ -122,7 +125,12 @@ pub(crate) fn listed<'a>(
             if job.is_none() && cluster.jobs_count() > 0 {
                 return Err(Errno::InvalidJobId.into());
             }
-            Box::new(job.into_iter())
+            match job.and_then(|job| job.array.as_ref()).filter(|array| array.job == id) {
+                Some(_) => Box::new(cluster.holding().filter(move |task| {
+                    task.array.as_ref().is_some_and(|array| array.job == id) && visibility.job(task)
+                })),
+                None => Box::new(job.into_iter()),
+            }
         }
     };
     let wants = move |id| wanted.step_id == NO_VAL || wanted.step_id == id;
@@ -131,7 +139,8 @@ pub(crate) fn listed<'a>(
         let running = running.flat_map(|steps| steps.running.values());
         let asked = move |step: &&Step| wanted.step_id == NO_VAL || wanted.means(step.number);
         let runs = matches!(job.base, JobBase::Running | JobBase::Suspended)
-            && !job.flags.has(flurm_model::JobFlags::CONFIGURING);
+            && !job.flags.has(flurm_model::JobFlags::CONFIGURING)
+            || cluster.has_open_batch_step(job.id);
         let outer = wants(EXTERN_STEP).then(|| view.extern_step(job)).flatten();
         let batch = (runs && job.is_batch() && wants(BATCH_STEP)).then(|| view.batch_step(job));
         let mut running: Vec<&Step> = running.filter(asked).collect();
@@ -139,8 +148,11 @@ pub(crate) fn listed<'a>(
         let numbered = running.into_iter().map(move |step| view.step(job, step));
         let implicit = outer.into_iter().chain(batch.flatten());
         let implicit = implicit.map(|info| StepInfo { submit_line: None, ..without_share(info) });
+        let pending =
+            cluster.pending_steps(job.id).filter(move |_| wants(flurm_wire::PENDING_STEP));
+        let pending = pending.map(move |step| view.pending_step(job, step));
         let array = job.array.as_deref();
-        implicit.chain(numbered).map(move |info| StepInfo {
+        implicit.chain(numbered).chain(pending).map(move |info| StepInfo {
             array_job_id: array.map_or(0, |array| array.job.0),
             array_task_id: given(array.and_then(|array| array.task)),
             ..info
@@ -233,6 +245,29 @@ impl ViewContext<'_> {
             false => info,
             true if step.is_interactive() => without_share(info),
             true => StepInfo { srun_host: None, srun_pid: 0, ..without_share(info) },
+        }
+    }
+
+    /// A pending step has no name and no start, and shows all nodes of its job.
+    fn pending_step(&self, job: &Job, step: &flurm_model::PendingStep) -> StepInfo {
+        let nodes = job.allocation.iter().flat_map(|all| &all.shares).map(|share| &share.node);
+        StepInfo {
+            step_id: StepId::step(job.id.0, flurm_wire::PENDING_STEP).with_sluid(job.attempt.0),
+            user_id: job.spec.uid,
+            num_cpus: step.tasks,
+            num_tasks: step.tasks,
+            task_dist: DISTRIBUTION_UNKNOWN,
+            time_limit: INFINITE,
+            state: JobBase::Pending.number(),
+            srun_pid: step.srun_pid,
+            srun_host: Some(step.host.clone()),
+            cluster: Some(self.cluster.settings().cluster_name.clone()),
+            partition: Some(job.partition.to_string()),
+            nodes: Some(self.host_list(nodes.clone())),
+            node_inx: self.bits(nodes.map(NodeName::as_str)),
+            start_protocol_ver: job.spec.client_release,
+            job_name: Some(clipped(&job.spec.name).into_owned()),
+            ..StepInfo::default()
         }
     }
 

@@ -10,6 +10,14 @@ use crate::view::context::{ViewContext, ordered_hosts, unix};
 /// Slurm's value for a missing account or node list.
 const NULL: &str = "(null)";
 
+/// A wait status has an exit code only if it has no signal.
+fn code_and_signal(status: u32) -> String {
+    match status & 0x7f {
+        0 => format!("{}:0", status >> 8 & 0xff),
+        signal => format!("0:{signal}"),
+    }
+}
+
 impl ViewContext<'_> {
     /// The environment of `PrologSlurmctld` or `EpilogSlurmctld`; `None` where it is not to be run.
     pub fn program_environment(
@@ -65,7 +73,7 @@ impl ViewContext<'_> {
             ("SLURM_JOB_EXCLUSIVE", Some(exclusive.to_owned())),
             ("SLURM_JOB_OVERSUBSCRIBE", Some(oversubscribe.to_owned())),
             ("SLURM_JOB_DERIVED_EC", ended.map(|_| job.derived_exit_status.to_string())),
-            ("SLURM_JOB_EXIT_CODE2", over(|s| format!("{}:{}", (s >> 8) & 0xff, s & 0x7f))),
+            ("SLURM_JOB_EXIT_CODE2", over(code_and_signal)),
             ("SLURM_JOB_EXIT_CODE", over(|status| status.to_string())),
             ("SLURM_ARRAY_JOB_ID", array.map(|array| array.job.to_string())),
             ("SLURM_ARRAY_TASK_ID", array.and_then(|array| Some(array.task?.to_string()))),

@@ -282,10 +282,10 @@ fn exported_end_time(job: &Job) -> Option<Time> {
     job.end.or_else(|| end_time(job)).or_else(|| Some(job.start? + Span::secs(365 * 24 * 3600)))
 }
 
-/// Returns the start time plus the time limit, if the job has both.
+/// Returns the end of the time limit, if the job has started and has one.
 pub(crate) fn end_time(job: &Job) -> Option<Time> {
     match (job.start, job.time_limit) {
-        (Some(start), Limit::Max(minutes)) => Some(start + Span::secs(u64::from(minutes) * 60)),
+        (Some(start), Limit::Max(minutes)) => Some(job.end_after(start, minutes)),
         (Some(_), Limit::Unlimited) | (None, _) => None,
     }
 }

@@ -114,13 +114,16 @@ impl<'a> ViewContext<'a> {
         list.or_insert_with(|| self.down_among(partition.nodes.iter())).clone()
     }
 
-    /// The DOWN nodes among `names` as a host list; `None` if there are none.
+    /// The DOWN nodes among `names` that are not rebooting, as a host list; `None` if there are none.
     pub(crate) fn down_among<'n>(
         &self,
         names: impl Iterator<Item = &'n NodeName>,
     ) -> Option<String> {
-        let is_down =
-            |name: &&NodeName| self.cluster.node(name).is_some_and(|n| n.base == NodeBase::Down);
+        let is_down = |name: &&NodeName| {
+            self.cluster.node(name).is_some_and(|it| {
+                it.base == NodeBase::Down && !it.flags.has(flurm_model::NodeFlags::REBOOT_ISSUED)
+            })
+        };
         let nodes: Vec<&NodeName> = names.filter(is_down).collect();
         (!nodes.is_empty()).then(|| self.host_list(nodes))
     }

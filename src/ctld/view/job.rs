@@ -46,6 +46,7 @@ impl ViewContext<'_> {
         self.put_placement(job, &mut info);
         self.put_choices(job, &mut info);
         self.put_shape(job, &request, &mut info);
+        put_completing_nodes(job, &mut info);
         put_files(job, self.script_spec(job), self.release, &mut info);
         crate::view::array::put_array(job, &mut info);
         info.gres_total = self.gres_total(job);
@@ -288,6 +289,15 @@ fn licenses_of(job: &Job) -> Option<String> {
 
 fn info_is_completing(job: &Job) -> bool {
     job.flags.has(flurm_model::JobFlags::COMPLETING)
+}
+
+/// A completing job counts the nodes that have yet to clean up, if there are any.
+fn put_completing_nodes(job: &Job, info: &mut JobInfo) {
+    let shares =
+        job.allocation.iter().filter(|_| info_is_completing(job)).flat_map(|all| &all.shares);
+    if let Ok(count @ 1..) = u32::try_from(shares.filter(|share| share.is_open()).count()) {
+        info.num_nodes = count;
+    }
 }
 
 /// Fills in the standard streams as submitted. Clients expand the patterns, and before 25.05 also

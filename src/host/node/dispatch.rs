@@ -338,6 +338,10 @@ async fn signal_for_any_sender<E: Env>(
     if slurmctld(daemon).is_none() {
         let is_privileged = daemon.setup().auth().is_slurm_user(caller.uid);
         let key = signal_tag::take(&mut request).filter(|_| is_privileged);
+        // A controller's signal was accepted before the suspension.
+        if key.is_none() && steps::is_kept_from_suspended_step(daemon, &request) {
+            return Errno::ESLURMD_STEP_NOTRUNNING;
+        }
         return daemon.signals().once(key, signal_tasks(daemon, &request, caller)).await;
     }
     adapt_signal(&daemon.ledger(), &mut request);

@@ -112,7 +112,7 @@ async fn run_and_record<E: Env>(
     let (mut wait_status, slurm_rc);
     let mut gather = Gather::new(setup, dir).await;
     let (spank, mut task) = (Spank::new(setup, dir), None);
-    match start(setup, dir, order, (&scope, &name), &spank).await {
+    match start(setup, dir, order, (&scope, &name), &spank, termination).await {
         Ok(Started { mut child, spawn, oci }) => {
             script.runs(&spawn, order);
             if let Some(gather) = &mut gather {
@@ -252,6 +252,7 @@ async fn start<E: Env>(
     order: &BatchOrder,
     (scope, container): (&str, &str),
     spank: &Spank<E>,
+    termination: &Termination,
 ) -> Result<Started<E>, Failure> {
     limits::apply(setup, scope, container, &order.holds).await.map_err(setup_failure)?;
     let env = setup.env();
@@ -293,7 +294,9 @@ async fn start<E: Env>(
     let limits = (order.environment.as_slice(), order.memory_mb);
     match task_programs::prologs(env, programs, limits, &mut spawn).await {
         Ok(text) => show_first(env, &text, &mut spawn).await,
-        Err(failed) => return Err(task_error(setup, order, &mut spawn, failed).await),
+        Err(failed) => {
+            return Err(prolog_error(setup, order, &mut spawn, failed, termination).await);
+        }
     }
     let problems = if defers { Vec::new() } else { settle_tmpdir(env, &mut spawn).await };
     for text in problems {
@@ -372,7 +375,7 @@ async fn launch<E: Env>(
         Err(SpawnError { stage: SpawnStage::Exec, source }) => {
             let text = exec_error::exec_message(env, &spawn, &[], &source).await;
             let number = source.raw_os_error().and_then(|number| u8::try_from(number).ok());
-            let failed = Failed { text, code: number.unwrap_or(1) };
+            let failed = Failed { text, code: number.unwrap_or(1), killed: None };
             Err(task_error(setup, order, &mut spawn, failed).await)
         }
         started => started.map_err(failure),
@@ -390,11 +393,31 @@ async fn task_error<E: Env>(
     setup: &Setup<E>,
     order: &BatchOrder,
     spawn: &mut Spawn,
-    Failed { text, code }: Failed,
+    Failed { text, code, .. }: Failed,
 ) -> Failure {
     let failure = user_error(setup.env(), spawn, text, code).await;
     Box::pin(run_epilog(setup, order, spawn)).await;
     failure
+}
+
+/// Like [`task_error`]. The signal that ends a job during its `TaskProlog` is the script's too.
+async fn prolog_error<E: Env>(
+    setup: &Setup<E>,
+    order: &BatchOrder,
+    spawn: &mut Spawn,
+    failed: Failed,
+    termination: &Termination,
+) -> Failure {
+    let Some(status) = failed.killed.filter(|_| termination.is_announced()) else {
+        return task_error(setup, order, spawn, failed).await;
+    };
+    if let Some(line) =
+        termination.line(setup, &format!("JOB {}", order.job), &order.node_name).await
+    {
+        task_programs::write_last(setup.env(), &line, spawn).await;
+    }
+    Box::pin(run_epilog(setup, order, spawn)).await;
+    Failure { errno: Errno::SLURM_SUCCESS, status: status.0, text: failed.text }
 }
 
 /// Starts the script, retrying on `ETXTBSY`: a child that the node daemon forked while writing the

@@ -132,6 +132,11 @@ impl Termination {
         }
     }
 
+    /// Whether the job or step is being terminated.
+    pub(crate) fn is_announced(&self) -> bool {
+        !matches!(*self.0.lock(), TerminationState::None)
+    }
+
     /// Whether the job is being terminated for the failure of a node.
     pub(crate) fn is_node_failure(&self) -> bool {
         match *self.0.lock() {
@@ -219,7 +224,7 @@ async fn serve<E: Env>(
         if byte == [TERMINATING] {
             let Ok(signal) = stream.read_u16().await else { return };
             termination.record(signal, env.clock().wall());
-            if let (Some(hub), Some(writer)) = (hub, writer) {
+            if let (Some(hub), Some(writer)) = (hub.filter(|hub| !hub.has_ended()), writer) {
                 let TerminationWriter { setup, entity, node, source } = writer;
                 if let Some(line) = termination.line(setup, entity, node).await {
                     source.write_text(hub, &line).await;

@@ -1,6 +1,7 @@
 //! Runs a step's tasks on this node, connects their standard streams to srun, and reports their
 //! exits to srun and the controllers.
 
+use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -241,8 +242,12 @@ impl<'a, E: Env> Step<'a, E> {
         let mut step = Self::new(launcher);
         let mut inputs = BTreeMap::new();
         let mut children = Vec::new();
+        let mut prepared = Box::pin(step.launcher.prepare_together(container)).await.into_iter();
         for local_id in 0..order.tasks.len() {
-            let started = step.launcher.start_bound(local_id, container).await;
+            let started = match prepared.next() {
+                Some(spawn) => async { step.launcher.start(local_id, spawn?).await }.await,
+                None => step.launcher.start_bound(local_id, container).await,
+            };
             let mut child = match started {
                 Ok((child, writers)) => {
                     step.pumps.extend(writers);
@@ -475,6 +480,19 @@ impl<'a, E: Env> Launcher<'a, E> {
         }
     }
 
+    /// Runs the prologs of all tasks at once, as Slurm does. Returns nothing if there are none, or if each
+    /// must run under its task's memory policy.
+    async fn prepare_together(&self, container: &str) -> Vec<Result<Spawn, StartError>> {
+        let (conf, order) = (self.srun.setup.conf(), self.srun.order);
+        let programs =
+            Programs { site: &conf.paths.task_prolog, user: order.task_prolog.as_deref() };
+        if !programs.any() || self.memory.is_some() {
+            return Vec::new();
+        }
+        join_all((0..order.tasks.len()).map(|local_id| self.prepare_task(local_id, container)))
+            .await
+    }
+
     /// Starts a task and its prologs under the task's memory policy.
     async fn start_bound(
         &self,
@@ -486,15 +504,23 @@ impl<'a, E: Env> Launcher<'a, E> {
         {
             return Err(self.failed(local_id, &text.to_string(), 1).await);
         }
-        let started = self.start(local_id, container).await;
+        let started =
+            async { self.start(local_id, self.prepare_task(local_id, container).await?).await }
+                .await;
         if self.memory.is_some() {
             MemoryBinder::unbind(self.env()).await;
         }
         started
     }
 
-    async fn start(&self, local_id: usize, container: &str) -> Result<Started<E>, StartError> {
-        let (env, order) = (self.env(), self.srun.order);
+    /// Whether a task runs its own prologs and settles its `TMPDIR`, which follow `slurm_spank_task_init`.
+    /// It cannot if its environment has to go into an OCI bundle first.
+    fn defers_prologs(&self) -> bool {
+        self.links.spank.is_active() && self.oci.is_none()
+    }
+
+    async fn prepare_task(&self, local_id: usize, container: &str) -> Result<Spawn, StartError> {
+        let order = self.srun.order;
         if local_id == 0 {
             self.log.begins(order.tasks.len()).await;
         }
@@ -507,14 +533,14 @@ impl<'a, E: Env> Launcher<'a, E> {
         let conf = self.srun.setup.conf();
         let programs =
             Programs { site: &conf.paths.task_prolog, user: order.task_prolog.as_deref() };
-        // Prologs and `TMPDIR` follow `slurm_spank_task_init`, so such a task handles them itself,
-        // unless its environment has to go into an OCI bundle first.
-        let has_plugins = self.links.spank.is_active();
-        let defers = has_plugins && self.oci.is_none();
-        let (_, own) = programs.split(defers);
-        if !defers {
+        if !self.defers_prologs() {
             self.run_prologs(local_id, programs, &mut spawn).await?;
         }
+        Ok(spawn)
+    }
+
+    async fn start(&self, local_id: usize, mut spawn: Spawn) -> Result<Started<E>, StartError> {
+        let (env, order) = (self.env(), self.srun.order);
         if let Some(oci) = &self.oci {
             let argv = spawn.argv.clone();
             let task = oci.task(task_of(order, local_id, &argv));
@@ -532,7 +558,11 @@ impl<'a, E: Env> Launcher<'a, E> {
                 return Err(StartError::Node(Errno::ESLURMD_IO_ERROR, text));
             }
         };
-        let mut child = if has_plugins {
+        let mut child = if self.links.spank.is_active() {
+            let (conf, defers) = (self.srun.setup.conf(), self.defers_prologs());
+            let programs =
+                Programs { site: &conf.paths.task_prolog, user: order.task_prolog.as_deref() };
+            let (_, own) = programs.split(defers);
             let task = own.of_plugin_task(local_id, defers && local_id == 0);
             match env.proc().spawn_task(spawn.clone(), task).await {
                 Ok(child) => child,
@@ -570,7 +600,11 @@ impl<'a, E: Env> Launcher<'a, E> {
                 self.source(Stream::Stdout, local_id).write_text(&self.links.hub, &text).await;
             }
             Ok(text) => task_programs::write_first(env, &text, spawn).await,
-            Err(Failed { text, code }) => return Err(self.failed(local_id, &text, code).await),
+            // The signal that ends a step during its prolog is the task's too.
+            Err(Failed { killed: Some(status), .. }) if self.links.termination.is_announced() => {
+                return Err(self.close_streams(local_id, status).await);
+            }
+            Err(Failed { text, code, .. }) => return Err(self.failed(local_id, &text, code).await),
         }
         // As in slurmstepd, the other tasks keep an unusable value.
         if local_id == 0 {
@@ -629,13 +663,18 @@ impl<'a, E: Env> Launcher<'a, E> {
     /// Writes a task's startup error as slurmstepd does, and closes its streams.
     async fn failed(&self, local_id: usize, text: &str, code: u8) -> StartError {
         self.write_error(local_id, text).await;
+        self.close_streams(local_id, ExitStatus::exited(code)).await
+    }
+
+    /// Ends a task that has not started.
+    async fn close_streams(&self, local_id: usize, status: ExitStatus) -> StartError {
         if self.pipes(Standard::Output, local_id) {
             self.source(Stream::Stdout, local_id).end(&self.links.hub).await;
         }
         if self.pipes(Standard::Error, local_id) {
             self.source(Stream::Stderr, local_id).end(&self.links.hub).await;
         }
-        StartError::Task(ExitStatus::exited(code).0)
+        StartError::Task(status.0)
     }
 
     async fn write_error(&self, local_id: usize, text: &str) {

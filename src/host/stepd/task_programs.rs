@@ -75,6 +75,8 @@ pub(crate) struct Failed {
     pub text: String,
     /// The task's exit code.
     pub code: u8,
+    /// The prolog's wait status, if a signal has ended it.
+    pub killed: Option<ExitStatus>,
 }
 
 /// Runs a task's prologs and applies their changes to `task`. Returns the text to prepend to its
@@ -96,7 +98,8 @@ pub(crate) async fn prologs<E: Env>(
         let (status, output) = run(env, Spawn { stdout: Output::Pipe, ..spawn.clone() }).await;
         if status != ExitStatus(0) {
             let code = status.code().unwrap_or(1);
-            return Err(Failed { text: format!("{name} failed status={code}"), code });
+            let killed = status.code().is_none().then_some(status);
+            return Err(Failed { text: format!("{name} failed status={code}"), code, killed });
         }
         let PrologEffect { print, environment, cpus } = effect_of(&output, &spawn.environment);
         printed.push_str(&print);

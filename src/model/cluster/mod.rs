@@ -618,8 +618,10 @@ impl Cluster {
         allocation.all().filter_map(order).collect()
     }
 
+    /// Signals wait for the prologs that delay a job's processes (`_signal_defer`).
     fn signal_orders(&self, id: JobId) -> Vec<Order> {
-        let Some(job) = self.jobs.get(&id) else { return Vec::new() };
+        let job = self.jobs.get(&id).filter(|job| job.reason != crate::Reason::Prolog);
+        let Some(job) = job else { return Vec::new() };
         let Some(allocation) = &job.allocation else { return Vec::new() };
         let held =
             allocation.shares.iter().filter(|share| share.state == NodeAllocationState::Held);

@@ -33,8 +33,9 @@ impl Cluster {
             return compat_rules::redefine_node(self, cx, conf, index);
         }
         let (at, used) = (cx.at, self.node_use(&conf.name));
-        // slurmctld restarts, and counts a node as idle from its next registration.
-        let restarts_idle_time = by_order && self.is_vacant(&conf.name);
+        // slurmctld restarts, and counts a node as idle from its next registration, except a cloud node.
+        let restarts_idle_time =
+            by_order && self.is_vacant(&conf.name) && conf.initial != InitialState::Cloud;
         self.change_node(cx, &conf.name, |node| {
             let before = node.configured.initial;
             let changed = (node.configured != *conf).then(|| with_cloud_location(node, conf));

@@ -139,6 +139,7 @@ impl Cluster {
                 let sequence = job.signal_next;
                 job.signal_next = job.signal_next.wrapping_add(1);
                 job.signals.push(SignalRequest { sequence, signal: SIGCONT, flags, at });
+                job.flags.set(JobFlags::SIGNALING, true);
             }
         });
     }
@@ -190,13 +191,13 @@ impl Cluster {
         if !job.signals.iter().any(|request| request.sequence == sequence) {
             return Reply::Stale;
         }
-        let at = self.updated.jobs;
+        let (at, has_processes) = (self.updated.jobs, self.has_processes(job));
         self.change_job(at, id, |job, _| {
             let mine = |request: &SignalRequest| request.sequence == sequence;
             let signal = job.signals.iter().find(|request| mine(request)).map(|one| one.signal);
             job.signals.retain(|request| !mine(request));
             match signal {
-                Some(SIGSTOP) => job.flags.set(JobFlags::STOPPED, true),
+                Some(SIGSTOP) => job.flags.set(JobFlags::STOPPED, has_processes),
                 Some(SIGCONT) => job.flags.set(JobFlags::STOPPED, false),
                 Some(_) | None => return,
             }
@@ -204,6 +205,14 @@ impl Cluster {
         });
         events.push(Event::JobChanged(id));
         Reply::Done
+    }
+
+    /// Whether a job has a step on some node. One without is not shown as stopped by SIGSTOP.
+    fn has_processes(&self, job: &Job) -> bool {
+        self.version() < CLUSTER_VERSION_DETAILS
+            || job.is_batch()
+            || self.settings.programs.has(crate::prolog_flags::CONTAIN)
+            || self.steps.get(&job.id).is_some_and(|steps| !steps.running.is_empty())
     }
 
     /// Handles `scontrol requeue`.

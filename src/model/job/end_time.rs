@@ -34,6 +34,14 @@ impl Job {
         self.spec_mut().requests.set::<annotation::EndOffset>(offset);
     }
 
+    /// Extends the time limit by the time since the job's start.
+    pub(crate) fn count_time_limit_from(&mut self, now: Time) {
+        let Some(start) = self.start.filter(|start| start.secs() < now.secs()) else { return };
+        if self.time_limit_end().is_some() {
+            self.spec_mut().requests.set::<annotation::EndOffset>(Some(now.0 - start.0));
+        }
+    }
+
     /// Shortens the time limit of a job that starts at `now` to its deadline. A job that
     /// requested no limit has that one in later attempts too.
     pub(super) fn meet_deadline(&mut self, now: Time) {

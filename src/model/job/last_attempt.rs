@@ -2,6 +2,7 @@
 
 use flurm_base::{JobId, Time};
 
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{Amounts, Cluster, Job, annotation, values};
 
 impl Job {
@@ -43,13 +44,26 @@ impl Cluster {
 
     pub(super) fn remember_tres(&mut self, at: Time, id: JobId) {
         let job = &self.jobs[&id];
-        let is_kept = |held: &Amounts| job.is_finished() || held.nodes == 1;
+        let is_kept =
+            |held: &Amounts| job.is_finished() || held.nodes == 1 && self.skips_cleanup(job);
         let Some(held) = self.held_by(id).filter(is_kept) else { return };
         let last = values::LastTres { restarts: job.restarts.into(), amounts: held };
         if !job.is_finished() {
             self.set_annotation::<annotation::LostNode>(at, id, ());
         }
         self.set_annotation::<annotation::LastTres>(at, id, last);
+    }
+
+    /// Whether slurmctld requeues a job without a cleanup when its only node fails. It does not wait for
+    /// a DOWN node, but for `EpilogSlurmctld`, and it finds a lost script before the node goes DOWN.
+    fn skips_cleanup(&self, job: &Job) -> bool {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return true;
+        }
+        let node = job.failed_node.as_ref().and_then(|name| self.nodes.get(name));
+        let is_down = node
+            .is_some_and(|node| node.is_down() && node.reason != crate::node::lifecycle::REBOOTED);
+        is_down && !self.settings.programs.epilog
     }
 
     fn held_by(&self, id: JobId) -> Option<Amounts> {

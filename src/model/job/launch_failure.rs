@@ -115,6 +115,7 @@ impl Cluster {
         let rules = self.settings.programs;
         let is_awaited = rules.has(prolog_flags::ALLOC) && !rules.has(prolog_flags::NO_HOLD);
         let exit_status = if is_awaited { ERRNO_PROLOG_FAILED } else { 0 };
+        self.fail_steps_on(cx.at, id, node, ERRNO_PROLOG_FAILED);
         if !self.requeues_after_prolog(id) {
             return self.cancel_for_prolog(cx, id, FailedProlog::Node(node.clone()), exit_status);
         }

@@ -227,18 +227,19 @@ impl Cluster {
         let begins = self.begin_again(at, job).max(delayed.filter(|_| !job.spec.is_expediting()));
         let keeps_partition =
             job.partitions.contains(&job.partition) && self.partitions.contains_key(&job.partition);
+        let (submit, derived_exit_status) = self.inherited_fields(at, job, begins);
         let priority = if keeps || lost { job.priority } else { self.next_priority(nice) };
         self.change_job(at, id, |job, _| {
             assert!(attempt > job.attempt, "attempt IDs must increase");
             job.attempt = attempt;
             job.base = JobBase::Pending;
             job.flags.set(JobFlags::LAUNCH_FAILED | JobFlags::REVOKED, false);
-            job.submit = at;
+            job.submit = submit;
             job.priority = priority;
             clear_run(job);
             job.remove_annotation::<annotation::EndOffset>();
             job.resized = None;
-            job.derived_exit_status = 0;
+            job.derived_exit_status = derived_exit_status;
             if !keeps_partition {
                 job.partition = job.partitions[0].clone();
             }
@@ -261,6 +262,17 @@ impl Cluster {
             }
         });
         attempt
+    }
+
+    /// The `SubmitTime` and `DerivedExitCode` of a new attempt that may start at `begin`. Two attempts have
+    /// different seconds, unless the new one could then start before its submission.
+    fn inherited_fields(&self, at: Time, job: &Job, begin: Option<Time>) -> (Time, u32) {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return (at, 0);
+        }
+        let later = at + Span::secs(1);
+        let is_later = at.secs() == job.submit.secs() && begin >= Some(later);
+        (if is_later { later } else { at }, job.derived_exit_status)
     }
 
     pub(crate) fn launch_confirmed(
@@ -393,7 +405,10 @@ impl Cluster {
         if self.version() < CLUSTER_VERSION_DETAILS {
             return compat_rules::late_end(self, cx, end);
         }
-        self.keep_late_status(cx, end.job, end.status)
+        match end.node_restarted {
+            true => Reply::Stale,
+            false => self.keep_late_status(cx, end.job, end.status),
+        }
     }
 
     /// Gives the wait status of a script or client to its terminated job, and to the components that
@@ -406,11 +421,10 @@ impl Cluster {
     ) -> Reply {
         let job = &self.jobs[&id];
         let mut ids = if job.is_led() { vec![id] } else { self.components(job) };
-        // A script reports before the cleanup ends, and a client at any time.
-        let is_from_client = !job.is_batch();
+        // A script reports before its job's cleanup ends, and a client at any time.
+        let is_open = !job.is_batch() || job.flags.has(JobFlags::COMPLETING);
         let lacks_status = |job: &Job| {
-            let is_open = is_from_client || job.flags.has(JobFlags::COMPLETING);
-            let was_terminated = job.end_cause.is_some_and(|cause| cause != EndCause::Finished);
+            let was_terminated = job.end_cause != Some(EndCause::Finished);
             job.base.is_terminal() && is_open && was_terminated && job.exit_status == 0
         };
         ids.retain(|id| self.job(*id).is_some_and(lacks_status));

@@ -9,6 +9,7 @@ use crate::{
     Cluster, Node, NodeBase, NodeConf, NodeFacts, NodeFlags, NodeName, ReturnToService,
     compat_rules, extension, next_states, reservation_flags,
 };
+use crate::{Job, JobBase, Launch};
 
 impl Cluster {
     /// Records a registration. `rebooted` tells of a boot that nobody had ordered.
@@ -34,8 +35,11 @@ impl Cluster {
         };
         let is_unexpected = rebooted
             && returns != ReturnToService::Always
-            && !node.flags.has(NodeFlags::DRAIN)
+            && !self.is_drained_after_boot(name)
             && !self.is_in_maintenance(at, name);
+        if rebooted {
+            self.count_lost_scripts(at, name);
+        }
         let stored = self.with_shard_types(name, facts);
         self.change_node(cx, name, |node| {
             node.finish_boot(at);
@@ -57,6 +61,26 @@ impl Cluster {
         let is_down = self.nodes[name].base == NodeBase::Down;
         if rebooted && is_down || was_booting && !shortage.is_empty() {
             self.fail_jobs_on(cx, name);
+        }
+    }
+
+    /// Whether a node has finished draining once the jobs whose scripts it has lost are gone.
+    fn is_drained_after_boot(&self, name: &NodeName) -> bool {
+        let goes_on = |job: &Job| job.base == JobBase::Running && !has_script_on(job, name);
+        self.nodes[name].flags.has(NodeFlags::DRAIN) && !self.jobs_on(name).any(goes_on)
+    }
+
+    /// A script that a boot has ended counts as a failed launch, except on a cloud node (`_job_complete`).
+    fn count_lost_scripts(&mut self, at: Time, name: &NodeName) {
+        if self.nodes[name].flags.has(NodeFlags::CLOUD) {
+            return;
+        }
+        let is_lost = |job: &&Job| has_script_on(job, name) && self.may_requeue(job);
+        let lost: Vec<_> = self.jobs_on(name).filter(is_lost).map(|job| job.id).collect();
+        for id in lost {
+            self.change_job(at, id, |job, _| {
+                job.launch_failures = job.launch_failures.saturating_add(1)
+            });
         }
     }
 
@@ -120,6 +144,11 @@ impl Cluster {
         let configured = self.applied_setting::<extension::MemoryPercent>();
         configured.unwrap_or(if is_cloud { 90 } else { 100 }).into()
     }
+}
+
+fn has_script_on(job: &Job, node: &NodeName) -> bool {
+    matches!(job.launch, Launch::Confirmed { .. })
+        && crate::job::lifecycle::batch_host(job) == Some(node)
 }
 
 /// The hardware threads that a node has reported, and those that are configured.

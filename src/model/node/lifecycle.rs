@@ -181,7 +181,9 @@ impl Cluster {
         cpu_load: Option<u32>,
         free_memory_mb: Option<u64>,
     ) -> Outcome {
-        self.find_node(name)?;
+        if self.is_waiting_for_boot(self.find_node(name)?) {
+            return Ok(Reply::Stale);
+        }
         self.change_node(cx, name, |node| {
             node.flags.set(NodeFlags::NO_RESPOND, false);
             node.operator_down = false;
@@ -192,6 +194,11 @@ impl Cluster {
             facts.free_memory_mb = free_memory_mb.or(facts.free_memory_mb);
         });
         Ok(Reply::Done)
+    }
+
+    /// Whether a node's replies prove nothing, because it is about to boot (`waiting_for_node_boot`).
+    fn is_waiting_for_boot(&self, node: &Node) -> bool {
+        self.version() >= CLUSTER_VERSION_DETAILS && node.flags.has(NodeFlags::POWERING_UP)
     }
 
     pub(crate) fn energy_used(

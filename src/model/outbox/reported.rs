@@ -8,6 +8,7 @@ use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use super::jobs::{TEXT_BYTES_MAX, cut};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
     CLUSTER_VERSION_LIMITS, Cluster, Job, JobBase, JobDetails, JobEnd, JobRecord, PartitionName,
     Reason, Storage, TresCounts, annotation,
@@ -29,6 +30,10 @@ pub(super) struct Report {
     pub(super) has_sorted_partitions: bool,
     /// Whether the job's features have been updated since.
     pub(super) has_old_features: bool,
+    /// slurmctld reports a hetjob's components at their submission, before it joins them.
+    #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
+    pub(super) lacks_het_job: bool,
 }
 
 /// The fields that slurmctld does not clear when it requeues a job.
@@ -73,13 +78,19 @@ impl Cluster {
     pub(super) fn inheritance(&self, id: JobId) -> Option<Box<Inherited>> {
         let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
         let seen = tracked.seen.as_ref()?;
-        let keeps_tres = seen.is_finished || lost_only_node(job);
+        let keeps_tres = seen.is_finished || self.keeps_lost_tres(job);
         Some(Box::new(Inherited {
             allocated: if keeps_tres { self.allocated(job) } else { TresCounts::new() },
             was_scheduled: !seen.is_finished && (seen.has_exited || job.reason == Reason::NodeDown),
             ended_by: job.ended_by.or(tracked.inherited.as_ref().and_then(|it| it.ended_by)),
             qos: qos_position(job),
         }))
+    }
+
+    /// Whether a job that is requeued for the loss of its only node keeps its `AllocTRES`.
+    fn keeps_lost_tres(&self, job: &Job) -> bool {
+        let is_older = self.version() < CLUSTER_VERSION_DETAILS;
+        lost_only_node(job) && (is_older || job.last_tres().is_some())
     }
 
     /// Adds the parts of an outcome that the job does not keep.
@@ -143,6 +154,7 @@ impl Cluster {
         if record.start.is_none() {
             record.allocated = inherited.map(|it| it.allocated.clone()).unwrap_or_default();
             record.request.memory = self.reported_size(job).1;
+            record.het.take_if(|_| report.lacks_het_job);
             // The storage keeps a text that a record omits.
             record.request.features.take_if(|_| report.has_old_features);
             record.request.qos = listed_qos(job, report.qos).or(record.request.qos.take());

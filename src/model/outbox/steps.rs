@@ -98,7 +98,7 @@ impl Cluster {
     /// Opens the batch and extern steps of a job that has started, and closes the steps that are
     /// left once its nodes are free.
     pub(super) fn record_own_steps(&mut self, at: Time, id: JobId) {
-        if self.reports_as_slurmctld() && lost_only_node(&self.jobs[&id]) {
+        if self.has_abandoned_batch_step(id) {
             self.close_step(at, id, BATCH_STEP, Some(JobBase::Cancelled), NO_STATUS);
         }
         let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
@@ -258,20 +258,45 @@ impl Cluster {
     }
 
     pub(crate) fn record_step_end(&mut self, at: Time, id: JobId, step: u32, status: u32) {
-        match self.lost_at(id).filter(|_| step != EXTERN_STEP) {
+        let open = self.tracker.jobs.get(&id).and_then(|job| job.steps.get(&step));
+        // A step on several nodes has the status that the others report.
+        let is_lost = step != EXTERN_STEP && open.is_some_and(|open| open.nodes == 1);
+        match self.lost_at(id).filter(|_| is_lost) {
             Some(at) => self.close_step(at, id, step, Some(JobBase::Cancelled), NO_STATUS),
             None => self.close_step(at, id, step, None, status),
         }
     }
 
-    /// When the job lost its only node. slurmctld ends the steps then, without their reports.
+    /// Whether slurmctld has ended the batch step of a job on a failed node.
+    fn has_abandoned_batch_step(&self, id: JobId) -> bool {
+        let job = &self.jobs[&id];
+        let waits = job.programs.epilog.is_some() && self.version() >= CLUSTER_VERSION_DETAILS;
+        self.reports_as_slurmctld() && lost_only_node(job) && !waits
+    }
+
+    /// When the job lost a node, if the rest of its cleanup is over. slurmctld ends the steps without
+    /// that node's reports.
     fn lost_at(&self, id: JobId) -> Option<Time> {
         if self.version() < CLUSTER_VERSION_DETAILS {
             return None;
         }
-        let job = self.job(id).filter(|job| lost_only_node(job))?;
+        let job = self.job(id).filter(|job| job.reason == crate::Reason::NodeDown)?;
+        let failed = job.failed_node.as_ref().filter(|_| job.programs.epilog.is_none())?;
+        let allocation = job.allocation.as_ref()?;
         // The node of another component may have failed instead.
-        job.allocation.as_ref()?.share(job.failed_node.as_ref()?).and(job.end)
+        allocation.share(failed)?;
+        job.end.filter(|_| allocation.all().all(|share| !share.is_open() || share.node == *failed))
+    }
+
+    /// When a step ends that no node has reported: at the cleanup, which does not wait for a failed node.
+    fn unreported_end(&self, at: Time, job: &crate::Job) -> Time {
+        let is_older = self.version() < CLUSTER_VERSION_DETAILS;
+        job.end.filter(|_| is_older || job.failed_node.is_some()).unwrap_or(at)
+    }
+
+    /// Whether the batch step of a job has been recorded as started, and not yet as ended.
+    pub fn has_open_batch_step(&self, id: JobId) -> bool {
+        self.tracker.jobs.get(&id).is_some_and(|job| job.steps.contains_key(&BATCH_STEP))
     }
 
     /// The status of a step that ends without a report.
@@ -308,9 +333,9 @@ impl Cluster {
         }
     }
 
-    /// Closes the steps that no node has reported, at the end of their job.
+    /// Closes the steps that no node has reported.
     pub(super) fn close_steps(&mut self, at: Time, id: JobId) {
-        let at = self.jobs[&id].end.unwrap_or(at);
+        let at = self.unreported_end(at, &self.jobs[&id]);
         for step in self.tracker.jobs[&id].steps.keys().copied().collect::<Vec<_>>() {
             let (state, status) = match step {
                 EXTERN_STEP => (JobBase::Completed, 0),

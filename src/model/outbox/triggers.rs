@@ -10,6 +10,7 @@ use super::jobs::head;
 use super::reported::Report;
 use super::seen::{Seen, is_recorded};
 use super::tracker::fingerprint;
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
     Actor, Cluster, Command, Hold, Job, JobBase, JobChanges, PriorityChange, Reason, TaskAct,
     annotation,
@@ -198,6 +199,10 @@ impl Cluster {
                 || (last.is_some() || job.array.is_some() && job.eligible == Some(job.submit))
                     && job.spec.requests.has::<annotation::SortedPartitions>(),
             has_old_features: false,
+            lacks_het_job: job.het.is_some()
+                && last.is_none()
+                && job.restarts == 0
+                && self.version() >= CLUSTER_VERSION_DETAILS,
         }
     }
 }

@@ -6,6 +6,7 @@ use flurm_base::steps::{COMPONENTS_MAX, WITH_COMPONENTS, of_component, split};
 use flurm_base::{JobId, RequestKey, Span, Time};
 
 use crate::cluster::apply::{Context, Outcome};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::shape::step::{JobResources, NotPlaced, StepOptions, place};
 use crate::{
     Cluster, Errno, Event, INTERACTIVE_STEP, Job, JobBase, JobSteps, Refusal, Reply, Step,
@@ -24,6 +25,31 @@ const STEP_NUMBER_MAX: u32 = 0x7fff_ffff;
 impl Cluster {
     /// Creates a step. Without `options`, it is placed by the rules of cluster version 19.
     pub(crate) fn create_step(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: JobId,
+        key: Option<RequestKey>,
+        spec: &StepSpec,
+        options: Option<&StepOptions>,
+    ) -> Outcome {
+        let outcome = self.try_create_step(cx, id, key, spec, options);
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return outcome;
+        }
+        // Unlike a refusal, `StepFailed` may change the state.
+        let is_busy =
+            |refusal: &Refusal| [Errno::NodesBusy, Errno::PortsBusy].contains(&refusal.errno);
+        let reply =
+            outcome.or_else(|it| if is_busy(&it) { Ok(Reply::StepFailed(it)) } else { Err(it) })?;
+        self.step_details.set_pending(
+            id,
+            spec,
+            matches!(&reply, Reply::StepFailed(it) if is_busy(it)),
+        );
+        Ok(reply)
+    }
+
+    fn try_create_step(
         &mut self,
         cx: &mut Context<'_>,
         id: JobId,

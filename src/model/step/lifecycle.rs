@@ -312,6 +312,8 @@ impl Cluster {
         };
         let ended: Vec<(u32, Option<u32>)> = self
             .change_steps(cx.at, id, |steps| parts.iter().map(|part| end(steps, part)).collect());
+        // The sruns that wait are prompted to ask again.
+        self.step_details.remove_pending(id);
         for (number, highest) in ended {
             if let Some(status) = highest {
                 self.step_details.remove(id, number);
@@ -406,6 +408,20 @@ impl Cluster {
             }
         });
         cx.events.extend(lost.into_iter().map(|number| Event::StepChanged(id, number)));
+    }
+
+    /// Gives `status` to the steps that cannot start on a node. Their sruns report it too, but later.
+    pub(crate) fn fail_steps_on(&mut self, at: Time, id: JobId, node: &NodeName, status: u32) {
+        if !self.steps.get(&id).is_some_and(|steps| steps.is_busy(node)) {
+            return;
+        }
+        self.change_steps(at, id, |steps| {
+            for step in steps.running.values_mut() {
+                if step.parts.iter().any(|part| !part.ended && part.node == *node) {
+                    step.status = worse(step.status, status);
+                }
+            }
+        });
     }
 
     pub(crate) fn step_signal_delivered(

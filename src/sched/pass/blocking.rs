@@ -94,6 +94,12 @@ impl<'a> Pass<'a> {
             }
             reason => reason == Reason::RequiredNodeNotAvailable,
         };
+        // The main scheduler skips a hetjob, which therefore keeps the result of that test.
+        if job.het.is_some() && self.backfill.is_some() && matches!(lack, Lack::Nodes(_)) {
+            let reason =
+                if was_unavailable { Reason::RequiredNodeNotAvailable } else { Reason::Resources };
+            return self.set_reason(job, reason, text());
+        }
         if self.blocking.blocks(job, partition) {
             if was_unavailable {
                 self.set_reason(job, Reason::RequiredNodeNotAvailable, text());

@@ -88,7 +88,7 @@ def _result(arguments: Namespace, sequence: Sequence) -> Result | None:
     obtain = session.stored if arguments.report else session.answer
     if not (expected := obtain(sequence, slurm)):
         return None
-    if arguments.record or "fault" in expected[-1]["views"]:
+    if arguments.record:
         return Result(sequence, expected, [], compare(expected, expected))
     last = session.stored(sequence, FLURM) if arguments.differing else None
     if last and not compare(expected, last, sequence.conf):

@@ -9,7 +9,8 @@ from ..sequences import parse
 from ..sequences.compare import ABSENT, Difference
 from ..sequences.model import Step, Transcript
 from ..sequences.normalize import normalize
-from .deliberate import Moment, Sites, rule_for
+from .deliberate import rule_for
+from .deliberate.moment import Moment, Sites
 
 OTHER = "other"
 _CLASSES = {
@@ -28,6 +29,12 @@ _VARIABLE = re.compile(
 )
 # In a node's reason: the machine's memory, and the time of slurmctld's periodic check for reboots.
 _IN_REASON = re.compile(r"(?<=reported:)\d+|(?<=reboot issued \[root@)[\w:-]+")
+# Without signed credentials, srun cannot learn a cloud node's address. In --signal's two concurrent
+# requests, SIGCONT may find no process.
+_NOISE = re.compile(
+    r"RESPONSE_NODE_ALIAS_ADDRS|extract_net_cred|Header lengths are longer|cannot carry addresses"
+    r"|_handle_signal_container: failed signal 18 "
+)
 # The sandbox's own variables.
 _IGNORED = re.compile(r"env\.(LD_PRELOAD|DIFFERENTIAL_\w+|HWLOC_\w+)")
 
@@ -68,6 +75,8 @@ def compare(
     at = Moment(conf, (), Sites({}, {}), Sites({}, {}))
     for number, steps in enumerate(zip(expected, actual, strict=False), 1):
         faults = [step["views"].get("fault", "") for step in steps]
+        if faults[0] and number > 1 and not faults[1]:  # Slurm has hung or crashed by itself.
+            break
         if any(faults):
             return [*first.values(), Difference(number, "fault", "", *faults)]
         before = at.after if at.after.slurm else at.before  # Nothing is recorded after `setup:`.
@@ -96,7 +105,8 @@ def records(step: Step) -> parse.Records:
     for kind, name, record in json.loads(views.get("events", "[]")):
         seen[name] += 1
         if "output" in record:  # Threads and tasks write their lines in any order.
-            record["output"] = "\n".join(sorted(record["output"].splitlines()))
+            lines = (line for line in record["output"].splitlines() if not _NOISE.search(line))
+            record["output"] = "\n".join(sorted(lines))
         found[kind, name + (f" #{seen[name]}" if seen[name] > 1 else "")] = record
     return {
         key: {

@@ -15,7 +15,7 @@ from ..sequences.session import database_template
 from ..session import SANDBOX, SandboxError, directories
 
 # Raise this when a change in the sandbox changes transcripts.
-VERSION = 3
+VERSION = 4
 
 _SANDBOXES_BY_CPU = Counter(dict.fromkeys(os.sched_getaffinity(0), 0))
 _CHOOSING_CPU = threading.Lock()
@@ -48,9 +48,9 @@ def stored(sequence: Sequence, side: Side, recording: int = 0) -> Transcript | N
 
 
 def answer(sequence: Sequence, side: Side, recording: int = 0) -> Transcript:
-    """Runs a sequence and stores the transcript, unless Slurm has completed it before."""
+    """Runs a sequence and stores the transcript, unless Slurm has run it before."""
     transcript = None if side.flurm else stored(sequence, side, recording)
-    if not transcript or "fault" in transcript[-1]["views"]:
+    if not transcript or "fault" in transcript[0]["views"]:
         transcript = run(sequence, side)
         store.write(_path(sequence, side, recording), transcript)
     return transcript

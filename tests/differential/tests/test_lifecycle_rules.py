@@ -38,15 +38,16 @@ def _step(command: str, text: str) -> Step:
 
 def _fields(case: _Case, change: tuple[str, str] = ("", ""), later: str = "") -> list[str]:
     """`later` is what FLURM shows after one more command, which changes nothing on Slurm."""
-    first, before, command, slurm, flurm, conf = (
-        text.replace(*change) for text in ("bob: srun -N1", *case[:4], "Prolog=hook")
+    site = ("Prolog=hook", "ReturnToService=2")
+    first, before, command, slurm, flurm, *conf = (
+        text.replace(*change) for text in ("bob: srun -N1 --no-kill", *case[:4], *site)
     )
 
     def transcript(after: str, last: str) -> Transcript:
         steps = [_step(first, before), _step("setup: hook Prolog * 0", ""), _step(command, after)]
         return [*steps, _step("root: wait 1", last)]
 
-    found = compare(transcript(slurm, slurm), transcript(flurm, later or flurm), (conf,))
+    found = compare(transcript(slurm, slurm), transcript(flurm, later or flurm), tuple(conf))
     return [one.field for one in found]
 
 
@@ -56,6 +57,9 @@ _BOOTING = "node/n2 State=MIXED+POWERING_UP; job/J1 NodeList=n[1-2] BatchFlag=1 
 _CANCELLED = "job/J1 ExitCode=0:15; sacct/J1#2 State=CANCELLED"
 _HOOK = "hook/Epilog_J1_on_n1 state="
 _FAILED = "hook/PrologSlurmctld_J2 state=exit~1 env.SLURM_JOB_NODELIST=n[1-2]; node/n2 State="
+_CONTROLLER_HOOK = "hook/EpilogSlurmctld_J1 state="
+_SHRUNK = "job/J1 NodeList=n1; node/n2 State=DOWN"
+_REFUSED = "hook/Prolog_J1 state=exit~1; srun/J1 status=182; job/J1 JobState="
 _CASES = {
     "hook-container": _Case(
         "",
@@ -205,6 +209,132 @@ _CASES = {
             ("PrologSlurmctld", "Prolog"),
             ("IDLE+NOT", "MIXED+NOT"),
         ),
+    ),
+    "derived-status-of-lost-step": _Case(
+        "", "root: boot n1", f"{_EPILOG}4294967294", f"{_EPILOG}9", (("4294967294", "15"),)
+    ),
+    "signalled-task-prolog": _Case(
+        "",
+        "bob: scancel J1",
+        "hook/TaskProlog_J1 state=running signals=",
+        "hook/TaskProlog_J1 state=die~15 signals=TERM",
+        (
+            ("TaskProlog", "Prolog"),
+            ("die~15", "exit~1"),
+            ("running signals=", "running signals=CONT"),
+        ),
+    ),
+    "reconfigured-hook": _Case(
+        f"{_CONTROLLER_HOOK}running",
+        "root: reconfigure",
+        f"{_CONTROLLER_HOOK}killed",
+        f"{_CONTROLLER_HOOK}running",
+        (("reconfigure", "wait 1"), ("Slurmctld", ""), ("killed", "exit~0")),
+    ),
+    "epilog-on-lost-node": _Case(
+        "",
+        "root: wait 1",
+        _SHRUNK,
+        f"{_SHRUNK}; hook/Epilog_J1_on_n2",
+        ((" --no-kill", ""), ("DOWN", "IDLE"), ("List=n1", "List=n[1-2]")),
+    ),
+    "failed-epilog-on-booted-node": _Case(
+        "",
+        "root: boot n1",
+        f"{_HOOK}exit~1; node/n1 State=DOWN",
+        f"{_HOOK}exit~1; node/n1 State=DOWN+DRAIN",
+        (("boot n1", "boot n2"), ("exit~1", "exit~0"), ("+DRAIN", "+FAIL")),
+    ),
+    "dynamic-configuration": _Case(
+        "",
+        "root: wait 1",
+        "hook/Prolog_J1_on_d1 env.SLURM_CONF=/a",
+        "hook/Prolog_J1_on_d1 env.SLURM_CONF=/conf-dynamic/a",
+        (("d1", "n1"), ("conf-dynamic", "b")),
+    ),
+    "suspended-while-configuring": _Case(
+        "job/J1 JobState=CONFIGURING",
+        "root: scontrol suspend J1",
+        "job/J1 JobState=SUSPENDED",
+        "job/J1 JobState=CONFIGURING",
+        (("CONFIGURING", "RUNNING"), ("suspend", "resume")),
+    ),
+    "failed-component-prolog": _Case(
+        "",
+        "root: wait 1",
+        "hook/Prolog_id(J1+1) state=exit~1; job/J1 JobState=RUNNING",
+        "hook/Prolog_id(J1+1) state=exit~1; job/J1 JobState=PENDING",
+        (("id(J1+1)", "J1"), ("exit~1", "exit~0"), ("RUNNING", "FAILED")),
+    ),
+    "unconfirmed-on-down-node": _Case(
+        "",
+        "root: scontrol update NodeName=n1 State=DOWN",
+        "process/script_J1_on_n1 state=killed; job/J1 SubmitTime=2",
+        "process/script_J1_on_n1 state=killed; job/J1 SubmitTime=3",
+        (("DOWN", "DRAIN"), ("killed", "die~15"), ("on_n1", "on_n2"), ("=3", "=1")),
+    ),
+    "cancelled-during-prolog": _Case(
+        "",
+        "bob: scancel J1.0",
+        "hook/Prolog_J1 state=running; step/J1.0",
+        "hook/Prolog_J1 state=running",
+        (("running", "exit~0"), ("scancel J1.0", "scancel J1")),
+    ),
+    "prompt-allocation": _Case(
+        "",
+        "root: wait 1",
+        "job/J1 SubmitTime=1 StartTime=1 AccrueTime=1",
+        "job/J1 SubmitTime=1 StartTime=1 AccrueTime=Unknown",
+        (("srun", "sbatch"), ("StartTime=1", "StartTime=2"), ("Unknown", "2")),
+    ),
+    "explained-refusal": _Case(
+        "",
+        "root: wait 1",
+        "sbatch/J2 status=1 output=",
+        "sbatch/J2 status=1 output=sbatch:~error:~why",
+        (("status=1", "status=0"), ("~error:", "")),
+    ),
+    "earlier-return": _Case(
+        "",
+        "root: boot n1",
+        "node/n1 State=DOWN Reason=reboot~complete",
+        "node/n1 State=IDLE",
+        (("Service=2", "Service=1"), ("reboot~", ""), ("DOWN", "DOWN+REBOOT_ISSUED")),
+    ),
+    "surviving-daemon": _Case(
+        "node/n1 State=IDLE+POWERING_DOWN",
+        "root: wait 1",
+        "node/n1 State=IDLE",
+        "node/n1 State=IDLE+POWERED_DOWN",
+        (("wait 1", "boot n1"), ("+POWERING_DOWN", "")),
+    ),
+    "interrupted-step": _Case(
+        "",
+        "bob: kill J1 INT INT",
+        "sacct-step/J1.0 State=CANCELLED",
+        "sacct-step/J1.0 State=CANCELLED~by~7",
+        (("INT INT", "TERM"), ("CANCELLED~by~7", "FAILED")),
+    ),
+    "failed-launch": _Case(
+        "",
+        "root: wait 1",
+        f"{_REFUSED}FAILED Reason=RaisedSignal:54",
+        f"{_REFUSED}CANCELLED",
+        (("exit~1", "exit~0"), ("182", "1"), (":54", ":9"), ("CANCELLED", "COMPLETED")),
+    ),
+    "epilog-of-terminated-srun": _Case(
+        "process/script_J1.batch state=running",
+        "bob: scancel J1",
+        "process/script_J1.batch state=killed",
+        "process/script_J1.batch state=killed; hook/SrunEpilog_J1.0_on_n1",
+        (("killed", "running"), ("SrunEpilog", "TaskEpilog"), ("on_n1", "on_login")),
+    ),
+    "termination-message": _Case(
+        "",
+        "bob: scancel J1",
+        "srun/J1 output=srun:~got~SIGCONT",
+        "srun/J1 output=",
+        (("SIGCONT", "SIGTERM"),),
     ),
 }
 

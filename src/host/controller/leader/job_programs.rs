@@ -12,6 +12,7 @@ use flurm_rt::{Clock, Env};
 use crate::controller::orders::{OrderError, commit};
 use crate::controller::state::Controller;
 use crate::site_program::{self, SiteProgram};
+use crate::site_program::{ProgramError, WaitError};
 
 /// Time limit if `PrologEpilogTimeout` is unset: one year.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -55,10 +56,16 @@ pub(crate) async fn run<E: Env>(
             limit: limit.map_or(DEFAULT_TIMEOUT, |limit| limit.duration()),
         };
         let wanted = || context().is_some();
-        if let Err(text) = site_program::run_while(controller.env(), site, wanted).await {
-            tracing::error!(job = job.0, "{key}: {text}");
-            failed = true;
-            break;
+        match site_program::run_while(controller.env(), site, wanted).await {
+            Ok(()) => {}
+            Err(ProgramError::Wait { source: WaitError::Cancelled { .. }, .. }) => {
+                return Err(OrderError::Obsolete);
+            }
+            Err(text) => {
+                tracing::error!(job = job.0, "{key}: {text}");
+                failed = true;
+                break;
+            }
         }
     }
     if context().is_none() {

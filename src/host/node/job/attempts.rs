@@ -562,11 +562,12 @@ async fn clean_up<E: Env>(
     {
         tracing::debug!(target: ATTEMPT, job = job.0, "no batch script took the message: {error}");
     }
-    for part in &parts {
+    // As in Slurm, a suspended job is killed at once: other jobs may have its CPUs.
+    let is_suspended = ended.as_ref().is_some_and(|ended| ended.is_suspended);
+    for part in parts.iter().filter(|_| !is_suspended || signal != signals::TERM) {
         stepd_client::announce_termination(daemon.env(), &part.dir.socket(), signal).await;
     }
-    // As in Slurm, a suspended job is killed at once: other jobs may have its CPUs.
-    if !ended.as_ref().is_some_and(|ended| ended.is_suspended) {
+    if !is_suspended {
         terminate_gracefully(&daemon, job, &parts, signal).await;
     }
     // Step daemons write their exit records here; remove the directories only afterwards.

@@ -597,6 +597,18 @@ async fn terminate_gracefully<E: Env>(
     }
 }
 
+/// Whether a signal is for one step of a suspended job. Only SIGKILL reaches that, so that a client's
+/// SIGCONT cannot resume it.
+pub(crate) fn is_kept_from_suspended_step<E: Env>(
+    daemon: &NodeDaemon<E>,
+    request: &SignalTasks,
+) -> bool {
+    let is_plain = request.signal != SIGKILL && request.signal <= SIGNAL_MAX;
+    let live = daemon.ledger().live_attempt(request.step_id);
+    let pause = live.and_then(|(job, attempt)| daemon.attempt(job, attempt).pause());
+    is_plain && request.step_id.step_id != BATCH_STEP && pause.is_some_and(|pause| pause.stops)
+}
+
 /// Whether a signal is for steps. Those of `scancel --full` get it from the script's srun.
 pub(crate) const fn concerns_steps(request: &SignalTasks) -> bool {
     request.step_id.step_id != BATCH_STEP

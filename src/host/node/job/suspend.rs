@@ -58,7 +58,8 @@ pub(crate) async fn handle<E: Env>(daemon: &NodeDaemon<E>, order: SuspendOrder) 
             if resume { "resuming" } else { "suspending" }
         );
     }
-    match apply_latest(&daemon.attempt(job, attempt), verdict == PauseVerdict::Obey).await {
+    // A repeated order sends SIGTSTP too: the first may have found no process yet.
+    match apply_latest(&daemon.attempt(job, attempt), true).await {
         true => Errno::SLURM_SUCCESS,
         false => TRY_AGAIN,
     }

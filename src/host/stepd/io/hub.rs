@@ -76,6 +76,8 @@ struct Client<E: Env> {
 /// Running tasks and the clients to notify when they exit.
 #[derive(Default)]
 struct Registry {
+    /// Whether the last task has exited.
+    has_ended: bool,
     running: Vec<RunningTask>,
     listeners: Vec<Listener>,
     /// Number of clients that may still send input.
@@ -256,7 +258,13 @@ impl<E: Env> Hub<E> {
     pub(crate) fn task_ended(&self, task: u32) -> Vec<Listener> {
         let mut registry = self.registry();
         registry.running.retain(|running| running.task != task);
+        registry.has_ended = registry.running.is_empty();
         registry.listeners.clone()
+    }
+
+    /// Whether all tasks have exited.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.registry().has_ended
     }
 
     /// Attaches a client.

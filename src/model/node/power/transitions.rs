@@ -235,7 +235,7 @@ impl Cluster {
         let waits = |job: &&crate::Job| job.flags.has(JobFlags::CONFIGURING);
         let ids: Vec<JobId> = self.jobs_on(name).filter(waits).map(|job| job.id).collect();
         for id in ids {
-            self.configured(cx, id);
+            self.configured(cx, id, true);
             let waits = self.jobs[&id].flags.has(JobFlags::CONFIGURING);
             flurm_base::sometimes!(!waits, "a job went on when its nodes had booted");
         }

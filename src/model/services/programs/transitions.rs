@@ -41,7 +41,7 @@ impl Cluster {
             JobProgram::Prolog if failed => self.fail_prolog(cx, id),
             JobProgram::Prolog => {
                 self.change_job(cx.at, id, |job, _| job.programs.prolog = None);
-                self.configured(cx, id);
+                self.configured(cx, id, self.version() < CLUSTER_VERSION_DETAILS);
             }
         }
         Reply::Done
@@ -64,8 +64,9 @@ impl Cluster {
         self.cancel_for_prolog(cx, id, FailedProlog::Controller, 0);
     }
 
-    /// Clears CONFIGURING once the job's nodes have booted and `PrologSlurmctld` has finished.
-    pub(crate) fn configured(&mut self, cx: &mut Context<'_>, id: JobId) {
+    /// Clears CONFIGURING once the job's nodes have booted and `PrologSlurmctld` has finished. Its time
+    /// limit counts from now, but only a boot moves its start (`job_config_fini`).
+    pub(crate) fn configured(&mut self, cx: &mut Context<'_>, id: JobId, moves_start: bool) {
         let job = &self.jobs[&id];
         if !job.flags.has(JobFlags::CONFIGURING) || self.boots(job) || job.programs.prolog.is_some()
         {
@@ -74,7 +75,11 @@ impl Cluster {
         let rules = self.settings.programs;
         self.change_job(cx.at, id, |job, _| {
             job.flags.set(JobFlags::CONFIGURING, false);
-            job.start = Some(cx.at);
+            if moves_start {
+                job.start = Some(cx.at);
+            } else {
+                job.count_time_limit_from(cx.at);
+            }
             job.update_prolog_reason(rules);
         });
         cx.events.push(Event::JobChanged(id));

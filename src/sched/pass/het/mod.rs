@@ -135,6 +135,9 @@ impl<'a> Pass<'a> {
         for _ in 0..ROUNDS_MAX {
             for one in members {
                 self.wait_alone(one);
+                if self.is_infeasible(one) {
+                    return self.wait_without_booking(members, one);
+                }
                 let planned = self.backfill.iter().flat_map(|backfill| backfill.places_of(one.id));
                 self.apart.extend(planned);
             }
@@ -154,6 +157,22 @@ impl<'a> Pass<'a> {
             self.planned_from = latest;
         }
         self.planned_from = self.snapshot.now;
+    }
+
+    /// Whether the pass has found that a component would not fit even on idle nodes.
+    fn is_infeasible(&self, job: &JobView) -> bool {
+        job.partitions.iter().all(|name| self.infeasible.contains_key(&(job.id, name.clone())))
+    }
+
+    /// Keeps no nodes for the components of a job whose start cannot be planned.
+    fn wait_without_booking(&mut self, members: &[&'a JobView], infeasible: &JobView) {
+        self.apart.clear();
+        self.planned_from = self.snapshot.now;
+        for one in members.iter().filter(|one| one.id != infeasible.id) {
+            self.backfill.iter_mut().for_each(|backfill| backfill.give_back(one.id));
+            self.blocked.retain(|_, first| *first != one.id);
+            self.set_reason(one, Reason::Resources, String::new());
+        }
     }
 
     fn wait_alone(&mut self, job: &'a JobView) {

@@ -24,7 +24,7 @@ _ROUND_MS = 2_500
 # Longer than the default KillWait.
 _MINUTE_MS = 40_000
 # Longer than the default power_save_interval.
-_POWER_SCAN_SECONDS = 15
+_FIRST_POWER_SCAN_SECONDS, _POWER_SCAN_SECONDS = 11, 15
 _ROUNDS_MAX = 12
 _UNKNOWN_ID = str(FIRST_JOB_ID + 998)
 _KINDS = {"sbatch": "script", "salloc": "shell", "srun": "task"}
@@ -46,12 +46,14 @@ class Runner:
         self._ids: dict[str, str] = {}
         self._names: dict[str, str] = {}
         self._shown = ""
+        self._has_power_work = False
         SCRIPT.write_text(f'#!/bin/sh\nexec {PROGRAM} "$@"\n')
 
     def run(self, sequence: Sequence) -> Transcript:
         """After a crash or a timeout, the transcript ends with the view `fault`."""
         transcript: Transcript = []
         command = sequence.commands[0]
+        self._has_power_work = bool(re.search(r"SuspendTime=|[- ]reboot\b", str(sequence)))
         try:
             self._daemons.start(sequence.cluster)
             self._pass_turn()  # In slurmctld's first second, only backfill starts jobs.
@@ -92,7 +94,7 @@ class Runner:
             case ["boot", node]:
                 self._daemons.power_off(node)
                 self._pass_turn()
-                self._daemons.start_node(node, self._clock.now)
+                self._daemons.start_node(node, self._clock.now - 1)
             case ["reconfigure", *changes]:
                 if changes:
                     self._daemons.edit(changes)
@@ -165,7 +167,12 @@ class Runner:
 
     def _pass_turn(self) -> None:
         """slurmctld powers and reboots nodes only once the clock has moved since its last scan."""
-        self._clock.advance(60)
+        seconds = 60
+        if self._has_power_work:
+            self._clock.advance(_FIRST_POWER_SCAN_SECONDS)
+            self._clock.run_timers()
+            seconds -= _FIRST_POWER_SCAN_SECONDS
+        self._clock.advance(seconds)
         self._clock.run_timers()
         for milliseconds in (_MINUTE_MS, _ROUND_MS):
             self._clock.elapse(milliseconds)

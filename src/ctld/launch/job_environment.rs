@@ -43,7 +43,11 @@ impl ViewContext<'_> {
     pub(crate) fn epilog_values(&self, job: &Job) -> (u32, u16) {
         let failed = job.failed_node.as_ref().and_then(|name| self.cluster.node(name.as_str()));
         let is_requeued = job.base == JobBase::Pending && job.reason == Reason::NodeDown;
-        match is_requeued && failed.is_some_and(Node::is_down) {
+        // It finds a script that a boot has ended before it sets the node DOWN.
+        let batch_host = job.allocation.as_ref().map(|all| all.batch_host());
+        let has_lost_script =
+            |node: &Node| node.is_down_for_reboot() && batch_host == Some(&node.conf.name);
+        match is_requeued && failed.is_some_and(|node| node.is_down() && !has_lost_script(node)) {
             true => (1, job.restarts.saturating_sub(1)),
             false => (job.exit_status, job.restarts),
         }

@@ -408,7 +408,7 @@ async fn prolog_error<E: Env>(
     failed: Failed,
     termination: &Termination,
 ) -> Failure {
-    let Some(status) = failed.killed.filter(|_| termination.is_announced()) else {
+    let Some(status) = failed.killed.filter(|_| termination.signal().is_some()) else {
         return task_error(setup, order, spawn, failed).await;
     };
     if let Some(line) =

@@ -132,19 +132,19 @@ impl Termination {
         }
     }
 
-    /// Whether the job or step is being terminated.
-    pub(crate) fn is_announced(&self) -> bool {
-        !matches!(*self.0.lock(), TerminationState::None)
+    /// The signal with which the job or step is being terminated.
+    pub(crate) fn signal(&self) -> Option<u16> {
+        match *self.0.lock() {
+            TerminationState::None => None,
+            TerminationState::Announced(signal, _) | TerminationState::Reported(signal) => {
+                Some(signal)
+            }
+        }
     }
 
     /// Whether the job is being terminated for the failure of a node.
     pub(crate) fn is_node_failure(&self) -> bool {
-        match *self.0.lock() {
-            TerminationState::None => false,
-            TerminationState::Announced(signal, _) | TerminationState::Reported(signal) => {
-                signal == termination::signals::NODE_FAIL
-            }
-        }
+        self.signal() == Some(termination::signals::NODE_FAIL)
     }
 
     /// Returns the termination message, at most once.

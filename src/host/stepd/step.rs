@@ -14,6 +14,7 @@ use flurm_node::cpu_frequency::Request;
 use flurm_node::launch::with_overrides;
 use flurm_node::oci;
 use flurm_node::step::{StepEnd, StepFacts, StepOrder, launch_flags};
+use flurm_node::termination::signals;
 use flurm_rt::{
     AsyncRuntime, Callback, CallbackOutcome, Child, Container, Env, ExitStatus, Fs, Limit, Output,
     Proc, Spawn, SpawnError, SpawnStage, Standard, User, Window,
@@ -198,13 +199,11 @@ struct Step<'a, E: Env> {
     launcher: Launcher<'a, E>,
     /// The tasks that started.
     tasks: Vec<RunningTask>,
-    /// Wait status of each task, by local ID.
-    ends: Vec<Join<E, u32>>,
+    /// The end of each task, by local ID.
+    ends: Vec<Join<E, TaskEnd>>,
     pumps: Vec<Join<E, ()>>,
     /// Stderr streams, kept open until the step daemon has written its own messages.
     errors: Vec<Source>,
-    /// The highest status of tasks that could not be started.
-    status: u32,
 }
 
 /// Context for starting tasks.
@@ -225,7 +224,7 @@ struct Launcher<'a, E: Env> {
 impl<'a, E: Env> Step<'a, E> {
     fn new(launcher: Launcher<'a, E>) -> Self {
         let (tasks, ends, pumps, errors) = Default::default();
-        Self { launcher, tasks, ends, pumps, errors, status: 0 }
+        Self { launcher, tasks, ends, pumps, errors }
     }
 
     /// Starts the tasks and sends srun the launch response. Takes `downlink`, srun's stdin, once
@@ -254,7 +253,6 @@ impl<'a, E: Env> Step<'a, E> {
                     child
                 }
                 Err(StartError::Task(status)) => {
-                    step.status = step.status.max(status);
                     children.push((local_id, None, status));
                     continue;
                 }
@@ -344,6 +342,7 @@ impl<'a, E: Env> Step<'a, E> {
                     )
                 }
             };
+            let was_terminated = termination.signal().is_some_and(|it| it != signals::TERM_KILL);
             let stderr = TaskStderr { env: &env, hub: &hub, source, task: &spawn };
             if (order.node_id, local_id) == (0, 0)
                 && stderr.is_file()
@@ -370,16 +369,18 @@ impl<'a, E: Env> Step<'a, E> {
             let srun = Srun { setup: &setup, order: &order };
             log.ended(order.tasks[local_id], status).await;
             srun.ended(&hub, &ends, (order.tasks[local_id], status)).await;
-            status
+            TaskEnd { status, was_terminated: was_terminated && status != OUT_OF_MEMORY }
         }));
     }
 
-    /// Waits for the tasks, kills leftover processes and flushes output. Returns the highest wait
-    /// status.
+    /// Waits for the tasks, kills leftover processes and flushes output. Returns the step's wait status.
     async fn finish(self, container: &<E::Proc as Proc>::Container) -> u32 {
-        let mut highest = self.status;
+        let mut statuses = Vec::new();
         for end in self.ends {
-            highest = highest.max(end.await.unwrap_or(ExitStatus::exited(1).0));
+            statuses.push(
+                end.await
+                    .unwrap_or(TaskEnd { status: ExitStatus::exited(1).0, was_terminated: false }),
+            );
         }
         if let Some(pmix) = &self.launcher.links.pmix {
             pmix.close();
@@ -399,7 +400,7 @@ impl<'a, E: Env> Step<'a, E> {
             source.end(&self.launcher.links.hub).await;
         }
         self.launcher.links.hub.close().await;
-        highest
+        status_of_step(&statuses)
     }
 }
 
@@ -601,7 +602,9 @@ impl<'a, E: Env> Launcher<'a, E> {
             }
             Ok(text) => task_programs::write_first(env, &text, spawn).await,
             // The signal that ends a step during its prolog is the task's too.
-            Err(Failed { killed: Some(status), .. }) if self.links.termination.is_announced() => {
+            Err(Failed { killed: Some(status), .. })
+                if self.links.termination.signal().is_some() =>
+            {
                 return Err(self.close_streams(local_id, status).await);
             }
             Err(Failed { text, code, .. }) => return Err(self.failed(local_id, &text, code).await),
@@ -799,6 +802,22 @@ fn running(order: &StepOrder, pids: &[(u32, u32)]) -> Vec<RunningTask> {
         program: order.argv.first().cloned().unwrap_or_default(),
     });
     running.collect()
+}
+
+/// How a task has ended.
+struct TaskEnd {
+    /// Its wait status.
+    status: u32,
+    /// Whether its job or step was being terminated, other than for a failed task.
+    was_terminated: bool,
+}
+
+/// The status of the first task that a signal has ended, or else the highest. Tasks that were told to
+/// terminate count only if all were (`_get_exit_code`).
+fn status_of_step(tasks: &[TaskEnd]) -> u32 {
+    let own = tasks.iter().filter(|task| !task.was_terminated).map(|task| task.status);
+    let signalled = own.clone().find(|status| ExitStatus(*status).code().is_none());
+    signalled.or(own.max()).or(tasks.first().map(|task| task.status)).unwrap_or(0)
 }
 
 /// Why a task did not start.

@@ -32,6 +32,7 @@ impl Cluster {
         for (id, steps) in self.steps.iter() {
             self.check_steps(*id, steps).map_err(|what| format!("job {id}: {what}"))?;
         }
+        self.check_pending_steps()?;
         for (name, node) in self.nodes.iter() {
             let key = ensure(node.conf.name == *name, "stored under the wrong key");
             let checked = key.and_then(|()| self.check_node_capacity(name));

@@ -36,7 +36,7 @@ impl Cluster {
     ) -> Outcome {
         self.find_job(id)?;
         let kills = signal == SIGKILL;
-        let whole = is_whole(flags);
+        let whole = is_whole(flags) || self.has_no_running_script(id);
         if flags & KILL_HURRY != 0 && kills && self.hurry_burst(cx, id) {
             return Ok(Reply::Done);
         }
@@ -66,6 +66,15 @@ impl Cluster {
             JobBase::Suspended => Err(Refusal::from(Errno::TransitionStateNoUpdate)),
             _ => Err(Refusal::from(Errno::AlreadyDone)),
         }
+    }
+
+    /// Whether a job is suspended or CONFIGURING, so that SIGKILL for any part of it cancels it (`job_signal`).
+    fn has_no_running_script(&self, id: JobId) -> bool {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return false;
+        }
+        let job = &self.jobs[&id];
+        job.base == JobBase::Suspended || job.flags.has(JobFlags::CONFIGURING)
     }
 
     /// Ends a pending job with state `base`. A requeued job that is still completing finishes its

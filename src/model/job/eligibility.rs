@@ -89,10 +89,25 @@ impl Cluster {
         if is_prompt && (!job.is_batch() && job.het.is_none() || job.spec.rejection().is_some()) {
             return None;
         }
+        if self.has_skipped_accrual(job) {
+            return None;
+        }
         let is_deferred = job.spec.begin.is_some_and(|begin| begin > job.start.unwrap_or(now))
             || job.has_void_begin(now);
         let is_blocked = job.accrue.is_none() && (job.hold != Hold::None || job.depends.is_some());
         job.accrues_since().filter(|_| !(self.resets_age() && (is_deferred || is_blocked)))
+    }
+
+    /// Whether a job has started in its first pass, before which the last of its partitions had kept it
+    /// from becoming eligible (`set_job_elig_time`).
+    fn has_skipped_accrual(&self, job: &Job) -> bool {
+        let is_prompt =
+            job.start.zip(job.eligible).is_some_and(|(start, since)| start.secs() == since.secs());
+        if !is_prompt || job.partitions.len() < 2 || job.restarts > 0 || job.spec.begin.is_some() {
+            return false;
+        }
+        let last = job.partitions.last().and_then(|name| self.partition(name));
+        last.is_some_and(|last| self.reason_in(&job.spec, &last.conf).is_some())
     }
 
     /// Brings a pending job's eligible and accrue times up to date.

@@ -61,8 +61,7 @@ impl Cluster {
             return true;
         }
         let node = job.failed_node.as_ref().and_then(|name| self.nodes.get(name));
-        let is_down = node
-            .is_some_and(|node| node.is_down() && node.reason != crate::node::lifecycle::REBOOTED);
+        let is_down = node.is_some_and(|node| node.is_down() && !node.is_down_for_reboot());
         is_down && !self.settings.programs.epilog
     }
 

@@ -37,9 +37,7 @@ impl Cluster {
             && returns != ReturnToService::Always
             && !self.is_drained_after_boot(name)
             && !self.is_in_maintenance(at, name);
-        if rebooted {
-            self.count_lost_scripts(at, name);
-        }
+        let has_lost_script = rebooted && self.count_lost_scripts(at, name);
         let stored = self.with_shard_types(name, facts);
         self.change_node(cx, name, |node| {
             node.finish_boot(at);
@@ -60,7 +58,12 @@ impl Cluster {
         });
         let is_down = self.nodes[name].base == NodeBase::Down;
         if rebooted && is_down || was_booting && !shortage.is_empty() {
+            let last_busy = self.nodes[name].last_busy;
             self.fail_jobs_on(cx, name);
+            if has_lost_script {
+                // slurmctld is still completing that job, so the node does not become idle.
+                self.change_node(cx, name, |node| node.last_busy = last_busy);
+            }
         }
     }
 
@@ -70,18 +73,18 @@ impl Cluster {
         self.nodes[name].flags.has(NodeFlags::DRAIN) && !self.jobs_on(name).any(goes_on)
     }
 
-    /// A script that a boot has ended counts as a failed launch, except on a cloud node (`_job_complete`).
-    fn count_lost_scripts(&mut self, at: Time, name: &NodeName) {
-        if self.nodes[name].flags.has(NodeFlags::CLOUD) {
-            return;
-        }
-        let is_lost = |job: &&Job| has_script_on(job, name) && self.may_requeue(job);
-        let lost: Vec<_> = self.jobs_on(name).filter(is_lost).map(|job| job.id).collect();
-        for id in lost {
-            self.change_job(at, id, |job, _| {
+    /// Returns whether a boot has ended a script. That counts as a failed launch, except on a cloud node
+    /// (`_job_complete`).
+    fn count_lost_scripts(&mut self, at: Time, name: &NodeName) -> bool {
+        let is_cloud = self.nodes[name].flags.has(NodeFlags::CLOUD);
+        let lost = self.jobs_on(name).filter(|job| has_script_on(job, name));
+        let lost: Vec<_> = lost.map(|job| (job.id, !is_cloud && self.may_requeue(job))).collect();
+        for (id, _) in lost.iter().filter(|(_, counts)| *counts) {
+            self.change_job(at, *id, |job, _| {
                 job.launch_failures = job.launch_failures.saturating_add(1)
             });
         }
+        !lost.is_empty()
     }
 
     fn is_in_maintenance(&self, at: Time, name: &NodeName) -> bool {

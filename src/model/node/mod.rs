@@ -374,6 +374,11 @@ impl Node {
         ["", lifecycle::NOT_RESPONDING, lifecycle::REBOOTED].contains(&self.reason.as_str())
     }
 
+    /// Whether it is DOWN for a boot that nobody had ordered.
+    pub fn is_down_for_reboot(&self) -> bool {
+        self.is_down() && self.reason == lifecycle::REBOOTED
+    }
+
     /// Whether its jobs count as terminated without confirmation; see [`Self::operator_down`].
     pub fn is_answered_for(&self) -> bool {
         let word = self.operator_down || flurm_base::planted::is("model_needs_no_operators_word");

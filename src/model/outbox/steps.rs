@@ -105,7 +105,7 @@ impl Cluster {
         let (Some(allocation), Some(start)) = (job.allocation.as_deref(), job.start) else {
             return;
         };
-        if !allocation.is_open() {
+        if !allocation.is_open() && !self.awaits_controller_epilog(job) {
             return self.close_steps(at, id);
         }
         let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
@@ -270,8 +270,12 @@ impl Cluster {
     /// Whether slurmctld has ended the batch step of a job on a failed node.
     fn has_abandoned_batch_step(&self, id: JobId) -> bool {
         let job = &self.jobs[&id];
-        let waits = job.programs.epilog.is_some() && self.version() >= CLUSTER_VERSION_DETAILS;
-        self.reports_as_slurmctld() && lost_only_node(job) && !waits
+        self.reports_as_slurmctld() && lost_only_node(job) && !self.awaits_controller_epilog(job)
+    }
+
+    /// Whether `EpilogSlurmctld` delays the end of the steps that no node has reported.
+    fn awaits_controller_epilog(&self, job: &crate::Job) -> bool {
+        job.programs.epilog.is_some() && self.version() >= CLUSTER_VERSION_DETAILS
     }
 
     /// When the job lost a node, if the rest of its cleanup is over. slurmctld ends the steps without

@@ -33,7 +33,7 @@ impl Cluster {
         options: Option<&StepOptions>,
     ) -> Outcome {
         let outcome = self.try_create_step(cx, id, key, spec, options);
-        if self.version() < CLUSTER_VERSION_DETAILS {
+        if self.version() < CLUSTER_VERSION_DETAILS || spec.port == 0 {
             return outcome;
         }
         // Unlike a refusal, `StepFailed` may change the state.

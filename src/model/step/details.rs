@@ -1,5 +1,7 @@
 //! What cluster version 20 stores about steps beside [`JobSteps`](crate::JobSteps).
 
+use std::collections::BTreeSet;
+
 use flurm_base::JobId;
 use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
@@ -76,7 +78,7 @@ impl DetailsTable {
 
     /// Replaces the pending step of the srun that has sent `spec`.
     pub(super) fn set_pending(&mut self, job: JobId, spec: &crate::StepSpec, is_pending: bool) {
-        let host = spec.host.as_ref().filter(|host| host.len() <= HOST_BYTES_MAX && spec.port != 0);
+        let host = spec.host.as_ref().filter(|host| host.len() <= HOST_BYTES_MAX);
         let Some(host) = host else { return };
         let mut pending = self.pending.remove(&job).unwrap_or_default();
         pending.retain(|step| (&step.host, step.srun_pid) != (host, spec.srun_pid));
@@ -106,5 +108,19 @@ impl Cluster {
     /// The steps of a job that have found its resources busy since a step last ended.
     pub fn pending_steps(&self, job: JobId) -> impl Iterator<Item = &PendingStep> {
         self.step_details.pending.get(&job).into_iter().flatten()
+    }
+
+    /// Checks that only jobs with resources have pending steps, and no srun more than one.
+    pub(crate) fn check_pending_steps(&self) -> Result<(), String> {
+        for (id, pending) in &self.step_details.pending {
+            let has_resources =
+                self.job(*id).is_some_and(|job| job.allocation.is_some() && !job.is_finished());
+            let sruns: BTreeSet<_> =
+                pending.iter().map(|step| (&step.host, step.srun_pid)).collect();
+            if !has_resources || sruns.len() != pending.len() || pending.len() > PENDING_MAX {
+                return Err(format!("job {id}: invalid pending steps"));
+            }
+        }
+        Ok(())
     }
 }

@@ -312,8 +312,10 @@ impl Cluster {
         };
         let ended: Vec<(u32, Option<u32>)> = self
             .change_steps(cx.at, id, |steps| parts.iter().map(|part| end(steps, part)).collect());
-        // The sruns that wait are prompted to ask again.
-        self.step_details.remove_pending(id);
+        if self.jobs[&id].base == JobBase::Running {
+            // The sruns that wait are prompted to ask again.
+            self.step_details.remove_pending(id);
+        }
         for (number, highest) in ended {
             if let Some(status) = highest {
                 self.step_details.remove(id, number);

@@ -55,7 +55,7 @@ fn wants(nodes: u32, tasks: u32, flags: u32) -> StepSpec {
 fn creates(fixture: &mut Fixture, job: JobId, spec: StepSpec) -> Result<u32, Errno> {
     match fixture.create_step(job, spec) {
         Reply::StepCreated { step, .. } => Ok(step),
-        Reply::Refused(refusal) => Err(refusal.errno),
+        Reply::Refused(refusal) | Reply::StepFailed(refusal) => Err(refusal.errno),
         other => panic!("{other:?}"),
     }
 }
@@ -423,4 +423,30 @@ fn a_step_that_fails_on_its_nodes_uses_up_an_id() {
     let node_without_task = Reply::StepFailed(Errno::BadTaskCount.into());
     assert_eq!(fixture.create_step(job, wants(2, 1, 0)), node_without_task);
     assert_eq!(fixture.create_step(job, wants(2, 2, 0)), Reply::StepCreated { job, step: 1 });
+}
+
+#[test]
+fn busy_step_is_pending_once_for_each_srun_until_a_step_ends() {
+    let mut fixture = Fixture::new(1);
+    let job = allocation(&mut fixture, &["n1"]);
+    let of_srun =
+        |srun_pid| StepSpec { host: Some("login".into()), port: 3, srun_pid, ..wants(1, 1, WHOLE) };
+    let pending = |fixture: &Fixture| {
+        Vec::from_iter(fixture.cluster.pending_steps(job).map(|step| step.srun_pid))
+    };
+    assert_eq!(creates(&mut fixture, job, of_srun(1)), Ok(0));
+    for srun_pid in [2, 3, 2] {
+        assert_eq!(creates(&mut fixture, job, of_srun(srun_pid)), Err(Errno::NodesBusy));
+    }
+    assert_eq!(pending(&fixture), [3, 2]);
+    ends(&mut fixture, job, 0, 0, 0);
+    assert_eq!(pending(&fixture), [0; 0]);
+    assert_eq!(creates(&mut fixture, job, of_srun(2)), Ok(1));
+    for srun_pid in 3..1_100 {
+        _ = fixture.cluster.apply(&fixture.step_command(job, None, of_srun(srun_pid)).unwrap());
+    }
+    assert_eq!(pending(&fixture).len(), 1_000);
+    fixture.cancels(job, ALICE);
+    fixture.epilog(job, "n1");
+    assert_eq!(pending(&fixture), [0; 0]);
 }

@@ -28,7 +28,9 @@ _VARIABLE = re.compile(
     r"AllocNode:Sid|SrunHost:Pid|env\.\w*(_PID|_PORT|SLUID|RESUME_FILE)|env\.SLURM_VERSION|CPULoad|FreeMem"
 )
 # In a node's reason: the machine's memory, and the time of slurmctld's periodic check for reboots.
-_IN_REASON = re.compile(r"(?<=reported:)\d+|(?<=reboot issued \[root@)[\w:-]+")
+_IN_REASON = re.compile(
+    r"(?<=reported:)\d+|(?:(?<=reboot issued \[root@)|(?<=timed out \[root@))[\w:-]+"
+)
 # Without signed credentials, srun cannot learn a cloud node's address. In --signal's two concurrent
 # requests, SIGCONT may find no process.
 _NOISE = re.compile(

@@ -40,7 +40,7 @@ def _fields(case: _Case, change: tuple[str, str] = ("", ""), later: str = "") ->
     """`later` is what FLURM shows after one more command, which changes nothing on Slurm."""
     site = ("Prolog=hook", "ReturnToService=2")
     first, before, command, slurm, flurm, *conf = (
-        text.replace(*change) for text in ("bob: srun -N1 --no-kill", *case[:4], *site)
+        text.replace(*change) for text in ("bob: srun -N1 --no-kill --exclusive", *case[:4], *site)
     )
 
     def transcript(after: str, last: str) -> Transcript:
@@ -60,6 +60,7 @@ _FAILED = "hook/PrologSlurmctld_J2 state=exit~1 env.SLURM_JOB_NODELIST=n[1-2]; n
 _CONTROLLER_HOOK = "hook/EpilogSlurmctld_J1 state="
 _SHRUNK = "job/J1 NodeList=n1; node/n2 State=DOWN"
 _REFUSED = "hook/Prolog_J1 state=exit~1; srun/J1 status=182; job/J1 JobState="
+_SHARED = "job/J1 JobState=RUNNING NodeList=n1; job/J2 JobState=RUNNING NodeList=n1; node/n1 State="
 _CASES = {
     "hook-container": _Case(
         "",
@@ -307,6 +308,52 @@ _CASES = {
         "node/n1 State=IDLE",
         "node/n1 State=IDLE+POWERED_DOWN",
         (("wait 1", "boot n1"), ("+POWERING_DOWN", "")),
+    ),
+    "interrupted-twice": _Case(
+        "job/J1 JobState=PENDING",
+        "bob: kill J1 INT INT",
+        "job/J1 ExitCode=0:2",
+        "job/J1 ExitCode=0:0",
+        (("PENDING", "RUNNING"), ("INT INT", "INT"), ("0:2", "0:9")),
+    ),
+    "late-prolog-failure": _Case(
+        "job/J1 JobState=COMPLETING",
+        "root: wait 1",
+        "hook/Prolog_J1 state=exit~1; job/J1 ExitCode=0:54",
+        "hook/Prolog_J1 state=exit~1; job/J1 ExitCode=0:1",
+        (("COMPLETING", "RUNNING"), ("exit~1", "exit~0"), (":54", ":9")),
+    ),
+    "step-with-lost-task": _Case(
+        "",
+        "root: boot n2",
+        "sacct/J1 State=NODE_FAIL; sacct-step/J1.0 State=COMPLETED",
+        "sacct/J1 State=NODE_FAIL; sacct-step/J1.0 State=CANCELLED",
+        (("NODE_FAIL", "FAILED"), ("COMPLETED", "FAILED")),
+    ),
+    "restart-during-boot": _Case(
+        "",
+        "root: reconfigure",
+        "node/n1 State=MIXED+POWERING_UP",
+        "node/n1 State=MIXED+POWERING_UP+NOT_RESPONDING",
+        (("reconfigure", "wait 1"), ("+POWERING_UP", ""), ("MIXED", "DOWN")),
+    ),
+    "earlier-power-down": _Case(
+        "",
+        "root: restart controller",
+        "node/n1 State=IDLE",
+        "node/n1 State=IDLE+POWERING_DOWN",
+        (("controller", "n1"), ("IDLE", "MIXED"), ("POWERING", "POWERED")),
+    ),
+    "overcommitted-by-resume": _Case(
+        "",
+        "root: scontrol resume J1",
+        f"{_SHARED}MIXED",
+        f"{_SHARED}ALLOCATED",
+        (
+            (" --exclusive", ""),
+            ("resume", "suspend"),
+            ("J2 JobState=RUNNING", "J2 JobState=FAILED"),
+        ),
     ),
     "interrupted-step": _Case(
         "",

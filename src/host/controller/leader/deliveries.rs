@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use flurm_base::Span;
 use flurm_base::knob::Knob;
+use flurm_model::JobProgram;
 use flurm_model::{NodeName, Order};
 
 /// Maximum number of orders in flight to silent nodes, and of other orders that are not yet slow.
@@ -91,7 +92,7 @@ impl Deliveries {
             while room > 0
                 && let Some(order) = self.ready[queue].pop_front()
             {
-                if self.in_flight.contains_key(&order) || !is_outstanding(&order) {
+                if self.must_wait(&order) || !is_outstanding(&order) {
                     continue;
                 }
                 let failures = self.failed.remove(&order).map_or(0, |backoff| backoff.failures);
@@ -101,6 +102,18 @@ impl Deliveries {
             }
         }
         started
+    }
+
+    /// Whether an order is in flight, or is an `EpilogSlurmctld` whose job's prolog is still being killed.
+    fn must_wait(&self, order: &Order) -> bool {
+        let prolog = match *order {
+            Order::Program { job, attempt, .. } => {
+                Some(Order::Program { job, attempt, program: JobProgram::Prolog })
+            }
+            _ => None,
+        };
+        self.in_flight.contains_key(order)
+            || prolog.is_some_and(|it| self.in_flight.contains_key(&it))
     }
 
     /// Records the end of a try. An order that is not `done` backs off.

@@ -8,7 +8,7 @@ from .moment import Moment, Rule, flags, job_in, nodes
 
 def _is_task_environment(_: Moment, found: Difference) -> bool:
     if found.field.endswith((".SLURM_JOB_GID", ".SLURM_GTIDS", ".SLURM_NODEID")):
-        return found.expected == "0" and found.actual != ABSENT
+        return found.expected in ("0", ABSENT) and found.actual != ABSENT
     return found.expected == ABSENT
 
 
@@ -45,10 +45,12 @@ def _is_killed_by_controller(at: Moment, found: Difference) -> bool:
 
 def _is_epilog_on_lost_node(at: Moment, found: Difference) -> bool:
     hook = re.fullmatch(r"Epilog (\S+) on (\w+)", found.record)
-    if not hook or found.expected != ABSENT or "--no-kill" not in at.submission(found.record):
+    if not hook or found.expected != ABSENT:
         return False
     job, node = at.after.of("job", hook[1])[0], at.after.of("node", hook[2])[0]
-    return "DOWN" in flags(node) and hook[2] not in nodes(job)
+    has_shrunk = "--no-kill" in at.submission(found.record) and hook[2] not in nodes(job)
+    has_ended_before = job.get("JobState") == "TIMEOUT" and at.runs(f": boot {hook[2]}")
+    return "DOWN" in flags(node) and bool(has_shrunk or has_ended_before)
 
 
 def _is_failed_epilog_on_booted_node(at: Moment, found: Difference) -> bool:
@@ -117,7 +119,7 @@ RULES = (
     ),
     Rule(
         "epilog-on-lost-node",
-        "`Epilog` on a DOWN node that a `--no-kill` job has lost",
+        "`Epilog` on a DOWN node that a job has left by `--no-kill`, or while it was off",
         r"hook\.exists",
         _is_epilog_on_lost_node,
     ),

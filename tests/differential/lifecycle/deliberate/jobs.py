@@ -70,14 +70,24 @@ def _is_restored_node_count(at: Moment, found: Difference) -> bool:
 
 
 def _is_suspended_while_configuring(at: Moment, found: Difference) -> bool:
-    before, slurm = at.before.of("job", found.record)[0], at.after.of("job", found.record)[0]
-    states = before.get("JobState"), slurm.get("JobState")
-    return states == ("CONFIGURING", "SUSPENDED") and bool(at.runs("scontrol suspend"))
+    job = job_in(found.record)
+    was_configuring = at.before.of("job", job)[0].get("JobState") == "CONFIGURING"
+    return was_configuring and bool(at.runs(f"scontrol suspend {job}$"))
+
+
+def _is_late_prolog_failure(at: Moment, found: Difference) -> bool:
+    was_ended = at.before.of("job", found.record)[0].get("JobState") == "COMPLETING"
+    return was_ended and found.expected == "0:54" and found.record in at.failed_prologs()
+
+
+def _is_step_with_lost_task(at: Moment, found: Difference) -> bool:
+    slurm, flurm = at.after.of("sacct-step", found.record)
+    has_failed = at.after.of("sacct", job_in(found.record))[0].get("State") == "NODE_FAIL"
+    return has_failed and (slurm["State"], flurm["State"]) == ("COMPLETED", "CANCELLED")
 
 
 def _has_failed_component_prolog(at: Moment, found: Difference) -> bool:
-    names = (name for name, hook, _ in at.new_hooks("Prolog") if hook.get("state") == "exit 1")
-    is_failed = any(name.startswith(f"Prolog id({job_in(found.record)}+") for name in names)
+    is_failed = any(job.startswith(f"id({job_in(found.record)}+") for job in at.failed_prologs())
     return is_failed and found.expected.startswith("RUNNING")
 
 
@@ -134,6 +144,19 @@ def _is_explained_refusal(at: Moment, found: Difference) -> bool:
 
 RULES = (
     Rule(
+        "late-prolog-failure",
+        "`Prolog` fails for a job that has already ended",
+        r"job\.ExitCode",
+        _is_late_prolog_failure,
+    ),
+    Rule(
+        "step-with-lost-task",
+        "A step loses a node after its other tasks have exited with 0",
+        r"sacct-step\.State",
+        _is_step_with_lost_task,
+        ends=True,
+    ),
+    Rule(
         "job-on-booted-node",
         "A job on a node that boots unexpectedly and does not go DOWN, unless its script ran there",
         r"job\.(JobState|NodeList|Restarts)",
@@ -176,7 +199,7 @@ RULES = (
     Rule(
         "suspended-while-configuring",
         "A CONFIGURING job is suspended",
-        r"job\.JobState",
+        r"job\.JobState|process\.exists",
         _is_suspended_while_configuring,
         ends=True,
     ),

@@ -47,6 +47,11 @@ class Moment(NamedTuple):
             if key[1].startswith(f"{kind} ") and record != self.before.slurm.get(key):
                 yield key[1], *self.after.of(*key)
 
+    def failed_prologs(self) -> set[str]:
+        """The jobs, as hooks name them, whose `Prolog` has failed during the last command."""
+        hooks = self.new_hooks("Prolog")
+        return {name.split()[1] for name, hook, _ in hooks if hook.get("state") == "exit 1"}
+
 
 class Rule(NamedTuple):
     """Recognizes one row."""

@@ -1,5 +1,6 @@
 """Rules for the states of nodes."""
 
+import re
 from collections.abc import Callable
 
 from ...sequences.compare import ABSENT, Difference
@@ -73,6 +74,37 @@ def _is_earlier_return(at: Moment, found: Difference) -> bool:
     return "ReturnToService=2" in at.conf and is_down and "DOWN" not in flurm
 
 
+def _is_restart_during_boot(at: Moment, found: Difference) -> bool:
+    """slurmctld has lost the time of the boot order, and whether the node responds."""
+    slurm, flurm = map(flags, at.after.of("node", found.record))
+    booting = {"POWERING_UP", "REBOOT_ISSUED"}
+    has_restarted = any(re.search(": (reconfigure|restart controller)", it) for it in at.commands)
+    is_same_boot = slurm & booting == flurm & booting != set()
+    return has_restarted and is_same_boot and slurm.isdisjoint({"NOT_RESPONDING", "DOWN"})
+
+
+def _is_earlier_power_down(at: Moment, found: Difference) -> bool:
+    slurm, flurm = map(flags, at.after.of("node", found.record))
+    has_restarted = any(command.endswith(": restart controller") for command in at.commands)
+    return has_restarted and "IDLE" in slurm and flurm == slurm | {"POWERING_DOWN"}
+
+
+def _is_overcommitted_by_resume(at: Moment, found: Difference) -> bool:
+    resumed = at.runs(r"scontrol resume (J\d+)")
+    jobs = (job for (kind, _), job in at.after.slurm.items() if kind == "job")
+    here = [
+        job
+        for job in jobs
+        if found.record in nodes(job) and job["JobState"] in ("RUNNING", "CONFIGURING")
+    ]
+    is_exclusive = resumed and "--exclusive" in at.submission(resumed[1])
+    return (
+        bool(is_exclusive)
+        and len(here) > 1
+        and (found.expected, found.actual) == ("MIXED", "ALLOCATED")
+    )
+
+
 def _is_surviving_daemon(at: Moment, found: Difference) -> bool:
     """No hook stops a node's daemon, so slurmd's periodic registration can reach slurmctld."""
     before, after = at.before.of("node", found.record), at.after.of("node", found.record)
@@ -83,6 +115,27 @@ def _is_surviving_daemon(at: Moment, found: Difference) -> bool:
 
 
 RULES = (
+    Rule(
+        "restart-during-boot",
+        "A controller's restart or reconfiguration while a node boots",
+        r"node\.State",
+        _is_restart_during_boot,
+        ends=True,
+    ),
+    Rule(
+        "earlier-power-down",
+        "`SuspendTime` across a controller's restart",
+        r"node\.State",
+        _is_earlier_power_down,
+        ends=True,
+    ),
+    Rule(
+        "overcommitted-by-resume",
+        "An exclusive job is resumed beside one that has started meanwhile",
+        r"node\.State",
+        _is_overcommitted_by_resume,
+        ends=True,
+    ),
     Rule(
         "cloud-address",
         "`NodeAddr` of a cloud node after a power-down",

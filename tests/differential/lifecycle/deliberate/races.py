@@ -2,7 +2,7 @@
 
 import re
 
-from ...sequences.compare import Difference
+from ...sequences.compare import ABSENT, Difference
 from .moment import Moment, Rule, job_in, lines_only_in
 
 _TERMINATION_LINE = re.compile(
@@ -19,18 +19,26 @@ def _is_interrupted_step(at: Moment, found: Difference) -> bool:
     return is_interrupted and states[0] == "CANCELLED" and states[1].startswith("CANCELLED by ")
 
 
+def _is_interrupted_twice(at: Moment, found: Difference) -> bool:
+    was_pending = at.before.of("job", found.record)[0].get("JobState") == "PENDING"
+    is_twice = at.runs(f"kill {job_in(found.record)} INT INT")
+    return was_pending and bool(is_twice) and {found.expected, found.actual} == {"0:0", "0:2"}
+
+
 def _is_failed_launch(at: Moment, found: Difference) -> bool:
-    """srun has learnt of the failure and acted on it before the node's report has arrived."""
+    """On Slurm, srun or another node has acted before the report of the failure has arrived."""
     job = job_in(found.record)
-    hooks = (hook for name, hook, _ in at.new_hooks("Prolog") if job_in(name) == job)
+    if job not in map(job_in, at.failed_prologs()):
+        return False
+    if found.field == "process.exists":
+        return found.record.startswith("task ") and found.actual == ABSENT
     clients = (
         one for key, one in at.after.slurm.items() if key[0] == "srun" and job_in(key[1]) == job
     )
-    if not any(hook.get("state") == "exit 1" for hook in hooks):
-        return False
-    is_cancelled = found.actual.split()[0] == "CANCELLED"
     is_by_srun = found.expected.startswith(("FAILED RaisedSignal:54", "CANCELLED by "))
-    return is_cancelled and is_by_srun and any(one.get("status") == "182" for one in clients)
+    is_by_srun &= any(one.get("status") == "182" for one in clients)
+    is_missing = found.expected.startswith("NODE_FAIL")
+    return found.actual.split()[0] == "CANCELLED" and (is_by_srun or is_missing)
 
 
 def _is_epilog_of_terminated_srun(at: Moment, found: Difference) -> bool:
@@ -54,6 +62,12 @@ def _is_termination_message(_: Moment, found: Difference) -> bool:
 
 RULES = (
     Rule(
+        "interrupted-twice",
+        "`ExitCode` of a pending job whose client gets two SIGINTs",
+        r"job\.ExitCode",
+        _is_interrupted_twice,
+    ),
+    Rule(
         "interrupted-step",
         "Whether `sacct` names the user whose Ctrl-C has ended a step",
         r"sacct-step\.State",
@@ -62,7 +76,7 @@ RULES = (
     Rule(
         "failed-launch",
         "`Prolog` fails at the launch of a step",
-        r"job\.JobState|sacct-step\.State",
+        r"job\.JobState|sacct-step\.State|process\.exists",
         _is_failed_launch,
         ends=True,
     ),

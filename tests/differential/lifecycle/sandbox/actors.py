@@ -71,6 +71,11 @@ class Actor:
         with suppress(ConnectionError):
             self.connection.send("".join(f"{word}\0" for word in words).encode())
 
+    def has_hung_up(self) -> bool:
+        poll = select.poll()
+        poll.register(self.connection, select.POLLHUP)
+        return bool(poll.poll(0))
+
     def precedes(self, later: "Actor") -> bool:
         """Whether Slurm defines the order of the two, if both run."""
         is_related = self.kind in _CLUSTER_WIDE or self.host == later.host
@@ -165,7 +170,7 @@ class Actors:
     def _admit(self, actor: Actor) -> None:
         self.activity += 1
         earlier = [other for other in self._all if other.precedes(actor)]
-        running = {other.kind for other in earlier if other.is_alive}
+        running = {other.kind for other in earlier if other.is_alive and not other.has_hung_up()}
         actor.after = " ".join(sorted({other.kind for other in earlier} - running))
         # The actor preempts the sender of a signal, so that two signals never merge.
         policy = os.SCHED_FIFO | os.SCHED_RESET_ON_FORK

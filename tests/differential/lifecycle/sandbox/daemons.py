@@ -7,6 +7,7 @@ import subprocess
 import uuid
 from contextlib import suppress
 from dataclasses import replace
+from itertools import product
 from pathlib import Path
 
 from ...conf import DIRECTORY, FIRST_NODE_PORT
@@ -68,9 +69,10 @@ class Daemons(daemons.Daemons):
             with suppress(OSError):
                 if f"/hardware/{name}/" in (process / "mountinfo").read_text():
                     members.append(int(process.name))
-        for pid in sorted(members):  # Parents first, so that none reports the end of a child.
+        # All are stopped first, so that none reports the end of another.
+        for number, pid in product((signal.SIGSTOP, signal.SIGKILL), members):
             with suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
+                os.kill(pid, number)
 
     def edit(self, words: list[str]) -> None:
         """Sets a key of slurm.conf, or keys in the line of a node or partition."""

@@ -110,7 +110,7 @@ pub(crate) fn listing(
     Ok(Decision::Reply(Message::ResponseJobStepInfo(listed)))
 }
 
-/// Returns the records of the requested steps. Only jobs that hold resources have any. An array's ID
+/// Returns the records of the requested steps. An array's ID
 /// selects all of its tasks.
 pub(crate) fn listed<'a>(
     wanted: StepId,
@@ -119,14 +119,14 @@ pub(crate) fn listed<'a>(
 ) -> Result<Records<'a, StepInfo>, Refused> {
     let cluster = view.cluster;
     let jobs: Records<'a, &Job> = match job_of_steps(wanted.job_id) {
-        None => Box::new(cluster.holding().filter(move |job| visibility.job(job))),
+        None => Box::new(cluster.jobs_with_steps().filter(move |job| visibility.job(job))),
         Some(id) => {
             let job = cluster.job(id).filter(|job| visibility.job(job));
             if job.is_none() && cluster.jobs_count() > 0 {
                 return Err(Errno::InvalidJobId.into());
             }
             match job.and_then(|job| job.array.as_ref()).filter(|array| array.job == id) {
-                Some(_) => Box::new(cluster.holding().filter(move |task| {
+                Some(_) => Box::new(cluster.jobs_with_steps().filter(move |task| {
                     task.array.as_ref().is_some_and(|array| array.job == id) && visibility.job(task)
                 })),
                 None => Box::new(job.into_iter()),

@@ -298,9 +298,8 @@ async fn start<E: Env>(
             return Err(prolog_error(setup, order, &mut spawn, failed, termination).await);
         }
     }
-    let problems = if defers { Vec::new() } else { settle_tmpdir(env, &mut spawn).await };
-    for text in problems {
-        task_programs::write_first(env, &user_message::error(env, &text).await, &mut spawn).await;
+    if !defers {
+        enter_tmpdir(env, &mut spawn).await;
     }
     let requested = (order.container.as_deref(), order.work_dir.as_str());
     let oci = match Oci::of(setup, requested, &user, dir.path()).await {
@@ -355,6 +354,13 @@ async fn launch_with_plugins<E: Env>(
 async fn enter_work_dir<E: Env>(env: &E, order: &BatchOrder, spawn: &mut Spawn) {
     if let Some(text) = settle_work_dir(env, spawn).await {
         tracing::warn!(job = order.job.0, "{text}");
+        task_programs::write_first(env, &user_message::error(env, &text).await, spawn).await;
+    }
+}
+
+/// Creates `TMPDIR`, and tells the user if that fails.
+async fn enter_tmpdir<E: Env>(env: &E, spawn: &mut Spawn) {
+    for text in settle_tmpdir(env, spawn).await {
         task_programs::write_first(env, &user_message::error(env, &text).await, spawn).await;
     }
 }

@@ -14,6 +14,7 @@ pub(crate) mod extern_step;
 pub(crate) mod gather;
 pub(crate) mod io;
 pub(crate) mod job_user;
+mod launcher;
 mod lease;
 pub(crate) mod login;
 pub(crate) mod memory_binding;

@@ -494,6 +494,12 @@ impl Cluster {
         self.index.holding.iter().map(job)
     }
 
+    /// Jobs that can have steps: those that hold resources, then those that only wait for `EpilogSlurmctld`.
+    pub fn jobs_with_steps(&self) -> impl Iterator<Item = &Job> {
+        let waiting = self.index.programs.iter().filter(|id| !self.index.holding.contains(*id));
+        self.holding().chain(waiting.map(|id| &self.jobs[id]))
+    }
+
     /// A user's pending and running job counts.
     pub fn user_counts(&self, uid: u32) -> (u32, u32) {
         self.index.users.get(&uid).map_or((0, 0), |counts| (counts.pending, counts.running))

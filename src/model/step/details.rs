@@ -7,6 +7,7 @@ use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 
 use crate::Cluster;
+use crate::cluster::check::Violation;
 
 /// The values of a step that [`Step`](crate::Step) does not have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,14 +112,14 @@ impl Cluster {
     }
 
     /// Checks that only jobs with resources have pending steps, and no srun more than one.
-    pub(crate) fn check_pending_steps(&self) -> Result<(), String> {
+    pub(crate) fn check_pending_steps(&self) -> Result<(), Violation> {
         for (id, pending) in &self.step_details.pending {
             let has_resources =
                 self.job(*id).is_some_and(|job| job.allocation.is_some() && !job.is_finished());
             let sruns: BTreeSet<_> =
                 pending.iter().map(|step| (&step.host, step.srun_pid)).collect();
             if !has_resources || sruns.len() != pending.len() || pending.len() > PENDING_MAX {
-                return Err(format!("job {id}: invalid pending steps"));
+                return Err(Violation::Broken("a job has invalid pending steps"));
             }
         }
         Ok(())

@@ -69,8 +69,9 @@ class Daemons(daemons.Daemons):
             with suppress(OSError):
                 if f"/hardware/{name}/" in (process / "mountinfo").read_text():
                     members.append(int(process.name))
-        # All are stopped first, so that none reports the end of another.
-        for number, pid in product((signal.SIGSTOP, signal.SIGKILL), members):
+        # All are stopped first, so that none reports the end of another. Children are killed before
+        # their parents, because the kernel continues a stopped process group that is orphaned.
+        for number, pid in product((signal.SIGSTOP, signal.SIGKILL), sorted(members, reverse=True)):
             with suppress(ProcessLookupError):
                 os.kill(pid, number)
 

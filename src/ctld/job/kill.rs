@@ -45,7 +45,9 @@ pub(crate) fn cancel_step(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Decision, 
     let Rpc { caller, cluster, now, .. } = rpc;
     let job = modifiable_job(caller, cluster, kill.step_id.job_id, Errno::AccessDenied)?;
     let mut commands = match crate::job::steps::signal(job, kill, cluster, now)? {
-        Some(commands) if kill.signal == SIGKILL => {
+        Some(mut commands) if kill.signal == SIGKILL => {
+            commands.extend(kill_step_in_components(rpc, job, kill)?);
+
             let killer = Addition::StepKiller(caller.actor(cluster.settings()).uid);
             commands
                 .into_iter()
@@ -61,6 +63,25 @@ pub(crate) fn cancel_step(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Decision, 
     }
     let command = commands.pop().expect("a step is signalled by one command at least");
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
+}
+
+/// SIGKILL for a step of a hetjob's leader reaches that step in the other components (`kill_job_step`).
+fn kill_step_in_components(
+    rpc: Rpc<'_>,
+    job: &Job,
+    kill: &JobStepKill,
+) -> Result<Vec<Command>, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
+    let others =
+        job.het.iter().filter(|_| !job.is_led()).flat_map(|het| het.members.iter().skip(1));
+    let mut commands = Vec::new();
+    for id in others.filter(|id| cluster.step(**id, kill.step_id.number()).is_some()) {
+        let component = modifiable_job(caller, cluster, id.0, Errno::AccessDenied)?;
+        commands.extend(
+            crate::job::steps::signal(component, kill, cluster, now)?.into_iter().flatten(),
+        );
+    }
+    Ok(commands)
 }
 
 fn kill_command(rpc: Rpc<'_>, job: JobId, kill: &JobStepKill) -> Result<Command, Refused> {

@@ -256,11 +256,9 @@ async fn start<E: Env>(
 ) -> Result<Started<E>, Failure> {
     limits::apply(setup, scope, container, &order.holds).await.map_err(setup_failure)?;
     let env = setup.env();
-    let user = job_user::find(env, (order.uid, order.gid), &order.groups).await;
-    let user = user.map_err(|error| Failure {
-        errno: Errno::ESLURM_USER_ID_MISSING,
-        ..setup_failure(error)
-    })?;
+    let unknown = |error| Failure { errno: Errno::ESLURM_USER_ID_MISSING, ..setup_failure(error) };
+    let user = job_user::find(env, (order.uid, order.gid), &order.groups).await.map_err(unknown)?;
+
     namespace::join(setup, dir, &order.environment).await.map_err(setup_failure)?;
     pam_session::open(setup, &order.user_name).await.map_err(setup_failure)?;
     let script = dir.script();

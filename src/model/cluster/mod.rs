@@ -595,8 +595,7 @@ impl Cluster {
             return None;
         }
         let staging = |burst: &crate::Burst| burst.stage == crate::BurstStage::Before;
-        if job.flags.has(crate::JobFlags::CONFIGURING) || job.burst.as_deref().is_some_and(staging)
-        {
+        if self.is_configuring(job) || job.burst.as_deref().is_some_and(staging) {
             return None;
         }
         let node = job.allocation.as_ref()?.batch_host().clone();

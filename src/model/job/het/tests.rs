@@ -61,6 +61,25 @@ fn a_repeated_submission_is_the_same_job() {
 }
 
 #[test]
+fn the_script_waits_until_no_component_is_configuring() {
+    let mut fixture = Fixture::new(3);
+    let mut config = crate::test_support::config(3);
+    config.settings.programs.prolog = true;
+    fixture.configure(config);
+    submit(&mut fixture, three());
+    let ids = [1, 2, 3].map(JobId);
+    let starts =
+        ids.iter().zip(["n1", "n2", "n3"]).map(|(id, node)| fixture.start_of(*id, &[node]));
+    fixture.schedule(starts.collect());
+    for job in ids {
+        assert!(fixture.orders().iter().all(|order| order.starts_with("Prolog")));
+        let (at, attempt, program) = (fixture.now, fixture.attempt(job), crate::JobProgram::Prolog);
+        fixture.apply(&Command::ProgramRan { at, job, attempt, program, failed: false });
+    }
+    assert_eq!(fixture.orders(), ["launch 1 n1"]);
+}
+
+#[test]
 fn one_invalid_component_refuses_the_hetjob() {
     let mut fixture = Fixture::new(3);
     let mut specs = three();

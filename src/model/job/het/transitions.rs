@@ -40,6 +40,13 @@ impl Cluster {
         job.het.as_ref().map_or_else(|| vec![job.id], |het| het.members.clone())
     }
 
+    /// Whether the job or another of its components is CONFIGURING (`_het_job_ready`).
+    pub(crate) fn is_configuring(&self, job: &Job) -> bool {
+        let members = job.het.iter().flat_map(|het| &het.members);
+        let mut all = members.filter_map(|id| self.jobs.get(id)).chain([job]);
+        all.any(|job| job.flags.has(crate::JobFlags::CONFIGURING))
+    }
+
     pub(crate) fn submit_het(
         &mut self,
         cx: &mut Context<'_>,

@@ -26,11 +26,12 @@ fn a_job_begins_after_its_prolog_and_is_over_after_its_epilog() {
     fixture.starts(job, &["n1"]);
     assert_eq!(fixture.orders(), ["Prolog 1"]);
     assert!(fixture.job(job).flags.has(JobFlags::CONFIGURING));
+    let allocated = fixture.now;
     fixture.passes(9);
     assert_eq!(ran(&mut fixture, job, JobProgram::Epilog, false), Reply::Stale);
     assert_eq!(ran(&mut fixture, job, JobProgram::Prolog, false), Reply::Done);
     assert_eq!(ran(&mut fixture, job, JobProgram::Prolog, false), Reply::Stale);
-    assert_eq!(fixture.job(job).start, Some(fixture.now));
+    assert_eq!(fixture.job(job).start, Some(allocated));
     assert_eq!(fixture.orders(), ["launch 1 n1"]);
     fixture.launches(job, "n1");
     fixture.ends(job, "n1", 0);

@@ -70,7 +70,8 @@ fn finished_steps_report_their_usage() {
         hold("$((SLURM_PROCID * 60 + 1))")
     );
     fs::write(cluster.work().join("task.sh"), task).unwrap();
-    let long = client.sbatch(&["-N2", "-n2", "--acctg-freq=task=1"], "srun sh task.sh");
+    // The script must not end with srun, before its own SIGTERM arrives.
+    let long = client.sbatch(&["-N2", "-n2", "--acctg-freq=task=1"], "srun sh task.sh; sleep 600");
     first_text(&cluster.work().join("up.0"));
     first_text(&cluster.work().join("up.1"));
     client.run("scancel", &[&long.to_string()]).ok();

@@ -46,7 +46,8 @@ fn requeue_delay_holds_for_the_first_requeue() {
         ClusterSpec::small().line("RequeueExit=7").line("SchedulerParameters=requeue_delay=600");
     let cluster = Cluster::start(&shape);
     let client = alice(&cluster);
-    let id = client.sbatch(&[], "exit 7");
+    // A job that is requeued in the second of its submission gets the next as its submit time.
+    let id = client.sbatch(&[], "sleep 1; exit 7");
     let record = eventually("the job waits", || {
         let record = client.job(id);
         if record.get("Reason") == "BeginTime" { Ok(record) } else { Err(record) }

@@ -74,12 +74,13 @@ pub(crate) fn ready(cluster: &Cluster, job_id: u32) -> Result<Message, Refused> 
         let return_code = READY_JOB;
         return Ok(Message::ResponsePrologExecuting(ReturnCode { return_code }));
     }
+    let leader = job.het.as_ref().map_or(job.id, |het| het.leader);
     let return_code = match job.base {
         _ if job.flags.has(JobFlags::CONFIGURING) => READY_JOB,
         JobBase::Running | JobBase::Suspended => READY,
         JobBase::Pending => 0,
         // The client exits once it sees the end, so it must have got the cause.
-        _ if cluster.steps_of(job.id).is_some_and(|steps| !steps.news.is_empty()) => READY_JOB,
+        _ if cluster.steps_of(leader).is_some_and(|steps| !steps.news.is_empty()) => READY_JOB,
         _ => READY_PROLOG,
     };
     Ok(Message::ResponseJobReady(ReturnCode { return_code }))
@@ -98,9 +99,11 @@ pub(crate) fn complete(rpc: Rpc<'_>, end: &CompleteJobAllocation) -> Result<Deci
     let Rpc { caller, cluster, now, .. } = rpc;
     let job = job_to_report(caller, cluster, end.job.0.job_id)?;
     let is_cancellable = job.base != JobBase::Pending && job.making_room.is_none();
+    let has_ended = job.base.is_terminal();
     let (job, by) = (job.id, caller.actor(cluster.settings()));
     // A client that was interrupted, or the child that outlives a killed srun, sends no status.
     let command = match end.job_rc {
+        status if has_ended => Command::AllocationOver { at: now, job, by, status },
         NO_VAL if is_cancellable => Command::Kill { at: now, job, by, signal: SIGKILL, flags: 0 },
         NO_VAL => Command::AllocationOver { at: now, job, by, status: 0 },
         status => Command::AllocationOver { at: now, job, by, status },

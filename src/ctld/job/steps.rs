@@ -139,7 +139,7 @@ pub(crate) fn listed<'a>(
         let running = running.flat_map(|steps| steps.running.values());
         let asked = move |step: &&Step| wanted.step_id == NO_VAL || wanted.means(step.number);
         let runs = matches!(job.base, JobBase::Running | JobBase::Suspended)
-            && !job.flags.has(flurm_model::JobFlags::CONFIGURING)
+            && !cluster.is_configuring(job)
             || cluster.has_open_batch_step(job.id);
         let outer = wants(EXTERN_STEP).then(|| view.extern_step(job)).flatten();
         let batch = (runs && job.is_batch() && wants(BATCH_STEP)).then(|| view.batch_step(job));

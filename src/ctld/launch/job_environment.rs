@@ -1,6 +1,7 @@
 //! The environment of the programs that a controller runs for a job (`job_common_env_vars`).
 
 use flurm_base::{AttemptId, JobId};
+use flurm_model::NodeFlags;
 use flurm_model::{Job, JobBase, JobProgram, Node, Reason};
 use flurm_wire::launch_fields::{job_control_variables, sharing_names};
 use flurm_wire::token::sluid_text;
@@ -45,9 +46,10 @@ impl ViewContext<'_> {
         let is_requeued = job.base == JobBase::Pending && job.reason == Reason::NodeDown;
         // It finds a script that a boot has ended before it sets the node DOWN.
         let batch_host = job.allocation.as_ref().map(|all| all.batch_host());
+        let is_out = |node: &Node| node.is_down() || node.flags.has(NodeFlags::POWER_DOWN);
         let has_lost_script =
             |node: &Node| node.is_down_for_reboot() && batch_host == Some(&node.conf.name);
-        match is_requeued && failed.is_some_and(|node| node.is_down() && !has_lost_script(node)) {
+        match is_requeued && failed.is_some_and(|node| is_out(node) && !has_lost_script(node)) {
             true => (1, job.restarts.saturating_sub(1)),
             false => (job.exit_status, job.restarts),
         }

@@ -58,8 +58,11 @@ impl ViewContext<'_> {
     /// Builds the termination for a slurmd, and the credential from which it takes the environment
     /// of the epilog.
     pub fn slurmd_terminate(&self, job: &Job) -> (KillJob, CredentialBody) {
-        let shares: Vec<NodeAllocation> =
-            job.allocation.iter().flat_map(|all| all.all()).cloned().collect();
+        // A node that has left the job needs the credential until it has cleaned up.
+        let shares = job.allocation.iter().flat_map(|all| {
+            all.shares.iter().chain(all.left.iter().filter(|share| share.is_open()))
+        });
+        let shares: Vec<NodeAllocation> = shares.cloned().collect();
         let nodes = ordered_hosts(shares.iter().map(|share| &share.node));
         let credential = self.credential(job, &shares, nodes);
         let kill = KillJob {

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{Span, Time, hostlist};
 use flurm_model::{
-    Cluster, Limit, Memory, NodeBase, NodeFlags, NodeName, PartitionConf, PartitionName,
-    PriorityCalculator, Reservation, reservation_flags,
+    Cluster, Limit, Memory, Node, NodeBase, NodeFlags, NodeName, PartitionConf, PartitionName,
+    PriorityCalculator, Reservation, next_states, reservation_flags,
 };
 use flurm_wire::{Bits, INFINITE, NO_VAL, Release, UnixTime};
 
@@ -32,6 +32,8 @@ pub struct ViewContext<'a> {
     covered: RefCell<BTreeMap<(String, PartitionName), bool>>,
     /// The DOWN nodes of each partition.
     down: RefCell<BTreeMap<&'a str, Option<String>>>,
+    /// Whether a node of each partition reboots with `nextstate=RESUME`.
+    rebooting: RefCell<BTreeMap<&'a str, bool>>,
 }
 
 impl<'a> ViewContext<'a> {
@@ -47,6 +49,7 @@ impl<'a> ViewContext<'a> {
             calculator: OnceCell::new(),
             covered: RefCell::default(),
             down: RefCell::default(),
+            rebooting: RefCell::default(),
         }
     }
 
@@ -112,6 +115,16 @@ impl<'a> ViewContext<'a> {
         let mut known = self.down.borrow_mut();
         let list = known.entry(partition.name.as_str());
         list.or_insert_with(|| self.down_among(partition.nodes.iter())).clone()
+    }
+
+    /// Whether a node of a partition is to return to service after a reboot.
+    pub(crate) fn has_rebooting_node(&self, partition: &'a PartitionConf) -> bool {
+        let returns = |node: &Node| {
+            node.flags.0 & (NodeFlags::REBOOT_REQUESTED | NodeFlags::REBOOT_ISSUED) != 0
+                && node.power.next_state.is_some_and(|next| next & next_states::RESUME != 0)
+        };
+        let mut nodes = partition.nodes.iter().filter_map(|name| self.cluster.node(name));
+        *self.rebooting.borrow_mut().entry(&partition.name).or_insert_with(|| nodes.any(returns))
     }
 
     /// The DOWN nodes among `names` that are not rebooting, as a host list; `None` if there are none.

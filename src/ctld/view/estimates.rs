@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use flurm_base::{JobId, Time};
 use flurm_model::NodeName;
 
-const NODE_SHORTAGE: &str =
+pub(super) const NODE_SHORTAGE: &str =
     "Nodes required for job are DOWN, DRAINED or reserved for jobs in higher priority partitions";
 
 /// The expected start of a pending job.

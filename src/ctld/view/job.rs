@@ -172,6 +172,7 @@ impl ViewContext<'_> {
         let stored = (!job.reason_text.is_empty()).then(|| job.reason_text.clone());
         let desc = stored
             .or_else(|| self.cluster.access_text(job))
+            .or_else(|| self.nodes_rebooting(job))
             .or_else(|| self.detailed_reason(job).cloned());
         desc.or_else(|| self.nodes_lacking(job))
     }
@@ -234,7 +235,7 @@ impl ViewContext<'_> {
     }
 
     /// Returns the detailed pending reason (`ExplainInQueue`).
-    fn detailed_reason(&self, job: &Job) -> Option<&String> {
+    pub(super) fn detailed_reason(&self, job: &Job) -> Option<&String> {
         let waits = job.base == JobBase::Pending && job.hold == Hold::None;
         self.estimates.filter(|_| waits)?.sentences.get(&job.id)
     }

@@ -30,11 +30,14 @@ impl ViewContext<'_> {
         if is_mixed { (state & !node_state::BASE) | node_state::MIXED } else { state }
     }
 
-    /// Returns REBOOT_ISSUED if the node boots for a job with `--reboot`.
+    /// Returns REBOOT_ISSUED if the node boots for a job with `--reboot`, unless it is a cloud node.
     fn reboot_for_job(&self, node: &Node) -> u32 {
+        let rules = &self.cluster.settings().power;
+        // Without power saving, nothing else powers a node up.
         let reboots = node.flags.has(NodeFlags::POWERING_UP)
-            && self.cluster.settings().power.reboots
-            && self.cluster.jobs_on(&node.conf.name).any(|job| job.spec.reboot);
+            && !node.flags.has(NodeFlags::CLOUD)
+            && rules.reboots
+            && (!rules.saves || self.cluster.jobs_on(&node.conf.name).any(|job| job.spec.reboot));
         if reboots { NodeFlags::REBOOT_ISSUED } else { 0 }
     }
 

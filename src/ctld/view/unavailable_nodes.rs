@@ -8,6 +8,7 @@ use flurm_model::{Job, NodeName, PartitionConf, Reason, Reservation};
 use flurm_wire::{Errno, Message};
 
 use crate::view::context::ViewContext;
+use crate::view::estimates::NODE_SHORTAGE;
 
 /// Assumed time limit of an unlimited job, in minutes.
 const YEAR_MINUTES: u32 = 365 * 24 * 60;
@@ -31,6 +32,13 @@ impl ViewContext<'_> {
             Some(list) => format!("ReqNodeNotAvail, UnavailableNodes:{list}"),
             None => String::from("ReqNodeNotAvail, May be reserved for other job"),
         })
+    }
+
+    /// The description of a job whose partition has too few nodes in service, if one of them reboots.
+    pub(crate) fn nodes_rebooting(&self, job: &Job) -> Option<String> {
+        let text = self.detailed_reason(job).filter(|text| *text == NODE_SHORTAGE)?;
+        let partition = &self.cluster.partition(job.last_tried().0)?.conf;
+        self.has_rebooting_node(partition).then(|| text.replace("DRAINED", "DRAINED, REBOOTING"))
     }
 
     /// The reply to an `--immediate` allocation that is still pending.

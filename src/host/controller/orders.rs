@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId, Span, Time};
+use flurm_model::NodeFlags;
 use flurm_model::{Command, Job, NodeBase, NodeName};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::{Errno, Message, Release};
@@ -240,7 +241,10 @@ pub(crate) async fn call_node_in<E: Env>(
 /// Returns the nodes that a request to all of them goes to, those that respond first.
 pub(crate) fn broadcast_nodes<E: Env>(controller: &Controller<E>) -> Vec<NodeName> {
     let cluster = controller.cluster();
-    let mut nodes: Vec<_> = cluster.nodes().filter(|node| node.base != NodeBase::Future).collect();
+    let off = NodeFlags::POWERED_DOWN | NodeFlags::POWERING_DOWN;
+    let is_cloud_off = |flags: NodeFlags| flags.has(NodeFlags::CLOUD) && flags.0 & off != 0;
+    let nodes = cluster.nodes().filter(|node| node.base != NodeBase::Future);
+    let mut nodes: Vec<_> = nodes.filter(|node| !is_cloud_off(node.flags)).collect();
     nodes.sort_by_key(|node| !node.is_responding());
     nodes.into_iter().map(|node| node.conf.name.clone()).collect()
 }

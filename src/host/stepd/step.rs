@@ -382,9 +382,31 @@ struct TaskEnd {
 }
 
 /// The status of the first task that a signal has ended, or else the highest. Tasks that were told to
-/// terminate count only if all were (`_get_exit_code`).
+/// terminate count only if no other has failed (`_get_exit_code`).
 fn status_of_step(tasks: &[TaskEnd]) -> u32 {
     let own = tasks.iter().filter(|task| !task.was_terminated).map(|task| task.status);
     let signalled = own.clone().find(|status| ExitStatus(*status).code().is_none());
-    signalled.or(own.max()).or(tasks.first().map(|task| task.status)).unwrap_or(0)
+    let mut all = tasks.iter().map(|task| task.status);
+    match signalled.or(own.max()) {
+        Some(0) => all.find(|status| *status != 0).unwrap_or(0),
+        status => status.or(all.next()).unwrap_or(0),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{TaskEnd, status_of_step};
+
+    #[test]
+    fn terminated_tasks_count_unless_another_has_failed() {
+        let of = |tasks: [(u32, bool); 2]| {
+            status_of_step(
+                &tasks.map(|(status, was_terminated)| TaskEnd { status, was_terminated }),
+            )
+        };
+        assert_eq!(of([(0, false), (15, true)]), 15);
+        assert_eq!(of([(15, true), (3 << 8, false)]), 3 << 8);
+        assert_eq!(of([(3 << 8, false), (11, false)]), 11);
+        assert_eq!(of([(0, true), (15, true)]), 0);
+    }
 }

@@ -131,6 +131,10 @@ impl Cluster {
         };
         self.change_job(cx.at, id, |job, _| job.warned = true);
         cx.events.push(Event::JobChanged(id));
+        if self.has_yet_to_begin(&self.jobs[&id]) {
+            // It is due again once the job's time counts.
+            return Reply::Done;
+        }
         self.continue_for_warning(cx.at, id, warning.flags);
         // The warning is dropped if it is refused, as for a job without a batch script.
         let _ = self.send_signal(cx, id, warning.signal, warning.flags);

@@ -111,7 +111,9 @@ impl Cluster {
             end_shares(job, nodes, at, |_| true);
             // A CONFIGURING job launched nothing, so only the `Epilog` of nodes that are up is awaited.
             if waited && let Some(allocation) = &mut job.allocation {
-                let is_up = |node: &crate::Node| !node.is_down() && !node.boots_for_jobs();
+                let is_up = |node: &crate::Node| {
+                    (node.is_responding() || !node.is_down()) && !node.boots_for_jobs()
+                };
                 for share in allocation.all_mut() {
                     if !(runs_epilog && nodes.get(&share.node).is_some_and(is_up)) {
                         share.state = NodeAllocationState::Freed;
@@ -131,8 +133,13 @@ impl Cluster {
         let attempt = self.jobs[&id].attempt;
         cx.events.push(Event::JobEnding(id, attempt));
         self.touch_nodes_of(cx, id);
-        self.complete_cleanup(cx, id);
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            self.complete_cleanup(cx, id);
+            return self.end_components(cx, id);
+        }
+        // First, because the next attempt no longer shows how this one has ended.
         self.end_components(cx, id);
+        self.complete_cleanup(cx, id);
     }
 
     /// Ends the attempt and requeues the job once its nodes have confirmed.
@@ -350,6 +357,7 @@ impl Cluster {
         }
         if end.node_restarted {
             flurm_base::sometimes!("a node reported a batch script lost in its restart");
+            self.count_lost_script(cx.at, end.job);
             self.fail_on_node(cx, end.job, &end.node);
             return Reply::Done;
         }
@@ -618,6 +626,11 @@ impl Cluster {
         let late = job.deadline_due().is_some_and(|due| due <= at);
         if job.base == JobBase::Pending {
             return self.miss_deadline(cx, id);
+        }
+        if !late && job.leaves_by.is_none_or(|end| end > at) && self.has_yet_to_begin(job) {
+            self.change_job(at, id, |job, _| job.count_time_limit_from(at));
+            cx.events.push(Event::JobChanged(id));
+            return Reply::Done;
         }
         let (base, reason) = match late {
             true => (JobBase::Deadline, Reason::Deadline),

@@ -79,7 +79,9 @@ impl Cluster {
     /// Whether the job's client must still wait for prologs.
     pub fn awaits_prolog(&self, job: &Job) -> bool {
         let holds = !self.settings.programs.has(flags::NO_HOLD);
-        holds && job.base == JobBase::Running && !job.unready.is_empty()
+        holds
+            && matches!(job.base, JobBase::Running | JobBase::Suspended)
+            && !job.unready.is_empty()
     }
 
     /// Orders for outstanding node prologs.

@@ -1,5 +1,6 @@
 //! The state of a node after a registration: the check of its resources, and `ReturnToService`.
 
+use flurm_base::JobId;
 use flurm_base::Time;
 
 use crate::cluster::apply::Context;
@@ -37,7 +38,13 @@ impl Cluster {
             && returns != ReturnToService::Always
             && !self.is_drained_after_boot(name)
             && !self.is_in_maintenance(at, name);
-        let has_lost_script = rebooted && self.count_lost_scripts(at, name);
+        let jobs = self.jobs_on(name).filter(|job| rebooted && has_script_on(job, name));
+        let lost: Vec<JobId> = jobs.map(|job| job.id).collect();
+
+        // slurmctld ends those jobs first, and the others by their IDs. The node is never idle if it is
+        // still completing one of the former when the last of the latter ends.
+        let others = self.jobs_on(name).map(|job| job.id).filter(|id| !lost.contains(id));
+        let stays_busy = others.max().is_some_and(|last| lost.iter().any(|id| last < *id));
         let stored = self.with_shard_types(name, facts);
         self.change_node(cx, name, |node| {
             node.finish_boot(at);
@@ -59,9 +66,9 @@ impl Cluster {
         let is_down = self.nodes[name].base == NodeBase::Down;
         if rebooted && is_down || was_booting && !shortage.is_empty() {
             let last_busy = self.nodes[name].last_busy;
+            lost.iter().for_each(|id| self.count_lost_script(at, *id));
             self.fail_jobs_on(cx, name);
-            if has_lost_script {
-                // slurmctld is still completing that job, so the node does not become idle.
+            if stays_busy {
                 self.change_node(cx, name, |node| node.last_busy = last_busy);
             }
         }
@@ -73,18 +80,21 @@ impl Cluster {
         self.nodes[name].flags.has(NodeFlags::DRAIN) && !self.jobs_on(name).any(goes_on)
     }
 
-    /// Returns whether a boot has ended a script. That counts as a failed launch, except on a cloud node
-    /// (`_job_complete`).
-    fn count_lost_scripts(&mut self, at: Time, name: &NodeName) -> bool {
-        let is_cloud = self.nodes[name].flags.has(NodeFlags::CLOUD);
-        let lost = self.jobs_on(name).filter(|job| has_script_on(job, name));
-        let lost: Vec<_> = lost.map(|job| (job.id, !is_cloud && self.may_requeue(job))).collect();
-        for (id, _) in lost.iter().filter(|(_, counts)| *counts) {
-            self.change_job(at, *id, |job, _| {
-                job.launch_failures = job.launch_failures.saturating_add(1)
-            });
+    /// Counts the loss of a job's script as a failed launch of each component that is not on a cloud
+    /// node (`_job_complete`).
+    pub(crate) fn count_lost_script(&mut self, at: Time, id: JobId) {
+        if self.version() < CLUSTER_VERSION_DETAILS || !self.may_requeue(&self.jobs[&id]) {
+            return;
         }
-        !lost.is_empty()
+        for id in self.components(&self.jobs[&id]) {
+            let host = self.job(id).and_then(crate::job::lifecycle::batch_host);
+            let host = host.and_then(|name| self.nodes.get(name));
+            if host.is_some_and(|node| !node.flags.has(NodeFlags::CLOUD)) {
+                self.change_job(at, id, |job, _| {
+                    job.launch_failures = job.launch_failures.saturating_add(1);
+                });
+            }
+        }
     }
 
     fn is_in_maintenance(&self, at: Time, name: &NodeName) -> bool {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use flurm_base::Hostlist;
 
 use crate::cluster::apply::{Context, Outcome};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::config::configure::new_node;
 use crate::{
     Cluster, Errno, Event, Node, NodeConf, NodeFlags, NodeName, PartitionConf, Refusal, Reply,
@@ -34,6 +35,9 @@ impl Cluster {
         for (index, conf) in (last.map_or(0, |last| last.saturating_add(1))..).zip(confs) {
             let mut node = new_node(cx.at, conf, index);
             node.flags.set(NodeFlags::DYNAMIC_NORM, true);
+            if node.flags.has(NodeFlags::CLOUD) && self.version() >= CLUSTER_VERSION_DETAILS {
+                node.last_busy = Some(cx.at);
+            }
             self.nodes.insert(conf.name.clone(), node);
             cx.events.push(Event::NodeChanged(conf.name.clone()));
         }

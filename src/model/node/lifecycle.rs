@@ -27,7 +27,15 @@ impl Cluster {
         running: &[(JobId, AttemptId)],
     ) -> Outcome {
         let node = self.find_node(name)?;
-        if node.is_stale_registration(facts) || self.has_booted_while_powering_down(node, facts) {
+        if self.has_booted_while_powering_down(node, facts) {
+            self.change_node(cx, name, |node| {
+                if let Some(known) = &mut node.facts {
+                    known.daemon_start = known.daemon_start.max(facts.daemon_start);
+                }
+            });
+            return Ok(Reply::Registered { orphans: Vec::new() });
+        }
+        if node.is_stale_registration(facts) {
             return Ok(Reply::Registered { orphans: Vec::new() });
         }
         let awaited = NodeFlags::POWERING_UP | NodeFlags::REBOOT_ISSUED;
@@ -143,6 +151,7 @@ impl Cluster {
                     let early = flurm_base::planted::is("model_believes_early_registrations");
                     if anew || confirmed + REGISTRATION_DELAY_MAX < at || early {
                         flurm_base::sometimes!("a registration showed that an attempt was lost");
+                        self.count_lost_script(at, id);
                         self.fail_on_node(cx, id, name);
                     }
                 }

@@ -71,16 +71,24 @@ impl Cluster {
         if self.version() < CLUSTER_VERSION_DETAILS {
             return compat_rules::apply_node_changes(self, cx, name, uid, changes, is_repeated);
         }
-        let at = cx.at;
+        let (at, used) = (cx.at, self.node_use(name));
         self.change_node(cx, name, |node| {
             change_fields(node, changes);
+            let is_idle = node.base == NodeBase::Up && used.jobs == used.ending;
             if !is_repeated {
                 change_reason(at, node, uid, changes);
             }
             match changes.state {
                 Some(state) => {
                     node.resume_at = resume_at(at, node, state, changes.resume_after);
-                    change_state(at, node, uid, state);
+                    // For an idle node, UNDRAIN ends FAIL too.
+                    let is_undrained = state == NodeStateChange::Undrain && is_idle;
+                    change_state(
+                        at,
+                        node,
+                        uid,
+                        if is_undrained { NodeStateChange::Idle } else { state },
+                    );
                 }
                 None if is_repeated => {}
                 None => node.clear_reason_if_in_service(),

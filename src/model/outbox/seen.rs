@@ -7,6 +7,8 @@ use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use super::reported::qos_position;
+use crate::Node;
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::reservation_flags::ALL_NODES;
 use crate::{Cluster, Hold, Job, JobBase, Limit, Memory, Reason};
 
@@ -107,6 +109,9 @@ impl Cluster {
 
     /// The reason that the test of a new job's choices leaves.
     fn reason_at_submission(&self, job: &Job) -> Reason {
+        if self.lacks_usable_nodes(job) {
+            return Reason::RequiredNodeNotAvailable;
+        }
         if job.array.is_none() && !job.has_choices() {
             return Reason::None;
         }
@@ -117,6 +122,17 @@ impl Cluster {
             &|spec, conf| self.select_roughly(spec, conf),
         )
         .reason
+    }
+
+    /// Whether a job's only partition has enough nodes, but too few of them in service.
+    fn lacks_usable_nodes(&self, job: &Job) -> bool {
+        let is_tested = self.version() >= CLUSTER_VERSION_DETAILS && !job.has_choices();
+        let members = self.index.members.get(&job.partition).filter(|_| is_tested);
+        members.is_some_and(|members| {
+            let needed = job.spec.size.nodes_min.max(1) as usize;
+            let usable = members.iter().filter(|name| self.node(name).is_some_and(Node::is_usable));
+            needed <= members.len() && usable.take(needed).count() < needed
+        })
     }
 
     /// The reason in a new report, if `earlier` is the last one that the job has shown.

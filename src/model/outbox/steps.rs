@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::jobs::{TEXT_BYTES_MAX, cut};
 use super::reported::lost_only_node;
 use super::tracker::counts;
+use crate::annotation;
 use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::launch_failure::ERRNO_PROLOG_FAILED;
 use crate::{
@@ -109,11 +110,7 @@ impl Cluster {
             return self.close_steps(at, id);
         }
         let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
-        if tracked.launched
-            || !runs
-            || job.flags.has(crate::JobFlags::CONFIGURING)
-            || !self.records_steps()
-        {
+        if tracked.launched || !runs || self.awaits_configuration(job) || !self.records_steps() {
             return;
         }
         let own = |step, name: &str, shares: &[&NodeAllocation], allocated| StepStart {
@@ -142,6 +139,14 @@ impl Cluster {
         });
         self.tracker.jobs.get_mut(&id).expect("looked up above").launched = true;
         batch.into_iter().chain(contained).for_each(|start| self.open_step(start));
+    }
+
+    /// Whether a job has no steps yet. A hetjob's script waits for all components.
+    fn awaits_configuration(&self, job: &crate::Job) -> bool {
+        if self.version() < CLUSTER_VERSION_DETAILS || !job.is_batch() {
+            return job.flags.has(crate::JobFlags::CONFIGURING);
+        }
+        self.is_configuring(job)
     }
 
     /// Records the start of a step unless that has been done.
@@ -261,7 +266,9 @@ impl Cluster {
         let open = self.tracker.jobs.get(&id).and_then(|job| job.steps.get(&step));
         // A step on several nodes has the status that the others report.
         let is_lost = step != EXTERN_STEP && open.is_some_and(|open| open.nodes == 1);
-        match self.lost_at(id).filter(|_| is_lost) {
+        let lacks_report = open.is_some_and(|open| open.reported.len() < open.nodes as usize);
+        let is_unreported = status == 0 && lacks_report && self.leaves_steps_unreported(id);
+        match self.lost_at(id).filter(|_| is_lost).or(is_unreported.then_some(at)) {
             Some(at) => self.close_step(at, id, step, Some(JobBase::Cancelled), NO_STATUS),
             None => self.close_step(at, id, step, None, status),
         }
@@ -270,7 +277,14 @@ impl Cluster {
     /// Whether slurmctld has ended the batch step of a job on a failed node.
     fn has_abandoned_batch_step(&self, id: JobId) -> bool {
         let job = &self.jobs[&id];
-        self.reports_as_slurmctld() && lost_only_node(job) && !self.awaits_controller_epilog(job)
+        // The node of another component may have failed instead.
+        let is_own = self.version() < CLUSTER_VERSION_DETAILS
+            || job.het.is_none()
+            || job.failed_node.as_ref() == crate::job::lifecycle::batch_host(job);
+        self.reports_as_slurmctld()
+            && lost_only_node(job)
+            && is_own
+            && !self.awaits_controller_epilog(job)
     }
 
     /// Whether `EpilogSlurmctld` delays the end of the steps that no node has reported.
@@ -280,7 +294,7 @@ impl Cluster {
 
     /// When the job lost a node, if the rest of its cleanup is over. slurmctld ends the steps without
     /// that node's reports.
-    fn lost_at(&self, id: JobId) -> Option<Time> {
+    pub(crate) fn lost_at(&self, id: JobId) -> Option<Time> {
         if self.version() < CLUSTER_VERSION_DETAILS {
             return None;
         }
@@ -325,8 +339,15 @@ impl Cluster {
             _ => tracked.energy.saturating_add(energy),
         };
         let is_current = tracked.key == key;
-        let job_allocated =
-            if energy > 0 && is_current { self.allocated(&self.jobs[&id]) } else { Vec::new() };
+        // slurmctld also sends the TRES of a job that has lost a node. The storage then takes the status
+        // of the batch step for `DerivedExitCode` too.
+        let has_lost_node = self.version() >= CLUSTER_VERSION_DETAILS
+            && self.jobs[&id].spec.requests.has::<annotation::LostNode>();
+        let job_allocated = if (energy > 0 || has_lost_node) && is_current {
+            self.allocated(&self.jobs[&id])
+        } else {
+            Vec::new()
+        };
         let state = timed_out.then_some(JobBase::Timeout).or(state);
         let (end, state) = (at.max(start), state.map(JobBase::number));
         let end = StepEnd { key, step, start, end, tasks, state, status, usage, job_allocated };

@@ -153,25 +153,25 @@ impl Cluster {
         });
     }
 
-    /// Whether an undelivered notice of the start outlasts the job. A client that waits for it
-    /// does not exit on the notice of the end alone.
-    fn keeps_start_notice(&self) -> bool {
+    /// Whether a step's SIGKILL and the notice of the start outlast the job, if they are undelivered.
+    /// A client that waits for that notice does not exit on the notice of the end alone.
+    fn keeps_orders_at_end(&self) -> bool {
         self.version() >= CLUSTER_VERSION_DETAILS
     }
 
-    /// On the end of an attempt: drops step signals and time limits, and notifies the client.
+    /// On the end of an attempt: drops the steps' signals and time limits, and notifies the client.
     pub(crate) fn end_steps(&mut self, at: Time, id: JobId) {
         if !self.steps.contains_key(&id) {
             return;
         }
-        let keeps_start = self.keeps_start_notice();
+        let keeps_orders = self.keeps_orders_at_end();
         self.change_steps(at, id, |steps| {
             steps.paused_at = None;
             for step in steps.running.values_mut() {
-                step.signals.clear();
+                step.signals.retain(|request| keeps_orders && request.signal == SIGKILL);
                 step.timed_out = true;
             }
-            steps.news.retain(|news| keeps_start && *news == AllocationNotice::Allocated);
+            steps.news.retain(|news| keeps_orders && *news == AllocationNotice::Allocated);
             if steps.client.as_ref().is_some_and(|client| client.message_port != 0) {
                 steps.news.push(AllocationNotice::Over);
             }
@@ -244,7 +244,7 @@ impl Cluster {
                 self.reject_job(cx, id);
                 Ok(Reply::Done)
             }
-            JobBase::Pending => self.kill(cx, id, by, SIGKILL, 0),
+            JobBase::Pending => self.withdraw(cx, id, by),
             JobBase::Running | JobBase::Suspended if self.exits_as_preempted(id) => {
                 self.finish_preemption(cx, id);
                 Ok(Reply::Done)
@@ -256,6 +256,18 @@ impl Cluster {
             }
             _ => self.release_ended(cx, id, status),
         }
+    }
+
+    /// Cancels a pending job for its own client. Unlike after scancel, it has no start time.
+    fn withdraw(&mut self, cx: &mut Context<'_>, id: JobId, by: Actor) -> Outcome {
+        let reply = self.kill(cx, id, by, SIGKILL, 0)?;
+        let job = &self.jobs[&id];
+        if self.version() >= CLUSTER_VERSION_DETAILS && job.is_finished() && !job.is_batch() {
+            for id in self.components(job) {
+                self.change_job(cx.at, id, |job, _| job.start = None);
+            }
+        }
+        Ok(reply)
     }
 
     /// Handles the release of an allocation that has already ended. Clients ignore `AlreadyDone`.
@@ -320,7 +332,7 @@ impl Cluster {
             if let Some(status) = highest {
                 self.step_details.remove(id, number);
                 self.record_step_end(cx.at, id, number, status);
-                if status > self.jobs[&id].derived_exit_status {
+                if status > self.jobs[&id].derived_exit_status && self.lost_at(id).is_none() {
                     self.change_job(cx.at, id, |job, _| job.derived_exit_status = status);
                     cx.events.push(Event::JobChanged(id));
                 }
@@ -344,8 +356,15 @@ impl Cluster {
         };
         let lost: Vec<_> = steps.running.values().flat_map(lost_of).collect();
         if !lost.is_empty() {
-            self.end_parts(cx, id, &lost, u32::from(SIGKILL));
+            let status = if self.leaves_steps_unreported(id) { 0 } else { SIGKILL.into() };
+            self.end_parts(cx, id, &lost, status);
         }
+    }
+
+    /// Whether a job has ended, so that a node which has not reported a step adds no status to it.
+    pub(crate) fn leaves_steps_unreported(&self, id: JobId) -> bool {
+        self.version() >= CLUSTER_VERSION_DETAILS
+            && self.job(id).is_some_and(|job| job.end.is_some())
     }
 
     pub(crate) fn signal_step(

@@ -450,3 +450,23 @@ fn busy_step_is_pending_once_for_each_srun_until_a_step_ends() {
     fixture.epilog(job, "n1");
     assert_eq!(pending(&fixture), [0; 0]);
 }
+
+#[test]
+fn only_sigkill_for_a_step_outlasts_its_job() {
+    let mut fixture = Fixture::new(1);
+    let job = allocation(&mut fixture, &["n1"]);
+    fixture.create_step(job, wants(1, 1, WHOLE));
+    for signal in [10, 9] {
+        let at = fixture.now;
+        fixture.apply(&Command::SignalStep { at, job, step: 0, signal, flags: 0 });
+    }
+    fixture.cancels(job, ALICE);
+    let signals = &fixture.cluster.step(job, 0).unwrap().signals;
+    assert_eq!(Vec::from_iter(signals.iter().map(|request| request.signal)), [9]);
+    // The node has not reported the step, which therefore has no status.
+    fixture.epilog(job, "n1");
+    assert_eq!(
+        (fixture.state(job).as_str(), fixture.job(job).derived_exit_status),
+        ("Cancelled", 0)
+    );
+}

@@ -188,6 +188,8 @@ const SAMPLE_NODES_MAX: usize = 32;
 
 /// Added to the weight of nodes that have to boot first: they come after all others.
 const ASLEEP: u32 = 1 << 31;
+/// Added too unless the boot has begun.
+const POWERED_DOWN: u32 = 1 << 30;
 /// The requests for which a node leaves service once it is idle.
 const LEAVES: u32 = NodeFlags::REBOOT_REQUESTED | NodeFlags::POWER_DOWN;
 
@@ -207,7 +209,9 @@ pub(super) fn node_view(cluster: &Cluster, node: &Node, rooms: Rooms) -> NodeVie
     NodeView {
         name: node.conf.name.clone(),
         index: node.index,
-        weight: if node.boots_for_jobs() { ASLEEP } else { 0 } | node.conf.weight,
+        weight: if node.boots_for_jobs() { ASLEEP } else { 0 }
+            | if node.flags.has(NodeFlags::POWERED_DOWN) { POWERED_DOWN } else { 0 }
+            | node.conf.weight,
         // An idle node is about to reboot or power down, which a start would postpone.
         usable: node.is_usable() && !(used.jobs == used.ending && node.flags.0 & LEAVES != 0),
         cpus: node.conf.usable_cpus(),

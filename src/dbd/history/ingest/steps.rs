@@ -50,7 +50,10 @@ impl Batch<'_> {
         update(&mut job.tres_allocated, report.job_tres_alloc_str.as_ref());
         // A script that was lost with its node leaves the derived exit code unknown.
         let is_lost = id.step_id == BATCH_STEP && report.exit_code == flurm_wire::NO_VAL;
-        if is_lost || id.step_id != BATCH_STEP && id.step_id != EXTERN_STEP {
+        if is_lost
+            || report.job_tres_alloc_str.is_some()
+            || id.step_id != BATCH_STEP && id.step_id != EXTERN_STEP
+        {
             derive_exit_code(job, report.exit_code);
         }
         // The step may have started before a resize.

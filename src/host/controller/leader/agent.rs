@@ -275,6 +275,9 @@ async fn terminate<E: Env>(
     if is_first && cause != EndCause::Finished {
         allocations::notify_steps(order);
     }
+    if is_first && let Err(error) = Box::pin(super::signals::kill_steps(order)).await {
+        tracing::debug!(target: AGENT, job = order.job.0, "could not kill a step: {error}");
+    }
     let has_epilog = !order.controller.setup().conf().paths.epilog.is_empty();
     let kill = order.current(|view, job| {
         let term = view.cluster.order_term(order.term);

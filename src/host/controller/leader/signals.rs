@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use flurm_base::sync::Mutex;
 use flurm_base::{AttemptId, JobId};
-use flurm_model::{CLUSTER_VERSION_FAULTS, Cluster, Command, NodeName, Order, SignalRequest};
+use flurm_model::{CLUSTER_VERSION_FAULTS, Cluster, Command, NodeName, Order, SignalRequest, Step};
 use flurm_rt::Env;
 use flurm_wire::messages::SignalTasks;
 use flurm_wire::{BATCH_STEP, Errno, Message, StepId};
 
-use crate::controller::orders::{OrderError, call_node, commit};
+use crate::controller::orders::{NodeOrder, OrderError, call_node, commit};
 use crate::controller::rpc::allocations::{self, SIGKILL};
 use crate::controller::state::Controller;
 use crate::log_target::AGENT;
@@ -152,6 +152,26 @@ impl Signals {
     }
 }
 
+/// Sends a node the SIGKILLs for steps that were accepted before their job ended, so that they precede
+/// its termination.
+pub(super) async fn kill_steps<E: Env>(order: &NodeOrder<'_, E>) -> Result<(), OrderError> {
+    let NodeOrder { controller, job, attempt, node, .. } = *order;
+    let kills = order.current(|view, _| {
+        let steps = view.cluster.steps_of(job).into_iter().flat_map(|it| it.running.values());
+        let kill = |step: &Step| {
+            let &SignalRequest { sequence, signal: number, flags, .. } =
+                step.signals.iter().find(|request| request.signal == SIGKILL)?;
+            step.parts.iter().find(|part| !part.ended && part.node == *node)?;
+            Some(Signal { job, attempt, step: Some(step.number), sequence, number, flags })
+        };
+        steps.filter_map(kill).collect::<Vec<_>>()
+    })?;
+    for signal in kills.unwrap_or_default() {
+        send(controller, signal, node).await?;
+    }
+    Ok(())
+}
+
 async fn send<E: Env>(
     controller: &Controller<E>,
     signal: Signal,
@@ -160,10 +180,12 @@ async fn send<E: Env>(
     let message = signal.message(controller.locked().cluster(), node);
     let reply = call_node(controller, node, &Message::RequestSignalTasks(message)).await?;
     let Signal { job, attempt, step, number, .. } = signal;
+    let has_ended = controller.locked().cluster().job(job).is_some_and(|job| job.end.is_some());
     match (return_code(&reply)?, step) {
         (Errno::SLURM_SUCCESS, _) => Ok(()),
         (TRY_AGAIN, _) => Err(OrderError::NotReady),
-        (Errno::ESLURMD_STEP_NOTRUNNING, Some(step)) if number == SIGKILL => {
+        // A job's termination completes its steps, once their task epilogs have ended.
+        (Errno::ESLURMD_STEP_NOTRUNNING, Some(step)) if number == SIGKILL && !has_ended => {
             flurm_base::sometimes!("a step was killed that never came to its node");
             allocations::complete_on_node(controller, job, attempt, step, node).await
         }

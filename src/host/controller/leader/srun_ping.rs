@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId, Span, Time};
+use flurm_model::JobFlags;
 use flurm_model::{AllocClient, Cluster, Command, Job, JobBase};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::messages::SrunTimeout;
@@ -71,7 +72,10 @@ async fn warn<E: Env>(controller: &Controller<E>, warned: &mut BTreeSet<(JobId, 
     let now = controller.env().clock().wall();
     let before = std::mem::take(warned);
     let find = move |cluster: &Cluster| {
-        let ends = |job: &&Job| job.time_limit_end().is_some_and(|end| end <= now + NOTICE);
+        let ends = |job: &&Job| {
+            !job.flags.has(JobFlags::CONFIGURING)
+                && job.time_limit_end().is_some_and(|end| end <= now + NOTICE)
+        };
         let due: Vec<(&Job, Time)> = cluster
             .holding()
             .filter(ends)

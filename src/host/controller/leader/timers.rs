@@ -157,8 +157,7 @@ fn due_by_index(cluster: &Cluster, at: Time, began: Time) -> Vec<Command> {
     let limits = cluster.time_limits_reached(at).filter(is_remembered).take(most);
     let mut due: Vec<Command> =
         limits.map(|(job, attempt)| Command::TimeLimitReached { at, job, attempt }).collect();
-    let warnings = cluster.warnings_due(at).take(most);
-    due.extend(warnings.map(|(job, attempt)| Command::Warn { at, job, attempt }));
+
     let marks = cluster.marks_passed(at).take(most);
     due.extend(marks.map(|(job, attempt)| Command::MarkPassed { at, job, attempt }));
     let steps = cluster.step_limits_reached(at).into_iter();
@@ -168,6 +167,8 @@ fn due_by_index(cluster: &Cluster, at: Time, began: Time) -> Vec<Command> {
         attempt,
         step,
     }));
+    let warnings = cluster.warnings_due(at).take(most);
+    due.extend(warnings.map(|(job, attempt)| Command::Warn { at, job, attempt }));
     due.extend(cluster.has_deferred_dependencies().then_some(Command::EvaluateDependencies { at }));
     due
 }

@@ -192,6 +192,10 @@ pub(crate) async fn start_batch<E: Env>(
             }
             Err(errno) => errno,
         };
+        if errno == Errno::ESLURMD_PROLOG_FAILED && !attempt.is_launched() {
+            // The report of an attempt that has ended drains no node.
+            detach::<E>(drain(daemon.clone(), REASON));
+        }
         if errno != Errno::ESLURMD_CREDENTIAL_REVOKED {
             fail_launch(daemon, order, errno).await;
         }

@@ -1,11 +1,11 @@
 //! Heterogeneous jobs: submitted, started, lost, requeued and ended as one.
 
-use flurm_base::{JobId, RequestKey};
+use flurm_base::{JobId, RequestKey, Span};
 
-use crate::test_support::{ALICE, Fixture, ROOT, spec};
+use crate::test_support::{ALICE, Fixture, ROOT, facts, name, spec};
 use crate::{
-    Command, Errno, JobChanges, JobSpec, NodeStateChange, PriorityChange, Reply, RequeueFlags,
-    StartRefusal, TaskAct,
+    Command, Errno, JobChanges, JobSpec, Limit, NodeFacts, NodeStateChange, PowerStep,
+    PriorityChange, Reason, Reply, RequeueFlags, StartRefusal, TaskAct, Warning,
 };
 
 fn submit(fixture: &mut Fixture, specs: Vec<JobSpec>) -> Reply {
@@ -232,4 +232,67 @@ fn components_are_purged_once_all_have_finished() {
     let at = fixture.now;
     fixture.apply(&Command::Purge { at });
     assert_eq!(fixture.cluster.jobs().count(), 0);
+}
+
+/// A hetjob with a limit of one minute and a warning, whose last component waits for n3 to boot.
+fn waiting_for_boot() -> (Fixture, Vec<JobId>) {
+    let mut fixture = Fixture::new(3);
+    let mut config = crate::test_support::config(3);
+    config.settings.power.saves = true;
+    fixture.configure(config);
+    fixture.operator("n3", NodeStateChange::PowerDown);
+    for step in [PowerStep::Suspend, PowerStep::Asleep] {
+        fixture.passes(100);
+        fixture.apply(&Command::Power { at: fixture.now, step, nodes: vec![name("n3")] });
+    }
+    let mut specs = three();
+    for spec in &mut specs {
+        spec.time_limit = Some(Limit::Max(1));
+        spec.warning = Some(Warning { signal: 10, before_s: 20, flags: 0 });
+    }
+    let Reply::Submitted { job, .. } = submit(&mut fixture, specs) else { panic!("refused") };
+    let ids = vec![job, JobId(job.0 + 1), JobId(job.0 + 2)];
+    let starts =
+        ids.iter().zip(["n1", "n2", "n3"]).map(|(id, node)| fixture.start_of(*id, &[node]));
+    fixture.schedule(starts.collect());
+    let (at, step) = (fixture.now, PowerStep::Resume);
+    fixture.apply(&Command::Power { at, step, nodes: vec![name("n3")] });
+    assert!(fixture.cluster.is_configuring(fixture.job(job)));
+    (fixture, ids)
+}
+
+#[test]
+fn time_limit_counts_from_the_boot_of_the_last_component() {
+    let (mut fixture, ids) = waiting_for_boot();
+    fixture.passes(70);
+    let at = fixture.now;
+    for &job in &ids {
+        let attempt = fixture.attempt(job);
+        fixture.apply(&Command::Warn { at, job, attempt });
+        fixture.apply(&Command::TimeLimitReached { at, job, attempt });
+        assert_eq!((fixture.state(job).as_str(), fixture.job(job).signals.len()), ("Running", 0));
+    }
+    assert_eq!(fixture.cluster.time_limits_reached(at).count(), 0);
+    fixture.passes(30);
+    let now = fixture.now;
+    let facts = NodeFacts { boot: Some(now), daemon_start: Some(now), ..facts() };
+    fixture.registers_with("n3", facts, &[]);
+    let end = fixture.now + Span::secs(60);
+    for job in ids.iter().map(|id| fixture.job(*id)) {
+        assert_eq!(
+            (job.time_limit_end(), job.warning_due()),
+            (Some(end), Some(end - Span::secs(20)))
+        );
+    }
+}
+
+#[test]
+fn failed_boot_of_a_component_is_a_node_failure_of_all() {
+    let (mut fixture, ids) = waiting_for_boot();
+    fixture.passes(70);
+    let (at, step) = (fixture.now, PowerStep::Late);
+    fixture.apply(&Command::Power { at, step, nodes: vec![name("n3")] });
+    for job in ids[..2].iter().map(|id| fixture.job(*id)) {
+        assert_eq!((job.reason, &job.failed_node), (Reason::NodeDown, &Some(name("n3"))));
+    }
 }

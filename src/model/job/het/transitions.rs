@@ -41,10 +41,35 @@ impl Cluster {
     }
 
     /// Whether the job or another of its components is CONFIGURING (`_het_job_ready`).
-    pub(crate) fn is_configuring(&self, job: &Job) -> bool {
+    pub fn is_configuring(&self, job: &Job) -> bool {
         let members = job.het.iter().flat_map(|het| &het.members);
         let mut all = members.filter_map(|id| self.jobs.get(id)).chain([job]);
         all.any(|job| job.flags.has(crate::JobFlags::CONFIGURING))
+    }
+
+    /// Whether a running job's time does not count yet, because it or another component is CONFIGURING.
+    pub(crate) fn has_yet_to_begin(&self, job: &Job) -> bool {
+        self.version() >= CLUSTER_VERSION_DETAILS
+            && job.base == JobBase::Running
+            && self.is_configuring(job)
+    }
+
+    /// Makes the time limits and warnings of all components count from the moment at which `id` has been
+    /// configured (`_het_job_time_limit_incr`). The batch step may begin too.
+    pub(crate) fn component_configured(&mut self, cx: &mut Context<'_>, id: JobId) {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return;
+        }
+        self.change_job(cx.at, id, |job, _| job.warned = false);
+        for member in self.components(&self.jobs[&id]) {
+            if member != id && self.job(member).is_some_and(|job| job.base == JobBase::Running) {
+                self.change_job(cx.at, member, |job, _| {
+                    job.count_time_limit_from(cx.at);
+                    job.warned = false;
+                });
+                cx.events.push(Event::JobChanged(member));
+            }
+        }
     }
 
     pub(crate) fn submit_het(
@@ -228,7 +253,11 @@ impl Cluster {
             let Some(other) = self.jobs.get(&member) else { continue };
             match (base, runs(other)) {
                 (JobBase::Pending, _) => {
-                    let reason = self.jobs[&id].reason;
+                    let Job { reason, ref failed_node, .. } = self.jobs[&id];
+                    if runs(other) && self.version() >= CLUSTER_VERSION_DETAILS {
+                        let failed_node = failed_node.clone();
+                        self.change_job(cx.at, member, |job, _| job.failed_node = failed_node);
+                    }
                     self.requeue_component(cx, member, reason);
                 }
                 (_, true) => self.end_like(cx, id, member),

@@ -3,7 +3,9 @@
 use flurm_base::{AttemptId, JobId, Span, Time};
 
 use super::StopCause;
+use crate::JobFlags;
 use crate::cluster::apply::{Context, Outcome};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
     Cluster, Errno, Event, JobBase, Launch, NodeAllocationState, NodeName, Order, Refusal, Reply,
     annotation,
@@ -49,8 +51,10 @@ impl Cluster {
 
     /// Suspends a running job.
     pub(crate) fn stop(&mut self, cx: &mut Context<'_>, id: JobId, cause: StopCause) {
-        let at = cx.at;
+        let (at, keeps_stopped) = (cx.at, self.version() < CLUSTER_VERSION_DETAILS);
         self.change_job(at, id, |job, _| {
+            // The resumption also continues what SIGSTOP has stopped.
+            job.flags.set(JobFlags::STOPPED, keeps_stopped && job.flags.has(JobFlags::STOPPED));
             let start = job.start.expect("a job that runs has started");
             let ran = at.since(job.counts_from(start));
             job.base = JobBase::Suspended;

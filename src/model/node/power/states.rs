@@ -90,7 +90,7 @@ impl Node {
         let down = NodeFlags::POWERED_DOWN | NodeFlags::POWERING_DOWN;
         let up = NodeFlags::POWERING_UP | NodeFlags::POWER_UP | NodeFlags::REBOOT_ISSUED;
         // After a reboot, only the return to service sets the time.
-        if !self.flags.has(NodeFlags::REBOOT_ISSUED) {
+        if !self.flags.has(NodeFlags::REBOOT_ISSUED) || self.flags.has(NodeFlags::POWERED_DOWN) {
             self.last_busy = Some(at);
         }
         self.flags.set(down | up, false);

@@ -434,3 +434,21 @@ fn a_job_that_ends_before_its_launch_has_made_its_node_busy() {
     fixture.cancels(job, ALICE);
     assert_eq!(fixture.cluster.node("n1").expect("it exists").last_busy, Some(fixture.now));
 }
+
+#[test]
+fn reboot_requested_during_a_failed_power_up_follows_the_fail_program() {
+    let mut fixture = with_power_saving(1);
+    for due in ["Suspend n1", "Asleep n1"] {
+        fixture.passes(400);
+        assert_eq!(apply_due(&mut fixture), [due]);
+    }
+    fixture.operator("n1", NodeStateChange::PowerUp);
+    assert_eq!(apply_due(&mut fixture), ["Resume n1"]);
+    assert_eq!(reboots(&mut fixture, "n1", false, None), Reply::Done);
+    fixture.passes(400);
+    assert_eq!(apply_due(&mut fixture), ["Late n1"]);
+    assert_eq!(apply_due(&mut fixture), [""; 0]);
+    let (at, program, nodes) = (fixture.now, PowerProgram::ResumeFail, vec![name("n1")]);
+    fixture.apply(&Command::PowerTold { at, program, since: at, nodes });
+    assert_eq!(apply_due(&mut fixture), ["Reboot n1"]);
+}

@@ -180,8 +180,14 @@ impl Cluster {
             if flags.has(NodeFlags::POWER_DOWN) {
                 return (!self.is_busy(node)).then_some(PowerStep::Suspend);
             }
-            let wanted = flags.has(NodeFlags::POWER_UP) || self.is_needed(node);
-            wanted.then_some(PowerStep::Resume)
+            if flags.has(NodeFlags::POWER_UP) || self.is_needed(node) {
+                return Some(PowerStep::Resume);
+            }
+            // A reboot that was requested during a power-up is also issued if that has failed.
+            let reboots = flags.has(NodeFlags::REBOOT_REQUESTED) && node.base == NodeBase::Down;
+            let is_ready = vacant && node.power.untold.is_none();
+            (reboots && is_ready && self.version() >= CLUSTER_VERSION_DETAILS)
+                .then_some(PowerStep::Reboot)
         } else if flags.has(NodeFlags::REBOOT_REQUESTED) {
             let down = node.base == NodeBase::Down;
             (vacant && (node.is_responding() || down)).then_some(PowerStep::Reboot)

@@ -83,6 +83,7 @@ impl Cluster {
             job.update_prolog_reason(rules);
         });
         cx.events.push(Event::JobChanged(id));
+        self.component_configured(cx, id);
     }
 
     fn boots(&self, job: &Job) -> bool {

@@ -15,7 +15,7 @@ from ..sequences.model import Step, Transcript
 class _Case(NamedTuple):
     """Records are `KIND/NAME KEY=VALUE ...`, separated by `;`. Both sides begin with `before`.
 
-    `_` in a name and `~` in a value stand for a space.
+    `_` in a name and `~` in a value stand for a space, and `^` in a name for `_`.
     """
 
     before: str
@@ -24,6 +24,8 @@ class _Case(NamedTuple):
     flurm: str
     # Replacements, each of which takes the case out of its rule.
     near_misses: tuple[tuple[str, str], ...]
+    # The program that submits J1.
+    client: str = "srun"
 
 
 def _step(command: str, text: str) -> Step:
@@ -32,15 +34,16 @@ def _step(command: str, text: str) -> Step:
         label, *fields = record.split()
         kind, name = label.split("/")
         values = dict(one.replace("~", " ").split("=") for one in fields)
-        events.append((kind, name.replace("_", " "), values))
+        events.append((kind, name.replace("_", " ").replace("^", "_"), values))
     return Step(command=command, views={"events": json.dumps(events)})
 
 
 def _fields(case: _Case, change: tuple[str, str] = ("", ""), later: str = "") -> list[str]:
     """`later` is what FLURM shows after one more command, which changes nothing on Slurm."""
-    site = ("Prolog=hook", "ReturnToService=2")
+    site = ("Prolog=hook", "ReturnToService=2", "SuspendTime=1")
+    submission = f"bob: {case.client} -N1 --no-kill --reboot"
     first, before, command, slurm, flurm, *conf = (
-        text.replace(*change) for text in ("bob: srun -N1 --no-kill --exclusive", *case[:4], *site)
+        text.replace(*change) for text in (submission, *case[:4], *site)
     )
 
     def transcript(after: str, last: str) -> Transcript:
@@ -60,7 +63,12 @@ _FAILED = "hook/PrologSlurmctld_J2 state=exit~1 env.SLURM_JOB_NODELIST=n[1-2]; n
 _CONTROLLER_HOOK = "hook/EpilogSlurmctld_J1 state="
 _SHRUNK = "job/J1 NodeList=n1; node/n2 State=DOWN"
 _REFUSED = "hook/Prolog_J1 state=exit~1; srun/J1 status=182; job/J1 JobState="
-_SHARED = "job/J1 JobState=RUNNING NodeList=n1; job/J2 JobState=RUNNING NodeList=n1; node/n1 State="
+_SHARED = (
+    "job/J1 JobState=RUNNING NodeList=n1; job/J2 JobState=RUNNING NodeList=n1; node/n1 CPUAlloc="
+)
+_TASK_EPILOG = "hook/TaskEpilog_J1.0:0 state="
+_LEADERLESS = "hook/ResumeFailProgram_n1 a=b; job/J1 JobState=PENDING; job/id(J1+1) JobState="
+_UNLIMITED = "hook/Prolog_J1 env.SLURM_JOB_END_TIME="
 _CASES = {
     "hook-container": _Case(
         "",
@@ -239,7 +247,7 @@ _CASES = {
         f"{_SHRUNK}; hook/Epilog_J1_on_n2",
         ((" --no-kill", ""), ("DOWN", "IDLE"), ("List=n1", "List=n[1-2]")),
     ),
-    "failed-epilog-on-booted-node": _Case(
+    "failed-epilog-on-lost-node": _Case(
         "",
         "root: boot n1",
         f"{_HOOK}exit~1; node/n1 State=DOWN",
@@ -345,15 +353,11 @@ _CASES = {
         (("controller", "n1"), ("IDLE", "MIXED"), ("POWERING", "POWERED")),
     ),
     "overcommitted-by-resume": _Case(
-        "",
+        f"{_SHARED}4",
         "root: scontrol resume J1",
-        f"{_SHARED}MIXED",
-        f"{_SHARED}ALLOCATED",
-        (
-            (" --exclusive", ""),
-            ("resume", "suspend"),
-            ("J2 JobState=RUNNING", "J2 JobState=FAILED"),
-        ),
+        f"{_SHARED}1",
+        f"{_SHARED}4",
+        (("resume", "suspend"), ("J2 JobState=RUNNING", "J2 JobState=FAILED"), ("c=1", "c=5")),
     ),
     "interrupted-step": _Case(
         "",
@@ -375,6 +379,292 @@ _CASES = {
         "process/script_J1.batch state=killed",
         "process/script_J1.batch state=killed; hook/SrunEpilog_J1.0_on_n1",
         (("killed", "running"), ("SrunEpilog", "TaskEpilog"), ("on_n1", "on_login")),
+    ),
+    "end-during-task-epilog": _Case(
+        "",
+        "bob: scancel J1",
+        f"{_TASK_EPILOG}running; job/J1 JobState=CANCELLED",
+        f"{_TASK_EPILOG}running; job/J1 JobState=COMPLETING",
+        (("Prolog=", "Epilog="), ("running", "killed"), ("CANCELLED", "RUNNING")),
+    ),
+    "status-after-cleanup": _Case(
+        "job/J1 JobName=J1 JobState=RUNNING",
+        "bob: scancel J1",
+        "sacct-step/J1.0 ExitCode=",
+        "sacct-step/J1.0 ExitCode=0:15",
+        (("Prolog=", "Epilog="), ("JobName=J1", "JobName=J2"), ("RUNNING", "FAILED")),
+    ),
+    "start-at-suspend-time": _Case(
+        "job/J1 JobState=PENDING Reason=BeginTime",
+        "root: wait 1",
+        "job/J1 JobState=PENDING; node/n1 State=IDLE+POWERING_DOWN",
+        "job/J1 JobState=RUNNING NodeList=n1; node/n1 State=MIXED",
+        (("BeginTime", "Priority"), ("+POWERING_DOWN", ""), ("List=n1", "List=n2")),
+    ),
+    "listed-as-unavailable": _Case(
+        "",
+        "root: wait 1",
+        "node/n1 State=IDLE; job/J1 Reason=UnavailableNodes:n1",
+        "node/n1 State=IDLE; job/J1 Reason=Resources",
+        (("IDLE", "DOWN"), ("UnavailableNodes:n1", "Priority")),
+    ),
+    "reboot-of-powered-down-node": _Case(
+        "",
+        "root: wait 1",
+        "node/n1 State=MIXED+REBOOT_ISSUED",
+        "node/n1 State=MIXED+REBOOT_ISSUED; hook/ResumeProgram_n1_on_login",
+        (("+REBOOT_ISSUED", ""), ("Resume", "Suspend")),
+    ),
+    "reason-of-later-task": _Case(
+        "",
+        "root: wait 1",
+        "job/J1^1 Reason=ReqNodeNotAvail",
+        "job/J1^1 Reason=ReqNodeNotAvail,_UnavailableNodes",
+        (("J1^1", "J1"), (",_Un", "Un")),
+    ),
+    "suspend-of-created-node": _Case(
+        "",
+        "root: wait 1",
+        "node/d2 State=IDLE+CLOUD+DYNAMIC_NORM+POWERING_DOWN",
+        "node/d2 State=IDLE+CLOUD+DYNAMIC_NORM+POWERED_DOWN",
+        (("+DYNAMIC_NORM", ""), ("POWERING_DOWN", "POWERING_UP")),
+    ),
+    "unlimited-end": _Case(
+        "",
+        "root: boot n1",
+        f"{_UNLIMITED}1",
+        f"{_UNLIMITED}2",
+        (("boot n1", "restart n1"), ("-N1", "-t1"), ("=2", "=0")),
+    ),
+    "start-before-other-nodes": _Case(
+        "job/J1 JobState=RUNNING NodeList=n1",
+        "bob: exit J1 0",
+        "job/J2 JobState=RUNNING NodeList=n1",
+        "job/J2 JobState=RUNNING NodeList=n2",
+        (
+            ("RUNNING", "FAILED"),
+            ("J2 JobState=RUNNING NodeList=n1", "J2 JobState=RUNNING NodeList=n3"),
+            ("=n2", "=n[2-3]"),
+        ),
+    ),
+    "order-to-booting-node": _Case(
+        "job/J1 JobState=RUNNING",
+        "root: boot n1",
+        "job/J1 NodeList=n1 JobState=COMPLETING",
+        "job/J1 NodeList=n1 JobState=TIMEOUT",
+        (("boot n1", "boot n2"), ("COMPLETING", "FAILED"), ("TIMEOUT", "RUNNING")),
+    ),
+    "reboot-of-cloud-node": _Case(
+        "",
+        "root: wait 1",
+        "node/n1 State=IDLE+CLOUD; job/J1 NodeList=n1 JobState=RUNNING",
+        "node/n1 State=IDLE+CLOUD; job/J1 NodeList=n1 JobState=CONFIGURING",
+        ((" --reboot", ""), ("+CLOUD", ""), ("CONFIGURING", "PENDING")),
+    ),
+    "restart-without-backfill": _Case(
+        "",
+        "root: wait 1",
+        "job/J1 HetJobId=J1 Restarts=1 JobState=PENDING Reason=Resources",
+        "job/J1 HetJobId=J1 Restarts=1 JobState=RUNNING",
+        (("HetJobId", "JobId"), ("Restarts=1", "Restarts=0"), ("Resources", "BeginTime")),
+    ),
+    "lost-script": _Case(
+        "",
+        "root: boot n1",
+        "job/J1 JobState=NODE_FAIL BatchHost=n1 Reason=None",
+        "job/J1 JobState=NODE_FAIL BatchHost=n1 Reason=NodeDown",
+        (("boot n1", "boot n2"), ("NODE_FAIL", "FAILED")),
+    ),
+    "purged-component": _Case(
+        "",
+        "root: wait 1",
+        "job/J1 JobState=RUNNING",
+        "job/J1 JobState=RUNNING; job/id(J1+1) JobState=CANCELLED",
+        (("RUNNING", "FAILED"), ("CANCELLED", "PENDING"), ("+1", "_1")),
+    ),
+    "component-without-leader": _Case(
+        "",
+        "root: wait 1",
+        f"{_LEADERLESS}RUNNING",
+        f"{_LEADERLESS}PENDING",
+        (("ResumeFail", "Resume"), ("J1 JobState=PENDING", "J1 JobState=RUNNING"), ("+1", "_1")),
+    ),
+    "launch-while-suspended": _Case(
+        "",
+        "root: wait 1",
+        "job/J1 JobState=SUSPENDED; process/task_J1.0 state=running",
+        "job/J1 JobState=SUSPENDED; process/task_J1.0 state=stopped",
+        (("SUSPENDED", "RUNNING"), ("stopped", "killed")),
+    ),
+    "suspended-after-shrinking": _Case(
+        "",
+        "root: scontrol suspend J1",
+        "sacct/J1 State=RESIZING; sacct-step/J1.0 State=RUNNING",
+        "sacct/J1 State=RESIZING; sacct-step/J1.0 State=SUSPENDED",
+        (("RESIZING", "RUNNING"), ("SUSPENDED", "FAILED")),
+    ),
+    "requeued-after-end": _Case(
+        "job/J1 JobState=COMPLETING Restarts=0",
+        "root: wait 1",
+        "hook/Prolog_J1 state=exit~1; job/J1 Restarts=1 Reason=launch_failed_requeued_held",
+        "hook/Prolog_J1 state=exit~1; job/J1 Restarts=0",
+        (("COMPLETING", "RUNNING"), ("exit~1", "exit~0"), ("launch_", "")),
+    ),
+    "reconfigured-busy-node": _Case(
+        "job/J1 JobState=RUNNING NodeList=n1; node/n1 LastBusyTime=1",
+        "root: reconfigure",
+        "node/n1 LastBusyTime=3",
+        "node/n1 LastBusyTime=1",
+        (("RUNNING", "FAILED"), ("reconfigure", "wait 1"), ("=3", "=0")),
+    ),
+    "future-after-restart": _Case(
+        "node/n1 State=FUTURE",
+        "root: restart controller",
+        "node/n1 State=IDLE",
+        "node/n1 State=FUTURE",
+        (("controller", "n1"), ("FUTURE", "DOWN")),
+    ),
+    "reason-after-power-down": _Case(
+        "node/n1 State=IDLE+DRAIN+POWERED_DOWN Reason=a",
+        "root: boot n1",
+        "node/n1",
+        "node/n1 Reason=a",
+        (("+DRAIN", ""), ("+POWERED_DOWN", ""), ("boot n1", "boot n2")),
+    ),
+    "power-up-before-boot": _Case(
+        "node/n1 State=IDLE+POWERING_DOWN",
+        "root: boot n1",
+        "node/n1",
+        "node/n1; hook/ResumeProgram_n1_on_login",
+        (("+POWERING_DOWN", ""), ("boot n1", "boot n2"), ("Resume", "Suspend")),
+    ),
+    "step-of-hung-up-salloc": _Case(
+        "",
+        "bob: kill J1 HUP",
+        "srun/J1.0 status=137",
+        "srun/J1.0 status=143",
+        (("HUP", "INT"), ("salloc", "sbatch"), ("143", "1")),
+        client="salloc",
+    ),
+    "revocation-notice": _Case(
+        "job/J1 JobState=PENDING",
+        "bob: kill J1 TERM",
+        "salloc/J1 output=",
+        "salloc/J1 output=salloc:~Job~allocation~J1~has~been~revoked.",
+        (("PENDING", "RUNNING"), ("kill", "scancel"), ("revoked", "granted")),
+    ),
+    "step-killed-twice": _Case(
+        "",
+        "root: scancel J1.0",
+        "sacct-step/J1.0 State=CANCELLED~by~7",
+        "sacct-step/J1.0 State=CANCELLED~by~0",
+        (("root", "bob"), ("scancel J1.0", "scancel J1"), ("~by~7", "")),
+    ),
+    "srun-terminated-late": _Case(
+        "",
+        "bob: scancel J1",
+        "srun/J1.0 status=143",
+        "srun/J1.0 status=-15",
+        (("sbatch", "salloc"), ("-15", "-9")),
+        client="sbatch",
+    ),
+    "report-from-down-node": _Case(
+        "",
+        "root: scontrol update NodeName=n1 State=DOWN",
+        "sacct-step/J1.0 NodeList=n1 ExitCode=0:15",
+        "sacct-step/J1.0 NodeList=n1 ExitCode=",
+        (("DOWN", "DRAIN"), ("List=n1", "List=n2")),
+    ),
+    "queued-task-epilog": _Case(
+        "",
+        "bob: exit J1 0",
+        "hook/TaskEpilog_J1.0:0_on_n1 state=running",
+        "hook/TaskEpilog_J1.0:0_on_n1 state=running; hook/TaskEpilog_J1.0:1_on_n1",
+        (("running", "exit~0"), ("1_on_n1", "1_on_n2"), ("J1.0:1", "J1.1:1")),
+    ),
+    "epilog-after-restart": _Case(
+        "job/J1 JobState=COMPLETING",
+        "root: restart controller",
+        "hook/EpilogSlurmctld_J1_on_login; hook/EpilogSlurmctld_J1_on_login",
+        "hook/EpilogSlurmctld_J1_on_login",
+        (("COMPLETING", "RUNNING"), ("controller", "n1"), ("Epilog", "Prolog")),
+    ),
+    "prolog-of-requeued-job": _Case(
+        "",
+        "root: scontrol requeue J1",
+        "hook/PrologSlurmctld_J1 state=running",
+        "hook/PrologSlurmctld_J1 state=killed",
+        (("requeue", "hold"), ("Slurmctld", ""), ("killed", "exit~0")),
+    ),
+    "missing-after-boot": _Case(
+        "",
+        "root: wait 1",
+        "hook/Prolog_J1",
+        "hook/Prolog_J1 env.SLURM_JOB_QOS=a",
+        (("SuspendTime", "KillWait"), ("QOS", "NODELIST")),
+    ),
+    "backfill-after-forced-power-down": _Case(
+        "",
+        "root: scontrol update NodeName=n1 State=POWER_DOWN_FORCE",
+        "job/J1 JobState=PENDING Reason=Priority",
+        "job/J1 JobState=CONFIGURING NodeList=n1",
+        (("_FORCE", ""), ("Priority", "Resources"), ("List=n1", "List=n2")),
+    ),
+    "exit-after-suspension": _Case(
+        "job/J1 JobState=SUSPENDED",
+        "bob: exit J1 0",
+        "job/J1 JobState=TIMEOUT",
+        "job/J1 JobState=COMPLETED",
+        (("SUSPENDED", "RUNNING"), ("COMPLETED", "FAILED")),
+    ),
+    "launch-after-end": _Case(
+        "job/J1 JobState=COMPLETING",
+        "root: wait 1",
+        "hook/Prolog_J1 state=exit~0; srun/J1 status=running",
+        "hook/Prolog_J1 state=exit~0; srun/J1 status=168",
+        (("COMPLETING", "RUNNING"), ("168", "1"), ("hook/Prolog", "hook/Epilog")),
+    ),
+    "limit-from-backfill": _Case(
+        "",
+        "root: wait 1",
+        "job/J1 TimeLimit=365-00:00:00",
+        "job/J1 TimeLimit=UNLIMITED",
+        (("365", "1"), ("UNLIMITED", "1:00")),
+    ),
+    "requeued-and-completing": _Case(
+        "",
+        "root: scontrol requeue J1",
+        "job/J1 JobState=COMPLETING Restarts=1 Reason=None",
+        "job/J1 JobState=COMPLETING Restarts=1 Reason=Cleaning",
+        (("COMPLETING", "PENDING"), ("Restarts=1", "Restarts=0"), ("Cleaning", "TimeLimit")),
+    ),
+    "start-of-withdrawn-job": _Case(
+        "job/J1 JobState=PENDING",
+        "bob: kill J1 INT",
+        "job/J1 StartTime=1",
+        "job/J1 StartTime=Unknown",
+        (("PENDING", "RUNNING"), ("kill", "scancel"), ("Unknown", "2")),
+    ),
+    "restored-without-run": _Case(
+        "job/J1 NumTasks=N/A NodeList=",
+        "root: reconfigure",
+        "job/J1 NumTasks=0 NodeList=",
+        "job/J1 NumTasks=N/A NodeList=",
+        (("reconfigure", "wait 1"), ("NodeList=", "NodeList=n1")),
+    ),
+    "user-of-power-down": _Case(
+        "",
+        "root: wait 1",
+        "node/n1 Reason=a~[4294967294@1]",
+        "node/n1 Reason=a~[root@1]",
+        (("root@1", "root@2"), ("4294967294", "bob")),
+    ),
+    "notice-of-failure": _Case(
+        "",
+        "root: scontrol update NodeName=n1 State=DOWN",
+        "srun/J1 output=srun:~error:~Node~failure~on~n1",
+        "srun/J1 output=",
+        (("DOWN", "DRAIN"), ("Node~failure", "Task~failure")),
     ),
     "termination-message": _Case(
         "",

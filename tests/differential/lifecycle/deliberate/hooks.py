@@ -3,7 +3,7 @@
 import re
 
 from ...sequences.compare import ABSENT, Difference
-from .moment import Moment, Rule, flags, job_in, nodes
+from .moment import ACTIVE, Moment, Rule, flags, job_in, nodes
 
 
 def _is_task_environment(_: Moment, found: Difference) -> bool:
@@ -22,16 +22,23 @@ def _is_derived_status_of_srun(at: Moment, found: Difference) -> bool:
 
 def _is_rerun_hook(at: Moment, found: Difference) -> bool:
     hook = re.fullmatch(r"((?:Prolog|Epilog) \S+ on (\w+))(?: #(\d+))?", found.record)
+    if hook and found.field == "hook.exists" and at.runs(f": boot {hook[2]}$"):
+        was_running = at.before.of("hook", hook[1])[0].get("state") == "running"
+        return was_running and found.expected == ABSENT and hook[1].startswith("Epilog")
     if not hook or not at.runs(f": restart {hook[2]}$"):
         return False
     slurm, flurm = at.after.of("hook", f"{hook[1]} #{int(hook[3] or 1) + 1}")
-    return (found.expected, found.actual) == ("running", "killed") and bool(flurm) and not slurm
+    # A job that has ended needs no prolog.
+    job = at.before.of("job", found.record.split()[1])[1]
+    is_over = found.record.startswith("Prolog") and job.get("JobState") == "COMPLETING"
+    is_killed = (found.expected, found.actual) == ("running", "killed")
+    return is_killed and (bool(flurm) or is_over) and not slurm
 
 
 def _is_signalled_task_prolog(at: Moment, found: Difference) -> bool:
-    """FLURM has ended the prolog with its job or step, and Slurm has sent it nothing."""
+    """FLURM has ended or stopped the prolog with its job or step, and Slurm has sent it nothing."""
     slurm, flurm = at.after.of("hook", found.record.replace("TaskEpilog", "TaskProlog"))
-    is_ended = flurm.get("state", "").startswith(("die", "killed"))
+    is_ended = flurm.get("state", "").startswith(("die", "killed", "stopped"))
     is_task = found.record.startswith(("TaskProlog", "TaskEpilog"))
     is_own = found.record.startswith("TaskProlog") != (found.field == "hook.after")
     return is_task and is_own and is_ended and slurm.get("signals") == ""
@@ -53,15 +60,60 @@ def _is_epilog_on_lost_node(at: Moment, found: Difference) -> bool:
     return "DOWN" in flags(node) and bool(has_shrunk or has_ended_before)
 
 
-def _is_failed_epilog_on_booted_node(at: Moment, found: Difference) -> bool:
+def _is_failed_epilog_on_lost_node(at: Moment, found: Difference) -> bool:
     slurm, flurm = map(flags, at.after.of("node", found.record))
     here = (one for name, one, _ in at.new_hooks("Epilog") if f" on {found.record}" in name)
     has_failed = any(hook.get("state") == "exit 1" for hook in here)
-    return bool(at.runs(f": boot {found.record}")) and flurm == slurm | {"DRAIN"} and has_failed
+    is_lost = at.runs(f": boot {found.record}|={found.record} State=(DOWN|POWER_DOWN_FORCE)")
+    return bool(is_lost) and flurm == slurm | {"DRAIN"} and has_failed
+
+
+def _is_end_during_task_epilog(at: Moment, found: Difference) -> bool:
+    is_waiting = any(
+        name.startswith("TaskEpilog") and job_in(name) == job_in(found.record)
+        for (_, name), hook in at.after.flurm.items()
+        if hook.get("state") == "running"
+    )
+    has_ended = not found.expected.startswith(ACTIVE) and not at.has_epilog()
+    return is_waiting and has_ended and found.actual.startswith("COMPLETING")
+
+
+def _is_unlimited_end(at: Moment, found: Difference) -> bool:
+    has_booted = any(": boot " in command for command in at.commands)
+    is_unlimited = " -t" not in at.submission(found.record)
+    return is_unlimited and has_booted and found.expected < found.actual
 
 
 def _is_dynamic_configuration(_: Moment, found: Difference) -> bool:
     return bool(re.search(r" on d\d", found.record)) and "/conf-dynamic/" in found.actual
+
+
+def _is_queued_task_epilog(at: Moment, found: Difference) -> bool:
+    hook = re.fullmatch(r"(TaskEpilog \S+):\d+ (on \w+)", found.record)
+    others = (
+        one
+        for key, one in at.after.slurm.items()
+        if hook and key[1].startswith(f"{hook[1]}:") and key[1].endswith(hook[2])
+    )
+    return found.expected == ABSENT and any(one.get("state") == "running" for one in others)
+
+
+def _is_epilog_after_restart(at: Moment, found: Difference) -> bool:
+    hook = re.fullmatch(r"EpilogSlurmctld (\S+) on login #\d+", found.record)
+    was_completing = hook and at.before.of("job", hook[1])[0].get("JobState") == "COMPLETING"
+    is_restart = at.runs(": (reconfigure|restart controller)")
+    return bool(was_completing and is_restart) and found.actual == ABSENT
+
+
+def _is_prolog_of_requeued_job(at: Moment, found: Difference) -> bool:
+    command = at.runs(f"scontrol requeue(hold)? {job_in(found.record)}$|State=DOWN|: boot ")
+    is_requeued = command or any(at.new_hooks("ResumeFailProgram"))
+    is_killed = (found.expected, found.actual) == ("running", "killed")
+    return found.record.startswith("PrologSlurmctld ") and bool(is_requeued) and is_killed
+
+
+def _is_missing_after_boot(at: Moment, found: Difference) -> bool:
+    return found.expected == ABSENT and any(it.startswith("SuspendTime=") for it in at.conf)
 
 
 RULES = (
@@ -94,7 +146,7 @@ RULES = (
     Rule(
         "rerun-hook",
         "The node daemon dies while `Prolog` or `Epilog` runs",
-        r"hook\.state",
+        r"hook\.(state|exists)",
         _is_rerun_hook,
         ends=True,
     ),
@@ -106,7 +158,7 @@ RULES = (
     ),
     Rule(
         "signalled-task-prolog",
-        "A job or step ends while its `TaskProlog` runs, without cgroups",
+        "A job or step ends or is suspended while its `TaskProlog` runs, without cgroups",
         r"hook\.(state|signals|after)",
         _is_signalled_task_prolog,
     ),
@@ -124,16 +176,55 @@ RULES = (
         _is_epilog_on_lost_node,
     ),
     Rule(
-        "failed-epilog-on-booted-node",
-        "`Epilog` fails on a node that has booted unexpectedly",
+        "failed-epilog-on-lost-node",
+        "`Epilog` fails on a node that has booted unexpectedly, or was set DOWN under the job",
         r"node\.State",
-        _is_failed_epilog_on_booted_node,
+        _is_failed_epilog_on_lost_node,
         ends=True,
+    ),
+    Rule(
+        "end-during-task-epilog",
+        "A job is terminated when only its `TaskEpilog` is left, without an `Epilog`",
+        r"job\.JobState",
+        _is_end_during_task_epilog,
+        ends=True,
+    ),
+    Rule(
+        "unlimited-end",
+        "`SLURM_JOB_END_TIME` of a job without a time limit that has waited for a boot",
+        r"\w+\.env\.SLURM_JOB_END_TIME",
+        _is_unlimited_end,
     ),
     Rule(
         "dynamic-configuration",
         "`SLURM_CONF` on a dynamic node",
         r"\w+\.env\.SLURM_CONF",
         _is_dynamic_configuration,
+    ),
+    Rule(
+        "queued-task-epilog",
+        "The task epilogs of a step on one node",
+        r"hook\.exists",
+        _is_queued_task_epilog,
+        ends=True,
+    ),
+    Rule(
+        "epilog-after-restart",
+        "`EpilogSlurmctld` of a COMPLETING job at a controller's restart or reconfiguration",
+        r"hook\.exists",
+        _is_epilog_after_restart,
+    ),
+    Rule(
+        "prolog-of-requeued-job",
+        "A job is requeued, or its node fails, while its `PrologSlurmctld` runs",
+        r"hook\.state",
+        _is_prolog_of_requeued_job,
+        ends=True,
+    ),
+    Rule(
+        "missing-after-boot",
+        "The node list in `Epilog`, and the QOS in `Prolog`, with power saving",
+        r"Epilog\.env\.SLURM_(JOB_)?NODELIST|Prolog\.env\.SLURM_JOB_QOS",
+        _is_missing_after_boot,
     ),
 )

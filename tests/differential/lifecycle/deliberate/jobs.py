@@ -4,7 +4,7 @@ import re
 
 from ...sequences.compare import ABSENT, Difference
 from ...sequences.parse import Record
-from .moment import Moment, Rule, flags, job_in, lines_only_in, nodes, restarts
+from .moment import ACTIVE, Moment, Rule, flags, job_in, lines_only_in, nodes, restarts
 
 
 def _is_job_on_booted_node(at: Moment, found: Difference) -> bool:
@@ -24,7 +24,9 @@ def _is_requeued_while_suspended(at: Moment, found: Difference) -> bool:
     before, (slurm, flurm) = at.before.of("job", found.record)[0], at.after.of("job", found.record)
     is_requeued = restarts(slurm) == restarts(flurm) > restarts(before)
     is_held = slurm.get("Priority") == "0" != flurm.get("Priority")
-    return before.get("JobState") == "SUSPENDED" and is_requeued and is_held
+    # A job that has ended while suspended keeps its priority of 0.
+    has_ended = before.get("Priority") == "0" and before["JobState"] not in ("PENDING", "RUNNING")
+    return (before.get("JobState") == "SUSPENDED" or has_ended) and is_requeued and is_held
 
 
 def _is_start_on_completing_node(at: Moment, found: Difference) -> bool:
@@ -33,8 +35,75 @@ def _is_start_on_completing_node(at: Moment, found: Difference) -> bool:
         all("COMPLETING" in flags(node) for node in at.after.of("node", name))
         for name in nodes(flurm)
     )
-    is_earlier = (slurm["JobState"], flurm["JobState"]) == ("PENDING", "RUNNING")
-    return is_earlier and is_completing and not any(it.startswith("Epilog=") for it in at.conf)
+    was_started = at.before.of("job", found.record)[0].get("JobState") in ACTIVE
+    is_elsewhere = slurm["JobState"] == "PENDING" or nodes(slurm) != nodes(flurm)
+    is_start = flurm["JobState"] != "PENDING" and not was_started
+    return is_start and is_elsewhere and is_completing and not at.has_epilog()
+
+
+def _is_start_before_other_nodes(at: Moment, found: Difference) -> bool:
+    """Slurm has also taken a node that became free, or finished powering down, in this command."""
+    slurm, flurm = map(nodes, at.after.of("job", found.record))
+    freed = set().union(*map(nodes, at.jobs_ended_on_slurm()))
+    freed |= {it for it in slurm if "POWERING_DOWN" in flags(at.before.of("node", it)[0])}
+    was_started = at.before.of("job", found.record)[0].get("JobState") in ACTIVE
+    return not was_started and len(slurm) == len(flurm) and slurm - flurm <= freed
+
+
+def _is_order_to_booting_node(at: Moment, found: Difference) -> bool:
+    """While the node was off, a launch or a termination has not reached it."""
+    booted = at.runs(r": boot (\w+)")
+    before, (slurm, flurm) = at.before.of("job", found.record)[0], at.after.of("job", found.record)
+    if booted and before.get("JobState") == "PENDING":
+        is_launched = flurm["JobState"] == "RUNNING" and flurm.get("BatchHost") == booted[1]
+        return is_launched and restarts(slurm) > restarts(flurm)
+    is_waiting = slurm["JobState"] == "COMPLETING" and booted and nodes(slurm) == {booted[1]}
+    return bool(is_waiting) and flurm["JobState"] not in ACTIVE
+
+
+def _is_reboot_of_cloud_node(at: Moment, found: Difference) -> bool:
+    slurm, flurm = at.after.of("job", found.record)
+    has_cloud = any("CLOUD" in flags(at.after.of("node", it)[0]) for it in nodes(slurm))
+    is_later = (slurm["JobState"], flurm["JobState"]) == ("RUNNING", "CONFIGURING")
+    return "--reboot" in at.submission(found.record) and has_cloud and is_later
+
+
+def _is_restart_without_backfill(at: Moment, found: Difference) -> bool:
+    slurm, flurm = at.after.of("job", found.record)
+    is_waiting = found.expected.startswith("PENDING Resources")
+    is_earlier = (is_waiting or slurm["JobState"] == "RUNNING") and flurm["JobState"] == "RUNNING"
+    return "HetJobId" in slurm and restarts(slurm) == restarts(flurm) > 0 and is_earlier
+
+
+def _is_lost_script(at: Moment, found: Difference) -> bool:
+    slurm = at.after.of("job", found.record)[0]
+    is_lost = slurm.get("JobState") == "NODE_FAIL" and at.runs(f": boot {slurm.get('BatchHost')}")
+    return bool(is_lost) and (found.expected, found.actual) == ("None", "NodeDown")
+
+
+def _is_purged_component(at: Moment, found: Difference) -> bool:
+    leader = at.after.of("job", job_in(found.record))[0]
+    has_ended = not found.actual.startswith(("PENDING", *ACTIVE))
+    is_purged = "+" in found.record and found.expected == ABSENT and has_ended
+    return is_purged and leader.get("JobState") in ACTIVE
+
+
+def _is_component_without_leader(at: Moment, found: Difference) -> bool:
+    has_ended = at.after.of("job", job_in(found.record))[0].get("JobState") not in ACTIVE
+    is_down = at.runs("State=(DOWN|POWER_DOWN_FORCE)|: boot ")
+    has_failed = has_ended and bool(is_down or any(at.new_hooks("ResumeFailProgram")))
+    return "+" in found.record and has_failed and found.expected.startswith("RUNNING")
+
+
+def _is_launch_while_suspended(at: Moment, found: Difference) -> bool:
+    is_new = not at.before.of("process", found.record)[0]
+    is_suspended = at.after.of("job", job_in(found.record))[0].get("JobState") == "SUSPENDED"
+    return is_new and is_suspended and (found.expected, found.actual) == ("running", "stopped")
+
+
+def _is_suspended_after_shrinking(at: Moment, found: Difference) -> bool:
+    has_shrunk = at.after.of("sacct", job_in(found.record))[0].get("State") == "RESIZING"
+    return has_shrunk and (found.expected, found.actual) == ("RUNNING", "SUSPENDED")
 
 
 def _is_batch_job_on_booting_nodes(at: Moment, found: Difference) -> bool:
@@ -59,7 +128,9 @@ def _is_end_reported_again(at: Moment, found: Difference) -> bool:
     else:
         name = found.record.partition("#")[0].removesuffix("+0")
         jobs = at.before.of("job", f"id({name})" if "+" in name else name)
-        is_saved = all(job.get("ExitCode") == found.expected for job in jobs)
+        # The controller's own status 1 is not SIGHUP for sacct.
+        codes = (job.get("ExitCode", "") for job in jobs)
+        is_saved = all({"0:1": "1:0"}.get(code, code) == found.expected for code in codes)
     return is_saved and _is_changed_by_restart(at, found)
 
 
@@ -71,13 +142,22 @@ def _is_restored_node_count(at: Moment, found: Difference) -> bool:
 
 def _is_suspended_while_configuring(at: Moment, found: Difference) -> bool:
     job = job_in(found.record)
-    was_configuring = at.before.of("job", job)[0].get("JobState") == "CONFIGURING"
+    name = found.record if found.field == "job.JobState" else job
+    was_configuring = at.before.of("job", name)[0].get("JobState") == "CONFIGURING"
     return was_configuring and bool(at.runs(f"scontrol suspend {job}$"))
 
 
 def _is_late_prolog_failure(at: Moment, found: Difference) -> bool:
     was_ended = at.before.of("job", found.record)[0].get("JobState") == "COMPLETING"
     return was_ended and found.expected == "0:54" and found.record in at.failed_prologs()
+
+
+def _is_requeued_after_end(at: Moment, found: Difference) -> bool:
+    before = at.before.of("job", found.record)[0]
+    is_held = at.after.of("job", found.record)[0].get("Reason") == "launch_failed_requeued_held"
+    has_failed = job_in(found.record) in map(job_in, at.failed_prologs())
+    is_requeued = found.expected > found.actual == before.get("Restarts")
+    return before.get("JobState") == "COMPLETING" and is_held and has_failed and is_requeued
 
 
 def _is_step_with_lost_task(at: Moment, found: Difference) -> bool:
@@ -109,13 +189,17 @@ def _is_unconfirmed_on_down_node(at: Moment, found: Difference) -> bool:
     return has_survived and found.actual > found.expected
 
 
-def _is_cancelled_during_prolog(at: Moment, found: Difference) -> bool:
+def _is_killed_before_launch(at: Moment, found: Difference) -> bool:
     job = job_in(found.record)
     prologs = (
-        one for key, one in at.after.slurm.items() if re.match(rf"Prolog \S*{job}\b", key[1])
+        one
+        for sites in (at.before, at.after)
+        for key, one in sites.slurm.items()
+        if re.match(rf"(Srun)?Prolog \S*{job}\b", key[1])
     )
     is_waiting = any(hook.get("state") == "running" for hook in prologs)
-    return is_waiting and found.actual == ABSENT and bool(at.runs(rf"scancel .*{job}\.\d+$"))
+    is_killed = any(re.search(rf"(scancel .*|kill ){job}\.\d", it) for it in at.commands)
+    return is_waiting and found.actual == ABSENT and is_killed
 
 
 def _is_prompt_allocation(at: Moment, found: Difference) -> bool:
@@ -140,6 +224,64 @@ def _is_explained_refusal(at: Moment, found: Difference) -> bool:
     is_explained = len(added) == 1 and bool(re.match(r"\w+: error: ", added[0]))
     is_whole = not lines_only_in(found.expected, found.actual)
     return is_refused and not is_submitted and is_explained and is_whole
+
+
+def _lists_node_that_is_up(at: Moment, found: Difference) -> bool:
+    listed = at.after.of("job", found.record)[0].get("Reason", "").partition("UnavailableNodes:")[2]
+    return any(
+        "DOWN" not in flags(at.after.of("node", it)[0]) for it in nodes({"NodeList": listed})
+    )
+
+
+def _is_reboot_of_powered_down_node(at: Moment, found: Difference) -> bool:
+    if again := re.fullmatch(r"RebootProgram (?:on )?(n\d+).* #\d+", found.record):
+        return found.actual == ABSENT and "POWERING_UP" in flags(at.before.of("node", again[1])[0])
+    hook = re.fullmatch(r"ResumeProgram (\w+) on login( #\d+)?", found.record)
+    is_rebooting = hook and "REBOOT_ISSUED" in flags(at.after.of("node", hook[1])[0])
+    return bool(is_rebooting) and found.expected == ABSENT
+
+
+def _is_backfill_after_forced_power_down(at: Moment, found: Difference) -> bool:
+    forced = re.findall(r"NodeName=(\w+) State=POWER_DOWN_FORCE", " ".join(at.commands))
+    slurm, flurm = at.after.of("job", found.record)
+    has_started = flurm.get("JobState") != "PENDING" or restarts(flurm) > restarts(slurm)
+    is_there = not nodes(flurm).isdisjoint(forced) and slurm.get("Reason") == "Priority"
+    is_skipped = is_there or _lists_node_that_is_up(at, found)
+    return slurm.get("JobState") == "PENDING" and has_started and is_skipped
+
+
+def _is_exit_after_suspension(at: Moment, found: Difference) -> bool:
+    was_suspended = at.before.of("job", found.record)[0].get("JobState") == "SUSPENDED"
+    states = (found.expected.split()[0], found.actual.split()[0])
+    return was_suspended and states == ("TIMEOUT", "COMPLETED")
+
+
+def _is_launch_after_end(at: Moment, found: Difference) -> bool:
+    was_ended = at.before.of("job", job_in(found.record))[0].get("JobState") == "COMPLETING"
+    is_refused = (found.expected, found.actual) == ("running", "168")
+    return was_ended and is_refused and any(at.new_hooks("Prolog"))
+
+
+def _is_limit_from_backfill(at: Moment, found: Difference) -> bool:
+    limits = [job.get("TimeLimit") for job in at.after.of("job", found.record)]
+    return limits == ["365-00:00:00", "UNLIMITED"]
+
+
+def _is_requeued_and_completing(at: Moment, found: Difference) -> bool:
+    slurm, flurm = at.after.of("job", found.record)
+    is_completing = slurm.get("JobState") == flurm.get("JobState") == "COMPLETING"
+    return is_completing and restarts(flurm) > 0 and flurm["Reason"] in ("Cleaning", "NodeDown")
+
+
+def _is_start_of_withdrawn_job(at: Moment, found: Difference) -> bool:
+    was_pending = at.before.of("job", found.record)[0].get("JobState") == "PENDING"
+    is_unknown = at.after.of("job", found.record)[1].get("StartTime") == "Unknown"
+    return was_pending and is_unknown and bool(at.runs(f"kill {job_in(found.record)} "))
+
+
+def _is_restored_without_run(at: Moment, found: Difference) -> bool:
+    has_run = any(map(nodes, at.after.of("job", found.record)))
+    return not has_run and _is_changed_by_restart(at, found)
 
 
 RULES = (
@@ -173,8 +315,76 @@ RULES = (
     Rule(
         "start-on-completing-node",
         "The free CPUs of a COMPLETING node, without an `Epilog`",
-        r"job\.JobState",
+        r"job\.(JobState|NodeList)",
         _is_start_on_completing_node,
+        ends=True,
+    ),
+    Rule(
+        "start-before-other-nodes",
+        "Nodes become free within moments of each other",
+        r"job\.NodeList",
+        _is_start_before_other_nodes,
+        ends=True,
+    ),
+    Rule(
+        "order-to-booting-node",
+        "A launch or termination does not reach a node that is booting",
+        r"job\.JobState",
+        _is_order_to_booting_node,
+        ends=True,
+    ),
+    Rule(
+        "reboot-of-cloud-node",
+        "`--reboot` for a job with a cloud node that is up",
+        r"job\.JobState",
+        _is_reboot_of_cloud_node,
+        ends=True,
+    ),
+    Rule(
+        "restart-without-backfill",
+        "Heterogeneous job start",
+        r"job\.(JobState|NodeList)",
+        _is_restart_without_backfill,
+        ends=True,
+    ),
+    Rule(
+        "lost-script",
+        "`Reason` of a job whose script was lost in a boot",
+        r"job\.Reason",
+        _is_lost_script,
+    ),
+    Rule(
+        "purged-component",
+        "A later component of a heterogeneous job ends before the first",
+        r"job\.exists",
+        _is_purged_component,
+    ),
+    Rule(
+        "component-without-leader",
+        "The only node of a heterogeneous job's first component fails",
+        r"job\.JobState",
+        _is_component_without_leader,
+        ends=True,
+    ),
+    Rule(
+        "launch-while-suspended",
+        "A script or step that has waited for `Prolog` starts while its job is suspended",
+        r"process\.state",
+        _is_launch_while_suspended,
+        ends=True,
+    ),
+    Rule(
+        "suspended-after-shrinking",
+        "The steps of a job that has shrunk and is then suspended",
+        r"sacct-step\.State",
+        _is_suspended_after_shrinking,
+        ends=True,
+    ),
+    Rule(
+        "requeued-after-end",
+        "`Prolog` fails for a batch job that was cancelled or has timed out",
+        r"job\.Restarts",
+        _is_requeued_after_end,
         ends=True,
     ),
     Rule(
@@ -219,9 +429,9 @@ RULES = (
     ),
     Rule(
         "cancelled-during-prolog",
-        "`scancel` of a step that waits for `Prolog`",
+        "A step is killed while it waits for `Prolog` or `SrunProlog`",
         r"step\.exists",
-        _is_cancelled_during_prolog,
+        _is_killed_before_launch,
         ends=True,
     ),
     Rule(
@@ -235,5 +445,69 @@ RULES = (
         "The errors of a refused command",
         r"(sbatch|salloc|srun|scontrol)\.output",
         _is_explained_refusal,
+    ),
+    Rule(
+        "backfill-after-forced-power-down",
+        "A node after `POWER_DOWN_FORCE`, or that `idle_on_node_suspend` has taken out of DOWN",
+        r"job\.(JobState|Restarts)",
+        _is_backfill_after_forced_power_down,
+        ends=True,
+    ),
+    Rule(
+        "exit-after-suspension",
+        "A suspended allocation is released after its former end time",
+        r"job\.JobState",
+        _is_exit_after_suspension,
+        ends=True,
+    ),
+    Rule(
+        "launch-after-end",
+        "A job ends while the launch of its step waits for `Prolog`",
+        r"srun\.status",
+        _is_launch_after_end,
+        ends=True,
+    ),
+    Rule(
+        "limit-from-backfill",
+        "A job without a time limit that backfill starts",
+        r"job\.(TimeLimit|EndTime)",
+        _is_limit_from_backfill,
+    ),
+    Rule(
+        "requeued-and-completing",
+        "Times, CPUs and reason of a requeued job that is still COMPLETING",
+        r"job\.(Reason|StartTime|EndTime|RunTime|NumCPUs)",
+        _is_requeued_and_completing,
+    ),
+    Rule(
+        "start-of-withdrawn-job",
+        "`StartTime` of a pending job that its client has given up",
+        r"job\.(StartTime|RunTime)",
+        _is_start_of_withdrawn_job,
+    ),
+    Rule(
+        "restored-without-run",
+        "`NumTasks` and `AllocTRES` of a job that never ran, after a restart or reconfiguration",
+        r"job\.(NumTasks|AllocTRES)",
+        _is_restored_without_run,
+    ),
+    Rule(
+        "listed-as-unavailable",
+        "A node after `POWER_DOWN_FORCE`, or that `idle_on_node_suspend` has taken out of DOWN",
+        r"job\.Reason",
+        _lists_node_that_is_up,
+    ),
+    Rule(
+        "reboot-of-powered-down-node",
+        "`--reboot` for a job on a node that is off or booting, and is not a cloud node",
+        r"hook\.exists",
+        _is_reboot_of_powered_down_node,
+        ends=True,
+    ),
+    Rule(
+        "reason-of-later-task",
+        "`ReqNodeNotAvail` of an array's later tasks",
+        r"job\.Reason",
+        lambda _, found: "_" in found.record and found.actual.startswith(f"{found.expected},_"),
     ),
 )

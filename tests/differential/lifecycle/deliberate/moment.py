@@ -9,6 +9,8 @@ from ...sequences.compare import Difference
 from ...sequences.parse import Record, Records
 from ..model import SUBMITTERS
 
+ACTIVE = ("RUNNING", "CONFIGURING", "STOPPED", "SUSPENDED", "COMPLETING")
+
 
 class Sites(NamedTuple):
     """The records of both sides after a command."""
@@ -46,6 +48,17 @@ class Moment(NamedTuple):
         for key, record in self.after.slurm.items():
             if key[1].startswith(f"{kind} ") and record != self.before.slurm.get(key):
                 yield key[1], *self.after.of(*key)
+
+    def has_epilog(self) -> bool:
+        return any(re.search(r"\bEpilog=", text) for text in (*self.conf, *self.commands))
+
+    def jobs_ended_on_slurm(self) -> Iterator[Record]:
+        """The jobs that had nodes before the last command and no longer run, as they were then."""
+        for key, job in self.before.slurm.items():
+            if key[0] == "job" and job["JobState"] in ACTIVE:
+                after = self.after.slurm.get(key, {})
+                if after.get("JobState") not in ACTIVE or restarts(after) > restarts(job):
+                    yield job
 
     def failed_prologs(self) -> set[str]:
         """The jobs, as hooks name them, whose `Prolog` has failed during the last command."""

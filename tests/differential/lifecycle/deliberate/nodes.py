@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from ...sequences.compare import ABSENT, Difference
 from ...sequences.parse import Record
-from .moment import Moment, Rule, flags, nodes
+from .moment import ACTIVE, Moment, Rule, flags, nodes
 
 
 def _is_cloud_address(at: Moment, found: Difference) -> bool:
@@ -41,6 +41,39 @@ def _responds_after(states: str) -> Callable[[Moment, Difference], bool]:
     return explains
 
 
+def _jobs_on(at: Moment, node: str) -> int:
+    """The number of jobs that a node had before the last command."""
+    jobs = (job for (kind, _), job in at.before.slurm.items() if kind == "job")
+    return sum(job["JobState"] in ACTIVE and node in nodes(job) for job in jobs)
+
+
+def _is_reset_while_busy(at: Moment, found: Difference) -> bool:
+    is_off = "POWERED_DOWN" in flags(at.after.of("node", found.record)[0])
+    is_idle = not is_off and not _jobs_on(at, found.record)
+    return not is_idle and _is_reset_by(": reconfigure")(at, found)
+
+
+def _is_future_after_restart(at: Moment, found: Difference) -> bool:
+    was_future = all("FUTURE" in flags(node) for node in at.before.of("node", found.record))
+    is_kept = "FUTURE" in found.actual and "FUTURE" not in found.expected
+    return was_future and is_kept and bool(at.runs(": restart controller"))
+
+
+def _is_reason_after_power_down(at: Moment, found: Difference) -> bool:
+    before = at.before.of("node", found.record)[1]
+    is_off = flags(before) & {"POWERED_DOWN", "POWERING_DOWN"} and flags(before) & {"DRAIN", "FAIL"}
+    is_kept = (found.expected, found.actual) == (ABSENT, before.get("Reason"))
+    return bool(is_off) and is_kept and bool(at.runs(f": (boot|restart) {found.record}"))
+
+
+def _is_power_up_before_boot(at: Moment, found: Difference) -> bool:
+    """A job got the node once it was off, and it has booted before Slurm's next check."""
+    node = at.runs(r": boot (\w+)")
+    if not node or not found.record.startswith(f"ResumeProgram {node[1]} "):
+        return False
+    return found.expected == ABSENT and "POWERING_DOWN" in flags(at.before.of("node", node[1])[0])
+
+
 def _is_earlier_reboot(at: Moment, found: Difference) -> bool:
     """FLURM has issued the reboot, or given up on it, during this command, and Slurm not yet."""
     before, after = at.before.of("node", found.record), at.after.of("node", found.record)
@@ -49,6 +82,9 @@ def _is_earlier_reboot(at: Moment, found: Difference) -> bool:
         return timeouts == [False, True]
     was_busy = not flags(before[0]).isdisjoint({"MIXED", "ALLOCATED", "COMPLETING"})
     is_due = flags(after[0]) - {"DRAIN"} == {"IDLE", "REBOOT_REQUESTED"}
+    # A pending job can take the node before Slurm's next check.
+    ended = [job for job in at.jobs_ended_on_slurm() if found.record in nodes(job)]
+    is_due |= "REBOOT_REQUESTED" in flags(after[0]) and 0 < len(ended) == _jobs_on(at, found.record)
     return was_busy and is_due and "REBOOT_ISSUED" in flags(after[1])
 
 
@@ -71,7 +107,9 @@ def _is_earlier_return(at: Moment, found: Difference) -> bool:
     slurm, flurm = map(flags, at.after.of("node", found.record))
     is_rebooted = "reboot " in at.after.of("node", found.record)[0].get("Reason", "")
     is_down = "DOWN" in slurm and "REBOOT_ISSUED" not in slurm and is_rebooted
-    return "ReturnToService=2" in at.conf and is_down and "DOWN" not in flurm
+    reasons = (node.get("Reason", "") for node in at.after.of("node", found.record))
+    is_complete = ["reboot complete" in reason for reason in reasons] == [False, True]
+    return "ReturnToService=2" in at.conf and is_down and ("DOWN" not in flurm or is_complete)
 
 
 def _is_restart_during_boot(at: Moment, found: Difference) -> bool:
@@ -80,7 +118,11 @@ def _is_restart_during_boot(at: Moment, found: Difference) -> bool:
     booting = {"POWERING_UP", "REBOOT_ISSUED"}
     has_restarted = any(re.search(": (reconfigure|restart controller)", it) for it in at.commands)
     is_same_boot = slurm & booting == flurm & booting != set()
-    return has_restarted and is_same_boot and slurm.isdisjoint({"NOT_RESPONDING", "DOWN"})
+    was_booting = all(flags(node) & booting for node in at.before.of("node", found.record))
+    is_forgotten = slurm & booting or at.runs(": (reconfigure|restart controller)")
+    is_late = was_booting and bool(is_forgotten) and "DOWN" in flurm
+    is_lost = has_restarted and slurm.isdisjoint({"NOT_RESPONDING", "DOWN"})
+    return is_lost and (is_same_boot or is_late)
 
 
 def _is_earlier_power_down(at: Moment, found: Difference) -> bool:
@@ -90,19 +132,11 @@ def _is_earlier_power_down(at: Moment, found: Difference) -> bool:
 
 
 def _is_overcommitted_by_resume(at: Moment, found: Difference) -> bool:
-    resumed = at.runs(r"scontrol resume (J\d+)")
-    jobs = (job for (kind, _), job in at.after.slurm.items() if kind == "job")
-    here = [
-        job
-        for job in jobs
-        if found.record in nodes(job) and job["JobState"] in ("RUNNING", "CONFIGURING")
-    ]
-    is_exclusive = resumed and "--exclusive" in at.submission(resumed[1])
-    return (
-        bool(is_exclusive)
-        and len(here) > 1
-        and (found.expected, found.actual) == ("MIXED", "ALLOCATED")
-    )
+    """Slurm counts too few CPUs on a node on which a job was resumed beside another."""
+    resumed = re.findall(r"scontrol resume (J\d+)", " ".join(at.commands))
+    is_here = any(found.record in nodes(at.before.of("job", it)[0]) for it in resumed)
+    is_shared = is_here and _jobs_on(at, found.record) > 1
+    return is_shared and int(found.expected) < int(found.actual)
 
 
 def _is_surviving_daemon(at: Moment, found: Difference) -> bool:
@@ -114,7 +148,39 @@ def _is_surviving_daemon(at: Moment, found: Difference) -> bool:
     return was_off and is_up and "POWERED_DOWN" in flags(after[1]) and not is_started
 
 
+def _is_suspend_of_created_node(at: Moment, found: Difference) -> bool:
+    slurm, flurm = map(flags, at.after.of("node", found.record))
+    is_created = {"CLOUD", "DYNAMIC_NORM", "POWERED_DOWN"} <= flurm
+    return is_created and slurm ^ flurm == {"POWERED_DOWN", "POWERING_DOWN"}
+
+
 RULES = (
+    Rule(
+        "reconfigured-busy-node",
+        "`LastBusyTime` of a node that has jobs or is off, after a reconfiguration",
+        r"node\.LastBusyTime",
+        _is_reset_while_busy,
+    ),
+    Rule(
+        "future-after-restart",
+        "A node that `scontrol update` has made FUTURE, after a controller's restart",
+        r"node\.State",
+        _is_future_after_restart,
+        ends=True,
+    ),
+    Rule(
+        "reason-after-power-down",
+        "A drained or `Not responding` node registers while it is powered down",
+        r"node\.Reason",
+        _is_reason_after_power_down,
+    ),
+    Rule(
+        "power-up-before-boot",
+        "`ResumeProgram` for a job's nodes",
+        r"hook\.exists",
+        _is_power_up_before_boot,
+        ends=True,
+    ),
     Rule(
         "restart-during-boot",
         "A controller's restart or reconfiguration while a node boots",
@@ -131,8 +197,8 @@ RULES = (
     ),
     Rule(
         "overcommitted-by-resume",
-        "An exclusive job is resumed beside one that has started meanwhile",
-        r"node\.State",
+        "A job is resumed on CPUs that another has got meanwhile",
+        r"node\.CPUAlloc",
         _is_overcommitted_by_resume,
         ends=True,
     ),
@@ -192,7 +258,7 @@ RULES = (
     Rule(
         "earlier-return",
         "A node that responds after a reboot has left it DOWN, with `ReturnToService=2`",
-        r"node\.State",
+        r"node\.(State|Reason)",
         _is_earlier_return,
         ends=True,
     ),
@@ -201,6 +267,19 @@ RULES = (
         "A powered-down node whose daemon still runs",
         r"node\.State",
         _is_surviving_daemon,
+        ends=True,
+    ),
+    Rule(
+        "user-of-power-down",
+        "The user in the reason `POWER_DOWN_ASAP`",
+        r"node\.Reason",
+        lambda _, found: found.expected.replace("[4294967294@", "[root@") == found.actual,
+    ),
+    Rule(
+        "suspend-of-created-node",
+        "A cloud node from `scontrol create` that has never booted",
+        r"node\.State",
+        _is_suspend_of_created_node,
         ends=True,
     ),
 )

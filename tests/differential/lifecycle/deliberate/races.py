@@ -3,7 +3,7 @@
 import re
 
 from ...sequences.compare import ABSENT, Difference
-from .moment import Moment, Rule, job_in, lines_only_in
+from .moment import Moment, Rule, flags, job_in, lines_only_in, nodes
 
 _TERMINATION_LINE = re.compile(
     r".*error: \*+ STEP \S+ ON \w+ CANCELLED AT \S+ DUE (to SIGNAL Killed|TO TASK FAILURE) \*+"
@@ -26,12 +26,16 @@ def _is_interrupted_twice(at: Moment, found: Difference) -> bool:
 
 
 def _is_failed_launch(at: Moment, found: Difference) -> bool:
-    """On Slurm, srun or another node has acted before the report of the failure has arrived."""
+    """On one side, srun or another node has acted before the report of the failure has arrived."""
     job = job_in(found.record)
     if job not in map(job_in, at.failed_prologs()):
         return False
     if found.field == "process.exists":
         return found.record.startswith("task ") and found.actual == ABSENT
+    if found.field == "sacct-step.ExitCode":
+        return {found.expected, found.actual} == {"0:15", "0:54"}
+    if found.field == "sacct-step.State" and "CANCELLED" in (found.expected, found.actual):
+        return found.expected.startswith("CANCELLED") and found.actual.startswith("CANCELLED")
     clients = (
         one for key, one in at.after.slurm.items() if key[0] == "srun" and job_in(key[1]) == job
     )
@@ -53,11 +57,69 @@ def _is_epilog_of_terminated_srun(at: Moment, found: Difference) -> bool:
     return any(map(has_ended, scripts))
 
 
+def _is_step_of_hung_up_salloc(at: Moment, found: Difference) -> bool:
+    is_hung_up = at.runs(f"kill {job_in(found.record)} HUP")
+    is_of_salloc = at.submission(found.record).split()[1] == "salloc"
+    return bool(is_hung_up) and is_of_salloc and {found.expected, found.actual} == {"137", "143"}
+
+
+def _is_revocation_notice(at: Moment, found: Difference) -> bool:
+    was_pending = at.before.of("job", found.record)[0].get("JobState") == "PENDING"
+    lines = set(found.expected.splitlines()) ^ set(found.actual.splitlines())
+    is_notice = lines == {f"salloc: Job allocation {found.record} has been revoked."}
+    return was_pending and is_notice and bool(at.runs(f"kill {found.record} "))
+
+
+def _is_step_killed_twice(at: Moment, found: Difference) -> bool:
+    """The srun of a step that root has cancelled asks to kill it too."""
+    are_cancelled = all(it.startswith("CANCELLED by ") for it in (found.expected, found.actual))
+    is_by_root = at.runs(rf"root: scancel .*{job_in(found.record)}\.\d+$")
+    return are_cancelled and bool(is_by_root) and found.actual == "CANCELLED by 0"
+
+
+def _is_srun_terminated_late(at: Moment, found: Difference) -> bool:
+    is_in_script = "." in found.record and at.submission(found.record).split()[1] == "sbatch"
+    return is_in_script and {found.expected, found.actual} == {"143", "-15"}
+
+
+def _is_report_from_down_node(at: Moment, found: Difference) -> bool:
+    down = at.runs(r"NodeName=(\w+) State=(DOWN|POWER_DOWN_FORCE)")
+    is_there = down and down[1] in nodes(at.after.of("sacct-step", found.record)[0])
+    return bool(is_there) and "" in (found.expected, found.actual)
+
+
 def _is_termination_message(_: Moment, found: Difference) -> bool:
     lines = lines_only_in(found.expected, found.actual) + lines_only_in(
         found.actual, found.expected
     )
     return all(map(_TERMINATION_LINE.fullmatch, lines))
+
+
+def _is_notice_of_failure(at: Moment, found: Difference) -> bool:
+    lines = set(found.expected.splitlines()) ^ set(found.actual.splitlines())
+    lines = {line for line in lines if not _TERMINATION_LINE.fullmatch(line)}
+    if at.runs("State=(DOWN|POWER_DOWN_FORCE)"):
+        notice = r"DUE TO NODE FAILURE|error: Node failure on|tasks? [\d-]+: Terminated"
+        return all(re.search(notice, line) for line in lines)
+    are_notices = all("Prolog failure on node" in line for line in lines)
+    return are_notices and "Prolog failure on node" in found.actual
+
+
+def _is_status_after_cleanup(at: Moment, found: Difference) -> bool:
+    """Without an `Epilog`, slurmd confirms the end of a job that has no task left to signal."""
+    steps = (one for key, one in at.after.slurm.items() if key[0] == "sacct-step")
+    is_missing = found.expected in ("", "0:0") and any(one["ExitCode"] == "" for one in steps)
+    has_ended = any(it.get("JobName") == job_in(found.record) for it in at.jobs_ended_on_slurm())
+    return is_missing and has_ended and not at.has_epilog()
+
+
+def _is_start_at_suspend_time(at: Moment, found: Difference) -> bool:
+    was_delayed = at.before.of("job", found.record)[0].get("Reason") == "BeginTime"
+    is_lost = any(
+        "POWERING_DOWN" in flags(at.after.of("node", it)[0]) - flags(at.before.of("node", it)[0])
+        for it in nodes(at.after.of("job", found.record)[1])
+    )
+    return was_delayed and is_lost
 
 
 RULES = (
@@ -76,7 +138,7 @@ RULES = (
     Rule(
         "failed-launch",
         "`Prolog` fails at the launch of a step",
-        r"job\.JobState|sacct-step\.State|process\.exists",
+        r"job\.JobState|sacct-step\.(State|ExitCode)|process\.exists",
         _is_failed_launch,
         ends=True,
     ),
@@ -87,9 +149,59 @@ RULES = (
         _is_epilog_of_terminated_srun,
     ),
     Rule(
+        "step-of-hung-up-salloc",
+        "The steps of a salloc that is hung up",
+        r"srun\.status",
+        _is_step_of_hung_up_salloc,
+        ends=True,
+    ),
+    Rule(
+        "revocation-notice",
+        "`Job allocation has been revoked` from a pending salloc that gets a signal",
+        r"salloc\.output",
+        _is_revocation_notice,
+    ),
+    Rule(
+        "step-killed-twice",
+        "The user whom `sacct` names for a step that an administrator has cancelled",
+        r"sacct-step\.State",
+        _is_step_killed_twice,
+    ),
+    Rule(
+        "srun-terminated-late",
+        "The status of an srun that is terminated with its batch script",
+        r"srun\.status",
+        _is_srun_terminated_late,
+    ),
+    Rule(
+        "report-from-down-node",
+        "`ExitCode` of a step on a responding node that is set DOWN or forced off",
+        r"sacct-step\.ExitCode",
+        _is_report_from_down_node,
+    ),
+    Rule(
         "termination-message",
         "The notices of an srun whose step is killed",
         r"srun\.output",
         _is_termination_message,
+    ),
+    Rule(
+        "notice-of-failure",
+        "The notices of a client whose node is set DOWN, or whose `Prolog` fails on several nodes",
+        r"(srun|salloc)\.output",
+        _is_notice_of_failure,
+    ),
+    Rule(
+        "status-after-cleanup",
+        "`ExitCode` of a step whose tasks end just before their job, without an `Epilog`",
+        r"sacct-step\.ExitCode|sacct\.DerivedExitCode",
+        _is_status_after_cleanup,
+    ),
+    Rule(
+        "start-at-suspend-time",
+        "A job's begin time and a node's `SuspendTime` pass together",
+        r"job\.(JobState|NodeList)",
+        _is_start_at_suspend_time,
+        ends=True,
     ),
 )

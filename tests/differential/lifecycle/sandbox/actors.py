@@ -5,7 +5,6 @@ import re
 import select
 import signal
 import socket
-from collections import deque
 from contextlib import suppress
 from pathlib import Path
 
@@ -106,12 +105,12 @@ class Actors:
         (directory / "actor.socket").chmod(0o666)
         self._listener.listen(128)
         self._all: list[Actor] = []
-        self._ending: deque[tuple[Actor, str, str]] = deque()
+        self._ending: list[tuple[Actor, str, str]] = []
         self._rules: dict[tuple[str, str], str] = {}
         self.activity = 0
 
     def serve(self) -> bool:
-        """Reads all reports, and then ends at most one actor. Returns whether it did."""
+        """Reads all reports, and then ends the next actor. Returns whether anything happened."""
         for actor in self._alive():
             running = [child for child in actor.children if child.status == "running"]
             while actor.is_alive and _is_readable(actor.connection):
@@ -126,13 +125,23 @@ class Actors:
         self._all += sorted(started, key=lambda actor: actor.name)
         for actor in self._all[len(self._all) - len(started) :]:
             self._admit(actor)
-        while self._ending:
-            actor, *order = self._ending.popleft()
-            if actor.is_alive:
-                actor.end = " ".join(order)
-                actor.order(*order)
-                return True
-        return bool(started)
+        return self._end_next() or bool(started)
+
+    def _end_next(self) -> bool:
+        """Tasks, and their prologs, end together, or the first could get the others killed."""
+        queue = [one for one in self._ending if one[0].is_alive]
+        if not queue:
+            return False
+        first = queue[0][0]
+        group = (first.kind, first.label) if first.kind in ("task", "TaskProlog") else None
+        due = [one for one in queue if one[0] is first or (one[0].kind, one[0].label) == group]
+        self._ending = [one for one in queue if one not in due]
+        os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(2))
+        for actor, *order in due:
+            actor.end = " ".join(order)
+            actor.order(*order)
+        os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
+        return True
 
     def set_rule(self, kind: str, host: str, action: str) -> None:
         """Sets the exit status of a hook, or blocks it. Those that wait follow the new rule."""

@@ -158,6 +158,17 @@ class Runner:
     def _observe(self) -> dict[str, str]:
         self._settle()
         self._pass_turn()
+        views = self._views()
+        if self._clock.has_flurmctld and self._has_power_work:
+            # A ping can return a node to service between two of the views.
+            before = self._summary()
+            self._refresh()
+            if self._summary() != before:
+                self._settle()
+                return self._views()
+        return views
+
+    def _views(self) -> dict[str, str]:
         events = self._actors.events()
         events += [(one.program, name, one.record()) for name, one in self._clients.items()]
         for path in sorted(Path(DIRECTORY, "work").iterdir()):

@@ -372,7 +372,7 @@ fn commands_on_all_steps_of_a_job_take_linear_time() {
         let (applied, _) = flurm_base::work::limit(1_000, || fixture.cluster.apply(&command));
         assert_eq!(applied.reply, Reply::Done);
     }
-    assert_eq!((fixture.cluster.step(job, 0), fixture.job(job).derived_exit_status), (None, 9));
+    assert_eq!((fixture.cluster.step(job, 0), fixture.state(job).as_str()), (None, "Cancelled"));
 }
 
 #[test]

@@ -230,6 +230,15 @@ _CASES = {
         (("normal,low", "normal"), ("PREEMPTED", "COMPLETED"), ("Preempt=low", "Priority=1")),
         "PreemptType=preempt/qos",
     ),
+    "limit-from-backfill": _Case(
+        _after(
+            "",
+            "root: wait 1",
+            f"{_RUNS} Scheduler=Backfill TimeLimit=365-00:00:00",
+            f"{_RUNS} Scheduler=Backfill TimeLimit=UNLIMITED",
+        ),
+        (("Backfill", "Main"), ("365", "1")),
+    ),
     "expired-grace-time": _Case(
         _after(
             f"{_RUNS} PreemptTime=08:28",

@@ -251,6 +251,15 @@ def _signal_beside_pending_tasks(at: Moment) -> set[str]:
     return {own} if any(record["JobState"] == "PENDING" for record in others) else set()
 
 
+def _limit_from_backfill(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if job.slurm.get("Scheduler") == "Backfill"
+        and job.values("TimeLimit") == ("365-00:00:00", "UNLIMITED")
+    }
+
+
 def _backfilled_without_reserving(at: Moment) -> set[str]:
     return {
         job.submission
@@ -447,6 +456,12 @@ RULES = (
         "`scancel --signal` for a running task of an array that has pending tasks",
         _signal_beside_pending_tasks,
         _matching(r"scancel\.status", "229", "0"),
+    ),
+    Rule(
+        "limit-from-backfill",
+        "A job without a time limit that backfill starts",
+        _limit_from_backfill,
+        _matching(r"(?i).*[._](time_?limit(raw)?|time\.limit|endtime)", flurm="U.*|infinite"),
     ),
     Rule(
         "backfilled-without-reserving",

@@ -165,6 +165,9 @@ fn add_details(start: &mut JobStart, job: &JobRecord, details: &JobDetails) {
     if details.has_partition_limit {
         start.timelimit = NO_VAL;
     }
+    if details.lacks_association {
+        start.assoc_id = 0;
+    }
     if details.is_throttled {
         start.eligible_time = UnixTime(INFINITE.into());
     }

@@ -126,7 +126,11 @@ impl ViewContext<'_> {
 
     /// The error that the client of a pending job prints.
     fn waiting_errno(&self, job: &Job) -> WireErrno {
-        match self.estimates.is_some_and(|it| it.is_short_of_nodes(job.id)) {
+        let lacks_nodes = match job.reason {
+            Reason::Dependency | Reason::BeginTime => self.lacks_usable_nodes(job),
+            _ => self.estimates.is_some_and(|it| it.is_short_of_nodes(job.id)),
+        };
+        match lacks_nodes && !self.needs_busy_node(job) {
             true => WireErrno::ESLURM_NODE_NOT_AVAIL,
             false => pending_errno(job.reason),
         }

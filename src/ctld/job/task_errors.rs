@@ -21,7 +21,11 @@ pub fn refusal_reply(message: &Message, refused: &Refused, cluster: &Cluster) ->
     let found = named.and_then(|text| Target::parse(text, size_max).ok()?.find(cluster).ok());
     found.map_or_else(
         || refused.message(),
-        |(found, job)| reply(&found, job, cluster, |_| refused.clone()),
+        |(found, job)| {
+            // A requeue gives no task a record of its own, so the error names all tasks of their record.
+            let is_requeue = matches!(message, Message::RequestJobRequeue(_));
+            reply_for(&found, job, cluster, is_requeue, |_| refused.clone())
+        },
     )
 }
 
@@ -54,14 +58,24 @@ pub(super) fn reply(
     cluster: &Cluster,
     error: impl Fn(&Job) -> Refused,
 ) -> Message {
+    reply_for(found, job, cluster, false, error)
+}
+
+fn reply_for(
+    found: &Found,
+    job: &Job,
+    cluster: &Cluster,
+    names_whole_records: bool,
+    error: impl Fn(&Job) -> Refused,
+) -> Message {
     let Found::Tasks(array, named) = found else { return error(job).message() };
     let of_record = |(job, _): (&Job, u32)| {
         let own = job.array.as_ref()?;
         let tasks = match (own.task, named) {
             (Some(task), _) => TaskSet::from_iter([task]),
             (None, _) if job.has_lost_all_tasks() => TaskSet::default(),
-            (None, Some(named)) => own.undivided.common(named),
-            (None, None) => own.undivided.clone(),
+            (None, Some(named)) if !names_whole_records => own.undivided.common(named),
+            (None, _) => own.undivided.clone(),
         };
         Some((tasks, error(job)))
     };

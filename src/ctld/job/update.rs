@@ -80,17 +80,20 @@ pub(crate) fn updatable_target<'a>(
     desc: &JobDesc,
     cluster: &'a Cluster,
 ) -> Result<(Found, &'a Job), Refused> {
-    modifiable_target(caller, cluster, &target_of(desc, cluster)?).map_err(|refused| {
+    let target = target_of(desc, cluster)?;
+    if desc.array_inx.is_some()
+        && !matches!(target.find(cluster)?.0, Found::Tasks(_, None) | Found::Het(_))
+    {
+        let text = "Update of ArrayTaskThrottle is only allowed on ArrayJobId";
+        return Err(Refused::because(Errno::NotSupported.number(), text));
+    }
+    modifiable_target(caller, cluster, &target).map_err(|refused| {
         if refused == Errno::AccessDenied.into() { Errno::UserIdMissing.into() } else { refused }
     })
 }
 
 fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Decision, Refused> {
     let Rpc { request, caller, cluster, now } = rpc;
-    if desc.array_inx.is_some() && !matches!(found, Found::Tasks(_, None) | Found::Het(_)) {
-        let text = "Update of ArrayTaskThrottle is only allowed on ArrayJobId";
-        return Err(Refused::because(Errno::NotSupported.number(), text));
-    }
     let settings = cluster.settings();
     let clears = desc.burst_buffer.as_deref().is_some_and(str::is_empty);
     if clears && job.base.is_terminal() && caller.is_operator(settings) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use flurm_base::{JobId, Time};
-use flurm_model::NodeName;
+use flurm_model::{Cluster, Job, JobBase, NodeName};
 
 pub(super) const NODE_SHORTAGE: &str =
     "Nodes required for job are DOWN, DRAINED or reserved for jobs in higher priority partitions";
@@ -34,6 +34,15 @@ impl StartEstimates {
         for job in jobs {
             self.sentences.entry(*job).or_insert_with(|| NODE_SHORTAGE.to_owned());
         }
+    }
+
+    /// Takes over that description for the jobs that have been cancelled since an `earlier` pass.
+    pub fn describe_cancelled_jobs(&mut self, earlier: &Self, cluster: &Cluster) {
+        let is_cancelled = |job: &Job| job.base == JobBase::Cancelled && job.allocation.is_none();
+        let kept = earlier.sentences.iter().filter(|(id, text)| {
+            *text == NODE_SHORTAGE && cluster.job(**id).is_some_and(is_cancelled)
+        });
+        self.sentences.extend(kept.map(|(id, text)| (*id, text.clone())));
     }
 
     pub(crate) fn is_short_of_nodes(&self, job: JobId) -> bool {

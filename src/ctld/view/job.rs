@@ -2,7 +2,9 @@
 
 use flurm_base::Span;
 use flurm_base::panics::{Place, fault_point};
-use flurm_model::{Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason, Storage, annotation};
+use flurm_model::{
+    Hold, Job, JobBase, JobSpec, Limit, Node, NodeAllocation, NodeName, Reason, Storage, annotation,
+};
 use flurm_wire::records::JobInfo;
 use flurm_wire::{Release, StepId, Text, UnixTime};
 
@@ -169,7 +171,9 @@ impl ViewContext<'_> {
 
     /// Returns the text that clients show instead of the name of the job's reason.
     pub(crate) fn reason_description(&self, job: &Job) -> Option<String> {
-        let stored = (!job.reason_text.is_empty()).then(|| job.reason_text.clone());
+        let is_current =
+            !job.reason_text.is_empty() && self.listed_reason(job) == job.shown_reason();
+        let stored = is_current.then(|| job.reason_text.clone());
         let desc = stored
             .or_else(|| self.cluster.access_text(job))
             .or_else(|| self.nodes_rebooting(job))
@@ -211,7 +215,7 @@ impl ViewContext<'_> {
             (None, Some(start), Limit::Unlimited) if job.start.is_none() => {
                 Some(start + UNLIMITED_PENDING)
             }
-            (None, Some(start), Limit::Unlimited) => Some(start + UNLIMITED_RUN),
+            (None, Some(start), Limit::Unlimited) => Some(job.postponed(start + UNLIMITED_RUN)),
             (None, Some(start), Limit::Max(minutes)) => Some(job.end_after(start, minutes)),
             (None, None, _) => None,
         };
@@ -236,8 +240,11 @@ impl ViewContext<'_> {
 
     /// Returns the detailed pending reason (`ExplainInQueue`).
     pub(super) fn detailed_reason(&self, job: &Job) -> Option<&String> {
-        let waits = job.base == JobBase::Pending && job.hold == Hold::None;
-        self.estimates.filter(|_| waits)?.sentences.get(&job.id)
+        let estimates = self.estimates.filter(|_| job.hold == Hold::None)?;
+        let is_cancelled = job.base == JobBase::Cancelled && job.reason == Reason::Resources;
+        let applies =
+            job.base == JobBase::Pending || is_cancelled && estimates.is_short_of_nodes(job.id);
+        estimates.sentences.get(&job.id).filter(|_| applies)
     }
 
     /// Returns the time of the last scheduling pass.
@@ -256,7 +263,12 @@ impl ViewContext<'_> {
             _ => job.partition.as_str().into(),
         });
         if let Some(allocation) = &job.allocation {
-            info.batch_host = Some(allocation.batch_host().to_string().into());
+            // With nodes that boot, Slurm picks it once `PrologSlurmctld` has ended.
+            let boots = |share: &NodeAllocation| {
+                self.cluster.node(&share.node).is_some_and(Node::boots_for_jobs)
+            };
+            let is_picked = job.programs.prolog.is_none() || !allocation.shares.iter().any(boots);
+            info.batch_host = is_picked.then(|| allocation.batch_host().to_string().into());
             let nodes: Vec<&NodeName> = allocation
                 .shares
                 .iter()

@@ -31,7 +31,9 @@ impl ViewContext<'_> {
             (job_flags::WAS_RUNNING, matches!(job.base, JobBase::Running | JobBase::Suspended)),
             (
                 job_flags::DEPENDENT,
-                info.dependency.is_some() || job.spec.rejection().is_some() && job.array.is_some(),
+                info.dependency.is_some()
+                    || job.spec.rejection().is_some()
+                        && (job.array.is_some() || job.hold != flurm_model::Hold::None),
             ),
         ];
         for (flag, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {

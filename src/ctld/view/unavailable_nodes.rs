@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use flurm_base::Span;
 use flurm_model::reservation_flags::{ALL_NODES, MAINT, PART_NODES};
-use flurm_model::{Job, NodeName, PartitionConf, Reason, Reservation};
+use flurm_model::{Job, Node, NodeName, PartitionConf, Reason, Reservation, Sharing};
 use flurm_wire::{Errno, Message};
 
 use crate::view::context::ViewContext;
@@ -41,6 +41,26 @@ impl ViewContext<'_> {
         self.has_rebooting_node(partition).then(|| text.replace("DRAINED", "DRAINED, REBOOTING"))
     }
 
+    /// The nodes of the job's partition that are in service.
+    fn usable_nodes(&self, job: &Job) -> impl Iterator<Item = &NodeName> {
+        let nodes = self.cluster.partition(&job.partition).map_or(&[][..], |it| &it.conf.nodes);
+        nodes.iter().filter(|name| self.cluster.node(name).is_some_and(Node::is_usable))
+    }
+
+    /// Whether a node that the job requires, or too many of its partition, are out of service.
+    pub(crate) fn lacks_usable_nodes(&self, job: &Job) -> bool {
+        let needed = job.spec.size.nodes_min.max(1) as usize;
+        let mut required =
+            job.spec.nodes_required.iter().filter_map(|name| self.cluster.node(name));
+        !required.all(Node::is_usable) || self.usable_nodes(job).take(needed).count() < needed
+    }
+
+    /// Whether the job is exclusive and its partition has a busy node. Slurm then reports only that.
+    pub(crate) fn needs_busy_node(&self, job: &Job) -> bool {
+        job.spec.sharing == Some(Sharing::Exclusive)
+            && self.usable_nodes(job).any(|name| self.cluster.jobs_on(name).next().is_some())
+    }
+
     /// The reply to an `--immediate` allocation that is still pending.
     pub fn immediate_refusal(&self, job: &Job) -> Message {
         let partition = self
@@ -53,17 +73,22 @@ impl ViewContext<'_> {
         }
     }
 
-    /// Whether a reservation takes the whole partition within the job's time limit.
+    /// Whether another reservation takes the whole partition within the job's time limit.
     fn awaits_maintenance(&self, job: &Job, partition: &PartitionConf) -> bool {
-        let end = self.now + Span::secs(u64::from(job.time_limit.or(YEAR_MINUTES)) * 60);
+        let now = job.end.unwrap_or(self.now);
+        let end = now + Span::secs(u64::from(job.time_limit.or(YEAR_MINUTES)) * 60);
         let takes_all = |one: &Reservation| {
             one.has(ALL_NODES)
                 || one.has(PART_NODES) && one.partition.as_ref() == Some(&partition.name)
                 || one.has(MAINT) && self.covers(one, partition)
         };
         let mut overlapping =
-            self.cluster.reservations().filter(|one| one.start < end && self.now < one.end);
-        job.spec.requests.reservation.is_none() && overlapping.any(takes_all)
+            self.cluster.reservations().filter(|one| one.start < end && now < one.end);
+        let requests = &job.spec.requests;
+        let Some(name) = requests.reservation.as_ref().filter(|_| !requests.is_attracted()) else {
+            return overlapping.any(takes_all);
+        };
+        overlapping.any(|one| one.name != *name && one.has(MAINT) && takes_all(one))
     }
 }
 

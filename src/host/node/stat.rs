@@ -26,6 +26,10 @@ pub(crate) async fn stat<E: Env>(
         Ok(found) => found,
         Err(errno) => return code(errno),
     };
+    // A script that waits for `Prolog` has no step yet.
+    if part.step.is_none() && pids.is_empty() {
+        return code(Errno::ESLURM_INVALID_JOB_ID);
+    }
     let tasks = tasks(daemon, &part, &pids).await;
     let measure = flurm_node::usage::MemoryMeasure::of(&daemon.setup().conf());
     let (uses, _) = procfs::sample(daemon.env(), &tasks, &pids, measure).await;

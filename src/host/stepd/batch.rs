@@ -412,7 +412,7 @@ async fn prolog_error<E: Env>(
     failed: Failed,
     termination: &Termination,
 ) -> Failure {
-    let Some(status) = failed.killed.filter(|_| termination.signal().is_some()) else {
+    let Some(status) = failed.task_status(termination.signal().is_some()) else {
         return task_error(setup, order, spawn, failed).await;
     };
     if let Some(line) =

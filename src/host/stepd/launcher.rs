@@ -33,7 +33,7 @@ use crate::stepd::memory_watch::MemoryWatch;
 use crate::stepd::mpi::pmi::{self};
 use crate::stepd::oci::Oci;
 use crate::stepd::srun::Srun;
-use crate::stepd::task_programs::{self, Failed, Programs};
+use crate::stepd::task_programs::{self, Programs};
 use crate::stepd::{job_user, namespace, pam_session};
 use crate::task::detach;
 
@@ -272,13 +272,12 @@ impl<'a, E: Env> Launcher<'a, E> {
                 self.source(Stream::Stdout, local_id).write_text(&self.links.hub, &text).await;
             }
             Ok(text) => task_programs::write_first(env, &text, spawn).await,
-            // The signal that ends a step during its prolog is the task's too.
-            Err(Failed { killed: Some(status), .. })
-                if self.links.termination.signal().is_some() =>
-            {
-                return Err(self.close_streams(local_id, status).await);
+            Err(failed) => {
+                return Err(match failed.task_status(self.links.termination.signal().is_some()) {
+                    Some(status) => self.close_streams(local_id, status).await,
+                    None => self.failed(local_id, &failed.text, failed.code).await,
+                });
             }
-            Err(Failed { text, code, .. }) => return Err(self.failed(local_id, &text, code).await),
         }
         // As in slurmstepd, the other tasks keep an unusable value.
         if local_id == 0 {

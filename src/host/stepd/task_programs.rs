@@ -79,6 +79,17 @@ pub(crate) struct Failed {
     pub killed: Option<ExitStatus>,
 }
 
+impl Failed {
+    /// The wait status of the task, if the prolog has died of a signal for its step.
+    pub(crate) fn task_status(&self, is_terminated: bool) -> Option<ExitStatus> {
+        // SIGILL, SIGABRT, SIGBUS, SIGFPE, SIGKILL, SIGSEGV, SIGPIPE and SIGSYS.
+        const OWN_SIGNALS: [u8; 8] = [4, 6, 7, 8, 9, 11, 13, 31];
+        self.killed.filter(|status| {
+            is_terminated || status.signal().is_some_and(|it| !OWN_SIGNALS.contains(&it))
+        })
+    }
+}
+
 /// Runs a task's prologs and applies their changes to `task`. Returns the text to prepend to its
 /// output. `submitted` is the environment from the client, and `memory_mb` the allocated memory.
 ///

@@ -7,7 +7,11 @@
 use flurm_base::{JobId, Time};
 
 use crate::cluster::version::CLUSTER_VERSION_DETAILS;
-use crate::{CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, Reason, enforce, priority_flags};
+use crate::encoding::sentinels::NOT_ACCRUING;
+use crate::{CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, Reason, Start, enforce, priority_flags};
+
+/// Maximum number of pending jobs that a start searches for one that blocks its partition.
+const BLOCKERS_MAX: usize = 100;
 
 impl Job {
     /// Whether a hold or a dependency keeps the job pending.
@@ -89,25 +93,50 @@ impl Cluster {
         if is_prompt && (!job.is_batch() && job.het.is_none() || job.spec.rejection().is_some()) {
             return None;
         }
-        if self.has_skipped_accrual(job) {
-            return None;
-        }
         let is_deferred = job.spec.begin.is_some_and(|begin| begin > job.start.unwrap_or(now))
             || job.has_void_begin(now);
-        let is_blocked = job.accrue.is_none() && (job.hold != Hold::None || job.depends.is_some());
+        let is_blocked = job.accrue.is_none() && (job.hold != Hold::None || job.depends.is_some())
+            || job.reason == Reason::InvalidAccount && job.accrue.is_none();
         job.accrues_since().filter(|_| !(self.resets_age() && (is_deferred || is_blocked)))
     }
 
-    /// Whether a job has started in its first pass, before which the last of its partitions had kept it
-    /// from becoming eligible (`set_job_elig_time`).
-    fn has_skipped_accrual(&self, job: &Job) -> bool {
-        let is_prompt =
-            job.start.zip(job.eligible).is_some_and(|(start, since)| start.secs() == since.secs());
-        if !is_prompt || job.partitions.len() < 2 || job.restarts > 0 || job.spec.begin.is_some() {
-            return false;
+    /// Whether an array is in its first pass, before which the last of its partitions has kept it from
+    /// becoming eligible (`set_job_elig_time`). It gets no accrue time in that pass.
+    fn is_eligible_late(&self, at: Time, job: &Job) -> bool {
+        let is_first_pass = !matches!(job.reason, Reason::Resources | Reason::Priority)
+            && job.accrue.or(job.eligible).is_none_or(|since| since.secs() == at.secs());
+        let applies = is_first_pass
+            && job.array.is_some()
+            && job.partitions.len() > 1
+            && job.restarts == 0
+            && job.spec.begin.is_none();
+        let last =
+            job.partitions.last().filter(|_| applies && self.version() >= CLUSTER_VERSION_DETAILS);
+        last.and_then(|name| self.partition(name))
+            .is_some_and(|last| self.reason_in(&job.spec, &last.conf).is_some())
+    }
+
+    /// Removes the accrue time of a task of such an array as it starts, unless only backfill could start it.
+    /// An allocation that starts at its submission has none either.
+    pub(super) fn skip_accrual(&mut self, at: Time, start: &Start) {
+        let blocks = |job: &Job| {
+            job.reason == Reason::Resources && job.partitions.contains(&start.partition)
+        };
+        let job = &self.jobs[&start.job];
+        let is_prompt = !job.is_batch() && job.het.is_none() && at.since(job.submit).as_secs() == 0;
+        if is_prompt && self.version() >= CLUSTER_VERSION_DETAILS && job.reason == Reason::None
+            || self.is_eligible_late(at, job) && !self.pending().take(BLOCKERS_MAX).any(blocks)
+        {
+            self.change_job(at, start.job, |job, _| job.accrue = Some(NOT_ACCRUING));
         }
-        let last = job.partitions.last().and_then(|name| self.partition(name));
-        last.is_some_and(|last| self.reason_in(&job.spec, &last.conf).is_some())
+    }
+
+    /// The same for the other tasks, if that pass reaches their throttle.
+    pub(super) fn skip_accrual_at_throttle(&mut self, at: Time, id: JobId) {
+        let job = &self.jobs[&id];
+        if self.array_is_full(job) && self.is_eligible_late(at, job) {
+            self.change_job(at, id, |job, _| job.accrue = None);
+        }
     }
 
     /// Brings a pending job's eligible and accrue times up to date.

@@ -8,7 +8,11 @@ use crate::{Job, JobSpec, Limit, annotation};
 impl Job {
     /// The end of a run of `minutes` from `start`, with suspensions and `EndTime` updates.
     pub fn end_after(&self, start: Time, minutes: u32) -> Time {
-        let end = self.counts_from(start) + Span::secs(u64::from(minutes) * 60);
+        self.postponed(self.counts_from(start) + Span::secs(u64::from(minutes) * 60))
+    }
+
+    /// Moves an `end` that follows from the job's start by what updates have added or removed.
+    pub fn postponed(&self, end: Time) -> Time {
         Time(end.0.saturating_add(self.spec.requests.get::<annotation::EndOffset>().unwrap_or(0)))
     }
 
@@ -31,6 +35,12 @@ impl Job {
         }
         self.remove_annotation::<annotation::EndOffset>();
         let offset = self.time_limit_end().map(|end| now.0.saturating_sub(end.0));
+        self.spec_mut().requests.set::<annotation::EndOffset>(offset);
+    }
+
+    /// As in Slurm, a running job whose limit is removed counts its time from `now`, also for a later limit.
+    pub(super) fn count_unlimited_from(&mut self, now: Time) {
+        let offset = self.start.map(|start| now.0 - self.counts_from(start).0);
         self.spec_mut().requests.set::<annotation::EndOffset>(offset);
     }
 

@@ -131,6 +131,7 @@ impl Cluster {
             return;
         }
         self.leave_throttle(at, id);
+        self.skip_accrual_at_throttle(at, id);
         self.change_job(at, id, |job, _| job.set_pending_reason(at, reason));
         self.update_eligibility(at, id);
         if self.jobs[&id].eligible.is_some_and(|since| since <= at) && reason != Reason::None {
@@ -553,6 +554,7 @@ impl Cluster {
     /// Fixes the priority and the request with which a job starts.
     fn leave_queue(&mut self, at: Time, start: &Start) {
         self.leave_throttle(at, start.job);
+        self.skip_accrual(at, start);
         self.store_start_priority(at, start.job, &start.partition);
         self.store_choice_priorities(at, start.job);
         self.set_last_tried(at, start.job, &self.jobs[&start.job].spec.target(&start.partition));

@@ -3,8 +3,9 @@
 use flurm_base::{JobId, Time};
 
 use crate::cluster::apply::{Context, Outcome};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
-    Actor, CLUSTER_VERSION_LIMITS, Cluster, Errno, Event, Hold, JobBase, JobChanges,
+    Actor, CLUSTER_VERSION_LIMITS, Cluster, Errno, Event, Hold, Job, JobBase, JobChanges, Limit,
     PriorityCalculator, PriorityChange, Reason, Reply, compat_rules,
 };
 
@@ -25,6 +26,9 @@ impl Cluster {
             return self.throttle_finished(cx, id, most);
         }
         self.check_update(at, by, job, changes)?;
+        let is_throttled = self.version() >= CLUSTER_VERSION_DETAILS
+            && job.has_void_begin(at)
+            && self.resets_age();
         let mut effective = job.effective_changes(changes);
         effective.end.take_if(|_| changes.resets_accrual());
         effective.begin = effective.begin.map(|begin| begin.max(at));
@@ -39,17 +43,15 @@ impl Cluster {
             PriorityChange::Hold { .. } => by.privileged || !job.gives_cpus_away(),
             PriorityChange::Release => true,
         });
-        let (eligible, mut accrue) = (job.eligible.filter(|_| !job.is_blocked(at)), job.accrue);
+        let eligible = job.eligible.filter(|_| !job.is_blocked(at));
+        let mut accrue = job.accrue.filter(|_| !is_throttled);
         let before = job.clone();
         self.update_and_resize(cx, id, by, &effective)?;
         self.require_limit_check(at, &before);
         if self.jobs[&id].spec.name != before.spec.name {
             self.defer_singletons(id, &before.spec);
         }
-        if self.jobs[&id].time_limit < before.time_limit {
-            self.change_job(at, id, |job, _| job.end_no_sooner(at));
-        }
-
+        self.follow_time_limit(at, &before);
         if effective.deadline.is_some() {
             self.follow_deadline(at, id);
         }
@@ -71,13 +73,27 @@ impl Cluster {
                 self.change_job(at, id, |job, _| job.eligible = while_held);
             }
             effective.begin.into_iter().for_each(|begin| self.keep_begin(at, id, begin));
-            if accrue.is_none() && !self.jobs[&id].is_blocked(at) {
+            if accrue.is_none() && !is_throttled && !self.jobs[&id].is_blocked(at) {
                 self.restart_accrual(at, id);
             }
         } else if while_held.is_some() && self.jobs[&id].hold != Hold::None {
             self.change_job(at, id, |job, _| job.eligible = while_held);
         }
         Ok(Reply::Done)
+    }
+
+    /// Moves the end of a job whose time limit an update has shortened or removed.
+    fn follow_time_limit(&mut self, at: Time, before: &Job) {
+        let limit = self.jobs[&before.id].time_limit;
+        let is_removed = limit == Limit::Unlimited && limit != before.time_limit;
+        if limit < before.time_limit {
+            self.change_job(at, before.id, |job, _| job.end_no_sooner(at));
+        } else if is_removed
+            && before.base == JobBase::Running
+            && self.version() >= CLUSTER_VERSION_DETAILS
+        {
+            self.change_job(at, before.id, |job, _| job.count_unlimited_from(at));
+        }
     }
 
     /// A dependency that has failed is not tested again, so it does not clear a new begin time.

@@ -223,6 +223,10 @@ pub struct JobDetails {
     pub was_scheduled: bool,
     /// The highest task ID of its array at submission, which sets the width of the task mask.
     pub last_task: Option<u32>,
+    /// Whether its association had been deleted when it was requeued.
+    #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
+    pub lacks_association: bool,
 }
 
 /// The end of an attempt.

@@ -184,6 +184,14 @@ impl Cluster {
             last_task: job.spec.array.as_ref().and_then(|array| array.tasks.last()),
             started_on_submit: !job.is_batch() && job.het.is_none() && !seen.has_waited,
             was_scheduled: record.start.is_some() || inherited.is_some_and(|it| it.was_scheduled),
+            lacks_association: self.has_lost_association(job),
         })
+    }
+
+    /// Whether a job has been requeued after the deletion of its association.
+    pub(super) fn has_lost_association(&self, job: &Job) -> bool {
+        let applies =
+            job.restarts > 0 && self.has_storage() && self.settings.accounting.is_current();
+        applies && self.version() >= CLUSTER_VERSION_DETAILS && self.association_of(job).is_none()
     }
 }

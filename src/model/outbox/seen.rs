@@ -169,6 +169,14 @@ impl Cluster {
     pub(super) fn reported_size(&self, job: &Job) -> (u32, Option<Memory>) {
         let size = &self.effective_request(job).size;
         let [own, adjusted] = [&job.spec.size, size].map(|size| (size.cpus_min, size.memory));
-        if own == adjusted || self.partition_reason(job).is_none() { adjusted } else { own }
+        // Each partition of a list starts from the submitted request.
+        let has_list = job.partitions.len() > 1
+            && job.start.is_none()
+            && self.version() >= CLUSTER_VERSION_DETAILS;
+        if own == adjusted || !has_list && self.partition_reason(job).is_none() {
+            adjusted
+        } else {
+            own
+        }
     }
 }

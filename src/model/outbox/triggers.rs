@@ -133,6 +133,7 @@ impl Cluster {
             } else if has_lost_tasks && job.tasks_waiting() == 0 {
                 report.eligible = report.eligible.or(seen.eligible);
             }
+            self.report_void_begin(report, job, at, update.is_some());
             report.eligible.take_if(|since| is_new_hold && since.secs() < at.secs());
             report.is_throttled = job.start.is_none()
                 && match has_lost_tasks || delayed.is_some() || seen.split.is_some() {
@@ -165,6 +166,22 @@ impl Cluster {
         }
     }
 
+    /// A dependency or an array's throttle clears a begin time, but only after the second in which it comes.
+    fn report_void_begin(&self, report: &mut Report, job: &Job, at: Time, is_update: bool) {
+        if self.version() < CLUSTER_VERSION_DETAILS || job.start.is_some() {
+            return;
+        }
+        let has_come = job.spec.begin.filter(|begin| begin.secs() == at.secs());
+        if is_update {
+            report.eligible =
+                report.eligible.or(has_come.filter(|_| job.reason == Reason::Dependency));
+        } else if job.reason == Reason::Dependency
+            || job.tasks_waiting() == 0 && self.array_is_full(job)
+        {
+            report.eligible.take_if(|since| *since <= at && has_come.is_none());
+        }
+    }
+
     /// Makes sure that an attempt which has ended has a report.
     pub(super) fn report_end(&mut self, id: JobId) {
         let seen = self.seen_or_first(id);
@@ -185,7 +202,12 @@ impl Cluster {
         Report {
             priority: last.map_or(job.priority, |it| it.priority),
             cpus: last.map_or_else(|| self.reported_size(job).0, |it| it.cpus),
-            reason: self.reported_reason(job, tracked.reason, seen),
+            reason: match last
+                .filter(|_| job.reason == Reason::InvalidAccount && self.has_lost_association(job))
+            {
+                Some(last) => last.reason,
+                None => self.reported_reason(job, tracked.reason, seen),
+            },
             eligible: match last.filter(|it| it.has_started) {
                 Some(last) => last.eligible,
                 // Listings and rollups omit a job that ran before it was eligible.

@@ -3,10 +3,11 @@
 //!
 //! A reservation's jobs are confined to its part of the node; other jobs may use the rest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{BitSet, Time};
 
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{Chosen, Cluster, GresHeld, GresPart, NodeBounds, NodeName, NodeRoom, Reservation};
 
 /// Reserved cores and devices, by reservation and node.
@@ -20,6 +21,8 @@ pub struct ReservedParts {
     spare: Parts,
     /// The earliest expected end among each reservation's running jobs.
     until: BTreeMap<String, Time>,
+    /// The names of each reservation's GRES. Empty below cluster version 27.
+    gres_names: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl ReservedParts {
@@ -70,12 +73,19 @@ pub struct NodeAvailability {
     kept: Chosen,
     /// Resources of the job's own reservation, if any.
     own: Option<Chosen>,
+    /// The only GRES to which `own` limits the job, if it does not limit all.
+    own_gres: Option<BTreeSet<String>>,
 }
 
 impl NodeAvailability {
     /// Everything except `cores`.
     pub(crate) fn excluding(cores: flurm_base::BitSet) -> Self {
-        Self { kept: Chosen { cores, gres: Vec::new() }, own: None }
+        Self { kept: Chosen { cores, gres: Vec::new() }, ..Self::default() }
+    }
+
+    /// Whether the job gets a GRES only from its reservation. It competes with all jobs for the others.
+    fn reserves(&self, name: &str) -> bool {
+        self.own_gres.as_ref().is_none_or(|names| names.contains(name))
     }
 
     /// Also excludes the cores that `other` excludes.
@@ -101,7 +111,7 @@ impl NodeAvailability {
 
     /// How many of the `free` units of a GRES are available.
     pub fn gres(&self, part: &GresPart, free: u64) -> u64 {
-        match &self.own {
+        match self.own.as_ref().filter(|_| self.reserves(&part.name)) {
             Some(own) => free.min(part_held(own, part).map_or(0, |held| held.count)),
             None => free.saturating_sub(part_held(&self.kept, part).map_or(0, |held| held.count)),
         }
@@ -119,8 +129,10 @@ impl NodeAvailability {
     pub fn close(&self, room: &mut NodeRoom) {
         match &self.own {
             Some(own) => {
-                room.keep_only(own);
-                room.take(&Chosen { cores: self.kept.cores.clone(), gres: Vec::new() });
+                room.keep_only(own, |name| self.reserves(name));
+                let mut kept = self.kept.clone();
+                kept.gres.retain(|held| !self.reserves(&held.name));
+                room.take(&kept);
             }
             None => room.take(&self.kept),
         }
@@ -161,7 +173,10 @@ impl NodeBounds {
         }
         let own = self.parts_own.as_ref().and_then(|name| parts.left(name, at));
         for (node, part) in own.into_iter().flatten() {
-            fences.entry(node.clone()).or_default().own = Some(part.clone());
+            let fence = fences.entry(node.clone()).or_default();
+            fence.own = Some(part.clone());
+            fence.own_gres =
+                self.parts_own.as_ref().and_then(|name| parts.gres_names.get(name)).cloned();
         }
         fences
     }
@@ -172,6 +187,10 @@ impl Cluster {
     pub fn reserved_parts(&self) -> ReservedParts {
         let mut parts = ReservedParts::default();
         for one in self.reservations.values().filter(|one| !one.parts.is_empty()) {
+            if self.version() >= CLUSTER_VERSION_DETAILS {
+                let names = one.gres_wanted.iter().map(|gres| gres.name.clone());
+                parts.gres_names.insert(one.name.clone(), names.collect());
+            }
             let all = one.parts.iter().cloned().collect();
             let spare = one.parts.iter().map(|(node, part)| {
                 let unused = self.unused(one, node, part);

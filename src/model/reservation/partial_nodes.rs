@@ -1,8 +1,11 @@
 //! Selection of cores and devices for partial-node reservations (scontrol(1), `CoreCnt`, `TRES`,
 //! `TRESPerNode`).
 
+use std::collections::BTreeMap;
+
 use flurm_base::BitSet;
 
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::reservation_flags as flags;
 use crate::resources::gres_select::Cores;
 use crate::{
@@ -127,12 +130,23 @@ impl Cluster {
         let mut parts = parts.ok_or_else(|| {
             Refusal::new(Errno::NodesBusy, "too few cores or devices are free at that time")
         })?;
+        if self.takes_all_cores(wanted) {
+            let rooms: BTreeMap<_, _> = rooms.iter().map(|(name, room)| (name, room)).collect();
+            parts.iter_mut().for_each(|(name, part)| part.cores = rooms[name].free().clone());
+        }
         if wanted.postdates_0_1_0() {
             parts.sort_by_key(|(name, _)| self.nodes.get(name).map(|node| node.index));
         }
         wanted.nodes = parts.iter().map(|(name, _)| name.clone()).collect();
         wanted.parts = parts;
         Ok(())
+    }
+
+    /// As in Slurm, `TRES` with devices and no CPU count takes all cores of the nodes with those devices.
+    fn takes_all_cores(&self, wanted: &Reservation) -> bool {
+        self.version() >= CLUSTER_VERSION_DETAILS
+            && wanted.cores_wanted.is_empty()
+            && !wanted.has(flags::TRES_PER_NODE)
     }
 
     /// A node's free resources during the reservation; `None` if another one holds the whole node.
@@ -143,6 +157,7 @@ impl Cluster {
         }
         let parts = self.gres_shared(name).unwrap_or_else(|| [].into());
         let mut room = self.vacant_room(&node.conf, parts, GresUses::default());
+        let cores = room.free_cores();
         if !wanted.has(flags::MAINT | flags::OVERLAP) {
             let others = self.reservations.values().filter(|other| other.name != wanted.name);
             for other in others.filter(|other| self.overlap_in_time(wanted, other)) {
@@ -152,9 +167,6 @@ impl Cluster {
         }
         // Slurm selects new cores as for a job, even with `IGNORE_JOBS`.
         let is_new = wanted.parts.is_empty() && self.version() >= crate::CLUSTER_VERSION_LIMITS;
-        if is_new && node.base == crate::NodeBase::Down {
-            room.take(&Chosen { cores: room.free().clone(), gres: Vec::new() });
-        }
         if is_new || !wanted.has(flags::IGNORE_JOBS) {
             for job in self.jobs_on(name).filter(|job| wanted.conflicts_with(job)) {
                 let share = job.allocation.as_ref().and_then(|all| all.share(name));
@@ -162,6 +174,10 @@ impl Cluster {
                     room.take(&Chosen { cores: share.cores.clone(), gres: share.gres.clone() });
                 }
             }
+        }
+        let lacks_cores = self.takes_all_cores(wanted) && room.free_cores() < cores;
+        if is_new && (lacks_cores || node.base == crate::NodeBase::Down) {
+            room.take(&Chosen { cores: room.free().clone(), gres: Vec::new() });
         }
         Some(room)
     }

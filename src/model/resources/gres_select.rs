@@ -162,11 +162,11 @@ impl NodeRoom {
         self.count(&chosen.gres, true);
     }
 
-    /// Restricts the free resources to those of a reservation.
-    pub(crate) fn keep_only(&mut self, own: &Chosen) {
+    /// Restricts the free resources to those of a reservation, of the GRES that it `limits`.
+    pub(crate) fn keep_only(&mut self, own: &Chosen, limits: impl Fn(&str) -> bool) {
         self.free.intersect_with(&own.cores);
         let parts = Arc::clone(&self.parts);
-        for part in parts.iter() {
+        for part in parts.iter().filter(|part| limits(&part.name)) {
             let like = |held: &&GresHeld| held.name == part.name && held.kind == part.kind;
             let own = own.gres.iter().find(like);
             let is_its = |number: u32| own.is_some_and(|own| own.devices.contains(&number));

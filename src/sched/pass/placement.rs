@@ -71,13 +71,17 @@ impl<'a> Pass<'a> {
                 (job.exemptions.nodes_min(own), job.exemptions.nodes_max(own));
         }
         let mut demands = self.snapshot.demands(&job.spec, &conf, Some(job.submit));
-        // A job with a range of nodes aims at no more than its limits allow.
-        for demand in demands.iter_mut().filter(|it| it.spreads || it.nodes_wanted > it.nodes_min) {
+        // A job with a range of nodes takes no more than its limits allow.
+        for demand in demands.iter_mut().filter(|it| it.spreads || it.nodes_max > it.nodes_min) {
             let most =
                 self.ledger.as_ref().and_then(|ledger| ledger.nodes_max(&job.spec, &conf.name));
             let most = most.and_then(|most| u32::try_from(most).ok()).unwrap_or(u32::MAX);
             demand.spread_limit = demand.spread_limit.min(most);
             demand.nodes_wanted = demand.nodes_wanted.min(most).max(demand.nodes_min);
+            // Otherwise the job is placed, and shows the limit as its reason.
+            if job.spec.node_estimate().max(demand.nodes_min) <= most {
+                demand.nodes_max = demand.nodes_max.min(most);
+            }
         }
         if self.policy.packs_serial_at_end {
             demands.iter_mut().for_each(Demand::pack_serial_at_end);

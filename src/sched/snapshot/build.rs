@@ -418,10 +418,15 @@ fn view_under_qos(
     let mut depends = job.dependency_reason(now).or_else(|| cluster.burst_reason(job));
     if partitions.is_empty() {
         partitions.clone_from(&job.partitions);
-        depends = depends.or_else(|| partitions.iter().find_map(invalid));
+        // A requeue is not validated, so only the next attempt to start the job finds the cause.
+        let is_delayed = job.restarts > 0 && job.spec.begin.is_some_and(|begin| begin > now);
+        depends = depends.or_else(|| partitions.iter().find_map(invalid).filter(|_| !is_delayed));
     }
     let each = || partitions.iter().map(|partition| calculator.priority_in(job, partition));
-    let differ = job.partitions.len() > 1 && calculator.rules().is_some();
+    // At the submission of an allocation, Slurm tries the partitions of a tier as they are listed.
+    let is_new_allocation =
+        !job.is_batch() && job.reason == Reason::None && job.last_sched.is_none();
+    let differ = job.partitions.len() > 1 && calculator.rules().is_some() && !is_new_allocation;
     let priority = calculator.queue_priority(job);
     JobView {
         id: job.id,

@@ -447,7 +447,7 @@ fn devices_of_a_node_are_reserved() {
         let (root, bob) = others(cluster, client);
         let user = format!("Users={ALICE}");
         let words = ["ReservationName=r", "StartTime=now", "Duration=60", &user, "NodeCnt=1"];
-        create(&root, &[&words[..], &["TRES=gres/gpu=2"]].concat()).ok();
+        create(&root, &[&words[..], &["TRES=cpu=1,gres/gpu=2"]].concat()).ok();
         assert_eq!(shown(client, "r").get("TRES"), "cpu=1,gres/gpu=2");
         let many = bob.sbatch(&["--gres=gpu:2", "-t5"], "exit 0");
         let one = bob.sbatch(&["--gres=gpu:1", "-t5"], "exit 0");

@@ -95,7 +95,9 @@ fn reserved_tres(view: &ViewContext<'_>, one: &Reservation, cpus: u32) -> Vec<St
     let mut counts: BTreeMap<String, u64> = BTreeMap::new();
     for held in one.parts.iter().flat_map(|(_, part)| &part.gres) {
         *counts.entry(format!("gres/{}", held.name)).or_default() += held.count;
-        if let Some(kind) = &held.kind {
+        let is_requested =
+            one.gres_wanted.iter().any(|it| it.name == held.name && it.kind == held.kind);
+        if let Some(kind) = held.kind.as_ref().filter(|_| is_requested) {
             *counts.entry(format!("gres/{}:{kind}", held.name)).or_default() += held.count;
         }
     }

@@ -1,6 +1,6 @@
 //! Raises the stored priorities once per `PriorityCalcPeriod`, for `PriorityFlags=INCR_ONLY`.
 
-use flurm_base::Span;
+use flurm_base::{Span, Time};
 use flurm_model::{Cluster, ClusterAct, Command};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
@@ -15,11 +15,12 @@ const COMMAND_JOBS_MAX: usize = 1_000;
 
 /// Runs in the background until `term` ends.
 pub(crate) async fn run<E: Env>(controller: Controller<E>, term: u64) {
-    let mut last: Option<Span> = None;
+    let mut last: Option<Time> = None;
     while controller.leading() == Some(term) {
         let period = period(controller.locked().cluster());
-        let now = controller.env().clock().monotonic();
-        if period.is_some_and(|period| last.is_none_or(|last| last + period <= now)) {
+        let now = controller.env().clock().wall();
+        let is_due = |period| last.is_none_or(|last| !(last..last + period).contains(&now));
+        if period.is_some_and(is_due) {
             last = Box::pin(raise(&controller, term)).await.map(|()| now);
         }
         E::Rt::sleep(PAUSE.duration()).await;

@@ -5,6 +5,7 @@
 //! use the real request.
 
 use super::flags::{IMPLICIT_MAX_NODES, PARTITION_ASSIGNED};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{Amounts, Cluster, Job, JobBase, JobChanges, JobSpec, Memory, annotation};
 
 impl JobSpec {
@@ -57,7 +58,7 @@ impl Cluster {
         };
         new.billing = old.billing;
         let mut estimate = job.spec.requests.get::<annotation::NodeEstimate>();
-        if new != old {
+        if self.tracked_part(&new) != self.tracked_part(&old) {
             (new.billing, estimate) = (self.billing(partition, &new), None);
             spec.requests.mark::<annotation::Unselected>(true);
         }
@@ -69,5 +70,16 @@ impl Cluster {
         if spec.size.nodes_max.is_some() {
             spec.requests.bitflags &= !IMPLICIT_MAX_NODES;
         }
+    }
+
+    /// Leaves out the GRES and licenses that are no TRES.
+    fn tracked_part(&self, amounts: &Amounts) -> Amounts {
+        let (mut amounts, tracked) = (amounts.clone(), &self.settings.accounting.tres);
+        if self.version() >= CLUSTER_VERSION_DETAILS {
+            amounts
+                .others
+                .retain(|name, _| tracked.iter().any(|tres| tres.eq_ignore_ascii_case(name)));
+        }
+        amounts
     }
 }

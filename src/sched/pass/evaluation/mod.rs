@@ -82,10 +82,12 @@ impl Evaluator<'_, '_> {
     /// A task has the reason of the last array task that could not start (`fill_array_reasons`).
     fn share_reason(&mut self, entry: &Entry<'_>, rejected: Option<&Entry<'_>>) {
         let Some(first) = rejected.map(|it| &self.jobs[it.job]) else { return };
-        let (array, reason) = (first.array(), first.reason);
+        let (array, reason, is_short) = (first.array(), first.reason, first.is_short_of_nodes);
         let own = &mut self.jobs[entry.job];
-        if own.array() == array && own.reason != reason && !own.is_held {
-            own.set(reason);
+        if own.array() == array && !own.is_held {
+            // The description is that of the record from which both tasks come.
+            own.is_short_of_nodes = own.reason == reason && (own.is_short_of_nodes || is_short);
+            own.reason = reason;
         }
     }
 

@@ -187,6 +187,7 @@ fn conclude(
     };
     let mut estimates = estimates(now, plan, explains);
     estimates.describe_node_shortage(&short_of_nodes);
+    estimates.describe_cancelled_jobs(published, cluster);
     let estimates = Some(estimates).filter(is_news);
     let again_at = times.into_iter().flatten().min();
     Decisions {

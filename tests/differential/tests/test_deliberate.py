@@ -58,7 +58,103 @@ _ONE_WAITS = _queue(_job(f"{_LIMITED}60", "J1_1"), _job(f"{_RUNS} TimeLimit=3", 
 _BOTH_WAIT = _queue(_job(f"{_LIMITED}60", "J1_1"), _job(f"{_LIMITED}3", "J1_2"))
 _ON_N2 = f"{_RUNS} NodeList=n2"
 _SIGNALLED = (_job("JobState=FAILED", "J1_1"), _job("", "J1_2-3"))
+_PLANNED = _job("StartTime=2026-01-05T08:30:00", "J2")
+_STARTED = (_job("JobState=FAILED", "J1_1"), _job(_RUNS, "J1_2"))
+_UNAVAILABLE = "Reason=ReqNodeNotAvail"
+_FIRST_TASK = _job(f"{_UNAVAILABLE},_Reserved", "J1_1")
+_SHARES_JSON = '{"shares": {"shares": [{"name": "lab", "effective_usage": %s}]}}'
+_MINUTES = "Account|User|TRESRunMins\nlab||cpu="
 _CASES = {
+    "minutes-after-passed-limit": _Case(
+        (
+            _Step(
+                "alice: scontrol update JobId=J1 TimeLimit=2",
+                _queue(_job("JobState=TIMEOUT"), sshare=_MINUTES + "50"),
+                _queue(_job("JobState=TIMEOUT"), sshare=_MINUTES + "90"),
+            ),
+        ),
+        (("TIMEOUT", "RUNNING"), ("TimeLimit=", "Nice="), ("=90", "=40")),
+    ),
+    "limit-of-zero-minutes": _Case(
+        (
+            _qos("MaxWall=0"),
+            _Step(
+                "alice: sbatch",
+                _queue(_job(_RUNS)),
+                _queue(_job(f"{_LIMITED}60")),
+            ),
+        ),
+        (("MaxWall=0", "MaxWall=5"), ("sbatch", "sbatch -t5"), ("MaxWallDuration", "MaxCpu")),
+    ),
+    "gres-of-one-array-record": _Case(
+        (
+            _Step("alice: sbatch -a 1-2", _queue(_job("", "J1_1"), _job("", "J1_2"))),
+            _Step(
+                "alice: scontrol update JobId=J1 Gres=gpu:1",
+                _queue(_job("", "J1_1"), _job("TresPerNode=gpu:1", "J1_2")),
+                _queue(_job("TresPerNode=gpu:1", "J1_1"), _job("TresPerNode=gpu:1", "J1_2")),
+            ),
+        ),
+        (("Gres=", "Comment="), ("PENDING", "RUNNING")),
+    ),
+    "released-by-nice": _Case(
+        _after(
+            "Reason=JobHeldUser",
+            "root: scontrol update JobId=J1 Nice=5",
+            _RUNS,
+            "Reason=JobHeldUser",
+        ),
+        (("basic", "multifactor"), ("Nice=", "Comment="), ("JobHeldUser", "Dependency")),
+        "PriorityType=priority/basic",
+    ),
+    "fits-within-resolution": _Case(
+        (
+            _Step(
+                "alice: sbatch",
+                _queue(_job("Reason=Priority"), _PLANNED),
+                _queue(_job(f"{_RUNS} EndTime=2026-01-05T08:29:30"), _PLANNED),
+            ),
+        ),
+        (("08:29:30", "08:28:00"), ("08:29:30", "08:30:01"), ("Priority", "Licenses")),
+    ),
+    "signal-for-tasks-that-start": _Case(
+        (
+            _Step("alice: sbatch -a 1-2", _queue(_job(_RUNS, "J1_1"), _job("", "J1_2"))),
+            _Step("alice: scancel -s USR1 J1", _queue(*_STARTED, status="229"), _queue(*_STARTED)),
+        ),
+        (("-s USR1 ", ""), ("229", "1"), ("RUNNING", "PENDING")),
+    ),
+    "accrues-before-reservation": _Case(
+        (
+            _qos("MaxJobsAccruePerUser=1"),
+            _Step(
+                "alice: sbatch -a 1-3",
+                _queue(_job("Reason=Reservation", "J1_1"), _job("Reason=Reservation", "J1_2-3")),
+                _queue(_job("Reason=Reservation", "J1_1-3")),
+            ),
+        ),
+        (("JobsAccrue", "Jobs"), ("=Reservation", "=Priority")),
+    ),
+    "later-task-without-description": _Case(
+        (
+            _Step(
+                "root: wait 1",
+                _queue(_FIRST_TASK, _job(_UNAVAILABLE, "J1_2")),
+                _queue(_FIRST_TASK, _job(f"{_UNAVAILABLE},_Reserved", "J1_2")),
+            ),
+        ),
+        (("ReqNodeNotAvail", "Resources"), ("JobId=J1_1", "JobId=J2_1")),
+    ),
+    "last-digit-of-share": _Case(
+        (
+            _Step(
+                "alice: sshare --json",
+                _queue(stdout=_SHARES_JSON % "0.7941176470588235"),
+                _queue(stdout=_SHARES_JSON % "0.7941176470588236"),
+            ),
+        ),
+        (("88236", "98236"),),
+    ),
     "array-usage-under-basic-priority": _Case(
         (_qos("GrpTRESMins=cpu=6"), _Step("root: wait 1", _ONE_WAITS, _BOTH_WAIT)),
         (("basic", "multifactor"), ("GrpTRESMins", "GrpTRES"), ("TimeLimit=60", "TimeLimit=3")),
@@ -287,7 +383,7 @@ _CASES = {
                 _queue(sacct="JobID|AssocID\nJ1|6"),
             ),
         ),
-        (("J1|7", "J1|8"), ("add user", "delete user")),
+        (("J1|7", "J1|9"), ("add user", "delete user")),
     ),
 }
 

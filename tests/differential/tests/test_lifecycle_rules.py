@@ -16,6 +16,7 @@ class _Case(NamedTuple):
     """Records are `KIND/NAME KEY=VALUE ...`, separated by `;`. Both sides begin with `before`.
 
     `_` in a name and `~` in a value stand for a space, and `^` in a name for `_`.
+    `|` in a value is a newline.
     """
 
     before: str
@@ -33,7 +34,7 @@ def _step(command: str, text: str) -> Step:
     for record in filter(None, text.split(";")):
         label, *fields = record.split()
         kind, name = label.split("/")
-        values = dict(one.replace("~", " ").split("=") for one in fields)
+        values = dict(one.replace("~", " ").replace("|", "\n").split("=") for one in fields)
         events.append((kind, name.replace("_", " ").replace("^", "_"), values))
     return Step(command=command, views={"events": json.dumps(events)})
 
@@ -69,7 +70,86 @@ _SHARED = (
 _TASK_EPILOG = "hook/TaskEpilog_J1.0:0 state="
 _LEADERLESS = "hook/ResumeFailProgram_n1 a=b; job/J1 JobState=PENDING; job/id(J1+1) JobState="
 _UNLIMITED = "hook/Prolog_J1 env.SLURM_JOB_END_TIME="
+_WARNED = (
+    "job/J1 JobState=RUNNING TimeLimit=00:03:00 RunTime=00:01:40; process/task_J1.0 state=running"
+)
+_CLEANING = "job/J1 JobState=COMPLETING"
+_FIRST_PROLOG = "node/n1 State=POWERING_UP; hook/PrologSlurmctld_J1_on_login state="
+_RETRIED = "hook/PrologSlurmctld_J1 state=exit~1; job/J1 HetJobId=J1 Restarts="
 _CASES = {
+    "second-interrupt": _Case(
+        "",
+        "bob: kill J1 INT INT",
+        "process/task_J1.0 state=killed signals=INT~INT",
+        "process/task_J1.0 state=killed signals=INT",
+        (("J1 INT INT", "J1 INT"), ("killed", "running"), ("INT~INT", "INT~TERM")),
+    ),
+    "forgotten-power-down": _Case(
+        "",
+        "root: reconfigure",
+        "node/n1 State=MIXED",
+        "node/n1 State=MIXED+POWER_DOWN",
+        (("reconfigure", "wait 1"), ("POWER_DOWN", "DRAIN")),
+    ),
+    "other-batch-of-nodes": _Case(
+        "",
+        "root: wait 1",
+        "hook/ResumeProgram_n[1-2] a=b",
+        "hook/ResumeProgram_n1 a=b; hook/ResumeProgram_n2 a=b",
+        (("_n2", "_n3"), ("Resume", "Suspend")),
+    ),
+    "prolog-skipped-by-restart": _Case(
+        f"{_FIRST_PROLOG}running",
+        "root: restart controller",
+        f"{_FIRST_PROLOG}killed",
+        f"{_FIRST_PROLOG}killed; hook/PrologSlurmctld_J1_on_login state=running",
+        (("POWERING_UP", "MIXED"), ("restart controller", "wait 1")),
+    ),
+    "overdue-task-epilog": _Case(
+        _CLEANING,
+        "root: wait 1",
+        f"{_TASK_EPILOG}running",
+        f"{_TASK_EPILOG}killed",
+        (("COMPLETING", "RUNNING"), ("TaskEpilog", "SrunEpilog")),
+    ),
+    "retry-without-backfill": _Case(
+        "",
+        "root: wait 1",
+        f"{_RETRIED}2",
+        f"{_RETRIED}3",
+        (("HetJobId", "Comment"), ("exit~1", "exit~0"), ("=3", "=1")),
+    ),
+    "notice-for-each-component": _Case(
+        "",
+        "root: wait 1",
+        "srun/J1 output=Node~failure~on~n1|Node~failure~on~n1",
+        "srun/J1 output=Node~failure~on~n1",
+        ((" : -N1", ""), ("Node~failure", "Task~failure")),
+        "srun : -N1",
+    ),
+    "early-warning": _Case(
+        "",
+        "root: wait 1",
+        f"{_WARNED} signals=USR1",
+        f"{_WARNED} signals=",
+        (("01:40", "01:20"), ("01:40", "02:10"), ("signals=USR1", "signals=TERM")),
+        "srun --signal=USR1@60",
+    ),
+    "step-lost-in-boot": _Case(
+        "",
+        "root: boot n1",
+        f"{_CLEANING}; step/J1.0 NodeList=n1",
+        _CLEANING,
+        (("COMPLETING", "RUNNING"), ("boot n1", "boot n2")),
+    ),
+    "wait-before-status": _Case(
+        "",
+        "bob: scancel J1",
+        "job/J1 JobState=CANCELLED ExitCode=0:15; sbatch/J1 status=0",
+        "job/J1 JobState=CANCELLED ExitCode=0:15; sbatch/J1 status=1",
+        (("CANCELLED", "FAILED"), ("0:15", "0:0"), ("status=1", "status=2")),
+        "sbatch --wait",
+    ),
     "hook-container": _Case(
         "",
         "root: wait 1",

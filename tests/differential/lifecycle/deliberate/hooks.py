@@ -16,8 +16,9 @@ def _is_derived_status_of_srun(at: Moment, found: Difference) -> bool:
     is_of_srun = at.submission(found.record).split()[1] == "srun"
     status = at.after.of("hook", found.record)[1].get("env.SLURM_JOB_EXIT_CODE")
     code = at.after.of("sacct", job_in(found.record))[1].get("DerivedExitCode", "")
-    is_recorded = code == f"0:{found.expected}"
-    return is_of_srun and found.actual == "0" and (status == found.expected or is_recorded)
+    derived = found.actual if found.expected == "0" else found.expected
+    is_missing = "0" in (found.expected, found.actual)
+    return is_of_srun and is_missing and (status == derived or code == f"0:{derived}")
 
 
 def _is_rerun_hook(at: Moment, found: Difference) -> bool:
@@ -39,6 +40,7 @@ def _is_signalled_task_prolog(at: Moment, found: Difference) -> bool:
     """FLURM has ended or stopped the prolog with its job or step, and Slurm has sent it nothing."""
     slurm, flurm = at.after.of("hook", found.record.replace("TaskEpilog", "TaskProlog"))
     is_ended = flurm.get("state", "").startswith(("die", "killed", "stopped"))
+    is_ended |= flurm.get("signals", "").startswith("TSTP")
     is_task = found.record.startswith(("TaskProlog", "TaskEpilog"))
     is_own = found.record.startswith("TaskProlog") != (found.field == "hook.after")
     return is_task and is_own and is_ended and slurm.get("signals") == ""
@@ -113,10 +115,47 @@ def _is_prolog_of_requeued_job(at: Moment, found: Difference) -> bool:
 
 
 def _is_missing_after_boot(at: Moment, found: Difference) -> bool:
-    return found.expected == ABSENT and any(it.startswith("SuspendTime=") for it in at.conf)
+    is_requeued = found.field.endswith("QOS") and any(" requeue" in it for it in at.commands)
+    saves_power = any(it.startswith("SuspendTime=") for it in at.conf)
+    return found.expected == ABSENT and (saves_power or is_requeued)
+
+
+def _is_prolog_skipped_by_restart(at: Moment, found: Difference) -> bool:
+    first = re.fullmatch(r"(PrologSlurmctld \S+ on login) #2", found.record)
+    was_running = first and at.before.of("hook", first[1])[0].get("state") == "running"
+    is_booting = any(
+        "POWERING_UP" in flags(node) for key, node in at.after.slurm.items() if key[0] == "node"
+    )
+    is_restart = at.runs(": restart controller")
+    return bool(was_running and is_restart) and is_booting and found.expected == ABSENT
+
+
+def _is_overdue_task_epilog(at: Moment, found: Difference) -> bool:
+    was_completing = any(
+        key[0] == "job"
+        and job_in(key[1]) == job_in(found.record)
+        and job["JobState"] == "COMPLETING"
+        for key, job in at.before.flurm.items()
+    )
+    is_killed = (found.expected, found.actual) == ("running", "killed")
+    return found.record.startswith("TaskEpilog ") and was_completing and is_killed
 
 
 RULES = (
+    Rule(
+        "prolog-skipped-by-restart",
+        "The controller restarts while `PrologSlurmctld` runs for a job whose nodes boot",
+        r"hook\.exists",
+        _is_prolog_skipped_by_restart,
+        ends=True,
+    ),
+    Rule(
+        "overdue-task-epilog",
+        "A `TaskEpilog` outlasts its job's end by `UnkillableStepTimeout`",
+        r"hook\.state",
+        _is_overdue_task_epilog,
+        ends=True,
+    ),
     Rule(
         "hook-container",
         "`FLURM_CONTAINER` in the environment of prologs, epilogs and other programs",
@@ -223,8 +262,8 @@ RULES = (
     ),
     Rule(
         "missing-after-boot",
-        "The node list in `Epilog`, and the QOS in `Prolog`, with power saving",
-        r"Epilog\.env\.SLURM_(JOB_)?NODELIST|Prolog\.env\.SLURM_JOB_QOS",
+        "The node list in `Epilog`, and the QOS in prologs and epilogs",
+        r"Epilog\.env\.SLURM_(JOB_)?NODELIST|(Prolog|Epilog)\w*\.env\.SLURM_JOB_QOS",
         _is_missing_after_boot,
     ),
 )

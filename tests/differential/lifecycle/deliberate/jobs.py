@@ -10,7 +10,10 @@ from .moment import ACTIVE, Moment, Rule, flags, job_in, lines_only_in, nodes, r
 def _is_job_on_booted_node(at: Moment, found: Difference) -> bool:
     booted = at.runs(r": boot (\w+)")
     before, (slurm, flurm) = at.before.of("job", found.record)[0], at.after.of("job", found.record)
-    if not booted or booted[1] not in nodes(before) or before["JobState"] == "CONFIGURING":
+    if not booted or booted[1] not in nodes(before):
+        return False
+    is_expected = flags(at.before.of("node", booted[1])[0]) & {"POWERING_UP", "REBOOT_ISSUED"}
+    if is_expected and before["JobState"] == "CONFIGURING":
         return False
 
     def has_lost_node(job: Record) -> bool:
@@ -26,7 +29,8 @@ def _is_requeued_while_suspended(at: Moment, found: Difference) -> bool:
     is_held = slurm.get("Priority") == "0" != flurm.get("Priority")
     # A job that has ended while suspended keeps its priority of 0.
     has_ended = before.get("Priority") == "0" and before["JobState"] not in ("PENDING", "RUNNING")
-    return (before.get("JobState") == "SUSPENDED" or has_ended) and is_requeued and is_held
+    was_suspended = before.get("JobState") == "SUSPENDED" or at.runs(f"suspend {found.record}$")
+    return bool(was_suspended or has_ended) and is_requeued and is_held
 
 
 def _is_start_on_completing_node(at: Moment, found: Difference) -> bool:
@@ -43,10 +47,10 @@ def _is_start_on_completing_node(at: Moment, found: Difference) -> bool:
 
 def _is_start_before_other_nodes(at: Moment, found: Difference) -> bool:
     """Slurm has also taken a node that became free, or finished powering down, in this command."""
-    slurm, flurm = map(nodes, at.after.of("job", found.record))
+    slurm, flurm = map(nodes, at.after.of(found.field.partition(".")[0], found.record))
     freed = set().union(*map(nodes, at.jobs_ended_on_slurm()))
     freed |= {it for it in slurm if "POWERING_DOWN" in flags(at.before.of("node", it)[0])}
-    was_started = at.before.of("job", found.record)[0].get("JobState") in ACTIVE
+    was_started = at.before.of("job", found.record.partition("#")[0])[0].get("JobState") in ACTIVE
     return not was_started and len(slurm) == len(flurm) and slurm - flurm <= freed
 
 
@@ -72,7 +76,13 @@ def _is_restart_without_backfill(at: Moment, found: Difference) -> bool:
     slurm, flurm = at.after.of("job", found.record)
     is_waiting = found.expected.startswith("PENDING Resources")
     is_earlier = (is_waiting or slurm["JobState"] == "RUNNING") and flurm["JobState"] == "RUNNING"
-    return "HetJobId" in slurm and restarts(slurm) == restarts(flurm) > 0 and is_earlier
+    is_restart = restarts(slurm) == restarts(flurm) > 0 and is_earlier
+    # Backfill does not run again when a node finishes powering down.
+    has_powered_down = any(
+        "POWERING_DOWN" in flags(node) for key, node in at.before.slurm.items() if key[0] == "node"
+    )
+    is_powering_up = is_waiting and has_powered_down and flurm["JobState"] == "CONFIGURING"
+    return "HetJobId" in slurm and (is_restart or is_powering_up)
 
 
 def _is_lost_script(at: Moment, found: Difference) -> bool:
@@ -279,12 +289,86 @@ def _is_start_of_withdrawn_job(at: Moment, found: Difference) -> bool:
     return was_pending and is_unknown and bool(at.runs(f"kill {job_in(found.record)} "))
 
 
+def _is_early_warning(at: Moment, found: Difference) -> bool:
+    """Only Slurm has sent the signal of `--signal`, which FLURM sends within the next 30 s."""
+    warning = re.search(r"--signal=(?:B:)?(\w+)@(\d+)", at.submission(found.record))
+    slurm, flurm = (it.get("signals", "").split() for it in at.after.of("process", found.record))
+    jobs = (
+        job
+        for key, job in at.after.flurm.items()
+        if key[0] == "job" and job_in(key[1]) == job_in(found.record)
+    )
+    if not warning or warning[1] not in slurm or warning[1] in flurm:
+        return False
+
+    def is_due_soon(job: Record) -> bool:
+        due = max(_seconds(job["TimeLimit"]) - int(warning[2]), 30)
+        return 0 <= due - _seconds(job["RunTime"]) <= 30
+
+    return any(job["JobState"] == "RUNNING" and is_due_soon(job) for job in jobs)
+
+
+def _seconds(duration: str) -> int:
+    parts = re.fullmatch(r"(\d+):(\d+):(\d+)", duration)
+    return 3600 * int(parts[1]) + 60 * int(parts[2]) + int(parts[3]) if parts else -1
+
+
+def _is_step_lost_in_boot(at: Moment, found: Difference) -> bool:
+    jobs = at.after.of("job", found.record.partition(".")[0])
+    is_completing = all(job.get("JobState") == "COMPLETING" for job in jobs)
+    booted = at.runs(r": boot (\w+)")
+    is_there = booted and booted[1] in nodes(at.after.of("step", found.record)[0])
+    return is_completing and bool(is_there) and found.actual == ABSENT
+
+
 def _is_restored_without_run(at: Moment, found: Difference) -> bool:
     has_run = any(map(nodes, at.after.of("job", found.record)))
     return not has_run and _is_changed_by_restart(at, found)
 
 
+def _is_retry_without_backfill(at: Moment, found: Difference) -> bool:
+    """FLURM has started a heterogeneous job once more, and `PrologSlurmctld` has failed."""
+    slurm, flurm = at.after.of("job", found.record)
+    hooks = (
+        hook
+        for name, hook, _ in at.new_hooks("PrologSlurmctld")
+        if job_in(name) == job_in(found.record)
+    )
+    has_failed = any(hook.get("state") == "exit 1" for hook in hooks)
+    return "HetJobId" in slurm and has_failed and restarts(flurm) > restarts(slurm)
+
+
+def _is_notice_for_each_component(at: Moment, found: Difference) -> bool:
+    missing = set(lines_only_in(found.expected, found.actual))
+    are_repeated = missing <= set(found.actual.splitlines()) and all(
+        "Node failure on" in it for it in missing
+    )
+    is_other = lines_only_in(found.actual, found.expected)
+    return " : " in at.submission(found.record) and are_repeated and not is_other
+
+
 RULES = (
+    Rule(
+        "retry-without-backfill",
+        "Heterogeneous job start",
+        r"job\.Restarts",
+        _is_retry_without_backfill,
+        ends=True,
+    ),
+    Rule(
+        "notice-for-each-component",
+        "`Node failure on` from the client of a heterogeneous job",
+        r"(srun|salloc)\.output",
+        _is_notice_for_each_component,
+    ),
+    Rule("early-warning", "`--signal`", r"process\.signals", _is_early_warning, ends=True),
+    Rule(
+        "step-lost-in-boot",
+        "A step whose node has booted, while its job is COMPLETING",
+        r"step\.exists",
+        _is_step_lost_in_boot,
+        ends=True,
+    ),
     Rule(
         "late-prolog-failure",
         "`Prolog` fails for a job that has already ended",
@@ -322,7 +406,7 @@ RULES = (
     Rule(
         "start-before-other-nodes",
         "Nodes become free within moments of each other",
-        r"job\.NodeList",
+        r"(job|sacct)\.NodeList",
         _is_start_before_other_nodes,
         ends=True,
     ),

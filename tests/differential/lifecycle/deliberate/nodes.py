@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable
 
 from ...sequences.compare import ABSENT, Difference
-from ...sequences.parse import Record
+from ...sequences.parse import Record, Records
 from .moment import ACTIVE, Moment, Rule, flags, nodes
 
 
@@ -122,7 +122,8 @@ def _is_restart_during_boot(at: Moment, found: Difference) -> bool:
     is_forgotten = slurm & booting or at.runs(": (reconfigure|restart controller)")
     is_late = was_booting and bool(is_forgotten) and "DOWN" in flurm
     is_lost = has_restarted and slurm.isdisjoint({"NOT_RESPONDING", "DOWN"})
-    return is_lost and (is_same_boot or is_late)
+    is_unvalidated = is_same_boot and flurm - slurm == {"INVALID_REG"} and has_restarted
+    return is_unvalidated or (is_lost and (is_same_boot or is_late))
 
 
 def _is_earlier_power_down(at: Moment, found: Difference) -> bool:
@@ -154,7 +155,39 @@ def _is_suspend_of_created_node(at: Moment, found: Difference) -> bool:
     return is_created and slurm ^ flurm == {"POWERED_DOWN", "POWERING_DOWN"}
 
 
+def _is_forgotten_power_down(at: Moment, found: Difference) -> bool:
+    slurm, flurm = map(flags, at.after.of("node", found.record))
+    is_restart = at.runs(": (reconfigure|restart controller)")
+    return bool(is_restart) and flurm == slurm | {"POWER_DOWN"}
+
+
+def _is_other_batch_of_nodes(at: Moment, found: Difference) -> bool:
+    """The sides have powered up the same nodes, in different calls."""
+
+    def resumed(before: Records, after: Records) -> list[str]:
+        calls = (name.split() for kind, name in after.keys() - before.keys() if kind == "hook")
+        lists = (call[1] for call in calls if call[0] == "ResumeProgram")
+        return sorted(name for text in lists for name in nodes({"NodeList": text}))
+
+    slurm, flurm = map(resumed, at.before, at.after)
+    return found.record.startswith("ResumeProgram ") and slurm == flurm
+
+
 RULES = (
+    Rule(
+        "forgotten-power-down",
+        "A pending `POWER_DOWN` at `scontrol reconfigure`",
+        r"node\.State",
+        _is_forgotten_power_down,
+        ends=True,
+    ),
+    Rule(
+        "other-batch-of-nodes",
+        "`ResumeProgram` for a job's nodes",
+        r"hook\.exists",
+        _is_other_batch_of_nodes,
+        ends=True,
+    ),
     Rule(
         "reconfigured-busy-node",
         "`LastBusyTime` of a node that has jobs or is off, after a reconfiguration",

@@ -122,7 +122,35 @@ def _is_start_at_suspend_time(at: Moment, found: Difference) -> bool:
     return was_delayed and is_lost
 
 
+def _is_wait_before_status(at: Moment, found: Difference) -> bool:
+    """One sbatch has read its terminated job before the script's status had arrived."""
+    jobs = at.after.of("job", job_in(found.record))
+    codes = {job.get("ExitCode") for job in jobs}
+    was_terminated = jobs[0].get("JobState") in ("CANCELLED", "TIMEOUT")
+    is_waiting = "--wait" in at.submission(found.record) and was_terminated
+    return is_waiting and codes <= {"0:15", "0:9"} and {found.expected, found.actual} == {"0", "1"}
+
+
+def _is_second_interrupt(at: Moment, found: Difference) -> bool:
+    fewer, more = sorted((found.expected, found.actual), key=len)
+    is_killed = all(it.get("state") == "killed" for it in at.after.of("process", found.record))
+    is_twice = at.runs(rf"kill {job_in(found.record)}\S* INT INT")
+    return bool(is_twice) and is_killed and fewer.endswith("INT") and more == f"{fewer} INT"
+
+
 RULES = (
+    Rule(
+        "second-interrupt",
+        "A task that survives SIGINT, whose srun gets two",
+        r"process\.signals",
+        _is_second_interrupt,
+    ),
+    Rule(
+        "wait-before-status",
+        "The status of `sbatch --wait` for a job that is terminated",
+        r"sbatch\.status",
+        _is_wait_before_status,
+    ),
     Rule(
         "interrupted-twice",
         "`ExitCode` of a pending job whose client gets two SIGINTs",

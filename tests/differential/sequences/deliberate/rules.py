@@ -1,12 +1,14 @@
 """One rule for each deliberate difference that drawn sequences meet."""
 
+import math
 import re
 from collections.abc import Callable
+from datetime import datetime
 from typing import NamedTuple
 
 from ..compare import Difference, submission
 from ..parse import Record
-from .moment import Job, Moment, running_only_on
+from .moment import Job, Moment, Site, running_only_on
 
 EVERY_RECORD = "*"
 _CHANGE_OF_LIMITS = r"sacctmgr .*(modify|delete) |(POST|DELETE) /slurmdb/"
@@ -55,7 +57,7 @@ def _partly_applied_update(at: Moment) -> set[str]:
     return {
         job.submission
         for job in at.jobs()
-        if at.runs(rf"scontrol update JobId={job.submission}(?!\d).* NumTasks=")
+        if at.runs(rf'(update JobId=|POST \S+/job/){job.submission}(?!\d).*( NumTasks=|"tasks")')
         and not (at.slurm.succeeded or at.flurm.succeeded)
         and job.slurm.get("NumCPUs") != job.flurm.get("NumCPUs") == job.before.get("NumCPUs")
     }
@@ -252,12 +254,18 @@ def _signal_beside_pending_tasks(at: Moment) -> set[str]:
 
 
 def _limit_from_backfill(at: Moment) -> set[str]:
-    return {
+    jobs = {
         job.submission
         for job in at.jobs()
         if job.slurm.get("Scheduler") == "Backfill"
         and job.values("TimeLimit") == ("365-00:00:00", "UNLIMITED")
     }
+    return jobs and jobs | set(at.slurm.records("sshare", "sshare"))
+
+
+def _is_unlimited(found: Difference) -> bool:
+    limit = _matching(r"(?i).*[._](time_?limit(raw)?|time\.limit|endtime)", flurm="U.*|infinite")
+    return limit(found) or _has_more_running_minutes(found)
 
 
 def _backfilled_without_reserving(at: Moment) -> set[str]:
@@ -350,11 +358,193 @@ def _skipped_association_id(at: Moment) -> set[str]:
 
 
 def _is_next_id(found: Difference) -> bool:
-    is_id = _matching(r".*\.(AssocID|association[._]id)", r"\d+", r"\d+")
-    return is_id(found) and int(found.expected) == int(found.actual) + 1
+    """A refused command names up to two associations."""
+    is_id = _matching(r".*\.(AssocID|association[._]id)|json-shares\.id", r"\d+", r"\d+")
+    return is_id(found) and int(found.expected) - int(found.actual) in (1, 2)
+
+
+def _cut_below_run_time(at: Moment) -> set[str]:
+    jobs = at.updated_jobs("TimeLimit")
+    is_cut = any(job.values("JobState") == ("TIMEOUT", "TIMEOUT") for job in jobs)
+    return {EVERY_RECORD} if is_cut else set()
+
+
+def _has_more_running_minutes(found: Difference) -> bool:
+    is_count = _matching(r"sshare\.TRESRunMins\..*", r"\d+", r"\d+")
+    return is_count(found) and int(found.expected) < int(found.actual)
+
+
+def _limit_of_zero_minutes(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if at.has_run(r"sacctmgr .* MaxWall=0\b")
+        and not job.before
+        and at.runs(r": sbatch(?!.* -t\d)")
+        and "MaxWallDuration" in job.flurm["Reason"]
+    }
+
+
+def _gres_of_one_array_record(at: Moment) -> set[str]:
+    jobs = [job for job in at.updated_jobs("Gres") if job.before.get("JobState") == "PENDING"]
+    changed = {job.slurm.get("TresPerNode") for job in jobs}
+    return {
+        job.submission
+        for job in jobs
+        if job.before.get("TresPerNode")
+        == job.slurm.get("TresPerNode")
+        != job.flurm.get("TresPerNode")
+        and job.flurm.get("TresPerNode") in changed
+    }
+
+
+def _released_by_nice(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.updated_jobs("Nice")
+        if at.has_setting("PriorityType=priority/basic")
+        and job.before.get("Reason") == job.flurm["Reason"] != job.slurm["Reason"]
+        and job.flurm["Reason"].startswith("JobHeld")
+    }
+
+
+def _fits_within_resolution(at: Moment) -> set[str]:
+    """FLURM has started a job that ends in the last minute before another's planned start."""
+
+    def is_just_before(end: str, planned: str) -> bool:
+        if not (end[:1].isdigit() and planned[:1].isdigit()):
+            return False
+        gap = datetime.fromisoformat(planned) - datetime.fromisoformat(end)
+        return 0 <= gap.total_seconds() < 60
+
+    pending = [job for job in at.flurm.jobs.values() if job["JobState"] == "PENDING"]
+    return {
+        submission(name)
+        for name, job in at.flurm.jobs.items()
+        if job["JobState"] == "RUNNING"
+        and at.slurm.jobs.get(name, {}).get("JobState", "PENDING") == "PENDING"
+        and any(it["Reason"] == "Priority" for it in at.slurm.jobs_of(submission(name), "PENDING"))
+        and any(is_just_before(job["EndTime"], other["StartTime"]) for other in pending)
+    }
+
+
+def _signal_for_tasks_that_start(at: Moment) -> set[str]:
+    """The signal has ended running tasks, and pending ones have started while scancel retried."""
+    array = re.search(r"scancel .*(?:-s |--signal=).* (J\d+)$", at.commands[-1])
+    if not array:
+        return set()
+    before = (job for name, job in at.slurm.before.items() if submission(name) == array[1])
+    had_both = {job["JobState"] for job in before} >= {"RUNNING", "PENDING"}
+    have_started = not any(side.jobs_of(array[1], "PENDING") for side in (at.slurm, at.flurm))
+    return {array[1]} if had_both and have_started else set()
+
+
+def _is_retried_signal(found: Difference) -> bool:
+    status = _matching(r"scancel\.status", "229.*", "0")
+    errors = _matching(r"scancel\.stderr", ".*can not be altered now.*", "")
+    return status(found) or errors(found)
+
+
+def _accrues_before_reservation(at: Moment) -> set[str]:
+    def reasons(site: Site, own: str) -> list[str]:
+        return [job["Reason"] for job in site.jobs_of(own, "PENDING")]
+
+    return {
+        own
+        for own in map(submission, at.slurm.jobs)
+        if at.has_run(r"sacctmgr .*JobsAccrue")
+        and {*reasons(at.slurm, own), *reasons(at.flurm, own)} == {"Reservation"}
+        and len(reasons(at.slurm, own)) > len(reasons(at.flurm, own)) > 0
+    }
+
+
+def _later_task_without_description(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if job.slurm["Reason"] == "ReqNodeNotAvail"
+        and any(
+            it["Reason"] == job.flurm["Reason"]
+            for it in at.slurm.jobs_of(job.submission, "PENDING")
+        )
+    }
+
+
+def _is_added_description(found: Difference) -> bool:
+    reason = _matching(r"job\.Reason", "ReqNodeNotAvail", "ReqNodeNotAvail,.+")
+    in_json = _matching(r"json-jobs\.state_description", "", "ReqNodeNotAvail,.+")
+    return reason(found) or in_json(found)
+
+
+def _is_last_digit(found: Difference) -> bool:
+    is_share = _matching(r"json-shares\..*", r"\d+\.\d+", r"\d+\.\d+")
+    return is_share(found) and math.isclose(
+        float(found.expected), float(found.actual), rel_tol=1e-15
+    )
 
 
 RULES = (
+    Rule(
+        "minutes-after-passed-limit",
+        "Running minutes after `EndTime=`, a `TimeLimit=` that has passed, a resize"
+        " or a new `UsageFactor`",
+        _cut_below_run_time,
+        _has_more_running_minutes,
+    ),
+    Rule(
+        "limit-of-zero-minutes",
+        "A job without a time limit of its own, under a limit of zero minutes",
+        _limit_of_zero_minutes,
+        _matching(r"job\.(JobState|Reason|TimeLimit)"),
+        ends=True,
+    ),
+    Rule(
+        "gres-of-one-array-record",
+        "`QOS=` or `Gres=` for an array with several pending records",
+        _gres_of_one_array_record,
+        _matching(r"job\.TresPerNode"),
+        ends=True,
+    ),
+    Rule(
+        "released-by-nice",
+        "`Nice=` for a held job, with `priority/basic`",
+        _released_by_nice,
+        _matching(r"job\.(JobState|Reason)"),
+        ends=True,
+    ),
+    Rule(
+        "fits-within-resolution",
+        "Backfill timing",
+        _fits_within_resolution,
+        _matching(r"job\.(exists|JobState)"),
+        ends=True,
+    ),
+    Rule(
+        "signal-for-tasks-that-start",
+        "`scancel --signal` ends running tasks of an array, and its pending tasks start",
+        _signal_for_tasks_that_start,
+        _is_retried_signal,
+        ends=True,
+    ),
+    Rule(
+        "accrues-before-reservation",
+        "An array that waits for a reservation, under a limit on accrual",
+        _accrues_before_reservation,
+        _matching(r"job\.exists"),
+        ends=True,
+    ),
+    Rule(
+        "later-task-without-description",
+        "`ReqNodeNotAvail` of an array's later tasks",
+        _later_task_without_description,
+        _is_added_description,
+    ),
+    Rule(
+        "last-digit-of-share",
+        "Shares and usage in JSON",
+        lambda _: {EVERY_RECORD},
+        _is_last_digit,
+    ),
     Rule(
         "partly-applied-update",
         "An update of several fields, of which one is refused",
@@ -461,7 +651,7 @@ RULES = (
         "limit-from-backfill",
         "A job without a time limit that backfill starts",
         _limit_from_backfill,
-        _matching(r"(?i).*[._](time_?limit(raw)?|time\.limit|endtime)", flurm="U.*|infinite"),
+        _is_unlimited,
     ),
     Rule(
         "backfilled-without-reserving",

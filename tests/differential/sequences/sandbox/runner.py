@@ -13,8 +13,8 @@ from .clock import Clock, wait_until
 from .daemons import Daemons
 from .jobs import Jobs
 
-# The limits that flurmctld enforces in a periodic check.
-_REVIEWED_LIMITS = r"(Grp|Max)TRESMins|GrpWall|JobsAccrue"
+# The settings that flurmctld enforces in a periodic check.
+_REVIEWED_LIMITS = r"(Grp|Max)TRESMins|GrpWall|JobsAccrue|INCR_ONLY"
 
 
 class Runner:

@@ -165,6 +165,12 @@ impl ViewContext<'_> {
             {
                 Reason::HeldAdmin
             }
+            // The scheduler replaces the cause of a requeue, but does not look at a held job.
+            Reason::NodeDown if job.base == JobBase::Pending => match job.hold {
+                Hold::None => Reason::NodeDown,
+                Hold::User => Reason::HeldUser,
+                Hold::Admin => Reason::HeldAdmin,
+            },
             reason => reason,
         }
     }

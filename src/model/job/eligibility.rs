@@ -149,6 +149,9 @@ impl Cluster {
         let is_blocked = is_invalid || job.is_blocked(at);
         let eligible = match job.spec.begin.filter(|begin| *begin > at) {
             Some(begin) => Some(begin),
+            None if is_invalid && job.hold == Hold::None && self.has_lost_association(job) => {
+                job.eligible
+            }
             None if is_blocked || self.array_is_full(job) => None,
             None if self.awaits_reservation(at, job) => {
                 job.eligible.filter(|since| *since < at || job.spec.begin == Some(*since))

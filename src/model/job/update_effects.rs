@@ -26,18 +26,17 @@ impl Cluster {
             return self.throttle_finished(cx, id, most);
         }
         self.check_update(at, by, job, changes)?;
-        let is_throttled = self.version() >= CLUSTER_VERSION_DETAILS
-            && job.has_void_begin(at)
-            && self.resets_age();
+        let is_current = self.version() >= CLUSTER_VERSION_DETAILS;
+        let is_throttled = is_current && job.has_void_begin(at) && self.resets_age();
         let mut effective = job.effective_changes(changes);
         effective.end.take_if(|_| changes.resets_accrual());
         effective.begin = effective.begin.map(|begin| begin.max(at));
         effective.mcs_label.take_if(|_| self.settings.mcs.labels == crate::McsLabels::None);
-        // Only a new hold clears the begin time, and only one that has passed.
-        let while_held = effective
-            .begin
-            .or(job.eligible)
-            .filter(|since| job.hold != Hold::None || *since == at && job.submit < at);
+        // Only a new hold clears the begin time, and only one that has passed. In Slurm, a suspended
+        // job already has the priority of a held one.
+        let was_held = job.hold != Hold::None || is_current && job.gives_cpus_away();
+        let begin = effective.begin.or(job.eligible);
+        let while_held = begin.filter(|since| was_held || *since == at && job.submit < at);
         let priority = effective.priority.take().filter(|change| match change {
             PriorityChange::Set(new) => *new != PriorityCalculator::new(self, at).priority(job),
             PriorityChange::Hold { .. } => by.privileged || !job.gives_cpus_away(),

@@ -189,7 +189,7 @@ impl Cluster {
     }
 
     /// Whether a job has been requeued after the deletion of its association.
-    pub(super) fn has_lost_association(&self, job: &Job) -> bool {
+    pub(crate) fn has_lost_association(&self, job: &Job) -> bool {
         let applies =
             job.restarts > 0 && self.has_storage() && self.settings.accounting.is_current();
         applies && self.version() >= CLUSTER_VERSION_DETAILS && self.association_of(job).is_none()

@@ -75,6 +75,17 @@ _CASES = {
         ),
         (("TIMEOUT", "RUNNING"), ("TimeLimit=", "Nice="), ("=90", "=40")),
     ),
+    "minutes-after-earlier-end": _Case(
+        (
+            _Step("alice: sbatch", _queue(_job(_RUNS))),
+            _Step(
+                "alice: scontrol update JobId=J1 EndTime=now+4minutes",
+                _queue(_job(f"{_RUNS} EndTime=08:05"), sshare=_MINUTES + "90"),
+                _queue(_job(f"{_RUNS} EndTime=08:05"), sshare=_MINUTES + "50"),
+            ),
+        ),
+        (("08:05", "08:50"), ("J1 EndTime=", "J1 Nice="), ("=90", "=40")),
+    ),
     "limit-of-zero-minutes": _Case(
         (
             _qos("MaxWall=0"),

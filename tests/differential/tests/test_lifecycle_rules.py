@@ -423,7 +423,7 @@ _CASES = {
         "root: reconfigure",
         "node/n1 State=MIXED+POWERING_UP",
         "node/n1 State=MIXED+POWERING_UP+NOT_RESPONDING",
-        (("reconfigure", "wait 1"), ("+POWERING_UP", ""), ("MIXED", "DOWN")),
+        (("reconfigure", "wait 1"), ("+POWERING_UP", "")),
     ),
     "earlier-power-down": _Case(
         "",
@@ -533,6 +533,13 @@ _CASES = {
         "job/J1 NodeList=n1 JobState=COMPLETING",
         "job/J1 NodeList=n1 JobState=TIMEOUT",
         (("boot n1", "boot n2"), ("COMPLETING", "FAILED"), ("TIMEOUT", "RUNNING")),
+    ),
+    "launch-to-booting-node": _Case(
+        "job/J1 JobState=PENDING",
+        "root: boot n1",
+        "sacct/J1#2 State=NODE_FAIL FailedNode=",
+        "sacct/J1#2 State=NODE_FAIL FailedNode=n1",
+        (("boot n1", "boot n2"), ("PENDING", "RUNNING")),
     ),
     "reboot-of-cloud-node": _Case(
         "",

@@ -536,14 +536,23 @@ async fn signal_part<E: Env>(daemon: &NodeDaemon<E>, part: &Part, signal: u16) -
     }
     match container.signal(i32::from(signal)).await {
         Ok(true) => Errno::SLURM_SUCCESS,
+        Ok(false) if attempts::has(daemon, &part.dir.end()).await => Errno::SLURM_SUCCESS,
+        // Only the task epilogs are left.
+        Ok(false) if signal != SIGKILL && Box::pin(has_started_tasks(daemon, part)).await => {
+            Errno::ESLURMD_STEP_NOTRUNNING
+        }
         // The tasks are about to start or have just exited; the caller retries to find out.
-        Ok(false) if !attempts::has(daemon, &part.dir.end()).await => TRY_AGAIN,
-        Ok(false) => Errno::SLURM_SUCCESS,
+        Ok(false) => TRY_AGAIN,
         Err(error) => {
             tracing::warn!("could not signal a step: {error}");
             Errno::ESLURMD_KILL_TASK_FAILED
         }
     }
+}
+
+async fn has_started_tasks<E: Env>(daemon: &NodeDaemon<E>, part: &Part) -> bool {
+    let answer = stepd_client::tasks(daemon.env(), &part.dir.socket()).await;
+    answer.is_ok_and(|answer| !answer.tasks.is_empty())
 }
 
 /// The containers of the steps that [`interrupt`] is busy with.

@@ -161,11 +161,13 @@ impl Cluster {
                 self.kill(cx, leader, by, SIGKILL, *flags)
             }
             TaskAct::Kill { signal, flags } => {
-                let running: Vec<JobId> = members
-                    .into_iter()
-                    .filter(|id| self.jobs[id].base == JobBase::Running || *id == leader)
-                    .collect();
-                self.for_each(&running, |cluster, id| cluster.kill(cx, id, by, *signal, *flags))
+                // A component that has ended makes the reply an error (`het_job_signal`).
+                let is_current = self.version() >= CLUSTER_VERSION_DETAILS;
+                let counts =
+                    |base: JobBase| base == JobBase::Running || is_current && base.is_terminal();
+                let mut members = members;
+                members.retain(|id| counts(self.jobs[id].base) || *id == leader);
+                self.for_each(&members, |cluster, id| cluster.kill(cx, id, by, *signal, *flags))
             }
             TaskAct::Requeue(flags) => self.requeue_het(cx, leader, &members, *flags),
         }

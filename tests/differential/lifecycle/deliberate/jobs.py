@@ -65,6 +65,16 @@ def _is_order_to_booting_node(at: Moment, found: Difference) -> bool:
     return bool(is_waiting) and flurm["JobState"] not in ACTIVE
 
 
+def _is_launch_to_booting_node(at: Moment, found: Difference) -> bool:
+    """Both have requeued the job: Slurm for the failed launch, FLURM for the node's boot."""
+    slurm, flurm = at.after.of("sacct", found.record)
+    was_pending = (
+        at.before.of("job", found.record.partition("#")[0])[0].get("JobState") == "PENDING"
+    )
+    is_booted = at.runs(f": boot {flurm.get('FailedNode')}$") and not slurm.get("FailedNode")
+    return was_pending and bool(is_booted) and slurm["State"] == flurm["State"]
+
+
 def _is_reboot_of_cloud_node(at: Moment, found: Difference) -> bool:
     slurm, flurm = at.after.of("job", found.record)
     has_cloud = any("CLOUD" in flags(at.after.of("node", it)[0]) for it in nodes(slurm))
@@ -108,7 +118,9 @@ def _is_component_without_leader(at: Moment, found: Difference) -> bool:
 def _is_launch_while_suspended(at: Moment, found: Difference) -> bool:
     is_new = not at.before.of("process", found.record)[0]
     is_suspended = at.after.of("job", job_in(found.record))[0].get("JobState") == "SUSPENDED"
-    return is_new and is_suspended and (found.expected, found.actual) == ("running", "stopped")
+    slurm, flurm = (it.get("state") for it in at.after.of("process", found.record))
+    # Slurm can also stop some of the tasks, before or after they have started their program.
+    return is_new and is_suspended and slurm in (None, "running", "stopped") and flurm == "stopped"
 
 
 def _is_suspended_after_shrinking(at: Moment, found: Difference) -> bool:
@@ -418,6 +430,13 @@ RULES = (
         ends=True,
     ),
     Rule(
+        "launch-to-booting-node",
+        "A launch or termination does not reach a node that is booting",
+        r"sacct\.FailedNode",
+        _is_launch_to_booting_node,
+        ends=True,
+    ),
+    Rule(
         "reboot-of-cloud-node",
         "`--reboot` for a job with a cloud node that is up",
         r"job\.JobState",
@@ -453,7 +472,7 @@ RULES = (
     Rule(
         "launch-while-suspended",
         "A script or step that has waited for `Prolog` starts while its job is suspended",
-        r"process\.state",
+        r"process\.(state|signals|exists)",
         _is_launch_while_suspended,
         ends=True,
     ),

@@ -123,7 +123,10 @@ def _is_restart_during_boot(at: Moment, found: Difference) -> bool:
     is_late = was_booting and bool(is_forgotten) and "DOWN" in flurm
     is_lost = has_restarted and slurm.isdisjoint({"NOT_RESPONDING", "DOWN"})
     is_unvalidated = is_same_boot and flurm - slurm == {"INVALID_REG"} and has_restarted
-    return is_unvalidated or (is_lost and (is_same_boot or is_late))
+    is_silent = (
+        is_same_boot and flurm - slurm == {"NOT_RESPONDING"} and slurm < flurm and has_restarted
+    )
+    return is_unvalidated or is_silent or (is_lost and (is_same_boot or is_late))
 
 
 def _is_earlier_power_down(at: Moment, found: Difference) -> bool:

@@ -234,7 +234,9 @@ def _skipped_array_task(at: Moment) -> set[str]:
 def _counted_node_of_other_kind(at: Moment) -> set[str]:
     def is_counted(started: Record) -> bool:
         return any(
-            all(record[key] == started[key] for key in ("JobState", "UserId", "NodeList"))
+            record["JobState"] in ("RUNNING", "SUSPENDED")
+            and record["NodeList"] == started["NodeList"]
+            and any(record[key] == started[key] for key in ("UserId", "Account", "QOS"))
             for record in at.slurm.jobs.values()
         )
 
@@ -369,6 +371,16 @@ def _cut_below_run_time(at: Moment) -> set[str]:
     return {EVERY_RECORD} if is_cut else set()
 
 
+def _end_brought_forward(at: Moment) -> set[str]:
+    jobs = at.updated_jobs("EndTime")
+    is_earlier = any(job.slurm["EndTime"] < job.before.get("EndTime", "") for job in jobs)
+    return {EVERY_RECORD} if is_earlier else set()
+
+
+def _has_fewer_running_minutes(found: Difference) -> bool:
+    return _has_more_running_minutes(found._replace(expected=found.actual, actual=found.expected))
+
+
 def _has_more_running_minutes(found: Difference) -> bool:
     is_count = _matching(r"sshare\.TRESRunMins\..*", r"\d+", r"\d+")
     return is_count(found) and int(found.expected) < int(found.actual)
@@ -376,12 +388,12 @@ def _has_more_running_minutes(found: Difference) -> bool:
 
 def _limit_of_zero_minutes(at: Moment) -> set[str]:
     return {
-        job.submission
-        for job in at.jobs()
+        submission(name)
+        for name, job in at.flurm.jobs.items()
         if at.has_run(r"sacctmgr .* MaxWall=0\b")
-        and not job.before
+        and name not in at.flurm.before
         and at.runs(r": sbatch(?!.* -t\d)")
-        and "MaxWallDuration" in job.flurm["Reason"]
+        and "MaxWallDuration" in job["Reason"]
     }
 
 
@@ -492,10 +504,17 @@ RULES = (
         _has_more_running_minutes,
     ),
     Rule(
+        "minutes-after-earlier-end",
+        "Running minutes after `EndTime=`, a `TimeLimit=` that has passed, a resize"
+        " or a new `UsageFactor`",
+        _end_brought_forward,
+        _has_fewer_running_minutes,
+    ),
+    Rule(
         "limit-of-zero-minutes",
         "A job without a time limit of its own, under a limit of zero minutes",
         _limit_of_zero_minutes,
-        _matching(r"job\.(JobState|Reason|TimeLimit)"),
+        _matching(r"job\.(exists|JobState|Reason|TimeLimit)"),
         ends=True,
     ),
     Rule(

@@ -215,7 +215,11 @@ impl ViewContext<'_> {
             num_tasks: step.tasks(),
             task_dist: spec.distribution,
             time_limit: spec.time_limit.map_or(INFINITE, crate::view::context::limit),
-            state: RUNNING,
+            // The end of a job sets the flag on all its steps.
+            state: match step.timed_out && job.base == JobBase::Running {
+                true => JobBase::Timeout.number(),
+                false => RUNNING,
+            },
             srun_pid: spec.srun_pid,
             start_time: unix(Some(step.start)),
             run_time: {

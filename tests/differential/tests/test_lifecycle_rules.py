@@ -541,6 +541,21 @@ _CASES = {
         "sacct/J1#2 State=NODE_FAIL FailedNode=n1",
         (("boot n1", "boot n2"), ("PENDING", "RUNNING")),
     ),
+    "cancelled-pending-component": _Case(
+        "job/id(J1+1) JobState=PENDING",
+        "bob: scancel --ctld J1+1",
+        "job/id(J1+1) JobState=CANCELLED",
+        "job/id(J1+1) JobState=PENDING",
+        ((" --ctld", ""), ("PENDING", "RUNNING")),
+    ),
+    "status-of-hung-up-salloc": _Case(
+        "",
+        "bob: kill J1 HUP",
+        "job/J1 JobState=COMPLETED ExitCode=0:0",
+        "job/J1 JobState=FAILED ExitCode=0:1",
+        (("HUP", "TERM"), ("salloc", "srun"), ("0:1", "0:9")),
+        "salloc",
+    ),
     "reboot-of-cloud-node": _Case(
         "",
         "root: wait 1",

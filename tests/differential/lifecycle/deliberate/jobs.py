@@ -18,7 +18,8 @@ def _is_job_on_booted_node(at: Moment, found: Difference) -> bool:
 
     def has_lost_node(job: Record) -> bool:
         is_requeued = restarts(job) > restarts(before)
-        return job["JobState"] == "NODE_FAIL" or is_requeued or booted[1] not in nodes(job)
+        has_failed = job["JobState"] == "NODE_FAIL" or job.get("FailedNode") == booted[1]
+        return has_failed or is_requeued or booted[1] not in nodes(job)
 
     return has_lost_node(flurm) and not has_lost_node(slurm)
 
@@ -106,6 +107,13 @@ def _is_purged_component(at: Moment, found: Difference) -> bool:
     has_ended = not found.actual.startswith(("PENDING", *ACTIVE))
     is_purged = "+" in found.record and found.expected == ABSENT and has_ended
     return is_purged and leader.get("JobState") in ACTIVE
+
+
+def _is_cancelled_pending_component(at: Moment, found: Difference) -> bool:
+    states = [it.get("JobState") for it in at.after.of("job", found.record)]
+    was_pending = at.before.of("job", found.record)[0].get("JobState") == "PENDING"
+    is_named = at.runs(rf"scancel .*--ctld {job_in(found.record)}\+1$") and "+" in found.record
+    return bool(is_named) and was_pending and states == ["CANCELLED", "PENDING"]
 
 
 def _is_component_without_leader(at: Moment, found: Difference) -> bool:
@@ -461,6 +469,13 @@ RULES = (
         "A later component of a heterogeneous job ends before the first",
         r"job\.exists",
         _is_purged_component,
+    ),
+    Rule(
+        "cancelled-pending-component",
+        "`scancel --ctld` with a filter that matches one later component of a pending hetjob",
+        r"job\.JobState",
+        _is_cancelled_pending_component,
+        ends=True,
     ),
     Rule(
         "component-without-leader",

@@ -63,6 +63,14 @@ def _is_step_of_hung_up_salloc(at: Moment, found: Difference) -> bool:
     return bool(is_hung_up) and is_of_salloc and {found.expected, found.actual} == {"137", "143"}
 
 
+def _is_status_of_hung_up_salloc(at: Moment, found: Difference) -> bool:
+    states = {found.expected.split()[0], found.actual.split()[0]}
+    codes = {job.get("ExitCode") for job in at.after.of("job", found.record)}
+    is_of_salloc = at.submission(found.record).split()[1] == "salloc"
+    is_hung_up = is_of_salloc and at.runs(f"kill {found.record} HUP")
+    return bool(is_hung_up) and states == {"COMPLETED", "FAILED"} and codes == {"0:0", "0:1"}
+
+
 def _is_revocation_notice(at: Moment, found: Difference) -> bool:
     was_pending = at.before.of("job", found.record)[0].get("JobState") == "PENDING"
     lines = set(found.expected.splitlines()) ^ set(found.actual.splitlines())
@@ -181,6 +189,13 @@ RULES = (
         "The steps of a salloc that is hung up",
         r"srun\.status",
         _is_step_of_hung_up_salloc,
+        ends=True,
+    ),
+    Rule(
+        "status-of-hung-up-salloc",
+        "The job of a salloc that is hung up",
+        r"job\.JobState",
+        _is_status_of_hung_up_salloc,
         ends=True,
     ),
     Rule(

@@ -81,9 +81,10 @@ impl Record {
         if let Self::Job(job) | Self::DetailedJob(job, _) = self { Some(job) } else { None }
     }
 
-    /// The stored size.
+    /// The stored size, without the fields of cluster versions after 26. An outbox adds it at one
+    /// version and can subtract it at a later one.
     pub fn bytes(&self) -> u64 {
-        codec::encoded_len(self) as u64
+        codec::in_version(26, || codec::encoded_len(self)) as u64
     }
 
     /// The order in which a full outbox discards records, lowest first; `None` for never.

@@ -98,6 +98,20 @@ fn end_step(fixture: &mut Fixture, job: JobId, step: u32) {
 }
 
 #[test]
+fn a_backlog_from_an_earlier_cluster_version_can_be_trimmed() {
+    for version in CLUSTER_VERSION_LIMITS..crate::FORMAT_VERSION {
+        let mut fixture = Fixture::at(version, 2);
+        configure(&mut fixture, |_| {});
+        let (job, step) = job_with_step(&mut fixture);
+        end_step(&mut fixture, job, step);
+        fixture.finalize(crate::FORMAT_VERSION);
+        assert!(!jobs(&take(&mut fixture)).is_empty());
+        let outbox = fixture.cluster.outbox(Queue::Accounting);
+        assert_eq!((outbox.backlog(), outbox.bytes), (0, 0), "{version}");
+    }
+}
+
+#[test]
 fn the_end_of_a_killed_step_names_the_sender() {
     let mut fixture = fixture_with(|_| {});
     let (job, step) = job_with_step(&mut fixture);

@@ -15,7 +15,7 @@ from ..sequences.session import database_template
 from ..session import SANDBOX, SandboxError, directories
 
 # Raise this when a change in the sandbox changes transcripts.
-VERSION = 5
+VERSION = 6
 
 _SANDBOXES_BY_CPU = Counter(dict.fromkeys(os.sched_getaffinity(0), 0))
 _CHOOSING_CPU = threading.Lock()

@@ -15,11 +15,20 @@ from .clock import Clock
 from .daemons import Daemons
 from .runner import Runner
 
+# Clients put their limits into the job's environment, and these defaults vary with the machine.
+_LIMITS = {
+    resource.RLIMIT_CORE: 0,
+    resource.RLIMIT_MEMLOCK: 64 << 10,
+    resource.RLIMIT_NOFILE: OPEN_FILES,
+    resource.RLIMIT_NPROC: 4096,
+    resource.RLIMIT_STACK: 8 << 20,
+}
+
 
 def main() -> None:
     sequence, side, side_root, shared, template, cpu = pickle.load(sys.stdin.buffer)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, OPEN_FILES))
-    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    for kind, limit in _LIMITS.items():
+        resource.setrlimit(kind, (limit, limit))
     os.setgroups([])
     # An actor can preempt the sender of a signal only on the same CPU.
     os.sched_setaffinity(0, {cpu})

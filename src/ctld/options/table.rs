@@ -112,8 +112,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "allocations only, with `PrologFlags=X11`; refused: X11 forwarding not available",
         "contain::x11_is_forwarded_to_the_srun_host";
     "exclusive" ["shared"] Honoured,
-        "whole nodes; `=user`; `=mcs` with an `MCSPlugin`; `=topo` has no effect if all nodes are on one \
-         switch, and is refused otherwise: Requested operation not supported on this system",
+        "whole nodes; `=user`; `=mcs` with an `MCSPlugin`; `=topo` with a [topology](../guide/topology.md#blocks)",
         "constraints::an_exclusive_job_has_its_node_to_itself",
         "constraints::exclusive_user_keeps_other_users_off", "sharing::mcs_labels_by_user";
     "oversubscribe" ["shared"] Honoured, "in partitions with `OverSubscribe=YES`",
@@ -293,7 +292,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "with accounting or `associations.conf`, else only recorded; refused: Invalid qos specification",
         "accounts::submit_needs_an_allowed_account_and_qos";
     "requeue" "no-requeue" ["requeue" "bitflags"] Honoured,
-        "[`=expedite`](../guide/node-failures.md#expedited-requeue) needs `enable_expedited_requeue`",
+        "[`=expedite`](../guide/training-jobs.md#expedited-requeue) needs `enable_expedited_requeue`",
         "nodes::a_job_of_a_node_set_down_is_requeued_and_runs_elsewhere",
         "administration::no_requeue_job_fails_with_its_node";
     "reservation" ["reservation"] Honoured,

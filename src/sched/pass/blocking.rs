@@ -94,11 +94,12 @@ impl<'a> Pass<'a> {
             }
             reason => reason == Reason::RequiredNodeNotAvailable,
         };
-        // The main scheduler skips a hetjob, which therefore keeps the result of that test.
+        // The main scheduler stops at a hetjob, which therefore keeps the result of that test.
         if job.het.is_some() && self.backfill.is_some() && matches!(lack, Lack::Nodes(_)) {
             let reason =
                 if was_unavailable { Reason::RequiredNodeNotAvailable } else { Reason::Resources };
-            return self.set_reason(job, reason, text());
+            self.set_reason(job, reason, text());
+            return self.block(job, partition);
         }
         if self.blocking.blocks(job, partition) {
             if was_unavailable {
@@ -110,12 +111,14 @@ impl<'a> Pass<'a> {
         if was_unavailable && self.required(demand, &remaining).len() < demand.required.len() {
             return self.set_reason(job, Reason::RequiredNodeNotAvailable, text());
         }
-        if remaining.len() < demand.required.len().max(job.spec.size.nodes_min as usize) {
+        let nodes_min = demand.required.len().max(job.spec.size.nodes_min as usize);
+        if remaining.len() < nodes_min && job.het.is_none() {
             return self.wait_for_nodes(job, partition, text());
         }
         let allowed = within(&self.nodes, bounds, &remaining);
         let is_unavailable = match lack {
             Lack::Licenses => self.required(demand, &allowed).len() < demand.required.len(),
+            Lack::FreeResources if job.het.is_some() => false,
             Lack::FreeResources if remaining.len() == self.usable(partition).len() => false,
             Lack::FreeResources | Lack::Nodes(_) => self.lacks_nodes(job, demand, &allowed),
         };

@@ -55,6 +55,10 @@ impl<'a> Pass<'a> {
                 };
                 before_reservation().or(found.filter(|_| is_tried()))
             }
+            // A job joins the queue, where access lists apply, once its reservation has begun.
+            found @ Some(Reason::QosNotAllowed | Reason::AccountNotAllowed) => {
+                before_reservation().or(found)
+            }
             found => found.or_else(before_reservation),
         };
         if reason == Some(Reason::Reservation) && self.outlasts_reservation(job) {
@@ -98,7 +102,12 @@ impl<'a> Pass<'a> {
     }
 
     /// Access lists are checked when a job is tried, after its limits on jobs and wall time.
-    fn explain_ineligible(&mut self, job: &JobView, partition: &PartitionView, reason: Reason) {
+    fn explain_ineligible(
+        &mut self,
+        job: &'a JobView,
+        partition: &'a PartitionView,
+        reason: Reason,
+    ) {
         let is_behind = || self.blocking.blocks(job, partition);
         let limit = || {
             let limits =
@@ -114,6 +123,17 @@ impl<'a> Pass<'a> {
         match tried {
             Some(reason) => self.explain_limit(job, reason),
             None => self.explain(job, reason, String::new()),
+        }
+        // Such an attempt also withholds the nodes of `--nodelist`.
+        if tried == Some(Reason::QosNotAllowed)
+            && !job.spec.nodes_required.is_empty()
+            && self.hints.is_none()
+            && self.backfill.is_some()
+            && self.is_tried(job, partition)
+            && let demands @ [_, ..] = &self.demands(job, partition)[..]
+            && let Ok(bounds) = &self.bounds(job, partition)
+        {
+            self.withhold_required(NodeRequest { job, partition, demands, bounds });
         }
     }
 

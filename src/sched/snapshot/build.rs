@@ -278,7 +278,7 @@ pub(super) fn add_leaves(
                 job: job.id,
                 at,
                 node,
-                cpus: aside.left_by(job, share),
+                cpus: if job.gives_cpus_away() { 0 } else { aside.left_by(job, share) },
                 memory_mb: share.memory_mb,
                 whole_node: closes_node(cluster, share),
                 shared: share.is_shared(),
@@ -338,7 +338,9 @@ pub(crate) fn leaves_at(
     let ends = match share.state {
         NodeAllocationState::Ending { .. } => now,
         // The resume time is unknown, so this is a lower bound.
-        NodeAllocationState::Held if job.stands_aside() => now + time_left(job)?,
+        NodeAllocationState::Held if job.base == flurm_model::JobBase::Suspended => {
+            now + time_left(job)?
+        }
         // No limit is enforced while nodes boot or with `OverTimeLimit=UNLIMITED`, but the jobs
         // that wait for this one still need a booking.
         NodeAllocationState::Held | NodeAllocationState::Freed => {

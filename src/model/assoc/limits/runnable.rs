@@ -13,6 +13,7 @@ use super::bounds::Kind::{
 use super::bounds::{Bound, Scope, Stage};
 use super::held::Held;
 use super::{LimitUsage, LimitViolation};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::shape::request::gres_requests;
 use crate::{
     Amounts, JobSpec, Limit, NodeName, PartitionName, Placement, Reason, annotation, enforce,
@@ -264,6 +265,12 @@ impl<'l> JobLimits<'l> {
                 (Some(usage.used_s(bound) / 60), wall().min(bound.limit))
             }
             GrpWall => (Some(usage.used_s(bound) / 60), wall()),
+            Wall if self.spec.requests.has::<annotation::ImposedTime>()
+                && bound.limit > 0
+                && cluster.version() >= CLUSTER_VERSION_DETAILS =>
+            {
+                return None;
+            }
             Wall => (None, wall()),
             GrpMins | GrpRunMins | RunMinsPerAccount if is_free() => (Some(0), tres_minutes()),
             GrpMins => {

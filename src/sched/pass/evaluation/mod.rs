@@ -85,8 +85,9 @@ impl Evaluator<'_, '_> {
         let (array, reason, is_short) = (first.array(), first.reason, first.is_short_of_nodes);
         let own = &mut self.jobs[entry.job];
         if own.array() == array && !own.is_held {
-            // The description is that of the record from which both tasks come.
-            own.is_short_of_nodes = own.reason == reason && (own.is_short_of_nodes || is_short);
+            // Until it is requeued, a task has the description of the record from which both come.
+            let inherits = is_short && own.job.restarts == 0;
+            own.is_short_of_nodes = own.reason == reason && (own.is_short_of_nodes || inherits);
             own.reason = reason;
         }
     }

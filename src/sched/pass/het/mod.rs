@@ -171,7 +171,13 @@ impl<'a> Pass<'a> {
         for one in members.iter().filter(|one| one.id != infeasible.id) {
             self.backfill.iter_mut().for_each(|backfill| backfill.give_back(one.id));
             self.blocked.retain(|_, first| *first != one.id);
-            self.set_reason(one, Reason::Resources, String::new());
+            let mut partitions = self.partitions_of(one).into_iter();
+            let nodes_min = one.spec.size.nodes_min as usize;
+            let reason = match partitions.all(|it| self.usable(it).len() < nodes_min) {
+                true if one.reason != Reason::Resources => Reason::RequiredNodeNotAvailable,
+                true | false => Reason::Resources,
+            };
+            self.set_reason(one, reason, String::new());
         }
     }
 

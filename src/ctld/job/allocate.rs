@@ -127,11 +127,15 @@ impl ViewContext<'_> {
     /// The error that the client of a pending job prints.
     fn waiting_errno(&self, job: &Job) -> WireErrno {
         let lacks_nodes = match job.reason {
-            Reason::Dependency | Reason::BeginTime => self.lacks_usable_nodes(job),
+            Reason::Dependency | Reason::DependencyNeverSatisfied | Reason::BeginTime => {
+                self.lacks_usable_nodes(job)
+            }
             _ => self.estimates.is_some_and(|it| it.is_short_of_nodes(job.id)),
         };
         match lacks_nodes && !self.needs_busy_node(job) {
             true => WireErrno::ESLURM_NODE_NOT_AVAIL,
+            // The test of a new job does not look at `MaxTime`.
+            false if job.reason == Reason::PartitionTimeLimit => WireErrno::SLURM_SUCCESS,
             false => pending_errno(job.reason),
         }
     }
@@ -212,9 +216,10 @@ pub fn immediate_refusal(reason: Reason) -> Message {
         | Reason::Dependency
         | Reason::DependencyNeverSatisfied
         | Reason::Reservation => WireErrno::ESLURM_DEPENDENCY,
-        Reason::PartitionConfig | Reason::PartitionNodeLimit => {
-            WireErrno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE
-        }
+        Reason::PartitionConfig
+        | Reason::PartitionNodeLimit
+        | Reason::QosNotAllowed
+        | Reason::AccountNotAllowed => WireErrno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE,
         Reason::PartitionDown => WireErrno::ESLURM_PARTITION_DOWN,
         Reason::RequiredNodeNotAvailable => WireErrno::ESLURM_NODE_NOT_AVAIL,
         Reason::Licenses => WireErrno::ESLURM_LICENSES_UNAVAILABLE,

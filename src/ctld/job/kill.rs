@@ -152,7 +152,7 @@ pub(crate) fn kill_jobs(rpc: Rpc<'_>, kill: &KillJobs) -> Result<Decision, Refus
     let (pending, others): (Vec<&Job>, Vec<&Job>) =
         mine.filter(allowed).partition(|job| job.base == JobBase::Pending);
     // Pending jobs go first, or they would start on the nodes that the others free.
-    for (id, found) in targets(&[pending, others].concat()) {
+    for (id, found) in targets(&[pending, others].concat(), kill.signal) {
         ids.push(id);
         commands.push(Box::new(found.command(now, by, act()).0));
     }
@@ -233,13 +233,19 @@ fn error_text(errno: u32) -> Option<&'static str> {
 }
 
 /// The target for each job, except for hetjob components that signalling their leader covers.
-fn targets(jobs: &[&Job]) -> impl Iterator<Item = (JobId, Found)> {
+/// A pending array task refuses other signals than SIGKILL, and its error names the task.
+fn targets(jobs: &[&Job], signal: u16) -> impl Iterator<Item = (JobId, Found)> {
     let chosen: BTreeSet<JobId> =
         jobs.iter().filter(|job| job.het.is_some()).map(|job| job.id).collect();
     jobs.iter().filter_map(move |job| match &job.het {
         Some(het) if job.is_led() && chosen.contains(&het.leader) => None,
         Some(_) if !job.is_led() => Some((job.id, Found::Het(job.id))),
-        _ => Some((job.id, Found::Job(job.id))),
+        _ => match job.array.as_ref().and_then(|array| Some((array.job, array.task?))) {
+            Some((array, task)) if signal != SIGKILL && job.base == JobBase::Pending => {
+                Some((array, Found::Tasks(array, Some([task].into_iter().collect()))))
+            }
+            _ => Some((job.id, Found::Job(job.id))),
+        },
     })
 }
 
@@ -270,17 +276,29 @@ pub fn committed_many(gather: &Gather, replies: &[Reply]) -> Message {
             (jobs, &refused[..])
         }
     };
-    let outcome = |(job, error_code): (JobId, u32)| KilledJob {
+    let outcome = |(job, error_code): (JobId, u32), task: Option<u32>| KilledJob {
         error_code,
         error_msg: error_text(error_code).map(str::to_owned),
-        id: SelectedStep { step_id: StepId::job(job.0), ..SelectedStep::default() },
+        id: SelectedStep {
+            step_id: StepId::job(job.0),
+            array_task_id: task.unwrap_or(NO_VAL),
+            ..SelectedStep::default()
+        },
         real_job_id: if error_code == Errno::InvalidJobId.number() { NO_VAL } else { job.0 },
         sibling_name: None,
     };
     let updates = replies.len().saturating_sub(jobs.len());
-    let results = jobs.iter().copied().zip(replies[updates..].iter().map(errno));
+    let results = jobs.iter().zip(&replies[updates..]);
+    let results = results.map(|(job, reply)| outcome((*job, errno(reply)), only_task(reply)));
     let is_quiet = matches!(gather, Gather::KillErrors { .. });
-    let results = results.filter(|(_, errno)| *errno != 0 || !is_quiet);
-    let jobs = results.chain(refused.iter().copied()).map(outcome).collect();
+    let results = results.filter(|job| job.error_code != 0 || !is_quiet);
+    let jobs = results.chain(refused.iter().map(|job| outcome(*job, None))).collect();
     Message::ResponseKillJobs(KillJobsResponse { jobs })
+}
+
+/// The array task that a reply is for, if it is for exactly one.
+fn only_task(reply: &Reply) -> Option<u32> {
+    let Reply::Tasks { outcomes, .. } = reply else { return None };
+    let [outcome] = &outcomes[..] else { return None };
+    outcome.tasks.last().filter(|_| outcome.tasks.count() == 1)
 }

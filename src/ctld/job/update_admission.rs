@@ -93,6 +93,10 @@ pub(crate) fn warning(rpc: Rpc<'_>, found: &Found, changes: &JobChanges) -> Opti
         spec.size.cpus_min = spec.size.cpus_min.min(job.spec.size.cpus_min);
     }
 
+    if let Some(tasks) = changes.tasks.filter(|_| changes.cpus.is_none()) {
+        // It counts one CPU for each task, whatever `CPUsPerTask` is.
+        spec.size.cpus_min = spec.size.cpus_min.min(tasks.max(job.spec.size.cpus_min));
+    }
     // Sorting a new list leaves the job in its last partition.
     let tier = |name: &&flurm_model::PartitionName| {
         std::cmp::Reverse(cluster.partition(name).map(|it| it.conf.priority_tier))

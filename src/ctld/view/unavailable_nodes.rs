@@ -55,10 +55,11 @@ impl ViewContext<'_> {
         !required.all(Node::is_usable) || self.usable_nodes(job).take(needed).count() < needed
     }
 
-    /// Whether the job is exclusive and its partition has a busy node. Slurm then reports only that.
+    /// Whether the job's partition has a node that it cannot share. Slurm then reports only that.
     pub(crate) fn needs_busy_node(&self, job: &Job) -> bool {
-        job.spec.sharing == Some(Sharing::Exclusive)
-            && self.usable_nodes(job).any(|name| self.cluster.jobs_on(name).next().is_some())
+        let is_exclusive = job.spec.sharing == Some(Sharing::Exclusive);
+        let mut uses = self.usable_nodes(job).map(|name| self.cluster.node_use(name));
+        uses.any(|used| used.whole_node_jobs + used.ending > 0 || is_exclusive && used.jobs > 0)
     }
 
     /// The reply to an `--immediate` allocation that is still pending.

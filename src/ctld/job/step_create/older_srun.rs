@@ -63,6 +63,7 @@ pub(super) fn with_implied_cpus(cluster: &Cluster, job: &Job, spec: &StepSpec) -
         true => !own.is_empty() && is_known,
         false => own.is_empty() && inherits(cluster, job, spec),
     };
+    let each = submitted.filter(|_| !is_known).unwrap_or(each);
     if !spec.has(step_flags::OVERCOMMIT) {
         implied.flags &= !step_flags::WHOLE;
         implied.cpus = spec.tasks.saturating_mul(each.into());

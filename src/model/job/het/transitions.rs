@@ -161,13 +161,16 @@ impl Cluster {
                 self.kill(cx, leader, by, SIGKILL, *flags)
             }
             TaskAct::Kill { signal, flags } => {
-                // A component that has ended makes the reply an error (`het_job_signal`).
+                // The reply has the last error, also that of an ended component (`het_job_signal`).
                 let is_current = self.version() >= CLUSTER_VERSION_DETAILS;
                 let counts =
                     |base: JobBase| base == JobBase::Running || is_current && base.is_terminal();
                 let mut members = members;
                 members.retain(|id| counts(self.jobs[id].base) || *id == leader);
-                self.for_each(&members, |cluster, id| cluster.kill(cx, id, by, *signal, *flags))
+                let kill = |id| self.kill(cx, id, by, *signal, *flags).err();
+                let mut refusals = Vec::from_iter(members.into_iter().filter_map(kill)).into_iter();
+                let refusal = if is_current { refusals.next_back() } else { refusals.next() };
+                refusal.map_or(Ok(Reply::Done), Err)
             }
             TaskAct::Requeue(flags) => self.requeue_het(cx, leader, &members, *flags),
         }

@@ -28,6 +28,10 @@ pub(crate) fn complete(rpc: Rpc<'_>, end: &StepComplete) -> Result<Decision, Ref
     let Rpc { caller, cluster, now, .. } = rpc;
     let step = end.step_id;
     let job = job_to_report(caller, cluster, step.job_id)?;
+    if job.end.is_some() && end.step_rc == flurm_wire::Errno::ESLURMD_CREDENTIAL_REVOKED.0 {
+        // The job's end has overtaken the launch. The step has no status, and ends with the cleanup.
+        return Ok(Decision::Reply(crate::request::code(0)));
+    }
     let attempt = if step.sluid == 0 { job.attempt } else { AttemptId(step.sluid) };
     let command = Command::StepPartEnded {
         at: now,

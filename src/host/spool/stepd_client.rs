@@ -79,7 +79,7 @@ pub(crate) async fn announce_termination<E: Env>(env: &E, socket: &Path, signal:
     }
 }
 
-/// Writes `text` to the batch script's stderr file.
+/// Writes `text` to the stderr of a batch script, or of a step on its first node.
 pub(crate) async fn notify<E: Env>(env: &E, socket: &Path, text: &str) -> Result<(), StepdError> {
     let exchange = async {
         let mut stream = open(env, socket, NOTIFY).await?;

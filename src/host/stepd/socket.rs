@@ -80,12 +80,11 @@ impl Script {
         }
     }
 
-    /// Writes `text` to the script's stderr file.
-    async fn write_text<E: Env>(&self, env: &E, text: &[u8]) {
+    /// Writes `line` to the script's stderr file.
+    async fn write_line<E: Env>(&self, env: &E, line: &str) {
         let spawn = self.0.lock().spawn.clone();
         if let Some(spawn) = spawn {
-            let line = user_message::error(env, &String::from_utf8_lossy(text)).await;
-            task_programs::write_last(env, &line, &spawn).await;
+            task_programs::write_last(env, line, &spawn).await;
         }
     }
 }
@@ -206,6 +205,7 @@ async fn serve<E: Env>(
 ) {
     let Handlers { bell: wake, links, termination, writer, script } = handlers;
     let (env, hub) = (setup.env(), links.as_ref().map(|links| &links.hub));
+    let step_stderr = || hub.filter(|hub| !hub.has_ended()).zip(writer.as_ref());
     let mut byte = [0];
     while let Ok(1) = stream.read(&mut byte).await {
         // No rule of this socket depends on the job's owner.
@@ -224,11 +224,10 @@ async fn serve<E: Env>(
         if byte == [TERMINATING] {
             let Ok(signal) = stream.read_u16().await else { return };
             termination.record(signal, env.clock().wall());
-            if let (Some(hub), Some(writer)) = (hub.filter(|hub| !hub.has_ended()), writer) {
-                let TerminationWriter { setup, entity, node, source } = writer;
-                if let Some(line) = termination.line(setup, entity, node).await {
-                    source.write_text(hub, &line).await;
-                }
+            if let Some((hub, TerminationWriter { setup, entity, node, source })) = step_stderr()
+                && let Some(line) = termination.line(setup, entity, node).await
+            {
+                source.write_text(hub, &line).await;
             }
             Box::pin(script.write_termination(setup, termination)).await;
             if stream.write_all(&[TERMINATING]).await.is_err() {
@@ -237,7 +236,11 @@ async fn serve<E: Env>(
         }
         if byte == [NOTIFY] {
             let Ok(text) = receive(&mut stream, BYTES_MAX).await else { return };
-            script.write_text(env, &text).await;
+            let line = user_message::error(env, &String::from_utf8_lossy(&text)).await;
+            match step_stderr() {
+                Some((hub, writer)) => writer.source.write_text(hub, &line).await,
+                None => script.write_line(env, &line).await,
+            }
             if stream.write_all(&[NOTIFY]).await.is_err() {
                 return;
             }

@@ -126,8 +126,12 @@ impl Cluster {
             Ending { exit_status, ..Ending::requeue(Reason::Cleaning) },
             hold,
         );
-        let Some(text) = hold else { return };
+        let failures = self.jobs[&id].launch_failures;
         for member in self.components(&self.jobs[&id]) {
+            if member != id && self.job(member).is_some() {
+                self.change_job(cx.at, member, |job, _| job.launch_failures = failures);
+            }
+            let Some(text) = hold else { continue };
             if self
                 .job(member)
                 .is_some_and(|it| it.base == JobBase::Pending && it.hold == Hold::None)

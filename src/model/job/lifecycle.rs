@@ -367,14 +367,24 @@ impl Cluster {
             return Reply::Done;
         }
         let ending = self.ending_of_status(end.status, end.out_of_memory);
-        self.change_job(cx.at, end.job, |job, _| job.launch_failures = 0);
+        let failures =
+            self.change_job(cx.at, end.job, |job, _| std::mem::take(&mut job.launch_failures));
         if self.exits_as_preempted(end.job) {
             self.finish_preemption(cx, end.job);
             return Reply::Done;
         }
         self.end_attempt(cx, end.job, ending);
         self.requeue_by_exit(cx, end);
+        self.keep_launch_failures(cx.at, end.job, failures);
         Reply::Done
+    }
+
+    /// Leaves the count in the `BatchFlag` of a job that does not run again.
+    fn keep_launch_failures(&mut self, at: Time, id: JobId, count: u16) {
+        let is_final = self.job(id).is_some_and(|job| job.base.is_terminal() && !job.is_cron());
+        if count > 0 && is_final && self.version() >= CLUSTER_VERSION_DETAILS {
+            self.change_job(at, id, |job, _| job.launch_failures = count);
+        }
     }
 
     fn is_requeued_by_exit(&self, job: &Job) -> bool {

@@ -53,10 +53,12 @@ impl Cluster {
                 return;
             }
             let is_new = matches!(node.base, NodeBase::Unknown | NodeBase::Future);
+            // The boot of a node that was powered down has cleared it.
+            let lacks_reason = node.base == NodeBase::Down && node.reason.is_empty();
             let is_accepted = is_new || node.base == NodeBase::Down && is_back;
             if was_rebooting || is_accepted && shortage.is_empty() {
                 return_to_service(at, node, uid);
-            } else if is_unexpected && shortage.is_empty() {
+            } else if (is_unexpected || lacks_reason) && shortage.is_empty() {
                 set_down_for_reboot(at, node, uid);
             }
             if !shortage.is_empty() {

@@ -12,6 +12,7 @@ use super::seen::{Seen, is_recorded};
 use super::steps::OpenStep;
 use super::tracker::{counts, fingerprint};
 use super::triggers::Update;
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
     Amounts, ArrayPart, Cluster, Digests, EndCause, Job, JobBase, JobEnd, JobFlags, JobKey,
     JobRecord, JobRequest, JobSpec, Reason, Record, TresCounts, store_flags,
@@ -358,7 +359,9 @@ impl Cluster {
 
     fn record_suspension(&mut self, id: JobId, at: Time) {
         let job = &self.jobs[&id];
-        let (suspended, at) = (job.base == JobBase::Suspended, job.suspend.unwrap_or(at));
+        let resized = job.resized.filter(|_| self.version() >= CLUSTER_VERSION_DETAILS);
+        let (suspended, at) =
+            (job.base == JobBase::Suspended, job.suspend.max(resized).unwrap_or(at));
         let tracked = self.tracker.jobs.get_mut(&id).expect("the job is tracked");
         if std::mem::replace(&mut tracked.suspended, suspended) != suspended {
             let key = tracked.key;

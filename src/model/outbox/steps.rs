@@ -268,7 +268,9 @@ impl Cluster {
         let is_lost = step != EXTERN_STEP && open.is_some_and(|open| open.nodes == 1);
         let lacks_report = open.is_some_and(|open| open.reported.len() < open.nodes as usize);
         let is_unreported = status == 0 && lacks_report && self.leaves_steps_unreported(id);
-        match self.lost_at(id).filter(|_| is_lost).or(is_unreported.then_some(at)) {
+        let lost = self.lost_at(id).filter(|_| is_lost);
+        let lost = lost.map(|_| self.unreported_end(at, &self.jobs[&id]));
+        match lost.or(is_unreported.then_some(at)) {
             Some(at) => self.close_step(at, id, step, Some(JobBase::Cancelled), NO_STATUS),
             None => self.close_step(at, id, step, None, status),
         }
@@ -285,6 +287,14 @@ impl Cluster {
             && lost_only_node(job)
             && is_own
             && !self.awaits_controller_epilog(job)
+            && !self.is_forced_off(job)
+    }
+
+    /// Whether a job has ended for `POWER_DOWN_FORCE` on a node that is not DOWN, and so still reports.
+    fn is_forced_off(&self, job: &crate::Job) -> bool {
+        let node = job.failed_node.as_ref().and_then(|name| self.node(name));
+        self.version() >= CLUSTER_VERSION_DETAILS
+            && node.is_some_and(|it| it.flags.has(crate::NodeFlags::POWER_DOWN) && !it.is_down())
     }
 
     /// Whether `EpilogSlurmctld` delays the end of the steps that no node has reported.
@@ -299,7 +309,8 @@ impl Cluster {
             return None;
         }
         let job = self.job(id).filter(|job| job.reason == crate::Reason::NodeDown)?;
-        let failed = job.failed_node.as_ref().filter(|_| job.programs.epilog.is_none())?;
+        let is_awaited = job.programs.epilog.is_some() || self.is_forced_off(job);
+        let failed = job.failed_node.as_ref().filter(|_| !is_awaited)?;
         let allocation = job.allocation.as_ref()?;
         // The node of another component may have failed instead.
         allocation.share(failed)?;
@@ -309,7 +320,8 @@ impl Cluster {
     /// When a step ends that no node has reported: at the cleanup, which does not wait for a failed node.
     fn unreported_end(&self, at: Time, job: &crate::Job) -> Time {
         let is_older = self.version() < CLUSTER_VERSION_DETAILS;
-        job.end.filter(|_| is_older || job.failed_node.is_some()).unwrap_or(at)
+        let has_failed = job.failed_node.is_some() && !job.has_ended_suspended();
+        job.end.filter(|_| is_older || has_failed).unwrap_or(at)
     }
 
     /// Whether the batch step of a job has been recorded as started, and not yet as ended.

@@ -30,6 +30,11 @@ impl Job {
         self.base == JobBase::Suspended && !self.stands_aside()
     }
 
+    /// Whether the attempt has ended without being resumed. Its end is then the time of its suspension.
+    pub fn has_ended_suspended(&self) -> bool {
+        self.end.is_some() && self.end == self.suspend
+    }
+
     /// Whether all its nodes have confirmed the latest suspend or resume order.
     pub fn is_told(&self) -> bool {
         self.suspension.as_ref().is_none_or(|last| last.untold.is_empty())

@@ -446,8 +446,13 @@ fn cause_of_end(cluster: &Cluster, job: &Job) -> Option<Message> {
         let text = SrunUserMsg { job: JobRef::job(job.id.0), msg: Some(prolog.to_string()) };
         return Some(Message::SrunUserMsg(text));
     }
-    let node = job.failed_node.as_ref().filter(|_| job.base == JobBase::NodeFail)?;
+    let node = reported_node(job).filter(|_| job.base == JobBase::NodeFail)?;
     Some(node_failure(StepId::job(job.id.0).with_sluid(job.attempt.0), node))
+}
+
+/// The node whose failure has ended a job, unless the job was suspended (`srun_node_fail`).
+fn reported_node(job: &Job) -> Option<&NodeName> {
+    job.failed_node.as_ref().filter(|_| !job.has_ended_suspended())
 }
 
 fn node_failure(step_id: StepId, node: &NodeName) -> Message {
@@ -469,7 +474,7 @@ pub(crate) fn notify_steps<E: Env>(order: &NodeOrder<'_, E>) {
             Some(node)
         } else {
             job.allocation.as_ref().filter(|all| all.batch_host() == node)?;
-            job.failed_node.as_ref().filter(|_| job.reason == Reason::NodeDown)
+            reported_node(job).filter(|_| job.reason == Reason::NodeDown)
         };
         let steps = view.cluster.steps_of(id)?;
         // The allocation's own client is notified of the end separately.

@@ -556,16 +556,17 @@ async fn clean_up<E: Env>(
             wait_for_stepd_start(&daemon, &part.dir).await;
         }
     }
-    if let Some(text) = ended.as_ref().and_then(|ended| ended.message.as_deref())
-        && let Err(error) =
-            Box::pin(stepd_client::notify(daemon.env(), &attempt.dir().socket(), text)).await
-    {
-        tracing::debug!(target: ATTEMPT, job = job.0, "no batch script took the message: {error}");
+    let message = ended.as_ref().and_then(|ended| ended.message.as_deref());
+    if let Some(text) = message.filter(|_| signal != signals::FAILURE) {
+        Box::pin(notify(&attempt, &attempt.dir(), text)).await;
     }
     // As in Slurm, a suspended job is killed at once: other jobs may have its CPUs.
     let is_suspended = ended.as_ref().is_some_and(|ended| ended.is_suspended);
     for part in parts.iter().filter(|_| !is_suspended || signal != signals::TERM) {
         stepd_client::announce_termination(daemon.env(), &part.dir.socket(), signal).await;
+        if let Some(text) = message.filter(|_| signal == signals::FAILURE && part.step.is_some()) {
+            Box::pin(notify(&attempt, &part.dir, &format!("*** REASON: {text} ***"))).await;
+        }
     }
     if !is_suspended {
         terminate_gracefully(&daemon, job, &parts, signal).await;
@@ -593,6 +594,13 @@ async fn clean_up<E: Env>(
     remove_dirs(&attempt).await;
     tracing::info!(target: ATTEMPT, job = job.0, "attempt {id} is cleaned up");
     Some(CleanedUp { job, attempt: id, return_code })
+}
+
+/// Adds a line to the output of the batch script or step in `dir`. Best effort.
+async fn notify<E: Env>(attempt: &Attempt<E>, dir: &AttemptDir, text: &str) {
+    if let Err(error) = stepd_client::notify(attempt.daemon.env(), &dir.socket(), text).await {
+        tracing::debug!(target: ATTEMPT, job = attempt.job.0, "could not deliver a message: {error}");
+    }
 }
 
 /// Returns once a part has no processes and no step daemon, and cannot get any.

@@ -304,7 +304,7 @@ pub(crate) async fn wait_until_finished<E: Env>(attempt: &Attempt<E>) -> bool {
 pub(crate) struct JobEnd {
     /// Its processes are stopped.
     pub is_suspended: bool,
-    /// A line for the batch script's output, from a FLURM controller.
+    /// The cause of the end for the job's output, from a FLURM controller.
     pub message: Option<String>,
     exit: JobExit,
     /// The job's current attributes, if a FLURM controller has sent them.

@@ -389,11 +389,17 @@ pub(crate) async fn signal<E: Env>(
     };
     let Some(attempt) = attempt else { return Errno::ESLURM_INVALID_JOB_ID };
     let attempt = daemon.attempt(job, attempt);
-    let mut sent = Errno::ESLURMD_STEP_NOTRUNNING;
+    let of_step = request.step_id.step_id != BATCH_STEP;
+    let revokes = matches!(request.signal, SIGKILL | signals::TIME_LIMIT) && of_step;
+    // The controllers complete a step for which a kill gets `ESLURMD_STEP_NOTRUNNING`.
+    let mut sent = match of_step && !revokes {
+        true => Errno::ESLURM_INVALID_JOB_ID,
+        false => Errno::ESLURMD_STEP_NOTRUNNING,
+    };
     for part in attempt.parts().await {
         // The extern step is never signalled; it ends with the job.
         let Some(step) = part.step.filter(|step| *step != EXTERN_STEP) else { continue };
-        if request.step_id.step_id != BATCH_STEP && !request.step_id.means(step) {
+        if of_step && !request.step_id.means(step) {
             continue;
         }
         if !owns(daemon, &part.dir, caller).await {
@@ -407,8 +413,6 @@ pub(crate) async fn signal<E: Env>(
             false => signal_part(daemon, &part, request.signal).await,
         };
     }
-    let revokes = matches!(request.signal, SIGKILL | signals::TIME_LIMIT)
-        && request.step_id.step_id != BATCH_STEP;
     if sent == Errno::ESLURMD_STEP_NOTRUNNING
         && revokes
         && daemon.setup().auth().is_slurm_user(caller.uid)

@@ -103,13 +103,13 @@ def records(step: Step) -> parse.Records:
         for view in ("scontrol", "sacct")
         for key, record in parse.records(view, _IN_REASON.sub("*", views.get(view, "")), "").items()
     }
-    seen: Counter[str] = Counter()
+    seen: Counter[tuple[str, str]] = Counter()
     for kind, name, record in json.loads(views.get("events", "[]")):
-        seen[name] += 1
+        seen[kind, name] += 1
         if "output" in record:  # Threads and tasks write their lines in any order.
             lines = (line for line in record["output"].splitlines() if not _NOISE.search(line))
             record["output"] = "\n".join(sorted(lines))
-        found[kind, name + (f" #{seen[name]}" if seen[name] > 1 else "")] = record
+        found[kind, name + (f" #{seen[kind, name]}" if seen[kind, name] > 1 else "")] = record
     return {
         key: {
             field: "*" if _VARIABLE.fullmatch(field) else value

@@ -396,6 +396,68 @@ _CASES = {
         ),
         (("J1|7", "J1|9"), ("add user", "delete user")),
     ),
+    "planned-beyond-window": _Case(
+        (
+            _Step(
+                "alice: sbatch",
+                _queue(_job(f"{_RUNS} Scheduler=Backfill StartTime=2026-01-03T08:30:00"), _PLANNED),
+                _queue(_job("Reason=Priority"), _PLANNED),
+            ),
+        ),
+        (("01-03T08", "01-04T09"), ("Backfill", "Main")),
+    ),
+    "running-with-task-limit": _Case(
+        _after("", "root: wait 1", f"{_RUNS} Reason=JobArrayTaskLimit", _RUNS),
+        (("RUNNING", "PENDING"), ("JobArrayTaskLimit", "Priority")),
+    ),
+    "gpus-after-node-count": _Case(
+        _after(
+            "",
+            "alice: scontrol update JobId=J1 NumNodes=2",
+            "TresPerNode=gres/gpu:1 ReqTRES=cpu=2,gres/gpu=1",
+            "TresPerNode=gres/gpu:1 ReqTRES=cpu=2,gres/gpu=2",
+        ),
+        (("NumNodes", "NumTasks"), ("2,gres/gpu=2", "4,gres/gpu=2"), ("ReqTRES", "AllocTRES")),
+    ),
+    "shrunk-with-tasks-per-node": _Case(
+        (
+            _Step(
+                "alice: scontrol update JobId=J1 NumNodes=1",
+                _queue(
+                    _job(f"{_RUNS} NtasksPerN:B:S:C=2:0:*:*"),
+                    status="1",
+                    stderr="Job is no longer pending",
+                ),
+                _queue(_job(f"{_RUNS} NtasksPerN:B:S:C=2:0:*:*")),
+            ),
+        ),
+        (("=2:0", "=0:0"), ("NumNodes", "NumCPUs"), ("no longer pending", "unknown")),
+    ),
+    "cancelled-with-dependency": _Case(
+        _after(
+            "Reason=Dependency",
+            "alice: scancel --me",
+            "JobState=CANCELLED Reason=Dependency",
+            "JobState=CANCELLED Reason=DependencyNeverSatisfied",
+        ),
+        (("--me", "J1"), ("CANCELLED", "PENDING"), ("DependencyNeverSatisfied", "Priority")),
+    ),
+    "coordinator-without-account": _Case(
+        (
+            _Step("setup: sacctmgr add coordinator Names=carol", _queue()),
+            _Step(
+                "carol: scontrol suspend J1",
+                _queue(_job("Account=(null)")),
+                _queue(_job("Account=(null)"), status="1", stderr="Access/permission denied"),
+            ),
+        ),
+        (
+            ("(null)", "lab"),
+            ("Names=carol", "Names=bob"),
+            ("alice(", "carol("),
+            ("denied", "failed"),
+        ),
+    ),
 }
 
 

@@ -69,6 +69,7 @@ _SHARED = (
 )
 _TASK_EPILOG = "hook/TaskEpilog_J1.0:0 state="
 _LEADERLESS = "hook/ResumeFailProgram_n1 a=b; job/J1 JobState=PENDING; job/id(J1+1) JobState="
+_HUNG_UP = "process/shell_J1_on_login state=running signals=HUP; job/J1 JobState="
 _UNLIMITED = "hook/Prolog_J1 env.SLURM_JOB_END_TIME="
 _WARNED = (
     "job/J1 JobState=RUNNING TimeLimit=00:03:00 RunTime=00:01:40; process/task_J1.0 state=running"
@@ -774,6 +775,72 @@ _CASES = {
         "srun/J1 output=srun:~got~SIGCONT",
         "srun/J1 output=",
         (("SIGCONT", "SIGTERM"),),
+    ),
+    "start-without-prolog": _Case(
+        "",
+        "root: restart controller",
+        "hook/PrologSlurmctld_J1_on_login state=killed; job/J1 JobState=RUNNING",
+        "hook/PrologSlurmctld_J1_on_login state=killed; job/J1 JobState=CONFIGURING",
+        (("killed", "exit~0"), ("restart controller", "wait 1"), ("CONFIGURING", "PENDING")),
+    ),
+    "epilog-after-boot": _Case(
+        "",
+        "root: boot n1",
+        f"{_HOOK}running; node/n1 State=DOWN; job/J1 JobState=PENDING",
+        f"{_HOOK}running; node/n1 State=DOWN; job/J1 JobState=COMPLETING",
+        (("running", "exit~0"), ("DOWN", "IDLE"), ("boot n1", "boot n2"), ("COMPLETING", "FAILED")),
+    ),
+    "shrunk-while-suspended": _Case(
+        "job/J1 JobState=SUSPENDED NodeList=n[1-2]",
+        "root: wait 1",
+        "job/J1 JobState=SUSPENDED NodeList=n1; sacct-step/J1.0 State=CANCELLED",
+        "job/J1 JobState=SUSPENDED NodeList=n1; sacct-step/J1.0 State=RUNNING",
+        (("n[1-2]", "n1"), ("JobState=SUSPENDED", "JobState=RUNNING"), ("CANCELLED", "FAILED")),
+    ),
+    "job-without-script": _Case(
+        "job/J1 JobState=RUNNING NodeList=n[1-2] BatchHost=n1 BatchFlag=1",
+        "root: wait 1",
+        "job/J1 JobState=RUNNING NodeList=n2",
+        "job/J1 JobState=NODE_FAIL NodeList=n[1-2]",
+        (
+            ("--no-kill", "-c1"),
+            ("BatchHost=n1", "BatchHost=n2"),
+            ("Flag=1", "Flag=0"),
+            ("NODE_FAIL", "FAILED"),
+        ),
+    ),
+    "left-signaling": _Case(
+        "job/J1 JobState=SIGNALING Reason=Prolog",
+        "root: wait 1",
+        "job/J1 JobState=SIGNALING",
+        "job/J1 JobState=RUNNING",
+        (("Reason=Prolog", "Reason=None"), ("RUNNING", "FAILED")),
+    ),
+    "step-at-resumption": _Case(
+        "",
+        "root: scontrol resume J1",
+        "process/task_J1.0 signals=TSTP~CONT",
+        "process/task_J1.0 signals=",
+        (("resume", "suspend"), ("TSTP~CONT", "CONT"), ("task", "script")),
+    ),
+    "limit-before-poll": _Case(
+        "job/J1 JobState=RUNNING Reason=Prolog",
+        "root: wait 1",
+        "job/J1 JobState=TIMEOUT ExitCode=0:1",
+        "job/J1 JobState=TIMEOUT ExitCode=0:15; sacct-step/J1.0 a=b",
+        (
+            ("Reason=Prolog", "Reason=None"),
+            ("TIMEOUT", "FAILED"),
+            ("srun", "salloc"),
+            ("J1.0", "J1.1"),
+        ),
+    ),
+    "missed-hangup": _Case(
+        "",
+        "bob: kill J1 HUP",
+        f"{_HUNG_UP}COMPLETED; salloc/J1 status=1 output=Relinquishing",
+        f"{_HUNG_UP}RUNNING; salloc/J1 status=running output=Granted",
+        (("J1 HUP", "J1 INT"), ("state=running", "state=killed"), ("Granted", "Relinquishing")),
     ),
 }
 

@@ -15,10 +15,13 @@ def _is_task_environment(_: Moment, found: Difference) -> bool:
 def _is_derived_status_of_srun(at: Moment, found: Difference) -> bool:
     is_of_srun = at.submission(found.record).split()[1] == "srun"
     status = at.after.of("hook", found.record)[1].get("env.SLURM_JOB_EXIT_CODE")
-    code = at.after.of("sacct", job_in(found.record))[1].get("DerivedExitCode", "")
+    names = (job_in(found.record) + component for component in ("", "+0"))
+    codes = {at.after.of("sacct", name)[1].get("DerivedExitCode") for name in names}
     derived = found.actual if found.expected == "0" else found.expected
     is_missing = "0" in (found.expected, found.actual)
-    return is_of_srun and is_missing and (status == derived or code == f"0:{derived}")
+    code, signal = divmod(int(derived), 256) if derived.isdigit() else (-1, 0)
+    shown = f"0:{signal & 0x7F}" if signal else f"{code}:0"
+    return is_of_srun and is_missing and (status == derived or shown in codes)
 
 
 def _is_rerun_hook(at: Moment, found: Difference) -> bool:
@@ -141,10 +144,25 @@ def _is_overdue_task_epilog(at: Moment, found: Difference) -> bool:
     return found.record.startswith("TaskEpilog ") and was_completing and is_killed
 
 
+def _is_start_without_prolog(at: Moment, found: Difference) -> bool:
+    """slurmctld has taken the program that it killed at its exit for a success."""
+    prolog = at.after.of("hook", f"PrologSlurmctld {found.record} on login")[0]
+    states = (found.expected.split()[0], found.actual.split()[0])
+    is_killed = prolog.get("state") == "killed" and at.runs(": restart controller")
+    return bool(is_killed) and states == ("RUNNING", "CONFIGURING")
+
+
 RULES = (
     Rule(
+        "start-without-prolog",
+        "The controller restarts while `PrologSlurmctld` runs",
+        r"job\.JobState",
+        _is_start_without_prolog,
+        ends=True,
+    ),
+    Rule(
         "prolog-skipped-by-restart",
-        "The controller restarts while `PrologSlurmctld` runs for a job whose nodes boot",
+        "The controller restarts while `PrologSlurmctld` runs",
         r"hook\.exists",
         _is_prolog_skipped_by_restart,
         ends=True,

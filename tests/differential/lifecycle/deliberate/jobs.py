@@ -51,7 +51,13 @@ def _is_start_before_other_nodes(at: Moment, found: Difference) -> bool:
     slurm, flurm = map(nodes, at.after.of(found.field.partition(".")[0], found.record))
     freed = set().union(*map(nodes, at.jobs_ended_on_slurm()))
     freed |= {it for it in slurm if "POWERING_DOWN" in flags(at.before.of("node", it)[0])}
-    was_started = at.before.of("job", found.record.partition("#")[0])[0].get("JobState") in ACTIVE
+    freed = freed.union(
+        *(nodes({"NodeList": it.split()[1]}) for it, _, _ in at.new_hooks("SuspendProgram"))
+    )
+    before, after = (
+        it.of("job", found.record.partition("#")[0])[0] for it in (at.before, at.after)
+    )
+    was_started = before.get("JobState") in ACTIVE and restarts(before) == restarts(after)
     return not was_started and len(slurm) == len(flurm) and slurm - flurm <= freed
 
 
@@ -229,6 +235,7 @@ def _is_killed_before_launch(at: Moment, found: Difference) -> bool:
     )
     is_waiting = any(hook.get("state") == "running" for hook in prologs)
     is_killed = any(re.search(rf"(scancel .*|kill ){job}\.\d", it) for it in at.commands)
+    is_killed |= found.expected.startswith("TIMEOUT")
     return is_waiting and found.actual == ABSENT and is_killed
 
 
@@ -300,7 +307,8 @@ def _is_limit_from_backfill(at: Moment, found: Difference) -> bool:
 def _is_requeued_and_completing(at: Moment, found: Difference) -> bool:
     slurm, flurm = at.after.of("job", found.record)
     is_completing = slurm.get("JobState") == flurm.get("JobState") == "COMPLETING"
-    return is_completing and restarts(flurm) > 0 and flurm["Reason"] in ("Cleaning", "NodeDown")
+    reasons = ("Cleaning", "NodeDown", "launch_failed_requeued_held")
+    return is_completing and restarts(flurm) > 0 and flurm["Reason"] in reasons
 
 
 def _is_start_of_withdrawn_job(at: Moment, found: Difference) -> bool:
@@ -367,7 +375,71 @@ def _is_notice_for_each_component(at: Moment, found: Difference) -> bool:
     return " : " in at.submission(found.record) and are_repeated and not is_other
 
 
+def _is_epilog_after_boot(at: Moment, found: Difference) -> bool:
+    booted = at.runs(r": boot (\w+)")
+    if not booted or "DOWN" not in flags(at.after.of("node", booted[1])[0]):
+        return False
+    epilogs = at.after.of("hook", f"Epilog {found.record} on {booted[1]}")
+    is_waiting = all(hook.get("state") == "running" for hook in epilogs)
+    return is_waiting and found.actual.startswith("COMPLETING")
+
+
+def _is_shrunk_while_suspended(at: Moment, found: Difference) -> bool:
+    name = found.record.partition(".")[0]
+    before, after = at.before.of("job", name)[0], at.after.of("job", name)[0]
+    has_shrunk = after.get("JobState") == "SUSPENDED" and nodes(after) < nodes(before)
+    return has_shrunk and (found.expected, found.actual) == ("CANCELLED", "RUNNING")
+
+
+def _is_job_without_script(at: Moment, found: Difference) -> bool:
+    before, (slurm, flurm) = at.before.of("job", found.record)[0], at.after.of("job", found.record)
+    host = before.get("BatchHost", "")
+    is_lost = before.get("BatchFlag", "0") != "0" and host in nodes(before) - nodes(slurm)
+    has_failed = restarts(flurm) > restarts(slurm) or flurm.get("JobState") == "NODE_FAIL"
+    goes_on = slurm.get("JobState") in ("RUNNING", "SUSPENDED")
+    return "--no-kill" in at.submission(found.record) and is_lost and goes_on and has_failed
+
+
+def _is_left_signaling(at: Moment, found: Difference) -> bool:
+    before = at.before.of("job", found.record)
+    had_prolog = all(
+        (it.get("JobState"), it.get("Reason")) == ("SIGNALING", "Prolog") for it in before
+    )
+    return had_prolog and (found.expected.split()[0], found.actual.split()[0]) == (
+        "SIGNALING",
+        "RUNNING",
+    )
+
+
 RULES = (
+    Rule(
+        "left-signaling",
+        "`scancel --signal=STOP` for an allocation whose `Prolog` runs",
+        r"job\.JobState",
+        _is_left_signaling,
+        ends=True,
+    ),
+    Rule(
+        "job-without-script",
+        "The node of a `--no-kill` job's script fails",
+        r"job\.(JobState|Restarts)",
+        _is_job_without_script,
+        ends=True,
+    ),
+    Rule(
+        "shrunk-while-suspended",
+        "The steps of a suspended job that loses a node under `--no-kill`",
+        r"sacct-step\.State",
+        _is_shrunk_while_suspended,
+        ends=True,
+    ),
+    Rule(
+        "epilog-after-boot",
+        "A job on a responding node that is set DOWN, or goes DOWN for an unexpected boot",
+        r"job\.JobState",
+        _is_epilog_after_boot,
+        ends=True,
+    ),
     Rule(
         "retry-without-backfill",
         "Heterogeneous job start",
@@ -540,14 +612,14 @@ RULES = (
     ),
     Rule(
         "unconfirmed-on-down-node",
-        "A job on a responding node that is set DOWN",
+        "A job on a responding node that is set DOWN, or goes DOWN for an unexpected boot",
         r"node\.State|job\.SubmitTime",
         _is_unconfirmed_on_down_node,
         ends=True,
     ),
     Rule(
         "cancelled-during-prolog",
-        "A step is killed while it waits for `Prolog` or `SrunProlog`",
+        "A step is killed or times out while it waits for `Prolog` or `SrunProlog`",
         r"step\.exists",
         _is_killed_before_launch,
         ends=True,
@@ -594,7 +666,7 @@ RULES = (
     Rule(
         "requeued-and-completing",
         "Times, CPUs and reason of a requeued job that is still COMPLETING",
-        r"job\.(Reason|StartTime|EndTime|RunTime|NumCPUs)",
+        r"job\.(Reason|(Eligible|Start|End|Run)Time|NumCPUs)",
         _is_requeued_and_completing,
     ),
     Rule(

@@ -27,6 +27,14 @@ def _is_reset_by(command: str) -> Callable[[Moment, Difference], bool]:
     return explains
 
 
+def _is_reconfigured_daemon(at: Moment, found: Difference) -> bool:
+    """slurmd restarts once its prologs and epilogs have ended."""
+    hooks = (name for kind in ("Prolog", "Epilog") for name, _, _ in at.new_hooks(kind))
+    has_waited = any(re.search(rf" on {found.record}\b", name) for name in hooks)
+    is_due = has_waited and any(": reconfigure" in command for command in at.commands)
+    return _is_reset_by("." if is_due else ": reconfigure")(at, found)
+
+
 def _is_unregistered(at: Moment, found: Difference) -> bool:
     is_missing = found.expected in (ABSENT, "None")
     return is_missing and _is_reset_by(": (reconfigure|restart controller)")(at, found)
@@ -248,7 +256,7 @@ RULES = (
         "reconfigured-daemon",
         "`SlurmdStartTime` after `scontrol reconfigure`",
         r"node\.SlurmdStartTime",
-        _is_reset_by(": reconfigure"),
+        _is_reconfigured_daemon,
     ),
     Rule(
         "unregistered-node",

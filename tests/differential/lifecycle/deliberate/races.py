@@ -8,6 +8,7 @@ from .moment import Moment, Rule, flags, job_in, lines_only_in, nodes
 _TERMINATION_LINE = re.compile(
     r".*error: \*+ STEP \S+ ON \w+ CANCELLED AT \S+ DUE (to SIGNAL Killed|TO TASK FAILURE) \*+"
     r"|srun: (Force Terminated \w+=\S+|forcing job termination|got SIGCONT|Job step aborted\b.*)"
+    r"|srun: error: Timed out waiting for job step to complete"
 )
 
 
@@ -32,8 +33,8 @@ def _is_failed_launch(at: Moment, found: Difference) -> bool:
         return False
     if found.field == "process.exists":
         return found.record.startswith("task ") and found.actual == ABSENT
-    if found.field == "sacct-step.ExitCode":
-        return {found.expected, found.actual} == {"0:15", "0:54"}
+    if found.field.endswith(".ExitCode"):
+        return {found.expected, found.actual} in ({"0:15", "0:54"}, {"0:9", "0:54"})
     if found.field == "sacct-step.State" and "CANCELLED" in (found.expected, found.actual):
         return found.expected.startswith("CANCELLED") and found.actual.startswith("CANCELLED")
     clients = (
@@ -106,11 +107,11 @@ def _is_termination_message(_: Moment, found: Difference) -> bool:
 def _is_notice_of_failure(at: Moment, found: Difference) -> bool:
     lines = set(found.expected.splitlines()) ^ set(found.actual.splitlines())
     lines = {line for line in lines if not _TERMINATION_LINE.fullmatch(line)}
-    if at.runs("State=(DOWN|POWER_DOWN_FORCE)"):
+    if at.runs("State=(DOWN|POWER_DOWN_FORCE)|: boot "):
         notice = r"DUE TO NODE FAILURE|error: Node failure on|tasks? [\d-]+: Terminated"
         return all(re.search(notice, line) for line in lines)
     are_notices = all("Prolog failure on node" in line for line in lines)
-    return are_notices and "Prolog failure on node" in found.actual
+    return are_notices and bool(re.search("Prolog failure on node|Job prolog failed", found.actual))
 
 
 def _is_status_after_cleanup(at: Moment, found: Difference) -> bool:
@@ -146,7 +147,54 @@ def _is_second_interrupt(at: Moment, found: Difference) -> bool:
     return bool(is_twice) and is_killed and fewer.endswith("INT") and more == f"{fewer} INT"
 
 
+def _is_step_at_resumption(at: Moment, found: Difference) -> bool:
+    is_new = found.record.startswith("task ") and not at.before.of("process", found.record)[0]
+    is_resumed = at.runs(f"scontrol resume {job_in(found.record)}$")
+    return is_new and bool(is_resumed) and {found.expected, found.actual} == {"", "TSTP CONT"}
+
+
+def _is_limit_before_poll(at: Moment, found: Difference) -> bool:
+    before, after = at.before.of("job", found.record), at.after.of("job", found.record)
+    was_waiting = all(job.get("Reason") == "Prolog" for job in before)
+    is_over = all(job.get("JobState") == "TIMEOUT" for job in after)
+    has_step = list(map(bool, at.after.of("sacct-step", f"{found.record}.0")))
+    is_of_srun = at.submission(found.record).split()[1] == "srun"
+    return is_of_srun and was_waiting and is_over and has_step[0] != has_step[1]
+
+
+def _is_missed_hangup(at: Moment, found: Difference) -> bool:
+    """One salloc has forwarded the signal, and has sent no request since."""
+    shells = at.after.of("process", f"shell {found.record} on login")
+    has_survived = all(it.get("state") == "running" and "HUP" in it["signals"] for it in shells)
+    clients = at.after.of("salloc", found.record)
+    are_waiting = [
+        it.get("status") == "running" and "Relinquishing" not in it["output"] for it in clients
+    ]
+    return bool(at.runs(f"kill {found.record} HUP")) and has_survived and sum(are_waiting) == 1
+
+
 RULES = (
+    Rule(
+        "missed-hangup",
+        "A salloc whose command survives SIGHUP",
+        r"job\.JobState",
+        _is_missed_hangup,
+        ends=True,
+    ),
+    Rule(
+        "limit-before-poll",
+        "The time limit of an srun passes soon after its nodes have become ready",
+        r"job\.ExitCode",
+        _is_limit_before_poll,
+        ends=True,
+    ),
+    Rule(
+        "step-at-resumption",
+        "A step that a script starts as soon as it is resumed",
+        r"process\.signals",
+        _is_step_at_resumption,
+        ends=True,
+    ),
     Rule(
         "second-interrupt",
         "A task that survives SIGINT, whose srun gets two",
@@ -230,8 +278,8 @@ RULES = (
     ),
     Rule(
         "notice-of-failure",
-        "The notices of a client whose node is set DOWN, or whose `Prolog` fails on several nodes",
-        r"(srun|salloc)\.output",
+        "The notices of a job whose node goes DOWN, or whose `Prolog` fails",
+        r"(srun|salloc|file)\.output",
         _is_notice_of_failure,
     ),
     Rule(

@@ -143,12 +143,14 @@ def _updated_with_invalid_qos(at: Moment) -> set[str]:
 def _fewer_cpus_than_tasks(at: Moment) -> set[str]:
     def lacks_cpus(job: Job) -> bool:
         cpus, tasks, each = (job.slurm.get(key, "") for key in ("NumCPUs", "NumTasks", "CPUs/Task"))
-        return (cpus + tasks + each).isdigit() and int(cpus) < int(tasks) * int(each)
+        return all(map(str.isdigit, (cpus, tasks, each))) and int(cpus) < int(tasks) * int(each)
 
     return {
         job.submission
         for job in at.jobs()
-        if at.has_run(rf"scontrol update JobId={job.submission}(?!\d).* (NumCPUs|CPUsPerTask)=")
+        if at.has_run(
+            rf'(JobId=|/job/){job.submission}(?!\d).*( (NumCPUs|CPUsPerTask|NumTasks)=|"tasks")'
+        )
         and job.slurm["JobState"] == "PENDING"
         and lacks_cpus(job)
         and (job.flurm["JobState"] == "RUNNING" or job.flurm["Reason"] == "PartitionConfig")
@@ -304,7 +306,7 @@ def _expired_grace_time(at: Moment) -> set[str]:
         job.submission
         for job in at.jobs()
         if job.flurm.get("PreemptTime", "None") == job.before.get("PreemptTime") != "None"
-        and job.slurm["PreemptTime"] == job.before["EndTime"] != job.flurm["PreemptTime"]
+        and job.slurm["PreemptTime"] in (job.before["EndTime"], job.slurm["EndTime"])
     }
 
 
@@ -361,7 +363,7 @@ def _skipped_association_id(at: Moment) -> set[str]:
 
 def _is_next_id(found: Difference) -> bool:
     """A refused command names up to two associations."""
-    is_id = _matching(r".*\.(AssocID|association[._]id)|json-shares\.id", r"\d+", r"\d+")
+    is_id = _matching(r".*[.-](AssocID|associations?[._]id)|json-shares\.id", r"\d+", r"\d+")
     return is_id(found) and int(found.expected) - int(found.actual) in (1, 2)
 
 
@@ -495,7 +497,131 @@ def _is_last_digit(found: Difference) -> bool:
     )
 
 
+def _planned_beyond_window(at: Moment) -> set[str]:
+    """Only Slurm has backfilled a job. FLURM has planned another for at least a day later."""
+
+    def is_beyond_window(started: Record, waiting: Record) -> bool:
+        times = [job["StartTime"] for job in (started, waiting)]
+        if waiting["JobState"] != "PENDING" or not all(it[:1].isdigit() for it in times):
+            return False
+        return (datetime.fromisoformat(times[1]) - datetime.fromisoformat(times[0])).days >= 1
+
+    return {
+        own
+        for own, job in running_only_on(at.slurm, at.flurm)
+        if job.get("Scheduler") == "Backfill"
+        and any(
+            is_beyond_window(job, it)
+            for name, it in at.flurm.jobs.items()
+            if submission(name) != own
+        )
+    }
+
+
+def _running_with_task_limit(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if job.values("JobState") == ("RUNNING", "RUNNING")
+        and job.values("Reason") == ("JobArrayTaskLimit", "None")
+    }
+
+
+def _new_node_count(at: Moment) -> set[str]:
+    return {job.submission for job in at.updated_jobs("NumNodes") if "TresPerNode" in job.slurm}
+
+
+def _differs_in_gpus(found: Difference) -> bool:
+    slurm, flurm = (re.sub(r"(gres/[^=]+)=\d+", r"\1", it) for it in (found.expected, found.actual))
+    return bool(re.search(r"ReqTRES|tres_req_str|tres\.requested", found.field)) and slurm == flurm
+
+
+def _is_refused_only_by_slurm(found: Difference) -> bool:
+    status = _matching(r"scontrol-update\.status", "1.*", "0")
+    return status(found) or _matching(r"scontrol-update\.stderr", ".*no longer pending.*", "")(
+        found
+    )
+
+
+def _shrunk_with_tasks_per_node(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if at.runs(rf"update JobId={job.submission}(?!\d)\S* NumNodes=")
+        and job.slurm["JobState"] == "RUNNING"
+        and not job.slurm.get("NtasksPerN:B:S:C", "0").startswith("0")
+    }
+
+
+def _cancelled_with_dependency(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if at.runs(r"scancel .*(--me|-[unpt] )")
+        and job.before.get("Reason") == "Dependency"
+        and job.values("JobState") == ("CANCELLED", "CANCELLED")
+    }
+
+
+def _coordinator_without_account(at: Moment) -> set[str]:
+    user = at.commands[-1].partition(":")[0]
+    return {
+        job.submission
+        for job in at.jobs()
+        if job.submission == submission(at.commands[-1])
+        and job.slurm["Account"] == "(null)"
+        and not job.slurm["UserId"].startswith(f"{user}(")
+        and at.has_run(rf"add coordinator .*Names={user}\b")
+    }
+
+
+def _is_denied_only_by_flurm(found: Difference) -> bool:
+    denial = ".*(Access/permission denied|Invalid user id).*"
+    status = _matching(r".*\.status", "0", "[1-9].*")
+    return status(found) or _matching(r".*\.stderr", "", denial)(found)
+
+
 RULES = (
+    Rule(
+        "coordinator-without-account",
+        "A coordinator changes a job that has no account",
+        _coordinator_without_account,
+        _is_denied_only_by_flurm,
+        ends=True,
+    ),
+    Rule(
+        "cancelled-with-dependency",
+        "`Dependency` of a job that one scancel cancels together with the job that it waits for",
+        _cancelled_with_dependency,
+        _matching(r"job\.Reason", "Dependency", "None|DependencyNeverSatisfied"),
+        ends=True,
+    ),
+    Rule(
+        "shrunk-with-tasks-per-node",
+        "`NumNodes=` for a running job with `--ntasks-per-node`",
+        _shrunk_with_tasks_per_node,
+        _is_refused_only_by_slurm,
+        ends=True,
+    ),
+    Rule(
+        "gpus-after-node-count",
+        "GPUs in `ReqTRES` after `NumNodes=`",
+        _new_node_count,
+        _differs_in_gpus,
+    ),
+    Rule(
+        "running-with-task-limit",
+        "`Reason` of a running array task with several partitions",
+        _running_with_task_limit,
+        _matching(r"job\.Reason|json-jobs\.state_reason", "JobArrayTaskLimit", "None"),
+    ),
+    Rule(
+        "planned-beyond-window",
+        "Backfill timing",
+        _planned_beyond_window,
+        _matching(r"job\.(exists|JobState)"),
+        ends=True,
+    ),
     Rule(
         "minutes-after-passed-limit",
         "Running minutes after `EndTime=`, a `TimeLimit=` that has passed, a resize"

@@ -61,8 +61,8 @@ impl<E: Env> Srun<'_, E> {
         let lies = flurm_base::planted::is("host_tells_srun_of_success");
         let listeners = hub.task_ended(task);
         let status = if lies { 0 } else { status };
-        for (return_code, task_ids) in ends.gather::<E>(task, status, self.order.tasks.len()).await
-        {
+        let exits = ends.gather(self.setup.env(), task, status, self.order.tasks.len()).await;
+        for (return_code, task_ids) in exits {
             let message = Message::MessageTaskExit(TaskExit {
                 return_code,
                 num_tasks: narrow_count(task_ids.len()),

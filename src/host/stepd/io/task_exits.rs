@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flurm_base::Span;
 use flurm_base::knob::Knob;
 use flurm_base::sync::Mutex;
-use flurm_rt::{AsyncRuntime, Env, ExitStatus};
+use flurm_rt::{AsyncRuntime, Clock, Env, ExitStatus};
 
 /// How long an exit message is delayed while other tasks still run.
 static GATHER_MAX: Knob<Duration> = Knob::new(
@@ -18,9 +19,9 @@ static GATHER_MAX: Knob<Duration> = Knob::new(
 
 /// The exit of a killed task is delayed until no task has exited for this long. A signal usually
 /// goes to all tasks, and on a loaded machine they die far apart.
-const KILLED_QUIET: Duration = Duration::from_millis(500);
+const KILLED_QUIET: Span = Span::millis(500);
 /// Maximum delay of the exit of a killed task.
-const KILLED_MAX: Duration = Duration::from_secs(2);
+const KILLED_MAX: Span = Span::secs(2);
 /// Interval between checks whether more tasks have exited.
 const KILLED_PAUSE: Duration = Duration::from_millis(10);
 
@@ -46,7 +47,13 @@ impl TaskExits {
 
     /// Records an exit, waits for others that belong in the same message, and returns the exits
     /// that the caller must send. The last of the node's `tasks` never waits.
-    pub(crate) async fn gather<E: Env>(&self, task: u32, status: u32, tasks: usize) -> ByStatus {
+    pub(crate) async fn gather<E: Env>(
+        &self,
+        env: &E,
+        task: u32,
+        status: u32,
+        tasks: usize,
+    ) -> ByStatus {
         let mut ended = self.change(|known| {
             known.unreported.entry(status).or_default().push(task);
             known.ended += 1;
@@ -54,19 +61,22 @@ impl TaskExits {
         });
         let is_killed = ExitStatus(status).signal().is_some();
         let pause = if is_killed { KILLED_PAUSE } else { GATHER_MAX.get() };
-        let (mut quiet, mut waited) = (Duration::ZERO, Duration::ZERO);
+        let start = env.clock().monotonic();
+        let mut last_exit = start;
         while ended < tasks {
             E::Rt::sleep(pause).await;
-            let (now, first) = self.change(|known| {
+            let (count, first) = self.change(|known| {
                 (known.ended, known.unreported.get(&status).and_then(|all| all.first().copied()))
             });
             // The first task of a group waits for all of it.
             if first != Some(task) {
                 return ByStatus::new();
             }
-            quiet = if now > ended { Duration::ZERO } else { quiet + pause };
-            (ended, waited) = (now, waited + pause);
-            if !is_killed || quiet >= KILLED_QUIET || waited >= KILLED_MAX {
+            let now = env.clock().monotonic();
+            if count > std::mem::replace(&mut ended, count) {
+                last_exit = now;
+            }
+            if !is_killed || now - last_exit >= KILLED_QUIET || now - start >= KILLED_MAX {
                 break;
             }
         }

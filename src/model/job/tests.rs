@@ -634,6 +634,16 @@ fn a_job_that_cannot_end_before_its_deadline_is_ended() {
 }
 
 #[test]
+fn a_later_deadline_leaves_a_job_without_a_time_limit_its_last_minute() {
+    let mut fixture = Fixture::new(1);
+    let job = fixture.try_submit(JobSpec { time_limit: None, ..spec() }).expect("accepted");
+    let deadline = fixture.now + flurm_base::Span::secs(1_800);
+    fixture.updates(job, ROOT, JobChanges { deadline: Some(deadline), ..Default::default() });
+    let due = fixture.job(job).deadline_due().expect("the job is pending");
+    assert_eq!(due.secs(), deadline.secs() - 60);
+}
+
+#[test]
 fn a_running_job_ends_at_its_deadline_before_version_22() {
     for (version, ends) in [(21, true), (crate::FORMAT_VERSION, false)] {
         let mut fixture = Fixture::at(version, 1);

@@ -105,8 +105,13 @@ impl Cluster {
     /// An operator's deadline exempts the time limit as well.
     fn follow_deadline(&mut self, at: Time, id: JobId) {
         self.limit_deadline_to_queue(at, id);
+        let is_current = self.version() >= CLUSTER_VERSION_DETAILS;
         self.change_job(at, id, |job, _| {
             job.time_limit_fixed |= job.spec.has_own_time_limit() && job.spec.time_min.is_none();
+            if is_current && job.spec.time_limit.is_none() && job.base == JobBase::Pending {
+                // As at submission, the partition's `MaxTime` need not fit before the deadline.
+                job.spec_mut().time_min.get_or_insert(1);
+            }
         });
     }
 

@@ -50,16 +50,23 @@ impl ViewContext<'_> {
     /// Whether a node that the job requires, or too many of its partition, are out of service.
     pub(crate) fn lacks_usable_nodes(&self, job: &Job) -> bool {
         let needed = job.spec.size.nodes_min.max(1) as usize;
-        let mut required =
-            job.spec.nodes_required.iter().filter_map(|name| self.cluster.node(name));
-        !required.all(Node::is_usable) || self.usable_nodes(job).take(needed).count() < needed
+        self.lacks_required_node(job) || self.usable_nodes(job).take(needed).count() < needed
     }
 
-    /// Whether the job's partition has a node that it cannot share. Slurm then reports only that.
+    fn lacks_required_node(&self, job: &Job) -> bool {
+        let mut required =
+            job.spec.nodes_required.iter().filter_map(|name| self.cluster.node(name));
+        !required.all(Node::is_usable)
+    }
+
+    /// Whether the job's partition has a node that it cannot share. Slurm then reports only that,
+    /// unless a required node is out of service.
     pub(crate) fn needs_busy_node(&self, job: &Job) -> bool {
         let is_exclusive = job.spec.sharing == Some(Sharing::Exclusive);
         let mut uses = self.usable_nodes(job).map(|name| self.cluster.node_use(name));
-        uses.any(|used| used.whole_node_jobs + used.ending > 0 || is_exclusive && used.jobs > 0)
+        !self.lacks_required_node(job)
+            && uses
+                .any(|used| used.whole_node_jobs + used.ending > 0 || is_exclusive && used.jobs > 0)
     }
 
     /// The reply to an `--immediate` allocation that is still pending.

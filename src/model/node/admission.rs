@@ -53,8 +53,10 @@ impl Cluster {
                 return;
             }
             let is_new = matches!(node.base, NodeBase::Unknown | NodeBase::Future);
-            // The boot of a node that was powered down has cleared it.
-            let lacks_reason = node.base == NodeBase::Down && node.reason.is_empty();
+            // The boot of a node that was powered down has cleared it. A cloud node may never have
+            // responded before, and then gets no other.
+            let is_cloud = node.flags.has(NodeFlags::CLOUD);
+            let lacks_reason = node.base == NodeBase::Down && node.reason.is_empty() && !is_cloud;
             let is_accepted = is_new || node.base == NodeBase::Down && is_back;
             if was_rebooting || is_accepted && shortage.is_empty() {
                 return_to_service(at, node, uid);

@@ -97,6 +97,28 @@ _CASES = {
         ),
         (("MaxWall=0", "MaxWall=5"), ("sbatch", "sbatch -t5"), ("MaxWallDuration", "MaxCpu")),
     ),
+    "refused-under-zero-minutes": _Case(
+        (
+            _qos("GrpTRESMins=cpu=0"),
+            _Step(
+                "alice: sbatch",
+                _queue(_job("JobState=TIMEOUT TimeLimit=00:00:00")),
+                _queue(status="1", stderr="error: QOSGrpCPUMinutesLimit"),
+            ),
+        ),
+        (("cpu=0", "cpu=5"), ("sbatch", "sbatch -t5"), ("Minutes", ""), ("00:00:00", "00:05:00")),
+    ),
+    "nothing-deleted-by-coordinator": _Case(
+        (
+            _Step("setup: sacctmgr add coordinator Names=carol", _queue()),
+            _Step(
+                "carol: sacctmgr -i delete user bob where Account=lab",
+                _queue(status="1", stdout="Nothing deleted", stderr="remove_assocs: No error"),
+                _queue(status="1", stdout="", stderr="Access/permission denied"),
+            ),
+        ),
+        (("Names=carol", "Names=bob"), ("Nothing", "One"), ("Access/permission", "Other")),
+    ),
     "gres-of-one-array-record": _Case(
         (
             _Step("alice: sbatch -a 1-2", _queue(_job("", "J1_1"), _job("", "J1_2"))),

@@ -399,6 +399,35 @@ def _limit_of_zero_minutes(at: Moment) -> set[str]:
     }
 
 
+def _refused_under_zero_minutes(at: Moment) -> set[str]:
+    is_case = (
+        at.has_run(r"sacctmgr .* \w+Mins\w*=\S*=0\b")
+        and at.runs(r": sbatch(?!.* -t\d)")
+        and at.slurm.succeeded
+        and re.search(r"error: \w+Minutes", at.flurm.errors)
+    )
+    new = [job for name, job in at.slurm.jobs.items() if name not in at.slurm.before]
+    has_no_time = any(job.get("TimeLimit") == "00:00:00" for job in new)
+    return {EVERY_RECORD} if is_case and has_no_time else set()
+
+
+def _nothing_deleted_by_coordinator(at: Moment) -> set[str]:
+    user = at.commands[-1].partition(":")[0]
+    is_case = at.has_run(rf"add coordinator .*Names={user}\b") and at.runs(
+        r"sacctmgr -i delete user .* Account=|DELETE /slurmdb/\S+/association"
+    )
+    return {EVERY_RECORD} if is_case else set()
+
+
+def _is_denied_deletion(found: Difference) -> bool:
+    denial = ".*Access..?permission denied.*"
+    return (
+        _matching(r".*\.stdout", "Nothing deleted", "")(found)
+        or _matching(r".*\.stderr", ".*remove_assocs: No error", denial)(found)
+        or _matching(r".*\.status", "200 .*found nothing.*", denial)(found)
+    )
+
+
 def _gres_of_one_array_record(at: Moment) -> set[str]:
     jobs = [job for job in at.updated_jobs("Gres") if job.before.get("JobState") == "PENDING"]
     changed = {job.slurm.get("TresPerNode") for job in jobs}
@@ -642,6 +671,19 @@ RULES = (
         _limit_of_zero_minutes,
         _matching(r"job\.(exists|JobState|Reason|TimeLimit)"),
         ends=True,
+    ),
+    Rule(
+        "refused-under-zero-minutes",
+        "A job without a time limit of its own, under a limit of zero minutes",
+        _refused_under_zero_minutes,
+        _matching(r"sbatch\.(status|stderr)"),
+        ends=True,
+    ),
+    Rule(
+        "nothing-deleted-by-coordinator",
+        "A coordinator deletes an association of another's account",
+        _nothing_deleted_by_coordinator,
+        _is_denied_deletion,
     ),
     Rule(
         "gres-of-one-array-record",

@@ -257,17 +257,22 @@ async fn serve<E: Env>(
         }
         if byte == [ATTACH] {
             let Ok(order) = receive(&mut stream, BYTES_MAX).await else { return };
-            let answer = match (AttachOrder::decode(&order), hub) {
-                (Ok(order), Some(hub)) => hub.attach(env, &order).await,
-                (Ok(_), None) => errno_reply(Errno::ESLURMD_STEP_NOTRUNNING),
-                (Err(text), _) => {
-                    tracing::warn!("invalid attach request: {text}");
-                    errno_reply(Errno::ESLURM_NOT_SUPPORTED)
-                }
-            };
+            let answer = attach_to(env, hub, &order).await;
             if send(&mut stream, &answer.encode()).await.is_err() {
                 return;
             }
+        }
+    }
+}
+
+/// Answers an encoded attach request.
+async fn attach_to<E: Env>(env: &E, hub: Option<&Hub<E>>, order: &[u8]) -> Attached {
+    match (AttachOrder::decode(order), hub) {
+        (Ok(order), Some(hub)) => hub.attach(env, &order).await,
+        (Ok(_), None) => errno_reply(Errno::ESLURMD_STEP_NOTRUNNING),
+        (Err(text), _) => {
+            tracing::warn!("invalid attach request: {text}");
+            errno_reply(Errno::ESLURM_NOT_SUPPORTED)
         }
     }
 }

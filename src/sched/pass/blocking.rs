@@ -83,17 +83,7 @@ impl<'a> Pass<'a> {
             Lack::Nodes(text) => String::from(text),
             Lack::Licenses | Lack::FreeResources => String::new(),
         };
-        // Slurm tests a job at its submission, regardless of the queue.
-        let was_unavailable = match self.reason_so_far(job) {
-            Reason::None
-                if matches!(lack, Lack::Nodes(_))
-                    && self.policy.job(job.id).is_none_or(|it| it.last_sched.is_none()) =>
-            {
-                let usable = self.usable(partition);
-                self.lacks_nodes(job, demand, &within(&self.nodes, bounds, &usable))
-            }
-            reason => reason == Reason::RequiredNodeNotAvailable,
-        };
+        let was_unavailable = self.was_unavailable(request, lack);
         // The main scheduler stops at a hetjob, which therefore keeps the result of that test.
         if job.het.is_some() && self.backfill.is_some() && matches!(lack, Lack::Nodes(_)) {
             let reason =
@@ -136,6 +126,22 @@ impl<'a> Pass<'a> {
         }
         if !self.withhold_required(request) && reason == Reason::Resources {
             self.block(job, partition);
+        }
+    }
+
+    /// Whether an earlier test has found too few nodes in service. Slurm tests a job at its
+    /// submission, regardless of the queue.
+    fn was_unavailable(&mut self, request: NodeRequest<'a, '_>, lack: Lack) -> bool {
+        let NodeRequest { job, partition, bounds, .. } = request;
+        match self.reason_so_far(job) {
+            Reason::None
+                if matches!(lack, Lack::Nodes(_))
+                    && self.policy.job(job.id).is_none_or(|it| it.last_sched.is_none()) =>
+            {
+                let usable = self.usable(partition);
+                self.lacks_nodes(job, request.last_demand(), &within(&self.nodes, bounds, &usable))
+            }
+            reason => reason == Reason::RequiredNodeNotAvailable,
         }
     }
 

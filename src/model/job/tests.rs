@@ -635,7 +635,9 @@ fn a_job_that_cannot_end_before_its_deadline_is_ended() {
 
 #[test]
 fn a_later_deadline_leaves_a_job_without_a_time_limit_its_last_minute() {
-    let mut fixture = Fixture::new(1);
+    let (mut fixture, mut config) = (Fixture::new(1), config(1));
+    config.partitions[0].time_default = None;
+    fixture.configure(config);
     let job = fixture.try_submit(JobSpec { time_limit: None, ..spec() }).expect("accepted");
     let deadline = fixture.now + flurm_base::Span::secs(1_800);
     fixture.updates(job, ROOT, JobChanges { deadline: Some(deadline), ..Default::default() });

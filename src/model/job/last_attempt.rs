@@ -62,6 +62,8 @@ impl Cluster {
         }
         let node = job.failed_node.as_ref().and_then(|name| self.nodes.get(name));
         let is_down = node.is_some_and(|node| node.is_down() && !node.is_down_for_reboot());
+        // Nor does it wait for one that has yet to boot.
+        let is_down = is_down || node.is_some_and(crate::Node::boots_for_jobs);
         is_down && !self.settings.programs.epilog
     }
 

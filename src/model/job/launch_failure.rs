@@ -117,6 +117,9 @@ impl Cluster {
         let exit_status = if is_awaited { ERRNO_PROLOG_FAILED } else { 0 };
         self.fail_steps_on(cx.at, id, node, ERRNO_PROLOG_FAILED);
         if !self.requeues_after_prolog(id) {
+            if self.is_deferred_by(id, node) {
+                return self.fail_deferred_launch(cx, id, node);
+            }
             return self.cancel_for_prolog(cx, id, FailedProlog::Node(node.clone()), exit_status);
         }
         let hold = self.hold_after_prolog();
@@ -138,6 +141,31 @@ impl Cluster {
             {
                 self.hold_after_launch(cx, member, Reason::HeldUser, text);
             }
+        }
+    }
+
+    /// Whether `DeferBatch` delays a script only for the prolog of its own node.
+    fn is_deferred_by(&self, id: JobId, node: &NodeName) -> bool {
+        let job = &self.jobs[&id];
+        self.settings.programs.has(prolog_flags::DEFER_BATCH)
+            && job.is_batch()
+            && job.het.is_none()
+            && super::lifecycle::batch_host(job) == Some(node)
+            && job.unready == std::slice::from_ref(node)
+    }
+
+    /// Slurm launches such a script even after the failure, and the node refuses it.
+    fn fail_deferred_launch(&mut self, cx: &mut Context<'_>, id: JobId, node: &NodeName) {
+        let prolog = FailedProlog::Node(node.clone());
+        self.change_details(cx.at, id, |details| details.failed_prolog = Some(prolog));
+        let ending = Ending::new(JobBase::Failed, EndCause::Killed, Reason::None);
+        self.end_attempt(cx, id, Ending { exit_status: STATUS_EXIT_1, ..ending });
+    }
+
+    /// Such a job shows the prolog's errno once its epilogs, which get the launch's status, have ended.
+    pub(super) fn show_prolog_status(&mut self, at: Time, id: JobId) {
+        if self.jobs[&id].base == JobBase::Failed && self.failed_prolog(id).is_some() {
+            self.change_job(at, id, |job, _| job.exit_status = ERRNO_PROLOG_FAILED);
         }
     }
 

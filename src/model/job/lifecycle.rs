@@ -190,6 +190,7 @@ impl Cluster {
     }
 
     fn finish_job(&mut self, cx: &mut Context<'_>, id: JobId) {
+        self.show_prolog_status(cx.at, id);
         self.end_expediting(cx.at, id);
         self.end_burst(cx, id, true);
         self.clear_steps(cx.at, id);

@@ -31,6 +31,7 @@ impl Cluster {
             self.change_node(cx, name, |node| {
                 if let Some(known) = &mut node.facts {
                     known.daemon_start = known.daemon_start.max(facts.daemon_start);
+                    known.boot = known.boot.max(facts.boot);
                 }
             });
             return Ok(Reply::Registered { orphans: Vec::new() });

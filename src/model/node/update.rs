@@ -71,6 +71,11 @@ impl Cluster {
         if self.version() < CLUSTER_VERSION_DETAILS {
             return compat_rules::apply_node_changes(self, cx, name, uid, changes, is_repeated);
         }
+        let is_forced_off = changes.state == Some(NodeStateChange::PowerDownForce);
+        if is_forced_off && self.nodes[name].boots_for_jobs() {
+            // While it still counts as booting, so that no `Epilog` is awaited there.
+            self.fail_jobs_on(cx, name);
+        }
         let (at, used) = (cx.at, self.node_use(name));
         self.change_node(cx, name, |node| {
             change_fields(node, changes);

@@ -48,12 +48,13 @@ impl Batch<'_> {
         let Some(submit) = self.find(id.job_id, report.db_index, submit)? else { return Ok(()) };
         let job = self.job(id.job_id, submit);
         update(&mut job.tres_allocated, report.job_tres_alloc_str.as_ref());
-        // A script that was lost with its node leaves the derived exit code unknown.
+        // A script that was lost with its node leaves the derived exit code unknown, unless a step has failed.
         let is_lost = id.step_id == BATCH_STEP && report.exit_code == flurm_wire::NO_VAL;
-        if is_lost
+        let has_status = is_lost && job.derived_exit_code != 0;
+        let counts = is_lost
             || report.job_tres_alloc_str.is_some()
-            || id.step_id != BATCH_STEP && id.step_id != EXTERN_STEP
-        {
+            || id.step_id != BATCH_STEP && id.step_id != EXTERN_STEP;
+        if counts && !has_status {
             derive_exit_code(job, report.exit_code);
         }
         // The step may have started before a resize.

@@ -560,15 +560,14 @@ async fn clean_up<E: Env>(
     if let Some(text) = message.filter(|_| signal != signals::FAILURE) {
         Box::pin(notify(&attempt, &attempt.dir(), text)).await;
     }
-    // As in Slurm, a suspended job is killed at once: other jobs may have its CPUs.
-    let is_suspended = ended.as_ref().is_some_and(|ended| ended.is_suspended);
-    for part in parts.iter().filter(|_| !is_suspended || signal != signals::TERM) {
+    let is_abrupt = ended.as_ref().is_some_and(|ended| ended.is_abrupt);
+    for part in parts.iter().filter(|_| !is_abrupt || signal != signals::TERM) {
         stepd_client::announce_termination(daemon.env(), &part.dir.socket(), signal).await;
         if let Some(text) = message.filter(|_| signal == signals::FAILURE && part.step.is_some()) {
             Box::pin(notify(&attempt, &part.dir, &format!("*** REASON: {text} ***"))).await;
         }
     }
-    if !is_suspended {
+    if !is_abrupt {
         terminate_gracefully(&daemon, job, &parts, signal).await;
     }
     // Step daemons write their exit records here; remove the directories only afterwards.

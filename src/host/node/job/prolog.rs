@@ -5,8 +5,9 @@
 //! anything starts, so a node daemon that restarts in between reruns it. Later steps and job
 //! termination wait for it.
 
-use flurm_base::slurm::node_state;
+use flurm_base::slurm::{job_state, node_state};
 use flurm_base::{AttemptId, JobId};
+use flurm_model::JobBase;
 use flurm_node::batch::BatchOrder;
 use flurm_node::launch::job_facts;
 use flurm_node::programs::{JobExit, JobFacts, ScriptContext};
@@ -302,8 +303,9 @@ pub(crate) async fn wait_until_finished<E: Env>(attempt: &Attempt<E>) -> bool {
 
 /// The state of a job when its termination order arrives.
 pub(crate) struct JobEnd {
-    /// Its processes are stopped.
-    pub is_suspended: bool,
+    /// It gets no `KillWait`: it is suspended, so other jobs may have its CPUs, or it runs on
+    /// without this node.
+    pub is_abrupt: bool,
     /// The cause of the end for the job's output, from a FLURM controller.
     pub message: Option<String>,
     exit: JobExit,
@@ -316,6 +318,7 @@ impl JobEnd {
         let (job, attempt) = (JobId(kill.step_id.job_id), AttemptId(kill.step_id.sluid));
         let is_suspended = daemon.ledger().pause(job, attempt).is_some_and(|pause| pause.stops);
         let is_flurm = term_of(&kill.spank_job_env) != 0;
+        let has_shrunk = is_flurm && kill.job_state & job_state::BASE == JobBase::Running.number();
         let credential = kill.cred.as_ref().filter(|_| is_flurm);
         let facts = credential.and_then(|it| it.body(Release::NEWEST)).map(|body| {
             let dir = kill.work_dir.as_deref().unwrap_or("/");
@@ -323,7 +326,7 @@ impl JobEnd {
             Box::new(facts.with_job_control(&kill.spank_job_env).with_het_job(kill.het_job_id))
         });
         Self {
-            is_suspended,
+            is_abrupt: is_suspended || has_shrunk,
             message: kill.details.clone().filter(|_| is_flurm),
             exit: JobExit { status: kill.exit_code, derived: kill.derived_ec },
             facts,

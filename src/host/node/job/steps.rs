@@ -214,7 +214,10 @@ async fn accept<E: Env>(
         LaunchVerdict::OlderAttemptEnding | LaunchVerdict::OtherRun => {
             return TRY_AGAIN;
         }
-        LaunchVerdict::Stale | LaunchVerdict::Ended => return Errno::ESLURMD_CREDENTIAL_REVOKED,
+        // slurmd does not tell srun why it refuses a credential.
+        LaunchVerdict::Stale | LaunchVerdict::Ended => {
+            return Errno::ESLURMD_INVALID_JOB_CREDENTIAL;
+        }
     }
     // Every step saves the records: the first one may still be writing them, or may have failed.
     let saved = match prolog::prepare_once(daemon, facts).await {

@@ -8,7 +8,10 @@ use flurm_base::{JobId, Time};
 
 use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::encoding::sentinels::NOT_ACCRUING;
-use crate::{CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, Reason, Start, enforce, priority_flags};
+use crate::{
+    CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, Limit, PartitionName, Reason, Start, enforce,
+    priority_flags,
+};
 
 /// Maximum number of pending jobs that a start searches for one that blocks its partition.
 const BLOCKERS_MAX: usize = 100;
@@ -103,17 +106,26 @@ impl Cluster {
     /// Whether an array is in its first pass, before which the last of its partitions has kept it from
     /// becoming eligible (`set_job_elig_time`). It gets no accrue time in that pass.
     fn is_eligible_late(&self, at: Time, job: &Job) -> bool {
-        let is_first_pass = !matches!(job.reason, Reason::Resources | Reason::Priority)
-            && job.accrue.or(job.eligible).is_none_or(|since| since.secs() == at.secs());
-        let applies = is_first_pass
+        let has_waited =
+            matches!(job.reason, Reason::Resources | Reason::Priority | Reason::ArrayTaskLimit);
+        let applies = !has_waited
+            && job.accrue.or(job.eligible).is_none_or(|since| since.secs() == at.secs())
             && job.array.is_some()
-            && job.partitions.len() > 1
             && job.restarts == 0
-            && job.spec.begin.is_none();
-        let last =
-            job.partitions.last().filter(|_| applies && self.version() >= CLUSTER_VERSION_DETAILS);
-        last.and_then(|name| self.partition(name))
-            .is_some_and(|last| self.reason_in(&job.spec, &last.conf).is_some())
+            && job.spec.begin.is_none()
+            && self.version() >= CLUSTER_VERSION_DETAILS;
+        applies && job.partitions.last().is_some_and(|last| self.exceeds_own_limits(job, last))
+    }
+
+    /// Whether a partition's state, `MaxTime` or node counts exclude a job, regardless of its QOS.
+    pub(crate) fn exceeds_own_limits(&self, job: &Job, name: &PartitionName) -> bool {
+        self.partition(name).is_some_and(|partition| {
+            let (conf, size) = (&partition.conf, &job.spec.size);
+            let misses = |max| max < conf.nodes_min || Limit::Max(size.nodes_min) > conf.nodes_max;
+            !conf.state.starts()
+                || job.spec.time_limit > Some(conf.time_max)
+                || size.nodes_max.or(size.tasks).is_some_and(misses)
+        })
     }
 
     /// Removes the accrue time of a task of such an array as it starts, unless only backfill could start it.

@@ -573,6 +573,17 @@ impl Cluster {
         }
     }
 
+    /// Later attempts of a job with a deadline keep the time limit with which it has started.
+    fn keep_deadline_limit(&mut self, at: Time, id: JobId) {
+        let spec = &self.jobs[&id].spec;
+        if self.version() >= crate::cluster::version::CLUSTER_VERSION_DETAILS
+            && spec.deadline.is_some()
+            && spec.time_limit.is_none()
+        {
+            self.change_job(at, id, |job, _| job.spec_mut().time_limit = Some(job.time_limit));
+        }
+    }
+
     /// Allocates resources to a job. The start must have passed `check_start`.
     pub(crate) fn start(&mut self, cx: &mut Context<'_>, start: &Start, selected: &[Chosen]) {
         if self.version() < CLUSTER_VERSION_LIMITS {
@@ -590,6 +601,7 @@ impl Cluster {
             job.meet_deadline(at);
             job.time_limit = start.time_limit.map_or(job.time_limit, Limit::Max);
         });
+        self.keep_deadline_limit(at, start.job);
         self.store_unused_cpus(at, start.job);
         self.announce_start(cx, start);
     }

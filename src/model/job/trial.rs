@@ -85,7 +85,8 @@ impl Cluster {
                 }),
             };
             let Ok(reason) = trial.verdict else { continue };
-            if !matches!(reason, Reason::None | Reason::PartitionConfig) {
+            let clears_limit = trial.reason.is_limit() && self.version() >= CLUSTER_VERSION_DETAILS;
+            if reason != Reason::PartitionConfig && (reason != Reason::None || clears_limit) {
                 trial.reason = reason;
             }
             match reason {

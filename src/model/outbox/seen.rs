@@ -10,7 +10,7 @@ use super::reported::qos_position;
 use crate::Node;
 use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::reservation_flags::ALL_NODES;
-use crate::{Cluster, Hold, Job, JobBase, Limit, Memory, Reason};
+use crate::{Cluster, Hold, Job, JobBase, Memory, Reason};
 
 /// The state of an attempt after the previous command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,6 +112,9 @@ impl Cluster {
         if self.lacks_usable_nodes(job) {
             return Reason::RequiredNodeNotAvailable;
         }
+        if let Some(limit) = self.limit_before_shortening(job) {
+            return limit;
+        }
         if job.array.is_none() && !job.has_choices() {
             return Reason::None;
         }
@@ -122,6 +125,16 @@ impl Cluster {
             &|spec, conf| self.select_roughly(spec, conf),
         )
         .reason
+    }
+
+    /// The limit that the main scheduler finds for a job with `--time-min`, which it ignores.
+    fn limit_before_shortening(&self, job: &Job) -> Option<Reason> {
+        if self.version() < CLUSTER_VERSION_DETAILS {
+            return None;
+        }
+        job.spec.time_min.filter(|_| self.enforces_limits() && job.spec.deadline.is_none())?;
+        let (spec, usage) = (&*job.spec, self.usage_at_submission(job.submit));
+        usage.refuses(spec, &job.partition, self.estimated_tres(spec), job.time_limit)
     }
 
     /// Whether a job's only partition has enough nodes, but too few of them in service.
@@ -139,20 +152,10 @@ impl Cluster {
     pub(super) fn reported_reason(&self, job: &Job, earlier: Reason, seen: &Seen) -> Reason {
         // An array over a partition's limit becomes eligible only in the scheduler, after the latter
         // has stored the reason of its submission (`set_job_elig_time`).
-        let is_over_limit = || {
-            self.partition(&job.partition).is_some_and(|partition| {
-                let (conf, size) = (&partition.conf, &job.spec.size);
-                let misses =
-                    |max| max < conf.nodes_min || Limit::Max(size.nodes_min) > conf.nodes_max;
-                !conf.state.starts()
-                    || job.spec.time_limit > Some(conf.time_max)
-                    || size.nodes_max.or(size.tasks).is_some_and(misses)
-            })
-        };
         if seen.trial != Reason::None
             && seen.tasks > 0
             && job.spec.begin.is_none()
-            && is_over_limit()
+            && self.exceeds_own_limits(job, &job.partition)
         {
             return seen.trial;
         }

@@ -11,7 +11,7 @@ use flurm_base::JobId;
 use flurm_model::Reason;
 use flurm_model::reservation_flags::{ANY_NODES, FLEX};
 
-use crate::pass::placement::{NodeRequest, within};
+use crate::pass::placement::{NodeRequest, VACANT, within};
 use crate::pass::state::Pass;
 use crate::select::demand::Demand;
 use crate::select::place::place;
@@ -33,6 +33,8 @@ pub(super) struct Blocking<'a> {
     partitions: BTreeSet<&'a str>,
     reservations: BTreeSet<&'a str>,
     pub(super) withheld: BTreeSet<usize>,
+    /// The `MAGNETIC` reservations whose nodes are among those.
+    magnetic: BTreeSet<&'a str>,
     /// The partitions and reservations in which a job waits for resources or licenses.
     contended: BTreeSet<(&'a str, Option<&'a str>)>,
     /// The arrays of the jobs that block. Their other tasks share the reason (`fill_array_reasons`).
@@ -110,7 +112,7 @@ impl<'a> Pass<'a> {
             Lack::Licenses => self.required(demand, &allowed).len() < demand.required.len(),
             Lack::FreeResources if job.het.is_some() => false,
             Lack::FreeResources if remaining.len() == self.usable(partition).len() => false,
-            Lack::FreeResources | Lack::Nodes(_) => self.lacks_nodes(job, demand, &allowed),
+            Lack::FreeResources | Lack::Nodes(_) => self.lacks_nodes(request, &allowed),
         };
         let (reason, text) = match lack {
             _ if is_unavailable => (Reason::RequiredNodeNotAvailable, text()),
@@ -119,13 +121,38 @@ impl<'a> Pass<'a> {
             Lack::FreeResources => (Reason::Resources, self.shortage(demand, partition, &allowed)),
         };
         self.set_reason(job, reason, text);
-        if !is_unavailable && !job.spec.immediate {
-            self.blocking
-                .contended
-                .insert((partition.conf.name.as_str(), job.spec.requests.reservation.as_deref()));
+        if !is_unavailable {
+            self.contend(job, partition);
         }
-        if !self.withhold_required(request) && reason == Reason::Resources {
+        // A job that is larger than its reservation waits for nothing that others could take.
+        let is_too_large = self
+            .reservation(job)
+            .is_some_and(|own| !own.has(FLEX | ANY_NODES) && own.nodes.len() < nodes_min);
+        if !self.withhold_required(request) && reason == Reason::Resources && !is_too_large {
             self.block(job, partition);
+        }
+    }
+
+    /// Makes later `--immediate` jobs give way to a waiting job.
+    pub(super) fn contend(&mut self, job: &'a JobView, partition: &'a PartitionView) {
+        if !job.spec.immediate {
+            let reservation = job.spec.requests.reservation.as_deref();
+            self.blocking.contended.insert((partition.conf.name.as_str(), reservation));
+        }
+    }
+
+    /// Withholds the nodes of a `MAGNETIC` reservation that attracts a job before it has begun.
+    pub(super) fn withhold_magnetic(&mut self, job: &JobView, partition: &PartitionView) {
+        let applies = job.spec.requests.is_attracted() && self.backfill.is_some();
+        let Some(own) =
+            self.reservation(job).filter(|own| applies && own.start > self.snapshot.now)
+        else {
+            return;
+        };
+        if self.blocking.magnetic.insert(own.name.as_str()) {
+            let names = BTreeSet::from_iter(&own.nodes);
+            let nodes = partition.nodes.iter().filter(|at| names.contains(&self.nodes[**at].name));
+            self.withhold(&nodes.copied().collect::<Vec<_>>());
         }
     }
 
@@ -139,7 +166,7 @@ impl<'a> Pass<'a> {
                     && self.policy.job(job.id).is_none_or(|it| it.last_sched.is_none()) =>
             {
                 let usable = self.usable(partition);
-                self.lacks_nodes(job, request.last_demand(), &within(&self.nodes, bounds, &usable))
+                self.lacks_nodes(request, &within(&self.nodes, bounds, &usable))
             }
             reason => reason == Reason::RequiredNodeNotAvailable,
         }
@@ -226,7 +253,9 @@ impl<'a> Pass<'a> {
 
     /// Whether the job is `ReqNodeNotAvail` on `allowed`. An exclusive allocation on one of those
     /// nodes makes Slurm report busy nodes instead, as does a reservation that is too small.
-    pub(super) fn lacks_nodes(&self, job: &JobView, demand: &Demand, allowed: &[usize]) -> bool {
+    pub(super) fn lacks_nodes(&self, request: NodeRequest<'a, '_>, allowed: &[usize]) -> bool {
+        let NodeRequest { job, partition, bounds, .. } = request;
+        let demand = request.last_demand();
         if self.required(demand, allowed).len() < demand.required.len() {
             return true;
         }
@@ -238,6 +267,10 @@ impl<'a> Pass<'a> {
             self.snapshot.room.ranks.is_off() && allowed.iter().any(|at| is_busy(&self.nodes[*at]));
         let has_whole_reservation =
             self.reservation(job).is_some_and(|own| own.nodes.len() == allowed.len());
+        // A partly reserved node is unavailable only to an exclusive job.
+        let fenced = (demand.needs.whole_node)
+            .then(|| self.fenced(std::slice::from_ref(demand), partition, bounds, Some(VACANT)));
+        let demand = fenced.as_ref().map_or(demand, |fenced| &fenced[0]);
         !has_busy_node
             && !has_whole_reservation
             && place(demand, self.vacant.of(self.snapshot), allowed).is_none()

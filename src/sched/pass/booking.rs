@@ -66,7 +66,7 @@ impl<'a> Pass<'a> {
         }
         let usable = self.usable(partition);
         let allowed = within(&self.nodes, bounds, &usable);
-        !allowed.is_empty() && self.lacks_nodes(job, demand, &allowed)
+        !allowed.is_empty() && self.lacks_nodes(request, &allowed)
     }
 
     fn book(&mut self, booking: &Booking<'a>, demand: &Demand) -> bool {

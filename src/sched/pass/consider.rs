@@ -35,11 +35,15 @@ impl<'a> Pass<'a> {
 
     fn start_or_explain(&mut self, job: &'a JobView, partition: &'a PartitionView) {
         let started = self.started.get(&job.id).copied().unwrap_or(0);
-        if started >= job.tasks || self.refuses_immediate(job) {
+        if started >= job.tasks
+            || self.refuses_immediate(job)
+            || self.starts_whole_elsewhere(job, partition)
+        {
             return;
         }
         if started >= job.tasks_startable {
-            return self.explain(job, Reason::ArrayTaskLimit, String::new());
+            let dependency = job.depends.filter(|reason| *reason == Reason::Dependency);
+            return self.explain(job, dependency.unwrap_or(Reason::ArrayTaskLimit), String::new());
         }
         if !self.keeps_reason(job, partition) && self.waits_by_policy(job, partition) {
             return;
@@ -116,6 +120,27 @@ impl<'a> Pass<'a> {
         }
         let demands = crate::select::switches::anywhere(demands);
         self.wait_for_resources(NodeRequest { demands: &demands, ..request }, nth, licenses);
+    }
+
+    /// Whether a partition's `MaxTime` would shorten a job with `--time-min` that can start with
+    /// its whole limit in another. Slurm's main scheduler, which shortens no job, runs first.
+    fn starts_whole_elsewhere(&mut self, job: &'a JobView, partition: &PartitionView) -> bool {
+        if job.time_limit_in(partition) == job.time_limit {
+            return false;
+        }
+        let snapshot = self.snapshot;
+        job.partitions.iter().filter_map(|name| snapshot.partition(name)).any(|other| {
+            let is_open = job.time_limit_in(other) == job.time_limit
+                && self.waits_for(job, other).is_none()
+                && self.is_tried(job, other);
+            let Some(bounds) = &self.bounds(job, other).ok().filter(|_| is_open) else {
+                return false;
+            };
+            let demands = &self.demands(job, other);
+            let request = NodeRequest { job, partition: other, demands, bounds };
+            self.place_now(request, self.full_length(job, other))
+                .is_some_and(|placed| self.limited(job, other, &placed).is_none())
+        })
     }
 
     /// The first limit that an `--immediate` job meets refuses it, whatever its other choices.

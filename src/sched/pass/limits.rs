@@ -64,6 +64,9 @@ impl<'a> Pass<'a> {
         if reason == Some(Reason::Reservation) && self.outlasts_reservation(job) {
             self.explain(job, job.reason, String::new());
         } else if let Some(reason) = reason {
+            if reason == Reason::Reservation {
+                self.withhold_magnetic(job, partition);
+            }
             self.explain_ineligible(job, partition, reason);
         } else if let Some((reason, text)) = self.exceeds_partition(job, partition) {
             self.infeasible.insert((job.id, partition.conf.name.clone()), Arc::clone(&job.spec));
@@ -123,6 +126,9 @@ impl<'a> Pass<'a> {
         match tried {
             Some(reason) => self.explain_limit(job, reason),
             None => self.explain(job, reason, String::new()),
+        }
+        if tried == Some(Reason::QosNotAllowed) {
+            self.contend(job, partition);
         }
         // Such an attempt also withholds the nodes of `--nodelist`.
         if tried == Some(Reason::QosNotAllowed)

@@ -8,6 +8,7 @@ use flurm_conf::associations::{Qos, qos_flags};
 use super::inputs::Inputs;
 use super::{Multifactor, priority_flags};
 use crate::cluster::apply::PRIORITY_MAX;
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
     Amounts, CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, JobBase, Limit, PartitionConf,
     PartitionName, annotation, compat_rules,
@@ -220,7 +221,11 @@ impl<'a> PriorityCalculator<'a> {
         let is_placed = job.submit + rules.period <= self.now;
         let held =
             held.map(|all| all.cpus()).or_else(|| job.spec.placed_cpus().filter(|_| is_placed));
-        let adjusted = || is_placed.then(|| self.requested_cpus(job));
+        // `MaxMemPerCPU` applies after a new job has got its first priority.
+        let is_adjusted = is_placed
+            || self.cluster.version() >= CLUSTER_VERSION_DETAILS
+                && self.cluster.job(job.id).is_some();
+        let adjusted = || is_adjusted.then(|| self.requested_cpus(job));
         let cpus = f64::from(held.or(size.cpus_max).or_else(adjusted).unwrap_or(size.cpus_min));
         let mut nodes = f64::from(size.nodes_min);
         if rules.favors_small && !rules.has(priority_flags::SIZE_RELATIVE) {

@@ -4,8 +4,7 @@ import unittest
 from pathlib import Path
 from typing import NamedTuple
 
-from ..sequences.deliberate import compare_with_rules
-from ..sequences.deliberate.rules import RULES
+from ..sequences.deliberate import RULES, compare_with_rules
 from ..sequences.model import Sequence, Step
 
 _Views = dict[str, str]
@@ -45,12 +44,18 @@ def _after(job: str, command: str, slurm: str, flurm: str) -> tuple[_Step, ...]:
     )
 
 
+def _delayed_behind(target: str) -> tuple[_Step, ...]:
+    other, waiting = _job(target, "J2"), _job("Dependency=after:J2+3(unfulfilled)")
+    return (_Step("root: wait 1", _queue(waiting, other), _queue(_job("JobState=RUNNING"), other)),)
+
+
 def _qos(setting: str) -> _Step:
     return _Step(f"setup: sacctmgr -i modify qos normal set {setting}", _queue())
 
 
 _DENIED = {"status": "1", "stderr": "J1_[2]: Invalid user id"}
 _RUNS = "JobState=RUNNING"
+_NEVER = "JobState=CANCELLED Reason=DependencyNeverSatisfied"
 _SHARES = "Account|User|RawUsage|EffectvUsage\nlab|alice|60|"
 _RECORDS = "JobID|State\nJ1|PENDING\n"
 _LIMITED = "Reason=AssocMaxWallDurationPerJobLimit TimeLimit="
@@ -416,7 +421,7 @@ _CASES = {
                 _queue(sacct="JobID|AssocID\nJ1|6"),
             ),
         ),
-        (("J1|7", "J1|9"), ("add user", "delete user")),
+        (("J1|7", "J1|10"), ("add user", "delete user")),
     ),
     "planned-beyond-window": _Case(
         (
@@ -479,6 +484,95 @@ _CASES = {
             ("alice(", "carol("),
             ("denied", "failed"),
         ),
+    ),
+    "split-for-accrual": _Case(
+        (
+            _qos("MaxJobsAccruePerUser=1"),
+            _Step(
+                "alice: sbatch -a 1-3",
+                _queue(_job("ArrayJobId=J1 ArrayTaskId=1-3")),
+                _queue(_job("ArrayJobId=J1 ArrayTaskId=1"), _job("ArrayJobId=J1 ArrayTaskId=2-3")),
+            ),
+        ),
+        (("JobsAccrue", "Jobs"), ("=2-3", "=2-4"), ("TaskId=1\n", "TaskId=1 JobState=RUNNING\n")),
+    ),
+    "after-cancelled-array": _Case(
+        _delayed_behind("JobState=CANCELLED ArrayJobId=J2 ArrayTaskId=1-2"),
+        (("CANCELLED", "COMPLETED"), ("ArrayTaskId", "Nice"), ("after:J2", "after:J3")),
+    ),
+    "after-requeued-job": _Case(
+        _delayed_behind("Restarts=1"), (("Restarts=1", "Restarts=0"), ("after:", "afterok:"))
+    ),
+    "cancelled-at-submission": _Case(
+        (
+            _Step(
+                "alice: sbatch",
+                _queue(_job(f"{_NEVER} Priority=4294967294")),
+                _queue(_job(f"{_NEVER} Priority=5")),
+            ),
+        ),
+        (("CANCELLED", "PENDING"), ("4294967294", "6"), ("NeverSatisfied", "")),
+    ),
+    "cores-beside-running-job": _Case(
+        (
+            _Step("alice: sbatch", _queue(_job(_RUNS))),
+            _Step(
+                "root: scontrol create ReservationName=r1 Nodes=n1 CoreCnt=2",
+                _queue(_job(_RUNS), status="1", stderr="Requested nodes are busy"),
+                _queue(_job(_RUNS)),
+            ),
+        ),
+        (("CoreCnt", "Duration"), ("RUNNING", "PENDING"), ("are busy", "are unknown")),
+    ),
+    "limit-factor-behind-partition": _Case(
+        (
+            _qos("LimitFactor=2"),
+            _Step("setup: scontrol update PartitionName=main QOS=pmain", _queue()),
+            _Step("setup: sacctmgr -i add account lab GrpTRES=node=1", _queue()),
+            _Step(
+                "alice: sbatch -n6 -q normal",
+                _queue(status="1", stderr="Requested node configuration is not available"),
+                _queue(),
+            ),
+        ),
+        (("LimitFactor", "UsageFactor"), ("QOS=pmain", "State=UP"), ("node=1", "cpu=1")),
+    ),
+    "default-qos-of-new-parent": _Case(
+        (
+            _Step("setup: sacctmgr -i modify account science set DefaultQOS=high", _queue()),
+            _Step("setup: sacctmgr -i modify account lab set Parent=science", _queue()),
+            _Step("alice: sbatch", _queue(_job("")), _queue(_job("QOS=high"))),
+        ),
+        (("Parent", "Fairshare"), ("DefaultQOS=high", "DefaultQOS=low"), ("sbatch", "sbatch -q a")),
+    ),
+    "held-and-moved-or-requeued": _Case(
+        _after(
+            "JobState=CANCELLED Reason=JobHeldUser",
+            "alice: scontrol requeue J1",
+            "Reason=JobHeldAdmin",
+            "Reason=JobHeldUser",
+        ),
+        (("requeue", "hold"), ("JobHeldAdmin", "BeginTime")),
+    ),
+    "report-from-down-node": _Case(
+        (
+            _Step("alice: sbatch", _queue(_job("BatchHost=n1"))),
+            _Step(
+                "root: scontrol update NodeName=n1 State=DOWN",
+                _queue(_job(""), sacct="JobID|ExitCode\nJ1.batch|0:15"),
+                _queue(_job(""), sacct="JobID|ExitCode\nJ1.batch|"),
+            ),
+        ),
+        (("Name=n1", "Name=n2"), ("DOWN", "DRAIN"), ("0:15", "3:0")),
+    ),
+    "exited-in-grace-time": _Case(
+        _after(
+            "PreemptTime=08:02",
+            "root: exit J1 0",
+            "Restarts=1 BatchFlag=2",
+            "Restarts=1 BatchFlag=1",
+        ),
+        (("08:02", "None"), ("Restarts=1", "Restarts=0")),
     ),
 }
 

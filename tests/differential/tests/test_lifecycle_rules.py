@@ -41,7 +41,7 @@ def _step(command: str, text: str) -> Step:
 
 def _fields(case: _Case, change: tuple[str, str] = ("", ""), later: str = "") -> list[str]:
     """`later` is what FLURM shows after one more command, which changes nothing on Slurm."""
-    site = ("Prolog=hook", "ReturnToService=2", "SuspendTime=1")
+    site = ("Prolog=hook", "PrologFlags=Alloc,DeferBatch", "ReturnToService=2", "SuspendTime=1")
     submission = f"bob: {case.client} -N1 --no-kill --reboot"
     first, before, command, slurm, flurm, *conf = (
         text.replace(*change) for text in (submission, *case[:4], *site)
@@ -76,7 +76,10 @@ _WARNED = (
 )
 _CLEANING = "job/J1 JobState=COMPLETING"
 _FIRST_PROLOG = "node/n1 State=POWERING_UP; hook/PrologSlurmctld_J1_on_login state="
-_RETRIED = "hook/PrologSlurmctld_J1 state=exit~1; job/J1 HetJobId=J1 Restarts="
+_RETRIED = "hook/PrologSlurmctld_J1 state=exit~1; job/J1 JobState=PENDING HetJobId=J1 Restarts="
+_INFEASIBLE = (
+    "node/n1 State=IDLE; node/n2 State=DOWN; job/J1 JobState=PENDING HetJobId=J1 NumNodes=2"
+)
 _CASES = {
     "second-interrupt": _Case(
         "",
@@ -841,6 +844,57 @@ _CASES = {
         f"{_HUNG_UP}COMPLETED; salloc/J1 status=1 output=Relinquishing",
         f"{_HUNG_UP}RUNNING; salloc/J1 status=running output=Granted",
         (("J1 HUP", "J1 INT"), ("state=running", "state=killed"), ("Granted", "Relinquishing")),
+    ),
+    "death-by-early-warning": _Case(
+        "",
+        "root: wait 3",
+        "sacct/J1 State=FAILED Start=08:00:00 End=08:01:31",
+        "sacct/J1 State=FAILED Start=08:00:00 End=08:02:32",
+        (("01:31", "01:29"), ("02:32", "01:59"), ("FAILED", "RUNNING"), ("--signal", "--time")),
+        "sbatch -t3 --signal=B:USR1@60",
+    ),
+    "cancelled-after-node-failure": _Case(
+        "job/J1 JobState=COMPLETING Restarts=1",
+        "bob: scancel J1",
+        "sacct/J1 State=NODE_FAIL",
+        "sacct/J1 State=NODE_FAIL; sacct/J1#2 State=CANCELLED",
+        (("NODE_FAIL", "REQUEUED"), ("Restarts=1", "Restarts=0"), ("scancel", "wait")),
+    ),
+    "epilog-lost-in-restart": _Case(
+        "hook/EpilogSlurmctld_J1_on_login state=running",
+        "root: restart controller",
+        "hook/EpilogSlurmctld_J1_on_login state=killed",
+        "hook/EpilogSlurmctld_J1_on_login state=killed; hook/EpilogSlurmctld_J1_on_login a=b",
+        (("restart controller", "wait 1"), ("running", "exit~0")),
+    ),
+    "step-after-forgotten-prolog": _Case(
+        "",
+        "root: restart n2",
+        "",
+        "process/task_J1.0:1_on_n2 state=running",
+        (("restart n2", "restart n1"), ("=Alloc", "=Serial"), ("task", "script")),
+    ),
+    "missing-during-prolog": _Case(
+        "job/J1 JobState=RUNNING BatchHost=n1; hook/Prolog_J1_on_n1 state=running",
+        "root: scontrol update NodeName=n1 State=UNDRAIN",
+        "job/J1 JobState=COMPLETING FailedNode=n1",
+        "job/J1 JobState=RUNNING",
+        (("state=running", "state=exit~0"), ("UNDRAIN", "DOWN"), ("Node=n1", "Node=n2")),
+    ),
+    "deferred-launch-after-failure": _Case(
+        "",
+        "root: wait 1",
+        "hook/Prolog_J1 state=exit~1; job/J1 JobState=FAILED ExitCode=0:54 NodeList=n[1-2]",
+        "hook/Prolog_J1 state=exit~1; job/J1 JobState=CANCELLED ExitCode=0:54 NodeList=n[1-2]",
+        (("n[1-2]", "n1"), ("DeferBatch", "NoHold"), ("exit~1", "exit~0"), ("0:54", "0:0")),
+        "sbatch",
+    ),
+    "start-behind-infeasible-hetjob": _Case(
+        "",
+        "root: wait 1",
+        f"{_INFEASIBLE}; job/J2 JobState=PENDING Reason=Priority",
+        f"{_INFEASIBLE}; job/J2 JobState=RUNNING NodeList=n1",
+        (("DOWN", "IDLE"), ("HetJobId", "Nice"), ("Priority", "Dependency")),
     ),
 }
 

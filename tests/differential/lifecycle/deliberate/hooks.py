@@ -5,6 +5,9 @@ import re
 from ...sequences.compare import ABSENT, Difference
 from .moment import ACTIVE, Moment, Rule, flags, job_in, nodes
 
+# The states of a job that has not ended for the loss of a node.
+_ENDED_BY_ITSELF = ("TIMEOUT", "FAILED", "COMPLETED")
+
 
 def _is_task_environment(_: Moment, found: Difference) -> bool:
     if found.field.endswith((".SLURM_JOB_GID", ".SLURM_GTIDS", ".SLURM_NODEID")):
@@ -61,13 +64,18 @@ def _is_epilog_on_lost_node(at: Moment, found: Difference) -> bool:
         return False
     job, node = at.after.of("job", hook[1])[0], at.after.of("node", hook[2])[0]
     has_shrunk = "--no-kill" in at.submission(found.record) and hook[2] not in nodes(job)
-    has_ended_before = job.get("JobState") == "TIMEOUT" and at.runs(f": boot {hook[2]}")
+    has_ended_before = job.get("JobState") in _ENDED_BY_ITSELF and at.runs(f": boot {hook[2]}")
     return "DOWN" in flags(node) and bool(has_shrunk or has_ended_before)
 
 
 def _is_failed_epilog_on_lost_node(at: Moment, found: Difference) -> bool:
     slurm, flurm = map(flags, at.after.of("node", found.record))
-    here = (one for name, one, _ in at.new_hooks("Epilog") if f" on {found.record}" in name)
+    here = (
+        hook
+        for key, hook in at.after.flurm.items()
+        if re.fullmatch(rf"Epilog \S+ on {found.record}( #\d+)?", key[1])
+        and hook != at.before.flurm.get(key)
+    )
     has_failed = any(hook.get("state") == "exit 1" for hook in here)
     is_lost = at.runs(f": boot {found.record}|={found.record} State=(DOWN|POWER_DOWN_FORCE)")
     return bool(is_lost) and flurm == slurm | {"DRAIN"} and has_failed
@@ -152,7 +160,54 @@ def _is_start_without_prolog(at: Moment, found: Difference) -> bool:
     return bool(is_killed) and states == ("RUNNING", "CONFIGURING")
 
 
+def _is_epilog_lost_in_restart(at: Moment, found: Difference) -> bool:
+    first = re.fullmatch(r"(EpilogSlurmctld \S+ on login) #2", found.record)
+    was_running = first and at.before.of("hook", first[1])[0].get("state") == "running"
+    return bool(was_running and at.runs(": restart controller")) and found.expected == ABSENT
+
+
+def _is_step_after_forgotten_prolog(at: Moment, found: Difference) -> bool:
+    task = re.fullmatch(r"task \S+ on (\w+)", found.record)
+    submission = at.submission(found.record)
+    if not task or submission not in at.commands:
+        return False
+    has_restarted = f"root: restart {task[1]}" in at.commands[at.commands.index(submission) :]
+    is_at_allocation = any(line.startswith("PrologFlags=Alloc") for line in at.conf)
+    return has_restarted and is_at_allocation and found.expected == ABSENT
+
+
+def _is_missing_during_prolog(at: Moment, found: Difference) -> bool:
+    before, (slurm, flurm) = at.before.of("job", found.record)[0], at.after.of("job", found.record)
+    prolog = f"Prolog {found.record} on {before.get('BatchHost')}"
+    was_waiting = all(hook.get("state") == "running" for hook in at.before.of("hook", prolog))
+    is_lost = slurm.get("FailedNode") == before.get("BatchHost") and "FailedNode" not in flurm
+    registers = at.runs("State=(UNDRAIN|RESUME|IDLE)|: (reconfigure|restart controller)")
+    return was_waiting and is_lost and bool(registers) and flurm["JobState"] == "RUNNING"
+
+
 RULES = (
+    Rule(
+        "missing-during-prolog",
+        "A node registers while a batch job has waited for its `Prolog` for `BatchStartTimeout`",
+        r"job\.JobState",
+        _is_missing_during_prolog,
+        ends=True,
+    ),
+    Rule(
+        "step-after-forgotten-prolog",
+        "A step starts on a node whose daemon was killed after the job's `Prolog`,"
+        " with `PrologFlags=Alloc`",
+        r"process\.exists",
+        _is_step_after_forgotten_prolog,
+        ends=True,
+    ),
+    Rule(
+        "epilog-lost-in-restart",
+        "The controller restarts while `EpilogSlurmctld` runs",
+        r"hook\.exists",
+        _is_epilog_lost_in_restart,
+        ends=True,
+    ),
     Rule(
         "start-without-prolog",
         "The controller restarts while `PrologSlurmctld` runs",

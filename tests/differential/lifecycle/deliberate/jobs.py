@@ -126,7 +126,7 @@ def _is_component_without_leader(at: Moment, found: Difference) -> bool:
     has_ended = at.after.of("job", job_in(found.record))[0].get("JobState") not in ACTIVE
     is_down = at.runs("State=(DOWN|POWER_DOWN_FORCE)|: boot ")
     has_failed = has_ended and bool(is_down or any(at.new_hooks("ResumeFailProgram")))
-    return "+" in found.record and has_failed and found.expected.startswith("RUNNING")
+    return "+" in found.record and has_failed and found.expected.startswith(("RUNNING", "TIMEOUT"))
 
 
 def _is_launch_while_suspended(at: Moment, found: Difference) -> bool:
@@ -204,6 +204,8 @@ def _is_step_with_lost_task(at: Moment, found: Difference) -> bool:
 
 def _has_failed_component_prolog(at: Moment, found: Difference) -> bool:
     is_failed = any(job.startswith(f"id({job_in(found.record)}+") for job in at.failed_prologs())
+    if found.field == "job.ExitCode":  # The first component's has failed too, and later.
+        return found.record in at.failed_prologs() and is_failed and found.expected == "0:54"
     return is_failed and found.expected.startswith("RUNNING")
 
 
@@ -355,7 +357,7 @@ def _is_restored_without_run(at: Moment, found: Difference) -> bool:
 
 
 def _is_retry_without_backfill(at: Moment, found: Difference) -> bool:
-    """FLURM has started a heterogeneous job once more, and `PrologSlurmctld` has failed."""
+    """FLURM has started a heterogeneous job once more, and its prolog or boot has failed."""
     slurm, flurm = at.after.of("job", found.record)
     hooks = (
         hook
@@ -363,6 +365,7 @@ def _is_retry_without_backfill(at: Moment, found: Difference) -> bool:
         if job_in(name) == job_in(found.record)
     )
     has_failed = any(hook.get("state") == "exit 1" for hook in hooks)
+    has_failed |= slurm["JobState"] == "PENDING" and any(at.new_hooks("ResumeFailProgram"))
     return "HetJobId" in slurm and has_failed and restarts(flurm) > restarts(slurm)
 
 
@@ -411,7 +414,69 @@ def _is_left_signaling(at: Moment, found: Difference) -> bool:
     )
 
 
+def _is_death_by_early_warning(at: Moment, found: Difference) -> bool:
+    """The signal of `--signal` has ended the job on both sides, on Slurm up to 30 s early."""
+    warning = re.search(r"--signal=(?:B:)?\w+@(\d+)", at.submission(found.record))
+    slurm, flurm = at.after.of("sacct", found.record)
+    if not warning or slurm["State"] in ACTIVE or slurm["State"] != flurm["State"]:
+        return False
+    limit = re.search(r" -t(\d+)", at.submission(found.record))
+    due = 60 * int(limit[1]) - int(warning[1]) if limit else -1
+    early, late = (_seconds(it["End"][-8:]) - _seconds(it["Start"][-8:]) for it in (slurm, flurm))
+    return due - 30 <= early < due <= late
+
+
+def _is_cancelled_after_node_failure(at: Moment, found: Difference) -> bool:
+    job = job_in(found.record)
+    was_requeued = all(
+        it.get("JobState") == "COMPLETING" and restarts(it) > 0 for it in at.before.of("job", job)
+    )
+    records = [one for key, one in at.after.slurm.items() if key[0] == "sacct" and job in key[1]]
+    is_last = bool(records) and records[-1]["State"] == "NODE_FAIL"
+    is_added = found.expected == ABSENT and found.actual.startswith("CANCELLED")
+    return was_requeued and is_last and is_added and bool(at.runs(f"scancel .*{job}$"))
+
+
+def _is_start_behind_infeasible_hetjob(at: Moment, found: Difference) -> bool:
+    slurm, flurm = at.after.of("job", found.record)
+    components = [
+        job
+        for key, job in at.after.slurm.items()
+        if key[0] == "job" and "HetJobId" in job and job["JobState"] == "PENDING"
+    ]
+    usable = sum(
+        key[0] == "node" and flags(node).isdisjoint({"DOWN", "DRAIN", "FAIL", "FUTURE"})
+        for key, node in at.after.slurm.items()
+    )
+    is_infeasible = usable < sum(
+        int(job.get("NumNodes", "1").partition("-")[0]) for job in components
+    )
+    is_behind = (slurm["JobState"], slurm.get("Reason")) == ("PENDING", "Priority")
+    return is_infeasible and is_behind and bool(nodes(flurm) or restarts(flurm) > restarts(slurm))
+
+
 RULES = (
+    Rule(
+        "start-behind-infeasible-hetjob",
+        "A heterogeneous job needs more nodes than are in service",
+        r"job\.(JobState|Restarts)",
+        _is_start_behind_infeasible_hetjob,
+        ends=True,
+    ),
+    Rule(
+        "cancelled-after-node-failure",
+        "A job is cancelled while it is COMPLETING after a node failure has requeued it",
+        r"sacct\.exists",
+        _is_cancelled_after_node_failure,
+        ends=True,
+    ),
+    Rule(
+        "death-by-early-warning",
+        "`--signal`",
+        r"sacct\.End",
+        _is_death_by_early_warning,
+        ends=True,
+    ),
     Rule(
         "left-signaling",
         "`scancel --signal=STOP` for an allocation whose `Prolog` runs",
@@ -606,7 +671,7 @@ RULES = (
     Rule(
         "failed-component-prolog",
         "`Prolog` fails for a later component of a heterogeneous job",
-        r"job\.JobState",
+        r"job\.(JobState|ExitCode)",
         _has_failed_component_prolog,
         ends=True,
     ),

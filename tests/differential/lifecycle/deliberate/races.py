@@ -9,6 +9,7 @@ _TERMINATION_LINE = re.compile(
     r".*error: \*+ STEP \S+ ON \w+ CANCELLED AT \S+ DUE (to SIGNAL Killed|TO TASK FAILURE) \*+"
     r"|srun: (Force Terminated \w+=\S+|forcing job termination|got SIGCONT|Job step aborted\b.*)"
     r"|srun: error: Timed out waiting for job step to complete"
+    r"|srun: StepId=\S+ aborted before step completely launched\."
 )
 
 
@@ -41,6 +42,10 @@ def _is_failed_launch(at: Moment, found: Difference) -> bool:
         one for key, one in at.after.slurm.items() if key[0] == "srun" and job_in(key[1]) == job
     )
     is_by_srun = found.expected.startswith(("FAILED RaisedSignal:54", "CANCELLED by "))
+    is_by_srun |= (found.expected, at.after.of("sacct", found.record)[0].get("ExitCode")) == (
+        "FAILED",
+        "0:54",
+    )
     is_by_srun &= any(one.get("status") == "182" for one in clients)
     is_missing = found.expected.startswith("NODE_FAIL")
     return found.actual.split()[0] == "CANCELLED" and (is_by_srun or is_missing)
@@ -61,7 +66,8 @@ def _is_epilog_of_terminated_srun(at: Moment, found: Difference) -> bool:
 def _is_step_of_hung_up_salloc(at: Moment, found: Difference) -> bool:
     is_hung_up = at.runs(f"kill {job_in(found.record)} HUP")
     is_of_salloc = at.submission(found.record).split()[1] == "salloc"
-    return bool(is_hung_up) and is_of_salloc and {found.expected, found.actual} == {"137", "143"}
+    ends = {found.expected, found.actual}
+    return bool(is_hung_up) and is_of_salloc and ends in ({"137", "143"}, {"killed", "die 15"})
 
 
 def _is_status_of_hung_up_salloc(at: Moment, found: Difference) -> bool:
@@ -109,7 +115,7 @@ def _is_notice_of_failure(at: Moment, found: Difference) -> bool:
     lines = {line for line in lines if not _TERMINATION_LINE.fullmatch(line)}
     if at.runs("State=(DOWN|POWER_DOWN_FORCE)|: boot "):
         notice = r"DUE TO NODE FAILURE|error: Node failure on|tasks? [\d-]+: Terminated"
-        return all(re.search(notice, line) for line in lines)
+        return all(re.search(f"{notice}|Terminating StepId", line) for line in lines)
     are_notices = all("Prolog failure on node" in line for line in lines)
     return are_notices and bool(re.search("Prolog failure on node|Job prolog failed", found.actual))
 
@@ -173,7 +179,22 @@ def _is_missed_hangup(at: Moment, found: Difference) -> bool:
     return bool(at.runs(f"kill {found.record} HUP")) and has_survived and sum(are_waiting) == 1
 
 
+def _is_deferred_launch_after_failure(at: Moment, found: Difference) -> bool:
+    jobs = at.after.of("job", found.record)
+    is_deferred = any("DeferBatch" in line for line in at.conf) and len(nodes(jobs[0])) > 1
+    outcomes = {(job["JobState"], job.get("ExitCode")) for job in jobs}
+    has_failed = found.record in at.failed_prologs()
+    return is_deferred and has_failed and outcomes == {("FAILED", "0:54"), ("CANCELLED", "0:54")}
+
+
 RULES = (
+    Rule(
+        "deferred-launch-after-failure",
+        "`Prolog` fails under `DeferBatch`, for a job on several nodes that cannot be requeued",
+        r"job\.JobState",
+        _is_deferred_launch_after_failure,
+        ends=True,
+    ),
     Rule(
         "missed-hangup",
         "A salloc whose command survives SIGHUP",
@@ -222,7 +243,7 @@ RULES = (
     Rule(
         "failed-launch",
         "`Prolog` fails at the launch of a step",
-        r"job\.JobState|sacct-step\.(State|ExitCode)|process\.exists",
+        r"job\.JobState|sacct\.State|sacct-step\.(State|ExitCode)|process\.exists",
         _is_failed_launch,
         ends=True,
     ),
@@ -235,7 +256,7 @@ RULES = (
     Rule(
         "step-of-hung-up-salloc",
         "The steps of a salloc that is hung up",
-        r"srun\.status",
+        r"srun\.status|process\.state",
         _is_step_of_hung_up_salloc,
         ends=True,
     ),

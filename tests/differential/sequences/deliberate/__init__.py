@@ -2,8 +2,11 @@
 
 from ..compare import Difference, compare, differences, divergence, is_divergence, submission
 from ..model import Sequence, Transcript
+from . import accounting, jobs, limits, scheduling
 from .moment import Moment, Site
-from .rules import EVERY_RECORD, RULES, Rule
+from .rule import EVERY_RECORD, Rule
+
+RULES = (*jobs.RULES, *limits.RULES, *scheduling.RULES, *accounting.RULES)
 
 
 def compare_with_rules(

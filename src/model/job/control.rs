@@ -58,13 +58,22 @@ impl Cluster {
                 let unconfirmed = matches!(job.launch, Launch::Needed { .. });
                 flurm_base::sometimes!(unconfirmed, "a job was cancelled while it was launched");
                 self.change_job(cx.at, id, |job, _| job.ended_by = Some(by.uid));
-                let ending = Ending::new(JobBase::Cancelled, EndCause::Killed, Reason::None);
+                let ending =
+                    Ending::new(JobBase::Cancelled, EndCause::Killed, self.kept_reason(id));
                 self.end_attempt(cx, id, ending);
                 Ok(Reply::Done)
             }
             JobBase::Running => self.send_signal(cx, id, signal, flags),
             JobBase::Suspended => Err(Refusal::from(Errno::TransitionStateNoUpdate)),
             _ => Err(Refusal::from(Errno::AlreadyDone)),
+        }
+    }
+
+    /// The reason of a running job after its cancellation: only the end of its prologs clears `Prolog`.
+    fn kept_reason(&self, id: JobId) -> Reason {
+        match self.jobs[&id].reason {
+            Reason::Prolog if self.version() >= CLUSTER_VERSION_DETAILS => Reason::Prolog,
+            _ => Reason::None,
         }
     }
 

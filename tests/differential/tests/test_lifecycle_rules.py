@@ -41,7 +41,8 @@ def _step(command: str, text: str) -> Step:
 
 def _fields(case: _Case, change: tuple[str, str] = ("", ""), later: str = "") -> list[str]:
     """`later` is what FLURM shows after one more command, which changes nothing on Slurm."""
-    site = ("Prolog=hook", "PrologFlags=Alloc,DeferBatch", "ReturnToService=2", "SuspendTime=1")
+    flags = ("PrologFlags=Alloc,DeferBatch", "PrologFlags=Serial")
+    site = ("Prolog=hook", *flags, "ReturnToService=2", "SuspendTime=1")
     submission = f"bob: {case.client} -N1 --no-kill --reboot"
     first, before, command, slurm, flurm, *conf = (
         text.replace(*change) for text in (submission, *case[:4], *site)
@@ -895,6 +896,20 @@ _CASES = {
         f"{_INFEASIBLE}; job/J2 JobState=PENDING Reason=Priority",
         f"{_INFEASIBLE}; job/J2 JobState=RUNNING NodeList=n1",
         (("DOWN", "IDLE"), ("HetJobId", "Nice"), ("Priority", "Dependency")),
+    ),
+    "end-behind-serial-prolog": _Case(
+        "",
+        "root: wait 1",
+        "hook/Prolog_J2_on_n1 state=running; job/J1 NodeList=n1 JobState=COMPLETING",
+        "hook/Prolog_J2_on_n1 state=running; job/J1 NodeList=n1 JobState=TIMEOUT",
+        (("Serial", "NoHold"), ("on_n1", "on_n2"), ("running", "exit~0"), ("Prolog=", "Epilog=")),
+    ),
+    "start-without-client": _Case(
+        "job/J1 JobState=PENDING",
+        "bob: kill J1 KILL",
+        "job/J1 JobState=FAILED EndTime=08:02",
+        "job/J1 JobState=FAILED EndTime=08:01",
+        (("KILL", "TERM"), ("PENDING", "RUNNING"), ("FAILED", "TIMEOUT"), ("08:01", "08:03")),
     ),
 }
 

@@ -221,6 +221,9 @@ impl Cluster {
             JobBase::Pending => {}
             JobBase::Running | JobBase::Suspended => self.requeue_attempt(cx, id, reason),
             _ => {
+                if self.version() >= CLUSTER_VERSION_DETAILS && self.jobs[&id].is_finished() {
+                    self.remember_tres(cx.at, id);
+                }
                 self.change_job(cx.at, id, |job, _| {
                     job.restarts = job.restarts.saturating_add(1);
                     job.base = JobBase::Pending;

@@ -185,7 +185,26 @@ def _is_missing_during_prolog(at: Moment, found: Difference) -> bool:
     return was_waiting and is_lost and bool(registers) and flurm["JobState"] == "RUNNING"
 
 
+def _is_end_behind_serial_prolog(at: Moment, found: Difference) -> bool:
+    job = at.after.of("job", found.record)[0]
+    is_waiting = any(
+        key[1].startswith("Prolog ") and key[1].split()[3] in nodes(job)
+        for key, hook in at.after.slurm.items()
+        if hook.get("state") == "running"
+    )
+    is_serial = "PrologFlags=Serial" in at.conf and not at.has_epilog()
+    has_ended = job["JobState"] == "COMPLETING" and not found.actual.startswith(ACTIVE)
+    return is_serial and is_waiting and has_ended
+
+
 RULES = (
+    Rule(
+        "end-behind-serial-prolog",
+        "A job ends while another's `Prolog` runs, with `PrologFlags=Serial` and no `Epilog`",
+        r"job\.JobState",
+        _is_end_behind_serial_prolog,
+        ends=True,
+    ),
     Rule(
         "missing-during-prolog",
         "A node registers while a batch job has waited for its `Prolog` for `BatchStartTimeout`",

@@ -359,13 +359,13 @@ def _is_restored_without_run(at: Moment, found: Difference) -> bool:
 def _is_retry_without_backfill(at: Moment, found: Difference) -> bool:
     """FLURM has started a heterogeneous job once more, and its prolog or boot has failed."""
     slurm, flurm = at.after.of("job", found.record)
-    hooks = (
-        hook
-        for name, hook, _ in at.new_hooks("PrologSlurmctld")
-        if job_in(name) == job_in(found.record)
+    has_failed = any(
+        re.match(rf"Prolog\w* \S*{job_in(found.record)}\b", key[1])
+        and hook.get("state") == "exit 1"
+        and hook != at.before.flurm.get(key)
+        for key, hook in at.after.flurm.items()
     )
-    has_failed = any(hook.get("state") == "exit 1" for hook in hooks)
-    has_failed |= slurm["JobState"] == "PENDING" and any(at.new_hooks("ResumeFailProgram"))
+    has_failed |= slurm.get("JobState") == "PENDING" and any(at.new_hooks("ResumeFailProgram"))
     return "HetJobId" in slurm and has_failed and restarts(flurm) > restarts(slurm)
 
 
@@ -451,11 +451,25 @@ def _is_start_behind_infeasible_hetjob(at: Moment, found: Difference) -> bool:
     is_infeasible = usable < sum(
         int(job.get("NumNodes", "1").partition("-")[0]) for job in components
     )
-    is_behind = (slurm["JobState"], slurm.get("Reason")) == ("PENDING", "Priority")
+    is_behind = (slurm.get("JobState"), slurm.get("Reason")) == ("PENDING", "Priority")
     return is_infeasible and is_behind and bool(nodes(flurm) or restarts(flurm) > restarts(slurm))
 
 
+def _is_start_without_client(at: Moment, found: Difference) -> bool:
+    was_pending = at.before.of("job", found.record)[0].get("JobState") == "PENDING"
+    is_killed = any(it.endswith(f": kill {job_in(found.record)} KILL") for it in at.commands)
+    have_failed = all(job["JobState"] == "FAILED" for job in at.after.of("job", found.record))
+    return was_pending and is_killed and have_failed and found.actual < found.expected
+
+
 RULES = (
+    Rule(
+        "start-without-client",
+        "A job starts whose `srun` or `salloc` has been killed",
+        r"job\.EndTime",
+        _is_start_without_client,
+        ends=True,
+    ),
     Rule(
         "start-behind-infeasible-hetjob",
         "A heterogeneous job needs more nodes than are in service",

@@ -35,15 +35,12 @@ impl<'a> Pass<'a> {
 
     fn start_or_explain(&mut self, job: &'a JobView, partition: &'a PartitionView) {
         let started = self.started.get(&job.id).copied().unwrap_or(0);
-        if started >= job.tasks
-            || self.refuses_immediate(job)
-            || self.starts_whole_elsewhere(job, partition)
-        {
+        let is_passed_over = started >= job.tasks || self.refuses_immediate(job);
+        if is_passed_over || self.starts_whole_elsewhere(job, partition) {
             return;
         }
         if started >= job.tasks_startable {
-            let dependency = job.depends.filter(|reason| *reason == Reason::Dependency);
-            return self.explain(job, dependency.unwrap_or(Reason::ArrayTaskLimit), String::new());
+            return self.explain_throttled(job);
         }
         if !self.keeps_reason(job, partition) && self.waits_by_policy(job, partition) {
             return;
@@ -104,6 +101,12 @@ impl<'a> Pass<'a> {
         if job.tasks_startable < job.tasks {
             self.explain(job, Reason::ArrayTaskLimit, String::new());
         }
+    }
+
+    /// Explains an array at its task limit. A dependency takes precedence.
+    fn explain_throttled(&mut self, job: &'a JobView) {
+        let dependency = job.depends.filter(|reason| *reason == Reason::Dependency);
+        self.explain(job, dependency.unwrap_or(Reason::ArrayTaskLimit), String::new());
     }
 
     /// Makes a job wait for nodes on fewer switches, or else for any nodes.

@@ -155,7 +155,8 @@ impl ViewContext<'_> {
 
     fn has_priority(&self, job: &Job, rules: &Multifactor) -> bool {
         let waits = job.base == JobBase::Pending;
-        let runs = rules.has(priority_flags::CALCULATE_RUNNING) && !job.gives_cpus_away();
+        let is_suspended = job.gives_cpus_away() || job.has_ended_suspended();
+        let runs = rules.has(priority_flags::CALCULATE_RUNNING) && !is_suspended;
         let always = rules.has(priority_flags::ACCRUE_ALWAYS);
         let is_eligible =
             self.cluster.eligible_time(job, self.now).is_some_and(|since| since <= self.now);

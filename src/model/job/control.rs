@@ -122,11 +122,12 @@ impl Cluster {
     pub(crate) fn miss_deadline(&mut self, cx: &mut Context<'_>, id: JobId) -> Reply {
         let reply = self.cancel_pending(cx, id, JobBase::Deadline);
         let is_current = self.version() >= crate::CLUSTER_VERSION_LIMITS;
+        let keeps_status = self.version() < CLUSTER_VERSION_DETAILS;
         self.change_job(cx.at, id, |job, _| {
             job.reason = Reason::Deadline;
             if is_current {
                 job.reason_text.clear();
-                job.exit_status = job.exit_status.max(1);
+                job.exit_status = if keeps_status { job.exit_status.max(1) } else { 1 };
             }
         });
         reply

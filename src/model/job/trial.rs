@@ -48,6 +48,17 @@ impl Cluster {
         }
     }
 
+    /// The limit on jobs or wall time that a request exceeds whatever else runs.
+    pub(crate) fn limit_in_isolation(
+        &self,
+        spec: &JobSpec,
+        partition: &PartitionName,
+    ) -> Option<Reason> {
+        let is_cheap = self.enforces_limits() && self.associations().len() <= SUMMED_RECORDS_MAX;
+        let usage = is_cheap.then(|| LimitUsage::idle(self))?;
+        Some(usage.of_job(spec, partition, spec.time_limit).before_selection(false)?.reason)
+    }
+
     /// Tests a request that [`Self::would_accept`] has returned.
     pub fn test_submission(
         &self,

@@ -86,7 +86,8 @@ impl Cluster {
         if is_pending && job.eligible.is_some_and(|since| since <= at) && !job.is_blocked(at) {
             (seen.qos, seen.was_queued) = (qos_position(job), true);
             seen.was_placed |= job.spec.placed_cpus().is_some();
-            reasons[1] = self.reason_between_passes(job).unwrap_or_default();
+            let between = self.reason_between_passes(job);
+            reasons[1] = between.or_else(|| self.limit_of_last_qos(job)).unwrap_or_default();
         }
         seen.has_waited |= is_pending && job.reason != Reason::None;
         (seen.reason, seen.is_finished) = (job.reason, seen.is_finished || job.is_finished());
@@ -105,6 +106,14 @@ impl Cluster {
         let partitions = self.by_tier(&job.partitions);
         let reasons = partitions.iter().map(|conf| self.reason_in(&job.spec, conf));
         reasons.reduce(|earlier, last| if has_waited { last } else { earlier.and(last) })?
+    }
+
+    /// The reason that backfill leaves in a job with a QOS list, until the main scheduler runs.
+    fn limit_of_last_qos(&self, job: &Job) -> Option<Reason> {
+        let applies = self.version() >= CLUSTER_VERSION_DETAILS && job.reason == Reason::Priority;
+        job.spec.qos_list().filter(|_| applies)?;
+        let last = job.under_qos(job.spec.qos_choices().last());
+        self.limit_in_isolation(&last.spec, &job.partition)
     }
 
     /// The reason that the test of a new job's choices leaves.

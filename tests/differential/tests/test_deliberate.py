@@ -69,6 +69,8 @@ _UNAVAILABLE = "Reason=ReqNodeNotAvail"
 _FIRST_TASK = _job(f"{_UNAVAILABLE},_Reserved", "J1_1")
 _SHARES_JSON = '{"shares": {"shares": [{"name": "lab", "effective_usage": %s}]}}'
 _MINUTES = "Account|User|TRESRunMins\nlab||cpu="
+_NEXT_OCCURRENCE = "ReservationName=r1 StartTime=09:00 Flags=DAILY\n"
+_IN_MAIN = _job(f"{_ON_N2} Partition=main", "J2")
 _CASES = {
     "minutes-after-passed-limit": _Case(
         (
@@ -573,6 +575,27 @@ _CASES = {
             "Restarts=1 BatchFlag=1",
         ),
         (("08:02", "None"), ("Restarts=1", "Restarts=0")),
+    ),
+    "outlasted-occurrence": _Case(
+        (
+            _Step(
+                "root: wait 1",
+                _queue(_job(f"{_RUNS} Reservation=r1"), _NEXT_OCCURRENCE),
+                _queue(_job("JobState=TIMEOUT Reservation=r1 EndTime=08:06"), _NEXT_OCCURRENCE),
+            ),
+        ),
+        (("DAILY", "FLEX"), ("=09:00", "=08:00"), ("TIMEOUT", "FAILED")),
+    ),
+    "gang-across-partitions": _Case(
+        (
+            _Step(
+                "alice: sbatch",
+                _queue(_job(f"{_RUNS} NodeList=n[1-2] Partition=short"), _IN_MAIN),
+                _queue(_job("Reason=Resources Partition=short"), _IN_MAIN),
+            ),
+        ),
+        ((",GANG", ""), ("short", "main"), ("n[1-2]", "n1"), ("Resources", "Priority")),
+        "PreemptMode=SUSPEND,GANG",
     ),
 }
 

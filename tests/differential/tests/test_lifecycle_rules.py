@@ -75,6 +75,7 @@ _UNLIMITED = "hook/Prolog_J1 env.SLURM_JOB_END_TIME="
 _WARNED = (
     "job/J1 JobState=RUNNING TimeLimit=00:03:00 RunTime=00:01:40; process/task_J1.0 state=running"
 )
+_ENDED = "sacct/J1 State=FAILED Start=08:00:00 End=08:02:16; process/task_J1.0 state=killed"
 _CLEANING = "job/J1 JobState=COMPLETING"
 _FIRST_PROLOG = "node/n1 State=POWERING_UP; hook/PrologSlurmctld_J1_on_login state="
 _RETRIED = "hook/PrologSlurmctld_J1 state=exit~1; job/J1 JobState=PENDING HetJobId=J1 Restarts="
@@ -910,6 +911,14 @@ _CASES = {
         "job/J1 JobState=FAILED EndTime=08:02",
         "job/J1 JobState=FAILED EndTime=08:01",
         (("KILL", "TERM"), ("PENDING", "RUNNING"), ("FAILED", "TIMEOUT"), ("08:01", "08:03")),
+    ),
+    "warning-before-end": _Case(
+        "",
+        "bob: exit J1:0 3",
+        f"{_ENDED} signals=",
+        f"{_ENDED} signals=TERM",
+        (("02:16", "01:50"), ("02:16", "02:40"), ("signals=TERM", "signals=INT")),
+        "srun -t4 --signal=TERM@120",
     ),
 }
 

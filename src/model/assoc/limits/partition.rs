@@ -249,9 +249,13 @@ impl Cluster {
     /// The text that Slurm shows in place of [`Reason::QosNotAllowed`] and
     /// [`Reason::AccountNotAllowed`].
     pub fn access_text(&self, job: &Job) -> Option<String> {
-        // A job that is submitted held keeps the text of its test at submission.
-        let at_submission =
-            || self.access_reason(&job.spec, self.by_tier(&job.partitions).first()?);
+        // A job that is submitted held keeps the text of its test at submission, which a limit on
+        // wall time ends sooner.
+        let at_submission = || {
+            let conf = *self.by_tier(&job.partitions).first()?;
+            let reason = self.access_reason(&job.spec, conf)?;
+            self.limit_in_isolation(&job.spec, &conf.name).is_none().then_some(reason)
+        };
         let is_untried = job.reason == Reason::HeldUser && job.spec.priority == Some(0);
         let list = match if is_untried { at_submission()? } else { job.reason } {
             Reason::QosNotAllowed => Exclusion::Qos,

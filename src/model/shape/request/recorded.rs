@@ -44,7 +44,11 @@ impl Cluster {
         let (old, mut new) = (self.billed_request(job), self.tres_with(spec, node_mb));
         let grows = (changes.nodes.is_some() || new.nodes > old.nodes) && new.cpus > old.cpus;
         let tasks = spec.size.tasks.filter(|tasks| job.spec.size.tasks != Some(*tasks));
+        // Only the check of a job's GRES multiplies a new task count by the CPUs per task.
+        let has_gres =
+            self.version() >= CLUSTER_VERSION_DETAILS && !super::gres_requests(spec).is_empty();
         new.cpus = match (changes.cpus_per_node_min, tasks) {
+            (None, Some(_)) if has_gres => new.cpus,
             _ if grows || changes.cpus.is_some() || spec.requests.cpus_per_tres.is_some() => {
                 new.cpus
             }

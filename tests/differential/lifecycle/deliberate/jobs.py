@@ -462,7 +462,22 @@ def _is_start_without_client(at: Moment, found: Difference) -> bool:
     return was_pending and is_killed and have_failed and found.actual < found.expected
 
 
+def _is_warning_before_end(at: Moment, found: Difference) -> bool:
+    """The signal of `--signal` was due in the turn of the job's end, before Slurm's next check."""
+    warning = re.search(r" -t(\d+) .*--signal=(?:B:)?(\w+)@(\d+)", at.submission(found.record))
+    slurm, flurm = at.after.of("sacct", job_in(found.record))
+    if not warning or slurm.get("State", "RUNNING") in ACTIVE or slurm["End"] != flurm.get("End"):
+        return False
+    elapsed = _seconds(slurm["End"][-8:]) - _seconds(slurm["Start"][-8:])
+    since_due = elapsed - (60 * int(warning[1]) - int(warning[3]))
+    counts = [it.split().count(warning[2]) for it in (found.expected, found.actual)]
+    return 0 <= since_due < 30 and counts[1] == counts[0] + 1
+
+
 RULES = (
+    Rule(
+        "warning-before-end", "`--signal`", r"process\.signals", _is_warning_before_end, ends=True
+    ),
     Rule(
         "start-without-client",
         "A job starts whose `srun` or `salloc` has been killed",

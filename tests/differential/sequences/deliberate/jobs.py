@@ -55,6 +55,13 @@ def _held_with_failed_dependency(at: Moment) -> set[str]:
         and job.before.get("Reason") == "DependencyNeverSatisfied"
         and job.values("Reason") == ("JobHeldAdmin", "JobHeldAdmin")
         and at.commands[-1].startswith(job.slurm["UserId"].partition("(")[0] + ":")
+    } | {
+        job.submission
+        for job in at.jobs()
+        if job.before.get("Reason") == "JobHeldUser"
+        and "(unfulfilled)" in job.before.get("Dependency", "")
+        and "(failed)" in job.slurm["Dependency"]
+        and job.values("Reason") == ("JobHeldAdmin", "JobHeldAdmin")
     }
 
 
@@ -217,8 +224,9 @@ def _cancelled_with_dependency(at: Moment) -> set[str]:
         job.submission
         for job in at.jobs()
         if at.runs(r"scancel .*(--me|-[unpt] )")
-        and job.before.get("Reason") == "Dependency"
+        and job.slurm["Reason"] == "Dependency"
         and job.values("JobState") == ("CANCELLED", "CANCELLED")
+        and job.before.get("JobState") != "CANCELLED"
     }
 
 
@@ -380,7 +388,7 @@ RULES = (
     ),
     Rule(
         "held-with-failed-dependency",
-        "An owner holds a job whose dependency has failed",
+        "An owner holds a job whose dependency fails, before or after that",
         _held_with_failed_dependency,
         _is_kind_of_hold,
     ),

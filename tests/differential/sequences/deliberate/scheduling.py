@@ -211,7 +211,53 @@ def _exited_in_grace_time(at: Moment) -> set[str]:
     }
 
 
+def _outlasted_occurrence(at: Moment) -> set[str]:
+    def has_advanced(name: str, job: Record) -> bool:
+        own = at.slurm.records("scontrol", "reservation").get(name, {})
+        is_recurring = re.search("HOURLY|DAILY|WEEK", own.get("Flags", ""))
+        return bool(is_recurring) and own["StartTime"] > job["EndTime"]
+
+    return {
+        job.submission
+        for job in at.jobs()
+        if job.values("JobState") == ("RUNNING", "TIMEOUT")
+        and job.flurm["EndTime"] < job.slurm["EndTime"]
+        and has_advanced(job.slurm.get("Reservation", ""), job.flurm)
+    }
+
+
+def _gang_across_partitions(at: Moment) -> set[str]:
+    """Only Slurm has started a job, on a node where a job of another partition goes on running."""
+    running = [job for job in at.slurm.jobs.values() if job["JobState"] == "RUNNING"]
+    return {
+        own
+        for own, job in running_only_on(at.slurm, at.flurm)
+        if at.has_setting("PreemptMode=.*GANG")
+        and all(it["Reason"] == "Resources" for it in at.flurm.jobs_of(own, "PENDING"))
+        and any(it["Partition"] != job["Partition"] and _nodes(it) & _nodes(job) for it in running)
+    }
+
+
+def _nodes(job: Record) -> set[int]:
+    ranges = re.findall(r"(\d+)-?(\d*)", job["NodeList"])
+    return {node for first, last in ranges for node in range(int(first), int(last or first) + 1)}
+
+
 RULES = (
+    Rule(
+        "gang-across-partitions",
+        "`SUSPEND` by QOS, or `GANG` without `OverSubscribe`, in overlapping partitions",
+        _gang_across_partitions,
+        matching(r"job\.(exists|JobState)"),
+        ends=True,
+    ),
+    Rule(
+        "outlasted-occurrence",
+        "A job outlasts one occurrence of a recurring reservation",
+        _outlasted_occurrence,
+        matching(r"job\.JobState"),
+        ends=True,
+    ),
     Rule(
         "exited-in-grace-time",
         "Repeated exits in the grace time",

@@ -232,9 +232,10 @@ impl Cluster {
 
     /// Whether a job has a step on some node. One without is not shown as stopped by SIGSTOP.
     fn has_processes(&self, job: &Job) -> bool {
+        let has_own_step =
+            job.is_batch() || self.settings.programs.has(crate::prolog_flags::CONTAIN);
         self.version() < CLUSTER_VERSION_DETAILS
-            || job.is_batch()
-            || self.settings.programs.has(crate::prolog_flags::CONTAIN)
+            || has_own_step && !job.flags.has(JobFlags::CONFIGURING)
             || self.steps.get(&job.id).is_some_and(|steps| !steps.running.is_empty())
     }
 

@@ -11,7 +11,7 @@ impl Job {
         self.spec.requests.get::<annotation::LastBilling>()
     }
 
-    /// The TRES of the previous attempt without billing, if it had finished or lost its only node.
+    /// The TRES of the previous attempt without billing, if it had finished or lost all its nodes.
     pub fn last_tres(&self) -> Option<Amounts> {
         let last = self.spec.requests.get::<annotation::LastTres>()?;
         (last.restarts + 1 == u64::from(self.restarts)).then_some(last.amounts)
@@ -44,8 +44,10 @@ impl Cluster {
 
     pub(super) fn remember_tres(&mut self, at: Time, id: JobId) {
         let job = &self.jobs[&id];
-        let is_kept =
-            |held: &Amounts| job.is_finished() || held.nodes == 1 && self.skips_cleanup(job);
+        let is_kept = |held: &Amounts| {
+            job.is_finished()
+                || (held.nodes == 1 || self.has_no_node_up(job)) && self.skips_cleanup(job)
+        };
         let Some(held) = self.held_by(id).filter(is_kept) else { return };
         let last = values::LastTres { restarts: job.restarts.into(), amounts: held };
         if !job.is_finished() {
@@ -65,6 +67,14 @@ impl Cluster {
         // Nor does it wait for one that has yet to boot.
         let is_down = is_down || node.is_some_and(crate::Node::boots_for_jobs);
         is_down && !self.settings.programs.epilog
+    }
+
+    /// Whether all nodes of a job are DOWN or have yet to boot.
+    fn has_no_node_up(&self, job: &Job) -> bool {
+        let shares = job.allocation.iter().flat_map(|all| &all.shares);
+        let mut nodes = shares.filter_map(|share| self.nodes.get(&share.node));
+        self.version() >= CLUSTER_VERSION_DETAILS
+            && nodes.all(|node| node.is_down() || node.boots_for_jobs())
     }
 
     fn held_by(&self, id: JobId) -> Option<Amounts> {

@@ -87,10 +87,12 @@ impl Cluster {
         }))
     }
 
-    /// Whether a job that is requeued for the loss of its only node keeps its `AllocTRES`.
+    /// Whether a job that is requeued for the loss of its nodes keeps its `AllocTRES`.
     fn keeps_lost_tres(&self, job: &Job) -> bool {
-        let is_older = self.version() < CLUSTER_VERSION_DETAILS;
-        lost_only_node(job) && (is_older || job.last_tres().is_some())
+        match self.version() < CLUSTER_VERSION_DETAILS {
+            true => lost_only_node(job),
+            false => job.reason == Reason::NodeDown && job.last_tres().is_some(),
+        }
     }
 
     /// Adds the parts of an outcome that the job does not keep.

@@ -920,6 +920,27 @@ _CASES = {
         (("02:16", "01:50"), ("02:16", "02:40"), ("signals=TERM", "signals=INT")),
         "srun -t4 --signal=TERM@120",
     ),
+    "killed-as-incomplete": _Case(
+        "",
+        "root: reconfigure",
+        "job/J1 JobState=FAILED Reason=incomplete_hetjob",
+        "job/J1 JobState=RUNNING Reason=None",
+        (("reconfigure", "wait 1"), ("incomplete_hetjob", "None"), ("RUNNING", "CANCELLED")),
+    ),
+    "status-of-lost-step": _Case(
+        "",
+        "root: boot n1",
+        "sacct/J1 End=08:01; sacct-step/J1.0 NodeList=n1 End=08:02 ExitCode=",
+        "sacct/J1 End=08:01; sacct-step/J1.0 NodeList=n1 End=08:02 ExitCode=0:9",
+        (("boot n1", "boot n2"), ("08:01", "08:02"), ("0:9", "0:15")),
+    ),
+    "allocated-during-boot": _Case(
+        "node/n1 State=MIXED+POWERING_UP+NOT_RESPONDING",
+        "root: reconfigure",
+        "job/J1 JobState=PENDING",
+        "job/J1 JobState=CONFIGURING NodeList=n1",
+        (("reconfigure", "wait 1"), ("+POWERING_UP", ""), ("NodeList=n1", "NodeList=n2")),
+    ),
 }
 
 

@@ -3,10 +3,10 @@
 import re
 
 from ...sequences.compare import Difference
-from . import hooks, jobs, nodes, races
+from . import hetjobs, hooks, jobs, nodes, races
 from .moment import Moment, Rule
 
-RULES = (*hooks.RULES, *jobs.RULES, *nodes.RULES, *races.RULES)
+RULES = (*hooks.RULES, *hetjobs.RULES, *jobs.RULES, *nodes.RULES, *races.RULES)
 
 
 def rule_for(at: Moment, found: Difference) -> Rule | None:

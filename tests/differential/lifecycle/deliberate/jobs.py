@@ -89,44 +89,10 @@ def _is_reboot_of_cloud_node(at: Moment, found: Difference) -> bool:
     return "--reboot" in at.submission(found.record) and has_cloud and is_later
 
 
-def _is_restart_without_backfill(at: Moment, found: Difference) -> bool:
-    slurm, flurm = at.after.of("job", found.record)
-    is_waiting = found.expected.startswith("PENDING Resources")
-    is_earlier = (is_waiting or slurm["JobState"] == "RUNNING") and flurm["JobState"] == "RUNNING"
-    is_restart = restarts(slurm) == restarts(flurm) > 0 and is_earlier
-    # Backfill does not run again when a node finishes powering down.
-    has_powered_down = any(
-        "POWERING_DOWN" in flags(node) for key, node in at.before.slurm.items() if key[0] == "node"
-    )
-    is_powering_up = is_waiting and has_powered_down and flurm["JobState"] == "CONFIGURING"
-    return "HetJobId" in slurm and (is_restart or is_powering_up)
-
-
 def _is_lost_script(at: Moment, found: Difference) -> bool:
     slurm = at.after.of("job", found.record)[0]
     is_lost = slurm.get("JobState") == "NODE_FAIL" and at.runs(f": boot {slurm.get('BatchHost')}")
     return bool(is_lost) and (found.expected, found.actual) == ("None", "NodeDown")
-
-
-def _is_purged_component(at: Moment, found: Difference) -> bool:
-    leader = at.after.of("job", job_in(found.record))[0]
-    has_ended = not found.actual.startswith(("PENDING", *ACTIVE))
-    is_purged = "+" in found.record and found.expected == ABSENT and has_ended
-    return is_purged and leader.get("JobState") in ACTIVE
-
-
-def _is_cancelled_pending_component(at: Moment, found: Difference) -> bool:
-    states = [it.get("JobState") for it in at.after.of("job", found.record)]
-    was_pending = at.before.of("job", found.record)[0].get("JobState") == "PENDING"
-    is_named = at.runs(rf"scancel .*--ctld {job_in(found.record)}\+1$") and "+" in found.record
-    return bool(is_named) and was_pending and states == ["CANCELLED", "PENDING"]
-
-
-def _is_component_without_leader(at: Moment, found: Difference) -> bool:
-    has_ended = at.after.of("job", job_in(found.record))[0].get("JobState") not in ACTIVE
-    is_down = at.runs("State=(DOWN|POWER_DOWN_FORCE)|: boot ")
-    has_failed = has_ended and bool(is_down or any(at.new_hooks("ResumeFailProgram")))
-    return "+" in found.record and has_failed and found.expected.startswith(("RUNNING", "TIMEOUT"))
 
 
 def _is_launch_while_suspended(at: Moment, found: Difference) -> bool:
@@ -200,13 +166,6 @@ def _is_step_with_lost_task(at: Moment, found: Difference) -> bool:
     slurm, flurm = at.after.of("sacct-step", found.record)
     has_failed = at.after.of("sacct", job_in(found.record))[0].get("State") == "NODE_FAIL"
     return has_failed and (slurm["State"], flurm["State"]) == ("COMPLETED", "CANCELLED")
-
-
-def _has_failed_component_prolog(at: Moment, found: Difference) -> bool:
-    is_failed = any(job.startswith(f"id({job_in(found.record)}+") for job in at.failed_prologs())
-    if found.field == "job.ExitCode":  # The first component's has failed too, and later.
-        return found.record in at.failed_prologs() and is_failed and found.expected == "0:54"
-    return is_failed and found.expected.startswith("RUNNING")
 
 
 def _is_unconfirmed_on_down_node(at: Moment, found: Difference) -> bool:
@@ -309,8 +268,9 @@ def _is_limit_from_backfill(at: Moment, found: Difference) -> bool:
 def _is_requeued_and_completing(at: Moment, found: Difference) -> bool:
     slurm, flurm = at.after.of("job", found.record)
     is_completing = slurm.get("JobState") == flurm.get("JobState") == "COMPLETING"
-    reasons = ("Cleaning", "NodeDown", "launch_failed_requeued_held")
-    return is_completing and restarts(flurm) > 0 and flurm["Reason"] in reasons
+    reasons = ("Cleaning", "NodeDown", "launch_failed_requeued_held", "job_requeued_in_held_state")
+    is_new = restarts(flurm) > restarts(at.before.of("job", found.record)[1])
+    return is_completing and restarts(flurm) > 0 and (is_new or flurm["Reason"] in reasons)
 
 
 def _is_start_of_withdrawn_job(at: Moment, found: Difference) -> bool:
@@ -354,28 +314,6 @@ def _is_step_lost_in_boot(at: Moment, found: Difference) -> bool:
 def _is_restored_without_run(at: Moment, found: Difference) -> bool:
     has_run = any(map(nodes, at.after.of("job", found.record)))
     return not has_run and _is_changed_by_restart(at, found)
-
-
-def _is_retry_without_backfill(at: Moment, found: Difference) -> bool:
-    """FLURM has started a heterogeneous job once more, and its prolog or boot has failed."""
-    slurm, flurm = at.after.of("job", found.record)
-    has_failed = any(
-        re.match(rf"Prolog\w* \S*{job_in(found.record)}\b", key[1])
-        and hook.get("state") == "exit 1"
-        and hook != at.before.flurm.get(key)
-        for key, hook in at.after.flurm.items()
-    )
-    has_failed |= slurm.get("JobState") == "PENDING" and any(at.new_hooks("ResumeFailProgram"))
-    return "HetJobId" in slurm and has_failed and restarts(flurm) > restarts(slurm)
-
-
-def _is_notice_for_each_component(at: Moment, found: Difference) -> bool:
-    missing = set(lines_only_in(found.expected, found.actual))
-    are_repeated = missing <= set(found.actual.splitlines()) and all(
-        "Node failure on" in it for it in missing
-    )
-    is_other = lines_only_in(found.actual, found.expected)
-    return " : " in at.submission(found.record) and are_repeated and not is_other
 
 
 def _is_epilog_after_boot(at: Moment, found: Difference) -> bool:
@@ -437,24 +375,6 @@ def _is_cancelled_after_node_failure(at: Moment, found: Difference) -> bool:
     return was_requeued and is_last and is_added and bool(at.runs(f"scancel .*{job}$"))
 
 
-def _is_start_behind_infeasible_hetjob(at: Moment, found: Difference) -> bool:
-    slurm, flurm = at.after.of("job", found.record)
-    components = [
-        job
-        for key, job in at.after.slurm.items()
-        if key[0] == "job" and "HetJobId" in job and job["JobState"] == "PENDING"
-    ]
-    usable = sum(
-        key[0] == "node" and flags(node).isdisjoint({"DOWN", "DRAIN", "FAIL", "FUTURE"})
-        for key, node in at.after.slurm.items()
-    )
-    is_infeasible = usable < sum(
-        int(job.get("NumNodes", "1").partition("-")[0]) for job in components
-    )
-    is_behind = (slurm.get("JobState"), slurm.get("Reason")) == ("PENDING", "Priority")
-    return is_infeasible and is_behind and bool(nodes(flurm) or restarts(flurm) > restarts(slurm))
-
-
 def _is_start_without_client(at: Moment, found: Difference) -> bool:
     was_pending = at.before.of("job", found.record)[0].get("JobState") == "PENDING"
     is_killed = any(it.endswith(f": kill {job_in(found.record)} KILL") for it in at.commands)
@@ -474,7 +394,23 @@ def _is_warning_before_end(at: Moment, found: Difference) -> bool:
     return 0 <= since_due < 30 and counts[1] == counts[0] + 1
 
 
+def _is_status_of_lost_step(at: Moment, found: Difference) -> bool:
+    booted = at.runs(r": boot (\w+)")
+    step = at.after.of("sacct-step", found.record)[0]
+    job = at.after.of("sacct", found.record.partition(".")[0])[0]
+    had_ended = job.get("End", "Unknown") < step["End"]
+    is_there = bool(booted and {booted[1]} == nodes(step))
+    return is_there and had_ended and (found.expected, found.actual) == ("", "0:9")
+
+
 RULES = (
+    Rule(
+        "status-of-lost-step",
+        "A step whose node has booted, while its job is COMPLETING",
+        r"sacct-step\.ExitCode",
+        _is_status_of_lost_step,
+        ends=True,
+    ),
     Rule(
         "warning-before-end", "`--signal`", r"process\.signals", _is_warning_before_end, ends=True
     ),
@@ -483,13 +419,6 @@ RULES = (
         "A job starts whose `srun` or `salloc` has been killed",
         r"job\.EndTime",
         _is_start_without_client,
-        ends=True,
-    ),
-    Rule(
-        "start-behind-infeasible-hetjob",
-        "A heterogeneous job needs more nodes than are in service",
-        r"job\.(JobState|Restarts)",
-        _is_start_behind_infeasible_hetjob,
         ends=True,
     ),
     Rule(
@@ -533,19 +462,6 @@ RULES = (
         r"job\.JobState",
         _is_epilog_after_boot,
         ends=True,
-    ),
-    Rule(
-        "retry-without-backfill",
-        "Heterogeneous job start",
-        r"job\.Restarts",
-        _is_retry_without_backfill,
-        ends=True,
-    ),
-    Rule(
-        "notice-for-each-component",
-        "`Node failure on` from the client of a heterogeneous job",
-        r"(srun|salloc)\.output",
-        _is_notice_for_each_component,
     ),
     Rule("early-warning", "`--signal`", r"process\.signals", _is_early_warning, ends=True),
     Rule(
@@ -618,37 +534,10 @@ RULES = (
         ends=True,
     ),
     Rule(
-        "restart-without-backfill",
-        "Heterogeneous job start",
-        r"job\.(JobState|NodeList)",
-        _is_restart_without_backfill,
-        ends=True,
-    ),
-    Rule(
         "lost-script",
         "`Reason` of a job whose script was lost in a boot",
         r"job\.Reason",
         _is_lost_script,
-    ),
-    Rule(
-        "purged-component",
-        "A later component of a heterogeneous job ends before the first",
-        r"job\.exists",
-        _is_purged_component,
-    ),
-    Rule(
-        "cancelled-pending-component",
-        "`scancel --ctld` with a filter that matches one later component of a pending hetjob",
-        r"job\.JobState",
-        _is_cancelled_pending_component,
-        ends=True,
-    ),
-    Rule(
-        "component-without-leader",
-        "The only node of a heterogeneous job's first component fails",
-        r"job\.JobState",
-        _is_component_without_leader,
-        ends=True,
     ),
     Rule(
         "launch-while-suspended",
@@ -695,13 +584,6 @@ RULES = (
         "A CONFIGURING job is suspended",
         r"job\.JobState|process\.exists",
         _is_suspended_while_configuring,
-        ends=True,
-    ),
-    Rule(
-        "failed-component-prolog",
-        "`Prolog` fails for a later component of a heterogeneous job",
-        r"job\.(JobState|ExitCode)",
-        _has_failed_component_prolog,
         ends=True,
     ),
     Rule(

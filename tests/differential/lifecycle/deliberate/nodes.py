@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from ...sequences.compare import ABSENT, Difference
 from ...sequences.parse import Record, Records
-from .moment import ACTIVE, Moment, Rule, flags, nodes
+from .moment import ACTIVE, Moment, Rule, flags, nodes, restarts
 
 
 def _is_cloud_address(at: Moment, found: Difference) -> bool:
@@ -144,10 +144,12 @@ def _is_earlier_power_down(at: Moment, found: Difference) -> bool:
 
 
 def _is_overcommitted_by_resume(at: Moment, found: Difference) -> bool:
-    """Slurm counts too few CPUs on a node on which a job was resumed beside another."""
+    """Slurm counts too few CPUs on the nodes of a job that was resumed beside another."""
     resumed = re.findall(r"scontrol resume (J\d+)", " ".join(at.commands))
-    is_here = any(found.record in nodes(at.before.of("job", it)[0]) for it in resumed)
-    is_shared = is_here and _jobs_on(at, found.record) > 1
+    allocations = (nodes(at.before.of("job", it)[0]) for it in resumed)
+    is_shared = any(
+        _jobs_on(at, it) > 1 for own in allocations if found.record in own for it in own
+    )
     return is_shared and int(found.expected) < int(found.actual)
 
 
@@ -184,7 +186,28 @@ def _is_other_batch_of_nodes(at: Moment, found: Difference) -> bool:
     return found.record.startswith("ResumeProgram ") and slurm == flurm
 
 
+def _is_allocated_during_boot(at: Moment, found: Difference) -> bool:
+    """Only FLURM has given a job such a node, whose boot may then have failed."""
+    slurm, flurm = at.after.of("job", found.record)
+    silent = {"POWERING_UP", "NOT_RESPONDING"}
+    booting = {name for (kind, name), it in at.before.slurm.items() if silent <= flags(it)}
+    has_failed = any("DOWN" in flags(at.after.of("node", name)[1]) for name in booting)
+    is_requeued = has_failed and restarts(flurm) == restarts(slurm) + 1
+    is_there = flurm.get("JobState") == "CONFIGURING" and bool(booting & nodes(flurm))
+    has_restarted = re.search(": (reconfigure|restart controller)", " ".join(at.commands[-4:]))
+    was_started = at.before.of("job", found.record)[0].get("JobState") in ACTIVE
+    waits = slurm.get("JobState") == "PENDING" and not was_started
+    return waits and bool(has_restarted) and (is_there or is_requeued)
+
+
 RULES = (
+    Rule(
+        "allocated-during-boot",
+        "A new job needs a node that has been booting since before a restart or reconfiguration",
+        r"job\.(JobState|Restarts)",
+        _is_allocated_during_boot,
+        ends=True,
+    ),
     Rule(
         "forgotten-power-down",
         "A pending `POWER_DOWN` at `scontrol reconfigure`",

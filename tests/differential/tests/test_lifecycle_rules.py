@@ -941,6 +941,26 @@ _CASES = {
         "job/J1 JobState=CONFIGURING NodeList=n1",
         (("reconfigure", "wait 1"), ("+POWERING_UP", ""), ("NodeList=n1", "NodeList=n2")),
     ),
+    "signal-beside-pending-tasks": _Case(
+        "",
+        "bob: scancel -s USR1 J1",
+        "job/J1^1 JobState=PENDING; process/task_J1.0 state=running signals=USR1~USR1~USR1",
+        "job/J1^1 JobState=PENDING; process/task_J1.0 state=running signals=USR1",
+        (("PENDING", "RUNNING"), ("-s USR1", "-s HUP"), ("~USR1~USR1", "~TERM")),
+    ),
+    "script-after-deferred-failure": _Case(
+        "",
+        "root: wait 1",
+        "hook/Prolog_J1 state=exit~1; job/J1 JobState=CANCELLED; process/script_J1 state=killed",
+        "hook/Prolog_J1 state=exit~1; job/J1 JobState=CANCELLED",
+        (
+            ("DeferBatch", "NoHold"),
+            ("exit~1", "exit~0"),
+            ("CANCELLED", "FAILED"),
+            ("script", "shell"),
+        ),
+        "sbatch",
+    ),
 }
 
 

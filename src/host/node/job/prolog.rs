@@ -13,7 +13,8 @@ use flurm_node::launch::job_facts;
 use flurm_node::programs::{JobExit, JobFacts, ScriptContext};
 use flurm_rt::{Env, Fs, Mutex as AsyncMutex};
 use flurm_wire::launch_fields::term_of;
-use flurm_wire::records::{KillJob, PrologComplete, UpdateNode};
+use flurm_wire::messages::NodeInfoSingleRequest;
+use flurm_wire::records::{KillJob, NodeInfo, PrologComplete, UpdateNode};
 use flurm_wire::{Errno, JobRef, Message, NO_VAL, Release, StepId};
 
 use super::error::PrepareError;
@@ -21,7 +22,7 @@ use crate::node::job::attempts::{self, Attempt};
 use crate::node::job::{namespace, programs};
 use crate::node::state::NodeDaemon;
 use crate::node::trial::failure;
-use crate::spool::report::{Subject, report_end, send_until_acknowledged};
+use crate::spool::report::{Subject, ask_until_answered, report_end, send_until_acknowledged};
 use crate::task::detach;
 
 const PENDING: &[u8] = b"pending\n";
@@ -277,8 +278,18 @@ pub(crate) async fn report<E: Env>(attempt: &Attempt<E>, errno: Errno) {
     send_until_acknowledged(daemon.setup(), &report).await;
 }
 
-/// Asks the controllers to drain this node.
+/// Asks the controllers to drain this node, unless it is drained for another reason.
 pub(crate) async fn drain<E: Env>(daemon: NodeDaemon<E>, reason: &str) {
+    let ask = NodeInfoSingleRequest { node_name: Some(daemon.conf().name.clone()), show_flags: 0 };
+    let reply = ask_until_answered(daemon.setup(), &Message::RequestNodeInfoSingle(ask)).await;
+    let is_drained = |node: &NodeInfo| node.node_state & node_state::DRAIN != 0;
+    if !matches!(&reply, Message::ResponseNodeInfo(all) if all.nodes.iter().any(is_drained)) {
+        drain_with_reason(daemon, reason).await;
+    }
+}
+
+/// Asks the controllers to drain this node, and to replace any earlier reason.
+pub(crate) async fn drain_with_reason<E: Env>(daemon: NodeDaemon<E>, reason: &str) {
     let update = UpdateNode {
         node_names: Some(daemon.conf().name.clone()),
         node_state: node_state::DRAIN,

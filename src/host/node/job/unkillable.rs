@@ -29,5 +29,5 @@ pub(crate) async fn drain_node<E: Env>(attempt: Attempt<E>, step: Option<u32>) {
             programs::run_in_own_container(&attempt, argv, &kind, environment, limit).await;
         tracing::info!(job = job.0, "{program} ended with status {status}");
     }
-    prolog::drain(daemon.clone(), REASON).await;
+    prolog::drain_with_reason(daemon.clone(), REASON).await;
 }

@@ -32,11 +32,11 @@ pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
             let overrides = daemon.setup().conf().slurmd_parameters.has("config_overrides");
             // Otherwise the controllers have drained the node for its registration.
             if !look_again(&daemon, &inventory).await && overrides {
-                prolog::drain(daemon.clone(), fault).await;
+                prolog::drain_with_reason(daemon.clone(), fault).await;
             }
         } else if let Some(loss) = loss.as_ref().filter(|_| loss == suspected) {
             // Asked again each time, so that resuming the node does not put it back in service.
-            prolog::drain(daemon.clone(), loss).await;
+            prolog::drain_with_reason(daemon.clone(), loss).await;
         } else if loss.is_some() && suspected.is_none() {
             // A second look tells a busy driver from a lost device.
             suspected = loss;

@@ -269,7 +269,8 @@ def _is_requeued_and_completing(at: Moment, found: Difference) -> bool:
     slurm, flurm = at.after.of("job", found.record)
     is_completing = slurm.get("JobState") == flurm.get("JobState") == "COMPLETING"
     reasons = ("Cleaning", "NodeDown", "launch_failed_requeued_held", "job_requeued_in_held_state")
-    is_new = restarts(flurm) > restarts(at.before.of("job", found.record)[1])
+    before = at.before.of("job", found.record)[1]
+    is_new = bool(before) and restarts(flurm) > restarts(before)
     return is_completing and restarts(flurm) > 0 and (is_new or flurm["Reason"] in reasons)
 
 
@@ -398,12 +399,32 @@ def _is_status_of_lost_step(at: Moment, found: Difference) -> bool:
     booted = at.runs(r": boot (\w+)")
     step = at.after.of("sacct-step", found.record)[0]
     job = at.after.of("sacct", found.record.partition(".")[0])[0]
-    had_ended = job.get("End", "Unknown") < step["End"]
+    had_ended = job.get("End", "Unknown") < step.get("End", "")
     is_there = bool(booted and {booted[1]} == nodes(step))
     return is_there and had_ended and (found.expected, found.actual) == ("", "0:9")
 
 
+def _is_signal_beside_pending_tasks(at: Moment, found: Difference) -> bool:
+    array = at.runs(r"scancel -s (\w+) (J\d+)$")
+    if not array or job_in(found.record) != array[2]:
+        return False
+    has_pending = any(
+        kind == "job" and name.startswith(f"{array[2]}_") and job["JobState"] == "PENDING"
+        for (kind, name), job in at.after.slurm.items()
+    )
+    slurm, flurm = found.expected.split(), found.actual.split()
+    is_repeated = slurm[: len(flurm)] == flurm and set(slurm[len(flurm) - 1 :]) == {array[1]}
+    return has_pending and is_repeated
+
+
 RULES = (
+    Rule(
+        "signal-beside-pending-tasks",
+        "`scancel --signal` for a running task of an array that has pending tasks",
+        r"process\.signals",
+        _is_signal_beside_pending_tasks,
+        ends=True,
+    ),
     Rule(
         "status-of-lost-step",
         "A step whose node has booted, while its job is COMPLETING",

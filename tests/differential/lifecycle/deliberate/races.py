@@ -187,7 +187,22 @@ def _is_deferred_launch_after_failure(at: Moment, found: Difference) -> bool:
     return is_deferred and has_failed and outcomes == {("FAILED", "0:54"), ("CANCELLED", "0:54")}
 
 
+def _is_script_after_deferred_failure(at: Moment, found: Difference) -> bool:
+    job = job_in(found.record)
+    is_deferred = any("DeferBatch" in line for line in at.conf) and job in at.failed_prologs()
+    is_cancelled = all(it.get("JobState") == "CANCELLED" for it in at.after.of("job", job))
+    is_only_on_slurm = found.record.startswith("script ") and found.actual == ABSENT
+    return is_deferred and is_cancelled and is_only_on_slurm
+
+
 RULES = (
+    Rule(
+        "script-after-deferred-failure",
+        "`Prolog` fails under `DeferBatch`, for a job on several nodes that cannot be requeued",
+        r"process\.exists",
+        _is_script_after_deferred_failure,
+        ends=True,
+    ),
     Rule(
         "deferred-launch-after-failure",
         "`Prolog` fails under `DeferBatch`, for a job on several nodes that cannot be requeued",

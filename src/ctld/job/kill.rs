@@ -46,8 +46,11 @@ pub(crate) fn cancel_step(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Decision, 
     let job = modifiable_job(caller, cluster, kill.step_id.job_id, Errno::AccessDenied)?;
     let mut commands = match crate::job::steps::signal(job, kill, cluster, now)? {
         Some(mut commands) if kill.signal == SIGKILL => {
-            commands.extend(kill_step_in_components(rpc, job, kill)?);
-
+            let others = kill_step_in_components(rpc, job, kill)?;
+            if !others.is_empty() && cluster.step(job.id, kill.step_id.number()).is_none() {
+                commands.clear();
+            }
+            commands.extend(others);
             let killer = Addition::StepKiller(caller.actor(cluster.settings()).uid);
             commands
                 .into_iter()

@@ -54,10 +54,8 @@ impl Record {
     /// Whether the job is in a terminal state.
     pub fn ended(&self) -> bool {
         let state = self.get("JobState");
-        !matches!(
-            state,
-            "PENDING" | "CONFIGURING" | "RUNNING" | "COMPLETING" | "SUSPENDED" | "REQUEUED"
-        )
+        let is_running = matches!(state, "RUNNING" | "SIGNALING" | "STOPPED" | "SUSPENDED");
+        !is_running && !matches!(state, "PENDING" | "CONFIGURING" | "COMPLETING" | "REQUEUED")
     }
 }
 

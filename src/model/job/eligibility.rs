@@ -128,16 +128,19 @@ impl Cluster {
         })
     }
 
+    /// Whether a job waits for resources in a partition, so that only backfill starts others there.
+    pub(crate) fn is_blocked_partition(&self, name: &PartitionName) -> bool {
+        let blocks = |job: &Job| job.reason == Reason::Resources && job.partitions.contains(name);
+        self.pending().take(BLOCKERS_MAX).any(blocks)
+    }
+
     /// Removes the accrue time of a task of such an array as it starts, unless only backfill could start it.
     /// An allocation that starts at its submission has none either.
     pub(super) fn skip_accrual(&mut self, at: Time, start: &Start) {
-        let blocks = |job: &Job| {
-            job.reason == Reason::Resources && job.partitions.contains(&start.partition)
-        };
         let job = &self.jobs[&start.job];
         let is_prompt = !job.is_batch() && job.het.is_none() && at.since(job.submit).as_secs() == 0;
         if is_prompt && self.version() >= CLUSTER_VERSION_DETAILS && job.reason == Reason::None
-            || self.is_eligible_late(at, job) && !self.pending().take(BLOCKERS_MAX).any(blocks)
+            || self.is_eligible_late(at, job) && !self.is_blocked_partition(&start.partition)
         {
             self.change_job(at, start.job, |job, _| job.accrue = Some(NOT_ACCRUING));
         }

@@ -142,6 +142,9 @@ impl Cluster {
             return None;
         }
         job.spec.time_min.filter(|_| self.enforces_limits() && job.spec.deadline.is_none())?;
+        if self.is_blocked_partition(&job.partition) {
+            return None;
+        }
         let (spec, usage) = (&*job.spec, self.usage_at_submission(job.submit));
         usage.refuses(spec, &job.partition, self.estimated_tres(spec), job.time_limit)
     }
